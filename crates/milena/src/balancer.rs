@@ -12,7 +12,7 @@ use milena_auth::{LocalBroker, listener_key};
 use milena_base::Prng;
 use milena_client::{Address, Client, ClientConfig, Error};
 use milena_config::{NodeConfig, Scope, SecurityProtocol, keys};
-use milena_node::{LocalView, Ready};
+use milena_node::{LocalView, ReadyNode};
 
 use crate::node_tls;
 
@@ -23,7 +23,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 pub struct Balancer(Arc<AtomicBool>);
 
 impl Balancer {
-    pub fn start(ready: &Ready) -> io::Result<Balancer> {
+    pub fn start(ready: &ReadyNode) -> io::Result<Balancer> {
         let is_stopped = Arc::new(AtomicBool::new(false));
         let node = Node {
             view: ready.view.clone(),

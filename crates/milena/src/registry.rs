@@ -9,7 +9,7 @@ use milena_client::{ClientConfig, Error};
 use milena_config::{BrokerKey, keys};
 use milena_config::{NodeConfig, Properties};
 use milena_console::{Connector, NodeListener, SchemaSource};
-use milena_node::Ready;
+use milena_node::ReadyNode;
 pub use milena_registry::service::Registry;
 use milena_registry::service::{ClusterUsers, LoginFuture, Settings, Users};
 use milena_tools::settings;
@@ -69,7 +69,7 @@ impl Users for NodeUsers {
 pub fn start(
     config: &NodeConfig,
     own_listeners: &[NodeListener],
-    ready: &Ready,
+    ready: &ReadyNode,
 ) -> Result<Option<Registry>, String> {
     let text = |key: BrokerKey<Option<String>>| config.get(key).unwrap_or_default().trim();
     if text(keys::SCHEMA_REGISTRY_LISTENER).is_empty() {

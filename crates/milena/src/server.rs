@@ -11,7 +11,7 @@ use milena_config::{NodeConfig, Properties};
 use milena_console::{Console, NodeListener};
 use milena_disk::{Disk, OsDisk};
 use milena_node::zookeeper::Membership;
-use milena_node::{Clock, Ready, ServerError};
+use milena_node::{Clock, ReadyNode, ServerError};
 use milena_node_dirs::format::{FormatRequest, InitialControllers, format};
 use milena_tools::settings;
 use milena_zk_migration::ZooKeeperStart;
@@ -193,7 +193,7 @@ fn serve(
     let announce = log.announcer();
     let (apps_sender, apps_receiver) = std::sync::mpsc::channel();
     let node_config = config.clone();
-    let ready = move |ready: &Ready| {
+    let ready = move |ready: &ReadyNode| {
         let (console, registry) = start_apps(&node_config, ready);
         let url = console.as_ref().map(|console| &*console.url);
         announce(&ready_line(&node_config, ready, &data, url));
@@ -213,7 +213,7 @@ fn serve(
 }
 
 /// Prints the lines of Apache Kafka that deployment scripts wait for.
-fn announce_start(config: &NodeConfig, ready: &Ready, announce: fn(&str)) {
+fn announce_start(config: &NodeConfig, ready: &ReadyNode, announce: fn(&str)) {
     if milena_container::ready::is_container() {
         let view = ready.view.clone();
         let advertised = move || view.with_config(NodeConfig::advertised_broker_listeners);
@@ -227,7 +227,7 @@ fn announce_start(config: &NodeConfig, ready: &Ready, announce: fn(&str)) {
     }
 }
 
-fn start_balancer(config: &NodeConfig, ready: &Ready) -> Option<Balancer> {
+fn start_balancer(config: &NodeConfig, ready: &ReadyNode) -> Option<Balancer> {
     let started = config.is_controller().then(|| Balancer::start(ready))?;
     started
         .inspect_err(|error| warn!("cannot start the automatic balancer: {error}"))
@@ -237,7 +237,7 @@ fn start_balancer(config: &NodeConfig, ready: &Ready) -> Option<Balancer> {
 /// The node serves without them, too.
 fn start_apps(
     config: &NodeConfig,
-    ready: &Ready,
+    ready: &ReadyNode,
 ) -> (Option<Console>, Result<Option<registry::Registry>, String>) {
     let listeners = ready.addresses.iter().zip(&ready.bound);
     let own_listeners = listeners
@@ -282,7 +282,7 @@ fn format_if_new(config: &NodeConfig) -> Result<(), String> {
     Ok(())
 }
 
-fn ready_line(config: &NodeConfig, ready: &Ready, data: &str, console: Option<&str>) -> String {
+fn ready_line(config: &NodeConfig, ready: &ReadyNode, data: &str, console: Option<&str>) -> String {
     let for_clients = config.listeners().iter().position(|l| !l.controller);
     let (tool, arguments) = match for_clients {
         Some(_) => ("kafka-topics", "--create --topic test --bootstrap-server"),

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use milena_auth::{AuthResult, Handshake, Session};
 use milena_base::Now;
-use milena_connection::{Connection, Incoming, Limits, Reply};
+use milena_connection::{Connection, IncomingRequest, Limits, Reply};
 use milena_protocol::{
     ApiKey, ApiVersionsRequest, DecodeError, Message, Request, SaslAuthenticateRequest,
     SaslHandshakeRequest,
@@ -60,7 +60,7 @@ pub fn serve(input: &[u8]) {
         };
         let sequence = incoming.sequence;
         let reply = match handle(&session, incoming, now) {
-            Ok(true) => Reply::Silent(Duration::ZERO),
+            Ok(true) => Reply::NoResponse(Duration::ZERO),
             Ok(false) => Reply::Close("it is refused, or is in".into()),
             Err(error) => Reply::Close(error.to_string()),
         };
@@ -69,7 +69,7 @@ pub fn serve(input: &[u8]) {
 }
 
 /// Whether authentication continues.
-fn handle(session: &Session, incoming: Incoming, now: Now) -> Result<bool, DecodeError> {
+fn handle(session: &Session, incoming: IncomingRequest, now: Now) -> Result<bool, DecodeError> {
     let (body, version) = (incoming.body, incoming.version);
     Ok(match incoming.api {
         _ if incoming.unsupported_version => true,

@@ -139,7 +139,7 @@ pub fn receive_responses(input: &[u8]) {
         link.received(now);
         while let Some(next) = link.poll(now) {
             match next {
-                Action::LogIn(work) => link.resume_login(work.run(), now),
+                Action::RunLoginStep(work) => link.resume_login(work.run(), now),
                 Action::Close(_) | Action::Opened(_) if end.is_none() => return,
                 Action::Close(_) => return,
                 _ => {}

@@ -190,7 +190,7 @@ impl World {
             match next {
                 Action::Connect => self.open(initiator),
                 Action::Opened(_) => {}
-                Action::LogIn(_) => unreachable!("a password is known at once"),
+                Action::RunLoginStep(_) => unreachable!("a password is known at once"),
                 Action::Close(reason) => {
                     assert!(
                         !matches!(reason, Closed::Login(_)),

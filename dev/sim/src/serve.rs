@@ -7,7 +7,7 @@ use milena_base::Instant;
 use milena_broker::mailbox::QuorumEvent;
 use milena_broker::requests::{ClientConnection, ConnectionId, Reply, ReplyTo};
 use milena_broker::settings::ListenerKind;
-use milena_connection::{Connection, Frame, Incoming, Limits, Next, Part};
+use milena_connection::{Connection, Frame, IncomingRequest, Limits, NextConnectionStep, FramePart};
 use milena_protocol::ApiKey;
 
 use crate::net::{ConnId, Host, Initiator, Packet};
@@ -175,7 +175,7 @@ impl World {
     }
 
     /// Returns false if this closed the connection or ended the node.
-    fn execute(&mut self, client: &ClientConnection, server: usize, incoming: Incoming) -> bool {
+    fn execute(&mut self, client: &ClientConnection, server: usize, incoming: IncomingRequest) -> bool {
         let sequence = incoming.sequence;
         let reply = self.on_node(server, |live, now, out| {
             let caller = live.broker.caller(client, &incoming, now);
@@ -197,14 +197,14 @@ impl World {
             let Some(frame) = end.poll_transmit() else {
                 let reason = end.close_reason().map(ToString::to_string);
                 return match end.next_step() {
-                    Next::Wait if end.is_muted() => {
+                    NextConnectionStep::Wait if end.is_muted() => {
                         let pause = end.muted_for(Instant(self.now));
                         let unmute_at = self.now + pause.as_nanos() as Time;
                         self.schedule_at(unmute_at, Event::Unmuted { conn: id });
                     }
-                    Next::Wait => {}
-                    Next::Execute => self.serve(id),
-                    Next::Close => self.close_server_end(id, &reason.unwrap_or_default()),
+                    NextConnectionStep::Wait => {}
+                    NextConnectionStep::Execute => self.serve(id),
+                    NextConnectionStep::Close => self.close_server_end(id, &reason.unwrap_or_default()),
                 };
             };
             match bytes_of(&frame) {
@@ -265,12 +265,12 @@ fn bytes_of(frame: &Frame) -> Result<Bytes, String> {
     let mut bytes = BytesMut::with_capacity(frame.wire_length());
     for part in &frame.parts {
         match part {
-            Part::Bytes(part) => bytes.extend_from_slice(part),
-            Part::Slice(slice) if slice.still_valid() => {
+            FramePart::Bytes(part) => bytes.extend_from_slice(part),
+            FramePart::Slice(slice) if slice.still_valid() => {
                 let read = slice.read().map_err(|error| error.to_string())?;
                 bytes.extend_from_slice(&read);
             }
-            Part::Slice(_) => return Err("a slice was truncated away".into()),
+            FramePart::Slice(_) => return Err("a slice was truncated away".into()),
         }
     }
     Ok(bytes.freeze())

@@ -275,7 +275,7 @@ impl World {
             Action::Deferred(work) => {
                 self.on_node(node, |_, now, out| work.execute(now, out));
             }
-            Action::LargeReply(response) => {
+            Action::OffloadedReply(response) => {
                 self.on_node(node, |_, _, out| response.send(out));
             }
             Action::Remote(task) => {

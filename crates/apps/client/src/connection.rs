@@ -13,7 +13,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use milena_base::{ErrorCode, Instant};
 use milena_connection::{
-    Action, CallError, Closed, Link, LinkOptions, LoginWork, RawResponse, SendError, Versions, call,
+    Action, CallError, Closed, Link, LinkOptions, BlockingLoginWork, RawResponse, SendError, PeerVersions, call,
 };
 use milena_protocol::{ApiKey, ApiVersionsRequest, ApiVersionsResponse, Request};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -38,9 +38,9 @@ struct State {
     link: Link<oneshot::Sender<RawResponse>>,
     has_login: bool,
     /// Blocking authentication work that has not been handed to a thread yet.
-    login_work: Option<LoginWork>,
+    login_work: Option<BlockingLoginWork>,
     /// Notified once requests can be sent.
-    opened: Option<oneshot::Sender<Arc<Versions>>>,
+    opened: Option<oneshot::Sender<Arc<PeerVersions>>>,
     /// The reason why the connection was closed.
     close_reason: Option<Error>,
     /// Whether the connection was closed because of a request timeout.
@@ -73,7 +73,7 @@ impl Shared {
                 Action::Response(waiter, Ok(response)) => drop(waiter.send(response)),
                 // The caller looks up why the connection closed.
                 Action::Response(_, Err(_)) | Action::Connect => {}
-                Action::LogIn(work) => state.login_work = Some(work),
+                Action::RunLoginStep(work) => state.login_work = Some(work),
                 Action::Opened(versions) => {
                     let opened = state.opened.take();
                     drop(opened.map(|opened| opened.send(versions)));
@@ -166,7 +166,7 @@ pub struct Connection {
     request_timeout: Duration,
     /// Wakes the writer task, which exits when the last sender is dropped.
     wake: mpsc::Sender<()>,
-    versions: Arc<Versions>,
+    versions: Arc<PeerVersions>,
 }
 
 impl Connection {
@@ -443,7 +443,7 @@ async fn read(
 }
 
 /// Continues authentication once an external server, such as a KDC, has responded. The thread is not joined on exit.
-async fn log_in(work: LoginWork, wake: mpsc::WeakSender<()>, shared: Arc<Shared>) {
+async fn log_in(work: BlockingLoginWork, wake: mpsc::WeakSender<()>, shared: Arc<Shared>) {
     let (sender, receiver) = oneshot::channel();
     let thread = std::thread::Builder::new().name("login".into());
     let started = thread.spawn(move || drop(sender.send(work.run())));

@@ -13,9 +13,9 @@ use milena_config::{
 use milena_tls::ServerTls;
 use milena_web::CurrentTls;
 
-const MODULES: &str = "org.apache.kafka.common.security";
+const LOGIN_MODULE_PACKAGE: &str = "org.apache.kafka.common.security";
 /// The console's own name among listeners, for keys such as `listener.name.console.ssl.keystore.location`.
-const CONSOLE: &str = "console";
+const CONSOLE_LISTENER_NAME: &str = "console";
 
 /// A listener of this node that is serving.
 #[derive(Clone, Debug)]
@@ -45,7 +45,7 @@ impl NodeListener {
 }
 
 /// A listener that the console can use.
-struct Route {
+struct ListenerRoute {
     node_listener: NodeListener,
     protocol: SecurityProtocol,
     /// Kafka's keys for a client, without a login or a trust store.
@@ -53,8 +53,8 @@ struct Route {
     is_inter_broker: bool,
 }
 
-impl Route {
-    fn new(config: &NodeConfig, node_listener: &NodeListener) -> Result<Route, String> {
+impl ListenerRoute {
+    fn new(config: &NodeConfig, node_listener: &NodeListener) -> Result<ListenerRoute, String> {
         let protocol = protocol(config, node_listener);
         let name = &node_listener.name;
         if protocol.has_sasl() && !has_passwords(config, name) {
@@ -68,7 +68,7 @@ impl Route {
                 "listener {name} authenticates with certificates only: the console needs a listener with SCRAM or PLAIN"
             ));
         }
-        Ok(Route {
+        Ok(ListenerRoute {
             properties: properties(node_listener, protocol),
             node_listener: node_listener.clone(),
             protocol,
@@ -90,7 +90,7 @@ impl Route {
 /// The listeners that the console uses.
 pub struct Connector {
     /// In order of preference, and never empty. Either all have users, or there is only one.
-    routes: Vec<Route>,
+    routes: Vec<ListenerRoute>,
     broker: Arc<dyn LocalBroker>,
     /// Kept only if the users are anonymous and a listener may begin to require certificates.
     config: Option<NodeConfig>,
@@ -104,8 +104,8 @@ impl Connector {
     ) -> Result<Connector, String> {
         check_login_listener(config, &*broker)?;
         let routes = candidates(config, listeners)?.into_iter();
-        let routes = routes.map(|listeners| Route::new(config, listeners));
-        let routes: Vec<Route> = routes.collect::<Result<_, _>>()?;
+        let routes = routes.map(|listeners| ListenerRoute::new(config, listeners));
+        let routes: Vec<ListenerRoute> = routes.collect::<Result<_, _>>()?;
         let has_tls = listeners
             .iter()
             .any(|listeners| protocol(config, listeners) == SecurityProtocol::Ssl);
@@ -118,7 +118,7 @@ impl Connector {
     }
 
     /// Returns the first listener that reaches every broker. Brokers come and go, so this is decided at each login.
-    fn route(&self) -> &Route {
+    fn route(&self) -> &ListenerRoute {
         let mut routes = self.routes.iter();
         let reachable = routes.find(|route| {
             route.is_inter_broker || self.broker.reaches_every_broker(&route.node_listener.name)
@@ -128,7 +128,7 @@ impl Connector {
 
     /// Returns the client settings for a route, with the listener's current trust store. The console presents no
     /// certificate, because that would give it the node's principal.
-    fn properties(&self, route: &Route) -> Result<BTreeMap<String, String>, Error> {
+    fn properties(&self, route: &ListenerRoute) -> Result<BTreeMap<String, String>, Error> {
         let mut properties = route.properties.clone();
         if matches!(
             route.protocol,
@@ -200,7 +200,7 @@ impl Connector {
             "scram.ScramLoginModule"
         };
         let line = format!(
-            "{MODULES}.{module} required username={} password={};",
+            "{LOGIN_MODULE_PACKAGE}.{module} required username={} password={};",
             quoted(user),
             quoted(password)
         );
@@ -217,7 +217,7 @@ impl Connector {
     /// The listener whose certificate an HTTPS listener uses by default.
     pub fn tls_listener(&self) -> &str {
         let mut routes = self.routes.iter();
-        let has_tls = |route: &&Route| route.protocol == SecurityProtocol::SaslSsl;
+        let has_tls = |route: &&ListenerRoute| route.protocol == SecurityProtocol::SaslSsl;
         &routes
             .find(has_tls)
             .unwrap_or(&self.routes[0])
@@ -228,11 +228,11 @@ impl Connector {
     /// The certificate presented to browsers: the console's own, or that of the listener.
     pub fn certificate(&self, config: &NodeConfig) -> Result<CurrentTls, String> {
         let has_console_key = |key: &&str| {
-            let prefixed = format!("listener.name.{CONSOLE}.{key}");
+            let prefixed = format!("listener.name.{CONSOLE_LISTENER_NAME}.{key}");
             config.originals().contains_key(&prefixed)
         };
         let listener = if TLS_STORES.iter().any(has_console_key) {
-            CONSOLE
+            CONSOLE_LISTENER_NAME
         } else {
             self.tls_listener()
         };

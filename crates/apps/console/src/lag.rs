@@ -22,11 +22,11 @@ const SEARCH_BYTES_MAX: usize = 16 << 20;
 const SEARCH_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// Pages that need no time lag check only a lag of up to this many offsets, because their reads count as throughput.
-pub const SMALL_LAG_MAX: i64 = 100;
+pub const VERIFIED_LAG_MAX: i64 = 100;
 
 /// The committed offsets of a group.
-pub type Offsets = BTreeMap<TopicPartition, i64>;
-type Position = (TopicPartition, i64);
+pub type CommittedOffsets = BTreeMap<TopicPartition, i64>;
+type PartitionOffset = (TopicPartition, i64);
 
 /// The lag in one partition, or the sum over several.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -85,35 +85,35 @@ impl Render for Lag {
 
 /// The end offsets of partitions, and what follows the offsets of some groups.
 #[derive(Debug, Default)]
-pub struct Lags {
+pub struct LagLookup {
     pub end_offsets: BTreeMap<TopicPartition, i64>,
     /// The timestamp of the next record, or `None` if there is no record up to the end.
-    next_timestamps: BTreeMap<Position, Option<i64>>,
+    next_timestamps: BTreeMap<PartitionOffset, Option<i64>>,
 }
 
 /// The search for the record after one position.
-struct Search {
+struct NextRecordSearch {
     offset: i64,
     /// False once it has reached an open transaction, which a read-committed fetch does not pass.
     is_read_committed: bool,
 }
 
-impl Lags {
+impl LagLookup {
     /// Reads the next record of the offsets that are at most `distance_max` behind. This needs READ on the topic;
     /// without it, the lag is the difference of the offsets.
     pub async fn fetch<'a>(
         client: &mut Client,
-        groups: impl IntoIterator<Item = &'a Offsets>,
+        groups: impl IntoIterator<Item = &'a CommittedOffsets>,
         distance_max: i64,
-    ) -> Lags {
+    ) -> LagLookup {
         let positions = groups.into_iter().flatten();
-        let positions: BTreeSet<Position> =
+        let positions: BTreeSet<PartitionOffset> =
             positions.map(|(p, offset)| (p.clone(), *offset)).collect();
         let mut partitions: Vec<TopicPartition> = positions.iter().map(|it| it.0.clone()).collect();
         partitions.dedup();
         let mut topics: Vec<Str> = partitions.iter().map(|it| it.0.clone()).collect();
         topics.dedup();
-        let mut lags = Lags::default();
+        let mut lags = LagLookup::default();
         if topics.is_empty()
             || client
                 .metadata("describeTopics", Some(&topics))
@@ -125,12 +125,12 @@ impl Lags {
         lags.end_offsets = queries::offsets(client, &partitions, OffsetSpec::End)
             .await
             .unwrap_or_default();
-        let distance = |(partition, offset): &Position| {
+        let distance = |(partition, offset): &PartitionOffset| {
             lags.end_offsets
                 .get(partition)
                 .map_or(0, |end| end - offset)
         };
-        let mut lagging: Vec<Position> = positions.into_iter().collect();
+        let mut lagging: Vec<PartitionOffset> = positions.into_iter().collect();
         lagging.retain(|position| (1..=distance_max).contains(&distance(position)));
         lagging.sort_by_key(distance);
         lagging.truncate(SEARCHES_MAX);
@@ -139,13 +139,13 @@ impl Lags {
         lags
     }
 
-    async fn search(&mut self, client: &mut Client, positions: Vec<Position>) {
+    async fn search(&mut self, client: &mut Client, positions: Vec<PartitionOffset>) {
         let partitions: Vec<TopicPartition> = positions.iter().map(|it| it.0.clone()).collect();
         let start_offsets = queries::offsets(client, &partitions, OffsetSpec::Beginning)
             .await
             .unwrap_or_default();
-        let start = |position: Position| {
-            let search = Search {
+        let start = |position: PartitionOffset| {
+            let search = NextRecordSearch {
                 offset: position
                     .1
                     .max(start_offsets.get(&position.0).copied().unwrap_or(0)),
@@ -153,7 +153,7 @@ impl Lags {
             };
             (position, search)
         };
-        let mut searches: BTreeMap<Position, Search> = positions.into_iter().map(start).collect();
+        let mut searches: BTreeMap<PartitionOffset, NextRecordSearch> = positions.into_iter().map(start).collect();
         let (mut bytes, mut has_progressed) = (0, true);
         while bytes < SEARCH_BYTES_MAX && std::mem::take(&mut has_progressed) {
             for is_read_committed in [true, false] {
@@ -161,7 +161,7 @@ impl Lags {
                 let matching = searches
                     .iter()
                     .filter(|it| it.1.is_read_committed == is_read_committed);
-                let chosen: Offsets = matching.map(|(position, _)| position.clone()).collect();
+                let chosen: CommittedOffsets = matching.map(|(position, _)| position.clone()).collect();
                 let offset = |(p, committed): (&TopicPartition, &i64)| {
                     (p.clone(), searches[&(p.clone(), *committed)].offset)
                 };
@@ -206,7 +206,7 @@ impl Lags {
         lag
     }
 
-    pub fn total(&self, offsets: &Offsets) -> Lag {
+    pub fn total(&self, offsets: &CommittedOffsets) -> Lag {
         let lags = offsets
             .iter()
             .map(|(partition, offset)| self.for_partition(partition, *offset));
@@ -223,8 +223,8 @@ pub async fn backlog(
     let first_ready = |(partition, backlog): (&TopicPartition, &Option<Backlog>)| {
         Some((partition.clone(), backlog.as_ref()?.ready.first_offset?))
     };
-    let offsets: Offsets = backlogs.iter().filter_map(first_ready).collect();
-    let lags = Lags::fetch(client, [&offsets], SMALL_LAG_MAX).await;
+    let offsets: CommittedOffsets = backlogs.iter().filter_map(first_ready).collect();
+    let lags = LagLookup::fetch(client, [&offsets], VERIFIED_LAG_MAX).await;
     for position in offsets {
         if let (Some(None), Some(Some(backlog))) = (
             lags.next_timestamps.get(&position),
@@ -236,7 +236,7 @@ pub async fn backlog(
     Ok(backlogs)
 }
 
-impl Search {
+impl NextRecordSearch {
     /// Returns the result once there is one: the timestamp of the next record, or `None` if the search reached `end`.
     fn advance(
         &mut self,

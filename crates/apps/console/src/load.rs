@@ -10,16 +10,16 @@ use tokio::time::Instant;
 
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// The brokers' sampling interval.
-pub const STEP_SECONDS: i32 = 10;
+pub const SAMPLE_INTERVAL_SECONDS: i32 = 10;
 const HOUR_SECONDS: i32 = 3600;
 
 /// The samples of each broker, oldest first.
 #[derive(Debug, Default)]
-pub struct Load(BTreeMap<i32, Result<Vec<LoadSample>, Error>>);
+pub struct LoadHistory(BTreeMap<i32, Result<Vec<LoadSample>, Error>>);
 
-impl Load {
+impl LoadHistory {
     /// Fetches the load of whole brokers, or of one topic on them. The client must already know the brokers.
-    pub async fn fetch(client: &mut Client, brokers: &[i32], topic: Option<&str>) -> Load {
+    pub async fn fetch(client: &mut Client, brokers: &[i32], topic: Option<&str>) -> LoadHistory {
         let request = DescribeClusterRequest {
             include_load_history: true,
             load_history_topic: Str::copy(topic.unwrap_or_default()),
@@ -35,7 +35,7 @@ impl Load {
                 )
             })
             .collect();
-        let (mut load, deadline) = (Load::default(), Instant::now() + TIMEOUT);
+        let (mut load, deadline) = (LoadHistory::default(), Instant::now() + TIMEOUT);
         for (id, pending) in sent {
             let samples = async {
                 let response = pending?
@@ -66,12 +66,12 @@ impl Load {
             let values = self.0.values().flatten().filter_map(|samples| {
                 let older = samples.partition_point(|sample| sample.seconds_ago >= ago);
                 let sample = samples[..older].last()?;
-                (sample.seconds_ago < ago + 2 * STEP_SECONDS).then(|| value(sample))
+                (sample.seconds_ago < ago + 2 * SAMPLE_INTERVAL_SECONDS).then(|| value(sample))
             });
             Some((ago, values.filter(|value| *value >= 0).reduce(combine)?))
         };
         (0..HOUR_SECONDS)
-            .step_by(STEP_SECONDS as usize)
+            .step_by(SAMPLE_INTERVAL_SECONDS as usize)
             .filter_map(point)
             .collect()
     }
@@ -112,7 +112,7 @@ mod tests {
             };
             Ok(all.iter().map(sample).collect())
         };
-        let load = Load(BTreeMap::from([
+        let load = LoadHistory(BTreeMap::from([
             (1, samples(&[(21, 1), (11, 2), (1, 3)])),
             (2, samples(&[(20, 10), (9, 20)])),
             (3, samples(&[])),

@@ -98,7 +98,7 @@ pub enum PageResponse {
     /// A title and a streamed body. Streaming stops when the browser closes the page.
     Streamed(String, StreamBody),
     /// Anything else, such as a file.
-    Other(Response),
+    Raw(Response),
 }
 
 impl PageResponse {

@@ -17,7 +17,7 @@ use crate::page_error::PageError;
 /// The timeout for one broker, after which the page shows the others.
 const BROKER_TIMEOUT: Duration = Duration::from_secs(4);
 /// Rates are omitted for more partitions than this.
-const PARTITIONS_MAX: usize = 5000;
+const RATE_PARTITIONS_MAX: usize = 5000;
 /// The timeout for rates, which can be slow if a broker's disk is busy.
 const RATES_TIMEOUT: Duration = Duration::from_millis(500);
 const METADATA_ATTEMPTS: usize = 4;
@@ -49,13 +49,13 @@ async fn send_to_all<R: Request>(
 }
 
 /// The log directories of each broker, or the error.
-pub type Directories = BTreeMap<i32, Result<Vec<DescribeLogDirsResult>, Error>>;
+pub type LogDirsByBroker = BTreeMap<i32, Result<Vec<DescribeLogDirsResult>, Error>>;
 
 /// The replicas of one topic, or of all topics.
 pub async fn directories(
     client: &mut Client,
     topic: Option<&MetadataResponseTopic>,
-) -> Directories {
+) -> LogDirsByBroker {
     let describable = |topic: &MetadataResponseTopic| DescribableLogDirTopic {
         topic: topic.name.clone().unwrap_or_default(),
         partitions: topic
@@ -80,7 +80,7 @@ pub async fn directories(
 }
 
 /// A sentence about the brokers that did not describe their log directories, if there are any.
-pub fn unreported_notice(directories: &Directories) -> Option<String> {
+pub fn unreported_notice(directories: &LogDirsByBroker) -> Option<String> {
     let error = directories.values().find_map(|dirs| dirs.as_ref().err())?;
     let failed = directories.iter().filter(|(_, dirs)| dirs.is_err());
     let brokers: Vec<String> = failed.map(|(broker, _)| broker.to_string()).collect();
@@ -94,7 +94,7 @@ pub fn unreported_notice(directories: &Directories) -> Option<String> {
 /// The sum of the local sizes. It is unknown if the size of any partition is.
 pub fn topic_bytes(
     topic: &MetadataResponseTopic,
-    sizes: &BTreeMap<(&str, i32), Size>,
+    sizes: &BTreeMap<(&str, i32), PartitionSize>,
 ) -> Option<i64> {
     let name = topic.name.as_deref().unwrap_or_default();
     let partitions = topic.partitions.iter();
@@ -105,7 +105,7 @@ pub fn topic_bytes(
 
 /// A partition's bytes.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Size {
+pub struct PartitionSize {
     /// On the disk of its largest replica.
     pub local: i64,
     /// In remote storage, if the partition is tiered and its leader reports it.
@@ -113,8 +113,8 @@ pub struct Size {
 }
 
 /// The size of each partition that a broker reported, by topic and index.
-pub fn sizes(directories: &Directories) -> BTreeMap<(&str, i32), Size> {
-    let mut sizes: BTreeMap<_, Size> = BTreeMap::new();
+pub fn sizes(directories: &LogDirsByBroker) -> BTreeMap<(&str, i32), PartitionSize> {
+    let mut sizes: BTreeMap<_, PartitionSize> = BTreeMap::new();
     let dirs = directories.values().flatten().flatten();
     for topic in dirs.flat_map(|dir| &dir.topics) {
         for partition in &topic.partitions {
@@ -135,7 +135,7 @@ pub async fn rates(
     client: &mut Client,
     partitions: Vec<TopicPartition>,
 ) -> BTreeMap<TopicPartition, f64> {
-    if partitions.len() > PARTITIONS_MAX {
+    if partitions.len() > RATE_PARTITIONS_MAX {
         return BTreeMap::new();
     }
     let found = timeout(RATES_TIMEOUT, look_up_rates(client, &partitions)).await;
@@ -146,18 +146,18 @@ async fn look_up_rates(
     client: &mut Client,
     partitions: &[TopicPartition],
 ) -> BTreeMap<TopicPartition, f64> {
-    const SECONDS: i64 = 60;
+    const RATE_WINDOW_SECONDS: i64 = 60;
     let end_offsets = offsets(client, partitions, OffsetSpec::End)
         .await
         .unwrap_or_default();
-    let minute_ago = OffsetSpec::At(now_millis() - SECONDS * 1000);
+    let minute_ago = OffsetSpec::AtTimestamp(now_millis() - RATE_WINDOW_SECONDS * 1000);
     let before = offsets(client, partitions, minute_ago).await;
     let before = before.unwrap_or_default();
     let rate = |(partition, end): (&TopicPartition, &i64)| {
         // There is no offset if all records are older.
         let start = before.get(partition).filter(|offset| **offset >= 0);
         let records = start.map_or(0, |start| end - start);
-        (partition.clone(), records as f64 / SECONDS as f64)
+        (partition.clone(), records as f64 / RATE_WINDOW_SECONDS as f64)
     };
     end_offsets
         .iter()
@@ -172,7 +172,7 @@ pub enum OffsetSpec {
     Beginning,
     End,
     /// The first record at or after this time; −1 if there is none.
-    At(i64),
+    AtTimestamp(i64),
 }
 
 /// The offsets of partitions that have a leader.
@@ -184,7 +184,7 @@ pub async fn offsets(
     let time = match time {
         OffsetSpec::Beginning => -2,
         OffsetSpec::End => -1,
-        OffsetSpec::At(millis) => millis.max(0),
+        OffsetSpec::AtTimestamp(millis) => millis.max(0),
     };
     let with_leader = partitions
         .iter()

@@ -32,15 +32,15 @@ impl SchemaSource {
 }
 
 /// The registry's REST API, for one page.
-pub struct Api {
+pub struct RegistryApi {
     user: Rc<LocalUser>,
     url: String,
     /// The name of the user, if there is a login.
     login: Option<String>,
 }
 
-impl Api {
-    pub fn required(session: &Session) -> Result<Api, PageError> {
+impl RegistryApi {
+    pub fn required(session: &Session) -> Result<RegistryApi, PageError> {
         let reason = "This node has no schema registry. Set schema.registry.listener, or start it with --schema-registry.";
         let source = session
             .schemas
@@ -49,7 +49,7 @@ impl Api {
         let user = source
             .local
             .user(session.config.clone(), session.authorization.clone());
-        Ok(Api {
+        Ok(RegistryApi {
             user: Rc::new(user),
             url: source.url.clone(),
             login: session.user.clone(),
@@ -107,7 +107,7 @@ pub fn resolver(session: &Session) -> Option<Resolver> {
 }
 
 fn required(session: &Session) -> Result<Resolver, PageError> {
-    Api::required(session).map(Api::into_resolver)
+    RegistryApi::required(session).map(RegistryApi::into_resolver)
 }
 
 /// The value of `--schema-registry`; empty if this node has no registry.

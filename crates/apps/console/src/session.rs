@@ -14,9 +14,9 @@ use milena_web::Secret;
 use crate::random;
 use crate::schemas::SchemaSource;
 
-/// A session expires after this idle time, and at the latest after `AGE_MAX`.
-const IDLE_MAX: Duration = Duration::from_secs(60 * 60);
-const AGE_MAX: Duration = Duration::from_secs(12 * 60 * 60);
+/// A session expires after this idle time, and at the latest after `SESSION_AGE_MAX`.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(60 * 60);
+const SESSION_AGE_MAX: Duration = Duration::from_secs(12 * 60 * 60);
 /// Beyond this limit, the least recently used session is evicted.
 const SESSIONS_MAX: usize = 200;
 /// The limit for notices that have not been shown yet.
@@ -171,7 +171,7 @@ impl Sessions {
     fn current(&self) -> MutexGuard<'_, Vec<OpenSession>> {
         let mut open = lock(&self.open);
         open.retain(|open| {
-            open.last_used_at.elapsed() < IDLE_MAX && open.created_at.elapsed() < AGE_MAX
+            open.last_used_at.elapsed() < IDLE_TIMEOUT && open.created_at.elapsed() < SESSION_AGE_MAX
         });
         open
     }

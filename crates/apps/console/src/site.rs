@@ -21,9 +21,9 @@ const ERROR_TITLE: &str = "Request failed";
 /// Percent-encoding can triple a record of one megabyte.
 const FORM_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// The limit for forms before a login.
-pub const LOGIN_BYTES_MAX: usize = 16 * 1024;
+pub const LOGIN_FORM_BYTES_MAX: usize = 16 * 1024;
 /// Allows only the console's own resources, and forbids framing.
-const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; connect-src 'self'; \
+const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; connect-src 'self'; \
                       form-action 'self'; base-uri 'none'; frame-ancestors 'none'";
 
 pub struct Site {
@@ -215,7 +215,7 @@ impl Site {
                 )
             }
             Ok(PageResponse::Redirect(location)) => Response::see_other(&location),
-            Ok(PageResponse::Other(response)) => with_security_headers(response),
+            Ok(PageResponse::Raw(response)) => with_security_headers(response),
             Err(error) => {
                 let title = page.name.unwrap_or(ERROR_TITLE);
                 html(error.status, layout(title).wrap(&error_banner(&error)))
@@ -285,7 +285,7 @@ fn streamed(layout: &Markup, marker: &str, stream: StreamBody) -> Response {
 
 fn with_security_headers(response: Response) -> Response {
     response
-        .with("content-security-policy", POLICY)
+        .with("content-security-policy", CONTENT_SECURITY_POLICY)
         .with("referrer-policy", "same-origin")
         .with("x-frame-options", "DENY")
         .with("cross-origin-opener-policy", "same-origin")

@@ -12,13 +12,13 @@ use crate::timers::Timers;
 
 /// The [`ShardContext`] and the [`Write`] of a shard.
 pub type ShardContextOf<'a, S> = ShardContext<'a, <S as Shard>::Timer, <S as Shard>::Task>;
-pub type WriteOf<S> = Write<<S as Shard>::Record, <S as Shard>::FollowUp>;
+pub type WriteOf<S> = Write<<S as Shard>::Record, <S as Shard>::PostWriteAction>;
 
 /// A result with its ticket number.
 pub(crate) type PendingResponse = (u64, Box<dyn Any + Send>);
 
 /// A shard's output.
-pub(crate) enum Output<K> {
+pub(crate) enum ShardOutput<K> {
     /// A result, and the error if its records could not be committed.
     Response(PendingResponse, Result<(), ErrorCode>),
     Task(K),
@@ -35,7 +35,7 @@ pub struct ShardContext<'a, T, K> {
     /// The state at the high watermark, if it differs from the current one.
     pub(crate) committed: Option<&'a dyn Any>,
     pub(crate) timers: &'a mut Timers<T>,
-    pub(crate) outputs: &'a mut Vec<Output<K>>,
+    pub(crate) outputs: &'a mut Vec<ShardOutput<K>>,
 }
 
 impl<T: Ord + Clone, K> ShardContext<'_, T, K> {
@@ -53,12 +53,12 @@ impl<T: Ord + Clone, K> ShardContext<'_, T, K> {
     /// Responds immediately.
     pub fn reply<A: Send + 'static>(&mut self, reply_handle: ReplyHandle<A>, response: A) {
         let pending: PendingResponse = (reply_handle.number, Box::new(response));
-        self.outputs.push(Output::Response(pending, Ok(())));
+        self.outputs.push(ShardOutput::Response(pending, Ok(())));
     }
 
     /// Gives the owner a task ([`crate::Effect::Task`]).
     pub fn submit_task(&mut self, task: K) {
-        self.outputs.push(Output::Task(task));
+        self.outputs.push(ShardOutput::Task(task));
     }
 
     /// Sets or moves a timer.
@@ -77,7 +77,7 @@ impl<T: Ord + Clone, K> ShardContext<'_, T, K> {
     }
 }
 
-/// The records that a decision appends, and what happens afterwards. `R` is a record, `A` is [`Shard::FollowUp`].
+/// The records that a decision appends, and what happens afterwards. `R` is a record, `A` is [`Shard::PostWriteAction`].
 #[derive(Debug)]
 pub struct Write<R, A> {
     pub(crate) records: Vec<R>,

@@ -5,21 +5,21 @@ use std::collections::{BTreeMap, VecDeque};
 
 use milena_base::{Epoch, ErrorCode, Instant, Now, Prng};
 
-use crate::context::Output;
+use crate::context::ShardOutput;
 use crate::event::{Effect, Event, LargeResponse};
-use crate::handoff::{Content, Handoff};
-use crate::operation::{Outcome, Response, ShardOperation, final_result};
+use crate::handoff::{HandoffMessage, Handoff};
+use crate::operation::{OperationOutcome, Response, ShardOperation, final_result};
 use crate::partitioning::{Owner, owner_of, partition_for};
 use crate::runtime::Runtime;
 use crate::shard::{Marker, Shard};
 
-type Convert = Box<dyn FnOnce(Outcome) -> Box<dyn Response> + Send>;
-type Compose = Box<dyn FnOnce(Vec<Outcome>) -> Box<dyn Response> + Send>;
+type ConvertResult = Box<dyn FnOnce(OperationOutcome) -> Box<dyn Response> + Send>;
+type ComposeResults = Box<dyn FnOnce(Vec<OperationOutcome>) -> Box<dyn Response> + Send>;
 
 /// The destination of a shard's result.
 enum ResponseRoute<To> {
-    /// The result becomes the response, after conversion by `Convert`.
-    Single(To, Convert),
+    /// The result becomes the response, after conversion by `ConvertResult`.
+    Single(To, ConvertResult),
     /// The result is one part of a combined response, identified by the response's number and the part's index.
     Part(u64, usize),
     Marker(To),
@@ -28,11 +28,11 @@ enum ResponseRoute<To> {
 }
 
 /// A response that combines the results of several shards, in request order.
-struct Gather<To> {
+struct MultiShardResponse<To> {
     to: To,
-    parts: Vec<Option<Outcome>>,
+    parts: Vec<Option<OperationOutcome>>,
     missing: usize,
-    compose: Compose,
+    compose: ComposeResults,
     /// Whether the owner composes it ([`Effect::LargeResponse`]).
     is_large: bool,
 }
@@ -47,9 +47,9 @@ pub struct Dispatcher<S: Shard, To> {
     partitions: i32,
     last_reply_id: u64,
     pending: BTreeMap<u64, ResponseRoute<To>>,
-    gathers: BTreeMap<u64, Gather<To>>,
+    gathers: BTreeMap<u64, MultiShardResponse<To>>,
     /// A reusable buffer. It is empty between calls.
-    outputs: Vec<Output<S::Task>>,
+    outputs: Vec<ShardOutput<S::Task>>,
     effects: VecDeque<Effect<S::Task, To>>,
 }
 
@@ -58,7 +58,7 @@ impl<S: Shard, To> Dispatcher<S, To> {
     pub fn new(shared: S::Shared, partitions: i32, prng: Prng) -> Dispatcher<S, To> {
         Dispatcher {
             runtime: Runtime::new(shared, prng),
-            owner: Owner::SOLE,
+            owner: Owner::SINGLE_OWNER,
             handoffs: VecDeque::new(),
             partitions: partitions.max(1),
             last_reply_id: 0,
@@ -183,13 +183,13 @@ impl<S: Shard, To> Dispatcher<S, To> {
         if operations.is_empty() {
             return self.respond(to, compose(Vec::new()));
         }
-        let compose = |parts: Vec<Outcome>| {
+        let compose = |parts: Vec<OperationOutcome>| {
             let parts = parts.into_iter().map(|part| *final_result::<S, Q>(part));
             Box::new(compose(parts.collect())) as Box<dyn Response>
         };
         self.last_reply_id += 1;
         let gather_id = self.last_reply_id;
-        let gather = Gather {
+        let gather = MultiShardResponse {
             to,
             parts: operations.iter().map(|_| None).collect(),
             missing: operations.len(),
@@ -246,7 +246,7 @@ impl<S: Shard, To> Dispatcher<S, To> {
         }
         let to = owner_of(shard, self.owner.count);
         if to != self.owner.index {
-            let content = Content::Operation {
+            let content = HandoffMessage::Operation {
                 from: self.owner.index,
                 shard,
                 partitions: self.partitions,
@@ -263,7 +263,7 @@ impl<S: Shard, To> Dispatcher<S, To> {
                 }),
             Err(error) => {
                 let rejection = (reply_id, Box::new(operation.reject(error)) as _);
-                outputs.push(Output::Response(rejection, Ok(())));
+                outputs.push(ShardOutput::Response(rejection, Ok(())));
             }
         }
         self.deliver();
@@ -276,7 +276,7 @@ impl<S: Shard, To> Dispatcher<S, To> {
         self.handoffs.pop_front()
     }
 
-    fn hand_off(&mut self, to: usize, reply_id: u64, content: Content<S>) {
+    fn hand_off(&mut self, to: usize, reply_id: u64, content: HandoffMessage<S>) {
         self.handoffs.push_back(Handoff {
             to,
             reply_id,
@@ -287,7 +287,7 @@ impl<S: Shard, To> Dispatcher<S, To> {
     /// Handles a message from another front.
     pub fn handle_handoff(&mut self, handoff: Handoff<S>, now: Now) {
         match handoff.content {
-            Content::Operation {
+            HandoffMessage::Operation {
                 from,
                 shard,
                 partitions,
@@ -311,7 +311,7 @@ impl<S: Shard, To> Dispatcher<S, To> {
                             operation.submit(slot, reply_id, context)
                         }),
                     Err(error) => {
-                        outputs.push(Output::Response(
+                        outputs.push(ShardOutput::Response(
                             (reply_id, operation.reject_boxed(error)),
                             Ok(()),
                         ));
@@ -319,7 +319,7 @@ impl<S: Shard, To> Dispatcher<S, To> {
                 }
                 self.deliver();
             }
-            Content::Result(outcome) => {
+            HandoffMessage::Result(outcome) => {
                 let effect = self.complete(handoff.reply_id, outcome);
                 self.effects.extend(effect);
             }
@@ -344,12 +344,12 @@ impl<S: Shard, To> Dispatcher<S, To> {
         let mut outputs = std::mem::take(&mut self.outputs);
         for output in outputs.drain(..) {
             let effect = match output {
-                Output::Response((reply_id, response), result) => {
+                ShardOutput::Response((reply_id, response), result) => {
                     self.complete(reply_id, (response, result))
                 }
-                Output::Task(task) => Some(Effect::Task(task)),
-                Output::Load(shard, epoch) => Some(Effect::Load { shard, epoch }),
-                Output::Append(shard, epoch, batch) => Some(Effect::Append {
+                ShardOutput::Task(task) => Some(Effect::Task(task)),
+                ShardOutput::Load(shard, epoch) => Some(Effect::Load { shard, epoch }),
+                ShardOutput::Append(shard, epoch, batch) => Some(Effect::Append {
                     shard,
                     epoch,
                     batch,
@@ -360,7 +360,7 @@ impl<S: Shard, To> Dispatcher<S, To> {
         self.outputs = outputs;
     }
 
-    fn complete(&mut self, reply_id: u64, outcome: Outcome) -> Option<Effect<S::Task, To>> {
+    fn complete(&mut self, reply_id: u64, outcome: OperationOutcome) -> Option<Effect<S::Task, To>> {
         let (to, response) = match self.pending.remove(&reply_id)? {
             ResponseRoute::Single(to, convert) => (to, convert(outcome)),
             ResponseRoute::Part(gather_id, index) => {
@@ -380,7 +380,7 @@ impl<S: Shard, To> Dispatcher<S, To> {
                 (to, compose(parts))
             }
             ResponseRoute::Dispatcher(to, reply_id) => {
-                self.hand_off(to, reply_id, Content::Result(outcome));
+                self.hand_off(to, reply_id, HandoffMessage::Result(outcome));
                 return None;
             }
             ResponseRoute::Marker(to) => {

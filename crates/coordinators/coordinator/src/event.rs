@@ -81,7 +81,7 @@ impl LargeResponse {
 
 impl fmt::Debug for LargeResponse {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("LargeAnswer")
+        f.write_str("LargeResponse")
     }
 }
 

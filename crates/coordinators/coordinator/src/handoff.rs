@@ -7,7 +7,7 @@ use std::fmt;
 use milena_base::ErrorCode;
 
 use crate::event::Batch;
-use crate::operation::{Outcome, ShardOperation};
+use crate::operation::{OperationOutcome, ShardOperation};
 use crate::shard::Shard;
 use crate::slot::{RuntimeContext, Slot};
 
@@ -17,10 +17,10 @@ pub struct Handoff<S: Shard> {
     pub to: usize,
     /// The ticket of the question at the front that received the request.
     pub(crate) reply_id: u64,
-    pub(crate) content: Content<S>,
+    pub(crate) content: HandoffMessage<S>,
 }
 
-pub(crate) enum Content<S: Shard> {
+pub(crate) enum HandoffMessage<S: Shard> {
     Operation {
         /// The index of the front that receives the result.
         from: usize,
@@ -29,17 +29,17 @@ pub(crate) enum Content<S: Shard> {
         partitions: i32,
         operation: Box<dyn AnyOperation<S>>,
     },
-    Result(Outcome),
+    Result(OperationOutcome),
 }
 
 impl<S: Shard> fmt::Debug for Handoff<S> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (to, reply_id) = (self.to, self.reply_id);
         match &self.content {
-            Content::Operation { shard, .. } => {
+            HandoffMessage::Operation { shard, .. } => {
                 write!(f, "question {reply_id} for partition {shard}")
             }
-            Content::Result(_) => write!(f, "result {reply_id} for front {to}"),
+            HandoffMessage::Result(_) => write!(f, "result {reply_id} for front {to}"),
         }
     }
 }

@@ -158,11 +158,11 @@ impl<M: Message + Send> Response for M {
 }
 
 /// A shard's type-erased result, and the error if its records could not be committed.
-pub(crate) type Outcome = (Box<dyn Any + Send>, Result<(), ErrorCode>);
+pub(crate) type OperationOutcome = (Box<dyn Any + Send>, Result<(), ErrorCode>);
 
 /// The final result of an operation, after its records were committed or have failed.
 pub(crate) fn final_result<S: Shard, Q: ShardOperation<S>>(
-    (response, result): Outcome,
+    (response, result): OperationOutcome,
 ) -> Box<Q::Output> {
     let response = response.downcast::<Q::Output>();
     let response = response.expect("a ticket is answered with its own type");

@@ -9,7 +9,7 @@ pub struct Owner {
 
 impl Owner {
     /// The owner of all partitions.
-    pub const SOLE: Owner = Owner { index: 0, count: 1 };
+    pub const SINGLE_OWNER: Owner = Owner { index: 0, count: 1 };
 }
 
 /// The index of a partition's owner. Each run of `count` partitions is spread over all owners, starting at a different

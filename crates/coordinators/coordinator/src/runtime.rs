@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use milena_base::{Epoch, ErrorCode, Instant, Now, Offset, Prng};
 
-use crate::context::Output;
+use crate::context::ShardOutput;
 use crate::event::{Batch, Event, LoadedRecord, LogEnd};
 use crate::shard::Shard;
 use crate::slot::{RuntimeContext, Slot};
@@ -29,7 +29,7 @@ impl Default for Options {
 }
 
 /// The state of a partition that this node leads.
-enum Stage<S: Shard> {
+enum LoadState<S: Shard> {
     Loading(Slot<S>),
     Active(Slot<S>),
     Failed,
@@ -37,7 +37,7 @@ enum Stage<S: Shard> {
 
 struct LeaderPartition<S: Shard> {
     epoch: Epoch,
-    stage: Stage<S>,
+    stage: LoadState<S>,
     /// Its deadline in [`Runtime::deadlines`]; [`Instant::NEVER`] if it has none there.
     deadline: Instant,
 }
@@ -68,7 +68,7 @@ impl<S: Shard> Runtime<S> {
     }
 
     /// Handles an event and appends the resulting actions to `outputs`.
-    pub(crate) fn step(&mut self, event: Event, now: Now, outputs: &mut Vec<Output<S::Task>>) {
+    pub(crate) fn step(&mut self, event: Event, now: Now, outputs: &mut Vec<ShardOutput<S::Task>>) {
         match event {
             Event::Elected { shard, epoch } => self.on_elected(shard, epoch, outputs),
             Event::Resigned { shard, epoch } => self.on_resigned(shard, epoch, now, outputs),
@@ -111,9 +111,9 @@ impl<S: Shard> Runtime<S> {
     /// Checks that a shard can serve requests. Errors: `NOT_COORDINATOR`, `COORDINATOR_LOAD_IN_PROGRESS`.
     pub fn availability(&self, shard: i32) -> Result<(), ErrorCode> {
         match self.shards.get(&shard).map(|partition| &partition.stage) {
-            Some(Stage::Active(_)) => Ok(()),
-            Some(Stage::Loading(_)) => Err(ErrorCode::CoordinatorLoadInProgress),
-            Some(Stage::Failed) | None => Err(ErrorCode::NotCoordinator),
+            Some(LoadState::Active(_)) => Ok(()),
+            Some(LoadState::Loading(_)) => Err(ErrorCode::CoordinatorLoadInProgress),
+            Some(LoadState::Failed) | None => Err(ErrorCode::NotCoordinator),
         }
     }
 
@@ -130,7 +130,7 @@ impl<S: Shard> Runtime<S> {
     /// Partitions whose shards are loaded, in ascending order.
     pub fn active(&self) -> impl Iterator<Item = i32> + '_ {
         let active = |(&shard, partition): (&i32, &LeaderPartition<S>)| {
-            matches!(partition.stage, Stage::Active(_)).then_some(shard)
+            matches!(partition.stage, LoadState::Active(_)).then_some(shard)
         };
         self.shards.iter().filter_map(active)
     }
@@ -138,33 +138,33 @@ impl<S: Shard> Runtime<S> {
     /// A loaded shard and its committed state, for metrics and tests.
     pub fn peek(&self, shard: i32) -> Option<(&S, S::Snapshot)> {
         match &self.shards.get(&shard)?.stage {
-            Stage::Active(slot) => Some((slot.shard(), slot.committed())),
-            Stage::Loading(_) | Stage::Failed => None,
+            LoadState::Active(slot) => Some((slot.shard(), slot.committed())),
+            LoadState::Loading(_) | LoadState::Failed => None,
         }
     }
 
     /// The offset below which a loaded shard treats its records as committed.
     pub fn committed_offset(&self, shard: i32) -> Option<Offset> {
         match &self.shards.get(&shard)?.stage {
-            Stage::Active(slot) => Some(slot.committed_offset()),
-            Stage::Loading(_) | Stage::Failed => None,
+            LoadState::Active(slot) => Some(slot.committed_offset()),
+            LoadState::Loading(_) | LoadState::Failed => None,
         }
     }
 
     /// Keep a shard that is loaded or loading. If there had been another leader in between, [`Event::Resigned`] would
     /// have dropped it. A failed load is repeated in the same epoch too, because the log may not have been open yet.
-    fn on_elected(&mut self, shard: i32, epoch: Epoch, outputs: &mut Vec<Output<S::Task>>) {
+    fn on_elected(&mut self, shard: i32, epoch: Epoch, outputs: &mut Vec<ShardOutput<S::Task>>) {
         if let Some(partition) = self.shards.get_mut(&shard) {
-            let has_failed = matches!(partition.stage, Stage::Failed);
+            let has_failed = matches!(partition.stage, LoadState::Failed);
             if epoch < partition.epoch || (epoch == partition.epoch && !has_failed) {
                 return;
             }
-            if let Stage::Active(_) = partition.stage {
+            if let LoadState::Active(_) = partition.stage {
                 partition.epoch = epoch;
                 return;
             }
         }
-        let stage = Stage::Loading(Slot::new(S::new(shard, &self.shared)));
+        let stage = LoadState::Loading(Slot::new(S::new(shard, &self.shared)));
         let deadline = Instant::NEVER;
         let partition = LeaderPartition {
             epoch,
@@ -172,7 +172,7 @@ impl<S: Shard> Runtime<S> {
             deadline,
         };
         self.shards.insert(shard, partition);
-        outputs.push(Output::Load(shard, epoch));
+        outputs.push(ShardOutput::Load(shard, epoch));
     }
 
     fn on_resigned(
@@ -180,7 +180,7 @@ impl<S: Shard> Runtime<S> {
         shard: i32,
         epoch: Option<Epoch>,
         now: Now,
-        outputs: &mut Vec<Output<S::Task>>,
+        outputs: &mut Vec<ShardOutput<S::Task>>,
     ) {
         let stale =
             |partition: &LeaderPartition<S>| epoch.is_some_and(|epoch| epoch <= partition.epoch);
@@ -191,7 +191,7 @@ impl<S: Shard> Runtime<S> {
             return;
         };
         self.deadlines.remove(&(partition.deadline, shard));
-        if let Stage::Active(slot) | Stage::Loading(slot) = partition.stage {
+        if let LoadState::Active(slot) | LoadState::Loading(slot) = partition.stage {
             slot.unload(&mut RuntimeContext {
                 now,
                 prng: &mut self.prng,
@@ -212,12 +212,12 @@ impl<S: Shard> Runtime<S> {
         let Some(partition) = self.shards.get_mut(&shard).filter(|l| l.epoch == epoch) else {
             return;
         };
-        let Stage::Loading(slot) = &mut partition.stage else {
+        let LoadState::Loading(slot) = &mut partition.stage else {
             return;
         };
         if let Err(reason) = slot.load(records, high_watermark) {
             tracing::error!(shard, "failed to load a coordinator partition: {reason}");
-            partition.stage = Stage::Failed;
+            partition.stage = LoadState::Failed;
         }
     }
 
@@ -227,19 +227,19 @@ impl<S: Shard> Runtime<S> {
         epoch: Epoch,
         result: Result<LogEnd, String>,
         now: Now,
-        outputs: &mut Vec<Output<S::Task>>,
+        outputs: &mut Vec<ShardOutput<S::Task>>,
     ) {
         let Some(partition) = self.shards.get_mut(&shard).filter(|l| l.epoch == epoch) else {
             return;
         };
-        let stage = std::mem::replace(&mut partition.stage, Stage::Failed);
-        let Stage::Loading(slot) = stage else {
+        let stage = std::mem::replace(&mut partition.stage, LoadState::Failed);
+        let LoadState::Loading(slot) = stage else {
             partition.stage = stage;
             return;
         };
         match result {
             Ok(end) => {
-                partition.stage = Stage::Active(slot);
+                partition.stage = LoadState::Active(slot);
                 self.with_slot(shard, now, outputs, |slot, context| {
                     slot.finish_load(end, context)
                 });
@@ -255,13 +255,13 @@ impl<S: Shard> Runtime<S> {
         &mut self,
         shard: i32,
         now: Now,
-        outputs: &mut Vec<Output<S::Task>>,
+        outputs: &mut Vec<ShardOutput<S::Task>>,
         work: impl FnOnce(&mut Slot<S>, &mut RuntimeContext<'_, S::Task>) -> Option<Batch>,
     ) {
         let Some(partition) = self.shards.get_mut(&shard) else {
             return;
         };
-        let Stage::Active(slot) = &mut partition.stage else {
+        let LoadState::Active(slot) = &mut partition.stage else {
             return;
         };
         let batch = work(
@@ -282,6 +282,6 @@ impl<S: Shard> Runtime<S> {
             }
             partition.deadline = deadline;
         }
-        outputs.extend(batch.map(|batch| Output::Append(shard, partition.epoch, batch)));
+        outputs.extend(batch.map(|batch| ShardOutput::Append(shard, partition.epoch, batch)));
     }
 }

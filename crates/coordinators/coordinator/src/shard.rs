@@ -42,7 +42,7 @@ pub trait Shard: Sized + 'static {
     /// The name of a timer. If a timer is scheduled again, its deadline moves.
     type Timer: Ord + Clone + Debug + Send;
     /// The follow-up action after a write is committed or has failed.
-    type FollowUp: Debug + Send;
+    type PostWriteAction: Debug + Send;
     /// A task for the owner; [`std::convert::Infallible`] if there are none.
     type Task: Debug + Send;
     /// The replicated state at one offset. It is cheap to create and clone.
@@ -64,7 +64,7 @@ pub trait Shard: Sized + 'static {
     /// shard is unloaded.
     fn on_write_complete(
         &mut self,
-        follow_up: Self::FollowUp,
+        follow_up: Self::PostWriteAction,
         result: Result<(), ErrorCode>,
         context: &mut ShardContextOf<'_, Self>,
     ) -> Option<WriteOf<Self>>;

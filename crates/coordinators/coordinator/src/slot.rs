@@ -20,7 +20,7 @@ use std::collections::VecDeque;
 
 use milena_base::{Epoch, ErrorCode, Instant, Now, Offset, Prng, reached};
 
-use crate::context::{Output, PendingResponse, ShardContext, ShardContextOf, WriteOf};
+use crate::context::{ShardOutput, PendingResponse, ShardContext, ShardContextOf, WriteOf};
 use crate::event::{Batch, LoadedRecord, LogEnd, Payload};
 use crate::operation::{QueuedOperation, ShardOperation, ReplyHandle};
 use crate::runtime::Options;
@@ -31,7 +31,7 @@ use crate::timers::Timers;
 const RECORD_OVERHEAD_BYTES_MAX: usize = 32;
 
 /// Work that is queued while an append is in progress.
-enum Work<S: Shard> {
+enum QueuedWork<S: Shard> {
     /// An operation and its ticket.
     Operation(u64, Box<dyn QueuedOperation<S>>),
     Write(WriteOf<S>),
@@ -48,14 +48,14 @@ enum BatchKind {
 }
 
 /// The write that is being appended.
-struct Appending<S: Shard> {
+struct InFlightAppend<S: Shard> {
     /// The records of the batch that is being appended.
     in_flight: Vec<S::Record>,
     /// The next batches of the same write.
     next_batches: VecDeque<(Vec<S::Record>, Vec<KeyValue>)>,
     kind: BatchKind,
     response: Option<PendingResponse>,
-    follow_up: Option<S::FollowUp>,
+    follow_up: Option<S::PostWriteAction>,
 }
 
 /// A response that waits until the high watermark reaches `end`. The queue is sorted by `end`, and thus by `deadline`.
@@ -63,7 +63,7 @@ struct Parked<S: Shard> {
     end: Offset,
     deadline: Instant,
     response: Option<PendingResponse>,
-    follow_up: Option<S::FollowUp>,
+    follow_up: Option<S::PostWriteAction>,
 }
 
 /// A shard with its queues. Invariants: `high_watermark` and `written` never decrease. `snapshots` are in ascending order, above
@@ -77,11 +77,11 @@ pub(crate) struct Slot<S: Shard> {
     snapshots: VecDeque<(Offset, S::Snapshot)>,
     written: Offset,
     high_watermark: Offset,
-    appending: Option<Appending<S>>,
+    appending: Option<InFlightAppend<S>>,
     parked: VecDeque<Parked<S>>,
     /// The follow-ups of finished writes. They run before `queue`, since they belong to earlier requests.
-    follow_ups: VecDeque<(S::FollowUp, Result<(), ErrorCode>)>,
-    queue: VecDeque<Work<S>>,
+    follow_ups: VecDeque<(S::PostWriteAction, Result<(), ErrorCode>)>,
+    queue: VecDeque<QueuedWork<S>>,
 }
 
 /// The context that the runtime passes to every call.
@@ -90,7 +90,7 @@ pub(crate) struct RuntimeContext<'a, K> {
     pub prng: &'a mut Prng,
     pub epoch: Epoch,
     pub options: Options,
-    pub outputs: &'a mut Vec<Output<K>>,
+    pub outputs: &'a mut Vec<ShardOutput<K>>,
 }
 
 type RuntimeContextOf<'a, S> = RuntimeContext<'a, <S as Shard>::Task>;
@@ -203,7 +203,7 @@ impl<S: Shard> Slot<S> {
     ) -> Option<Batch> {
         if self.appending.is_some() || !self.follow_ups.is_empty() || !self.queue.is_empty() {
             self.queue
-                .push_back(Work::Operation(reply_id, Box::new(operation)));
+                .push_back(QueuedWork::Operation(reply_id, Box::new(operation)));
             return self.drive(context);
         }
         let write = self.with_context(context, |shard, shard_context| {
@@ -220,7 +220,7 @@ impl<S: Shard> Slot<S> {
         reply_id: u64,
         context: &mut RuntimeContextOf<'_, S>,
     ) -> Option<Batch> {
-        self.queue.push_back(Work::EndTransaction(marker, reply_id));
+        self.queue.push_back(QueuedWork::EndTransaction(marker, reply_id));
         self.drive(context)
     }
 
@@ -281,16 +281,16 @@ impl<S: Shard> Slot<S> {
         let error = ErrorCode::NotCoordinator;
         let parked = self.parked.drain(..).filter_map(|p| p.response);
         let pending = self.appending.take().and_then(|a| a.response);
-        let failed = |pending| Output::Response(pending, Err(error));
+        let failed = |pending| ShardOutput::Response(pending, Err(error));
         context.outputs.extend(parked.chain(pending).map(failed));
         for work in self.queue.drain(..) {
             match work {
-                Work::Operation(reply_id, operation) => {
+                QueuedWork::Operation(reply_id, operation) => {
                     let rejection = (reply_id, operation.reject_boxed(error));
-                    context.outputs.push(Output::Response(rejection, Ok(())));
+                    context.outputs.push(ShardOutput::Response(rejection, Ok(())));
                 }
-                Work::Write(write) => context.outputs.extend(write.response.map(failed)),
-                Work::EndTransaction(_, reply_id) => {
+                QueuedWork::Write(write) => context.outputs.extend(write.response.map(failed)),
+                QueuedWork::EndTransaction(_, reply_id) => {
                     context.outputs.push(failed(marker_response(reply_id)))
                 }
             }
@@ -325,12 +325,12 @@ impl<S: Shard> Slot<S> {
                 }
             }
             let write = match self.queue.pop_front() {
-                Some(Work::Operation(reply_id, operation)) => self
+                Some(QueuedWork::Operation(reply_id, operation)) => self
                     .with_context(context, |shard, shard_context| {
                         operation.decide_boxed(shard, reply_id, shard_context)
                     }),
-                Some(Work::Write(write)) => Some(write),
-                Some(Work::EndTransaction(marker, reply_id)) => {
+                Some(QueuedWork::Write(write)) => Some(write),
+                Some(QueuedWork::EndTransaction(marker, reply_id)) => {
                     return Some(self.begin_marker(marker, reply_id));
                 }
                 None => {
@@ -364,7 +364,7 @@ impl<S: Shard> Slot<S> {
     }
 
     fn begin_marker(&mut self, marker: Marker, reply_id: u64) -> Batch {
-        self.appending = Some(Appending {
+        self.appending = Some(InFlightAppend {
             in_flight: Vec::new(),
             next_batches: VecDeque::new(),
             kind: BatchKind::Marker(marker),
@@ -381,7 +381,7 @@ impl<S: Shard> Slot<S> {
     ) -> Option<Batch> {
         let write = write?;
         if self.appending.is_some() {
-            self.queue.push_front(Work::Write(write));
+            self.queue.push_front(QueuedWork::Write(write));
             return None;
         }
         if write.records.is_empty() {
@@ -403,7 +403,7 @@ impl<S: Shard> Slot<S> {
             }
         };
         let (in_flight, bytes) = next_batches.pop_front()?;
-        self.appending = Some(Appending {
+        self.appending = Some(InFlightAppend {
             in_flight,
             next_batches,
             kind: match write.producer {
@@ -460,7 +460,7 @@ impl<S: Shard> Slot<S> {
     fn park(
         &mut self,
         response: Option<PendingResponse>,
-        follow_up: Option<S::FollowUp>,
+        follow_up: Option<S::PostWriteAction>,
         context: &mut RuntimeContextOf<'_, S>,
     ) {
         if response.is_none() && follow_up.is_none() {
@@ -501,11 +501,11 @@ impl<S: Shard> Slot<S> {
     fn complete(
         &mut self,
         response: Option<PendingResponse>,
-        follow_up: Option<S::FollowUp>,
+        follow_up: Option<S::PostWriteAction>,
         result: Result<(), ErrorCode>,
         context: &mut RuntimeContextOf<'_, S>,
     ) {
-        let output = response.map(|pending| Output::Response(pending, result));
+        let output = response.map(|pending| ShardOutput::Response(pending, result));
         context.outputs.extend(output);
         self.follow_ups
             .extend(follow_up.map(|follow_up| (follow_up, result)));

@@ -12,18 +12,18 @@ use milena_base::Instant;
 #[derive(Debug)]
 pub(crate) struct Timers<K> {
     by_name: BTreeMap<K, Timer>,
-    queue: BTreeMap<Position, K>,
+    queue: BTreeMap<QueueKey, K>,
     sequence: u64,
 }
 
 /// A deadline, and a number that grows with each timer that is set.
-type Position = (Instant, u64);
+type QueueKey = (Instant, u64);
 
 #[derive(Clone, Copy, Debug)]
 struct Timer {
-    due: Position,
+    due: QueueKey,
     /// Its position in the queue.
-    queued: Position,
+    queued: QueueKey,
 }
 
 impl<K: Ord + Clone> Timers<K> {

@@ -35,7 +35,7 @@ pub enum StateOperation {
     },
     Delete,
     /// Reads the group's start offset and lag.
-    ReadProgress,
+    ReadOffsetAndLag,
 }
 
 /// Identifies a timer by its group id and, for member timers, the member id.
@@ -54,7 +54,7 @@ pub enum Timer {
     /// The deadline for a classic member of a consumer group to send SyncGroup.
     ClassicSync(Str, Str),
     /// The next check for expired offsets.
-    Expire,
+    ExpireOffsets,
 }
 
 /// Whether the assignment interval has passed since the last target. `last` is in milliseconds since 1970; 0 allows the

@@ -23,13 +23,13 @@ use stats_alloc::{INSTRUMENTED_SYSTEM, Region, StatsAlloc};
 static GLOBAL: &StatsAlloc<System> = &INSTRUMENTED_SYSTEM;
 
 /// One allocation for the response.
-const HEARTBEAT_MAX: usize = 1;
+const HEARTBEAT_ALLOCATIONS_MAX: usize = 1;
 /// The keys, records, bytes and results of three offsets, plus the batch.
-const COMMIT_MAX: usize = 33;
+const COMMIT_ALLOCATIONS_MAX: usize = 33;
 
-struct OneTopic;
+struct SingleTopicMetadata;
 
-impl Topics for OneTopic {
+impl Topics for SingleTopicMetadata {
     fn name(&self, _: Uuid) -> Option<Str> {
         Some("t".into())
     }
@@ -78,7 +78,7 @@ impl World {
         };
         let shared = GroupShared {
             config: Arc::new(config),
-            topics: Arc::new(OneTopic),
+            topics: Arc::new(SingleTopicMetadata),
         };
         let mut world = World {
             coordinator: GroupCoordinator::new(shared, 1, Prng::new(1)),
@@ -226,6 +226,6 @@ fn heartbeats_and_offset_commits_allocate_little() {
     let heartbeat = allocations(&mut world, 4, heartbeat);
     let commit = allocations(&mut world, 7, commit);
     println!("a heartbeat allocates {heartbeat} times, a commit of three offsets {commit} times");
-    assert!(heartbeat <= HEARTBEAT_MAX, "{heartbeat}");
-    assert!(commit <= COMMIT_MAX, "{commit}");
+    assert!(heartbeat <= HEARTBEAT_ALLOCATIONS_MAX, "{heartbeat}");
+    assert!(commit <= COMMIT_ALLOCATIONS_MAX, "{commit}");
 }

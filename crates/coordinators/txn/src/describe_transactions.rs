@@ -16,7 +16,7 @@ impl Request<TxnShard> for DescribeTransactionsRequest {
         _: RequestContext,
         now: Now,
     ) {
-        let describe = |id: Str| (dispatcher.shard_of(&id), Describe(id.detached()));
+        let describe = |id: Str| (dispatcher.shard_of(&id), DescribeTransaction(id.detached()));
         let operations = self.transactional_ids.into_iter().map(describe).collect();
         let compose = |transaction_states| DescribeTransactionsResponse {
             transaction_states,
@@ -26,9 +26,9 @@ impl Request<TxnShard> for DescribeTransactionsRequest {
     }
 }
 
-struct Describe(Str);
+struct DescribeTransaction(Str);
 
-impl ShardOperation<TxnShard> for Describe {
+impl ShardOperation<TxnShard> for DescribeTransaction {
     type Output = Described;
 
     fn decide(

@@ -4,7 +4,7 @@ use milena_base::{ErrorCode, reached};
 use milena_coordinator::{Producer, ReplyHandle};
 use milena_protocol::Str;
 
-use crate::shard::{FollowUp, TxnShard};
+use crate::shard::{PostWriteAction, TxnShard};
 use crate::transaction::Transaction;
 use crate::{EPOCH_BUMP_MIN_VERSION, ShardContext, Write};
 
@@ -50,7 +50,7 @@ impl TxnShard {
                 let response = Err(ErrorCode::ConcurrentTransactions);
                 let write =
                     Write::new(vec![self.record(id.clone(), next)]).respond(reply_handle, response);
-                Some(write.follow_up(FollowUp::Prepared(vec![id])))
+                Some(write.follow_up(PostWriteAction::Prepared(vec![id])))
             }
             Err(error) => {
                 context.reply(reply_handle, Err(error));
@@ -78,7 +78,7 @@ impl TxnShard {
         (!ids.is_empty()).then(|| {
             Write::new(records)
                 .non_atomic()
-                .follow_up(FollowUp::Prepared(ids))
+                .follow_up(PostWriteAction::Prepared(ids))
         })
     }
 
@@ -86,6 +86,6 @@ impl TxnShard {
     pub(crate) fn complete(&self, id: Str, now_ms: i64) -> Option<Write> {
         let next = self.transactions.get(&id)?.completed(now_ms);
         let write = Write::new(vec![self.record(id.clone(), next)]);
-        Some(write.follow_up(FollowUp::Completed(id)))
+        Some(write.follow_up(PostWriteAction::Completed(id)))
     }
 }

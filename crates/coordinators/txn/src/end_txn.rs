@@ -5,7 +5,7 @@ use milena_coordinator::{Dispatcher, Producer, Request, RequestContext, ShardOpe
 use milena_protocol::{EndTxnRequest, EndTxnResponse, ErrorResponse, Str};
 
 use crate::init_producer_id::producer_of;
-use crate::shard::{FollowUp, TxnShard};
+use crate::shard::{PostWriteAction, TxnShard};
 use crate::state::State;
 use crate::transaction::Transaction;
 use crate::{
@@ -13,7 +13,7 @@ use crate::{
 };
 
 /// The first version that supports KIP-890 epoch bumps.
-const BUMP_REQUEST_MIN_VERSION: i16 = 5;
+const EPOCH_BUMP_REQUEST_MIN_VERSION: i16 = 5;
 
 impl Request<TxnShard> for EndTxnRequest {
     fn dispatch<To>(
@@ -34,7 +34,7 @@ impl Request<TxnShard> for EndTxnRequest {
                 epoch: self.producer_epoch,
             },
             committed: self.committed,
-            client_version: if version >= BUMP_REQUEST_MIN_VERSION && !planted(Plant::Kafka17754) {
+            client_version: if version >= EPOCH_BUMP_REQUEST_MIN_VERSION && !planted(Plant::Kafka17754) {
                 EPOCH_BUMP_MIN_VERSION
             } else {
                 0
@@ -86,7 +86,7 @@ impl ShardOperation<TxnShard> for EndTxn {
             Ok((producer, Some(next))) => {
                 let record = shard.record(self.id.clone(), next);
                 let write = Write::new(vec![record]).respond(reply_handle, Ok(producer));
-                Some(write.follow_up(FollowUp::Prepared(vec![self.id])))
+                Some(write.follow_up(PostWriteAction::Prepared(vec![self.id])))
             }
             Err(error) => {
                 context.reply(reply_handle, Err(error));

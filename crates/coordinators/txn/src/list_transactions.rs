@@ -26,7 +26,7 @@ impl Request<TxnShard> for ListTransactionsRequest {
             Ok(parsed) => parsed,
             Err(error) => return dispatcher.respond(to, self.error_response(error)),
         };
-        let list = List(Arc::new(filter));
+        let list = ListShardTransactions(Arc::new(filter));
         let operations = dispatcher
             .runtime()
             .leader_partitions()
@@ -58,9 +58,9 @@ fn build_response(
 }
 
 #[derive(Clone)]
-struct List(Arc<Filter>);
+struct ListShardTransactions(Arc<Filter>);
 
-impl ShardOperation<TxnShard> for List {
+impl ShardOperation<TxnShard> for ListShardTransactions {
     type Output = Result<Vec<Listed>, ErrorCode>;
 
     fn decide(

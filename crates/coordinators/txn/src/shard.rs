@@ -41,14 +41,14 @@ pub enum Timer {
     /// Checks for transactions that have timed out.
     AbortTimedOut,
     /// Checks for transactional ids that have expired.
-    Expire,
+    ExpireIds,
     /// Checks whether a prepared transaction is committed by now, after its write had timed out.
-    Prepared(Str),
+    RecheckPrepared(Str),
 }
 
 /// The follow-up action after a write is committed or has failed.
 #[derive(Debug)]
-pub enum FollowUp {
+pub enum PostWriteAction {
     /// Write the markers of these prepared transactions.
     Prepared(Vec<Str>),
     /// The transaction has ended. If that could not be written, its markers are written again.
@@ -56,7 +56,7 @@ pub enum FollowUp {
 }
 
 /// The delay before rechecking a prepared transaction whose write timed out.
-const RECHECK_DELAY: Duration = Duration::from_secs(1);
+const PREPARED_RECHECK_DELAY: Duration = Duration::from_secs(1);
 
 /// The state shared by all shards.
 #[derive(Clone)]
@@ -157,8 +157,8 @@ impl TxnShard {
     fn schedule(&self, timer: Timer, context: &mut ShardContext<'_>) {
         let interval = match timer {
             Timer::AbortTimedOut => Duration::from_millis(self.shared.config.abort_interval_ms),
-            Timer::Expire => Duration::from_millis(self.shared.config.expire_interval_ms),
-            Timer::Prepared(_) => RECHECK_DELAY,
+            Timer::ExpireIds => Duration::from_millis(self.shared.config.expire_interval_ms),
+            Timer::RecheckPrepared(_) => PREPARED_RECHECK_DELAY,
         };
         context.schedule(timer, context.now.mono + interval);
     }
@@ -173,7 +173,7 @@ impl Shard for TxnShard {
     type Shared = TxnShared;
     type Record = TxnRecord;
     type Timer = Timer;
-    type FollowUp = FollowUp;
+    type PostWriteAction = PostWriteAction;
     type Task = Markers;
     type Snapshot = Transactions;
 
@@ -198,15 +198,15 @@ impl Shard for TxnShard {
                 self.schedule(Timer::AbortTimedOut, context);
                 self.abort_timed_out(context.now.wall.0)
             }
-            Timer::Expire => {
-                self.schedule(Timer::Expire, context);
+            Timer::ExpireIds => {
+                self.schedule(Timer::ExpireIds, context);
                 self.expire(context.now.wall.0)
             }
-            Timer::Prepared(id) => {
+            Timer::RecheckPrepared(id) => {
                 if self.is_committed(&id, context) {
                     self.request_markers(vec![id], context);
                 } else {
-                    self.schedule(Timer::Prepared(id), context);
+                    self.schedule(Timer::RecheckPrepared(id), context);
                 }
                 None
             }
@@ -215,27 +215,27 @@ impl Shard for TxnShard {
 
     fn on_write_complete(
         &mut self,
-        follow_up: FollowUp,
+        follow_up: PostWriteAction,
         result: Result<(), ErrorCode>,
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         let ids = match (follow_up, result) {
-            (FollowUp::Prepared(ids), Ok(())) => {
+            (PostWriteAction::Prepared(ids), Ok(())) => {
                 self.request_markers(ids, context);
                 return None;
             }
-            (FollowUp::Completed(_), Ok(())) => return None,
-            (FollowUp::Completed(id), Err(ErrorCode::RequestTimedOut))
+            (PostWriteAction::Completed(_), Ok(())) => return None,
+            (PostWriteAction::Completed(id), Err(ErrorCode::RequestTimedOut))
                 if planted(Plant::Kafka10080) =>
             {
                 return self.complete(id, context.now.wall.0);
             }
             // The records may still be committed later.
-            (FollowUp::Prepared(ids), Err(_)) => {
+            (PostWriteAction::Prepared(ids), Err(_)) => {
                 reached("the decision about a transaction is not committed in time");
                 ids
             }
-            (FollowUp::Completed(id), Err(_)) => {
+            (PostWriteAction::Completed(id), Err(_)) => {
                 reached("the completion of a transaction is not committed in time");
                 vec![id]
             }
@@ -245,7 +245,7 @@ impl Shard for TxnShard {
                 continue;
             };
             if transaction.state.is_prepared() {
-                self.schedule(Timer::Prepared(id), context);
+                self.schedule(Timer::RecheckPrepared(id), context);
             } else if transaction.state == State::Ongoing && planted(Plant::Kafka9666) {
                 transaction.producer_epoch += 1;
             }
@@ -268,7 +268,7 @@ impl Shard for TxnShard {
 
     fn on_loaded(&mut self, context: &mut ShardContext<'_>) -> Option<Write> {
         self.schedule(Timer::AbortTimedOut, context);
-        self.schedule(Timer::Expire, context);
+        self.schedule(Timer::ExpireIds, context);
         let prepared = self
             .transactions
             .iter()
@@ -278,7 +278,7 @@ impl Shard for TxnShard {
             reached("a coordinator finds a transaction that was decided before it was elected");
         }
         // There are no records to write: this waits until the loaded ones are committed.
-        (!ids.is_empty()).then(|| Write::new(Vec::new()).follow_up(FollowUp::Prepared(ids)))
+        (!ids.is_empty()).then(|| Write::new(Vec::new()).follow_up(PostWriteAction::Prepared(ids)))
     }
 
     fn on_unloaded(&mut self, _: &mut ShardContext<'_>) {}

@@ -13,7 +13,7 @@ pub(crate) const NO_EPOCH: i16 = -1;
 pub(crate) const NO_TIMEOUT_MS: i32 = i32::MAX;
 pub(crate) const NO_PRODUCER_ID: i64 = -1;
 /// There was no transaction yet with this epoch.
-const NO_TIME: i64 = -1;
+const NO_TIMESTAMP: i64 = -1;
 /// The last epoch that a producer gets. One more is reserved to fence it.
 const CLIENT_EPOCH_MAX: i16 = i16::MAX - 1;
 
@@ -57,7 +57,7 @@ impl Transaction {
             timeout_ms,
             state: State::Empty,
             partitions: BTreeSet::new(),
-            start_ms: NO_TIME,
+            start_ms: NO_TIMESTAMP,
             updated_ms: now_ms,
             client_version: 0,
         }
@@ -111,7 +111,7 @@ impl Transaction {
             last_producer_epoch: last,
             timeout_ms,
             partitions: BTreeSet::new(),
-            start_ms: NO_TIME,
+            start_ms: NO_TIMESTAMP,
             ..self.with_state(State::Empty, now_ms)
         })
     }
@@ -134,7 +134,7 @@ impl Transaction {
             },
             timeout_ms,
             partitions: BTreeSet::new(),
-            start_ms: NO_TIME,
+            start_ms: NO_TIMESTAMP,
             ..self.with_state(State::Empty, now_ms)
         }
     }

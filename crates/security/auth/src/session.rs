@@ -199,7 +199,7 @@ impl Session {
         match &state.stage {
             Stage::Authenticated => ExpectedFrame::Request,
             Stage::InProgress { .. } | Stage::Processing if state.raw => {
-                ExpectedFrame::Token { bytes_max }
+                ExpectedFrame::RawSaslToken { bytes_max }
             }
             _ => ExpectedFrame::Login { bytes_max },
         }

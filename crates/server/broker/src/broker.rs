@@ -5,14 +5,14 @@ use std::sync::Arc;
 
 use milena_base::{Now, Prng};
 use milena_config::NodeConfig;
-use milena_connection::Incoming;
+use milena_connection::IncomingRequest;
 
 use crate::events::caller::{Caller, ClientConnection};
 use crate::events::reply::ConnectionId;
-use crate::monitoring::lag::Samples;
+use crate::monitoring::lag::LagSamples;
 use crate::partitions::Partitions;
 use crate::partitions::dirs::Dirs;
-use crate::remote_reads::Remote;
+use crate::remote_reads::RemoteTier;
 use crate::remote_reads::reads::RemoteReads;
 use crate::shares::Shares;
 use crate::stripes::{StripedArc, Stripes};
@@ -28,19 +28,19 @@ pub struct Broker {
     pub view: Arc<View>,
     pub partitions: Arc<Partitions>,
     pub waiting: Arc<Waiting>,
-    pub remote: Arc<Remote>,
+    pub remote: Arc<RemoteTier>,
     pub(crate) remote_reads: Arc<RemoteReads>,
     /// The same, striped by connection, because every fetch holds a reference to it.
     pub(crate) striped_remote_reads: Arc<Stripes<StripedArc<RemoteReads>>>,
     pub shares: Arc<Shares>,
-    pub samples: Arc<Samples>,
+    pub samples: Arc<LagSamples>,
     pub telemetry: Arc<Telemetry>,
 }
 
 impl Broker {
     pub fn new(settings: Settings, config: NodeConfig, dirs: Dirs, mut prng: Prng) -> Broker {
         let telemetry = Telemetry::new(&config, prng.fork());
-        let remote = Arc::new(Remote::new(settings.remote_storage.clone()));
+        let remote = Arc::new(RemoteTier::new(settings.remote_storage.clone()));
         let view = Arc::new(View::new(settings, config));
         let partitions = Arc::new(Partitions::new(view.clone(), dirs));
         let waiting = Arc::new(Waiting::new(partitions.clone(), prng));
@@ -65,7 +65,7 @@ impl Broker {
     }
 
     /// The client that sent a request over a connection.
-    pub fn caller(&self, client: &ClientConnection, incoming: &Incoming, now: Now) -> Caller {
+    pub fn caller(&self, client: &ClientConnection, incoming: &IncomingRequest, now: Now) -> Caller {
         let mut caller = Caller::new(client, incoming, now);
         caller.authorizer = self.view.authorizer(client.connection);
         caller

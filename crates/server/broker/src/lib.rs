@@ -65,7 +65,7 @@ pub mod mailbox {
 /// Requests to other nodes and to the active controller. The caller of this crate owns the connections.
 pub mod peers {
     pub use crate::events::controller_call::{
-        Client, ControllerCall, ControllerCallback, QuorumRequest, RequiredAcls,
+        RequestingClient, ControllerCall, ControllerCallback, QuorumRequest, RequiredAcls,
     };
     pub use crate::events::peers::{
         CallError, PeerAddress, PeerCall, PeerChannel, PeerRequest, PeerResponse, RawResponse,
@@ -80,7 +80,7 @@ pub mod requests {
     pub use crate::events::caller::{
         Authorizer, Caller, ClientConnection, ClientRequest, Operation, Resource, ResponseFilters,
     };
-    pub use crate::events::coordinators::{Deferred, LargeReply};
+    pub use crate::events::coordinators::{Deferred, OffloadedReply};
     pub use crate::events::reply::{ConnectionId, EnvelopeHeader, Reply, ReplyTo};
     pub use crate::shares::Shares;
     pub use crate::stripes::{StripedArc, Stripes};
@@ -108,6 +108,6 @@ pub mod storage {
     pub use crate::partitions::hosted::Hosted;
     pub use crate::partitions::io_health::{IoHealth, IoWatchdog};
     pub use crate::partitions::workers::Workers;
-    pub use crate::remote_reads::Remote;
-    pub use crate::remote_uploads::backup::{BACKUP_INTERVAL, start_backups};
+    pub use crate::remote_reads::RemoteTier;
+    pub use crate::remote_uploads::backup::{BACKUP_INTERVAL_KEY, start_backups};
 }

@@ -6,27 +6,27 @@ use std::sync::Arc;
 
 use milena_base::TopicIdPartition;
 
-pub(crate) const STRIPES: usize = 32;
+pub(crate) const STRIPE_COUNT: usize = 32;
 
 /// Processors fetch cache lines in pairs.
 #[repr(align(128))]
 #[derive(Debug, Default)]
-struct Padded<T>(T);
+struct CachePadded<T>(T);
 
 /// A fixed number of values, of which a key selects one.
 #[derive(Debug)]
-pub struct Stripes<T>(Box<[Padded<T>]>);
+pub struct Stripes<T>(Box<[CachePadded<T>]>);
 
 impl<T: Default> Default for Stripes<T> {
     fn default() -> Stripes<T> {
-        Stripes((0..STRIPES).map(|_| Padded::default()).collect())
+        Stripes((0..STRIPE_COUNT).map(|_| CachePadded::default()).collect())
     }
 }
 
 impl<T> Stripes<T> {
     /// The stripe of a key. Consecutive keys have different stripes.
     pub fn get(&self, key: u64) -> &T {
-        &self.0[key as usize % STRIPES].0
+        &self.0[key as usize % STRIPE_COUNT].0
     }
 
     pub fn iter(&self) -> impl Iterator<Item = &T> {
@@ -37,17 +37,17 @@ impl<T> Stripes<T> {
 /// A reference to a value of the whole node, with a reference count of its own. Cloning it leaves the value's count,
 /// which all threads share, untouched.
 #[derive(Debug)]
-pub struct StripedArc<T: ?Sized>(Arc<Padded<Arc<T>>>);
+pub struct StripedArc<T: ?Sized>(Arc<CachePadded<Arc<T>>>);
 
 impl<T: ?Sized> StripedArc<T> {
     pub fn new(value: Arc<T>) -> StripedArc<T> {
-        StripedArc(Arc::new(Padded(value)))
+        StripedArc(Arc::new(CachePadded(value)))
     }
 
     /// One reference to the value for each stripe.
     pub(crate) fn stripes(value: Arc<T>) -> Stripes<StripedArc<T>> {
-        let stripe = |_| Padded(StripedArc::new(Arc::clone(&value)));
-        Stripes((0..STRIPES).map(stripe).collect())
+        let stripe = |_| CachePadded(StripedArc::new(Arc::clone(&value)));
+        Stripes((0..STRIPE_COUNT).map(stripe).collect())
     }
 }
 
@@ -61,7 +61,7 @@ impl<T: ?Sized> Deref for StripedArc<T> {
     type Target = Arc<T>;
 
     fn deref(&self) -> &Arc<T> {
-        let Padded(value) = &*self.0;
+        let CachePadded(value) = &*self.0;
         value
     }
 }
@@ -81,7 +81,7 @@ mod tests {
         let stripes = StripedArc::stripes(Arc::clone(&value));
         let clone = stripes.get(1).clone();
         assert_eq!(**clone, 7);
-        assert_eq!(Arc::strong_count(&value), 1 + STRIPES);
+        assert_eq!(Arc::strong_count(&value), 1 + STRIPE_COUNT);
         let count = |key: u64| Arc::strong_count(&stripes.get(key).0);
         assert_eq!([count(0), count(1), count(2)], [1, 2, 1]);
         drop((stripes, clone));

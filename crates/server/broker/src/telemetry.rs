@@ -16,20 +16,20 @@ use crate::events::caller::Caller;
 /// The node's client telemetry state.
 pub struct Telemetry {
     pub clients: ClientMetrics,
-    subscribed: Mutex<Subscribed>,
+    subscribed: Mutex<SubscriptionConfigs>,
     /// Log lines about clients whose series were refused.
     pub(crate) rejection_log: LogLimit<()>,
 }
 
 /// The configs from which the current subscriptions were built.
 #[derive(Default)]
-struct Subscribed {
+struct SubscriptionConfigs {
     configs: Configs,
-    resources: Resources,
+    resources: ConfigsBySubscription,
 }
 
 /// The keys and values of each subscription.
-type Resources = BTreeMap<String, BTreeMap<String, String>>;
+type ConfigsBySubscription = BTreeMap<String, BTreeMap<String, String>>;
 
 impl Telemetry {
     pub(crate) fn new(config: &NodeConfig, prng: Prng) -> Telemetry {
@@ -63,7 +63,7 @@ impl Telemetry {
     }
 }
 
-fn resources(image: &Image) -> Resources {
+fn resources(image: &Image) -> ConfigsBySubscription {
     let all = image.configs.iter();
     let subscriptions = all.filter(|(resource, _)| resource.kind == ConfigResource::CLIENT_METRICS);
     let entries = subscriptions.map(|(resource, values)| {

@@ -17,5 +17,5 @@ pub mod zookeeper;
 pub use os::clock::Clock;
 pub use os::host::name as host_name;
 pub use os::limits::seed;
-pub use server::{LocalView, Ready, ServerError, run, run_with};
+pub use server::{LocalView, ReadyNode, ServerError, run, run_with};
 pub use tls::error::{ListenerTlsError, TlsConfigError};

@@ -7,7 +7,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use milena_base::{Instant, reached};
 use milena_protocol::{ApiKey, Message, Reader, RequestHeader, Str};
 
-use crate::{Frame, Input, ProtocolError};
+use crate::{Frame, InputBuffer, ProtocolError};
 
 /// Limits of one connection.
 #[derive(Clone, Copy, Debug)]
@@ -32,7 +32,7 @@ impl Default for Limits {
 
 /// A request with its parsed header. The body is a slice of the read buffer.
 #[derive(Clone, Debug)]
-pub struct Incoming {
+pub struct IncomingRequest {
     /// The request's sequence number on its connection. Responses are sent in this order.
     pub sequence: u64,
     pub api: ApiKey,
@@ -53,7 +53,7 @@ pub enum ExpectedFrame {
     /// A request from an unauthenticated client, limited by `sasl.server.max.receive.size`.
     Login { bytes_max: usize },
     /// A raw SASL token, as sent after SaslHandshake v0. It is treated as SaslAuthenticate v0.
-    Token { bytes_max: usize },
+    RawSaslToken { bytes_max: usize },
 }
 
 /// The reply to a request.
@@ -63,16 +63,16 @@ pub enum Reply {
     /// The response is deferred.
     Parked,
     /// The response is deferred, and the connection's next request waits for it.
-    Held,
+    ParkedBlocking,
     /// There is no response (Produce with acks=0). The client is throttled for this time.
-    Silent(Duration),
+    NoResponse(Duration),
     /// The connection is closed after the responses to earlier requests. The reason is logged.
     Close(String),
 }
 
 /// The next step for a connection after all completed responses were sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Next {
+pub enum NextConnectionStep {
     /// Another request has arrived and can be executed now.
     Execute,
     /// The connection must be closed: no more requests are executed, and all responses were sent.
@@ -81,7 +81,7 @@ pub enum Next {
     Wait,
 }
 
-enum Slot {
+enum ResponseSlot {
     /// `is_pipelined`: later requests can be executed while this one waits (Produce, Fetch).
     Waiting { is_pipelined: bool },
     /// `None`: nothing is sent (acks=0).
@@ -91,7 +91,7 @@ enum Slot {
 /// The state of a connection. Its owner appends received bytes to [`Connection::input`], takes requests, and completes
 /// them in any order. It then sends the frames from [`Connection::poll_transmit`] and calls [`Connection::next_step`].
 pub struct Connection {
-    pub input: Input,
+    pub input: InputBuffer,
     /// Whether the client has half-closed the connection.
     input_ended: bool,
     /// Why no further request is executed.
@@ -99,15 +99,15 @@ pub struct Connection {
     limits: Limits,
     expected: ExpectedFrame,
     first_sequence: u64,
-    slots: VecDeque<Slot>,
+    slots: VecDeque<ResponseSlot>,
     output_bytes: usize,
     blocked: usize,
-    mute: Option<Mute>,
+    mute: Option<MuteState>,
 }
 
 /// The state of a throttled client, whose requests are not read (KIP-219).
 #[derive(Clone, Copy, Default)]
-struct Mute {
+struct MuteState {
     until: Instant,
     /// A throttle time that starts at the next call that supplies the clock.
     throttle_time: Duration,
@@ -116,7 +116,7 @@ struct Mute {
 impl Connection {
     pub fn new(limits: Limits) -> Connection {
         Connection {
-            input: Input::new(limits.frame_bytes_max),
+            input: InputBuffer::new(limits.frame_bytes_max),
             input_ended: false,
             close_reason: None,
             limits,
@@ -135,7 +135,7 @@ impl Connection {
             self.expected = expected;
             self.input.set_frame_bytes_max(match expected {
                 ExpectedFrame::Request => self.limits.frame_bytes_max,
-                ExpectedFrame::Login { bytes_max } | ExpectedFrame::Token { bytes_max } => {
+                ExpectedFrame::Login { bytes_max } | ExpectedFrame::RawSaslToken { bytes_max } => {
                     bytes_max.min(self.limits.frame_bytes_max)
                 }
             });
@@ -168,7 +168,7 @@ impl Connection {
         let until = mute.until.max(now + mute.throttle_time);
         if until > now {
             let throttle_time = Duration::ZERO;
-            self.mute = Some(Mute {
+            self.mute = Some(MuteState {
                 until,
                 throttle_time,
             });
@@ -196,13 +196,13 @@ impl Connection {
     }
 
     /// What to do after the last frame of [`Connection::poll_transmit`].
-    pub fn next_step(&self) -> Next {
+    pub fn next_step(&self) -> NextConnectionStep {
         let has_frame = self.input.has_frame();
         let accepts_more = self.close_reason.is_none() && (!self.input_ended || has_frame);
         match self.slots.is_empty() && !accepts_more {
-            true => Next::Close,
-            false if self.accepts_requests() && has_frame => Next::Execute,
-            false => Next::Wait,
+            true => NextConnectionStep::Close,
+            false if self.accepts_requests() && has_frame => NextConnectionStep::Execute,
+            false => NextConnectionStep::Wait,
         }
     }
 
@@ -215,14 +215,14 @@ impl Connection {
     ///
     /// `supports` returns whether this listener supports an API version. If the bytes are not a valid request, the
     /// connection is closed after the responses to earlier requests ([`Connection::close_reason`]).
-    pub fn next_request(&mut self, supports: impl Fn(ApiKey, i16) -> bool) -> Option<Incoming> {
+    pub fn next_request(&mut self, supports: impl Fn(ApiKey, i16) -> bool) -> Option<IncomingRequest> {
         if !self.accepts_requests() {
             return None;
         }
         let sequence = self.first_sequence + self.slots.len() as u64;
         let next = self.input.next_frame();
         let parse = |frame| match self.expected {
-            ExpectedFrame::Token { .. } => Ok(token(frame, sequence)),
+            ExpectedFrame::RawSaslToken { .. } => Ok(token(frame, sequence)),
             _ => parse(frame, sequence, supports),
         };
         match next.and_then(|frame| frame.map(parse).transpose()) {
@@ -230,7 +230,7 @@ impl Connection {
                 let is_pipelined =
                     matches!(incoming.as_ref()?.api, ApiKey::Produce | ApiKey::Fetch);
                 self.blocked += usize::from(!is_pipelined);
-                self.slots.push_back(Slot::Waiting { is_pipelined });
+                self.slots.push_back(ResponseSlot::Waiting { is_pipelined });
                 incoming
             }
             Err(reason) => {
@@ -247,12 +247,12 @@ impl Connection {
     pub fn set_reply(&mut self, sequence: u64, reply: Reply) {
         match reply {
             Reply::Now(frame) => self.complete(sequence, Some(frame)),
-            Reply::Silent(throttle_time) => {
+            Reply::NoResponse(throttle_time) => {
                 self.mute(throttle_time);
                 self.complete(sequence, None);
             }
             Reply::Parked => {}
-            Reply::Held => self.hold(sequence),
+            Reply::ParkedBlocking => self.hold(sequence),
             Reply::Close(reason) => {
                 if sequence > self.first_sequence {
                     reached("a connection is to end behind answers that are due");
@@ -269,7 +269,7 @@ impl Connection {
             .checked_sub(self.first_sequence)
             .map(|index| index as usize);
         let slot = index.and_then(|index| self.slots.get_mut(index));
-        if let Some(Slot::Waiting { is_pipelined }) = slot {
+        if let Some(ResponseSlot::Waiting { is_pipelined }) = slot {
             self.blocked += usize::from(std::mem::replace(is_pipelined, false));
         }
     }
@@ -283,7 +283,7 @@ impl Connection {
             .checked_sub(self.first_sequence)
             .expect("an answer for a request that was answered") as usize;
         let slot = self.slots.get_mut(index).expect("an answer for no request");
-        let Slot::Waiting { is_pipelined } = *slot else {
+        let ResponseSlot::Waiting { is_pipelined } = *slot else {
             panic!("a second answer for request {sequence}");
         };
         self.blocked -= usize::from(!is_pipelined);
@@ -298,15 +298,15 @@ impl Connection {
             let reason = "its last answer says why";
             self.close_reason = Some(ProtocolError::Request(reason.into()));
         }
-        *slot = Slot::Done(response);
+        *slot = ResponseSlot::Done(response);
         self.mute(throttle_time);
     }
 
     /// The next frame to send, or `None` if its response is not ready.
     pub fn poll_transmit(&mut self) -> Option<Frame> {
-        while matches!(self.slots.front(), Some(Slot::Done(_))) {
+        while matches!(self.slots.front(), Some(ResponseSlot::Done(_))) {
             self.first_sequence += 1;
-            if let Some(Slot::Done(Some(frame))) = self.slots.pop_front() {
+            if let Some(ResponseSlot::Done(Some(frame))) = self.slots.pop_front() {
                 self.output_bytes -= frame.wire_length();
                 return Some(frame);
             }
@@ -318,7 +318,7 @@ impl Connection {
     pub fn has_response(&self, sequence: u64) -> bool {
         let index = sequence.checked_sub(self.first_sequence);
         let slot = index.and_then(|index| self.slots.get(index as usize));
-        !matches!(slot, Some(Slot::Waiting { .. }))
+        !matches!(slot, Some(ResponseSlot::Waiting { .. }))
     }
 
     /// The sequence of the first request whose response [`Connection::poll_transmit`] has not returned yet.
@@ -333,11 +333,11 @@ impl Connection {
 }
 
 /// Wraps a raw SASL token in a request.
-fn token(message: Bytes, sequence: u64) -> Incoming {
+fn token(message: Bytes, sequence: u64) -> IncomingRequest {
     let mut body = BytesMut::with_capacity(4 + message.len());
     body.put_i32(message.len() as i32);
     body.put_slice(&message);
-    Incoming {
+    IncomingRequest {
         sequence,
         api: ApiKey::SaslAuthenticate,
         version: 0,
@@ -352,7 +352,7 @@ fn parse(
     frame: Bytes,
     sequence: u64,
     supports: impl Fn(ApiKey, i16) -> bool,
-) -> Result<Incoming, ProtocolError> {
+) -> Result<IncomingRequest, ProtocolError> {
     let (Some(key), Some(version)) = (i16_at(&frame, 0), i16_at(&frame, 2)) else {
         return Err(ProtocolError::Header(
             "it ends within its first four bytes".into(),
@@ -375,7 +375,7 @@ fn parse(
     let mut reader = Reader::new(frame);
     let header = RequestHeader::decode(&mut reader, header_version)
         .map_err(|error| ProtocolError::Header(error.to_string()))?;
-    Ok(Incoming {
+    Ok(IncomingRequest {
         sequence,
         api,
         version,

@@ -8,16 +8,16 @@ use milena_protocol::{ApiKey, EncodeError, Encoded, ErrorCounts, Message, Respon
 
 /// One part of a frame.
 #[derive(Clone, Debug)]
-pub enum Part {
+pub enum FramePart {
     Bytes(Bytes),
     Slice(FileSlice),
 }
 
-impl Part {
+impl FramePart {
     pub fn len(&self) -> usize {
         match self {
-            Part::Bytes(bytes) => bytes.len(),
-            Part::Slice(slice) => slice.length as usize,
+            FramePart::Bytes(bytes) => bytes.len(),
+            FramePart::Slice(slice) => slice.length as usize,
         }
     }
 
@@ -29,7 +29,7 @@ impl Part {
 /// An encoded message with its length prefix.
 #[derive(Clone, Debug)]
 pub struct Frame {
-    pub parts: Vec<Part>,
+    pub parts: Vec<FramePart>,
     /// The client is throttled for this time after the frame (KIP-219).
     pub throttle_time: Duration,
     /// Whether the server closes the connection after the frame.
@@ -68,10 +68,10 @@ impl Frame {
         let mut bytes = BytesMut::with_capacity(4 + message.len());
         bytes.put_i32(message.len() as i32);
         bytes.put_slice(message);
-        Frame::from_parts(vec![Part::Bytes(bytes.freeze())])
+        Frame::from_parts(vec![FramePart::Bytes(bytes.freeze())])
     }
 
-    fn from_parts(parts: Vec<Part>) -> Frame {
+    fn from_parts(parts: Vec<FramePart>) -> Frame {
         Frame {
             parts,
             throttle_time: Duration::ZERO,
@@ -89,13 +89,13 @@ impl Frame {
             let before = bytes.split_to(hole.at - consumed);
             consumed = hole.at;
             if !before.is_empty() {
-                parts.push(Part::Bytes(before));
+                parts.push(FramePart::Bytes(before));
             }
             let slice = slices[hole.id as usize].take();
-            parts.push(Part::Slice(slice.expect("each slice is sent once")));
+            parts.push(FramePart::Slice(slice.expect("each slice is sent once")));
         }
         if !bytes.is_empty() {
-            parts.push(Part::Bytes(bytes));
+            parts.push(FramePart::Bytes(bytes));
         }
         Frame {
             response_errors: Some((api, encoded.error_counts)),
@@ -112,7 +112,7 @@ impl Frame {
 
     /// Bytes on the wire.
     pub fn wire_length(&self) -> usize {
-        self.parts.iter().map(Part::len).sum()
+        self.parts.iter().map(FramePart::len).sum()
     }
 }
 

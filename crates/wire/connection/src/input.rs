@@ -10,7 +10,7 @@ pub const READ_AHEAD_BYTES: usize = 16 * 1024;
 const READ_AHEAD_BYTES_MIN: usize = 512;
 /// The maximum capacity reserved for a frame's declared length; beyond it, capacity grows with the received bytes.
 /// Unused capacity consumes no physical memory, and a frame that outgrows its buffer is copied.
-const TRUSTED_BYTES_MAX: usize = 16 * 1024 * 1024;
+const PREALLOCATED_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// Why a connection must be closed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,16 +54,16 @@ impl fmt::Display for ProtocolError {
 
 /// Received bytes that have not been consumed yet. It holds no memory while it is empty.
 #[derive(Debug)]
-pub struct Input {
+pub struct InputBuffer {
     buffer: BytesMut,
     frame_bytes_max: usize,
     read_ahead_bytes: usize,
 }
 
-impl Input {
+impl InputBuffer {
     /// `frame_bytes_max` is the largest accepted length prefix (`socket.request.max.bytes`).
-    pub fn new(frame_bytes_max: usize) -> Input {
-        Input {
+    pub fn new(frame_bytes_max: usize) -> InputBuffer {
+        InputBuffer {
             buffer: BytesMut::new(),
             frame_bytes_max,
             read_ahead_bytes: READ_AHEAD_BYTES_MIN,
@@ -76,7 +76,7 @@ impl Input {
     }
 
     /// The buffer to append received bytes to, with room for a sensible read. The room exceeds what the peer
-    /// has sent by at most `TRUSTED_BYTES_MAX`.
+    /// has sent by at most `PREALLOCATED_BYTES_MAX`.
     pub fn buffer(&mut self) -> &mut BytesMut {
         let (needed, desired) = self.read_capacity();
         let has_capacity = self.buffer.capacity() - self.buffer.len() >= needed;
@@ -96,7 +96,7 @@ impl Input {
         };
         let frame_length = 4 + declared.clamp(0, self.frame_bytes_max as i64) as usize;
         let missing = frame_length.saturating_sub(self.buffer.len());
-        let trusted = TRUSTED_BYTES_MAX.max(self.buffer.len());
+        let trusted = PREALLOCATED_BYTES_MAX.max(self.buffer.len());
         if missing > trusted {
             // The buffer grows only when it is full, so that the frame is copied only a few times.
             (1, trusted)
@@ -146,7 +146,7 @@ impl Input {
         }
     }
 
-    /// Whether [`Input::next_frame`] returns a frame or an error without further input.
+    /// Whether [`InputBuffer::next_frame`] returns a frame or an error without further input.
     pub fn has_frame(&self) -> bool {
         self.declared_length().is_some_and(|declared| {
             let is_valid = (0..=self.frame_bytes_max as i64).contains(&declared);
@@ -185,7 +185,7 @@ mod tests {
     fn frames_are_reassembled_from_any_split() {
         let stream = b"\0\0\0\x03abc\0\0\0\0\0\0\0\x01z";
         for cut in 1..stream.len() {
-            let mut input = Input::new(100);
+            let mut input = InputBuffer::new(100);
             let mut frames = Vec::new();
             for piece in stream.chunks(cut) {
                 input.buffer().put_slice(piece);
@@ -201,7 +201,7 @@ mod tests {
 
     #[test]
     fn capacity_follows_the_last_frame_and_the_bytes_after_it() {
-        let mut input = Input::new(1 << 20);
+        let mut input = InputBuffer::new(1 << 20);
         let mut capacity_after = |frames: &[usize]| {
             for length in frames {
                 let bytes = vec![0; *length];
@@ -223,7 +223,7 @@ mod tests {
     fn read_backlog(frames: usize, length: usize) -> (usize, usize) {
         let frame = [&(length as i32).to_be_bytes()[..], &vec![7; length]].concat();
         let stream = frame.repeat(frames);
-        let (mut rest, mut input) = (&stream[..], Input::new(1 << 20));
+        let (mut rest, mut input) = (&stream[..], InputBuffer::new(1 << 20));
         let (mut reads, mut largest, mut received) = (0, 0, 0);
         while !rest.is_empty() {
             let buffer = input.buffer();
@@ -259,7 +259,7 @@ mod tests {
 
     #[test]
     fn a_frame_above_the_trusted_size_is_copied_only_a_few_times() {
-        let mut input = Input::new(100 << 20);
+        let mut input = InputBuffer::new(100 << 20);
         input.buffer().put_i32(70 << 20);
         let (piece, mut capacities) = (vec![0; 1 << 20], Vec::new());
         while !input.has_frame() {
@@ -275,7 +275,7 @@ mod tests {
     #[test]
     fn oversized_frames_are_rejected_before_their_bytes_arrive() {
         for (declared, is_valid) in [(-1, false), (101, false), (i32::MAX, false), (100, true)] {
-            let mut input = Input::new(100);
+            let mut input = InputBuffer::new(100);
             input.buffer().put_slice(&i32::to_be_bytes(declared));
             assert_eq!(input.next_frame().is_ok(), is_valid, "{declared}");
         }
@@ -283,11 +283,11 @@ mod tests {
 
     #[test]
     fn capacity_follows_received_bytes_not_the_declared_length() {
-        let mut input = Input::new(100 << 20);
+        let mut input = InputBuffer::new(100 << 20);
         input.buffer().put_slice(&i32::to_be_bytes(100 << 20));
         let buffer = input.buffer();
         assert!(
-            buffer.capacity() <= 2 * TRUSTED_BYTES_MAX,
+            buffer.capacity() <= 2 * PREALLOCATED_BYTES_MAX,
             "{}",
             buffer.capacity()
         );

@@ -15,10 +15,10 @@ mod login;
 mod request;
 mod versions;
 
-pub use connection::{Connection, ExpectedFrame, Incoming, Limits, Next, Reply};
-pub use frame::{Frame, Part};
-pub use input::{Input, ProtocolError, READ_AHEAD_BYTES};
+pub use connection::{Connection, ExpectedFrame, IncomingRequest, Limits, NextConnectionStep, Reply};
+pub use frame::{Frame, FramePart};
+pub use input::{InputBuffer, ProtocolError, READ_AHEAD_BYTES};
 pub use link::{Action, Call, Closed, Link, LinkOptions, SendError};
-pub use login::{Login, LoginStep, LoginWork};
+pub use login::{Login, LoginStep, BlockingLoginWork};
 pub use request::{CallError, PeerRequest, RawResponse};
-pub use versions::Versions;
+pub use versions::PeerVersions;

@@ -37,19 +37,19 @@ use milena_protocol::{
     SaslHandshakeRequest, Str,
 };
 
-use crate::login::{NextStep, Session};
+use crate::login::{SaslStep, SaslSession};
 use crate::{
-    CallError, Input, Login, LoginStep, LoginWork, PeerRequest, READ_AHEAD_BYTES, RawResponse,
-    Versions, call,
+    CallError, InputBuffer, Login, LoginStep, BlockingLoginWork, PeerRequest, READ_AHEAD_BYTES, RawResponse,
+    PeerVersions, call,
 };
 
 #[cfg(test)]
 mod tests;
 
 /// The ApiVersions version that is tried first. Version 5 and later carry the cluster id and node id.
-const API_VERSIONS_MAX: i16 = 4;
+const API_VERSIONS_VERSION_MAX: i16 = 4;
 /// The SaslHandshake version after which the mechanism's messages are wrapped in SaslAuthenticate.
-const HANDSHAKE_VERSION: i16 = 1;
+const SASL_HANDSHAKE_VERSION: i16 = 1;
 
 /// The settings of a link. The default has no limits and no backoff, for owners that have their own timers.
 #[derive(Clone, Debug)]
@@ -101,10 +101,10 @@ pub enum Action<W> {
     Connect,
     /// No action is needed. Version negotiation and authentication or re-authentication are complete, so calls are
     /// being sent.
-    Opened(Arc<Versions>),
+    Opened(Arc<PeerVersions>),
     /// Run this on a thread that may block, then pass the result to [`Link::resume_login`]. If the connection closes first,
     /// the result is not needed.
-    LogIn(LoginWork),
+    RunLoginStep(BlockingLoginWork),
     Response(W, Result<RawResponse, CallError>),
     /// Close the connection, if there is one. In-flight calls are completed after this.
     Close(Closed),
@@ -154,7 +154,7 @@ pub enum SendError {
 
 /// The connection state.
 #[derive(Debug)]
-enum State {
+enum LinkState {
     /// Disconnected. No connection is opened before `until`.
     Closed { until: Instant },
     /// The owner is connecting, with this deadline.
@@ -162,25 +162,25 @@ enum State {
     /// Connected, and ApiVersions is in flight.
     Connected,
     /// Requests can be encoded. They wait while authentication is in progress.
-    Open(Arc<Versions>),
+    Open(Arc<PeerVersions>),
 }
 
 /// The recipient of a response.
-enum Recipient<W> {
+enum ResponseRecipient<W> {
     Caller(W),
     /// The link itself, during connection setup.
-    Versions,
+    ApiVersions,
     Handshake,
     Authenticate,
 }
 
 /// An encoded request.
-struct FramedCall<W> {
+struct EncodedCall<W> {
     correlation_id: i32,
     version: i16,
     deadline: Instant,
     /// `None` if no response is expected.
-    recipient: Option<Recipient<W>>,
+    recipient: Option<ResponseRecipient<W>>,
     /// Empty once the owner has taken it.
     frame: Bytes,
 }
@@ -188,15 +188,15 @@ struct FramedCall<W> {
 /// The client side of a connection. See the module documentation.
 pub struct Link<W> {
     options: LinkOptions,
-    session: Option<Session>,
+    session: Option<SaslSession>,
     /// See [`Link::set_forwarded_client`].
     forwarded_client: Option<Bytes>,
-    state: State,
-    input: Input,
+    state: LinkState,
+    input: InputBuffer,
     /// Calls that were submitted before the peer's versions were known.
     queued: VecDeque<Call<W>>,
     /// Requests in wire order.
-    in_flight: VecDeque<FramedCall<W>>,
+    in_flight: VecDeque<EncodedCall<W>>,
     /// The number of requests at the front that the owner has taken for writing.
     transmitted: usize,
     next_correlation_id: i32,
@@ -218,12 +218,12 @@ impl<W> Link<W> {
     /// With a `login`, no call is sent before authentication succeeds.
     pub fn new(options: LinkOptions, login: Option<Box<dyn Login>>) -> Link<W> {
         Link {
-            session: login.map(Session::new),
+            session: login.map(SaslSession::new),
             forwarded_client: None,
-            state: State::Closed {
+            state: LinkState::Closed {
                 until: Instant::ZERO,
             },
-            input: Input::new(options.response_bytes_max),
+            input: InputBuffer::new(options.response_bytes_max),
             queued: VecDeque::new(),
             in_flight: VecDeque::new(),
             transmitted: 0,
@@ -237,7 +237,7 @@ impl<W> Link<W> {
 
     /// Sets the login for the next connection. Call this at [`Action::Connect`].
     pub fn set_login(&mut self, login: Option<Box<dyn Login>>) {
-        self.session = login.map(Session::new);
+        self.session = login.map(SaslSession::new);
     }
 
     /// Sets the signed claim of a console that the next connection sends in ApiVersions.
@@ -268,14 +268,14 @@ impl<W> Link<W> {
     ) -> Result<i16, SendError> {
         self.last_used_at = Some(now);
         let framed = self.enqueue_call(request, version_max, deadline)?;
-        framed.recipient = waiter.map(Recipient::Caller);
+        framed.recipient = waiter.map(ResponseRecipient::Caller);
         Ok(framed.version)
     }
 
     /// Reports that the connection is established.
     pub fn connected(&mut self, now: Instant) {
-        self.state = State::Connected;
-        self.request_versions(API_VERSIONS_MAX, now);
+        self.state = LinkState::Connected;
+        self.request_versions(API_VERSIONS_VERSION_MAX, now);
     }
 
     /// The buffer to which received bytes are appended, with room for a sensible read.
@@ -305,9 +305,9 @@ impl<W> Link<W> {
         }
     }
 
-    /// Resumes authentication with the result of [`Action::LogIn`].
+    /// Resumes authentication with the result of [`Action::RunLoginStep`].
     pub fn resume_login(&mut self, step: Result<LoginStep, String>, now: Instant) {
-        if !self.session.as_ref().is_some_and(Session::is_waiting) {
+        if !self.session.as_ref().is_some_and(SaslSession::is_waiting) {
             return;
         }
         let result = self.advance_login(|session| Ok(session.next(step?)), now);
@@ -318,7 +318,7 @@ impl<W> Link<W> {
 
     /// Reports that the connection could not be opened or was closed.
     pub fn disconnected(&mut self, reason: CallError, now: Instant) {
-        if !matches!(self.state, State::Closed { .. }) {
+        if !matches!(self.state, LinkState::Closed { .. }) {
             self.fail_all(reason, now);
         }
     }
@@ -335,7 +335,7 @@ impl<W> Link<W> {
     pub fn poll_transmit(&mut self) -> Option<Bytes> {
         let is_logging_in = self.session.as_ref().is_some_and(|s| s.in_progress);
         let next = self.in_flight.get_mut(self.transmitted)?;
-        if is_logging_in && matches!(next.recipient, Some(Recipient::Caller(_)) | None) {
+        if is_logging_in && matches!(next.recipient, Some(ResponseRecipient::Caller(_)) | None) {
             return None;
         }
         let frame = std::mem::take(&mut next.frame);
@@ -351,13 +351,13 @@ impl<W> Link<W> {
         let queued = self.queued.iter().map(|call| call.deadline);
         let in_flight = self.in_flight.iter().map(|in_flight| in_flight.deadline);
         let state = match &self.state {
-            State::Closed { until } if !self.queued.is_empty() => *until,
-            State::Connecting { until } => *until,
-            State::Open(_) => self
+            LinkState::Closed { until } if !self.queued.is_empty() => *until,
+            LinkState::Connecting { until } => *until,
+            LinkState::Open(_) => self
                 .session
                 .as_ref()
-                .map_or(Instant::NEVER, Session::deadline),
-            State::Closed { .. } | State::Connected => Instant::NEVER,
+                .map_or(Instant::NEVER, SaslSession::deadline),
+            LinkState::Closed { .. } | LinkState::Connected => Instant::NEVER,
         };
         let others = [state, self.idle_deadline()];
         queued
@@ -383,14 +383,14 @@ impl<W> Link<W> {
         }
         self.expire_queued(now);
         match &self.state {
-            State::Closed { until } if *until <= now && !self.queued.is_empty() => {
+            LinkState::Closed { until } if *until <= now && !self.queued.is_empty() => {
                 let until = now + self.options.setup_timeout;
-                self.state = State::Connecting { until };
+                self.state = LinkState::Connecting { until };
                 self.actions.push_back(Action::Connect);
             }
-            State::Connecting { until } if *until <= now => self.close(Closed::TimedOut, now),
-            State::Open(_) if self.session.as_ref().is_some_and(|s| s.deadline() <= now) => {
-                if self.session.as_ref().is_some_and(Session::is_waiting) {
+            LinkState::Connecting { until } if *until <= now => self.close(Closed::TimedOut, now),
+            LinkState::Open(_) if self.session.as_ref().is_some_and(|s| s.deadline() <= now) => {
+                if self.session.as_ref().is_some_and(SaslSession::is_waiting) {
                     self.close(Closed::TimedOut, now)
                 } else {
                     self.log_in(now)
@@ -402,7 +402,7 @@ impl<W> Link<W> {
             self.close(Closed::Idle, now);
             // This is not a failure.
             self.backoff = Duration::ZERO;
-            self.state = State::Closed { until: now };
+            self.state = LinkState::Closed { until: now };
             self.last_used_at = None;
         }
     }
@@ -434,7 +434,7 @@ impl<W> Link<W> {
             .in_flight
             .drain(..)
             .map(|in_flight| match in_flight.recipient {
-                Some(Recipient::Caller(waiter)) => (Some(waiter), in_flight.deadline),
+                Some(ResponseRecipient::Caller(waiter)) => (Some(waiter), in_flight.deadline),
                 _ => (None, in_flight.deadline),
             });
         let queued = self.queued.drain(..);
@@ -446,7 +446,7 @@ impl<W> Link<W> {
                 Some(Action::Response(waiter?, Err(reason)))
             }));
         self.transmitted = 0;
-        self.input = Input::new(self.options.response_bytes_max);
+        self.input = InputBuffer::new(self.options.response_bytes_max);
         if let Some(session) = &mut self.session {
             session.reset();
         }
@@ -457,15 +457,15 @@ impl<W> Link<W> {
         } = self.options;
         self.backoff = (self.backoff * 2).clamp(backoff_min, backoff_max);
         let until = now + self.backoff;
-        self.state = State::Closed { until };
+        self.state = LinkState::Closed { until };
     }
 
     fn send_queued(&mut self) {
-        while let State::Open(_) = self.state
+        while let LinkState::Open(_) = self.state
             && let Some(call) = self.queued.pop_front()
         {
             match self.enqueue_call(&*call.request, call.version_max, call.deadline) {
-                Ok(framed) => framed.recipient = call.waiter.map(Recipient::Caller),
+                Ok(framed) => framed.recipient = call.waiter.map(ResponseRecipient::Caller),
                 Err(_) => self.complete_call(call.waiter, Err(CallError::UnsupportedVersion)),
             }
         }
@@ -477,8 +477,8 @@ impl<W> Link<W> {
         request: &dyn PeerRequest,
         version_max: i16,
         deadline: Instant,
-    ) -> Result<&mut FramedCall<W>, SendError> {
-        let State::Open(versions) = &self.state else {
+    ) -> Result<&mut EncodedCall<W>, SendError> {
+        let LinkState::Open(versions) = &self.state else {
             return Err(SendError::Closed);
         };
         let version = versions.negotiate(request.api(), version_max);
@@ -494,11 +494,11 @@ impl<W> Link<W> {
         request: &dyn PeerRequest,
         version: i16,
         deadline: Instant,
-    ) -> Result<&mut FramedCall<W>, EncodeError> {
+    ) -> Result<&mut EncodedCall<W>, EncodeError> {
         let correlation_id = self.next_correlation_id;
         let frame = request.frame(version, correlation_id, self.options.client_id.clone())?;
         self.next_correlation_id = correlation_id.wrapping_add(1) & i32::MAX;
-        let framed = FramedCall {
+        let framed = EncodedCall {
             correlation_id,
             version,
             deadline,
@@ -532,17 +532,17 @@ impl<W> Link<W> {
         self.transmitted -= 1;
         let framed = self.in_flight.pop_front().expect("it was just looked at");
         match framed.recipient {
-            Some(Recipient::Caller(waiter)) => {
+            Some(ResponseRecipient::Caller(waiter)) => {
                 self.last_used_at = Some(now);
                 self.complete_call(Some(waiter), Ok(RawResponse::new(framed.version, frame)));
                 Ok(())
             }
-            Some(Recipient::Versions) => self.on_versions(framed.version, frame, now),
-            Some(Recipient::Handshake) => {
+            Some(ResponseRecipient::ApiVersions) => self.on_versions(framed.version, frame, now),
+            Some(ResponseRecipient::Handshake) => {
                 let response = decode::<SaslHandshakeRequest>(frame, framed.version)?;
                 self.advance_login(|session| session.on_handshake(&response, now), now)
             }
-            Some(Recipient::Authenticate) => {
+            Some(ResponseRecipient::Authenticate) => {
                 let response = decode::<SaslAuthenticateRequest>(frame, framed.version)?;
                 self.advance_login(|session| session.on_authenticate(&response, now), now)
             }
@@ -555,7 +555,7 @@ impl<W> Link<W> {
         &mut self,
         request: &dyn PeerRequest,
         version: i16,
-        recipient: Recipient<W>,
+        recipient: ResponseRecipient<W>,
         now: Instant,
     ) {
         let deadline = now + self.options.setup_timeout;
@@ -572,7 +572,7 @@ impl<W> Link<W> {
             forwarded_client: self.forwarded_client.clone(),
             ..ApiVersionsRequest::default()
         };
-        self.send_setup_request(&request, version, Recipient::Versions, now);
+        self.send_setup_request(&request, version, ResponseRecipient::ApiVersions, now);
     }
 
     /// A peer that does not support our ApiVersions version responds in version 0 with its own highest version
@@ -591,7 +591,7 @@ impl<W> Link<W> {
         if response.error_code != ErrorCode::None.code() {
             return Err(Closed::Rejected(ApiKey::ApiVersions, response.error_code));
         }
-        self.state = State::Open(Arc::new(Versions::new(response)));
+        self.state = LinkState::Open(Arc::new(PeerVersions::new(response)));
         match self.session {
             Some(_) => self.log_in(now),
             None => self.opened(),
@@ -601,7 +601,7 @@ impl<W> Link<W> {
     }
 
     fn opened(&mut self) {
-        if let State::Open(versions) = &self.state {
+        if let LinkState::Open(versions) = &self.state {
             self.backoff = Duration::ZERO;
             self.actions.push_back(Action::Opened(versions.clone()));
         }
@@ -610,32 +610,32 @@ impl<W> Link<W> {
     fn log_in(&mut self, now: Instant) {
         if let Some(session) = &mut self.session {
             let request = session.begin();
-            self.send_setup_request(&request, HANDSHAKE_VERSION, Recipient::Handshake, now);
+            self.send_setup_request(&request, SASL_HANDSHAKE_VERSION, ResponseRecipient::Handshake, now);
         }
     }
 
     /// Sends the mechanism's next message, or releases the waiting calls.
     fn advance_login(
         &mut self,
-        next: impl FnOnce(&mut Session) -> Result<NextStep, String>,
+        next: impl FnOnce(&mut SaslSession) -> Result<SaslStep, String>,
         now: Instant,
     ) -> Result<(), Closed> {
-        let (State::Open(versions), Some(session)) = (&self.state, &mut self.session) else {
+        let (LinkState::Open(versions), Some(session)) = (&self.state, &mut self.session) else {
             return Ok(());
         };
         let version = versions.negotiate(ApiKey::SaslAuthenticate, i16::MAX);
         match next(session).map_err(Closed::Login)? {
-            NextStep::Send(request) => {
+            SaslStep::Send(request) => {
                 let version = version.ok_or_else(|| {
                     Closed::Login("it does not support SASL authentication".into())
                 })?;
-                self.send_setup_request(&request, version, Recipient::Authenticate, now);
+                self.send_setup_request(&request, version, ResponseRecipient::Authenticate, now);
             }
-            NextStep::Wait(work) => {
+            SaslStep::Wait(work) => {
                 session.wait_until(now + self.options.setup_timeout);
-                self.actions.push_back(Action::LogIn(work));
+                self.actions.push_back(Action::RunLoginStep(work));
             }
-            NextStep::Authenticated => self.opened(),
+            SaslStep::Authenticated => self.opened(),
         }
         Ok(())
     }

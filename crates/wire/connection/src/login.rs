@@ -29,17 +29,17 @@ pub enum LoginStep {
     /// Sends this message.
     Send(Bytes),
     /// External work is needed first, such as a request to a ticket server.
-    Wait(LoginWork),
+    Wait(BlockingLoginWork),
     /// Authentication succeeded, and the server's identity is verified.
     Done,
 }
 
-/// A slow step of authentication. It must run on a thread that may block; see [`Action::LogIn`](crate::Action::LogIn).
-pub struct LoginWork(Box<dyn FnOnce() -> Result<LoginStep, String> + Send>);
+/// A slow step of authentication. It must run on a thread that may block; see [`Action::RunLoginStep`](crate::Action::RunLoginStep).
+pub struct BlockingLoginWork(Box<dyn FnOnce() -> Result<LoginStep, String> + Send>);
 
-impl LoginWork {
-    pub fn new(work: impl FnOnce() -> Result<LoginStep, String> + Send + 'static) -> LoginWork {
-        LoginWork(Box::new(work))
+impl BlockingLoginWork {
+    pub fn new(work: impl FnOnce() -> Result<LoginStep, String> + Send + 'static) -> BlockingLoginWork {
+        BlockingLoginWork(Box::new(work))
     }
 
     /// The result to pass to [`Link::resume_login`](crate::Link::resume_login).
@@ -48,14 +48,14 @@ impl LoginWork {
     }
 }
 
-impl fmt::Debug for LoginWork {
+impl fmt::Debug for BlockingLoginWork {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("LoginWork")
     }
 }
 
 /// A [`Login`] and its progress.
-pub(crate) struct Session {
+pub(crate) struct SaslSession {
     login: Box<dyn Login>,
     /// Whether an exchange is in progress. No other request may be sent until it completes.
     pub in_progress: bool,
@@ -66,15 +66,15 @@ pub(crate) struct Session {
 }
 
 /// The next step after a server message.
-pub(crate) enum NextStep {
+pub(crate) enum SaslStep {
     Send(SaslAuthenticateRequest),
-    Wait(LoginWork),
+    Wait(BlockingLoginWork),
     Authenticated,
 }
 
-impl Session {
-    pub fn new(login: Box<dyn Login>) -> Session {
-        Session {
+impl SaslSession {
+    pub fn new(login: Box<dyn Login>) -> SaslSession {
+        SaslSession {
             login,
             in_progress: false,
             reauth_at: Instant::NEVER,
@@ -120,7 +120,7 @@ impl Session {
         &mut self,
         response: &SaslHandshakeResponse,
         now: Instant,
-    ) -> Result<NextStep, String> {
+    ) -> Result<SaslStep, String> {
         if response.error_code != ErrorCode::None.code() {
             let (mechanism, enabled) = (self.login.mechanism(), response.mechanisms.join(", "));
             return Err(format!(
@@ -134,7 +134,7 @@ impl Session {
         &mut self,
         response: &SaslAuthenticateResponse,
         now: Instant,
-    ) -> Result<NextStep, String> {
+    ) -> Result<SaslStep, String> {
         if response.error_code != ErrorCode::None.code() {
             let reason = response.error_message.as_deref();
             return Err(format!(
@@ -149,19 +149,19 @@ impl Session {
         self.step(Some(&response.auth_bytes), now)
     }
 
-    fn step(&mut self, challenge: Option<&[u8]>, now: Instant) -> Result<NextStep, String> {
+    fn step(&mut self, challenge: Option<&[u8]>, now: Instant) -> Result<SaslStep, String> {
         let step = self.login.step(challenge, now)?;
         Ok(self.next(step))
     }
 
-    pub fn next(&mut self, step: LoginStep) -> NextStep {
+    pub fn next(&mut self, step: LoginStep) -> SaslStep {
         self.work_deadline = None;
         match step {
-            LoginStep::Send(auth_bytes) => NextStep::Send(SaslAuthenticateRequest { auth_bytes }),
-            LoginStep::Wait(work) => NextStep::Wait(work),
+            LoginStep::Send(auth_bytes) => SaslStep::Send(SaslAuthenticateRequest { auth_bytes }),
+            LoginStep::Wait(work) => SaslStep::Wait(work),
             LoginStep::Done => {
                 self.in_progress = false;
-                NextStep::Authenticated
+                SaslStep::Authenticated
             }
         }
     }

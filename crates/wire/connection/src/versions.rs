@@ -6,17 +6,17 @@ use milena_protocol::{ApiKey, ApiVersionsResponse};
 
 /// A peer's ApiVersions response.
 #[derive(Debug)]
-pub struct Versions {
+pub struct PeerVersions {
     pub response: ApiVersionsResponse,
     /// The lowest and the highest version, by API key.
     ranges: BTreeMap<i16, (i16, i16)>,
 }
 
-impl Versions {
-    pub fn new(response: ApiVersionsResponse) -> Versions {
+impl PeerVersions {
+    pub fn new(response: ApiVersionsResponse) -> PeerVersions {
         let supported = response.api_keys.iter();
         let ranges = supported.map(|api| (api.api_key, (api.min_version, api.max_version)));
-        Versions {
+        PeerVersions {
             ranges: ranges.collect(),
             response,
         }

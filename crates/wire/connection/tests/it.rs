@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::{BufMut, Bytes};
 use milena_base::Instant;
 use milena_connection::{
-    Connection, Frame, Incoming, Limits, Next, Part, ProtocolError, Reply, call,
+    Connection, Frame, IncomingRequest, Limits, NextConnectionStep, FramePart, ProtocolError, Reply, call,
 };
 use milena_protocol::{
     ApiKey, ApiVersionsRequest, FetchRequest, HeartbeatRequest, HeartbeatResponse, MetadataRequest,
@@ -21,15 +21,15 @@ fn send<R: Request>(connection: &mut Connection, request: &R, version: i16, corr
     connection.read_buffer().put_slice(&bytes);
 }
 
-fn next_request(connection: &mut Connection) -> Option<Incoming> {
+fn next_request(connection: &mut Connection) -> Option<IncomingRequest> {
     connection.next_request(supports)
 }
 
 fn next_sent(connection: &mut Connection) -> Option<Bytes> {
     let frame = connection.poll_transmit()?;
     let bytes = frame.parts.iter().flat_map(|part| match part {
-        Part::Bytes(bytes) => bytes.to_vec(),
-        Part::Slice(slice) => slice.read().unwrap(),
+        FramePart::Bytes(bytes) => bytes.to_vec(),
+        FramePart::Slice(slice) => slice.read().unwrap(),
     });
     Some(bytes.collect())
 }
@@ -67,7 +67,7 @@ fn later_requests_overtake_a_waiting_fetch_and_responses_stay_ordered() {
         next_request(&mut connection).is_none(),
         "a waiting heartbeat is not passed"
     );
-    let response = |incoming: &Incoming| {
+    let response = |incoming: &IncomingRequest| {
         let body = HeartbeatResponse::default();
         Frame::response(ApiKey::Heartbeat, 4, incoming.correlation_id, &body, vec![]).ok()
     };
@@ -156,7 +156,7 @@ fn a_throttled_client_gets_responses_but_is_not_read() {
     let mut remaining = |at| connection.muted_for(Instant::from_millis(at)).as_millis();
     assert_eq!([remaining(1200), remaining(1300)], [100, 0]);
     let third = next_request(&mut connection).unwrap();
-    connection.set_reply(third.sequence, Reply::Silent(Duration::from_secs(1)));
+    connection.set_reply(third.sequence, Reply::NoResponse(Duration::from_secs(1)));
     assert!(
         next_request(&mut connection).is_none(),
         "also without an answer"
@@ -177,13 +177,13 @@ fn requests_beyond_the_limit_become_available_once_responses_are_sent() {
         let incoming = next_request(&mut connection).unwrap();
         connection.complete(incoming.sequence, Some(heartbeat(0)));
     }
-    assert_eq!(connection.next_step(), Next::Wait);
+    assert_eq!(connection.next_step(), NextConnectionStep::Wait);
     assert!(next_request(&mut connection).is_none());
     while connection.poll_transmit().is_some() {}
     // No bytes have arrived since, so this is the only indication of another request.
-    assert_eq!(connection.next_step(), Next::Execute);
+    assert_eq!(connection.next_step(), NextConnectionStep::Execute);
     assert!(next_request(&mut connection).is_some());
-    assert_eq!(connection.next_step(), Next::Wait);
+    assert_eq!(connection.next_step(), NextConnectionStep::Wait);
 }
 
 /// Sends three requests. The second is parked, and `close` makes the third close the connection.
@@ -207,18 +207,18 @@ fn check_responses_before_close(close: impl FnOnce(&mut Connection)) {
     assert_eq!(correlation_of(next_sent(&mut connection)), None);
     assert_ne!(
         connection.next_step(),
-        Next::Close,
+        NextConnectionStep::Close,
         "the second is not answered yet"
     );
     connection.complete(parked.sequence, Some(heartbeat(2)));
     assert_ne!(
         connection.next_step(),
-        Next::Close,
+        NextConnectionStep::Close,
         "its answer is not taken yet"
     );
     assert_eq!(correlation_of(next_sent(&mut connection)), Some(2));
     assert_eq!(correlation_of(next_sent(&mut connection)), None);
-    assert_eq!(connection.next_step(), Next::Close);
+    assert_eq!(connection.next_step(), NextConnectionStep::Close);
     assert!(connection.close_reason().is_some());
 }
 
@@ -256,15 +256,15 @@ fn requests_received_before_a_half_close_get_responses() {
     connection.read_buffer().put_slice(&[0, 0]); // the beginning of a third
     connection.end_input();
     for correlation in [1, 2] {
-        assert_ne!(connection.next_step(), Next::Close);
+        assert_ne!(connection.next_step(), NextConnectionStep::Close);
         assert!(!connection.accepts_input());
         let incoming = next_request(&mut connection).unwrap();
         assert_eq!(incoming.correlation_id, correlation);
         connection.set_reply(incoming.sequence, Reply::Now(heartbeat(correlation)));
-        assert_ne!(connection.next_step(), Next::Close);
+        assert_ne!(connection.next_step(), NextConnectionStep::Close);
         assert!(next_sent(&mut connection).is_some());
     }
-    assert_eq!(connection.next_step(), Next::Close);
+    assert_eq!(connection.next_step(), NextConnectionStep::Close);
     assert_eq!(connection.close_reason(), None);
 }
 
@@ -273,5 +273,5 @@ fn api_versions_closes_a_connection_that_accepts_no_requests() {
     let mut connection = Connection::new(Limits::default());
     send(&mut connection, &ApiVersionsRequest::default(), 3, 1);
     assert!(connection.next_request(|_, _| false).is_none());
-    assert_eq!(connection.next_step(), Next::Close);
+    assert_eq!(connection.next_step(), NextConnectionStep::Close);
 }

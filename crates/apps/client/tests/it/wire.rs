@@ -4,7 +4,7 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 
 use bytes::Bytes;
-use milena_connection::{Frame, Part, call};
+use milena_connection::{Frame, FramePart, call};
 use milena_protocol::api_versions_response::ApiVersion;
 use milena_protocol::{ApiKey, ApiVersionsResponse, Message, RequestHeader};
 
@@ -23,7 +23,7 @@ pub fn respond<M: Message>(mut socket: &TcpStream, header: &RequestHeader, body:
     let (version, id) = (header.request_api_version, header.correlation_id);
     let frame = Frame::response(api, version, id, body, Vec::new()).expect("it can be written");
     for part in frame.parts {
-        let Part::Bytes(bytes) = part else {
+        let FramePart::Bytes(bytes) = part else {
             panic!("no files here");
         };
         // The client may have disconnected.

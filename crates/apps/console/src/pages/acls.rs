@@ -20,7 +20,7 @@ use milena_protocol::{
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
 use crate::parts::{
-    Button, ROWS_MAX, choice, field, form, hidden, left, pagination, pluralize, search, table,
+    Button, ROWS_PER_PAGE, choice, field, form, hidden, left, pagination, pluralize, search, table,
 };
 use crate::queries;
 
@@ -30,7 +30,7 @@ pub const PAGE: Page = Page {
     show: |ctx| Box::pin(show(ctx)),
 };
 
-const TYPES: [ResourceType; 6] = [
+const RESOURCE_TYPES: [ResourceType; 6] = [
     ResourceType::Topic,
     ResourceType::Group,
     ResourceType::Cluster,
@@ -79,7 +79,7 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     };
     let found: Vec<&AccessControlEntryRecord> = acls.iter().filter(matches).collect();
     let start: usize = ctx.field("from").parse().unwrap_or(0);
-    let shown = found.iter().skip(start).take(ROWS_MAX);
+    let shown = found.iter().skip(start).take(ROWS_PER_PAGE);
     PageResponse::page(
         "ACLs",
         html! {
@@ -134,7 +134,7 @@ fn name_of(operation: Operation) -> &'static str {
 }
 
 fn kinds() -> Vec<(&'static str, &'static str)> {
-    TYPES
+    RESOURCE_TYPES
         .iter()
         .map(|kind| (kind.name(), kind.name()))
         .collect()

@@ -11,7 +11,7 @@ use tokio::task::spawn_blocking;
 
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
-use crate::parts::{ROWS_MAX, bytes, choice, duration, left, pluralize, right, search, table};
+use crate::parts::{ROWS_PER_PAGE, bytes, choice, duration, left, pluralize, right, search, table};
 
 pub const PAGE: Page = Page {
     path: "/balance",
@@ -112,7 +112,7 @@ fn progress(status: &Status) -> Markup {
         @if status.transfers.is_empty() { p { "No moves are in progress." } }
         @else {
             p { (pluralize(status.transfers.len(), "move")) " in progress." }
-            (table(&columns, status.transfers.iter().take(ROWS_MAX).map(row)))
+            (table(&columns, status.transfers.iter().take(ROWS_PER_PAGE).map(row)))
         }
         p {
             @if let Some(rate) = status.throttle { "The throttle is " (bytes(rate as i64)) "/s per broker. " }

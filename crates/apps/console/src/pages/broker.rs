@@ -10,12 +10,12 @@ use milena_protocol::describe_configs_response::DescribeConfigsResourceResult as
 use milena_web::path;
 
 use super::brokers::{self, broker_state, disk};
-use super::topic_configuration::{DEFAULT, source, value};
-use crate::load::Load;
+use super::topic_configuration::{DEFAULT_CONFIG_SOURCE, source, value};
+use crate::load::LoadHistory;
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
 use crate::parts::{
-    ROWS_MAX, bytes, count, left, pagination, pluralize, produce_latency, right, table, throughput,
+    ROWS_PER_PAGE, bytes, count, left, pagination, pluralize, produce_latency, right, table, throughput,
     tiles,
 };
 
@@ -29,7 +29,7 @@ pub const PAGE: Page = Page {
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A topic, a partition's index, and its replicas.
-type Hosted<'a> = (&'a str, i32, &'a Partition);
+type HostedPartition<'a> = (&'a str, i32, &'a Partition);
 
 async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     let name = ctx.params[0].clone();
@@ -37,11 +37,11 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     let broker = name.parse().ok().and_then(|id| snapshot.brokers.get(&id));
     let broker =
         broker.ok_or_else(|| PageError::not_found(format!("Broker {name} is not registered.")))?;
-    let load = Load::fetch(&mut ctx.client, &[broker.id], None).await;
+    let load = LoadHistory::fetch(&mut ctx.client, &[broker.id], None).await;
     let hosted = snapshot
         .partitions()
         .filter(|it| it.2.replicas.contains(&broker.id));
-    let hosted: Vec<Hosted<'_>> = hosted.collect();
+    let hosted: Vec<HostedPartition<'_>> = hosted.collect();
     let start: usize = ctx.field("from").parse().unwrap_or(0);
     let describe = "--describe --all --entity-type brokers --entity-name {broker}";
     let body = html! {
@@ -65,7 +65,7 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
         }
         (ctx.commands.line("kafka-configs", describe, &[("broker", &name)]))
         h2 id="partitions" { "Partitions" }
-        (partitions(broker, hosted.iter().skip(start).take(ROWS_MAX)))
+        (partitions(broker, hosted.iter().skip(start).take(ROWS_PER_PAGE)))
         (pagination(&ctx.query, &format!("{}#partitions", path(&["brokers", &name])), start, hosted.len()))
     };
     PageResponse::page(format!("Broker {name}"), body)
@@ -78,7 +78,7 @@ fn stored_bytes(dir: &LogDir) -> i64 {
         .sum()
 }
 
-fn summary(broker: &Broker, hosted: &[Hosted<'_>]) -> Markup {
+fn summary(broker: &Broker, hosted: &[HostedPartition<'_>]) -> Markup {
     let leaders = hosted.iter().filter(|it| it.2.leader == Some(broker.id));
     let stored = broker
         .log_dirs
@@ -118,7 +118,7 @@ fn directories(dirs: &[LogDir]) -> Markup {
 
 fn configuration<'a>(configs: impl Iterator<Item = &'a Config>) -> Markup {
     let (defaults, configured): (Vec<_>, Vec<_>) =
-        configs.partition(|it| it.config_source == DEFAULT);
+        configs.partition(|it| it.config_source == DEFAULT_CONFIG_SOURCE);
     let row = |config: &&Config| {
         // The first synonym is the one in effect.
         let overridden = config.synonyms.iter().skip(1);
@@ -148,7 +148,7 @@ fn configuration<'a>(configs: impl Iterator<Item = &'a Config>) -> Markup {
     }
 }
 
-fn partitions<'a>(broker: &Broker, hosted: impl Iterator<Item = &'a Hosted<'a>>) -> Markup {
+fn partitions<'a>(broker: &Broker, hosted: impl Iterator<Item = &'a HostedPartition<'a>>) -> Markup {
     let mut stored = BTreeMap::new();
     for dir in broker.log_dirs.iter().flatten() {
         for replica in dir.replicas.iter().filter(|replica| !replica.is_future) {
@@ -156,7 +156,7 @@ fn partitions<'a>(broker: &Broker, hosted: impl Iterator<Item = &'a Hosted<'a>>)
             stored.insert((topic.as_str(), *index), (&dir.path, replica.bytes as i64));
         }
     }
-    let row = |&(topic, index, partition): &Hosted<'_>| {
+    let row = |&(topic, index, partition): &HostedPartition<'_>| {
         let stored = stored.get(&(topic, index));
         vec![
             html! { a href=(path(&["topics", topic])) { (topic) } },

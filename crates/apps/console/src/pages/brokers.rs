@@ -7,7 +7,7 @@ use maud::{Markup, html};
 use milena_admin::Snapshot;
 use milena_admin::snapshot::{Broker, LogDir};
 
-use crate::load::{Load, STEP_SECONDS};
+use crate::load::{LoadHistory, SAMPLE_INTERVAL_SECONDS};
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
 use crate::parts::{byte_rate, bytes, count, latency, left, right, table};
@@ -19,13 +19,13 @@ pub const PAGE: Page = Page {
 };
 
 /// The timeout of a snapshot.
-pub const TIMEOUT: Duration = Duration::from_secs(4);
+pub const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(4);
 
 async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
-    let snapshot = Snapshot::take_without_topic_configs(&mut ctx.client, TIMEOUT).await?;
+    let snapshot = Snapshot::take_without_topic_configs(&mut ctx.client, SNAPSHOT_TIMEOUT).await?;
     let live: Vec<i32> = snapshot.live_brokers().map(|broker| broker.id).collect();
-    let load = Load::fetch(&mut ctx.client, &live, None).await;
-    let body = html! { div id="now" data-fresh=(STEP_SECONDS) { (brokers(&snapshot, &load)) } };
+    let load = LoadHistory::fetch(&mut ctx.client, &live, None).await;
+    let body = html! { div id="now" data-fresh=(SAMPLE_INTERVAL_SECONDS) { (brokers(&snapshot, &load)) } };
     PageResponse::page("Brokers", body)
 }
 
@@ -33,7 +33,7 @@ pub fn link(id: i32) -> Markup {
     html! { a href={ (PAGE.path) "/" (id) } { (id) } }
 }
 
-pub fn brokers(snapshot: &Snapshot, load: &Load) -> Markup {
+pub fn brokers(snapshot: &Snapshot, load: &LoadHistory) -> Markup {
     let (mut leaders, mut replicas) = (BTreeMap::<i32, i64>::new(), BTreeMap::<i32, i64>::new());
     for (_, _, partition) in snapshot.partitions() {
         *leaders.entry(partition.leader.unwrap_or(-1)).or_default() += 1;

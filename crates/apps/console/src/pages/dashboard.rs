@@ -9,10 +9,10 @@ use milena_admin::snapshot::{Quorum, ReplicaState};
 use milena_client::{Client, Error, groups};
 use tokio::time::timeout;
 
-use super::brokers::{TIMEOUT, brokers};
+use super::brokers::{SNAPSHOT_TIMEOUT, brokers};
 use super::groups::committed;
 use crate::lag;
-use crate::load::{Load, STEP_SECONDS};
+use crate::load::{LoadHistory, SAMPLE_INTERVAL_SECONDS};
 use crate::page::{Page, PageContext, PageResponse, new_client};
 use crate::page_error::PageError;
 use crate::parts::{
@@ -30,7 +30,7 @@ const GROUPS_COMPARED_MAX: usize = 1000;
 const GROUPS_SHOWN: usize = 3;
 
 #[derive(Default)]
-struct Lags {
+struct LargestLags {
     /// The groups with the largest lag, each with pairs of seconds ago and records.
     largest: Vec<(String, Vec<(i32, i64)>)>,
     /// The number of groups whose lag was not determined.
@@ -42,8 +42,8 @@ struct Lags {
 async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     let mut group_client = new_client(&ctx.session);
     let (snapshot, lags) = tokio::join!(
-        Snapshot::take(&mut ctx.client, TIMEOUT),
-        timeout(TIMEOUT, lags(&mut group_client))
+        Snapshot::take(&mut ctx.client, SNAPSHOT_TIMEOUT),
+        timeout(SNAPSHOT_TIMEOUT, lags(&mut group_client))
     );
     let lags =
         lags.unwrap_or_else(|_| Err(Error::NotKnown("a broker did not respond in time".into())));
@@ -72,7 +72,7 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
             let live: Vec<i32> = snapshot.live_brokers().map(|broker| broker.id).collect();
             details(
                 snapshot,
-                &Load::fetch(&mut ctx.client, &live, None).await,
+                &LoadHistory::fetch(&mut ctx.client, &live, None).await,
                 &lags,
             )
         }
@@ -87,15 +87,15 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     };
     PageResponse::page(
         "Dashboard",
-        html! { div id="now" data-fresh=(STEP_SECONDS) { (findings(&report)) (details) } },
+        html! { div id="now" data-fresh=(SAMPLE_INTERVAL_SECONDS) { (findings(&report)) (details) } },
     )
 }
 
-async fn lags(client: &mut Client) -> Result<Lags, Error> {
+async fn lags(client: &mut Client) -> Result<LargestLags, Error> {
     let mut all = groups::list_all(client).await?;
     all.retain(|group| group.group_type != "Share");
     let offsets = committed(client, &all[..all.len().min(GROUPS_COMPARED_MAX)]).await;
-    let fetched = lag::Lags::fetch(client, offsets.values(), lag::SMALL_LAG_MAX).await;
+    let fetched = lag::LagLookup::fetch(client, offsets.values(), lag::VERIFIED_LAG_MAX).await;
     let totals = || {
         offsets
             .iter()
@@ -106,7 +106,7 @@ async fn lags(client: &mut Client) -> Result<Lags, Error> {
         .map(|(id, lag)| (id.clone(), lag.records))
         .collect();
     known.sort_by_key(|(_, lag)| Reverse(*lag));
-    let mut lags = Lags {
+    let mut lags = LargestLags {
         largest: Vec::new(),
         omitted: all.len().saturating_sub(known.len()),
         warnings: totals().filter_map(|(id, lag)| lag.warning(id)).collect(),
@@ -140,7 +140,7 @@ fn findings(report: &Report) -> Markup {
     }
 }
 
-fn details(snapshot: &Snapshot, load: &Load, lags: &Result<Lags, Error>) -> Markup {
+fn details(snapshot: &Snapshot, load: &LoadHistory, lags: &Result<LargestLags, Error>) -> Markup {
     html! {
         (totals(snapshot))
         (charts(load, lags))
@@ -195,12 +195,12 @@ fn totals(snapshot: &Snapshot) -> Markup {
     tiles(&totals.map(|(name, value)| (name, html! { (value) })))
 }
 
-fn charts(load: &Load, lags: &Result<Lags, Error>) -> Markup {
+fn charts(load: &LoadHistory, lags: &Result<LargestLags, Error>) -> Markup {
     let single_series = |name, points| {
         [Series {
             name,
             points,
-            step_seconds: STEP_SECONDS,
+            step_seconds: SAMPLE_INTERVAL_SECONDS,
         }]
     };
     let under_replicated = load.series(

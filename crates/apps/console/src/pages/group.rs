@@ -9,7 +9,7 @@ use milena_client::{Client, Error};
 use milena_web::path;
 
 use super::brokers;
-use crate::lag::{Lags, Offsets};
+use crate::lag::{LagLookup, CommittedOffsets};
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
 use crate::parts::{
@@ -41,15 +41,15 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     let offsets = groups::committed_offsets(&mut ctx.client, &id)
         .await?
         .into_iter();
-    let offsets: Offsets = offsets
+    let offsets: CommittedOffsets = offsets
         .map(|(partition, (offset, _))| (partition, offset))
         .collect();
     // The partitions without a committed offset are included for their end offsets.
     let assigned = group.members.iter().flat_map(|member| &member.assigned);
-    let assigned: Offsets = assigned
+    let assigned: CommittedOffsets = assigned
         .map(|partition| (partition.clone(), i64::MAX))
         .collect();
-    let lags = Lags::fetch(&mut ctx.client, [&offsets, &assigned], i64::MAX).await;
+    let lags = LagLookup::fetch(&mut ctx.client, [&offsets, &assigned], i64::MAX).await;
     let samples = groups::lag_history(&mut ctx.client, &id).await;
     PageResponse::page(
         id.clone(),
@@ -125,7 +125,7 @@ fn members(members: &[Member]) -> Markup {
     table(&columns, members.iter().map(row))
 }
 
-fn progress(group: &Group, offsets: &Offsets, lags: &Lags) -> Markup {
+fn progress(group: &Group, offsets: &CommittedOffsets, lags: &LagLookup) -> Markup {
     let assigned = group.members.iter().flat_map(|member| &member.assigned);
     let all: BTreeSet<&TopicPartition> = assigned.chain(offsets.keys()).collect();
     let consumer_of = |partition: &TopicPartition| {

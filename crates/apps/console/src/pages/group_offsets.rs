@@ -24,7 +24,7 @@ pub const PAGE: Page = Page {
     show: |ctx| Box::pin(show(ctx)),
 };
 
-const TARGETS: [(&str, &str); 5] = [
+const RESET_TARGETS: [(&str, &str); 5] = [
     ("earliest", "Earliest"),
     ("latest", "Latest"),
     ("time", "Time"),
@@ -33,7 +33,7 @@ const TARGETS: [(&str, &str); 5] = [
 ];
 
 /// The current and the new offset of each partition.
-type Plan = BTreeMap<TopicPartition, (Option<i64>, i64)>;
+type ResetPlan = BTreeMap<TopicPartition, (Option<i64>, i64)>;
 
 async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     let group = ctx.params[0].clone();
@@ -55,7 +55,7 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     topics.dedup();
     let fields = html! {
         (field("Topic", "topic", ctx.field("topic"), topics.first().copied().unwrap_or("orders")))
-        (choice("Reset to", "to", &TARGETS, &target))
+        (choice("Reset to", "to", &RESET_TARGETS, &target))
         (field("Time, offset or shift", "at", ctx.field("at"), "2h, 1700, -10"))
     };
     PageResponse::page(
@@ -73,7 +73,7 @@ async fn plan(
     ctx: &mut PageContext,
     target: &str,
     committed: &BTreeMap<TopicPartition, i64>,
-) -> Result<Plan, PageError> {
+) -> Result<ResetPlan, PageError> {
     let (topic, at) = (ctx.field("topic").to_owned(), ctx.field("at").to_owned());
     let client = &mut ctx.client;
     let partitions = partitions(client, &topic, committed).await?;
@@ -90,7 +90,7 @@ async fn plan(
             let mut found = queries::offsets(
                 client,
                 &partitions,
-                OffsetSpec::At(time(&at, now_millis())?),
+                OffsetSpec::AtTimestamp(time(&at, now_millis())?),
             )
             .await?;
             // If all records are older, the end offset is used.
@@ -156,7 +156,7 @@ async fn partitions(
     Ok(committed.keys().cloned().collect())
 }
 
-fn preview(ctx: &PageContext, group: &str, plan: &Plan) -> Markup {
+fn preview(ctx: &PageContext, group: &str, plan: &ResetPlan) -> Markup {
     let row = |(partition, (before, after)): (&TopicPartition, &(Option<i64>, i64))| {
         let shift = before.map(|before| after - before);
         vec![
@@ -208,7 +208,7 @@ fn preview(ctx: &PageContext, group: &str, plan: &Plan) -> Markup {
     }
 }
 
-async fn apply(ctx: &mut PageContext, group: &str, plan: &Plan) -> Result<PageResponse, PageError> {
+async fn apply(ctx: &mut PageContext, group: &str, plan: &ResetPlan) -> Result<PageResponse, PageError> {
     // For a group with members, the broker would return an unhelpful error code.
     if let Ok(described) = groups::describe(&mut ctx.client, group).await
         && !described.members.is_empty()

@@ -8,10 +8,10 @@ use milena_client::groups::{self, GroupListing};
 use milena_protocol::Str;
 use milena_web::path;
 
-use crate::lag::{Lags, Offsets};
+use crate::lag::{LagLookup, CommittedOffsets};
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
-use crate::parts::{ROWS_MAX, count, field, left, pagination, pluralize, right, search, table};
+use crate::parts::{ROWS_PER_PAGE, count, field, left, pagination, pluralize, right, search, table};
 
 pub const PAGE: Page = Page {
     path: "/groups",
@@ -29,9 +29,9 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     // Share groups have a separate page.
     all.retain(|group| group.group_type != "Share" && group.id.to_lowercase().contains(&filter));
     let found = all.len();
-    let shown: Vec<GroupListing> = all.into_iter().skip(start).take(ROWS_MAX).collect();
+    let shown: Vec<GroupListing> = all.into_iter().skip(start).take(ROWS_PER_PAGE).collect();
     let offsets = committed(&mut ctx.client, &shown).await;
-    let lags = Lags::fetch(&mut ctx.client, offsets.values(), i64::MAX).await;
+    let lags = LagLookup::fetch(&mut ctx.client, offsets.values(), i64::MAX).await;
     let fields = field("Name", "find", ctx.field("find"), "contains");
     PageResponse::page(
         "Groups",
@@ -45,7 +45,7 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
 }
 
 /// The committed offsets by group id. Groups whose offsets cannot be read are omitted.
-pub async fn committed(client: &mut Client, all: &[GroupListing]) -> BTreeMap<String, Offsets> {
+pub async fn committed(client: &mut Client, all: &[GroupListing]) -> BTreeMap<String, CommittedOffsets> {
     let mut offsets = BTreeMap::new();
     for chunk in all.chunks(GROUPS_PER_REQUEST) {
         let ids = chunk.iter().map(|group| Str::copy(&group.id)).collect();
@@ -58,7 +58,7 @@ pub async fn committed(client: &mut Client, all: &[GroupListing]) -> BTreeMap<St
     offsets
 }
 
-fn rows(shown: &[GroupListing], offsets: &BTreeMap<String, Offsets>, lags: &Lags) -> Markup {
+fn rows(shown: &[GroupListing], offsets: &BTreeMap<String, CommittedOffsets>, lags: &LagLookup) -> Markup {
     let row = |group: &GroupListing| {
         let committed = offsets.get(&group.id);
         let lag = committed

@@ -27,7 +27,7 @@ pub async fn handle(site: &Site, mut request: Request, browser: IpAddr) -> Respo
     let query = request.query();
     let target = local_path(query.get("to").unwrap_or("/")).to_owned();
     let credentials = match request.method() {
-        "POST" => match request.form(site::LOGIN_BYTES_MAX).await {
+        "POST" => match request.form(site::LOGIN_FORM_BYTES_MAX).await {
             Ok(form) => form,
             Err(rejection) => return rejection,
         },

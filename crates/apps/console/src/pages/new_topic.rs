@@ -17,8 +17,8 @@ pub const PAGE: Page = Page {
     show: |ctx| Box::pin(show(ctx)),
 };
 
-const ARGUMENTS: &str = "--create --topic {topic}[ --partitions {partitions}][ --replication-factor {replicas}][ --config cleanup.policy={cleanup}]";
-const CLEANUPS: [(&str, &str); 4] = [
+const COMMAND_TEMPLATE: &str = "--create --topic {topic}[ --partitions {partitions}][ --replication-factor {replicas}][ --config cleanup.policy={cleanup}]";
+const CLEANUP_POLICIES: [(&str, &str); 4] = [
     ("", "broker default"),
     ("delete", "delete"),
     ("compact", "compact"),
@@ -33,9 +33,9 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
         (field("Name", "topic", "", "orders"))
         (field("Partitions", "partitions", "", "broker default"))
         (field("Replication factor", "replicas", "", "broker default"))
-        (choice("Cleanup policy", "cleanup", &CLEANUPS, ""))
+        (choice("Cleanup policy", "cleanup", &CLEANUP_POLICIES, ""))
     };
-    let line = ctx.commands.line("kafka-topics", ARGUMENTS, &[]);
+    let line = ctx.commands.line("kafka-topics", COMMAND_TEMPLATE, &[]);
     PageResponse::page(
         "New topic",
         form(&ctx, PAGE.path, Button::Normal("Create"), fields, line),

@@ -8,7 +8,7 @@ use milena_web::path;
 use crate::lag::backlog;
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
-use crate::parts::{ROWS_MAX, count, field, left, pagination, pluralize, right, search, table};
+use crate::parts::{ROWS_PER_PAGE, count, field, left, pagination, pluralize, right, search, table};
 
 pub const PAGE: Page = Page {
     path: "/queues",
@@ -17,7 +17,7 @@ pub const PAGE: Page = Page {
 };
 
 /// Records are counted for only this many groups, because each takes several requests.
-const COUNTED_MAX: usize = 20;
+const BACKLOG_GROUPS_MAX: usize = 20;
 
 async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     let filter = ctx.field("find").to_lowercase();
@@ -25,10 +25,10 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     let mut all = groups::list_all(&mut ctx.client).await?;
     all.retain(|group| group.group_type == "Share" && group.id.to_lowercase().contains(&filter));
     let found = all.len();
-    let shown: Vec<GroupListing> = all.into_iter().skip(start).take(ROWS_MAX).collect();
+    let shown: Vec<GroupListing> = all.into_iter().skip(start).take(ROWS_PER_PAGE).collect();
     let mut rows = Vec::new();
     for (index, group) in shown.iter().enumerate() {
-        let counted = if index < COUNTED_MAX {
+        let counted = if index < BACKLOG_GROUPS_MAX {
             backlog(&mut ctx.client, &group.id).await.ok()
         } else {
             None

@@ -17,7 +17,7 @@ pub const PAGE: Page = Page {
 };
 
 /// Kafka's keys, with their labels.
-const KEYS: [(&str, &str); 5] = [
+const QUOTA_KEYS: [(&str, &str); 5] = [
     ("producer_byte_rate", "Produce bytes/s per broker"),
     ("consumer_byte_rate", "Fetch bytes/s per broker"),
     ("request_percentage", "Request time (% of a thread)"),
@@ -25,13 +25,13 @@ const KEYS: [(&str, &str); 5] = [
     ("connection_creation_rate", "New connections/s"),
 ];
 /// The entity types, as named in requests, in the form and on the command line.
-const ENTITIES: [(&str, &str, &str); 3] = [
+const ENTITY_TYPES: [(&str, &str, &str); 3] = [
     ("user", "User", "users"),
     ("client-id", "Client id", "clients"),
     ("ip", "IP address", "ips"),
 ];
 /// Selects the default entity.
-const DEFAULT: &str = "*";
+const DEFAULT_ENTITY: &str = "*";
 
 async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     if ctx.form.is_some() {
@@ -39,11 +39,11 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     }
     let all = describe(&mut ctx.client).await?;
     let fields = html! {
-        @for (name, label, _) in ENTITIES { (field(label, name, ctx.field(name), "* for the default")) }
-        (choice("Quota", "key", &KEYS, ctx.field("key")))
+        @for (name, label, _) in ENTITY_TYPES { (field(label, name, ctx.field(name), "* for the default")) }
+        (choice("Quota", "key", &QUOTA_KEYS, ctx.field("key")))
         (field("Value", "value", "", "empty to remove"))
     };
-    let entities = ENTITIES
+    let entities = ENTITY_TYPES
         .map(|(name, _, kind)| format!("[?{name} --entity-type {kind} --entity-name {{{name}}} ]"));
     let arguments = format!(
         "--alter {}[?value --add-config {{key}}={{value}}][!value --delete-config {{key}}]",
@@ -51,7 +51,7 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     );
     let line = ctx
         .commands
-        .line("kafka-configs", &arguments, &[("key", KEYS[0].0)]);
+        .line("kafka-configs", &arguments, &[("key", QUOTA_KEYS[0].0)]);
     PageResponse::page(
         "Quotas",
         html! {
@@ -75,7 +75,7 @@ async fn describe(client: &mut Client) -> Result<Vec<EntryData>, Error> {
 
 fn rows(all: &[EntryData]) -> Markup {
     let label = |key: &str| {
-        let found = KEYS.iter().find(|(found, _)| *found == key);
+        let found = QUOTA_KEYS.iter().find(|(found, _)| *found == key);
         found.map_or(key.to_owned(), |(_, label)| (*label).to_owned())
     };
     let values = all
@@ -89,7 +89,7 @@ fn rows(all: &[EntryData]) -> Markup {
                 part.entity_name.as_deref().unwrap_or("(default)")
             })
         };
-        let mut cells = Vec::from(ENTITIES.map(|(kind, _, _)| html! { (name(kind)) }));
+        let mut cells = Vec::from(ENTITY_TYPES.map(|(kind, _, _)| html! { (name(kind)) }));
         let number = if value.value.fract() == 0.0 {
             count(value.value as i64)
         } else {
@@ -109,7 +109,7 @@ fn rows(all: &[EntryData]) -> Markup {
 }
 
 async fn set(ctx: &mut PageContext) -> Result<PageResponse, PageError> {
-    let entered: Vec<(&'static str, String)> = ENTITIES
+    let entered: Vec<(&'static str, String)> = ENTITY_TYPES
         .iter()
         .map(|(kind, _, _)| (*kind, ctx.field(kind).to_owned()))
         .filter(|(_, name)| !name.is_empty())
@@ -121,7 +121,7 @@ async fn set(ctx: &mut PageContext) -> Result<PageResponse, PageError> {
     }
     let entity: Vec<(&'static str, &str)> = entered
         .iter()
-        .map(|(kind, name)| (*kind, if name == DEFAULT { "" } else { name.as_str() }))
+        .map(|(kind, name)| (*kind, if name == DEFAULT_ENTITY { "" } else { name.as_str() }))
         .collect();
     let (key, value) = (ctx.field("key").to_owned(), ctx.field("value").to_owned());
     let before = describe(&mut ctx.client).await?;

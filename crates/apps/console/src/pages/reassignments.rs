@@ -12,7 +12,7 @@ use tokio::time::sleep;
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
 use crate::parts::{Button, bytes, duration, form, hidden, left, pluralize, right, table};
-use crate::queries::{self, Directories};
+use crate::queries::{self, LogDirsByBroker};
 
 pub const PAGE: Page = Page {
     path: "/work",
@@ -27,7 +27,7 @@ const MEASURE_INTERVAL: Duration = Duration::from_millis(700);
 type ReplicaCopy = (i32, TopicPartition, bool);
 
 /// The bytes copied so far, and the total.
-type Progress = BTreeMap<ReplicaCopy, (i64, i64)>;
+type CopyProgress = BTreeMap<ReplicaCopy, (i64, i64)>;
 
 async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     if ctx.form.is_some() {
@@ -38,7 +38,7 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     let directories = queries::directories(&mut ctx.client, None).await;
     let before = progress(&directories, &moves);
     let after = if before.is_empty() {
-        Progress::new()
+        CopyProgress::new()
     } else {
         sleep(MEASURE_INTERVAL).await;
         progress(&queries::directories(&mut ctx.client, None).await, &moves)
@@ -64,13 +64,13 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
 }
 
 /// The progress of each copy, from the replica sizes that the brokers report.
-fn progress(directories: &Directories, moves: &Reassignments) -> Progress {
+fn progress(directories: &LogDirsByBroker, moves: &Reassignments) -> CopyProgress {
     let mut full_sizes: BTreeMap<TopicPartition, i64> = BTreeMap::new();
     for (_, partition, reported) in replicas(directories) {
         let size = full_sizes.entry(partition).or_default();
         *size = reported.partition_size.max(*size);
     }
-    let mut progress = Progress::new();
+    let mut progress = CopyProgress::new();
     for (broker, partition, reported) in replicas(directories) {
         let is_adding = moves
             .get(&milena_base::TopicPartition::new(
@@ -90,7 +90,7 @@ fn progress(directories: &Directories, moves: &Reassignments) -> Progress {
 }
 
 fn replicas(
-    directories: &Directories,
+    directories: &LogDirsByBroker,
 ) -> impl Iterator<Item = (i32, TopicPartition, &DescribeLogDirsPartition)> {
     let reported = directories
         .iter()
@@ -111,7 +111,7 @@ fn replicas(
     })
 }
 
-fn copies(before: &Progress, after: &Progress) -> Markup {
+fn copies(before: &CopyProgress, after: &CopyProgress) -> Markup {
     let row = |(copy, (copied, total)): (&ReplicaCopy, &(i64, i64))| {
         let (broker, (topic, partition), is_dir_move) = copy;
         let growth = before.get(copy).map_or(0, |(earlier, _)| copied - earlier);

@@ -12,11 +12,11 @@ use milena_web::path;
 
 use super::topics::format_rate;
 use super::{brokers, mirror_marks, topic_groups};
-use crate::load::{Load, STEP_SECONDS};
+use crate::load::{LoadHistory, SAMPLE_INTERVAL_SECONDS};
 use crate::page::{Page, PageContext, PageResponse, new_client};
 use crate::page_error::PageError;
 use crate::parts::{self, Button, bytes, count, field, form, hidden, left, right, table, tiles};
-use crate::queries::{self, OffsetSpec, Size};
+use crate::queries::{self, OffsetSpec, PartitionSize};
 
 pub const PAGE: Page = Page {
     path: "/topics/{}",
@@ -40,9 +40,9 @@ pub fn tabs(topic: &str, active: &str) -> Markup {
 
 /// Details of the partitions beyond their metadata.
 #[derive(Default)]
-struct Details {
+struct PartitionDetails {
     bytes: Option<i64>,
-    sizes: BTreeMap<i32, Size>,
+    sizes: BTreeMap<i32, PartitionSize>,
     start_offsets: BTreeMap<TopicPartition, i64>,
     end_offsets: BTreeMap<TopicPartition, i64>,
     rates: BTreeMap<TopicPartition, f64>,
@@ -67,7 +67,7 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     let (details, groups) = tokio::join!(fetch_details(&mut ctx.client, &topic), groups);
     // Former leaders hold a part of the history, so all brokers are queried.
     let brokers: Vec<i32> = ctx.client.nodes().keys().copied().collect();
-    let load = Load::fetch(&mut ctx.client, &brokers, Some(&name)).await;
+    let load = LoadHistory::fetch(&mut ctx.client, &brokers, Some(&name)).await;
     let mirror_notice = mirror_marks::notice(&mut ctx.client, &name).await;
     let partition_count = topic.partitions.len().to_string();
     let fields = html! {
@@ -84,7 +84,7 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
         html! {
             (tabs(&name, ""))
             (mirror_notice)
-            div id="now" data-fresh=(STEP_SECONDS) data-from="?refresh=1" {
+            div id="now" data-fresh=(SAMPLE_INTERVAL_SECONDS) data-from="?refresh=1" {
                 (summary(&topic, &details))
                 (parts::throughput(&load))
                 @for omission in load.omissions() { p.soft { (omission) } }
@@ -99,17 +99,17 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     )
 }
 
-async fn fetch_details(client: &mut Client, topic: &MetadataResponseTopic) -> Details {
+async fn fetch_details(client: &mut Client, topic: &MetadataResponseTopic) -> PartitionDetails {
     let name = topic.name.clone().unwrap_or_default();
     let directories = queries::directories(client, Some(topic)).await;
     let sizes = queries::sizes(&directories);
-    let mut details = Details {
+    let mut details = PartitionDetails {
         bytes: queries::topic_bytes(topic, &sizes),
         sizes: sizes
             .iter()
             .map(|((_, index), size)| (*index, *size))
             .collect(),
-        ..Details::default()
+        ..PartitionDetails::default()
     };
     let indexes = topic.partitions.iter().map(|it| it.partition_index);
     let all: Vec<TopicPartition> = indexes.map(|index| (name.clone(), index)).collect();
@@ -124,7 +124,7 @@ async fn fetch_details(client: &mut Client, topic: &MetadataResponseTopic) -> De
     details
 }
 
-fn summary(topic: &MetadataResponseTopic, details: &Details) -> Markup {
+fn summary(topic: &MetadataResponseTopic, details: &PartitionDetails) -> Markup {
     let partitions = &topic.partitions;
     let replicas = partitions.iter().map(|it| it.replica_nodes.len()).max();
     let is_complete = details.start_offsets.len() == partitions.len()
@@ -145,7 +145,7 @@ fn summary(topic: &MetadataResponseTopic, details: &Details) -> Markup {
     ])
 }
 
-fn partitions(topic: &MetadataResponseTopic, details: &Details) -> Markup {
+fn partitions(topic: &MetadataResponseTopic, details: &PartitionDetails) -> Markup {
     const SIZE_COLUMN: usize = 3;
     let name = topic.name.clone().unwrap_or_default();
     let number = |number: Option<&i64>| html! { (number.map_or("–".into(), |n| count(*n))) };

@@ -21,14 +21,14 @@ pub const PAGE: Page = Page {
 };
 
 /// `ResourceType.TOPIC`.
-const TOPIC: i8 = 2;
+const TOPIC_RESOURCE_TYPE: i8 = 2;
 /// `AlterConfigOp.OpType`.
-const SET: i8 = 0;
-const DELETE: i8 = 1;
+const SET_OPERATION: i8 = 0;
+const DELETE_OPERATION: i8 = 1;
 /// `ConfigSource.DYNAMIC_TOPIC_CONFIG`.
-const TOPIC_OVERRIDE: i8 = 1;
+const TOPIC_CONFIG_SOURCE: i8 = 1;
 /// `ConfigSource.DEFAULT_CONFIG`.
-pub const DEFAULT: i8 = 5;
+pub const DEFAULT_CONFIG_SOURCE: i8 = 5;
 
 async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     let topic = ctx.params[0].clone();
@@ -54,7 +54,7 @@ async fn describe(
 ) -> Result<Vec<DescribeConfigsResourceResult>, PageError> {
     let request = DescribeConfigsRequest {
         resources: vec![DescribeConfigsResource {
-            resource_type: TOPIC,
+            resource_type: TOPIC_RESOURCE_TYPE,
             resource_name: Str::copy(topic),
             configuration_keys: None,
         }],
@@ -71,15 +71,15 @@ async fn describe(
     }
     // Topic overrides come first.
     configs.sort_by(|a, b| {
-        (a.config_source != TOPIC_OVERRIDE, &a.name)
-            .cmp(&(b.config_source != TOPIC_OVERRIDE, &b.name))
+        (a.config_source != TOPIC_CONFIG_SOURCE, &a.name)
+            .cmp(&(b.config_source != TOPIC_CONFIG_SOURCE, &b.name))
     });
     Ok(configs)
 }
 
 pub fn source(config_source: i8) -> &'static str {
     match config_source {
-        TOPIC_OVERRIDE => "this topic",
+        TOPIC_CONFIG_SOURCE => "this topic",
         2 => "dynamic broker config",
         3 => "dynamic cluster config",
         4 => "server.properties",
@@ -102,7 +102,7 @@ fn keys(topic: &str, configs: &[DescribeConfigsResourceResult]) -> Markup {
         vec![
             html! { a href={ (page) "?" (key) } { (config.name) } },
             html! { code { (value(config)) } },
-            html! { @if config.config_source == TOPIC_OVERRIDE { b { (source(TOPIC_OVERRIDE)) } } @else { (source(config.config_source)) } },
+            html! { @if config.config_source == TOPIC_CONFIG_SOURCE { b { (source(TOPIC_CONFIG_SOURCE)) } } @else { (source(config.config_source)) } },
             html! { span.soft { (config.documentation.as_deref().unwrap_or_default()) } },
         ]
     };
@@ -136,7 +136,7 @@ fn edit_forms(ctx: &PageContext, topic: &str, config: &DescribeConfigsResourceRe
             html! { (names) (field("Value", "value", value(config), "")) },
             ctx.commands.line("kafka-configs", set, &values),
         ))
-        @if config.config_source == TOPIC_OVERRIDE {
+        @if config.config_source == TOPIC_CONFIG_SOURCE {
             (form(
                 ctx,
                 &page,
@@ -154,11 +154,11 @@ async fn alter(ctx: &mut PageContext, topic: &str) -> Result<PageResponse, PageE
     let is_reset = !ctx.field("reset").is_empty();
     let request = IncrementalAlterConfigsRequest {
         resources: vec![AlterConfigsResource {
-            resource_type: TOPIC,
+            resource_type: TOPIC_RESOURCE_TYPE,
             resource_name: Str::copy(topic),
             configs: vec![AlterableConfig {
                 name: Str::copy(&key),
-                config_operation: if is_reset { DELETE } else { SET },
+                config_operation: if is_reset { DELETE_OPERATION } else { SET_OPERATION },
                 value: (!is_reset).then(|| Str::copy(&value)),
             }],
         }],

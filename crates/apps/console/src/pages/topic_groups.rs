@@ -9,24 +9,24 @@ use milena_web::path;
 use tokio::time::timeout;
 
 use super::groups::committed;
-use crate::lag::{Lag, Lags, Offsets, backlog};
+use crate::lag::{Lag, LagLookup, CommittedOffsets, backlog};
 use crate::parts::{count, left, pluralize, right, table};
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// The number of groups whose offsets are fetched.
 const GROUPS_MAX: usize = 10_000;
 /// The number of groups that get requests of their own: share groups, and groups that have not committed yet.
-const SINGLE_GROUPS_MAX: usize = 20;
+const SEPARATE_LOOKUPS_MAX: usize = 20;
 
-struct Reader {
+struct ConsumingGroup {
     group: GroupListing,
     partitions: usize,
     lag: Lag,
 }
 
 #[derive(Default)]
-struct Readers {
-    found: Vec<Reader>,
+struct ConsumingGroups {
+    found: Vec<ConsumingGroup>,
     /// The number of groups that may also read the topic.
     unchecked: usize,
 }
@@ -39,7 +39,7 @@ pub async fn section(client: &mut Client, topic: &str) -> Markup {
         h2 { "Groups" }
         @match readers {
             Err(error) => p.soft { "The groups that read this topic are unknown: " (error) },
-            Ok(Readers { found, unchecked }) => {
+            Ok(ConsumingGroups { found, unchecked }) => {
                 @if !found.is_empty() { (rows(&found)) }
                 @else if unchecked == 0 { p.soft { "No group that you may describe reads this topic." } }
                 @if unchecked > 0 { p.soft { (pluralize(unchecked, "group")) " could not be checked." } }
@@ -48,19 +48,19 @@ pub async fn section(client: &mut Client, topic: &str) -> Markup {
     }
 }
 
-async fn readers(client: &mut Client, topic: &str) -> Result<Readers, Error> {
+async fn readers(client: &mut Client, topic: &str) -> Result<ConsumingGroups, Error> {
     let all = groups::list_all(client).await?;
     let (shares, others): (Vec<_>, Vec<_>) =
         all.into_iter().partition(|it| it.group_type == "Share");
     let mut offsets = committed(client, &others[..others.len().min(GROUPS_MAX)]).await;
-    let mut readers = Readers {
+    let mut readers = ConsumingGroups {
         unchecked: others.len().saturating_sub(offsets.len()),
-        ..Readers::default()
+        ..ConsumingGroups::default()
     };
     let is_starting = |group: &&GroupListing| {
         group.state != "Empty"
             && group.protocol == "consumer"
-            && offsets.get(&group.id).is_some_and(Offsets::is_empty)
+            && offsets.get(&group.id).is_some_and(CommittedOffsets::is_empty)
     };
     let single: Vec<GroupListing> = others
         .iter()
@@ -71,22 +71,22 @@ async fn readers(client: &mut Client, topic: &str) -> Result<Readers, Error> {
     for committed in offsets.values_mut() {
         committed.retain(|(name, _), _| *name == topic);
     }
-    let lags = Lags::fetch(client, offsets.values(), i64::MAX).await;
+    let lags = LagLookup::fetch(client, offsets.values(), i64::MAX).await;
     for group in others {
         if let Some(committed) = offsets
             .get(&group.id)
             .filter(|committed| !committed.is_empty())
         {
             let (partitions, lag) = (committed.len(), lags.total(committed));
-            readers.found.push(Reader {
+            readers.found.push(ConsumingGroup {
                 group,
                 partitions,
                 lag,
             });
         }
     }
-    readers.unchecked += single.len().saturating_sub(SINGLE_GROUPS_MAX);
-    for group in single.into_iter().take(SINGLE_GROUPS_MAX) {
+    readers.unchecked += single.len().saturating_sub(SEPARATE_LOOKUPS_MAX);
+    for group in single.into_iter().take(SEPARATE_LOOKUPS_MAX) {
         match single_reader(client, group, topic).await {
             Ok(reader) => readers
                 .found
@@ -102,7 +102,7 @@ async fn single_reader(
     client: &mut Client,
     group: GroupListing,
     topic: &str,
-) -> Result<Reader, Error> {
+) -> Result<ConsumingGroup, Error> {
     let mut lag = Lag::default();
     let partitions = if group.group_type == "Share" {
         let mut backlogs = backlog(client, &group.id).await?;
@@ -118,19 +118,19 @@ async fn single_reader(
         let assigned = members.iter().flat_map(|member| &member.assigned);
         assigned.filter(|(name, _)| *name == topic).count()
     };
-    Ok(Reader {
+    Ok(ConsumingGroup {
         group,
         partitions,
         lag,
     })
 }
 
-fn rows(readers: &[Reader]) -> Markup {
-    let row = |Reader {
+fn rows(readers: &[ConsumingGroup]) -> Markup {
+    let row = |ConsumingGroup {
                    group,
                    partitions,
                    lag,
-               }: &Reader| {
+               }: &ConsumingGroup| {
         let list = if group.group_type == "Share" {
             "queues"
         } else {

@@ -12,10 +12,10 @@ use super::mirror_marks::{self, Mirrors};
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
 use crate::parts::{
-    ROWS_MAX, bytes, choice, count, field, left, pagination, pluralize, right, search, switch,
+    ROWS_PER_PAGE, bytes, choice, count, field, left, pagination, pluralize, right, search, switch,
     table,
 };
-use crate::queries::{self, Size};
+use crate::queries::{self, PartitionSize};
 
 pub const PAGE: Page = Page {
     path: "/topics",
@@ -23,13 +23,13 @@ pub const PAGE: Page = Page {
     show: |ctx| Box::pin(show(ctx)),
 };
 
-const SORTS: [(&str, &str); 3] = [
+const SORT_OPTIONS: [(&str, &str); 3] = [
     ("name", "Name"),
     ("size", "Size"),
     ("partitions", "Partitions"),
 ];
 
-struct Topic {
+struct TopicRow {
     name: Str,
     partitions: usize,
     replicas: usize,
@@ -55,7 +55,7 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
         let name = topic.name.as_deref().unwrap_or_default();
         (internal || !topic.is_internal) && name.to_lowercase().contains(&filter)
     };
-    let mut topics: Vec<Topic> = all
+    let mut topics: Vec<TopicRow> = all
         .iter()
         .filter(matches)
         .map(|topic| row(topic, &sizes))
@@ -66,7 +66,7 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
         _ => topics.sort_by(|a, b| a.name.cmp(&b.name)),
     }
     let found = topics.len();
-    let shown: Vec<Topic> = topics.into_iter().skip(start).take(ROWS_MAX).collect();
+    let shown: Vec<TopicRow> = topics.into_iter().skip(start).take(ROWS_PER_PAGE).collect();
     let partitions = shown
         .iter()
         .flat_map(|t| (0..t.partitions as i32).map(|p| (t.name.clone(), p)));
@@ -75,7 +75,7 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     let mirrors = mirror_marks::fetch(&mut ctx.client, names.collect()).await;
     let fields = html! {
         (field("Name", "find", ctx.field("find"), "contains"))
-        (choice("Sort by", "sort", &SORTS, &sort))
+        (choice("Sort by", "sort", &SORT_OPTIONS, &sort))
         (switch("Include internal topics", "internal", internal))
     };
     PageResponse::page(
@@ -93,7 +93,7 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     )
 }
 
-fn row(topic: &MetadataResponseTopic, sizes: &BTreeMap<(&str, i32), Size>) -> Topic {
+fn row(topic: &MetadataResponseTopic, sizes: &BTreeMap<(&str, i32), PartitionSize>) -> TopicRow {
     let name = topic.name.clone().unwrap_or_default();
     let partitions = &topic.partitions;
     let size = |index| {
@@ -102,7 +102,7 @@ fn row(topic: &MetadataResponseTopic, sizes: &BTreeMap<(&str, i32), Size>) -> To
             .copied()
             .unwrap_or_default()
     };
-    Topic {
+    TopicRow {
         partitions: partitions.len(),
         replicas: partitions
             .iter()
@@ -124,13 +124,13 @@ fn row(topic: &MetadataResponseTopic, sizes: &BTreeMap<(&str, i32), Size>) -> To
 }
 
 fn topics_table(
-    topics: &[Topic],
+    topics: &[TopicRow],
     rates: &BTreeMap<TopicPartition, f64>,
     mirrors: &Mirrors,
 ) -> Markup {
     const SIZE_COLUMN: usize = 3;
     let is_tiered = topics.iter().any(|topic| topic.remote_bytes.is_some());
-    let row = |topic: &Topic| {
+    let row = |topic: &TopicRow| {
         let first = (topic.name.clone(), 0);
         let topic_rates = rates
             .range(first..)
@@ -207,7 +207,7 @@ mod tests {
                 ..Default::default()
             }])
         });
-        let directories: queries::Directories = [1, 2].into_iter().zip(dirs).collect();
+        let directories: queries::LogDirsByBroker = [1, 2].into_iter().zip(dirs).collect();
         let topic = MetadataResponseTopic {
             name: Some("t".into()),
             partitions: vec![MetadataResponsePartition::default()],

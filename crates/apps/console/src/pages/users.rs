@@ -19,7 +19,7 @@ pub const PAGE: Page = Page {
 };
 
 /// The default of Kafka's tools.
-const ITERATIONS: i32 = ScramMechanism::ITERATIONS_MIN;
+const SCRAM_ITERATIONS: i32 = ScramMechanism::ITERATIONS_MIN;
 const MECHANISMS: [(&str, &str); 2] = [
     ("SCRAM-SHA-512", "SCRAM-SHA-512"),
     ("SCRAM-SHA-256", "SCRAM-SHA-256"),
@@ -128,7 +128,7 @@ async fn set_password(ctx: &mut PageContext) -> Result<PageResponse, PageError> 
     }
     let mechanism = ScramMechanism::from_name(ctx.field("mechanism"))
         .ok_or_else(|| PageError::bad_request("The mechanism is unknown."))?;
-    let set = [(mechanism, ITERATIONS, password)];
+    let set = [(mechanism, SCRAM_ITERATIONS, password)];
     users::alter_credentials(&mut ctx.client, &user, &set, &[]).await?;
     let notice = format!("The {} password of {user} was set.", mechanism.name());
     ctx.redirect_with_warning(&notice, scram_name_warning(&user), PAGE.path)

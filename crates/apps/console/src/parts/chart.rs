@@ -2,10 +2,10 @@
 
 use maud::{Markup, html};
 
-const MINUTES: i16 = 60;
+const CHART_MINUTES: i16 = 60;
 const HEIGHT: f64 = 100.0;
 /// A minute with the value 0 differs from a minute without a value.
-const HEIGHT_MIN: f64 = 2.0;
+const BAR_HEIGHT_MIN: f64 = 2.0;
 
 /// `values` are pairs of minutes ago and value. `format` writes a value with its unit.
 pub fn last_hour(title: &str, values: &[(i16, i64)], format: fn(i64) -> String) -> Markup {
@@ -14,14 +14,14 @@ pub fn last_hour(title: &str, values: &[(i16, i64)], format: fn(i64) -> String) 
     let height = |value: i64| {
         (HEIGHT * value as f64 / peak.max(1) as f64)
             .round()
-            .max(HEIGHT_MIN)
+            .max(BAR_HEIGHT_MIN)
     };
     html! {
         figure.chart {
             figcaption { (summary) }
-            svg viewBox={ "0 0 " (MINUTES + 1) " " (HEIGHT) } preserveAspectRatio="none" role="img" aria-label=(summary) {
+            svg viewBox={ "0 0 " (CHART_MINUTES + 1) " " (HEIGHT) } preserveAspectRatio="none" role="img" aria-label=(summary) {
                 @for &(ago, value) in values {
-                    rect x=(MINUTES.saturating_sub(ago)) y=(HEIGHT - height(value)) width="0.8" height=(height(value)) {
+                    rect x=(CHART_MINUTES.saturating_sub(ago)) y=(HEIGHT - height(value)) width="0.8" height=(height(value)) {
                         title { (ago) " min ago: " (format(value)) }
                     }
                 }

@@ -5,7 +5,7 @@ use maud::{Markup, html};
 use crate::page::PageContext;
 use crate::page_error::PageError;
 
-const CONFIRM: &str = "confirm";
+const CONFIRM_FIELD: &str = "confirm";
 
 /// The label of a form's button.
 pub enum Button {
@@ -75,12 +75,12 @@ pub fn switch(label: &str, name: &str, is_on: bool) -> Markup {
 
 /// A field in which the user must type the name of the object to delete.
 pub fn confirm(name: &str) -> Markup {
-    html! { label { span { "Type " b { (name) } " to confirm" } input name=(CONFIRM) required autocomplete="off" autocapitalize="none" spellcheck="false"; } }
+    html! { label { span { "Type " b { (name) } " to confirm" } input name=(CONFIRM_FIELD) required autocomplete="off" autocapitalize="none" spellcheck="false"; } }
 }
 
 /// Fails unless the user typed the name.
 pub fn check_confirmed(ctx: &PageContext, name: &str) -> Result<(), PageError> {
-    if ctx.field(CONFIRM) == name.trim() {
+    if ctx.field(CONFIRM_FIELD) == name.trim() {
         Ok(())
     } else {
         Err(PageError::bad_request(format!(

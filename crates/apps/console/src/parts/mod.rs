@@ -18,7 +18,7 @@ pub use form::{
     second_button, switch,
 };
 pub use frame::{Layout, error_banner};
-pub use table::{ROWS_MAX, left, pagination, right, table};
+pub use table::{ROWS_PER_PAGE, left, pagination, right, table};
 pub use tabs::tabs;
 pub use tiles::tiles;
 pub use timeline::{Series, byte_rate, latency, produce_latency, throughput, timeline};

@@ -6,7 +6,7 @@ use milena_web::Pairs;
 use super::count;
 
 /// Rows on one page of a long table.
-pub const ROWS_MAX: usize = 100;
+pub const ROWS_PER_PAGE: usize = 100;
 
 /// A column's heading, and whether it is numeric.
 pub struct Column(&'static str, bool);
@@ -59,13 +59,13 @@ pub fn pagination(query: &Pairs, path: &str, start: usize, total: usize) -> Mark
         query.0.push(("from".into(), start.to_string()));
         format!("{path}?{}{fragment}", query.encode())
     };
-    let end = start.saturating_add(ROWS_MAX).min(total);
+    let end = start.saturating_add(ROWS_PER_PAGE).min(total);
     html! {
         @if start > 0 || end < total {
             p.pages {
                 @if start < end { span.soft { (count(start as i64 + 1)) "–" (count(end as i64)) " of " (count(total as i64)) } }
-                @if start > 0 { a.button rel="prev" href=(link_to(start.min(total).saturating_sub(ROWS_MAX))) { "Previous" } }
-                @if end < total { a.button rel="next" href=(link_to(end)) { "Next " (ROWS_MAX.min(total - end)) } }
+                @if start > 0 { a.button rel="prev" href=(link_to(start.min(total).saturating_sub(ROWS_PER_PAGE))) { "Previous" } }
+                @if end < total { a.button rel="next" href=(link_to(end)) { "Next " (ROWS_PER_PAGE.min(total - end)) } }
             }
         }
     }

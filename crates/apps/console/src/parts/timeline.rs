@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use maud::{Markup, html};
 
 use super::bytes;
-use crate::load::{Load, STEP_SECONDS};
+use crate::load::{LoadHistory, SAMPLE_INTERVAL_SECONDS};
 
 const WIDTH: i32 = 600;
 const HEIGHT: f64 = 100.0;
@@ -74,11 +74,11 @@ pub fn byte_rate(bytes_per_second: i64) -> String {
 }
 
 /// The bytes that producers wrote and that consumers read, without replication.
-pub fn throughput(load: &Load) -> Markup {
+pub fn throughput(load: &LoadHistory) -> Markup {
     let series = |name, points| Series {
         name,
         points,
-        step_seconds: STEP_SECONDS,
+        step_seconds: SAMPLE_INTERVAL_SECONDS,
     };
     let all = [
         series(
@@ -102,11 +102,11 @@ pub fn latency(micros: i64) -> String {
 }
 
 /// The highest 99th percentile among the brokers.
-pub fn produce_latency(load: &Load, name: &str) -> Markup {
+pub fn produce_latency(load: &LoadHistory, name: &str) -> Markup {
     let series = Series {
         name,
         points: load.series(|sample| sample.produce_p99_micros, i64::max),
-        step_seconds: STEP_SECONDS,
+        step_seconds: SAMPLE_INTERVAL_SECONDS,
     };
     timeline("Produce latency (p99)", &[series], latency)
 }

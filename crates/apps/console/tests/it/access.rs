@@ -4,8 +4,8 @@ use crate::browser::Browser;
 use crate::node::Node;
 use crate::with_users_and;
 
-const PROXY: &str = "Origin: https://ui.example.com\r\nSec-Fetch-Site: same-origin\r\n";
-const NODE_LOGIN: &str = "user=node&password=node-pw";
+const PROXY_HEADERS: &str = "Origin: https://ui.example.com\r\nSec-Fetch-Site: same-origin\r\n";
+const NODE_LOGIN_FORM: &str = "user=node&password=node-pw";
 
 fn can_log_in(node: &Node, form: &str) -> bool {
     Browser::new(&node.console())
@@ -45,13 +45,13 @@ fn a_configured_token_is_required_on_loopback_and_never_shown() {
 fn a_proxy_may_pass_on_or_rewrite_the_host() {
     let node = with_users_and(&[("console.hosts", "ui.example.com")]);
     let browser = Browser::new(&node.console());
-    let log_in = |host, headers| browser.request("POST", "/login", host, headers, NODE_LOGIN);
+    let log_in = |host, headers| browser.request("POST", "/login", host, headers, NODE_LOGIN_FORM);
     for host in ["ui.example.com", "127.0.0.1:9080"] {
-        let response = log_in(host, PROXY);
+        let response = log_in(host, PROXY_HEADERS);
         assert_eq!(response.status, 303, "{host}");
         assert!(response.header("set-cookie").contains("; Secure"));
     }
-    assert_eq!(log_in("other.example.com", PROXY).status, 421);
+    assert_eq!(log_in("other.example.com", PROXY_HEADERS).status, 421);
     let foreign = "Origin: https://other.example.com\r\nX-Forwarded-Host: other.example.com\r\n";
     assert_eq!(log_in("ui.example.com", foreign).status, 403);
 }
@@ -73,7 +73,7 @@ fn host_acls_apply_to_the_address_of_each_request() {
     for (proxies, denied_status) in [("127.0.0.1", 403), ("192.0.2.200", 200)] {
         let node = with_users_and(&[("console.proxies", proxies)]);
         let admin = Browser::new(&node.console());
-        admin.post("/login", "", NODE_LOGIN);
+        admin.post("/login", "", NODE_LOGIN_FORM);
         admin.submit_with_token("/new-topic", &[("topic", "orders")]);
         // The denial comes first, so that it applies once the permission does.
         for (permission, host) in [("deny", "192.0.2.1"), ("allow", "*")] {
@@ -121,7 +121,7 @@ fn users_log_in_at_the_client_listener_unless_another_is_chosen() {
     ];
     let login_results = |keys: &[(&str, &str)]| {
         let node = with_users_and(keys);
-        ["user=bob&password=pw", NODE_LOGIN].map(|form| can_log_in(&node, form))
+        ["user=bob&password=pw", NODE_LOGIN_FORM].map(|form| can_log_in(&node, form))
     };
     assert_eq!(login_results(&keys[..3]), [true, false]);
     assert_eq!(login_results(&keys), [false, true]);

@@ -17,7 +17,7 @@ use milena_client::share::ShareConfig;
 use milena_client::{Client, ClientConfig, ShareConsumer};
 use node::Node;
 
-const USERS: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required username=node password=node-pw \
+const USERS_JAAS_CONFIG: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required username=node password=node-pw \
                      user_node=node-pw user_alice=\"a\\\"lice\\\\pw\";";
 
 /// A node that requires a login. Only the user `node` has permissions.
@@ -38,7 +38,7 @@ fn with_users_and(extra: &[(&str, &str)]) -> Node {
         ("inter.broker.listener.name", "CLIENTS"),
         ("sasl.enabled.mechanisms", "SCRAM-SHA-256,PLAIN"),
         ("sasl.mechanism.inter.broker.protocol", "PLAIN"),
-        ("listener.name.clients.plain.sasl.jaas.config", USERS),
+        ("listener.name.clients.plain.sasl.jaas.config", USERS_JAAS_CONFIG),
         (
             "listener.name.clients.scram-sha-256.sasl.jaas.config",
             "org.apache.kafka.common.security.scram.ScramLoginModule required;",

@@ -11,7 +11,7 @@ use milena_broker::settings::Loggers;
 use milena_config::{NodeConfig, Properties};
 use milena_console::{Console, NodeListener, SchemaSource};
 use milena_disk::{Disk, OsDisk};
-use milena_node::Ready;
+use milena_node::ReadyNode;
 use milena_node_dirs::format::{FormatRequest, InitialControllers, format};
 use tempfile::TempDir;
 use tokio::sync::oneshot;
@@ -59,7 +59,7 @@ impl Node {
         let (stop, stopped) = oneshot::channel();
         let (ready_sender, ready_receiver) = channel();
         let thread = std::thread::spawn(move || {
-            let ready = move |ready: &Ready| {
+            let ready = move |ready: &ReadyNode| {
                 ready_sender
                     .send(ready.clone())
                     .expect("the test is waiting")
@@ -133,7 +133,7 @@ fn config(properties: &Properties) -> NodeConfig {
         .0
 }
 
-fn listeners(ready: &Ready) -> Vec<NodeListener> {
+fn listeners(ready: &ReadyNode) -> Vec<NodeListener> {
     let listeners = ready.addresses.iter().zip(&ready.bound);
     listeners
         .map(|(advertised, (name, host, port))| NodeListener::new(name, advertised, (host, *port)))

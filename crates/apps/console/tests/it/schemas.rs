@@ -10,8 +10,8 @@ use milena_registry::service::{ClusterUsers, Registry, Settings};
 use crate::node::Node;
 use crate::{admin_and_alice, allow_alice, with_users};
 
-const SUBJECT: &str = "/schemas/orders-value";
-const NEW_VERSION: &str = "/schemas/orders-value/new-version";
+const SUBJECT_PATH: &str = "/schemas/orders-value";
+const NEW_VERSION_PATH: &str = "/schemas/orders-value/new-version";
 
 fn start_registry(node: &Node) -> Registry {
     let login = "org.apache.kafka.common.security.plain.PlainLoginModule required username=node password=node-pw;";
@@ -56,35 +56,35 @@ fn schemas_are_tested_registered_and_configured_under_the_users_acls() {
     let (long, string) = (("schema", "\"long\""), ("schema", "\"string\""));
     let test = |schema| {
         alice
-            .submit_with_token(NEW_VERSION, &[schema, ("test", "yes")])
+            .submit_with_token(NEW_VERSION_PATH, &[schema, ("test", "yes")])
             .text
     };
     assert!(test(long).contains("The schema is compatible."));
     assert!(test(string).contains("The schema is not compatible."));
-    let denied = alice.submit_with_token(NEW_VERSION, &[long]);
+    let denied = alice.submit_with_token(NEW_VERSION_PATH, &[long]);
     assert!(denied.status == 403 && denied.text.contains("&quot;long&quot;</textarea>"));
-    assert_eq!(admin.submit_with_token(NEW_VERSION, &[string]).status, 409);
+    assert_eq!(admin.submit_with_token(NEW_VERSION_PATH, &[string]).status, 409);
 
     allow_alice(&admin, "WRITE", "orders");
     assert!(
         alice
-            .submit_with_token(NEW_VERSION, &[long])
+            .submit_with_token(NEW_VERSION_PATH, &[long])
             .text
             .contains("was registered with id 2.")
     );
     assert!(
         alice
-            .submit_with_token(NEW_VERSION, &[long])
+            .submit_with_token(NEW_VERSION_PATH, &[long])
             .text
             .contains("already has this schema")
     );
-    for path in [SUBJECT, "/schemas"] {
+    for path in [SUBJECT_PATH, "/schemas"] {
         assert_eq!(
             alice.submit_with_token(path, &[("level", "NONE")]).status,
             403
         );
     }
-    admin.submit_with_token(SUBJECT, &[("level", "NONE")]);
+    admin.submit_with_token(SUBJECT_PATH, &[("level", "NONE")]);
     admin.submit_with_token("/schemas", &[("level", "FULL")]);
     let listed = admin.get("/schemas");
     assert_eq!(listed.row("orders-value")[1..], ["AVRO", "2", "2", "NONE"]);

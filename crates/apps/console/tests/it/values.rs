@@ -9,7 +9,7 @@ use milena_client::{Client, ClientConfig, Producer, groups};
 use crate::browser::{Browser, link};
 use crate::node::Node;
 
-const INTERNAL_TOPICS: [(&str, &str); 5] = [
+const INTERNAL_TOPIC_CONFIGS: [(&str, &str); 5] = [
     ("offsets.topic.replication.factor", "1"),
     ("offsets.topic.num.partitions", "1"),
     ("transaction.state.log.replication.factor", "1"),
@@ -111,7 +111,7 @@ fn sizes_that_the_user_may_not_see_are_unknown() {
 
 #[test]
 fn only_records_count_as_lag_and_aborted_ones_are_marked() {
-    let node = Node::start(&INTERNAL_TOPICS);
+    let node = Node::start(&INTERNAL_TOPIC_CONFIGS);
     let browser = Browser::new(&node.console());
     browser.submit_with_token("/new-topic", &[("topic", "t"), ("partitions", "1")]);
     transact(&node, "kept", true);

@@ -123,7 +123,7 @@ impl Shard for Toy {
     type Shared = ();
     type Record = Put;
     type Timer = &'static str;
-    type FollowUp = String;
+    type PostWriteAction = String;
     type Task = Infallible;
     type Snapshot = BTreeMap<String, i64>;
 

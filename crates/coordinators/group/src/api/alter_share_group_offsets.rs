@@ -19,8 +19,8 @@ use super::GroupCoordinator;
 use super::share_offsets::{self, OffsetChangeRequest};
 use crate::context::StateOperation;
 use crate::kind::GroupKind;
-use crate::record::NamedPartitions;
-use crate::shard::{FollowUp, GroupShard, Write};
+use crate::record::PartitionsWithTopicNames;
+use crate::shard::{PostWriteAction, GroupShard, Write};
 use crate::share::{StateCallback, with_initializing};
 use crate::topics::Topics;
 
@@ -60,7 +60,7 @@ impl OffsetChangeRequest for AlterShareGroupOffsetsRequest {
         group.validate_delete()?;
         let epoch = group.epoch + 1;
         let mut response = AlterShareGroupOffsetsResponse::default();
-        let (mut topics, mut partitions) = (NamedPartitions::new(), Vec::new());
+        let (mut topics, mut partitions) = (PartitionsWithTopicNames::new(), Vec::new());
         for topic in &self.topics {
             let id = shard.topics.id(&topic.topic_name).unwrap_or_default();
             let result = topic_response(topic, id, &*shard.topics);
@@ -88,11 +88,11 @@ impl OffsetChangeRequest for AlterShareGroupOffsetsRequest {
             group.epoch_record(epoch, group.metadata_hash),
             group.topics_record(with_initializing(&group.topics, topics)),
         ];
-        let callback = StateCallback::Altered(reply_handle, response);
+        let callback = StateCallback::OffsetsAltered(reply_handle, response);
         let write = shard
             .share_manager
             .request_after_commit(&group.id, records, partitions, callback);
-        Ok(write.map_follow_up(FollowUp::Share))
+        Ok(write.map_follow_up(PostWriteAction::Share))
     }
 }
 

@@ -7,7 +7,7 @@ use milena_protocol::{
 };
 
 use super::GroupCoordinator;
-use super::describe::Describe;
+use super::describe::DescribeGroup;
 use crate::shard::{CommittedState, GroupShard};
 
 impl Request<GroupShard> for ConsumerGroupDescribeRequest {
@@ -31,7 +31,7 @@ impl Request<GroupShard> for ConsumerGroupDescribeRequest {
                 Some(shard.consumer_manager.describe(group))
             };
             let kind = "consumer";
-            (dispatcher.shard_of(&id), Describe { id, kind, find })
+            (dispatcher.shard_of(&id), DescribeGroup { id, kind, find })
         };
         let operations = self.group_ids.into_iter().map(describe).collect();
         let compose = |groups| ConsumerGroupDescribeResponse {

@@ -12,7 +12,7 @@ use crate::assignor::Assignor;
 use crate::consumer::heartbeat::JOIN_EPOCH;
 use crate::consumer::{LEAVE_EPOCH, LEAVE_STATIC_EPOCH};
 use crate::context::ShardContext;
-use crate::shard::{FollowUp, GroupShard, Write};
+use crate::shard::{PostWriteAction, GroupShard, Write};
 
 impl Request<GroupShard> for ConsumerGroupHeartbeatRequest {
     fn first_id(&self) -> Option<&str> {
@@ -100,7 +100,7 @@ impl Heartbeat {
         groups.schedule_member_session(&change.group, &new, context);
         let response = groups.heartbeat_response(request, &old, &new);
         let write = groups.build_write(change, &self.context);
-        Ok((write.map_follow_up(FollowUp::Consumer), response))
+        Ok((write.map_follow_up(PostWriteAction::Consumer), response))
     }
 }
 

@@ -27,7 +27,7 @@ impl Request<GroupShard> for DeleteGroupsRequest {
         let mut seen = BTreeSet::new();
         let mut groups = self.groups_names;
         groups.retain(|group| seen.insert(group.clone()));
-        let delete = |id: Str| (dispatcher.shard_of(&id), Delete(id));
+        let delete = |id: Str| (dispatcher.shard_of(&id), DeleteGroup(id));
         let operations = groups.into_iter().map(delete).collect();
         let compose = |results| DeleteGroupsResponse {
             results,
@@ -37,9 +37,9 @@ impl Request<GroupShard> for DeleteGroupsRequest {
     }
 }
 
-struct Delete(Str);
+struct DeleteGroup(Str);
 
-impl ShardOperation<GroupShard> for Delete {
+impl ShardOperation<GroupShard> for DeleteGroup {
     type Output = DeletableGroupResult;
 
     fn decide(

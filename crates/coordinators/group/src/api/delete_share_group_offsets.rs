@@ -12,7 +12,7 @@ use super::share_offsets::{self, OffsetChangeRequest};
 use crate::context::StateOperation;
 use crate::kind::GroupKind;
 use crate::record::ShareTopics;
-use crate::shard::{FollowUp, GroupShard, Write};
+use crate::shard::{PostWriteAction, GroupShard, Write};
 use crate::share::StateCallback;
 
 impl Request<GroupShard> for DeleteShareGroupOffsetsRequest {
@@ -78,7 +78,7 @@ impl OffsetChangeRequest for DeleteShareGroupOffsetsRequest {
         let write = shard
             .share_manager
             .request_after_commit(&group.id, records, partitions, callback);
-        Ok(write.map_follow_up(FollowUp::Share))
+        Ok(write.map_follow_up(PostWriteAction::Share))
     }
 }
 

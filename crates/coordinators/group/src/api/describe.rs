@@ -11,7 +11,7 @@ use crate::context::ShardContext;
 use crate::shard::{CommittedState, GroupShard, Write};
 
 /// A lookup of one group.
-pub(super) struct Describe<F> {
+pub(super) struct DescribeGroup<F> {
     pub id: Str,
     /// The group type for error messages such as "is not a share group".
     pub kind: &'static str,
@@ -36,7 +36,7 @@ macro_rules! described {
 }
 described! { consumer share streams }
 
-impl<F, D> ShardOperation<GroupShard> for Describe<F>
+impl<F, D> ShardOperation<GroupShard> for DescribeGroup<F>
 where
     F: FnOnce(&GroupShard, &CommittedState, &Str) -> Option<D> + Send + 'static,
     D: Described,
@@ -50,7 +50,7 @@ where
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         let committed = context.committed(shard);
-        let Describe { id, kind, find } = self;
+        let DescribeGroup { id, kind, find } = self;
         let described = match find(shard, &committed, &id) {
             Some(group) => group,
             None if id.is_empty() => D::missing(id, ErrorCode::InvalidGroupId, None),

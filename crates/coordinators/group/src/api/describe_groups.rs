@@ -13,7 +13,7 @@ use crate::shard::{Group, GroupShard, Write};
 /// The first version that distinguishes an unknown group from a dead one.
 const GROUP_ID_NOT_FOUND_MIN_VERSION: i16 = 6;
 /// The state that is reported for a group that does not exist.
-const DEAD: &str = "Dead";
+const DEAD_STATE_NAME: &str = "Dead";
 
 impl Request<GroupShard> for DescribeGroupsRequest {
     fn first_id(&self) -> Option<&str> {
@@ -28,7 +28,7 @@ impl Request<GroupShard> for DescribeGroupsRequest {
         now: Now,
     ) {
         let describe = |id: Str| {
-            let describe = Describe {
+            let describe = DescribeClassicGroup {
                 id,
                 version: context.api_version,
             };
@@ -44,12 +44,12 @@ impl Request<GroupShard> for DescribeGroupsRequest {
     }
 }
 
-struct Describe {
+struct DescribeClassicGroup {
     id: Str,
     version: i16,
 }
 
-impl ShardOperation<GroupShard> for Describe {
+impl ShardOperation<GroupShard> for DescribeClassicGroup {
     type Output = DescribedGroup;
 
     fn decide(
@@ -78,10 +78,10 @@ impl ShardOperation<GroupShard> for Describe {
     }
 }
 
-impl Describe {
+impl DescribeClassicGroup {
     fn dead_group(self, reason: &str) -> DescribedGroup {
         let dead = DescribedGroup {
-            group_state: DEAD.into(),
+            group_state: DEAD_STATE_NAME.into(),
             ..Default::default()
         };
         if self.version < GROUP_ID_NOT_FOUND_MIN_VERSION {

@@ -32,7 +32,7 @@ impl Request<GroupShard> for DescribeShareGroupOffsetsRequest {
             return dispatcher.respond(to, self.error_response(ErrorCode::UnsupportedVersion));
         }
         let describe = |group| {
-            let describe = Describe(group);
+            let describe = DescribeShareOffsets(group);
             (dispatcher.shard_of(&describe.0.group_id), describe)
         };
         let operations = self.groups.into_iter().map(describe).collect();
@@ -44,9 +44,9 @@ impl Request<GroupShard> for DescribeShareGroupOffsetsRequest {
     }
 }
 
-struct Describe(DescribeShareGroupOffsetsRequestGroup);
+struct DescribeShareOffsets(DescribeShareGroupOffsetsRequestGroup);
 
-impl ShardOperation<GroupShard> for Describe {
+impl ShardOperation<GroupShard> for DescribeShareOffsets {
     type Output = DescribeShareGroupOffsetsResponseGroup;
 
     /// If topics are named, the group need not exist. Otherwise all topics that the group has read are described.

@@ -10,7 +10,7 @@ use crate::classic::ClassicGroup;
 use crate::config::GroupConfig;
 use crate::context::ShardContext;
 use crate::join::{JoinAttempt, join_error};
-use crate::shard::{FollowUp, Group, GroupShard, Write};
+use crate::shard::{PostWriteAction, Group, GroupShard, Write};
 
 /// First version whose protocol name may be null.
 const NULL_PROTOCOL_NAME_MIN_VERSION: i16 = 7;
@@ -33,7 +33,7 @@ impl Request<GroupShard> for JoinGroupRequest {
             return dispatcher.respond(to, for_version(rejection, version));
         }
         let shard = dispatcher.shard_of(&self.group_id);
-        let operation = Join {
+        let operation = JoinOperation {
             context,
             request: self,
         };
@@ -63,12 +63,12 @@ fn validation_error(request: &JoinGroupRequest, config: &GroupConfig) -> Option<
     }
 }
 
-struct Join {
+struct JoinOperation {
     context: RequestContext,
     request: JoinGroupRequest,
 }
 
-impl ShardOperation<GroupShard> for Join {
+impl ShardOperation<GroupShard> for JoinOperation {
     type Output = JoinGroupResponse;
 
     /// A client without a member id creates the group that it joins. The group is written immediately.
@@ -139,7 +139,7 @@ fn create_and_join(
     }
     records.push(group.to_empty_record());
     shard.insert_group(id.clone(), Group::Classic(Box::new(group)));
-    let follow_up = FollowUp::Created {
+    let follow_up = PostWriteAction::GroupCreated {
         group: id,
         reply_handle: attempt.reply_handle,
         replaced,

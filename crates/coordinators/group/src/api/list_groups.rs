@@ -23,7 +23,7 @@ impl Request<GroupShard> for ListGroupsRequest {
         now: Now,
     ) {
         let shards = dispatcher.candidate_shards().into_iter();
-        let operations = shards.map(|shard| (shard, List)).collect();
+        let operations = shards.map(|shard| (shard, ListShardGroups)).collect();
         dispatcher.dispatch_each_large(
             to,
             operations,
@@ -80,9 +80,9 @@ fn filter_groups(
 }
 
 /// Lists the committed groups of one shard.
-struct List;
+struct ListShardGroups;
 
-impl ShardOperation<GroupShard> for List {
+impl ShardOperation<GroupShard> for ListShardGroups {
     type Output = Result<Vec<ListedGroup>, ErrorCode>;
 
     fn decide(

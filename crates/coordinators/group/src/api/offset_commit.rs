@@ -46,7 +46,7 @@ impl Request<GroupShard> for OffsetCommitRequest {
             return dispatcher.respond(to, response);
         }
         let shard = dispatcher.shard_of(&self.group_id);
-        let commit = Commit {
+        let commit = CommitOffsets {
             request: self,
             version,
             producer: None,
@@ -59,14 +59,14 @@ impl Request<GroupShard> for OffsetCommitRequest {
 }
 
 /// Offsets of topics that exist, for one group.
-pub(crate) struct Commit {
+pub(crate) struct CommitOffsets {
     pub(crate) request: OffsetCommitRequest,
     pub(crate) version: i16,
     /// The producer, if the commit is transactional. The offsets stay pending until its transaction ends.
     pub(crate) producer: Option<Producer>,
 }
 
-impl ShardOperation<GroupShard> for Commit {
+impl ShardOperation<GroupShard> for CommitOffsets {
     type Output = OffsetCommitResponse;
 
     fn decide(
@@ -99,7 +99,7 @@ impl ShardOperation<GroupShard> for Commit {
     }
 }
 
-impl Commit {
+impl CommitOffsets {
     /// Checks that this member may commit. A valid commit acts as a heartbeat, unless it comes from a producer.
     fn validate(
         &self,

@@ -49,7 +49,7 @@ impl Request<GroupShard> for OffsetFetchRequest {
             .any(|pending: &PendingGroup| pending.all_topics);
         let fetch = |group: OffsetFetchRequestGroup| {
             let shard = dispatcher.shard_of(&group.group_id);
-            let fetch = Fetch {
+            let fetch = FetchOffsets {
                 group,
                 require_stable,
             };
@@ -69,7 +69,7 @@ impl Request<GroupShard> for OffsetFetchRequest {
 }
 
 /// The offsets of one group.
-struct Fetch {
+struct FetchOffsets {
     group: OffsetFetchRequestGroup,
     require_stable: bool,
 }
@@ -77,7 +77,7 @@ struct Fetch {
 /// A snapshot of the offsets and the request. The lookup runs outside the shard.
 type OffsetsLookup = Result<(View, OffsetFetchRequestGroup), ErrorCode>;
 
-impl ShardOperation<GroupShard> for Fetch {
+impl ShardOperation<GroupShard> for FetchOffsets {
     type Output = OffsetsLookup;
 
     /// If stable offsets are required, the response is built from the latest state and waits until that is committed.

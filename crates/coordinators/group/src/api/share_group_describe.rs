@@ -5,7 +5,7 @@ use milena_coordinator::{Request, RequestContext};
 use milena_protocol::{ErrorResponse, ShareGroupDescribeRequest, ShareGroupDescribeResponse, Str};
 
 use super::GroupCoordinator;
-use super::describe::Describe;
+use super::describe::DescribeGroup;
 use crate::shard::{CommittedState, GroupShard};
 
 impl Request<GroupShard> for ShareGroupDescribeRequest {
@@ -29,7 +29,7 @@ impl Request<GroupShard> for ShareGroupDescribeRequest {
                 Some(group.describe(&*shard.topics))
             };
             let kind = "share";
-            (dispatcher.shard_of(&id), Describe { id, kind, find })
+            (dispatcher.shard_of(&id), DescribeGroup { id, kind, find })
         };
         let operations = self.group_ids.into_iter().map(describe).collect();
         let compose = |groups| ShareGroupDescribeResponse {

@@ -10,7 +10,7 @@ use milena_protocol::{
 use super::GroupCoordinator;
 use crate::context::ShardContext;
 use crate::kind::reject;
-use crate::shard::{FollowUp, GroupShard, Write};
+use crate::shard::{PostWriteAction, GroupShard, Write};
 use crate::share::{JOIN_EPOCH, LEAVE_EPOCH};
 
 /// The length of a UUID in Java's string form.
@@ -110,7 +110,7 @@ impl Heartbeat {
         let group = shard.share_group_for(&self.request.group_id, is_joining)?;
         let share = &mut shard.share_manager;
         let (write, response) = share.heartbeat(&group, &self.context, &self.request, context)?;
-        Ok((write.map_follow_up(FollowUp::Share), response))
+        Ok((write.map_follow_up(PostWriteAction::Share), response))
     }
 
     fn leave(
@@ -131,6 +131,6 @@ impl Heartbeat {
             member_epoch: self.request.member_epoch,
             ..Default::default()
         };
-        Ok((write.map_follow_up(FollowUp::Share), response))
+        Ok((write.map_follow_up(PostWriteAction::Share), response))
     }
 }

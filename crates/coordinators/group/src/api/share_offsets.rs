@@ -38,12 +38,12 @@ where
         return dispatcher.respond(to, request.error_response(error));
     }
     let shard = dispatcher.shard_of(request.group_id());
-    dispatcher.dispatch(to, shard, Change(request), now);
+    dispatcher.dispatch(to, shard, ChangeShareOffsets(request), now);
 }
 
-struct Change<R>(R);
+struct ChangeShareOffsets<R>(R);
 
-impl<R> ShardOperation<GroupShard> for Change<R>
+impl<R> ShardOperation<GroupShard> for ChangeShareOffsets<R>
 where
     R: OffsetChangeRequest,
     R::Response: Failable + Send + 'static,

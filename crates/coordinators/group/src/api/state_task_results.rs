@@ -6,7 +6,7 @@ use milena_base::{ErrorCode, TopicIdPartition};
 use milena_coordinator::{ShardOperation, ReplyHandle};
 
 use crate::context::{ShardContext, StateTaskId};
-use crate::shard::{FollowUp, GroupShard, Write};
+use crate::shard::{PostWriteAction, GroupShard, Write};
 use crate::share::{ShareProgress, StateResults};
 
 /// The results of a [`crate::StateTask`], for all its partitions.
@@ -35,7 +35,7 @@ impl ShardOperation<GroupShard> for StateTaskResults {
         let write = shard
             .share_manager
             .on_results(&results, group.as_ref(), context)?;
-        Some(write.map_follow_up(FollowUp::Share))
+        Some(write.map_follow_up(PostWriteAction::Share))
     }
 
     fn reject(self, error: ErrorCode) -> Self::Output {

@@ -16,7 +16,7 @@ use milena_protocol::{
 };
 
 use super::GroupCoordinator;
-use crate::api::offset_commit::{Commit, merge, remove_unknown};
+use crate::api::offset_commit::{CommitOffsets, merge, remove_unknown};
 use crate::shard::GroupShard;
 
 /// The first version with topic ids. The following constants are OffsetCommit versions with and without them.
@@ -55,7 +55,7 @@ impl Request<GroupShard> for TxnOffsetCommitRequest {
             return dispatcher.respond(to, to_response(OffsetCommitResponse::default()));
         }
         let shard = dispatcher.shard_of(&request.group_id);
-        let commit = Commit {
+        let commit = CommitOffsets {
             request,
             version,
             producer: Some(producer),
@@ -99,14 +99,14 @@ fn to_commit_topic(topic: TxnOffsetCommitRequestTopic) -> OffsetCommitRequestTop
 }
 
 fn to_txn_response(response: OffsetCommitResponse, version: i16) -> TxnOffsetCommitResponse {
-    const LOADING: i16 = ErrorCode::CoordinatorLoadInProgress as i16;
-    const STALE: i16 = ErrorCode::StaleMemberEpoch as i16;
-    const UNKNOWN: i16 = ErrorCode::GroupIdNotFound as i16;
+    const LOAD_IN_PROGRESS: i16 = ErrorCode::CoordinatorLoadInProgress as i16;
+    const STALE_MEMBER_EPOCH: i16 = ErrorCode::StaleMemberEpoch as i16;
+    const GROUP_ID_NOT_FOUND: i16 = ErrorCode::GroupIdNotFound as i16;
     let code_for_version = |code: i16| match code {
-        LOADING if version < LOAD_IN_PROGRESS_MIN_VERSION => {
+        LOAD_IN_PROGRESS if version < LOAD_IN_PROGRESS_MIN_VERSION => {
             ErrorCode::CoordinatorNotAvailable.code()
         }
-        STALE | UNKNOWN if version < CONSUMER_ERRORS_MIN_VERSION => {
+        STALE_MEMBER_EPOCH | GROUP_ID_NOT_FOUND if version < CONSUMER_ERRORS_MIN_VERSION => {
             ErrorCode::IllegalGeneration.code()
         }
         code => code,

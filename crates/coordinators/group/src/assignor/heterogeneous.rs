@@ -13,23 +13,23 @@ use crate::assignor::{GroupSpec, java, members_in_order};
 /// The maximum number of iterations over all topics.
 const ROUNDS_MAX: usize = 16;
 
-struct Topic {
-    /// The subscribers in order, as indices into `Builder::order`.
+struct TopicOwnership {
+    /// The subscribers in order, as indices into `HeterogeneousBuilder::order`.
     subscribers: Vec<usize>,
     owners: Vec<Option<usize>>,
 }
 
-struct Builder<'a> {
+struct HeterogeneousBuilder<'a> {
     group: &'a GroupSpec<'a>,
     /// The index in the group of each member in the order.
     order: Vec<usize>,
-    topics: BTreeMap<Uuid, Topic>,
+    topics: BTreeMap<Uuid, TopicOwnership>,
     targets: Vec<Arc<Partitions>>,
     sizes: Vec<usize>,
 }
 
 pub(super) fn assign(group: &GroupSpec<'_>) -> Vec<Arc<Partitions>> {
-    let mut builder = Builder::new(group);
+    let mut builder = HeterogeneousBuilder::new(group);
     if !builder.topics.is_empty() {
         builder.retain_subscribed();
         builder.assign_free();
@@ -42,13 +42,13 @@ pub(super) fn assign(group: &GroupSpec<'_>) -> Vec<Arc<Partitions>> {
     targets
 }
 
-impl<'a> Builder<'a> {
-    fn new(group: &'a GroupSpec<'a>) -> Builder<'a> {
+impl<'a> HeterogeneousBuilder<'a> {
+    fn new(group: &'a GroupSpec<'a>) -> HeterogeneousBuilder<'a> {
         let order = members_in_order(group);
-        let mut topics: BTreeMap<Uuid, Topic> = BTreeMap::new();
+        let mut topics: BTreeMap<Uuid, TopicOwnership> = BTreeMap::new();
         for (member, &index) in order.iter().enumerate() {
             for &id in group.members[index].topics.iter() {
-                let new = || Topic {
+                let new = || TopicOwnership {
                     subscribers: Vec::new(),
                     owners: vec![None; usize::try_from((group.partitions)(id)).unwrap_or(0)],
                 };
@@ -59,7 +59,7 @@ impl<'a> Builder<'a> {
                     .push(member);
             }
         }
-        Builder {
+        HeterogeneousBuilder {
             group,
             targets: vec![Arc::default(); order.len()],
             sizes: vec![0; order.len()],
@@ -113,11 +113,11 @@ impl<'a> Builder<'a> {
     }
 
     fn assign_free(&mut self) {
-        let free = |(id, topic): (&Uuid, &Topic)| topic.owners.contains(&None).then_some(*id);
+        let free = |(id, topic): (&Uuid, &TopicOwnership)| topic.owners.contains(&None).then_some(*id);
         let with_free: Vec<Uuid> = self.topics.iter().filter_map(free).collect();
         for id in self.sorted(with_free.into_iter()) {
             let topic = &self.topics[&id];
-            let mut loads = Loads::new(&topic.subscribers, &self.sizes);
+            let mut loads = SubscribersByLoad::new(&topic.subscribers, &self.sizes);
             let free = topic.owners.iter().enumerate();
             let free: Vec<usize> = free.filter(|(_, o)| o.is_none()).map(|(p, _)| p).collect();
             for partition in free {
@@ -150,7 +150,7 @@ impl<'a> Builder<'a> {
     /// Balances one topic and returns the number of moved partitions.
     fn balance_topic(&mut self, id: Uuid) -> usize {
         let topic = &self.topics[&id];
-        let mut loads = Loads::new(&topic.subscribers, &self.sizes);
+        let mut loads = SubscribersByLoad::new(&topic.subscribers, &self.sizes);
         if loads.imbalance(&self.sizes) <= 1 {
             return 0;
         }
@@ -201,7 +201,7 @@ impl<'a> Builder<'a> {
 
 /// A topic's subscribers, sorted by their partition count over all topics. The least loaded members take turns to gain
 /// a partition, and the most loaded to lose one. The counts change with each turn.
-struct Loads {
+struct SubscribersByLoad {
     members: Vec<usize>,
     least_end: usize,
     least_size: i64,
@@ -213,12 +213,12 @@ struct Loads {
     next_most: i64,
 }
 
-impl Loads {
-    fn new(subscribers: &[usize], sizes: &[usize]) -> Loads {
+impl SubscribersByLoad {
+    fn new(subscribers: &[usize], sizes: &[usize]) -> SubscribersByLoad {
         let mut members = subscribers.to_vec();
         members.sort_by_key(|&member| (sizes[member], member));
         let size_of = |at: Option<&usize>| at.map_or(0, |&member| sizes[member] as i64);
-        Loads {
+        SubscribersByLoad {
             least_end: 0,
             least_size: size_of(members.first()) - 1,
             next_least: 0,

@@ -7,7 +7,7 @@ use milena_protocol::Str;
 /// The initial table size of Kafka's map.
 const TABLE_SLOTS_MIN: usize = 2;
 /// 2⁶⁴ divided by the golden ratio, as a signed value.
-const FIBONACCI: i64 = -7_046_029_254_386_353_131;
+const FIBONACCI_HASH_MULTIPLIER: i64 = -7_046_029_254_386_353_131;
 
 /// `Uuid.hashCode()` of Kafka.
 pub(crate) fn uuid_hash(id: Uuid) -> i32 {
@@ -31,27 +31,27 @@ pub(crate) fn capacity_for_copy(len: usize) -> usize {
 /// Fibonacci hashing: the highest bits are a name's slot in a `TimelineHashMap` of any size. So names sorted by this are
 /// in its order, except for those that share a slot.
 pub(crate) fn timeline_hash(name: &str) -> u64 {
-    i64::from(string_hash(name)).wrapping_mul(FIBONACCI) as u64
+    i64::from(string_hash(name)).wrapping_mul(FIBONACCI_HASH_MULTIPLIER) as u64
 }
 
 /// Names in the iteration order of Kafka's `TimelineHashMap`: by slot, and newest first within a slot. The table grows
 /// but never shrinks.
 #[derive(Clone, Debug)]
-pub(crate) struct TimelineOrder {
+pub(crate) struct TimelineHashMapOrder {
     slots: Vec<Vec<Str>>,
     len: usize,
 }
 
-impl Default for TimelineOrder {
-    fn default() -> TimelineOrder {
-        TimelineOrder {
+impl Default for TimelineHashMapOrder {
+    fn default() -> TimelineHashMapOrder {
+        TimelineHashMapOrder {
             slots: vec![Vec::new(); TABLE_SLOTS_MIN],
             len: 0,
         }
     }
 }
 
-impl TimelineOrder {
+impl TimelineHashMapOrder {
     /// Whether the table grows on the next insertion, even if the name is already present.
     pub(crate) fn is_full(&self) -> bool {
         (self.len + 1) * 3 > self.slots.len() * 4
@@ -91,18 +91,18 @@ impl TimelineOrder {
 }
 
 /// A key of the emulated Java `HashMap`.
-pub(crate) trait Key: Copy + Eq {
+pub(crate) trait JavaHashKey: Copy + Eq {
     fn hash(self) -> i32;
 }
 
-impl Key for i32 {
+impl JavaHashKey for i32 {
     fn hash(self) -> i32 {
         self
     }
 }
 
 /// Kafka's record `TopicIdPartition`.
-impl Key for (Uuid, i32) {
+impl JavaHashKey for (Uuid, i32) {
     fn hash(self) -> i32 {
         uuid_hash(self.0).wrapping_mul(31).wrapping_add(self.1)
     }
@@ -138,7 +138,7 @@ impl<K, V> JavaHashMap<K, V> {
     }
 }
 
-impl<K: Key, V: Default> JavaHashMap<K, V> {
+impl<K: JavaHashKey, V: Default> JavaHashMap<K, V> {
     fn bin(&self, key: K) -> usize {
         let hash = key.hash() as u32;
         (hash ^ (hash >> 16)) as usize & (self.bins.len() - 1)

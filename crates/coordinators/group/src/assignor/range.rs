@@ -10,7 +10,7 @@ use crate::assignor::GroupSpec;
 use crate::assignor::Partitions;
 
 /// A topic with its unassigned partitions.
-struct Topic {
+struct TopicRanges {
     partitions: i32,
     /// Members that have not had their turn.
     quota: i32,
@@ -37,7 +37,7 @@ pub(super) fn assign(group: &GroupSpec<'_>) -> Vec<Arc<Partitions>> {
     for index in order {
         let mut target = Partitions::new();
         for id in subscribed(index) {
-            if let Some(range) = topics.get_mut(id).and_then(Topic::next_range) {
+            if let Some(range) = topics.get_mut(id).and_then(TopicRanges::next_range) {
                 target.insert(*id, range.collect());
             }
         }
@@ -50,14 +50,14 @@ pub(super) fn assign(group: &GroupSpec<'_>) -> Vec<Arc<Partitions>> {
 fn topics<'a>(
     group: &GroupSpec<'_>,
     subscribed: impl Iterator<Item = &'a Uuid>,
-) -> BTreeMap<Uuid, Topic> {
+) -> BTreeMap<Uuid, TopicRanges> {
     let mut subscribers: BTreeMap<Uuid, i32> = BTreeMap::new();
     for topic in subscribed {
         *subscribers.entry(*topic).or_default() += 1;
     }
     let topic = |(id, members): (Uuid, i32)| {
         let partitions = (group.partitions)(id);
-        let topic = Topic {
+        let topic = TopicRanges {
             partitions,
             quota: partitions / members,
             extra: partitions % members,
@@ -68,7 +68,7 @@ fn topics<'a>(
     subscribers.into_iter().map(topic).collect()
 }
 
-impl Topic {
+impl TopicRanges {
     fn next_range(&mut self) -> Option<std::ops::Range<i32>> {
         let extra = i32::from(self.extra > 0);
         self.extra -= extra;

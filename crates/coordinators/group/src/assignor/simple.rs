@@ -7,11 +7,11 @@ use std::sync::Arc;
 
 use milena_base::Uuid;
 
-use crate::assignor::java::{self, JavaHashMap, Key};
+use crate::assignor::java::{self, JavaHashMap, JavaHashKey};
 use crate::assignor::{MemberSpec, Partitions, partitions_in_order};
 
 /// The only valid value of `group.share.assignors`.
-pub(crate) const NAME: &str = "simple";
+pub(crate) const ASSIGNOR_NAME: &str = "simple";
 
 /// The assignor's view of a share group.
 pub struct ShareSpec<'a> {
@@ -112,7 +112,7 @@ struct AssignmentBuilder<K, N> {
     assigned: BTreeMap<usize, JavaHashMap<K, ()>>,
 }
 
-impl<K: Key, N: Fn(K) -> (Uuid, i32)> AssignmentBuilder<K, N> {
+impl<K: JavaHashKey, N: Fn(K) -> (Uuid, i32)> AssignmentBuilder<K, N> {
     fn new(
         members: usize,
         subscribers: &[usize],

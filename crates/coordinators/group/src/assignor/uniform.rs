@@ -9,7 +9,7 @@ use milena_base::Uuid;
 use crate::assignor::Partitions;
 use crate::assignor::{GroupSpec, java, members_in_order, partitions_in_order};
 
-struct Builder<'a> {
+struct HomogeneousBuilder<'a> {
     group: &'a GroupSpec<'a>,
     topics: BTreeSet<Uuid>,
     /// Partitions that are unassigned or were taken from an overloaded member, in assignment order.
@@ -31,14 +31,14 @@ pub(super) fn assign(group: &GroupSpec<'_>) -> Vec<Arc<Partitions>> {
     if topics.is_empty() {
         return vec![Arc::default(); group.members.len()];
     }
-    let mut builder = Builder::new(group, topics);
+    let mut builder = HomogeneousBuilder::new(group, topics);
     builder.revoke(&order);
     builder.fill();
     builder.targets
 }
 
-impl<'a> Builder<'a> {
-    fn new(group: &'a GroupSpec<'a>, topics: Vec<Uuid>) -> Builder<'a> {
+impl<'a> HomogeneousBuilder<'a> {
+    fn new(group: &'a GroupSpec<'a>, topics: Vec<Uuid>) -> HomogeneousBuilder<'a> {
         let capacity = java::capacity_for_copy(topics.len());
         let topics = java::in_order(topics, capacity, |id| java::uuid_hash(*id));
         let mut free = Vec::new();
@@ -49,7 +49,7 @@ impl<'a> Builder<'a> {
             let unassigned = (0..partitions).filter(|&p| !(group.is_assigned)(topic, p));
             free.extend(unassigned.map(|partition| (topic, partition)));
         }
-        Builder {
+        HomogeneousBuilder {
             group,
             topics: topics.into_iter().collect(),
             free,

@@ -19,7 +19,7 @@ mod sync;
 
 pub use group::{ClassicGroup, ClassicState};
 pub(crate) use member::{Member, Protocol};
-pub use static_member::StaticReplacement;
+pub use static_member::StaticMemberReplacement;
 
 use std::collections::BTreeMap;
 
@@ -31,32 +31,32 @@ use crate::config::GroupConfig;
 use crate::context::ShardContext;
 use crate::record::GroupRecord;
 
-pub(crate) type Write = milena_coordinator::Write<GroupRecord, FollowUp>;
+pub(crate) type Write = milena_coordinator::Write<GroupRecord, PostWriteAction>;
 
 /// The follow-up action for a group after a write is committed or has failed.
 #[derive(Debug)]
-pub enum FollowUp {
+pub enum PostWriteAction {
     /// A leader's assignment.
-    Assigned {
+    AssignmentWritten {
         generation: i32,
         assignment: BTreeMap<Str, Bytes>,
     },
     /// The last member left.
-    Emptied,
+    BecameEmpty,
     /// A static member has a new id.
-    StaticReplaced(Box<StaticReplacement>),
+    StaticMemberReplaced(Box<StaticMemberReplacement>),
 }
 
 impl ClassicGroup {
     pub(crate) fn on_write_complete(
         &mut self,
-        follow_up: FollowUp,
+        follow_up: PostWriteAction,
         result: Result<(), ErrorCode>,
         config: &GroupConfig,
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         match follow_up {
-            FollowUp::Assigned {
+            PostWriteAction::AssignmentWritten {
                 generation,
                 assignment,
             } => {
@@ -68,8 +68,8 @@ impl ClassicGroup {
                     context,
                 );
             }
-            FollowUp::StaticReplaced(change) => self.on_static_replaced(*change, result, context),
-            FollowUp::Emptied => {
+            PostWriteAction::StaticMemberReplaced(change) => self.on_static_replaced(*change, result, context),
+            PostWriteAction::BecameEmpty => {
                 if let Err(error) = result {
                     tracing::warn!(group = %self.id, %error, "failed to write the empty generation; the group may be reloaded with its old members, whose \
                      sessions will then expire");

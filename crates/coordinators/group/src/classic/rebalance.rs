@@ -4,7 +4,7 @@ use milena_base::{ErrorCode, reached};
 use milena_protocol::Str;
 
 use crate::classic::group::{ClassicGroup, ClassicState, InitialDelay};
-use crate::classic::{FollowUp, Write};
+use crate::classic::{PostWriteAction, Write};
 use crate::config::GroupConfig;
 use crate::context::{ShardContext, Timer, after_ms};
 use crate::join::{join_error, sync_error};
@@ -130,7 +130,7 @@ impl ClassicGroup {
             tracing::info!(group = %self.id, generation = self.generation, "group is empty");
             let record = self.to_record(|_| Default::default());
             let write = Write::new(vec![record]).without_replay();
-            return Some(write.follow_up(FollowUp::Emptied));
+            return Some(write.follow_up(PostWriteAction::BecameEmpty));
         }
         self.announce_generation(context);
         None

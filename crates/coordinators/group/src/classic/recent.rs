@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use milena_base::Instant;
 
 /// Keeping more would add no information.
-const HISTORY_MAX: usize = 100;
+const RECENT_REBALANCES_MAX: usize = 100;
 
 /// The start times of the latest generations. This is soft state: a new coordinator starts empty.
 #[derive(Clone, Debug, Default)]
@@ -13,7 +13,7 @@ pub(crate) struct RecentRebalances(VecDeque<Instant>);
 
 impl RecentRebalances {
     pub fn record(&mut self, now: Instant) {
-        if self.0.len() == HISTORY_MAX {
+        if self.0.len() == RECENT_REBALANCES_MAX {
             self.0.pop_front();
         }
         self.0.push_back(now);
@@ -35,6 +35,6 @@ mod tests {
             rebalances.record(Instant(second * 1_000_000_000));
         }
         assert_eq!(rebalances.count_since(Instant(990 * 1_000_000_000)), 10);
-        assert_eq!(rebalances.count_since(Instant::ZERO), HISTORY_MAX);
+        assert_eq!(rebalances.count_since(Instant::ZERO), RECENT_REBALANCES_MAX);
     }
 }

@@ -6,7 +6,7 @@ use milena_protocol::{JoinGroupResponse, Str};
 
 use crate::classic::group::{ClassicGroup, ClassicState};
 use crate::classic::member::Protocol;
-use crate::classic::{FollowUp, Write};
+use crate::classic::{PostWriteAction, Write};
 use crate::context::ShardContext;
 use crate::join::{JoinAttempt, join_error, sync_error};
 
@@ -15,7 +15,7 @@ const SKIP_ASSIGNMENT_MIN_VERSION: i16 = 9;
 
 /// A pending change of a static member's id, with the data needed to undo it.
 #[derive(Debug)]
-pub struct StaticReplacement {
+pub struct StaticMemberReplacement {
     generation: i32,
     instance_id: Str,
     old_member: Str,
@@ -51,7 +51,7 @@ impl ClassicGroup {
         match self.state {
             ClassicState::Stable if self.select_protocol() == self.protocol_name => {
                 let record = self.to_record(|member| member.assignment.clone());
-                let follow_up = FollowUp::StaticReplaced(Box::new(replacement));
+                let follow_up = PostWriteAction::StaticMemberReplaced(Box::new(replacement));
                 Some(
                     Write::new(vec![record])
                         .without_replay()
@@ -72,9 +72,9 @@ impl ClassicGroup {
         attempt: &JoinAttempt<'_>,
         old: &Str,
         new: &Str,
-    ) -> Option<StaticReplacement> {
+    ) -> Option<StaticMemberReplacement> {
         let member = self.members.get(old)?;
-        Some(StaticReplacement {
+        Some(StaticMemberReplacement {
             generation: self.generation,
             instance_id: member.instance_id.clone()?,
             old_member: old.clone(),
@@ -109,7 +109,7 @@ impl ClassicGroup {
     /// it, and the next generation writes the id.
     pub(crate) fn on_static_replaced(
         &mut self,
-        change: StaticReplacement,
+        change: StaticMemberReplacement,
         result: Result<(), ErrorCode>,
         context: &mut ShardContext<'_>,
     ) {
@@ -125,7 +125,7 @@ impl ClassicGroup {
         }
     }
 
-    fn replacement_response(&self, change: &StaticReplacement) -> JoinGroupResponse {
+    fn replacement_response(&self, change: &StaticMemberReplacement) -> JoinGroupResponse {
         let joined = self.join_response(&change.new_member);
         if change.api_version >= SKIP_ASSIGNMENT_MIN_VERSION {
             return JoinGroupResponse {
@@ -143,7 +143,7 @@ impl ClassicGroup {
 
     fn undo_static_replacement(
         &mut self,
-        change: StaticReplacement,
+        change: StaticMemberReplacement,
         error: ErrorCode,
         context: &mut ShardContext<'_>,
     ) {

@@ -8,7 +8,7 @@ use milena_coordinator::{ReplyHandle, append_error};
 use milena_protocol::{Str, SyncGroupRequest, SyncGroupResponse};
 
 use crate::classic::group::{ClassicGroup, ClassicState};
-use crate::classic::{FollowUp, Write};
+use crate::classic::{PostWriteAction, Write};
 use crate::config::GroupConfig;
 use crate::context::{ShardContext, Timer};
 use crate::join::sync_error;
@@ -87,7 +87,7 @@ impl ClassicGroup {
         });
         let assignment: BTreeMap<Str, Bytes> = assigned.collect();
         let record = self.to_record(|m| assignment.get(&m.id).cloned().unwrap_or_default());
-        let follow_up = FollowUp::Assigned {
+        let follow_up = PostWriteAction::AssignmentWritten {
             generation: self.generation,
             assignment,
         };

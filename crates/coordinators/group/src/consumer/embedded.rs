@@ -21,7 +21,7 @@ const VERSION_MAX: i16 = 3;
 
 /// The reason why a member's metadata cannot be used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum EmbeddedError {
+pub(crate) enum EmbeddedProtocolError {
     Malformed,
     /// The user data of the client-side assignor would be lost.
     CustomAssignor,
@@ -40,7 +40,7 @@ impl Subscription {
     pub(crate) fn read(
         metadata: &Bytes,
         topics: &dyn Topics,
-    ) -> Result<Subscription, EmbeddedError> {
+    ) -> Result<Subscription, EmbeddedProtocolError> {
         let decoded: ConsumerProtocolSubscription = read(metadata)?;
         let owned = decoded.owned_partitions.into_iter().filter_map(|owned| {
             Some(TopicPartitions {
@@ -60,14 +60,14 @@ impl Subscription {
 pub(crate) fn read_assignment(
     assignment: &Bytes,
     topics: &dyn Topics,
-) -> Result<Partitions, EmbeddedError> {
+) -> Result<Partitions, EmbeddedProtocolError> {
     let mut partitions = Partitions::new();
     if assignment.is_empty() {
         return Ok(partitions);
     }
     let decoded: ConsumerProtocolAssignment = read(assignment)?;
     if decoded.user_data.is_some_and(|data| !data.is_empty()) {
-        return Err(EmbeddedError::CustomAssignor);
+        return Err(EmbeddedProtocolError::CustomAssignor);
     }
     for assigned in decoded.assigned_partitions {
         if let Some(id) = topics.id(&assigned.topic)
@@ -85,7 +85,7 @@ pub(crate) fn write_assignment(
     partitions: impl Iterator<Item = (Uuid, Vec<i32>)>,
     subscription: &Bytes,
     topics: &dyn Topics,
-) -> Result<Bytes, EmbeddedError> {
+) -> Result<Bytes, EmbeddedProtocolError> {
     let version = version(subscription)?;
     let named = partitions.filter_map(|(id, partitions)| {
         Some(TopicPartition {
@@ -97,7 +97,7 @@ pub(crate) fn write_assignment(
         assigned_partitions: named.collect(),
         user_data: None,
     };
-    encode_versioned(&assignment, version).map_err(|_| EmbeddedError::Malformed)
+    encode_versioned(&assignment, version).map_err(|_| EmbeddedProtocolError::Malformed)
 }
 
 /// A member's owned partitions, for [`write_assignment`].
@@ -114,16 +114,16 @@ pub(crate) fn target_by_topic(target: &Partitions) -> impl Iterator<Item = (Uuid
     topics.map(|(id, partitions)| (*id, partitions.iter().copied().collect()))
 }
 
-fn read<M: Message>(bytes: &Bytes) -> Result<M, EmbeddedError> {
+fn read<M: Message>(bytes: &Bytes) -> Result<M, EmbeddedProtocolError> {
     let version = version(bytes)?;
     let mut r = Reader::new(bytes.slice(2..));
-    M::decode(&mut r, version).map_err(|_| EmbeddedError::Malformed)
+    M::decode(&mut r, version).map_err(|_| EmbeddedProtocolError::Malformed)
 }
 
-fn version(bytes: &Bytes) -> Result<i16, EmbeddedError> {
+fn version(bytes: &Bytes) -> Result<i16, EmbeddedProtocolError> {
     let version = Reader::new(bytes.clone()).i16();
     match version {
         Ok(version) if version >= 0 => Ok(version.min(VERSION_MAX)),
-        _ => Err(EmbeddedError::Malformed),
+        _ => Err(EmbeddedProtocolError::Malformed),
     }
 }

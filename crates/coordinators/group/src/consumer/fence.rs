@@ -6,7 +6,7 @@ use milena_protocol::{ConsumerGroupTargetAssignmentMetadataValue, Str};
 
 use crate::consumer::assignment::OwnedPartitions;
 use crate::consumer::group::ConsumerGroup;
-use crate::consumer::heartbeat::GroupChange;
+use crate::consumer::heartbeat::PendingGroupChange;
 use crate::consumer::member::{ConsumerMember, LEAVE_STATIC_EPOCH, MemberState};
 use crate::consumer::{ConsumerGroups, Write};
 use crate::context::{ShardContext, Timer, after_ms};
@@ -23,7 +23,7 @@ impl ConsumerGroups {
         for member in members {
             cancel_member_timers(&group.id, &member.id, context);
         }
-        let mut change = GroupChange {
+        let mut change = PendingGroupChange {
             group: group.clone(),
             records: Vec::new(),
             regexes_to_resolve: None,
@@ -83,13 +83,13 @@ impl ConsumerGroups {
     }
 }
 
-impl GroupChange {
+impl PendingGroupChange {
     /// The tombstones of a member, in the order that Kafka's replay requires.
     pub(crate) fn remove(&mut self, member_id: &Str) {
         let id = || member_id.clone();
         for record in [
-            ConsumerRecord::Current(id(), None),
-            ConsumerRecord::Target(id(), None),
+            ConsumerRecord::CurrentAssignment(id(), None),
+            ConsumerRecord::TargetAssignment(id(), None),
             ConsumerRecord::Member(id(), None),
         ] {
             self.records.push(self.group.record(record));
@@ -103,8 +103,8 @@ impl GroupChange {
         let id = || new.id.clone();
         for record in [
             ConsumerRecord::Member(id(), Some(Box::new(new.to_metadata()))),
-            ConsumerRecord::Target(id(), Some(target.as_ref().clone())),
-            ConsumerRecord::Current(id(), Some(Box::new(new.to_current()))),
+            ConsumerRecord::TargetAssignment(id(), Some(target.as_ref().clone())),
+            ConsumerRecord::CurrentAssignment(id(), Some(Box::new(new.to_current()))),
         ] {
             self.records.push(self.group.record(record));
         }
@@ -128,8 +128,8 @@ impl ConsumerGroup {
                 .map(move |id| self.record(to_record(id.clone())))
                 .collect::<Vec<_>>()
         };
-        records.extend(per_member(|id| ConsumerRecord::Current(id, None)));
-        records.extend(per_member(|id| ConsumerRecord::Target(id, None)));
+        records.extend(per_member(|id| ConsumerRecord::CurrentAssignment(id, None)));
+        records.extend(per_member(|id| ConsumerRecord::TargetAssignment(id, None)));
         records.push(self.record(ConsumerRecord::TargetMetadata(None)));
         records.extend(per_member(|id| ConsumerRecord::Member(id, None)));
         for regex in self.resolved.keys() {

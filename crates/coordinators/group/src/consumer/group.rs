@@ -38,16 +38,16 @@ impl ConsumerState {
 
 /// The number of subscriptions to a topic, by name and by regular expression.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Subscribers {
+pub struct SubscriberCounts {
     pub names: usize,
     pub regexes: usize,
 }
 
 /// The topics that are subscribed to. Invariant: each has a subscriber.
-pub(crate) type Subscriptions = OrdMap<Str, Subscribers>;
+pub(crate) type Subscriptions = OrdMap<Str, SubscriberCounts>;
 
 /// How often each name is used. Invariant: no count is 0.
-pub(crate) type Counts = OrdMap<Str, usize>;
+pub(crate) type CountsByName = OrdMap<Str, usize>;
 
 /// A consumer group (KIP-848). The fields after `targets` are incrementally maintained aggregates, so that a heartbeat
 /// does not scan all members.
@@ -69,12 +69,12 @@ pub struct ConsumerGroup {
     pub(crate) static_members: OrdMap<Str, Str>,
     pub(crate) subscriptions: Subscriptions,
     /// The number of members per subscribed regular expression.
-    pub(crate) regexes: Counts,
-    pub(crate) assignors: Counts,
+    pub(crate) regexes: CountsByName,
+    pub(crate) assignors: CountsByName,
     /// The members in Kafka's order.
-    order: Arc<java::TimelineOrder>,
+    order: Arc<java::TimelineHashMapOrder>,
     pub(crate) classic_members: usize,
-    pub(crate) classic_protocols: Counts,
+    pub(crate) classic_protocols: CountsByName,
     target_owners: OrdMap<(Uuid, i32), Str>,
     /// The epoch of each partition's current owner.
     partition_epochs: OrdMap<(Uuid, i32), i32>,
@@ -214,7 +214,7 @@ impl ConsumerGroup {
     }
 
     fn assignors_in_order(&self) -> Vec<(Str, usize)> {
-        let mut table = java::TimelineOrder::default();
+        let mut table = java::TimelineHashMapOrder::default();
         self.assignors.keys().for_each(|name| table.put(name));
         let counted = table
             .iter()
@@ -230,7 +230,7 @@ impl ConsumerGroup {
         &self,
         old: Option<&ConsumerMember>,
         new: Option<&ConsumerMember>,
-    ) -> Counts {
+    ) -> CountsByName {
         let mut counts = self.assignors.clone();
         update_count(&mut counts, old.and_then(|m| m.assignor.as_ref()), false);
         update_count(&mut counts, new.and_then(|m| m.assignor.as_ref()), true);
@@ -241,7 +241,7 @@ impl ConsumerGroup {
         &self,
         old: Option<&ConsumerMember>,
         new: Option<&ConsumerMember>,
-    ) -> Counts {
+    ) -> CountsByName {
         let mut counts = self.regexes.clone();
         update_count(
             &mut counts,
@@ -324,11 +324,11 @@ impl ConsumerGroup {
                 self.put_member(member);
             }
             ConsumerRecord::Member(id, None) => self.remove_member(&id),
-            ConsumerRecord::Current(id, Some(value)) => {
+            ConsumerRecord::CurrentAssignment(id, Some(value)) => {
                 let member = self.member_or_new(&id).with_current(*value);
                 self.put_member(member);
             }
-            ConsumerRecord::Current(id, None) => {
+            ConsumerRecord::CurrentAssignment(id, None) => {
                 if let Some(member) = self.members.get(&id) {
                     let member = ConsumerMember::clone(member).without_current();
                     self.put_member(member);
@@ -338,7 +338,7 @@ impl ConsumerGroup {
                 let value = value.map(|value| (value.assignment_epoch, value.assignment_timestamp));
                 (self.assignment_epoch, self.assignment_timestamp) = value.unwrap_or((-1, 0));
             }
-            ConsumerRecord::Target(id, value) => self.put_target(id, value),
+            ConsumerRecord::TargetAssignment(id, value) => self.put_target(id, value),
             ConsumerRecord::Regex(regex, value) => self.put_resolved(regex, value),
         }
         true
@@ -537,7 +537,7 @@ fn preferred(counts: &[(Str, usize)]) -> Option<Str> {
     first.map(|(name, _)| name.clone())
 }
 
-fn update_count(counts: &mut Counts, name: Option<&Str>, increment: bool) {
+fn update_count(counts: &mut CountsByName, name: Option<&Str>, increment: bool) {
     let Some(name) = name else {
         return;
     };
@@ -580,11 +580,11 @@ pub(crate) fn count_regex(topics: &mut Subscriptions, names: &BTreeSet<Str>, inc
 fn update_subscribers(
     topics: &mut Subscriptions,
     name: &Str,
-    change: impl FnOnce(&mut Subscribers),
+    change: impl FnOnce(&mut SubscriberCounts),
 ) {
     let mut subscribers = topics.get(name).copied().unwrap_or_default();
     change(&mut subscribers);
-    if subscribers == Subscribers::default() {
+    if subscribers == SubscriberCounts::default() {
         topics.remove(name)
     } else {
         topics.insert(name.clone(), subscribers)

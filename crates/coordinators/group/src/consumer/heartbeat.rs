@@ -13,7 +13,7 @@ use crate::consumer::group::{ConsumerGroup, Subscriptions};
 use crate::consumer::member::{ConsumerMember, LEAVE_STATIC_EPOCH, MemberState};
 use crate::consumer::reconcile::Reconciler;
 use crate::consumer::target::{TargetAssignmentBuilder, is_homogeneous};
-use crate::consumer::{ConsumerGroups, FollowUp, ResolveRegexes, Write};
+use crate::consumer::{ConsumerGroups, PostWriteAction, ResolveRegexes, Write};
 use crate::context::{ShardContext, Timer, after_ms, may_assign};
 pub(crate) use crate::kind::JOIN_EPOCH;
 use crate::kind::{
@@ -22,7 +22,7 @@ use crate::kind::{
 use crate::record::{ConsumerRecord, GroupRecord};
 
 /// A pending change of a group: its current state and the records so far.
-pub(crate) struct GroupChange {
+pub(crate) struct PendingGroupChange {
     pub(crate) group: Arc<ConsumerGroup>,
     pub(crate) records: Vec<GroupRecord>,
     /// Regular expressions to resolve once this is committed.
@@ -51,7 +51,7 @@ impl ConsumerGroups {
     /// Applies a member's heartbeat. Returns the member before and after.
     pub(crate) fn heartbeat(
         &mut self,
-        change: &mut GroupChange,
+        change: &mut PendingGroupChange,
         request_context: &RequestContext,
         request: &ConsumerGroupHeartbeatRequest,
         context: &mut ShardContext<'_>,
@@ -83,7 +83,7 @@ impl ConsumerGroups {
 
     pub(crate) fn build_write(
         &mut self,
-        change: GroupChange,
+        change: PendingGroupChange,
         request_context: &RequestContext,
     ) -> Write {
         let write = Write::new(change.records);
@@ -92,7 +92,7 @@ impl ConsumerGroups {
         };
         let group = change.group.id.clone();
         self.cache.resolving.insert(group.clone());
-        write.follow_up(FollowUp::ResolveRegexes(ResolveRegexes {
+        write.follow_up(PostWriteAction::ResolveRegexes(ResolveRegexes {
             group,
             regexes,
             authorizer: request_context.authorizer.clone(),
@@ -136,7 +136,7 @@ impl ConsumerGroups {
     /// Writes the records for a member's change and bumps the group epoch if necessary.
     pub(crate) fn record_member_change(
         &mut self,
-        change: &mut GroupChange,
+        change: &mut PendingGroupChange,
         update: &MemberChange<'_>,
         context: &mut ShardContext<'_>,
     ) -> Result<EpochUpdate, ApiError> {
@@ -170,13 +170,13 @@ impl ConsumerGroups {
     /// Computes a new target if one is due, then reconciles the member and returns it.
     pub(crate) fn assign_and_reconcile(
         &mut self,
-        change: &mut GroupChange,
+        change: &mut PendingGroupChange,
         update: &MemberChange<'_>,
         epoch_update: &EpochUpdate,
         context: &mut ShardContext<'_>,
     ) -> Result<ConsumerMember, ApiError> {
         let (epoch, partitions) = self.update_target(change, update, epoch_update, context);
-        let target = Target {
+        let target = MemberTarget {
             epoch,
             partitions: &partitions,
             subscription_changed: epoch_update.subscription_changed,
@@ -202,7 +202,7 @@ impl ConsumerGroups {
     /// Bumps the group epoch on changes. Topic metadata is checked only if it may have changed.
     fn update_epoch(
         &mut self,
-        change: &mut GroupChange,
+        change: &mut PendingGroupChange,
         old: &ConsumerMember,
         new: &ConsumerMember,
         bump: bool,
@@ -238,7 +238,7 @@ impl ConsumerGroups {
 
     fn update_target(
         &self,
-        change: &mut GroupChange,
+        change: &mut PendingGroupChange,
         update: &MemberChange<'_>,
         epoch_update: &EpochUpdate,
         context: &ShardContext<'_>,
@@ -273,9 +273,9 @@ impl ConsumerGroups {
 
     pub(crate) fn reconcile(
         &self,
-        change: &mut GroupChange,
+        change: &mut PendingGroupChange,
         member: &ConsumerMember,
-        target: &Target<'_>,
+        target: &MemberTarget<'_>,
         reported: Option<&ReportedPartitions>,
         context: &mut ShardContext<'_>,
     ) -> Result<ConsumerMember, ApiError> {
@@ -293,7 +293,7 @@ impl ConsumerGroups {
             return Ok(next);
         }
         let value = Box::new(next.to_current());
-        let record = ConsumerRecord::Current(next.id.clone(), Some(value));
+        let record = ConsumerRecord::CurrentAssignment(next.id.clone(), Some(value));
         change.records.push(group.record(record));
         if !next.uses_classic_protocol() {
             let timer = Timer::Rebalance(group.id.clone(), next.id.clone());
@@ -314,7 +314,7 @@ impl ConsumerGroups {
 }
 
 /// The target assignment of a member.
-pub(crate) struct Target<'a> {
+pub(crate) struct MemberTarget<'a> {
     pub(crate) epoch: i32,
     pub(crate) partitions: &'a Partitions,
     pub(crate) subscription_changed: bool,
@@ -383,7 +383,7 @@ pub(crate) fn dynamic_member(
 /// A rejoining static member replaces the one that left with its instance id. If that member has not left, the join
 /// fails, unless either uses the classic protocol.
 pub(crate) fn static_member(
-    change: &mut GroupChange,
+    change: &mut PendingGroupChange,
     member_id: &Str,
     instance_id: &Str,
     is_joining: bool,

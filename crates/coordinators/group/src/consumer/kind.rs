@@ -11,7 +11,7 @@ use crate::record::GroupRecord;
 
 /// Which partitions a member may commit for.
 enum CommitScope<'a> {
-    Any,
+    AnyPartition,
     /// The member's epoch has advanced: only partitions that it has owned since this epoch or earlier (KIP-1251).
     OwnedSince(&'a ConsumerMember, i32),
 }
@@ -39,7 +39,7 @@ fn stale_epoch_error(member: &ConsumerMember) -> ErrorCode {
 impl ConsumerGroup {
     fn commit_scope(&self, commit: &CommitAttempt<'_>) -> Result<CommitScope<'_>, ErrorCode> {
         if commit.skips_member_validation(self.is_empty()) {
-            return Ok(CommitScope::Any);
+            return Ok(CommitScope::AnyPartition);
         }
         let request = commit.request;
         let (member_id, epoch) = (&request.member_id, request.generation_id_or_member_epoch);
@@ -48,7 +48,7 @@ impl ConsumerGroup {
             return Err(ErrorCode::UnsupportedVersion);
         }
         match epoch.cmp(&member.epoch) {
-            std::cmp::Ordering::Equal => Ok(CommitScope::Any),
+            std::cmp::Ordering::Equal => Ok(CommitScope::AnyPartition),
             std::cmp::Ordering::Greater => Err(stale_epoch_error(member)),
             std::cmp::Ordering::Less => Ok(CommitScope::OwnedSince(member, epoch)),
         }

@@ -38,11 +38,11 @@ pub(crate) use crate::kind::reject;
 use crate::record::GroupRecord;
 use crate::topics::Topics;
 
-pub(crate) type Write = milena_coordinator::Write<GroupRecord, FollowUp>;
+pub(crate) type Write = milena_coordinator::Write<GroupRecord, PostWriteAction>;
 
 /// The follow-up action after a write is committed or has failed.
 #[derive(Debug)]
-pub enum FollowUp {
+pub enum PostWriteAction {
     ResolveRegexes(ResolveRegexes),
 }
 

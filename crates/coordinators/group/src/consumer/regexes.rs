@@ -8,7 +8,7 @@ use milena_base::{ApiError, ErrorCode, Now};
 use milena_protocol::Str;
 
 use crate::consumer::group::{ConsumerGroup, count_regex};
-use crate::consumer::heartbeat::GroupChange;
+use crate::consumer::heartbeat::PendingGroupChange;
 use crate::consumer::member::ConsumerMember;
 use crate::consumer::regex::Regex;
 use crate::consumer::{ConsumerGroups, ResolveRegexes, Write, reject};
@@ -31,7 +31,7 @@ impl ConsumerGroups {
     /// Returns `INVALID_REGULAR_EXPRESSION` for an invalid expression that is new to the group.
     pub(crate) fn update_regexes(
         &mut self,
-        change: &mut GroupChange,
+        change: &mut PendingGroupChange,
         old: &ConsumerMember,
         new: &ConsumerMember,
         now: Now,

@@ -7,13 +7,13 @@ use milena_protocol::ConsumerGroupTargetAssignmentMetadataValue;
 
 use crate::assignor::{Assignor, GroupSpec, MemberSpec};
 use crate::consumer::assignment::Partitions;
-use crate::consumer::group::{ConsumerGroup, Counts, Subscriptions};
+use crate::consumer::group::{ConsumerGroup, CountsByName, Subscriptions};
 use crate::consumer::member::ConsumerMember;
 use crate::record::{ConsumerRecord, GroupRecord};
 use crate::topics::{TopicIdResolver, Topics};
 
 /// Whether all members have the same subscription, either only by names or only by one regular expression.
-pub(crate) fn is_homogeneous(regexes: &Counts, topics: &Subscriptions, members: usize) -> bool {
+pub(crate) fn is_homogeneous(regexes: &CountsByName, topics: &Subscriptions, members: usize) -> bool {
     match regexes.values().next() {
         None => topics.values().all(|topic| topic.names == members),
         Some(&users) => {
@@ -34,7 +34,7 @@ pub(crate) struct TargetAssignmentBuilder<'a> {
 }
 
 /// The group's members, including the one that changes.
-struct Members<'a> {
+struct MembersAfterChange<'a> {
     /// In Kafka's iteration order, with a new member last.
     all: Vec<&'a ConsumerMember>,
     /// The previous target of that member.
@@ -78,7 +78,7 @@ impl TargetAssignmentBuilder<'_> {
             let old = self.old_target(&members, each, member);
             if old.is_none_or(|old| **old != *target) {
                 let value = Some(Partitions::clone(&target));
-                let record = ConsumerRecord::Target(each.id.clone(), value);
+                let record = ConsumerRecord::TargetAssignment(each.id.clone(), value);
                 records.push(self.group.record(record));
             }
             if each.id == member.id {
@@ -94,7 +94,7 @@ impl TargetAssignmentBuilder<'_> {
         member_target
     }
 
-    fn members_with<'a>(&'a self, member: &'a ConsumerMember) -> Members<'a> {
+    fn members_with<'a>(&'a self, member: &'a ConsumerMember) -> MembersAfterChange<'a> {
         let group = self.group;
         let instance_id = member.instance_id.as_ref();
         let previous = instance_id.and_then(|id| group.static_members.get(id));
@@ -115,12 +115,12 @@ impl TargetAssignmentBuilder<'_> {
             all.push(member);
         }
         let target = group.targets.get(previous.unwrap_or(&member.id));
-        Members { all, target }
+        MembersAfterChange { all, target }
     }
 
     fn old_target<'a>(
         &'a self,
-        members: &Members<'a>,
+        members: &MembersAfterChange<'a>,
         member: &ConsumerMember,
         changed: &ConsumerMember,
     ) -> Option<&'a Arc<Partitions>> {

@@ -58,8 +58,8 @@ pub enum ConsumerRecord {
     PartitionMetadata(Option<ConsumerGroupPartitionMetadataValue>),
     Member(Str, Option<Box<ConsumerGroupMemberMetadataValue>>),
     TargetMetadata(Option<ConsumerGroupTargetAssignmentMetadataValue>),
-    Target(Str, Option<Partitions>),
-    Current(Str, Option<Box<ConsumerGroupCurrentMemberAssignmentValue>>),
+    TargetAssignment(Str, Option<Partitions>),
+    CurrentAssignment(Str, Option<Box<ConsumerGroupCurrentMemberAssignmentValue>>),
     Regex(Str, Option<ResolvedRegex>),
 }
 
@@ -77,7 +77,7 @@ impl ConsumerRecord {
             ConsumerRecord::PartitionMetadata(value) => encode_value(value.as_ref()),
             ConsumerRecord::Member(_, value) => encode_value(value.as_deref()),
             ConsumerRecord::TargetMetadata(value) => encode_value(value.as_ref()),
-            ConsumerRecord::Target(_, value) => {
+            ConsumerRecord::TargetAssignment(_, value) => {
                 let value = value.as_ref().map(|partitions| {
                     let topic = |topic_id, partitions| target::TopicPartition {
                         topic_id,
@@ -88,7 +88,7 @@ impl ConsumerRecord {
                 });
                 encode_value(value.as_ref())
             }
-            ConsumerRecord::Current(_, value) => encode_value(value.as_deref()),
+            ConsumerRecord::CurrentAssignment(_, value) => encode_value(value.as_deref()),
             ConsumerRecord::Regex(_, value) => {
                 encode_value(value.as_ref().map(ResolvedRegex::to_record).as_ref())
             }
@@ -114,12 +114,12 @@ impl ConsumerRecord {
             ConsumerRecord::TargetMetadata(_) => {
                 ConsumerGroupTargetAssignmentMetadataKey { group_id }.into()
             }
-            ConsumerRecord::Target(id, _) => ConsumerGroupTargetAssignmentMemberKey {
+            ConsumerRecord::TargetAssignment(id, _) => ConsumerGroupTargetAssignmentMemberKey {
                 group_id,
                 member_id: id.clone(),
             }
             .into(),
-            ConsumerRecord::Current(id, _) => ConsumerGroupCurrentMemberAssignmentKey {
+            ConsumerRecord::CurrentAssignment(id, _) => ConsumerGroupCurrentMemberAssignmentKey {
                 group_id,
                 member_id: id.clone(),
             }
@@ -164,12 +164,12 @@ impl ConsumerRecord {
                 let value = value.map(|value| {
                     from_topics(value.topic_partitions, |t| (t.topic_id, t.partitions))
                 });
-                let record = ConsumerRecord::Target(key.member_id.detached(), value);
+                let record = ConsumerRecord::TargetAssignment(key.member_id.detached(), value);
                 (&key.group_id, record)
             }
             Key::ConsumerGroupCurrentMemberAssignment(key) => {
                 let value = take!(value, ConsumerGroupCurrentMemberAssignment).map(Box::new);
-                let record = ConsumerRecord::Current(key.member_id.detached(), value);
+                let record = ConsumerRecord::CurrentAssignment(key.member_id.detached(), value);
                 (&key.group_id, record)
             }
             Key::ConsumerGroupRegularExpression(key) => {
@@ -190,8 +190,8 @@ impl ConsumerRecord {
             ConsumerRecord::PartitionMetadata(value) => value.is_none(),
             ConsumerRecord::Member(_, value) => value.is_none(),
             ConsumerRecord::TargetMetadata(value) => value.is_none(),
-            ConsumerRecord::Target(_, value) => value.is_none(),
-            ConsumerRecord::Current(_, value) => value.is_none(),
+            ConsumerRecord::TargetAssignment(_, value) => value.is_none(),
+            ConsumerRecord::CurrentAssignment(_, value) => value.is_none(),
             ConsumerRecord::Regex(_, value) => value.is_none(),
         }
     }

@@ -15,7 +15,7 @@ use milena_protocol::OffsetCommitValue;
 use super::{GROUP_METADATA_VERSION, OFFSET_COMMIT_VERSION};
 
 /// The version that every release since 0.11 reads.
-const OLDEST: i16 = 1;
+const OLDEST_VALUE_VERSION: i16 = 1;
 
 /// The versions in which values are written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,13 +70,13 @@ impl SeenVersions {
 
     /// The versions that the brokers that wrote them can read.
     pub(crate) fn readable(self, offset_retention_ms: i64) -> ValueVersions {
-        let is_since_2_1 = self.offset.max(self.group) > OLDEST;
+        let is_since_2_1 = self.offset.max(self.group) > OLDEST_VALUE_VERSION;
         ValueVersions {
-            offset: if is_since_2_1 { 3 } else { OLDEST },
+            offset: if is_since_2_1 { 3 } else { OLDEST_VALUE_VERSION },
             group: if is_since_2_1 {
                 self.group.clamp(2, 3)
             } else {
-                OLDEST
+                OLDEST_VALUE_VERSION
             },
             offset_retention_ms,
         }

@@ -31,7 +31,7 @@ use crate::assignor::Partitions;
 
 pub use consumer::{ConsumerRecord, ResolvedRegex};
 pub(crate) use legacy_versions::{SeenVersions, ValueVersions};
-pub use share::{NamedPartitions, ShareAssignment, ShareGroupRecord, ShareTopics};
+pub use share::{PartitionsWithTopicNames, ShareAssignment, ShareGroupRecord, ShareTopics};
 pub use streams::{CurrentTasks, StreamsRecord};
 pub(crate) use tasks::to_lists;
 pub use tasks::{MemberTasks, TargetTasks, Task, Tasks};
@@ -186,10 +186,10 @@ impl GroupRecord {
 }
 
 /// The only value version of consumer, share and streams group records.
-const MODERN_VERSION: i16 = 0;
+const GROUP_RECORD_VERSION: i16 = 0;
 
 fn encode_value<M: Message>(value: Option<&M>) -> Option<Result<Bytes, EncodeError>> {
-    value.map(|value| encode_versioned(value, MODERN_VERSION))
+    value.map(|value| encode_versioned(value, GROUP_RECORD_VERSION))
 }
 
 /// Partitions in the form that records and responses use.

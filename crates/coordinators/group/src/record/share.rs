@@ -21,14 +21,14 @@ use super::{encode_value, from_topics, to_topics};
 use crate::assignor::Partitions;
 
 /// Partitions of topics, by id, each with the topic's name.
-pub type NamedPartitions = BTreeMap<Uuid, (Str, BTreeSet<i32>)>;
+pub type PartitionsWithTopicNames = BTreeMap<Uuid, (Str, BTreeSet<i32>)>;
 
 /// The partitions for which the share coordinator stores, or is about to store, this group's state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ShareTopics {
     /// The partitions whose states are being initialized.
-    pub initializing: NamedPartitions,
-    pub initialized: NamedPartitions,
+    pub initializing: PartitionsWithTopicNames,
+    pub initialized: PartitionsWithTopicNames,
     /// The topics whose states are being deleted.
     pub deleting: BTreeMap<Uuid, Str>,
 }
@@ -47,8 +47,8 @@ pub enum ShareGroupRecord {
     Metadata(Option<ShareGroupMetadataValue>),
     Member(Str, Option<Box<ShareGroupMemberMetadataValue>>),
     TargetMetadata(Option<ShareGroupTargetAssignmentMetadataValue>),
-    Target(Str, Option<Partitions>),
-    Current(Str, Option<ShareAssignment>),
+    TargetAssignment(Str, Option<Partitions>),
+    CurrentAssignment(Str, Option<ShareAssignment>),
     Topics(Option<Box<ShareTopics>>),
 }
 
@@ -58,7 +58,7 @@ impl ShareGroupRecord {
             ShareGroupRecord::Metadata(value) => encode_value(value.as_ref()),
             ShareGroupRecord::Member(_, value) => encode_value(value.as_deref()),
             ShareGroupRecord::TargetMetadata(value) => encode_value(value.as_ref()),
-            ShareGroupRecord::Target(_, value) => {
+            ShareGroupRecord::TargetAssignment(_, value) => {
                 let topic = |topic_id, partitions| target::TopicPartition {
                     topic_id,
                     partitions,
@@ -71,7 +71,7 @@ impl ShareGroupRecord {
                         });
                 encode_value(value.as_ref())
             }
-            ShareGroupRecord::Current(_, value) => {
+            ShareGroupRecord::CurrentAssignment(_, value) => {
                 encode_value(value.as_ref().map(to_current).as_ref())
             }
             ShareGroupRecord::Topics(value) => {
@@ -96,12 +96,12 @@ impl ShareGroupRecord {
             ShareGroupRecord::TargetMetadata(_) => {
                 ShareGroupTargetAssignmentMetadataKey { group_id }.into()
             }
-            ShareGroupRecord::Target(id, _) => ShareGroupTargetAssignmentMemberKey {
+            ShareGroupRecord::TargetAssignment(id, _) => ShareGroupTargetAssignmentMemberKey {
                 group_id,
                 member_id: id.clone(),
             }
             .into(),
-            ShareGroupRecord::Current(id, _) => ShareGroupCurrentMemberAssignmentKey {
+            ShareGroupRecord::CurrentAssignment(id, _) => ShareGroupCurrentMemberAssignmentKey {
                 group_id,
                 member_id: id.clone(),
             }
@@ -136,12 +136,12 @@ impl ShareGroupRecord {
                 let topics = topics.map(|v| v.topic_partitions);
                 let topics =
                     topics.map(|topics| from_topics(topics, |t| (t.topic_id, t.partitions)));
-                let record = ShareGroupRecord::Target(key.member_id.detached(), topics);
+                let record = ShareGroupRecord::TargetAssignment(key.member_id.detached(), topics);
                 (&key.group_id, record)
             }
             Key::ShareGroupCurrentMemberAssignment(key) => {
                 let value = take!(value, ShareGroupCurrentMemberAssignment).map(from_current);
-                let record = ShareGroupRecord::Current(key.member_id.detached(), value);
+                let record = ShareGroupRecord::CurrentAssignment(key.member_id.detached(), value);
                 (&key.group_id, record)
             }
             Key::ShareGroupStatePartitionMetadata(key) => {
@@ -160,8 +160,8 @@ impl ShareGroupRecord {
             ShareGroupRecord::Metadata(value) => value.is_none(),
             ShareGroupRecord::Member(_, value) => value.is_none(),
             ShareGroupRecord::TargetMetadata(value) => value.is_none(),
-            ShareGroupRecord::Target(_, value) => value.is_none(),
-            ShareGroupRecord::Current(_, value) => value.is_none(),
+            ShareGroupRecord::TargetAssignment(_, value) => value.is_none(),
+            ShareGroupRecord::CurrentAssignment(_, value) => value.is_none(),
             ShareGroupRecord::Topics(value) => value.is_none(),
         }
     }
@@ -201,7 +201,7 @@ fn from_current(value: ShareGroupCurrentMemberAssignmentValue) -> ShareAssignmen
 }
 
 fn to_states(share_topics: &ShareTopics) -> ShareGroupStatePartitionMetadataValue {
-    let to_infos = |topics: &NamedPartitions| {
+    let to_infos = |topics: &PartitionsWithTopicNames| {
         let topics = topics.iter();
         let topics = topics.map(|(id, (name, partitions))| states::TopicPartitionsInfo {
             topic_id: *id,

@@ -37,8 +37,8 @@ pub enum StreamsRecord {
     Topology(Option<RecordedTopology>),
     Member(Str, Option<Box<StreamsGroupMemberMetadataValue>>),
     TargetMetadata(Option<StreamsGroupTargetAssignmentMetadataValue>),
-    Target(Str, Option<Arc<TargetTasks>>),
-    Current(Str, Option<CurrentTasks>),
+    TargetAssignment(Str, Option<Arc<TargetTasks>>),
+    CurrentAssignment(Str, Option<CurrentTasks>),
 }
 
 impl StreamsRecord {
@@ -48,10 +48,10 @@ impl StreamsRecord {
             StreamsRecord::Topology(value) => value.as_ref().map(RecordedTopology::encode),
             StreamsRecord::Member(_, value) => encode_value(value.as_deref()),
             StreamsRecord::TargetMetadata(value) => encode_value(value.as_ref()),
-            StreamsRecord::Target(_, value) => {
+            StreamsRecord::TargetAssignment(_, value) => {
                 encode_value(value.as_deref().map(to_target_value).as_ref())
             }
-            StreamsRecord::Current(_, value) => {
+            StreamsRecord::CurrentAssignment(_, value) => {
                 encode_value(value.as_ref().map(to_current_value).as_ref())
             }
         };
@@ -74,12 +74,12 @@ impl StreamsRecord {
                 member_id: id.clone(),
             }
             .into(),
-            StreamsRecord::Target(id, _) => StreamsGroupTargetAssignmentMemberKey {
+            StreamsRecord::TargetAssignment(id, _) => StreamsGroupTargetAssignmentMemberKey {
                 group_id,
                 member_id: id.clone(),
             }
             .into(),
-            StreamsRecord::Current(id, _) => StreamsGroupCurrentMemberAssignmentKey {
+            StreamsRecord::CurrentAssignment(id, _) => StreamsGroupCurrentMemberAssignmentKey {
                 group_id,
                 member_id: id.clone(),
             }
@@ -117,13 +117,13 @@ impl StreamsRecord {
             }
             Key::StreamsGroupTargetAssignmentMember(key) => {
                 let value = take!(value, StreamsGroupTargetAssignmentMember).map(from_target_value);
-                let record = StreamsRecord::Target(key.member_id.detached(), value.map(Arc::new));
+                let record = StreamsRecord::TargetAssignment(key.member_id.detached(), value.map(Arc::new));
                 (&key.group_id, record)
             }
             Key::StreamsGroupCurrentMemberAssignment(key) => {
                 let value = take!(value, StreamsGroupCurrentMemberAssignment);
                 let value = value.map(from_current_value);
-                let record = StreamsRecord::Current(key.member_id.detached(), value);
+                let record = StreamsRecord::CurrentAssignment(key.member_id.detached(), value);
                 (&key.group_id, record)
             }
             _ => return None,
@@ -138,8 +138,8 @@ impl StreamsRecord {
             StreamsRecord::Topology(value) => value.is_none(),
             StreamsRecord::Member(_, value) => value.is_none(),
             StreamsRecord::TargetMetadata(value) => value.is_none(),
-            StreamsRecord::Target(_, value) => value.is_none(),
-            StreamsRecord::Current(_, value) => value.is_none(),
+            StreamsRecord::TargetAssignment(_, value) => value.is_none(),
+            StreamsRecord::CurrentAssignment(_, value) => value.is_none(),
         }
     }
 }

@@ -21,13 +21,13 @@ use crate::config::MigrationPolicy;
 use crate::consumer::embedded::{self, Subscription};
 use crate::consumer::group::ConsumerGroup;
 use crate::consumer::heartbeat::{
-    GroupChange, MemberChange, Target, dynamic_member, static_member,
+    PendingGroupChange, MemberChange, MemberTarget, dynamic_member, static_member,
 };
 use crate::consumer::member::{ConsumerMember, MemberState};
 use crate::context::{ShardContext, Timer, after_ms};
 use crate::join::{CONSUMER_PROTOCOL_TYPE, JoinAttempt, MEMBER_ID_REQUIRED_MIN_VERSION};
 use crate::shard::migrate::Downgrade;
-use crate::shard::{FollowUp, GroupShard, Write};
+use crate::shard::{PostWriteAction, GroupShard, Write};
 
 impl GroupShard {
     pub(crate) fn classic_join(
@@ -85,7 +85,7 @@ impl GroupShard {
 
     fn add_classic_member(
         &mut self,
-        mut change: GroupChange,
+        mut change: PendingGroupChange,
         attempt: &JoinAttempt<'_>,
         old: &ConsumerMember,
         context: &mut ShardContext<'_>,
@@ -111,7 +111,7 @@ impl GroupShard {
             let stale = group.assignment_epoch < epoch_update.epoch;
             let mut new = update.new;
             if !stale {
-                let target = Target {
+                let target = MemberTarget {
                     epoch: group.assignment_epoch,
                     partitions: &group.target_of(&new.id, new.instance_id.as_ref()),
                     subscription_changed: epoch_update.subscription_changed,
@@ -145,7 +145,7 @@ impl GroupShard {
         let sync = Timer::ClassicSync(group.id.clone(), new.id.clone());
         context.schedule(sync, after_ms(context.now, attempt.rebalance_timeout_ms()));
         let write = self.consumer_manager.build_write(change, attempt.context);
-        let write = write.map_follow_up(FollowUp::Consumer);
+        let write = write.map_follow_up(PostWriteAction::Consumer);
         Ok(write.respond(attempt.reply_handle, join_response(&new)))
     }
 

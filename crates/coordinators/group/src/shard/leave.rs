@@ -13,7 +13,7 @@ use crate::consumer::{ConsumerGroup, ConsumerMember, LEAVE_STATIC_EPOCH, MemberS
 use crate::context::ShardContext;
 use crate::record::ConsumerRecord;
 use crate::shard::migrate::Downgrade;
-use crate::shard::{FollowUp, GroupShard, Write};
+use crate::shard::{PostWriteAction, GroupShard, Write};
 
 impl GroupShard {
     pub(crate) fn leave_consumer(
@@ -37,7 +37,7 @@ impl GroupShard {
         if is_temporary {
             let departed = temporarily_left(member);
             let record =
-                ConsumerRecord::Current(departed.id.clone(), Some(Box::new(departed.to_current())));
+                ConsumerRecord::CurrentAssignment(departed.id.clone(), Some(Box::new(departed.to_current())));
             change.records.push(group.record(record));
             return Ok((Write::new(change.records), response));
         }
@@ -71,7 +71,7 @@ impl GroupShard {
             }
         }
         let write = self.consumer_manager.fence(group, &members, context);
-        write.map_follow_up(FollowUp::Consumer)
+        write.map_follow_up(PostWriteAction::Consumer)
     }
 
     /// Fences a member whose session, join or sync timeout has expired.

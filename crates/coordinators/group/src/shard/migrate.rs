@@ -15,15 +15,15 @@ use milena_protocol::consumer_group_member_metadata_value::{
 
 use crate::classic::{ClassicGroup, Member, Protocol};
 use crate::consumer::assignment::{OwnedPartitions, Partitions};
-use crate::consumer::embedded::{self, EmbeddedError, Subscription};
+use crate::consumer::embedded::{self, EmbeddedProtocolError, Subscription};
 use crate::consumer::fence::cancel_member_timers;
 use crate::consumer::group::ConsumerGroup;
-use crate::consumer::heartbeat::GroupChange;
+use crate::consumer::heartbeat::PendingGroupChange;
 use crate::consumer::member::ConsumerMember;
 use crate::consumer::reject;
 use crate::context::{ShardContext, Timer};
 use crate::record::{ConsumerRecord, GroupRecord};
-use crate::shard::{FollowUp, Group, GroupShard, Write};
+use crate::shard::{PostWriteAction, Group, GroupShard, Write};
 use crate::topics::Topics;
 
 /// The planned change to a consumer group.
@@ -43,7 +43,7 @@ impl GroupShard {
         &mut self,
         id: &Str,
         is_joining: bool,
-    ) -> Result<GroupChange, ApiError> {
+    ) -> Result<PendingGroupChange, ApiError> {
         let mut records = Vec::new();
         let new = || Arc::new(ConsumerGroup::new(id.detached()));
         let group = match self.groups.get(id) {
@@ -68,7 +68,7 @@ impl GroupShard {
                 return reject(ErrorCode::GroupIdNotFound, reason);
             }
         };
-        Ok(GroupChange {
+        Ok(PendingGroupChange {
             group,
             records,
             regexes_to_resolve: None,
@@ -78,7 +78,7 @@ impl GroupShard {
 
     /// # Errors
     /// Returns `GROUP_ID_NOT_FOUND` if the group cannot be upgraded.
-    pub(crate) fn upgrade(&mut self, classic: &ClassicGroup) -> Result<GroupChange, ApiError> {
+    pub(crate) fn upgrade(&mut self, classic: &ClassicGroup) -> Result<PendingGroupChange, ApiError> {
         let cannot_upgrade = |reason: &str| {
             let reason = format!(
                 "Cannot upgrade classic group {} to consumer group because {reason}.",
@@ -99,10 +99,10 @@ impl GroupShard {
         }
         let members = match to_consumer_members(classic, &*self.topics) {
             Ok(members) => members,
-            Err(EmbeddedError::Malformed) => {
+            Err(EmbeddedProtocolError::Malformed) => {
                 return cannot_upgrade("the embedded consumer protocol is malformed");
             }
-            Err(EmbeddedError::CustomAssignor) => {
+            Err(EmbeddedProtocolError::CustomAssignor) => {
                 return cannot_upgrade(
                     "an unsupported custom assignor is in use. Please refer to the documentation or switch to a \
                      default assignor before re-attempting the upgrade",
@@ -116,7 +116,7 @@ impl GroupShard {
         &mut self,
         classic: &ClassicGroup,
         members: Vec<ConsumerMember>,
-    ) -> GroupChange {
+    ) -> PendingGroupChange {
         let mut group = ConsumerGroup::new(classic.id.clone());
         let mut records = vec![GroupRecord::classic_tombstone(&classic.id)];
         let mut apply = |group: &mut ConsumerGroup, record: ConsumerRecord| {
@@ -133,7 +133,7 @@ impl GroupShard {
             let target = Some(target_of(member));
             apply(
                 &mut group,
-                ConsumerRecord::Target(member.id.clone(), target),
+                ConsumerRecord::TargetAssignment(member.id.clone(), target),
             );
         }
         let metadata = ConsumerGroupTargetAssignmentMetadataValue {
@@ -145,10 +145,10 @@ impl GroupShard {
             let value = Some(Box::new(member.to_current()));
             apply(
                 &mut group,
-                ConsumerRecord::Current(member.id.clone(), value),
+                ConsumerRecord::CurrentAssignment(member.id.clone(), value),
             );
         }
-        GroupChange {
+        PendingGroupChange {
             group: Arc::new(group),
             records,
             regexes_to_resolve: None,
@@ -247,7 +247,7 @@ impl GroupShard {
             }
         }
         let write = Write::new(records).without_replay();
-        Ok(write.follow_up(FollowUp::Downgraded(group.clone())))
+        Ok(write.follow_up(PostWriteAction::Downgraded(group.clone())))
     }
 
     /// The write failed, so the group reverts to its previous type.
@@ -283,15 +283,15 @@ impl GroupShard {
 fn to_consumer_members(
     classic: &ClassicGroup,
     topics: &dyn Topics,
-) -> Result<Vec<ConsumerMember>, EmbeddedError> {
+) -> Result<Vec<ConsumerMember>, EmbeddedProtocolError> {
     let protocol = classic.protocol_name.clone();
     // No protocol is selected before the first generation.
     let protocol = protocol.or_else(|| classic.select_protocol());
-    let protocol = protocol.ok_or(EmbeddedError::Malformed)?;
+    let protocol = protocol.ok_or(EmbeddedProtocolError::Malformed)?;
     let mut seen: BTreeSet<(Uuid, i32)> = BTreeSet::new();
     let mut members = Vec::with_capacity(classic.members.len());
     for member in classic.members.values() {
-        let metadata = member.metadata(&protocol).ok_or(EmbeddedError::Malformed)?;
+        let metadata = member.metadata(&protocol).ok_or(EmbeddedProtocolError::Malformed)?;
         let subscription = Subscription::read(metadata, topics)?;
         let assigned = embedded::read_assignment(&member.assignment, topics)?;
         let partitions = assigned
@@ -300,7 +300,7 @@ fn to_consumer_members(
         for partition in partitions {
             if !seen.insert(partition) {
                 // No server-side assignor assigns a partition to several members.
-                return Err(EmbeddedError::CustomAssignor);
+                return Err(EmbeddedProtocolError::CustomAssignor);
             }
         }
         members.push(consumer_member(classic, member, subscription, &assigned));
@@ -354,7 +354,7 @@ fn to_classic_group(
     change: &Downgrade<'_>,
     topics: &dyn Topics,
     context: &ShardContext<'_>,
-) -> Result<ClassicGroup, EmbeddedError> {
+) -> Result<ClassicGroup, EmbeddedProtocolError> {
     let group = change.group;
     let mut classic = ClassicGroup::stable(group.id.clone(), group.epoch, context.now.wall.0);
     let leaving: BTreeSet<&Str> = change.leaving.iter().map(|member| &member.id).collect();
@@ -379,8 +379,8 @@ fn to_classic_group(
     Ok(classic)
 }
 
-fn classic_member(member: &ConsumerMember) -> Result<Member, EmbeddedError> {
-    let classic = member.classic.as_ref().ok_or(EmbeddedError::Malformed)?;
+fn classic_member(member: &ConsumerMember) -> Result<Member, EmbeddedProtocolError> {
+    let classic = member.classic.as_ref().ok_or(EmbeddedProtocolError::Malformed)?;
     let protocols = classic.supported_protocols.iter().map(|protocol| Protocol {
         name: protocol.name.clone(),
         metadata: protocol.metadata.clone(),

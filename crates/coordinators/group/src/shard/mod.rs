@@ -34,7 +34,7 @@ use crate::topics::Topics;
 
 pub use summary::GroupSummary;
 
-pub(crate) type Write = milena_coordinator::Write<GroupRecord, FollowUp>;
+pub(crate) type Write = milena_coordinator::Write<GroupRecord, PostWriteAction>;
 
 /// A group of any kind.
 #[derive(Clone, Debug)]
@@ -58,16 +58,16 @@ impl Group {
 
 /// The follow-up action after a write is committed or has failed.
 #[derive(Debug)]
-pub enum FollowUp {
+pub enum PostWriteAction {
     /// A group was written for the first time. If the write fails, the group is removed.
-    Created {
+    GroupCreated {
         group: Str,
         reply_handle: ReplyHandle<JoinGroupResponse>,
         replaced: Option<Group>,
     },
-    Classic(Str, classic::FollowUp),
-    Consumer(consumer::FollowUp),
-    Share(share::FollowUp),
+    Classic(Str, classic::PostWriteAction),
+    Consumer(consumer::PostWriteAction),
+    Share(share::PostWriteAction),
     /// A consumer group was downgraded. This is its previous state.
     Downgraded(Arc<ConsumerGroup>),
 }
@@ -223,7 +223,7 @@ impl GroupShard {
     ) -> Option<Write> {
         let config = self.config.clone();
         let write = decide(self.classic_mut(&id)?, &config)?;
-        Some(write.map_follow_up(|follow_up| FollowUp::Classic(id, follow_up)))
+        Some(write.map_follow_up(|follow_up| PostWriteAction::Classic(id, follow_up)))
     }
 
     /// Writes tombstones for expired offsets, and deletes empty groups that have no offsets left.
@@ -248,7 +248,7 @@ impl GroupShard {
 
     fn schedule_expiry(&self, context: &mut ShardContext<'_>) {
         let interval = Duration::from_millis(self.config.offsets_retention_check_interval_ms);
-        context.schedule(Timer::Expire, context.now.mono + interval);
+        context.schedule(Timer::ExpireOffsets, context.now.mono + interval);
     }
 
     // Replay.
@@ -355,7 +355,7 @@ impl Shard for GroupShard {
     type Shared = GroupShared;
     type Record = GroupRecord;
     type Timer = Timer;
-    type FollowUp = FollowUp;
+    type PostWriteAction = PostWriteAction;
     type Task = StateTask;
     type Snapshot = CommittedState;
 
@@ -420,7 +420,7 @@ impl Shard for GroupShard {
             Timer::Sync(id) => {
                 self.with_classic(id, |group, config| group.on_sync_timeout(config, context))
             }
-            Timer::Expire => {
+            Timer::ExpireOffsets => {
                 self.schedule_expiry(context);
                 let groups = &self.groups;
                 self.consumer_manager.retain(|id| groups.contains_key(id));
@@ -433,12 +433,12 @@ impl Shard for GroupShard {
 
     fn on_write_complete(
         &mut self,
-        follow_up: FollowUp,
+        follow_up: PostWriteAction,
         result: Result<(), ErrorCode>,
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         match follow_up {
-            FollowUp::Created {
+            PostWriteAction::GroupCreated {
                 group,
                 reply_handle,
                 replaced,
@@ -447,22 +447,22 @@ impl Shard for GroupShard {
                 self.on_create_failed(&group, reply_handle, replaced, error, context);
                 None
             }
-            FollowUp::Classic(id, follow_up) => self.with_classic(id, |group, config| {
+            PostWriteAction::Classic(id, follow_up) => self.with_classic(id, |group, config| {
                 group.on_write_complete(follow_up, result, config, context)
             }),
-            FollowUp::Consumer(consumer::FollowUp::ResolveRegexes(resolve)) => {
+            PostWriteAction::Consumer(consumer::PostWriteAction::ResolveRegexes(resolve)) => {
                 let group = self.consumer_group(&resolve.group);
                 let write = self
                     .consumer_manager
                     .resolve_regexes(&resolve, group, result, context);
-                Some(write?.map_follow_up(FollowUp::Consumer))
+                Some(write?.map_follow_up(PostWriteAction::Consumer))
             }
-            FollowUp::Share(follow_up) => {
+            PostWriteAction::Share(follow_up) => {
                 self.share_manager
                     .on_write_complete(follow_up, result, context);
                 None
             }
-            FollowUp::Downgraded(group) => {
+            PostWriteAction::Downgraded(group) => {
                 let error = result.err()?;
                 self.undo_downgrade(group, error, context);
                 None

@@ -10,7 +10,7 @@ use milena_protocol::delete_groups_response::DeletableGroupResult;
 use crate::context::{ShardContext, StateOperation};
 use crate::kind::{GroupKind, reject};
 use crate::record::{GroupRecord, ShareTopics};
-use crate::shard::{FollowUp, GroupShard, Write};
+use crate::shard::{PostWriteAction, GroupShard, Write};
 use crate::share::{ShareGroup, StateCallback, partition_ids};
 use crate::topics::DeletedTopic;
 
@@ -50,7 +50,7 @@ impl GroupShard {
         let member = group.members.get(member_id)?;
         tracing::info!(group = %group_id, member = %member_id, "member is fenced: its session timed out");
         let write = self.share_manager.remove(&group, member, context);
-        Some(write.map_follow_up(FollowUp::Share))
+        Some(write.map_follow_up(PostWriteAction::Share))
     }
 
     /// A share group is deleted after its states in the share coordinator. Returns `None` if it has none or is not a
@@ -89,7 +89,7 @@ impl GroupShard {
         let write =
             self.share_manager
                 .request_after_commit(id, records, operations.collect(), callback);
-        Some(write.map_follow_up(FollowUp::Share))
+        Some(write.map_follow_up(PostWriteAction::Share))
     }
 
     /// The share coordinator removes the states of deleted topics itself.

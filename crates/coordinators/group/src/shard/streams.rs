@@ -10,7 +10,7 @@ use crate::context::ShardContext;
 use crate::kind::reject;
 use crate::record::GroupRecord;
 use crate::shard::{Group, GroupShard, Write};
-use crate::streams::{self, GroupChange, StreamsGroup};
+use crate::streams::{self, PendingGroupChange, StreamsGroup};
 
 /// Streams group writes have no follow-up action.
 pub(crate) fn to_shard_write(write: streams::Write) -> Write {
@@ -28,13 +28,13 @@ impl GroupShard {
         &self,
         id: &Str,
         is_joining: bool,
-    ) -> Result<GroupChange, ApiError> {
-        let new = |records| GroupChange {
+    ) -> Result<PendingGroupChange, ApiError> {
+        let new = |records| PendingGroupChange {
             group: Arc::new(StreamsGroup::new(id.detached())),
             records,
         };
         match self.groups.get(id) {
-            Some(Group::Streams(group)) => Ok(GroupChange {
+            Some(Group::Streams(group)) => Ok(PendingGroupChange {
                 group: group.clone(),
                 records: Vec::new(),
             }),

@@ -31,7 +31,7 @@ pub struct ShareGroup {
     /// Aggregated over all members.
     pub(crate) subscriptions: Subscriptions,
     /// The members in Kafka's order.
-    order: Arc<java::TimelineOrder>,
+    order: Arc<java::TimelineHashMapOrder>,
     /// The result of [`ShareGroup::has_unassigned`], cached until the next record so that a heartbeat does not scan all
     /// members.
     has_unassigned: OnceLock<bool>,
@@ -133,7 +133,7 @@ impl ShareGroup {
             group_state: self.state().into(),
             group_epoch: self.epoch,
             assignment_epoch: self.assignment_epoch,
-            assignor_name: simple::NAME.into(),
+            assignor_name: simple::ASSIGNOR_NAME.into(),
             members: self
                 .members_in_order()
                 .map(|member| member.describe(names))
@@ -162,11 +162,11 @@ impl ShareGroup {
                 self.put_member(member);
             }
             ShareGroupRecord::Member(id, None) => self.remove_member(&id),
-            ShareGroupRecord::Current(id, Some(assigned)) => {
+            ShareGroupRecord::CurrentAssignment(id, Some(assigned)) => {
                 let member = self.member_or_new(&id);
                 self.put_member(ShareMember { assigned, ..member });
             }
-            ShareGroupRecord::Current(id, None) => {
+            ShareGroupRecord::CurrentAssignment(id, None) => {
                 if let Some(member) = self.members.get(&id) {
                     let member = ShareMember::clone(member).without_assignment();
                     self.put_member(member);
@@ -176,10 +176,10 @@ impl ShareGroup {
                 let value = value.map(|value| (value.assignment_epoch, value.assignment_timestamp));
                 (self.assignment_epoch, self.assignment_timestamp) = value.unwrap_or((-1, 0));
             }
-            ShareGroupRecord::Target(id, Some(target)) => {
+            ShareGroupRecord::TargetAssignment(id, Some(target)) => {
                 self.targets.insert(id, Arc::new(target));
             }
-            ShareGroupRecord::Target(id, None) => _ = self.targets.remove(&id),
+            ShareGroupRecord::TargetAssignment(id, None) => _ = self.targets.remove(&id),
             ShareGroupRecord::Topics(topics) => {
                 self.topics = topics.map_or_else(Arc::default, |topics| Arc::new(*topics));
             }

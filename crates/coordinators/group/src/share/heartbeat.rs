@@ -19,7 +19,7 @@ use crate::share::member::ShareMember;
 use crate::share::{JOIN_EPOCH, ShareGroups, Write, target};
 
 /// The shorter heartbeat interval of a member whose partitions cannot be assigned yet.
-const SHORT_INTERVAL_MS: i32 = 500;
+const INITIALIZING_HEARTBEAT_INTERVAL_MS: i32 = 500;
 
 impl ShareGroups {
     /// Applies a member's heartbeat and builds the response.
@@ -69,7 +69,7 @@ impl ShareGroups {
             member_id: Some(new.id.clone()),
             member_epoch: new.epoch(),
             heartbeat_interval_ms: if new.epoch() < epoch || self.is_initializing(&group.id) {
-                interval_ms.min(SHORT_INTERVAL_MS)
+                interval_ms.min(INITIALIZING_HEARTBEAT_INTERVAL_MS)
             } else {
                 interval_ms
             },
@@ -87,8 +87,8 @@ impl ShareGroups {
         context: &mut ShardContext<'_>,
     ) -> Write {
         let mut records = vec![
-            group.record(ShareGroupRecord::Current(member.id.clone(), None)),
-            group.record(ShareGroupRecord::Target(member.id.clone(), None)),
+            group.record(ShareGroupRecord::CurrentAssignment(member.id.clone(), None)),
+            group.record(ShareGroupRecord::TargetAssignment(member.id.clone(), None)),
             group.record(ShareGroupRecord::Member(member.id.clone(), None)),
         ];
         let subscriptions = group.subscriptions_with(Some(member), None);
@@ -182,7 +182,7 @@ impl ShareGroups {
         };
         if assigned != member.assigned {
             member.assigned = assigned.clone();
-            let record = ShareGroupRecord::Current(member.id.clone(), Some(assigned));
+            let record = ShareGroupRecord::CurrentAssignment(member.id.clone(), Some(assigned));
             records.push(group.record(record));
         }
     }

@@ -63,8 +63,8 @@ impl GroupKind for ShareGroup {
     fn tombstones(&self, _: &Str, records: &mut Vec<GroupRecord>) {
         let mut push = |record| records.push(self.record(record));
         let ids = || self.members.keys().cloned();
-        ids().for_each(|id| push(ShareGroupRecord::Current(id, None)));
-        ids().for_each(|id| push(ShareGroupRecord::Target(id, None)));
+        ids().for_each(|id| push(ShareGroupRecord::CurrentAssignment(id, None)));
+        ids().for_each(|id| push(ShareGroupRecord::TargetAssignment(id, None)));
         push(ShareGroupRecord::TargetMetadata(None));
         ids().for_each(|id| push(ShareGroupRecord::Member(id, None)));
         push(ShareGroupRecord::Topics(None));

@@ -14,7 +14,7 @@ mod target;
 
 pub use group::ShareGroup;
 pub use member::ShareMember;
-pub use state_requests::{FollowUp, ShareProgress};
+pub use state_requests::{PostWriteAction, ShareProgress};
 pub(crate) use state_requests::{
     PendingStateRequest, StateCallback, StateResults, partition_ids, with_initializing,
 };
@@ -29,7 +29,7 @@ pub(crate) use crate::kind::{JOIN_EPOCH, LEAVE_EPOCH};
 use crate::record::GroupRecord;
 use crate::topics::{MetadataCache, Topics};
 
-pub(crate) type Write = milena_coordinator::Write<GroupRecord, FollowUp>;
+pub(crate) type Write = milena_coordinator::Write<GroupRecord, PostWriteAction>;
 
 /// The state that the share groups of one partition share.
 pub(crate) struct ShareGroups {

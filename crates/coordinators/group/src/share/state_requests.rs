@@ -19,13 +19,13 @@ use milena_protocol::{
 
 use crate::context::{ShardContext, StateOperation, StateTask, StateTaskId};
 use crate::kind::GroupKind;
-use crate::record::{GroupRecord, NamedPartitions, ShareTopics};
+use crate::record::{GroupRecord, PartitionsWithTopicNames, ShareTopics};
 use crate::share::group::{ShareGroup, Subscriptions};
 use crate::share::{ShareGroups, Write};
 
 /// The records are committed, so the request with this number can be sent to the share coordinator.
 #[derive(Debug)]
-pub struct FollowUp(u64);
+pub struct PostWriteAction(u64);
 
 /// A group's pending request to the share coordinator.
 #[derive(Debug)]
@@ -42,7 +42,7 @@ pub(crate) struct PendingStateRequest {
 pub(crate) enum StateCallback {
     /// No request waits: new partitions are assigned in later heartbeats.
     Initialized,
-    Altered(
+    OffsetsAltered(
         ReplyHandle<AlterShareGroupOffsetsResponse>,
         AlterShareGroupOffsetsResponse,
     ),
@@ -51,7 +51,7 @@ pub(crate) enum StateCallback {
         DeleteShareGroupOffsetsResponse,
     ),
     GroupDeleted(ReplyHandle<DeletableGroupResult>, Str),
-    Described(
+    OffsetsDescribed(
         ReplyHandle<DescribeShareGroupOffsetsResponseGroup>,
         DescribeShareGroupOffsetsResponseGroup,
     ),
@@ -65,7 +65,7 @@ pub struct ShareProgress {
     pub lag: i64,
 }
 
-/// The results of a [`StateTask`]. Only [`StateOperation::ReadProgress`] returns a value.
+/// The results of a [`StateTask`]. Only [`StateOperation::ReadOffsetAndLag`] returns a value.
 #[derive(Clone, Debug)]
 pub(crate) struct StateResults {
     pub(crate) task_id: StateTaskId,
@@ -102,8 +102,8 @@ impl ShareGroups {
         self.request_after_commit(&group.id, records, partitions, StateCallback::Initialized)
     }
 
-    fn uninitialized(&self, group: &ShareGroup, subscriptions: &Subscriptions) -> NamedPartitions {
-        let mut missing = NamedPartitions::new();
+    fn uninitialized(&self, group: &ShareGroup, subscriptions: &Subscriptions) -> PartitionsWithTopicNames {
+        let mut missing = PartitionsWithTopicNames::new();
         let in_flight = self.in_flight_partitions(&group.id);
         for name in subscriptions.keys() {
             let (Some(id), Some(count)) = (self.topics.id(name), self.topics.partitions(name))
@@ -169,12 +169,12 @@ impl ShareGroups {
         callback: StateCallback,
     ) -> Write {
         let number = self.register(group, partitions, callback);
-        Write::new(records).follow_up(FollowUp(number))
+        Write::new(records).follow_up(PostWriteAction(number))
     }
 
     pub(crate) fn on_write_complete(
         &mut self,
-        FollowUp(number): FollowUp,
+        PostWriteAction(number): PostWriteAction,
         result: Result<(), ErrorCode>,
         context: &mut ShardContext<'_>,
     ) {
@@ -211,7 +211,7 @@ impl ShareGroups {
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         let pending = self.pending.remove(&results.task_id.number)?;
-        if let StateCallback::Described(reply_handle, response) = pending.callback {
+        if let StateCallback::OffsetsDescribed(reply_handle, response) = pending.callback {
             context.reply(reply_handle, with_progress(response, results));
             return None;
         }
@@ -231,7 +231,7 @@ impl ShareGroups {
                     group.topics_record(with_initialized(group, results, true)),
                 ]))
             }
-            StateCallback::Altered(reply_handle, mut response) => {
+            StateCallback::OffsetsAltered(reply_handle, mut response) => {
                 for topic in &mut response.responses {
                     for partition in &mut topic.partitions {
                         let partition_id =
@@ -254,7 +254,7 @@ impl ShareGroups {
             StateCallback::GroupDeleted(reply_handle, _) => {
                 Some(complete_delete_group(group, results, reply_handle))
             }
-            StateCallback::Described(..) => unreachable!("it needs no group"),
+            StateCallback::OffsetsDescribed(..) => unreachable!("it needs no group"),
         }
     }
 
@@ -280,7 +280,7 @@ impl ShareGroups {
         let partitions = known.flat_map(|topic| {
             let partition_id = |partition: &DescribeShareGroupOffsetsResponsePartition| {
                 let partition_id = TopicIdPartition::new(topic.topic_id, partition.partition_index);
-                (partition_id, StateOperation::ReadProgress)
+                (partition_id, StateOperation::ReadOffsetAndLag)
             };
             topic.partitions.iter().map(partition_id)
         });
@@ -291,9 +291,9 @@ impl ShareGroups {
         let number = self.register(
             group,
             partitions,
-            StateCallback::Described(reply_handle, response),
+            StateCallback::OffsetsDescribed(reply_handle, response),
         );
-        self.on_write_complete(FollowUp(number), Ok(()), context);
+        self.on_write_complete(PostWriteAction(number), Ok(()), context);
     }
 }
 
@@ -301,7 +301,7 @@ impl StateCallback {
     fn fail(self, error: ErrorCode, context: &mut ShardContext<'_>) {
         match self {
             StateCallback::Initialized => {}
-            StateCallback::Altered(reply_handle, response) => {
+            StateCallback::OffsetsAltered(reply_handle, response) => {
                 context.reply(reply_handle, response.failed(error))
             }
             StateCallback::OffsetsDeleted(reply_handle, response) => {
@@ -314,7 +314,7 @@ impl StateCallback {
                 };
                 context.reply(reply_handle, response.failed(error));
             }
-            StateCallback::Described(reply_handle, response) => {
+            StateCallback::OffsetsDescribed(reply_handle, response) => {
                 context.reply(reply_handle, response.failed(error))
             }
         }
@@ -322,7 +322,7 @@ impl StateCallback {
 }
 
 pub(crate) fn partition_ids(
-    topics: &NamedPartitions,
+    topics: &PartitionsWithTopicNames,
 ) -> impl Iterator<Item = TopicIdPartition> + '_ {
     let partitions = |(id, (_, partitions)): (&Uuid, &(Str, BTreeSet<i32>))| {
         let id = *id;
@@ -335,7 +335,7 @@ pub(crate) fn partition_ids(
 }
 
 /// Records that these partitions are being initialized.
-pub(crate) fn with_initializing(topics: &ShareTopics, new: NamedPartitions) -> ShareTopics {
+pub(crate) fn with_initializing(topics: &ShareTopics, new: PartitionsWithTopicNames) -> ShareTopics {
     let mut topics = topics.clone();
     for (id, (name, partitions)) in new {
         topics.deleting.remove(&id);

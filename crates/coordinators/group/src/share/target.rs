@@ -63,7 +63,7 @@ pub(super) fn assign(
     for (each, target) in assignments {
         if group.targets.get(&each.id).is_none_or(|old| *old != target) {
             let value = Some(Partitions::clone(&target));
-            records.push(group.record(ShareGroupRecord::Target(each.id.clone(), value)));
+            records.push(group.record(ShareGroupRecord::TargetAssignment(each.id.clone(), value)));
         }
         if each.id == member.id {
             member_target = target;

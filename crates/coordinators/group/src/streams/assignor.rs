@@ -10,7 +10,7 @@ use crate::record::{MemberTasks, TargetTasks, Task};
 
 /// A member with its current tasks.
 #[derive(Clone, Copy, Debug)]
-pub struct TaskMember<'a> {
+pub struct StreamsMemberSpec<'a> {
     pub process_id: &'a Str,
     pub tasks: &'a MemberTasks,
     /// The offsets of its local state, including tasks that it owned before a restart.
@@ -27,7 +27,7 @@ pub struct SubtopologySpec {
 
 /// Returns each member's tasks, in the order of `members`. `standbys` is the number of standbys per stateful task.
 pub fn assign(
-    members: &[TaskMember<'_>],
+    members: &[StreamsMemberSpec<'_>],
     subtopologies: &[SubtopologySpec],
     standbys: usize,
 ) -> Vec<TargetTasks> {
@@ -76,21 +76,21 @@ impl Quota {
 
 /// A process's tasks per member. Ties are broken by process index.
 #[derive(Clone, Copy, Debug)]
-struct Load {
+struct ProcessLoad {
     tasks: usize,
     members: usize,
     process: usize,
 }
 
-impl Load {
+impl ProcessLoad {
     /// Compares loads without the tie-break.
-    fn is_below(&self, other: &Load) -> bool {
+    fn is_below(&self, other: &ProcessLoad) -> bool {
         self.tasks * other.members < other.tasks * self.members
     }
 }
 
-impl Ord for Load {
-    fn cmp(&self, other: &Load) -> Ordering {
+impl Ord for ProcessLoad {
+    fn cmp(&self, other: &ProcessLoad) -> Ordering {
         let (own_load, other_load) = (self.tasks * other.members, other.tasks * self.members);
         own_load
             .cmp(&other_load)
@@ -98,19 +98,19 @@ impl Ord for Load {
     }
 }
 
-impl PartialOrd for Load {
-    fn partial_cmp(&self, other: &Load) -> Option<Ordering> {
+impl PartialOrd for ProcessLoad {
+    fn partial_cmp(&self, other: &ProcessLoad) -> Option<Ordering> {
         Some(self.cmp(other))
     }
 }
 
-impl PartialEq for Load {
-    fn eq(&self, other: &Load) -> bool {
+impl PartialEq for ProcessLoad {
+    fn eq(&self, other: &ProcessLoad) -> bool {
         self.cmp(other) == Ordering::Equal
     }
 }
 
-impl Eq for Load {}
+impl Eq for ProcessLoad {}
 
 #[derive(Default)]
 struct Process {
@@ -126,7 +126,7 @@ struct StickyAssignor {
     /// The number of tasks assigned to each member so far.
     counts: Vec<usize>,
     /// All processes, least loaded first.
-    by_load: BTreeSet<Load>,
+    by_load: BTreeSet<ProcessLoad>,
     targets: Vec<TargetTasks>,
     /// The member that runs a task now.
     active_owner: BTreeMap<Task, usize>,
@@ -138,7 +138,7 @@ struct StickyAssignor {
 
 impl StickyAssignor {
     fn new(
-        members: &[TaskMember<'_>],
+        members: &[StreamsMemberSpec<'_>],
         subtopologies: &[SubtopologySpec],
         standbys: usize,
     ) -> StickyAssignor {
@@ -181,14 +181,14 @@ impl StickyAssignor {
         assignor
     }
 
-    fn load(&self, process: usize) -> Load {
+    fn load(&self, process: usize) -> ProcessLoad {
         let state = &self.processes[process];
         let tasks = state
             .members
             .iter()
             .map(|member| self.counts[*member])
             .sum();
-        Load {
+        ProcessLoad {
             tasks,
             members: state.members.len(),
             process,
@@ -200,7 +200,7 @@ impl StickyAssignor {
         let before = self.load(process);
         self.by_load.remove(&before);
         self.counts[member] += 1;
-        self.by_load.insert(Load {
+        self.by_load.insert(ProcessLoad {
             tasks: before.tasks + 1,
             ..before
         });
@@ -320,7 +320,7 @@ impl StickyAssignor {
 }
 
 /// Standby tasks rank before other local state; ties go to the higher offset.
-fn copies_of(members: &[TaskMember<'_>]) -> BTreeMap<Task, Vec<usize>> {
+fn copies_of(members: &[StreamsMemberSpec<'_>]) -> BTreeMap<Task, Vec<usize>> {
     let mut found: BTreeMap<Task, Vec<(bool, i64, usize)>> = BTreeMap::new();
     for (at, member) in members.iter().enumerate() {
         for task in &member.tasks.standby {

@@ -17,9 +17,9 @@ use crate::streams::soft_state::{SoftState, StreamsGroups};
 use crate::streams::topology::Topology;
 
 /// Kafka's `TopologyDescriptionStatus`.
-const NOT_STORED: i8 = 1;
-const FAILED: i8 = 2;
-const AVAILABLE: i8 = 3;
+const DESCRIPTION_NOT_STORED: i8 = 1;
+const DESCRIPTION_FAILED: i8 = 2;
+const DESCRIPTION_AVAILABLE: i8 = 3;
 
 impl StreamsGroups {
     pub(crate) fn describe(&self, group: &StreamsGroup, with_description: bool) -> DescribedGroup {
@@ -45,9 +45,9 @@ impl StreamsGroups {
             let stored = stored.and_then(|topology| topology.record.description.as_ref());
             described.topology_description = stored.and_then(description::read);
             described.topology_description_status = match &described.topology_description {
-                Some(_) => AVAILABLE,
-                None if stored.is_some() => FAILED,
-                None => NOT_STORED,
+                Some(_) => DESCRIPTION_AVAILABLE,
+                None if stored.is_some() => DESCRIPTION_FAILED,
+                None => DESCRIPTION_NOT_STORED,
             };
         }
         described

@@ -14,14 +14,14 @@ use milena_protocol::{
 use crate::kind::{reject, unknown_member};
 use crate::record::{GroupRecord, RecordedTopology, StreamsRecord};
 use crate::streams::group::StreamsGroup;
-use crate::streams::soft_state::{DescriptionRequests, StreamsGroups};
+use crate::streams::soft_state::{DescriptionRequestBackoff, StreamsGroups};
 use crate::streams::topology::Topology;
 
 const VERSION: i16 = 0;
 /// Kafka's node type codes.
-const SOURCE: i8 = 1;
-const PROCESSOR: i8 = 2;
-const SINK: i8 = 3;
+const SOURCE_NODE: i8 = 1;
+const PROCESSOR_NODE: i8 = 2;
+const SINK_NODE: i8 = 3;
 
 /// The initial backoff before the description is requested again. It doubles, up to an hour.
 const RETRY_BACKOFF: Duration = Duration::from_secs(30);
@@ -48,7 +48,7 @@ impl StreamsGroups {
         }
         let attempts = previous.map_or(0, |requests| requests.attempts + 1);
         let backoff = RETRY_BACKOFF * 2u32.pow(attempts.min(7));
-        *requests = Some(DescriptionRequests {
+        *requests = Some(DescriptionRequestBackoff {
             topology_epoch: epoch,
             attempts,
             retry_at: now.mono + backoff.min(RETRY_BACKOFF_MAX),
@@ -101,13 +101,13 @@ impl StreamsGroups {
 
 fn validate(description: &request::TopologyDescription) -> Result<(), ApiError> {
     let mut nodes = description.subtopologies.iter().flat_map(|it| &it.nodes);
-    if let Some(node) = nodes.find(|node| !(SOURCE..=SINK).contains(&node.node_type)) {
+    if let Some(node) = nodes.find(|node| !(SOURCE_NODE..=SINK_NODE).contains(&node.node_type)) {
         let reason = format!("Unknown topology node type: {}", node.node_type);
         return reject(ErrorCode::InvalidRequest, reason);
     }
     let mut stores = description.global_stores.iter();
     let is_valid = |store: &request::TopologyDescriptionGlobalStore| {
-        (store.source.node_type, store.processor.node_type) == (SOURCE, PROCESSOR)
+        (store.source.node_type, store.processor.node_type) == (SOURCE_NODE, PROCESSOR_NODE)
     };
     if stores.all(is_valid) {
         Ok(())

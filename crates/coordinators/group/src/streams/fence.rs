@@ -15,7 +15,7 @@ use crate::streams::group::StreamsGroup;
 use crate::streams::heartbeat::{StreamsHeartbeatResult, dynamic_member, known_static_member};
 use crate::streams::member::{MemberState, StreamsMember};
 use crate::streams::soft_state::StreamsGroups;
-use crate::streams::{GroupChange, LEAVE_STATIC_EPOCH, Write};
+use crate::streams::{PendingGroupChange, LEAVE_STATIC_EPOCH, Write};
 
 impl StreamsGroups {
     pub(crate) fn leave(
@@ -46,7 +46,7 @@ impl StreamsGroups {
             request.instance_id.is_some() && request.member_epoch == LEAVE_STATIC_EPOCH;
         if is_temporary {
             let departed = member.temporarily_left().to_current();
-            let record = group.record(StreamsRecord::Current(member.id, Some(departed)));
+            let record = group.record(StreamsRecord::CurrentAssignment(member.id, Some(departed)));
             return Ok((Write::new(vec![record]), response));
         }
         tracing::debug!(group = %group.id, member = %member.id, "member leaves the streams group");
@@ -66,7 +66,7 @@ impl StreamsGroups {
         let soft_state = self.soft_state_mut(&group.id);
         soft_state.offsets.remove(member_id);
         soft_state.end_offsets.remove(member_id);
-        let mut change = GroupChange {
+        let mut change = PendingGroupChange {
             group: group.clone(),
             records: Vec::new(),
         };
@@ -137,13 +137,13 @@ impl StreamsGroups {
     }
 }
 
-impl GroupChange {
+impl PendingGroupChange {
     /// The tombstones of a member, in the order that Kafka's replay requires.
     fn remove(&mut self, member_id: &Str) {
         let id = || member_id.clone();
         for record in [
-            StreamsRecord::Current(id(), None),
-            StreamsRecord::Target(id(), None),
+            StreamsRecord::CurrentAssignment(id(), None),
+            StreamsRecord::TargetAssignment(id(), None),
             StreamsRecord::Member(id(), None),
         ] {
             self.records.push(self.group.record(record));
@@ -157,8 +157,8 @@ impl GroupChange {
         let id = || new.id.clone();
         for record in [
             StreamsRecord::Member(id(), Some(Box::new(new.to_metadata()))),
-            StreamsRecord::Target(id(), Some(target)),
-            StreamsRecord::Current(id(), Some(new.to_current())),
+            StreamsRecord::TargetAssignment(id(), Some(target)),
+            StreamsRecord::CurrentAssignment(id(), Some(new.to_current())),
         ] {
             self.records.push(self.group.record(record));
         }

@@ -11,7 +11,7 @@ use crate::streams::member::StreamsMember;
 use crate::streams::topology::Topology;
 
 /// A process that has a task.
-type Holder = (Task, Str);
+type TaskAndProcess = (Task, Str);
 
 /// A streams group (KIP-1071).
 #[derive(Clone, Debug)]
@@ -30,8 +30,8 @@ pub struct StreamsGroup {
     pub(crate) static_members: OrdMap<Str, Str>,
     /// The process that runs a task.
     active: OrdMap<Task, Str>,
-    standby: OrdSet<Holder>,
-    warmup: OrdSet<Holder>,
+    standby: OrdSet<TaskAndProcess>,
+    warmup: OrdSet<TaskAndProcess>,
 }
 
 impl StreamsGroup {
@@ -135,11 +135,11 @@ impl StreamsGroup {
                     self.unindex_member(&old);
                 }
             }
-            StreamsRecord::Current(id, Some(value)) => {
+            StreamsRecord::CurrentAssignment(id, Some(value)) => {
                 let member = self.member_or_new(&id).with_current(value);
                 self.put_member(member);
             }
-            StreamsRecord::Current(id, None) => {
+            StreamsRecord::CurrentAssignment(id, None) => {
                 if let Some(member) = self.members.get(&id) {
                     let member = StreamsMember::clone(member).without_current();
                     self.put_member(member);
@@ -149,8 +149,8 @@ impl StreamsGroup {
                 let value = value.map(|value| (value.assignment_epoch, value.assignment_timestamp));
                 (self.assignment_epoch, self.assignment_timestamp) = value.unwrap_or((-1, 0));
             }
-            StreamsRecord::Target(id, Some(value)) => _ = self.targets.insert(id, value),
-            StreamsRecord::Target(id, None) => _ = self.targets.remove(&id),
+            StreamsRecord::TargetAssignment(id, Some(value)) => _ = self.targets.insert(id, value),
+            StreamsRecord::TargetAssignment(id, None) => _ = self.targets.remove(&id),
         }
         true
     }

@@ -28,7 +28,7 @@ use crate::streams::soft_state::StreamsGroups;
 use crate::streams::status::StatusCode;
 use crate::streams::target::TargetAssignmentBuilder;
 use crate::streams::topology::{Topology, from_request};
-use crate::streams::{GroupChange, JOIN_EPOCH, LEAVE_STATIC_EPOCH, Write};
+use crate::streams::{PendingGroupChange, JOIN_EPOCH, LEAVE_STATIC_EPOCH, Write};
 
 /// A heartbeat response, with the internal topics to create on behalf of the client.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -71,7 +71,7 @@ struct HeartbeatState<'a> {
     request: &'a StreamsGroupHeartbeatRequest,
     version: i16,
     settings: StreamsGroupSettings,
-    change: GroupChange,
+    change: PendingGroupChange,
     /// The static member that this one replaces.
     replaced: Option<Str>,
     old: StreamsMember,
@@ -83,7 +83,7 @@ impl StreamsGroups {
     /// Applies a member's heartbeat and builds the response.
     pub(crate) fn heartbeat(
         &mut self,
-        mut change: GroupChange,
+        mut change: PendingGroupChange,
         request_context: &RequestContext,
         request: &StreamsGroupHeartbeatRequest,
         context: &mut ShardContext<'_>,
@@ -470,7 +470,7 @@ impl HeartbeatState<'_> {
         if next == self.new {
             return Ok(());
         }
-        let record = StreamsRecord::Current(next.id.clone(), Some(next.to_current()));
+        let record = StreamsRecord::CurrentAssignment(next.id.clone(), Some(next.to_current()));
         self.change.records.push(group.record(record));
         let timer = Timer::Rebalance(group.id.clone(), next.id.clone());
         if next.state == MemberState::UnrevokedTasks {
@@ -562,7 +562,7 @@ pub(crate) fn dynamic_member(
 /// A rejoining static member replaces the one that left with its instance id, whose member id is also returned. If that
 /// member has not left, the join fails.
 fn static_member(
-    change: &mut GroupChange,
+    change: &mut PendingGroupChange,
     member_id: &Str,
     instance_id: &str,
     is_joining: bool,

@@ -117,8 +117,8 @@ impl GroupKind for StreamsGroup {
     fn tombstones(&self, _: &Str, records: &mut Vec<GroupRecord>) {
         let mut push = |record| records.push(self.record(record));
         let ids = || self.members.keys().cloned();
-        ids().for_each(|id| push(StreamsRecord::Current(id, None)));
-        ids().for_each(|id| push(StreamsRecord::Target(id, None)));
+        ids().for_each(|id| push(StreamsRecord::CurrentAssignment(id, None)));
+        ids().for_each(|id| push(StreamsRecord::TargetAssignment(id, None)));
         push(StreamsRecord::TargetMetadata(None));
         ids().for_each(|id| push(StreamsRecord::Member(id, None)));
         push(StreamsRecord::Metadata(None));

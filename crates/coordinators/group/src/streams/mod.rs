@@ -26,7 +26,7 @@ mod status;
 mod target;
 mod topology;
 
-pub use assignor::{SubtopologySpec, TaskMember, assign};
+pub use assignor::{SubtopologySpec, StreamsMemberSpec, assign};
 pub use group::StreamsGroup;
 pub use heartbeat::StreamsHeartbeatResult;
 pub use member::StreamsMember;
@@ -41,7 +41,7 @@ use crate::record::GroupRecord;
 pub(crate) type Write = milena_coordinator::Write<GroupRecord, Infallible>;
 
 /// A pending change of a group: its current state and the records so far.
-pub(crate) struct GroupChange {
+pub(crate) struct PendingGroupChange {
     pub(crate) group: Arc<StreamsGroup>,
     pub(crate) records: Vec<GroupRecord>,
 }

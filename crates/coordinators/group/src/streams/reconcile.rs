@@ -68,7 +68,7 @@ pub(crate) struct Reconciler<'a> {
 
 /// The tasks of one role: kept, revoked, and newly assigned.
 #[derive(Default)]
-struct Difference {
+struct TaskDiff {
     retained: Tasks,
     revoked: Tasks,
     free: Tasks,
@@ -76,11 +76,11 @@ struct Difference {
     unreleased: bool,
 }
 
-impl Difference {
-    fn between(current: &Tasks, target: &Tasks, has_owner: impl Fn(&Task) -> bool) -> Difference {
+impl TaskDiff {
+    fn between(current: &Tasks, target: &Tasks, has_owner: impl Fn(&Task) -> bool) -> TaskDiff {
         let missing = target.difference(current);
         let (owned, free): (Tasks, Tasks) = missing.cloned().partition(has_owner);
-        Difference {
+        TaskDiff {
             retained: current.intersection(target).cloned().collect(),
             revoked: current.difference(target).cloned().collect(),
             free,
@@ -192,7 +192,7 @@ impl Reconciler<'_> {
         }
     }
 
-    fn differences(&self, member: &StreamsMember) -> (Difference, Difference, Difference) {
+    fn differences(&self, member: &StreamsMember) -> (TaskDiff, TaskDiff, TaskDiff) {
         let (group, process, assigned) = (self.group, &member.process_id, &*member.assigned);
         let is_active_in_process = |task: &Task| group.active_process(task) == Some(process);
         let other_standby =
@@ -200,15 +200,15 @@ impl Reconciler<'_> {
         let other_warmup =
             |task: &Task| group.has_warmup(task, process) && !assigned.warmup.contains(task);
         let active: Tasks = assigned.active.keys().cloned().collect();
-        let active = Difference::between(&active, &self.target.active, |task| {
+        let active = TaskDiff::between(&active, &self.target.active, |task| {
             group.active_process(task).is_some() || other_standby(task) || other_warmup(task)
         });
-        let standby = Difference::between(&assigned.standby, &self.target.standby, |task| {
+        let standby = TaskDiff::between(&assigned.standby, &self.target.standby, |task| {
             is_active_in_process(task) && !assigned.active.contains_key(task)
                 || group.has_standby(task, process)
                 || other_warmup(task)
         });
-        let warmup = Difference::between(&assigned.warmup, &self.target.warmup, |task| {
+        let warmup = TaskDiff::between(&assigned.warmup, &self.target.warmup, |task| {
             is_active_in_process(task) || other_standby(task) || group.has_warmup(task, process)
         });
         (active, standby, warmup)
@@ -216,7 +216,7 @@ impl Reconciler<'_> {
 }
 
 /// Lets the tasks that a member already has change their roles in place.
-fn switch_roles(assigned: &MemberTasks, standby: &mut Difference, warmup: &mut Difference) {
+fn switch_roles(assigned: &MemberTasks, standby: &mut TaskDiff, warmup: &mut TaskDiff) {
     assigned
         .active
         .keys()

@@ -31,12 +31,12 @@ pub(crate) struct SoftState {
     pub(crate) endpoints_epoch: i32,
     /// The member that requested an application shutdown.
     pub(crate) shutdown_requested_by: Option<Str>,
-    pub(crate) description: Option<DescriptionRequests>,
+    pub(crate) description: Option<DescriptionRequestBackoff>,
 }
 
 /// When members were last asked to describe a topology.
 #[derive(Debug)]
-pub(crate) struct DescriptionRequests {
+pub(crate) struct DescriptionRequestBackoff {
     pub(crate) topology_epoch: i32,
     pub(crate) attempts: u32,
     pub(crate) retry_at: Instant,

@@ -26,9 +26,9 @@ impl StatusCode {
 
 /// The first few names, and how many more there are.
 pub(crate) fn summarize<'a>(names: impl ExactSizeIterator<Item = &'a Str>) -> String {
-    const SHOWN: usize = 3;
-    let more = names.len().saturating_sub(SHOWN);
-    let shown: Vec<&str> = names.take(SHOWN).map(Str::as_str).collect();
+    const NAMES_SHOWN_MAX: usize = 3;
+    let more = names.len().saturating_sub(NAMES_SHOWN_MAX);
+    let shown: Vec<&str> = names.take(NAMES_SHOWN_MAX).map(Str::as_str).collect();
     match more {
         0 => shown.join(", "),
         more => format!("{} and {more} additional topics", shown.join(", ")),

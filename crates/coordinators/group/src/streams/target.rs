@@ -7,7 +7,7 @@ use milena_base::Now;
 use milena_protocol::{Str, StreamsGroupTargetAssignmentMetadataValue};
 
 use crate::record::{GroupRecord, StreamsRecord, TargetTasks, Task};
-use crate::streams::assignor::{SubtopologySpec, TaskMember, assign};
+use crate::streams::assignor::{SubtopologySpec, StreamsMemberSpec, assign};
 use crate::streams::configure::ConfiguredTopology;
 use crate::streams::group::StreamsGroup;
 use crate::streams::member::StreamsMember;
@@ -50,7 +50,7 @@ impl TargetAssignmentBuilder<'_> {
                 Some(before) if **before == target => before.clone(),
                 _ => {
                     let target = Arc::new(target);
-                    let record = StreamsRecord::Target(member.id.clone(), Some(target.clone()));
+                    let record = StreamsRecord::TargetAssignment(member.id.clone(), Some(target.clone()));
                     records.push(self.group.record(record));
                     target
                 }
@@ -74,7 +74,7 @@ impl TargetAssignmentBuilder<'_> {
             return vec![TargetTasks::default(); members.len()];
         }
         let empty = BTreeMap::new();
-        let specs = members.values().map(|member| TaskMember {
+        let specs = members.values().map(|member| StreamsMemberSpec {
             process_id: &member.process_id,
             tasks: &member.assigned,
             offsets: self.offsets.get(&member.id).unwrap_or(&empty),

@@ -6,11 +6,11 @@ use milena_protocol::Str;
 use xxhash_rust::xxh3::xxh3_64;
 
 /// Kafka's version of the scheme.
-const SCHEME: u8 = 0;
+const HASH_SCHEME_VERSION: u8 = 0;
 
 /// `racks` holds the sorted replica racks of each partition.
 pub(crate) fn topic_hash(id: Uuid, name: &str, racks: &[Vec<Str>]) -> u64 {
-    let mut bytes = vec![SCHEME];
+    let mut bytes = vec![HASH_SCHEME_VERSION];
     for half in [&id.0[..8], &id.0[8..]] {
         bytes.extend(half.iter().rev());
     }

@@ -10,12 +10,12 @@ use super::Topics;
 use crate::assignor::java;
 
 /// A set of names, and the ids of those that exist.
-type Resolved = (Arc<BTreeSet<Str>>, Arc<[Uuid]>);
+type ResolvedTopicIds = (Arc<BTreeSet<Str>>, Arc<[Uuid]>);
 
 /// Topic ids for sets of names. Most members have the same set.
 pub(crate) struct TopicIdResolver<'a> {
     topics: &'a dyn Topics,
-    last: Option<Resolved>,
+    last: Option<ResolvedTopicIds>,
     /// The number of partitions of each topic that was named.
     pub(crate) partition_counts: BTreeMap<Uuid, i32>,
 }

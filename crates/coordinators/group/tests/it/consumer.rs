@@ -14,7 +14,7 @@ use milena_protocol::{
 };
 use milena_testkit::{Command, check_each};
 
-use crate::print::{Names, code};
+use crate::print::{MemberNames, code};
 use crate::transcripts::new_runner;
 use crate::world::GroupRequest;
 
@@ -153,7 +153,7 @@ fn format_partitions<'a>(topics: impl Iterator<Item = (Uuid, &'a Vec<i32>)>) -> 
     format!("[{}]", items.collect::<Vec<_>>().join(" "))
 }
 
-pub fn format_heartbeat(names: &mut Names, r: &ConsumerGroupHeartbeatResponse) -> String {
+pub fn format_heartbeat(names: &mut MemberNames, r: &ConsumerGroupHeartbeatResponse) -> String {
     if r.error_code != 0 {
         let reason = r.error_message.as_deref().unwrap_or("null");
         return format!("ConsumerGroupHeartbeat {} {reason:?}", code(r.error_code));
@@ -176,7 +176,7 @@ pub fn format_heartbeat(names: &mut Names, r: &ConsumerGroupHeartbeatResponse) -
     line
 }
 
-pub fn format_describe(names: &mut Names, r: &ConsumerGroupDescribeResponse) -> String {
+pub fn format_describe(names: &mut MemberNames, r: &ConsumerGroupDescribeResponse) -> String {
     let mut line = "ConsumerGroupDescribe".to_string();
     let assigned = |a: &describe::Assignment| {
         format_partitions(
@@ -221,7 +221,7 @@ pub fn format_describe(names: &mut Names, r: &ConsumerGroupDescribeResponse) -> 
 
 /// `None`: not the record of a consumer group.
 pub fn format_record(
-    names: &mut Names,
+    names: &mut MemberNames,
     key: &GroupCoordinatorKey,
     value: Option<&GroupCoordinatorValue>,
 ) -> Option<String> {

@@ -12,7 +12,7 @@ use milena_group::{
 };
 use milena_records::{Codec, Compression};
 
-use crate::print::Names;
+use crate::print::MemberNames;
 use crate::transcripts::TranscriptRunner;
 use crate::world::World;
 
@@ -84,7 +84,7 @@ fn appended_batches_load_again() {
     world.elect(0);
     let (shard, committed) = world.coordinator.runtime().peek(0).unwrap();
     assert_eq!(committed.groups.len(), shard.groups().count());
-    let mut names = Names::default();
+    let mut names = MemberNames::default();
     let lines = data.iter().map(|record| names.record(record));
     assert!(lines.into_iter().all(|line| !line.contains("unreadable")));
 }

@@ -19,7 +19,7 @@ use milena_protocol::{
 };
 use milena_testkit::for_each_seed;
 
-use crate::world::{GroupResponse, Output, Token, World};
+use crate::world::{GroupResponse, Output, RequestId, World};
 
 const PARTITIONS: i32 = 5;
 const ROUND_MS: u64 = 400;
@@ -53,7 +53,7 @@ struct MixedGroup {
     prng: Prng,
     clients: BTreeMap<u32, Client>,
     created: u32,
-    in_flight: BTreeMap<Token, u32>,
+    in_flight: BTreeMap<RequestId, u32>,
     changes: u64,
     last_kind: Option<&'static str>,
 }

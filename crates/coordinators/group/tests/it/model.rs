@@ -28,7 +28,7 @@ use milena_protocol::{
 use milena_testkit::{Arbitrary, for_each_seed, sweep_size};
 
 use crate::print::code;
-use crate::world::{GroupResponse, Output, Token, World};
+use crate::world::{GroupResponse, Output, RequestId, World};
 
 const GROUP: &str = "g";
 const SESSION_MS: i32 = 10_000;
@@ -38,10 +38,10 @@ const HEARTBEAT_MS: u64 = 3_000;
 #[derive(Clone, Debug, PartialEq)]
 enum Phase {
     NotJoined,
-    Joining(Token),
+    Joining(RequestId),
     /// The member has joined a generation and must send SyncGroup.
     Joined(Vec<(Str, String)>),
-    Syncing(Token),
+    Syncing(RequestId),
     Stable,
 }
 
@@ -54,7 +54,7 @@ struct Client {
     phase: Phase,
     /// The member's last assignment and its generation.
     assignment: Option<(i32, String)>,
-    heartbeat: Option<Token>,
+    heartbeat: Option<RequestId>,
     last_heartbeat_ms: u64,
     alive: bool,
 }
@@ -75,14 +75,14 @@ struct OffsetModel {
     unknown: BTreeSet<i64>,
 }
 
-struct Run {
+struct RandomScenario {
     world: World,
     prng: Prng,
     clients: Vec<Client>,
-    owners: BTreeMap<Token, usize>,
-    commits: BTreeMap<Token, i64>,
-    fetches: BTreeMap<Token, bool>,
-    others: BTreeSet<Token>,
+    owners: BTreeMap<RequestId, usize>,
+    commits: BTreeMap<RequestId, i64>,
+    fetches: BTreeMap<RequestId, bool>,
+    others: BTreeSet<RequestId>,
     offset: OffsetModel,
     recorded_generation: i32,
     rebalances: u64,
@@ -94,7 +94,7 @@ struct Run {
 fn random_scenarios_preserve_the_group_invariants() {
     let (mut rebalances, mut commits) = (0, 0);
     for_each_seed(sweep_size(40, 150), |seed| {
-        let mut run = Run::new(seed);
+        let mut run = RandomScenario::new(seed);
         for _ in 0..400 {
             run.chaos();
             run.check();
@@ -108,8 +108,8 @@ fn random_scenarios_preserve_the_group_invariants() {
     assert!(commits > 100, "only {commits} commits");
 }
 
-impl Run {
-    fn new(seed: u64) -> Run {
+impl RandomScenario {
+    fn new(seed: u64) -> RandomScenario {
         let mut prng = Prng::new(seed);
         let config = GroupConfig {
             initial_rebalance_delay_ms: 500,
@@ -135,7 +135,7 @@ impl Run {
             }
             client
         });
-        let mut run = Run {
+        let mut run = RandomScenario {
             world,
             clients: clients.collect(),
             prng,
@@ -442,7 +442,7 @@ impl Run {
         }
     }
 
-    fn on_response(&mut self, token: Token, response: GroupResponse) {
+    fn on_response(&mut self, token: RequestId, response: GroupResponse) {
         match response {
             GroupResponse::OffsetCommit(response) => {
                 let value = self.commits.remove(&token).expect("answered once");
@@ -497,7 +497,7 @@ impl Run {
         );
     }
 
-    fn on_member_response(&mut self, at: usize, token: Token, response: GroupResponse) {
+    fn on_member_response(&mut self, at: usize, token: RequestId, response: GroupResponse) {
         match response {
             GroupResponse::JoinGroup(response) => self.on_join(at, response),
             GroupResponse::SyncGroup(response) => self.on_sync(at, &response),

@@ -12,11 +12,11 @@ use crate::world::GroupResponse;
 use crate::{consumer, shares, streams};
 
 #[derive(Default)]
-pub struct Names {
+pub struct MemberNames {
     by_id: BTreeMap<String, String>,
 }
 
-impl Names {
+impl MemberNames {
     /// The name of a member id.
     pub fn name(&mut self, id: &str) -> String {
         if id.is_empty() {

@@ -21,7 +21,7 @@ use milena_protocol::{
 };
 use milena_testkit::{Command, check_each};
 
-use crate::print::{Names, code};
+use crate::print::{MemberNames, code};
 use crate::world::{GroupRequest, GroupResponse, Output, World};
 
 #[test]
@@ -29,7 +29,7 @@ fn share() {
     check_each("share", || {
         let mut runner = TranscriptRunner {
             world: World::new(GroupConfig::default(), 1, 1),
-            names: Names::default(),
+            names: MemberNames::default(),
             task: None,
         };
         move |line| runner.run_line(line)
@@ -38,7 +38,7 @@ fn share() {
 
 struct TranscriptRunner {
     world: World,
-    names: Names,
+    names: MemberNames,
     task: Option<StateTask>,
 }
 
@@ -86,7 +86,7 @@ impl TranscriptRunner {
                             start_offset,
                         } => write!(line, " {partition} from {start_offset} in {state_epoch}"),
                         StateOperation::Delete => write!(line, " {partition} deleted"),
-                        StateOperation::ReadProgress => write!(line, " {partition}?"),
+                        StateOperation::ReadOffsetAndLag => write!(line, " {partition}?"),
                     };
                 }
                 self.task = Some(task);
@@ -118,7 +118,7 @@ fn task_results(c: &Command, task: &StateTask) -> StateTaskResults {
         let result = if failed {
             Err(ErrorCode::CoordinatorNotAvailable)
         } else {
-            Ok((*operation == StateOperation::ReadProgress).then_some(progress))
+            Ok((*operation == StateOperation::ReadOffsetAndLag).then_some(progress))
         };
         (*partition, result)
     };

@@ -26,7 +26,7 @@ use milena_protocol::{
 };
 use milena_testkit::{Command, check_each};
 
-use crate::print::{Names, code};
+use crate::print::{MemberNames, code};
 use crate::world::{GroupRequest, GroupResponse, Output, World};
 
 #[test]
@@ -34,7 +34,7 @@ fn streams() {
     check_each("streams", || {
         let mut runner = TranscriptRunner {
             world: World::new(GroupConfig::default(), 1, 1),
-            names: Names::default(),
+            names: MemberNames::default(),
             epochs: BTreeMap::new(),
         };
         runner.configure(&Command::parse("config"));
@@ -44,7 +44,7 @@ fn streams() {
 
 struct TranscriptRunner {
     world: World,
-    names: Names,
+    names: MemberNames,
     epochs: BTreeMap<Str, i32>,
 }
 

@@ -28,7 +28,7 @@ use milena_protocol::{
 use milena_testkit::{Command, check_each};
 
 use crate::consumer;
-use crate::print::Names;
+use crate::print::MemberNames;
 use crate::records;
 use crate::world::{GroupRequest, Output, World};
 
@@ -52,7 +52,7 @@ pub fn new_runner() -> impl FnMut(&str) -> String {
         config: GroupConfig::default(),
         partitions: 1,
         world: None,
-        names: Names::default(),
+        names: MemberNames::default(),
     };
     move |line| runner.run_line(line)
 }
@@ -115,7 +115,7 @@ pub struct TranscriptRunner {
     config: GroupConfig,
     partitions: i32,
     world: Option<World>,
-    names: Names,
+    names: MemberNames,
 }
 
 impl TranscriptRunner {
@@ -124,7 +124,7 @@ impl TranscriptRunner {
             config: GroupConfig::default(),
             partitions: 1,
             world: Some(world),
-            names: Names::default(),
+            names: MemberNames::default(),
         }
     }
 

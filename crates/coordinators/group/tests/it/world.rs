@@ -55,7 +55,7 @@ any_request! { GroupShard: GroupRequest GroupResponse {
 
 /// Identifies a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Token(pub u64);
+pub struct RequestId(pub u64);
 
 /// The existing topics (name, id, partitions), the group config overrides, and the number of topic changes.
 #[derive(Default)]
@@ -155,15 +155,15 @@ pub enum Output {
     Marker(i64, bool),
     Rejected(KeyValue),
     Loading(i32),
-    Reply(Token, GroupResponse),
+    Reply(RequestId, GroupResponse),
     /// A request to the share coordinator.
     Task(StateTask),
     /// The result of writing a transaction marker.
-    TransactionEnded(Token, ErrorCode),
+    TransactionEnded(RequestId, ErrorCode),
 }
 
 pub struct World {
-    pub coordinator: GroupCoordinator<Token>,
+    pub coordinator: GroupCoordinator<RequestId>,
     pub topics: Arc<FakeTopics>,
     pub logs: FakeLogs,
     pub now_ms: u64,
@@ -172,7 +172,7 @@ pub struct World {
 }
 
 /// Wall-clock time at the beginning, in milliseconds.
-pub const WALL_MS: i64 = 1_000_000;
+pub const WALL_CLOCK_START_MS: i64 = 1_000_000;
 
 impl World {
     pub fn new(config: GroupConfig, partitions: i32, seed: u64) -> World {
@@ -193,7 +193,7 @@ impl World {
     }
 
     pub fn now(&self) -> Now {
-        Now::from_millis(self.now_ms, WALL_MS + self.now_ms as i64)
+        Now::from_millis(self.now_ms, WALL_CLOCK_START_MS + self.now_ms as i64)
     }
 
     pub fn elect(&mut self, shard: i32) -> Vec<Output> {
@@ -220,9 +220,9 @@ impl World {
         version: i16,
         client: &str,
         request: impl Into<GroupRequest>,
-    ) -> (Token, Vec<Output>) {
+    ) -> (RequestId, Vec<Output>) {
         self.last_token += 1;
-        let token = Token(self.last_token);
+        let token = RequestId(self.last_token);
         let context = RequestContext {
             api_version: version,
             client_id: Str::copy(client),
@@ -353,9 +353,9 @@ impl World {
     }
 
     /// Writes a transaction marker to a partition.
-    pub fn end_transaction(&mut self, shard: i32, marker: Marker) -> (Token, Vec<Output>) {
+    pub fn end_transaction(&mut self, shard: i32, marker: Marker) -> (RequestId, Vec<Output>) {
         self.last_token += 1;
-        let token = Token(self.last_token);
+        let token = RequestId(self.last_token);
         let now = self.now();
         self.coordinator.end_transaction(token, shard, marker, now);
         (token, self.run_effects())

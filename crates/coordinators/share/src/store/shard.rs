@@ -196,7 +196,7 @@ impl Shard for ShareShard {
     type Record = ShareRecord;
     type Timer = Timer;
     /// Records before this offset are to be deleted.
-    type FollowUp = Offset;
+    type PostWriteAction = Offset;
     type Task = Prune;
     type Snapshot = States;
 

@@ -23,16 +23,16 @@ use milena_txn::{
     Event, KeyValue, LoadedRecord, Markers, Payload, Producer, State, TxnConfig, TxnShard,
 };
 
-use crate::world::{Output, Token, TxnRequest, TxnResponse, World};
+use crate::world::{Output, RequestId, TxnRequest, TxnResponse, World};
 
 const STRING_BYTES_MAX: usize = 32_767;
 
-struct Run {
+struct RandomScenario {
     world: World,
     prng: Prng,
     /// The producers that the coordinator issued, by id. Invalid ones are derived from them.
     producers: BTreeMap<Str, Vec<Producer>>,
-    in_flight: BTreeMap<Token, i16>,
+    in_flight: BTreeMap<RequestId, i16>,
     /// The last epoch in the log, by producer id.
     epochs: BTreeMap<i64, i16>,
     /// The outcome of each KIP-890 transaction, by transactional id, producer id and marker epoch.
@@ -41,8 +41,8 @@ struct Run {
     ended_count: usize,
 }
 
-impl Run {
-    fn new(seed: u64) -> Run {
+impl RandomScenario {
+    fn new(seed: u64) -> RandomScenario {
         let config = TxnConfig {
             id_expiration_ms: 200_000,
             expire_interval_ms: 50_000,
@@ -51,7 +51,7 @@ impl Run {
         let mut world = World::new(config, 2);
         world.elect(0);
         world.elect(1);
-        Run {
+        RandomScenario {
             world,
             prng: Prng::new(seed),
             producers: BTreeMap::new(),
@@ -388,7 +388,7 @@ fn encode(response: &TxnResponse, version: i16) {
 fn random_scenarios_preserve_the_invariants() {
     let (mut responses, mut ended_count) = (0, 0);
     for_each_seed(60, |seed| {
-        let mut run = Run::new(seed);
+        let mut run = RandomScenario::new(seed);
         for _ in 0..400 {
             run.step();
         }

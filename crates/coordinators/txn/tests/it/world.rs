@@ -29,7 +29,7 @@ any_request! { TxnShard: TxnRequest TxnResponse {
 
 /// The sender of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Token(pub u64);
+pub struct RequestId(pub u64);
 
 /// The simulated cluster metadata.
 pub struct FakeCluster {
@@ -83,11 +83,11 @@ pub enum Output {
     Rejected(KeyValue),
     Loading(i32),
     Markers(Markers),
-    Reply(Token, Box<TxnResponse>),
+    Reply(RequestId, Box<TxnResponse>),
 }
 
 pub struct World {
-    pub coordinator: TxnCoordinator<Token>,
+    pub coordinator: TxnCoordinator<RequestId>,
     pub cluster: Arc<FakeCluster>,
     pub logs: FakeLogs,
     pub pending_markers: Vec<Markers>,
@@ -138,9 +138,9 @@ impl World {
         self.step(Event::Resigned { shard, epoch: None })
     }
 
-    pub fn request(&mut self, version: i16, request: TxnRequest) -> (Token, Vec<Output>) {
+    pub fn request(&mut self, version: i16, request: TxnRequest) -> (RequestId, Vec<Output>) {
         self.last_token += 1;
-        let token = Token(self.last_token);
+        let token = RequestId(self.last_token);
         let context = RequestContext {
             api_version: version,
             client_id: Str::EMPTY,

@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use milena_base::Instant;
-use milena_connection::{Login, LoginStep, LoginWork};
+use milena_connection::{Login, LoginStep, BlockingLoginWork};
 
 use crate::kerberos::{Context, Identity, Kerberos, KerberosError, LAYERS, has_no_layer};
 
@@ -39,7 +39,7 @@ impl KerberosLogin {
         self.has_chosen = false;
         let (ticket, host) = (self.ticket.clone(), self.host.clone());
         let slot = self.context.clone();
-        LoginStep::Wait(LoginWork::new(move || {
+        LoginStep::Wait(BlockingLoginWork::new(move || {
             let Ticket {
                 kerberos,
                 identity,

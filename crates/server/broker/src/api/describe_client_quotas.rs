@@ -12,7 +12,7 @@ use milena_protocol::{
 
 use super::{Api, Broker, Caller, Operation, Outbox, Reply, Resource, ServedOn};
 
-const TYPES: [&str; 3] = ["user", "client-id", "ip"];
+const ENTITY_TYPES: [&str; 3] = ["user", "client-id", "ip"];
 const MATCH_EXACT: i8 = 0;
 const MATCH_DEFAULT: i8 = 1;
 const MATCH_SPECIFIED: i8 = 2;
@@ -67,7 +67,7 @@ fn filter(components: &[ComponentData]) -> Result<BTreeMap<&str, NameMatch>, Api
             let reason = format!("Entity type {kind} cannot appear more than once in the filter.");
             return Err(invalid(reason));
         }
-        if !TYPES.contains(&kind) {
+        if !ENTITY_TYPES.contains(&kind) {
             let reason = format!("Unsupported entity type {kind}");
             return Err(ApiError::new(ErrorCode::UnsupportedVersion, reason));
         }

@@ -9,8 +9,8 @@ use crate::events::lag_sampler::LagSamplerEvent;
 use crate::view::View;
 use crate::view::settings::ListenerKind;
 
-const BROKERS: i8 = 1;
-const CONTROLLERS: i8 = 2;
+const BROKER_ENDPOINT_TYPE: i8 = 1;
+const CONTROLLER_ENDPOINT_TYPE: i8 = 2;
 
 pub(super) const API: Api = Api {
     served_on: ServedOn::Both,
@@ -31,8 +31,8 @@ pub(super) fn handle(
         return reject(caller, code, "Cluster authorization failed.".into());
     }
     let requested_kind = match request.endpoint_type {
-        BROKERS => ListenerKind::Broker,
-        CONTROLLERS => ListenerKind::Controller,
+        BROKER_ENDPOINT_TYPE => ListenerKind::Broker,
+        CONTROLLER_ENDPOINT_TYPE => ListenerKind::Controller,
         other => {
             let reason = format!("Unsupported endpoint type {other}");
             return reject(caller, ErrorCode::UnsupportedEndpointType, reason);

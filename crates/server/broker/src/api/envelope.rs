@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use milena_auth::Principal;
 use milena_base::ErrorCode;
-use milena_connection::{Incoming, call};
+use milena_connection::{IncomingRequest, call};
 use milena_protocol::{ApiKey, EnvelopeRequest, EnvelopeResponse};
 
 use super::{Api, Broker, Caller, Operation, Outbox, Reply, Resource, ServedOn};
@@ -62,7 +62,7 @@ pub(super) fn handle(
         principal: Arc::new(principal),
         ..caller.clone()
     };
-    let incoming = Incoming {
+    let incoming = IncomingRequest {
         sequence: to.sequence,
         api,
         version,

@@ -30,13 +30,13 @@ use crate::partitions::permit::ReadPermit;
 use crate::remote_reads::reads::{ConsumerRead, ReadKey, RemoteRead, RemoteReads};
 use crate::stripes::StripedArc;
 use crate::view::View;
-use crate::view::quotas::{ClientQuota, Kind};
+use crate::view::quotas::{ClientQuota, QuotaKind};
 use crate::view::settings::{ListenerKind, Settings};
 use crate::waiting::Waiting;
 use crate::waiting::follower_wakeups::wait_after;
 use crate::waiting::parked::{DelayedOperation, Parked, ParkedSlot, WatchKey};
 use crate::waiting::sessions::{
-    Cursor, FetchAuthState, FetchContext, FetchKey, FetchParameters, NextRead, PartitionResult,
+    PageCursor, FetchAuthState, FetchContext, FetchKey, FetchParameters, NextRead, PartitionResult,
     RequestedPartition, SessionOwner,
 };
 
@@ -67,7 +67,7 @@ pub(super) fn handle(
             });
         }
     };
-    let reader = Reader::new(&broker.view.settings, caller, &request);
+    let reader = FetchClient::new(&broker.view.settings, caller, &request);
     if let Some(authorizer) = &caller.authorizer {
         context.set_auth_state(FetchAuthState {
             host: caller.host,
@@ -76,8 +76,8 @@ pub(super) fn handle(
         });
     }
     let quota = match &reader {
-        Reader::Consumer { .. } => broker.view.quotas.find(Kind::Fetched, caller),
-        Reader::Follower(..) => None,
+        FetchClient::Consumer { .. } => broker.view.quotas.find(QuotaKind::FetchBytes, caller),
+        FetchClient::Follower(..) => None,
     };
     let quota_bytes_max = quota
         .as_ref()
@@ -127,7 +127,7 @@ fn session_owner<'a>(
 }
 
 /// The consumer or follower that fetches.
-enum Reader {
+enum FetchClient {
     Consumer {
         from: ReadFrom,
         /// The consumer's rack, if it may be redirected to a nearby replica (KIP-392).
@@ -138,19 +138,19 @@ enum Reader {
     Follower(BrokerId, i64),
 }
 
-impl Reader {
-    fn new(settings: &Settings, caller: &Caller, request: &FetchRequest) -> Reader {
+impl FetchClient {
+    fn new(settings: &Settings, caller: &Caller, request: &FetchRequest) -> FetchClient {
         let state = &request.replica_state;
         let replica = request.replica_id.max(state.replica_id);
         if replica >= 0 {
-            return Reader::Follower(BrokerId(replica), state.replica_epoch);
+            return FetchClient::Follower(BrokerId(replica), state.replica_epoch);
         }
         let isolation = match request.isolation_level {
             1 => Isolation::ReadCommitted,
             _ => Isolation::ReadUncommitted,
         };
         let by_rack = settings.reads_by_rack && !request.rack_id.is_empty();
-        Reader::Consumer {
+        FetchClient::Consumer {
             from: match caller.version() {
                 11.. => ReadFrom::Nearest(isolation),
                 _ => ReadFrom::Consumer(isolation),
@@ -162,15 +162,15 @@ impl Reader {
 
     fn fetch_now_at(&self, waiting: &Waiting) -> Option<Instant> {
         match self {
-            Reader::Follower(follower, _) => waiting.fetch_now_at(*follower),
-            Reader::Consumer { .. } => None,
+            FetchClient::Follower(follower, _) => waiting.fetch_now_at(*follower),
+            FetchClient::Consumer { .. } => None,
         }
     }
 
     fn permit<'a>(&self, caller: &'a Caller, topic: &'a str) -> Result<ReadPermit<'a>, ErrorCode> {
         let permit = match self {
-            Reader::Follower(..) => ReadPermit::for_follower(caller),
-            Reader::Consumer { .. } => ReadPermit::for_consumer(caller, topic),
+            FetchClient::Follower(..) => ReadPermit::for_follower(caller),
+            FetchClient::Consumer { .. } => ReadPermit::for_consumer(caller, topic),
         };
         permit.map_err(|_| ErrorCode::TopicAuthorizationFailed)
     }
@@ -185,7 +185,7 @@ impl Reader {
         match key.resolve_with_name(image) {
             Ok((id, topic)) => Ok((id, self.permit(caller, topic)?)),
             // An unknown id has no name to authorize.
-            Err(code) if key.topic.is_empty() && matches!(self, Reader::Consumer { .. }) => {
+            Err(code) if key.topic.is_empty() && matches!(self, FetchClient::Consumer { .. }) => {
                 Err(code)
             }
             // An unauthorized client must not learn whether the topic exists.
@@ -210,7 +210,7 @@ struct Fetch {
     caller: Caller,
     min_bytes: usize,
     max_bytes: usize,
-    reader: Reader,
+    reader: FetchClient,
     /// When the follower was last expedited before this fetch arrived.
     fetch_now_at: Option<Instant>,
     /// The consumer's quota, if it has one.
@@ -228,8 +228,8 @@ impl Parked for Fetch {
                 let waits = &slot.waiting.partitions.view.counts.waits;
                 match self.reader {
                     _ if attempt.waits_for_remote => waits.expired_remote_fetches.increment(),
-                    Reader::Consumer { .. } => waits.expired_consumer_fetches.increment(),
-                    Reader::Follower(..) => waits.expired_follower_fetches.increment(),
+                    FetchClient::Consumer { .. } => waits.expired_consumer_fetches.increment(),
+                    FetchClient::Follower(..) => waits.expired_follower_fetches.increment(),
                 }
             }
             let reply = self.respond(slot.waiting, attempt);
@@ -244,7 +244,7 @@ impl Parked for Fetch {
 
 /// The result of one attempt to read all requested partitions.
 #[derive(Default)]
-struct Attempt {
+struct ReadAttempt {
     results: Vec<PartitionResult>,
     slices: Vec<FileSlice>,
     /// The partition of each slice.
@@ -266,8 +266,8 @@ impl Fetch {
     /// The events that can complete this fetch: a change of its session, its partitions or its follower.
     fn watch_keys(&self, view: &View) -> Vec<WatchKey> {
         let follower = match self.reader {
-            Reader::Follower(follower, _) => Some(WatchKey::Follower(follower)),
-            Reader::Consumer { .. } => None,
+            FetchClient::Follower(follower, _) => Some(WatchKey::Follower(follower)),
+            FetchClient::Consumer { .. } => None,
         };
         match self.context.session_id() {
             0 => {
@@ -281,12 +281,12 @@ impl Fetch {
     }
 
     /// Whether the attempt is enough to complete the fetch.
-    fn is_satisfied_by(&self, attempt: &Attempt) -> bool {
+    fn is_satisfied_by(&self, attempt: &ReadAttempt) -> bool {
         let min_bytes = self.min_bytes.max(usize::from(attempt.waits_for_remote));
         attempt.must_respond || attempt.bytes >= min_bytes
     }
 
-    fn wait_max(&self, attempt: &Attempt, max_wait_ms: i32) -> Duration {
+    fn wait_max(&self, attempt: &ReadAttempt, max_wait_ms: i32) -> Duration {
         if attempt.waits_for_remote {
             return self.remote.wait_max();
         }
@@ -297,8 +297,8 @@ impl Fetch {
         }
     }
 
-    fn attempt(&self, waiting: &Waiting, pass: ReadPass, out: &mut Outbox) -> Attempt {
-        let (mut attempt, mut cursor) = (Attempt::default(), Cursor::default());
+    fn attempt(&self, waiting: &Waiting, pass: ReadPass, out: &mut Outbox) -> ReadAttempt {
+        let (mut attempt, mut cursor) = (ReadAttempt::default(), PageCursor::default());
         loop {
             let is_full = attempt.has_backlog && attempt.bytes >= self.min_bytes;
             let Some(page) = self.context.page(&mut cursor, is_full) else {
@@ -313,7 +313,7 @@ impl Fetch {
     fn read_page(
         &self,
         requested: Vec<RequestedPartition>,
-        attempt: &mut Attempt,
+        attempt: &mut ReadAttempt,
         waiting: &Waiting,
         pass: ReadPass,
         out: &mut Outbox,
@@ -346,19 +346,19 @@ impl Fetch {
             let mut next_read = NextRead::Always;
             let read = found.and_then(|found| Ok((reader.read(&found, out)?, found.hosted)));
             let data = match read {
-                Ok((Read::Local(result, next), hosted)) => {
+                Ok((PartitionReadOutcome::Local(result, next), hosted)) => {
                     next_read = next;
                     attempt.has_backlog |= next == NextRead::Backlog;
                     attempt.add_result(partition, result, hosted)
                 }
-                Ok((Read::Remote(result, read), hosted)) => {
+                Ok((PartitionReadOutcome::Remote(result, read), hosted)) => {
                     let bytes_max = requested.parameters.max_bytes.max(0) as usize;
                     attempt.add_remote_result(partition, result, read, bytes_max, hosted)
                 }
-                Ok((Read::MovedToRemote(log_start), _)) => {
+                Ok((PartitionReadOutcome::MovedToRemote(log_start), _)) => {
                     attempt.moved_to_remote(partition, log_start)
                 }
-                Ok((Read::PreferredReplica(replica, offsets), _)) => {
+                Ok((PartitionReadOutcome::PreferredReplica(replica, offsets), _)) => {
                     attempt.redirect(partition, replica, offsets)
                 }
                 Err(code) => {
@@ -375,7 +375,7 @@ impl Fetch {
     }
 
     /// Builds the response. It is empty if the data would exceed the consumer's quota.
-    fn respond(&self, waiting: &Waiting, attempt: Attempt) -> Reply {
+    fn respond(&self, waiting: &Waiting, attempt: ReadAttempt) -> Reply {
         let quotas = &waiting.partitions.view.quotas;
         let throttle = self.quota.as_ref().map(|quota| {
             let bytes = attempt.bytes;
@@ -402,20 +402,20 @@ impl Fetch {
     }
 
     /// Updates the metrics for outgoing bytes.
-    fn record_metrics(&self, attempt: &Attempt) {
+    fn record_metrics(&self, attempt: &ReadAttempt) {
         for (hosted, key, bytes) in &attempt.remote {
             self.remote
                 .record_sent(hosted, *key, *bytes, self.caller.now);
         }
         for (slice, hosted) in attempt.slices.iter().zip(&attempt.slice_partitions) {
             match self.reader {
-                Reader::Consumer { .. } => hosted.traffic.bytes_out.add(slice.length.into()),
-                Reader::Follower(..) => hosted.traffic.replicated_out.add(slice.length.into()),
+                FetchClient::Consumer { .. } => hosted.traffic.bytes_out.add(slice.length.into()),
+                FetchClient::Follower(..) => hosted.traffic.replicated_out.add(slice.length.into()),
             }
         }
     }
 
-    fn full_response(&self, to: ReplyTo, attempt: Attempt) -> Reply {
+    fn full_response(&self, to: ReplyTo, attempt: ReadAttempt) -> Reply {
         self.record_metrics(&attempt);
         let mut results = attempt.results;
         self.context.record_sent(&mut results);
@@ -465,7 +465,7 @@ struct PartitionReader<'a> {
 }
 
 /// The result of reading one partition.
-enum Read {
+enum PartitionReadOutcome {
     Local(ReadResult, NextRead),
     Remote(ReadResult, RemoteRead),
     /// The follower has to start from remote storage, with this log start offset.
@@ -475,14 +475,14 @@ enum Read {
 }
 
 impl PartitionReader<'_> {
-    fn read(&self, found: &HostedPartition<'_>, out: &mut Outbox) -> Result<Read, ErrorCode> {
+    fn read(&self, found: &HostedPartition<'_>, out: &mut Outbox) -> Result<PartitionReadOutcome, ErrorCode> {
         let (id, hosted) = (found.id, &*found.hosted);
         if matches!(self.pass, ReadPass::First) {
             hosted.traffic.fetches.increment();
         }
         let partitions = &self.waiting.partitions;
         let read = match &self.fetch.reader {
-            Reader::Follower(follower, epoch) => {
+            FetchClient::Follower(follower, epoch) => {
                 let state = FollowerFetch {
                     follower: *follower,
                     offset: Offset(self.parameters.offset),
@@ -491,12 +491,12 @@ impl PartitionReader<'_> {
                 };
                 match self.replicate(found, &state, out) {
                     Err(ReadFailure::Code(ErrorCode::OffsetMovedToTieredStorage)) => {
-                        Ok(Read::MovedToRemote(hosted.partition.offsets().log_start))
+                        Ok(PartitionReadOutcome::MovedToRemote(hosted.partition.offsets().log_start))
                     }
-                    read => read.map(|(result, next)| Read::Local(result, next)),
+                    read => read.map(|(result, next)| PartitionReadOutcome::Local(result, next)),
                 }
             }
-            Reader::Consumer {
+            FetchClient::Consumer {
                 from,
                 rack,
                 listener,
@@ -509,7 +509,7 @@ impl PartitionReader<'_> {
                     hosted
                         .partition
                         .leader_for(self.parameters.current_leader_epoch)?;
-                    return Ok(Read::PreferredReplica(replica, hosted.partition.offsets()));
+                    return Ok(PartitionReadOutcome::PreferredReplica(replica, hosted.partition.offsets()));
                 }
                 self.consume(found, *from, out)
             }
@@ -531,7 +531,7 @@ impl PartitionReader<'_> {
         found: &HostedPartition<'_>,
         from: ReadFrom,
         out: &mut Outbox,
-    ) -> Result<Read, ReadFailure> {
+    ) -> Result<PartitionReadOutcome, ReadFailure> {
         let remaining = self
             .fetch
             .max_bytes
@@ -545,10 +545,10 @@ impl PartitionReader<'_> {
         };
         let local = |request| found.permit.read(&found.hosted.partition, request);
         Ok(match self.fetch.remote.read(read, local, out)? {
-            (result, Some(remote)) => Read::Remote(result, remote),
+            (result, Some(remote)) => PartitionReadOutcome::Remote(result, remote),
             (result, None) => {
                 let next = self.next_read(&result);
-                Read::Local(result, next)
+                PartitionReadOutcome::Local(result, next)
             }
         })
     }
@@ -603,7 +603,7 @@ impl PartitionReader<'_> {
                     self.waiting.on_high_watermark_moved(id, hosted, out);
                 }
                 if update.may_join {
-                    out.post(InSyncEvent::Check(id));
+                    out.post(InSyncEvent::CheckIsr(id));
                 }
                 result
             }
@@ -649,7 +649,7 @@ fn preferred_replica(
         .map(|(id, _)| id)
 }
 
-impl Attempt {
+impl ReadAttempt {
     /// Returns the preferred read replica without any records.
     fn redirect(&mut self, partition: i32, replica: BrokerId, offsets: Offsets) -> PartitionData {
         self.must_respond = true;

@@ -14,9 +14,9 @@ use crate::view::auto_create::create_internal;
 use crate::view::{View, topics};
 use crate::waiting::parked::{Parked, ParkedSlot, WatchKey};
 
-const GROUP: i8 = 0;
-const TRANSACTION: i8 = 1;
-const SHARE: i8 = 2;
+const GROUP_KEY_TYPE: i8 = 0;
+const TRANSACTION_KEY_TYPE: i8 = 1;
+const SHARE_KEY_TYPE: i8 = 2;
 
 pub(super) const API: Api = Api {
     served_on: ServedOn::Brokers,
@@ -24,7 +24,7 @@ pub(super) const API: Api = Api {
 };
 
 /// How long a client waits for the internal topic that its first group or transaction needs.
-const TIMEOUT: Duration = Duration::from_secs(1);
+const TOPIC_CREATION_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(super) fn handle(
     broker: &Broker,
@@ -43,7 +43,7 @@ pub(super) fn handle(
         request,
         missing,
     };
-    let deadline = caller.now.mono + TIMEOUT;
+    let deadline = caller.now.mono + TOPIC_CREATION_TIMEOUT;
     let (connection, watch_keys) = (Some(caller.to.connection), vec![WatchKey::InternalTopic]);
     broker
         .waiting
@@ -119,9 +119,9 @@ fn build_response(
 
 fn authorize(caller: &Caller, kind: i8, key: &Str) -> Result<(), ErrorCode> {
     match kind {
-        GROUP => caller.authorize(Operation::Describe, Resource::Group(key)),
-        TRANSACTION => caller.authorize(Operation::Describe, Resource::TransactionalId(key)),
-        SHARE => caller.authorize(Operation::ClusterAction, Resource::Cluster),
+        GROUP_KEY_TYPE => caller.authorize(Operation::Describe, Resource::Group(key)),
+        TRANSACTION_KEY_TYPE => caller.authorize(Operation::Describe, Resource::TransactionalId(key)),
+        SHARE_KEY_TYPE => caller.authorize(Operation::ClusterAction, Resource::Cluster),
         _ => Ok(()),
     }
 }
@@ -154,16 +154,16 @@ fn find(view: &View, caller: &Caller, kind: i8, key: Str) -> Coordinator {
 /// The internal topic whose partitions' leaders are the coordinators of this type.
 fn internal_topic(kind: i8) -> Option<&'static str> {
     match kind {
-        GROUP => Some(topics::CONSUMER_OFFSETS),
-        TRANSACTION => Some(topics::TRANSACTION_STATE),
-        SHARE => Some(topics::SHARE_GROUP_STATE),
+        GROUP_KEY_TYPE => Some(topics::CONSUMER_OFFSETS),
+        TRANSACTION_KEY_TYPE => Some(topics::TRANSACTION_STATE),
+        SHARE_KEY_TYPE => Some(topics::SHARE_GROUP_STATE),
         _ => None,
     }
 }
 
 /// Whether the key is valid for its type, and the request version supports the type.
 fn is_valid_key(caller: &Caller, kind: i8, key: &str) -> bool {
-    kind != SHARE || (caller.version() >= 6 && key.parse::<SharePartition>().is_ok())
+    kind != SHARE_KEY_TYPE || (caller.version() >= 6 && key.parse::<SharePartition>().is_ok())
 }
 
 fn error_message(view: &View, kind: i8, code: ErrorCode) -> Str {

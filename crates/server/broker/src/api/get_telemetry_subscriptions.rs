@@ -14,7 +14,7 @@ pub(super) const API: Api = Api {
 };
 
 /// The accepted compression codecs, in order of preference. Compression is optional.
-const CODECS: [Compression; 4] = [
+const ACCEPTED_CODECS: [Compression; 4] = [
     Compression::Zstd,
     Compression::Lz4,
     Compression::Gzip,
@@ -41,7 +41,7 @@ pub(super) fn handle(
     caller.respond(&GetTelemetrySubscriptionsResponse {
         client_instance_id: subscription.instance,
         subscription_id: subscription.subscription,
-        accepted_compression_types: CODECS.map(|codec| codec.id() as i8).into(),
+        accepted_compression_types: ACCEPTED_CODECS.map(|codec| codec.id() as i8).into(),
         push_interval_ms: subscription.interval_ms,
         telemetry_max_bytes: i32::try_from(telemetry.clients.bytes_max()).unwrap_or(i32::MAX),
         delta_temporality: true,

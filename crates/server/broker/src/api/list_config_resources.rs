@@ -9,7 +9,7 @@ use milena_protocol::{ListConfigResourcesRequest, ListConfigResourcesResponse, S
 
 use super::{Api, Broker, Caller, Operation, Outbox, Reply, Resource, ServedOn, milena_keys};
 
-const SUPPORTED: [i8; 5] = [
+const SUPPORTED_RESOURCE_TYPES: [i8; 5] = [
     ConfigResource::TOPIC,
     ConfigResource::BROKER,
     ConfigResource::BROKER_LOGGER,
@@ -33,10 +33,10 @@ pub(super) fn handle(
     }
     let requested: BTreeSet<i8> = match (caller.version(), request.resource_types.is_empty()) {
         (0, _) => [ConfigResource::CLIENT_METRICS].into(),
-        (_, true) => SUPPORTED.into(),
+        (_, true) => SUPPORTED_RESOURCE_TYPES.into(),
         (_, false) => request.resource_types.iter().copied().collect(),
     };
-    if requested.iter().any(|kind| !SUPPORTED.contains(kind)) {
+    if requested.iter().any(|kind| !SUPPORTED_RESOURCE_TYPES.contains(kind)) {
         return caller.reject(&request, ErrorCode::UnsupportedVersion);
     }
     let image = broker.view.image();

@@ -90,7 +90,7 @@ pub(super) fn handle(
 }
 
 /// The indexes of a topic and of one of its partitions in the response.
-type Position = (usize, usize);
+type ResponsePosition = (usize, usize);
 
 enum PartitionLookup {
     Local(ListOffsetsPartitionResponse),
@@ -108,7 +108,7 @@ impl DelayedRemoteListOffsets {
     /// Adds a search's result to the response. Returns whether it was the last one.
     fn finish(
         &self,
-        position: Position,
+        position: ResponsePosition,
         outcome: LookupOutcome,
         partitions: &Partitions,
         out: &mut Outbox,
@@ -150,7 +150,7 @@ fn park(
     broker: &Broker,
     caller: &Caller,
     response: ListOffsetsResponse,
-    searches: Vec<(Position, RemoteLookup)>,
+    searches: Vec<(ResponsePosition, RemoteLookup)>,
     timeout_ms: i32,
     out: &mut Outbox,
 ) {

@@ -101,7 +101,7 @@ mod vote;
 mod write_share_group_state;
 mod write_txn_markers;
 
-use milena_connection::Incoming;
+use milena_connection::IncomingRequest;
 use milena_protocol::{ApiKey, Message};
 
 use crate::broker::Broker;
@@ -141,7 +141,7 @@ macro_rules! apis {
             }
         }
 
-        fn dispatch(broker: &Broker, caller: &Caller, incoming: Incoming, out: &mut Outbox) -> Reply {
+        fn dispatch(broker: &Broker, caller: &Caller, incoming: IncomingRequest, out: &mut Outbox) -> Reply {
             match incoming.api {
                 $(ApiKey::$key => run($module::handle, broker, caller, incoming, out),)*
             }
@@ -248,7 +248,7 @@ fn run<Q: Message>(
     handle: fn(&Broker, &Caller, Q, &mut Outbox) -> Reply,
     broker: &Broker,
     caller: &Caller,
-    incoming: Incoming,
+    incoming: IncomingRequest,
     out: &mut Outbox,
 ) -> Reply {
     match Q::from_bytes(incoming.body, incoming.version) {
@@ -258,7 +258,7 @@ fn run<Q: Message>(
 }
 
 /// Executes one request.
-pub fn handle(broker: &Broker, caller: &Caller, incoming: Incoming, out: &mut Outbox) -> Reply {
+pub fn handle(broker: &Broker, caller: &Caller, incoming: IncomingRequest, out: &mut Outbox) -> Reply {
     if incoming.unsupported_version {
         return api_versions::unsupported(caller);
     }

@@ -26,7 +26,7 @@ use super::{Api, Broker, Caller, Operation, Outbox, Reply, Resource, ServedOn};
 use crate::events::coordinators::{Deferred, TxnEvent};
 use crate::events::mailbox::Action;
 use crate::events::verification::{
-    AwaitsVerification, TxnSupport, VerificationRequest, VerificationResults,
+    VerificationWaiter, TxnSupport, VerificationRequest, VerificationResults,
 };
 use crate::partitions::hosted::Hosted;
 use crate::partitions::permit::WritePermit;
@@ -37,7 +37,7 @@ use parked::{ParkedProduce, PendingAppend};
 /// The client id that may write to internal topics (`AdminUtils.ADMIN_CLIENT_ID`).
 const ADMIN_CLIENT_ID: &str = "__admin_client";
 /// The first version that names topics by id.
-const TOPIC_IDS_FROM: i16 = 13;
+const TOPIC_ID_VERSION_MIN: i16 = 13;
 
 pub(super) const API: Api = Api {
     served_on: ServedOn::Brokers,
@@ -50,7 +50,7 @@ pub(super) fn handle(
     request: ProduceRequest,
     out: &mut Outbox,
 ) -> Reply {
-    let mut produce = Produce {
+    let mut produce = ProduceHandler {
         broker,
         caller,
         now: caller.now,
@@ -88,7 +88,7 @@ fn authorize_transaction(caller: &Caller, id: Option<&str>) -> Result<(), ErrorC
 
 /// Older producers do not retry some coordinator errors, so those are mapped to a retriable one.
 fn verification_error(error: ErrorCode, version: i16) -> PartitionError {
-    let adds_implicitly = TxnSupport::for_produce(version) == TxnSupport::AddsImplicitly;
+    let adds_implicitly = TxnSupport::for_produce(version) == TxnSupport::AddsPartitionsImplicitly;
     match error {
         ErrorCode::ConcurrentTransactions if adds_implicitly => error.into(),
         ErrorCode::InvalidTxnState => {
@@ -111,7 +111,7 @@ fn verification_error(error: ErrorCode, version: i16) -> PartitionError {
 }
 
 /// A produce request that waits for the transaction coordinator. Its connection processes no other request meanwhile.
-struct HeldProduce {
+struct UnverifiedProduce {
     broker: Broker,
     caller: Caller,
     transactional_id: Str,
@@ -121,12 +121,12 @@ struct HeldProduce {
     response: ProduceResponse,
     pending: Vec<PendingAppend>,
     has_failed: bool,
-    batches: Vec<HeldBatch>,
+    batches: Vec<UnverifiedBatch>,
     /// The coordinator's results, once it has responded.
     verification_results: VerificationResults,
 }
 
-impl fmt::Debug for HeldProduce {
+impl fmt::Debug for UnverifiedProduce {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
@@ -136,14 +136,14 @@ impl fmt::Debug for HeldProduce {
     }
 }
 
-impl AwaitsVerification for HeldProduce {
+impl VerificationWaiter for UnverifiedProduce {
     fn resume(mut self: Box<Self>, verification_results: VerificationResults, out: &mut Outbox) {
         self.verification_results = verification_results;
         out.actions.push(Action::Deferred(self));
     }
 }
 
-impl Deferred for HeldProduce {
+impl Deferred for UnverifiedProduce {
     /// The directory of the first batch. Other batches may go to other directories.
     fn dir(&self) -> Option<usize> {
         self.batches.first().map(|pending| pending.hosted.dir())
@@ -151,7 +151,7 @@ impl Deferred for HeldProduce {
 
     /// Appends the batches that the coordinator verified and completes the request.
     fn execute(self: Box<Self>, now: Now, out: &mut Outbox) {
-        let HeldProduce {
+        let UnverifiedProduce {
             broker,
             caller,
             transactional_id,
@@ -163,7 +163,7 @@ impl Deferred for HeldProduce {
             batches,
             verification_results,
         } = *self;
-        let mut produce = Produce {
+        let mut produce = ProduceHandler {
             broker: &broker,
             caller: &caller,
             now,
@@ -196,7 +196,7 @@ impl Deferred for HeldProduce {
     }
 }
 
-struct HeldBatch {
+struct UnverifiedBatch {
     /// Topic and partition in the response.
     position: (usize, usize),
     id: TopicIdPartition,
@@ -205,7 +205,7 @@ struct HeldBatch {
     guard: VerificationGuard,
 }
 
-impl fmt::Debug for HeldBatch {
+impl fmt::Debug for UnverifiedBatch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
@@ -216,7 +216,7 @@ impl fmt::Debug for HeldBatch {
     }
 }
 
-struct Produce<'a> {
+struct ProduceHandler<'a> {
     broker: &'a Broker,
     caller: &'a Caller,
     now: Now,
@@ -225,29 +225,29 @@ struct Produce<'a> {
     /// The result of authorizing the transactional id.
     txn_authorization: Result<(), ErrorCode>,
     pending: Vec<PendingAppend>,
-    held_batches: Vec<HeldBatch>,
+    held_batches: Vec<UnverifiedBatch>,
     has_failed: bool,
 }
 
 /// A partition's result, which is either known immediately or waits for the transaction coordinator.
-enum Outcome {
+enum PartitionOutcome {
     Done(Result<Appended, PartitionError>),
     AwaitsVerification(Arc<Hosted>, TopicIdPartition, ValidBatch, VerificationGuard),
 }
 
-impl From<PartitionError> for Outcome {
-    fn from(error: PartitionError) -> Outcome {
-        Outcome::Done(Err(error))
+impl From<PartitionError> for PartitionOutcome {
+    fn from(error: PartitionError) -> PartitionOutcome {
+        PartitionOutcome::Done(Err(error))
     }
 }
 
-impl<'a> Produce<'a> {
+impl<'a> ProduceHandler<'a> {
     fn finish(self, response: ProduceResponse, timeout: Duration, out: &mut Outbox) -> Reply {
         if self.acks == 0 {
             return if self.has_failed {
                 Reply::Close("a produce with acks=0 failed".into())
             } else {
-                Reply::Silent(self.caller.to.mute_duration())
+                Reply::NoResponse(self.caller.to.mute_duration())
             };
         }
         if self.pending.is_empty() {
@@ -288,7 +288,7 @@ impl<'a> Produce<'a> {
             producer_epoch: first.producer_epoch(),
             partitions: names.collect(),
             support: TxnSupport::for_produce(self.caller.version()),
-            waiter: Box::new(HeldProduce {
+            waiter: Box::new(UnverifiedProduce {
                 broker: self.broker.clone(),
                 caller: self.caller.clone(),
                 transactional_id,
@@ -303,7 +303,7 @@ impl<'a> Produce<'a> {
         };
         self.broker.waiting.hold(self.caller.to.connection);
         out.post(TxnEvent::Verify(Box::new(verification)));
-        Reply::Held
+        Reply::ParkedBlocking
     }
 
     fn topic(
@@ -320,9 +320,9 @@ impl<'a> Produce<'a> {
             .map(|(partition, data)| {
                 let index = data.index;
                 match self.partition((position, partition), found, data, out) {
-                    Outcome::Done(result) => self.partition_response(index, result),
-                    Outcome::AwaitsVerification(hosted, id, batch, guard) => {
-                        self.held_batches.push(HeldBatch {
+                    PartitionOutcome::Done(result) => self.partition_response(index, result),
+                    PartitionOutcome::AwaitsVerification(hosted, id, batch, guard) => {
+                        self.held_batches.push(UnverifiedBatch {
                             position: (position, partition),
                             id,
                             hosted,
@@ -356,7 +356,7 @@ impl<'a> Produce<'a> {
     {
         let caller = self.caller;
         self.txn_authorization?;
-        let by_id = caller.version() >= TOPIC_IDS_FROM;
+        let by_id = caller.version() >= TOPIC_ID_VERSION_MIN;
         let name = if by_id {
             let topic = image.topics.get(id).ok_or(ErrorCode::UnknownTopicId)?;
             topic.name.as_str()
@@ -383,7 +383,7 @@ impl<'a> Produce<'a> {
         topic: Result<(Uuid, WritePermit<'_>), ErrorCode>,
         data: PartitionProduceData,
         out: &mut Outbox,
-    ) -> Outcome {
+    ) -> PartitionOutcome {
         if !matches!(self.acks, -1..=1) {
             return PartitionError::from(ErrorCode::InvalidRequiredAcks).into();
         }
@@ -407,10 +407,10 @@ impl<'a> Produce<'a> {
                 error.into()
             }
             Ok((batch, VerificationPlan::Coordinator(guard))) => {
-                Outcome::AwaitsVerification(hosted, id, batch, guard)
+                PartitionOutcome::AwaitsVerification(hosted, id, batch, guard)
             }
-            Ok((batch, VerificationPlan::Known(txn_check))) => {
-                Outcome::Done(self.append_batch(permit, &hosted, position, batch, txn_check, out))
+            Ok((batch, VerificationPlan::Resolved(txn_check))) => {
+                PartitionOutcome::Done(self.append_batch(permit, &hosted, position, batch, txn_check, out))
             }
         }
     }
@@ -436,7 +436,7 @@ impl<'a> Produce<'a> {
     ) -> Result<VerificationPlan, PartitionError> {
         let header = batch.header();
         if !header.is_transactional() {
-            return Ok(VerificationPlan::Known(TransactionCheck::NotNeeded));
+            return Ok(VerificationPlan::Resolved(TransactionCheck::NotNeeded));
         }
         if self.transactional_id.is_none() {
             return Err(ErrorCode::TransactionalIdAuthorizationFailed.into());
@@ -446,7 +446,7 @@ impl<'a> Produce<'a> {
             .view
             .verifies(TxnSupport::for_produce(self.caller.version()))
         {
-            return Ok(VerificationPlan::Known(TransactionCheck::NotNeeded));
+            return Ok(VerificationPlan::Resolved(TransactionCheck::NotNeeded));
         }
         let (id, epoch) = (header.producer_id(), header.producer_epoch());
         let first = self
@@ -457,7 +457,7 @@ impl<'a> Produce<'a> {
             return Err(ErrorCode::InvalidProducerIdMapping.into());
         }
         match hosted.partition.begin_verification(id, epoch)? {
-            Verification::NotNeeded => Ok(VerificationPlan::Known(TransactionCheck::AlreadyOpen)),
+            Verification::NotNeeded => Ok(VerificationPlan::Resolved(TransactionCheck::AlreadyOpen)),
             // With acks=0 a rejection could not be reported. No real client does this.
             Verification::Required(_) if self.acks == 0 => Err(ErrorCode::InvalidTxnState.into()),
             Verification::Required(guard) => Ok(VerificationPlan::Coordinator(guard)),
@@ -467,7 +467,7 @@ impl<'a> Produce<'a> {
     /// Appends a batch that the coordinator has accepted. The ACLs may have changed while the batch waited.
     fn append_verified(
         &mut self,
-        pending: HeldBatch,
+        pending: UnverifiedBatch,
         out: &mut Outbox,
     ) -> Result<Appended, PartitionError> {
         self.txn_authorization?;
@@ -576,7 +576,7 @@ impl<'a> Produce<'a> {
 
 /// Proof that a batch belongs to an open transaction, or the need to verify it with the coordinator.
 enum VerificationPlan {
-    Known(TransactionCheck),
+    Resolved(TransactionCheck),
     Coordinator(VerificationGuard),
 }
 

@@ -13,8 +13,8 @@ use milena_share::ShareShard;
 use super::is_quick;
 use crate::broker::Broker;
 use crate::events::caller::{Caller, ClientRequest, Operation, Resource, ResponseFilters};
-use crate::events::controller_call::{Client, ControllerCall, QuorumRequest, RequiredAcls};
-use crate::events::coordinators::{CoordinatorEvent, Kind};
+use crate::events::controller_call::{RequestingClient, ControllerCall, QuorumRequest, RequiredAcls};
+use crate::events::coordinators::{CoordinatorEvent, CoordinatorKind};
 use crate::events::mailbox::Action;
 use crate::events::reply::{Outbox, Reply};
 use crate::view::View;
@@ -35,7 +35,7 @@ pub(super) fn client_request<R>(
 }
 
 /// Routes a request to a coordinator: `Action::Groups`, `Action::Transactions` or `Action::ShareState`.
-pub(super) fn to_coordinator<K: Kind>(
+pub(super) fn to_coordinator<K: CoordinatorKind>(
     mailbox: fn(CoordinatorEvent<K>) -> Action,
     caller: &Caller,
     request: impl coordinator::Request<K::Shard>,
@@ -137,7 +137,7 @@ fn new_call(
 ) -> Box<ControllerCall> {
     Box::new(ControllerCall {
         request,
-        client: Some(Client {
+        client: Some(RequestingClient {
             caller: caller.clone(),
             required_acls,
             filters,

@@ -50,7 +50,7 @@ pub(super) fn handle(
         partitions.map(|partition| {
             let id = TopicIdPartition::new(topic.topic_id, partition.partition_index);
             let batches = partition.acknowledgement_batches.iter();
-            let batches = batches.map(|batch| Batch {
+            let batches = batches.map(|batch| AckBatch {
                 first: batch.first_offset,
                 last: batch.last_offset,
                 types: &batch.acknowledge_types,
@@ -173,7 +173,7 @@ fn authorize_partition(
 }
 
 /// An acknowledgement batch of a ShareFetch or ShareAcknowledge request.
-pub(super) struct Batch<'a> {
+pub(super) struct AckBatch<'a> {
     pub first: i64,
     pub last: i64,
     pub types: &'a [i8],
@@ -183,7 +183,7 @@ pub(super) struct Batch<'a> {
 pub(super) fn validate_batches<'a>(
     caller: &Caller,
     broker: &Broker,
-    all: Vec<(TopicIdPartition, Vec<Batch<'a>>)>,
+    all: Vec<(TopicIdPartition, Vec<AckBatch<'a>>)>,
     is_renew: bool,
 ) -> (Vec<PartitionAcks<'a>>, PartitionErrors) {
     let (mut acks, mut errors) = (Vec::new(), Vec::new());
@@ -206,7 +206,7 @@ pub(super) fn validate_batches<'a>(
     (acks, errors)
 }
 
-fn check(batches: &[Batch<'_>], is_renew: bool) -> Result<(), ErrorCode> {
+fn check(batches: &[AckBatch<'_>], is_renew: bool) -> Result<(), ErrorCode> {
     let type_max = if is_renew {
         acknowledge_type::RENEW
     } else {
@@ -229,7 +229,7 @@ fn check(batches: &[Batch<'_>], is_renew: bool) -> Result<(), ErrorCode> {
     Ok(())
 }
 
-type Leader = Option<(i32, i32)>;
+type LeaderAndEpoch = Option<(i32, i32)>;
 type Endpoint = Option<(i32, Str, i32, Option<Str>)>;
 
 /// The partition's current leader, for a client that contacted the wrong broker.
@@ -238,7 +238,7 @@ pub(super) fn current_leader(
     listener: usize,
     id: TopicIdPartition,
     code: ErrorCode,
-) -> (Leader, Endpoint) {
+) -> (LeaderAndEpoch, Endpoint) {
     let is_wrong_leader = matches!(
         code,
         ErrorCode::NotLeaderOrFollower | ErrorCode::FencedLeaderEpoch

@@ -12,7 +12,7 @@ use milena_protocol::{DescribeProducersRequest, DescribeProducersResponse, Str};
 
 use super::{Broker, Caller, Operation, Outbox, Reply, Resource};
 use crate::events::reply::ReplyTo;
-use crate::shares::backlog::{BacklogCounts, DatedCount};
+use crate::shares::backlog::{BacklogCounts, TimestampedCount};
 
 pub(super) fn handle(
     broker: &Broker,
@@ -94,7 +94,7 @@ impl ResponseCollector {
     }
 }
 
-fn share_records(backlog: &DatedCount) -> ShareRecords {
+fn share_records(backlog: &TimestampedCount) -> ShareRecords {
     ShareRecords {
         records: backlog.count.records,
         first_offset: backlog.count.first.unwrap_or(-1),

@@ -14,14 +14,14 @@ use milena_protocol::share_fetch_response::{
 use milena_protocol::{Records, ShareFetchRequest, ShareFetchResponse};
 
 use super::share_acknowledge::{
-    Batch, authorize_partitions, check_caller, current_leader, validate_batches,
+    AckBatch, authorize_partitions, check_caller, current_leader, validate_batches,
 };
 use super::{Api, Broker, Caller, Outbox, Reply, ServedOn};
 use crate::events::reply::ReplyTo;
 use crate::shares::ack_result::PartitionErrors;
-use crate::shares::sessions::{Change, FINAL_EPOCH, FIRST_EPOCH, Member};
+use crate::shares::sessions::{SessionUpdate, FINAL_EPOCH, INITIAL_EPOCH, Member};
 use crate::shares::waiting_fetch::{ShareFetchParameters, ShareFetchResult};
-use crate::view::quotas::{ClientQuota, Kind};
+use crate::view::quotas::{ClientQuota, QuotaKind};
 
 pub(super) const API: Api = Api {
     served_on: ServedOn::Brokers,
@@ -48,11 +48,11 @@ pub(super) fn handle(
         partitions.any(|partition| !partition.acknowledgement_batches.is_empty())
     };
     let acknowledges = request.topics.iter().any(has_acknowledgements);
-    if acknowledges && request.share_session_epoch == FIRST_EPOCH {
+    if acknowledges && request.share_session_epoch == INITIAL_EPOCH {
         let reason = "A request that opens a session must not contain acknowledgements.";
         return reject(caller, ErrorCode::InvalidRequest, Some(reason));
     }
-    let change = Change {
+    let change = SessionUpdate {
         epoch: request.share_session_epoch,
         add: &added_partitions(&request),
         remove: &forgotten_partitions(&request),
@@ -78,7 +78,7 @@ pub(super) fn handle(
         partitions.map(|partition| {
             let id = TopicIdPartition::new(topic.topic_id, partition.partition_index);
             let batches = partition.acknowledgement_batches.iter();
-            let batches = batches.map(|batch| Batch {
+            let batches = batches.map(|batch| AckBatch {
                 first: batch.first_offset,
                 last: batch.last_offset,
                 types: &batch.acknowledge_types,
@@ -156,7 +156,7 @@ impl Fetch {
         partitions: Vec<TopicIdPartition>,
     ) -> Fetch {
         let (partitions, errors) = authorize_partitions(caller, broker, partitions);
-        let quota = broker.view.quotas.find(Kind::Fetched, caller);
+        let quota = broker.view.quotas.find(QuotaKind::FetchBytes, caller);
         let quota_bytes_max = quota
             .as_ref()
             .map(|s| broker.view.quotas.fetch_bytes_max(s));
@@ -268,7 +268,7 @@ impl Responder {
             acquisition_lock_timeout_ms: self.lock_ms,
             ..ShareFetchResponse::default()
         };
-        let (mut slices, mut positions) = (Vec::new(), Positions::default());
+        let (mut slices, mut positions) = (Vec::new(), ResponseIndex::default());
         for fetched in found.slices {
             let data = positions.partition(&mut response, fetched.id);
             let records = fetched.acquired.iter().map(|acquired| AcquiredRecords {
@@ -318,12 +318,12 @@ impl Responder {
 
 /// The positions of the topics and partitions in a response.
 #[derive(Default)]
-struct Positions {
+struct ResponseIndex {
     topics: BTreeMap<Uuid, usize>,
     partitions: BTreeMap<TopicIdPartition, usize>,
 }
 
-impl Positions {
+impl ResponseIndex {
     /// Returns the entry of a partition, adding it if necessary.
     fn partition<'a>(
         &mut self,

@@ -33,7 +33,7 @@ const MISSING_INTERNAL_TOPICS: i8 = 3;
 /// The maximum number of topic errors reported to a member.
 const REPORTED_ERRORS_MAX: usize = 3;
 
-static WARNED: Once = Once::new();
+static DISABLED_WARNING: Once = Once::new();
 
 pub(super) fn handle(
     broker: &Broker,
@@ -52,7 +52,7 @@ pub(super) fn handle(
             ..request.error_response(code)
         });
     }
-    warn_if_disabled(broker, &WARNED, "a streams group", &request.group_id);
+    warn_if_disabled(broker, &DISABLED_WARNING, "a streams group", &request.group_id);
     let mut filters = ResponseFilters::default();
     let (view, client) = (broker.view.clone(), caller.clone());
     filters.add_with(move |heartbeat: &mut StreamsHeartbeatResult, out| {
@@ -126,7 +126,7 @@ fn create_missing_topics(
             view,
             caller,
             request,
-            Arc::new(RecordCreationResults(view.clone())),
+            Arc::new(CreationResultRecorder(view.clone())),
             out,
         );
     }
@@ -140,15 +140,15 @@ fn add_detail(heartbeat: &mut StreamsHeartbeatResult, detail: &str) {
 }
 
 /// Records the creation result of each topic for the next heartbeat.
-struct RecordCreationResults(Arc<View>);
+struct CreationResultRecorder(Arc<View>);
 
-impl fmt::Debug for RecordCreationResults {
+impl fmt::Debug for CreationResultRecorder {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Made")
     }
 }
 
-impl ControllerCallback for RecordCreationResults {
+impl ControllerCallback for CreationResultRecorder {
     fn on_response(self: Arc<Self>, response: ControllerResponse, _: &mut Outbox) {
         let ControllerResponse::CreateTopics(body) = response else {
             return;

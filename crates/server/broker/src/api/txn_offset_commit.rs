@@ -14,7 +14,7 @@ use super::{authorize_topic, remove_unauthorized};
 use crate::events::caller::ClientRequest;
 use crate::events::coordinators::{GroupsEvent, TxnEvent};
 use crate::events::verification::{
-    AwaitsVerification, TxnSupport, VerificationRequest, VerificationResults,
+    VerificationWaiter, TxnSupport, VerificationRequest, VerificationResults,
 };
 use crate::view::topics;
 
@@ -70,7 +70,7 @@ pub(super) fn handle(
                 producer_epoch,
                 partitions: vec![TopicPartition::new(topics::CONSUMER_OFFSETS, index)],
                 support,
-                waiter: Box::new(HeldCommit { commit, guard }),
+                waiter: Box::new(UnverifiedCommit { commit, guard }),
             })))
         }
         Ok(Verification::NotNeeded) | Err(_) => out.post(GroupsEvent::TxnOffsetCommit {
@@ -101,14 +101,14 @@ fn begin_verification(
 
 /// A commit that waits for the coordinator of its transaction.
 #[derive(Debug)]
-struct HeldCommit {
+struct UnverifiedCommit {
     commit: Box<ClientRequest<TxnOffsetCommitRequest>>,
     guard: VerificationGuard,
 }
 
-impl AwaitsVerification for HeldCommit {
+impl VerificationWaiter for UnverifiedCommit {
     fn resume(self: Box<Self>, results: VerificationResults, out: &mut Outbox) {
-        let HeldCommit { commit, guard } = *self;
+        let UnverifiedCommit { commit, guard } = *self;
         let error = match results.into_values().find(|error| !error.is_none()) {
             None => {
                 let txn_check = TransactionCheck::Verified(guard);

@@ -14,7 +14,7 @@ pub(super) const API: Api = Api {
 };
 
 /// These features write records that ZooKeeper-based brokers cannot read.
-const NEWER_THAN_ZOOKEEPER: [&str; 4] = [
+const KRAFT_ONLY_FEATURES: [&str; 4] = [
     GROUP_VERSION,
     TRANSACTION_VERSION,
     SHARE_VERSION,
@@ -52,7 +52,7 @@ fn blocked_feature<'a>(broker: &Broker, request: &'a UpdateFeaturesRequest) -> O
     }
     let mut updates = request.feature_updates.iter();
     let found = updates.find(|update| {
-        update.max_version_level > 0 && NEWER_THAN_ZOOKEEPER.contains(&&*update.feature)
+        update.max_version_level > 0 && KRAFT_ONLY_FEATURES.contains(&&*update.feature)
     });
     found.map(|update| &*update.feature)
 }

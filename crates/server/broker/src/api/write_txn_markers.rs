@@ -43,7 +43,7 @@ pub(super) fn handle(
         let marker = marker(entry);
         for topic in &entry.topics {
             for &partition in &topic.partition_indexes {
-                let requester = Box::new(MarkerPosition {
+                let requester = Box::new(PartitionMarkerCallback {
                     collector: collector.clone(),
                     marker: index,
                     topic: topic.name.clone(),
@@ -76,14 +76,14 @@ fn marker(entry: &WritableTxnMarker) -> Marker {
 
 /// A partition's position in the response.
 #[derive(Debug)]
-struct MarkerPosition {
+struct PartitionMarkerCallback {
     collector: Arc<ResponseCollector>,
     marker: usize,
     topic: Str,
     partition: i32,
 }
 
-impl MarkerCallback for MarkerPosition {
+impl MarkerCallback for PartitionMarkerCallback {
     fn on_result(&self, error: ErrorCode, out: &mut Outbox) {
         let (topic, partition) = (&self.topic, self.partition);
         self.collector

@@ -6,9 +6,9 @@ use milena_base::Now;
 use milena_coordinator::{Request, RequestContext, TopicAuthorizer};
 
 use crate::events::caller::{ClientRequest, ResponseFilters};
-use crate::events::coordinators::{CoordinatorRequest, DispatcherOf, Kind, RespondTo};
+use crate::events::coordinators::{CoordinatorRequest, DispatcherOf, CoordinatorKind, RespondTo};
 
-impl<K: Kind, R: Request<K::Shard>> CoordinatorRequest<K> for ClientRequest<R> {
+impl<K: CoordinatorKind, R: Request<K::Shard>> CoordinatorRequest<K> for ClientRequest<R> {
     fn dispatch(self: Box<Self>, dispatcher: &mut DispatcherOf<K>, now: Now) {
         let destination = self.caller.to;
         dispatch_request::<K, R>(
@@ -29,7 +29,7 @@ impl<K: Kind, R: Request<K::Shard>> CoordinatorRequest<K> for ClientRequest<R> {
 }
 
 /// `destination` holds the destination of the response and the changes to apply to it.
-pub(crate) fn dispatch_request<K: Kind, R: Request<K::Shard>>(
+pub(crate) fn dispatch_request<K: CoordinatorKind, R: Request<K::Shard>>(
     request: ClientRequest<R>,
     destination: impl FnOnce(ResponseFilters) -> RespondTo<K::Requester>,
     dispatcher: &mut DispatcherOf<K>,

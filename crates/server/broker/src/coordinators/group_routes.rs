@@ -10,18 +10,18 @@ use std::sync::atomic::{AtomicI32, Ordering};
 use milena_coordinator::{owner_of, partition_for};
 
 use crate::events::coordinators::{CoordinatorEvent, GroupsEvent, GroupsKind};
-use crate::events::shards::{Deliver, broadcast, shard_of_call_id};
+use crate::events::shards::{DeliverFn, broadcast, shard_of_call_id};
 
 type Event = CoordinatorEvent<GroupsKind>;
 
 /// The number of partitions of `__consumer_offsets`. The router and all mailboxes share it, because a mailbox that
 /// leads no partition would not learn that it differs from the configured number.
 #[derive(Clone)]
-pub(super) struct OffsetsPartitions(Arc<AtomicI32>);
+pub(super) struct OffsetsPartitionCount(Arc<AtomicI32>);
 
-impl OffsetsPartitions {
-    pub fn new(configured: i32) -> OffsetsPartitions {
-        OffsetsPartitions(Arc::new(AtomicI32::new(configured)))
+impl OffsetsPartitionCount {
+    pub fn new(configured: i32) -> OffsetsPartitionCount {
+        OffsetsPartitionCount(Arc::new(AtomicI32::new(configured)))
     }
 
     pub fn get(&self) -> i32 {
@@ -32,13 +32,13 @@ impl OffsetsPartitions {
         self.0.store(partitions, Ordering::Release);
     }
 
-    pub fn route(&self, event: Event, count: usize, deliver: Deliver<'_, Event>) {
+    pub fn route(&self, event: Event, count: usize, deliver: DeliverFn<'_, Event>) {
         let group_owner = |id: &str| owner_of(partition_for(id, self.get()), count);
         let mailbox = match &event {
             Event::Request(request) => request.first_id().map_or(0, group_owner),
             Event::Log(event) => owner_of(event.shard(), count),
             Event::Stop => return broadcast(count, deliver, || Event::Stop),
-            Event::Specific(event) => match event {
+            Event::KindSpecific(event) => match event {
                 GroupsEvent::TxnOffsetCommit { commit, .. } => {
                     group_owner(&commit.request.group_id)
                 }
@@ -52,13 +52,13 @@ impl OffsetsPartitions {
                 GroupsEvent::TopicDeleted { id, name } => {
                     return broadcast(count, deliver, || {
                         let (id, name) = (*id, name.clone());
-                        Event::Specific(GroupsEvent::TopicDeleted { id, name })
+                        Event::KindSpecific(GroupsEvent::TopicDeleted { id, name })
                     });
                 }
                 GroupsEvent::TopicsChanged { names, created } => {
                     return broadcast(count, deliver, || {
                         let (names, created) = (names.clone(), *created);
-                        Event::Specific(GroupsEvent::TopicsChanged { names, created })
+                        Event::KindSpecific(GroupsEvent::TopicsChanged { names, created })
                     });
                 }
             },

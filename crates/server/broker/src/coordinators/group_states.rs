@@ -26,7 +26,7 @@ use crate::events::shards::CallIds;
 use crate::events::share_state::request_state;
 
 /// How long to retry finding a coordinator while a client waits.
-const TIMEOUT: Duration = Duration::from_secs(15);
+const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(15);
 /// The timeout for fetching an end offset from a partition leader.
 const END_OFFSET_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -40,7 +40,7 @@ struct ResultCollector {
     results: BTreeMap<TopicIdPartition, Result<Option<ShareProgress>>>,
 }
 
-pub(crate) struct GroupStates {
+pub(crate) struct ShareStateRequests {
     broker: Broker,
     /// `group.share.initialize.retry.interval.ms`.
     initialize_timeout: Duration,
@@ -50,9 +50,9 @@ pub(crate) struct GroupStates {
     end_offset_lookups: BTreeMap<u64, (u64, TopicIdPartition, Summary)>,
 }
 
-impl GroupStates {
-    pub(crate) fn new(broker: Broker, owner: Owner, initialize_timeout: Duration) -> GroupStates {
-        GroupStates {
+impl ShareStateRequests {
+    pub(crate) fn new(broker: Broker, owner: Owner, initialize_timeout: Duration) -> ShareStateRequests {
+        ShareStateRequests {
             broker,
             initialize_timeout,
             collectors: BTreeMap::new(),
@@ -93,7 +93,7 @@ impl GroupStates {
         now: Now,
         out: &mut Outbox,
     ) {
-        let deadline = now.mono + TIMEOUT;
+        let deadline = now.mono + COORDINATOR_TIMEOUT;
         let post_result = move |result, out: &mut Outbox| {
             out.post(GroupsEvent::ShareStateResult {
                 collector_id,
@@ -132,7 +132,7 @@ impl GroupStates {
                     out,
                 );
             }
-            StateOperation::ReadProgress => {
+            StateOperation::ReadOffsetAndLag => {
                 let data = summary::PartitionData {
                     partition: share_partition.partition,
                     leader_epoch: -1,

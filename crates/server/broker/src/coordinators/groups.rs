@@ -20,8 +20,8 @@ use milena_replica::TransactionCheck;
 
 use crate::broker::Broker;
 use crate::coordinators::client_requests;
-use crate::coordinators::group_routes::OffsetsPartitions;
-use crate::coordinators::group_states::GroupStates;
+use crate::coordinators::group_routes::OffsetsPartitionCount;
+use crate::coordinators::group_states::ShareStateRequests;
 use crate::coordinators::mailbox::{Coordinator, CoordinatorHooks, EffectOf};
 use crate::events::coordinators::{
     self, DispatcherOf, GroupsEvent, GroupsKind, GroupsRequester, RespondTo,
@@ -29,7 +29,7 @@ use crate::events::coordinators::{
 use crate::events::reply::{Outbox, ReplyTo};
 use crate::events::shards::{Sharded, prng_of};
 use crate::events::lag_sampler::{SampledGroups, LagSamplerEvent};
-use crate::view::group_cache::MetadataMemo;
+use crate::view::group_cache::MetadataDerivedCache;
 use crate::view::{View, configs, topics};
 use crate::waiting::Waiting;
 use crate::waiting::parked::WatchKey;
@@ -40,7 +40,7 @@ pub type Groups = Coordinator<GroupHooks>;
 /// The coordinator's view of the topics that exist.
 struct ImageTopics {
     view: Arc<View>,
-    streams: MetadataMemo<Option<StreamsGroupSettings>>,
+    streams: MetadataDerivedCache<Option<StreamsGroupSettings>>,
 }
 
 impl Topics for ImageTopics {
@@ -230,12 +230,12 @@ impl ImageTopics {
 /// The behavior specific to the group coordinator.
 pub struct GroupHooks {
     owner: Owner,
-    partitions: OffsetsPartitions,
+    partitions: OffsetsPartitionCount,
     /// The verification of each producer's next transactional batch in a partition. It is kept until the batch is
     /// appended or its request completes.
     txn_check: BTreeMap<(i32, i64), (ReplyTo, TransactionCheck)>,
     waiting: Arc<Waiting>,
-    states: GroupStates,
+    states: ShareStateRequests,
 }
 
 impl Groups {
@@ -253,13 +253,13 @@ impl Groups {
         let initialize_timeout = keys::GROUP_SHARE_INITIALIZE_RETRY_INTERVAL_MS;
         let initialize_timeout = layers.current().millis(initialize_timeout);
         let config = Arc::new(config);
-        let partitions = OffsetsPartitions::new(settings.offsets_topic_partitions);
+        let partitions = OffsetsPartitionCount::new(settings.offsets_topic_partitions);
         let shard = |owner| {
             let shared = GroupShared {
                 config: config.clone(),
                 topics: Arc::new(ImageTopics {
                     view: broker.view.clone(),
-                    streams: MetadataMemo::default(),
+                    streams: MetadataDerivedCache::default(),
                 }),
             };
             let dispatcher =
@@ -269,7 +269,7 @@ impl Groups {
                 partitions: partitions.clone(),
                 txn_check: BTreeMap::new(),
                 waiting: broker.waiting.clone(),
-                states: GroupStates::new(broker.clone(), owner, initialize_timeout),
+                states: ShareStateRequests::new(broker.clone(), owner, initialize_timeout),
             };
             let dispatcher = dispatcher.owned_by(owner);
             Groups::with_hooks(hooks, broker.clone(), dispatcher, load_bytes, codec)
@@ -308,7 +308,7 @@ impl GroupHooks {
 impl CoordinatorHooks for GroupHooks {
     type Kind = GroupsKind;
     const TOPIC: &'static str = topics::CONSUMER_OFFSETS;
-    const CONTENT: &'static str = "groups and offsets";
+    const CONTENT_DESCRIPTION: &'static str = "groups and offsets";
 
     fn on_event(
         &mut self,
@@ -398,7 +398,7 @@ impl CoordinatorHooks for GroupHooks {
                     response
                         .downcast()
                         .ok()
-                        .map(|offsets| LagSamplerEvent::Shares(offsets).into()),
+                        .map(|offsets| LagSamplerEvent::ShareOffsets(offsets).into()),
                 );
             }
         }

@@ -15,7 +15,7 @@ use crate::events::reply::Outbox;
 use crate::view::View;
 
 /// The timeout for requests to other brokers.
-const TIMEOUT: Duration = Duration::from_secs(35);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(35);
 
 /// The requests of one API.
 pub(crate) struct InternalRequests<Q> {
@@ -59,7 +59,7 @@ impl<Q: InternalRequest> InternalRequests<Q> {
         if let Some(other) = self.other_coordinator(internal.id()) {
             self.last_call_id += 1;
             self.in_flight.insert(self.last_call_id, (internal, retry_deadline));
-            let (to, deadline) = (PeerAddress::Broker(other), now.mono + TIMEOUT);
+            let (to, deadline) = (PeerAddress::Broker(other), now.mono + REQUEST_TIMEOUT);
             let call = PeerCall::new(to, Q::CHANNEL, request, deadline, Q::REQUESTER, self.last_call_id);
             return out.call(call);
         }

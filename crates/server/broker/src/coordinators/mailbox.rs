@@ -9,26 +9,26 @@ use milena_replica::TransactionCheck;
 use crate::broker::Broker;
 use crate::coordinators::coordinator_log::CoordinatorLog;
 use crate::events::coordinators::{
-    self, CoordinatorEvent, DispatcherOf, Kind, LargeReply, LogEvent, RespondTo,
+    self, CoordinatorEvent, DispatcherOf, CoordinatorKind, OffloadedReply, LogEvent, RespondTo,
 };
 use crate::events::mailbox::{Action, Mailbox};
 use crate::events::reply::Outbox;
 
 pub(crate) type EffectOf<K> =
-    Effect<<<K as Kind>::Shard as Shard>::Task, RespondTo<<K as Kind>::Requester>>;
+    Effect<<<K as CoordinatorKind>::Shard as Shard>::Task, RespondTo<<K as CoordinatorKind>::Requester>>;
 
 /// The behavior specific to one kind of coordinator.
 pub trait CoordinatorHooks: Sized {
-    type Kind: Kind;
+    type Kind: CoordinatorKind;
     /// The internal topic.
     const TOPIC: &'static str;
     /// A description of the topic's contents, for log messages.
-    const CONTENT: &'static str;
+    const CONTENT_DESCRIPTION: &'static str;
 
     /// Handles an event specific to this kind.
     fn on_event(
         &mut self,
-        event: <Self::Kind as Kind>::Event,
+        event: <Self::Kind as CoordinatorKind>::Event,
         dispatcher: &mut DispatcherOf<Self::Kind>,
         now: Now,
         out: &mut Outbox,
@@ -37,7 +37,7 @@ pub trait CoordinatorHooks: Sized {
     /// Handles a response to an internal request.
     fn on_response(
         &mut self,
-        to: <Self::Kind as Kind>::Requester,
+        to: <Self::Kind as CoordinatorKind>::Requester,
         response: Box<dyn Response>,
         now: Now,
         out: &mut Outbox,
@@ -91,7 +91,7 @@ pub trait CoordinatorHooks: Sized {
     }
 
     /// See [`Mailbox::is_quick`].
-    fn is_quick(event: &<Self::Kind as Kind>::Event) -> bool;
+    fn is_quick(event: &<Self::Kind as CoordinatorKind>::Event) -> bool;
 }
 
 /// The mailbox of a coordinator.
@@ -155,7 +155,7 @@ impl<D: CoordinatorHooks> Coordinator<D> {
                 }
                 Effect::Load { shard, epoch } => {
                     let deliver = |event| dispatcher.step(event, now);
-                    self.log.load(D::CONTENT, shard, epoch, deliver);
+                    self.log.load(D::CONTENT_DESCRIPTION, shard, epoch, deliver);
                 }
                 Effect::Respond { to, response } => match to {
                     RespondTo::Client(to, filters) => {
@@ -165,12 +165,12 @@ impl<D: CoordinatorHooks> Coordinator<D> {
                 },
                 Effect::LargeResponse { to, response } => match to {
                     RespondTo::Client(to, filters) => {
-                        let large = LargeReply {
+                        let large = OffloadedReply {
                             to,
                             filters,
                             response,
                         };
-                        out.actions.push(Action::LargeReply(Box::new(large)));
+                        out.actions.push(Action::OffloadedReply(Box::new(large)));
                     }
                     RespondTo::Other(requester) => {
                         hooks.on_response(requester, response.build(), now, out)
@@ -233,7 +233,7 @@ impl<D: CoordinatorHooks> Mailbox for Coordinator<D> {
         match event {
             CoordinatorEvent::Request(request) => request.dispatch(&mut self.dispatcher, now),
             CoordinatorEvent::Log(event) => self.on_log_event(event, now, out),
-            CoordinatorEvent::Specific(event) => {
+            CoordinatorEvent::KindSpecific(event) => {
                 self.hooks.on_event(event, &mut self.dispatcher, now, out)
             }
             CoordinatorEvent::Stop => self.stopped = true,
@@ -262,7 +262,7 @@ impl<D: CoordinatorHooks> Mailbox for Coordinator<D> {
                 event,
                 LogEvent::Appended { .. } | LogEvent::HighWatermark { .. }
             ),
-            CoordinatorEvent::Specific(event) => D::is_quick(event),
+            CoordinatorEvent::KindSpecific(event) => D::is_quick(event),
             CoordinatorEvent::Stop => false,
         }
     }

@@ -12,7 +12,7 @@ use crate::events::peers::{PeerAddress, PeerCall, PeerChannel, PeerResponse, Req
 use crate::events::reply::Outbox;
 
 /// The request timeout. It exceeds the time for which the remote broker waits for a marker to be replicated.
-const TIMEOUT: Duration = Duration::from_secs(35);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(35);
 
 /// The in-flight requests, each with its task and partitions.
 #[derive(Default)]
@@ -36,7 +36,7 @@ impl MarkerCalls {
         self.last_call_id += 1;
         self.in_flight.insert(self.last_call_id, (task, partitions));
         let (to, channel) = (PeerAddress::Broker(leader), PeerChannel::Markers);
-        let (deadline, requester) = (now + TIMEOUT, Requester::MARKERS);
+        let (deadline, requester) = (now + REQUEST_TIMEOUT, Requester::MARKERS);
         out.call(PeerCall::new(
             to, channel, request, deadline, requester, self.last_call_id,
         ));

@@ -80,12 +80,12 @@ impl Deferred for WriteMarker {
 
 /// Notifies the local transaction coordinator, which tracks the marker by this task number.
 #[derive(Debug)]
-pub(crate) struct MarkerTask {
+pub(crate) struct MarkerTaskCallback {
     pub task: u64,
     pub partition: TopicPartition,
 }
 
-impl MarkerCallback for MarkerTask {
+impl MarkerCallback for MarkerTaskCallback {
     fn on_result(&self, error: ErrorCode, out: &mut Outbox) {
         out.post(TxnEvent::MarkerResult {
             task: self.task,

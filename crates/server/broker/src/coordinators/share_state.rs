@@ -22,7 +22,7 @@ use crate::view::auto_create::create_internal;
 use crate::view::{View, topics};
 
 /// The timeout for requests to other brokers.
-const TIMEOUT: Duration = Duration::from_secs(10);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// The retry backoff for an unavailable coordinator.
 const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 /// The maximum number of in-flight and queued calls. Further calls fail immediately.
@@ -123,7 +123,7 @@ impl ShareStateHooks {
         if leader == self.broker.view.node() {
             call.dispatch(dispatcher, call_id, now);
         } else {
-            out.call(call.call(leader, now.mono + TIMEOUT, call_id));
+            out.call(call.call(leader, now.mono + REQUEST_TIMEOUT, call_id));
         }
         self.in_flight.insert(call_id, (call, retry_deadline));
     }
@@ -187,7 +187,7 @@ impl ShareStateHooks {
 impl CoordinatorHooks for ShareStateHooks {
     type Kind = ShareStateKind;
     const TOPIC: &'static str = topics::SHARE_GROUP_STATE;
-    const CONTENT: &'static str = "share partitions";
+    const CONTENT_DESCRIPTION: &'static str = "share partitions";
 
     fn on_event(
         &mut self,

@@ -15,7 +15,7 @@ use crate::broker::Broker;
 use crate::coordinators::internal_requests::InternalRequests;
 use crate::coordinators::mailbox::{Coordinator, CoordinatorHooks, EffectOf};
 use crate::coordinators::marker_calls::MarkerCalls;
-use crate::coordinators::markers::{MarkerTask, WriteMarker};
+use crate::coordinators::markers::{MarkerTaskCallback, WriteMarker};
 use crate::events::coordinators::{CoordinatorRequest, DispatcherOf, TxnEvent, TxnKind};
 use crate::events::mailbox::Action;
 use crate::events::reply::Outbox;
@@ -24,7 +24,7 @@ use crate::events::verification::VerificationRequest;
 use crate::view::{View, topics};
 
 /// The maximum number of producers waiting for a producer id.
-const WAITING_MAX: usize = 10_000;
+const PRODUCER_ID_WAITERS_MAX: usize = 10_000;
 
 /// The transactions' mailbox.
 pub type Transactions = Coordinator<TxnHooks>;
@@ -174,7 +174,7 @@ impl TxnHooks {
                 None => _ = task.remaining.remove(&partition),
                 Some(assigned) if assigned.leader == self.broker.view.node().0 => {
                     task.in_flight.insert(partition.clone());
-                    let requester = Box::new(MarkerTask {
+                    let requester = Box::new(MarkerTaskCallback {
                         task: task_id,
                         partition: partition.clone(),
                     });
@@ -254,7 +254,7 @@ impl TxnHooks {
 impl CoordinatorHooks for TxnHooks {
     type Kind = TxnKind;
     const TOPIC: &'static str = topics::TRANSACTION_STATE;
-    const CONTENT: &'static str = "transactions";
+    const CONTENT_DESCRIPTION: &'static str = "transactions";
 
     fn on_event(
         &mut self,
@@ -265,7 +265,7 @@ impl CoordinatorHooks for TxnHooks {
     ) {
         match event {
             TxnEvent::InitProducerId(request) => {
-                let has_capacity = self.awaiting_producer_id.len() < WAITING_MAX;
+                let has_capacity = self.awaiting_producer_id.len() < PRODUCER_ID_WAITERS_MAX;
                 if has_capacity && !self.has_producer_ids(out) {
                     self.awaiting_producer_id.push_back(request)
                 } else {
@@ -277,7 +277,7 @@ impl CoordinatorHooks for TxnHooks {
                 self.verifications
                     .send(verification, retry_deadline, dispatcher, now, out);
             }
-            TxnEvent::ProducerIds => {
+            TxnEvent::ProducerIdsResponse => {
                 for request in std::mem::take(&mut self.awaiting_producer_id) {
                     request.dispatch(dispatcher, now);
                 }

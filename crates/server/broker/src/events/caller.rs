@@ -8,7 +8,7 @@ use std::sync::Arc;
 use milena_auth::{AccessRequest, Principal, Session};
 pub use milena_auth::{Authorizer, Operation, Resource};
 use milena_base::{ErrorCode, Now};
-use milena_connection::Incoming;
+use milena_connection::IncomingRequest;
 use milena_coordinator::TopicAuthorizer;
 use milena_protocol::{ApiKey, ErrorResponse, Message, Str};
 
@@ -54,7 +54,7 @@ pub struct Caller {
 
 impl Caller {
     /// Creates a caller without an authorizer, which is allowed every operation.
-    pub(crate) fn new(client: &ClientConnection, incoming: &Incoming, now: Now) -> Caller {
+    pub(crate) fn new(client: &ClientConnection, incoming: &IncomingRequest, now: Now) -> Caller {
         let needs_session = matches!(
             incoming.api,
             ApiKey::ApiVersions

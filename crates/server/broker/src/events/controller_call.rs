@@ -44,7 +44,7 @@ impl fmt::Debug for RequiredAcls {
 
 /// The client that sent the request.
 #[derive(Debug)]
-pub struct Client {
+pub struct RequestingClient {
     pub caller: Caller,
     /// `None` once the request has been authorized.
     pub required_acls: Option<RequiredAcls>,
@@ -90,7 +90,7 @@ impl PeerRequest for QuorumRequest {
 pub struct ControllerCall {
     pub request: QuorumRequest,
     /// `None` for a request of this node itself.
-    pub client: Option<Client>,
+    pub client: Option<RequestingClient>,
     /// Receives the response instead of the client. If there is neither, the outcome is visible in the committed
     /// records.
     pub callback: Option<Arc<dyn ControllerCallback>>,

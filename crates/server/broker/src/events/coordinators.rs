@@ -18,7 +18,7 @@ use super::lag_sampler::SampledGroups;
 use super::verification::VerificationRequest;
 
 /// The types that distinguish one kind of coordinator's events.
-pub trait Kind: fmt::Debug + 'static {
+pub trait CoordinatorKind: fmt::Debug + 'static {
     type Shard: Shard;
     /// Requesters other than ordinary clients.
     type Requester: fmt::Debug + Send + 'static;
@@ -27,7 +27,7 @@ pub trait Kind: fmt::Debug + 'static {
 }
 
 /// The coordinator of a kind.
-pub type DispatcherOf<K> = Dispatcher<<K as Kind>::Shard, RespondTo<<K as Kind>::Requester>>;
+pub type DispatcherOf<K> = Dispatcher<<K as CoordinatorKind>::Shard, RespondTo<<K as CoordinatorKind>::Requester>>;
 
 /// The destination of a coordinator's response.
 #[derive(Debug)]
@@ -39,18 +39,18 @@ pub enum RespondTo<A> {
 
 /// An event for the group, transaction or share coordinator.
 #[derive(Debug)]
-pub enum CoordinatorEvent<K: Kind> {
+pub enum CoordinatorEvent<K: CoordinatorKind> {
     Request(Box<dyn CoordinatorRequest<K>>),
     Log(LogEvent),
-    Specific(K::Event),
+    KindSpecific(K::Event),
     Stop,
 }
 
 /// A request from this broker to a local or remote coordinator, on which a client request depends.
 pub trait InternalRequest: fmt::Debug + Send + Sized + 'static {
     /// The requester is the request itself, with its retry deadline.
-    type Kind: Kind<Requester = (Box<Self>, Instant)>;
-    type Request: Request + milena_coordinator::Request<<Self::Kind as Kind>::Shard>;
+    type Kind: CoordinatorKind<Requester = (Box<Self>, Instant)>;
+    type Request: Request + milena_coordinator::Request<<Self::Kind as CoordinatorKind>::Shard>;
     const CHANNEL: PeerChannel;
     const REQUESTER: Requester;
     /// The API version used with the local coordinator.
@@ -70,7 +70,7 @@ pub trait InternalRequest: fmt::Debug + Send + Sized + 'static {
 pub type ResponseTo<Q> = <<Q as InternalRequest>::Request as Request>::Response;
 
 /// A [`ClientRequest`] of any API, addressed to its coordinator.
-pub trait CoordinatorRequest<K: Kind>: fmt::Debug + Send {
+pub trait CoordinatorRequest<K: CoordinatorKind>: fmt::Debug + Send {
     fn dispatch(self: Box<Self>, dispatcher: &mut DispatcherOf<K>, now: Now);
 
     fn is_quick(&self) -> bool;
@@ -117,7 +117,7 @@ impl LogEvent {
 #[derive(Debug)]
 pub enum GroupsKind {}
 
-impl Kind for GroupsKind {
+impl CoordinatorKind for GroupsKind {
     type Shard = GroupShard;
     type Requester = GroupsRequester;
     type Event = GroupsEvent;
@@ -187,7 +187,7 @@ pub enum ShareStateResult {
 #[derive(Debug)]
 pub enum TxnKind {}
 
-impl Kind for TxnKind {
+impl CoordinatorKind for TxnKind {
     type Shard = TxnShard;
     /// A verification request on which a client request depends, and its retry deadline.
     type Requester = (Box<VerificationRequest>, Instant);
@@ -202,7 +202,7 @@ pub enum TxnEvent {
     /// Verifies that a producer may write.
     Verify(Box<VerificationRequest>),
     /// The controller granted producer ids, or refused them.
-    ProducerIds,
+    ProducerIdsResponse,
     /// The result of writing a marker to one partition.
     MarkerResult {
         task: u64,
@@ -220,13 +220,13 @@ pub enum TxnEvent {
 /// A response that may contain all groups or offsets of a coordinator. It is built on the `aside` thread so that it
 /// does not delay heartbeats.
 #[derive(Debug)]
-pub struct LargeReply {
+pub struct OffloadedReply {
     pub(crate) to: ReplyTo,
     pub(crate) filters: ResponseFilters,
     pub(crate) response: LargeResponse,
 }
 
-impl LargeReply {
+impl OffloadedReply {
     pub fn send(self, out: &mut Outbox) {
         respond(self.to, self.filters, self.response.build(), out);
     }

@@ -13,7 +13,7 @@ pub enum LagSamplerEvent {
     /// A client requested a group's lag history and may do so again.
     HistoryRequested,
     Groups(Box<SampledGroups>),
-    Shares(Box<DescribeShareGroupOffsetsResponse>),
+    ShareOffsets(Box<DescribeShareGroupOffsetsResponse>),
     /// The transactional ids that are coordinated here.
     Transactions(Vec<Transactions>),
     /// The result of an end offset or timestamp lookup on another broker.
@@ -26,6 +26,6 @@ pub enum LagSamplerEvent {
 pub struct SampledGroups {
     pub groups: Vec<GroupSummary>,
     pub offsets: Vec<OffsetTable>,
-    /// Whether [`LagSamplerEvent::Shares`] follows.
+    /// Whether [`LagSamplerEvent::ShareOffsets`] follows.
     pub awaits_shares: bool,
 }

@@ -3,7 +3,7 @@
 
 use milena_base::{Instant, Now};
 
-use super::coordinators::{CoordinatorEvent, Deferred, GroupsEvent, LargeReply, TxnEvent};
+use super::coordinators::{CoordinatorEvent, Deferred, GroupsEvent, OffloadedReply, TxnEvent};
 use super::metadata::{QuorumEvent, ToControllerEvent};
 use super::peers::{PeerCall, Requester};
 use super::replication::{CatchUpEvent, FollowersEvent};
@@ -46,7 +46,7 @@ macro_rules! actions {
             /// Work that the thread that stepped the mailbox carries out.
             Deferred(Box<dyn Deferred>),
             /// A response that is expensive to build.
-            LargeReply(Box<LargeReply>),
+            OffloadedReply(Box<OffloadedReply>),
             /// A request to another node; see `crate::events::peers`.
             Call(Box<PeerCall>),
             /// Work that waits for the object store.
@@ -74,19 +74,19 @@ crate::mailboxes::each_mailbox!(actions);
 
 impl From<GroupsEvent> for Action {
     fn from(event: GroupsEvent) -> Action {
-        Action::Groups(CoordinatorEvent::Specific(event))
+        Action::Groups(CoordinatorEvent::KindSpecific(event))
     }
 }
 
 impl From<TxnEvent> for Action {
     fn from(event: TxnEvent) -> Action {
-        Action::Transactions(CoordinatorEvent::Specific(event))
+        Action::Transactions(CoordinatorEvent::KindSpecific(event))
     }
 }
 
 impl From<ShareStateEvent> for Action {
     fn from(event: ShareStateEvent) -> Action {
-        Action::ShareState(CoordinatorEvent::Specific(event))
+        Action::ShareState(CoordinatorEvent::KindSpecific(event))
     }
 }
 

@@ -51,7 +51,7 @@ pub enum CleanerEvent {
 pub enum MovesEvent {
     Request(Box<(Caller, AlterReplicaLogDirsRequest)>),
     /// The directory of a future replica was found at startup.
-    Found {
+    FutureReplicaFound {
         name: TopicPartition,
         dir: usize,
         path: PathBuf,
@@ -60,6 +60,6 @@ pub enum MovesEvent {
     /// matches.
     ReportDirectory(TopicIdPartition),
     /// The metadata or a directory of a moving replica changed.
-    Check,
+    RecheckMoves,
     Stop,
 }

@@ -97,7 +97,7 @@ pub enum ToControllerEvent {
     Call(Box<ControllerCall>),
     /// The active controller according to the local quorum replica. It names this node only once its controller is
     /// active.
-    Active(Option<ActiveController>),
+    ActiveControllerChanged(Option<ActiveController>),
     Response(PeerResponse),
     Stop,
 }

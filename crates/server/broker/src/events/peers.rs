@@ -27,7 +27,7 @@ const SETUP_TIMEOUT: Duration = Duration::from_secs(10);
 const BACKOFF_MIN: Duration = Duration::from_millis(50);
 const BACKOFF_MAX: Duration = Duration::from_millis(500);
 /// An unused connection is closed after this long, before the peer does it (`connections.max.idle.ms` is 10 minutes).
-const IDLE_MAX: Duration = Duration::from_secs(540);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(540);
 
 /// A class of requests. Each lane has a separate connection to each node, so lanes never block each other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -111,7 +111,7 @@ impl PeerChannel {
             setup_timeout: SETUP_TIMEOUT,
             backoff_min: BACKOFF_MIN,
             backoff_max: BACKOFF_MAX,
-            idle_timeout: IDLE_MAX,
+            idle_timeout: IDLE_TIMEOUT,
         }
     }
 }

@@ -45,7 +45,7 @@ pub enum CatchUpEvent {
 #[derive(Debug)]
 pub enum InSyncEvent {
     /// A follower has caught up, or a leader must report that it has recovered.
-    Check(TopicIdPartition),
+    CheckIsr(TopicIdPartition),
     /// The response to the AlterPartition request with this number.
     Response(u64, Box<AlterPartitionResponse>),
     Stop,

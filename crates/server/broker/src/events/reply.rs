@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::BytesMut;
 use milena_base::ErrorCode;
 pub use milena_connection::Reply;
-use milena_connection::{Frame, Part};
+use milena_connection::{Frame, FramePart};
 use milena_coordinator::Response;
 use milena_disk::FileSlice;
 use milena_protocol::{ApiKey, EncodeError, EnvelopeResponse, Message, Writer};
@@ -108,7 +108,7 @@ impl EnvelopeHeader {
         let mut bytes = BytesMut::with_capacity(inner.wire_length());
         for part in &inner.parts {
             // A response to a forwarded request never contains file slices.
-            if let Part::Bytes(part) = part {
+            if let FramePart::Bytes(part) = part {
                 bytes.extend_from_slice(part);
             }
         }
@@ -169,7 +169,7 @@ mod tests {
     use bytes::Bytes;
     use milena_auth::{Principal, Session};
     use milena_base::Now;
-    use milena_connection::{Incoming, call};
+    use milena_connection::{IncomingRequest, call};
     use milena_protocol::find_coordinator_response::Coordinator;
     use milena_protocol::{FindCoordinatorResponse, HeartbeatRequest, HeartbeatResponse};
 
@@ -177,7 +177,7 @@ mod tests {
     use crate::events::caller::{Caller, ClientConnection};
 
     fn caller() -> Caller {
-        let incoming = Incoming {
+        let incoming = IncomingRequest {
             sequence: 1,
             api: ApiKey::Heartbeat,
             version: 4,
@@ -225,7 +225,7 @@ mod tests {
                 panic!("it can be written");
             };
             assert_eq!(frame.throttle_time.as_millis(), throttle_time_ms as u128);
-            let [Part::Bytes(bytes)] = &frame.parts[..] else {
+            let [FramePart::Bytes(bytes)] = &frame.parts[..] else {
                 panic!("{frame:?}");
             };
             let response = call::decode::<HeartbeatRequest>(bytes.slice(4..), 4).unwrap();

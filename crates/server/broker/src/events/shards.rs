@@ -11,14 +11,14 @@ use super::mailbox::Mailbox;
 use super::reply::Outbox;
 
 /// Delivers an event to the shard with this index.
-pub(crate) type Deliver<'a, E> = &'a mut dyn FnMut(usize, E);
+pub(crate) type DeliverFn<'a, E> = &'a mut dyn FnMut(usize, E);
 
-type Route<E> = Arc<dyn Fn(E, usize, Deliver<'_, E>) + Send + Sync>;
+type RouteFn<E> = Arc<dyn Fn(E, usize, DeliverFn<'_, E>) + Send + Sync>;
 
 /// Selects the shards for an event. It may split the event, or copy it to every shard.
 pub struct Router<E> {
     count: usize,
-    route: Route<E>,
+    route: RouteFn<E>,
 }
 
 impl<E> Router<E> {
@@ -52,7 +52,7 @@ impl<M: Mailbox> Sharded<M> {
     pub(crate) fn new(
         count: usize,
         shard: impl FnMut(Owner) -> M,
-        route: impl Fn(M::Event, usize, Deliver<'_, M::Event>) + Send + Sync + 'static,
+        route: impl Fn(M::Event, usize, DeliverFn<'_, M::Event>) + Send + Sync + 'static,
     ) -> Sharded<M> {
         let owners = (0..count).map(|index| Owner { index, count });
         let route = Arc::new(route);
@@ -87,7 +87,7 @@ impl<M: Mailbox> Mailbox for Sharded<M> {
 }
 
 /// Delivers an event to every shard.
-pub(crate) fn broadcast<E>(count: usize, deliver: Deliver<'_, E>, event: impl Fn() -> E) {
+pub(crate) fn broadcast<E>(count: usize, deliver: DeliverFn<'_, E>, event: impl Fn() -> E) {
     (0..count).for_each(|index| deliver(index, event()));
 }
 
@@ -97,7 +97,7 @@ pub(crate) fn split<T, E>(
     id: fn(&T) -> TopicIdPartition,
     event: fn(Vec<T>) -> E,
     count: usize,
-    deliver: Deliver<'_, E>,
+    deliver: DeliverFn<'_, E>,
 ) {
     let mut parts: Vec<Vec<T>> = (0..count).map(|_| Vec::new()).collect();
     for item in items {

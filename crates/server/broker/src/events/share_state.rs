@@ -9,7 +9,7 @@ use milena_coordinator::{RequestContext, Response};
 use milena_protocol::Request;
 use milena_share::{SharePartition, ShareShard, StateRequest};
 
-use super::coordinators::{DispatcherOf, Kind, RespondTo};
+use super::coordinators::{DispatcherOf, CoordinatorKind, RespondTo};
 use super::peers::{CallError, PeerAddress, PeerCall, PeerChannel, PeerResponse, Requester};
 use super::reply::Outbox;
 
@@ -17,7 +17,7 @@ use super::reply::Outbox;
 #[derive(Debug)]
 pub enum ShareStateKind {}
 
-impl Kind for ShareStateKind {
+impl CoordinatorKind for ShareStateKind {
     type Shard = ShareShard;
     /// The number of a call of this broker.
     type Requester = u64;
@@ -77,7 +77,7 @@ pub(crate) fn request_state<R: StateRequest>(
     out: &mut Outbox,
 ) {
     let callback = Box::new(callback);
-    let call = Call::<R> {
+    let call = TypedStateCall::<R> {
         share_partition,
         data,
         callback,
@@ -87,13 +87,13 @@ pub(crate) fn request_state<R: StateRequest>(
 
 type StateCallback<T> = Box<dyn FnOnce(Result<T, ErrorCode>, &mut Outbox) + Send>;
 
-struct Call<R: StateRequest> {
+struct TypedStateCall<R: StateRequest> {
     share_partition: SharePartition,
     data: R::PartitionData,
     callback: StateCallback<R::PartitionResult>,
 }
 
-impl<R: StateRequest> fmt::Debug for Call<R> {
+impl<R: StateRequest> fmt::Debug for TypedStateCall<R> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
@@ -105,7 +105,7 @@ impl<R: StateRequest> fmt::Debug for Call<R> {
     }
 }
 
-impl<R: StateRequest> StateCall for Call<R> {
+impl<R: StateRequest> StateCall for TypedStateCall<R> {
     fn share_partition(&self) -> &SharePartition {
         &self.share_partition
     }

@@ -15,7 +15,7 @@ pub enum TieringEvent {
     /// The result of a request for the metadata topic.
     Response(PeerResponse),
     /// The partitions of the metadata topic that this broker leads may have new records.
-    Readable,
+    MetadataTopicReadable,
     /// An upload ended. The result is the segment's custom metadata.
     Uploaded {
         job: u64,
@@ -28,11 +28,11 @@ pub enum TieringEvent {
         error: Option<RemoteError>,
     },
     /// The store was checked for the cluster's marker, and some segments for their objects.
-    Verified {
+    StoreVerified {
         result: Result<(), StoreError>,
         segments: Vec<(SegmentMetadata, bool)>,
     },
     /// The store qualifies for adoption, and has the marker with this id.
-    Marked(Result<Uuid, StoreError>),
+    StoreMarked(Result<Uuid, StoreError>),
     Stop,
 }

@@ -18,11 +18,11 @@ use super::reply::Outbox;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TxnSupport {
     /// It adds its partitions itself, and knows INVALID_TXN_STATE.
-    OldErrors,
+    LegacyErrors,
     /// It adds its partitions itself, and knows TRANSACTION_ABORTABLE.
     AbortableError,
     /// It leaves the adding to the broker.
-    AddsImplicitly,
+    AddsPartitionsImplicitly,
 }
 
 impl TxnSupport {
@@ -37,9 +37,9 @@ impl TxnSupport {
     /// `abortable` is the first version that supports TRANSACTION_ABORTABLE. Later versions add partitions implicitly.
     fn for_version(version: i16, abortable: i16) -> TxnSupport {
         match version {
-            v if v > abortable => TxnSupport::AddsImplicitly,
+            v if v > abortable => TxnSupport::AddsPartitionsImplicitly,
             v if v == abortable => TxnSupport::AbortableError,
-            _ => TxnSupport::OldErrors,
+            _ => TxnSupport::LegacyErrors,
         }
     }
 }
@@ -48,7 +48,7 @@ impl TxnSupport {
 pub type VerificationResults = BTreeMap<TopicPartition, ErrorCode>;
 
 /// A request that waits for verification.
-pub trait AwaitsVerification: fmt::Debug + Send {
+pub trait VerificationWaiter: fmt::Debug + Send {
     fn resume(self: Box<Self>, results: VerificationResults, out: &mut Outbox);
 }
 
@@ -60,7 +60,7 @@ pub struct VerificationRequest {
     pub producer_epoch: i16,
     pub partitions: Vec<TopicPartition>,
     pub support: TxnSupport,
-    pub waiter: Box<dyn AwaitsVerification>,
+    pub waiter: Box<dyn VerificationWaiter>,
 }
 
 impl InternalRequest for VerificationRequest {
@@ -94,7 +94,7 @@ impl InternalRequest for VerificationRequest {
                 transactional_id: self.transactional_id.clone(),
                 producer_id: self.producer_id,
                 producer_epoch: self.producer_epoch,
-                verify_only: self.support != TxnSupport::AddsImplicitly,
+                verify_only: self.support != TxnSupport::AddsPartitionsImplicitly,
                 topics: topics.collect(),
             }],
             ..Default::default()
@@ -108,7 +108,7 @@ impl InternalRequest for VerificationRequest {
         let mut partitions = transactions
             .flat_map(|t| &t.topic_results)
             .flat_map(|topic| &topic.results_by_partition);
-        self.support == TxnSupport::AddsImplicitly
+        self.support == TxnSupport::AddsPartitionsImplicitly
             && partitions.any(|result| result.partition_error_code == concurrent)
     }
 
@@ -154,7 +154,7 @@ impl VerificationRequest {
     fn supported_error(&self, error: ErrorCode) -> ErrorCode {
         match error {
             ErrorCode::ProducerFenced => ErrorCode::InvalidProducerEpoch,
-            ErrorCode::TransactionAbortable if self.support == TxnSupport::OldErrors => {
+            ErrorCode::TransactionAbortable if self.support == TxnSupport::LegacyErrors => {
                 ErrorCode::InvalidTxnState
             }
             other => other,

@@ -20,14 +20,14 @@ use crate::broker::Broker;
 use crate::events::mailbox::Mailbox;
 use crate::events::maintenance::CleanerEvent;
 use crate::events::reply::Outbox;
-use crate::events::shards::{Deliver, Sharded, broadcast, prng_of};
+use crate::events::shards::{DeliverFn, Sharded, broadcast, prng_of};
 use crate::partitions::hosted::Hosted;
 
 /// A changed rate takes effect within this time.
-const THROTTLE_PAUSE_S_MAX: f64 = 0.5;
+const THROTTLE_PAUSE_SECS_MAX: f64 = 0.5;
 
 /// A log that is being cleaned.
-struct Job {
+struct CleaningJob {
     id: TopicIdPartition,
     hosted: Arc<Hosted>,
     cleaning: Cleaning,
@@ -45,7 +45,7 @@ struct Candidate {
 
 /// The state that all shards share.
 #[derive(Default)]
-struct Pool {
+struct SharedState {
     /// Held while a shard scans the logs and claims some, so that no other shard cleans a candidate in between.
     scanning: Mutex<()>,
     /// The logs that are being cleaned, with the index of their shard.
@@ -64,9 +64,9 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 pub struct Cleaner {
     broker: Broker,
     owner: Owner,
-    pool: Arc<Pool>,
+    pool: Arc<SharedState>,
     prng: Prng,
-    jobs: VecDeque<Job>,
+    jobs: VecDeque<CleaningJob>,
     next_scan: Instant,
     /// The bytes of I/O in excess of the throttle, and when they were counted.
     excess_bytes: f64,
@@ -78,7 +78,7 @@ pub struct Cleaner {
 
 impl Cleaner {
     pub fn sharded(broker: &Broker, mut prng: Prng, now: Now) -> Sharded<Cleaner> {
-        let pool = Arc::new(Pool::default());
+        let pool = Arc::new(SharedState::default());
         let shard = |owner| {
             let prng = prng_of(owner, &mut prng);
             Cleaner::new(broker.clone(), owner, pool.clone(), prng, now)
@@ -86,7 +86,7 @@ impl Cleaner {
         Sharded::new(broker.view.settings.threads.cleaners, shard, route)
     }
 
-    fn new(broker: Broker, owner: Owner, pool: Arc<Pool>, prng: Prng, now: Now) -> Cleaner {
+    fn new(broker: Broker, owner: Owner, pool: Arc<SharedState>, prng: Prng, now: Now) -> Cleaner {
         let layers = broker.view.layers();
         let is_enabled = layers.current().get(keys::LOG_CLEANER_ENABLE)
             && layers.current().get(keys::LOG_CLEANER_THREADS) > 0;
@@ -231,7 +231,7 @@ impl Cleaner {
         match started {
             Some(Ok(cleaning)) => {
                 lock(&self.pool.claimed).insert(id, self.owner.index);
-                self.jobs.push_back(Job {
+                self.jobs.push_back(CleaningJob {
                     id,
                     hosted,
                     cleaning,
@@ -299,7 +299,7 @@ impl Cleaner {
         let elapsed = now.mono.since(self.excess_at).as_secs_f64();
         self.excess_bytes = (self.excess_bytes - elapsed * rate).max(0.0) + bytes as f64;
         self.excess_at = now.mono;
-        let pause = (self.excess_bytes / rate).min(THROTTLE_PAUSE_S_MAX);
+        let pause = (self.excess_bytes / rate).min(THROTTLE_PAUSE_SECS_MAX);
         self.next_step = now.mono + Duration::from_secs_f64(pause);
     }
 
@@ -310,7 +310,7 @@ impl Cleaner {
         local.count().max(1) as f64 / claimed.len().max(1) as f64
     }
 
-    fn swap_segments(&mut self, mut job: Job, now: Now, out: &mut Outbox) {
+    fn swap_segments(&mut self, mut job: CleaningJob, now: Now, out: &mut Outbox) {
         let cleaning = &mut job.cleaning;
         let hosted = &job.hosted;
         let swapped = hosted.partition.with_log(|log| match hosted.future() {
@@ -324,7 +324,7 @@ impl Cleaner {
         }
     }
 
-    fn finish(&mut self, job: Job, cleaned_to: Offset, now: Now, out: &mut Outbox) {
+    fn finish(&mut self, job: CleaningJob, cleaned_to: Offset, now: Now, out: &mut Outbox) {
         let name = job.hosted.partition.name.clone();
         let stats = job.cleaning.stats();
         info!(
@@ -354,8 +354,8 @@ impl Cleaner {
         self.next_scan = now.mono;
     }
 
-    fn abandon(&mut self, job: Job, error: CleanError, out: &mut Outbox) {
-        let Job {
+    fn abandon(&mut self, job: CleaningJob, error: CleanError, out: &mut Outbox) {
+        let CleaningJob {
             id,
             hosted,
             cleaning,
@@ -411,7 +411,7 @@ impl Cleaner {
     }
 }
 
-fn route(event: CleanerEvent, count: usize, deliver: Deliver<'_, CleanerEvent>) {
+fn route(event: CleanerEvent, count: usize, deliver: DeliverFn<'_, CleanerEvent>) {
     broadcast(count, deliver, || event);
 }
 

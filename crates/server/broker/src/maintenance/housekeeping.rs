@@ -22,12 +22,12 @@ use crate::partitions::checkpoints::{self, CheckpointRow, rows};
 use crate::partitions::hosted::Hosted;
 
 /// The delay before opening the remaining logs, which gives priority to partitions that clients request.
-const OPEN_REMAINING_DELAY: Duration = Duration::from_millis(500);
+const LAZY_LOG_OPEN_DELAY: Duration = Duration::from_millis(500);
 /// The delay before writing `partition.metadata` for new logs, so that its I/O does not slow further topic creations.
 /// An earlier first append writes the file itself.
-const NEW_LOGS_DELAY: Duration = Duration::from_secs(1);
+const TOPIC_ID_WRITE_DELAY: Duration = Duration::from_secs(1);
 /// The delay before syncing the renames of deleted partitions, so that thousands can share one sync.
-const RENAMES_DELAY: Duration = Duration::from_millis(500);
+const RENAME_SYNC_DELAY: Duration = Duration::from_millis(500);
 /// How often the free space of the log directories is sampled.
 const DISK_SAMPLE_INTERVAL: Duration = Duration::from_secs(60);
 /// Up to this many new logs are synced individually. More are synced together.
@@ -136,7 +136,7 @@ impl Housekeeper {
             broker.partitions.unopened.remove(id);
         }
         if !self.new_logs.is_empty() {
-            self.schedule.new_logs = self.schedule.new_logs.min(now.mono + NEW_LOGS_DELAY);
+            self.schedule.new_logs = self.schedule.new_logs.min(now.mono + TOPIC_ID_WRITE_DELAY);
         }
         info!(logs, "all logs are open");
     }
@@ -428,7 +428,7 @@ impl Mailbox for Housekeeper {
             HousekeepingTask::RemoveDir { dir, path, due } => {
                 self.removals.insert((due, path), dir);
                 self.renamed.insert(dir);
-                self.schedule.renames = self.schedule.renames.min(now.mono + RENAMES_DELAY);
+                self.schedule.renames = self.schedule.renames.min(now.mono + RENAME_SYNC_DELAY);
             }
             HousekeepingTask::Checkpoint => self.checkpoint(out, checkpoints::write_checkpoints),
             HousekeepingTask::Snapshot { builder, image } => {
@@ -442,14 +442,14 @@ impl Mailbox for Housekeeper {
             }
             HousekeepingTask::NewLogs(ids) => {
                 self.new_logs.extend(ids);
-                self.schedule.new_logs = self.schedule.new_logs.min(now.mono + NEW_LOGS_DELAY);
+                self.schedule.new_logs = self.schedule.new_logs.min(now.mono + TOPIC_ID_WRITE_DELAY);
             }
             HousekeepingTask::LogsLoaded => {
                 // As in Kafka, the first check runs soon after startup.
                 let s = &self.broker.view.settings;
                 let delay = s.retention_check_interval.min(s.initial_task_delay);
                 self.schedule.retention = now.mono + delay;
-                self.schedule.open_remaining = now.mono + OPEN_REMAINING_DELAY;
+                self.schedule.open_remaining = now.mono + LAZY_LOG_OPEN_DELAY;
             }
             HousekeepingTask::Stop => self.stopped = true,
         }

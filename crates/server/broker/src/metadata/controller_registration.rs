@@ -16,9 +16,9 @@ use crate::events::reply::Outbox;
 
 /// Routes registration and heartbeat responses to the lifecycle mailbox.
 #[derive(Debug)]
-pub(super) struct ToLifecycle;
+pub(super) struct LifecycleCallback;
 
-impl ControllerCallback for ToLifecycle {
+impl ControllerCallback for LifecycleCallback {
     fn on_response(self: Arc<Self>, response: ControllerResponse, out: &mut Outbox) {
         match response {
             ControllerResponse::BrokerRegistration(body) => {
@@ -78,7 +78,7 @@ impl ControllerRegistrationState {
         if self.registered || std::mem::replace(&mut self.in_flight, true) {
             return;
         }
-        let call = ControllerCall::internal(self.request.clone(), Some(Arc::new(ToLifecycle)));
+        let call = ControllerCall::internal(self.request.clone(), Some(Arc::new(LifecycleCallback)));
         out.post(ToControllerEvent::Call(Box::new(call)));
     }
 

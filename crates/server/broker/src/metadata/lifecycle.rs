@@ -18,8 +18,8 @@ use crate::events::controller_call::ControllerCall;
 use crate::events::mailbox::{Action, Mailbox};
 use crate::events::metadata::{LifecycleEvent, ToControllerEvent};
 use crate::events::reply::Outbox;
-use crate::metadata::controller_registration::{ControllerRegistrationState, ToLifecycle};
-use crate::metadata::progress::{Progress, ReadProgress};
+use crate::metadata::controller_registration::{ControllerRegistrationState, LifecycleCallback};
+use crate::metadata::progress::{QuorumProgress, ProgressReader};
 use milena_controller::ControllerRequest;
 
 /// The backoff after a rejected controller registration.
@@ -97,9 +97,9 @@ pub struct Lifecycle {
     next_incarnation: Option<Uuid>,
     /// The node halts if it is not registered by this time. Progress postpones it, and registration clears it.
     registration_deadline: Instant,
-    read_progress: ReadProgress,
+    read_progress: ProgressReader,
     /// The progress at the last check; `None` before the first event, because opening the metadata log takes time.
-    progress: Option<Progress>,
+    progress: Option<QuorumProgress>,
     /// Whether a controller has rejected the registration.
     is_rejected: bool,
     /// The node halts if it is not serving clients by this time.
@@ -114,7 +114,7 @@ impl Lifecycle {
         registration: Option<Registration>,
         controller: Option<ControllerRegistrationState>,
         published: Arc<AtomicI64>,
-        read_progress: ReadProgress,
+        read_progress: ProgressReader,
         now: Now,
     ) -> Lifecycle {
         let config = registration.as_ref();
@@ -229,7 +229,7 @@ impl Lifecycle {
         self.in_flight = true;
         let call = Box::new(ControllerCall::internal(
             request,
-            Some(Arc::new(ToLifecycle)),
+            Some(Arc::new(LifecycleCallback)),
         ));
         out.post(ToControllerEvent::Call(call));
     }
@@ -555,7 +555,7 @@ mod tests {
             Some(registration),
             Some(controller),
             Arc::default(),
-            Box::new(Progress::default),
+            Box::new(QuorumProgress::default),
             Now::default(),
         )
     }
@@ -588,7 +588,7 @@ mod tests {
     }
 
     /// The second at which a broker halts within ten minutes, if `progress` gives the quorum's state at each second.
-    fn halts_at(code: ErrorCode, progress: fn(i64) -> Progress) -> Option<i64> {
+    fn halts_at(code: ErrorCode, progress: fn(i64) -> QuorumProgress) -> Option<i64> {
         let (mut lifecycle, second) = (lifecycle(), Arc::new(AtomicI64::new(0)));
         let clock = second.clone();
         lifecycle.read_progress = Box::new(move || progress(clock.load(Ordering::Relaxed)));
@@ -605,11 +605,11 @@ mod tests {
 
     #[test]
     fn a_broker_that_makes_progress_does_not_give_up() {
-        let electing = |second: i64| Progress {
+        let electing = |second: i64| QuorumProgress {
             epoch: second.min(100) / 20,
-            ..Progress::default()
+            ..QuorumProgress::default()
         };
-        let replaying = |second: i64| Progress {
+        let replaying = |second: i64| QuorumProgress {
             epoch: 1,
             metadata: [0, 0, second],
         };

@@ -36,7 +36,7 @@ pub(crate) const DEBUGGING_REPLICA: i32 = -2;
 
 /// The request that a query has in flight.
 #[derive(Clone, Copy, Debug)]
-enum Step {
+enum QueryStep {
     EndOffsets,
     StartOffsets,
     Epochs,
@@ -47,7 +47,7 @@ enum Step {
 #[derive(Debug)]
 struct PendingQuery {
     query: LogEndQuery,
-    step: Step,
+    step: QueryStep,
     /// The end offsets of the logs whose start offsets are not known yet.
     end_offsets: BTreeMap<TopicIdPartition, i64>,
     searches: BTreeMap<TopicIdPartition, EpochSearch>,
@@ -120,7 +120,7 @@ impl EpochSearch {
 
 /// The queries that are in progress, by the tag of the request in flight.
 #[derive(Debug, Default)]
-pub(crate) struct LogEnds {
+pub(crate) struct LogEndQueries {
     pending: BTreeMap<u64, PendingQuery>,
     next_call_id: u64,
 }
@@ -128,12 +128,12 @@ pub(crate) struct LogEnds {
 /// A finished query, and the logs that the broker reported.
 pub(crate) type QueryResult = (LogEndQuery, BTreeMap<TopicIdPartition, LogEnd>);
 
-impl LogEnds {
+impl LogEndQueries {
     pub fn start(&mut self, query: LogEndQuery, now: Now, out: &mut Outbox) {
         let request = list_offsets(query.partitions.iter(), LATEST);
         let pending = PendingQuery {
             query,
-            step: Step::EndOffsets,
+            step: QueryStep::EndOffsets,
             end_offsets: BTreeMap::new(),
             searches: BTreeMap::new(),
             complete: BTreeMap::new(),
@@ -179,16 +179,16 @@ impl LogEnds {
             return Err(response);
         };
         let handled = match pending.step {
-            Step::EndOffsets => pending.on_end_offsets(response),
-            Step::StartOffsets => pending.on_start_offsets(response),
-            Step::Epochs => pending.on_epochs(response),
+            QueryStep::EndOffsets => pending.on_end_offsets(response),
+            QueryStep::StartOffsets => pending.on_start_offsets(response),
+            QueryStep::Epochs => pending.on_epochs(response),
         };
         if handled.is_ok() && !pending.end_offsets.is_empty() {
-            pending.step = Step::StartOffsets;
+            pending.step = QueryStep::StartOffsets;
             let request = list_offsets(pending.partitions_in(&pending.end_offsets), EARLIEST);
             self.send(pending, request, i16::MAX, now, out);
         } else if handled.is_ok() && !pending.searches.is_empty() {
-            pending.step = Step::Epochs;
+            pending.step = QueryStep::Epochs;
             let request = pending.fetch();
             self.send(pending, request, FETCH_VERSION, now, out);
         } else {
@@ -507,15 +507,15 @@ mod tests {
         for seed in 0..200 {
             let mut prng = Prng::new(seed);
             let logs: Vec<Log> = (0..5).map(|_| Log::random(&mut prng)).collect();
-            let mut log_ends = LogEnds::default();
+            let mut log_ends = LogEndQueries::default();
             log_ends.start(query(&logs), now, &mut out);
             let result = (0..18).find_map(|_| {
                 let call = sent_call(&mut out);
                 let pending = &log_ends.pending[&call.call_id];
                 let response = match pending.step {
-                    Step::EndOffsets => respond(&call, &offsets(&logs, |log| log.end), 9),
-                    Step::StartOffsets => respond(&call, &offsets(&logs, |log| log.start), 9),
-                    Step::Epochs => respond(&call, &epochs(&logs, pending), FETCH_VERSION),
+                    QueryStep::EndOffsets => respond(&call, &offsets(&logs, |log| log.end), 9),
+                    QueryStep::StartOffsets => respond(&call, &offsets(&logs, |log| log.start), 9),
+                    QueryStep::Epochs => respond(&call, &epochs(&logs, pending), FETCH_VERSION),
                 };
                 log_ends.on_response(response, now, &mut out).unwrap()
             });
@@ -529,7 +529,7 @@ mod tests {
     #[test]
     fn a_log_is_not_reported_if_the_request_for_its_start_offset_times_out() {
         let (now, mut out) = (Now::default(), Outbox::default());
-        let mut log_ends = LogEnds::default();
+        let mut log_ends = LogEndQueries::default();
         let logs = [Log {
             epochs: vec![(0, 0)],
             start: 0,

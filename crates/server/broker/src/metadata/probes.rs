@@ -19,8 +19,8 @@ use crate::events::peers::{
 use crate::events::reply::{ConnectionId, Outbox, ReplyTo};
 
 /// Set in the tags of probes, and never in those of the quorum's own calls.
-const PROBE: u64 = 1 << 63;
-const TIMEOUT: Duration = Duration::from_secs(1);
+const PROBE_CALL_ID_FLAG: u64 = 1 << 63;
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The probe state of one broker.
 #[derive(Debug, Default)]
@@ -111,9 +111,9 @@ impl Probes {
                 client_software_version: env!("CARGO_PKG_VERSION").into(),
                 ..ApiVersionsRequest::default()
             },
-            now.mono + TIMEOUT,
+            now.mono + PROBE_TIMEOUT,
             Requester::QUORUM,
-            PROBE | u64::from(broker as u32),
+            PROBE_CALL_ID_FLAG | u64::from(broker as u32),
         ));
     }
 
@@ -124,7 +124,7 @@ impl Probes {
         now: Now,
         out: &mut Outbox,
     ) -> Option<ProbeResult> {
-        if response.call_id & PROBE == 0 {
+        if response.call_id & PROBE_CALL_ID_FLAG == 0 {
             return None;
         }
         let broker = (response.call_id & u64::from(u32::MAX)) as u32 as i32;
@@ -135,7 +135,7 @@ impl Probes {
         match response.result {
             Ok(_) => (state.is_reachable, state.lost_at) = (true, None),
             // The previous probe's connection died with the process. A new connection is more conclusive.
-            Err(CallError::Unreachable) if lost_at.is_some_and(|at| now.mono < at + TIMEOUT) => {
+            Err(CallError::Unreachable) if lost_at.is_some_and(|at| now.mono < at + PROBE_TIMEOUT) => {
                 self.send(broker, now, out);
             }
             Err(_) => {}

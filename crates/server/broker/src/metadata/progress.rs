@@ -5,24 +5,24 @@ use crate::monitoring::counters::quorum::QuorumCounts;
 
 /// The state of this node's quorum replica.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Progress {
+pub struct QuorumProgress {
     /// The quorum's epoch. It rises only if a majority of the voters takes part in an election.
     pub epoch: i64,
     /// The log end offset, the high watermark, and the time of the last batch that was replayed.
     pub metadata: [i64; 3],
 }
 
-/// Reads the current [`Progress`].
-pub type ReadProgress = Box<dyn Fn() -> Progress + Send>;
+/// Reads the current [`QuorumProgress`].
+pub type ProgressReader = Box<dyn Fn() -> QuorumProgress + Send>;
 
-impl Progress {
-    pub(crate) fn read(counts: &QuorumCounts) -> Progress {
+impl QuorumProgress {
+    pub(crate) fn read(counts: &QuorumCounts) -> QuorumProgress {
         let metadata = [
             &counts.log_end,
             &counts.high_watermark,
             &counts.committed_at,
         ];
-        Progress {
+        QuorumProgress {
             epoch: counts.epoch.get(),
             metadata: metadata.map(|gauge| gauge.get()),
         }
@@ -30,7 +30,7 @@ impl Progress {
 
     /// Whether the broker should keep trying. The metadata of a healthy cluster grows all the time, so that does not
     /// apply to a broker whose registration is being rejected. A new controller may decide differently.
-    pub(super) fn has_advanced_since(self, earlier: Progress, is_rejected: bool) -> bool {
+    pub(super) fn has_advanced_since(self, earlier: QuorumProgress, is_rejected: bool) -> bool {
         self.epoch != earlier.epoch || !is_rejected && self.metadata != earlier.metadata
     }
 }

@@ -65,12 +65,12 @@ pub struct Publisher {
     has_lost_records: bool,
     caught_up: bool,
     /// Logs that were opened in advance, with their directory index.
-    preloaded: BTreeMap<TopicIdPartition, (usize, preload::Opened)>,
+    preloaded: BTreeMap<TopicIdPartition, (usize, preload::OpenResult)>,
     /// The topic that was looked up last, while one delta is published.
     cached_topic: Option<(String, Arc<TopicSettings>)>,
     /// The number of partitions in each log directory, once a placement of the current delta has needed it.
     dir_sizes: Vec<usize>,
-    retries: retry::Retries,
+    retries: retry::PendingRetries,
     /// Directories that were set aside since the last log line about them.
     strays: Vec<PathBuf>,
     /// Replicas that a snapshot no longer assigns to this broker, until their logs are set aside.
@@ -91,7 +91,7 @@ impl Publisher {
             preloaded: BTreeMap::new(),
             cached_topic: None,
             dir_sizes: Vec::new(),
-            retries: retry::Retries::default(),
+            retries: retry::PendingRetries::default(),
             strays: Vec::new(),
             missing_from_snapshot: BTreeSet::new(),
             stopped: false,
@@ -267,7 +267,7 @@ impl Publisher {
             .with_log(|log| log.options().file_delete_delay);
         drop(hosted.partition.take_log());
         if hosted.future().is_some() {
-            out.post(MovesEvent::Check);
+            out.post(MovesEvent::RecheckMoves);
         }
         let unique = Uuid::random(&mut self.prng);
         match self
@@ -367,7 +367,7 @@ impl Publisher {
             });
             let recovering = LeaderRecoveryState::Recovering;
             if local.is_some_and(|p| p.leader_recovery_state == recovering && leader.is_none()) {
-                out.post(InSyncEvent::Check(id));
+                out.post(InSyncEvent::CheckIsr(id));
             }
         }
         if !all.is_empty() {

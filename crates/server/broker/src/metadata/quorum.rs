@@ -27,17 +27,17 @@ use crate::events::maintenance::HousekeepingTask;
 use crate::events::metadata::{ActiveController, MetadataEvent, QuorumEvent, ToControllerEvent};
 use crate::events::peers::PeerResponse;
 use crate::events::reply::{Outbox, ReplyTo};
-use crate::metadata::log_ends::LogEnds;
+use crate::metadata::log_ends::LogEndQueries;
 use crate::metadata::probes::{ProbeResult, Probes};
 use crate::metadata::raft_calls::RaftCalls;
 use metrics::MetricsState;
 use milena_node_dirs::metadata_log::{remove_part, write_quorum_state};
 
 /// Committed batches are read in pieces of this size.
-const READ_BYTES: usize = 1024 * 1024;
+const READ_CHUNK_BYTES: usize = 1024 * 1024;
 /// How long a stop waits for another voter to take over. Running voters need one round trip, and the others may have
 /// been stopped at the same time.
-const STOP_MAX: Duration = Duration::from_secs(1);
+const HANDOVER_TIMEOUT: Duration = Duration::from_secs(1);
 /// The maximum number of events handled before a pending flush, so that they share one fsync.
 const EVENTS_BEFORE_FLUSH_MAX: u32 = 64;
 /// The maximum number of unclean elections waiting for responses from brokers.
@@ -45,7 +45,7 @@ const PENDING_ELECTIONS_MAX: usize = 100;
 /// The maximum number of distinct quorum notices that are logged.
 const NOTICES_MAX: usize = 100;
 
-struct Parked {
+struct ParkedResponse {
     call: Box<ControllerCall>,
     response: ControllerResponse,
 }
@@ -62,7 +62,7 @@ pub struct Quorum {
     /// The next committed offset to deliver.
     next: Offset,
     /// Parked responses, by the high watermark that releases them.
-    parked: BTreeMap<Offset, Vec<Parked>>,
+    parked: BTreeMap<Offset, Vec<ParkedResponse>>,
     /// Log lines about metadata changes, by the high watermark that releases them.
     pending_log_lines: VecDeque<(Offset, LogLine)>,
     raft_requests: BTreeMap<u64, (ReplyTo, usize)>,
@@ -70,7 +70,7 @@ pub struct Quorum {
     /// In-flight requests to other voters.
     calls: RaftCalls,
     probes: Probes,
-    log_ends: LogEnds,
+    log_ends: LogEndQueries,
     /// Unclean elections that are waiting for brokers to report their log end offsets.
     pending_elections: Vec<ControllerCall>,
     /// The leader that this node's raft replica followed last.
@@ -124,7 +124,7 @@ impl Quorum {
             next_token: 0,
             calls: RaftCalls::default(),
             probes: Probes::default(),
-            log_ends: LogEnds::default(),
+            log_ends: LogEndQueries::default(),
             pending_elections: Vec::new(),
             last_leader: None,
             dir: parts.dir,
@@ -251,7 +251,7 @@ impl Quorum {
             host: peer.host,
             port: peer.port,
         });
-        out.post(ToControllerEvent::Active(active));
+        out.post(ToControllerEvent::ActiveControllerChanged(active));
     }
 
     /// Deactivates this node's controller. Requests that await a commit are forwarded to the next controller or
@@ -299,7 +299,7 @@ impl Quorum {
         let mut loader = Loader::new(image);
         while offset < self.next {
             let from = offset;
-            for batch in walk(self.raft.log().read(offset, READ_BYTES)?) {
+            for batch in walk(self.raft.log().read(offset, READ_CHUNK_BYTES)?) {
                 let batch = batch?;
                 if batch.last_offset >= self.next {
                     break;
@@ -340,7 +340,7 @@ impl Quorum {
             self.load_snapshot(id, out)?;
         }
         while self.next < high_watermark {
-            let bytes = self.raft.log().read(self.next, READ_BYTES)?;
+            let bytes = self.raft.log().read(self.next, READ_CHUNK_BYTES)?;
             let from = self.next;
             for batch in walk(bytes) {
                 let batch = batch?;
@@ -423,7 +423,7 @@ impl Quorum {
         self.in_transaction = committed.in_transaction();
         self.controller.set_kraft_version(self.raft.kraft_version());
         self.begin_epoch(epoch, image, now, out)?;
-        out.post(ToControllerEvent::Active(Some(ActiveController {
+        out.post(ToControllerEvent::ActiveControllerChanged(Some(ActiveController {
             node: self.broker.view.node(),
             host: String::new(),
             port: 0,
@@ -608,7 +608,7 @@ impl Quorum {
                 self.retention.clean(self.raft.log_mut(), now)?;
             }
             QuorumEvent::Stop => {
-                self.stop_at = Some(now.mono + STOP_MAX);
+                self.stop_at = Some(now.mono + HANDOVER_TIMEOUT);
                 self.raft.step(Event::Stop, now, &mut effects)?;
             }
         }

@@ -15,18 +15,18 @@ use crate::events::peers::{
     CallError, PeerAddress, PeerCall, PeerChannel, PeerResponse, Requester,
 };
 use crate::events::reply::Outbox;
-use crate::view::addresses::Controllers;
+use crate::view::addresses::ControllerAddresses;
 
 /// The in-flight requests, by raft's correlation id.
 #[derive(Debug, Default)]
 pub(crate) struct RaftCalls {
-    in_flight: BTreeMap<u64, InFlight>,
+    in_flight: BTreeMap<u64, InFlightCall>,
     /// Peers that were unreachable at their address from ZooKeeper on the last attempt.
     unreachable_via_zk: BTreeSet<i32>,
 }
 
 #[derive(Debug)]
-struct InFlight {
+struct InFlightCall {
     api: ApiKey,
     peer: i32,
     /// Whether the address came from ZooKeeper.
@@ -34,7 +34,7 @@ struct InFlight {
 }
 
 /// A peer's address according to ZooKeeper. Ids below −1 denote bootstrap peers, which may know the leader.
-fn zk_address(peer: i32, controllers: &Controllers) -> Option<&(String, u16)> {
+fn zk_address(peer: i32, controllers: &ControllerAddresses) -> Option<&(String, u16)> {
     match usize::try_from(-2 - i64::from(peer)) {
         Ok(index) => controllers.values().nth(index % controllers.len().max(1)),
         Err(_) => controllers.get(&peer),
@@ -48,7 +48,7 @@ impl RaftCalls {
         correlation: u64,
         request: RaftRequest,
         deadline: Instant,
-        controllers: &Controllers,
+        controllers: &ControllerAddresses,
         out: &mut Outbox,
     ) {
         // Either address may be stale, so switch to the other one after a failure.
@@ -68,7 +68,7 @@ impl RaftCalls {
             requester: Requester::QUORUM,
             call_id: correlation,
         };
-        let sent = InFlight {
+        let sent = InFlightCall {
             api: call.request.api(),
             peer,
             is_zk_address,
@@ -80,7 +80,7 @@ impl RaftCalls {
     /// Converts a response to a raft event. Returns `None` if the request is no longer pending.
     pub fn on_response(&mut self, response: PeerResponse) -> Option<Event> {
         let correlation = response.call_id;
-        let InFlight {
+        let InFlightCall {
             api,
             peer,
             is_zk_address,

@@ -25,13 +25,13 @@ use crate::events::peers::{
 use crate::events::reply::Outbox;
 
 /// The retry backoff.
-const RETRY_AFTER: Duration = Duration::from_millis(50);
+const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 /// The timeout of one attempt (`request.timeout.ms` of Kafka's nodes).
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(30);
 /// The timeout of an ISR change. It is shorter than that of the requesting mailbox.
 const ISR_CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum number of requests waiting for a controller. Further requests are rejected.
-const WAITING_MAX: usize = 10_000;
+const QUEUED_CALLS_MAX: usize = 10_000;
 
 struct QueuedCall {
     call: Box<ControllerCall>,
@@ -64,7 +64,7 @@ impl ToController {
     }
 
     fn enqueue(&mut self, mut call: Box<ControllerCall>, now: Now, out: &mut Outbox) {
-        if self.waiting.len() >= WAITING_MAX {
+        if self.waiting.len() >= QUEUED_CALLS_MAX {
             return call.reject(ErrorCode::RequestTimedOut, out);
         }
         if call.deadline == Instant::NEVER {
@@ -212,7 +212,7 @@ impl ToController {
         if call.deadline <= now.mono {
             return call.reject(ErrorCode::RequestTimedOut, out);
         }
-        let not_before = now.mono + RETRY_AFTER;
+        let not_before = now.mono + RETRY_BACKOFF;
         self.waiting.push_front(QueuedCall { call, not_before });
     }
 
@@ -299,7 +299,7 @@ impl Mailbox for ToController {
     fn step(&mut self, event: ToControllerEvent, now: Now, out: &mut Outbox) {
         match event {
             ToControllerEvent::Call(call) => self.enqueue(call, now, out),
-            ToControllerEvent::Active(active) => {
+            ToControllerEvent::ActiveControllerChanged(active) => {
                 let has_controller = active.is_some();
                 if let Some(active) = &active {
                     self.on_controller_change(active.node);

@@ -24,13 +24,13 @@ use crate::events::metadata::LifecycleEvent;
 use crate::events::reply::Outbox;
 use crate::partitions::io_health::IoHealth;
 use crate::partitions::reclaim::ReclaimedSpace;
-use crate::partitions::reserve::{Reserve, ReservingDisk};
+use crate::partitions::reserve::{DiskReserve, ReservingDisk};
 
 /// A log gets its own log line only if recovery verified at least this many bytes of it.
-const RECOVERED_BYTES_LOGGED: u64 = 64 << 20;
+const RECOVERY_LOG_BYTES_MIN: u64 = 64 << 20;
 
 /// The maximum number of partitions for which a directory from AlterReplicaLogDirs is remembered in advance.
-const PREFERRED_MAX: usize = 10_000;
+const PREFERRED_DIRS_MAX: usize = 10_000;
 
 /// A partition's open log and its checkpointed values.
 pub struct OpenLog {
@@ -50,7 +50,7 @@ pub struct Dir {
     pub health: IoHealth,
     /// Held by the thread that writes the directory's checkpoints.
     checkpoint_lock: Mutex<()>,
-    pub(super) reserve: Arc<Reserve>,
+    pub(super) reserve: Arc<DiskReserve>,
     /// Held by the thread that makes room for `retention.on.full`.
     pub(super) reclaimed: Mutex<ReclaimedSpace>,
     /// The error of a sync that failed while a log was opened. Some callers only try again later, and then the
@@ -195,7 +195,7 @@ impl Dirs {
     /// may name any partition.
     pub(crate) fn prefer(&self, partition: TopicPartition, topic: Option<Uuid>, index: usize) {
         let mut preferred = self.preferred.lock().expect("no panic while held");
-        if preferred.len() < PREFERRED_MAX || preferred.contains_key(&partition) {
+        if preferred.len() < PREFERRED_DIRS_MAX || preferred.contains_key(&partition) {
             preferred.insert(partition, (topic, index));
         }
     }
@@ -254,7 +254,7 @@ impl Dirs {
             return Err(Fault::new(&log.dir(), std::io::ErrorKind::NotFound.into()));
         }
         let has_lost_data = opened.truncated_bytes > 0 || opened.dropped_segments > 0;
-        if has_lost_data || opened.recovered_bytes >= RECOVERED_BYTES_LOGGED {
+        if has_lost_data || opened.recovered_bytes >= RECOVERY_LOG_BYTES_MIN {
             info!(
                 %partition,
                 segments = opened.recovered_segments,
@@ -370,7 +370,7 @@ impl Partitions {
                 hosted.partition.go_offline();
             }
         }
-        out.post(MovesEvent::Check);
+        out.post(MovesEvent::RecheckMoves);
         out.post(LifecycleEvent::DirectoryFailed(dir.id));
         if !self.dirs.any_online() {
             let reason = "every log directory has failed".to_owned();

@@ -17,14 +17,14 @@ use tracing::warn;
 use super::Partitions;
 use super::dirs::Dir;
 use super::hosted::Hosted;
-use super::reserve::Usage;
+use super::reserve::SpaceUsage;
 use crate::view::topics;
 
 /// If the space has not appeared after this time, the file system is synced, which makes Btrfs commit.
-const SYNC_AFTER: Duration = Duration::from_millis(200);
+const RECLAIM_SYNC_DELAY: Duration = Duration::from_millis(200);
 /// If the space has not appeared after this time, another process may have used it, and segments are dropped again.
 /// The time doubles while no record can be written, so files that are never freed cost only a few segments.
-const TIMEOUT_MIN: Duration = Duration::from_secs(60);
+const RECLAIM_TIMEOUT_MIN: Duration = Duration::from_secs(60);
 
 /// The files that were removed from a log directory, and whose space has not appeared yet.
 #[derive(Debug, Default)]
@@ -32,14 +32,14 @@ pub(super) struct ReclaimedSpace {
     bytes: u64,
     /// The time and the directory's space before the first of these files was removed.
     since: Instant,
-    before: Usage,
+    before: SpaceUsage,
     is_synced: bool,
     /// Number of timeouts since the last record was written.
     timeouts: u32,
 }
 
 impl ReclaimedSpace {
-    fn add(&mut self, bytes: u64, before: Usage, now: Instant) {
+    fn add(&mut self, bytes: u64, before: SpaceUsage, now: Instant) {
         if self.bytes == 0 {
             (self.since, self.before, self.is_synced) = (now, before, false);
         }
@@ -47,7 +47,7 @@ impl ReclaimedSpace {
     }
 
     /// Forgets the removed files if their space has appeared or the timeout has expired.
-    fn update(&mut self, usage: Usage, now: Instant) {
+    fn update(&mut self, usage: SpaceUsage, now: Instant) {
         let written = usage.written - self.before.written;
         if written > 0 {
             self.timeouts = 0;
@@ -56,20 +56,20 @@ impl ReclaimedSpace {
         // Indexes, metadata and internal topics use some of the space without being counted.
         if 2 * appeared >= self.bytes {
             self.bytes = 0;
-        } else if now.since(self.since) >= TIMEOUT_MIN * 2u32.saturating_pow(self.timeouts) {
+        } else if now.since(self.since) >= RECLAIM_TIMEOUT_MIN * 2u32.saturating_pow(self.timeouts) {
             self.bytes = 0;
             self.timeouts += 1;
         }
     }
 
     /// Whether the removed files will free enough space. A write can fail although the file system reports enough.
-    fn is_enough(&self, usage: Usage) -> bool {
+    fn is_enough(&self, usage: SpaceUsage) -> bool {
         self.bytes >= usage.shortfall.max(1)
     }
 
     /// Syncs the file system, once, if the space is late. Returns whether the space has appeared.
     fn sync_if_late(&mut self, dir: &Dir, now: Instant) -> Result<bool, Fault> {
-        if now.since(self.since) < SYNC_AFTER || std::mem::replace(&mut self.is_synced, true) {
+        if now.since(self.since) < RECLAIM_SYNC_DELAY || std::mem::replace(&mut self.is_synced, true) {
             return Ok(false);
         }
         if dir.log_dir.can_sync_file_system() {
@@ -88,7 +88,7 @@ impl ReclaimedSpace {
     }
 }
 
-fn usage(dir: &Dir) -> Result<Usage, Fault> {
+fn usage(dir: &Dir) -> Result<SpaceUsage, Fault> {
     let usage = dir.reserve.usage();
     usage.map_err(|error| Fault::new(dir.log_dir.path(), error))
 }

@@ -1,7 +1,7 @@
 //! Reserves space in each log directory, so that a full disk does not stop the node.
 //!
 //! Each directory has a file of `log.dir.reserve.bytes`, which Apache Kafka ignores. When the disk is full, records are
-//! rejected, but the file shrinks to make room for other writes. Each [`Purpose`] stops at its own level, so the last
+//! rejected, but the file shrinks to make room for other writes. Each [`WritePurpose`] stops at its own level, so the last
 //! quarter is left for the metadata log, however many partitions there are. Client records never use the reserve, and
 //! are accepted again only when the file can be fully restored. A few empty files reserve inodes in the same way.
 //!
@@ -30,16 +30,16 @@ const FREE_BYTES_MIN: u64 = 256 * 1024;
 
 /// The reserve is written and released in pieces of at most this size. A released piece is smaller than [`FREE_BYTES_MIN`],
 /// so the records of another log directory on the same file system do not take it.
-const PIECE_BYTES: u64 = 128 * 1024;
+const CHUNK_BYTES: u64 = 128 * 1024;
 
 /// The default reserve grows by a piece for this many partitions, which is 4 KiB for each. A restart after a crash
 /// writes about 200 bytes of metadata records for each, and a stop on a full disk counts as a crash.
-const PARTITIONS_PER_PIECE: usize = 32;
+const PARTITIONS_PER_CHUNK: usize = 32;
 /// It grows by at most this fraction of the disk.
-const DISK_SHARE_DIVISOR: u64 = 8;
+const DISK_FRACTION_DIVISOR: u64 = 8;
 
 /// The number of empty files that reserve inodes. Half of them are only for the metadata log.
-const SPARE_FILES: usize = 12;
+const SPARE_INODE_FILES: usize = 12;
 
 /// `log.dir.reserve.bytes`.
 #[derive(Clone, Copy, Debug)]
@@ -51,7 +51,7 @@ pub(crate) struct ReserveSize {
 
 /// What a write is for. The value is the number of eighths of the reserve that it must leave.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Purpose {
+enum WritePurpose {
     /// The metadata log and the quorum's state.
     Metadata = 0,
     /// Checkpoints, renames, and files that replace others. They need little or no further space.
@@ -68,7 +68,7 @@ enum Purpose {
 
 /// The reserve of one log directory.
 #[derive(Debug)]
-pub(super) struct Reserve {
+pub(super) struct DiskReserve {
     disk: Arc<dyn Disk>,
     dir: PathBuf,
     size: ReserveSize,
@@ -86,9 +86,9 @@ pub(super) struct Reserve {
     file_len: Mutex<Option<u64>>,
 }
 
-impl Reserve {
-    fn new(disk: Arc<dyn Disk>, dir: PathBuf, size: ReserveSize) -> Reserve {
-        Reserve {
+impl DiskReserve {
+    fn new(disk: Arc<dyn Disk>, dir: PathBuf, size: ReserveSize) -> DiskReserve {
+        DiskReserve {
             disk,
             dir,
             size,
@@ -130,12 +130,12 @@ impl Reserve {
 
     /// The size of the reserve on a node with this many partitions.
     fn bytes_for(&self, partitions: usize) -> u64 {
-        let pieces = (partitions / PARTITIONS_PER_PIECE) as u64;
+        let pieces = (partitions / PARTITIONS_PER_CHUNK) as u64;
         if !self.size.grows || pieces == 0 {
             return self.size.bytes;
         }
         let total = self.disk.space(&self.dir).map_or(0, |space| space.total);
-        self.size.bytes + (pieces * PIECE_BYTES).min(total / DISK_SHARE_DIVISOR)
+        self.size.bytes + (pieces * CHUNK_BYTES).min(total / DISK_FRACTION_DIVISOR)
     }
 
     /// Creates the reserve, once the directory is known to belong to this node.
@@ -144,7 +144,7 @@ impl Reserve {
         self.set_bytes(bytes);
         if bytes == 0 {
             let _ = self.disk.remove_file(&self.path());
-            (0..SPARE_FILES).for_each(|index| _ = self.disk.remove_file(&self.spare(index)));
+            (0..SPARE_INODE_FILES).for_each(|index| _ = self.disk.remove_file(&self.spare(index)));
             return;
         }
         if !self.restore(FREE_BYTES_MIN) {
@@ -204,11 +204,11 @@ impl Reserve {
             return Ok(());
         }
         let mut prng = Prng::new(1);
-        let noise = (0..PIECE_BYTES / 8).flat_map(|_| prng.next_u64().to_le_bytes());
+        let noise = (0..CHUNK_BYTES / 8).flat_map(|_| prng.next_u64().to_le_bytes());
         let noise: Vec<u8> = noise.collect();
         let mut at = from;
         while at < bytes {
-            let piece = &noise[..(bytes - at).min(PIECE_BYTES) as usize];
+            let piece = &noise[..(bytes - at).min(CHUNK_BYTES) as usize];
             file.write_all_at(&[piece], at)?;
             at += piece.len() as u64;
         }
@@ -216,17 +216,17 @@ impl Reserve {
     }
 
     /// The part of the reserve that this use must leave.
-    fn floor(&self, purpose: Purpose) -> u64 {
+    fn floor(&self, purpose: WritePurpose) -> u64 {
         self.bytes() / 8 * purpose as u64
     }
 
     /// The file shrinks gradually, because other processes may be filling the disk.
     fn step(&self) -> u64 {
-        (self.bytes() / 16).clamp(4096, PIECE_BYTES)
+        (self.bytes() / 16).clamp(4096, CHUNK_BYTES)
     }
 
     /// Shrinks the file by one step. Returns false if this use may take no more.
-    fn release(&self, purpose: Purpose) -> bool {
+    fn release(&self, purpose: WritePurpose) -> bool {
         let (len, mut cached_len) = self.lock_len();
         let floor = self.floor(purpose);
         if len <= floor {
@@ -240,7 +240,7 @@ impl Reserve {
 
     /// Fails if this use may not take `len` bytes of a full disk. Without this check, it could take the rest of each
     /// piece that was released for a more important one.
-    fn admit(&self, purpose: Purpose, len: u64) -> io::Result<()> {
+    fn admit(&self, purpose: WritePurpose, len: u64) -> io::Result<()> {
         let floor = self.floor(purpose);
         if floor == 0 || !self.is_full() {
             return Ok(());
@@ -259,10 +259,10 @@ impl Reserve {
     }
 
     /// Removes one of the empty files. Returns false if this use may take no more.
-    fn release_spare(&self, purpose: Purpose) -> bool {
+    fn release_spare(&self, purpose: WritePurpose) -> bool {
         let count = match purpose {
-            Purpose::Metadata => SPARE_FILES,
-            Purpose::Maintenance => SPARE_FILES / 2,
+            WritePurpose::Metadata => SPARE_INODE_FILES,
+            WritePurpose::Maintenance => SPARE_INODE_FILES / 2,
             _ => return false,
         };
         let is_released = (0..count).any(|index| self.disk.remove_file(&self.spare(index)).is_ok());
@@ -275,15 +275,15 @@ impl Reserve {
             return Ok(());
         }
         let create = |index| self.disk.open(&self.spare(index), OpenMode::Create);
-        let restored = (0..SPARE_FILES)
+        let restored = (0..SPARE_INODE_FILES)
             .rev()
             .try_for_each(|index| create(index).map(drop));
         restored.inspect_err(|_| self.spares_missing.store(true, Ordering::Release))
     }
 
     /// Creates a file or directory. Partitions get a new inode only while all spare ones exist.
-    fn create<T>(&self, purpose: Purpose, create: impl Fn() -> io::Result<T>) -> io::Result<T> {
-        if !matches!(purpose, Purpose::Metadata | Purpose::Maintenance) {
+    fn create<T>(&self, purpose: WritePurpose, create: impl Fn() -> io::Result<T>) -> io::Result<T> {
+        if !matches!(purpose, WritePurpose::Metadata | WritePurpose::Maintenance) {
             let restored = self.restore_spares();
             if let Some(error) = restored.err().filter(is_full) {
                 self.mark_full(&error);
@@ -308,7 +308,7 @@ impl Reserve {
     /// Runs a write. If the disk is full, the reserve shrinks to make room, as far as this use allows.
     fn write_or_release<T>(
         &self,
-        purpose: Purpose,
+        purpose: WritePurpose,
         work: impl Fn() -> io::Result<T>,
     ) -> io::Result<T> {
         self.retry(work, || self.release(purpose))
@@ -361,10 +361,10 @@ impl Reserve {
     }
 
     /// Measures the space for records in this directory.
-    pub(super) fn usage(&self) -> io::Result<Usage> {
+    pub(super) fn usage(&self) -> io::Result<SpaceUsage> {
         let (reserved, _guard) = self.lock_len();
         let available = self.disk.space(&self.dir)?.free + reserved;
-        Ok(Usage {
+        Ok(SpaceUsage {
             available,
             shortfall: (self.bytes() + self.free_bytes_needed()).saturating_sub(available),
             written: self
@@ -391,7 +391,7 @@ impl Reserve {
 
 /// The space of a log directory at one moment, in bytes.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Usage {
+pub(super) struct SpaceUsage {
     /// The free space and the reserve together.
     pub available: u64,
     /// How much more must be available before records are accepted.

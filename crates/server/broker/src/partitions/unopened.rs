@@ -29,13 +29,13 @@ pub(crate) struct UnopenedLog {
 }
 
 /// `None` once the log is open. The lock is held while it is being opened.
-type Slot = Arc<Mutex<Option<UnopenedLog>>>;
+type UnopenedSlot = Arc<Mutex<Option<UnopenedLog>>>;
 
 /// All partitions whose logs are not open.
 #[derive(Default)]
 pub(crate) struct UnopenedLogs {
     has_any: AtomicBool,
-    slots: RwLock<BTreeMap<TopicIdPartition, Slot>>,
+    slots: RwLock<BTreeMap<TopicIdPartition, UnopenedSlot>>,
 }
 
 impl UnopenedLogs {
@@ -65,7 +65,7 @@ impl UnopenedLogs {
         slots.keys().copied().collect()
     }
 
-    fn slot(&self, id: TopicIdPartition) -> Option<Slot> {
+    fn slot(&self, id: TopicIdPartition) -> Option<UnopenedSlot> {
         if !self.has_any() {
             return None;
         }
@@ -107,7 +107,7 @@ impl Partitions {
         }
     }
 
-    fn open_slot(&self, id: TopicIdPartition, slot: &Slot) -> Option<Arc<Hosted>> {
+    fn open_slot(&self, id: TopicIdPartition, slot: &UnopenedSlot) -> Option<Arc<Hosted>> {
         let mut slot = slot.lock().expect("no panic while held");
         let Some(unopened) = &*slot else {
             return self.hosted_open(id);

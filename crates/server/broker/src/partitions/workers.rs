@@ -30,7 +30,7 @@ impl Partitions {
         let Some(workers) = self.workers.get() else {
             return items.into_iter().map(work).collect();
         };
-        let slots: Vec<_> = items.into_iter().map(|item| Slot::new(item)).collect();
+        let slots: Vec<_> = items.into_iter().map(|item| WorkSlot::new(item)).collect();
         let layers = self.view.layers();
         let per_dir = layers
             .current()
@@ -38,16 +38,16 @@ impl Partitions {
             .max(1) as usize;
         let parallelism = per_dir * self.dirs.all().len();
         workers.run(parallelism, slots.len(), &|index| slots[index].work(&work));
-        slots.into_iter().filter_map(Slot::into_result).collect()
+        slots.into_iter().filter_map(WorkSlot::into_result).collect()
     }
 }
 
 /// Holds an item, and later its result.
-struct Slot<T, R>(Mutex<(Option<T>, Option<R>)>);
+struct WorkSlot<T, R>(Mutex<(Option<T>, Option<R>)>);
 
-impl<T, R> Slot<T, R> {
-    fn new(item: T) -> Slot<T, R> {
-        Slot(Mutex::new((Some(item), None)))
+impl<T, R> WorkSlot<T, R> {
+    fn new(item: T) -> WorkSlot<T, R> {
+        WorkSlot(Mutex::new((Some(item), None)))
     }
 
     fn work(&self, work: impl Fn(T) -> R) {
@@ -66,11 +66,11 @@ mod tests {
 
     #[test]
     fn each_item_is_processed_once_and_order_is_preserved() {
-        let slots: Vec<Slot<i32, i32>> = (0..4).map(Slot::new).collect();
+        let slots: Vec<WorkSlot<i32, i32>> = (0..4).map(WorkSlot::new).collect();
         for index in [2, 0, 3, 1] {
             slots[index].work(|item| item * 10);
         }
-        let results: Vec<i32> = slots.into_iter().filter_map(Slot::into_result).collect();
+        let results: Vec<i32> = slots.into_iter().filter_map(WorkSlot::into_result).collect();
         assert_eq!(results, [0, 10, 20, 30]);
     }
 }

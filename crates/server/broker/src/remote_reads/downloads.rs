@@ -8,14 +8,14 @@ use bytes::Bytes;
 use milena_base::{ErrorCode, Instant, Offset, TopicIdPartition, Uuid};
 
 /// How long a failed read is not repeated.
-const BACKOFF: Duration = Duration::from_secs(1);
+const FAILURE_BACKOFF: Duration = Duration::from_secs(1);
 /// While memory is short, a result that no request has claimed for this long is dropped.
-const UNCLAIMED_TIME: Duration = Duration::from_secs(5);
+const UNCLAIMED_RESULT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The limits of the results that are kept. The newest one is kept whatever its size.
 const RETAINED_BYTES_MAX: usize = 16 << 20;
-const RETAINED_MAX: usize = 1024;
+const RETAINED_RESULTS_MAX: usize = 1024;
 /// The maximum number of reads in progress.
-const PENDING_MAX: usize = 1024;
+const PENDING_READS_MAX: usize = 1024;
 
 /// Identifies a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -38,12 +38,12 @@ pub(super) struct Download {
 pub(super) type DownloadResult = Result<Download, ErrorCode>;
 
 #[derive(Debug)]
-struct Finished {
+struct FinishedDownload {
     result: DownloadResult,
     at: Instant,
 }
 
-impl Finished {
+impl FinishedDownload {
     fn bytes(&self) -> usize {
         self.result
             .as_ref()
@@ -51,14 +51,14 @@ impl Finished {
     }
 
     fn is_current(&self, now: Instant) -> bool {
-        self.result.is_ok() || now < self.at + BACKOFF
+        self.result.is_ok() || now < self.at + FAILURE_BACKOFF
     }
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Downloads {
     pending: BTreeSet<ReadKey>,
-    finished: BTreeMap<ReadKey, Finished>,
+    finished: BTreeMap<ReadKey, FinishedDownload>,
     bytes: usize,
 }
 
@@ -83,16 +83,16 @@ impl Downloads {
 
     /// Returns whether the caller must start the read.
     pub fn begin(&mut self, key: ReadKey) -> bool {
-        self.pending.len() < PENDING_MAX && self.pending.insert(key)
+        self.pending.len() < PENDING_READS_MAX && self.pending.insert(key)
     }
 
     /// Keeps a result, and evicts the oldest ones beyond the limits.
     pub fn finish(&mut self, key: ReadKey, result: DownloadResult, now: Instant) {
         self.pending.remove(&key);
         self.remove(key);
-        let finished = Finished { result, at: now };
+        let finished = FinishedDownload { result, at: now };
         while self.bytes + finished.bytes() > RETAINED_BYTES_MAX
-            || self.finished.len() >= RETAINED_MAX
+            || self.finished.len() >= RETAINED_RESULTS_MAX
         {
             let oldest = self.finished.iter().min_by_key(|(_, finished)| finished.at);
             let Some(oldest) = oldest.map(|(key, _)| *key) else {
@@ -106,7 +106,7 @@ impl Downloads {
 
     pub fn drop_unclaimed(&mut self, now: Instant) {
         let is_old =
-            |_: &ReadKey, finished: &mut Finished| now.since(finished.at) >= UNCLAIMED_TIME;
+            |_: &ReadKey, finished: &mut FinishedDownload| now.since(finished.at) >= UNCLAIMED_RESULT_TIMEOUT;
         for (_, finished) in self.finished.extract_if(.., is_old) {
             self.bytes -= finished.bytes();
         }

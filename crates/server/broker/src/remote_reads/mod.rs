@@ -15,15 +15,15 @@ use milena_tiered::{Catalog, RemoteStorage};
 
 /// A broker's access to remote segments.
 #[derive(Debug)]
-pub struct Remote {
+pub struct RemoteTier {
     /// `None` if tiered storage is disabled.
     pub storage: Option<Arc<RemoteStorage>>,
     pub catalog: Arc<Catalog>,
 }
 
-impl Remote {
-    pub fn new(storage: Option<Arc<RemoteStorage>>) -> Remote {
-        Remote {
+impl RemoteTier {
+    pub fn new(storage: Option<Arc<RemoteStorage>>) -> RemoteTier {
+        RemoteTier {
             storage,
             catalog: Arc::default(),
         }

@@ -20,7 +20,7 @@ use milena_tiered::{
 };
 use tracing::warn;
 
-use super::Remote;
+use super::RemoteTier;
 pub(crate) use super::downloads::ReadKey;
 use super::downloads::{Download, Downloads};
 use super::pieces::{RemoteReadError, SegmentRange};
@@ -35,7 +35,7 @@ const READ_BYTES_MAX: u32 = 8 << 20;
 /// Failures are logged at most this often.
 const WARN_INTERVAL: Duration = Duration::from_secs(10);
 /// The size of a batch's base offset and length, which the length does not include.
-const PREFIX_BYTES: usize = 12;
+const BATCH_PREFIX_BYTES: usize = 12;
 
 /// The outcome of a read below the local start offset.
 #[derive(Debug)]
@@ -73,7 +73,7 @@ pub(crate) struct ConsumerRead<'a> {
 
 /// A broker's reads from remote storage.
 pub struct RemoteReads {
-    pub(super) remote: Arc<Remote>,
+    pub(super) remote: Arc<RemoteTier>,
     view: Arc<View>,
     /// Weak, because parked requests refer to this.
     waiting: Weak<Waiting>,
@@ -86,7 +86,7 @@ pub struct RemoteReads {
 }
 
 impl RemoteReads {
-    pub(crate) fn new(remote: Arc<Remote>, waiting: &Arc<Waiting>) -> RemoteReads {
+    pub(crate) fn new(remote: Arc<RemoteTier>, waiting: &Arc<Waiting>) -> RemoteReads {
         let view = waiting.partitions.view.clone();
         let layers = view.layers();
         let window = |key: BrokerKey<i32>| layers.current().get(key);
@@ -410,8 +410,8 @@ fn is_transactional(bytes: &Bytes) -> bool {
 /// The batches that fit into `bytes_max`. The read may have been made for a request with another limit.
 fn whole_batches(bytes: &Bytes, bytes_max: usize, at_least_one: bool) -> Bytes {
     let mut end = 0;
-    while let Some(&[.., a, b, c, d]) = bytes.get(end..end + PREFIX_BYTES) {
-        let next = end + PREFIX_BYTES + u32::from_be_bytes([a, b, c, d]) as usize;
+    while let Some(&[.., a, b, c, d]) = bytes.get(end..end + BATCH_PREFIX_BYTES) {
+        let next = end + BATCH_PREFIX_BYTES + u32::from_be_bytes([a, b, c, d]) as usize;
         if next > bytes.len() || (next > bytes_max && !(at_least_one && end == 0)) {
             break;
         }

@@ -6,12 +6,12 @@ use milena_base::{Epoch, Offset, TopicIdPartition};
 use milena_log::RemoteState;
 use milena_tiered::{IndexKind, RemoteError};
 
-use super::Remote;
+use super::RemoteTier;
 use super::pieces::RemoteReadError;
 
 /// The leader epochs and producers at the end of the segment that holds `offset` in `epoch`.
 pub(crate) async fn state_after(
-    remote: Arc<Remote>,
+    remote: Arc<RemoteTier>,
     id: TopicIdPartition,
     epoch: Epoch,
     offset: Offset,

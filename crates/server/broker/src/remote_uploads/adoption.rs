@@ -23,19 +23,19 @@ use crate::events::mailbox::Action;
 use crate::events::reply::Outbox;
 use crate::events::task::RemoteTask;
 use crate::events::tiering::TieringEvent;
-use crate::monitoring::counters::tiering::Activity;
+use crate::monitoring::counters::tiering::TieringActivity;
 
 /// Brokers take turns by rank, so that they rarely create a marker each.
-const RANK_DELAY: Duration = Duration::from_millis(300);
-const RANK_MAX: usize = 10;
+const DELAY_PER_BROKER_RANK: Duration = Duration::from_millis(300);
+const BROKER_RANK_MAX: usize = 10;
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// The controller is usually faster, also during an election.
-const FAILURE_GRACE: Duration = Duration::from_secs(10);
+const FAILURE_GRACE_PERIOD: Duration = Duration::from_secs(10);
 /// The number of recorded segments that one attempt looks for.
-const SAMPLES_MAX: usize = 8;
+const SAMPLED_SEGMENTS_MAX: usize = 8;
 
 #[derive(Debug, Default)]
-pub(super) struct Adoption {
+pub(super) struct StoreAdoption {
     needed_since: Option<Instant>,
     rejection: Arc<LastRejection>,
 }
@@ -73,7 +73,7 @@ impl RemoteLogManager {
             .filter(|it| it.is_active() && it.id < node_id)
             .count();
         let since = *self.store.adoption.needed_since.get_or_insert(now);
-        let start_at = since + RANK_DELAY * rank.min(RANK_MAX) as u32;
+        let start_at = since + DELAY_PER_BROKER_RANK * rank.min(BROKER_RANK_MAX) as u32;
         if now < start_at {
             return Some(start_at);
         }
@@ -83,7 +83,7 @@ impl RemoteLogManager {
         }
         let storage = self.storage.clone();
         out.post(Action::Remote(RemoteTask(Box::pin(async move {
-            TieringEvent::Marked(mark(&storage, &samples).await).into()
+            TieringEvent::StoreMarked(mark(&storage, &samples).await).into()
         }))));
         None
     }
@@ -97,7 +97,7 @@ impl RemoteLogManager {
             let finished = log.entries(Offset::ZERO).filter(|it| it.is_finished());
             Some(log.metadata(finished.last()?))
         });
-        newest.take(SAMPLES_MAX).collect()
+        newest.take(SAMPLED_SEGMENTS_MAX).collect()
     }
 
     pub(super) fn on_marked(
@@ -118,13 +118,13 @@ impl RemoteLogManager {
         let rejection = adoption.rejection.clone();
         if adoption
             .needed_since
-            .is_some_and(|since| now.since(since) >= FAILURE_GRACE)
+            .is_some_and(|since| now.since(since) >= FAILURE_GRACE_PERIOD)
             && let Some(reason) = rejection.0.lock().expect("no panic while held").take()
         {
             let error = format!(
                 "the controller has not recorded {MARKER_ID} ({reason}); run milena adopt-store"
             );
-            self.health.failed(Activity::VerifyStore, &error, now);
+            self.health.failed(TieringActivity::VerifyStore, &error, now);
         } else {
             info!(marker = %id, "Adopting the remote store.");
         }

@@ -20,7 +20,7 @@ use crate::events::mailbox::Action;
 use crate::events::metadata::ToControllerEvent;
 use crate::monitoring::counters::backup::BackupState;
 
-pub const BACKUP_INTERVAL: &str = keys::REMOTE_STORAGE_BACKUP_INTERVAL_MS.name();
+pub const BACKUP_INTERVAL_KEY: &str = keys::REMOTE_STORAGE_BACKUP_INTERVAL_MS.name();
 
 /// Starts the backup writer of a broker with remote storage, before its mailboxes run. `post` delivers an effect from
 /// any thread.
@@ -35,7 +35,7 @@ pub fn start_backups(broker: &Broker, post: impl Fn(Action) + Send + Sync + 'sta
         disk: broker.partitions.dirs.disk.clone(),
         checkpoint: layers.current().metadata_log_dir().join(writer::CHECKPOINT),
     };
-    let host = BrokerHost {
+    let host = BackupHost {
         broker: broker.clone(),
         storage: storage.clone(),
         reporter: Mutex::new(BackupReporter::new(view.clone())),
@@ -44,14 +44,14 @@ pub fn start_backups(broker: &Broker, post: impl Fn(Action) + Send + Sync + 'sta
     writer::run(host, storage, identity);
 }
 
-struct BrokerHost {
+struct BackupHost {
     broker: Broker,
     storage: Arc<RemoteStorage>,
     reporter: Mutex<BackupReporter>,
     post: Box<dyn Fn(Action) + Send + Sync>,
 }
 
-impl Host for BrokerHost {
+impl Host for BackupHost {
     fn settings(&self) -> Option<Settings> {
         let layers = self.broker.view.layers();
         let config = layers.current();

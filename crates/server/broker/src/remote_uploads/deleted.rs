@@ -11,8 +11,8 @@ use milena_base::TopicIdPartition;
 use milena_disk::{Disk, read_all, replace};
 use tracing::warn;
 
-pub(super) const FILE: &str = "remote-log-deletion-checkpoint";
-const VERSION: u32 = 0;
+pub(super) const CHECKPOINT_FILE_NAME: &str = "remote-log-deletion-checkpoint";
+const FORMAT_VERSION: u32 = 0;
 const FILE_BYTES_MAX: u64 = 64 << 20;
 
 pub(super) struct PendingDeletions {
@@ -27,7 +27,7 @@ impl PendingDeletions {
     pub fn new(path: PathBuf, cluster_id: &str) -> PendingDeletions {
         PendingDeletions {
             path,
-            header: format!("{VERSION}\n{cluster_id}\n"),
+            header: format!("{FORMAT_VERSION}\n{cluster_id}\n"),
             partitions: BTreeSet::new(),
             has_entries: false,
         }

@@ -7,39 +7,39 @@ use std::time::Duration;
 use milena_base::{Instant, TopicIdPartition};
 use tracing::{info, warn};
 
-use crate::monitoring::counters::tiering::{Activity, Outage};
+use crate::monitoring::counters::tiering::{TieringActivity, Outage};
 use crate::view::View;
 
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
-pub(super) struct Reporter {
+pub(super) struct HealthReporter {
     view: Arc<View>,
-    logged_at: BTreeMap<Activity, Instant>,
+    logged_at: BTreeMap<TieringActivity, Instant>,
     /// The outages that were logged, whose end is therefore logged too.
-    announced: BTreeSet<Activity>,
+    announced: BTreeSet<TieringActivity>,
     /// The partitions for which each activity fails. `None` stands for the whole store.
-    failing: BTreeSet<(Activity, Option<TopicIdPartition>)>,
+    failing: BTreeSet<(TieringActivity, Option<TopicIdPartition>)>,
 }
 
 /// Reports the results of backups like those of the other activities.
-pub struct BackupReporter(Reporter);
+pub struct BackupReporter(HealthReporter);
 
 impl BackupReporter {
     pub fn new(view: Arc<View>) -> BackupReporter {
-        BackupReporter(Reporter::new(view))
+        BackupReporter(HealthReporter::new(view))
     }
 
     pub fn report(&mut self, result: Result<(), String>, now: Instant) {
         match result {
-            Ok(()) => self.0.succeeded(Activity::Backup, now),
-            Err(error) => self.0.failed(Activity::Backup, &error, now),
+            Ok(()) => self.0.succeeded(TieringActivity::Backup, now),
+            Err(error) => self.0.failed(TieringActivity::Backup, &error, now),
         }
     }
 }
 
-impl Reporter {
-    pub fn new(view: Arc<View>) -> Reporter {
-        Reporter {
+impl HealthReporter {
+    pub fn new(view: Arc<View>) -> HealthReporter {
+        HealthReporter {
             view,
             logged_at: BTreeMap::new(),
             announced: BTreeSet::new(),
@@ -50,7 +50,7 @@ impl Reporter {
     /// Reports the failure of one partition, or of the whole store. The success of another one does not end it.
     pub fn failed_for(
         &mut self,
-        activity: Activity,
+        activity: TieringActivity,
         partition: Option<TopicIdPartition>,
         error: &str,
         now: Instant,
@@ -62,7 +62,7 @@ impl Reporter {
     /// Ends such a failure, and the outage if it was the last one.
     pub fn succeeded_for(
         &mut self,
-        activity: Activity,
+        activity: TieringActivity,
         partition: Option<TopicIdPartition>,
         now: Instant,
     ) {
@@ -75,19 +75,19 @@ impl Reporter {
 
     /// Ends the failures of a partition that this broker no longer works on.
     pub fn remove_partition(&mut self, partition: TopicIdPartition, now: Instant) {
-        for activity in [Activity::Upload, Activity::Delete, Activity::FindSegments] {
+        for activity in [TieringActivity::Upload, TieringActivity::Delete, TieringActivity::FindSegments] {
             self.clear_failure(activity, partition, now);
         }
     }
 
     /// Ends the failure of an activity that the partition no longer needs.
-    pub fn clear_failure(&mut self, activity: Activity, partition: TopicIdPartition, now: Instant) {
+    pub fn clear_failure(&mut self, activity: TieringActivity, partition: TopicIdPartition, now: Instant) {
         if self.failing.contains(&(activity, Some(partition))) {
             self.succeeded_for(activity, Some(partition), now);
         }
     }
 
-    pub fn failed(&mut self, activity: Activity, error: &str, now: Instant) {
+    pub fn failed(&mut self, activity: TieringActivity, error: &str, now: Instant) {
         let message = format!("Tiered storage cannot {}: {error}", action(activity));
         let mut counts = self.view.counts.tiering.lock();
         let since = counts.health.outage(activity, now).map_or(now, |o| o.since);
@@ -114,7 +114,7 @@ impl Reporter {
         }
     }
 
-    pub fn succeeded(&mut self, activity: Activity, now: Instant) {
+    pub fn succeeded(&mut self, activity: TieringActivity, now: Instant) {
         let mut counts = self.view.counts.tiering.lock();
         let health = &mut counts.health;
         let outage = health.outages.remove(&activity);
@@ -137,14 +137,14 @@ impl Reporter {
     }
 }
 
-fn action(activity: Activity) -> &'static str {
+fn action(activity: TieringActivity) -> &'static str {
     match activity {
-        Activity::Upload => "upload segments",
-        Activity::Backup => "write a backup",
-        Activity::Delete => "delete remote segments",
-        Activity::VerifyStore => "verify its store",
-        Activity::FindSegments => "find remote records",
-        Activity::ReadMetadata => "read __remote_log_metadata",
-        Activity::WriteMetadata => "write to __remote_log_metadata",
+        TieringActivity::Upload => "upload segments",
+        TieringActivity::Backup => "write a backup",
+        TieringActivity::Delete => "delete remote segments",
+        TieringActivity::VerifyStore => "verify its store",
+        TieringActivity::FindSegments => "find remote records",
+        TieringActivity::ReadMetadata => "read __remote_log_metadata",
+        TieringActivity::WriteMetadata => "write to __remote_log_metadata",
     }
 }

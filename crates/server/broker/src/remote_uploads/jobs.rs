@@ -15,30 +15,30 @@ use tracing::debug;
 use super::RemoteLogManager;
 use super::options::Backoff;
 use super::topic::explain;
-use super::tracking::Mode;
+use super::tracking::TieringMode;
 use crate::events::mailbox::Action;
 use crate::events::reply::Outbox;
 use crate::events::task::RemoteTask;
 use crate::events::tiering::TieringEvent;
-use crate::monitoring::counters::tiering::Activity;
+use crate::monitoring::counters::tiering::TieringActivity;
 
 /// A partition returns to the end of the queue after this many deletions.
-const DELETION_SEGMENTS_MAX: usize = 32;
+const SEGMENTS_PER_DELETION_MAX: usize = 32;
 /// Further failed uploads are deleted once a later upload has replaced them.
-const DISCARDS_MAX: usize = 10_000;
+const ABANDONED_UPLOADS_MAX: usize = 10_000;
 /// A record that has not been read back after this long is written again.
 const REWRITE_AFTER: Duration = Duration::from_secs(10);
 
 /// Partitions that wait for a slot, in order of arrival. Those whose last job failed wait separately, and take at most
 /// half of the slots, so that they do not delay the others.
 #[derive(Debug, Default)]
-pub(super) struct SlotQueue {
+pub(super) struct JobQueue {
     queue: VecDeque<TopicIdPartition>,
     retries: VecDeque<TopicIdPartition>,
     queued: BTreeSet<TopicIdPartition>,
 }
 
-impl SlotQueue {
+impl JobQueue {
     pub fn enqueue(&mut self, id: TopicIdPartition, backoff: Backoff) {
         if self.queued.insert(id) {
             match backoff.failures {
@@ -66,24 +66,24 @@ impl SlotQueue {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Kind {
+enum JobKind {
     Upload(Epoch),
     /// Deletes segments that the partition's mode made unnecessary.
-    Expire(Mode),
+    Expire(TieringMode),
     /// Deletes a failed upload of this process.
-    Discard,
+    DeleteAbandoned,
 }
 
 #[derive(Clone, Copy, Debug)]
-enum Phase {
+enum JobPhase {
     /// Waits until the segments are read back in this state.
-    Recording {
+    WritingMetadata {
         state: SegmentState,
         write_at: Instant,
         deadline: Instant,
     },
     /// A task works in the object store.
-    Storing,
+    InObjectStore,
     /// The task is still running, but its result is ignored.
     Cancelled,
 }
@@ -91,8 +91,8 @@ enum Phase {
 #[derive(Debug)]
 pub(super) struct Job {
     partition: TopicIdPartition,
-    kind: Kind,
-    phase: Phase,
+    kind: JobKind,
+    phase: JobPhase,
     segments: Vec<SegmentMetadata>,
     /// The files of an upload that has not begun.
     files: Option<ClosedSegment>,
@@ -101,15 +101,15 @@ pub(super) struct Job {
 impl Job {
     pub fn deadline(&self) -> Instant {
         match self.phase {
-            Phase::Recording {
+            JobPhase::WritingMetadata {
                 write_at, deadline, ..
             } => write_at.min(deadline),
-            Phase::Storing | Phase::Cancelled => Instant::NEVER,
+            JobPhase::InObjectStore | JobPhase::Cancelled => Instant::NEVER,
         }
     }
 
     fn is_upload(&self) -> bool {
-        matches!(self.kind, Kind::Upload(_))
+        matches!(self.kind, JobKind::Upload(_))
     }
 }
 
@@ -134,7 +134,7 @@ impl RemoteLogManager {
             {
                 self.start_deletion(id, now);
             } else if may_discard && let Some(segment) = self.discards.pop_front() {
-                self.add_job(Kind::Discard, vec![segment], None, now);
+                self.add_job(JobKind::DeleteAbandoned, vec![segment], None, now);
             } else {
                 break;
             }
@@ -176,7 +176,7 @@ impl RemoteLogManager {
 
     fn start_upload(&mut self, id: TopicIdPartition, now: Now, out: &mut Outbox) -> Option<()> {
         let tracked = self.tracked.get(&id)?;
-        let (Mode::Leader(epoch), Some(lag)) = (tracked.mode, tracked.copy_lag) else {
+        let (TieringMode::Leader(epoch), Some(lag)) = (tracked.mode, tracked.copy_lag) else {
             return None;
         };
         let is_busy = self
@@ -224,12 +224,12 @@ impl RemoteLogManager {
         };
         self.copy_rate
             .record(next.size.into(), self.options.copy_windows, now.mono);
-        self.add_job(Kind::Upload(epoch), vec![segment], Some(files), now);
+        self.add_job(JobKind::Upload(epoch), vec![segment], Some(files), now);
         Some(())
     }
 
     fn start_deletion(&mut self, id: TopicIdPartition, now: Now) {
-        let is_busy = |job: &Job| job.partition == id && matches!(job.kind, Kind::Expire(_));
+        let is_busy = |job: &Job| job.partition == id && matches!(job.kind, JobKind::Expire(_));
         let remote = self.remote_log(id);
         let Some(tracked) = self.tracked.get_mut(&id) else {
             return;
@@ -238,19 +238,19 @@ impl RemoteLogManager {
             return;
         }
         let mut segments = Vec::new();
-        while segments.len() < DELETION_SEGMENTS_MAX
+        while segments.len() < SEGMENTS_PER_DELETION_MAX
             && let Some((start, id, size)) = tracked.expired.pop_front()
         {
             tracked.expired_bytes -= u64::from(size);
             segments.extend(remote.get(start, id).map(|entry| remote.metadata(entry)));
         }
-        let kind = Kind::Expire(tracked.mode);
+        let kind = JobKind::Expire(tracked.mode);
         self.add_job(kind, segments, None, now);
     }
 
     fn add_job(
         &mut self,
-        kind: Kind,
+        kind: JobKind,
         segments: Vec<SegmentMetadata>,
         files: Option<ClosedSegment>,
         now: Now,
@@ -274,8 +274,8 @@ impl RemoteLogManager {
         self.jobs.insert(self.last_job, job);
     }
 
-    fn recording(&self, state: SegmentState, now: Now) -> Phase {
-        Phase::Recording {
+    fn recording(&self, state: SegmentState, now: Now) -> JobPhase {
+        JobPhase::WritingMetadata {
             state,
             write_at: now.mono,
             deadline: now.mono + self.topic.options.consume_wait,
@@ -287,11 +287,11 @@ impl RemoteLogManager {
         let mode = self.tracked.get(&job.partition).map(|tracked| tracked.mode);
         let is_leader = |epoch| self.hosted_as_leader(job.partition, epoch).is_some();
         match job.kind {
-            Kind::Upload(epoch) => {
-                self.options.may_upload && mode == Some(Mode::Leader(epoch)) && is_leader(epoch)
+            JobKind::Upload(epoch) => {
+                self.options.may_upload && mode == Some(TieringMode::Leader(epoch)) && is_leader(epoch)
             }
-            Kind::Expire(reason) => self.storage.gate().may_delete() && mode == Some(reason),
-            Kind::Discard => self.storage.gate().may_delete(),
+            JobKind::Expire(reason) => self.storage.gate().may_delete() && mode == Some(reason),
+            JobKind::DeleteAbandoned => self.storage.gate().may_delete(),
         }
     }
 
@@ -299,10 +299,10 @@ impl RemoteLogManager {
     pub(super) fn is_purge_unrecorded(&self, id: TopicIdPartition) -> bool {
         self.jobs.values().any(|job| {
             job.partition == id
-                && matches!(job.kind, Kind::Expire(Mode::Disabled(_)))
+                && matches!(job.kind, JobKind::Expire(TieringMode::Disabled(_)))
                 && matches!(
                     job.phase,
-                    Phase::Recording {
+                    JobPhase::WritingMetadata {
                         state: DeleteStarted,
                         ..
                     }
@@ -326,7 +326,7 @@ impl RemoteLogManager {
     pub(super) fn advance_jobs(&mut self, now: Now, out: &mut Outbox) {
         for job_id in Vec::from_iter(self.jobs.keys().copied()) {
             let job = &self.jobs[&job_id];
-            let Phase::Recording {
+            let JobPhase::WritingMetadata {
                 state,
                 write_at,
                 deadline,
@@ -342,7 +342,7 @@ impl RemoteLogManager {
                 self.on_recorded(job_id, state, now, out);
             } else if now.mono >= deadline {
                 let error = "a record was not read back within remote.log.metadata.consume.wait.ms";
-                self.health.failed(Activity::WriteMetadata, error, now.mono);
+                self.health.failed(TieringActivity::WriteMetadata, error, now.mono);
                 self.abort(job_id, now);
             } else if now.mono >= write_at {
                 self.write_records(job_id, state, now);
@@ -372,7 +372,7 @@ impl RemoteLogManager {
             Err(error) => {
                 let error = format!("{}: {error}", job.segments[0].id.topic);
                 self.health
-                    .failed(Activity::WriteMetadata, &error, now.mono);
+                    .failed(TieringActivity::WriteMetadata, &error, now.mono);
                 self.abort(job_id, now);
             }
         }
@@ -380,7 +380,7 @@ impl RemoteLogManager {
 
     fn set_write_time(&mut self, job_id: u64, at: Instant) {
         let phase = self.jobs.get_mut(&job_id).map(|job| &mut job.phase);
-        if let Some(Phase::Recording { write_at, .. }) = phase {
+        if let Some(JobPhase::WritingMetadata { write_at, .. }) = phase {
             *write_at = at;
         }
     }
@@ -394,26 +394,26 @@ impl RemoteLogManager {
             return;
         };
         self.health
-            .failed(Activity::WriteMetadata, &explain(code), now.mono);
+            .failed(TieringActivity::WriteMetadata, &explain(code), now.mono);
         let phase = job.and_then(|job_id| Some((job_id, self.jobs.get(&job_id)?.phase)));
         match phase {
             // Only a finished upload is worth holding a slot for.
             Some((
                 job_id,
-                Phase::Recording {
+                JobPhase::WritingMetadata {
                     state: CopyFinished,
                     ..
                 },
             )) => {
                 self.set_write_time(job_id, now.mono + self.options.retry.first);
             }
-            Some((job_id, Phase::Recording { .. })) => self.abort(job_id, now),
+            Some((job_id, JobPhase::WritingMetadata { .. })) => self.abort(job_id, now),
             _ => {}
         }
     }
 
     fn on_recorded(&mut self, job_id: u64, state: SegmentState, now: Now, out: &mut Outbox) {
-        self.health.succeeded(Activity::WriteMetadata, now.mono);
+        self.health.succeeded(TieringActivity::WriteMetadata, now.mono);
         let mut job = self.jobs.remove(&job_id).expect("the job is running");
         match (state, job.files.take()) {
             (CopyStarted, Some(files)) if self.may_continue(&job) => {
@@ -427,7 +427,7 @@ impl RemoteLogManager {
             (CopyStarted | CopyFinished, _) => return self.discard(job.segments),
             (DeleteFinished, _) => return self.on_delete_finished(&job, now),
         }
-        job.phase = Phase::Storing;
+        job.phase = JobPhase::InObjectStore;
         self.jobs.insert(job_id, job);
     }
 
@@ -462,7 +462,7 @@ impl RemoteLogManager {
     /// Removes the job whose task has ended, and returns it unless it was cancelled.
     fn take_stored(&mut self, job_id: u64) -> Option<Job> {
         let job = self.jobs.remove(&job_id);
-        job.filter(|job| matches!(job.phase, Phase::Storing))
+        job.filter(|job| matches!(job.phase, JobPhase::InObjectStore))
     }
 
     pub(super) fn on_uploaded(
@@ -495,7 +495,7 @@ impl RemoteLogManager {
             ),
             Ok(_) => {
                 self.health
-                    .succeeded_for(Activity::Upload, Some(job.partition), now.mono);
+                    .succeeded_for(TieringActivity::Upload, Some(job.partition), now.mono);
                 job.phase = self.recording(CopyFinished, now);
                 self.jobs.insert(job_id, job);
                 return;
@@ -504,7 +504,7 @@ impl RemoteLogManager {
         let id = &job.segments[0].id;
         let error = format!("{}-{}: {error}", id.topic, id.partition.partition);
         self.health
-            .failed_for(Activity::Upload, Some(job.partition), &error, now.mono);
+            .failed_for(TieringActivity::Upload, Some(job.partition), &error, now.mono);
         let counts = &self.broker.view.counts.tiering;
         counts
             .lock()
@@ -546,17 +546,17 @@ impl RemoteLogManager {
             self.store.check_now();
             let error = format!("{topic}-{}: {error}", job.partition.partition);
             self.health
-                .failed_for(Activity::Delete, Some(job.partition), &error, now.mono);
+                .failed_for(TieringActivity::Delete, Some(job.partition), &error, now.mono);
         } else if count > 0 {
             self.health
-                .succeeded_for(Activity::Delete, Some(job.partition), now.mono);
+                .succeeded_for(TieringActivity::Delete, Some(job.partition), now.mono);
         }
         let remaining = job.segments.split_off(count);
         if !remaining.is_empty() {
             self.retry_later(&job, now);
         }
         // The partition's leader repeats a deletion that has a record.
-        if job.kind == Kind::Discard && remaining.iter().any(|it| self.state_of(it).is_none()) {
+        if job.kind == JobKind::DeleteAbandoned && remaining.iter().any(|it| self.state_of(it).is_none()) {
             self.discard_backoff
                 .fail(self.options.retry, &mut self.prng, now.mono);
             self.discard(remaining);
@@ -584,7 +584,7 @@ impl RemoteLogManager {
     /// Queues uploads for deletion. Their last record was never written or had no effect, so no replica relies on them.
     fn discard(&mut self, segments: Vec<SegmentMetadata>) {
         self.discards.extend(segments);
-        self.discards.truncate(DISCARDS_MAX);
+        self.discards.truncate(ABANDONED_UPLOADS_MAX);
     }
 
     /// Ends a job whose record may or may not have been written. The partition's next inspection finds what remains.
@@ -599,9 +599,9 @@ impl RemoteLogManager {
             return;
         };
         let backoff = match job.kind {
-            Kind::Upload(_) => &mut tracked.upload_backoff,
-            Kind::Expire(_) => &mut tracked.delete_backoff,
-            Kind::Discard => return,
+            JobKind::Upload(_) => &mut tracked.upload_backoff,
+            JobKind::Expire(_) => &mut tracked.delete_backoff,
+            JobKind::DeleteAbandoned => return,
         };
         backoff.fail(self.options.retry, &mut self.prng, now.mono);
         let until = backoff.until;
@@ -612,8 +612,8 @@ impl RemoteLogManager {
     pub(super) fn cancel_jobs(&mut self) {
         self.discards.clear();
         self.jobs.retain(|_, job| {
-            let is_running = !matches!(job.phase, Phase::Recording { .. });
-            job.phase = Phase::Cancelled;
+            let is_running = !matches!(job.phase, JobPhase::WritingMetadata { .. });
+            job.phase = JobPhase::Cancelled;
             is_running
         });
     }

@@ -29,15 +29,15 @@ use crate::broker::Broker;
 use crate::events::mailbox::Mailbox;
 use crate::events::reply::Outbox;
 use crate::events::tiering::TieringEvent;
-use crate::monitoring::counters::tiering::{Activity, State};
+use crate::monitoring::counters::tiering::{TieringActivity, TieringStats};
 use deleted::PendingDeletions;
-use health::Reporter;
-use jobs::{Job, SlotQueue};
+use health::HealthReporter;
+use jobs::{Job, JobQueue};
 pub(crate) use options::check;
-use options::{Backoff, Options, TopicOptions};
+use options::{Backoff, TieringOptions, TopicOptions};
 use store::StoreCheck;
 use topic::MetadataTopic;
-use tracking::Tracked;
+use tracking::TrackedPartition;
 
 /// The mailbox of tiered storage. It is finished from the start on a node without tiered storage.
 pub struct Tiering(Option<Box<RemoteLogManager>>);
@@ -59,15 +59,15 @@ impl Mailbox for Tiering {
             TieringEvent::Published(changed) => manager.on_published(&changed, now),
             TieringEvent::TopicsDeleted(deleted) => manager.on_topics_deleted(&deleted, now),
             TieringEvent::Response(response) => manager.topic.on_response(response, now.mono),
-            TieringEvent::Readable => manager.topic.on_readable(),
-            TieringEvent::Uploaded { job, result } => manager.on_uploaded(job, result, now),
+            TieringEvent::MetadataTopicReadable => manager.topic.on_readable(),
+            TieringEvent::Uploaded { job_id: job, result } => manager.on_uploaded(job, result, now),
             TieringEvent::Deleted { job, count, error } => {
                 manager.on_deleted(job, count, error, now);
             }
-            TieringEvent::Verified { result, segments } => {
+            TieringEvent::StoreVerified { result, segments } => {
                 manager.on_verified(result, segments, now.mono)
             }
-            TieringEvent::Marked(result) => manager.on_marked(result, now.mono, out),
+            TieringEvent::StoreMarked(result) => manager.on_marked(result, now.mono, out),
             TieringEvent::Stop => {
                 manager.topic.save();
                 self.0 = None;
@@ -95,27 +95,27 @@ struct RemoteLogManager {
     broker: Broker,
     storage: Arc<RemoteStorage>,
     store: StoreCheck,
-    options: Options,
+    options: TieringOptions,
     prng: Prng,
     /// Whether the first metadata image is published.
     is_started: bool,
     topic: MetadataTopic,
     pending: PendingDeletions,
-    tracked: BTreeMap<TopicIdPartition, Tracked>,
+    tracked: BTreeMap<TopicIdPartition, TrackedPartition>,
     /// The partitions that wait for a ticket, by shard and ticket.
     loading: BTreeMap<usize, BTreeMap<u64, TopicIdPartition>>,
     /// The next inspection of each partition.
     timers: BTreeSet<(Instant, TopicIdPartition)>,
     jobs: BTreeMap<u64, Job>,
     last_job: u64,
-    uploads: SlotQueue,
-    deletions: SlotQueue,
+    uploads: JobQueue,
+    deletions: JobQueue,
     /// Uploads of this process that will never be recorded as finished.
     discards: VecDeque<SegmentMetadata>,
     discard_backoff: Backoff,
     copy_rate: Rate,
     throttled_until: Instant,
-    health: Reporter,
+    health: HealthReporter,
     deadline: Instant,
 }
 
@@ -124,11 +124,11 @@ impl RemoteLogManager {
         let layers = broker.view.layers();
         let config = layers.current();
         let topic_options = TopicOptions::parse(config).expect("checked at startup");
-        let path = config.metadata_log_dir().join(deleted::FILE);
+        let path = config.metadata_log_dir().join(deleted::CHECKPOINT_FILE_NAME);
         RemoteLogManager {
             storage,
             store: StoreCheck::default(),
-            options: Options::from_config(config),
+            options: TieringOptions::from_config(config),
             prng,
             is_started: false,
             topic: MetadataTopic::new(broker.clone(), topic_options),
@@ -138,20 +138,20 @@ impl RemoteLogManager {
             timers: BTreeSet::new(),
             jobs: BTreeMap::new(),
             last_job: 0,
-            uploads: SlotQueue::default(),
-            deletions: SlotQueue::default(),
+            uploads: JobQueue::default(),
+            deletions: JobQueue::default(),
             discards: VecDeque::new(),
             discard_backoff: Backoff::default(),
             copy_rate: Rate::default(),
             throttled_until: Instant::ZERO,
-            health: Reporter::new(broker.view.clone()),
+            health: HealthReporter::new(broker.view.clone()),
             deadline: Instant::NEVER,
             broker,
         }
     }
 
     fn on_published(&mut self, changed: &[TopicIdPartition], now: Now) {
-        self.options = Options::from_config(self.broker.view.layers().current());
+        self.options = TieringOptions::from_config(self.broker.view.layers().current());
         self.storage
             .gate()
             .configure(self.broker.view.layers().current());
@@ -187,7 +187,7 @@ impl RemoteLogManager {
         if !self.is_started || self.broker.partitions.is_stopping() {
             return;
         }
-        let is_needed = || self.tracked.values().any(Tracked::is_tiered);
+        let is_needed = || self.tracked.values().any(TrackedPartition::is_tiered);
         self.topic.create(is_needed, now, out);
         // The first call reads local records, and the second one sends the writes that follow from them.
         self.topic.send(now, out);
@@ -242,14 +242,14 @@ impl RemoteLogManager {
         self.advance_jobs(now, out);
     }
 
-    fn counts(&self) -> MutexGuard<'_, State> {
+    fn counts(&self) -> MutexGuard<'_, TieringStats> {
         self.broker.view.counts.tiering.lock()
     }
 
     fn report(&mut self, now: Instant) {
         match self.topic.problem(now) {
-            Some(problem) => self.health.failed(Activity::ReadMetadata, &problem, now),
-            None => self.health.succeeded(Activity::ReadMetadata, now),
+            Some(problem) => self.health.failed(TieringActivity::ReadMetadata, &problem, now),
+            None => self.health.succeeded(TieringActivity::ReadMetadata, now),
         }
         let slots = self.options.uploads_max + self.options.deletions_max;
         let mut counts = self.counts();

@@ -10,13 +10,13 @@ use milena_metadata::Image;
 use milena_quota::Windows;
 use tracing::warn;
 
-const MANAGER: &str =
+const METADATA_MANAGER_CLASS: &str =
     "org.apache.kafka.server.log.remote.metadata.storage.TopicBasedRemoteLogMetadataManager";
-const PARTITIONS: &str = "remote.log.metadata.topic.num.partitions";
-const REPLICATION: &str = "remote.log.metadata.topic.replication.factor";
-const RETENTION: &str = "remote.log.metadata.topic.retention.ms";
-const MIN_ISR: &str = "remote.log.metadata.topic.min.isr";
-const CONSUME_WAIT: &str = "remote.log.metadata.consume.wait.ms";
+const PARTITIONS_KEY: &str = "remote.log.metadata.topic.num.partitions";
+const REPLICATION_KEY: &str = "remote.log.metadata.topic.replication.factor";
+const RETENTION_KEY: &str = "remote.log.metadata.topic.retention.ms";
+const MIN_ISR_KEY: &str = "remote.log.metadata.topic.min.isr";
+const CONSUME_WAIT_KEY: &str = "remote.log.metadata.consume.wait.ms";
 const REPLICATION_DEFAULT: i16 = 3;
 
 /// Rejects an invalid configuration at startup, and warns about keys that have no effect.
@@ -25,13 +25,13 @@ pub(crate) fn check(config: &NodeConfig) -> Result<(), String> {
         return Ok(());
     }
     let class = config.get(keys::REMOTE_LOG_METADATA_MANAGER_CLASS_NAME);
-    if class != MANAGER {
+    if class != METADATA_MANAGER_CLASS {
         return Err(format!(
-            "remote.log.metadata.manager.class.name is {class}, but only {MANAGER} is supported"
+            "remote.log.metadata.manager.class.name is {class}, but only {METADATA_MANAGER_CLASS} is supported"
         ));
     }
     let prefix = prefix(config);
-    let used = [PARTITIONS, REPLICATION, RETENTION, MIN_ISR, CONSUME_WAIT];
+    let used = [PARTITIONS_KEY, REPLICATION_KEY, RETENTION_KEY, MIN_ISR_KEY, CONSUME_WAIT_KEY];
     let is_unused = |key: &str| key.strip_prefix(prefix).is_some_and(|k| !used.contains(&k));
     let mut ignored: Vec<&str> = config.originals().keys().map(String::as_str).collect();
     ignored.retain(|key| is_unused(key));
@@ -78,14 +78,14 @@ impl TopicOptions {
             config.originals().get(&key).map(parse).transpose()
         };
         let replicas = |name| number(name, 1..=i16::MAX.into()).map(|n| n.map(|n| n as i16));
-        let consume_wait_ms = number(CONSUME_WAIT, 1..=i32::MAX.into())?.unwrap_or(120_000);
+        let consume_wait_ms = number(CONSUME_WAIT_KEY, 1..=i32::MAX.into())?.unwrap_or(120_000);
         Ok(TopicOptions {
-            partitions: number(PARTITIONS, 1..=10_000)?.unwrap_or(50) as usize,
-            retention_ms: number(RETENTION, -1..=i64::MAX)?.unwrap_or(-1),
+            partitions: number(PARTITIONS_KEY, 1..=10_000)?.unwrap_or(50) as usize,
+            retention_ms: number(RETENTION_KEY, -1..=i64::MAX)?.unwrap_or(-1),
             consume_wait: Duration::from_millis(consume_wait_ms as u64),
-            replication_key: format!("{}{REPLICATION}", prefix(config)),
-            replication: replicas(REPLICATION)?,
-            min_isr: replicas(MIN_ISR)?,
+            replication_key: format!("{}{REPLICATION_KEY}", prefix(config)),
+            replication: replicas(REPLICATION_KEY)?,
+            min_isr: replicas(MIN_ISR_KEY)?,
         })
     }
 
@@ -104,10 +104,10 @@ impl TopicOptions {
 /// The number of brokers that the cluster is meant to have. The registered ones are only a lower bound, because others
 /// may not have started yet.
 fn planned_brokers(config: &NodeConfig, image: &Image) -> usize {
-    const OFFSETS: BrokerKey<i16> = keys::OFFSETS_TOPIC_REPLICATION_FACTOR;
+    const OFFSETS_REPLICATION_KEY: BrokerKey<i16> = keys::OFFSETS_TOPIC_REPLICATION_FACTOR;
     let may_grow = config.get(keys::CONTROLLER_QUORUM_AUTO_JOIN_ENABLE);
-    let configured = if config.is_set(OFFSETS) {
-        config.get(OFFSETS).into()
+    let configured = if config.is_set(OFFSETS_REPLICATION_KEY) {
+        config.get(OFFSETS_REPLICATION_KEY).into()
     } else if config.is_controller() && !may_grow {
         config.get(keys::DEFAULT_REPLICATION_FACTOR)
     } else {
@@ -126,7 +126,7 @@ fn planned_brokers(config: &NodeConfig, image: &Image) -> usize {
 
 /// The `remote.*` keys of the broker, some of which are dynamic.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Options {
+pub(super) struct TieringOptions {
     pub interval: Duration,
     pub uploads_max: usize,
     pub deletions_max: usize,
@@ -135,15 +135,15 @@ pub(super) struct Options {
     pub custom_metadata_bytes_max: usize,
     pub upload_age_ms_max: Option<i64>,
     pub may_upload: bool,
-    pub retry: Retry,
+    pub retry: RetryPolicy,
 }
 
-impl Options {
-    pub fn from_config(config: &NodeConfig) -> Options {
+impl TieringOptions {
+    pub fn from_config(config: &NodeConfig) -> TieringOptions {
         let count = |key: BrokerKey<i32>| config.get(key).max(0) as usize;
         let window_seconds = count(keys::REMOTE_LOG_MANAGER_COPY_QUOTA_WINDOW_SIZE_SECONDS);
         let upload_age_ms = config.get(keys::REMOTE_STORAGE_UPLOAD_MAX_AGE_MS);
-        Options {
+        TieringOptions {
             interval: config.millis(keys::REMOTE_LOG_MANAGER_TASK_INTERVAL_MS),
             uploads_max: count(keys::REMOTE_LOG_MANAGER_COPIER_THREAD_POOL_SIZE),
             deletions_max: count(keys::REMOTE_LOG_MANAGER_EXPIRATION_THREAD_POOL_SIZE),
@@ -156,7 +156,7 @@ impl Options {
             custom_metadata_bytes_max: count(keys::REMOTE_LOG_METADATA_CUSTOM_METADATA_MAX_BYTES),
             upload_age_ms_max: (upload_age_ms >= 0).then_some(upload_age_ms),
             may_upload: !config.get(keys::REMOTE_STORAGE_READ_ONLY),
-            retry: Retry {
+            retry: RetryPolicy {
                 first: config.millis(keys::REMOTE_LOG_MANAGER_TASK_RETRY_BACKOFF_MS),
                 longest: config.millis(keys::REMOTE_LOG_MANAGER_TASK_RETRY_BACKOFF_MAX_MS),
                 jitter: config.get(keys::REMOTE_LOG_MANAGER_TASK_RETRY_JITTER),
@@ -167,7 +167,7 @@ impl Options {
 
 /// The bounds of an exponential backoff.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Retry {
+pub(super) struct RetryPolicy {
     pub first: Duration,
     pub longest: Duration,
     pub jitter: f64,
@@ -181,7 +181,7 @@ pub(super) struct Backoff {
 }
 
 impl Backoff {
-    pub fn fail(&mut self, retry: Retry, prng: &mut Prng, now: Instant) {
+    pub fn fail(&mut self, retry: RetryPolicy, prng: &mut Prng, now: Instant) {
         let wait = retry.first.saturating_mul(1 << self.failures.min(20));
         let spread = prng.below(2001) as f64 / 1000.0 - 1.0;
         self.until = now + wait.min(retry.longest).mul_f64(1.0 + retry.jitter * spread);
@@ -195,11 +195,11 @@ mod tests {
 
     use super::*;
 
-    const COMBINED: &str =
+    const COMBINED_NODE: &str =
         "process.roles=broker,controller\nlisteners=PLAINTEXT://n1:1,CONTROLLER://n1:2\n";
-    const BROKER: &str = "process.roles=broker\nlisteners=PLAINTEXT://n1:1\nnode.id=9\n";
-    const ONE: &str = "controller.quorum.voters=1@n1:2\n";
-    const THREE: &str = "controller.quorum.voters=1@n1:2,2@n2:2,3@n3:2\n";
+    const BROKER_NODE: &str = "process.roles=broker\nlisteners=PLAINTEXT://n1:1\nnode.id=9\n";
+    const ONE_VOTER: &str = "controller.quorum.voters=1@n1:2\n";
+    const THREE_VOTERS: &str = "controller.quorum.voters=1@n1:2,2@n2:2,3@n3:2\n";
 
     fn config(lines: &[&str]) -> NodeConfig {
         let common =
@@ -217,19 +217,19 @@ mod tests {
             options.replicas(&config, &Image::default())
         };
         let one_replica = "offsets.topic.replication.factor=1\n";
-        assert_eq!(replicas(&[COMBINED, ONE]), (1, 1));
-        assert_eq!(replicas(&[COMBINED, THREE]), (3, 2));
-        assert_eq!(replicas(&[COMBINED, THREE, one_replica]), (3, 2));
-        assert_eq!(replicas(&[BROKER, ONE]), (3, 2));
-        assert_eq!(replicas(&[BROKER, ONE, one_replica]), (1, 1));
-        let two = format!("rlmm.config.{REPLICATION}=2\n");
-        assert_eq!(replicas(&[COMBINED, THREE, &two]), (2, 1));
+        assert_eq!(replicas(&[COMBINED_NODE, ONE_VOTER]), (1, 1));
+        assert_eq!(replicas(&[COMBINED_NODE, THREE_VOTERS]), (3, 2));
+        assert_eq!(replicas(&[COMBINED_NODE, THREE_VOTERS, one_replica]), (3, 2));
+        assert_eq!(replicas(&[BROKER_NODE, ONE_VOTER]), (3, 2));
+        assert_eq!(replicas(&[BROKER_NODE, ONE_VOTER, one_replica]), (1, 1));
+        let two = format!("rlmm.config.{REPLICATION_KEY}=2\n");
+        assert_eq!(replicas(&[COMBINED_NODE, THREE_VOTERS, &two]), (2, 1));
     }
 
     #[test]
     fn an_invalid_value_names_its_key() {
-        let line = format!("rlmm.config.{PARTITIONS}=0\n");
-        let error = check(&config(&[COMBINED, ONE, &line])).unwrap_err();
-        assert!(error.starts_with(&format!("rlmm.config.{PARTITIONS} must")));
+        let line = format!("rlmm.config.{PARTITIONS_KEY}=0\n");
+        let error = check(&config(&[COMBINED_NODE, ONE_VOTER, &line])).unwrap_err();
+        assert!(error.starts_with(&format!("rlmm.config.{PARTITIONS_KEY} must")));
     }
 }

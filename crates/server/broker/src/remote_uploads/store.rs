@@ -12,22 +12,22 @@ use milena_tiered::storage::Identity;
 use milena_tiered::{SegmentId, SegmentMetadata, StoreError};
 
 use super::RemoteLogManager;
-use super::adoption::Adoption;
+use super::adoption::StoreAdoption;
 use super::options::Backoff;
-use super::tracking::Mode;
+use super::tracking::TieringMode;
 use crate::events::mailbox::Action;
 use crate::events::reply::Outbox;
 use crate::events::task::RemoteTask;
 use crate::events::tiering::TieringEvent;
-use crate::monitoring::counters::tiering::Activity;
+use crate::monitoring::counters::tiering::TieringActivity;
 
-const INTERVAL_MIN: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL_MIN: Duration = Duration::from_secs(1);
 /// The number of segments without objects that are remembered and checked again.
-const MISSING_MAX: usize = 8;
+const MISSING_SEGMENTS_MAX: usize = 8;
 
 #[derive(Debug, Default)]
 pub(super) struct StoreCheck {
-    pub adoption: Adoption,
+    pub adoption: StoreAdoption,
     /// When the next check starts.
     pub due: Instant,
     is_running: bool,
@@ -105,7 +105,7 @@ impl RemoteLogManager {
                     segments.push((segment, exists));
                 }
             }
-            TieringEvent::Verified { result, segments }.into()
+            TieringEvent::StoreVerified { result, segments }.into()
         }))));
     }
 
@@ -114,7 +114,7 @@ impl RemoteLogManager {
         let after = self.store.sampled.map_or(Unbounded, Excluded);
         let order = self.tracked.range((after, Unbounded)).chain(&self.tracked);
         let leader_partitions =
-            order.filter(|(_, tracked)| matches!(tracked.mode, Mode::Leader(_)));
+            order.filter(|(_, tracked)| matches!(tracked.mode, TieringMode::Leader(_)));
         let mut logs = leader_partitions.filter_map(|(id, _)| self.topic.log(*id));
         let log = logs.find(|log| !log.is_empty())?;
         self.store.sampled = Some(log.partition());
@@ -135,14 +135,14 @@ impl RemoteLogManager {
             return self.on_store_failure(&error, now);
         }
         if mem::take(&mut self.store.backoff).failures > 0 {
-            for activity in [Activity::Upload, Activity::Delete] {
+            for activity in [TieringActivity::Upload, TieringActivity::Delete] {
                 self.health.succeeded_for(activity, None, now);
             }
         }
-        self.health.succeeded(Activity::VerifyStore, now);
+        self.health.succeeded(TieringActivity::VerifyStore, now);
         // The id may have changed during the check.
         let wait = if self.storage.gate().is_verified() {
-            self.options.interval.max(INTERVAL_MIN)
+            self.options.interval.max(CHECK_INTERVAL_MIN)
         } else {
             Duration::ZERO
         };
@@ -157,10 +157,10 @@ impl RemoteLogManager {
             .fail(self.options.retry, &mut self.prng, now);
         self.store.finish(self.store.backoff.until);
         let error = error.to_string();
-        self.health.failed(Activity::VerifyStore, &error, now);
+        self.health.failed(TieringActivity::VerifyStore, &error, now);
         for (activity, pool) in [
-            (Activity::Upload, &self.uploads),
-            (Activity::Delete, &self.deletions),
+            (TieringActivity::Upload, &self.uploads),
+            (TieringActivity::Delete, &self.deletions),
         ] {
             if !pool.is_empty() {
                 self.health.failed_for(activity, None, &error, now);
@@ -173,7 +173,7 @@ impl RemoteLogManager {
         for (segment, exists) in checked {
             if exists {
                 missing.remove(&segment.id);
-            } else if missing.len() < MISSING_MAX {
+            } else if missing.len() < MISSING_SEGMENTS_MAX {
                 missing.insert(segment.id.clone(), segment);
             }
         }
@@ -186,9 +186,9 @@ impl RemoteLogManager {
                     id.topic, id.partition.partition, id.id
                 );
                 self.health
-                    .failed_for(Activity::FindSegments, None, &error, now);
+                    .failed_for(TieringActivity::FindSegments, None, &error, now);
             }
-            None => self.health.succeeded_for(Activity::FindSegments, None, now),
+            None => self.health.succeeded_for(TieringActivity::FindSegments, None, now),
         }
         self.store.missing = missing;
     }

@@ -16,17 +16,17 @@ use tracing::info;
 use super::RemoteLogManager;
 use super::options::Backoff;
 use crate::events::reply::Outbox;
-use crate::monitoring::counters::tiering::{Activity, TierStats};
+use crate::monitoring::counters::tiering::{TieringActivity, TierStats};
 use crate::partitions::hosted::Hosted;
 
 /// The number of partitions that are inspected before the next event is handled.
-const INSPECTIONS_MAX: usize = 256;
+const INSPECTIONS_PER_STEP_MAX: usize = 256;
 /// The leader of a shard cleans up after its deleted topics. Because it may be an Apache Kafka broker, which does not,
 /// any broker takes over after this many task intervals without progress.
-const TAKEOVER_INTERVALS: u32 = 4;
+const CLEANUP_TAKEOVER_INTERVALS: u32 = 4;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Mode {
+pub(super) enum TieringMode {
     Follower,
     Leader(Epoch),
     /// This broker leads, and tiering was disabled with `remote.log.delete.on.disable` (KIP-950).
@@ -35,9 +35,9 @@ pub(super) enum Mode {
     Deleted,
 }
 
-pub(super) struct Tracked {
+pub(super) struct TrackedPartition {
     pub topic: Arc<str>,
-    pub mode: Mode,
+    pub mode: TieringMode,
     /// `None` if copying is disabled.
     pub copy_lag: Option<CopyLag>,
     retention: Retention,
@@ -56,9 +56,9 @@ pub(super) struct Tracked {
     size_time: Duration,
 }
 
-impl Tracked {
+impl TrackedPartition {
     pub fn is_tiered(&self) -> bool {
-        matches!(self.mode, Mode::Follower | Mode::Leader(_))
+        matches!(self.mode, TieringMode::Follower | TieringMode::Leader(_))
     }
 
     pub fn is_current(&self) -> bool {
@@ -110,16 +110,16 @@ impl RemoteLogManager {
         is_remote.then(|| self.broker.view.topic_settings(image, &topic.name))
     }
 
-    fn mode_of(&self, topic: &Topic, index: i32, settings: &TopicSettings) -> Option<Mode> {
+    fn mode_of(&self, topic: &Topic, index: i32, settings: &TopicSettings) -> Option<TieringMode> {
         let (assigned, node_id) = (topic.partitions.get(&index)?, self.broker.view.node().0);
         let leader_epoch = (assigned.leader == node_id).then_some(Epoch(assigned.leader_epoch));
         if settings.remote_storage_enable {
             let is_hosted = assigned.replicas.contains(&node_id);
-            is_hosted.then(|| leader_epoch.map_or(Mode::Follower, Mode::Leader))
+            is_hosted.then(|| leader_epoch.map_or(TieringMode::Follower, TieringMode::Leader))
         } else {
             leader_epoch
                 .filter(|_| settings.remote_log_delete_on_disable)
-                .map(Mode::Disabled)
+                .map(TieringMode::Disabled)
         }
     }
 
@@ -127,7 +127,7 @@ impl RemoteLogManager {
     fn track_missing(&mut self, id: TopicIdPartition, now: Now) {
         let name = self.topic.log(id).map(|log| log.topic().clone());
         if self.is_deletion_recorded(id) || self.pending.partitions.contains(&id) {
-            self.set_mode(id, &name.unwrap_or_default(), Mode::Deleted, now);
+            self.set_mode(id, &name.unwrap_or_default(), TieringMode::Deleted, now);
         } else {
             self.untrack(id, now);
         }
@@ -142,12 +142,12 @@ impl RemoteLogManager {
         &mut self,
         id: TopicIdPartition,
         topic: &str,
-        mode: Mode,
+        mode: TieringMode,
         now: Now,
-    ) -> &mut Tracked {
+    ) -> &mut TrackedPartition {
         if self.tracked.get(&id).is_none_or(|old| old.mode != mode) {
             // Readers keep the segments across a change of leader.
-            if matches!(mode, Mode::Follower | Mode::Leader(_)) {
+            if matches!(mode, TieringMode::Follower | TieringMode::Leader(_)) {
                 self.remove_tracked(id, now);
             } else {
                 self.untrack(id, now);
@@ -155,7 +155,7 @@ impl RemoteLogManager {
             let index = self.topic.index_of(id);
             let barrier_id = self.topic.barrier(index);
             self.loading.entry(index).or_default().insert(barrier_id, id);
-            let tracked = Tracked {
+            let tracked = TrackedPartition {
                 topic: topic.into(),
                 mode,
                 copy_lag: None,
@@ -175,7 +175,7 @@ impl RemoteLogManager {
         self.tracked.get_mut(&id).expect("inserted above")
     }
 
-    fn remove_tracked(&mut self, id: TopicIdPartition, now: Now) -> Option<Tracked> {
+    fn remove_tracked(&mut self, id: TopicIdPartition, now: Now) -> Option<TrackedPartition> {
         let tracked = self.tracked.remove(&id)?;
         self.health.remove_partition(id, now.mono);
         self.timers.remove(&(tracked.inspect_at, id));
@@ -287,7 +287,7 @@ impl RemoteLogManager {
     }
 
     pub(super) fn inspect_due(&mut self, now: Now, out: &mut Outbox) {
-        for _ in 0..INSPECTIONS_MAX {
+        for _ in 0..INSPECTIONS_PER_STEP_MAX {
             let Some((at, id)) = self
                 .timers
                 .first()
@@ -304,10 +304,10 @@ impl RemoteLogManager {
             let mode = tracked.mode;
             self.inspect_by(id, now.mono + self.options.interval);
             match mode {
-                Mode::Follower => drop(self.refresh(id, now, out)),
-                Mode::Leader(_) => self.inspect_leader(id, now, out),
-                Mode::Disabled(_) => self.expire_all(id, now),
-                Mode::Deleted => self.inspect_deleted(id, now),
+                TieringMode::Follower => drop(self.refresh(id, now, out)),
+                TieringMode::Leader(_) => self.inspect_leader(id, now, out),
+                TieringMode::Disabled(_) => self.expire_all(id, now),
+                TieringMode::Deleted => self.inspect_deleted(id, now),
             }
         }
     }
@@ -359,10 +359,10 @@ impl RemoteLogManager {
                 hosted.partition.name
             );
             self.health
-                .failed_for(Activity::Upload, Some(id), &error, now.mono);
+                .failed_for(TieringActivity::Upload, Some(id), &error, now.mono);
             return None;
         }
-        let Mode::Leader(epoch) = mode else {
+        let TieringMode::Leader(epoch) = mode else {
             return None;
         };
         self.hosted_as_leader(id, epoch)?;
@@ -425,7 +425,7 @@ impl RemoteLogManager {
         };
         self.report_unknown(id, &view, now.mono);
         if plan::backlog(&view.segments, &view.local, view.highest_remote).segments == 0 {
-            self.health.clear_failure(Activity::Upload, id, now.mono);
+            self.health.clear_failure(TieringActivity::Upload, id, now.mono);
         }
         let tracked = &self.tracked[&id];
         if tracked.copy_lag.is_some() && self.options.may_upload {
@@ -461,7 +461,7 @@ impl RemoteLogManager {
 
     /// Reports offsets of the log that are neither local nor in a known segment. They stay part of the log.
     fn report_unknown(&mut self, id: TopicIdPartition, view: &LeaderView, now: Instant) {
-        let (local, activity) = (&view.local, Activity::FindSegments);
+        let (local, activity) = (&view.local, TieringActivity::FindSegments);
         let remote_part = local.log_start..local.local_start;
         let unknown = self
             .remote_log(id)
@@ -501,7 +501,7 @@ impl RemoteLogManager {
         tracked.expired = entries.map(|e| (e.start, e.id, e.size)).collect();
         tracked.expired_bytes = tracked.expired.iter().map(|e| u64::from(e.2)).sum();
         if tracked.expired.is_empty() {
-            self.health.clear_failure(Activity::Delete, id, now.mono);
+            self.health.clear_failure(TieringActivity::Delete, id, now.mono);
         } else if tracked.delete_backoff.until <= now.mono {
             self.deletions.enqueue(id, tracked.delete_backoff);
         }
@@ -513,7 +513,7 @@ impl RemoteLogManager {
         // A leader that was replaced must not delete the uploads of a successor that has enabled tiering again. Their
         // epochs alone do not show that, because the successor also uploads records of earlier epochs.
         if let Some(tracked) = self.tracked.get_mut(&id)
-            && let Mode::Disabled(epoch) = tracked.mode
+            && let TieringMode::Disabled(epoch) = tracked.mode
         {
             let all = || entries.iter().map(|entry| entry.id).collect();
             let purged = tracked.purged.get_or_insert_with(all);
@@ -542,7 +542,7 @@ impl RemoteLogManager {
         tracked.topic = topic.clone();
         let idle = now.mono.since(tracked.changed_at);
         if !self.topic.is_local_leader(id)
-            && idle < self.options.interval.saturating_mul(TAKEOVER_INTERVALS)
+            && idle < self.options.interval.saturating_mul(CLEANUP_TAKEOVER_INTERVALS)
         {
             return;
         }

@@ -23,7 +23,7 @@ use crate::events::mailbox::Mailbox;
 use crate::events::replication::{CatchUpEvent, FollowerAssignment, FollowersEvent, Leader};
 use crate::events::reply::Outbox;
 pub use catch_up::CatchUp;
-use replica_fetcher::{ReplicaFetcher, Role};
+use replica_fetcher::{ReplicaFetcher, FetcherRole};
 
 /// The replicas delegated to the catch-up mailbox.
 #[derive(Default)]
@@ -61,7 +61,7 @@ pub struct Followers {
 impl Followers {
     fn new(broker: Broker, owner: Owner) -> Followers {
         Followers {
-            fetcher: ReplicaFetcher::new(broker, Role::InSync, owner),
+            fetcher: ReplicaFetcher::new(broker, FetcherRole::InSync, owner),
             out_of_sync: OutOfSyncReplicas::default(),
             stopped: false,
         }
@@ -143,8 +143,8 @@ mod tests {
         topic_id: Uuid::ONE,
         partition: 0,
     };
-    const FIRST: Leader = (BrokerId(2), Epoch(3));
-    const SECOND: Leader = (BrokerId(1), Epoch(4));
+    const FIRST_LEADER: Leader = (BrokerId(2), Epoch(3));
+    const SECOND_LEADER: Leader = (BrokerId(1), Epoch(4));
 
     fn assignment(leader: Option<Leader>, in_sync: bool) -> FollowerAssignment {
         FollowerAssignment {
@@ -157,26 +157,26 @@ mod tests {
     #[test]
     fn a_lagging_replica_stays_in_the_catch_up_mailbox_until_it_has_caught_up() {
         let mut out_of_sync = OutOfSyncReplicas::default();
-        assert_eq!(out_of_sync.update(assignment(Some(FIRST), true)), None);
+        assert_eq!(out_of_sync.update(assignment(Some(FIRST_LEADER), true)), None);
         assert_eq!(
-            out_of_sync.update(assignment(Some(FIRST), false)),
-            Some((ID, Some(FIRST)))
+            out_of_sync.update(assignment(Some(FIRST_LEADER), false)),
+            Some((ID, Some(FIRST_LEADER)))
         );
-        assert_eq!(out_of_sync.take(ID, FIRST.1), Some(FIRST));
-        assert_eq!(out_of_sync.take(ID, FIRST.1), None);
-        assert_eq!(out_of_sync.update(assignment(Some(FIRST), true)), None);
+        assert_eq!(out_of_sync.take(ID, FIRST_LEADER.1), Some(FIRST_LEADER));
+        assert_eq!(out_of_sync.take(ID, FIRST_LEADER.1), None);
+        assert_eq!(out_of_sync.update(assignment(Some(FIRST_LEADER), true)), None);
     }
 
     #[test]
     fn a_replica_that_caught_up_with_an_earlier_leader_is_still_behind() {
         let mut out_of_sync = OutOfSyncReplicas::default();
-        out_of_sync.update(assignment(Some(FIRST), false));
-        out_of_sync.update(assignment(Some(SECOND), false));
-        assert_eq!(out_of_sync.take(ID, FIRST.1), None);
+        out_of_sync.update(assignment(Some(FIRST_LEADER), false));
+        out_of_sync.update(assignment(Some(SECOND_LEADER), false));
+        assert_eq!(out_of_sync.take(ID, FIRST_LEADER.1), None);
         assert_eq!(
             out_of_sync.update(assignment(None, false)),
             Some((ID, None))
         );
-        assert_eq!(out_of_sync.take(ID, SECOND.1), None);
+        assert_eq!(out_of_sync.take(ID, SECOND_LEADER.1), None);
     }
 }

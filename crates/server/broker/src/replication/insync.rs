@@ -30,9 +30,9 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Routes the response to this mailbox, with the number of its request.
 #[derive(Debug)]
-struct ToInSync(u64);
+struct AlterPartitionCallback(u64);
 
-impl ControllerCallback for ToInSync {
+impl ControllerCallback for AlterPartitionCallback {
     fn on_response(self: Arc<Self>, response: ControllerResponse, out: &mut Outbox) {
         if let ControllerResponse::AlterPartition(body) = response {
             out.post(InSyncEvent::Response(self.0, Box::new(body)));
@@ -160,7 +160,7 @@ impl InSync {
         let request = request(&broker.view, &proposals);
         self.in_flight = Some((proposals, now.mono + REQUEST_TIMEOUT));
         self.request_number += 1;
-        let callback = Arc::new(ToInSync(self.request_number));
+        let callback = Arc::new(AlterPartitionCallback(self.request_number));
         self.broker
             .view
             .call_controller(request, Some(callback), out);
@@ -305,7 +305,7 @@ impl Mailbox for InSync {
 
     fn step(&mut self, event: InSyncEvent, now: Now, out: &mut Outbox) {
         match event {
-            InSyncEvent::Check(id) => self.check(id, now, out),
+            InSyncEvent::CheckIsr(id) => self.check(id, now, out),
             // A late response to an earlier request would end a proposal that the controller can still commit.
             InSyncEvent::Response(number, _) if number != self.request_number => {}
             InSyncEvent::Response(_, response) => self.on_response(&response, now, out),

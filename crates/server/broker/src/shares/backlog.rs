@@ -27,13 +27,13 @@ const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// A [`RecordCount`] and the timestamp of its first record, if that record is still in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct DatedCount {
+pub(crate) struct TimestampedCount {
     pub count: RecordCount,
     pub first_timestamp: Option<Timestamp>,
 }
 
 /// Ready, locked, delayed and dead records.
-pub(crate) type BacklogCounts = [DatedCount; 4];
+pub(crate) type BacklogCounts = [TimestampedCount; 4];
 
 /// The callback that receives the computed backlog.
 pub(crate) type BacklogCallback =
@@ -76,7 +76,7 @@ impl Shares {
         let deadline = now.mono + COORDINATOR_TIMEOUT;
         let (shares, key) = (self.clone(), share_partition.clone());
         let callback = move |read: Result<StateRead, ErrorCode>, out: &mut Outbox| match read {
-            Ok(read) => out.actions.push(Action::Deferred(Box::new(StoredState {
+            Ok(read) => out.actions.push(Action::Deferred(Box::new(StoredBacklogTask {
                 shares,
                 share_partition: key,
                 hosted,
@@ -92,7 +92,7 @@ impl Shares {
 
 fn with_timestamps(hosted: &Hosted, backlog: Backlog) -> BacklogCounts {
     let counts = [backlog.ready, backlog.locked, backlog.delayed, backlog.dead];
-    counts.map(|count| DatedCount {
+    counts.map(|count| TimestampedCount {
         count,
         first_timestamp: count
             .first
@@ -101,7 +101,7 @@ fn with_timestamps(hosted: &Hosted, backlog: Backlog) -> BacklogCounts {
 }
 
 /// The stored state of a share partition from which no member is fetching.
-struct StoredState {
+struct StoredBacklogTask {
     shares: Arc<Shares>,
     share_partition: SharePartition,
     hosted: Arc<Hosted>,
@@ -110,13 +110,13 @@ struct StoredState {
     callback: BacklogCallback,
 }
 
-impl fmt::Debug for StoredState {
+impl fmt::Debug for StoredBacklogTask {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "the state of {}", self.share_partition)
     }
 }
 
-impl Deferred for StoredState {
+impl Deferred for StoredBacklogTask {
     fn dir(&self) -> Option<usize> {
         Some(self.hosted.dir())
     }
@@ -137,7 +137,7 @@ impl Deferred for StoredState {
     }
 }
 
-impl StoredState {
+impl StoredBacklogTask {
     fn count(self, found: Option<LookupOutcome>, now: Now, out: &mut Outbox) {
         let rules = self.shares.rules(&self.share_partition.group);
         let partitions = &self.shares.waiting.partitions;

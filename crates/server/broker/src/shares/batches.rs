@@ -10,10 +10,10 @@ use milena_replica::{Isolation, Partition, PartitionRead, ReadFrom, ReadResult};
 use milena_share::LogBatch;
 
 /// The size of one read, which covers many small batches or the header of a large one.
-const WINDOW_BYTES: usize = 8 * 1024;
+const SCAN_WINDOW_BYTES: usize = 8 * 1024;
 
 /// The record header that holds the earliest time of delivery.
-const NOT_BEFORE: &str = "not-before";
+const NOT_BEFORE_HEADER: &str = "not-before";
 /// A longer value of that header is ignored.
 const NOT_BEFORE_BYTES_MAX: usize = 1024;
 
@@ -45,13 +45,13 @@ pub(super) fn scan(read: &ReadResult, from: i64, records_max: i64) -> io::Result
     let Some(slice) = &read.slice else {
         return Ok(scanned);
     };
-    let mut aborted = Aborted::new(read);
+    let mut aborted = AbortedTxnFilter::new(read);
     let (mut window, mut window_start, mut position) = (Vec::new(), 0, 0);
     let mut records = 0;
     while records < records_max && position + HEADER_BYTES as u32 <= slice.length {
         let window_offset = (position - window_start) as usize;
         if window_offset + HEADER_BYTES > window.len() {
-            let length = WINDOW_BYTES.min((slice.length - position) as usize);
+            let length = SCAN_WINDOW_BYTES.min((slice.length - position) as usize);
             window.resize(length, 0);
             slice
                 .file
@@ -116,7 +116,7 @@ pub(super) fn not_before(
     let mut delays = Vec::new();
     for batch in visible.map_while(|(batch, _)| batch.ok()) {
         let mut scan = batch.scan(Limits::default());
-        let name = NOT_BEFORE.as_bytes();
+        let name = NOT_BEFORE_HEADER.as_bytes();
         while let Some(Ok((record, value))) = scan.next_with_header(name, NOT_BEFORE_BYTES_MAX) {
             let value = value
                 .as_deref()
@@ -132,16 +132,16 @@ pub(super) fn not_before(
 }
 
 /// The aborted transactions that have not begun yet, and the producers of those that are open.
-struct Aborted {
+struct AbortedTxnFilter {
     pending: Vec<(i64, Offset)>,
     producers: BTreeSet<i64>,
 }
 
-impl Aborted {
-    fn new(read: &ReadResult) -> Aborted {
+impl AbortedTxnFilter {
+    fn new(read: &ReadResult) -> AbortedTxnFilter {
         let mut pending = read.aborted.clone().unwrap_or_default();
         pending.sort_by_key(|(_, first)| std::cmp::Reverse(*first));
-        Aborted {
+        AbortedTxnFilter {
             pending,
             producers: BTreeSet::new(),
         }

@@ -9,23 +9,23 @@ use milena_protocol::Str;
 use milena_replica::{Isolation, ReadFrom};
 use milena_share::{DeliveryRules, state_bytes_max};
 
-use crate::view::group_cache::MetadataMemo;
+use crate::view::group_cache::MetadataDerivedCache;
 use crate::view::{View, configs};
 
 /// The first level of `share.version` that supports dead letters (KIP-1191).
-const DEAD_LETTERS_FROM: i16 = 2;
+const DLQ_SHARE_VERSION_MIN: i16 = 2;
 
 /// A cache of the rules of recently used groups.
 pub(crate) struct GroupRulesCache {
     view: Arc<View>,
-    cache: MetadataMemo<Arc<GroupRules>>,
+    cache: MetadataDerivedCache<Arc<GroupRules>>,
 }
 
 impl GroupRulesCache {
     pub fn new(view: Arc<View>) -> GroupRulesCache {
         GroupRulesCache {
             view,
-            cache: MetadataMemo::default(),
+            cache: MetadataDerivedCache::default(),
         }
     }
 
@@ -59,7 +59,7 @@ impl GroupRules {
         let settings =
             settings.or_else(|_| GroupSettings::resolve(config, &configs::Overrides::new()));
         let settings = settings.expect("the broker's own values are good");
-        let supports_dead_letters = image.features.level("share.version") >= DEAD_LETTERS_FROM;
+        let supports_dead_letters = image.features.level("share.version") >= DLQ_SHARE_VERSION_MIN;
         let dead_letters = settings
             .get(keys::group::ERRORS_DEADLETTERQUEUE_TOPIC_NAME)
             .to_owned();

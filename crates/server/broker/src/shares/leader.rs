@@ -43,19 +43,19 @@ const WARN_INTERVAL: Duration = Duration::from_secs(60);
 const START_LOOKUP_REQUESTER: LookupRequester =
     LookupRequester::Consumer(Isolation::ReadUncommitted);
 
-/// See [`Inner::purge_at`].
-const PURGE_AT_MIN: usize = 64;
+/// See [`LeaderInner::purge_at`].
+const PURGE_THRESHOLD_MIN: usize = 64;
 
 /// The lifecycle of a share partition on this broker.
-enum Phase {
+enum LoadState {
     Loading,
     Active(Box<Deliveries>),
     /// Another broker leads, or the group has left. Later requests go to a new [`ShareLeader`] or fail.
     Closed(ErrorCode),
 }
 
-struct Inner {
-    phase: Phase,
+struct LeaderInner {
+    phase: LoadState,
     state_epoch: i32,
     /// Acknowledgements, each with the number of the write that it waits for.
     pending_acks: Vec<(u64, AckResult)>,
@@ -77,7 +77,7 @@ struct Inner {
     quiet_until: Instant,
 }
 
-impl Inner {
+impl LeaderInner {
     fn may_warn(&mut self, now: Now) -> bool {
         let may_warn = now.mono >= self.quiet_until;
         if may_warn {
@@ -88,13 +88,13 @@ impl Inner {
 }
 
 /// All share partitions that this broker leads, and the rules of their groups.
-pub(crate) struct Registry {
+pub(crate) struct ShareLeaderRegistry {
     pub leaders: Mutex<BTreeMap<SharePartition, Arc<ShareLeader>>>,
     pub rules: GroupRulesCache,
     pub remote: Arc<RemoteReads>,
 }
 
-impl Registry {
+impl ShareLeaderRegistry {
     pub fn leaders(&self) -> MutexGuard<'_, BTreeMap<SharePartition, Arc<ShareLeader>>> {
         self.leaders.lock().expect("no panic while held")
     }
@@ -107,18 +107,18 @@ pub(crate) struct ShareLeader {
     pub epoch: Epoch,
     pub hosted: Arc<Hosted>,
     pub waiting: Arc<Waiting>,
-    registry: Arc<Registry>,
-    inner: Mutex<Inner>,
+    registry: Arc<ShareLeaderRegistry>,
+    inner: Mutex<LeaderInner>,
     /// Counts the changes after which a fetch may find records.
     changes: AtomicU64,
 }
 
 /// An event that is handled on a thread that may read the log.
-enum Event {
+enum LeaderEvent {
     Loaded(Result<StateRead, ErrorCode>),
     /// The state has no start offset, and this is the result of searching remote storage for one.
-    Located(StateRead, LookupOutcome),
-    Written(u64, ErrorCode),
+    StartOffsetFound(StateRead, LookupOutcome),
+    StateWritten(u64, ErrorCode),
     DeadLetterWritten(DeadLetter),
     /// Time has passed, or the log has changed.
     Retry,
@@ -126,7 +126,7 @@ enum Event {
 
 struct LeaderTask {
     leader: Arc<ShareLeader>,
-    event: Event,
+    event: LeaderEvent,
 }
 
 impl fmt::Debug for LeaderTask {
@@ -143,14 +143,14 @@ impl Deferred for LeaderTask {
     fn execute(self: Box<Self>, now: Now, out: &mut Outbox) {
         let leader = &self.leader;
         match self.event {
-            Event::Loaded(read) => leader.locate(read, now, out),
-            Event::Located(read, found) => leader.on_loaded(Ok(read), Some(found), now, out),
-            Event::Written(number, error) => leader.on_written(number, error, now, out),
-            Event::DeadLetterWritten(letter) => {
+            LeaderEvent::Loaded(read) => leader.locate(read, now, out),
+            LeaderEvent::StartOffsetFound(read, found) => leader.on_loaded(Ok(read), Some(found), now, out),
+            LeaderEvent::StateWritten(number, error) => leader.on_written(number, error, now, out),
+            LeaderEvent::DeadLetterWritten(letter) => {
                 leader.inner().dead_letter_writes -= 1;
                 leader.with(|deliveries, _| deliveries.dead_letter_written(&letter));
             }
-            Event::Retry => {}
+            LeaderEvent::Retry => {}
         }
         leader.close_if_not_leader(now, out);
         leader.apply_changes(now, out);
@@ -159,24 +159,24 @@ impl Deferred for LeaderTask {
 }
 
 /// Stays parked for as long as this broker leads the share partition.
-struct Watch(Arc<ShareLeader>);
+struct PartitionWatch(Arc<ShareLeader>);
 
-impl Parked for Watch {
+impl Parked for PartitionWatch {
     fn try_complete(&self, _: &ParkedSlot<'_>, out: &mut Outbox) {
         self.0.mark_changed();
         if self.0.waiting_fetches() > 0 || self.0.check_leadership().is_err() {
-            self.0.post(Event::Retry, out);
+            self.0.post(LeaderEvent::Retry, out);
         }
     }
 }
 
-struct Timer(Arc<ShareLeader>);
+struct ExpiryTimer(Arc<ShareLeader>);
 
-impl Parked for Timer {
+impl Parked for ExpiryTimer {
     fn try_complete(&self, slot: &ParkedSlot<'_>, out: &mut Outbox) {
         if slot.expired && slot.unpark() {
             self.0.inner().timer = None;
-            self.0.post(Event::Retry, out);
+            self.0.post(LeaderEvent::Retry, out);
         }
     }
 }
@@ -187,7 +187,7 @@ impl ShareLeader {
         share_partition: SharePartition,
         epoch: Epoch,
         hosted: Arc<Hosted>,
-        (waiting, registry): (Arc<Waiting>, Arc<Registry>),
+        (waiting, registry): (Arc<Waiting>, Arc<ShareLeaderRegistry>),
         now: Now,
         out: &mut Outbox,
     ) -> Arc<ShareLeader> {
@@ -198,12 +198,12 @@ impl ShareLeader {
             hosted,
             waiting: waiting.clone(),
             registry,
-            inner: Mutex::new(Inner {
-                phase: Phase::Loading,
+            inner: Mutex::new(LeaderInner {
+                phase: LoadState::Loading,
                 state_epoch: 0,
                 pending_acks: Vec::new(),
                 queue: VecDeque::new(),
-                purge_at: PURGE_AT_MIN,
+                purge_at: PURGE_THRESHOLD_MIN,
                 dead_letter_writes: 0,
                 timer: None,
                 watch: None,
@@ -213,7 +213,7 @@ impl ShareLeader {
             }),
             changes: AtomicU64::new(0),
         });
-        let watch = Arc::new(Watch(leader.clone()));
+        let watch = Arc::new(PartitionWatch(leader.clone()));
         let watch_keys = vec![WatchKey::Partition(leader.id)];
         let watch = waiting.park_unchecked(watch, None, watch_keys, Instant::NEVER, out);
         leader.inner().watch = Some(watch);
@@ -227,7 +227,7 @@ impl ShareLeader {
             leader_epoch: self.epoch.0,
         };
         let this = self.clone();
-        let callback = move |read, out: &mut Outbox| this.post(Event::Loaded(read), out);
+        let callback = move |read, out: &mut Outbox| this.post(LeaderEvent::Loaded(read), out);
         let deadline = now.mono + COORDINATOR_TIMEOUT;
         request_state::<ReadShareGroupStateRequest>(
             self.share_partition.clone(),
@@ -238,11 +238,11 @@ impl ShareLeader {
         );
     }
 
-    fn inner(&self) -> MutexGuard<'_, Inner> {
+    fn inner(&self) -> MutexGuard<'_, LeaderInner> {
         self.inner.lock().expect("no panic while held")
     }
 
-    fn post(self: &Arc<Self>, event: Event, out: &mut Outbox) {
+    fn post(self: &Arc<Self>, event: LeaderEvent, out: &mut Outbox) {
         let leader = self.clone();
         out.actions
             .push(Action::Deferred(Box::new(LeaderTask { leader, event })));
@@ -265,7 +265,7 @@ impl ShareLeader {
             let is_parked =
                 |fetch: &Weak<WaitingFetch>| fetch.upgrade().is_some_and(|f| f.is_parked());
             inner.queue.retain(is_parked);
-            inner.purge_at = PURGE_AT_MIN.max(2 * inner.queue.len());
+            inner.purge_at = PURGE_THRESHOLD_MIN.max(2 * inner.queue.len());
         }
         inner.queue.push_back(Arc::downgrade(fetch));
     }
@@ -282,7 +282,7 @@ impl ShareLeader {
 
     /// Schedules a retry of the waiting fetches.
     pub fn schedule_retry(self: &Arc<Self>, out: &mut Outbox) {
-        self.post(Event::Retry, out);
+        self.post(LeaderEvent::Retry, out);
     }
 
     pub fn remote(&self) -> &Arc<RemoteReads> {
@@ -299,7 +299,7 @@ impl ShareLeader {
     pub fn with<T>(&self, work: impl FnOnce(&mut Deliveries, &GroupRules) -> T) -> Option<T> {
         let rules = self.rules();
         match &mut self.inner().phase {
-            Phase::Active(deliveries) => Some(work(deliveries, &rules)),
+            LoadState::Active(deliveries) => Some(work(deliveries, &rules)),
             _ => None,
         }
     }
@@ -309,19 +309,19 @@ impl ShareLeader {
     pub fn admit_fetch(&self) -> bool {
         let mut inner = self.inner();
         match &inner.phase {
-            Phase::Closed(_) => false,
-            Phase::Active(deliveries) if inner.is_closing && !deliveries.is_saved() => {
+            LoadState::Closed(_) => false,
+            LoadState::Active(deliveries) if inner.is_closing && !deliveries.is_saved() => {
                 inner.needs_reload = true;
                 true
             }
-            Phase::Loading | Phase::Active(_) => !inner.is_closing,
+            LoadState::Loading | LoadState::Active(_) => !inner.is_closing,
         }
     }
 
     /// The error for requests after the share partition has ended.
     pub fn closed_error(&self) -> Option<ErrorCode> {
         match &self.inner().phase {
-            Phase::Closed(code) => Some(*code),
+            LoadState::Closed(code) => Some(*code),
             _ => None,
         }
     }
@@ -339,11 +339,11 @@ impl ShareLeader {
         let counts = &self.waiting.partitions.view.counts;
         let mut inner = self.inner();
         let outcome = match &mut inner.phase {
-            Phase::Active(deliveries) => {
+            LoadState::Active(deliveries) => {
                 deliveries.acknowledge(member, acks, &rules.deliveries, now)
             }
-            Phase::Loading => Err(ErrorCode::InvalidRecordState),
-            Phase::Closed(code) => Err(*code),
+            LoadState::Loading => Err(ErrorCode::InvalidRecordState),
+            LoadState::Closed(code) => Err(*code),
         };
         if outcome.is_ok() {
             counts.shares.record(acks);
@@ -370,7 +370,7 @@ impl ShareLeader {
             (Ok(read), Some(search)) => {
                 let leader = self.clone();
                 let callback = move |found: LookupOutcome, _: Now, out: &mut Outbox| {
-                    leader.post(Event::Located(read, found), out)
+                    leader.post(LeaderEvent::StartOffsetFound(read, found), out)
                 };
                 self.remote().look_up(search, callback, out);
             }
@@ -400,9 +400,9 @@ impl ShareLeader {
             deliveries.write_start(now);
         }
         let mut inner = self.inner();
-        if matches!(inner.phase, Phase::Loading) {
+        if matches!(inner.phase, LoadState::Loading) {
             inner.state_epoch = read.state_epoch;
-            inner.phase = Phase::Active(Box::new(deliveries));
+            inner.phase = LoadState::Active(Box::new(deliveries));
         }
         drop(inner);
         self.mark_changed();
@@ -418,7 +418,7 @@ impl ShareLeader {
                 "Acknowledgements fail because the share coordinator cannot store them: {}.", cause.name()
             );
         }
-        if let Phase::Active(deliveries) = &mut inner.phase {
+        if let LoadState::Active(deliveries) = &mut inner.phase {
             let is_stored = error == ErrorCode::None;
             deliveries.on_write_complete(number, is_stored, &rules.deliveries, now);
         }
@@ -442,7 +442,7 @@ impl ShareLeader {
     /// Stops leading the share partition, and fails the pending acknowledgements with `code`.
     pub fn close(&self, code: ErrorCode, now: Now, out: &mut Outbox) {
         let mut inner = self.inner();
-        inner.phase = Phase::Closed(code);
+        inner.phase = LoadState::Closed(code);
         let results = std::mem::take(&mut inner.pending_acks);
         let parked = [inner.watch.take(), inner.timer.take().map(|(_, id)| id)];
         drop(inner);
@@ -473,8 +473,8 @@ impl ShareLeader {
     }
 
     /// Logs that delivery is paused, if it is.
-    fn warn_if_paused(&self, inner: &mut Inner, rules: &GroupRules, now: Now) {
-        let Phase::Active(deliveries) = &inner.phase else {
+    fn warn_if_paused(&self, inner: &mut LeaderInner, rules: &GroupRules, now: Now) {
+        let LoadState::Active(deliveries) = &inner.phase else {
             return;
         };
         let start_offset = deliveries.start();
@@ -501,7 +501,7 @@ impl ShareLeader {
         let rules = self.rules();
         let mut inner = self.inner();
         let state_epoch = inner.state_epoch;
-        let Phase::Active(deliveries) = &mut inner.phase else {
+        let LoadState::Active(deliveries) = &mut inner.phase else {
             return;
         };
         deliveries.expire(&rules.deliveries, now);
@@ -514,7 +514,7 @@ impl ShareLeader {
         let due = deliveries.deadline();
         if inner.needs_reload && is_saved {
             // The group's offsets may have been reset while it had no members. The load finds `letters` again.
-            (inner.phase, inner.is_closing, inner.needs_reload) = (Phase::Loading, false, false);
+            (inner.phase, inner.is_closing, inner.needs_reload) = (LoadState::Loading, false, false);
             drop(inner);
             return self.read_state(now, out);
         }
@@ -526,7 +526,7 @@ impl ShareLeader {
         }
         let earlier = inner.timer.take_if(|(expires_at, _)| due < *expires_at);
         if inner.timer.is_none() && due < Instant::NEVER {
-            let timer = Arc::new(Timer(self.clone()));
+            let timer = Arc::new(ExpiryTimer(self.clone()));
             let id = self
                 .waiting
                 .park_unchecked(timer, None, Vec::new(), due, out);
@@ -558,7 +558,7 @@ impl ShareLeader {
         let leader = self.clone();
         let callback = move |outcome: Result<_, ErrorCode>, out: &mut Outbox| {
             let error = outcome.err().unwrap_or(ErrorCode::None);
-            leader.post(Event::Written(write.number, error), out);
+            leader.post(LeaderEvent::StateWritten(write.number, error), out);
         };
         let deadline = now.mono + COORDINATOR_TIMEOUT;
         request_state::<WriteShareGroupStateRequest>(
@@ -572,7 +572,7 @@ impl ShareLeader {
 
     /// Reports that the dead letters were written, or can never be written.
     pub fn dead_letter_written(self: &Arc<Self>, letter: DeadLetter, out: &mut Outbox) {
-        self.post(Event::DeadLetterWritten(letter), out);
+        self.post(LeaderEvent::DeadLetterWritten(letter), out);
     }
 
     /// Whether records may be delivered; see [`Deliveries::confirm`]. A silent broker is replaced when its session

@@ -25,14 +25,14 @@ use crate::remote_reads::reads::RemoteReads;
 use crate::waiting::Waiting;
 use ack_result::{AckCallback, AckResult, PartitionErrors};
 use group_rules::{GroupRules, GroupRulesCache};
-use leader::{Registry, ShareLeader};
+use leader::{ShareLeaderRegistry, ShareLeader};
 use sessions::{Member, Sessions};
 use waiting_fetch::{FetchCallback, ShareFetchParameters, ShareFetchResult, WaitingFetch};
 
 /// The share partitions that this broker leads and the members that fetch from it. All request threads share it.
 pub struct Shares {
     waiting: Arc<Waiting>,
-    registry: Arc<Registry>,
+    registry: Arc<ShareLeaderRegistry>,
     pub(crate) sessions: Sessions,
 }
 
@@ -47,7 +47,7 @@ impl Shares {
         let layers = waiting.partitions.view.layers();
         let sessions_max = layers.current().get(keys::GROUP_SHARE_MAX_SHARE_SESSIONS);
         Shares {
-            registry: Arc::new(Registry {
+            registry: Arc::new(ShareLeaderRegistry {
                 leaders: Mutex::default(),
                 remote,
                 rules: GroupRulesCache::new(waiting.partitions.view.clone()),
@@ -214,15 +214,15 @@ impl Shares {
 }
 
 /// Ends the sessions of a closed connection.
-struct CloseSessions(Arc<Shares>, ConnectionId);
+struct CloseSessionsTask(Arc<Shares>, ConnectionId);
 
-impl std::fmt::Debug for CloseSessions {
+impl std::fmt::Debug for CloseSessionsTask {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "the end of {:?}", self.1)
     }
 }
 
-impl Deferred for CloseSessions {
+impl Deferred for CloseSessionsTask {
     fn dir(&self) -> Option<usize> {
         Some(0)
     }
@@ -238,6 +238,6 @@ impl Shares {
     /// Handles a closed connection. If it had share sessions, the caller must run the returned task.
     pub fn on_disconnect(self: &Arc<Self>, connection: ConnectionId) -> Option<Action> {
         let is_used = !self.sessions.members_of(connection).is_empty();
-        is_used.then(|| Action::Deferred(Box::new(CloseSessions(self.clone(), connection))))
+        is_used.then(|| Action::Deferred(Box::new(CloseSessionsTask(self.clone(), connection))))
     }
 }

@@ -10,12 +10,12 @@ use milena_protocol::Str;
 use crate::events::reply::ConnectionId;
 
 /// The epoch of a request that begins a session.
-pub(crate) const FIRST_EPOCH: i32 = 0;
+pub(crate) const INITIAL_EPOCH: i32 = 0;
 /// The epoch of a request that ends it.
 pub(crate) const FINAL_EPOCH: i32 = -1;
 
 /// The most partitions of one session. They need not exist, because this broker's metadata may lag.
-const PARTITIONS_MAX: usize = 100_000;
+const SESSION_PARTITIONS_MAX: usize = 100_000;
 
 /// A member of a share group.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -36,12 +36,12 @@ struct Session {
 }
 
 #[derive(Default)]
-struct Table {
+struct SessionTable {
     sessions: BTreeMap<Member, Session>,
     by_connection: BTreeSet<(ConnectionId, Member)>,
 }
 
-impl Table {
+impl SessionTable {
     fn end(&mut self, member: &Member) -> Option<Session> {
         let session = self.sessions.remove(member)?;
         self.by_connection
@@ -65,20 +65,20 @@ impl Table {
 
 /// All share sessions of this broker.
 pub(crate) struct Sessions {
-    table: Mutex<Table>,
+    table: Mutex<SessionTable>,
     /// `group.share.max.share.sessions`.
     sessions_max: usize,
 }
 
 /// What a fetch changes in its session.
-pub(crate) struct Change<'a> {
+pub(crate) struct SessionUpdate<'a> {
     pub epoch: i32,
     pub add: &'a [TopicIdPartition],
     pub remove: &'a [TopicIdPartition],
     pub connection: ConnectionId,
 }
 
-impl Change<'_> {
+impl SessionUpdate<'_> {
     /// The partitions of a session after this change. Fails if additions make them too many, since a client could
     /// otherwise accumulate invented partitions without limit.
     fn apply(&self, before: &[TopicIdPartition]) -> Result<Vec<TopicIdPartition>, ErrorCode> {
@@ -87,7 +87,7 @@ impl Change<'_> {
         let mut partitions: Vec<TopicIdPartition> = retained.copied().collect();
         let mut seen: BTreeSet<_> = partitions.iter().copied().collect();
         for id in self.add.iter().filter(|id| seen.insert(**id)) {
-            if partitions.len() >= PARTITIONS_MAX {
+            if partitions.len() >= SESSION_PARTITIONS_MAX {
                 return Err(ErrorCode::ShareSessionLimitReached);
             }
             partitions.push(*id);
@@ -104,7 +104,7 @@ impl Sessions {
         }
     }
 
-    fn table(&self) -> MutexGuard<'_, Table> {
+    fn table(&self) -> MutexGuard<'_, SessionTable> {
         self.table.lock().expect("no panic while held")
     }
 
@@ -112,13 +112,13 @@ impl Sessions {
     pub fn fetch(
         &self,
         member: &Member,
-        change: &Change<'_>,
+        change: &SessionUpdate<'_>,
     ) -> Result<Vec<TopicIdPartition>, ErrorCode> {
         let mut table = self.table();
         match change.epoch {
             FINAL_EPOCH if table.sessions.contains_key(member) => return Ok(Vec::new()),
             FINAL_EPOCH => return Err(ErrorCode::ShareSessionNotFound),
-            FIRST_EPOCH => {
+            INITIAL_EPOCH => {
                 table.end(member);
                 if table.sessions.len() >= self.sessions_max {
                     return Err(ErrorCode::ShareSessionLimitReached);
@@ -126,7 +126,7 @@ impl Sessions {
                 let connection = change.connection;
                 table.by_connection.insert((connection, member.clone()));
                 let session = Session {
-                    epoch: FIRST_EPOCH,
+                    epoch: INITIAL_EPOCH,
                     partitions: Vec::new(),
                     connection,
                 };
@@ -156,7 +156,7 @@ impl Sessions {
     pub fn acknowledge(&self, member: &Member, epoch: i32) -> Result<(), ErrorCode> {
         let mut table = self.table();
         match epoch {
-            FIRST_EPOCH => Err(ErrorCode::InvalidShareSessionEpoch),
+            INITIAL_EPOCH => Err(ErrorCode::InvalidShareSessionEpoch),
             FINAL_EPOCH if table.sessions.contains_key(member) => Ok(()),
             FINAL_EPOCH => Err(ErrorCode::ShareSessionNotFound),
             epoch => table.advance(member, epoch).map(|_| ()),
@@ -216,7 +216,7 @@ mod tests {
 
     use super::*;
 
-    const SECOND: ConnectionId = ConnectionId(2);
+    const CONNECTION: ConnectionId = ConnectionId(2);
 
     fn member(id: &str) -> Member {
         Member {
@@ -226,19 +226,19 @@ mod tests {
         }
     }
 
-    fn change(epoch: i32, add: &[TopicIdPartition]) -> Change<'_> {
-        Change {
+    fn change(epoch: i32, add: &[TopicIdPartition]) -> SessionUpdate<'_> {
+        SessionUpdate {
             epoch,
             add,
             remove: &[],
-            connection: SECOND,
+            connection: CONNECTION,
         }
     }
 
     #[test]
     fn a_session_cannot_grow_without_limit() {
         let (sessions, a) = (Sessions::new(1), member("a"));
-        let limit = PARTITIONS_MAX;
+        let limit = SESSION_PARTITIONS_MAX;
         let id = |index| TopicIdPartition::new(Uuid::ONE, index as i32);
         let ids: Vec<_> = (0..=limit).map(id).collect();
         let count = |epoch, add| sessions.fetch(&a, &change(epoch, add)).map(|all| all.len());
@@ -272,13 +272,13 @@ mod tests {
         assert_eq!(fetch(&b, 0, &[]), Ok(vec![]));
         let third = fetch(&c, 0, &[]);
         assert_eq!(third, Err(ErrorCode::ShareSessionLimitReached));
-        assert_eq!(sessions.members_of(SECOND), [a.clone(), b.clone()]);
+        assert_eq!(sessions.members_of(CONNECTION), [a.clone(), b.clone()]);
         assert_eq!(fetch(&a, FINAL_EPOCH, &[]), Ok(vec![]));
         assert_eq!(
             (sessions.end(&a), sessions.end(&b)),
             (Some(true), Some(false))
         );
         assert_eq!(sessions.end(&b), None);
-        assert!(sessions.members_of(SECOND).is_empty());
+        assert!(sessions.members_of(CONNECTION).is_empty());
     }
 }

@@ -22,7 +22,7 @@ use crate::waiting::Waiting;
 use crate::waiting::parked::{DelayedOperation, Parked, ParkedSlot, WaiterId};
 
 /// After this many reads without a deliverable record, a fetch yields its thread and continues later.
-const READS_MAX: usize = 16;
+const EMPTY_READS_MAX: usize = 16;
 /// A scan that finds nothing to deliver is repeated with twice as many records, up to this number.
 const SCAN_RECORDS_MAX: i64 = 2000;
 /// The size of a read from remote storage. A member usually acquires much less than its `max_bytes`.
@@ -80,15 +80,15 @@ pub(crate) struct WaitingFetch {
 }
 
 /// Completes a fetch whose deadline has passed.
-struct Expired(Arc<WaitingFetch>);
+struct ExpiredFetchTask(Arc<WaitingFetch>);
 
-impl std::fmt::Debug for Expired {
+impl std::fmt::Debug for ExpiredFetchTask {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "the end of a fetch of {}", self.0.parameters.member)
     }
 }
 
-impl Deferred for Expired {
+impl Deferred for ExpiredFetchTask {
     fn dir(&self) -> Option<usize> {
         self.0.leaders.first().map(|leader| leader.hosted.dir())
     }
@@ -100,13 +100,13 @@ impl Deferred for Expired {
 }
 
 /// The entry of a fetch among the parked requests.
-struct Deadline(Arc<WaitingFetch>);
+struct FetchDeadline(Arc<WaitingFetch>);
 
-impl Parked for Deadline {
+impl Parked for FetchDeadline {
     fn try_complete(&self, slot: &ParkedSlot<'_>, out: &mut Outbox) {
         if slot.expired && slot.unpark() {
             out.actions
-                .push(Action::Deferred(Box::new(Expired(self.0.clone()))));
+                .push(Action::Deferred(Box::new(ExpiredFetchTask(self.0.clone()))));
         }
     }
 
@@ -155,7 +155,7 @@ impl WaitingFetch {
     /// Parks the fetch. If a partition has changed since the last attempt, a retry is scheduled.
     fn wait(self: Arc<Self>, before: &[u64], out: &mut Outbox) {
         let connection = Some(self.parameters.connection);
-        let deadline = Arc::new(Deadline(self.clone()));
+        let deadline = Arc::new(FetchDeadline(self.clone()));
         let id = self.waiting.park_unchecked(
             deadline,
             connection,
@@ -351,7 +351,7 @@ impl WaitingFetch {
         out: &mut Outbox,
     ) -> Result<Option<(AcquiredSlice, i64)>, ErrorCode> {
         let mut scan_max = records_max;
-        for _ in 0..READS_MAX {
+        for _ in 0..EMPTY_READS_MAX {
             let log_start = leader.hosted.partition.reader().log_start().0;
             let rules = leader.rules();
             let next = leader.with(|deliveries, rules| {

@@ -41,7 +41,7 @@ use crate::events::reply::Outbox;
 use crate::events::shards::Sharded;
 use crate::metadata::controller_registration::ControllerRegistrationState;
 use crate::metadata::lifecycle::{Lifecycle, Registration};
-use crate::metadata::progress::Progress;
+use crate::metadata::progress::QuorumProgress;
 use crate::metadata::publisher::Publisher;
 use crate::metadata::quorum::{Quorum, QuorumParts};
 use crate::partitions::dirs::Dirs;
@@ -58,7 +58,7 @@ use parts::{Context, Prepared};
 pub use parts::Parts;
 
 /// The retry backoff for a failed marker write.
-const MARKER_RETRY: Duration = Duration::from_millis(100);
+const MARKER_RETRY_BACKOFF: Duration = Duration::from_millis(100);
 
 /// The longest interval between two checks for logs that are due to be flushed.
 const FLUSH_CHECK_INTERVAL_MAX: Duration = Duration::from_secs(5);
@@ -281,7 +281,7 @@ fn check_selector(config: &NodeConfig) -> Result<(), StartError> {
 }
 
 /// The purpose for which the key's seed is derived. Listener names are purposes too, but are in upper case.
-const FORWARDING_KEY: &str = "forwarding key";
+const FORWARDING_KEY_PURPOSE: &str = "forwarding key";
 
 fn settings(
     config: &NodeConfig,
@@ -296,7 +296,7 @@ fn settings(
         threads: Threads::new(config, host.cores),
         inter_broker_listener: config.inter_broker_listener().to_owned(),
         peer_logins: Arc::new(peer_logins),
-        forwarding: Arc::new(ForwardingKey::new(derive_key(&host.random, FORWARDING_KEY))),
+        forwarding: Arc::new(ForwardingKey::new(derive_key(&host.random, FORWARDING_KEY_PURPOSE))),
         remote_storage: host.remote_storage.clone(),
         broker_session_timeout: config.millis(keys::BROKER_SESSION_TIMEOUT_MS),
         replica_fetch_backoff: config.millis(keys::REPLICA_FETCH_BACKOFF_MS),
@@ -309,7 +309,7 @@ fn settings(
         client_windows: windows(config, CLIENT_WINDOWS),
         mutation_windows: windows(config, MUTATION_WINDOWS),
         replication_windows: windows(config, REPLICATION_WINDOWS),
-        moves_windows: windows(config, MOVES_WINDOWS),
+        moves_windows: windows(config, DIR_MOVE_WINDOWS),
         concurrent_moves: concurrent_moves(config),
         reads_by_rack: config.get(keys::REPLICA_SELECTOR_CLASS) == Some(RACK_SELECTOR),
         fetch_bytes_max: config.get(keys::FETCH_MAX_BYTES).max(0) as usize,
@@ -363,7 +363,7 @@ const REPLICATION_WINDOWS: WindowKeys = [
     keys::REPLICATION_QUOTA_WINDOW_NUM,
     keys::REPLICATION_QUOTA_WINDOW_SIZE_SECONDS,
 ];
-const MOVES_WINDOWS: WindowKeys = [
+const DIR_MOVE_WINDOWS: WindowKeys = [
     keys::ALTER_LOG_DIRS_REPLICATION_QUOTA_WINDOW_NUM,
     keys::ALTER_LOG_DIRS_REPLICATION_QUOTA_WINDOW_SIZE_SECONDS,
 ];
@@ -485,7 +485,7 @@ fn lifecycle(
         config.is_broker().then_some(registration),
         config.is_controller().then_some(controller),
         broker.view.published_cell(),
-        Box::new(move || Progress::read(&view.counts.quorum)),
+        Box::new(move || QuorumProgress::read(&view.counts.quorum)),
         now,
     )
 }
@@ -669,7 +669,7 @@ fn transactions(config: &NodeConfig, broker: &Broker, prng: &mut Prng) -> Transa
             .max(1) as u32,
         verification_backoff: config.millis(keys::ADD_PARTITIONS_TO_TXN_RETRY_BACKOFF_MS),
         verification_timeout: config.millis(keys::ADD_PARTITIONS_TO_TXN_RETRY_BACKOFF_MAX_MS),
-        marker_backoff: MARKER_RETRY,
+        marker_backoff: MARKER_RETRY_BACKOFF,
     };
     Transactions::new(broker.clone(), txn, options, prng.fork())
 }

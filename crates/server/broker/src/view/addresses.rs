@@ -14,22 +14,22 @@ use super::View;
 use crate::events::caller::Caller;
 
 /// Host and port of controllers, by their nodes' ids.
-pub type Controllers = BTreeMap<i32, (String, u16)>;
+pub type ControllerAddresses = BTreeMap<i32, (String, u16)>;
 
 #[derive(Default)]
 pub(super) struct Addresses {
-    controllers: ArcSwap<Controllers>,
+    controllers: ArcSwap<ControllerAddresses>,
     /// Whether the warning about a second broker and a missing advertised address has been logged.
     has_warned: AtomicBool,
 }
 
 impl View {
     /// Sets the running controllers' addresses from ZooKeeper. Those in the quorum's own records may all be stale.
-    pub fn set_controllers(&self, controllers: Controllers) {
+    pub fn set_controllers(&self, controllers: ControllerAddresses) {
         self.addresses.controllers.store(Arc::new(controllers));
     }
 
-    pub(crate) fn controllers(&self) -> Arc<Controllers> {
+    pub(crate) fn controllers(&self) -> Arc<ControllerAddresses> {
         self.addresses.controllers.load_full()
     }
 

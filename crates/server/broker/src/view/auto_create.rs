@@ -15,7 +15,7 @@ use crate::events::reply::Outbox;
 use crate::view::settings::Settings;
 use crate::view::{View, topics};
 
-const TIMEOUT_MS: i32 = 30_000;
+const CREATION_TIMEOUT_MS: i32 = 30_000;
 
 /// The CreateTopics request for these names, or `None` if creation is disabled or was requested recently. Internal
 /// topics are created even if `auto.create.topics.enable` is false.
@@ -43,7 +43,7 @@ pub(crate) fn creation_request_for(
     let topics: Vec<CreatableTopic> = topics.collect();
     (!topics.is_empty()).then(|| CreateTopicsRequest {
         topics,
-        timeout_ms: TIMEOUT_MS,
+        timeout_ms: CREATION_TIMEOUT_MS,
         ..CreateTopicsRequest::default()
     })
 }
@@ -51,20 +51,20 @@ pub(crate) fn creation_request_for(
 /// Requests an internal topic and reports a failure, because groups and transactions cannot work without it.
 pub(crate) fn create_internal(view: &Arc<View>, name: &'static str, now: Now, out: &mut Outbox) {
     if let Some(request) = creation_request(view, &[name.into()], now) {
-        let callback = Arc::new(InternalTopic(view.clone()));
+        let callback = Arc::new(InternalTopicCallback(view.clone()));
         view.call_controller(request, Some(callback), out);
     }
 }
 
-struct InternalTopic(Arc<View>);
+struct InternalTopicCallback(Arc<View>);
 
-impl fmt::Debug for InternalTopic {
+impl fmt::Debug for InternalTopicCallback {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("InternalTopic")
     }
 }
 
-impl ControllerCallback for InternalTopic {
+impl ControllerCallback for InternalTopicCallback {
     fn on_response(self: Arc<Self>, response: ControllerResponse, _: &mut Outbox) {
         let ControllerResponse::CreateTopics(body) = response else {
             return;

@@ -12,15 +12,15 @@ use super::View;
 const NAMES_MAX: usize = 10_000;
 
 /// The cached values by name, each with the metadata offset that it was derived from.
-pub(crate) struct MetadataMemo<T>(Mutex<BTreeMap<Str, (Offset, T)>>);
+pub(crate) struct MetadataDerivedCache<T>(Mutex<BTreeMap<Str, (Offset, T)>>);
 
-impl<T> Default for MetadataMemo<T> {
-    fn default() -> MetadataMemo<T> {
-        MetadataMemo(Mutex::default())
+impl<T> Default for MetadataDerivedCache<T> {
+    fn default() -> MetadataDerivedCache<T> {
+        MetadataDerivedCache(Mutex::default())
     }
 }
 
-impl<T: Clone> MetadataMemo<T> {
+impl<T: Clone> MetadataDerivedCache<T> {
     /// Returns the current value, calling `compute` if the metadata has changed.
     pub fn get_or_compute(&self, view: &View, name: &str, compute: impl FnOnce() -> T) -> T {
         let upto = view.published();

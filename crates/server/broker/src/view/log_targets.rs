@@ -4,7 +4,7 @@
 /// The former and the current path of each module that has moved. A row also covers the submodules, so a submodule that
 /// was renamed needs a row for each former path of its parent.
 #[rustfmt::skip]
-const MOVED: &[(&str, &str)] = &[
+const MOVED_MODULES: &[(&str, &str)] = &[
     ("milena_auth::kerberos::kept", "milena_auth::kerberos::renewer"),
     ("milena_broker::api::kept_back", "milena_broker::api::disabled_protocols"),
     ("milena_broker::api::own_keys", "milena_broker::api::milena_keys"),
@@ -90,7 +90,7 @@ pub fn translate_targets(directives: &str) -> String {
     let renamed = directive_list
         .iter()
         .map(|(target, rest)| rename(target) + rest);
-    let inherited = MOVED
+    let inherited = MOVED_MODULES
         .iter()
         .filter_map(|(old, new)| inherit(&directive_list, old, new));
     // Of two directives for one target the later one applies.
@@ -100,7 +100,7 @@ pub fn translate_targets(directives: &str) -> String {
 /// The crate from which the code of `krate` was moved, if any.
 pub(super) fn former_crate(krate: &str) -> Option<&'static str> {
     let crate_of = |path: &'static str| path.split("::").next();
-    let (old, _) = MOVED.iter().find(|(_, new)| crate_of(new) == Some(krate))?;
+    let (old, _) = MOVED_MODULES.iter().find(|(_, new)| crate_of(new) == Some(krate))?;
     crate_of(old).filter(|old| *old != krate)
 }
 
@@ -112,7 +112,7 @@ fn split(directive: &str) -> (&str, &str) {
 
 /// The current path of a target. The longest former path that matches applies.
 fn rename(target: &str) -> String {
-    let matching = MOVED.iter().filter_map(|(old, new)| {
+    let matching = MOVED_MODULES.iter().filter_map(|(old, new)| {
         let below = target.strip_prefix(old)?;
         (below.is_empty() || below.starts_with("::")).then_some((new, below))
     });
@@ -152,7 +152,7 @@ mod tests {
 
     #[test]
     fn every_former_path_and_each_of_its_parents_covers_the_module() {
-        for (old, new) in MOVED {
+        for (old, new) in MOVED_MODULES {
             let parents = old.match_indices("::").map(|(end, _)| &old[..end]);
             for target in parents.chain([*old, *new]) {
                 let found = level(&format!("milena=warn,{target}=debug"), new);
@@ -164,7 +164,7 @@ mod tests {
     #[test]
     fn every_current_path_exists() {
         let crates = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-        for (_, new) in MOVED {
+        for (_, new) in MOVED_MODULES {
             let (krate, module) = new.split_once("::").unwrap();
             let krate = krate.trim_start_matches("milena_").replace('_', "-");
             let path = format!("{krate}/src/{}", module.replace("::", "/"));

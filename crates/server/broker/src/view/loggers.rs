@@ -13,7 +13,7 @@ use milena_protocol::incremental_alter_configs_request::AlterConfigsResource;
 
 use super::log_targets::former_crate;
 
-pub const ROOT: &str = "root";
+pub const ROOT_LOGGER: &str = "root";
 
 /// The logger names: Kafka's audit logger and the crates that log.
 const LOGGER_NAMES: &[&str] = &[
@@ -41,14 +41,14 @@ const LOGGER_NAMES: &[&str] = &[
 const LEVELS: [&str; 6] = ["DEBUG", "ERROR", "FATAL", "INFO", "TRACE", "WARN"];
 
 /// Applies comma-separated directives in the format of `MILENA_LOG`.
-pub type Apply = Box<dyn Fn(&str) + Send + Sync>;
+pub type ApplyDirectives = Box<dyn Fn(&str) + Send + Sync>;
 
 /// The levels of the process.
 pub struct Loggers {
     /// The directives that the process started with.
     initial: String,
     levels: Mutex<BTreeMap<String, String>>,
-    apply: Apply,
+    apply: ApplyDirectives,
 }
 
 impl fmt::Debug for Loggers {
@@ -61,7 +61,7 @@ impl fmt::Debug for Loggers {
 
 impl Loggers {
     /// `initial` are the directives that are in effect now.
-    pub fn new(initial: String, apply: Apply) -> Loggers {
+    pub fn new(initial: String, apply: ApplyDirectives) -> Loggers {
         Loggers {
             initial,
             levels: Mutex::default(),
@@ -81,7 +81,7 @@ impl Loggers {
             let initial = initial.get(name).map(|level| level.to_uppercase());
             set.get(name).cloned().or(initial)
         };
-        let root = level(ROOT).unwrap_or_else(|| "ERROR".into());
+        let root = level(ROOT_LOGGER).unwrap_or_else(|| "ERROR".into());
         let others = initial.keys().filter(|name| name.starts_with("milena"));
         let names = LOGGER_NAMES
             .iter()
@@ -91,7 +91,7 @@ impl Loggers {
         let mut all: BTreeMap<String, String> = names
             .map(|name| (name.clone(), level(&name).unwrap_or_else(|| root.clone())))
             .collect();
-        all.insert(ROOT.into(), root);
+        all.insert(ROOT_LOGGER.into(), root);
         all
     }
 
@@ -130,7 +130,7 @@ impl Loggers {
 
 /// `target=level` or a level alone.
 fn directive(text: &str) -> (&str, &str) {
-    text.trim().split_once('=').unwrap_or((ROOT, text.trim()))
+    text.trim().split_once('=').unwrap_or((ROOT_LOGGER, text.trim()))
 }
 
 /// Validates a change and returns the new level, or `None` for a reset.
@@ -155,8 +155,8 @@ fn check(
                 LEVELS.join(", ")
             )),
         },
-        Some(AlterOp::Delete) if name == ROOT => invalid_request(format!(
-            "Removing the log level of the {ROOT} logger is not allowed"
+        Some(AlterOp::Delete) if name == ROOT_LOGGER => invalid_request(format!(
+            "Removing the log level of the {ROOT_LOGGER} logger is not allowed"
         )),
         Some(AlterOp::Delete) => Ok(None),
         Some(op) => invalid_request(format!(
@@ -178,7 +178,7 @@ fn directives(initial: &str, levels: &BTreeMap<String, String>) -> String {
             level => level.to_lowercase(),
         };
         all += &match &name[..] {
-            ROOT => format!(",{level}"),
+            ROOT_LOGGER => format!(",{level}"),
             name => format!(",{name}={level}"),
         };
     }
@@ -212,7 +212,7 @@ mod tests {
         let loggers = Loggers::new("info,milena_node=debug".into(), Box::new(apply));
         let level = |name: &str| loggers.all()[name].clone();
         assert_eq!(
-            (level(ROOT), level("milena_node")),
+            (level(ROOT_LOGGER), level("milena_node")),
             ("INFO".into(), "DEBUG".into())
         );
         loggers
@@ -226,7 +226,7 @@ mod tests {
             .alter(&resource("milena_txn", 0, Some("TRACE")), false)
             .unwrap();
         loggers
-            .alter(&resource(ROOT, 0, Some("FATAL")), false)
+            .alter(&resource(ROOT_LOGGER, 0, Some("FATAL")), false)
             .unwrap();
         assert_eq!(level("milena_txn"), "TRACE");
         assert_eq!(level("milena_group"), "FATAL");
@@ -267,12 +267,12 @@ mod tests {
             error_of("nope", 0, Some("INFO")),
             (config, "Logger nope does not exist!".into())
         );
-        let (code, reason) = error_of(ROOT, 0, Some("LOUD"));
+        let (code, reason) = error_of(ROOT_LOGGER, 0, Some("LOUD"));
         assert!(
             code == config && reason.starts_with("Cannot set the log level of root to LOUD"),
             "{reason}"
         );
-        for (name, operation) in [(ROOT, 1), (ROOT, 2), (ROOT, 3), (ROOT, 9)] {
+        for (name, operation) in [(ROOT_LOGGER, 1), (ROOT_LOGGER, 2), (ROOT_LOGGER, 3), (ROOT_LOGGER, 9)] {
             assert_eq!(error_of(name, operation, None).0, ErrorCode::InvalidRequest);
         }
     }

@@ -279,7 +279,7 @@ impl View {
 
     /// Whether transactional writes of this kind of client are verified with the coordinator.
     pub(crate) fn verifies(&self, support: TxnSupport) -> bool {
-        support == TxnSupport::AddsImplicitly
+        support == TxnSupport::AddsPartitionsImplicitly
             || self
                 .layers
                 .load()

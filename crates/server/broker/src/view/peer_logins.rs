@@ -11,8 +11,8 @@ use milena_config::NodeConfig;
 use milena_config::{BrokerKey, keys};
 use tracing::{info, warn};
 
-const TO_BROKERS: BrokerKey<String> = keys::SASL_MECHANISM_INTER_BROKER_PROTOCOL;
-const TO_CONTROLLERS: BrokerKey<String> = keys::SASL_MECHANISM_CONTROLLER_PROTOCOL;
+const INTER_BROKER_MECHANISM: BrokerKey<String> = keys::SASL_MECHANISM_INTER_BROKER_PROTOCOL;
+const CONTROLLER_MECHANISM: BrokerKey<String> = keys::SASL_MECHANISM_CONTROLLER_PROTOCOL;
 
 /// The logins for brokers and controllers. Each is `None` if its listener has no SASL.
 pub struct PeerLogins {
@@ -46,9 +46,9 @@ impl PeerLogins {
         kerberos: &Arc<dyn Kerberos>,
     ) -> Result<PeerLogins, String> {
         let make = |listener, key| logins(config, listener, key, &random, kerberos);
-        let brokers = make(config.inter_broker_listener(), TO_BROKERS);
+        let brokers = make(config.inter_broker_listener(), INTER_BROKER_MECHANISM);
         let controllers = config.controller_listener_names().first();
-        let controllers = controllers.map(|name| make(name, TO_CONTROLLERS));
+        let controllers = controllers.map(|name| make(name, CONTROLLER_MECHANISM));
         let reaches_brokers = config.is_broker() || brokers.is_ok();
         let brokers = if reaches_brokers { brokers? } else { None };
         Ok(PeerLogins {
@@ -77,10 +77,10 @@ impl PeerLogins {
         let brokers = self.reaches_brokers.then(|| after.inter_broker_listener());
         let controllers = after.controller_listener_names().first();
         let targets = [
-            (brokers, TO_BROKERS, &self.brokers),
+            (brokers, INTER_BROKER_MECHANISM, &self.brokers),
             (
                 controllers.map(|name| &**name),
-                TO_CONTROLLERS,
+                CONTROLLER_MECHANISM,
                 &self.controllers,
             ),
         ];

@@ -8,17 +8,17 @@ use milena_config::NodeConfig;
 use milena_config::{BrokerKey, keys};
 use tracing::{info, warn};
 
-const FETCHERS: BrokerKey<i32> = keys::NUM_REPLICA_FETCHERS;
-const CLEANERS: BrokerKey<i32> = keys::LOG_CLEANER_THREADS;
-const GROUPS: BrokerKey<i32> = keys::GROUP_COORDINATOR_THREADS;
-const NETWORK: BrokerKey<i32> = keys::NUM_NETWORK_THREADS;
-const IO: BrokerKey<i32> = keys::NUM_IO_THREADS;
+const FETCHERS_KEY: BrokerKey<i32> = keys::NUM_REPLICA_FETCHERS;
+const CLEANER_THREADS_KEY: BrokerKey<i32> = keys::LOG_CLEANER_THREADS;
+const GROUP_THREADS_KEY: BrokerKey<i32> = keys::GROUP_COORDINATOR_THREADS;
+const NETWORK_THREADS_KEY: BrokerKey<i32> = keys::NUM_NETWORK_THREADS;
+const IO_THREADS_KEY: BrokerKey<i32> = keys::NUM_IO_THREADS;
 
 /// The maximum number of threads of one mailbox.
 const SHARDS_MAX: usize = 64;
 /// Even on a single core, one long request must not block all connections.
-const NETWORK_MIN: usize = 2;
-const NETWORK_MAX: usize = 1024;
+const NETWORK_THREADS_MIN: usize = 2;
+const NETWORK_THREADS_MAX: usize = 1024;
 /// Unless `log.cleaner.threads` is set, each cleaning gets at least this much of the dedupe buffer. With less, a large
 /// log needs more passes.
 const DEDUPE_BYTES_MIN: i64 = 32 << 20;
@@ -39,22 +39,22 @@ fn explicit(config: &NodeConfig, key: BrokerKey<i32>) -> Option<usize> {
 }
 
 fn fetchers(config: &NodeConfig, cores: usize) -> usize {
-    explicit(config, FETCHERS).unwrap_or((cores / 4).clamp(1, 8))
+    explicit(config, FETCHERS_KEY).unwrap_or((cores / 4).clamp(1, 8))
 }
 
 fn cleanings(config: &NodeConfig, cores: usize) -> usize {
     let buffers = config.get(keys::LOG_CLEANER_DEDUPE_BUFFER_SIZE) / DEDUPE_BYTES_MIN;
-    explicit(config, CLEANERS).unwrap_or((cores / 8).clamp(1, buffers.clamp(1, 4) as usize))
+    explicit(config, CLEANER_THREADS_KEY).unwrap_or((cores / 8).clamp(1, buffers.clamp(1, 4) as usize))
 }
 
 /// The network threads do the work of both of Apache Kafka's pools. If either key is set, this is their sum.
 fn explicit_network(config: &NodeConfig) -> Option<usize> {
     let size = |key: BrokerKey<i32>| config.get(key).max(1) as usize;
-    (config.is_set(NETWORK) || config.is_set(IO)).then(|| size(NETWORK) + size(IO))
+    (config.is_set(NETWORK_THREADS_KEY) || config.is_set(IO_THREADS_KEY)).then(|| size(NETWORK_THREADS_KEY) + size(IO_THREADS_KEY))
 }
 
 fn network(config: &NodeConfig, cores: usize) -> usize {
-    explicit_network(config).unwrap_or(cores.max(NETWORK_MIN))
+    explicit_network(config).unwrap_or(cores.max(NETWORK_THREADS_MIN))
 }
 
 /// Limits the number of threads that a key requests, and logs if that changes it.
@@ -74,19 +74,19 @@ impl Threads {
                 1
             }
         };
-        let groups = explicit(config, GROUPS).unwrap_or((cores / 4).clamp(1, 8));
-        let network_keys = format!("{NETWORK}+{IO}");
+        let groups = explicit(config, GROUP_THREADS_KEY).unwrap_or((cores / 4).clamp(1, 8));
+        let network_keys = format!("{NETWORK_THREADS_KEY}+{IO_THREADS_KEY}");
         let threads = Threads {
             cores,
-            followers: shards(FETCHERS, fetchers(config, cores)),
-            cleaners: shards(CLEANERS, cleanings(config, cores)),
-            groups: shards(GROUPS, groups),
-            network: limited(&network_keys, network(config, cores), NETWORK_MAX),
+            followers: shards(FETCHERS_KEY, fetchers(config, cores)),
+            cleaners: shards(CLEANER_THREADS_KEY, cleanings(config, cores)),
+            groups: shards(GROUP_THREADS_KEY, groups),
+            network: limited(&network_keys, network(config, cores), NETWORK_THREADS_MAX),
         };
         if config.is_broker() {
             threads.warn_of_network(config);
-            if config.get(CLEANERS) == 0 {
-                warn!("{CLEANERS}=0 disables compaction, so compacted topics grow without limit");
+            if config.get(CLEANER_THREADS_KEY) == 0 {
+                warn!("{CLEANER_THREADS_KEY}=0 disables compaction, so compacted topics grow without limit");
             }
         }
         threads
@@ -112,10 +112,10 @@ impl Threads {
         let (threads, cores) = (self.request_threads(config), self.cores);
         if explicit_network(config).is_some() && threads < cores {
             warn!(
-                "{NETWORK}={} and {IO}={} limit requests to {threads} of {cores} cores: remove both keys to use all \
+                "{NETWORK_THREADS_KEY}={} and {IO_THREADS_KEY}={} limit requests to {threads} of {cores} cores: remove both keys to use all \
                  cores",
-                config.get(NETWORK),
-                config.get(IO)
+                config.get(NETWORK_THREADS_KEY),
+                config.get(IO_THREADS_KEY)
             );
         }
         for key in listener_keys(config) {
@@ -128,13 +128,13 @@ impl Threads {
         let changed = |key| explicit(before, key) != explicit(after, key);
         for (key, count, description, threads) in [
             (
-                FETCHERS,
+                FETCHERS_KEY,
                 self.fetchers(after),
                 "fetchers for each leader",
                 self.followers,
             ),
             (
-                CLEANERS,
+                CLEANER_THREADS_KEY,
                 self.cleanings(after),
                 "concurrent cleanings",
                 self.cleaners,
@@ -151,7 +151,7 @@ impl Threads {
         if network_changed {
             let (count, max) = (self.request_threads(after), 2 * self.network);
             info!(
-                "{NETWORK} or {IO} changed: {count} threads process requests (at most {max} without a restart)"
+                "{NETWORK_THREADS_KEY} or {IO_THREADS_KEY} changed: {count} threads process requests (at most {max} without a restart)"
             );
         }
         if network_changed || !listener_keys(before).eq(listener_keys(after)) {
@@ -163,7 +163,7 @@ impl Threads {
 /// The keys that set the network threads of one listener.
 fn listener_keys(config: &NodeConfig) -> impl Iterator<Item = &String> {
     let keys = config.originals().keys();
-    keys.filter(|key| key.starts_with("listener.name.") && key.ends_with(NETWORK.name()))
+    keys.filter(|key| key.starts_with("listener.name.") && key.ends_with(NETWORK_THREADS_KEY.name()))
 }
 
 #[cfg(test)]
@@ -216,7 +216,7 @@ mod tests {
         assert_eq!(network("num.network.threads=1\nnum.io.threads=1"), 2);
         assert_eq!(network("num.network.threads=6"), 14);
         assert_eq!(network("num.io.threads=40"), 43);
-        assert_eq!(network("num.io.threads=2147483647"), NETWORK_MAX);
+        assert_eq!(network("num.io.threads=2147483647"), NETWORK_THREADS_MAX);
         let threads = Threads::new(&config(""), 32);
         assert_eq!(threads.request_threads(&config("num.io.threads=16")), 19);
     }

@@ -4,15 +4,15 @@ use crate::events::coordinators::{CoordinatorEvent, LogEvent};
 use crate::events::mailbox::Action;
 
 /// Topics that clients may not write to or create at will (Kafka's `Topic.isInternal`).
-pub const INTERNAL: [&str; 3] = [
+pub const INTERNAL_TOPICS: [&str; 3] = [
     "__consumer_offsets",
     "__transaction_state",
     "__share_group_state",
 ];
 
-pub const CONSUMER_OFFSETS: &str = INTERNAL[0];
-pub const TRANSACTION_STATE: &str = INTERNAL[1];
-pub const SHARE_GROUP_STATE: &str = INTERNAL[2];
+pub const CONSUMER_OFFSETS: &str = INTERNAL_TOPICS[0];
+pub const TRANSACTION_STATE: &str = INTERNAL_TOPICS[1];
+pub const SHARE_GROUP_STATE: &str = INTERNAL_TOPICS[2];
 
 /// Longest legal name.
 const NAME_CHARS_MAX: usize = 249;
@@ -28,7 +28,7 @@ pub(crate) fn coordinator_action(topic: &str, event: LogEvent) -> Option<Action>
 }
 
 pub fn is_internal(name: &str) -> bool {
-    INTERNAL.contains(&name)
+    INTERNAL_TOPICS.contains(&name)
 }
 
 /// Whether `remote.storage.enable` can apply to a topic. Brokers need the others before they can read remote storage.

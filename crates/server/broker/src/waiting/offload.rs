@@ -3,16 +3,16 @@
 //! inspected.
 
 use milena_base::TopicIdPartition;
-use milena_connection::Incoming;
+use milena_connection::IncomingRequest;
 use milena_protocol::{ApiKey, Message, ProduceRequest};
 
 use super::Waiting;
 use crate::events::caller::Caller;
 
 /// A request with this many bytes of names takes a millisecond or more.
-const NAMES_BYTES_MAX: usize = 4 * 1024;
+const INLINE_REQUEST_BYTES_MAX: usize = 4 * 1024;
 /// The maximum number of topics described on a shared thread.
-const TOPICS_MAX: usize = 100;
+const INLINE_TOPICS_MAX: usize = 100;
 
 /// The queue in which a request waits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -27,7 +27,7 @@ pub enum OffloadQueue {
 
 impl Waiting {
     /// The queue for a request, or `None` to handle it inline. The inline case is nearly free.
-    pub fn offload_queue(&self, caller: &Caller, incoming: &Incoming) -> Option<OffloadQueue> {
+    pub fn offload_queue(&self, caller: &Caller, incoming: &IncomingRequest) -> Option<OffloadQueue> {
         match incoming.api {
             ApiKey::SaslAuthenticate => {
                 let session = caller.session.as_ref();
@@ -43,7 +43,7 @@ impl Waiting {
         }
     }
 
-    fn is_large(&self, api: ApiKey, incoming: &Incoming) -> bool {
+    fn is_large(&self, api: ApiKey, incoming: &IncomingRequest) -> bool {
         let all_topics_prefix = match (api, incoming.version) {
             (ApiKey::Metadata, 0) => Some(&[0; 4][..]),
             (ApiKey::Metadata, 1..9) | (ApiKey::DescribeLogDirs, ..2) => Some(&[0xff; 4][..]),
@@ -60,12 +60,12 @@ impl Waiting {
             _ => return false,
         };
         let requests_all = || all_topics_prefix.is_some_and(|null| incoming.body.starts_with(null));
-        incoming.body.len() > NAMES_BYTES_MAX
-            || requests_all() && self.partitions.view.image().topics.len() > TOPICS_MAX
+        incoming.body.len() > INLINE_REQUEST_BYTES_MAX
+            || requests_all() && self.partitions.view.image().topics.len() > INLINE_TOPICS_MAX
     }
 
     /// The directory that a produce would wait for.
-    fn slow_dir(&self, incoming: &Incoming) -> Option<usize> {
+    fn slow_dir(&self, incoming: &IncomingRequest) -> Option<usize> {
         let request = ProduceRequest::from_bytes(incoming.body.clone(), incoming.version).ok()?;
         let is_slow = |dir: &usize| {
             let dir = self.partitions.dirs.get(*dir);

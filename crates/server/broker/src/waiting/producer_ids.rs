@@ -15,11 +15,11 @@ use crate::events::reply::{Outbox, ReplyTo};
 use crate::view::View;
 
 /// The maximum number of producers waiting for the next block.
-const WAITING_MAX: usize = 10_000;
+const WAITING_PRODUCERS_MAX: usize = 10_000;
 
 /// The block in use, and the producers that wait for the next.
 #[derive(Debug, Default)]
-struct Block {
+struct ProducerIdBlock {
     next: i64,
     end: i64,
     is_requested: bool,
@@ -28,7 +28,7 @@ struct Block {
     coordinator_waits: bool,
 }
 
-impl Block {
+impl ProducerIdBlock {
     fn take(&mut self) -> Option<i64> {
         let id = self.next;
         (id < self.end).then(|| {
@@ -41,7 +41,7 @@ impl Block {
 /// This broker's block of producer ids.
 pub struct ProducerIds {
     view: Arc<View>,
-    block: Mutex<Block>,
+    block: Mutex<ProducerIdBlock>,
 }
 
 impl fmt::Debug for ProducerIds {
@@ -58,12 +58,12 @@ impl ProducerIds {
         }
     }
 
-    fn block(&self) -> MutexGuard<'_, Block> {
+    fn block(&self) -> MutexGuard<'_, ProducerIdBlock> {
         self.block.lock().expect("no panic while held")
     }
 
     /// Requests the next block from the controller, unless a request is in flight.
-    fn request_block(self: &Arc<Self>, block: &mut Block, out: &mut Outbox) {
+    fn request_block(self: &Arc<Self>, block: &mut ProducerIdBlock, out: &mut Outbox) {
         if !std::mem::replace(&mut block.is_requested, true) {
             let request = AllocateProducerIdsRequest {
                 broker_id: self.view.node().0,
@@ -91,7 +91,7 @@ impl ProducerIds {
         if let Some(id) = block.take() {
             return out.reply(to, &success_response(id));
         }
-        if block.waiting.len() >= WAITING_MAX {
+        if block.waiting.len() >= WAITING_PRODUCERS_MAX {
             return out.reply(to, &error_response(ErrorCode::CoordinatorLoadInProgress));
         }
         block.waiting.push_back(to);
@@ -115,7 +115,7 @@ impl ControllerCallback for ProducerIds {
         let mut block = self.block();
         block.is_requested = false;
         if std::mem::take(&mut block.coordinator_waits) {
-            out.post(TxnEvent::ProducerIds);
+            out.post(TxnEvent::ProducerIdsResponse);
         }
         if response.error_code != 0 {
             for to in std::mem::take(&mut block.waiting) {

@@ -25,15 +25,15 @@ pub trait Watchable: Copy + Ord {
     fn stripe(self) -> u64;
 }
 
-struct Parked<C, W: ?Sized> {
+struct WaiterEntry<C, W: ?Sized> {
     waiter: Arc<W>,
     watch_keys: Vec<C>,
     deadline: Instant,
 }
 
-struct Table<C, W: ?Sized> {
+struct WaiterTable<C, W: ?Sized> {
     next: u64,
-    parked: BTreeMap<WaiterId, Parked<C, W>>,
+    parked: BTreeMap<WaiterId, WaiterEntry<C, W>>,
     by_deadline: BTreeSet<(Instant, WaiterId)>,
     /// Connections whose request is held elsewhere and may be parked later.
     held: BTreeSet<ConnectionId>,
@@ -41,14 +41,14 @@ struct Table<C, W: ?Sized> {
 
 /// The waiters of some connections.
 struct Stripe<C, W: ?Sized> {
-    table: Mutex<Table<C, W>>,
+    table: Mutex<WaiterTable<C, W>>,
     /// The table's earliest deadline. It is written under the lock, and read without it.
     earliest: AtomicU64,
 }
 
 impl<C, W: ?Sized> Default for Stripe<C, W> {
     fn default() -> Stripe<C, W> {
-        let table = Table {
+        let table = WaiterTable {
             next: 0,
             parked: BTreeMap::new(),
             by_deadline: BTreeSet::new(),
@@ -62,7 +62,7 @@ impl<C, W: ?Sized> Default for Stripe<C, W> {
 }
 
 impl<C, W: ?Sized> Stripe<C, W> {
-    fn publish_earliest(&self, table: &Table<C, W>) {
+    fn publish_earliest(&self, table: &WaiterTable<C, W>) {
         let first = table.by_deadline.first();
         let earliest = first.map_or(Instant::NEVER, |(at, _)| *at);
         self.earliest.store(earliest.0, Ordering::SeqCst);
@@ -124,7 +124,7 @@ impl<C: Watchable, W: ?Sized> Waiters<C, W> {
             self.watches(key).insert((key, id), waiter.clone());
         }
         table.by_deadline.insert((deadline, id));
-        let parked = Parked {
+        let parked = WaiterEntry {
             waiter,
             watch_keys,
             deadline,
@@ -150,7 +150,7 @@ impl<C: Watchable, W: ?Sized> Waiters<C, W> {
         self.remove(&mut lock(&self.stripe(id.0).table), id)
     }
 
-    fn remove(&self, table: &mut Table<C, W>, id: WaiterId) -> bool {
+    fn remove(&self, table: &mut WaiterTable<C, W>, id: WaiterId) -> bool {
         let Some(parked) = table.parked.remove(&id) else {
             return false;
         };
@@ -166,7 +166,7 @@ impl<C: Watchable, W: ?Sized> Waiters<C, W> {
         lock(&self.stripe(id.0).table).parked.contains_key(&id)
     }
 
-    fn table(&self, connection: ConnectionId) -> MutexGuard<'_, Table<C, W>> {
+    fn table(&self, connection: ConnectionId) -> MutexGuard<'_, WaiterTable<C, W>> {
         lock(&self.stripe(Some(connection)).table)
     }
 

@@ -10,7 +10,7 @@ use crate::test_node::TestNode;
 
 const PROPERTIES: &str = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n\
      super.users=User:root;User:ANONYMOUS\ndelegation.token.secret.key=sesame\n";
-const CONTROLLERS: usize = 1;
+const CONTROLLER_LISTENER: usize = 1;
 
 fn start() -> TestNode {
     start_with("")
@@ -186,7 +186,7 @@ fn forwarded<R: Request>(node: &mut TestNode, user: &Principal, request: &R) -> 
         client_host_address: vec![10, 0, 0, 7].into(),
     };
     log_in_as(node, "root");
-    node.listener = CONTROLLERS;
+    node.listener = CONTROLLER_LISTENER;
     let response = send(node, &envelope);
     node.listener = 0;
     assert_eq!(response.error_code, 0);

@@ -21,18 +21,18 @@ use milena_protocol::{
 use milena_records::{BatchBuilder, Codec, NewRecord};
 
 use crate::keys::{
-    OTHER, TIMEOUT, create_at, decode_call, fetch_response_bytes, register_other, sent_calls, set,
+    OTHER_BROKER, LONG_SESSION_CONFIG, create_at, decode_call, fetch_response_bytes, register_other, sent_calls, set,
 };
 use crate::test_node::TestNode;
 
 const TOPIC: &str = "t";
-const VERSION: i16 = 11;
-const CONSUMER: i32 = -1;
+const FETCH_VERSION: i16 = 11;
+const CONSUMER_REPLICA_ID: i32 = -1;
 const VALUE_BYTES: usize = 1000;
-const SESSION: i32 = 77;
+const SESSION_ID: i32 = 77;
 
 fn start(keys: &str) -> TestNode {
-    let mut node = TestNode::start(&format!("{TIMEOUT}num.replica.fetchers=1\n{keys}"));
+    let mut node = TestNode::start(&format!("{LONG_SESSION_CONFIG}num.replica.fetchers=1\n{keys}"));
     register_other(&mut node, true);
     node
 }
@@ -72,8 +72,8 @@ fn catch_up_fetches(node: &TestNode) -> Vec<FetchRequest> {
 fn a_catch_up_fetch_has_the_configured_limits() {
     let mut node =
         start("replica.fetch.max.bytes=3000000\nreplica.fetch.response.max.bytes=40000000");
-    create_at(&mut node, TOPIC, 1, &[OTHER]);
-    add_replica(&mut node, [OTHER, 1]);
+    create_at(&mut node, TOPIC, 1, &[OTHER_BROKER]);
+    add_replica(&mut node, [OTHER_BROKER, 1]);
     let first = &catch_up_fetches(&node)[0];
     assert_eq!(first.topics[0].partitions[0].partition_max_bytes, 3_000_000);
     assert_eq!(first.max_bytes, 40_000_000);
@@ -82,7 +82,7 @@ fn a_catch_up_fetch_has_the_configured_limits() {
 #[test]
 fn a_throttled_catch_up_fetch_fits_into_the_quota() {
     let mut node = start("");
-    create_at(&mut node, TOPIC, 1, &[OTHER]);
+    create_at(&mut node, TOPIC, 1, &[OTHER_BROKER]);
     let connection = node.connect();
     set(
         &mut node,
@@ -100,7 +100,7 @@ fn a_throttled_catch_up_fetch_fits_into_the_quota() {
         "follower.replication.throttled.rate",
         "1000".into(),
     );
-    add_replica(&mut node, [OTHER, 1]);
+    add_replica(&mut node, [OTHER_BROKER, 1]);
     // The rate is measured over 11 windows of a second.
     assert_eq!(catch_up_fetches(&node)[0].max_bytes, 11_000);
 }
@@ -117,7 +117,7 @@ fn respond_with_empty_log(call: &PeerCall) -> Result<RawResponse, CallError> {
         ..Default::default()
     });
     Ok(fetch_response_bytes(&FetchResponse {
-        session_id: SESSION,
+        session_id: SESSION_ID,
         responses: responses.collect(),
         ..Default::default()
     }))
@@ -127,14 +127,14 @@ fn respond_with_empty_log(call: &PeerCall) -> Result<RawResponse, CallError> {
 fn a_fetcher_without_partitions_closes_its_session() {
     let mut node = start("");
     node.peers = respond_with_empty_log;
-    create_at(&mut node, TOPIC, 1, &[OTHER]);
-    add_replica(&mut node, [OTHER, 1]);
+    create_at(&mut node, TOPIC, 1, &[OTHER_BROKER]);
+    add_replica(&mut node, [OTHER_BROKER, 1]);
     node.advance(5000);
     let fetches = catch_up_fetches(&node).into_iter();
     let fetches: Vec<_> = fetches
         .map(|f| (f.session_id, f.session_epoch, f.topics.len()))
         .collect();
-    assert_eq!(fetches, [(0, 0, 1), (SESSION, -1, 0)]);
+    assert_eq!(fetches, [(0, 0, 1), (SESSION_ID, -1, 0)]);
 }
 
 /// A fetch of these partitions and offsets, whose response holds four batches.
@@ -178,21 +178,21 @@ impl Authorizer for DeniesReplication {
 #[test]
 fn only_an_authorized_follower_evicts_the_session_of_a_consumer() {
     let mut node = start("max.incremental.fetch.session.cache.slots=1");
-    create_at(&mut node, TOPIC, 1, &[1, OTHER]);
+    create_at(&mut node, TOPIC, 1, &[1, OTHER_BROKER]);
     let connection = node.connect();
     let open = |node: &mut TestNode, replica_id| {
-        node.request(connection, VERSION, &fetch(replica_id, (0, 0), &[(0, 0)]))
+        node.request(connection, FETCH_VERSION, &fetch(replica_id, (0, 0), &[(0, 0)]))
             .session_id
     };
-    let consumer = open(&mut node, CONSUMER);
+    let consumer = open(&mut node, CONSUMER_REPLICA_ID);
     assert_ne!(consumer, 0);
     node.authorizer = Some(Arc::new(DeniesReplication));
-    assert_eq!(open(&mut node, OTHER), 0);
+    assert_eq!(open(&mut node, OTHER_BROKER), 0);
     node.authorizer = None;
-    assert_ne!(open(&mut node, OTHER), 0);
-    let evicted = node.request(connection, VERSION, &fetch(CONSUMER, (consumer, 1), &[]));
+    assert_ne!(open(&mut node, OTHER_BROKER), 0);
+    let evicted = node.request(connection, FETCH_VERSION, &fetch(CONSUMER_REPLICA_ID, (consumer, 1), &[]));
     assert_eq!(evicted.error_code, ErrorCode::FetchSessionIdNotFound.code());
-    assert_eq!(open(&mut node, CONSUMER), 0);
+    assert_eq!(open(&mut node, CONSUMER_REPLICA_ID), 0);
 }
 
 /// Counts the reads of partitions, each of which is authorized.
@@ -249,7 +249,7 @@ fn catch_up(node: &mut TestNode, replica_id: i32, partitions: i32) -> (Vec<i32>,
     for epoch in 0..partitions / 2 {
         let response = node.request(
             connection,
-            VERSION,
+            FETCH_VERSION,
             &fetch(replica_id, (session_id, epoch), &positions),
         );
         session_id = response.session_id;
@@ -278,10 +278,10 @@ fn catch_up(node: &mut TestNode, replica_id: i32, partitions: i32) -> (Vec<i32>,
 fn lagging_partitions_take_turns_at_a_linear_cost() {
     const PARTITIONS: i32 = 400;
     let mut node = start("");
-    create_at(&mut node, TOPIC, PARTITIONS, &[1, OTHER]);
+    create_at(&mut node, TOPIC, PARTITIONS, &[1, OTHER_BROKER]);
     produce_to_each(&mut node, PARTITIONS);
     produce_to_each(&mut node, PARTITIONS);
-    let (order, reads) = catch_up(&mut node, OTHER, PARTITIONS);
+    let (order, reads) = catch_up(&mut node, OTHER_BROKER, PARTITIONS);
     assert_eq!(
         order,
         (0..PARTITIONS).chain(0..PARTITIONS).collect::<Vec<_>>()
@@ -311,7 +311,7 @@ fn a_throttled_follower_gets_its_records_once_the_quota_allows_it() {
         "leader.replication.throttled.rate",
         "10".into(),
     );
-    add_replica(&mut node, [1, OTHER]);
+    add_replica(&mut node, [1, OTHER_BROKER]);
     (0..3).for_each(|_| produce_to_each(&mut node, 1));
     let has_records = |response: &FetchResponse| {
         let mut all = response
@@ -324,13 +324,13 @@ fn a_throttled_follower_gets_its_records_once_the_quota_allows_it() {
                 .is_some_and(|records| !records.is_empty())
         })
     };
-    let first = node.request(connection, VERSION, &fetch(OTHER, (0, 0), &[(0, 0)]));
+    let first = node.request(connection, FETCH_VERSION, &fetch(OTHER_BROKER, (0, 0), &[(0, 0)]));
     assert!(has_records(&first));
     let next = |node: &mut TestNode, epoch, positions: &[(i32, i64)]| {
         has_records(&node.request(
             connection,
-            VERSION,
-            &fetch(OTHER, (first.session_id, epoch), positions),
+            FETCH_VERSION,
+            &fetch(OTHER_BROKER, (first.session_id, epoch), positions),
         ))
     };
     assert!(!next(&mut node, 1, &[(0, 1)]));

@@ -16,9 +16,9 @@ use milena_protocol::{MetadataRecord, PartitionRecord, RegisterBrokerRecord, Top
 use crate::replica::{CLUSTER, Replica, at, directory_id};
 use crate::start::NODE;
 
-const ONE: &str = "/data/one";
-const TWO: &str = "/data/two";
-const SPARE: &str = "/data/aside";
+const FIRST_DIR: &str = "/data/one";
+const SECOND_DIR: &str = "/data/two";
+const SPARE_DIR: &str = "/data/aside";
 
 fn config(log_dirs: &[&str]) -> NodeConfig {
     let dirs = format!("log.dirs={}", log_dirs.join(","));
@@ -28,7 +28,7 @@ fn config(log_dirs: &[&str]) -> NodeConfig {
 }
 
 fn format_dirs(disk: &Arc<dyn Disk>, seed: u64) {
-    let mut request = FormatRequest::new(&config(&[ONE, TWO]), CLUSTER);
+    let mut request = FormatRequest::new(&config(&[FIRST_DIR, SECOND_DIR]), CLUSTER);
     request.ignore_formatted = true;
     format(disk, &request, &mut Prng::new(seed), Timestamp(1)).unwrap();
 }
@@ -37,7 +37,7 @@ fn format_dirs(disk: &Arc<dyn Disk>, seed: u64) {
 fn used_disk() -> Arc<dyn Disk> {
     let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1));
     format_dirs(&disk, 1);
-    let ids = [ONE, TWO].map(|dir| directory_id(&*disk, Path::new(dir)));
+    let ids = [FIRST_DIR, SECOND_DIR].map(|dir| directory_id(&*disk, Path::new(dir)));
     let id = Uuid::from_parts(7, 7);
     let broker = RegisterBrokerRecord {
         broker_id: 1,
@@ -62,7 +62,7 @@ fn used_disk() -> Arc<dyn Disk> {
     let values = records.map(|(record, version)| record.encode(version).unwrap());
     let mut replica = Replica::open(&disk, Path::new("/data"), 1 << 20, at(0)).unwrap();
     replica.append(&values, at(1)).unwrap();
-    disk.create_dir_all(&Path::new(TWO).join("t-0")).unwrap();
+    disk.create_dir_all(&Path::new(SECOND_DIR).join("t-0")).unwrap();
     disk
 }
 
@@ -99,34 +99,34 @@ fn set_meta(disk: &Arc<dyn Disk>, dir: &str, text: &str) {
 #[test]
 fn an_empty_directory_is_rejected_if_it_held_partitions() {
     let disk = used_disk();
-    rename(&disk, TWO, SPARE);
-    disk.create_dir_all(Path::new(TWO)).unwrap();
-    let message = start_on(&disk, &[ONE, TWO]).unwrap_err();
+    rename(&disk, SECOND_DIR, SPARE_DIR);
+    disk.create_dir_all(Path::new(SECOND_DIR)).unwrap();
+    let message = start_on(&disk, &[FIRST_DIR, SECOND_DIR]).unwrap_err();
     assert!(message.contains("is its disk mounted?"), "{message}");
     assert!(
         message.contains("format --ignore-formatted -t"),
         "{message}"
     );
-    assert_eq!(meta(&disk, TWO), None, "the mount point is left empty");
+    assert_eq!(meta(&disk, SECOND_DIR), None, "the mount point is left empty");
     // The disk is permanently lost, and its replacement is formatted as the error advises.
     format_dirs(&disk, 2);
-    assert_eq!(start_on(&disk, &[ONE, TWO]), Ok(()));
+    assert_eq!(start_on(&disk, &[FIRST_DIR, SECOND_DIR]), Ok(()));
 }
 
 /// Formatting it automatically would lose the controller's votes and committed records.
 #[test]
 fn an_empty_metadata_log_directory_is_rejected_with_the_same_hint() {
     let disk = used_disk();
-    rename(&disk, ONE, SPARE);
-    disk.create_dir_all(Path::new(ONE)).unwrap();
-    let message = start_on(&disk, &[ONE, TWO]).unwrap_err();
+    rename(&disk, FIRST_DIR, SPARE_DIR);
+    disk.create_dir_all(Path::new(FIRST_DIR)).unwrap();
+    let message = start_on(&disk, &[FIRST_DIR, SECOND_DIR]).unwrap_err();
     assert!(message.contains("is its disk mounted?"), "{message}");
 }
 
 #[test]
 fn a_newly_added_empty_directory_is_accepted() {
     let disk = used_disk();
-    assert_eq!(start_on(&disk, &[ONE, TWO, "/data/three"]), Ok(()));
+    assert_eq!(start_on(&disk, &[FIRST_DIR, SECOND_DIR, "/data/three"]), Ok(()));
     assert!(meta(&disk, "/data/three").is_some());
 }
 
@@ -134,19 +134,19 @@ fn a_newly_added_empty_directory_is_accepted() {
 #[test]
 fn an_empty_directory_next_to_partitions_is_rejected_if_the_metadata_is_lost() {
     let disk = used_disk();
-    let metadata = Path::new(ONE).join("__cluster_metadata-0");
+    let metadata = Path::new(FIRST_DIR).join("__cluster_metadata-0");
     disk.remove_dir_all(&metadata).unwrap();
-    let message = start_on(&disk, &[ONE, TWO, "/data/three"]).unwrap_err();
+    let message = start_on(&disk, &[FIRST_DIR, SECOND_DIR, "/data/three"]).unwrap_err();
     assert!(
         message.contains("does not show which partitions"),
         "{message}"
     );
-    disk.remove_dir_all(&Path::new(TWO).join("t-0")).unwrap();
-    let message = start_on(&disk, &[ONE, TWO, "/data/three"]).unwrap_err();
+    disk.remove_dir_all(&Path::new(SECOND_DIR).join("t-0")).unwrap();
+    let message = start_on(&disk, &[FIRST_DIR, SECOND_DIR, "/data/three"]).unwrap_err();
     assert!(message.contains("is missing or empty"), "{message}");
     let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(2));
     format_dirs(&disk, 2);
-    let new = start_on(&disk, &[ONE, TWO, "/data/three"]);
+    let new = start_on(&disk, &[FIRST_DIR, SECOND_DIR, "/data/three"]);
     assert_eq!(new, Ok(()), "a new node has nothing to miss");
 }
 
@@ -154,25 +154,25 @@ fn an_empty_directory_next_to_partitions_is_rejected_if_the_metadata_is_lost() {
 fn swapped_disks_are_rejected() {
     let disk = used_disk();
     let swap = || {
-        rename(&disk, ONE, SPARE);
-        rename(&disk, TWO, ONE);
-        rename(&disk, SPARE, TWO);
+        rename(&disk, FIRST_DIR, SPARE_DIR);
+        rename(&disk, SECOND_DIR, FIRST_DIR);
+        rename(&disk, SPARE_DIR, SECOND_DIR);
     };
     swap();
-    let message = start_on(&disk, &[ONE, TWO]).unwrap_err();
+    let message = start_on(&disk, &[FIRST_DIR, SECOND_DIR]).unwrap_err();
     assert!(
         message.contains("have two disks changed places?"),
         "{message}"
     );
     swap();
-    assert_eq!(start_on(&disk, &[ONE, TWO]), Ok(()));
+    assert_eq!(start_on(&disk, &[FIRST_DIR, SECOND_DIR]), Ok(()));
 }
 
 #[test]
 fn a_copy_of_another_directory_is_rejected() {
     let disk = used_disk();
-    set_meta(&disk, TWO, &meta(&disk, ONE).unwrap());
-    let message = start_on(&disk, &[ONE, TWO]).unwrap_err();
+    set_meta(&disk, SECOND_DIR, &meta(&disk, FIRST_DIR).unwrap());
+    let message = start_on(&disk, &[FIRST_DIR, SECOND_DIR]).unwrap_err();
     assert!(message.contains("one is a copy of the other"), "{message}");
 }
 
@@ -180,11 +180,11 @@ fn a_copy_of_another_directory_is_rejected() {
 #[test]
 fn a_failed_startup_changes_no_directory() {
     let disk = used_disk();
-    let marker = Path::new(ONE).join(".kafka_cleanshutdown");
+    let marker = Path::new(FIRST_DIR).join(".kafka_cleanshutdown");
     replace(&*disk, &marker, b"{\"version\":0,\"brokerEpoch\":9}").unwrap();
-    let original = meta(&disk, TWO).unwrap();
-    set_meta(&disk, TWO, &original.replace("node.id=1", "node.id=2"));
-    let message = start_on(&disk, &[ONE, TWO]).unwrap_err();
+    let original = meta(&disk, SECOND_DIR).unwrap();
+    set_meta(&disk, SECOND_DIR, &original.replace("node.id=1", "node.id=2"));
+    let message = start_on(&disk, &[FIRST_DIR, SECOND_DIR]).unwrap_err();
     assert!(message.contains("belongs to node 2"), "{message}");
     assert!(disk.stat(&marker).unwrap().is_some());
 }
@@ -193,23 +193,23 @@ fn a_failed_startup_changes_no_directory() {
 #[test]
 fn a_directory_without_an_id_gets_a_permanent_one() {
     let disk = used_disk();
-    let old = meta(&disk, TWO).unwrap();
+    let old = meta(&disk, SECOND_DIR).unwrap();
     let old = old.lines().filter(|line| !line.starts_with("directory.id"));
     let old: String = old.map(|line| format!("{line}\n")).collect();
-    set_meta(&disk, TWO, &old);
-    assert_eq!(start_on(&disk, &[ONE, TWO]), Ok(()));
-    let id = directory_id(&*disk, Path::new(TWO));
-    assert_eq!(start_on(&disk, &[ONE, TWO]), Ok(()));
-    assert_eq!(directory_id(&*disk, Path::new(TWO)), id);
+    set_meta(&disk, SECOND_DIR, &old);
+    assert_eq!(start_on(&disk, &[FIRST_DIR, SECOND_DIR]), Ok(()));
+    let id = directory_id(&*disk, Path::new(SECOND_DIR));
+    assert_eq!(start_on(&disk, &[FIRST_DIR, SECOND_DIR]), Ok(()));
+    assert_eq!(directory_id(&*disk, Path::new(SECOND_DIR)), id);
 
     // Version 0 of the file comes from ZooKeeper-based clusters, and survives their migration.
     let first = format!("version=0\nbroker.id=1\ncluster.id={CLUSTER}\n");
-    set_meta(&disk, TWO, &first);
-    assert_eq!(start_on(&disk, &[ONE, TWO]), Ok(()));
-    assert!(meta(&disk, TWO).unwrap().contains("node.id=1"));
-    set_meta(&disk, ONE, &first);
-    let metadata = Path::new(ONE).join("__cluster_metadata-0");
+    set_meta(&disk, SECOND_DIR, &first);
+    assert_eq!(start_on(&disk, &[FIRST_DIR, SECOND_DIR]), Ok(()));
+    assert!(meta(&disk, SECOND_DIR).unwrap().contains("node.id=1"));
+    set_meta(&disk, FIRST_DIR, &first);
+    let metadata = Path::new(FIRST_DIR).join("__cluster_metadata-0");
     disk.remove_dir_all(&metadata).unwrap();
-    let message = start_on(&disk, &[ONE, TWO]).unwrap_err();
+    let message = start_on(&disk, &[FIRST_DIR, SECOND_DIR]).unwrap_err();
     assert!(message.contains("ZooKeeper"), "{message}");
 }

@@ -12,8 +12,8 @@ use milena_records::{BatchBuilder, Codec, NewRecord};
 
 use crate::test_node::TestNode;
 
-const TOPIC: i8 = 2;
-const KEY: &str = "retention.on.full";
+const TOPIC_RESOURCE: i8 = 2;
+const RETENTION_ON_FULL: &str = "retention.on.full";
 const FREE_BYTES: u64 = 1024 * 1024;
 
 fn create(node: &mut TestNode, name: &'static str, configs: &[(&str, &str)]) -> i16 {
@@ -119,13 +119,13 @@ fn log_start(node: &mut TestNode, topic: &'static str) -> i64 {
 /// Sets or deletes `retention.on.full`, and returns the error code.
 fn set(node: &mut TestNode, topic: &'static str, value: Option<&str>) -> i16 {
     let config = incremental_alter_configs_request::AlterableConfig {
-        name: KEY.into(),
+        name: RETENTION_ON_FULL.into(),
         config_operation: i8::from(value.is_none()),
         value: value.map(Str::copy),
     };
     let request = IncrementalAlterConfigsRequest {
         resources: vec![incremental_alter_configs_request::AlterConfigsResource {
-            resource_type: TOPIC,
+            resource_type: TOPIC_RESOURCE,
             resource_name: topic.into(),
             configs: vec![config],
         }],
@@ -142,9 +142,9 @@ fn set(node: &mut TestNode, topic: &'static str, value: Option<&str>) -> i16 {
 fn described_value(node: &mut TestNode, topic: &'static str) -> Option<String> {
     let request = DescribeConfigsRequest {
         resources: vec![describe_configs_request::DescribeConfigsResource {
-            resource_type: TOPIC,
+            resource_type: TOPIC_RESOURCE,
             resource_name: topic.into(),
-            configuration_keys: Some(vec![KEY.into()]),
+            configuration_keys: Some(vec![RETENTION_ON_FULL.into()]),
         }],
         ..Default::default()
     };
@@ -168,7 +168,7 @@ fn nearly_full_node() -> (SimDisk, TestNode) {
         create(&mut node, "compacted", &[("cleanup.policy", "compact")]),
         0
     );
-    assert_eq!(create(&mut node, "ring", &[(KEY, "true")]), 0);
+    assert_eq!(create(&mut node, "ring", &[(RETENTION_ON_FULL, "true")]), 0);
     let space = disk.space(Path::new("/data")).unwrap();
     sim.set_quota(Some(space.total - space.free + FREE_BYTES));
     (sim, node)
@@ -236,7 +236,7 @@ fn segments_are_dropped_again_after_a_timeout_that_doubles() {
 }
 
 /// Each of these partitions needs several blocks for a clean stop, and the reserve has 32.
-const WIDE: i32 = 40;
+const WIDE_TOPIC_PARTITIONS: i32 = 40;
 
 fn with_small_reserve(sim: &SimDisk) -> TestNode {
     let keys = "log.dir.reserve.bytes=131072\nlog.segment.delete.delay.ms=1000\nlog.retention.check.interval.ms=20000\n";
@@ -248,9 +248,9 @@ fn full_with_many_partitions(retention_ms: &str) -> (SimDisk, TestNode) {
     let sim = SimDisk::new(1);
     let mut node = with_small_reserve(&sim);
     let retention = [("retention.ms", retention_ms)];
-    assert_eq!(create_wide(&mut node, "wide", WIDE, &retention), 0);
+    assert_eq!(create_wide(&mut node, "wide", WIDE_TOPIC_PARTITIONS, &retention), 0);
     assert_eq!(create(&mut node, "fill", &[]), 0);
-    assert!((0..WIDE).all(|index| write_to(&mut node, "wide", index, 1)));
+    assert!((0..WIDE_TOPIC_PARTITIONS).all(|index| write_to(&mut node, "wide", index, 1)));
     assert!(write(&mut node, "fill", 100));
     let space = sim.space(Path::new("/data")).unwrap();
     sim.set_quota(Some(space.total - space.free));
@@ -268,7 +268,7 @@ fn offsets_of_wide(node: &TestNode) -> (i64, i64) {
     let offsets: Vec<_> = offsets
         .map(|at| (at.log_start.0, at.high_watermark.0))
         .collect();
-    assert_eq!(offsets, [offsets[0]; WIDE as usize]);
+    assert_eq!(offsets, [offsets[0]; WIDE_TOPIC_PARTITIONS as usize]);
     offsets[0]
 }
 
@@ -460,7 +460,7 @@ fn the_key_is_shown_on_its_topic_and_deleted_with_it() {
         create(
             &mut node,
             "c",
-            &[(KEY, "true"), ("cleanup.policy", "compact")]
+            &[(RETENTION_ON_FULL, "true"), ("cleanup.policy", "compact")]
         ),
         invalid
     );

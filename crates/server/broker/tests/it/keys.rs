@@ -20,15 +20,15 @@ use crate::replica::CLUSTER;
 use crate::start::NODE;
 use crate::test_node::TestNode;
 
-const BROKERS: usize = 0;
-const CONTROLLERS: usize = 1;
-const OFFSETS: &str = "__consumer_offsets";
-const TRANSACTIONS: &str = "__transaction_state";
-const DATA: &str = "/data";
+const BROKER_LISTENER: usize = 0;
+const CONTROLLER_LISTENER: usize = 1;
+const OFFSETS_TOPIC: &str = "__consumer_offsets";
+const TRANSACTION_TOPIC: &str = "__transaction_state";
+const DATA_DIR: &str = "/data";
 /// The other broker, which is registered but never responds.
-pub const OTHER: i32 = 2;
+pub const OTHER_BROKER: i32 = 2;
 /// One heartbeat keeps it alive for the whole test.
-pub const TIMEOUT: &str = "broker.session.timeout.ms=3600000\n";
+pub const LONG_SESSION_CONFIG: &str = "broker.session.timeout.ms=3600000\n";
 
 /// Registers the other broker. If it does not `serve`, it is in no ISR.
 pub fn register_other(node: &mut TestNode, is_serving: bool) {
@@ -39,7 +39,7 @@ pub fn register_other(node: &mut TestNode, is_serving: bool) {
         max_supported_version: range.max,
     });
     let registration = BrokerRegistrationRequest {
-        broker_id: OTHER,
+        broker_id: OTHER_BROKER,
         cluster_id: CLUSTER.into(),
         incarnation_id: Uuid::from_parts(5, 5),
         listeners: vec![broker_registration_request::Listener {
@@ -52,20 +52,20 @@ pub fn register_other(node: &mut TestNode, is_serving: bool) {
         log_dirs: vec![Uuid::from_parts(6, 6)],
         ..Default::default()
     };
-    node.listener = CONTROLLERS;
+    node.listener = CONTROLLER_LISTENER;
     let connection = node.connect();
     let registered = node.request(connection, 4, &registration);
     assert_eq!(registered.error_code, 0);
     if is_serving {
         let heartbeat = BrokerHeartbeatRequest {
-            broker_id: OTHER,
+            broker_id: OTHER_BROKER,
             broker_epoch: registered.broker_epoch,
             current_metadata_offset: registered.broker_epoch,
             ..Default::default()
         };
         assert!(!node.request(connection, 1, &heartbeat).is_fenced);
     }
-    node.listener = BROKERS;
+    node.listener = BROKER_LISTENER;
 }
 
 /// Creates a topic whose partitions all have these replicas. The first one is the leader.
@@ -154,9 +154,9 @@ replica.fetch.wait.max.ms=70
 replica.socket.timeout.ms=1234
 num.replica.fetchers=3
 ";
-    let mut node = TestNode::start(&format!("{TIMEOUT}{keys}"));
+    let mut node = TestNode::start(&format!("{LONG_SESSION_CONFIG}{keys}"));
     register_other(&mut node, true);
-    create_at(&mut node, TOPIC, 6, &[OTHER, 1]);
+    create_at(&mut node, TOPIC, 6, &[OTHER_BROKER, 1]);
     let fetches = sent_calls(&node, ApiKey::Fetch);
     let channels: BTreeSet<PeerChannel> = fetches.iter().map(|(_, _, call)| call.channel).collect();
     assert_eq!(channels, (0..3).map(PeerChannel::Fetch).collect());
@@ -176,7 +176,7 @@ fn respond_with_snapshot_id(call: &PeerCall) -> Result<RawResponse, CallError> {
     }
     let partition = fetch_response::PartitionData {
         current_leader: fetch_response::LeaderIdAndEpoch {
-            leader_id: OTHER,
+            leader_id: OTHER_BROKER,
             leader_epoch: 5,
         },
         snapshot_id: fetch_response::SnapshotId {
@@ -217,12 +217,12 @@ controller.quorum.retry.backoff.ms=77
 controller.quorum.election.backoff.max.ms=800
 ";
     let mut node =
-        TestNode::start_without_waiting(Arc::new(SimDisk::new(1)), Path::new(DATA), keys);
+        TestNode::start_without_waiting(Arc::new(SimDisk::new(1)), Path::new(DATA_DIR), keys);
     node.peers = respond_with_snapshot_id;
-    node.listener = CONTROLLERS;
+    node.listener = CONTROLLER_LISTENER;
     let connection = node.connect();
     let elected = begin_quorum_epoch_request::PartitionData {
-        leader_id: OTHER,
+        leader_id: OTHER_BROKER,
         leader_epoch: 5,
         ..Default::default()
     };
@@ -249,7 +249,7 @@ controller.quorum.election.backoff.max.ms=800
 
     // The second preferred successor leaves half of the time to the first.
     let resigned = end_quorum_epoch_request::PartitionData {
-        leader_id: OTHER,
+        leader_id: OTHER_BROKER,
         leader_epoch: 5,
         preferred_successors: vec![3, 1],
         ..Default::default()
@@ -320,7 +320,7 @@ offsets.retention.check.interval.ms=10000
 ";
     let mut node = TestNode::start(keys);
     create_at(&mut node, TOPIC, 1, &[1]);
-    create_at(&mut node, OFFSETS, 1, &[1]);
+    create_at(&mut node, OFFSETS_TOPIC, 1, &[1]);
     assert_eq!(commit(&mut node).0, 0);
     node.advance(119_000);
     assert_eq!(committed(&mut node), 9);
@@ -334,11 +334,11 @@ fn coordinator_writes_time_out_as_configured() {
 offsets.commit.timeout.ms=1500
 request.timeout.ms=2500
 ";
-    let mut node = TestNode::start(&format!("{TIMEOUT}{keys}"));
+    let mut node = TestNode::start(&format!("{LONG_SESSION_CONFIG}{keys}"));
     register_other(&mut node, true);
     create_at(&mut node, TOPIC, 1, &[1]);
-    for topic in [OFFSETS, TRANSACTIONS] {
-        create_at(&mut node, topic, 1, &[1, OTHER]);
+    for topic in [OFFSETS_TOPIC, TRANSACTION_TOPIC] {
+        create_at(&mut node, topic, 1, &[1, OTHER_BROKER]);
     }
     let timeout_code = ErrorCode::CoordinatorNotAvailable.code();
     assert_eq!(commit(&mut node), (timeout_code, 1500));
@@ -358,11 +358,11 @@ fn concurrent_transactions_is_retried_for_the_configured_time() {
 add.partitions.to.txn.retry.backoff.ms=300
 add.partitions.to.txn.retry.backoff.max.ms=700
 ";
-    let mut node = TestNode::start(&format!("{TIMEOUT}{keys}"));
+    let mut node = TestNode::start(&format!("{LONG_SESSION_CONFIG}{keys}"));
     register_other(&mut node, true);
     create_at(&mut node, TOPIC, 1, &[1]);
-    create_at(&mut node, "there", 1, &[OTHER]);
-    create_at(&mut node, TRANSACTIONS, 1, &[1]);
+    create_at(&mut node, "there", 1, &[OTHER_BROKER]);
+    create_at(&mut node, TRANSACTION_TOPIC, 1, &[1]);
     let connection = node.connect();
     let name = Str::from("x");
     let (id, epoch) = init(&mut node, connection, Some(name.clone()));
@@ -415,7 +415,7 @@ fn log_end_offset(node: &mut TestNode, topic: &'static str) -> i64 {
 fn a_regex_subscription_is_refreshed_at_the_configured_interval() {
     let mut node = TestNode::start("group.consumer.regex.refresh.interval.ms=20000\n");
     create_at(&mut node, TOPIC, 1, &[1]);
-    create_at(&mut node, OFFSETS, 1, &[1]);
+    create_at(&mut node, OFFSETS_TOPIC, 1, &[1]);
     let mut epoch = 0;
     let mut heartbeat = |node: &mut TestNode| {
         let is_join = epoch == 0;
@@ -432,7 +432,7 @@ fn a_regex_subscription_is_refreshed_at_the_configured_interval() {
         assert_eq!(response.error_code, 0, "{response:?}");
         epoch = response.member_epoch;
         node.advance(1000);
-        log_end_offset(node, OFFSETS)
+        log_end_offset(node, OFFSETS_TOPIC)
     };
     (0..5).for_each(|_| _ = heartbeat(&mut node));
     let settled = heartbeat(&mut node);
@@ -451,7 +451,7 @@ replication.quota.window.size.seconds=2
 ";
     let mut node = TestNode::start(keys);
     register_other(&mut node, false);
-    create_at(&mut node, TOPIC, 1, &[1, OTHER]);
+    create_at(&mut node, TOPIC, 1, &[1, OTHER_BROKER]);
     let connection = node.connect();
     let replicas = "leader.replication.throttled.replicas";
     set(&mut node, connection, 2, TOPIC, replicas, "*".into());
@@ -468,7 +468,7 @@ replication.quota.window.size.seconds=2
     assert_eq!(produced.responses[0].partition_responses[0].error_code, 0);
     let fetched_bytes = |node: &mut TestNode| {
         let request = FetchRequest {
-            replica_id: OTHER,
+            replica_id: OTHER_BROKER,
             topics: vec![fetch_request::FetchTopic {
                 topic: TOPIC.into(),
                 partitions: vec![fetch_request::FetchPartition {
@@ -525,9 +525,9 @@ fn the_metadata_log_rolls_by_the_configured_size_and_age() {
 metadata.log.segment.bytes=8388608
 metadata.log.segment.ms=60000
 ";
-    let mut node = TestNode::start_on(Arc::new(disk.clone()), Path::new(DATA), keys);
+    let mut node = TestNode::start_on(Arc::new(disk.clone()), Path::new(DATA_DIR), keys);
     let segments = || {
-        let dir = Path::new(DATA).join("__cluster_metadata-0");
+        let dir = Path::new(DATA_DIR).join("__cluster_metadata-0");
         let files = disk.list(&dir).unwrap().into_iter();
         files.filter(|file| file.name.ends_with(".log")).count()
     };
@@ -547,10 +547,10 @@ metadata.log.segment.ms=60000
 fn a_metadata_snapshot_is_written_after_the_configured_bytes() {
     let disk = SimDisk::new(1);
     let key = "metadata.log.max.record.bytes.between.snapshots=20000\n";
-    let mut node = TestNode::start_on(Arc::new(disk.clone()), Path::new(DATA), key);
+    let mut node = TestNode::start_on(Arc::new(disk.clone()), Path::new(DATA_DIR), key);
     create_at(&mut node, TOPIC, 1, &[1]);
     let snapshots = || {
-        let dir = Path::new(DATA).join("__cluster_metadata-0");
+        let dir = Path::new(DATA_DIR).join("__cluster_metadata-0");
         let names = disk.list(&dir).unwrap().into_iter().map(|file| file.name);
         let mut names: Vec<String> = names.filter(|name| name.contains(".checkpoint")).collect();
         names.sort();
@@ -573,7 +573,7 @@ fn a_metadata_snapshot_is_written_after_the_configured_bytes() {
     drop(node);
 
     let disk = Arc::new(disk.fork(1));
-    let mut node = TestNode::start_on(disk, Path::new(DATA), "");
+    let mut node = TestNode::start_on(disk, Path::new(DATA_DIR), "");
     assert_eq!(
         log_end_offset(&mut node, TOPIC),
         0,
@@ -607,9 +607,9 @@ fn logs_are_closed_in_parallel_by_the_recovery_threads() {
 fn offsets_are_loaded_with_the_configured_buffer_size() {
     const COMMITS: u64 = 20;
     let disk = SimDisk::new(1);
-    let mut node = TestNode::start_on(Arc::new(disk.clone()), Path::new(DATA), "");
+    let mut node = TestNode::start_on(Arc::new(disk.clone()), Path::new(DATA_DIR), "");
     create_at(&mut node, TOPIC, 1, &[1]);
-    create_at(&mut node, OFFSETS, 1, &[1]);
+    create_at(&mut node, OFFSETS_TOPIC, 1, &[1]);
     for _ in 0..COMMITS {
         assert_eq!(commit(&mut node).0, 0);
     }
@@ -617,7 +617,7 @@ fn offsets_are_loaded_with_the_configured_buffer_size() {
     let [single, together] = [1, 1 << 20].map(|bytes| {
         let disk = disk.fork(1);
         let key = format!("offsets.load.buffer.size={bytes}\n");
-        let mut node = TestNode::start_on(Arc::new(disk.clone()), Path::new(DATA), &key);
+        let mut node = TestNode::start_on(Arc::new(disk.clone()), Path::new(DATA_DIR), &key);
         assert_eq!(committed(&mut node), 9);
         disk.calls(Op::Read)
     });

@@ -17,7 +17,7 @@ use crate::keys::{create_at, register_other};
 use crate::memory::{Producer, TOPIC, begin_transaction, create, create_coordinators};
 use crate::test_node::TestNode;
 
-const KEYS: &str = "
+const BASE_CONFIG: &str = "
 offsets.topic.replication.factor=1
 offsets.topic.num.partitions=1
 transaction.state.log.replication.factor=1
@@ -27,8 +27,8 @@ transaction.state.log.num.partitions=1
 /// A topic that the other broker leads.
 const REMOTE_TOPIC: &str = "far";
 /// Its end offset and the timestamp of its records.
-const REMOTE_END: i64 = 50;
-const REMOTE_TIME: i64 = 1_000;
+const REMOTE_END_OFFSET: i64 = 50;
+const REMOTE_TIMESTAMP: i64 = 1_000;
 
 fn batch(count: usize, timestamp: i64) -> Records {
     let mut builder = BatchBuilder::new(Codec::NONE);
@@ -195,7 +195,7 @@ fn history(node: &mut TestNode) -> Vec<(i16, i64)> {
 }
 
 fn two_records_behind(keys: &str) -> TestNode {
-    let mut node = TestNode::start(&format!("{KEYS}{keys}"));
+    let mut node = TestNode::start(&format!("{BASE_CONFIG}{keys}"));
     let connection = node.connect();
     create(&mut node, connection, TOPIC);
     create_coordinators(&mut node, connection);
@@ -233,7 +233,7 @@ fn remote_leader(call: &PeerCall) -> Result<RawResponse, CallError> {
     match call.request.api() {
         ApiKey::ListOffsets => {
             let partition = list_offsets_response::ListOffsetsPartitionResponse {
-                offset: REMOTE_END,
+                offset: REMOTE_END_OFFSET,
                 ..Default::default()
             };
             let topic = list_offsets_response::ListOffsetsTopicResponse {
@@ -246,7 +246,7 @@ fn remote_leader(call: &PeerCall) -> Result<RawResponse, CallError> {
                 ..Default::default()
             })
         }
-        ApiKey::Fetch => remote_records(batch(1, REMOTE_TIME), 0),
+        ApiKey::Fetch => remote_records(batch(1, REMOTE_TIMESTAMP), 0),
         _ => Err(CallError::Unknown),
     }
 }
@@ -254,8 +254,8 @@ fn remote_leader(call: &PeerCall) -> Result<RawResponse, CallError> {
 fn remote_records(records: Records, error_code: i16) -> Result<RawResponse, CallError> {
     let partition = fetch_response::PartitionData {
         error_code,
-        high_watermark: REMOTE_END,
-        last_stable_offset: REMOTE_END,
+        high_watermark: REMOTE_END_OFFSET,
+        last_stable_offset: REMOTE_END_OFFSET,
         records: Some(records),
         ..Default::default()
     };
@@ -275,16 +275,16 @@ fn remote_marker(call: &PeerCall) -> Result<RawResponse, CallError> {
     if call.request.api() != ApiKey::Fetch {
         return remote_leader(call);
     }
-    let marker = marker_batch(ControlType::Commit, 1, 0, 0, Timestamp(REMOTE_TIME));
+    let marker = marker_batch(ControlType::Commit, 1, 0, 0, Timestamp(REMOTE_TIMESTAMP));
     let mut bytes = marker.unwrap().to_bytes().to_vec();
-    bytes[..8].copy_from_slice(&(REMOTE_END - 1).to_be_bytes());
+    bytes[..8].copy_from_slice(&(REMOTE_END_OFFSET - 1).to_be_bytes());
     remote_records(Records::Bytes(bytes.into()), 0)
 }
 
 /// Retention has deleted everything, so the log starts at its end.
 fn remote_deleted(call: &PeerCall) -> Result<RawResponse, CallError> {
     match call.request.api() {
-        ApiKey::Fetch => remote_records(batch(1, REMOTE_TIME), ErrorCode::OffsetOutOfRange.code()),
+        ApiKey::Fetch => remote_records(batch(1, REMOTE_TIMESTAMP), ErrorCode::OffsetOutOfRange.code()),
         _ => remote_leader(call),
     }
 }
@@ -292,17 +292,17 @@ fn remote_deleted(call: &PeerCall) -> Result<RawResponse, CallError> {
 #[test]
 fn a_marker_at_a_remote_leader_is_not_lag_even_if_it_was_deleted() {
     for leader in [remote_marker, remote_deleted] {
-        let mut node = TestNode::start(KEYS);
+        let mut node = TestNode::start(BASE_CONFIG);
         let connection = node.connect();
         create_coordinators(&mut node, connection);
         register_other(&mut node, true);
         create_at(&mut node, REMOTE_TOPIC, 1, &[2]);
         node.peers = leader;
-        commit(&mut node, REMOTE_TOPIC, REMOTE_END - 1);
+        commit(&mut node, REMOTE_TOPIC, REMOTE_END_OFFSET - 1);
         let snapshot = scrape(&mut node, 12);
         assert_eq!(
             position_of(&node, &snapshot),
-            (REMOTE_END - 1, Some(0), Some(0))
+            (REMOTE_END_OFFSET - 1, Some(0), Some(0))
         );
     }
 }
@@ -319,7 +319,7 @@ fn encode_response<R: Request>(body: &R::Response) -> Result<RawResponse, CallEr
 
 #[test]
 fn a_remote_leader_is_queried_while_the_metrics_are_scraped() {
-    let mut node = TestNode::start(KEYS);
+    let mut node = TestNode::start(BASE_CONFIG);
     let connection = node.connect();
     create_coordinators(&mut node, connection);
     register_other(&mut node, true);
@@ -327,7 +327,7 @@ fn a_remote_leader_is_queried_while_the_metrics_are_scraped() {
     node.peers = remote_leader;
     commit(&mut node, REMOTE_TOPIC, 30);
     let snapshot = scrape(&mut node, 10);
-    let age = (node.now.wall.0 - REMOTE_TIME) / 1_000;
+    let age = (node.now.wall.0 - REMOTE_TIMESTAMP) / 1_000;
     let (offset, lag, seconds) = position_of(&node, &snapshot);
     assert_eq!((offset, lag), (30, Some(20)));
     assert!((age..=age + 1).contains(&seconds.unwrap()), "{seconds:?}");

@@ -8,17 +8,17 @@ use milena_protocol::{ApiKey, FetchRequest, FetchResponse, Records};
 use milena_records::{BatchBuilder, Codec, NewRecord};
 
 use crate::keys::{
-    OTHER, TIMEOUT, create_at, decode_call, fetch_response_bytes, register_other, sent_calls, set,
+    OTHER_BROKER, LONG_SESSION_CONFIG, create_at, decode_call, fetch_response_bytes, register_other, sent_calls, set,
     timed,
 };
 use crate::test_node::TestNode;
 
 const TOPIC: &str = "t";
-const VERSION: i16 = 11;
+const FETCH_VERSION: i16 = 11;
 const WAIT_MS: i32 = 5000;
 
 fn node_with_peer() -> TestNode {
-    let mut node = TestNode::start(&format!("{TIMEOUT}num.replica.fetchers=1"));
+    let mut node = TestNode::start(&format!("{LONG_SESSION_CONFIG}num.replica.fetchers=1"));
     register_other(&mut node, true);
     node
 }
@@ -41,13 +41,13 @@ fn long_poll(replica_id: i32) -> FetchRequest {
 #[test]
 fn a_new_leader_completes_the_parked_fetch_of_its_follower_only() {
     let mut node = node_with_peer();
-    create_at(&mut node, TOPIC, 1, &[1, OTHER]);
+    create_at(&mut node, TOPIC, 1, &[1, OTHER_BROKER]);
     node.advance(6000);
-    let parked = [OTHER, -1].map(|replica_id| {
+    let parked = [OTHER_BROKER, -1].map(|replica_id| {
         let connection = node.connect();
         (
             connection,
-            node.send(connection, VERSION, &long_poll(replica_id)),
+            node.send(connection, FETCH_VERSION, &long_poll(replica_id)),
         )
     });
     let completed = |node: &mut TestNode| {
@@ -55,16 +55,16 @@ fn a_new_leader_completes_the_parked_fetch_of_its_follower_only() {
     };
     create_at(&mut node, "unreplicated", 1, &[1]);
     assert_eq!(completed(&mut node), [false, false]);
-    create_at(&mut node, "replicated", 1, &[1, OTHER]);
+    create_at(&mut node, "replicated", 1, &[1, OTHER_BROKER]);
     assert_eq!(completed(&mut node), [true, false]);
 }
 
 #[test]
 fn the_long_polls_of_a_follower_double_after_a_leader_change() {
     let mut node = node_with_peer();
-    create_at(&mut node, TOPIC, 1, &[1, OTHER]);
-    let request = long_poll(OTHER);
-    let waits = [(); 8].map(|()| timed(&mut node, VERSION, &request).1);
+    create_at(&mut node, TOPIC, 1, &[1, OTHER_BROKER]);
+    let request = long_poll(OTHER_BROKER);
+    let waits = [(); 8].map(|()| timed(&mut node, FETCH_VERSION, &request).1);
     assert!(waits[0] < 1000, "{waits:?}");
     for pair in waits.windows(2) {
         assert_eq!(pair[1], (2 * pair[0]).min(WAIT_MS as u128), "{waits:?}");
@@ -74,10 +74,10 @@ fn the_long_polls_of_a_follower_double_after_a_leader_change() {
 #[test]
 fn a_follower_that_joins_the_isr_is_not_left_in_a_long_poll() {
     let mut node = node_with_peer();
-    create_at(&mut node, TOPIC, 1, &[1, OTHER]);
+    create_at(&mut node, TOPIC, 1, &[1, OTHER_BROKER]);
     // The follower does not fetch, so it leaves the ISR.
     node.advance(50_000);
-    let (response, elapsed_ms) = timed(&mut node, VERSION, &long_poll(OTHER));
+    let (response, elapsed_ms) = timed(&mut node, FETCH_VERSION, &long_poll(OTHER_BROKER));
     assert_eq!(response.responses[0].partitions[0].error_code, 0);
     assert_eq!(elapsed_ms, 0);
 }
@@ -114,7 +114,7 @@ fn respond_not_elected(call: &PeerCall) -> Result<RawResponse, CallError> {
 fn the_backoff_doubles_while_a_leader_has_not_applied_its_election() {
     let mut node = node_with_peer();
     node.peers = respond_not_elected;
-    create_at(&mut node, TOPIC, 1, &[OTHER, 1]);
+    create_at(&mut node, TOPIC, 1, &[OTHER_BROKER, 1]);
     node.advance(3400);
     let fetches = sent_calls(&node, ApiKey::Fetch);
     let gaps: Vec<u64> = fetches
@@ -143,7 +143,7 @@ fn respond_with_large_record(call: &PeerCall) -> Result<RawResponse, CallError> 
 #[test]
 fn an_in_sync_follower_is_not_throttled_before_its_first_response() {
     let mut node = node_with_peer();
-    create_at(&mut node, TOPIC, 2, &[OTHER, 1]);
+    create_at(&mut node, TOPIC, 2, &[OTHER_BROKER, 1]);
     let connection = node.connect();
     let replicas = "follower.replication.throttled.replicas";
     set(&mut node, connection, 2, TOPIC, replicas, "*".into());

@@ -30,7 +30,7 @@ use crate::quotas::set_quota;
 use crate::test_node::TestNode;
 
 /// Everything expires within minutes.
-const SHORT_EXPIRY: &str = "
+const SHORT_EXPIRY_CONFIG: &str = "
 group.initial.rebalance.delay.ms=0
 group.coordinator.rebalance.protocols=classic,consumer
 offsets.topic.replication.factor=1
@@ -53,7 +53,7 @@ const RETAINED_BYTES_MAX: i64 = 10;
 /// Long enough for everything to expire.
 const EXPIRY_MS: u64 = 10 * 60_000;
 /// An unlimited wait.
-const FOREVER: i32 = i32::MAX;
+const WAIT_FOREVER_MS: i32 = i32::MAX;
 
 /// A one-time client, identified by its number.
 type Scenario = fn(&mut TestNode, ConnectionId, u64);
@@ -78,7 +78,7 @@ const SCENARIOS: &[(&str, Scenario)] = &[
 
 #[test]
 fn client_state_is_freed_when_it_expires() {
-    let mut node = TestNode::start(SHORT_EXPIRY);
+    let mut node = TestNode::start(SHORT_EXPIRY_CONFIG);
     let connection = node.connect();
     create(&mut node, connection, TOPIC);
     create_coordinators(&mut node, connection);
@@ -175,8 +175,8 @@ fn fetch_known(node: &mut TestNode, connection: ConnectionId, _: u64) {
 
 fn fetch_forever(node: &mut TestNode, connection: ConnectionId, _: u64) {
     let request = FetchRequest {
-        max_wait_ms: FOREVER,
-        min_bytes: FOREVER,
+        max_wait_ms: WAIT_FOREVER_MS,
+        min_bytes: WAIT_FOREVER_MS,
         ..fetch(0..1)
     };
     node.send(connection, 11, &request);
@@ -283,7 +283,7 @@ pub fn first_batch(name: Option<Str>, (id, epoch): Producer, value: &[u8]) -> Pr
     ProduceRequest {
         transactional_id: name,
         acks: -1,
-        timeout_ms: FOREVER,
+        timeout_ms: WAIT_FOREVER_MS,
         topic_data: vec![TopicProduceData {
             name: TOPIC.into(),
             partition_data: vec![PartitionProduceData {

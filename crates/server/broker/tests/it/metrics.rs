@@ -10,13 +10,13 @@ use crate::test_node::TestNode;
 
 /// A sink that collects all metrics and rejects what Prometheus would.
 #[derive(Default)]
-struct Page {
+struct CollectedMetrics {
     family: String,
     families: BTreeSet<String>,
     series: BTreeMap<String, f64>,
 }
 
-impl Sink for Page {
+impl Sink for CollectedMetrics {
     fn family(&mut self, family: &Family<'_>) -> bool {
         let name = family.name;
         assert!(self.families.insert(name.to_owned()), "{name} comes twice");
@@ -35,8 +35,8 @@ impl Sink for Page {
     }
 }
 
-fn page(node: &TestNode) -> Page {
-    let mut page = Page::default();
+fn page(node: &TestNode) -> CollectedMetrics {
+    let mut page = CollectedMetrics::default();
     metrics::collect(&node.parts.broker, node.now, &mut page);
     page
 }

@@ -6,7 +6,7 @@ use milena_protocol::Request;
 use crate::permission_table::{self, Listener, Node};
 use crate::test_node::TestNode;
 
-const KAFKA: &str = include_str!("../../../../../dev/interop/rights.txt");
+const KAFKA_PERMISSION_TABLE: &str = include_str!("../../../../../dev/interop/rights.txt");
 
 impl Node for TestNode {
     fn request_as<R: Request>(
@@ -45,7 +45,7 @@ fn each_api_checks_the_same_acls_as_kafka() {
         let parts = table.split("\n== ").skip(1);
         parts.map(|part| part.trim().to_owned()).collect()
     };
-    let (milena, kafka) = (sections(&milena), sections(KAFKA));
+    let (milena, kafka) = (sections(&milena), sections(KAFKA_PERMISSION_TABLE));
     let differing = milena
         .iter()
         .zip(&kafka)

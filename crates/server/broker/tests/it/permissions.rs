@@ -30,12 +30,12 @@ impl Authorizer for DenyAll {
 }
 
 /// Sends requests and checks their error codes.
-struct Check {
+struct DenialChecker {
     node: TestNode,
     tried: BTreeSet<ApiKey>,
 }
 
-impl Check {
+impl DenialChecker {
     fn rejects<Q: Request>(&mut self, listener: usize, request: Q, codes: &[ErrorCode]) {
         let (lowest, highest) = (Q::MIN_VERSION, Q::API_KEY.max_version());
         // Earlier versions also get a response, although it may have no field for the code.
@@ -85,7 +85,7 @@ fn collect_codes(json: &Json, codes: &mut BTreeSet<i64>) {
     }
 }
 
-fn deny_all_check() -> Check {
+fn deny_all_check() -> DenialChecker {
     let mut node = TestNode::start("offsets.topic.replication.factor=1\n");
     let connection = node.connect();
     let topic = create_topics_request::CreatableTopic {
@@ -103,7 +103,7 @@ fn deny_all_check() -> Check {
         0
     );
     node.authorizer = Some(Arc::new(DenyAll));
-    Check {
+    DenialChecker {
         node,
         tried: BTreeSet::new(),
     }
@@ -134,7 +134,7 @@ fn a_client_without_permissions_is_rejected_by_every_api() {
     assert_eq!(check.tried, served, "every API has its row here");
 }
 
-fn records(check: &mut Check) {
+fn records(check: &mut DenialChecker) {
     use fetch_request::{FetchPartition, FetchTopic};
     use produce_request::{PartitionProduceData, TopicProduceData};
     let produce = |transactional_id: Option<&'static str>| {
@@ -175,7 +175,7 @@ fn records(check: &mut Check) {
     offsets(check);
 }
 
-fn offsets(check: &mut Check) {
+fn offsets(check: &mut DenialChecker) {
     let topic = request_with!(list_offsets_request::ListOffsetsTopic {
         name: TOPIC.into(),
         partitions: vec![Default::default()],
@@ -215,7 +215,7 @@ fn offsets(check: &mut Check) {
     check.rejects(BROKERS, request, &[TopicAuthorizationFailed]);
 }
 
-fn topics(check: &mut Check) {
+fn topics(check: &mut DenialChecker) {
     let denied = [TopicAuthorizationFailed];
     for name in [TOPIC, "unknown"] {
         let topic = request_with!(metadata_request::MetadataRequestTopic {
@@ -272,7 +272,7 @@ fn topics(check: &mut Check) {
 }
 
 /// A topic, a broker and a group.
-fn configs(check: &mut Check) {
+fn configs(check: &mut DenialChecker) {
     let denied = [
         TopicAuthorizationFailed,
         ClusterAuthorizationFailed,
@@ -311,7 +311,7 @@ fn configs(check: &mut Check) {
     check.rejects(BROKERS, request, &denied);
 }
 
-fn groups(check: &mut Check) {
+fn groups(check: &mut DenialChecker) {
     let denied = [GroupAuthorizationFailed];
     let group = || Str::from("g");
     let request = request_with!(JoinGroupRequest { group_id: group() });
@@ -377,7 +377,7 @@ fn groups(check: &mut Check) {
     }
 }
 
-fn share_states(check: &mut Check) {
+fn share_states(check: &mut DenialChecker) {
     macro_rules! denied {
         ($($request:ident $module:ident $topic:ident;)*) => {$(
             let topic = request_with!($module::$topic {
@@ -396,7 +396,7 @@ fn share_states(check: &mut Check) {
     }
 }
 
-fn share_groups(check: &mut Check) {
+fn share_groups(check: &mut DenialChecker) {
     let denied = [GroupAuthorizationFailed];
     let group = || Str::from("g");
     let request = request_with!(ShareGroupHeartbeatRequest { group_id: group() });
@@ -431,7 +431,7 @@ fn share_groups(check: &mut Check) {
     check.rejects(BROKERS, request, &denied);
 }
 
-fn streams_groups(check: &mut Check) {
+fn streams_groups(check: &mut DenialChecker) {
     let denied = [GroupAuthorizationFailed];
     let group = || Str::from("g");
     let request = request_with!(StreamsGroupHeartbeatRequest { group_id: group() });
@@ -444,7 +444,7 @@ fn streams_groups(check: &mut Check) {
     check.rejects(BROKERS, request, &denied);
 }
 
-fn transactions(check: &mut Check) {
+fn transactions(check: &mut DenialChecker) {
     let denied = [TransactionalIdAuthorizationFailed];
     let id = || Str::from("x");
     let request = request_with!(InitProducerIdRequest {
@@ -500,7 +500,7 @@ fn transactions(check: &mut Check) {
     check.rejects(BROKERS, request, &[ClusterAuthorizationFailed]);
 }
 
-fn cluster(check: &mut Check) {
+fn cluster(check: &mut DenialChecker) {
     let denied = [ClusterAuthorizationFailed];
     macro_rules! rejects {
         ($($request:ident),* $(,)?) => {
@@ -561,7 +561,7 @@ fn cluster(check: &mut Check) {
 }
 
 /// These APIs require no permission.
-fn apis_without_acls(check: &mut Check) {
+fn apis_without_acls(check: &mut DenialChecker) {
     let request = request_with!(ApiVersionsRequest {
         client_software_name: "lone".into(),
         client_software_version: "1".into(),
@@ -590,7 +590,7 @@ fn apis_without_acls(check: &mut Check) {
 }
 
 /// The requests that other nodes send to a controller.
-fn nodes(check: &mut Check) {
+fn nodes(check: &mut DenialChecker) {
     macro_rules! rejects {
         ($($request:ident),* $(,)?) => {
             $(check.rejects(CONTROLLERS, $request::default(), &[ClusterAuthorizationFailed]);)*

@@ -10,8 +10,8 @@ use milena_protocol::*;
 use crate::memory::{TOPIC, first_batch};
 use crate::test_node::TestNode;
 
-const CLIENT: &[(&str, Option<&str>)] = &[("client-id", Some("lone"))];
-const NONE: i16 = 0;
+const CLIENT_ENTITY: &[(&str, Option<&str>)] = &[("client-id", Some("lone"))];
+const NO_ERROR: i16 = 0;
 const QUOTA_EXCEEDED: i16 = 89;
 
 /// Sets or removes a quota.
@@ -40,7 +40,7 @@ pub fn set_quota(
     };
     let connection = node.connect();
     let response = node.request(connection, 1, &request);
-    assert_eq!(response.entries[0].error_code, NONE, "{response:?}");
+    assert_eq!(response.entries[0].error_code, NO_ERROR, "{response:?}");
 }
 
 fn create(node: &mut TestNode, name: &'static str, partitions: i32, version: i16) -> (i16, i32) {
@@ -64,7 +64,7 @@ fn produce(node: &mut TestNode, connection: ConnectionId, bytes: usize) -> i32 {
     let response = node.request(connection, 9, &request);
     assert_eq!(
         response.responses[0].partition_responses[0].error_code,
-        NONE
+        NO_ERROR
     );
     response.throttle_time_ms
 }
@@ -107,7 +107,7 @@ fn a_producer_is_served_and_then_throttled() {
         0,
         "there is no quota"
     );
-    set_quota(&mut node, CLIENT, "producer_byte_rate", Some(10_000.0));
+    set_quota(&mut node, CLIENT_ENTITY, "producer_byte_rate", Some(10_000.0));
     assert_eq!(
         produce(&mut node, connection, 99_000),
         0,
@@ -116,13 +116,13 @@ fn a_producer_is_served_and_then_throttled() {
     let throttle_ms = produce(&mut node, connection, 50_000);
     assert!((4_900..5_100).contains(&throttle_ms), "{throttle_ms} ms");
     node.advance(1_000);
-    set_quota(&mut node, CLIENT, "producer_byte_rate", Some(100_000.0));
+    set_quota(&mut node, CLIENT_ENTITY, "producer_byte_rate", Some(100_000.0));
     assert_eq!(
         produce(&mut node, connection, 1_000),
         0,
         "the new quota holds"
     );
-    set_quota(&mut node, CLIENT, "producer_byte_rate", Some(10_000.0));
+    set_quota(&mut node, CLIENT_ENTITY, "producer_byte_rate", Some(10_000.0));
     node.advance(11_000);
     assert_eq!(produce(&mut node, connection, 1_000), 0, "it is long ago");
 }
@@ -138,7 +138,7 @@ controller.quota.window.size.seconds=5
     let mut node = TestNode::start(keys);
     let connection = node.connect();
     create(&mut node, TOPIC, 1, 7);
-    set_quota(&mut node, CLIENT, "producer_byte_rate", Some(10_000.0));
+    set_quota(&mut node, CLIENT_ENTITY, "producer_byte_rate", Some(10_000.0));
     assert_eq!(
         produce(&mut node, connection, 39_000),
         0,
@@ -152,11 +152,11 @@ controller.quota.window.size.seconds=5
         "all windows are over"
     );
     let key = "controller_mutation_rate";
-    set_quota(&mut node, CLIENT, key, Some(1.0));
-    assert_eq!(create(&mut node, "all", 20, 7), (NONE, 0), "all windows");
+    set_quota(&mut node, CLIENT_ENTITY, key, Some(1.0));
+    assert_eq!(create(&mut node, "all", 20, 7), (NO_ERROR, 0), "all windows");
     assert_eq!(
         create(&mut node, "one", 1, 7),
-        (NONE, 0),
+        (NO_ERROR, 0),
         "it is not below zero"
     );
     assert_eq!(create(&mut node, "more", 1, 7).0, QUOTA_EXCEEDED);
@@ -168,7 +168,7 @@ fn a_throttled_consumer_gets_empty_responses_until_its_quota_recovers() {
     let connection = node.connect();
     create(&mut node, TOPIC, 1, 7);
     produce(&mut node, connection, 50_000);
-    set_quota(&mut node, CLIENT, "consumer_byte_rate", Some(10_000.0));
+    set_quota(&mut node, CLIENT_ENTITY, "consumer_byte_rate", Some(10_000.0));
     let first = fetch(&mut node, connection, 0, 0);
     let bytes = |response: &FetchResponse| {
         let partitions = response
@@ -206,7 +206,7 @@ fn a_batch_larger_than_all_windows_is_returned_with_a_throttle_time() {
     let connection = node.connect();
     create(&mut node, TOPIC, 1, 7);
     produce(&mut node, connection, 500_000);
-    set_quota(&mut node, CLIENT, "consumer_byte_rate", Some(10_000.0));
+    set_quota(&mut node, CLIENT_ENTITY, "consumer_byte_rate", Some(10_000.0));
     let response = fetch(&mut node, connection, 0, 0);
     assert_eq!(response.responses.len(), 1);
     assert!(
@@ -219,13 +219,13 @@ fn a_batch_larger_than_all_windows_is_returned_with_a_throttle_time() {
 fn metadata_mutations_are_limited_by_a_token_bucket() {
     let mut node = TestNode::start("");
     let key = "controller_mutation_rate";
-    set_quota(&mut node, CLIENT, key, Some(1.0));
-    assert_eq!(create(&mut node, "a", 30, 7), (NONE, 0), "it may overdraw");
+    set_quota(&mut node, CLIENT_ENTITY, key, Some(1.0));
+    assert_eq!(create(&mut node, "a", 30, 7), (NO_ERROR, 0), "it may overdraw");
     let (code, throttle_ms) = create(&mut node, "b", 1, 7);
     assert_eq!(code, QUOTA_EXCEEDED);
     assert!((18_000..=19_000).contains(&throttle_ms), "{throttle_ms} ms");
     let (code, throttle_ms) = create(&mut node, "b", 1, 5);
-    assert_eq!(code, NONE, "an old client does not know the code");
+    assert_eq!(code, NO_ERROR, "an old client does not know the code");
     assert!((19_000..=20_000).contains(&throttle_ms), "{throttle_ms} ms");
     let connection = node.connect();
     let request = DeleteTopicsRequest {
@@ -248,11 +248,11 @@ fn metadata_mutations_are_limited_by_a_token_bucket() {
     node.client_id = "other".into();
     assert_eq!(
         node.request(connection, 3, &request).results[0].error_code,
-        NONE
+        NO_ERROR
     );
     node.client_id = "lone".into();
     node.advance(21_000);
-    assert_eq!(create(&mut node, "c", 1, 7), (NONE, 0));
+    assert_eq!(create(&mut node, "c", 1, 7), (NO_ERROR, 0));
 }
 
 #[test]

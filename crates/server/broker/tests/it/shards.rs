@@ -16,12 +16,12 @@ use milena_protocol::*;
 use milena_records::{BatchBuilder, Codec, NewRecord};
 use milena_testkit::temp_dir;
 
-use crate::keys::{OTHER, TIMEOUT, create_at, register_other, set};
+use crate::keys::{OTHER_BROKER, LONG_SESSION_CONFIG, create_at, register_other, set};
 use crate::test_node::TestNode;
 
 const TOPIC: &str = "t";
-const GROUPS: usize = 30;
-const BROKER: i8 = 4;
+const GROUP_COUNT: usize = 30;
+const BROKER_RESOURCE: i8 = 4;
 
 fn send<R: Request>(node: &mut TestNode, version: i16, request: &R) -> R::Response {
     let connection = node.connect();
@@ -29,7 +29,7 @@ fn send<R: Request>(node: &mut TestNode, version: i16, request: &R) -> R::Respon
 }
 
 fn groups() -> Vec<Str> {
-    (0..GROUPS).map(|n| format!("g{n}").into()).collect()
+    (0..GROUP_COUNT).map(|n| format!("g{n}").into()).collect()
 }
 
 /// A node on which group `n` has committed offset `n`. The offsets topic does not have the configured 50 partitions.
@@ -84,9 +84,9 @@ fn requests_for_many_groups_get_the_same_responses_from_several_mailboxes() {
     for partitions in [2, 7] {
         let responses = [1, 4].map(|threads| {
             let node = &mut with_groups(threads, partitions);
-            assert!(offsets(node).into_iter().eq(0..GROUPS as i64));
+            assert!(offsets(node).into_iter().eq(0..GROUP_COUNT as i64));
             let listed = send(node, 5, &ListGroupsRequest::default());
-            assert_eq!(listed.groups.len(), GROUPS);
+            assert_eq!(listed.groups.len(), GROUP_COUNT);
             let mut group_ids = groups();
             group_ids.insert(0, "unknown".into());
             let describe = DescribeGroupsRequest {
@@ -99,7 +99,7 @@ fn requests_for_many_groups_get_the_same_responses_from_several_mailboxes() {
                 groups_names: group_ids,
             };
             let deleted = send(node, 2, &delete);
-            assert!(offsets(node).into_iter().eq(10..GROUPS as i64));
+            assert!(offsets(node).into_iter().eq(10..GROUP_COUNT as i64));
             format!("{listed:#?} {described:#?} {deleted:#?}")
         });
         assert_eq!(responses[0], responses[1]);
@@ -122,7 +122,7 @@ fn a_misrouted_transactional_commit_is_routed_again_instead_of_handed_off() {
         };
         let mut out = Outbox::default();
         node.parts.groups.shards[*mailbox].step(event, node.now, &mut out);
-        matches!(&out.actions[..], [Action::Groups(CoordinatorEvent::Specific(event))]
+        matches!(&out.actions[..], [Action::Groups(CoordinatorEvent::KindSpecific(event))]
             if format!("{event:?}").starts_with("TxnOffsetCommit"))
     };
     assert_eq!((0..3).filter(is_routed_again).count(), 2);
@@ -139,8 +139,8 @@ fn lag_sampling_and_topic_deletions_reach_every_mailbox() {
     node.post(LagSamplerEvent::MetricsRequested);
     node.advance(1000);
     let snapshot = node.parts.broker.samples.newest().unwrap();
-    assert_eq!(snapshot.groups.len(), GROUPS);
-    assert_eq!(snapshot.group_positions(node.now).count(), GROUPS);
+    assert_eq!(snapshot.groups.len(), GROUP_COUNT);
+    assert_eq!(snapshot.group_positions(node.now).count(), GROUP_COUNT);
     let delete = DeleteTopicsRequest {
         topic_names: vec![TOPIC.into()],
         timeout_ms: 1000,
@@ -181,19 +181,19 @@ fn a_new_topic_is_assigned_to_the_matching_subscriptions_of_every_mailbox() {
         }
         node.advance(3000);
     }
-    assert_eq!(assigned.len(), GROUPS);
+    assert_eq!(assigned.len(), GROUP_COUNT);
 }
 
 #[test]
 fn a_dynamic_number_of_fetchers_is_shared_by_the_threads() {
-    let mut node = TestNode::start(&format!("{TIMEOUT}num.replica.fetchers=2"));
+    let mut node = TestNode::start(&format!("{LONG_SESSION_CONFIG}num.replica.fetchers=2"));
     register_other(&mut node, true);
-    create_at(&mut node, TOPIC, 12, &[OTHER, 1]);
+    create_at(&mut node, TOPIC, 12, &[OTHER_BROKER, 1]);
     // Each of the two threads keeps a fetcher.
     for (set_to, fetchers) in [(4, 4), (3, 3), (2, 2), (1, 2)] {
         let connection = node.connect();
         let key = "num.replica.fetchers";
-        set(&mut node, connection, BROKER, "1", key, set_to.to_string());
+        set(&mut node, connection, BROKER_RESOURCE, "1", key, set_to.to_string());
         node.advance(3000);
         node.clear_results();
         node.advance(3000);
@@ -234,7 +234,7 @@ fn produce(node: &mut TestNode, index: i32) {
 
 /// The simulated seconds until six logs are in the cleaner's checkpoint.
 fn seconds_to_clean(threads: usize) -> u64 {
-    const LOGS: i32 = 6;
+    const LOG_COUNT: i32 = 6;
     let dir = temp_dir();
     let keys = format!(
         "log.cleaner.threads={threads}\nlog.cleaner.io.max.bytes.per.second=10000\nlog.cleaner.backoff.ms=1000\n\
@@ -242,16 +242,16 @@ fn seconds_to_clean(threads: usize) -> u64 {
     );
     let mut node = TestNode::start_on(Arc::new(OsDisk), dir.path(), &keys);
     assert_eq!(node.parts.cleaner.shards.len(), threads);
-    create_at(&mut node, TOPIC, LOGS, &[1]);
+    create_at(&mut node, TOPIC, LOG_COUNT, &[1]);
     for _ in 0..2 {
-        (0..LOGS).for_each(|partition| produce(&mut node, partition));
+        (0..LOG_COUNT).for_each(|partition| produce(&mut node, partition));
         node.advance(2);
     }
     let checkpoint = dir.path().join("cleaner-offset-checkpoint");
     let is_done = |_: &u64| {
         node.advance(1000);
         let text = std::fs::read_to_string(&checkpoint).unwrap_or_default();
-        (0..LOGS).all(|partition| text.contains(&format!("{TOPIC} {partition} 20")))
+        (0..LOG_COUNT).all(|partition| text.contains(&format!("{TOPIC} {partition} 20")))
     };
     (1..200).find(is_done).expect("all logs are cleaned")
 }

@@ -14,7 +14,7 @@ use milena_protocol::{
 use crate::test_node::TestNode;
 use milena_broker::requests::ConnectionId;
 
-const KEYS: &str = "offsets.topic.replication.factor=1
+const BASE_CONFIG: &str = "offsets.topic.replication.factor=1
 offsets.topic.num.partitions=1
 group.streams.initial.rebalance.delay.ms=0
 group.streams.assignment.interval.ms=0
@@ -76,7 +76,7 @@ fn heartbeat_as(
 
 /// A node with the topic `in` of two partitions, and a coordinator.
 fn start(extra: &str) -> (TestNode, ConnectionId) {
-    let mut node = TestNode::start(&format!("{KEYS}{extra}"));
+    let mut node = TestNode::start(&format!("{BASE_CONFIG}{extra}"));
     let connection = node.connect();
     let create = CreateTopicsRequest {
         topics: vec![create_topics_request::CreatableTopic {
@@ -167,9 +167,9 @@ fn statuses(response: &StreamsGroupHeartbeatResponse) -> Vec<i8> {
     all.map(|status| status.status_code).collect()
 }
 
-const DELAYED: i8 = 5;
+const ASSIGNMENT_DELAYED: i8 = 5;
 const MISSING_CLIENT_TAGS: i8 = 6;
-const FULL: i16 = 81;
+const GROUP_MAX_SIZE_REACHED: i16 = 81;
 const INVALID_CONFIG: i16 = 40;
 
 #[test]
@@ -193,7 +193,7 @@ group.streams.max.size=2
     );
     assert!(statuses(&first).contains(&MISSING_CLIENT_TAGS), "{first:?}");
     let second = heartbeat_as(&mut node, "n", 0, "in");
-    assert_eq!(heartbeat_as(&mut node, "o", 0, "in").error_code, FULL);
+    assert_eq!(heartbeat_as(&mut node, "o", 0, "in").error_code, GROUP_MAX_SIZE_REACHED);
     node.advance(2000);
     // Each stateful task is active on one member and has a standby on the other.
     let (mut standbys, mut epochs) = (0, [first.member_epoch, second.member_epoch]);
@@ -235,7 +235,7 @@ fn a_silent_member_frees_its_slot_after_the_session_timeout() {
     let (mut node, _) = start("group.streams.session.timeout.ms=50000\ngroup.streams.max.size=1\n");
     assert_eq!(heartbeat(&mut node, 0, "in").error_code, 0);
     node.advance(49_000);
-    assert_eq!(heartbeat_as(&mut node, "n", 0, "in").error_code, FULL);
+    assert_eq!(heartbeat_as(&mut node, "n", 0, "in").error_code, GROUP_MAX_SIZE_REACHED);
     node.advance(2000);
     assert_eq!(
         configure(&mut node, "streams.session.timeout.ms", "46000"),
@@ -243,7 +243,7 @@ fn a_silent_member_frees_its_slot_after_the_session_timeout() {
     );
     assert_eq!(heartbeat_as(&mut node, "n", 0, "in").error_code, 0);
     node.advance(45_000);
-    assert_eq!(heartbeat(&mut node, 0, "in").error_code, FULL);
+    assert_eq!(heartbeat(&mut node, 0, "in").error_code, GROUP_MAX_SIZE_REACHED);
     node.advance(2000);
     assert_eq!(heartbeat(&mut node, 0, "in").error_code, 0);
 }
@@ -260,15 +260,15 @@ fn assignments_are_delayed_as_the_group_configs_specify() {
     let first = heartbeat(&mut node, 0, "in");
     node.advance(3000);
     let delayed = heartbeat(&mut node, first.member_epoch, "in");
-    assert!(statuses(&delayed).contains(&DELAYED), "{delayed:?}");
+    assert!(statuses(&delayed).contains(&ASSIGNMENT_DELAYED), "{delayed:?}");
     node.advance(2000);
     let assigned = heartbeat(&mut node, delayed.member_epoch, "in");
     assert!(assigned.active_tasks.is_some_and(|tasks| !tasks.is_empty()));
     let second = heartbeat_as(&mut node, "n", 0, "in");
-    assert!(statuses(&second).contains(&DELAYED), "{second:?}");
+    assert!(statuses(&second).contains(&ASSIGNMENT_DELAYED), "{second:?}");
     node.advance(9000);
     let second = heartbeat_as(&mut node, "n", second.member_epoch, "in");
-    assert!(!statuses(&second).contains(&DELAYED), "{second:?}");
+    assert!(!statuses(&second).contains(&ASSIGNMENT_DELAYED), "{second:?}");
 }
 
 #[test]

@@ -17,7 +17,7 @@ use milena_broker::requests::{
 };
 use milena_broker::start::{HostInfo, Parts, start};
 use milena_config::{NodeConfig, Properties};
-use milena_connection::{Frame, Incoming, Part, call};
+use milena_connection::{Frame, IncomingRequest, FramePart, call};
 use milena_disk::{Disk, OsDisk};
 use milena_node_dirs::format::{FormatRequest, format};
 use milena_protocol::{ApiKey, Request, Str, Writer};
@@ -134,7 +134,7 @@ impl TestNode {
                 Reply::Now(frame) => {
                     drop(self.responses.insert((to.connection, to.sequence), frame))
                 }
-                Reply::Parked | Reply::Held | Reply::Silent(_) => {}
+                Reply::Parked | Reply::ParkedBlocking | Reply::NoResponse(_) => {}
                 Reply::Close(reason) => panic!("the connection is closed: {reason}"),
             }
         }
@@ -162,7 +162,7 @@ impl TestNode {
                 self.calls.push((now, *call));
             }
             Action::Deferred(work) => work.execute(now, out),
-            Action::LargeReply(reply) => reply.send(out),
+            Action::OffloadedReply(reply) => reply.send(out),
             Action::BrokerEpoch(epoch) => parts.broker.view.set_broker_epoch(epoch),
             Action::Unfenced => self.is_serving = true,
             Action::WaiterDeadline | Action::ShutdownApproved => {}
@@ -280,8 +280,8 @@ impl TestNode {
         api: ApiKey,
         version: i16,
         body: Bytes,
-    ) -> (Caller, Incoming) {
-        let incoming = Incoming {
+    ) -> (Caller, IncomingRequest) {
+        let incoming = IncomingRequest {
             sequence: self.requests,
             api,
             version,
@@ -369,8 +369,8 @@ fn bytes_of(frame: &Frame) -> Bytes {
     let mut bytes = BytesMut::new();
     for part in &frame.parts {
         match part {
-            Part::Bytes(part) => bytes.put_slice(part),
-            Part::Slice(slice) => bytes.put_slice(&slice.read().unwrap()),
+            FramePart::Bytes(part) => bytes.put_slice(part),
+            FramePart::Slice(slice) => bytes.put_slice(&slice.read().unwrap()),
         }
     }
     bytes.freeze().slice(4..)

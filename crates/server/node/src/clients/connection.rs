@@ -14,7 +14,7 @@ use milena_broker::monitoring::RequestKind;
 use milena_broker::requests::{ClientConnection, Reply, serves};
 use milena_broker::settings::ListenerKind;
 use milena_config::keys;
-use milena_connection::{Connection, ExpectedFrame, Frame, Incoming, Next, ProtocolError};
+use milena_connection::{Connection, ExpectedFrame, Frame, IncomingRequest, NextConnectionStep, ProtocolError};
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 use tokio::net::tcp::{ReadHalf, WriteHalf};
@@ -23,18 +23,18 @@ use tokio::time::{Instant, sleep};
 use tracing::{debug, warn};
 
 use crate::clients::request_times::RequestTimes;
-use crate::clients::transmit::{Transmit, WriteOutcome};
-use crate::connections::memory::{RequestMemory, Reservation};
+use crate::clients::transmit::{SendQueue, WriteOutcome};
+use crate::connections::memory::{RequestMemory, MemoryReservation};
 use crate::connections::{SequencedReply, Traffic};
 use crate::context::NodeContext;
-use crate::context::offload::Work;
+use crate::context::offload::OffloadedWork;
 use crate::os::socket::close_gracefully;
 use crate::threads::network_threads;
-use crate::tls::Tls;
+use crate::tls::TlsSession;
 use crate::tls::handshake::LOGIN_TIMEOUT;
 
 /// A TLS handshake begins with these bytes, which would be the length of a very large request.
-const TLS_HANDSHAKE: [u8; 2] = [0x16, 0x03];
+const TLS_HANDSHAKE_PREFIX: [u8; 2] = [0x16, 0x03];
 
 /// Responses wait for at most this many further reads, each for a request of at most this size. With five requests in
 /// flight, two remain to keep the broker busy while the client handles the responses.
@@ -42,10 +42,10 @@ const PIPELINED_READS_MAX: usize = 2;
 const PIPELINED_BYTES_MAX: usize = 128 * 1024;
 
 /// A duration longer than any node runs.
-const NEVER: Duration = Duration::from_secs(30 * 365 * 24 * 60 * 60);
+const INFINITE_TIMEOUT: Duration = Duration::from_secs(30 * 365 * 24 * 60 * 60);
 
 /// The peer of a connection.
-pub struct Peer {
+pub struct ClientPeer {
     pub address: std::net::SocketAddr,
     pub client: ClientConnection,
     /// The authentication deadline. `None` on a listener without SASL, and after it has been checked.
@@ -56,8 +56,8 @@ pub struct Peer {
 /// Serves one connection until it closes.
 pub async fn serve(
     mut stream: TcpStream,
-    tls: Option<Box<Tls>>,
-    peer: Peer,
+    tls: Option<Box<TlsSession>>,
+    peer: ClientPeer,
     node: Arc<NodeContext>,
     mut replies: UnboundedReceiver<SequencedReply>,
 ) {
@@ -70,7 +70,7 @@ pub async fn serve(
         is_login_pending: peer.client.session.has_login(),
         connection: Connection::new(node.limits),
         reservation: memory.reservation(),
-        transmit: Transmit::default(),
+        transmit: SendQueue::default(),
         tls,
         outbox: Outbox::default(),
         times: RequestTimes::default(),
@@ -96,7 +96,7 @@ pub async fn serve(
 }
 
 /// Why the next response cannot be sent yet.
-enum Wait {
+enum SendBlocker {
     /// There is no response to send.
     Nothing,
     Socket,
@@ -104,25 +104,25 @@ enum Wait {
     Disk(Pin<Box<dyn Future<Output = io::Result<()>> + Send>>),
 }
 
-impl Wait {
+impl SendBlocker {
     /// Completes when sending can continue, or never if there is nothing to send. Cancel-safe.
     async fn ready(&mut self, writer: &WriteHalf<'_>) -> io::Result<()> {
         match self {
-            Wait::Nothing => std::future::pending().await,
-            Wait::Socket => writer.writable().await,
-            Wait::Disk(read) => read.await,
+            SendBlocker::Nothing => std::future::pending().await,
+            SendBlocker::Socket => writer.writable().await,
+            SendBlocker::Disk(read) => read.await,
         }
     }
 }
 
 struct ConnectionTask {
     connection: Connection,
-    reservation: Reservation,
-    transmit: Transmit,
+    reservation: MemoryReservation,
+    transmit: SendQueue,
     /// `None` on a listener without TLS.
-    tls: Option<Box<Tls>>,
+    tls: Option<Box<TlsSession>>,
     outbox: Outbox,
-    peer: Peer,
+    peer: ClientPeer,
     node: Arc<NodeContext>,
     times: RequestTimes,
     /// Whether the client still has to authenticate.
@@ -147,24 +147,24 @@ impl ConnectionTask {
         replies: &mut UnboundedReceiver<SequencedReply>,
     ) -> io::Result<()> {
         let (mut reader, writer) = stream.split();
-        let mut wait = Wait::Nothing;
+        let mut wait = SendBlocker::Nothing;
         let idle_timeout = self.idle_timeout();
         let login_timeout = self
             .peer
             .login_deadline
             .map(|deadline| deadline - Instant::now());
-        let mut idle = pin!(sleep(login_timeout.or(idle_timeout).unwrap_or(NEVER)));
+        let mut idle = pin!(sleep(login_timeout.or(idle_timeout).unwrap_or(INFINITE_TIMEOUT)));
         loop {
             self.execute().await;
             self.execute_pipelined(&mut reader).await?;
-            if !matches!(wait, Wait::Disk(_)) {
+            if !matches!(wait, SendBlocker::Disk(_)) {
                 wait = self.send(&writer)?;
             }
-            if matches!(wait, Wait::Nothing) {
+            if matches!(wait, SendBlocker::Nothing) {
                 match self.connection.next_step() {
-                    Next::Execute => continue,
-                    Next::Close => return Ok(()),
-                    Next::Wait => {}
+                    NextConnectionStep::Execute => continue,
+                    NextConnectionStep::Close => return Ok(()),
+                    NextConnectionStep::Wait => {}
                 }
             }
             let missing = self.reservation.missing(&self.connection.input);
@@ -177,7 +177,7 @@ impl ConnectionTask {
                 }
                 ready = wait.ready(&writer) => {
                     ready?;
-                    wait = Wait::Nothing;
+                    wait = SendBlocker::Nothing;
                     self.was_used = true;
                 }
                 () = self.reservation.acquire(missing), if missing > 0 && self.connection.accepts_input() => {}
@@ -241,7 +241,7 @@ impl ConnectionTask {
             return debug!(%peer, "connection closed: {reason}");
         }
         let is_tls_handshake = matches!(reason, ProtocolError::FrameLength { announced, .. }
-            if announced.to_be_bytes().starts_with(&TLS_HANDSHAKE));
+            if announced.to_be_bytes().starts_with(&TLS_HANDSHAKE_PREFIX));
         let listener = self.node.broker.view.listener_name(listener);
         match self.node.client_errors_to_log(peer.ip()) {
             None => debug!(%peer, listener, "connection closed: {reason}"),
@@ -263,7 +263,7 @@ impl ConnectionTask {
     fn next_check_in(&mut self, idle_timeout: Option<Duration>) -> Duration {
         // The deadline applies only to the first login, not to a re-authentication in progress.
         if self.peer.login_deadline.take().is_none() || !self.is_login_pending {
-            return idle_timeout.map_or(NEVER, |idle_timeout| self.until_idle(idle_timeout));
+            return idle_timeout.map_or(INFINITE_TIMEOUT, |idle_timeout| self.until_idle(idle_timeout));
         }
         let (peer, listener) = (self.peer.address, self.peer.client.listener);
         if let Some(count) = self.node.client_errors_to_log(peer.ip()) {
@@ -353,7 +353,7 @@ impl ConnectionTask {
         .await;
     }
 
-    fn next_request(&mut self) -> Option<Incoming> {
+    fn next_request(&mut self) -> Option<IncomingRequest> {
         let (node, client) = (&self.node, &self.peer.client);
         let supports = |api, version| {
             serves(&node.broker.view, client.listener, api, version)
@@ -363,7 +363,7 @@ impl ConnectionTask {
         self.connection.next_request(supports)
     }
 
-    fn execute_one(&mut self, incoming: Incoming) {
+    fn execute_one(&mut self, incoming: IncomingRequest) {
         let sequence = incoming.sequence;
         let now = self.node.clock.now();
         self.peer.traffic.last_request.set(now.mono);
@@ -373,10 +373,10 @@ impl ConnectionTask {
         let caller = self.node.broker.caller(&self.peer.client, &incoming, now);
         let connection = &mut self.connection;
         if let Some(queue) = self.node.broker.waiting.offload_queue(&caller, &incoming) {
-            connection.set_reply(sequence, Reply::Held);
+            connection.set_reply(sequence, Reply::ParkedBlocking);
             return self
                 .node
-                .offload(queue, Work::Request(Box::new((caller, incoming))));
+                .offload(queue, OffloadedWork::Request(Box::new((caller, incoming))));
         }
         let reply = self.node.handle(&caller, incoming, &mut self.outbox);
         connection.set_reply(sequence, reply);
@@ -421,7 +421,7 @@ impl ConnectionTask {
     }
 
     /// Sends as much as possible without blocking.
-    fn send(&mut self, writer: &WriteHalf<'_>) -> io::Result<Wait> {
+    fn send(&mut self, writer: &WriteHalf<'_>) -> io::Result<SendBlocker> {
         loop {
             if self.transmit.is_empty() {
                 self.record_timings();
@@ -430,9 +430,9 @@ impl ConnectionTask {
                     let tls = self.tls.as_mut();
                     let is_flushed = tls.map_or(Ok(true), |tls| tls.flush(writer.as_ref()))?;
                     return Ok(if is_flushed {
-                        Wait::Nothing
+                        SendBlocker::Nothing
                     } else {
-                        Wait::Socket
+                        SendBlocker::Socket
                     });
                 };
                 self.transmit.load(frame);
@@ -448,11 +448,11 @@ impl ConnectionTask {
                 Some(tls) => self.transmit.write_encrypted(tls, writer.as_ref())?,
             };
             match sent {
-                WriteOutcome::All => {}
-                WriteOutcome::Full => return Ok(Wait::Socket),
+                WriteOutcome::AllSent => {}
+                WriteOutcome::SocketFull => return Ok(SendBlocker::Socket),
                 WriteOutcome::NotCached(slice) => {
                     let read = network_threads::read_cold(move || slice.read_into_cache());
-                    return Ok(Wait::Disk(Box::pin(read)));
+                    return Ok(SendBlocker::Disk(Box::pin(read)));
                 }
             }
         }
@@ -468,7 +468,7 @@ async fn throttle(time: Option<Duration>) {
 /// arrived.
 async fn read_some(
     reader: &mut ReadHalf<'_>,
-    tls: &mut Option<Box<Tls>>,
+    tls: &mut Option<Box<TlsSession>>,
     connection: &mut Connection,
 ) -> io::Result<usize> {
     poll_fn(|context| {

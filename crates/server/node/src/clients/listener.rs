@@ -13,15 +13,15 @@ use tokio::net::TcpStream;
 use tokio::time::Instant;
 use tracing::{debug, warn};
 
-use crate::clients::connection::{Peer, serve};
+use crate::clients::connection::{ClientPeer, serve};
 use crate::clients::excess::is_protected;
 use crate::connections::ConnectionHandles;
 use crate::connections::admission::{AdmissionError, Limits, ConnectionPermit, named_hosts};
-use crate::connections::connection_rates::Rates;
+use crate::connections::connection_rates::RateLimits;
 use crate::context::NodeContext;
 use crate::os::socket::SocketOptions;
 use crate::threads::network_threads;
-use crate::tls::handshake::{self, Accepted, HandshakeError, LOGIN_TIMEOUT};
+use crate::tls::handshake::{self, AcceptedConnection, HandshakeError, LOGIN_TIMEOUT};
 
 /// The backoff after a failed accept (no descriptors left) and between checks for a free slot, which avoids a busy
 /// loop.
@@ -78,8 +78,8 @@ async fn start(stream: TcpStream, address: SocketAddr, listener: usize, node: &A
     };
     let permit = match permit {
         Ok(permit) => permit,
-        Err(AdmissionError::Rate(delay)) => return reject_after(delay, stream, address, node),
-        Err(AdmissionError::Files) => {
+        Err(AdmissionError::RateLimit(delay)) => return reject_after(delay, stream, address, node),
+        Err(AdmissionError::OpenFileLimit) => {
             return log_accept_error(
                 node,
                 "the process has reached its limit of open files (ulimit -n)",
@@ -105,9 +105,9 @@ async fn accept_tls(
     address: SocketAddr,
     listener: usize,
     node: &NodeContext,
-) -> Option<Accepted> {
+) -> Option<AcceptedConnection> {
     let Some(tls) = node.certificates.for_listener(listener) else {
-        return Some(Accepted {
+        return Some(AcceptedConnection {
             stream,
             tls: None,
             certificate_name: None,
@@ -134,7 +134,7 @@ async fn accept_tls(
 }
 
 async fn serve_accepted(
-    accepted: Accepted,
+    accepted: AcceptedConnection,
     address: SocketAddr,
     listener: usize,
     login_deadline: Instant,
@@ -162,7 +162,7 @@ async fn serve_accepted(
         listener,
         session,
     };
-    let peer = Peer {
+    let peer = ClientPeer {
         address,
         client,
         login_deadline,
@@ -202,9 +202,9 @@ async fn admit_to_quorum(
         let text = originals.get(&format!("listener.name.{name}.{key}"))?;
         text.trim().parse::<u32>().ok()
     };
-    let rates = Rates {
+    let rates = RateLimits {
         per_listener: listener_limit("max.connection.creation.rate").map(f64::from),
-        ..Rates::default()
+        ..RateLimits::default()
     };
     wait_for_rate_limit(address, listener, &rates, node).await?;
     let max = || listener_limit("max.connections").map_or(usize::MAX, |max| max as usize);
@@ -222,7 +222,7 @@ async fn admit(
     let rates = {
         let (view, layers) = (&node.broker.view, node.broker.view.layers());
         let address_quota = view.quotas.connection_rate(address.ip());
-        Rates::from_config(layers.current(), name, is_protected, address_quota)
+        RateLimits::from_config(layers.current(), name, is_protected, address_quota)
     };
     wait_for_rate_limit(address, listener, &rates, node).await?;
     let admit = || {
@@ -239,12 +239,12 @@ async fn admit(
 async fn wait_for_rate_limit(
     address: SocketAddr,
     listener: usize,
-    rates: &Rates,
+    rates: &RateLimits,
     node: &NodeContext,
 ) -> Result<(), AdmissionError> {
     let (meters, now) = (&node.connection_rates, node.clock.now().mono);
     let throttle = meters.record(address.ip(), listener, rates, now);
-    match throttle.map_err(AdmissionError::Rate)? {
+    match throttle.map_err(AdmissionError::RateLimit)? {
         Duration::ZERO => {}
         delay => tokio::time::sleep(delay).await,
     }
@@ -256,7 +256,7 @@ async fn wait_for_capacity(
 ) -> Result<ConnectionPermit, AdmissionError> {
     loop {
         match admit() {
-            Err(AdmissionError::Total) => tokio::time::sleep(ACCEPT_BACKOFF).await,
+            Err(AdmissionError::ConnectionLimit) => tokio::time::sleep(ACCEPT_BACKOFF).await,
             admitted => return admitted,
         }
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use milena_base::Instant;
 use milena_broker::monitoring::{RequestCounts, RequestKind, RequestTimer, RequestTimings};
-use milena_connection::Incoming;
+use milena_connection::IncomingRequest;
 
 use crate::os::clock::Clock;
 
@@ -28,7 +28,7 @@ impl RequestTimes {
     pub fn begin(
         &mut self,
         counts: &RequestCounts,
-        incoming: &Incoming,
+        incoming: &IncomingRequest,
         connection: u64,
         now: Instant,
     ) -> bool {

@@ -7,18 +7,18 @@ use std::io::{self, IoSlice};
 use std::os::fd::AsFd;
 
 use bytes::{Buf, Bytes};
-use milena_connection::{Frame, Part};
+use milena_connection::{Frame, FramePart};
 use milena_disk::FileSlice;
 use tokio::io::Interest;
 use tokio::net::TcpStream;
 use tokio::net::tcp::WriteHalf;
 
 use crate::os::platform;
-use crate::tls::{ENCRYPT_BYTES_MAX, Tls};
+use crate::tls::{ENCRYPT_BYTES_MAX, TlsSession};
 
 /// One write gathers frames up to this total size.
-const GATHER_BYTES_MAX: usize = 64 * 1024;
-const GATHER_PARTS_MAX: usize = 16;
+const WRITEV_BYTES_MAX: usize = 64 * 1024;
+const WRITEV_PARTS_MAX: usize = 16;
 /// One `sendfile` call moves at most this much, so that one connection does not hold a worker for long.
 const SENDFILE_BYTES_MAX: u32 = 1024 * 1024;
 
@@ -29,35 +29,35 @@ const SENDFILE_BYTES_MIN: u32 = 16 * 1024;
 thread_local! {
     /// The bytes that are encrypted at once. Each thread keeps the buffer, so that a piece costs no allocation and no
     /// zeroing. It holds bytes of other connections, so only the part that was just written may be sent.
-    static PIECE: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
+    static ENCRYPT_BUFFER: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
 }
 
 /// Why a write has ended.
 pub enum WriteOutcome {
-    All,
+    AllSent,
     /// The socket would block.
-    Full,
+    SocketFull,
     /// The next bytes are not in the page cache: another thread has to read them before the next write.
     NotCached(FileSlice),
 }
 
 /// The unsent rest of the frames that were loaded.
 #[derive(Default)]
-pub struct Transmit {
-    parts: VecDeque<Part>,
+pub struct SendQueue {
+    parts: VecDeque<FramePart>,
     bytes: usize,
     /// Bytes of the first part that are known to be in the page cache.
     cached: usize,
 }
 
-impl Transmit {
+impl SendQueue {
     pub fn is_empty(&self) -> bool {
         self.parts.is_empty()
     }
 
     /// Whether a further small frame may share the next write.
     pub fn has_capacity(&self) -> bool {
-        self.bytes < GATHER_BYTES_MAX && self.parts.len() < GATHER_PARTS_MAX
+        self.bytes < WRITEV_BYTES_MAX && self.parts.len() < WRITEV_PARTS_MAX
     }
 
     pub fn load(&mut self, frame: Frame) {
@@ -76,15 +76,15 @@ impl Transmit {
                 return Ok(WriteOutcome::NotCached(slice));
             }
             let result = match self.parts.front() {
-                None => return Ok(WriteOutcome::All),
-                Some(Part::Bytes(_)) => self.write_bytes(socket),
-                Some(Part::Slice(slice)) => send_slice(socket, slice, self.cached),
+                None => return Ok(WriteOutcome::AllSent),
+                Some(FramePart::Bytes(_)) => self.write_bytes(socket),
+                Some(FramePart::Slice(slice)) => send_slice(socket, slice, self.cached),
             };
             match result {
                 Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
                 Ok(count) => self.advance(count),
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                    return Ok(WriteOutcome::Full);
+                    return Ok(WriteOutcome::SocketFull);
                 }
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 Err(error) => return Err(error),
@@ -92,32 +92,32 @@ impl Transmit {
         }
     }
 
-    /// Like [`Transmit::write`], through TLS.
+    /// Like [`SendQueue::write`], through TLS.
     pub fn write_encrypted(
         &mut self,
-        tls: &mut Tls,
+        tls: &mut TlsSession,
         socket: &TcpStream,
     ) -> io::Result<WriteOutcome> {
         loop {
             if !tls.flush(socket)? {
-                return Ok(WriteOutcome::Full);
+                return Ok(WriteOutcome::SocketFull);
             }
             if let Some(slice) = self.uncached_front() {
                 return Ok(WriteOutcome::NotCached(slice));
             }
             let count = match self.parts.front() {
-                None => return Ok(WriteOutcome::All),
-                Some(Part::Bytes(bytes))
+                None => return Ok(WriteOutcome::AllSent),
+                Some(FramePart::Bytes(bytes))
                     if self.parts.len() == 1 || bytes.len() >= ENCRYPT_BYTES_MAX =>
                 {
                     tls.encrypt(&[IoSlice::new(bytes)])?
                 }
                 Some(_) => {
-                    let mut piece = PIECE.take();
+                    let mut piece = ENCRYPT_BUFFER.take();
                     piece.resize(ENCRYPT_BYTES_MAX, 0);
                     let length = self.gather(&mut piece)?;
                     let count = tls.encrypt(&[IoSlice::new(&piece[..length])])?;
-                    PIECE.set(piece);
+                    ENCRYPT_BUFFER.set(piece);
                     count
                 }
             };
@@ -131,7 +131,7 @@ impl Transmit {
     /// If the first part is a large file slice whose next bytes are not in the page cache, returns those bytes. They
     /// count as cached afterwards, because the caller has them read.
     fn uncached_front(&mut self) -> Option<FileSlice> {
-        let Some(Part::Slice(slice)) = self.parts.front() else {
+        let Some(FramePart::Slice(slice)) = self.parts.front() else {
             return None;
         };
         if self.cached > 0 {
@@ -149,8 +149,8 @@ impl Transmit {
         for (index, part) in self.parts.iter().enumerate() {
             let mut length = part.len().min(piece.len() - filled);
             match part {
-                Part::Bytes(bytes) => piece[filled..][..length].copy_from_slice(&bytes[..length]),
-                Part::Slice(slice) => {
+                FramePart::Bytes(bytes) => piece[filled..][..length].copy_from_slice(&bytes[..length]),
+                FramePart::Slice(slice) => {
                     if index == 0 {
                         length = length.min(self.cached);
                     } else if slice.length >= SENDFILE_BYTES_MIN
@@ -179,8 +179,8 @@ impl Transmit {
     /// Reads the small file slices of the next write.
     fn read_small(&mut self) -> io::Result<()> {
         let mut gathered = 0;
-        for (index, part) in self.parts.iter_mut().take(GATHER_PARTS_MAX).enumerate() {
-            if let Part::Slice(slice) = part {
+        for (index, part) in self.parts.iter_mut().take(WRITEV_PARTS_MAX).enumerate() {
+            if let FramePart::Slice(slice) = part {
                 if slice.length >= SENDFILE_BYTES_MIN {
                     break;
                 }
@@ -188,14 +188,14 @@ impl Transmit {
                     .read()
                     .and_then(|read| check_valid(slice).map(|()| read))
                 {
-                    Ok(bytes) => *part = Part::Bytes(bytes.into()),
+                    Ok(bytes) => *part = FramePart::Bytes(bytes.into()),
                     Err(error) if index == 0 => return Err(error),
                     // Send the bytes before the slice first, because they may complete an earlier response.
                     Err(_) => break,
                 }
             }
             gathered += part.len();
-            if gathered >= GATHER_BYTES_MAX {
+            if gathered >= WRITEV_BYTES_MAX {
                 break;
             }
         }
@@ -203,7 +203,7 @@ impl Transmit {
     }
 
     fn write_bytes(&self, socket: &WriteHalf<'_>) -> io::Result<usize> {
-        if let (Some(Part::Bytes(only)), 1) = (self.parts.front(), self.parts.len()) {
+        if let (Some(FramePart::Bytes(only)), 1) = (self.parts.front(), self.parts.len()) {
             return socket.try_write(only);
         }
         let leading: Vec<&Bytes> = self.leading_bytes().collect();
@@ -220,8 +220,8 @@ impl Transmit {
 
     fn leading_bytes(&self) -> impl Iterator<Item = &Bytes> {
         self.parts.iter().map_while(|part| match part {
-            Part::Bytes(bytes) => Some(bytes),
-            Part::Slice(_) => None,
+            FramePart::Bytes(bytes) => Some(bytes),
+            FramePart::Slice(_) => None,
         })
     }
 
@@ -240,8 +240,8 @@ impl Transmit {
                 continue;
             }
             match part {
-                Part::Bytes(bytes) => bytes.advance(count),
-                Part::Slice(slice) => {
+                FramePart::Bytes(bytes) => bytes.advance(count),
+                FramePart::Slice(slice) => {
                     slice.position += count as u64;
                     slice.length -= count as u32;
                     self.cached = self.cached.saturating_sub(count);

@@ -8,7 +8,7 @@ use std::time::Duration;
 use milena_config::{NodeConfig, keys};
 
 use crate::connections::host_names::HostNames;
-use crate::os::limits::OpenFiles;
+use crate::os::limits::OpenFileBudget;
 
 /// The currently configured limits. All of them are dynamic.
 #[derive(Debug)]
@@ -69,23 +69,23 @@ pub fn named_hosts(config: &NodeConfig) -> Vec<String> {
 }
 
 /// Refused connections stay open briefly. Beyond this many, they are closed immediately.
-const REJECTED_MAX: usize = 1000;
+const REJECTED_CONNECTIONS_MAX: usize = 1000;
 
 /// Why a connection is not accepted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AdmissionError {
     /// `max.connections.per.ip` is reached: the connection is closed.
-    Address,
+    PerIpLimit,
     /// `max.connections` is reached: the connection waits until another one closes.
-    Total,
+    ConnectionLimit,
     /// The process has no file descriptors left: the connection is closed.
-    Files,
+    OpenFileLimit,
     /// The address exceeds its connection rate: the connection is closed after this delay.
-    Rate(Duration),
+    RateLimit(Duration),
 }
 
 #[derive(Default)]
-struct Counts {
+struct ConnectionCounts {
     /// Connections on broker listeners.
     total: usize,
     per_listener: HashMap<usize, usize>,
@@ -98,20 +98,20 @@ struct Counts {
 
 /// Counts connections.
 #[derive(Clone)]
-pub struct Admission {
-    files: OpenFiles,
-    counts: Arc<Mutex<Counts>>,
+pub struct ConnectionAdmission {
+    files: OpenFileBudget,
+    counts: Arc<Mutex<ConnectionCounts>>,
 }
 
-impl Admission {
-    pub fn new(files: OpenFiles) -> Admission {
-        Admission {
+impl ConnectionAdmission {
+    pub fn new(files: OpenFileBudget) -> ConnectionAdmission {
+        ConnectionAdmission {
             files,
             counts: Arc::default(),
         }
     }
 
-    fn counts(&self) -> MutexGuard<'_, Counts> {
+    fn counts(&self) -> MutexGuard<'_, ConnectionCounts> {
         self.counts.lock().expect("no panic while held")
     }
 
@@ -121,7 +121,7 @@ impl Admission {
     }
 
     /// Whether no file descriptor is left for another connection. Some are reserved for connections between nodes.
-    fn is_out_of_files(&self, counts: &Counts, is_between_nodes: bool) -> bool {
+    fn is_out_of_files(&self, counts: &ConnectionCounts, is_between_nodes: bool) -> bool {
         let reserve = if is_between_nodes {
             self.files.nodes
         } else {
@@ -136,11 +136,11 @@ impl Admission {
     pub fn admit_to_quorum(&self, listener: usize, max: usize) -> Result<ConnectionPermit, AdmissionError> {
         let mut counts = self.counts();
         if self.is_out_of_files(&counts, true) {
-            return Err(AdmissionError::Files);
+            return Err(AdmissionError::OpenFileLimit);
         }
         let per_listener = counts.per_listener.entry(listener).or_default();
         if *per_listener >= max {
-            return Err(AdmissionError::Total);
+            return Err(AdmissionError::ConnectionLimit);
         }
         *per_listener += 1;
         counts.quorum += 1;
@@ -150,7 +150,7 @@ impl Admission {
     /// Counts a refused connection that stays open briefly. Returns `None` if it must be closed now.
     pub fn reject(&self) -> Option<ConnectionPermit> {
         let mut counts = self.counts();
-        let has_capacity = counts.rejected < REJECTED_MAX && !self.is_out_of_files(&counts, false);
+        let has_capacity = counts.rejected < REJECTED_CONNECTIONS_MAX && !self.is_out_of_files(&counts, false);
         counts.rejected += usize::from(has_capacity);
         has_capacity.then(|| self.new_permit(PermitKind::Rejected))
     }
@@ -170,15 +170,15 @@ impl Admission {
         let mut counts = self.counts();
         let per_address = counts.per_address.get(&address).copied().unwrap_or(0);
         if per_address >= limits.per_address {
-            return Err(AdmissionError::Address);
+            return Err(AdmissionError::PerIpLimit);
         }
         if self.is_out_of_files(&counts, limits.total.is_none()) {
-            return Err(AdmissionError::Files);
+            return Err(AdmissionError::OpenFileLimit);
         }
         let per_listener = counts.per_listener.get(&listener).copied().unwrap_or(0);
         let is_full = limits.total.is_some_and(|total| counts.total >= total);
         if is_full || per_listener >= limits.per_listener {
-            return Err(AdmissionError::Total);
+            return Err(AdmissionError::ConnectionLimit);
         }
         counts.total += 1;
         counts.per_listener.insert(listener, per_listener + 1);
@@ -189,7 +189,7 @@ impl Admission {
 
 /// Counts as a connection until it is dropped.
 pub struct ConnectionPermit {
-    admission: Admission,
+    admission: ConnectionAdmission,
     kind: PermitKind,
 }
 
@@ -231,7 +231,7 @@ mod tests {
 
     #[test]
     fn slots_are_counted_and_released() {
-        let admission = Admission::new(OpenFiles::from_limit(None));
+        let admission = ConnectionAdmission::new(OpenFileBudget::from_limit(None));
         let [client, other] = [[127, 0, 0, 1], [127, 0, 0, 2]].map(IpAddr::from);
         let limits = |total| Limits {
             total,
@@ -241,15 +241,15 @@ mod tests {
         let first = admission.admit(client, 0, &limits(Some(3)));
         let second = admission.admit(client, 0, &limits(Some(3)));
         let rejection = |address, total| admission.admit(address, 0, &limits(total)).err();
-        assert_eq!(rejection(client, Some(3)), Some(AdmissionError::Address));
+        assert_eq!(rejection(client, Some(3)), Some(AdmissionError::PerIpLimit));
         let third = admission.admit(other, 0, &limits(Some(3)));
-        assert_eq!(rejection(other, Some(3)), Some(AdmissionError::Total));
+        assert_eq!(rejection(other, Some(3)), Some(AdmissionError::ConnectionLimit));
         assert_eq!(rejection(other, None), None, "a protected listener");
         let fourth = admission.admit(other, 0, &limits(None));
         let last = IpAddr::from([127, 0, 0, 3]);
         assert_eq!(
             rejection(last, None),
-            Some(AdmissionError::Total),
+            Some(AdmissionError::ConnectionLimit),
             "a listener"
         );
         assert!(admission.admit(last, 1, &limits(None)).is_ok(), "another");
@@ -262,23 +262,23 @@ mod tests {
 
     #[test]
     fn a_controller_listener_has_a_separate_limit() {
-        let admission = Admission::new(OpenFiles::from_limit(None));
+        let admission = ConnectionAdmission::new(OpenFileBudget::from_limit(None));
         let first = admission.admit_to_quorum(1, 1);
         assert!(first.is_ok());
         let rejection = admission.admit_to_quorum(1, 1).err();
-        assert_eq!(rejection, Some(AdmissionError::Total));
+        assert_eq!(rejection, Some(AdmissionError::ConnectionLimit));
         drop(first);
         assert!(admission.admit_to_quorum(1, 1).is_ok());
     }
 
     #[test]
     fn connections_leave_files_for_logs_and_for_other_nodes() {
-        let files = OpenFiles {
+        let files = OpenFileBudget {
             logs: 0,
             connections: 2,
             nodes: 1,
         };
-        let admission = Admission::new(files);
+        let admission = ConnectionAdmission::new(files);
         let localhost = IpAddr::from([127, 0, 0, 1]);
         let admit = |total| {
             let limits = Limits {
@@ -292,11 +292,11 @@ mod tests {
         let controller = admission.admit_to_quorum(1, usize::MAX);
         assert!(controller.is_ok());
         let rejection = admit(Some(usize::MAX)).err();
-        assert_eq!(rejection, Some(AdmissionError::Files));
+        assert_eq!(rejection, Some(AdmissionError::OpenFileLimit));
         let node = admit(None);
         assert!(node.is_ok(), "between nodes there is one more");
         let rejection = admission.admit_to_quorum(1, usize::MAX).err();
-        assert_eq!(rejection, Some(AdmissionError::Files));
+        assert_eq!(rejection, Some(AdmissionError::OpenFileLimit));
         drop((controller, node));
         assert!(admit(Some(usize::MAX)).is_ok(), "there is room again");
     }

@@ -15,7 +15,7 @@ const ADDRESSES_MAX: usize = 50_000;
 
 /// The currently configured connections per second. `None` means unlimited.
 #[derive(Debug, Default)]
-pub struct Rates {
+pub struct RateLimits {
     /// `max.connection.creation.rate`. It does not apply to the inter-broker listener if other listeners exist.
     pub total: Option<f64>,
     /// `listener.name.NAME.max.connection.creation.rate`, which defaults to the broker-wide limit.
@@ -24,17 +24,17 @@ pub struct Rates {
     pub per_address: Option<f64>,
 }
 
-impl Rates {
+impl RateLimits {
     pub fn from_config(
         config: &NodeConfig,
         listener: &str,
         is_protected: bool,
         per_address: Option<f64>,
-    ) -> Rates {
+    ) -> RateLimits {
         const KEY: BrokerKey<i32> = keys::MAX_CONNECTION_CREATION_RATE;
         let limited = |rate: i32| (rate != i32::MAX).then_some(f64::from(rate));
         let listener_value = config.get_at_listener(listener, KEY);
-        Rates {
+        RateLimits {
             total: limited(config.get(KEY)).filter(|_| !is_protected),
             per_listener: listener_value
                 .and_then(|text| text.trim().parse().ok())
@@ -45,7 +45,7 @@ impl Rates {
 }
 
 #[derive(Debug)]
-struct Counts {
+struct MeasuredRates {
     total: Rate,
     per_listener: HashMap<usize, Rate>,
     per_address: ExpiringMap<IpAddr, Rate>,
@@ -55,14 +55,14 @@ struct Counts {
 #[derive(Debug)]
 pub struct ConnectionRates {
     windows: Windows,
-    counts: Mutex<Counts>,
+    counts: Mutex<MeasuredRates>,
 }
 
 impl ConnectionRates {
     pub fn new(windows: Windows) -> ConnectionRates {
         ConnectionRates {
             windows,
-            counts: Mutex::new(Counts {
+            counts: Mutex::new(MeasuredRates {
                 total: Rate::default(),
                 per_listener: HashMap::new(),
                 per_address: ExpiringMap::new(windows.total(), ADDRESSES_MAX),
@@ -70,7 +70,7 @@ impl ConnectionRates {
         }
     }
 
-    fn counts(&self) -> MutexGuard<'_, Counts> {
+    fn counts(&self) -> MutexGuard<'_, MeasuredRates> {
         self.counts.lock().expect("no panic while held")
     }
 
@@ -80,7 +80,7 @@ impl ConnectionRates {
         &self,
         address: IpAddr,
         listener: usize,
-        rates: &Rates,
+        rates: &RateLimits,
         now: Instant,
     ) -> Result<Duration, Duration> {
         let windows = self.windows;
@@ -125,7 +125,7 @@ mod tests {
         let properties = Properties::parse(text.as_bytes()).expect("well formed");
         let (config, _) = NodeConfig::from_properties(&properties).expect("good");
         let rates_of = |listener, is_protected| {
-            let rates = Rates::from_config(&config, listener, is_protected, None);
+            let rates = RateLimits::from_config(&config, listener, is_protected, None);
             (rates.total, rates.per_listener)
         };
         assert_eq!(rates_of("EXT", false), (Some(9.0), Some(5.0)));
@@ -135,7 +135,7 @@ mod tests {
     #[test]
     fn an_address_over_its_rate_does_not_delay_others() {
         let arrivals = ConnectionRates::new(WINDOWS);
-        let rates = Rates {
+        let rates = RateLimits {
             total: Some(2.0),
             per_listener: None,
             per_address: Some(1.0),

@@ -11,7 +11,7 @@ use crate::os::thread;
 /// After this time, the next connection triggers a new lookup.
 const CACHE_TTL: Duration = Duration::from_secs(60);
 
-type Resolve = fn(&str) -> Vec<IpAddr>;
+type ResolveFn = fn(&str) -> Vec<IpAddr>;
 
 #[derive(Default)]
 struct Cache {
@@ -24,7 +24,7 @@ struct Cache {
 /// The most recently resolved addresses of each host name.
 #[derive(Clone)]
 pub struct HostNames {
-    resolve: Resolve,
+    resolve: ResolveFn,
     cache: Arc<Mutex<Cache>>,
 }
 
@@ -40,7 +40,7 @@ impl Default for HostNames {
 }
 
 impl HostNames {
-    fn with_resolver(resolve: Resolve) -> HostNames {
+    fn with_resolver(resolve: ResolveFn) -> HostNames {
         HostNames {
             resolve,
             cache: Arc::default(),

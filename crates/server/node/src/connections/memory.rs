@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use milena_config::{NodeConfig, keys};
-use milena_connection::{Input, READ_AHEAD_BYTES};
+use milena_connection::{InputBuffer, READ_AHEAD_BYTES};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// The memory for requests, shared by connections.
@@ -24,8 +24,8 @@ impl RequestMemory {
         Some((self.1, free))
     }
 
-    pub fn reservation(&self) -> Reservation {
-        Reservation {
+    pub fn reservation(&self) -> MemoryReservation {
+        MemoryReservation {
             memory: self.clone(),
             permit: None,
         }
@@ -33,14 +33,14 @@ impl RequestMemory {
 }
 
 /// The memory that is reserved for the request of one connection.
-pub struct Reservation {
+pub struct MemoryReservation {
     memory: RequestMemory,
     permit: Option<OwnedSemaphorePermit>,
 }
 
-impl Reservation {
+impl MemoryReservation {
     /// Frees the memory of an earlier request. Returns how much has to be reserved before more of the current one is read.
-    pub fn missing(&mut self, input: &Input) -> u32 {
+    pub fn missing(&mut self, input: &InputBuffer) -> u32 {
         if self.memory.0.is_none() {
             return 0;
         }

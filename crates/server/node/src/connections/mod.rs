@@ -28,14 +28,14 @@ pub struct Traffic {
     pub responses: SingleWriterCounter,
     pub logins: SingleWriterCounter,
     pub failed_logins: SingleWriterCounter,
-    pub last_request: LastRequest,
+    pub last_request: LastRequestTime,
 }
 
 /// When a request of a connection was last executed, or when it was opened.
 #[derive(Debug, Default)]
-pub struct LastRequest(AtomicU64);
+pub struct LastRequestTime(AtomicU64);
 
-impl LastRequest {
+impl LastRequestTime {
     pub fn set(&self, now: Instant) {
         self.0.store(now.0, Ordering::Relaxed);
     }
@@ -53,13 +53,13 @@ struct OpenConnection {
 
 /// A `HashMap` is fine: nothing depends on its order, and this process generates the ids.
 #[derive(Default)]
-struct Table {
+struct ConnectionTable {
     open: HashMap<ConnectionId, OpenConnection>,
     /// The traffic of closed connections, by listener.
     closed: HashMap<usize, ListenerTraffic>,
 }
 
-impl Table {
+impl ConnectionTable {
     fn close(&mut self, id: ConnectionId) {
         if let Some(connection) = self.open.remove(&id) {
             let totals = self.closed.entry(connection.listener).or_default();
@@ -72,7 +72,7 @@ impl Table {
 #[derive(Default)]
 pub struct Connections {
     /// Striped by connection, because every deferred response needs a lookup.
-    tables: Stripes<RwLock<Table>>,
+    tables: Stripes<RwLock<ConnectionTable>>,
     last_id: AtomicU64,
 }
 
@@ -169,11 +169,11 @@ impl Connections {
     }
 }
 
-fn read(table: &RwLock<Table>) -> RwLockReadGuard<'_, Table> {
+fn read(table: &RwLock<ConnectionTable>) -> RwLockReadGuard<'_, ConnectionTable> {
     table.read().expect("no panic while held")
 }
 
-fn write(table: &RwLock<Table>) -> RwLockWriteGuard<'_, Table> {
+fn write(table: &RwLock<ConnectionTable>) -> RwLockWriteGuard<'_, ConnectionTable> {
     table.write().expect("no panic while held")
 }
 

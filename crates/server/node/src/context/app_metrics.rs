@@ -5,11 +5,11 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use milena_metrics::Sink;
 
-type Source = Arc<dyn Fn(&mut dyn Sink) + Send + Sync>;
+type MetricsSource = Arc<dyn Fn(&mut dyn Sink) + Send + Sync>;
 
 /// Exports the metrics of applications together with the node's own.
 #[derive(Clone, Default)]
-pub struct AppMetrics(Arc<Mutex<Vec<Source>>>);
+pub struct AppMetrics(Arc<Mutex<Vec<MetricsSource>>>);
 
 impl fmt::Debug for AppMetrics {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -7,7 +7,7 @@ use tokio::sync::mpsc::UnboundedSender;
 
 use crate::context::shared_mailbox::SharedMailbox;
 use crate::os::clock::Clock;
-use crate::peers::Calls;
+use crate::peers::CallSender;
 
 pub type Dedicated<M> = Sender<<M as Mailbox>::Event>;
 pub type Last<M> = Dedicated<M>;
@@ -28,7 +28,7 @@ pub struct Shards<M: Mailbox, I> {
 
 impl<M: Mailbox> Shards<M, Fetcher<M>> {
     /// The calls of a fetcher, whose connections are on the thread of its shard.
-    pub fn calls(&self, fetcher: u16) -> &Calls {
+    pub fn calls(&self, fetcher: u16) -> &CallSender {
         &self.inboxes[usize::from(fetcher) % self.inboxes.len()].calls
     }
 }
@@ -36,7 +36,7 @@ impl<M: Mailbox> Shards<M, Fetcher<M>> {
 pub struct Fetcher<M: Mailbox> {
     pub events: UnboundedSender<M::Event>,
     /// The calls of its lane, whose connections are on the mailbox's thread.
-    pub calls: Calls,
+    pub calls: CallSender,
 }
 
 trait Inbox<E> {

@@ -11,7 +11,7 @@ const WINDOW: Duration = Duration::from_secs(60);
 
 /// A sample of the totals since startup.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Sample {
+pub struct UsageSample {
     pub at: Instant,
     /// The CPU time of all network threads.
     pub cpu_time: Duration,
@@ -21,12 +21,12 @@ pub struct Sample {
 }
 
 #[derive(Default)]
-pub struct LastMinute(Mutex<VecDeque<Sample>>);
+pub struct LastMinuteSamples(Mutex<VecDeque<UsageSample>>);
 
-impl LastMinute {
+impl LastMinuteSamples {
     /// The baseline for the last minute: the newest sample that is at least a minute old, or else the oldest. Without
     /// any sample, it is the node's startup.
-    pub fn baseline(&self, now: &Sample) -> Sample {
+    pub fn baseline(&self, now: &UsageSample) -> UsageSample {
         let mut samples = self.0.lock().expect("no panic while held");
         while samples
             .get(1)
@@ -56,11 +56,11 @@ mod tests {
 
     #[test]
     fn samples_are_kept_for_a_minute() {
-        let last = LastMinute::default();
+        let last = LastMinuteSamples::default();
         let baseline_at = |seconds: u64| {
-            let sample = Sample {
+            let sample = UsageSample {
                 at: Instant::from_millis(seconds * 1000),
-                ..Sample::default()
+                ..UsageSample::default()
             };
             last.baseline(&sample).at.as_millis() / 1000
         };

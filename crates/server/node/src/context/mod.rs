@@ -22,24 +22,24 @@ use milena_broker::requests::{
 };
 use milena_broker::settings::ListenerKind;
 use milena_broker::storage::RemoteTask;
-use milena_connection::{Connection, Incoming, Limits, Login};
+use milena_connection::{Connection, IncomingRequest, Limits, Login};
 use milena_tls::ClientTls;
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::watch;
 
 use crate::connections::Connections;
-use crate::connections::admission::Admission;
+use crate::connections::admission::ConnectionAdmission;
 use crate::connections::connection_rates::ConnectionRates;
 use crate::connections::host_names::HostNames;
 use crate::connections::memory::RequestMemory;
 use crate::context::inboxes::Inboxes;
-use crate::context::last_minute::LastMinute;
-use crate::context::offload::{OffloadThreads, Work};
+use crate::context::last_minute::LastMinuteSamples;
+use crate::context::offload::{OffloadThreads, OffloadedWork};
 use crate::os::clock::Clock;
-use crate::os::limits::OpenFiles;
+use crate::os::limits::OpenFileBudget;
 use crate::os::socket::SocketOptions;
 use crate::os::thread;
-use crate::peers::{Calls, LinkEvent, PeerContext};
+use crate::peers::{CallSender, LinkEvent, PeerContext};
 use crate::tls::certificates::Certificates;
 
 /// A pattern that matches the posts to all mailboxes.
@@ -52,7 +52,7 @@ macro_rules! any_mailbox {
 /// The channels to the mailboxes.
 pub struct Senders {
     pub mailboxes: Inboxes,
-    pub calls: Calls,
+    pub calls: CallSender,
     /// `true` signals a new deadline, and `false` stops the thread.
     pub waiters: Sender<bool>,
     /// Notifies `server` that the node is ready or must stop.
@@ -61,7 +61,7 @@ pub struct Senders {
 
 impl Senders {
     /// The channel for a lane's calls.
-    pub fn calls_for(&self, lane: PeerChannel) -> &Calls {
+    pub fn calls_for(&self, lane: PeerChannel) -> &CallSender {
         match lane {
             PeerChannel::Fetch(fetcher) => self.mailboxes.followers.calls(fetcher),
             PeerChannel::CatchUp(fetcher) => self.mailboxes.catch_up.calls(fetcher),
@@ -83,15 +83,15 @@ pub enum NodeEvent {
 
 /// The maximum number of coordinator appends that one connection executes in a row. The rest move to another thread,
 /// because each append can trigger one for another client.
-const APPENDS_MAX: usize = 100;
+const INLINE_APPENDS_MAX: usize = 100;
 
 /// The maximum number of client addresses logged per minute.
 const LOGGED_ADDRESSES_MAX: usize = 64;
 
 /// Process-wide resources created before the node starts.
-pub struct Process {
+pub struct ProcessResources {
     pub clock: Clock,
-    pub files: OpenFiles,
+    pub files: OpenFileBudget,
     pub certificates: Certificates,
 }
 
@@ -101,7 +101,7 @@ pub struct NodeContext {
     pub broker: Broker,
     pub clock: Clock,
     pub limits: Limits,
-    pub admission: Admission,
+    pub admission: ConnectionAdmission,
     pub connection_rates: ConnectionRates,
     pub host_names: HostNames,
     /// Rate-limits log lines about failed accepts.
@@ -114,15 +114,15 @@ pub struct NodeContext {
     pub offload: OffloadThreads,
     pub connections: Connections,
     /// For the metrics.
-    pub last_minute: LastMinute,
+    pub last_minute: LastMinuteSamples,
     pub app_metrics: app_metrics::AppMetrics,
     /// Whether the controller has ever unfenced this broker.
     unfenced: watch::Sender<bool>,
 }
 
 impl NodeContext {
-    pub fn new(broker: Broker, process: Process, limits: Limits, senders: Senders) -> Arc<NodeContext> {
-        let Process {
+    pub fn new(broker: Broker, process: ProcessResources, limits: Limits, senders: Senders) -> Arc<NodeContext> {
+        let ProcessResources {
             clock,
             files,
             certificates,
@@ -134,7 +134,7 @@ impl NodeContext {
             broker,
             clock,
             limits,
-            admission: Admission::new(files),
+            admission: ConnectionAdmission::new(files),
             host_names: HostNames::default(),
             app_metrics: app_metrics::AppMetrics::default(),
             accept_errors: LogLimit::new(1, WhenFull::Skip),
@@ -143,7 +143,7 @@ impl NodeContext {
             senders,
             offload: OffloadThreads::default(),
             connections: Connections::default(),
-            last_minute: LastMinute::default(),
+            last_minute: LastMinuteSamples::default(),
             unfenced: watch::Sender::new(false),
         })
     }
@@ -230,7 +230,7 @@ impl NodeContext {
             for action in std::mem::take(&mut out.actions) {
                 match action {
                     Action::Deferred(work)
-                        if appends < APPENDS_MAX && !self.broker.partitions.would_block(&*work) =>
+                        if appends < INLINE_APPENDS_MAX && !self.broker.partitions.would_block(&*work) =>
                     {
                         appends += 1;
                         work.execute(self.clock.now(), out);
@@ -245,7 +245,7 @@ impl NodeContext {
     }
 
     /// Executes one request, and times it if its client has a request quota.
-    pub fn handle(&self, caller: &Caller, incoming: Incoming, out: &mut Outbox) -> Reply {
+    pub fn handle(&self, caller: &Caller, incoming: IncomingRequest, out: &mut Outbox) -> Reply {
         let quotas = &self.broker.view.quotas;
         let Some(quota) = quotas.time_quota(caller, &incoming) else {
             return self.execute(caller, incoming, out);
@@ -258,7 +258,7 @@ impl NodeContext {
     }
 
     /// Executes one request. If that panics, the connection is closed after the responses to earlier requests.
-    fn execute(&self, caller: &Caller, incoming: Incoming, out: &mut Outbox) -> Reply {
+    fn execute(&self, caller: &Caller, incoming: IncomingRequest, out: &mut Outbox) -> Reply {
         let (api, version) = (caller.to.api, caller.version());
         let handle = || milena_broker::requests::handle(&self.broker, caller, incoming, out);
         let reply = catch_unwind(AssertUnwindSafe(handle))
@@ -295,10 +295,10 @@ impl NodeContext {
             Action::Deferred(work) => {
                 // An append to a partition that is not hosted here fails immediately.
                 let queue_id = OffloadQueue::Directory(work.dir().unwrap_or_default());
-                self.offload(queue_id, Work::Deferred(work));
+                self.offload(queue_id, OffloadedWork::Deferred(work));
             }
-            Action::LargeReply(response) => {
-                self.offload(OffloadQueue::Large, Work::Large(response))
+            Action::OffloadedReply(response) => {
+                self.offload(OffloadQueue::Large, OffloadedWork::OffloadedReply(response))
             }
             Action::Call(call) => send(senders.calls_for(call.channel).send(Some(*call))),
             Action::Remote(task) => self.run_remote(task),
@@ -335,7 +335,7 @@ impl NodeContext {
     }
 
     /// Queues work on the given thread, starting it if necessary.
-    pub fn offload(&self, queue_id: OffloadQueue, work: Work) {
+    pub fn offload(&self, queue_id: OffloadQueue, work: OffloadedWork) {
         let mut queues = self.offload.queues();
         let queue = queues.entry(queue_id).or_default();
         queue.work.push_back(work);
@@ -375,9 +375,9 @@ impl NodeContext {
         thread::try_spawn("aside", work).is_ok()
     }
 
-    fn run_offloaded(&self, work: Work, out: &mut Outbox) {
+    fn run_offloaded(&self, work: OffloadedWork, out: &mut Outbox) {
         match work {
-            Work::Request(request) => {
+            OffloadedWork::Request(request) => {
                 let (caller, incoming) = *request;
                 let reply = self.handle(&caller, incoming, out);
                 self.send_reply(caller.to, reply);
@@ -386,8 +386,8 @@ impl NodeContext {
                     self.broker.on_disconnect(caller.to.connection);
                 }
             }
-            Work::Deferred(work) => work.execute(self.clock.now(), out),
-            Work::Large(response) => response.send(out),
+            OffloadedWork::Deferred(work) => work.execute(self.clock.now(), out),
+            OffloadedWork::OffloadedReply(response) => response.send(out),
         }
         self.deliver(out);
     }

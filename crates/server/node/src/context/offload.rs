@@ -5,34 +5,34 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Condvar, Mutex, MutexGuard};
 use std::time::Duration;
 
-use milena_broker::requests::{Caller, Deferred, LargeReply, OffloadQueue};
-use milena_connection::Incoming;
+use milena_broker::requests::{Caller, Deferred, OffloadedReply, OffloadQueue};
+use milena_connection::IncomingRequest;
 
 /// An idle thread exits after this time.
-const LINGER: Duration = Duration::from_secs(5);
+const IDLE_THREAD_TIMEOUT: Duration = Duration::from_secs(5);
 
-pub enum Work {
-    Request(Box<(Caller, Incoming)>),
+pub enum OffloadedWork {
+    Request(Box<(Caller, IncomingRequest)>),
     Deferred(Box<dyn Deferred>),
-    Large(Box<LargeReply>),
+    OffloadedReply(Box<OffloadedReply>),
 }
 
 #[derive(Default)]
-pub(super) struct Queue {
-    pub work: VecDeque<Work>,
+pub(super) struct WorkQueue {
+    pub work: VecDeque<OffloadedWork>,
     pub has_thread: bool,
 }
 
 /// The work queues of these threads.
 #[derive(Default)]
 pub struct OffloadThreads {
-    queues: Mutex<BTreeMap<OffloadQueue, Queue>>,
+    queues: Mutex<BTreeMap<OffloadQueue, WorkQueue>>,
     /// Wakes the threads when work arrives.
     pub(super) has_work: Condvar,
 }
 
 impl OffloadThreads {
-    pub(super) fn queues(&self) -> MutexGuard<'_, BTreeMap<OffloadQueue, Queue>> {
+    pub(super) fn queues(&self) -> MutexGuard<'_, BTreeMap<OffloadQueue, WorkQueue>> {
         self.queues.lock().expect("no panic while held")
     }
 
@@ -42,15 +42,15 @@ impl OffloadThreads {
     }
 
     /// The next work item, or `None` if the thread should exit.
-    pub(super) fn next(&self, queue_id: OffloadQueue) -> Option<Work> {
-        let is_empty = |queues: &mut BTreeMap<OffloadQueue, Queue>| {
+    pub(super) fn next(&self, queue_id: OffloadQueue) -> Option<OffloadedWork> {
+        let is_empty = |queues: &mut BTreeMap<OffloadQueue, WorkQueue>| {
             queues
                 .get(&queue_id)
                 .is_none_or(|queue| queue.work.is_empty())
         };
         let waited = self
             .has_work
-            .wait_timeout_while(self.queues(), LINGER, is_empty);
+            .wait_timeout_while(self.queues(), IDLE_THREAD_TIMEOUT, is_empty);
         let (mut queues, _) = waited.expect("no panic while held");
         let queue = queues.get_mut(&queue_id)?;
         let next = queue.work.pop_front();

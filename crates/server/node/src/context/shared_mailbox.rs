@@ -13,19 +13,19 @@ use milena_broker::mailbox::{Mailbox, Outbox};
 use crate::os::clock::Clock;
 
 /// A network thread steps at most this many events and leaves the rest to the dedicated thread.
-const STEPS_MAX: usize = 100;
+const INLINE_STEPS_MAX: usize = 100;
 
 /// A mailbox and its event queue. A thread rechecks the queue after releasing the mailbox, because another may have
 /// added an event meanwhile.
 pub struct SharedMailbox<M: Mailbox> {
-    locked: Mutex<Locked<M>>,
+    locked: Mutex<LockedMailbox<M>>,
     /// Events in arrival order. A transaction's marker must not overtake the offsets committed in it.
     events: Mutex<VecDeque<M::Event>>,
     /// Wakes the dedicated thread, which then checks the queue and the deadline.
     thread: Sender<()>,
 }
 
-struct Locked<M> {
+struct LockedMailbox<M> {
     mailbox: M,
     /// The latest time at which the dedicated thread wakes.
     sleeps_until: Instant,
@@ -33,7 +33,7 @@ struct Locked<M> {
 
 impl<M: Mailbox> SharedMailbox<M> {
     pub fn new(mailbox: M, thread: Sender<()>) -> SharedMailbox<M> {
-        let locked = Locked {
+        let locked = LockedMailbox {
             mailbox,
             sleeps_until: Instant::NEVER,
         };
@@ -60,7 +60,7 @@ impl<M: Mailbox> SharedMailbox<M> {
         mut respond: impl FnMut(&mut Outbox),
     ) {
         self.events().push_back(event);
-        for _ in 0..STEPS_MAX {
+        for _ in 0..INLINE_STEPS_MAX {
             let Ok(mut locked) = self.locked.try_lock() else {
                 return;
             };
@@ -81,7 +81,7 @@ impl<M: Mailbox> SharedMailbox<M> {
 
     fn step_inline(
         &self,
-        locked: &mut Locked<M>,
+        locked: &mut LockedMailbox<M>,
         event: M::Event,
         clock: &Clock,
         out: &mut Outbox,
@@ -131,7 +131,7 @@ impl<M: Mailbox> SharedMailbox<M> {
         locked.mailbox.is_finished()
     }
 
-    fn lock(&self) -> MutexGuard<'_, Locked<M>> {
+    fn lock(&self) -> MutexGuard<'_, LockedMailbox<M>> {
         self.locked.lock().expect("a step broke an invariant")
     }
 

@@ -16,7 +16,7 @@ use tokio::time::timeout;
 use tracing::{info, warn};
 
 use crate::context::NodeContext;
-use crate::context::last_minute::{Sample, idle_ratio};
+use crate::context::last_minute::{UsageSample, idle_ratio};
 use crate::os::{platform, thread};
 use crate::threads::NETWORK_THREADS;
 
@@ -201,7 +201,7 @@ fn sample_group_lag(node: &NodeContext) {
 fn machine_stats(node: &NodeContext) -> SystemStats {
     let (view, now) = (&node.broker.view, node.clock.now());
     let cpu_time = platform::threads_cpu_time(NETWORK_THREADS);
-    let current = Sample {
+    let current = UsageSample {
         at: now.mono,
         cpu_time: cpu_time.unwrap_or_default(),
         busy_time: view.counts.requests.busy(),
@@ -209,7 +209,7 @@ fn machine_stats(node: &NodeContext) -> SystemStats {
     };
     let baseline = node.last_minute.baseline(&current);
     let time = current.at.since(baseline.at);
-    let idle = |busy: fn(&Sample) -> Duration| {
+    let idle = |busy: fn(&UsageSample) -> Duration| {
         let busy = busy(&current).saturating_sub(busy(&baseline));
         idle_ratio(busy, time, view.request_threads())
     };

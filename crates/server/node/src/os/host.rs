@@ -9,7 +9,7 @@ use milena_config::NodeConfig;
 use tracing::warn;
 
 /// How long startup waits for an unresponsive name server.
-const LOOKUP_MAX: Duration = Duration::from_secs(2);
+const DNS_LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// What `hostname` prints.
 pub fn name() -> String {
@@ -34,7 +34,7 @@ pub fn advertised(config: &NodeConfig) -> String {
 
 /// The fully qualified name, since machines in other domains cannot resolve the short one.
 pub fn full_name() -> String {
-    static FULL: OnceLock<String> = OnceLock::new();
+    static FULLY_QUALIFIED_NAME: OnceLock<String> = OnceLock::new();
     let look_up = || {
         let short = name();
         let Some(canonical) = canonical(short.clone()) else {
@@ -51,7 +51,7 @@ pub fn full_name() -> String {
             short
         }
     };
-    FULL.get_or_init(look_up).clone()
+    FULLY_QUALIFIED_NAME.get_or_init(look_up).clone()
 }
 
 fn canonical(name: String) -> Option<String> {
@@ -67,5 +67,5 @@ fn canonical(name: String) -> Option<String> {
     std::thread::Builder::new()
         .spawn(move || sender.send(look_up()))
         .ok()?;
-    found.recv_timeout(LOOKUP_MAX).ok()?
+    found.recv_timeout(DNS_LOOKUP_TIMEOUT).ok()?
 }

@@ -23,7 +23,7 @@ pub fn raise_open_files() -> Option<u64> {
 
 /// The division of the open file limit, which keeps connections from using the descriptors that logs need.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct OpenFiles {
+pub struct OpenFileBudget {
     /// The files that logs may keep open. Reopening one costs microseconds.
     pub logs: usize,
     /// Client connections.
@@ -32,15 +32,15 @@ pub struct OpenFiles {
     pub nodes: usize,
 }
 
-impl OpenFiles {
+impl OpenFileBudget {
     const RESERVE_MIN: usize = 64;
     const RESERVE_MAX: usize = 1024;
 
-    pub fn from_limit(limit: Option<u64>) -> OpenFiles {
+    pub fn from_limit(limit: Option<u64>) -> OpenFileBudget {
         let all = limit.map_or(usize::MAX, |limit| limit.try_into().unwrap_or(usize::MAX));
-        let reserve = (all / 8).clamp(OpenFiles::RESERVE_MIN, OpenFiles::RESERVE_MAX);
+        let reserve = (all / 8).clamp(OpenFileBudget::RESERVE_MIN, OpenFileBudget::RESERVE_MAX);
         let rest = all.saturating_sub(reserve);
-        OpenFiles {
+        OpenFileBudget {
             logs: rest / 4,
             connections: rest - rest / 4,
             nodes: reserve / 2,
@@ -72,14 +72,14 @@ mod tests {
     #[test]
     fn file_budgets_stay_within_the_limit() {
         for limit in [64, 100, 300, 1024, 20_000, 1 << 20, u64::MAX] {
-            let files = OpenFiles::from_limit(Some(limit));
+            let files = OpenFileBudget::from_limit(Some(limit));
             let allocated = files.logs.checked_add(files.connections + 2 * files.nodes);
             assert!(
                 allocated.is_some_and(|all| all as u64 <= limit),
                 "{files:?}"
             );
         }
-        let small = OpenFiles::from_limit(Some(300));
+        let small = OpenFileBudget::from_limit(Some(300));
         assert_eq!((small.logs, small.connections, small.nodes), (59, 177, 32));
     }
 }

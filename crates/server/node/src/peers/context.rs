@@ -45,7 +45,7 @@ pub enum LinkEvent {
 }
 
 /// Host, port and lane of a connection.
-pub type Target = (String, u16, PeerChannel);
+pub type LinkTarget = (String, u16, PeerChannel);
 
 /// The channel for calls to other nodes. Sending `None` closes all connections.
-pub type Calls = UnboundedSender<Option<PeerCall>>;
+pub type CallSender = UnboundedSender<Option<PeerCall>>;

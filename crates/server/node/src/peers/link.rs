@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
 use milena_broker::peers::{CallError, PeerCall, ReturnAddress};
-use milena_connection::{Action, Closed, Link, LoginStep, LoginWork};
+use milena_connection::{Action, Closed, Link, LoginStep, BlockingLoginWork};
 use milena_tls::ClientTls;
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
@@ -17,18 +17,18 @@ use tokio::sync::oneshot;
 use tokio_rustls::TlsConnector;
 use tracing::{debug, info};
 
-use super::context::{Calls, LinkEvent, PeerContext, Target};
+use super::context::{CallSender, LinkEvent, PeerContext, LinkTarget};
 use crate::os::clock::{Clock, sleep_until};
 use crate::os::thread::try_spawn;
-use crate::tls::Tls;
+use crate::tls::TlsSession;
 use crate::tls::handshake::reason;
 
 /// Serves the calls to a peer until the connection is idle. Calls that arrive while it is closing go back to the
 /// dispatcher through `returned`.
 pub async fn serve(
     context: Arc<dyn PeerContext>,
-    returned: Calls,
-    target: Target,
+    returned: CallSender,
+    target: LinkTarget,
     mut calls: UnboundedReceiver<PeerCall>,
 ) {
     let options = target.2.link_options(context.client_id(target.2));
@@ -53,7 +53,7 @@ pub async fn serve(
 struct LinkTask {
     context: Arc<dyn PeerContext>,
     clock: Clock,
-    target: Target,
+    target: LinkTarget,
     link: Link<ReturnAddress>,
     socket: Socket,
     /// The result of a blocking login step that runs on a separate thread.
@@ -103,7 +103,7 @@ impl LinkTask {
                     (self.is_logged, self.is_open) = (true, true);
                     self.context.record(self.target.2, LinkEvent::Opened);
                 }
-                Action::LogIn(work) => self.log_in(work),
+                Action::RunLoginStep(work) => self.log_in(work),
                 Action::Response(requester, result) => {
                     if result.is_ok() {
                         self.context.record(self.target.2, LinkEvent::Response);
@@ -136,11 +136,11 @@ impl LinkTask {
             let tls_stream =
                 tls_stream.map_err(|error| io::Error::new(error.kind(), reason(&error)))?;
             let (stream, session) = tls_stream.into_inner();
-            Ok((stream, Some(Box::new(Tls::new(session.into())))))
+            Ok((stream, Some(Box::new(TlsSession::new(session.into())))))
         }));
     }
 
-    fn log_in(&mut self, work: LoginWork) {
+    fn log_in(&mut self, work: BlockingLoginWork) {
         let (sender, receiver) = oneshot::channel();
         self.login = Some(receiver);
         // If the thread cannot be started, the receiver gets an error.
@@ -200,19 +200,19 @@ async fn login_result(
     }
 }
 
-type Connected = (TcpStream, Option<Box<Tls>>);
+type ConnectedStream = (TcpStream, Option<Box<TlsSession>>);
 
 enum Socket {
     None,
-    Opening(Pin<Box<dyn Future<Output = io::Result<Connected>> + Send>>),
-    Open(Open),
+    Opening(Pin<Box<dyn Future<Output = io::Result<ConnectedStream>> + Send>>),
+    Open(OpenSocket),
 }
 
 /// A socket and the unsent rest of the last frame.
-struct Open {
+struct OpenSocket {
     stream: TcpStream,
     /// `None` for a listener without TLS.
-    tls: Option<Box<Tls>>,
+    tls: Option<Box<TlsSession>>,
     unsent: Bytes,
     /// Bytes that were received and sent, and are not counted yet.
     transferred: (usize, usize),
@@ -226,7 +226,7 @@ impl Socket {
             Socket::Opening(opening) => {
                 let (stream, tls) = opening.await?;
                 let unsent = Bytes::new();
-                *self = Socket::Open(Open {
+                *self = Socket::Open(OpenSocket {
                     stream,
                     tls,
                     unsent,
@@ -240,7 +240,7 @@ impl Socket {
     }
 }
 
-impl Open {
+impl OpenSocket {
     async fn transfer(&mut self, link: &mut Link<ReturnAddress>, clock: Clock) -> io::Result<()> {
         let (mut reader, writer) = self.stream.split();
         let (tls, unsent) = (&mut self.tls, &mut self.unsent);
@@ -269,7 +269,7 @@ impl Open {
 
 async fn read_some(
     reader: &mut ReadHalf<'_>,
-    tls: &mut Option<Box<Tls>>,
+    tls: &mut Option<Box<TlsSession>>,
     link: &mut Link<ReturnAddress>,
 ) -> io::Result<usize> {
     match tls {
@@ -303,7 +303,7 @@ fn write_some(
 
 /// Like [`write_some`], through TLS.
 fn encrypt_some(
-    tls: &mut Tls,
+    tls: &mut TlsSession,
     socket: &TcpStream,
     unsent: &mut Bytes,
     link: &mut Link<ReturnAddress>,

@@ -11,17 +11,17 @@ use std::sync::Arc;
 use milena_broker::peers::{CallError, PeerCall};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
-use context::Target;
+use context::LinkTarget;
 
-pub use context::{Calls, LinkEvent, PeerContext};
+pub use context::{CallSender, LinkEvent, PeerContext};
 
 /// Routes each call to its connection's task, starting the task if necessary.
 pub async fn dispatch(
     context: Arc<dyn PeerContext>,
     mut calls: UnboundedReceiver<Option<PeerCall>>,
-    returned: Calls,
+    returned: CallSender,
 ) {
-    let mut links: HashMap<Target, UnboundedSender<PeerCall>> = HashMap::new();
+    let mut links: HashMap<LinkTarget, UnboundedSender<PeerCall>> = HashMap::new();
     while let Some(Some(call)) = calls.recv().await {
         let Some((host, port)) = context.resolve(&call.to) else {
             context.on_response(call.complete(Err(CallError::Unknown)));
@@ -40,19 +40,19 @@ pub async fn dispatch(
                 entry.insert(open(&context, &returned, target, call));
             }
         }
-        if links.len() > LINKS_BEFORE_SWEEP {
+        if links.len() > LINK_CLEANUP_THRESHOLD {
             links.retain(|_, link| !link.is_closed());
         }
     }
 }
 
 /// Beyond this many connections, closed ones are removed from the list.
-const LINKS_BEFORE_SWEEP: usize = 256;
+const LINK_CLEANUP_THRESHOLD: usize = 256;
 
 fn open(
     context: &Arc<dyn PeerContext>,
-    returned: &Calls,
-    target: Target,
+    returned: &CallSender,
+    target: LinkTarget,
     first: PeerCall,
 ) -> UnboundedSender<PeerCall> {
     let (sender, calls) = unbounded_channel();
@@ -128,15 +128,15 @@ mod tests {
         }
     }
 
-    struct Channel {
+    struct TestDispatcher {
         clock: Clock,
-        calls: Calls,
+        calls: CallSender,
         responses: Receiver<PeerResponse>,
         thread: Option<JoinHandle<()>>,
     }
 
-    impl Channel {
-        fn start() -> Channel {
+    impl TestDispatcher {
+        fn start() -> TestDispatcher {
             let clock = Clock::start();
             let (sender, responses) = channel();
             let (calls, receiver) = unbounded_channel();
@@ -150,7 +150,7 @@ mod tests {
                 none,
                 dispatch(context, receiver, calls.clone()),
             );
-            Channel {
+            TestDispatcher {
                 clock,
                 calls,
                 responses,
@@ -171,7 +171,7 @@ mod tests {
         }
     }
 
-    impl Drop for Channel {
+    impl Drop for TestDispatcher {
         fn drop(&mut self) {
             self.calls.send(None).ok();
             drop(self.thread.take().unwrap().join());
@@ -203,7 +203,7 @@ mod tests {
     fn send<M: milena_protocol::Message>(stream: &mut TcpStream, to: (ApiKey, i16, i32), body: &M) {
         let frame = Frame::response(to.0, to.1, to.2, body, Vec::new()).unwrap();
         for part in frame.parts {
-            let milena_connection::Part::Bytes(bytes) = part else {
+            let milena_connection::FramePart::Bytes(bytes) = part else {
                 panic!("bytes only");
             };
             stream.write_all(&bytes).unwrap();
@@ -230,7 +230,7 @@ mod tests {
 
     #[test]
     fn calls_share_a_connection_and_complete_in_order() {
-        let channel = Channel::start();
+        let channel = TestDispatcher::start();
         let (listener, to) = listen();
         for call_id in [11, 12] {
             channel.vote(to.clone(), call_id, TIMEOUT);
@@ -254,7 +254,7 @@ mod tests {
 
     #[test]
     fn a_call_that_cannot_be_sent_returns_the_reason() {
-        let channel = Channel::start();
+        let channel = TestDispatcher::start();
         channel.vote(PeerAddress::Broker(milena_base::BrokerId(9)), 1, TIMEOUT);
         assert_eq!(channel.next_response(), (1, Err(CallError::Unknown)));
         let (listener, to) = listen();
@@ -278,7 +278,7 @@ mod tests {
 
     #[test]
     fn a_closed_port_is_refused_and_an_open_one_reached_again() {
-        let channel = Channel::start();
+        let channel = TestDispatcher::start();
         let (listener, to) = listen();
         let PeerAddress::Endpoint { port, .. } = to else {
             panic!("an address");
@@ -304,7 +304,7 @@ mod tests {
 
     #[test]
     fn a_timeout_fails_the_call_and_closes_the_connection() {
-        let channel = Channel::start();
+        let channel = TestDispatcher::start();
         let (listener, to) = listen();
         channel.vote(to.clone(), 1, Duration::from_millis(300));
         let mut stream = accept_and_negotiate(&listener);

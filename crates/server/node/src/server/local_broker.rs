@@ -8,15 +8,15 @@ use milena_auth::{ForwardedClient, LocalBroker};
 
 use crate::context::NodeContext;
 
-pub struct ThisBroker(pub Arc<NodeContext>);
+pub struct InProcessBroker(pub Arc<NodeContext>);
 
-impl fmt::Debug for ThisBroker {
+impl fmt::Debug for InProcessBroker {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("ThisBroker")
+        f.write_str("InProcessBroker")
     }
 }
 
-impl LocalBroker for ThisBroker {
+impl LocalBroker for InProcessBroker {
     fn sign_claim(&self, client: &ForwardedClient) -> Bytes {
         let (settings, now) = (&self.0.broker.view.settings, self.0.clock.now());
         settings.forwarding.sign(settings.node, client, now.wall)

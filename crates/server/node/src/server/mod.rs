@@ -27,17 +27,17 @@ use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tracing::{info, warn};
 
 use crate::clients::{excess, listener};
-use crate::context::{NodeContext, NodeEvent, Process, Senders};
+use crate::context::{NodeContext, NodeEvent, ProcessResources, Senders};
 use crate::observe::{metrics, otlp};
 use crate::os::clock::Clock;
-use crate::os::limits::OpenFiles;
+use crate::os::limits::OpenFileBudget;
 use crate::os::socket::SocketOptions;
 use crate::os::{limits, thread};
-use crate::peers::{self, Calls};
-use crate::server::local_broker::ThisBroker;
-use crate::server::stopping::Stopping;
+use crate::peers::{self, CallSender};
+use crate::server::local_broker::InProcessBroker;
+use crate::server::stopping::ShutdownProgress;
 use crate::threads::mailbox_threads::{self, RunningMailboxes};
-use crate::threads::network_threads::Network;
+use crate::threads::network_threads::NetworkRuntime;
 use crate::threads::{self, NETWORK_THREADS};
 use crate::tls::certificates::Certificates;
 use crate::zookeeper;
@@ -50,7 +50,7 @@ const CONTROLLED_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The addresses of a node that has begun to serve.
 #[derive(Clone, Debug)]
-pub struct Ready {
+pub struct ReadyNode {
     /// Host and port of each listener, in the order of `listeners`.
     pub addresses: Vec<(String, u16)>,
     /// The name and bound host and port of each listener, in the same order.
@@ -69,7 +69,7 @@ pub struct Ready {
 /// clients are served. `loggers` controls the process's log levels.
 pub fn run(
     config: NodeConfig,
-    ready: impl FnOnce(&Ready) + Send + 'static,
+    ready: impl FnOnce(&ReadyNode) + Send + 'static,
     stop: Option<tokio::sync::oneshot::Receiver<()>>,
     loggers: Loggers,
 ) -> Result<(), ServerError> {
@@ -82,12 +82,12 @@ pub fn run_with(
     config: NodeConfig,
     unresolved: Properties,
     membership: Option<zookeeper::Membership>,
-    ready: impl FnOnce(&Ready) + Send + 'static,
+    ready: impl FnOnce(&ReadyNode) + Send + 'static,
     stop: Option<tokio::sync::oneshot::Receiver<()>>,
     loggers: Loggers,
 ) -> Result<(), ServerError> {
     let clock = Clock::start();
-    let files = OpenFiles::from_limit(limits::raise_open_files());
+    let files = OpenFileBudget::from_limit(limits::raise_open_files());
     milena_disk::set_open_files_max(files.logs);
     let certificates = Certificates::read(&config, unresolved)?;
     let remote = remote_storage::open(&config, clock)?;
@@ -116,7 +116,7 @@ pub fn run_with(
         .broker
         .partitions
         .set_workers(Arc::new(threads::LogThreads));
-    let process = Process {
+    let process = ProcessResources {
         clock,
         files,
         certificates,
@@ -176,7 +176,7 @@ struct Node {
     /// The receiver of calls to other nodes, until their thread is started.
     calls: Option<UnboundedReceiver<Option<PeerCall>>>,
     /// Receives calls that were returned because their connection was closing.
-    returned_calls: Calls,
+    returned_calls: CallSender,
     /// `controlled.shutdown.enable`.
     controlled_shutdown: bool,
 }
@@ -192,7 +192,7 @@ impl Node {
     /// Starts the mailboxes' threads.
     fn new(
         config: &NodeConfig,
-        process: Process,
+        process: ProcessResources,
         parts: Parts,
         out: &mut Outbox,
     ) -> Result<Node, ServerError> {
@@ -224,12 +224,12 @@ impl Node {
     fn serve(
         mut self,
         listeners: Vec<Sockets>,
-        ready: impl FnOnce(&Ready) + Send + 'static,
+        ready: impl FnOnce(&ReadyNode) + Send + 'static,
         stop: Option<tokio::sync::oneshot::Receiver<()>>,
     ) -> Result<(), ServerError> {
         let thread_count = self.context.broker.view.settings.threads.network;
         let network =
-            Network::start(NETWORK_THREADS, thread_count).map_err(ServerError::Threads)?;
+            NetworkRuntime::start(NETWORK_THREADS, thread_count).map_err(ServerError::Threads)?;
         threads::watch(
             self.context.clone(),
             network.threads.clone(),
@@ -243,7 +243,7 @@ impl Node {
         let halted = network
             .runtime
             .block_on(self.serve_until_stopped(ready, stop))?;
-        let stopping = Stopping::begin("connections to close");
+        let stopping = ShutdownProgress::begin("connections to close");
         self.context.broker.partitions.begin_stop();
         self.context.connections.close_all();
         network.stop(Duration::from_secs(1));
@@ -260,7 +260,7 @@ impl Node {
     /// broker is unfenced. Controller listeners and outgoing requests run on a thread that never blocks on a disk.
     fn start_peers(
         &mut self,
-        network: &Network,
+        network: &NetworkRuntime,
         listeners: Vec<Sockets>,
     ) -> Result<JoinHandle<()>, ServerError> {
         let mut controllers = Vec::new();
@@ -279,7 +279,7 @@ impl Node {
     /// Serves until the node is stopped and has left the cluster. Returns true if it had to halt.
     async fn serve_until_stopped(
         &mut self,
-        ready: impl FnOnce(&Ready) + Send + 'static,
+        ready: impl FnOnce(&ReadyNode) + Send + 'static,
         stop: Option<tokio::sync::oneshot::Receiver<()>>,
     ) -> Result<bool, ServerError> {
         let mut stop_requested = stop_signal(stop)?;
@@ -303,10 +303,10 @@ impl Node {
         }
     }
 
-    fn ready(&self) -> Ready {
+    fn ready(&self) -> ReadyNode {
         let listeners = &self.context.broker.view.settings.listeners;
         let addresses = listeners.iter();
-        Ready {
+        ReadyNode {
             addresses: addresses
                 .map(|l| {
                     if l.advertises_local_address {
@@ -321,7 +321,7 @@ impl Node {
                 .map(|l| (l.name.clone(), l.bind_host.clone(), l.bind_port))
                 .collect(),
             startup_time: Duration::from_nanos(self.context.clock.now().mono.0),
-            broker: Arc::new(ThisBroker(self.context.clone())),
+            broker: Arc::new(InProcessBroker(self.context.clone())),
             view: LocalView(self.context.broker.view.clone()),
             metrics: self.context.app_metrics.clone(),
         }
@@ -332,7 +332,7 @@ impl Node {
         if !self.controlled_shutdown {
             return false;
         }
-        let _progress = Stopping::begin(
+        let _progress = ShutdownProgress::begin(
             "the controller to move this broker's partition leaderships to other brokers",
         );
         self.context.post(LifecycleEvent::Stop.into());
@@ -352,7 +352,7 @@ impl Node {
     }
 
     /// Stops the mailboxes in order and writes the clean shutdown markers.
-    fn close(self, peers: JoinHandle<()>, stopping: &Stopping) {
+    fn close(self, peers: JoinHandle<()>, stopping: &ShutdownProgress) {
         stopping.wait_for("requests and replication in progress to finish");
         self.mailboxes.stop(&self.context);
         stopping.wait_for("all logs to be flushed to disk");

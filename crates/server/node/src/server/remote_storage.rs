@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_broker::storage::{BACKUP_INTERVAL, start_backups};
+use milena_broker::storage::{BACKUP_INTERVAL_KEY, start_backups};
 use milena_config::{NodeConfig, keys};
 use milena_object_store::{Opened, Settings, environment};
 use milena_tiered::RemoteStorage;
@@ -16,7 +16,7 @@ use crate::context::NodeContext;
 use crate::os::clock::Clock;
 use crate::os::thread;
 
-const TICK: Duration = Duration::from_secs(1);
+const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(1);
 /// How often a failing store is probed, so that its recovery is noticed even if nothing else uses it.
 const PROBE_INTERVAL: Duration = Duration::from_secs(10);
 /// How often a lasting failure is logged again.
@@ -29,7 +29,7 @@ pub fn open(config: &NodeConfig, clock: Clock) -> Result<Option<Opened>, ServerE
         && config.get(keys::REMOTE_STORAGE_BACKUP_INTERVAL_MS) >= 0
     {
         return Err(ServerError::InvalidConfig(format!(
-            "{BACKUP_INTERVAL} requires remote.storage.url"
+            "{BACKUP_INTERVAL_KEY} requires remote.storage.url"
         )));
     }
     if !config.is_broker() || !config.has_remote_storage() {
@@ -56,7 +56,7 @@ async fn maintain(storage: Arc<RemoteStorage>, node: Arc<NodeContext>) {
     loop {
         let limits = ReadLimits::of(node.broker.view.layers().current());
         storage.maintain(limits);
-        sleep(TICK).await;
+        sleep(MAINTENANCE_INTERVAL).await;
     }
 }
 
@@ -98,7 +98,7 @@ async fn probe(storage: Arc<RemoteStorage>, node: Arc<NodeContext>, location: St
         is_first = false;
         sleep(PROBE_INTERVAL).await;
         while reported_at.is_none() && storage.health().failure().is_none() {
-            sleep(TICK).await;
+            sleep(MAINTENANCE_INTERVAL).await;
         }
     }
 }

@@ -7,19 +7,19 @@ use tracing::info;
 
 use crate::os::thread;
 
-const LOG_EVERY: Duration = Duration::from_secs(2);
+const LOG_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Logs until it is dropped.
-pub struct Stopping(Option<Sender<&'static str>>);
+pub struct ShutdownProgress(Option<Sender<&'static str>>);
 
-impl Stopping {
+impl ShutdownProgress {
     /// `first` describes the first stage.
-    pub fn begin(first: &'static str) -> Stopping {
+    pub fn begin(first: &'static str) -> ShutdownProgress {
         let (sender, stages) = channel();
         let log_progress = move || {
             let mut stage = first;
             loop {
-                match stages.recv_timeout(LOG_EVERY) {
+                match stages.recv_timeout(LOG_INTERVAL) {
                     Ok(next) => stage = next,
                     Err(RecvTimeoutError::Timeout) => info!("still stopping: waiting for {stage}"),
                     Err(RecvTimeoutError::Disconnected) => return,
@@ -28,7 +28,7 @@ impl Stopping {
         };
         // If the thread cannot be started, nothing is logged.
         let spawned = thread::try_spawn("stopping", log_progress);
-        Stopping(spawned.is_ok().then_some(sender))
+        ShutdownProgress(spawned.is_ok().then_some(sender))
     }
 
     pub fn wait_for(&self, stage: &'static str) {

@@ -17,12 +17,12 @@ use crate::os::thread;
 use crate::peers;
 use crate::threads;
 
-type Start = Box<dyn FnOnce(Arc<NodeContext>) -> io::Result<JoinHandle<()>>>;
+type ThreadStarter = Box<dyn FnOnce(Arc<NodeContext>) -> io::Result<JoinHandle<()>>>;
 
 /// Threads that are not started yet.
 #[derive(Default)]
 pub struct MailboxThreads {
-    starts: Vec<Start>,
+    starts: Vec<ThreadStarter>,
     /// The posts that finish the mailboxes.
     stops: Vec<Action>,
 }

@@ -18,7 +18,7 @@ use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::Semaphore;
 use tokio::task::{block_in_place, spawn_blocking};
 
-use crate::threads::respawn::Tasks;
+use crate::threads::respawn::RespawnableTasks;
 
 const STACK_BYTES: usize = 1024 * 1024;
 /// Even with few cores, this many blocked threads are replaced, and this many responses may read from a device at once.
@@ -29,29 +29,29 @@ const RESPAWN_AFTER_CHECKS: u32 = 25;
 
 thread_local! {
     /// Empty on threads of other runtimes.
-    static THIS_THREAD: OnceCell<Arc<Activity>> = const { OnceCell::new() };
+    static THREAD_ACTIVITY: OnceCell<Arc<ThreadActivity>> = const { OnceCell::new() };
     static HAS_PERMIT: Cell<bool> = const { Cell::new(false) };
 }
 
 /// The runtime of the network threads.
-pub struct Network {
+pub struct NetworkRuntime {
     pub runtime: Runtime,
     pub threads: Arc<NetworkThreads>,
-    _watch_guard: WatchGuard,
+    _watch_guard: WatchdogStopGuard,
 }
 
-struct WatchGuard(Arc<NetworkThreads>);
+struct WatchdogStopGuard(Arc<NetworkThreads>);
 
-impl Drop for WatchGuard {
+impl Drop for WatchdogStopGuard {
     fn drop(&mut self) {
         self.0.state().has_stopped = true;
         self.0.watch_wakeup.notify_all();
     }
 }
 
-impl Network {
+impl NetworkRuntime {
     /// Starts a runtime that executes the requests of `concurrency` connections at a time.
-    pub fn start(name: &str, concurrency: usize) -> io::Result<Network> {
+    pub fn start(name: &str, concurrency: usize) -> io::Result<NetworkRuntime> {
         let spare = concurrency.max(SPARE_THREADS_MIN);
         let threads = Arc::new(NetworkThreads {
             concurrency,
@@ -60,8 +60,8 @@ impl Network {
             revoked: AtomicUsize::new(0),
             on_workers: AtomicUsize::new(0),
             cold_reads: Arc::new(Semaphore::new(spare)),
-            tasks: Tasks::default(),
-            state: Mutex::new(State {
+            tasks: RespawnableTasks::default(),
+            state: Mutex::new(WatchdogState {
                 threads: Vec::new(),
                 limit: concurrency,
                 permits: concurrency,
@@ -83,9 +83,9 @@ impl Network {
             })
             .enable_all()
             .build()?;
-        Ok(Network {
+        Ok(NetworkRuntime {
             runtime,
-            _watch_guard: WatchGuard(threads.clone()),
+            _watch_guard: WatchdogStopGuard(threads.clone()),
             threads,
         })
     }
@@ -101,7 +101,7 @@ impl Network {
 }
 
 fn current() -> Option<Arc<NetworkThreads>> {
-    THIS_THREAD.with(|cell| cell.get().map(|cell| cell.threads.clone()))
+    THREAD_ACTIVITY.with(|cell| cell.get().map(|cell| cell.threads.clone()))
 }
 
 /// Spawns a task on the current runtime. On a network thread, it is one that can be spawned again.
@@ -114,7 +114,7 @@ pub fn spawn(task: impl Future<Output = ()> + Send + 'static) {
 
 /// Runs `requests`, which may block the thread. On a network thread, this waits for a permit first.
 pub async fn execute(requests: impl FnOnce()) {
-    let exhausted = THIS_THREAD.with(|cell| {
+    let exhausted = THREAD_ACTIVITY.with(|cell| {
         let threads = &cell.get()?.threads;
         let acquired = threads.permits.try_acquire().map(|permit| permit.forget());
         acquired.is_err().then(|| threads.clone())
@@ -123,7 +123,7 @@ pub async fn execute(requests: impl FnOnce()) {
         let permit = threads.permits.acquire().await;
         permit.expect("the semaphore is never closed").forget();
     }
-    THIS_THREAD.with(|cell| match cell.get() {
+    THREAD_ACTIVITY.with(|cell| match cell.get() {
         Some(activity) => activity.run(requests),
         None => requests(),
     });
@@ -144,7 +144,7 @@ pub async fn read_cold(read: impl FnOnce() + Send + 'static) -> io::Result<()> {
 
 /// Blocks on a device, after handing the permit and the worker to other connections.
 fn wait_for_device(wait: &mut dyn FnMut()) {
-    THIS_THREAD.with(|cell| {
+    THREAD_ACTIVITY.with(|cell| {
         let Some(activity) = cell.get().filter(|activity| activity.is_busy()) else {
             return block_in_place(wait);
         };
@@ -156,19 +156,19 @@ fn wait_for_device(wait: &mut dyn FnMut()) {
 }
 
 /// Whether a network thread executes requests.
-struct Activity {
+struct ThreadActivity {
     /// Grows by one when an execution begins and when it ends, so it is odd while the thread is busy.
     count: AtomicU64,
     threads: Arc<NetworkThreads>,
 }
 
 /// Ends an execution when it is dropped, also after a panic.
-struct Execution<'a> {
-    activity: &'a Activity,
+struct ExecutionGuard<'a> {
+    activity: &'a ThreadActivity,
     is_on_worker: bool,
 }
 
-impl Drop for Execution<'_> {
+impl Drop for ExecutionGuard<'_> {
     fn drop(&mut self) {
         if self.is_on_worker {
             let on_workers = &self.activity.threads.on_workers;
@@ -181,7 +181,7 @@ impl Drop for Execution<'_> {
     }
 }
 
-impl Activity {
+impl ThreadActivity {
     /// The caller has taken a permit, which this returns.
     fn run(&self, requests: impl FnOnce()) {
         let threads = &self.threads;
@@ -190,7 +190,7 @@ impl Activity {
         let increment = |count| (count < threads.concurrency).then_some(count + 1);
         let counted =
             (threads.on_workers).fetch_update(Ordering::AcqRel, Ordering::Acquire, increment);
-        let execution = Execution {
+        let execution = ExecutionGuard {
             activity: self,
             is_on_worker: counted.is_ok(),
         };
@@ -226,13 +226,13 @@ impl Activity {
 }
 
 struct WatchedThread {
-    activity: Weak<Activity>,
+    activity: Weak<ThreadActivity>,
     last_count: u64,
     /// The number of consecutive checks that found the thread in the same execution.
     blocked_checks: u32,
 }
 
-struct State {
+struct WatchdogState {
     threads: Vec<WatchedThread>,
     /// The configured number of permits.
     limit: usize,
@@ -252,8 +252,8 @@ pub struct NetworkThreads {
     /// Number of workers that execute requests outside of `block_in_place`; at most `concurrency`.
     on_workers: AtomicUsize,
     cold_reads: Arc<Semaphore>,
-    tasks: Tasks,
-    state: Mutex<State>,
+    tasks: RespawnableTasks,
+    state: Mutex<WatchdogState>,
     /// The thread `watch` sleeps until a request begins.
     is_watch_asleep: AtomicBool,
     watch_wakeup: Condvar,
@@ -269,12 +269,12 @@ pub struct ThreadStatus {
 }
 
 impl NetworkThreads {
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, WatchdogState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn add_this_thread(self: &Arc<NetworkThreads>) {
-        let activity = Arc::new(Activity {
+        let activity = Arc::new(ThreadActivity {
             count: AtomicU64::new(0),
             threads: self.clone(),
         });
@@ -283,7 +283,7 @@ impl NetworkThreads {
             last_count: 0,
             blocked_checks: 0,
         });
-        THIS_THREAD.with(|cell| _ = cell.set(activity));
+        THREAD_ACTIVITY.with(|cell| _ = cell.set(activity));
     }
 
     /// Sets the number of permits, which the next [`NetworkThreads::check`] applies. Requests beyond the number of
@@ -337,7 +337,7 @@ impl NetworkThreads {
     pub fn pause(&self, duration: Duration, until_request: bool) -> bool {
         let state = self.state();
         self.is_watch_asleep.store(until_request, Ordering::Relaxed);
-        let keeps_sleeping = |state: &mut State| {
+        let keeps_sleeping = |state: &mut WatchdogState| {
             !state.has_stopped && (!until_request || self.is_watch_asleep.load(Ordering::Relaxed))
         };
         let woken = self
@@ -364,32 +364,32 @@ mod tests {
 
     use super::*;
 
-    const WATCHDOG: Duration = Duration::from_secs(20);
+    const TEST_TIMEOUT: Duration = Duration::from_secs(20);
     const CONCURRENCY: usize = 2;
 
-    fn network() -> Network {
-        Network::start("test", CONCURRENCY).expect("a runtime")
+    fn network() -> NetworkRuntime {
+        NetworkRuntime::start("test", CONCURRENCY).expect("a runtime")
     }
 
     /// Acts as the thread `watch` until `condition` is true.
     fn watch_until(
-        network: &Network,
+        network: &NetworkRuntime,
         description: &str,
         mut condition: impl FnMut(ThreadStatus) -> bool,
     ) {
-        let deadline = Instant::now() + WATCHDOG;
+        let deadline = Instant::now() + TEST_TIMEOUT;
         while !condition(network.threads.check(network.runtime.handle())) {
             assert!(Instant::now() < deadline, "timed out: {description}");
             std::thread::sleep(Duration::from_millis(1));
         }
     }
 
-    fn wait_for_signal(network: &Network, description: &str, receiver: &Receiver<()>) {
+    fn wait_for_signal(network: &NetworkRuntime, description: &str, receiver: &Receiver<()>) {
         watch_until(network, description, |_| receiver.try_recv().is_ok());
     }
 
     /// Executes a request that blocks its thread until the returned sender is dropped.
-    fn block_a_thread(network: &Network) -> Sender<()> {
+    fn block_a_thread(network: &NetworkRuntime) -> Sender<()> {
         let ((started, has_started), (blocker, released)) = (channel(), channel());
         network.spawn(execute(move || {
             started.send(()).expect("the test waits");
@@ -399,7 +399,7 @@ mod tests {
         blocker
     }
 
-    fn permits(network: &Network) -> usize {
+    fn permits(network: &NetworkRuntime) -> usize {
         let threads = &network.threads;
         let revoked = threads.revoked.load(Ordering::Acquire);
         threads.permits.available_permits().saturating_sub(revoked)
@@ -468,7 +468,7 @@ mod tests {
                 });
             }));
             has_started
-                .recv_timeout(WATCHDOG)
+                .recv_timeout(TEST_TIMEOUT)
                 .expect("a permit is free");
         }
         network.threads.check(network.runtime.handle());
@@ -492,7 +492,7 @@ mod tests {
                 let _alive = alive;
                 panic!("a handler has failed");
             }));
-            let result = is_alive.recv_timeout(WATCHDOG);
+            let result = is_alive.recv_timeout(TEST_TIMEOUT);
             assert_eq!(result, Err(std::sync::mpsc::RecvTimeoutError::Disconnected));
         }
     }

@@ -14,26 +14,26 @@ use std::task::Poll;
 use tokio::runtime::Handle;
 use tokio::task::AbortHandle;
 
-type Work = Pin<Box<dyn Future<Output = ()> + Send>>;
-type Table = Mutex<HashMap<u64, Weak<Entry>>>;
+type BoxedFuture = Pin<Box<dyn Future<Output = ()> + Send>>;
+type TaskTable = Mutex<HashMap<u64, Weak<TaskEntry>>>;
 
 /// The tasks of one runtime that can be spawned again.
 #[derive(Default)]
-pub struct Tasks {
-    table: Arc<Table>,
+pub struct RespawnableTasks {
+    table: Arc<TaskTable>,
     last_id: AtomicU64,
 }
 
-struct Entry {
+struct TaskEntry {
     id: u64,
-    table: Arc<Table>,
+    table: Arc<TaskTable>,
     /// Locked while the future is polled.
-    state: Mutex<State>,
+    state: Mutex<TaskState>,
 }
 
-struct State {
+struct TaskState {
     /// `None` after the future has completed or panicked.
-    work: Option<Work>,
+    work: Option<BoxedFuture>,
     /// Only the latest task may poll the future, which wakes only the task that polled it last.
     generation: u64,
     task: Option<AbortHandle>,
@@ -43,12 +43,12 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl Tasks {
+impl RespawnableTasks {
     pub fn spawn(&self, runtime: &Handle, work: impl Future<Output = ()> + Send + 'static) {
-        let entry = Arc::new(Entry {
+        let entry = Arc::new(TaskEntry {
             id: self.last_id.fetch_add(1, Ordering::Relaxed),
             table: self.table.clone(),
-            state: Mutex::new(State {
+            state: Mutex::new(TaskState {
                 work: Some(Box::pin(work)),
                 generation: 0,
                 task: None,
@@ -61,7 +61,7 @@ impl Tasks {
     /// Moves every future that is not being polled to a new task. Call this from outside of the runtime, so that the
     /// new tasks go into the global queue.
     pub fn respawn_all(&self, runtime: &Handle) {
-        let entries: Vec<Weak<Entry>> = lock(&self.table).values().cloned().collect();
+        let entries: Vec<Weak<TaskEntry>> = lock(&self.table).values().cloned().collect();
         for entry in entries.iter().filter_map(Weak::upgrade) {
             if let Ok(mut state) = entry.state.try_lock() {
                 entry.start(runtime, &mut state);
@@ -70,8 +70,8 @@ impl Tasks {
     }
 }
 
-impl Entry {
-    fn start(self: &Arc<Entry>, runtime: &Handle, state: &mut State) {
+impl TaskEntry {
+    fn start(self: &Arc<TaskEntry>, runtime: &Handle, state: &mut TaskState) {
         state.generation += 1;
         let (entry, generation) = (self.clone(), state.generation);
         let task = runtime.spawn(poll_fn(move |context| {
@@ -94,7 +94,7 @@ impl Entry {
     }
 }
 
-impl Drop for Entry {
+impl Drop for TaskEntry {
     fn drop(&mut self) {
         lock(&self.table).remove(&self.id);
     }
@@ -115,7 +115,7 @@ mod tests {
                 runtime.block_on(tokio::task::yield_now());
             }
         };
-        let tasks = Tasks::default();
+        let tasks = RespawnableTasks::default();
         let ((send, received), (reply, mut replied)) = (oneshot::channel(), oneshot::channel());
         tasks.spawn(runtime.handle(), async move {
             let _ = reply.send(received.await);

@@ -13,19 +13,19 @@ use tokio_rustls::rustls::pki_types::UnixTime;
 use tracing::{info, warn};
 
 use crate::tls::error::{ListenerTlsError, TlsConfigError};
-use crate::tls::tls_settings::{Listener, References, Snapshot, read};
+use crate::tls::tls_settings::{ListenerTlsSettings, ProviderReferences, TlsSnapshot, read};
 
 /// A key and its certificate may be written one after the other, so a failure is logged only after this many polls.
-const QUIET_POLLS: u64 = 5;
+const POLLS_BEFORE_WARNING: u64 = 5;
 /// After that, the reload is retried once in this many polls, because a read can fail for reasons outside the file.
-const RETRY_POLLS: u64 = 10;
+const POLLS_BETWEEN_RETRIES: u64 = 10;
 const DAY_SECONDS: i64 = 24 * 60 * 60;
 /// A warning is logged this many days before a certificate expires.
-const WARNING_DAYS: [i64; 4] = [0, 1, 7, 30];
+const EXPIRY_WARNING_DAYS: [i64; 4] = [0, 1, 7, 30];
 
 /// Warns if a listener requests client certificates and trusts every public CA.
-fn warn_of_public_trust(config: &NodeConfig, references: &References, name: &str) {
-    let listener = Listener {
+fn warn_of_public_trust(config: &NodeConfig, references: &ProviderReferences, name: &str) {
+    let listener = ListenerTlsSettings {
         config,
         references,
         name,
@@ -45,7 +45,7 @@ fn warn_of_public_trust(config: &NodeConfig, references: &References, name: &str
 /// The TLS configuration of either accepted or outgoing connections.
 trait TlsConfig: Sized {
     /// Whether peers identify this end by the names in its certificate, so that those must not change.
-    const KEEPS_NAMES: bool;
+    const REQUIRES_SAME_NAMES: bool;
 
     fn build(keys: Keys<'_>, stores: &Stores) -> Result<Self, Error>;
     fn certificates(&self) -> &[Certificate];
@@ -55,7 +55,7 @@ trait TlsConfig: Sized {
 }
 
 impl TlsConfig for ServerTls {
-    const KEEPS_NAMES: bool = true;
+    const REQUIRES_SAME_NAMES: bool = true;
 
     fn build(keys: Keys<'_>, stores: &Stores) -> Result<ServerTls, Error> {
         ServerTls::with_stores(keys, stores, &read)
@@ -71,7 +71,7 @@ impl TlsConfig for ServerTls {
 }
 
 impl TlsConfig for ClientTls {
-    const KEEPS_NAMES: bool = false;
+    const REQUIRES_SAME_NAMES: bool = false;
 
     fn build(keys: Keys<'_>, stores: &Stores) -> Result<ClientTls, Error> {
         ClientTls::with_stores(keys, stores, &read)
@@ -86,44 +86,44 @@ impl TlsConfig for ClientTls {
 struct ReloadableTls<T> {
     /// In upper case.
     listener: String,
-    references: Arc<References>,
+    references: Arc<ProviderReferences>,
     active: ArcSwap<T>,
-    state: Mutex<State>,
+    state: Mutex<ReloadState>,
 }
 
-struct State {
+struct ReloadState {
     /// What the current configuration was built from.
-    applied: Snapshot,
+    applied: TlsSnapshot,
     stores: Stores,
     /// A newer snapshot that could not be applied completely, and the number of polls that have seen it.
-    failed: Option<(Snapshot, u64)>,
-    /// The [`WARNING_DAYS`] that were logged, each with the subject and expiry time of its certificate.
+    failed: Option<(TlsSnapshot, u64)>,
+    /// The [`EXPIRY_WARNING_DAYS`] that were logged, each with the subject and expiry time of its certificate.
     warned: BTreeSet<(i64, String, i64)>,
 }
 
 /// A configuration that can replace the current one.
-struct Update<T> {
+struct TlsUpdate<T> {
     tls: T,
     stores: Stores,
-    snapshot: Snapshot,
+    snapshot: TlsSnapshot,
 }
 
 /// Why a snapshot cannot be applied completely.
-struct Failure<T> {
+struct ReloadFailure<T> {
     reason: TlsConfigError,
     /// A configuration with one new store and one current store, if that is usable.
-    partial: Option<Box<Update<T>>>,
+    partial: Option<Box<TlsUpdate<T>>>,
 }
 
-impl State {
+impl ReloadState {
     /// Builds the configuration for `snapshot`, reading only what has changed. Until the node serves clients, the rules
     /// for replacing stores do not apply: the properties file may name stores that were replaced long ago.
     fn prepare<T: TlsConfig>(
         &self,
-        listener: &Listener<'_>,
-        snapshot: &Snapshot,
+        listener: &ListenerTlsSettings<'_>,
+        snapshot: &TlsSnapshot,
         is_serving: bool,
-    ) -> Result<Update<T>, Failure<T>> {
+    ) -> Result<TlsUpdate<T>, ReloadFailure<T>> {
         let (applied, current) = (&self.applied, &self.stores);
         let has_new_key = snapshot.key_store != applied.key_store;
         // A change of `ssl.client.auth` may put a trust store to use that was unreadable when it was last loaded.
@@ -140,14 +140,14 @@ impl State {
             Ok(current.clone())
         };
         let update = |stores: Result<Stores, TlsConfigError>,
-                      snapshot: Snapshot|
-         -> Result<Update<T>, TlsConfigError> {
+                      snapshot: TlsSnapshot|
+         -> Result<TlsUpdate<T>, TlsConfigError> {
             let stores = stores?;
             let tls = T::build(&|key| listener.key(key), &stores)?;
             if is_serving {
-                self.check_replacement(listener, &stores, T::KEEPS_NAMES)?;
+                self.check_replacement(listener, &stores, T::REQUIRES_SAME_NAMES)?;
             }
-            Ok(Update {
+            Ok(TlsUpdate {
                 tls,
                 stores,
                 snapshot,
@@ -165,7 +165,7 @@ impl State {
                 (has_new_key && has_new_trust).then_some([(trust, old_key), (key, old_trust)]);
             let mut fallbacks = fallbacks.into_iter().flatten();
             let partial = fallbacks.find_map(|(stores, snapshot)| update(stores, snapshot).ok());
-            Failure {
+            ReloadFailure {
                 reason,
                 partial: partial.map(Box::new),
             }
@@ -174,7 +174,7 @@ impl State {
 
     fn check_replacement(
         &self,
-        listener: &Listener<'_>,
+        listener: &ListenerTlsSettings<'_>,
         new: &Stores,
         keeps_names: bool,
     ) -> Result<(), Error> {
@@ -192,10 +192,10 @@ impl State {
 impl<T: TlsConfig> ReloadableTls<T> {
     fn new(
         config: &NodeConfig,
-        references: &Arc<References>,
+        references: &Arc<ProviderReferences>,
         name: &str,
     ) -> Result<ReloadableTls<T>, ListenerTlsError> {
-        let listener = Listener {
+        let listener = ListenerTlsSettings {
             config,
             references,
             name,
@@ -222,7 +222,7 @@ impl<T: TlsConfig> ReloadableTls<T> {
             listener: name.to_owned(),
             references: references.clone(),
             active: ArcSwap::from_pointee(tls),
-            state: Mutex::new(State {
+            state: Mutex::new(ReloadState {
                 applied,
                 stores,
                 failed: None,
@@ -231,12 +231,12 @@ impl<T: TlsConfig> ReloadableTls<T> {
         })
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, ReloadState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn settings<'a>(&'a self, config: &'a NodeConfig) -> Listener<'a> {
-        Listener {
+    fn settings<'a>(&'a self, config: &'a NodeConfig) -> ListenerTlsSettings<'a> {
+        ListenerTlsSettings {
             config,
             references: &self.references,
             name: &self.listener,
@@ -258,7 +258,7 @@ impl<T: TlsConfig> ReloadableTls<T> {
         if snapshot == state.applied {
             return Ok(());
         }
-        let Err(Failure { reason, partial }) = state.prepare::<T>(&listener, &snapshot, true)
+        let Err(ReloadFailure { reason, partial }) = state.prepare::<T>(&listener, &snapshot, true)
         else {
             // Setting a location to its current value requests a reload, so the next poll must not be skipped.
             state.failed = None;
@@ -287,14 +287,14 @@ impl<T: TlsConfig> ReloadableTls<T> {
             return;
         }
         let polls = failed.map_or(0, |(_, polls)| polls) + 1;
-        if polls <= QUIET_POLLS || polls.is_multiple_of(RETRY_POLLS) {
+        if polls <= POLLS_BEFORE_WARNING || polls.is_multiple_of(POLLS_BETWEEN_RETRIES) {
             match state.prepare(&listener, &snapshot, is_serving) {
                 Ok(update) => return self.apply(update, &mut state, should_log),
-                Err(Failure { reason, partial }) => {
+                Err(ReloadFailure { reason, partial }) => {
                     if let Some(update) = partial {
                         self.apply(*update, &mut state, should_log);
                     }
-                    if polls == QUIET_POLLS && should_log {
+                    if polls == POLLS_BEFORE_WARNING && should_log {
                         warn!(
                             listener = self.listener,
                             "the previous store stays in use, because the new one cannot be used: {}",
@@ -307,7 +307,7 @@ impl<T: TlsConfig> ReloadableTls<T> {
         state.failed = Some((snapshot, polls));
     }
 
-    fn apply(&self, update: Update<T>, state: &mut State, should_log: bool) {
+    fn apply(&self, update: TlsUpdate<T>, state: &mut ReloadState, should_log: bool) {
         let listener = &self.listener;
         let has_new_key = update.snapshot.key_store != state.applied.key_store;
         let has_new_trust = update.stores.authorities() != state.stores.authorities();
@@ -331,7 +331,7 @@ impl<T: TlsConfig> ReloadableTls<T> {
     fn warn(&self, now_seconds: i64) {
         let tls = self.active.load();
         let mut state = self.state();
-        let State { stores, warned, .. } = &mut *state;
+        let ReloadState { stores, warned, .. } = &mut *state;
         let authorities = stores
             .authorities()
             .iter()
@@ -363,7 +363,7 @@ impl<T: TlsConfig> ReloadableTls<T> {
 
 /// The warning that is due for a certificate that expires in this many seconds.
 fn warning(seconds: i64) -> Option<i64> {
-    WARNING_DAYS
+    EXPIRY_WARNING_DAYS
         .into_iter()
         .find(|days| seconds <= days * DAY_SECONDS)
 }
@@ -377,19 +377,19 @@ pub struct Certificates {
     to_controllers: Option<ReloadableTls<ClientTls>>,
     /// For `metrics.listener`, if it begins with `https://`.
     metrics: Option<ReloadableTls<ServerTls>>,
-    references: Arc<References>,
+    references: Arc<ProviderReferences>,
 }
 
 /// The keys of `metrics.listener` are those of a listener with this name.
-const METRICS: &str = "METRICS";
+const METRICS_LISTENER_NAME: &str = "METRICS";
 
 fn for_metrics(
     config: &NodeConfig,
-    references: &Arc<References>,
+    references: &Arc<ProviderReferences>,
 ) -> Option<ReloadableTls<ServerTls>> {
     let listener = config.get(keys::METRICS_LISTENER)?.trim();
     let has_tls = listener.to_ascii_lowercase().starts_with("https://");
-    let loaded = has_tls.then(|| ReloadableTls::new(config, references, METRICS))?;
+    let loaded = has_tls.then(|| ReloadableTls::new(config, references, METRICS_LISTENER_NAME))?;
     // A failure here does not prevent startup.
     loaded
         .inspect_err(|reason| warn!("{}", reason.to_string().escape_debug()))
@@ -402,7 +402,7 @@ impl Certificates {
         config: &NodeConfig,
         unresolved: Properties,
     ) -> Result<Certificates, ListenerTlsError> {
-        let references = &Arc::new(References::new(unresolved, config));
+        let references = &Arc::new(ProviderReferences::new(unresolved, config));
         let has_tls = |name: &str| {
             let protocol = config.security_protocols().get(name);
             matches!(
@@ -446,7 +446,7 @@ impl Certificates {
         name: &str,
         key: &str,
     ) -> Result<Option<String>, TlsConfigError> {
-        let listener = Listener {
+        let listener = ListenerTlsSettings {
             config,
             references: &self.references,
             name,
@@ -551,16 +551,16 @@ mod tests {
 
     /// A configuration that fails to build for a reason that no snapshot reflects, like a read without free file
     /// descriptors.
-    struct Flaky;
+    struct FlakyTlsConfig;
 
-    impl TlsConfig for Flaky {
-        const KEEPS_NAMES: bool = false;
+    impl TlsConfig for FlakyTlsConfig {
+        const REQUIRES_SAME_NAMES: bool = false;
 
-        fn build(_: Keys<'_>, _: &Stores) -> Result<Flaky, Error> {
+        fn build(_: Keys<'_>, _: &Stores) -> Result<FlakyTlsConfig, Error> {
             if IS_FAILING.load(Ordering::Relaxed) {
                 Err(Error::NoSystemRoots)
             } else {
-                Ok(Flaky)
+                Ok(FlakyTlsConfig)
             }
         }
 
@@ -583,20 +583,20 @@ mod tests {
     #[test]
     fn a_failed_reload_is_retried_periodically_and_on_request() {
         let initial = config("none");
-        let references = Arc::new(References::new(Properties::default(), &initial));
-        let current = ReloadableTls::<Flaky>::new(&initial, &references, "SSL").expect("it builds");
+        let references = Arc::new(ProviderReferences::new(Properties::default(), &initial));
+        let current = ReloadableTls::<FlakyTlsConfig>::new(&initial, &references, "SSL").expect("it builds");
         let poll = |config: &NodeConfig, count| {
             (0..count).for_each(|_| current.reload(config, false, true))
         };
         for (config, is_requested) in [(config("requested"), false), (config("required"), true)] {
             IS_FAILING.store(true, Ordering::Relaxed);
-            poll(&config, 3 * RETRY_POLLS);
+            poll(&config, 3 * POLLS_BETWEEN_RETRIES);
             assert!(current.is_affected_by(&config));
             IS_FAILING.store(false, Ordering::Relaxed);
             if is_requested {
                 assert_eq!(current.check(&config), Ok(()));
             }
-            poll(&config, if is_requested { 1 } else { RETRY_POLLS });
+            poll(&config, if is_requested { 1 } else { POLLS_BETWEEN_RETRIES });
             assert!(!current.is_affected_by(&config));
         }
     }

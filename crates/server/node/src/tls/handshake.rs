@@ -15,15 +15,15 @@ use tokio_rustls::rustls::{
 };
 
 use crate::os::socket::close_gracefully;
-use crate::tls::Tls;
+use crate::tls::TlsSession;
 
 /// The timeout for the TLS handshake and SASL authentication together.
 pub const LOGIN_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A connection after its handshake.
-pub struct Accepted {
+pub struct AcceptedConnection {
     pub stream: TcpStream,
-    pub tls: Option<Box<Tls>>,
+    pub tls: Option<Box<TlsSession>>,
     /// The name in the client's certificate, if it sent one.
     pub certificate_name: Option<Principal>,
 }
@@ -41,7 +41,7 @@ pub async fn accept(
     stream: TcpStream,
     tls: &ServerTls,
     has_sasl: bool,
-) -> Result<Accepted, HandshakeError> {
+) -> Result<AcceptedConnection, HandshakeError> {
     let result = timeout(LOGIN_TIMEOUT, handshake(stream, tls, has_sasl)).await;
     let (stream, error) = match result {
         Ok(Ok(accepted)) => return Ok(accepted),
@@ -60,9 +60,9 @@ pub async fn accept(
     Err(error)
 }
 
-type Failed = (Option<TcpStream>, HandshakeError);
+type HandshakeFailure = (Option<TcpStream>, HandshakeError);
 
-async fn handshake(stream: TcpStream, tls: &ServerTls, has_sasl: bool) -> Result<Accepted, Failed> {
+async fn handshake(stream: TcpStream, tls: &ServerTls, has_sasl: bool) -> Result<AcceptedConnection, HandshakeFailure> {
     // A client that sends nothing costs no memory for a handshake.
     match stream.peek(&mut [0]).await {
         Ok(1..) => {}
@@ -80,9 +80,9 @@ async fn handshake(stream: TcpStream, tls: &ServerTls, has_sasl: bool) -> Result
         .map_err(|(error, stream)| (Some(stream), failed(&error)))?
         .into_inner();
     let name = certificate_name(&session, tls, has_sasl);
-    let mut tls = Box::new(Tls::new(session.into()));
+    let mut tls = Box::new(TlsSession::new(session.into()));
     match name {
-        Ok(name) => Ok(Accepted {
+        Ok(name) => Ok(AcceptedConnection {
             stream,
             tls: Some(tls),
             certificate_name: name.map(|name| Principal::user(&name)),

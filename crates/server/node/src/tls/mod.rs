@@ -25,16 +25,16 @@ const DECRYPT_BYTES_MAX: usize = 1024 * 1024;
 pub const ENCRYPT_BYTES_MAX: usize = 128 * 1024;
 
 /// The state of one connection.
-pub struct Tls {
+pub struct TlsSession {
     session: Connection,
     /// Bytes from the socket that the session has not read yet. It holds no memory while the connection is idle.
     received: BytesMut,
 }
 
-impl Tls {
-    pub fn new(mut session: Connection) -> Tls {
+impl TlsSession {
+    pub fn new(mut session: Connection) -> TlsSession {
         session.set_buffer_limit(Some(ENCRYPT_BYTES_MAX));
-        Tls {
+        TlsSession {
             session,
             received: BytesMut::new(),
         }
@@ -124,7 +124,7 @@ impl Tls {
     /// Sends the encrypted bytes. Returns false if the socket would block.
     pub fn flush(&mut self, socket: &TcpStream) -> io::Result<bool> {
         while self.session.wants_write() {
-            match self.session.write_tls(&mut Socket(socket)) {
+            match self.session.write_tls(&mut NonBlockingWriter(socket)) {
                 Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
                 Ok(_) => {}
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(false),
@@ -144,9 +144,9 @@ impl Tls {
 }
 
 /// A non-blocking writer.
-struct Socket<'a>(&'a TcpStream);
+struct NonBlockingWriter<'a>(&'a TcpStream);
 
-impl Write for Socket<'_> {
+impl Write for NonBlockingWriter<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.0.try_write(bytes)
     }

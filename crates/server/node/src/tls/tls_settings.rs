@@ -12,7 +12,7 @@ use milena_tls::Stores;
 use crate::tls::error::TlsConfigError;
 
 /// The settings other than those of the stores that affect a TLS configuration.
-const OTHER_KEYS: [&str; 6] = [
+const NON_STORE_KEYS: [&str; 6] = [
     "ssl.client.auth",
     "ssl.enabled.protocols",
     "ssl.cipher.suites",
@@ -27,15 +27,15 @@ pub fn read(path: &Path) -> io::Result<Vec<u8>> {
 
 /// The operator's properties before config providers were applied. A setting such as
 /// `ssl.keystore.key=${dir:/certs:tls.key}` is resolved again for each snapshot, so it follows its file.
-pub struct References {
+pub struct ProviderReferences {
     unresolved: Properties,
     /// The values at startup. A value that differs was set dynamically, and dynamic values are never resolved.
     initial: BTreeMap<String, String>,
 }
 
-impl References {
-    pub fn new(unresolved: Properties, config: &NodeConfig) -> References {
-        References {
+impl ProviderReferences {
+    pub fn new(unresolved: Properties, config: &NodeConfig) -> ProviderReferences {
+        ProviderReferences {
             unresolved,
             initial: config.originals().clone(),
         }
@@ -63,13 +63,13 @@ impl References {
 }
 
 /// The current settings of one listener.
-pub struct Listener<'a> {
+pub struct ListenerTlsSettings<'a> {
     pub config: &'a NodeConfig,
-    pub references: &'a References,
+    pub references: &'a ProviderReferences,
     pub name: &'a str,
 }
 
-impl Listener<'_> {
+impl ListenerTlsSettings<'_> {
     fn prefixed(&self, key: &str) -> String {
         format!("listener.name.{}.{key}", self.name.to_lowercase())
     }
@@ -90,18 +90,18 @@ impl Listener<'_> {
             || controllers.any(|name| name == self.name)
     }
 
-    pub fn snapshot(&self) -> Snapshot {
+    pub fn snapshot(&self) -> TlsSnapshot {
         let (trust_keys, key_store_keys): (Vec<_>, Vec<_>) = TLS_STORES
             .into_iter()
             .partition(|key| key.starts_with("ssl.truststore."));
-        Snapshot {
+        TlsSnapshot {
             key_store: self.store_snapshot(&key_store_keys, "ssl.keystore.location"),
             trust_store: self.store_snapshot(&trust_keys, "ssl.truststore.location"),
-            other: self.values(&OTHER_KEYS),
+            other: self.values(&NON_STORE_KEYS),
         }
     }
 
-    fn values(&self, keys: &[&'static str]) -> Values {
+    fn values(&self, keys: &[&'static str]) -> SettingValues {
         keys.iter()
             .filter_map(|key| Some((*key, self.key(key)?)))
             .collect()
@@ -118,7 +118,7 @@ impl Listener<'_> {
     fn store_snapshot(&self, keys: &[&'static str], location: &str) -> StoreSnapshot {
         let configured = self.values(keys);
         let refresh = |(key, value): (&'static str, String)| Ok((key, self.refresh(key, value)?));
-        let current: Result<Values, TlsConfigError> =
+        let current: Result<SettingValues, TlsConfigError> =
             configured.clone().into_iter().map(refresh).collect();
         let path = current
             .as_ref()
@@ -134,27 +134,27 @@ impl Listener<'_> {
     }
 }
 
-type Values = BTreeMap<&'static str, String>;
+type SettingValues = BTreeMap<&'static str, String>;
 
 /// Everything that a TLS configuration is built from. It contains passwords, so it must not be logged.
 #[derive(Clone, PartialEq)]
-pub struct Snapshot {
+pub struct TlsSnapshot {
     pub key_store: StoreSnapshot,
     pub trust_store: StoreSnapshot,
-    pub other: Values,
+    pub other: SettingValues,
 }
 
 #[derive(Clone, PartialEq)]
 pub struct StoreSnapshot {
-    configured: Values,
+    configured: SettingValues,
     /// The same values after references were resolved again.
-    current: Result<Values, TlsConfigError>,
+    current: Result<SettingValues, TlsConfigError>,
     file: Option<(u64, u64, i64, i64)>,
 }
 
-impl Snapshot {
+impl TlsSnapshot {
     /// Whether the settings are the same, regardless of the files that they refer to.
-    pub fn has_settings_of(&self, other: &Snapshot) -> bool {
+    pub fn has_settings_of(&self, other: &TlsSnapshot) -> bool {
         self.key_store.configured == other.key_store.configured
             && self.trust_store.configured == other.trust_store.configured
             && self.other == other.other

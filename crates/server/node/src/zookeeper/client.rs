@@ -14,7 +14,7 @@ use super::security::{Security, Socket};
 use crate::os::clock::Clock;
 
 /// Sockets do not accept a timeout of zero.
-const WAIT_MIN: Duration = Duration::from_millis(1);
+const SOCKET_TIMEOUT_MIN: Duration = Duration::from_millis(1);
 /// How long to poll for data that has already arrived.
 const POLL_TIMEOUT: Duration = Duration::from_millis(1);
 const READ_BYTES: usize = 16 * 1024;
@@ -150,7 +150,7 @@ impl Client {
             return;
         }
         let until = until.min(self.session.deadline());
-        let wait = self.clock.until(until).max(WAIT_MIN);
+        let wait = self.clock.until(until).max(SOCKET_TIMEOUT_MIN);
         let Some(socket) = &mut self.socket else {
             return std::thread::sleep(wait);
         };
@@ -267,10 +267,10 @@ impl Client {
         let mut last_error = ErrorKind::NotFound.into();
         let mut addresses = (host, port).to_socket_addrs()?;
         while let Some(address) = addresses.next() {
-            let remaining = self.clock.until(self.session.deadline()).max(WAIT_MIN);
+            let remaining = self.clock.until(self.session.deadline()).max(SOCKET_TIMEOUT_MIN);
             // Split the timeout, so that an unresponsive address leaves time for the others.
             let timeout = remaining / (addresses.len() as u32 + 1);
-            match TcpStream::connect_timeout(&address, timeout.max(WAIT_MIN)) {
+            match TcpStream::connect_timeout(&address, timeout.max(SOCKET_TIMEOUT_MIN)) {
                 Ok(socket) => {
                     socket.set_nodelay(true)?;
                     socket.set_write_timeout(Some(remaining))?;

@@ -71,7 +71,7 @@ pub fn join_cluster(start: ZooKeeperStart) -> Result<(NodeConfig, Membership), A
     let disk: Arc<dyn Disk> = Arc::new(OsDisk);
     let storage = NodeStorage::open(disk, start.clone(), controller_port, &mut prng)?;
     let client = Client::new(address, &start, clock, prng.next_u64());
-    let mut joiner = Joiner {
+    let mut joiner = ClusterJoiner {
         start,
         storage,
         client,
@@ -95,7 +95,7 @@ pub fn join_cluster(start: ZooKeeperStart) -> Result<(NodeConfig, Membership), A
     Ok((config, membership))
 }
 
-struct Joiner {
+struct ClusterJoiner {
     start: ZooKeeperStart,
     storage: NodeStorage,
     client: Client,
@@ -103,7 +103,7 @@ struct Joiner {
     prng: Prng,
 }
 
-impl Joiner {
+impl ClusterJoiner {
     /// Rejoins a cluster whose identity is already on disk.
     fn rejoin(&mut self) -> Result<(Member, Addresses), AccessError> {
         let connected = self.client.connect(REJOIN_TIMEOUT, 1);

@@ -18,7 +18,7 @@ use tracing::{info, warn};
 use crate::context::NodeContext;
 use crate::os::thread;
 use client::Client;
-use running_node::ThisNode;
+use running_node::LocalNode;
 
 pub use join::join_cluster;
 pub use old_cluster::find_old_cluster;
@@ -28,7 +28,7 @@ const SYNC_INTERVAL: Duration = Duration::from_secs(1);
 /// The interval while a change is expected.
 const FAST_SYNC_INTERVAL: Duration = Duration::from_millis(50);
 /// The request timeout of a running node, and the total timeout at shutdown.
-const TIMEOUT: Duration = Duration::from_secs(2);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A member of a cluster, and its session.
 pub struct Membership {
@@ -71,7 +71,7 @@ impl RegistrationThread {
     /// Stops the thread after the node has left its cluster, without waiting long for an unresponsive ZooKeeper.
     pub fn stop(self) {
         if self.stop.send(()).is_ok() {
-            let _ = self.exited.recv_timeout(TIMEOUT);
+            let _ = self.exited.recv_timeout(REQUEST_TIMEOUT);
         }
     }
 }
@@ -86,8 +86,8 @@ pub(crate) fn start_registration(
     let Membership {
         mut client, member, ..
     } = membership;
-    client.request_timeout = TIMEOUT;
-    let mut register = Registration::new(Box::new(ThisNode(node.broker.clone())), member);
+    client.request_timeout = REQUEST_TIMEOUT;
+    let mut register = Registration::new(Box::new(LocalNode(node.broker.clone())), member);
     let work = move || {
         let mut is_reachable = true;
         loop {

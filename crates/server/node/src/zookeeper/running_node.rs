@@ -7,9 +7,9 @@ use milena_broker::settings::{ListenerKind, ListenerSettings};
 use milena_metadata::Image;
 use milena_zk_migration::{Addresses, NodeListener, RunningNode};
 
-pub(super) struct ThisNode(pub Broker);
+pub(super) struct LocalNode(pub Broker);
 
-impl RunningNode for ThisNode {
+impl RunningNode for LocalNode {
     fn image(&self) -> Arc<Image> {
         self.0.view.image()
     }

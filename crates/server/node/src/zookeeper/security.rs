@@ -17,11 +17,11 @@ use tokio_rustls::rustls::{ClientConnection, StreamOwned};
 use crate::os::limits;
 use crate::tls::handshake::reason;
 
-const OPTIONS: &str = "KAFKA_OPTS";
+const OPTIONS_VARIABLE: &str = "KAFKA_OPTS";
 /// The section of the JAAS file, unless `zookeeper.sasl.clientconfig` names another.
-const SECTION: &str = "Client";
+const DEFAULT_JAAS_SECTION: &str = "Client";
 /// The first part of ZooKeeper's principal, unless `zookeeper.sasl.client.username` names another.
-const SERVICE: &str = "zookeeper";
+const DEFAULT_SERVICE_NAME: &str = "zookeeper";
 
 #[derive(Default)]
 pub struct Security {
@@ -46,8 +46,8 @@ impl Security {
             || security.tls.is_some() && keys.get("ssl.keystore.location").is_some();
         if security.sets_acls && !has_credentials {
             Err(format!(
-                "zookeeper.set.acl=true requires credentials: a section {SECTION} in the JAAS file that \
-                 -Djava.security.auth.login.config in {OPTIONS} names, or zookeeper.ssl.keystore.location"
+                "zookeeper.set.acl=true requires credentials: a section {DEFAULT_JAAS_SECTION} in the JAAS file that \
+                 -Djava.security.auth.login.config in {OPTIONS_VARIABLE} names, or zookeeper.ssl.keystore.location"
             ))
         } else {
             Ok(security)
@@ -124,13 +124,13 @@ fn logins(
     let with_path = |reason: String| format!("{}: {reason}", path.display());
     let text = std::fs::read_to_string(path).map_err(|error| with_path(error.to_string()))?;
     let file = JaasFile::parse(&text).map_err(|error| with_path(error.to_string()))?;
-    let section = keys.get("sasl.clientconfig").unwrap_or(SECTION);
+    let section = keys.get("sasl.clientconfig").unwrap_or(DEFAULT_JAAS_SECTION);
     // Java treats a section without a login module, such as `Client {};`, as missing.
     let has_module = |line: &&str| milena_auth::jaas::parse_line(line).is_ok();
     let Some(line) = file.section(section).filter(has_module) else {
         return Ok(None);
     };
-    let service = keys.get("sasl.client.username").unwrap_or(SERVICE);
+    let service = keys.get("sasl.client.username").unwrap_or(DEFAULT_SERVICE_NAME);
     let random =
         limits::random().map_err(|error| format!("cannot generate random bytes: {error}"))?;
     let logins = ZooKeeperLogins::new(line, service, random, &milena_kerberos::system());

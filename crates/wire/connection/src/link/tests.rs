@@ -7,7 +7,7 @@ use milena_protocol::{
 };
 
 use super::*;
-use crate::{Frame, LoginStep, LoginWork, Part};
+use crate::{Frame, LoginStep, BlockingLoginWork, FramePart};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -93,7 +93,7 @@ impl Harness {
         match action {
             Action::Connect => "connect".to_owned(),
             Action::Opened(_) => "opened".to_owned(),
-            Action::LogIn(work) => {
+            Action::RunLoginStep(work) => {
                 self.0.resume_login(work.run(), now);
                 "ran an external login step".to_owned()
             }
@@ -109,8 +109,8 @@ fn frame<M: Message>(header: &RequestHeader, body: &M) -> Vec<u8> {
     let (version, id) = (header.request_api_version, header.correlation_id);
     let frame = Frame::response(api, version, id, body, Vec::new()).expect("it has a form");
     let bytes = frame.parts.into_iter().map(|part| match part {
-        Part::Bytes(bytes) => bytes,
-        Part::Slice(_) => panic!("there is no file here"),
+        FramePart::Bytes(bytes) => bytes,
+        FramePart::Slice(_) => panic!("there is no file here"),
     });
     bytes.flatten().collect()
 }
@@ -309,9 +309,9 @@ fn an_idle_connection_is_closed() {
 }
 
 /// A toy mechanism in which the server asks for a colour.
-struct Colour;
+struct ToyMechanism;
 
-impl Login for Colour {
+impl Login for ToyMechanism {
     fn mechanism(&self) -> &str {
         "COLOUR"
     }
@@ -348,7 +348,7 @@ impl Harness {
     }
 
     fn with_login() -> Harness {
-        let mut harness = Harness(Link::new(options(), Some(Box::new(Colour))));
+        let mut harness = Harness(Link::new(options(), Some(Box::new(ToyMechanism))));
         harness.0.call(heartbeat(1, at(30)), at(0));
         harness.0.connected(at(0));
         let header = harness.next_header();
@@ -411,7 +411,7 @@ impl Login for BlockingMechanism {
 
     fn step(&mut self, challenge: Option<&[u8]>, _: Instant) -> Result<LoginStep, String> {
         Ok(match challenge {
-            None => LoginStep::Wait(LoginWork::new(|| Ok(LoginStep::Send("ticket".into())))),
+            None => LoginStep::Wait(BlockingLoginWork::new(|| Ok(LoginStep::Send("ticket".into())))),
             Some(_) => LoginStep::Done,
         })
     }
@@ -441,7 +441,7 @@ fn a_login_that_waits_for_external_work_times_out() {
     assert_eq!(harness.poll_actions(at(0)), ["opened"]);
 
     let mut harness = start_login();
-    let Some(Action::LogIn(work)) = harness.0.poll(at(0)) else {
+    let Some(Action::RunLoginStep(work)) = harness.0.poll(at(0)) else {
         panic!("there is something to wait for");
     };
     let end = harness.0.deadline();

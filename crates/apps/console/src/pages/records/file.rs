@@ -9,8 +9,8 @@ use milena_web::{Body, Response};
 use serde_json::{Value, json};
 
 use super::filter::{RecordFilter, StartPosition};
-use super::search::Search;
-use super::transactions::Outcome;
+use super::search::RecordSearch;
+use super::transactions::TransactionOutcome;
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
 use crate::queries;
@@ -35,7 +35,7 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     }
     let from = filter.start.clone();
     let decodes = part.is_empty() && matches!(ctx.field("as"), "" | "json");
-    let search = Search::begin(ctx.client, ctx.session, &topic, filter).await?;
+    let search = RecordSearch::begin(ctx.client, ctx.session, &topic, filter).await?;
     let mut search = search.decoding(decodes);
     if !part.is_empty() {
         return download_part(&mut search, &name, &part, &from).await;
@@ -55,7 +55,7 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
         Ok(())
     });
     let response = Response::new(200, "application/x-ndjson", lines);
-    Ok(PageResponse::Other(as_attachment(
+    Ok(PageResponse::Raw(as_attachment(
         response,
         &format!("{name}.jsonl"),
     )))
@@ -63,7 +63,7 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
 
 /// The key or value of the record at an offset.
 async fn download_part(
-    search: &mut Search,
+    search: &mut RecordSearch,
     topic: &str,
     part: &str,
     from: &StartPosition,
@@ -86,7 +86,7 @@ async fn download_part(
         record.value
     };
     let response = Response::new(200, "application/octet-stream", bytes.unwrap_or_default());
-    Ok(PageResponse::Other(as_attachment(response, &file)))
+    Ok(PageResponse::Raw(as_attachment(response, &file)))
 }
 
 /// Topic names contain only characters that are valid in an HTTP header.
@@ -97,7 +97,7 @@ fn as_attachment(response: Response, file: &str) -> Response {
     )
 }
 
-fn line(record: &ConsumerRecord, outcome: Option<Outcome>) -> String {
+fn line(record: &ConsumerRecord, outcome: Option<TransactionOutcome>) -> String {
     if let Some(bytes) = record.omitted_bytes {
         let (partition, offset) = (record.partition, record.offset);
         let fields = json!({ "partition": partition, "offset": offset, "omitted_bytes": bytes });

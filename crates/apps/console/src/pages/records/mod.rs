@@ -24,7 +24,7 @@ use crate::queries;
 use crate::schemas;
 use filter::{RecordFilter, START_POSITIONS};
 use render::{FORMATS, Format};
-use search::{Search, StopReason};
+use search::{RecordSearch, StopReason};
 
 const TAB: &str = "records";
 pub const PAGE: Page = Page {
@@ -33,7 +33,7 @@ pub const PAGE: Page = Page {
     show: |ctx| Box::pin(show(ctx)),
 };
 
-const TABLE: &str = "<div class=\"scrolls\" tabindex=\"0\"><table class=\"records\"><thead><tr>\
+const TABLE_START: &str = "<div class=\"scrolls\" tabindex=\"0\"><table class=\"records\"><thead><tr>\
                      <th scope=\"col\" class=\"number\">Partition</th><th scope=\"col\" class=\"number\">Offset</th>\
                      <th scope=\"col\">Time</th><th scope=\"col\">Key</th><th scope=\"col\">Value</th></tr></thead><tbody>";
 /// The offsets of more partitions make a link too long.
@@ -56,7 +56,7 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
         line(&ctx, &name, &filter, registry),
     );
     let (query, title) = (ctx.query.clone(), name.clone());
-    let search = Search::begin(ctx.client, ctx.session, &topic, filter).await?;
+    let search = RecordSearch::begin(ctx.client, ctx.session, &topic, filter).await?;
     let search = search.decoding(decodes);
     let head = html! {
         (tabs(&name, TAB))
@@ -74,13 +74,13 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
 }
 
 async fn stream_results(
-    mut search: Search,
+    mut search: RecordSearch,
     topic: &str,
     format: Format,
     query: &Pairs,
     chunks: &ChunkSender,
 ) -> io::Result<()> {
-    chunks.send(TABLE).await?;
+    chunks.send(TABLE_START).await?;
     let result = loop {
         match search.next().await {
             Ok(Ok(record)) => {
@@ -155,7 +155,7 @@ fn starting_at(query: &Pairs, (from, at): (&str, String)) -> Pairs {
 }
 
 /// The link names the start offsets, so that records that arrive later do not displace those on the page.
-fn download(search: &Search, topic: &str, query: &Pairs) -> Markup {
+fn download(search: &RecordSearch, topic: &str, query: &Pairs) -> Markup {
     let Some(start) = search.continuation() else {
         return html! { span.badge.good { "live" } };
     };
@@ -170,7 +170,7 @@ fn download(search: &Search, topic: &str, query: &Pairs) -> Markup {
 }
 
 /// The progress of the search, and a link that continues it.
-fn summary(search: &Search, end: StopReason, topic: &str, query: &Pairs) -> Markup {
+fn summary(search: &RecordSearch, end: StopReason, topic: &str, query: &Pairs) -> Markup {
     let scanned = &search.scanned;
     let page = path(&["topics", topic, TAB]);
     let continuation = search.continuation();
@@ -182,9 +182,9 @@ fn summary(search: &Search, end: StopReason, topic: &str, query: &Pairs) -> Mark
             @match end {
                 StopReason::Exhausted => "There are no more records.",
                 StopReason::PageFull => "There may be more records.",
-                StopReason::Limit => "The search reached its limit.",
+                StopReason::ScanLimit => "The search reached its limit.",
             }
-            @if let (Some(continuation), StopReason::PageFull | StopReason::Limit) = (continuation, end) { " " a.button href=(continuation) { "Continue" } }
+            @if let (Some(continuation), StopReason::PageFull | StopReason::ScanLimit) = (continuation, end) { " " a.button href=(continuation) { "Continue" } }
         }
     }
 }

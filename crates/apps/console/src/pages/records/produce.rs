@@ -24,7 +24,7 @@ pub const PAGE: Page = Page {
 };
 
 /// The console producer reads `headers|key|value`. A colon would split a key that is JSON.
-const ARGUMENTS: &str = "--topic {topic}[?value-subject  --schema-registry {registry} --logical-types]\
+const COMMAND_TEMPLATE: &str = "--topic {topic}[?value-subject  --schema-registry {registry} --logical-types]\
                     [ --reader-property value.subject={value-subject}]\
                     [ --reader-property value.message={value-message}][ --reader-property key.subject={key-subject}]\
                     [?headers  --reader-property parse.headers=true --reader-property headers.delimiter='|']\
@@ -76,7 +76,7 @@ async fn page(ctx: &PageContext, topic: &str, message: Markup) -> Markup {
     values.extend(["key", "headers", "null", "value-message"].map(|name| (name, ctx.field(name))));
     let line = ctx
         .commands
-        .line("kafka-console-producer", ARGUMENTS, &values);
+        .line("kafka-console-producer", COMMAND_TEMPLATE, &values);
     html! {
         (tabs(topic, TAB))
         (message)

@@ -12,7 +12,7 @@ use crate::page::new_client;
 use crate::session::Session;
 
 /// These settings bound the memory that a page uses for prefetching.
-const PROPERTIES: [(&str, &str); 4] = [
+const CONSUMER_PROPERTIES: [(&str, &str); 4] = [
     ("fetch.max.bytes", "4194304"),
     ("max.partition.fetch.bytes", "1048576"),
     ("fetch.max.wait.ms", "200"),
@@ -23,19 +23,19 @@ const RECORD_BYTES_MAX: usize = 32 << 20;
 /// How often the reader checks whether it has reached the end.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-pub struct Reader {
+pub struct RangeReader {
     consumer: Consumer,
     /// The exclusive end offsets; `None` to read indefinitely.
     end_offsets: Option<BTreeMap<TopicPartition, i64>>,
 }
 
-impl Reader {
+impl RangeReader {
     pub fn new(
         session: &Session,
         starts: &BTreeMap<TopicPartition, i64>,
         end_offsets: Option<BTreeMap<TopicPartition, i64>>,
-    ) -> Result<Reader, Error> {
-        let properties = PROPERTIES.map(|(key, value)| (key.to_owned(), value.to_owned()));
+    ) -> Result<RangeReader, Error> {
+        let properties = CONSUMER_PROPERTIES.map(|(key, value)| (key.to_owned(), value.to_owned()));
         let mut config = ConsumerConfig::new(&BTreeMap::from(properties))?;
         config.record_bytes_max = RECORD_BYTES_MAX;
         let start = |(partition, offset): (&TopicPartition, &i64)| {
@@ -43,7 +43,7 @@ impl Reader {
         };
         let starts = Subscription::Partitions(starts.iter().map(start).collect());
         let consumer = Consumer::new(new_client(session), config, starts)?;
-        Ok(Reader {
+        Ok(RangeReader {
             consumer,
             end_offsets,
         })

@@ -6,7 +6,7 @@ use maud::{Markup, html};
 use milena_client::consumer::ConsumerRecord;
 use milena_web::{Pairs, path};
 
-use super::transactions::Outcome;
+use super::transactions::TransactionOutcome;
 use super::unescape::unescaped;
 use crate::parts::{bytes, pluralize, time};
 
@@ -17,11 +17,11 @@ pub const FORMATS: [(&str, &str); 4] = [
     ("hex", "hex"),
 ];
 /// Longer values are truncated, and can be downloaded in full.
-const TEXT_MAX: usize = 8 * 1024;
-const HEX_MAX: usize = 1024;
+const TEXT_BYTES_MAX: usize = 8 * 1024;
+const HEX_BYTES_MAX: usize = 1024;
 /// More than this does not fit on a line.
 const PREVIEW_BYTES_MAX: usize = 400;
-const PREVIEW_HEX_MAX: usize = 48;
+const PREVIEW_HEX_BYTES_MAX: usize = 48;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Format {
@@ -47,12 +47,12 @@ impl Format {
 pub fn row(
     topic: &str,
     record: &ConsumerRecord,
-    outcome: Option<Outcome>,
+    outcome: Option<TransactionOutcome>,
     format: Format,
 ) -> Markup {
     let (key, value) = (record.key.as_deref(), record.value.as_deref());
     html! {
-        tr.aborted[outcome == Some(Outcome::Aborted)] {
+        tr.aborted[outcome == Some(TransactionOutcome::Aborted)] {
             td.number { (record.partition) }
             td.number { (record.offset) }
             td { (time(record.timestamp)) }
@@ -81,13 +81,13 @@ pub fn row(
     }
 }
 
-fn badge(outcome: Outcome) -> Markup {
+fn badge(outcome: TransactionOutcome) -> Markup {
     html! {
         @match outcome {
-            Outcome::Committed => {},
-            Outcome::Aborted => { span.badge.bad title="Read-committed consumers skip this record" { "aborted" } " " },
-            Outcome::Undecided => { span.badge.warn title="This transaction or an earlier one was open" { "undecided" } " " },
-            Outcome::Unknown => { span.badge.warn title="The transaction may have been aborted" { "unknown" } " " },
+            TransactionOutcome::Committed => {},
+            TransactionOutcome::Aborted => { span.badge.bad title="Read-committed consumers skip this record" { "aborted" } " " },
+            TransactionOutcome::Undecided => { span.badge.warn title="This transaction or an earlier one was open" { "undecided" } " " },
+            TransactionOutcome::Unknown => { span.badge.warn title="The transaction may have been aborted" { "unknown" } " " },
         }
     }
 }
@@ -102,9 +102,9 @@ fn preview(content: Option<&[u8]>, format: Format) -> Markup {
         return null();
     };
     if is_hex(content, format) {
-        let start = content.iter().take(PREVIEW_HEX_MAX);
+        let start = content.iter().take(PREVIEW_HEX_BYTES_MAX);
         let bytes: Vec<String> = start.map(|byte| format!("{byte:02x}")).collect();
-        return html! { code.soft { (bytes.join(" ")) @if content.len() > PREVIEW_HEX_MAX { " …" } } };
+        return html! { code.soft { (bytes.join(" ")) @if content.len() > PREVIEW_HEX_BYTES_MAX { " …" } } };
     }
     let start = String::from_utf8_lossy(&content[..content.len().min(PREVIEW_BYTES_MAX)]);
     html! { code { (readable(&start, format)) @if content.len() > PREVIEW_BYTES_MAX { " …" } } }
@@ -128,9 +128,9 @@ fn part(
     };
     let is_truncated = content.len()
         > if is_hex(content, format) {
-            HEX_MAX
+            HEX_BYTES_MAX
         } else {
-            TEXT_MAX
+            TEXT_BYTES_MAX
         };
     html! {
         (block(content, format))
@@ -150,7 +150,7 @@ fn text(content: &[u8], format: Format) -> String {
     if is_hex(content, format) {
         return hex(content);
     }
-    let plain = || String::from_utf8_lossy(&content[..content.len().min(TEXT_MAX)]).into_owned();
+    let plain = || String::from_utf8_lossy(&content[..content.len().min(TEXT_BYTES_MAX)]).into_owned();
     let json = (format != Format::Text)
         .then(|| indented(content))
         .flatten();
@@ -167,7 +167,7 @@ fn readable(text: &str, format: Format) -> String {
 }
 
 fn is_hex(content: &[u8], format: Format) -> bool {
-    let prefix = &content[..content.len().min(TEXT_MAX)];
+    let prefix = &content[..content.len().min(TEXT_BYTES_MAX)];
     format == Format::Hex
         || format == Format::Auto && !is_text(prefix, content.len() > prefix.len())
 }
@@ -186,7 +186,7 @@ fn is_text(content: &[u8], is_truncated: bool) -> bool {
 
 /// Pretty-prints a JSON object or array. Only whitespace changes, so numbers keep their precision.
 fn indented(content: &[u8]) -> Option<String> {
-    indented_within(content, TEXT_MAX)
+    indented_within(content, TEXT_BYTES_MAX)
 }
 
 pub fn indented_within(content: &[u8], bytes_max: usize) -> Option<String> {
@@ -243,7 +243,7 @@ pub fn indented_within(content: &[u8], bytes_max: usize) -> Option<String> {
 /// The format of `hexdump -C`.
 fn hex(content: &[u8]) -> String {
     let mut text = String::new();
-    for (index, line) in content[..content.len().min(HEX_MAX)].chunks(16).enumerate() {
+    for (index, line) in content[..content.len().min(HEX_BYTES_MAX)].chunks(16).enumerate() {
         let bytes: Vec<String> = line.iter().map(|byte| format!("{byte:02x}")).collect();
         let plain = line.iter().map(|byte| {
             if (32..127).contains(byte) {
@@ -280,7 +280,7 @@ mod tests {
             any(b"\0A"),
             format!("00000000  00 41{}  |.A|\n", " ".repeat(42))
         );
-        let long = "é".repeat(TEXT_MAX);
+        let long = "é".repeat(TEXT_BYTES_MAX);
         assert!(any(&[b"a", long.as_bytes()].concat()).starts_with("aé"));
     }
 }

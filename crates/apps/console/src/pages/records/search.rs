@@ -13,8 +13,8 @@ use milena_registry::resolver::Resolver;
 use tokio::time::Instant;
 
 use super::filter::{RecordFilter, StartPosition};
-use super::reader::Reader;
-use super::transactions::{Outcome, Transactions};
+use super::reader::RangeReader;
+use super::transactions::{TransactionOutcome, TransactionLookup};
 use super::unescape::unescaped;
 use crate::page_error::PageError;
 use crate::queries::{OffsetSpec, offsets};
@@ -22,14 +22,14 @@ use crate::schemas;
 use crate::session::Session;
 
 /// The number of records per page.
-const FOUND_MAX: usize = 50;
+const RECORDS_PER_PAGE: usize = 50;
 /// Bytes of keys, values and headers.
-const BYTES_MAX: usize = 64 * 1024 * 1024;
+const SCANNED_BYTES_MAX: usize = 64 * 1024 * 1024;
 const TIMEOUT: Duration = Duration::from_secs(20);
 /// A live view times out, because the user may have left it open.
 const LIVE_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 /// A backward search starts with this many records per partition, and quadruples that for each window.
-const WINDOW: i64 = FOUND_MAX as i64;
+const INITIAL_WINDOW_RECORDS: i64 = RECORDS_PER_PAGE as i64;
 /// The search yields to other requests after this many records.
 const YIELD_INTERVAL: usize = 256;
 
@@ -38,18 +38,18 @@ const YIELD_INTERVAL: usize = 256;
 pub enum StopReason {
     Exhausted,
     PageFull,
-    Limit,
+    ScanLimit,
 }
 
 /// The amount scanned so far.
 #[derive(Debug, Default)]
-pub struct Scanned {
+pub struct ScanStats {
     pub records: usize,
     pub bytes: usize,
     pub found: usize,
 }
 
-pub struct Search {
+pub struct RecordSearch {
     session: Arc<Session>,
     filter: RecordFilter,
     start_offsets: BTreeMap<TopicPartition, i64>,
@@ -58,12 +58,12 @@ pub struct Search {
     direction: Direction,
     deadline: Instant,
     schemas: Option<Resolver>,
-    transactions: Transactions,
-    pub scanned: Scanned,
+    transactions: TransactionLookup,
+    pub scanned: ScanStats,
 }
 
 enum Direction {
-    Forwards(Box<Reader>),
+    Forwards(Box<RangeReader>),
     Backwards {
         window: i64,
         /// The matches in the last window, newest first.
@@ -108,7 +108,7 @@ async fn starts(
         }
         StartPosition::Time(time) => {
             let partitions: Vec<TopicPartition> = end_offsets.keys().cloned().collect();
-            let found = offsets(client, &partitions, OffsetSpec::At(*time)).await?;
+            let found = offsets(client, &partitions, OffsetSpec::AtTimestamp(*time)).await?;
             // If all records are older, the partition has no match.
             let start = |(p, end): (&TopicPartition, &i64)| match found.get(p) {
                 Some(offset) if *offset >= 0 => (p.clone(), *offset),
@@ -120,13 +120,13 @@ async fn starts(
     })
 }
 
-impl Search {
+impl RecordSearch {
     pub async fn begin(
         mut client: Client,
         session: Arc<Session>,
         topic: &MetadataResponseTopic,
         filter: RecordFilter,
-    ) -> Result<Search, PageError> {
+    ) -> Result<RecordSearch, PageError> {
         let name = topic.name.clone().unwrap_or_default();
         let partitions = topic.partitions.iter().map(|p| p.partition_index);
         let partitions =
@@ -143,16 +143,16 @@ impl Search {
         let is_live = filter.start == StartPosition::Live;
         let direction = match filter.start {
             StartPosition::Newest(_) => Direction::Backwards {
-                window: WINDOW,
+                window: INITIAL_WINDOW_RECORDS,
                 ready: BTreeMap::new(),
                 window_ends: positions.clone(),
             },
             _ => {
-                let reader = Reader::new(&session, &positions, (!is_live).then_some(end_offsets))?;
+                let reader = RangeReader::new(&session, &positions, (!is_live).then_some(end_offsets))?;
                 Direction::Forwards(Box::new(reader))
             }
         };
-        Ok(Search {
+        Ok(RecordSearch {
             session,
             filter,
             start_offsets,
@@ -160,20 +160,20 @@ impl Search {
             direction,
             deadline: Instant::now() + if is_live { LIVE_TIMEOUT } else { TIMEOUT },
             schemas: None,
-            transactions: Transactions::new(client),
-            scanned: Scanned::default(),
+            transactions: TransactionLookup::new(client),
+            scanned: ScanStats::default(),
         })
     }
 
     /// Searches and returns records that have a schema as JSON, if `is_enabled` and the node has a registry.
-    pub fn decoding(mut self, is_enabled: bool) -> Search {
+    pub fn decoding(mut self, is_enabled: bool) -> RecordSearch {
         self.schemas = schemas::resolver(&self.session).filter(|_| is_enabled);
         self
     }
 
     /// The next matching record, or the reason why the search ended.
     pub async fn next(&mut self) -> Result<Result<ConsumerRecord, StopReason>, PageError> {
-        if self.scanned.found >= FOUND_MAX && self.filter.start != StartPosition::Live {
+        if self.scanned.found >= RECORDS_PER_PAGE && self.filter.start != StartPosition::Live {
             return Ok(Err(StopReason::PageFull));
         }
         let found = match &self.direction {
@@ -182,7 +182,7 @@ impl Search {
         };
         // A live view must not show records that arrive after its user has logged out.
         if self.session.is_closed() {
-            return Ok(Err(StopReason::Limit));
+            return Ok(Err(StopReason::ScanLimit));
         }
         if let Ok(record) = &found {
             self.scanned.found += 1;
@@ -203,7 +203,7 @@ impl Search {
     }
 
     /// The outcome of a record's transaction, if it has one.
-    pub async fn outcome(&mut self, record: &ConsumerRecord) -> Option<Outcome> {
+    pub async fn outcome(&mut self, record: &ConsumerRecord) -> Option<TransactionOutcome> {
         self.transactions.outcome(record).await
     }
 
@@ -223,13 +223,13 @@ impl Search {
 
     fn is_over_limit(&self) -> bool {
         Instant::now() >= self.deadline
-            || self.scanned.bytes > BYTES_MAX && self.filter.start != StartPosition::Live
+            || self.scanned.bytes > SCANNED_BYTES_MAX && self.filter.start != StartPosition::Live
     }
 
     async fn next_forwards(&mut self) -> Result<Result<ConsumerRecord, StopReason>, PageError> {
         loop {
             if self.is_over_limit() {
-                return Ok(Err(StopReason::Limit));
+                return Ok(Err(StopReason::ScanLimit));
             }
             let Direction::Forwards(reader) = &mut self.direction else {
                 return Ok(Err(StopReason::Exhausted));
@@ -278,7 +278,7 @@ impl Search {
                 return Ok(Err(StopReason::Exhausted));
             }
             if self.is_over_limit() {
-                return Ok(Err(StopReason::Limit));
+                return Ok(Err(StopReason::ScanLimit));
             }
             self.read_window().await?;
         }
@@ -308,7 +308,7 @@ impl Search {
             )
         };
         let window_starts: BTreeMap<TopicPartition, i64> = end_offsets.iter().map(low).collect();
-        let mut reader = Reader::new(&self.session, &window_starts, Some(end_offsets))?;
+        let mut reader = RangeReader::new(&self.session, &window_starts, Some(end_offsets))?;
         let mut found: BTreeMap<TopicPartition, VecDeque<ConsumerRecord>> = BTreeMap::new();
         while !self.is_over_limit()
             && let Some(mut record) = reader.next(self.deadline).await?
@@ -319,11 +319,11 @@ impl Search {
                 let newest = found.entry(key).or_default();
                 newest.push_front(record);
                 // The page is full before it needs more of one partition.
-                newest.truncate(FOUND_MAX);
+                newest.truncate(RECORDS_PER_PAGE);
             }
         }
         // A continued search would skip the unread records. The first window is kept anyway to ensure progress.
-        if window > WINDOW && !reader.is_at_end() {
+        if window > INITIAL_WINDOW_RECORDS && !reader.is_at_end() {
             return Ok(());
         }
         if let Direction::Backwards {

@@ -11,7 +11,7 @@ use milena_records::BatchHeader;
 use crate::peek;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Outcome {
+pub enum TransactionOutcome {
     Committed,
     Aborted,
     /// This transaction or an earlier one is open.
@@ -20,34 +20,34 @@ pub enum Outcome {
     Unknown,
 }
 
-impl Outcome {
+impl TransactionOutcome {
     pub fn name(self) -> &'static str {
         match self {
-            Outcome::Committed => "committed",
-            Outcome::Aborted => "aborted",
-            Outcome::Undecided => "undecided",
-            Outcome::Unknown => "unknown",
+            TransactionOutcome::Committed => "committed",
+            TransactionOutcome::Aborted => "aborted",
+            TransactionOutcome::Undecided => "undecided",
+            TransactionOutcome::Unknown => "unknown",
         }
     }
 }
 
-pub struct Transactions {
+pub struct TransactionLookup {
     client: Client,
     /// The offsets and the outcome of the last batch that was looked up in each partition.
-    last: BTreeMap<i32, (RangeInclusive<i64>, Outcome)>,
+    last: BTreeMap<i32, (RangeInclusive<i64>, TransactionOutcome)>,
 }
 
-impl Transactions {
+impl TransactionLookup {
     /// The client must already know the topic's leaders.
-    pub fn new(client: Client) -> Transactions {
-        Transactions {
+    pub fn new(client: Client) -> TransactionLookup {
+        TransactionLookup {
             client,
             last: BTreeMap::new(),
         }
     }
 
     /// `None` if the record is not part of a transaction.
-    pub async fn outcome(&mut self, record: &ConsumerRecord) -> Option<Outcome> {
+    pub async fn outcome(&mut self, record: &ConsumerRecord) -> Option<TransactionOutcome> {
         let producer = record.transactional_producer?;
         let last = self.last.get(&record.partition);
         if let Some((_, outcome)) = last.filter(|(offsets, _)| offsets.contains(&record.offset)) {
@@ -59,10 +59,10 @@ impl Transactions {
             let topics = std::slice::from_ref(&record.topic);
             let _ = self.client.metadata_once(Some(topics), false).await;
         }
-        Some(outcome.unwrap_or(Outcome::Unknown))
+        Some(outcome.unwrap_or(TransactionOutcome::Unknown))
     }
 
-    async fn look_up(&mut self, record: &ConsumerRecord, producer: i64) -> Option<Outcome> {
+    async fn look_up(&mut self, record: &ConsumerRecord, producer: i64) -> Option<TransactionOutcome> {
         let partition = (record.topic.clone(), record.partition);
         let starts = BTreeMap::from([(partition.clone(), record.offset)]);
         let data = peek::fetch(&mut self.client, &starts, true)
@@ -70,7 +70,7 @@ impl Transactions {
             .remove(&partition);
         let data = data.filter(|data| data.error_code == 0)?;
         if record.offset >= data.last_stable_offset {
-            return Some(Outcome::Undecided);
+            return Some(TransactionOutcome::Undecided);
         }
         let header = BatchHeader::parse(&peek::batches(&data))?;
         // The list has only transactions that end at or after the fetched offset.
@@ -78,9 +78,9 @@ impl Transactions {
         let is_aborted =
             aborted.any(|it| it.producer_id == producer && it.first_offset <= record.offset);
         let outcome = if is_aborted {
-            Outcome::Aborted
+            TransactionOutcome::Aborted
         } else {
-            Outcome::Committed
+            TransactionOutcome::Committed
         };
         let offsets = header.base_offset().0..=header.last_offset().0;
         self.last.insert(record.partition, (offsets, outcome));

@@ -24,17 +24,17 @@ pub fn unescaped(json: &str) -> String {
 
 /// The character at the start of the text, and the length of its one or two escapes.
 fn escaped_character(text: &str) -> Option<(char, usize)> {
-    const LENGTH: usize = 6;
+    const ESCAPE_LENGTH: usize = 6;
     let unit = |index: usize| {
         let digits = text
-            .get(index * LENGTH..(index + 1) * LENGTH)?
+            .get(index * ESCAPE_LENGTH..(index + 1) * ESCAPE_LENGTH)?
             .strip_prefix("\\u")?;
         u16::from_str_radix(digits, 16).ok()
     };
     let character = char::decode_utf16([unit(0)?].into_iter().chain(unit(1)))
         .next()?
         .ok()?;
-    Some((character, character.len_utf16() * LENGTH))
+    Some((character, character.len_utf16() * ESCAPE_LENGTH))
 }
 
 fn is_visible(character: char) -> bool {

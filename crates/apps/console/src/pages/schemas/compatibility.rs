@@ -8,7 +8,7 @@ use super::JSON_HEADER;
 use crate::page::{PageContext, PageResponse};
 use crate::page_error::PageError;
 use crate::parts::{Button, choice, form};
-use crate::schemas::Api;
+use crate::schemas::RegistryApi;
 
 const LEVELS: [&str; 7] = [
     "BACKWARD",
@@ -29,7 +29,7 @@ fn config_path(subject: Option<&str>) -> String {
 }
 
 /// The level in effect, which a subject may inherit.
-pub async fn level(api: &Api, subject: Option<&str>) -> Result<String, PageError> {
+pub async fn level(api: &RegistryApi, subject: Option<&str>) -> Result<String, PageError> {
     let config = api
         .get(&format!("{}?defaultToGlobal=true", config_path(subject)))
         .await?;
@@ -39,7 +39,7 @@ pub async fn level(api: &Api, subject: Option<&str>) -> Result<String, PageError
 /// The form that the page at `path` passes to [`change`].
 pub fn level_form(
     ctx: &PageContext,
-    api: &Api,
+    api: &RegistryApi,
     subject: Option<&str>,
     level: &str,
     path: &str,
@@ -53,7 +53,7 @@ pub fn level_form(
 
 pub async fn change(
     ctx: &PageContext,
-    api: &Api,
+    api: &RegistryApi,
     subject: Option<&str>,
     path: &str,
 ) -> Result<PageResponse, PageError> {

@@ -12,17 +12,17 @@ use super::records::render::indented_within;
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
 use crate::parts::{
-    self, ROWS_MAX, choice, field, left, pagination, pluralize, right, search, table, tiles,
+    self, ROWS_PER_PAGE, choice, field, left, pagination, pluralize, right, search, table, tiles,
 };
-use crate::schemas::Api;
+use crate::schemas::RegistryApi;
 
-pub const LIST: Page = Page {
+pub const LIST_PAGE: Page = Page {
     path: "/schemas",
     name: Some("Schemas"),
     show: |ctx| Box::pin(list(ctx)),
 };
 
-pub const SUBJECT: Page = Page {
+pub const SUBJECT_PAGE: Page = Page {
     path: "/schemas/{}",
     name: None,
     show: |ctx| Box::pin(subject(ctx)),
@@ -31,7 +31,7 @@ pub const SUBJECT: Page = Page {
 /// Larger schemas are shown as they are stored.
 const INDENTED_BYTES_MAX: usize = 256 * 1024;
 /// If the changed parts have more pairs of lines than this, they are shown as removed and added in full.
-const PAIRS_MAX: usize = 1 << 20;
+const DIFF_LINE_PAIRS_MAX: usize = 1 << 20;
 
 const JSON_HEADER: &str = "-H 'Content-Type: application/json'";
 const TABS: [(&str, &str); 2] = [("", "Versions"), (register::TAB, "New version")];
@@ -41,9 +41,9 @@ fn tabs(subject: &str, active: &str) -> Markup {
 }
 
 async fn list(ctx: PageContext) -> Result<PageResponse, PageError> {
-    let api = Api::required(&ctx.session)?;
+    let api = RegistryApi::required(&ctx.session)?;
     if ctx.form.is_some() {
-        return compatibility::change(&ctx, &api, None, LIST.path).await;
+        return compatibility::change(&ctx, &api, None, LIST_PAGE.path).await;
     }
     let all = api.get("/subjects").await?;
     let filter = ctx.field("name").to_lowercase();
@@ -53,7 +53,7 @@ async fn list(ctx: PageContext) -> Result<PageResponse, PageError> {
         .collect();
     let start = ctx.field("from").parse().unwrap_or(0);
     let mut rows = Vec::new();
-    for name in names.iter().skip(start).take(ROWS_MAX) {
+    for name in names.iter().skip(start).take(ROWS_PER_PAGE) {
         rows.push(row(&api, name).await);
     }
     let columns = [
@@ -65,22 +65,22 @@ async fn list(ctx: PageContext) -> Result<PageResponse, PageError> {
     ];
     let body = html! {
         div.toolbar {
-            (search(LIST.path, "Search", field("Subject contains", "name", ctx.field("name"), "")))
+            (search(LIST_PAGE.path, "Search", field("Subject contains", "name", ctx.field("name"), "")))
             span.soft { (pluralize(names.len(), "subject")) }
-            a.button href=(register::NEW_SUBJECT.path) { "Register a schema" }
+            a.button href=(register::NEW_SUBJECT_PAGE.path) { "Register a schema" }
         }
         (table(&columns, rows))
-        (pagination(&ctx.query, LIST.path, start, names.len()))
+        (pagination(&ctx.query, LIST_PAGE.path, start, names.len()))
         @if let Ok(level) = compatibility::level(&api, None).await {
             h2 { "Default compatibility" }
             p.soft { "This level applies to subjects that have none of their own." }
-            (compatibility::level_form(&ctx, &api, None, &level, LIST.path))
+            (compatibility::level_form(&ctx, &api, None, &level, LIST_PAGE.path))
         }
     };
     PageResponse::page("Schemas", body)
 }
 
-async fn row(api: &Api, subject: &str) -> Vec<Markup> {
+async fn row(api: &RegistryApi, subject: &str) -> Vec<Markup> {
     let latest = version(api, subject, "").await.ok();
     let cell = |text: Option<String>| html! { (text.unwrap_or("–".into())) };
     vec![
@@ -93,7 +93,7 @@ async fn row(api: &Api, subject: &str) -> Vec<Markup> {
 }
 
 async fn subject(ctx: PageContext) -> Result<PageResponse, PageError> {
-    let (api, name) = (Api::required(&ctx.session)?, &ctx.params[0]);
+    let (api, name) = (RegistryApi::required(&ctx.session)?, &ctx.params[0]);
     let page = path(&["schemas", name]);
     if ctx.form.is_some() {
         return compatibility::change(&ctx, &api, Some(name), &page).await;
@@ -131,7 +131,7 @@ async fn subject(ctx: PageContext) -> Result<PageResponse, PageError> {
 }
 
 /// The latest version if `number` is empty.
-async fn version(api: &Api, subject: &str, number: &str) -> Result<Json, PageError> {
+async fn version(api: &RegistryApi, subject: &str, number: &str) -> Result<Json, PageError> {
     let number = if number.is_empty() {
         Ok(-1)
     } else {
@@ -190,7 +190,7 @@ fn edits<'a>(old: &[&'a str], new: &[&'a str]) -> Vec<(char, &'a str)> {
     let (a, b) = (&old[head..old.len() - tail], &new[head..new.len() - tail]);
     let mut edits: Vec<_> = old[..head].iter().map(|it| (' ', *it)).collect();
     let (mut i, mut j) = (0, 0);
-    if a.len().saturating_mul(b.len()) <= PAIRS_MAX {
+    if a.len().saturating_mul(b.len()) <= DIFF_LINE_PAIRS_MAX {
         let mut common = vec![vec![0u32; b.len() + 1]; a.len() + 1];
         for (x, y) in (0..a.len())
             .rev()

@@ -9,16 +9,16 @@ use super::{JSON_HEADER, format, schema_text, tabs, version};
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
 use crate::parts::{Button, choice, error_banner, field, form, long_field, second_button};
-use crate::schemas::Api;
+use crate::schemas::RegistryApi;
 
 pub const TAB: &str = "new-version";
-pub const NEW_VERSION: Page = Page {
+pub const NEW_VERSION_PAGE: Page = Page {
     path: "/schemas/{}/new-version",
     name: None,
     show: |ctx| Box::pin(show(ctx)),
 };
 
-pub const NEW_SUBJECT: Page = Page {
+pub const NEW_SUBJECT_PAGE: Page = Page {
     path: "/new-schema",
     name: None,
     show: |ctx| Box::pin(show(ctx)),
@@ -33,20 +33,20 @@ const REFERENCES_HINT: &str = r#"[{"name": "common.proto", "subject": "common", 
 
 /// The content of the form.
 #[derive(Default)]
-struct Draft {
+struct SchemaDraft {
     subject: String,
     format: String,
     schema: String,
     references: String,
 }
 
-impl Draft {
-    fn submitted(ctx: &PageContext) -> Draft {
+impl SchemaDraft {
+    fn submitted(ctx: &PageContext) -> SchemaDraft {
         let subject = ctx
             .params
             .first()
             .map_or(ctx.field("subject"), String::as_str);
-        Draft {
+        SchemaDraft {
             subject: subject.to_owned(),
             format: ctx.field("type").to_owned(),
             schema: ctx.text_area("schema"),
@@ -54,9 +54,9 @@ impl Draft {
         }
     }
 
-    async fn latest(api: &Api, subject: &str) -> Result<Draft, PageError> {
+    async fn latest(api: &RegistryApi, subject: &str) -> Result<SchemaDraft, PageError> {
         let latest = version(api, subject, "").await?;
-        Ok(Draft {
+        Ok(SchemaDraft {
             subject: subject.to_owned(),
             format: format(&latest).to_owned(),
             schema: schema_text(&latest),
@@ -94,10 +94,10 @@ impl Draft {
 }
 
 async fn show(ctx: PageContext) -> Result<PageResponse, PageError> {
-    let api = Api::required(&ctx.session)?;
+    let api = RegistryApi::required(&ctx.session)?;
     let draft = match ctx.params.first() {
-        Some(subject) if ctx.form.is_none() => Draft::latest(&api, subject).await?,
-        _ => Draft::submitted(&ctx),
+        Some(subject) if ctx.form.is_none() => SchemaDraft::latest(&api, subject).await?,
+        _ => SchemaDraft::submitted(&ctx),
     };
     let result = match (&ctx.form, ctx.field("test")) {
         (None, _) => Ok(html! {}),
@@ -125,10 +125,10 @@ async fn show(ctx: PageContext) -> Result<PageResponse, PageError> {
     }
 }
 
-fn editor(ctx: &PageContext, api: &Api, draft: &Draft) -> Markup {
+fn editor(ctx: &PageContext, api: &RegistryApi, draft: &SchemaDraft) -> Markup {
     let (action, subject) = match ctx.params.first() {
         Some(subject) => (path(&["schemas", subject, TAB]), subject.as_str()),
-        None => (NEW_SUBJECT.path.to_owned(), "SUBJECT"),
+        None => (NEW_SUBJECT_PAGE.path.to_owned(), "SUBJECT"),
     };
     let fields = html! {
         @if ctx.params.is_empty() { (field("Subject", "subject", &draft.subject, "orders-value")) }
@@ -143,7 +143,7 @@ fn editor(ctx: &PageContext, api: &Api, draft: &Draft) -> Markup {
     form(ctx, &action, Button::Normal("Register"), fields, line)
 }
 
-async fn register(api: &Api, draft: &Draft) -> Result<String, PageError> {
+async fn register(api: &RegistryApi, draft: &SchemaDraft) -> Result<String, PageError> {
     let target = format!("{}/versions", subject_path(&draft.subject));
     let versions = async || api.get(&target).await.ok();
     let before = versions().await;
@@ -157,7 +157,7 @@ async fn register(api: &Api, draft: &Draft) -> Result<String, PageError> {
 }
 
 /// Checks against the versions that the subject's level requires, as a registration does.
-async fn test(api: &Api, draft: &Draft) -> Result<Markup, PageError> {
+async fn test(api: &RegistryApi, draft: &SchemaDraft) -> Result<Markup, PageError> {
     let target = format!(
         "/compatibility{}/versions?verbose=true",
         subject_path(&draft.subject)

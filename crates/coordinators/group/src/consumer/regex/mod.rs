@@ -13,28 +13,28 @@ pub use error::RegexError;
 const STATES_MAX: usize = 10_000;
 
 #[derive(Clone, Copy, Debug)]
-enum State {
+enum NfaState {
     /// Consumes one character in the mask and moves to the next state.
-    Class(u128),
+    CharClass(u128),
     /// An epsilon transition to either of two states.
     Fork(usize, usize),
     Begin,
     End,
     /// Whether a word boundary is required or forbidden.
-    Word(bool),
+    WordBoundary(bool),
     Match,
 }
 
 /// A compiled regular expression.
 #[derive(Clone, Debug)]
-pub struct Regex(Vec<State>);
+pub struct Regex(Vec<NfaState>);
 
 impl Regex {
     pub fn parse(text: &str) -> Result<Regex, RegexError> {
         let node = parse::parse(text)?;
         let mut states = Vec::new();
         compile(&node, &mut states)?;
-        states.push(State::Match);
+        states.push(NfaState::Match);
         Ok(Regex(states))
     }
 
@@ -48,7 +48,7 @@ impl Regex {
             next.clear();
             for i in 0..current.list.len() {
                 let state = current.list[i];
-                if let State::Class(mask) = self.0[state]
+                if let NfaState::CharClass(mask) = self.0[state]
                     && byte < 128
                     && mask >> byte & 1 == 1
                 {
@@ -68,14 +68,14 @@ impl Regex {
                 continue;
             }
             match self.0[state] {
-                State::Class(_) | State::Match => {}
-                State::Fork(first, other) => stack.extend([other, first]),
-                State::Begin if at == 0 => stack.push(state + 1),
-                State::End if at == text.len() => stack.push(state + 1),
-                State::Word(required) if is_word_boundary(text, at) == required => {
+                NfaState::CharClass(_) | NfaState::Match => {}
+                NfaState::Fork(first, other) => stack.extend([other, first]),
+                NfaState::Begin if at == 0 => stack.push(state + 1),
+                NfaState::End if at == text.len() => stack.push(state + 1),
+                NfaState::WordBoundary(required) if is_word_boundary(text, at) == required => {
                     stack.push(state + 1)
                 }
-                State::Begin | State::End | State::Word(_) => {}
+                NfaState::Begin | NfaState::End | NfaState::WordBoundary(_) => {}
             }
         }
     }
@@ -120,15 +120,15 @@ impl StateSet {
 }
 
 /// Appends states that continue with the following state.
-fn compile(node: &Node, states: &mut Vec<State>) -> Result<(), RegexError> {
+fn compile(node: &Node, states: &mut Vec<NfaState>) -> Result<(), RegexError> {
     if states.len() >= STATES_MAX {
         return Err(RegexError::TooLarge);
     }
     match node {
-        Node::Class(mask) => states.push(State::Class(*mask)),
-        Node::Begin => states.push(State::Begin),
-        Node::End => states.push(State::End),
-        Node::Word(required) => states.push(State::Word(*required)),
+        Node::CharClass(mask) => states.push(NfaState::CharClass(*mask)),
+        Node::Begin => states.push(NfaState::Begin),
+        Node::End => states.push(NfaState::End),
+        Node::WordBoundary(required) => states.push(NfaState::WordBoundary(*required)),
         Node::Sequence(nodes) => {
             for node in nodes {
                 compile(node, states)?;
@@ -140,7 +140,7 @@ fn compile(node: &Node, states: &mut Vec<State>) -> Result<(), RegexError> {
     Ok(())
 }
 
-fn compile_alternation(nodes: &[Node], states: &mut Vec<State>) -> Result<(), RegexError> {
+fn compile_alternation(nodes: &[Node], states: &mut Vec<NfaState>) -> Result<(), RegexError> {
     let mut jumps = Vec::new();
     for (i, node) in nodes.iter().enumerate() {
         if i + 1 == nodes.len() {
@@ -148,14 +148,14 @@ fn compile_alternation(nodes: &[Node], states: &mut Vec<State>) -> Result<(), Re
             break;
         }
         let fork = states.len();
-        states.push(State::Fork(fork + 1, 0));
+        states.push(NfaState::Fork(fork + 1, 0));
         compile(node, states)?;
         jumps.push(states.len());
-        states.push(State::Fork(0, 0));
-        states[fork] = State::Fork(fork + 1, states.len());
+        states.push(NfaState::Fork(0, 0));
+        states[fork] = NfaState::Fork(fork + 1, states.len());
     }
     for end in jumps {
-        states[end] = State::Fork(states.len(), states.len());
+        states[end] = NfaState::Fork(states.len(), states.len());
     }
     Ok(())
 }
@@ -164,27 +164,27 @@ fn compile_repeat(
     node: &Node,
     min: u32,
     max: Option<u32>,
-    states: &mut Vec<State>,
+    states: &mut Vec<NfaState>,
 ) -> Result<(), RegexError> {
     for _ in 0..min {
         compile(node, states)?;
     }
     let Some(max) = max else {
         let fork = states.len();
-        states.push(State::Fork(fork + 1, 0));
+        states.push(NfaState::Fork(fork + 1, 0));
         compile(node, states)?;
-        states.push(State::Fork(fork, fork));
-        states[fork] = State::Fork(fork + 1, states.len());
+        states.push(NfaState::Fork(fork, fork));
+        states[fork] = NfaState::Fork(fork + 1, states.len());
         return Ok(());
     };
     let mut forks = Vec::new();
     for _ in min..max {
         forks.push(states.len());
-        states.push(State::Fork(0, 0));
+        states.push(NfaState::Fork(0, 0));
         compile(node, states)?;
     }
     for fork in forks {
-        states[fork] = State::Fork(fork + 1, states.len());
+        states[fork] = NfaState::Fork(fork + 1, states.len());
     }
     Ok(())
 }
@@ -193,7 +193,7 @@ fn compile_repeat(
 mod tests {
     use super::*;
 
-    const MATCHES: &[(&str, &[&str], &[&str])] = &[
+    const MATCH_CASES: &[(&str, &[&str], &[&str])] = &[
         ("foo", &["foo"], &["foobar", "xfoo", ""]),
         (
             "foo.*|ba[rz]",
@@ -224,7 +224,7 @@ mod tests {
 
     #[test]
     fn names_match_as_a_whole() {
-        for (regex, matching, non_matching) in MATCHES {
+        for (regex, matching, non_matching) in MATCH_CASES {
             let parsed = Regex::parse(regex).unwrap_or_else(|reason| panic!("{regex}: {reason}"));
             for name in *matching {
                 assert!(parsed.matches(name), "{regex} matches {name}");

@@ -13,10 +13,10 @@ const DEPTH_MAX: usize = 100;
 
 #[derive(Clone, Debug)]
 pub(super) enum Node {
-    Class(u128),
+    CharClass(u128),
     Begin,
     End,
-    Word(bool),
+    WordBoundary(bool),
     Sequence(Vec<Node>),
     Alternation(Vec<Node>),
     Repeat(Box<Node>, u32, Option<u32>),
@@ -156,12 +156,12 @@ impl Parser<'_> {
         };
         let node = match c {
             '(' => return self.group(nodes),
-            '[' => Node::Class(self.class()?),
+            '[' => Node::CharClass(self.class()?),
             '^' => Node::Begin,
             '$' => Node::End,
-            '.' => Node::Class(if self.dot_all { u128::MAX } else { !bit('\n') }),
+            '.' => Node::CharClass(if self.dot_all { u128::MAX } else { !bit('\n') }),
             '\\' => return self.escape(nodes),
-            c => Node::Class(self.literal(c)),
+            c => Node::CharClass(self.literal(c)),
         };
         nodes.push(node);
         Ok(())
@@ -242,20 +242,20 @@ impl Parser<'_> {
         let node = match c {
             'A' => Node::Begin,
             'z' => Node::End,
-            'b' => Node::Word(true),
-            'B' => Node::Word(false),
+            'b' => Node::WordBoundary(true),
+            'B' => Node::WordBoundary(false),
             'Q' => {
                 self.rest.next();
                 while !self.eat_all("\\E") {
                     let Some(c) = self.rest.next() else {
                         break;
                     };
-                    nodes.push(Node::Class(self.literal(c)));
+                    nodes.push(Node::CharClass(self.literal(c)));
                 }
                 return Ok(());
             }
             _ => {
-                nodes.push(Node::Class(match self.class_escape()? {
+                nodes.push(Node::CharClass(match self.class_escape()? {
                     Some(mask) => mask,
                     None => {
                         let c = self.char_escape()?;
@@ -539,7 +539,7 @@ fn unicode(name: &str) -> Option<u128> {
         "Common" => !mask_of(char::is_ascii_alphabetic),
         "Cf" | "Co" | "Cs" | "Lm" | "Lo" | "Lt" | "M" | "Mc" | "Me" | "Mn" | "Nl" | "No" | "Pf"
         | "Pi" | "So" | "Zl" | "Zp" => 0,
-        script => SCRIPTS
+        script => NON_ASCII_SCRIPTS
             .split_whitespace()
             .find(|known| *known == script)
             .map(|_| 0)?,
@@ -547,7 +547,7 @@ fn unicode(name: &str) -> Option<u128> {
 }
 
 /// Scripts without a character in ASCII.
-const SCRIPTS: &str = "Arabic Armenian Avestan Balinese Bamum Batak Bengali Bopomofo Brahmi Braille \
+const NON_ASCII_SCRIPTS: &str = "Arabic Armenian Avestan Balinese Bamum Batak Bengali Bopomofo Brahmi Braille \
     Buginese Buhid Canadian_Aboriginal Carian Chakma Cham Cherokee Coptic Cuneiform Cypriot Cyrillic \
     Deseret Devanagari Egyptian_Hieroglyphs Ethiopic Georgian Glagolitic Gothic Greek Gujarati Gurmukhi \
     Han Hangul Hanunoo Hebrew Hiragana Imperial_Aramaic Inherited Inscriptional_Pahlavi \

@@ -24,7 +24,7 @@ use crate::view::View;
 use crate::view::configs::Overrides;
 
 /// The first version with topic ids in the response.
-const IDS_FROM: i16 = 7;
+const TOPIC_ID_VERSION_MIN: i16 = 7;
 
 /// The keys of each topic, by its name.
 type ExtractedConfigs = BTreeMap<Str, Vec<CreatableTopicConfig>>;
@@ -86,7 +86,7 @@ fn check(
     milena_configs: &[CreatableTopicConfig],
 ) -> Result<(), ApiError> {
     let name = &milena_configs[0].name;
-    if caller.version() < IDS_FROM {
+    if caller.version() < TOPIC_ID_VERSION_MIN {
         let reason = format!("{name} can only be set after the topic is created");
         return Err(invalid(reason));
     }
@@ -146,15 +146,15 @@ fn store(
     };
     let caller = caller.for_api(ApiKey::IncrementalAlterConfigs);
     let mut call = controller_call(view, &caller, request, None, ResponseFilters::default());
-    call.callback = Some(Arc::new(LogStoreFailure));
+    call.callback = Some(Arc::new(StoreFailureLogger));
     out.actions.push(view.route(call));
 }
 
 /// The client already has its response, so a failure can only be logged.
 #[derive(Debug)]
-struct LogStoreFailure;
+struct StoreFailureLogger;
 
-impl ControllerCallback for LogStoreFailure {
+impl ControllerCallback for StoreFailureLogger {
     fn on_response(self: Arc<Self>, response: ControllerResponse, _: &mut Outbox) {
         let response = IncrementalAlterConfigsResponse::try_from(response).unwrap_or_default();
         for result in response

@@ -11,11 +11,11 @@ use milena_protocol::produce_response::{PartitionProduceResponse, TopicProduceRe
 use milena_records::check_mirrored;
 use milena_replica::Appended;
 
-use super::{Operation, Outbox, PartitionError, Produce, Resource};
+use super::{Operation, Outbox, PartitionError, ProduceHandler, Resource};
 use crate::partitions::hosted::Hosted;
 use crate::partitions::permit::MirrorPermit;
 
-impl Produce<'_> {
+impl ProduceHandler<'_> {
     pub(super) fn mirror_topic(
         &mut self,
         position: usize,

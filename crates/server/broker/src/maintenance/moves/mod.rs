@@ -28,20 +28,20 @@ use crate::partitions::Partitions;
 use crate::partitions::hosted::FutureReplica;
 use crate::partitions::hosted::Hosted;
 use crate::partitions::recovery_points::LoweredRecoveryPoints;
-use unconfirmed::Unconfirmed;
+use unconfirmed::UnconfirmedAssignments;
 
 /// How much is copied in one step.
-const STEP_BYTES: u32 = 1024 * 1024;
+const COPY_STEP_BYTES: u32 = 1024 * 1024;
 /// A step that copies no more than this has nearly caught up. A continuously written log is never fully copied.
 const CAUGHT_UP_BYTES: u64 = 64 * 1024;
 /// The backoff of a future replica that fell behind just before the swap.
-const BEHIND_BACKOFF: Duration = Duration::from_millis(5);
+const FELL_BEHIND_BACKOFF: Duration = Duration::from_millis(5);
 /// The backoff of a throttled move.
 const THROTTLED_BACKOFF: Duration = Duration::from_millis(100);
 /// How often the new directory is reported to the controller again.
 const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 
-struct Move {
+struct ReplicaMove {
     hosted: Arc<Hosted>,
     future: Arc<FutureReplica>,
     /// A sequence number. Earlier moves run first.
@@ -54,7 +54,7 @@ struct Move {
 /// The state of a move after a step.
 enum StepResult {
     /// The next step is due at this time.
-    Next(Instant),
+    ContinueAt(Instant),
     /// The future replica has replaced the original.
     Done,
     /// The move is cancelled: the copy is deleted.
@@ -67,11 +67,11 @@ enum StepResult {
 pub struct Moves {
     partitions: Arc<Partitions>,
     prng: Prng,
-    moves: BTreeMap<TopicIdPartition, Move>,
+    moves: BTreeMap<TopicIdPartition, ReplicaMove>,
     next_sequence: u64,
     /// The time until which copying is throttled.
     throttled_until: Instant,
-    unconfirmed: Unconfirmed,
+    unconfirmed: UnconfirmedAssignments,
     stopped: bool,
 }
 
@@ -83,7 +83,7 @@ impl Moves {
             moves: BTreeMap::new(),
             next_sequence: 0,
             throttled_until: Instant::ZERO,
-            unconfirmed: Unconfirmed::default(),
+            unconfirmed: UnconfirmedAssignments::default(),
             stopped: false,
         }
     }
@@ -95,7 +95,7 @@ impl Moves {
         hosted.set_future(Some(future.clone()));
         // The log cleaner looks for the copy under this lock.
         hosted.partition.with_log(|_| ());
-        let moving = Move {
+        let moving = ReplicaMove {
             hosted,
             future,
             sequence: self.next_sequence,
@@ -111,7 +111,7 @@ impl Moves {
             return;
         };
         match self.step_move(id, &mut moving, now, out) {
-            StepResult::Next(next) => {
+            StepResult::ContinueAt(next) => {
                 moving.next = next;
                 self.moves.insert(id, moving);
             }
@@ -155,7 +155,7 @@ impl Moves {
     fn step_move(
         &mut self,
         id: TopicIdPartition,
-        moving: &mut Move,
+        moving: &mut ReplicaMove,
         now: Now,
         out: &mut Outbox,
     ) -> StepResult {
@@ -172,7 +172,7 @@ impl Moves {
             self.throttled_until = now.mono + THROTTLED_BACKOFF;
         }
         if self.throttled_until > now.mono {
-            return StepResult::Next(self.throttled_until);
+            return StepResult::ContinueAt(self.throttled_until);
         }
         let reader = moving.hosted.partition.reader();
         let mut log = moving.future.lock();
@@ -180,7 +180,7 @@ impl Moves {
             return StepResult::Interrupted;
         };
         let recovery_point = copy.recovery_point();
-        let copied = copy_some(&reader, copy, STEP_BYTES, now);
+        let copied = copy_some(&reader, copy, COPY_STEP_BYTES, now);
         let is_lowered = copy.recovery_point() < recovery_point;
         drop((reader, log));
         if is_lowered {
@@ -192,19 +192,19 @@ impl Moves {
                 if bytes < CAUGHT_UP_BYTES {
                     self.on_caught_up(id, moving, now, out)
                 } else {
-                    StepResult::Next(now.mono)
+                    StepResult::ContinueAt(now.mono)
                 }
             }
             Err(error) => self.on_error(moving, error, now, out),
         }
     }
 
-    fn on_error(&self, moving: &Move, error: CopyError, now: Now, out: &mut Outbox) -> StepResult {
+    fn on_error(&self, moving: &ReplicaMove, error: CopyError, now: Now, out: &mut Outbox) -> StepResult {
         let retry_at = now.mono + self.partitions.view.settings.replica_fetch_backoff;
         match error {
             CopyError::Behind => {
                 reached("a copy is overtaken when it is to take over");
-                StepResult::Next(now.mono + BEHIND_BACKOFF)
+                StepResult::ContinueAt(now.mono + FELL_BEHIND_BACKOFF)
             }
             CopyError::LogRemoved => StepResult::Cancelled,
             CopyError::Unreadable(error) => {
@@ -216,7 +216,7 @@ impl Moves {
                 let is_transient = fault.is_transient();
                 self.partitions.on_fault(fault, out);
                 if is_transient {
-                    StepResult::Next(retry_at)
+                    StepResult::ContinueAt(retry_at)
                 } else {
                     StepResult::Interrupted
                 }
@@ -229,7 +229,7 @@ impl Moves {
     fn on_caught_up(
         &mut self,
         id: TopicIdPartition,
-        moving: &mut Move,
+        moving: &mut ReplicaMove,
         now: Now,
         out: &mut Outbox,
     ) -> StepResult {
@@ -249,15 +249,15 @@ impl Moves {
             moving.reported_at = Some(now.mono);
             partitions.report_directory(id, moving.future.dir, out);
         }
-        StepResult::Next(now.mono + partitions.view.settings.replica_fetch_backoff)
+        StepResult::ContinueAt(now.mono + partitions.view.settings.replica_fetch_backoff)
     }
 
     /// Swaps the logs. The old directory is renamed for deletion first, so a crash never leaves two current logs. If it
     /// leaves none, the copy is used, because the metadata names its directory.
-    fn replace(&mut self, moving: &Move, now: Now, out: &mut Outbox) -> StepResult {
+    fn replace(&mut self, moving: &ReplicaMove, now: Now, out: &mut Outbox) -> StepResult {
         let partitions = self.partitions.clone();
         let dirs = &partitions.dirs;
-        let Move { hosted, future, .. } = moving;
+        let ReplicaMove { hosted, future, .. } = moving;
         let name = &hosted.partition.name;
         let (from, to) = (hosted.dir(), future.dir);
         let deleted_path = self.deletion_path(from, name);
@@ -298,7 +298,7 @@ impl Moves {
     }
 
     /// Cancels a move and deletes the future replica.
-    fn cancel(&mut self, id: TopicIdPartition, moving: Move, now: Now, out: &mut Outbox) {
+    fn cancel(&mut self, id: TopicIdPartition, moving: ReplicaMove, now: Now, out: &mut Outbox) {
         moving.hosted.set_future(None);
         self.revert_assignment(id, &moving);
         let dir = moving.future.dir;
@@ -328,7 +328,7 @@ impl Moves {
     }
 
     /// Reverts the directory assignment that was reported to the controller.
-    fn revert_assignment(&mut self, id: TopicIdPartition, moving: &Move) {
+    fn revert_assignment(&mut self, id: TopicIdPartition, moving: &ReplicaMove) {
         if moving.reported_at.is_some() {
             self.unconfirmed.add(id);
         }
@@ -341,10 +341,10 @@ impl Mailbox for Moves {
     fn step(&mut self, event: MovesEvent, now: Now, out: &mut Outbox) {
         match event {
             MovesEvent::Request(request) => self.on_request(&request.0, request.1, now, out),
-            MovesEvent::Found { name, dir, path } => {
+            MovesEvent::FutureReplicaFound { name, dir, path } => {
                 self.on_future_found(&name, dir, path, now, out)
             }
-            MovesEvent::Check => {
+            MovesEvent::RecheckMoves => {
                 let all = self.moves.values_mut();
                 all.for_each(|moving| moving.next = moving.next.min(now.mono));
             }

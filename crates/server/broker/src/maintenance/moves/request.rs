@@ -19,7 +19,7 @@ use crate::events::reply::Outbox;
 use crate::partitions::hosted::Hosted;
 
 /// The longest name that a directory may have.
-const NAME_BYTES_MAX: usize = 255;
+const DIR_NAME_BYTES_MAX: usize = 255;
 
 /// Builds a response with an error code for each replica.
 pub(crate) fn response_for_each(
@@ -80,7 +80,7 @@ impl Moves {
     ) -> Result<(), ErrorCode> {
         let partitions = self.partitions.clone();
         let future_name = directory_as(name, DirectoryKind::Future, Uuid::ZERO);
-        if future_name.len() > NAME_BYTES_MAX {
+        if future_name.len() > DIR_NAME_BYTES_MAX {
             return Err(ErrorCode::InvalidTopicException);
         }
         let to = partitions

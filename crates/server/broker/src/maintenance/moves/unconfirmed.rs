@@ -11,9 +11,9 @@ const RESEND_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The unconfirmed replicas, each with its next resend time.
 #[derive(Debug, Default)]
-pub(super) struct Unconfirmed(BTreeMap<TopicIdPartition, Instant>);
+pub(super) struct UnconfirmedAssignments(BTreeMap<TopicIdPartition, Instant>);
 
-impl Unconfirmed {
+impl UnconfirmedAssignments {
     /// Schedules this replica's directory to be reported immediately.
     pub fn add(&mut self, id: TopicIdPartition) {
         self.0.insert(id, Instant::ZERO);
@@ -53,7 +53,7 @@ mod tests {
     #[test]
     fn a_directory_is_reported_until_it_is_confirmed() {
         let id = TopicIdPartition::new(Uuid::from_parts(1, 1), 0);
-        let (mut unconfirmed, start) = (Unconfirmed::default(), Instant::ZERO + RESEND_INTERVAL);
+        let (mut unconfirmed, start) = (UnconfirmedAssignments::default(), Instant::ZERO + RESEND_INTERVAL);
         let later = |times| start + RESEND_INTERVAL * times;
         assert_eq!(unconfirmed.deadline(), Instant::NEVER);
         unconfirmed.add(id);

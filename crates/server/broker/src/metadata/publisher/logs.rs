@@ -16,7 +16,7 @@ use crate::partitions::dirs::OpenLog;
 use crate::partitions::hosted::Hosted;
 
 /// The maximum number of stray directories named in the warning.
-const STRAYS_NAMED_MAX: usize = 3;
+const LOGGED_STRAY_DIRS_MAX: usize = 3;
 
 impl Publisher {
     /// The metadata may name the directory of a move that was cancelled since.
@@ -31,7 +31,7 @@ impl Publisher {
         let actual = dirs.get(hosted.dir()).id;
         let recorded = assigned.directory(self.node_id().0);
         if hosted.future().is_some() {
-            out.post(MovesEvent::Check);
+            out.post(MovesEvent::RecheckMoves);
         } else if recorded.is_some_and(|id| id != actual && dirs.index_of(id).is_some()) {
             out.post(MovesEvent::ReportDirectory(id));
         }
@@ -146,7 +146,7 @@ impl Publisher {
                         path: entry.path,
                         due: milena_base::Instant::ZERO,
                     }),
-                    DirectoryKind::Future => out.post(MovesEvent::Found {
+                    DirectoryKind::Future => out.post(MovesEvent::FutureReplicaFound {
                         name: entry.partition,
                         dir: index,
                         path: entry.path,
@@ -193,10 +193,10 @@ impl Publisher {
         if strays.is_empty() {
             return;
         }
-        let paths = strays.iter().take(STRAYS_NAMED_MAX);
+        let paths = strays.iter().take(LOGGED_STRAY_DIRS_MAX);
         let mut paths: Vec<_> = paths.map(|path| path.display().to_string()).collect();
-        if strays.len() > STRAYS_NAMED_MAX {
-            paths.push(format!("and {} more", strays.len() - STRAYS_NAMED_MAX));
+        if strays.len() > LOGGED_STRAY_DIRS_MAX {
+            paths.push(format!("and {} more", strays.len() - LOGGED_STRAY_DIRS_MAX));
         }
         warn!(
             "logs that the cluster metadata does not assign to this node were set aside: {}. This is expected if the node \

@@ -13,7 +13,7 @@ use crate::partitions::dirs::OpenLog;
 use crate::partitions::unopened::UnopenedLog;
 
 /// The result of [`Dirs::open`](crate::storage::Dirs::open).
-pub(super) type Opened = Result<OpenLog, Fault>;
+pub(super) type OpenResult = Result<OpenLog, Fault>;
 
 impl Publisher {
     /// Opens the logs of all assigned partitions whose directory is known for certain.

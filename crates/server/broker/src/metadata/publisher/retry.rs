@@ -15,14 +15,14 @@ use crate::events::reply::Outbox;
 const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
-pub(super) struct Retries {
+pub(super) struct PendingRetries {
     failed_opens: BTreeSet<TopicIdPartition>,
     /// Partitions whose logs are open but whose roles could not be applied.
     deferred: BTreeSet<TopicIdPartition>,
     retry_at: Instant,
 }
 
-impl Retries {
+impl PendingRetries {
     pub(super) fn retry_open(&mut self, id: TopicIdPartition, now: Now) {
         reached("a log is to be opened again later");
         self.failed_opens.insert(id);

@@ -10,7 +10,7 @@ use milena_metadata::{Image, VersionedRecord};
 use milena_raft::{AppendError, Event, Fault, batches_of};
 use tracing::error;
 
-use super::{Parked, Quorum};
+use super::{ParkedResponse, Quorum};
 use crate::events::controller_call::ControllerCall;
 use crate::events::reply::Outbox;
 
@@ -58,7 +58,7 @@ impl Quorum {
         self.controller.batch_end(end_offset);
         self.log_when_committed(changes, end_offset);
         if let (Some(call), Some(response)) = (call, decision.response) {
-            let parked = Parked { call, response };
+            let parked = ParkedResponse { call, response };
             self.parked.entry(end_offset).or_default().push(parked);
             self.release_committed(out);
         }

@@ -8,7 +8,7 @@ use super::Quorum;
 use crate::monitoring::counters::quorum::ROLES;
 
 /// The maximum number of uncommitted batches that are timed.
-const UNCOMMITTED_MAX: usize = 1000;
+const TIMED_BATCHES_MAX: usize = 1000;
 
 #[derive(Debug, Default)]
 pub(super) struct MetricsState {
@@ -65,7 +65,7 @@ impl Quorum {
         let uncommitted = &mut self.metrics.uncommitted;
         if !is_leader {
             uncommitted.clear();
-        } else if grown > 0 && uncommitted.len() < UNCOMMITTED_MAX {
+        } else if grown > 0 && uncommitted.len() < TIMED_BATCHES_MAX {
             uncommitted.push_back((end, now.mono));
         }
         while let Some((end, since)) = uncommitted.front()

@@ -9,7 +9,7 @@ use milena_base::Instant;
 /// The window over which the fill rate is computed.
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 /// A shorter observation would extrapolate a single burst, or the time before retention first deletes a segment.
-const OBSERVED_MIN: Duration = Duration::from_secs(6 * 60 * 60);
+const OBSERVATION_PERIOD_MIN: Duration = Duration::from_secs(6 * 60 * 60);
 
 /// Samples of free bytes by log directory index, oldest first.
 #[derive(Debug, Default)]
@@ -32,7 +32,7 @@ impl DiskCounts {
         let samples = all.get(&dir)?;
         let ((first_at, before), (now, free)) = (samples.front()?, samples.back()?);
         let days = now.since(*first_at).as_secs_f64() / DAY.as_secs_f64();
-        if now.since(*first_at) < OBSERVED_MIN {
+        if now.since(*first_at) < OBSERVATION_PERIOD_MIN {
             return None;
         }
         match before.saturating_sub(*free) {

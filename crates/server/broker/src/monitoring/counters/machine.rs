@@ -21,7 +21,7 @@ pub struct SystemStats {
     pub network_idle: Option<f64>,
     /// The fraction of the last minute in which they were not handling requests.
     pub handlers_idle: f64,
-    pub process: Process,
+    pub process: ProcessStats,
 }
 
 /// A listener's traffic, including that of closed connections.
@@ -39,7 +39,7 @@ pub struct ListenerTraffic {
 
 /// Process statistics from the operating system. A field is `None` if it is unavailable.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub struct Process {
+pub struct ProcessStats {
     pub started: Timestamp,
     pub cpu_seconds: Option<f64>,
     pub threads: Option<u64>,

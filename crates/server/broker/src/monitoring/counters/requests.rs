@@ -12,17 +12,17 @@ use milena_metrics::{Counter, Histogram};
 use milena_protocol::{ApiKey, ErrorCounts};
 
 /// Each stripe times this many initial requests of an API.
-const INITIAL_TIMED: u64 = 250;
+const ALWAYS_TIMED_REQUESTS: u64 = 250;
 /// After that, one in this many requests is timed.
-const SAMPLE_EVERY: u64 = 8;
+const TIMING_SAMPLE_PERIOD: u64 = 8;
 /// Connections are spread over stripes to reduce contention between cores.
-const STRIPES: usize = 4;
+const STRIPE_COUNT: usize = 4;
 /// An upper bound on the number of versions of any API.
-const VERSIONS: usize = 31;
+const API_VERSIONS_MAX: usize = 31;
 /// An upper bound on the number of APIs.
-const KINDS: usize = 128;
-const CONSUMER_FETCH: usize = KINDS - 2;
-const FOLLOWER_FETCH: usize = KINDS - 1;
+const REQUEST_KINDS_MAX: usize = 128;
+const CONSUMER_FETCH_INDEX: usize = REQUEST_KINDS_MAX - 2;
+const FOLLOWER_FETCH_INDEX: usize = REQUEST_KINDS_MAX - 1;
 
 /// The request type as in Kafka's metrics, which count follower fetches separately.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,8 +44,8 @@ impl RequestKind {
     fn index(self) -> usize {
         match self {
             RequestKind::Api(api) => api.code() as usize,
-            RequestKind::ConsumerFetch => CONSUMER_FETCH,
-            RequestKind::FollowerFetch => FOLLOWER_FETCH,
+            RequestKind::ConsumerFetch => CONSUMER_FETCH_INDEX,
+            RequestKind::FollowerFetch => FOLLOWER_FETCH_INDEX,
         }
     }
 }
@@ -70,14 +70,14 @@ pub struct RequestTimings {
 #[repr(align(128))]
 #[derive(Debug, Default)]
 struct Stripe {
-    versions: [Counter; VERSIONS],
+    versions: [Counter; API_VERSIONS_MAX],
     /// Responses, or response entries, without an error.
     successes: Counter,
 }
 
 /// All times are in microseconds.
 #[derive(Debug, Default)]
-pub(crate) struct Times {
+pub(crate) struct TimingHistograms {
     pub body_bytes: Histogram,
     pub queued: Histogram,
     pub local: Histogram,
@@ -89,16 +89,16 @@ pub(crate) struct Times {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct KindCounts {
-    stripes: [Stripe; STRIPES],
+pub(crate) struct RequestKindCounts {
+    stripes: [Stripe; STRIPE_COUNT],
     errors: Mutex<BTreeMap<i16, u64>>,
-    pub times: Times,
+    pub times: TimingHistograms,
 }
 
 /// Request metrics by request kind.
 #[derive(Debug)]
 pub struct RequestCounts {
-    kinds: [OnceLock<Box<KindCounts>>; KINDS],
+    kinds: [OnceLock<Box<RequestKindCounts>>; REQUEST_KINDS_MAX],
     /// Nanoseconds spent handling client requests, extrapolated from the timed ones.
     busy: Counter,
 }
@@ -106,7 +106,7 @@ pub struct RequestCounts {
 impl Default for RequestCounts {
     fn default() -> RequestCounts {
         RequestCounts {
-            kinds: [const { OnceLock::new() }; KINDS],
+            kinds: [const { OnceLock::new() }; REQUEST_KINDS_MAX],
             busy: Counter::new(),
         }
     }
@@ -116,12 +116,12 @@ impl Default for RequestCounts {
 fn version_index(version: i16) -> usize {
     usize::try_from(version)
         .ok()
-        .filter(|v| *v < VERSIONS)
+        .filter(|v| *v < API_VERSIONS_MAX)
         .unwrap_or(0)
 }
 
 impl RequestCounts {
-    fn kind(&self, index: usize) -> &KindCounts {
+    fn kind(&self, index: usize) -> &RequestKindCounts {
         self.kinds[index].get_or_init(Box::default)
     }
 
@@ -133,12 +133,12 @@ impl RequestCounts {
             kind.map_or(0, |kind| kind.version(version, connection).get())
         };
         let before = match api {
-            ApiKey::Fetch => count(CONSUMER_FETCH) + count(FOLLOWER_FETCH),
+            ApiKey::Fetch => count(CONSUMER_FETCH_INDEX) + count(FOLLOWER_FETCH_INDEX),
             api => count(api.code() as usize),
         };
         match before {
-            ..INITIAL_TIMED => Some(1),
-            _ => before.is_multiple_of(SAMPLE_EVERY).then_some(SAMPLE_EVERY),
+            ..ALWAYS_TIMED_REQUESTS => Some(1),
+            _ => before.is_multiple_of(TIMING_SAMPLE_PERIOD).then_some(TIMING_SAMPLE_PERIOD),
         }
     }
 
@@ -166,7 +166,7 @@ impl RequestCounts {
     /// Records a timed request.
     pub fn record_timings(&self, kind: RequestKind, timings: &RequestTimings) {
         self.kind(kind.index()).times.record(timings);
-        if kind.index() >= CONSUMER_FETCH {
+        if kind.index() >= CONSUMER_FETCH_INDEX {
             self.kind(ApiKey::Fetch.code() as usize)
                 .times
                 .record(timings);
@@ -184,12 +184,12 @@ impl RequestCounts {
     }
 
     /// The request kinds seen so far, by their Kafka names.
-    pub(crate) fn all(&self) -> Vec<(&'static str, &KindCounts)> {
+    pub(crate) fn all(&self) -> Vec<(&'static str, &RequestKindCounts)> {
         let apis = ApiKey::ALL.iter();
         let apis = apis.map(|api| (api.name(), api.code() as usize));
         let fetches = [
-            ("FetchConsumer", CONSUMER_FETCH),
-            ("FetchFollower", FOLLOWER_FETCH),
+            ("FetchConsumer", CONSUMER_FETCH_INDEX),
+            ("FetchFollower", FOLLOWER_FETCH_INDEX),
         ];
         let all = apis.chain(fetches);
         all.filter_map(|(name, index)| Some((name, &**self.kinds[index].get()?)))
@@ -197,9 +197,9 @@ impl RequestCounts {
     }
 
     /// Request counts by version. The Fetch total includes both consumer and follower fetches.
-    pub(crate) fn versions(&self, name: &str, kind: &KindCounts) -> Vec<(i32, u64)> {
-        let fetches = [CONSUMER_FETCH, FOLLOWER_FETCH];
-        let parts: Vec<&KindCounts> = if name == ApiKey::Fetch.name() {
+    pub(crate) fn versions(&self, name: &str, kind: &RequestKindCounts) -> Vec<(i32, u64)> {
+        let fetches = [CONSUMER_FETCH_INDEX, FOLLOWER_FETCH_INDEX];
+        let parts: Vec<&RequestKindCounts> = if name == ApiKey::Fetch.name() {
             fetches
                 .iter()
                 .filter_map(|index| self.kinds[*index].get())
@@ -212,14 +212,14 @@ impl RequestCounts {
             let stripes = parts.iter().flat_map(|kind| &kind.stripes);
             stripes.map(|stripe| stripe.versions[version].get()).sum()
         };
-        let all = (0..VERSIONS).map(|version| (version as i32, count(version)));
+        let all = (0..API_VERSIONS_MAX).map(|version| (version as i32, count(version)));
         all.filter(|(_, count)| *count > 0).collect()
     }
 }
 
-impl KindCounts {
+impl RequestKindCounts {
     fn stripe(&self, connection: u64) -> &Stripe {
-        &self.stripes[connection as usize % STRIPES]
+        &self.stripes[connection as usize % STRIPE_COUNT]
     }
 
     fn version(&self, version: i16, connection: u64) -> &Counter {
@@ -240,7 +240,7 @@ impl KindCounts {
     }
 }
 
-impl Times {
+impl TimingHistograms {
     fn record(&self, timings: &RequestTimings) {
         let micros = |histogram: &Histogram, time: Duration| {
             histogram.record(time.as_micros() as u64);
@@ -340,6 +340,6 @@ mod tests {
             weight
         });
         let total: u64 = weights.sum();
-        assert!(total.abs_diff(requests) < SAMPLE_EVERY, "{total}");
+        assert!(total.abs_diff(requests) < TIMING_SAMPLE_PERIOD, "{total}");
     }
 }

@@ -9,7 +9,7 @@ use milena_tiered::SegmentMetadata;
 use milena_tiered::plan::Backlog;
 
 /// An outage without a further failure for this long has ended, because nothing is being retried.
-const OUTAGE_IDLE_MAX: Duration = Duration::from_secs(900);
+const OUTAGE_IDLE_TIMEOUT: Duration = Duration::from_secs(900);
 /// The period that the throttle times cover.
 const THROTTLE_WINDOW: Duration = Duration::from_secs(60);
 
@@ -25,7 +25,7 @@ pub(crate) struct TierStats {
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Traffic {
+pub(crate) struct TieringTraffic {
     pub copy_bytes: u64,
     pub copy_requests: u64,
     pub copy_errors: u64,
@@ -35,7 +35,7 @@ pub(crate) struct Traffic {
 
 /// Activities that fail and recover independently.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Activity {
+pub(crate) enum TieringActivity {
     Upload,
     Delete,
     ReadMetadata,
@@ -53,17 +53,17 @@ pub(crate) struct Outage {
 }
 
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Health {
-    pub outages: BTreeMap<Activity, Outage>,
+pub(crate) struct TieringHealth {
+    pub outages: BTreeMap<TieringActivity, Outage>,
     pub last_error: Option<(Instant, String)>,
     /// The last error of each activity that has an outage.
-    pub errors: BTreeMap<Activity, (Instant, String)>,
+    pub errors: BTreeMap<TieringActivity, (Instant, String)>,
 }
 
-impl Health {
-    pub fn outage(&self, activity: Activity, now: Instant) -> Option<Outage> {
+impl TieringHealth {
+    pub fn outage(&self, activity: TieringActivity, now: Instant) -> Option<Outage> {
         let outage = self.outages.get(&activity).copied();
-        outage.filter(|outage| now.since(outage.last_failure) < OUTAGE_IDLE_MAX)
+        outage.filter(|outage| now.since(outage.last_failure) < OUTAGE_IDLE_TIMEOUT)
     }
 
     /// The beginning of the oldest outage that has not ended.
@@ -86,11 +86,11 @@ pub(crate) struct ThrottleStats {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct State {
+pub(crate) struct TieringStats {
     pub partitions: BTreeMap<TopicIdPartition, (Arc<str>, TierStats)>,
-    pub total: Traffic,
-    pub topics: BTreeMap<Arc<str>, Traffic>,
-    pub health: Health,
+    pub total: TieringTraffic,
+    pub topics: BTreeMap<Arc<str>, TieringTraffic>,
+    pub health: TieringHealth,
     /// The hosted tiered partitions whose metadata is not loaded or not current.
     pub loading: usize,
     /// The share of upload and deletion slots that are free.
@@ -100,8 +100,8 @@ pub(crate) struct State {
     throttled: ThrottleStats,
 }
 
-impl State {
-    pub fn count(&mut self, topic: &Arc<str>, add: impl Fn(&mut Traffic)) {
+impl TieringStats {
+    pub fn count(&mut self, topic: &Arc<str>, add: impl Fn(&mut TieringTraffic)) {
         add(&mut self.total);
         add(self.topics.entry(topic.clone()).or_default());
     }
@@ -125,14 +125,14 @@ impl State {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct TieringCounts(Mutex<State>);
+pub(crate) struct TieringCounts(Mutex<TieringStats>);
 
 impl TieringCounts {
-    pub fn lock(&self) -> MutexGuard<'_, State> {
+    pub fn lock(&self) -> MutexGuard<'_, TieringStats> {
         self.0.lock().expect("no panic while held")
     }
 
-    pub fn health(&self) -> Health {
+    pub fn health(&self) -> TieringHealth {
         self.lock().health.clone()
     }
 

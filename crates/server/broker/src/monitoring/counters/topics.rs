@@ -9,7 +9,7 @@ use milena_base::ErrorCode;
 use milena_metrics::Counter;
 
 /// A topic's partitions are spread over stripes to reduce contention between cores.
-const STRIPES: usize = 4;
+const STRIPE_COUNT: usize = 4;
 
 /// Errors that Kafka does not count as failed produce or fetch requests, because the client reroutes or changes its
 /// request.
@@ -54,9 +54,9 @@ pub struct Traffic {
 }
 
 /// One of the counters of [`Traffic`].
-pub(crate) type Field = fn(&Traffic) -> &Counter;
+pub(crate) type CounterSelector = fn(&Traffic) -> &Counter;
 
-const FIELDS: [Field; 15] = [
+const ALL_COUNTERS: [CounterSelector; 15] = [
     |t| &t.bytes_in,
     |t| &t.messages_in,
     |t| &t.bytes_rejected,
@@ -103,38 +103,38 @@ impl Traffic {
 }
 
 #[derive(Debug)]
-pub(crate) struct Topic {
+pub(crate) struct TopicTraffic {
     name: Arc<str>,
-    stripes: [Traffic; STRIPES],
-    shared: Arc<Shared>,
+    stripes: [Traffic; STRIPE_COUNT],
+    shared: Arc<TopicRegistry>,
 }
 
 /// State shared by all topics.
 #[derive(Debug, Default)]
-struct Shared {
-    hosted: Mutex<BTreeMap<Arc<str>, Weak<Topic>>>,
+struct TopicRegistry {
+    hosted: Mutex<BTreeMap<Arc<str>, Weak<TopicTraffic>>>,
     /// The totals of topics that are no longer hosted here.
     removed: Traffic,
 }
 
-impl Topic {
+impl TopicTraffic {
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    pub fn sum(&self, field: Field) -> u64 {
+    pub fn sum(&self, field: CounterSelector) -> u64 {
         self.stripes.iter().map(|stripe| field(stripe).get()).sum()
     }
 }
 
-impl Drop for Topic {
+impl Drop for TopicTraffic {
     fn drop(&mut self) {
-        for field in FIELDS {
+        for field in ALL_COUNTERS {
             field(&self.shared.removed).add(self.sum(field));
         }
         let mut hosted = self.shared.hosted.lock().expect("no panic while held");
         // A new topic may have reused the name.
-        let is_dropped = |topic: &Weak<Topic>| topic.strong_count() == 0;
+        let is_dropped = |topic: &Weak<TopicTraffic>| topic.strong_count() == 0;
         if hosted.get(&self.name).is_some_and(is_dropped) {
             hosted.remove(&self.name);
         }
@@ -144,7 +144,7 @@ impl Drop for Topic {
 /// A partition's handle to its topic's counters.
 #[derive(Clone)]
 pub struct PartitionTraffic {
-    topic: Arc<Topic>,
+    topic: Arc<TopicTraffic>,
     stripe: usize,
 }
 
@@ -165,7 +165,7 @@ impl fmt::Debug for PartitionTraffic {
 /// Traffic by topic and in total. A topic is removed with its last local partition, but stays in the totals.
 #[derive(Debug, Default)]
 pub struct TopicCounts {
-    shared: Arc<Shared>,
+    shared: Arc<TopicRegistry>,
     reported: Traffic,
 }
 
@@ -175,7 +175,7 @@ impl TopicCounts {
         let mut hosted = self.shared.hosted.lock().expect("no panic while held");
         let existing = hosted.get(topic).and_then(Weak::upgrade);
         let topic = existing.unwrap_or_else(|| {
-            let new = Arc::new(Topic {
+            let new = Arc::new(TopicTraffic {
                 name: topic.into(),
                 stripes: Default::default(),
                 shared: self.shared.clone(),
@@ -185,18 +185,18 @@ impl TopicCounts {
         });
         PartitionTraffic {
             topic,
-            stripe: partition as usize % STRIPES,
+            stripe: partition as usize % STRIPE_COUNT,
         }
     }
 
     /// Every topic with a partition here, by name.
-    pub(crate) fn all(&self) -> Vec<Arc<Topic>> {
+    pub(crate) fn all(&self) -> Vec<Arc<TopicTraffic>> {
         let hosted = self.shared.hosted.lock().expect("no panic while held");
         hosted.values().filter_map(Weak::upgrade).collect()
     }
 
     /// The sum over these topics and those that are no longer hosted here.
-    pub(crate) fn total(&self, field: Field, topics: &[Arc<Topic>]) -> u64 {
+    pub(crate) fn total(&self, field: CounterSelector, topics: &[Arc<TopicTraffic>]) -> u64 {
         let hosted: u64 = topics.iter().map(|topic| topic.sum(field)).sum();
         field(&self.reported).raise(hosted + field(&self.shared.removed).get())
     }

@@ -3,7 +3,7 @@
 /// The maximum number of samples per partition. Beyond it, older samples are thinned out.
 const SAMPLES_MAX: usize = 32;
 /// An append time is precise enough if it is known to ten seconds, or to a tenth of the record's age.
-const EXACT_MS: i64 = 10_000;
+const EXACT_TOLERANCE_MS: i64 = 10_000;
 
 /// An interval, in milliseconds since the Unix epoch, during which the end offset was `end`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -101,7 +101,7 @@ impl EndOffsetHistory {
         let at = before.until + (span as f64 * position / records as f64) as i64;
         Some(AppendTime {
             at,
-            is_exact: span <= EXACT_MS.max((now - at) / 10),
+            is_exact: span <= EXACT_TOLERANCE_MS.max((now - at) / 10),
         })
     }
 

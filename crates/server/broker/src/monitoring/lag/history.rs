@@ -8,7 +8,7 @@ use milena_protocol::offset_fetch_response::LagSample;
 
 use super::GroupPosition;
 
-const MINUTES: u32 = 60;
+const HISTORY_MINUTES: u32 = 60;
 /// The maximum number of group and topic pairs with a history. Each takes 1 KiB.
 const HISTORIES_MAX: usize = 10_000;
 
@@ -56,7 +56,7 @@ impl LagHistory {
             }
             let key = (first.group.to_owned(), first.topic.to_owned());
             let before = self.samples.get(&key).into_iter().flatten().copied();
-            let before = before.filter(|sample| minute - sample.minute <= MINUTES);
+            let before = before.filter(|sample| minute - sample.minute <= HISTORY_MINUTES);
             let sample = records.map(|records| Sample {
                 minute,
                 seconds: seconds as i32,
@@ -74,7 +74,7 @@ impl LagHistory {
         let samples = self.samples.get(&(group.to_owned(), topic.to_owned()));
         let recent = samples.into_iter().flatten().filter_map(|sample| {
             let ago = minute_of(now).saturating_sub(sample.minute);
-            (ago <= MINUTES).then_some(LagSample {
+            (ago <= HISTORY_MINUTES).then_some(LagSample {
                 minutes_ago: ago as i16,
                 records: sample.records,
                 seconds: sample.seconds,

@@ -13,13 +13,13 @@ const SAMPLES_MAX: usize = 360;
 const TOPICS_MAX: usize = 2_000;
 
 /// Bytes in and bytes out since the broker started.
-pub(crate) type Totals = [u64; 2];
+pub(crate) type ByteTotals = [u64; 2];
 
 /// The broker's counters at one moment.
 #[derive(Debug, Default)]
-pub(crate) struct Reading {
-    pub broker: Totals,
-    pub topics: BTreeMap<String, Totals>,
+pub(crate) struct CounterReading {
+    pub broker: ByteTotals,
+    pub topics: BTreeMap<String, ByteTotals>,
     pub produce_requests: u64,
     pub produce_p99_micros: i64,
     pub under_replicated: i32,
@@ -38,7 +38,7 @@ struct Sample {
 
 #[derive(Debug, Default)]
 pub(crate) struct LoadHistory {
-    previous: Option<(Instant, Reading)>,
+    previous: Option<(Instant, CounterReading)>,
     samples: VecDeque<Sample>,
     /// The rates of each topic by sequence number. Intervals without traffic are not stored.
     topics: BTreeMap<String, VecDeque<(u32, [f32; 2])>>,
@@ -46,16 +46,16 @@ pub(crate) struct LoadHistory {
 
 impl LoadHistory {
     /// Adds a sample for the interval since the previous reading.
-    pub fn record(&mut self, reading: Reading, now: Instant) {
+    pub fn record(&mut self, reading: CounterReading, now: Instant) {
         if let Some((previous_at, before)) = self.previous.take() {
             self.add(&before, &reading, now.since(previous_at), now);
         }
         self.previous = Some((now, reading));
     }
 
-    fn add(&mut self, before: &Reading, after: &Reading, elapsed: Duration, now: Instant) {
+    fn add(&mut self, before: &CounterReading, after: &CounterReading, elapsed: Duration, now: Instant) {
         let seconds = elapsed.as_secs_f32().max(0.001);
-        let rates = |from: &Totals, to: &Totals| {
+        let rates = |from: &ByteTotals, to: &ByteTotals| {
             [0, 1].map(|index| to[index].saturating_sub(from[index]) as f32 / seconds)
         };
         let sequence = self.samples.back().map_or(0, |last| last.sequence + 1);
@@ -141,13 +141,13 @@ mod tests {
         Instant::from_millis(interval * 10_000)
     }
 
-    fn reading(topics: usize, bytes: u64) -> Reading {
-        Reading {
+    fn reading(topics: usize, bytes: u64) -> CounterReading {
+        CounterReading {
             broker: [bytes * topics as u64, 0],
             topics: (0..topics)
                 .map(|n| (format!("t{n:04}"), [bytes, 0]))
                 .collect(),
-            ..Reading::default()
+            ..CounterReading::default()
         }
     }
 

@@ -18,20 +18,20 @@ use milena_protocol::{Str, TopicPartition};
 pub use growth::EndOffsetHistory;
 use history::LagHistory;
 use load::LoadHistory;
-use next_record::NextRecord;
+use next_record::NextRecordSearch;
 
 /// A partition, and an offset at which at least one group is.
-pub(crate) type Position = (TopicPartition, i64);
+pub(crate) type PartitionOffset = (TopicPartition, i64);
 
 /// The newest survey, and the lags that the surveys of the last hour found.
 #[derive(Default)]
-pub struct Samples {
+pub struct LagSamples {
     newest: ArcSwapOption<LagSnapshot>,
     history: ArcSwap<LagHistory>,
     load: Mutex<LoadHistory>,
 }
 
-impl Samples {
+impl LagSamples {
     /// `None` if metrics have not been scraped recently.
     pub fn newest(&self) -> Option<Arc<LagSnapshot>> {
         self.newest.load_full()
@@ -84,7 +84,7 @@ pub struct LagSnapshot {
     pub oldest_txn_start: Option<Timestamp>,
     /// When the offsets were read, in milliseconds since 1970.
     pub(crate) started_ms: i64,
-    pub(crate) next_records: BTreeMap<Position, NextRecord>,
+    pub(crate) next_records: BTreeMap<PartitionOffset, NextRecordSearch>,
 }
 
 /// A group's position in a partition.
@@ -105,7 +105,7 @@ pub struct GroupPosition<'a> {
 
 impl LagSnapshot {
     /// The position of each group in each of its partitions.
-    pub(crate) fn positions(&self) -> impl Iterator<Item = Position> {
+    pub(crate) fn positions(&self) -> impl Iterator<Item = PartitionOffset> {
         let committed = self.offsets.iter().flat_map(OffsetTable::iter);
         let committed = committed.map(|(key, it)| ((key.topic.clone(), key.partition), it.offset));
         let shares = self.shares.iter();
@@ -115,8 +115,8 @@ impl LagSnapshot {
     /// Continues the search for the next record of a position. `advance` returns the timestamp of that record.
     pub(crate) fn search(
         &mut self,
-        position: &Position,
-        advance: impl FnOnce(&mut NextRecord) -> Option<i64>,
+        position: &PartitionOffset,
+        advance: impl FnOnce(&mut NextRecordSearch) -> Option<i64>,
     ) {
         if let Some(next) = self.next_records.get_mut(position)
             && let Some(timestamp) = advance(next)
@@ -173,7 +173,7 @@ impl LagSnapshot {
     /// The lag in records and in seconds of a position that is `distance` offsets behind the end.
     fn lag(
         &self,
-        position: &Position,
+        position: &PartitionOffset,
         distance: Option<i64>,
         now: Now,
     ) -> (Option<i64>, Option<f64>) {

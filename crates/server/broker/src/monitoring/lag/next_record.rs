@@ -5,7 +5,7 @@ use milena_records::{BatchHeader, TimestampType};
 
 /// The request that continues the search.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Lookup {
+pub(crate) enum SearchStep {
     /// Only a read-committed fetch lists the aborted transactions.
     Committed,
     /// The search has reached an open transaction, which a read-committed fetch does not pass.
@@ -16,18 +16,18 @@ pub(crate) enum Lookup {
 
 /// The state of the search for one offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct NextRecord {
+pub(crate) struct NextRecordSearch {
     /// There is no record between the group's offset and this one.
     pub offset: i64,
     /// Whether there is a record at `offset` that can no longer be aborted.
     pub is_found: bool,
-    pub lookup: Lookup,
+    pub lookup: SearchStep,
     /// The number of lookups so far. A survey that cannot make all lookups prefers those with the fewest.
     pub attempts: u32,
 }
 
-/// The result of a read at [`NextRecord::offset`].
-pub(crate) struct Read<'a> {
+/// The result of a read at [`NextRecordSearch::offset`].
+pub(crate) struct SearchRead<'a> {
     /// The last batch may be incomplete.
     pub batches: &'a [u8],
     /// The producer id and the first offset of each aborted transaction.
@@ -36,12 +36,12 @@ pub(crate) struct Read<'a> {
     pub high_watermark: i64,
 }
 
-impl NextRecord {
-    pub fn at(offset: i64) -> NextRecord {
-        NextRecord {
+impl NextRecordSearch {
+    pub fn at(offset: i64) -> NextRecordSearch {
+        NextRecordSearch {
             offset,
             is_found: false,
-            lookup: Lookup::Committed,
+            lookup: SearchStep::Committed,
             attempts: 0,
         }
     }
@@ -53,9 +53,9 @@ impl NextRecord {
     }
 
     /// Skips the batches without records. Returns the timestamp of the next record, if the read reaches one.
-    pub fn advance(&mut self, mut read: Read<'_>) -> Option<i64> {
-        let is_committed = self.lookup == Lookup::Committed;
-        self.lookup = Lookup::Committed;
+    pub fn advance(&mut self, mut read: SearchRead<'_>) -> Option<i64> {
+        let is_committed = self.lookup == SearchStep::Committed;
+        self.lookup = SearchStep::Committed;
         for header in headers(read.batches) {
             if has_records(&header, &mut read.aborted) {
                 self.offset = self.offset.max(header.base_offset().0);
@@ -65,7 +65,7 @@ impl NextRecord {
             self.offset = self.offset.max(header.next_offset().0);
         }
         if is_committed && (read.last_stable..read.high_watermark).contains(&self.offset) {
-            self.lookup = Lookup::Uncommitted;
+            self.lookup = SearchStep::Uncommitted;
         }
         None
     }

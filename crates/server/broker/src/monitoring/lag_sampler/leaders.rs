@@ -12,13 +12,13 @@ use milena_protocol::{FetchRequest, ListOffsetsRequest, Records, Request, Str, T
 
 use crate::events::peers::{PeerAddress, PeerCall, PeerChannel, PeerResponse, Requester};
 use crate::events::reply::Outbox;
-use crate::monitoring::lag::next_record::{Lookup, NextRecord, Read};
-use crate::monitoring::lag::{Position, LagSnapshot};
+use crate::monitoring::lag::next_record::{SearchStep, NextRecordSearch, SearchRead};
+use crate::monitoring::lag::{PartitionOffset, LagSnapshot};
 
 /// The request timeout.
-const TIMEOUT: Duration = Duration::from_secs(3);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// The last version of Fetch that names topics.
-const FETCH_BY_NAME: i16 = 12;
+const FETCH_BY_NAME_VERSION: i16 = 12;
 /// A broker returns the whole batch at an offset, so each request is limited in partitions and bytes. The rest is
 /// requested by the next survey.
 const LOOKUPS_MAX: usize = 64;
@@ -27,19 +27,19 @@ const BATCH_BYTES_MAX: i32 = 64 << 10;
 
 /// The purpose of a request. A lookup has the group offset for which each partition is read.
 #[derive(Debug)]
-enum Call {
+enum LeaderQuery {
     EndOffsets,
-    Lookups(Lookup, BTreeMap<TopicPartition, i64>),
+    Lookups(SearchStep, BTreeMap<TopicPartition, i64>),
 }
 
 /// The in-flight requests.
 #[derive(Debug, Default)]
-pub(super) struct Calls {
-    in_flight: BTreeMap<u64, Call>,
+pub(super) struct LeaderQueries {
+    in_flight: BTreeMap<u64, LeaderQuery>,
     last_call_id: u64,
 }
 
-impl Calls {
+impl LeaderQueries {
     pub fn is_empty(&self) -> bool {
         self.in_flight.is_empty()
     }
@@ -52,14 +52,14 @@ impl Calls {
         out: &mut Outbox,
     ) {
         let request = list_offsets(partitions, LATEST);
-        self.call(leader, request, Call::EndOffsets, now, out);
+        self.call(leader, request, LeaderQuery::EndOffsets, now, out);
     }
 
     /// A request names a partition only once. Later surveys request its other positions.
     pub fn request_next_records(
         &mut self,
-        (leader, lookup): (BrokerId, Lookup),
-        positions: Vec<Position>,
+        (leader, lookup): (BrokerId, SearchStep),
+        positions: Vec<PartitionOffset>,
         snapshot: &mut LagSnapshot,
         now: Now,
         out: &mut Outbox,
@@ -75,8 +75,8 @@ impl Calls {
                 chosen.insert(position.0, position.1);
             }
         }
-        let call = Call::Lookups(lookup, chosen);
-        if lookup == Lookup::LogStart {
+        let call = LeaderQuery::Lookups(lookup, chosen);
+        if lookup == SearchStep::LogStart {
             let request = list_offsets(starts.into_keys().collect(), EARLIEST);
             self.call(leader, request, call, now, out);
         } else {
@@ -88,17 +88,17 @@ impl Calls {
         &mut self,
         leader: BrokerId,
         request: impl Request,
-        call: Call,
+        call: LeaderQuery,
         now: Now,
         out: &mut Outbox,
     ) {
         let version_max = match call {
-            Call::EndOffsets | Call::Lookups(Lookup::LogStart, _) => i16::MAX,
-            Call::Lookups(..) => FETCH_BY_NAME,
+            LeaderQuery::EndOffsets | LeaderQuery::Lookups(SearchStep::LogStart, _) => i16::MAX,
+            LeaderQuery::Lookups(..) => FETCH_BY_NAME_VERSION,
         };
         self.last_call_id += 1;
         self.in_flight.insert(self.last_call_id, call);
-        let (to, deadline) = (PeerAddress::Broker(leader), now.mono + TIMEOUT);
+        let (to, deadline) = (PeerAddress::Broker(leader), now.mono + REQUEST_TIMEOUT);
         let call = PeerCall::new(
             to,
             PeerChannel::Survey,
@@ -117,22 +117,22 @@ impl Calls {
     pub fn on_response(&mut self, response: PeerResponse, snapshot: &mut LagSnapshot, now: Now) {
         match self.in_flight.remove(&response.call_id) {
             None => {}
-            Some(Call::EndOffsets) => {
+            Some(LeaderQuery::EndOffsets) => {
                 for (name, end) in offsets(response) {
                     let growth = snapshot.partitions.entry(name).or_default();
                     growth.record(end, now.wall.0);
                 }
             }
-            Some(Call::Lookups(Lookup::LogStart, chosen)) => {
+            Some(LeaderQuery::Lookups(SearchStep::LogStart, chosen)) => {
                 for (name, log_start) in offsets(response) {
                     let position = chosen.get(&name).map(|offset| (name, *offset));
                     if let Some(next) = position.and_then(|it| snapshot.next_records.get_mut(&it)) {
                         next.skip_to(log_start);
-                        next.lookup = Lookup::Committed;
+                        next.lookup = SearchStep::Committed;
                     }
                 }
             }
-            Some(Call::Lookups(_, chosen)) => {
+            Some(LeaderQuery::Lookups(_, chosen)) => {
                 for (name, data) in fetched_partitions(response) {
                     if let Some(offset) = chosen.get(&name) {
                         snapshot.search(&(name, *offset), |next| advance(next, data));
@@ -155,7 +155,7 @@ fn list_offsets(partitions: Vec<TopicPartition>, timestamp: i64) -> ListOffsetsR
     ListOffsetsRequest::for_consumer(topics)
 }
 
-fn fetch(starts: BTreeMap<TopicPartition, i64>, lookup: Lookup) -> FetchRequest {
+fn fetch(starts: BTreeMap<TopicPartition, i64>, lookup: SearchStep) -> FetchRequest {
     let topics = by_topic(starts, |((topic, partition), fetch_offset)| {
         let partition = FetchPartition {
             partition,
@@ -176,7 +176,7 @@ fn fetch(starts: BTreeMap<TopicPartition, i64>, lookup: Lookup) -> FetchRequest 
     FetchRequest {
         replica_id: -1,
         max_bytes: FETCH_BYTES_MAX,
-        isolation_level: i8::from(lookup == Lookup::Committed),
+        isolation_level: i8::from(lookup == SearchStep::Committed),
         session_epoch: -1,
         topics: topics.into_iter().map(topic).collect(),
         ..Default::default()
@@ -210,15 +210,15 @@ fn fetched_partitions(response: PeerResponse) -> Vec<(TopicPartition, PartitionD
     fetched
 }
 
-fn advance(next: &mut NextRecord, data: PartitionData) -> Option<i64> {
+fn advance(next: &mut NextRecordSearch, data: PartitionData) -> Option<i64> {
     if data.error_code == ErrorCode::OffsetOutOfRange.code() {
-        next.lookup = Lookup::LogStart;
+        next.lookup = SearchStep::LogStart;
     }
     if data.error_code != 0 {
         return None;
     }
     let aborted = data.aborted_transactions.iter().flatten();
-    next.advance(Read {
+    next.advance(SearchRead {
         batches: match &data.records {
             Some(Records::Bytes(bytes)) => bytes,
             _ => &[],

@@ -5,32 +5,32 @@ use milena_metadata::Partition;
 use milena_metrics::QUANTILES;
 
 use crate::broker::Broker;
-use crate::monitoring::counters::topics::Field;
-use crate::monitoring::lag::load::Reading;
+use crate::monitoring::counters::topics::CounterSelector;
+use crate::monitoring::lag::load::CounterReading;
 
-const BYTES: [Field; 2] = [|traffic| &traffic.bytes_in, |traffic| &traffic.bytes_out];
+const BYTE_COUNTERS: [CounterSelector; 2] = [|traffic| &traffic.bytes_in, |traffic| &traffic.bytes_out];
 
-pub(super) fn read(broker: &Broker, now: Instant) -> Reading {
+pub(super) fn read(broker: &Broker, now: Instant) -> CounterReading {
     let (counts, image) = (&broker.view.counts, broker.view.image());
     let topics = counts.topics.all();
     let totals = topics
         .iter()
-        .map(|topic| (topic, BYTES.map(|field| topic.sum(field))));
+        .map(|topic| (topic, BYTE_COUNTERS.map(|field| topic.sum(field))));
     let used = totals.filter(|(_, totals)| *totals != [0; 2]);
     let partitions = image
         .topics
         .by_name()
         .flat_map(|topic| topic.partitions.values());
     let leader_partitions = partitions.filter(|partition| partition.leader == broker.view.node().0);
-    let mut reading = Reading {
-        broker: BYTES.map(|field| counts.topics.total(field, &topics)),
+    let mut reading = CounterReading {
+        broker: BYTE_COUNTERS.map(|field| counts.topics.total(field, &topics)),
         topics: used
             .map(|(topic, totals)| (topic.name().to_owned(), totals))
             .collect(),
         under_replicated: leader_partitions
             .filter(|partition| is_under_replicated(partition))
             .count() as i32,
-        ..Reading::default()
+        ..CounterReading::default()
     };
     let requests = counts.requests.all();
     if let Some((_, produce)) = requests.iter().find(|(name, _)| *name == "Produce") {

@@ -25,7 +25,7 @@ use crate::events::reply::Outbox;
 use crate::events::lag_sampler::{SampledGroups, LagSamplerEvent};
 use crate::monitoring::lag::load::{LoadHistory, SAMPLE_INTERVAL};
 use crate::monitoring::lag::{EndOffsetHistory, SharePosition, LagSnapshot};
-use leaders::Calls;
+use leaders::LeaderQueries;
 
 /// Metrics are usually scraped at least once a minute. Surveys stop after three minutes without a scrape.
 const SCRAPE_IDLE_TIMEOUT: Duration = Duration::from_secs(180);
@@ -36,9 +36,9 @@ const HISTORY_INTERVAL: Duration = Duration::from_secs(55);
 /// Surveying many offsets is slow, so the next survey is delayed by one second per this many offsets.
 const OFFSETS_PER_SECOND: usize = 20_000;
 /// Share groups are surveyed less often, because each partition needs a separate request.
-const SHARES_INTERVAL: Duration = Duration::from_secs(15);
+const SHARE_SAMPLE_INTERVAL: Duration = Duration::from_secs(15);
 /// How long a survey waits for the share coordinators.
-const SHARES_TIMEOUT: Duration = Duration::from_secs(2);
+const SHARE_SAMPLE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The mailbox that surveys the coordinators.
 pub struct LagSampler {
@@ -56,7 +56,7 @@ pub struct LagSampler {
     /// The groups of a survey that is waiting for the share coordinators, and its deadline.
     awaiting_shares: Option<(Instant, Box<SampledGroups>)>,
     in_progress: Option<PendingSnapshot>,
-    calls: Calls,
+    calls: LeaderQueries,
     stopped: bool,
 }
 
@@ -91,7 +91,7 @@ impl LagSampler {
             oldest_txn_start: None,
             awaiting_shares: None,
             in_progress: None,
-            calls: Calls::default(),
+            calls: LeaderQueries::default(),
             stopped: false,
         }
     }
@@ -144,7 +144,7 @@ impl LagSampler {
         }
         let shares = for_metrics && now.mono >= self.next_shares;
         if shares {
-            self.next_shares = now.mono + SHARES_INTERVAL;
+            self.next_shares = now.mono + SHARE_SAMPLE_INTERVAL;
         }
         out.post(TxnEvent::SampleTransactions);
         out.post(GroupsEvent::SampleLag {
@@ -303,10 +303,10 @@ impl Mailbox for LagSampler {
             LagSamplerEvent::MetricsRequested => self.on_metrics_requested(now),
             LagSamplerEvent::HistoryRequested => self.on_history_requested(now),
             LagSamplerEvent::Groups(sampled) if sampled.awaits_shares => {
-                self.awaiting_shares = Some((now.mono + SHARES_TIMEOUT, sampled));
+                self.awaiting_shares = Some((now.mono + SHARE_SAMPLE_TIMEOUT, sampled));
             }
             LagSamplerEvent::Groups(sampled) => self.begin(*sampled, now, out),
-            LagSamplerEvent::Shares(response) => {
+            LagSamplerEvent::ShareOffsets(response) => {
                 self.update_shares(&response);
                 if let Some((_, sampled)) = self.awaiting_shares.take() {
                     self.begin(*sampled, now, out);

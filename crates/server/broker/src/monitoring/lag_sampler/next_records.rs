@@ -8,23 +8,23 @@ use milena_protocol::TopicPartition;
 use milena_replica::{Isolation, PartitionRead, ReadFrom};
 
 use super::leader_of;
-use super::leaders::Calls;
+use super::leaders::LeaderQueries;
 use crate::broker::Broker;
 use crate::events::reply::Outbox;
-use crate::monitoring::lag::next_record::{Lookup, NextRecord, Read};
-use crate::monitoring::lag::{Position, LagSnapshot};
+use crate::monitoring::lag::next_record::{SearchStep, NextRecordSearch, SearchRead};
+use crate::monitoring::lag::{PartitionOffset, LagSnapshot};
 use crate::partitions::hosted::Hosted;
 use crate::remote_reads::reads::{ConsumerRead, RemoteRead};
 
 /// The limit for locally led partitions in one survey. The next survey continues with the rest.
 const LOCAL_LOOKUPS_MAX: usize = 10_000;
 /// One read covers many markers, or the header of a large batch.
-const READ_BYTES: u32 = 4096;
+const SEARCH_READ_BYTES: u32 = 4096;
 /// An aborted transaction can have many batches.
 const READS_PER_LOOKUP_MAX: usize = 32;
 
 /// Copies the searches of the offsets at which a group still is, unless their partition was truncated.
-pub(super) fn carry_over(snapshot: &LagSnapshot, previous: &LagSnapshot) -> BTreeMap<Position, NextRecord> {
+pub(super) fn carry_over(snapshot: &LagSnapshot, previous: &LagSnapshot) -> BTreeMap<PartitionOffset, NextRecordSearch> {
     let end = |snapshot: &LagSnapshot, name: &TopicPartition| snapshot.partitions.get(name)?.end();
     let retained = snapshot.positions().filter_map(|position| {
         let next = *previous.next_records.get(&position)?;
@@ -34,12 +34,12 @@ pub(super) fn carry_over(snapshot: &LagSnapshot, previous: &LagSnapshot) -> BTre
 }
 
 /// The positions that need a lookup, those with the fewest attempts first.
-fn due_lookups(snapshot: &mut LagSnapshot, now: Now) -> Vec<(Position, NextRecord)> {
+fn due_lookups(snapshot: &mut LagSnapshot, now: Now) -> Vec<(PartitionOffset, NextRecordSearch)> {
     let mut searches = BTreeMap::new();
     let mut due = BTreeMap::new();
     for position in snapshot.positions() {
         let previous = snapshot.next_records.get(&position).copied();
-        let next = previous.unwrap_or(NextRecord::at(position.1));
+        let next = previous.unwrap_or(NextRecordSearch::at(position.1));
         let Some(growth) = snapshot.partitions.get(&position.0) else {
             continue;
         };
@@ -64,13 +64,13 @@ fn due_lookups(snapshot: &mut LagSnapshot, now: Now) -> Vec<(Position, NextRecor
 pub(super) fn look_up(
     broker: &Broker,
     snapshot: &mut LagSnapshot,
-    calls: &mut Calls,
+    calls: &mut LeaderQueries,
     now: Now,
     out: &mut Outbox,
 ) {
     let image = broker.view.image();
-    let mut local: Vec<(TopicIdPartition, Position)> = Vec::new();
-    let mut remote: BTreeMap<(BrokerId, Lookup), Vec<Position>> = BTreeMap::new();
+    let mut local: Vec<(TopicIdPartition, PartitionOffset)> = Vec::new();
+    let mut remote: BTreeMap<(BrokerId, SearchStep), Vec<PartitionOffset>> = BTreeMap::new();
     for (position, next) in due_lookups(snapshot, now) {
         match leader_of(&image, &position.0) {
             Some((id, leader)) if leader == broker.view.node() => local.push((id, position)),
@@ -95,7 +95,7 @@ pub(super) fn look_up(
 fn search(
     broker: &Broker,
     hosted: &Arc<Hosted>,
-    next: &mut NextRecord,
+    next: &mut NextRecordSearch,
     now: Now,
     out: &mut Outbox,
 ) -> Option<i64> {
@@ -105,19 +105,19 @@ fn search(
         let before = *next;
         let request = PartitionRead {
             offset: Offset(next.offset),
-            bytes_max: READ_BYTES,
+            bytes_max: SEARCH_READ_BYTES,
             at_least_one: true,
             current_leader_epoch: -1,
             last_fetched_epoch: -1,
             from: ReadFrom::Consumer(match next.lookup {
-                Lookup::Committed => Isolation::ReadCommitted,
+                SearchStep::Committed => Isolation::ReadCommitted,
                 _ => Isolation::ReadUncommitted,
             }),
         };
         let read = ConsumerRead {
             hosted,
             request,
-            remote_bytes_max: READ_BYTES,
+            remote_bytes_max: SEARCH_READ_BYTES,
             now,
         };
         let read_local = |request| hosted.partition.read(request);
@@ -126,10 +126,10 @@ fn search(
             Some(RemoteRead::Records(batches)) => Some(batches.slice()),
             _ => result.slice,
         };
-        let bytes = slice.map(|slice| slice.head(READ_BYTES).read());
+        let bytes = slice.map(|slice| slice.head(SEARCH_READ_BYTES).read());
         let bytes = bytes.transpose().ok()?.unwrap_or_default();
         let aborted = result.aborted.into_iter().flatten();
-        let timestamp = next.advance(Read {
+        let timestamp = next.advance(SearchRead {
             batches: &bytes,
             aborted: aborted
                 .map(|(producer, first)| (producer, first.0))

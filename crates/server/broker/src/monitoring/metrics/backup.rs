@@ -5,12 +5,12 @@ use milena_metrics::{Family, Kind, Sink};
 
 use crate::broker::Broker;
 
-static AGE: Family = Family::without_bean(
+static BACKUP_AGE: Family = Family::without_bean(
     Kind::Gauge,
     "milena_backup_age_seconds",
     "The age of the last backup that has the metadata and the part of every partition leader.",
 );
-static INTERVAL: Family = Family::without_bean(
+static BACKUP_INTERVAL_SECONDS: Family = Family::without_bean(
     Kind::Gauge,
     "milena_backup_interval_seconds",
     "How often this broker writes its part of a backup.",
@@ -25,8 +25,8 @@ pub(super) fn collect(broker: &Broker, now: Timestamp, sink: &mut dyn Sink) {
     let Some(state) = broker.view.counts.backup.get() else {
         return;
     };
-    sink.single(&AGE, state.age_ms(now) as f64 / 1000.0);
-    sink.single(&INTERVAL, state.interval.as_secs_f64());
+    sink.single(&BACKUP_AGE, state.age_ms(now) as f64 / 1000.0);
+    sink.single(&BACKUP_INTERVAL_SECONDS, state.interval.as_secs_f64());
     let has_second_writer = u8::from(state.second_writer.is_some());
     sink.single(&SECOND_WRITER, f64::from(has_second_writer));
 }

@@ -3,7 +3,7 @@
 use milena_metrics::{Family, Label, Sink};
 
 use crate::broker::Broker;
-use crate::monitoring::counters::topics::Field;
+use crate::monitoring::counters::topics::CounterSelector;
 
 macro_rules! meter {
     ($name:literal, $bean:literal, $help:literal) => {
@@ -20,7 +20,7 @@ macro_rules! meter {
 }
 
 /// The series without a topic label is the total, which includes topics that are no longer hosted here.
-static FAMILIES: [(Family<'static>, Field); 8] = [
+static FAMILIES: [(Family<'static>, CounterSelector); 8] = [
     (
         meter!("bytesin", "BytesIn", "Bytes of records that were appended."),
         |traffic| &traffic.bytes_in,
@@ -80,7 +80,7 @@ static FAMILIES: [(Family<'static>, Field); 8] = [
 ];
 
 /// These are exported only if tiered storage is enabled.
-static REMOTE_FAMILIES: [(Family<'static>, Field); 5] = [
+static REMOTE_FAMILIES: [(Family<'static>, CounterSelector); 5] = [
     (
         meter!(
             "remotefetchbytes",

@@ -7,22 +7,22 @@ use milena_metrics::{Family, Label, Sink};
 
 use crate::broker::Broker;
 
-static ACTIVE: Family = Family::gauge(
+static ACTIVE_CONTROLLER_COUNT: Family = Family::gauge(
     "kafka_controller_kafkacontroller_activecontrollercount",
     "kafka.controller:type=KafkaController,name=ActiveControllerCount",
     "1 on the active controller, 0 on the others.",
 );
-static CONTROLLERS: Family = Family::gauge(
+static NEW_ACTIVE_CONTROLLERS: Family = Family::gauge(
     "kafka_controller_kafkacontroller_newactivecontrollerscount",
     "kafka.controller:type=KafkaController,name=NewActiveControllersCount",
     "Changes of the active controller that this node has seen.",
 );
-static COMMITTED: Family = Family::gauge(
+static LAST_COMMITTED_OFFSET: Family = Family::gauge(
     "kafka_controller_kafkacontroller_lastcommittedrecordoffset",
     "kafka.controller:type=KafkaController,name=LastCommittedRecordOffset",
     "Offset of the last committed metadata record known to this controller.",
 );
-static APPLIED: Family = Family::gauge(
+static LAST_APPLIED_OFFSET: Family = Family::gauge(
     "kafka_controller_kafkacontroller_lastappliedrecordoffset",
     "kafka.controller:type=KafkaController,name=LastAppliedRecordOffset",
     "Offset of the last metadata record applied by this controller.",
@@ -119,22 +119,22 @@ static CLUSTER_GAUGES: [ClusterGauge; 7] = [
         },
     ),
 ];
-static REGISTRATION: Family = Family::gauge(
+static REGISTRATION_STATE: Family = Family::gauge(
     "kafka_controller_kafkacontroller_brokerregistrationstate",
     "kafka.controller:type=KafkaController,name=BrokerRegistrationState",
     "Broker state: 10 if fenced, 20 in controlled shutdown, 30 if active.",
 );
-static HEARTBEAT: Family = Family::gauge(
+static TIME_SINCE_HEARTBEAT: Family = Family::gauge(
     "kafka_controller_kafkacontroller_timesincelastheartbeatreceivedms",
     "kafka.controller:type=KafkaController,name=TimeSinceLastHeartbeatReceivedMs",
     "Milliseconds since a broker's last heartbeat.",
 );
-static UNCLEAN: Family = Family::meter(
+static UNCLEAN_ELECTIONS: Family = Family::meter(
     "kafka_controller_controllerstats_uncleanleaderelections_total",
     "kafka.controller:type=ControllerStats,name=UncleanLeaderElectionsPerSec",
     "Unclean leader elections, which may have lost records.",
 );
-static ELIGIBLE: Family = Family::meter(
+static ELR_ELECTIONS: Family = Family::meter(
     "kafka_controller_controllerstats_electionfromeligibleleaderreplicas_total",
     "kafka.controller:type=ControllerStats,name=ElectionFromEligibleLeaderReplicasPerSec",
     "Elections of eligible leader replicas, which were out of sync but had all acknowledged records.",
@@ -147,17 +147,17 @@ pub(super) fn collect(broker: &Broker, now: Now, sink: &mut dyn Sink) {
     }
     let counts = &view.counts;
     let is_active = view.active_controller() == view.node().0;
-    sink.single(&ACTIVE, is_active.into());
-    sink.single(&CONTROLLERS, counts.quorum.controllers.get() as f64);
+    sink.single(&ACTIVE_CONTROLLER_COUNT, is_active.into());
+    sink.single(&NEW_ACTIVE_CONTROLLERS, counts.quorum.controllers.get() as f64);
     // The high watermark is the offset after the last committed record.
-    sink.single(&COMMITTED, (counts.quorum.high_watermark.get() - 1) as f64);
-    sink.single(&APPLIED, view.published().0 as f64);
+    sink.single(&LAST_COMMITTED_OFFSET, (counts.quorum.high_watermark.get() - 1) as f64);
+    sink.single(&LAST_APPLIED_OFFSET, view.published().0 as f64);
     let committed_at = counts.quorum.committed_at.get();
     sink.single(&APPLIED_TIMESTAMP, committed_at as f64);
     sink.single(&APPLIED_LAG, (now.wall.0 - committed_at).max(0) as f64);
     // These count this node's own elections, so their sum is correct whichever controller is active.
-    sink.single(&UNCLEAN, counts.elections.unclean.get() as f64);
-    sink.single(&ELIGIBLE, counts.elections.eligible.get() as f64);
+    sink.single(&UNCLEAN_ELECTIONS, counts.elections.unclean.get() as f64);
+    sink.single(&ELR_ELECTIONS, counts.elections.eligible.get() as f64);
     if !is_active {
         return;
     }
@@ -165,14 +165,14 @@ pub(super) fn collect(broker: &Broker, now: Now, sink: &mut dyn Sink) {
     for (family, value) in &CLUSTER_GAUGES {
         sink.single(family, value(&image) as f64);
     }
-    if sink.family(&HEARTBEAT) {
+    if sink.family(&TIME_SINCE_HEARTBEAT) {
         let heartbeats = counts.quorum.heartbeats.lock();
         for (id, at) in heartbeats.expect("no panic while held").iter() {
             let millis = now.mono.since(*at).as_millis() as f64;
             sink.series(&[("broker", Label::Number((*id).into()))], millis);
         }
     }
-    if sink.family(&REGISTRATION) {
+    if sink.family(&REGISTRATION_STATE) {
         for registered in image.cluster.brokers.values() {
             let state = match (registered.fenced, registered.in_controlled_shutdown) {
                 (true, _) => 10.0,

@@ -45,12 +45,12 @@ static LAG_SECONDS: Family = Family::without_bean(
     "kafka_consumergroup_group_lag_seconds",
     "Age of the oldest record that a group has not committed, by the broker's clock.",
 );
-static BEYOND_END: Family = Family::without_bean(
+static OFFSETS_BEYOND_END: Family = Family::without_bean(
     Kind::Gauge,
     "kafka_consumergroup_offsets_beyond_end",
     "Partitions in which the committed offset of a group exceeds the end offset.",
 );
-static OPEN_TRANSACTION: Family = Family::without_bean(
+static OLDEST_OPEN_TRANSACTION: Family = Family::without_bean(
     Kind::Gauge,
     "kafka_transaction_oldest_open_seconds",
     "Age of the oldest open transaction that this broker coordinates, or 0 if there is none.",
@@ -67,7 +67,7 @@ static OFFSETS: Family = classic(
     "kafka.coordinator.group:type=GroupMetadataManager,name=NumOffsets",
     "Offsets that groups of all kinds have committed.",
 );
-static BY_STATE: [(&str, Family); 5] = [
+static GROUPS_BY_STATE: [(&str, Family); 5] = [
     (
         "PreparingRebalance",
         classic(
@@ -109,14 +109,14 @@ static BY_STATE: [(&str, Family); 5] = [
         ),
     ),
 ];
-static BY_KIND: Family = Family::attribute(
+static GROUPS_BY_TYPE: Family = Family::attribute(
     Kind::Gauge,
     "kafka_server_group_coordinator_metrics_group_count",
     "kafka.server:type=group-coordinator-metrics",
     "group-count",
     "Groups by type.",
 );
-const KINDS: [&str; 4] = ["classic", "consumer", "share", "streams"];
+const GROUP_TYPES: [&str; 4] = ["classic", "consumer", "share", "streams"];
 
 const fn classic(name: &'static str, bean: &'static str, help: &'static str) -> Family<'static> {
     Family::gauge(name, bean, help)
@@ -131,10 +131,10 @@ pub fn needs_lag_sample(is_requested: impl Fn(&str) -> bool) -> bool {
         &CURRENT_OFFSET_SUM,
         &LAG,
         &LAG_SUM,
-        &BEYOND_END,
+        &OFFSETS_BEYOND_END,
     ];
-    let others = [&LAG_SECONDS, &OPEN_TRANSACTION, &GROUPS, &OFFSETS, &BY_KIND];
-    let by_state = BY_STATE.iter().map(|(_, family)| family);
+    let others = [&LAG_SECONDS, &OLDEST_OPEN_TRANSACTION, &GROUPS, &OFFSETS, &GROUPS_BY_TYPE];
+    let by_state = GROUPS_BY_STATE.iter().map(|(_, family)| family);
     let mut all = group_families.into_iter().chain(others).chain(by_state);
     all.any(|family| is_requested(family.name))
 }
@@ -175,11 +175,11 @@ pub(super) fn collect(broker: &Broker, now: Now, sink: &mut dyn Sink) {
     let open = snapshot
         .oldest_txn_start
         .map_or(0, |since| (now.wall.0 - since.0).max(0));
-    sink.single(&OPEN_TRANSACTION, open as f64 / 1_000.0);
+    sink.single(&OLDEST_OPEN_TRANSACTION, open as f64 / 1_000.0);
 }
 
 fn beyond_end(snapshot: &LagSnapshot, now: Now, sink: &mut dyn Sink) {
-    if !sink.family(&BEYOND_END) {
+    if !sink.family(&OFFSETS_BEYOND_END) {
         return;
     }
     let mut counts: BTreeMap<&str, f64> = BTreeMap::new();
@@ -199,12 +199,12 @@ fn coordinator(snapshot: &LagSnapshot, sink: &mut dyn Sink) {
     sink.single(&GROUPS, groups_of_kind(snapshot, "classic").count() as f64);
     let offsets: usize = snapshot.offsets.iter().map(|table| table.len()).sum();
     sink.single(&OFFSETS, offsets as f64);
-    for (state, family) in &BY_STATE {
+    for (state, family) in &GROUPS_BY_STATE {
         let groups = groups_of_kind(snapshot, "classic").filter(|group| group.state == *state);
         sink.single(family, groups.count() as f64);
     }
-    if sink.family(&BY_KIND) {
-        for kind in KINDS {
+    if sink.family(&GROUPS_BY_TYPE) {
+        for kind in GROUP_TYPES {
             sink.series(
                 &[("protocol", kind.into())],
                 groups_of_kind(snapshot, kind).count() as f64,

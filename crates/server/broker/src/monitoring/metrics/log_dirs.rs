@@ -11,7 +11,7 @@ static OFFLINE_COUNT: Family<'static> = Family::gauge(
     "kafka.log:type=LogManager,name=OfflineLogDirectoryCount",
     "Log directories that have failed.",
 );
-static OFFLINE: Family<'static> = Family::gauge(
+static DIR_OFFLINE: Family<'static> = Family::gauge(
     "kafka_log_logmanager_logdirectoryoffline",
     "kafka.log:type=LogManager,name=LogDirectoryOffline",
     "1 for a log directory that has failed.",
@@ -21,12 +21,12 @@ static CORDONED_COUNT: Family<'static> = Family::gauge(
     "kafka.log:type=LogManager,name=CordonedLogDirectoryCount",
     "Cordoned log directories, which accept no new partitions.",
 );
-static CORDONED: Family<'static> = Family::gauge(
+static DIR_CORDONED: Family<'static> = Family::gauge(
     "kafka_log_logmanager_logdirectorycordoned",
     "kafka.log:type=LogManager,name=LogDirectoryCordoned",
     "1 for a cordoned log directory, which accepts no new partitions.",
 );
-static UNCLEANABLE: Family<'static> = Family::gauge(
+static UNCLEANABLE_PARTITIONS: Family<'static> = Family::gauge(
     "kafka_log_logcleanermanager_uncleanable_partitions_count",
     "kafka.log:type=LogCleanerManager,name=uncleanable-partitions-count",
     "Compacted partitions that cannot be cleaned. The server log gives the reason.",
@@ -36,17 +36,17 @@ static SINCE_LAST_SCAN: Family<'static> = Family::gauge(
     "kafka.log:type=LogCleanerManager,name=time-since-last-run-ms",
     "Milliseconds since the cleaner's last scan, or since startup.",
 );
-static DIRTIEST: Family<'static> = Family::gauge(
+static MAX_DIRTY_PERCENT: Family<'static> = Family::gauge(
     "kafka_log_logcleanermanager_max_dirty_percent",
     "kafka.log:type=LogCleanerManager,name=max-dirty-percent",
     "Uncleaned percentage of the dirtiest compacted log.",
 );
-static LAST_SECONDS: Family<'static> = Family::gauge(
+static MAX_CLEAN_TIME: Family<'static> = Family::gauge(
     "kafka_log_logcleaner_max_clean_time_secs",
     "kafka.log:type=LogCleaner,name=max-clean-time-secs",
     "Seconds that the last cleaning took.",
 );
-static LAST_RETAINED: Family<'static> = Family::gauge(
+static RECOPY_PERCENT: Family<'static> = Family::gauge(
     "kafka_log_logcleaner_cleaner_recopy_percent",
     "kafka.log:type=LogCleaner,name=cleaner-recopy-percent",
     "Percentage of the bytes read that the last cleaning retained.",
@@ -63,8 +63,8 @@ pub(super) fn collect(broker: &Broker, now: Instant, sink: &mut dyn Sink) {
     let dirs = broker.partitions.dirs.all();
     let paths: Vec<String> = dirs.iter().map(quoted).collect();
     let states: [(_, _, DirPredicate); 2] = [
-        (&OFFLINE_COUNT, &OFFLINE, Dir::is_offline),
-        (&CORDONED_COUNT, &CORDONED, Dir::is_cordoned),
+        (&OFFLINE_COUNT, &DIR_OFFLINE, Dir::is_offline),
+        (&CORDONED_COUNT, &DIR_CORDONED, Dir::is_cordoned),
     ];
     for (count, per_dir, predicate) in states {
         sink.single(
@@ -80,7 +80,7 @@ pub(super) fn collect(broker: &Broker, now: Instant, sink: &mut dyn Sink) {
     }
     let cleaner = &broker.view.counts.cleaner;
     let report = cleaner.report();
-    if sink.family(&UNCLEANABLE) {
+    if sink.family(&UNCLEANABLE_PARTITIONS) {
         for (index, path) in paths.iter().enumerate() {
             let count = report.uncleanable.get(&index).copied().unwrap_or(0);
             sink.series(&[("logDirectory", Label::Text(path))], count as f64);
@@ -90,7 +90,7 @@ pub(super) fn collect(broker: &Broker, now: Instant, sink: &mut dyn Sink) {
         &SINCE_LAST_SCAN,
         now.since(report.scanned_at).as_millis() as f64,
     );
-    sink.single(&DIRTIEST, cleaner.dirtiest_percent.get() as f64);
-    sink.single(&LAST_SECONDS, cleaner.last_seconds.get() as f64);
-    sink.single(&LAST_RETAINED, cleaner.last_retained_percent.get() as f64);
+    sink.single(&MAX_DIRTY_PERCENT, cleaner.dirtiest_percent.get() as f64);
+    sink.single(&MAX_CLEAN_TIME, cleaner.last_seconds.get() as f64);
+    sink.single(&RECOPY_PERCENT, cleaner.last_retained_percent.get() as f64);
 }

@@ -6,13 +6,13 @@ use milena_metrics::{Bean, Family, Kind, Label, Sink};
 use crate::broker::Broker;
 use crate::monitoring::counters::machine::{ListenerTraffic, SystemStats};
 
-type Value = fn(&ListenerTraffic) -> u64;
+type TrafficGetter = fn(&ListenerTraffic) -> u64;
 
 /// A total and its per-second rate.
 struct RateMetric {
     total: Family<'static>,
     rate: Family<'static>,
-    value: Value,
+    value: TrafficGetter,
 }
 
 /// In Apache Kafka each is an attribute of the same MBean.

@@ -4,7 +4,7 @@ use milena_metrics::{Family, Label, Sink};
 
 use super::replicas::{LeaderState, Replica};
 
-type Value = fn(&Replica) -> f64;
+type ReplicaGetter = fn(&Replica) -> f64;
 
 fn leader_value(replica: &Replica, value: fn(&LeaderState) -> usize) -> f64 {
     replica
@@ -14,7 +14,7 @@ fn leader_value(replica: &Replica, value: fn(&LeaderState) -> usize) -> f64 {
 }
 
 /// As in Kafka, leader-only values are 0 on followers.
-static FAMILIES: [(Family<'static>, Value); 11] = [
+static FAMILIES: [(Family<'static>, ReplicaGetter); 11] = [
     (
         Family::gauge(
             "kafka_cluster_partition_underreplicated",

@@ -2,15 +2,15 @@
 
 use milena_metrics::{Family, Kind, Label, Sink};
 
-use crate::monitoring::counters::machine::Process;
+use crate::monitoring::counters::machine::ProcessStats;
 
-type Value = fn(&Process) -> Option<f64>;
+type ProcessGetter = fn(&ProcessStats) -> Option<f64>;
 
 fn as_f64(number: Option<u64>) -> Option<f64> {
     number.map(|number| number as f64)
 }
 
-static FAMILIES: [(Family<'static>, Value); 9] = [
+static FAMILIES: [(Family<'static>, ProcessGetter); 9] = [
     (
         Family::without_bean(
             Kind::Gauge,
@@ -87,7 +87,7 @@ static MEMORY_USED: Family<'static> = Family::without_bean(
     "Resident memory of the process. There is no JVM: heap is anonymous memory, and nonheap is file-backed memory.",
 );
 
-pub(super) fn collect(process: &Process, sink: &mut dyn Sink) {
+pub(super) fn collect(process: &ProcessStats, sink: &mut dyn Sink) {
     for (family, value) in &FAMILIES {
         if let Some(value) = value(process) {
             sink.single(family, value);

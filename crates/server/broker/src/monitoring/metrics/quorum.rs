@@ -7,9 +7,9 @@ use milena_metrics::{Family, Kind, Label, Sink};
 use crate::broker::Broker;
 use crate::monitoring::counters::quorum::{QuorumCounts, ROLES};
 
-const RAFT: &str = "kafka.server:type=raft-metrics";
-const CHANNEL: &str = "kafka.server:type=raft-channel-metrics";
-const APPLIED: &str = "kafka.server:type=broker-metadata-metrics";
+const RAFT_MBEAN: &str = "kafka.server:type=raft-metrics";
+const RAFT_CHANNEL_MBEAN: &str = "kafka.server:type=raft-channel-metrics";
+const BROKER_METADATA_MBEAN: &str = "kafka.server:type=broker-metadata-metrics";
 
 type QuorumGauge = (Family<'static>, fn(&QuorumCounts) -> i64);
 type QuorumCounter = (Family<'static>, fn(&QuorumCounts) -> u64);
@@ -24,12 +24,12 @@ const fn gauge(
 }
 
 const fn total(name: &'static str, attribute: &'static str, help: &'static str) -> Family<'static> {
-    Family::attribute(Kind::Counter, name, CHANNEL, attribute, help)
+    Family::attribute(Kind::Counter, name, RAFT_CHANNEL_MBEAN, attribute, help)
 }
 
-static STATE: Family = gauge(
+static CURRENT_STATE: Family = gauge(
     "kafka_server_raftmetrics_current_state",
-    RAFT,
+    RAFT_MBEAN,
     "current-state",
     "The role of this node in the quorum, as a label.",
 );
@@ -38,7 +38,7 @@ static REPLICA_GAUGES: [QuorumGauge; 7] = [
     (
         gauge(
             "kafka_server_raftmetrics_current_leader",
-            RAFT,
+            RAFT_MBEAN,
             "current-leader",
             "The quorum leader, or -1 if unknown.",
         ),
@@ -47,7 +47,7 @@ static REPLICA_GAUGES: [QuorumGauge; 7] = [
     (
         gauge(
             "kafka_server_raftmetrics_current_vote",
-            RAFT,
+            RAFT_MBEAN,
             "current-vote",
             "The node that this node voted for, or -1.",
         ),
@@ -56,7 +56,7 @@ static REPLICA_GAUGES: [QuorumGauge; 7] = [
     (
         gauge(
             "kafka_server_raftmetrics_current_epoch",
-            RAFT,
+            RAFT_MBEAN,
             "current-epoch",
             "The quorum's epoch.",
         ),
@@ -65,7 +65,7 @@ static REPLICA_GAUGES: [QuorumGauge; 7] = [
     (
         gauge(
             "kafka_server_raftmetrics_high_watermark",
-            RAFT,
+            RAFT_MBEAN,
             "high-watermark",
             "High watermark of the metadata log, or -1 if unknown.",
         ),
@@ -74,7 +74,7 @@ static REPLICA_GAUGES: [QuorumGauge; 7] = [
     (
         gauge(
             "kafka_server_raftmetrics_log_end_offset",
-            RAFT,
+            RAFT_MBEAN,
             "log-end-offset",
             "End offset of the metadata log on this node.",
         ),
@@ -83,7 +83,7 @@ static REPLICA_GAUGES: [QuorumGauge; 7] = [
     (
         gauge(
             "kafka_server_raftmetrics_log_end_epoch",
-            RAFT,
+            RAFT_MBEAN,
             "log-end-epoch",
             "The epoch of the last record of the metadata log on this node.",
         ),
@@ -92,7 +92,7 @@ static REPLICA_GAUGES: [QuorumGauge; 7] = [
     (
         gauge(
             "kafka_server_raftmetrics_number_of_voters",
-            RAFT,
+            RAFT_MBEAN,
             "number-of-voters",
             "Voters of the quorum.",
         ),
@@ -104,7 +104,7 @@ static LEADER_GAUGES: [QuorumGauge; 2] = [
     (
         gauge(
             "kafka_server_raftmetrics_number_of_observers",
-            RAFT,
+            RAFT_MBEAN,
             "number-of-observers",
             "Observers, which fetch the metadata log but do not vote.",
         ),
@@ -113,56 +113,56 @@ static LEADER_GAUGES: [QuorumGauge; 2] = [
     (
         gauge(
             "kafka_server_raftmetrics_uncommitted_voter_change",
-            RAFT,
+            RAFT_MBEAN,
             "uncommitted-voter-change",
             "1 while a change of the voters is not committed.",
         ),
         |counts| counts.changes_voters.get(),
     ),
 ];
-static APPENDED: Family = gauge(
+static APPEND_RATE: Family = gauge(
     "kafka_server_raftmetrics_append_records_rate",
-    RAFT,
+    RAFT_MBEAN,
     "append-records-rate",
     "Metadata records per second that this node appended as leader.",
 );
-static FETCHED: Family = gauge(
+static FETCH_RATE: Family = gauge(
     "kafka_server_raftmetrics_fetch_records_rate",
-    RAFT,
+    RAFT_MBEAN,
     "fetch-records-rate",
     "Metadata records per second that this node fetched from the leader.",
 );
-static COMMIT: [Family; 2] = [
+static COMMIT_LATENCY: [Family; 2] = [
     gauge(
         "kafka_server_raftmetrics_commit_latency_avg",
-        RAFT,
+        RAFT_MBEAN,
         "commit-latency-avg",
         "Milliseconds until a metadata batch was committed, on average.",
     ),
     gauge(
         "kafka_server_raftmetrics_commit_latency_max",
-        RAFT,
+        RAFT_MBEAN,
         "commit-latency-max",
         "Milliseconds until a metadata batch was committed, at most.",
     ),
 ];
-static ELECTION: [Family; 2] = [
+static ELECTION_LATENCY: [Family; 2] = [
     gauge(
         "kafka_server_raftmetrics_election_latency_avg",
-        RAFT,
+        RAFT_MBEAN,
         "election-latency-avg",
         "Milliseconds that an election took, on average.",
     ),
     gauge(
         "kafka_server_raftmetrics_election_latency_max",
-        RAFT,
+        RAFT_MBEAN,
         "election-latency-max",
         "Milliseconds that an election took, at most.",
     ),
 ];
 static CONNECTIONS: Family = gauge(
     "kafka_server_raftchannelmetrics_connection_count",
-    CHANNEL,
+    RAFT_CHANNEL_MBEAN,
     "connection-count",
     "Open connections from this node to other quorum nodes.",
 );
@@ -218,19 +218,19 @@ static CHANNEL_COUNTERS: [QuorumCounter; 6] = [
 ];
 static APPLIED_OFFSET: Family = gauge(
     "kafka_server_brokermetadatametrics_last_applied_record_offset",
-    APPLIED,
+    BROKER_METADATA_MBEAN,
     "last-applied-record-offset",
     "Offset of the last metadata record applied by this node.",
 );
 static APPLIED_TIMESTAMP: Family = gauge(
     "kafka_server_brokermetadatametrics_last_applied_record_timestamp",
-    APPLIED,
+    BROKER_METADATA_MBEAN,
     "last-applied-record-timestamp",
     "Timestamp of the last applied metadata record, in milliseconds since the Unix epoch.",
 );
 static APPLIED_LAG: Family = gauge(
     "kafka_server_brokermetadatametrics_last_applied_record_lag_ms",
-    APPLIED,
+    BROKER_METADATA_MBEAN,
     "last-applied-record-lag-ms",
     "Age of the last applied metadata record.",
 );
@@ -239,7 +239,7 @@ static METADATA_VERSION: Family = Family::gauge(
     "kafka.server:type=MetadataLoader,name=CurrentMetadataVersion",
     "The level of metadata.version.",
 );
-static CONTROLLER: Family = Family::gauge(
+static CURRENT_CONTROLLER_ID: Family = Family::gauge(
     "kafka_server_metadataloader_currentcontrollerid",
     "kafka.server:type=MetadataLoader,name=CurrentControllerId",
     "The active controller, or -1 if unknown.",
@@ -249,7 +249,7 @@ static SNAPSHOTS_LOADED: Family = Family::gauge(
     "kafka.server:type=MetadataLoader,name=HandleLoadSnapshotCount",
     "Metadata snapshots that this node has loaded since its start.",
 );
-static FINALIZED: Family = Family::gauge(
+static FINALIZED_LEVEL: Family = Family::gauge(
     "kafka_server_metadataloader_finalizedlevel",
     "kafka.server:type=MetadataLoader,name=FinalizedLevel",
     "The level of a feature.",
@@ -269,7 +269,7 @@ pub(super) fn collect(broker: &Broker, now: Now, sink: &mut dyn Sink) {
     let counts = &broker.view.counts.quorum;
     let role = ROLES.get(counts.role.get() as usize).copied();
     if let Some(role) = role
-        && sink.family(&STATE)
+        && sink.family(&CURRENT_STATE)
     {
         sink.series(&[("current_state", role.into())], 1.0);
     }
@@ -281,9 +281,9 @@ pub(super) fn collect(broker: &Broker, now: Now, sink: &mut dyn Sink) {
             sink.single(family, value(counts) as f64);
         }
     }
-    sink.single(&APPENDED, counts.appended.per_second(now.mono));
-    sink.single(&FETCHED, counts.fetched.per_second(now.mono));
-    for ([average, max], recent) in [(&COMMIT, &counts.commits), (&ELECTION, &counts.elections)] {
+    sink.single(&APPEND_RATE, counts.appended.per_second(now.mono));
+    sink.single(&FETCH_RATE, counts.fetched.per_second(now.mono));
+    for ([average, max], recent) in [(&COMMIT_LATENCY, &counts.commits), (&ELECTION_LATENCY, &counts.elections)] {
         if let (Some(mean), Some(peak)) = (recent.average(now.mono), recent.max(now.mono)) {
             sink.single(average, mean);
             sink.single(max, peak);
@@ -305,9 +305,9 @@ fn metadata(broker: &Broker, now: Now, sink: &mut dyn Sink) {
     let features = &view.image().features;
     let version = features.level("metadata.version");
     sink.single(&METADATA_VERSION, version.into());
-    sink.single(&CONTROLLER, view.active_controller().into());
+    sink.single(&CURRENT_CONTROLLER_ID, view.active_controller().into());
     sink.single(&SNAPSHOTS_LOADED, counts.snapshots_loaded.get() as f64);
-    if sink.family(&FINALIZED) {
+    if sink.family(&FINALIZED_LEVEL) {
         let others = FEATURES.iter().filter(|f| f.name != "kraft.version");
         let names = others.map(|feature| feature.name);
         for name in std::iter::once("metadata.version").chain(names) {

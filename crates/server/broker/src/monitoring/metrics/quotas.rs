@@ -4,7 +4,7 @@ use milena_base::Instant;
 use milena_metrics::{Family, Kind as FamilyKind, Label, Sink};
 
 use crate::broker::Broker;
-use crate::view::quotas::Kind;
+use crate::view::quotas::QuotaKind;
 
 static BYTE_RATE: Family<'static> = Family::without_bean(
     FamilyKind::Gauge,
@@ -20,16 +20,16 @@ static REQUEST_TIME: Family<'static> = Family::without_bean(
 pub(super) fn collect(broker: &Broker, now: Instant, sink: &mut dyn Sink) {
     let used = broker.view.quotas.usage(now);
     for (family, kinds) in [
-        (&BYTE_RATE, &[Kind::Produced, Kind::Fetched][..]),
-        (&REQUEST_TIME, &[Kind::Time]),
+        (&BYTE_RATE, &[QuotaKind::ProduceBytes, QuotaKind::FetchBytes][..]),
+        (&REQUEST_TIME, &[QuotaKind::RequestTime]),
     ] {
         if !sink.family(family) {
             continue;
         }
         for (kind, entity, rate) in used.iter().filter(|(kind, ..)| kinds.contains(kind)) {
             let resource = match kind {
-                Kind::Produced => "Produce",
-                Kind::Fetched => "Fetch",
+                QuotaKind::ProduceBytes => "Produce",
+                QuotaKind::FetchBytes => "Fetch",
                 _ => "Request",
             };
             let mut labels = vec![("resource", Label::Text(resource))];

@@ -5,7 +5,7 @@ use milena_metrics::{Family, Kind, Sink};
 
 use crate::broker::Broker;
 
-const MANAGER: &str = "kafka.server:type=RemoteLogManager";
+const REMOTE_LOG_MANAGER_MBEAN: &str = "kafka.server:type=RemoteLogManager";
 
 static EXPIRED_FETCHES: Family<'static> = Family::meter(
     "kafka_server_delayedremotefetchmetrics_expires_total",
@@ -20,14 +20,14 @@ static EXPIRED_LOOKUPS: Family<'static> = Family::meter(
 static THROTTLE_TIME_AVG: Family<'static> = Family::attribute(
     Kind::Gauge,
     "kafka_server_remotelogmanager_remote_fetch_throttle_time_avg",
-    MANAGER,
+    REMOTE_LOG_MANAGER_MBEAN,
     "remote-fetch-throttle-time-avg",
     "Average time in milliseconds for which remote reads were recently throttled.",
 );
 static THROTTLE_TIME_MAX: Family<'static> = Family::attribute(
     Kind::Gauge,
     "kafka_server_remotelogmanager_remote_fetch_throttle_time_max",
-    MANAGER,
+    REMOTE_LOG_MANAGER_MBEAN,
     "remote-fetch-throttle-time-max",
     "Maximum time in milliseconds for which remote reads were recently throttled.",
 );

@@ -21,13 +21,13 @@ static PARTITION_COUNT: Family<'static> = gauge!(
     "PartitionCount",
     "Replicas on this broker."
 );
-static OFFLINE: Family<'static> = gauge!(
+static OFFLINE_REPLICAS: Family<'static> = gauge!(
     "offlinereplicacount",
     "OfflineReplicaCount",
     "Replicas in log directories that have failed."
 );
 
-static PRODUCERS: Family<'static> = gauge!(
+static PRODUCER_ID_COUNT: Family<'static> = gauge!(
     "produceridcount",
     "ProducerIdCount",
     "Producer ids tracked by the replicas on this broker."
@@ -102,7 +102,7 @@ pub(super) fn collect(broker: &Broker, replicas: &[Replica], sink: &mut dyn Sink
     let offline = open.chain(unopened.iter().copied());
     let offline = offline.filter(|dir| dirs.get(*dir).is_offline()).count();
     sink.single(&PARTITION_COUNT, (replicas.len() + unopened.len()) as f64);
-    sink.single(&OFFLINE, offline as f64);
+    sink.single(&OFFLINE_REPLICAS, offline as f64);
     for (family, predicate) in &LEADER_GAUGES {
         let leader = replicas
             .iter()
@@ -112,7 +112,7 @@ pub(super) fn collect(broker: &Broker, replicas: &[Replica], sink: &mut dyn Sink
             leader.filter(|leader| predicate(leader)).count() as f64,
         );
     }
-    if sink.family(&PRODUCERS) {
+    if sink.family(&PRODUCER_ID_COUNT) {
         // A log on an unresponsive device may stay locked for a long time.
         let partitions = &broker.partitions;
         let hosted = replicas.iter().map(|replica| &replica.hosted);

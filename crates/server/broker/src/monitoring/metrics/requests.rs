@@ -4,7 +4,7 @@ use milena_base::{ErrorCode, Instant};
 use milena_metrics::{Distribution, Family, Histogram, Label, Sink, distribution};
 
 use crate::broker::Broker;
-use crate::monitoring::counters::requests::Times;
+use crate::monitoring::counters::requests::TimingHistograms;
 
 static REQUESTS: Family<'static> = Family::meter(
     "kafka_network_requestmetrics_requests_total",
@@ -17,9 +17,9 @@ static ERRORS: Family<'static> = Family::meter(
     "Error codes in responses, including NONE.",
 );
 
-type HistogramOf = fn(&Times) -> &Histogram;
+type HistogramGetter = fn(&TimingHistograms) -> &Histogram;
 
-static DISTRIBUTIONS: [(Distribution, HistogramOf); 8] = [
+static DISTRIBUTIONS: [(Distribution, HistogramGetter); 8] = [
     (
         distribution!(
             "kafka_network_requestmetrics_totaltimems",

@@ -5,7 +5,7 @@ use milena_metrics::{Family, Sink};
 
 use crate::broker::Broker;
 
-static STATE: Family<'static> = Family::gauge(
+static BROKER_STATE: Family<'static> = Family::gauge(
     "kafka_server_kafkaserver_brokerstate",
     "kafka.server:type=KafkaServer,name=BrokerState",
     "Broker state: 1 while starting, 3 while running, 6 in controlled shutdown.",
@@ -35,6 +35,6 @@ fn state(broker: &Broker) -> i32 {
 
 pub(super) fn collect(broker: &Broker, sink: &mut dyn Sink) {
     if broker.view.layers().current().is_broker() {
-        sink.single(&STATE, state(broker).into());
+        sink.single(&BROKER_STATE, state(broker).into());
     }
 }

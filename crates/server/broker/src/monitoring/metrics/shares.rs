@@ -15,7 +15,7 @@ static PARTITIONS: Family = Family::gauge(
     "kafka.server:type=ShareSessionCache,name=SharePartitionsCount",
     "Partitions in all share sessions, counted once per member.",
 );
-static ACKNOWLEDGED: Family = Family::meter(
+static RECORD_ACKNOWLEDGEMENTS: Family = Family::meter(
     "kafka_server_sharegroupmetrics_recordacknowledgements_total",
     "kafka.server:type=ShareGroupMetrics,name=RecordAcknowledgementsPerSec",
     "Records that members of share groups acknowledged, by acknowledgement type.",
@@ -25,7 +25,7 @@ pub(super) fn collect(broker: &Broker, sink: &mut dyn Sink) {
     let (sessions, partitions) = broker.shares.sessions.counts();
     sink.single(&SESSIONS, sessions as f64);
     sink.single(&PARTITIONS, partitions as f64);
-    if sink.family(&ACKNOWLEDGED) {
+    if sink.family(&RECORD_ACKNOWLEDGEMENTS) {
         let counters = &broker.view.counts.shares.0;
         for (ack_type, counter) in ACK_TYPES.iter().zip(counters) {
             sink.series(&[("ackType", (*ack_type).into())], counter.get() as f64);

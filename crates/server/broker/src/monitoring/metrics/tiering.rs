@@ -8,11 +8,11 @@ use milena_metrics::{Family, Kind, Label, Sink};
 use milena_tiered::store::{Operation, OperationCounts, StoreHealth};
 
 use crate::broker::Broker;
-use crate::monitoring::counters::tiering::{Activity, TierStats, Traffic};
+use crate::monitoring::counters::tiering::{TieringActivity, TierStats, TieringTraffic};
 
-type Column<T> = (Family<'static>, fn(&T) -> u64);
+type MetricWithGetter<T> = (Family<'static>, fn(&T) -> u64);
 
-static METERS: [Column<Traffic>; 5] = [
+static METERS: [MetricWithGetter<TieringTraffic>; 5] = [
     (
         Family::meter(
             "kafka_server_brokertopicmetrics_remotecopybytes_total",
@@ -55,7 +55,7 @@ static METERS: [Column<Traffic>; 5] = [
     ),
 ];
 
-static GAUGES: [Column<TierStats>; 7] = [
+static GAUGES: [MetricWithGetter<TierStats>; 7] = [
     (
         Family::gauge(
             "kafka_server_brokertopicmetrics_remotecopylagbytes",
@@ -114,7 +114,7 @@ static GAUGES: [Column<TierStats>; 7] = [
     ),
 ];
 
-static STORE: [Column<OperationCounts>; 4] = [
+static OBJECT_STORE_METRICS: [MetricWithGetter<OperationCounts>; 4] = [
     (
         Family::without_bean(
             Kind::Counter,
@@ -149,7 +149,7 @@ static STORE: [Column<OperationCounts>; 4] = [
     ),
 ];
 
-static IDLE: Family = Family::gauge(
+static TASKS_IDLE_RATIO: Family = Family::gauge(
     "kafka_log_remote_remotelogmanager_remotelogmanagertasksavgidlepercent",
     "kafka.log.remote:type=RemoteLogManager,name=RemoteLogManagerTasksAvgIdlePercent",
     "The share of upload and deletion slots that are free, from 0 to 1.",
@@ -168,25 +168,25 @@ static THROTTLE_MAX: Family = Family::attribute(
     "remote-copy-throttle-time-max",
     "The longest recent wait for the copy quota, in milliseconds.",
 );
-static OUTAGE: Family = Family::without_bean(
+static OUTAGE_SECONDS: Family = Family::without_bean(
     Kind::Gauge,
     "milena_remote_storage_outage_seconds",
     "How long an activity of tiered storage has been failing; 0 if its last attempt succeeded.",
 );
-static LOADING: Family = Family::without_bean(
+static LOADING_PARTITIONS: Family = Family::without_bean(
     Kind::Gauge,
     "milena_remote_storage_loading_partitions",
     "Tiered partitions that wait for their remote segment metadata.",
 );
 
-const ACTIVITIES: [(Activity, &str); 7] = [
-    (Activity::Backup, "backup"),
-    (Activity::Upload, "upload"),
-    (Activity::Delete, "delete"),
-    (Activity::ReadMetadata, "read_metadata"),
-    (Activity::WriteMetadata, "write_metadata"),
-    (Activity::VerifyStore, "verify_store"),
-    (Activity::FindSegments, "find_segments"),
+const ACTIVITIES: [(TieringActivity, &str); 7] = [
+    (TieringActivity::Backup, "backup"),
+    (TieringActivity::Upload, "upload"),
+    (TieringActivity::Delete, "delete"),
+    (TieringActivity::ReadMetadata, "read_metadata"),
+    (TieringActivity::WriteMetadata, "write_metadata"),
+    (TieringActivity::VerifyStore, "verify_store"),
+    (TieringActivity::FindSegments, "find_segments"),
 ];
 
 pub(super) fn collect(broker: &Broker, now: Instant, sink: &mut dyn Sink) {
@@ -213,12 +213,12 @@ pub(super) fn collect(broker: &Broker, now: Instant, sink: &mut dyn Sink) {
         }
         by_topic(sink, family, sums.values().sum(), sums.into_iter());
     }
-    sink.single(&IDLE, idle_ratio);
+    sink.single(&TASKS_IDLE_RATIO, idle_ratio);
     let average = throttled.total / throttled.count.max(1);
     sink.single(&THROTTLE_AVG, average.as_millis() as f64);
     sink.single(&THROTTLE_MAX, throttled.longest.as_millis() as f64);
-    sink.single(&LOADING, loading as f64);
-    if sink.family(&OUTAGE) {
+    sink.single(&LOADING_PARTITIONS, loading as f64);
+    if sink.family(&OUTAGE_SECONDS) {
         for (activity, name) in ACTIVITIES {
             let outage = health.outage(activity, now);
             let seconds = outage.map_or(0.0, |outage| now.since(outage.since).as_secs_f64());
@@ -228,7 +228,7 @@ pub(super) fn collect(broker: &Broker, now: Instant, sink: &mut dyn Sink) {
 }
 
 fn collect_store(health: &StoreHealth, sink: &mut dyn Sink) {
-    for (family, value) in &STORE {
+    for (family, value) in &OBJECT_STORE_METRICS {
         if sink.family(family) {
             for operation in Operation::ALL {
                 let labels = [("operation", Label::Text(operation.name()))];

@@ -5,7 +5,7 @@ use milena_metrics::{Family, Label, Sink};
 use crate::broker::Broker;
 use crate::waiting::parked::{DelayedCounts, DelayedOperation};
 
-static OPERATIONS: Family<'static> = Family::gauge(
+static DELAYED_OPERATIONS: Family<'static> = Family::gauge(
     "kafka_server_delayedoperationpurgatory_numdelayedoperations",
     "kafka.server:type=DelayedOperationPurgatory,name=NumDelayedOperations",
     "Delayed requests.",
@@ -59,7 +59,7 @@ pub(super) fn collect(broker: &Broker, sink: &mut dyn Sink) {
             }
         }
     };
-    emit(&OPERATIONS, |delayed| delayed.operations);
+    emit(&DELAYED_OPERATIONS, |delayed| delayed.operations);
     emit(&WATCH_ENTRIES, |delayed| delayed.watch_keys);
     let waits = &broker.view.counts.waits;
     if sink.family(&EXPIRED_FETCHES) {

@@ -12,7 +12,7 @@ use milena_disk::{
 };
 use milena_raft::METADATA_TOPIC;
 
-use super::{Purpose, Reserve, ReserveSize};
+use super::{WritePurpose, DiskReserve, ReserveSize};
 use crate::view::topics;
 
 /// File systems allocate space in blocks of this size.
@@ -22,13 +22,13 @@ const BLOCK_BYTES: u64 = 4096;
 #[derive(Debug)]
 pub(crate) struct ReservingDisk {
     disk: Arc<dyn Disk>,
-    reserves: Vec<Arc<Reserve>>,
+    reserves: Vec<Arc<DiskReserve>>,
 }
 
 impl ReservingDisk {
     /// Existing reserves can be used, but none is created yet, because the directories may belong to another node.
     pub fn new(disk: Arc<dyn Disk>, dirs: &[PathBuf], size: ReserveSize) -> ReservingDisk {
-        let reserve = |dir: &PathBuf| Arc::new(Reserve::new(disk.clone(), dir.clone(), size));
+        let reserve = |dir: &PathBuf| Arc::new(DiskReserve::new(disk.clone(), dir.clone(), size));
         let reserves = dirs.iter().map(reserve).collect();
         ReservingDisk { disk, reserves }
     }
@@ -40,15 +40,15 @@ impl ReservingDisk {
         }
     }
 
-    pub(in crate::partitions) fn reserve_for(&self, path: &Path) -> Option<&Arc<Reserve>> {
+    pub(in crate::partitions) fn reserve_for(&self, path: &Path) -> Option<&Arc<DiskReserve>> {
         let mut all = self.reserves.iter();
         all.find(|reserve| path.starts_with(&reserve.dir))
     }
 
-    fn file_purpose(&self, reserve: &Reserve, path: &Path) -> Purpose {
+    fn file_purpose(&self, reserve: &DiskReserve, path: &Path) -> WritePurpose {
         let dir = path.parent().unwrap_or(path);
         if dir == reserve.dir {
-            return Purpose::Maintenance;
+            return WritePurpose::Maintenance;
         }
         let file = name(path);
         let replaces = || {
@@ -56,18 +56,18 @@ impl ReservingDisk {
             replaced.is_some_and(|path| matches!(self.disk.stat(&path), Ok(Some(_))))
         };
         match dir_purpose(dir) {
-            Purpose::Metadata if file.ends_with(".part") => Purpose::Records,
-            Purpose::Metadata => Purpose::Metadata,
-            Purpose::Partition if is_segment(path) => Purpose::Records,
-            _ if reserve.is_full() && replaces() => Purpose::Maintenance,
+            WritePurpose::Metadata if file.ends_with(".part") => WritePurpose::Records,
+            WritePurpose::Metadata => WritePurpose::Metadata,
+            WritePurpose::Partition if is_segment(path) => WritePurpose::Records,
+            _ if reserve.is_full() && replaces() => WritePurpose::Maintenance,
             purpose => purpose,
         }
     }
 
     fn open_in(
         &self,
-        reserve: &Reserve,
-        purpose: Purpose,
+        reserve: &DiskReserve,
+        purpose: WritePurpose,
         path: &Path,
         mode: OpenMode,
     ) -> io::Result<Arc<dyn File>> {
@@ -76,7 +76,7 @@ impl ReservingDisk {
             return open();
         }
         // Retention needs an empty segment before it can delete the last one.
-        let purpose = purpose.min(Purpose::Partition);
+        let purpose = purpose.min(WritePurpose::Partition);
         match reserve.create(purpose, open) {
             // An existing file needs no inode.
             Err(error) if is_full(&error) && mode == OpenMode::Create => {
@@ -97,12 +97,12 @@ fn is_segment(path: &Path) -> bool {
 }
 
 /// The use of a partition's directory.
-fn dir_purpose(dir: &Path) -> Purpose {
+fn dir_purpose(dir: &Path) -> WritePurpose {
     match name(dir).rsplit_once('-').unwrap_or_default().0 {
-        METADATA_TOPIC => Purpose::Metadata,
-        milena_tiered::catalog::TOPIC => Purpose::Coordination,
-        topic if topics::is_internal(topic) => Purpose::Coordination,
-        _ => Purpose::Partition,
+        METADATA_TOPIC => WritePurpose::Metadata,
+        milena_tiered::catalog::TOPIC => WritePurpose::Coordination,
+        topic if topics::is_internal(topic) => WritePurpose::Coordination,
+        _ => WritePurpose::Partition,
     }
 }
 
@@ -114,7 +114,7 @@ impl Disk for ReservingDisk {
         };
         let purpose = self.file_purpose(reserve, path);
         let is_small =
-            matches!(purpose, Purpose::Partition | Purpose::Coordination) && !is_segment(path);
+            matches!(purpose, WritePurpose::Partition | WritePurpose::Coordination) && !is_segment(path);
         Ok(Arc::new(ReservingFile {
             file: self.open_in(reserve, purpose, path, mode)?,
             reserve: reserve.clone(),
@@ -132,10 +132,10 @@ impl Disk for ReservingDisk {
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         let rename = || self.disk.rename(from, to);
         match (self.reserve_for(to), to.parent().map(dir_purpose)) {
-            (Some(reserve), Some(Purpose::Metadata)) => {
-                reserve.write_or_release(Purpose::Metadata, rename)
+            (Some(reserve), Some(WritePurpose::Metadata)) => {
+                reserve.write_or_release(WritePurpose::Metadata, rename)
             }
-            (Some(reserve), _) => reserve.write_or_release(Purpose::Maintenance, rename),
+            (Some(reserve), _) => reserve.write_or_release(WritePurpose::Maintenance, rename),
             (None, _) => rename(),
         }
     }
@@ -202,8 +202,8 @@ impl Disk for ReservingDisk {
 #[derive(Debug)]
 struct ReservingFile {
     file: Arc<dyn File>,
-    reserve: Arc<Reserve>,
-    purpose: Purpose,
+    reserve: Arc<DiskReserve>,
+    purpose: WritePurpose,
     /// For an index or a snapshot, the largest length from which it was truncated.
     len_max: Option<AtomicU64>,
     /// Selects the counter of its writes.
@@ -234,11 +234,11 @@ impl File for ReservingFile {
     fn write_all_at(&self, parts: &[&[u8]], position: u64) -> io::Result<()> {
         let write = || self.file.write_all_at(parts, position);
         let len = parts.iter().map(|part| part.len() as u64).sum();
-        if self.purpose == Purpose::Records {
+        if self.purpose == WritePurpose::Records {
             return self.reserve.write_records(len, self.stripe, write);
         }
         if self.is_rewrite(position + len)? {
-            return self.reserve.write_or_release(Purpose::Maintenance, write);
+            return self.reserve.write_or_release(WritePurpose::Maintenance, write);
         }
         self.reserve.admit(self.purpose, len)?;
         self.reserve.write_or_release(self.purpose, write)
@@ -248,7 +248,7 @@ impl File for ReservingFile {
         if let Some(len_max) = &self.len_max {
             len_max.fetch_max(self.file.len()?, Ordering::AcqRel);
         }
-        let purpose = self.purpose.min(Purpose::Maintenance);
+        let purpose = self.purpose.min(WritePurpose::Maintenance);
         self.reserve
             .write_or_release(purpose, || self.file.set_len(len))
     }

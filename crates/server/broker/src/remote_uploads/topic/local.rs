@@ -7,7 +7,7 @@ use milena_base::{ErrorCode, Now, Offset, TopicIdPartition};
 use milena_log::{AppendOrigin, ReadError};
 use milena_records::ValidBatch;
 
-use super::{FETCH_WAIT, MetadataTopic, Query, SHARD_FETCH_BYTES_MAX};
+use super::{FETCH_WAIT, MetadataTopic, ShardQuery, SHARD_FETCH_BYTES_MAX};
 use crate::events::reply::Outbox;
 use crate::events::tiering::TieringEvent;
 use crate::partitions::hosted::Hosted;
@@ -41,7 +41,7 @@ impl MetadataTopic {
         appended.map(drop).map_err(|(code, _)| code)
     }
 
-    pub(super) fn look_up_local(&self, query: Query) -> Result<Offset, ErrorCode> {
+    pub(super) fn look_up_local(&self, query: ShardQuery) -> Result<Offset, ErrorCode> {
         let hosted = self.hosted(query.index)?;
         let role = hosted.partition.leader_for(query.epoch.0)?;
         let offsets = hosted.partition.offsets();
@@ -55,7 +55,7 @@ impl MetadataTopic {
     }
 
     /// Reads the shards, and then waits until one of them has more records.
-    pub(super) fn fetch_local(&mut self, queries: &[Query], now: Now, out: &mut Outbox) {
+    pub(super) fn fetch_local(&mut self, queries: &[ShardQuery], now: Now, out: &mut Outbox) {
         let Some(topic_id) = self.id.filter(|_| !queries.is_empty()) else {
             return;
         };
@@ -72,10 +72,10 @@ impl MetadataTopic {
         let watch_keys = positions.iter().map(|(id, _)| WatchKey::Partition(*id));
         let (watch_keys, deadline) = (watch_keys.collect(), now.mono + FETCH_WAIT);
         let waiting = &self.broker.waiting;
-        waiting.park(Watch(positions), None, watch_keys, deadline, out);
+        waiting.park(HighWatermarkWatch(positions), None, watch_keys, deadline, out);
     }
 
-    fn read(&self, query: Query, out: &mut Outbox) -> Result<Bytes, ErrorCode> {
+    fn read(&self, query: ShardQuery, out: &mut Outbox) -> Result<Bytes, ErrorCode> {
         let hosted = self.hosted(query.index)?;
         hosted.partition.leader_for(query.epoch.0)?;
         let offsets = hosted.partition.offsets();
@@ -109,16 +109,16 @@ impl MetadataTopic {
 }
 
 /// Waits until a high watermark passes its offset.
-struct Watch(Vec<(TopicIdPartition, Offset)>);
+struct HighWatermarkWatch(Vec<(TopicIdPartition, Offset)>);
 
-impl Parked for Watch {
+impl Parked for HighWatermarkWatch {
     fn try_complete(&self, slot: &ParkedSlot<'_>, out: &mut Outbox) {
         let has_more = |(id, offset): &(TopicIdPartition, Offset)| {
             let hosted = slot.waiting.partitions.hosted_open(*id);
             hosted.is_some_and(|hosted| hosted.partition.high_watermark() > *offset)
         };
         if (slot.expired || self.0.iter().any(has_more)) && slot.unpark() {
-            out.post(TieringEvent::Readable);
+            out.post(TieringEvent::MetadataTopicReadable);
         }
     }
 }

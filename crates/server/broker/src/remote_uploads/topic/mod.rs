@@ -35,11 +35,11 @@ const SHARD_FETCH_BYTES_MAX: u32 = 256 << 10;
 const BATCH_BYTES_MAX: usize = 128 << 10;
 const RETRY_BACKOFF: Duration = Duration::from_millis(200);
 /// Shorter failures are usual during a leader change, and are not reported.
-const FAILURE_GRACE: Duration = Duration::from_secs(10);
+const FAILURE_GRACE_PERIOD: Duration = Duration::from_secs(10);
 
 /// What happened since the mailbox last looked.
 #[derive(Debug, Default)]
-pub(super) struct Changes {
+pub(super) struct ReplayChanges {
     pub partitions: BTreeSet<TopicIdPartition>,
     /// Whether a shard lost its state, and replays from the beginning.
     pub is_reset: bool,
@@ -49,7 +49,7 @@ pub(super) struct Changes {
 
 /// A shard and the progress of its replay.
 #[derive(Debug, Default)]
-struct Reader {
+struct ShardReader {
     shard: Shard,
     leader: Option<(BrokerId, Epoch)>,
     /// Whether the current leader is known to have the last batch that was replayed.
@@ -68,7 +68,7 @@ struct Reader {
     is_writing: bool,
 }
 
-impl Reader {
+impl ShardReader {
     /// Until the last batch is verified, it is fetched again.
     fn fetch_offset(&self) -> Offset {
         let Position { next, last_crc } = self.shard.position;
@@ -99,7 +99,7 @@ impl Reader {
 
 /// One shard's part of a request, with the state in which it was sent.
 #[derive(Clone, Copy, Debug)]
-struct Query {
+struct ShardQuery {
     index: usize,
     epoch: Epoch,
     /// The fetch offset, or for a lookup the position.
@@ -113,15 +113,15 @@ pub(super) struct MetadataTopic {
     pub options: TopicOptions,
     /// `None` until the topic exists.
     id: Option<Uuid>,
-    readers: Vec<Reader>,
+    readers: Vec<ShardReader>,
     /// The combined logs of the partitions that have records outside their own shard.
     scattered: BTreeMap<TopicIdPartition, RemoteLog>,
-    calls: BTreeMap<u64, peers::Call>,
+    calls: BTreeMap<u64, peers::PendingRequest>,
     last_call_id: u64,
     /// The leaders with an outstanding fetch.
     fetching: BTreeSet<BrokerId>,
-    opening: opening::State,
-    pub changes: Changes,
+    opening: opening::TopicState,
+    pub changes: ReplayChanges,
 }
 
 impl MetadataTopic {
@@ -129,14 +129,14 @@ impl MetadataTopic {
         MetadataTopic {
             broker,
             id: None,
-            readers: (0..options.partitions).map(|_| Reader::default()).collect(),
+            readers: (0..options.partitions).map(|_| ShardReader::default()).collect(),
             options,
             scattered: BTreeMap::new(),
             calls: BTreeMap::new(),
             last_call_id: 0,
             fetching: BTreeSet::new(),
-            opening: opening::State::default(),
-            changes: Changes::default(),
+            opening: opening::TopicState::default(),
+            changes: ReplayChanges::default(),
         }
     }
 
@@ -180,7 +180,7 @@ impl MetadataTopic {
         self.is_open() && self.readers.iter().all(|reader| reader.reached > 0)
     }
 
-    /// Queues records, each for its shard. The results appear in [`Changes::writes`]. A failed write may still apply.
+    /// Queues records, each for its shard. The results appear in [`ReplayChanges::writes`]. A failed write may still apply.
     pub fn write(&mut self, job: Option<u64>, values: Vec<(usize, Bytes)>) {
         for values in values.chunk_by(|a, b| a.0 == b.0) {
             let outgoing = &mut self.readers[values[0].0].outgoing;
@@ -195,7 +195,7 @@ impl MetadataTopic {
         }
         self.readers.iter().enumerate().find_map(|(index, reader)| {
             let (since, code) = reader.failure?;
-            (now.since(since) >= FAILURE_GRACE)
+            (now.since(since) >= FAILURE_GRACE_PERIOD)
                 .then(|| format!("partition {index}: {}", explain(code)))
         })
     }
@@ -209,7 +209,7 @@ impl MetadataTopic {
 
     /// Sends all writes, lookups and fetches that are due.
     pub fn send(&mut self, now: Now, out: &mut Outbox) {
-        let mut lookups: BTreeMap<BrokerId, Vec<Query>> = BTreeMap::new();
+        let mut lookups: BTreeMap<BrokerId, Vec<ShardQuery>> = BTreeMap::new();
         let mut fetches = lookups.clone();
         for index in 0..self.readers.len() {
             self.send_writes(index, now, out);
@@ -221,7 +221,7 @@ impl MetadataTopic {
                 reader.fail(ErrorCode::LeaderNotAvailable, now.mono);
                 continue;
             };
-            let query = |offset, barrier_id| Query {
+            let query = |offset, barrier_id| ShardQuery {
                 index,
                 epoch,
                 offset,
@@ -272,7 +272,7 @@ impl MetadataTopic {
         self.changes.writes.extend(results);
     }
 
-    fn on_lookup(&mut self, query: Query, result: Result<Offset, ErrorCode>, now: Instant) {
+    fn on_lookup(&mut self, query: ShardQuery, result: Result<Offset, ErrorCode>, now: Instant) {
         let reader = &mut self.readers[query.index];
         reader.is_looking_up = false;
         if reader.leader.is_none_or(|(_, epoch)| epoch != query.epoch) {
@@ -290,7 +290,7 @@ impl MetadataTopic {
         self.readers[query.index].check_target();
     }
 
-    fn on_fetched(&mut self, query: Query, result: Result<Bytes, ErrorCode>, now: Instant) {
+    fn on_fetched(&mut self, query: ShardQuery, result: Result<Bytes, ErrorCode>, now: Instant) {
         let reader = &mut self.readers[query.index];
         let is_same_leader = reader.leader.is_some_and(|(_, epoch)| epoch == query.epoch);
         if !is_same_leader || reader.fetch_offset() != query.offset {
@@ -360,7 +360,7 @@ impl MetadataTopic {
 }
 
 /// Takes queued records for one request. A shard has one request in flight, which keeps its records in order.
-fn next_batch(reader: &mut Reader, now: Now) -> Option<(Vec<Option<u64>>, ValidBatch)> {
+fn next_batch(reader: &mut ShardReader, now: Now) -> Option<(Vec<Option<u64>>, ValidBatch)> {
     if reader.is_writing || reader.outgoing.is_empty() {
         return None;
     }

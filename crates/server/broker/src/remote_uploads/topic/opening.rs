@@ -11,18 +11,18 @@ use milena_tiered::catalog::snapshot::{self, Origin};
 use milena_tiered::catalog::{Shard, TOPIC};
 use tracing::{info, warn};
 
-use super::{FAILURE_GRACE, MetadataTopic, Reader};
+use super::{FAILURE_GRACE_PERIOD, MetadataTopic, ShardReader};
 use crate::events::controller_call::ControllerCallback;
 use crate::events::reply::Outbox;
 use crate::view::auto_create::creation_request_for;
 
-const CREATE_INTERVAL: Duration = Duration::from_secs(1);
+const CREATE_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// A snapshot is written after this many records, which bounds the replay after a crash.
 const UNSAVED_RECORDS_MAX: usize = 50_000;
 const SAVE_INTERVAL_MIN: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Default)]
-pub(super) struct State {
+pub(super) struct TopicState {
     pub retry_at: Instant,
     pub unsaved_records: usize,
     save_at: Instant,
@@ -31,10 +31,10 @@ pub(super) struct State {
     rejection: Arc<LastRejection>,
 }
 
-impl State {
+impl TopicState {
     pub fn problem(&self, now: Instant) -> Option<String> {
         let (since, reason) = self.missing.as_ref()?;
-        (now.since(*since) >= FAILURE_GRACE).then(|| reason.clone())
+        (now.since(*since) >= FAILURE_GRACE_PERIOD).then(|| reason.clone())
     }
 }
 
@@ -81,17 +81,17 @@ impl MetadataTopic {
             );
         }
         self.id = id;
-        self.readers.resize_with(count.max(1), Reader::default);
+        self.readers.resize_with(count.max(1), ShardReader::default);
         self.calls.clear();
         let node_id = self.broker.view.node();
         self.fetching.retain(|leader| *leader == node_id);
-        self.opening = State::default();
+        self.opening = TopicState::default();
         let mut shards = id.and_then(|id| self.load(id)).into_iter().flatten();
-        self.readers.fill_with(|| Reader {
+        self.readers.fill_with(|| ShardReader {
             shard: shards.next().unwrap_or_default(),
             // This ticket shows when the shard is loaded.
             last_barrier_id: 1,
-            ..Reader::default()
+            ..ShardReader::default()
         });
         self.merge_all_logs();
     }
@@ -105,7 +105,7 @@ impl MetadataTopic {
             self.opening.missing = None;
             return;
         }
-        self.opening.retry_at = now.mono + CREATE_INTERVAL;
+        self.opening.retry_at = now.mono + CREATE_RETRY_INTERVAL;
         let reason = self.request_creation(now, out);
         let since = self.opening.missing.as_ref().map_or(now.mono, |m| m.0);
         self.opening.missing = Some((since, reason));

@@ -14,7 +14,7 @@ use milena_protocol::{FetchRequest, ListOffsetsRequest, ProduceRequest, Records,
 use milena_records::ValidBatch;
 use milena_tiered::catalog::TOPIC;
 
-use super::{FETCH_WAIT, MetadataTopic, Query, SHARD_FETCH_BYTES_MAX};
+use super::{FETCH_WAIT, MetadataTopic, ShardQuery, SHARD_FETCH_BYTES_MAX};
 use crate::events::peers::{PeerAddress, PeerCall, PeerChannel, PeerResponse, Requester};
 use crate::events::reply::Outbox;
 
@@ -24,10 +24,10 @@ const FETCH_BYTES_MAX: i32 = 16 << 20;
 
 /// A request in flight.
 #[derive(Debug)]
-pub(super) enum Call {
+pub(super) enum PendingRequest {
     Produce(usize, Vec<Option<u64>>),
-    Lookup(Vec<Query>),
-    Fetch(BrokerId, Vec<Query>),
+    Lookup(Vec<ShardQuery>),
+    Fetch(BrokerId, Vec<ShardQuery>),
 }
 
 impl MetadataTopic {
@@ -53,34 +53,34 @@ impl MetadataTopic {
             }],
             ..ProduceRequest::default()
         };
-        self.call(leader, request, Call::Produce(index, jobs), now, out);
+        self.call(leader, request, PendingRequest::Produce(index, jobs), now, out);
     }
 
     pub(super) fn look_up_at(
         &mut self,
         leader: BrokerId,
-        queries: Vec<Query>,
+        queries: Vec<ShardQuery>,
         now: Now,
         out: &mut Outbox,
     ) {
-        let partition = |query: &Query| ListOffsetsPartition {
+        let partition = |query: &ShardQuery| ListOffsetsPartition {
             partition_index: query.index as i32,
             current_leader_epoch: query.epoch.0,
             timestamp: query.barrier_id.map_or(EARLIEST, |_| LATEST),
         };
         let partitions = queries.iter().map(partition).collect();
         let request = ListOffsetsRequest::for_consumer([(TOPIC.into(), partitions)]);
-        self.call(leader, request, Call::Lookup(queries), now, out);
+        self.call(leader, request, PendingRequest::Lookup(queries), now, out);
     }
 
     pub(super) fn fetch_from(
         &mut self,
         leader: BrokerId,
-        queries: Vec<Query>,
+        queries: Vec<ShardQuery>,
         now: Now,
         out: &mut Outbox,
     ) {
-        let partition = |query: &Query| FetchPartition {
+        let partition = |query: &ShardQuery| FetchPartition {
             partition: query.index as i32,
             current_leader_epoch: query.epoch.0,
             fetch_offset: query.offset.0,
@@ -98,20 +98,20 @@ impl MetadataTopic {
             }],
             ..FetchRequest::default()
         };
-        self.call(leader, request, Call::Fetch(leader, queries), now, out);
+        self.call(leader, request, PendingRequest::Fetch(leader, queries), now, out);
     }
 
     fn call(
         &mut self,
         leader: BrokerId,
         request: impl Request,
-        call: Call,
+        call: PendingRequest,
         now: Now,
         out: &mut Outbox,
     ) {
         let channel = match call {
-            Call::Fetch(..) => PeerChannel::RemoteMetadataFetch,
-            Call::Produce(..) | Call::Lookup(_) => PeerChannel::RemoteMetadata,
+            PendingRequest::Fetch(..) => PeerChannel::RemoteMetadataFetch,
+            PendingRequest::Produce(..) | PendingRequest::Lookup(_) => PeerChannel::RemoteMetadata,
         };
         self.last_call_id += 1;
         self.calls.insert(self.last_call_id, call);
@@ -128,7 +128,7 @@ impl MetadataTopic {
 
     pub fn on_response(&mut self, response: PeerResponse, now: Instant) {
         match self.calls.remove(&response.call_id) {
-            Some(Call::Produce(index, jobs)) => {
+            Some(PendingRequest::Produce(index, jobs)) => {
                 let topics = response
                     .decode::<ProduceRequest>()
                     .unwrap_or_default()
@@ -137,7 +137,7 @@ impl MetadataTopic {
                 let result = checked(first, |partition| partition.error_code);
                 self.on_written(index, jobs, result.map(drop));
             }
-            Some(Call::Lookup(queries)) => {
+            Some(PendingRequest::Lookup(queries)) => {
                 let topics = response
                     .decode::<ListOffsetsRequest>()
                     .unwrap_or_default()
@@ -152,7 +152,7 @@ impl MetadataTopic {
                     self.on_lookup(query, offset, now);
                 }
             }
-            Some(Call::Fetch(leader, queries)) => {
+            Some(PendingRequest::Fetch(leader, queries)) => {
                 self.fetching.remove(&leader);
                 let topics = response
                     .decode::<FetchRequest>()
@@ -175,7 +175,7 @@ impl MetadataTopic {
 
 /// The part of a response for the query's partition, or its error.
 fn part_for<'a, T>(
-    query: &Query,
+    query: &ShardQuery,
     mut parts: impl Iterator<Item = &'a T>,
     index_and_code: impl Fn(&T) -> (i32, i16),
 ) -> Result<&'a T, ErrorCode> {

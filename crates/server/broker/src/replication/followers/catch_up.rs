@@ -6,7 +6,7 @@
 use milena_base::{Instant, Now};
 use milena_coordinator::Owner;
 
-use super::replica_fetcher::{ReplicaFetcher, Role};
+use super::replica_fetcher::{ReplicaFetcher, FetcherRole};
 use crate::broker::Broker;
 use crate::events::mailbox::Mailbox;
 use crate::events::replication::{CatchUpEvent, FollowersEvent};
@@ -21,7 +21,7 @@ pub struct CatchUp {
 impl CatchUp {
     pub(super) fn new(broker: Broker, owner: Owner) -> CatchUp {
         CatchUp {
-            fetcher: ReplicaFetcher::new(broker, Role::CatchUp, owner),
+            fetcher: ReplicaFetcher::new(broker, FetcherRole::CatchUp, owner),
             stopped: false,
         }
     }

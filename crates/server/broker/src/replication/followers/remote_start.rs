@@ -40,13 +40,13 @@ const DOWNLOADS_MAX: usize = 16;
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The next step of a partition.
-enum Step {
+enum RemoteStartStep {
     /// Request the offset with this ListOffsets timestamp.
-    Offset(i64),
+    QueryOffset(i64),
     /// Request the epoch of the record before this offset, which has this epoch.
-    Epoch(Offset, Epoch),
+    QueryEpoch(Offset, Epoch),
     /// Find the segment with this record.
-    Segment(Offset, Epoch),
+    FindSegment(Offset, Epoch),
     Download(Arc<OnceLock<Result<RemoteState, RemoteReadError>>>),
     /// Fetch again after a backoff.
     Retry,
@@ -55,13 +55,13 @@ enum Step {
 struct RemoteStart {
     hosted: Arc<Hosted>,
     position: FetchPosition,
-    step: Step,
+    step: RemoteStartStep,
     /// Whether the request in flight includes this partition.
     is_requested: bool,
 }
 
 /// A request to the leader.
-pub(super) enum StartRequest {
+pub(super) enum RemoteStartRequest {
     Offsets(ListOffsetsRequest),
     Epochs(OffsetForLeaderEpochRequest),
 }
@@ -103,7 +103,7 @@ impl RemoteStarts {
             } else {
                 EARLIEST_LOCAL
             };
-            let step = Step::Offset(timestamp);
+            let step = RemoteStartStep::QueryOffset(timestamp);
             self.starts.insert(
                 id,
                 RemoteStart {
@@ -127,10 +127,10 @@ impl RemoteStarts {
         let mut downloads = self
             .starts
             .values()
-            .filter(|start| matches!(start.step, Step::Download(_)))
+            .filter(|start| matches!(start.step, RemoteStartStep::Download(_)))
             .count();
         for start in self.starts.values_mut() {
-            if let Step::Segment(offset, epoch) = start.step
+            if let RemoteStartStep::FindSegment(offset, epoch) = start.step
                 && downloads < DOWNLOADS_MAX
             {
                 start.download(broker, offset, epoch, out);
@@ -141,7 +141,7 @@ impl RemoteStarts {
     }
 
     /// The next request, which the caller sends with this tag.
-    pub fn next_request(&mut self, view: &View, call_id: u64) -> Option<StartRequest> {
+    pub fn next_request(&mut self, view: &View, call_id: u64) -> Option<RemoteStartRequest> {
         if self.in_flight.is_some() || self.starts.is_empty() {
             return None;
         }
@@ -152,11 +152,11 @@ impl RemoteStarts {
         let needs_epochs = self
             .starts
             .values()
-            .any(|start| matches!(start.step, Step::Epoch(..)));
+            .any(|start| matches!(start.step, RemoteStartStep::QueryEpoch(..)));
         for (id, start) in &mut self.starts {
             let (topic, current_leader_epoch) = (start.topic(), start.position.leader_epoch.0);
             match start.step {
-                Step::Epoch(_, epoch) => {
+                RemoteStartStep::QueryEpoch(_, epoch) => {
                     epochs
                         .entry(topic)
                         .or_default()
@@ -166,7 +166,7 @@ impl RemoteStarts {
                             leader_epoch: epoch.0 - 1,
                         })
                 }
-                Step::Offset(timestamp) if !needs_epochs => {
+                RemoteStartStep::QueryOffset(timestamp) if !needs_epochs => {
                     offsets
                         .entry(topic)
                         .or_default()
@@ -189,12 +189,12 @@ impl RemoteStarts {
             let topics = epochs
                 .into_iter()
                 .map(|(topic, partitions)| OffsetForLeaderTopic { topic, partitions });
-            StartRequest::Epochs(OffsetForLeaderEpochRequest {
+            RemoteStartRequest::Epochs(OffsetForLeaderEpochRequest {
                 replica_id,
                 topics: topics.collect(),
             })
         } else {
-            StartRequest::Offsets(ListOffsetsRequest::for_replica(replica_id, offsets))
+            RemoteStartRequest::Offsets(ListOffsetsRequest::for_replica(replica_id, offsets))
         })
     }
 
@@ -258,20 +258,20 @@ impl RemoteStarts {
 }
 
 /// The step after a response with this offset and epoch, for a follower whose log ends at `log_end`.
-fn next_step(step: &Step, log_end: Offset, found: Option<(Offset, Epoch)>) -> Step {
+fn next_step(step: &RemoteStartStep, log_end: Offset, found: Option<(Offset, Epoch)>) -> RemoteStartStep {
     match (step, found) {
         // The leader does not support KIP-1023, or knows of no uploads to skip.
-        (Step::Offset(EARLIEST_PENDING_UPLOAD), _)
+        (RemoteStartStep::QueryOffset(EARLIEST_PENDING_UPLOAD), _)
             if found.is_none_or(|(offset, _)| offset <= log_end) =>
         {
-            Step::Offset(EARLIEST_LOCAL)
+            RemoteStartStep::QueryOffset(EARLIEST_LOCAL)
         }
-        (Step::Offset(_), Some((offset, _))) if offset <= log_end => Step::Retry,
-        (Step::Offset(_), Some((offset, epoch))) if epoch == Epoch::ZERO => {
-            Step::Segment(offset - 1, epoch)
+        (RemoteStartStep::QueryOffset(_), Some((offset, _))) if offset <= log_end => RemoteStartStep::Retry,
+        (RemoteStartStep::QueryOffset(_), Some((offset, epoch))) if epoch == Epoch::ZERO => {
+            RemoteStartStep::FindSegment(offset - 1, epoch)
         }
-        (Step::Offset(_), Some((offset, epoch))) => Step::Epoch(offset, epoch),
-        (Step::Epoch(offset, epoch), Some((earlier_end, earlier))) => Step::Segment(
+        (RemoteStartStep::QueryOffset(_), Some((offset, epoch))) => RemoteStartStep::QueryEpoch(offset, epoch),
+        (RemoteStartStep::QueryEpoch(offset, epoch), Some((earlier_end, earlier))) => RemoteStartStep::FindSegment(
             *offset - 1,
             if earlier_end >= *offset {
                 earlier
@@ -279,7 +279,7 @@ fn next_step(step: &Step, log_end: Offset, found: Option<(Offset, Epoch)>) -> St
                 *epoch
             },
         ),
-        _ => Step::Retry,
+        _ => RemoteStartStep::Retry,
     }
 }
 
@@ -297,7 +297,7 @@ impl RemoteStart {
             offset,
         );
         let result = Arc::new(OnceLock::new());
-        self.step = Step::Download(result.clone());
+        self.step = RemoteStartStep::Download(result.clone());
         spawn(
             self.hosted.dir(),
             work,
@@ -310,8 +310,8 @@ impl RemoteStart {
     fn outcome(&self, broker: &Broker, now: Now, out: &mut Outbox) -> Option<ActionOutcome> {
         let hosted = &*self.hosted;
         let state = match &self.step {
-            Step::Retry => return Some(ActionOutcome::Retry),
-            Step::Download(result) => result.get()?,
+            RemoteStartStep::Retry => return Some(ActionOutcome::Retry),
+            RemoteStartStep::Download(result) => result.get()?,
             _ => return None,
         };
         let state = match state {
@@ -351,7 +351,7 @@ impl RemoteStart {
 mod tests {
     use super::*;
 
-    fn after(step: Step, found: Option<(i64, i32)>) -> Step {
+    fn after(step: RemoteStartStep, found: Option<(i64, i32)>) -> RemoteStartStep {
         next_step(
             &step,
             Offset(10),
@@ -361,36 +361,36 @@ mod tests {
 
     #[test]
     fn the_record_before_the_local_start_may_have_an_earlier_epoch() {
-        let epoch_step = || after(Step::Offset(EARLIEST_LOCAL), Some((100, 5)));
+        let epoch_step = || after(RemoteStartStep::QueryOffset(EARLIEST_LOCAL), Some((100, 5)));
         assert!(matches!(
             after(epoch_step(), Some((100, 3))),
-            Step::Segment(Offset(99), Epoch(3))
+            RemoteStartStep::FindSegment(Offset(99), Epoch(3))
         ));
         assert!(matches!(
             after(epoch_step(), Some((99, 3))),
-            Step::Segment(Offset(99), Epoch(5))
+            RemoteStartStep::FindSegment(Offset(99), Epoch(5))
         ));
-        assert!(matches!(after(epoch_step(), None), Step::Retry));
+        assert!(matches!(after(epoch_step(), None), RemoteStartStep::Retry));
     }
 
     #[test]
     fn an_unknown_pending_upload_falls_back_to_the_local_start() {
-        let pending = || Step::Offset(EARLIEST_PENDING_UPLOAD);
+        let pending = || RemoteStartStep::QueryOffset(EARLIEST_PENDING_UPLOAD);
         assert!(matches!(
             after(pending(), None),
-            Step::Offset(EARLIEST_LOCAL)
+            RemoteStartStep::QueryOffset(EARLIEST_LOCAL)
         ));
         assert!(matches!(
             after(pending(), Some((10, 0))),
-            Step::Offset(EARLIEST_LOCAL)
+            RemoteStartStep::QueryOffset(EARLIEST_LOCAL)
         ));
         assert!(matches!(
-            after(Step::Offset(EARLIEST_LOCAL), Some((10, 0))),
-            Step::Retry
+            after(RemoteStartStep::QueryOffset(EARLIEST_LOCAL), Some((10, 0))),
+            RemoteStartStep::Retry
         ));
         assert!(matches!(
             after(pending(), Some((11, 0))),
-            Step::Segment(Offset(10), Epoch(0))
+            RemoteStartStep::FindSegment(Offset(10), Epoch(0))
         ));
     }
 }

@@ -8,7 +8,7 @@ use milena_coordinator::Owner;
 use milena_protocol::{FetchRequest, ListOffsetsRequest};
 use milena_replica::fetcher::{Fetcher, LeaderOffset, LogState, NextRequest};
 
-use super::remote_start::{RemoteStarts, StartRequest};
+use super::remote_start::{RemoteStarts, RemoteStartRequest};
 use super::requests::{fetch_request, offsets_request};
 use super::responses::{on_fetched, on_offsets};
 use super::retry::EarlyRetry;
@@ -22,14 +22,14 @@ use crate::partitions::Partitions;
 use crate::view::View;
 
 /// The maximum fetch wait while any local replica is out of sync, so that one that catches up is resumed promptly.
-const WAIT_MS_MAX: i32 = 100;
+const SHORT_FETCH_WAIT_MS: i32 = 100;
 
 /// One fetcher among those of its leader (`num.replica.fetchers`).
 type FetcherId = (BrokerId, u16);
 
 /// The mailbox that a copier works for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Role {
+pub(super) enum FetcherRole {
     InSync,
     CatchUp,
 }
@@ -52,7 +52,7 @@ struct FetcherSlot {
 /// number, so its responses arrive in order.
 pub(super) struct ReplicaFetcher {
     broker: Broker,
-    role: Role,
+    role: FetcherRole,
     /// Whether the fetch wait time is shortened.
     pub shortens_wait: bool,
     owner: Owner,
@@ -64,10 +64,10 @@ pub(super) struct ReplicaFetcher {
 }
 
 impl ReplicaFetcher {
-    pub fn new(broker: Broker, role: Role, owner: Owner) -> ReplicaFetcher {
+    pub fn new(broker: Broker, role: FetcherRole, owner: Owner) -> ReplicaFetcher {
         ReplicaFetcher {
             role,
-            shortens_wait: role == Role::CatchUp,
+            shortens_wait: role == FetcherRole::CatchUp,
             fetchers: fetcher_count(&broker.view),
             broker,
             slots: BTreeMap::new(),
@@ -154,8 +154,8 @@ impl ReplicaFetcher {
     /// The lane of a fetcher's requests, and the mailbox that receives the responses.
     fn route(&self, fetcher_id: FetcherId) -> (PeerChannel, Requester) {
         match self.role {
-            Role::InSync => (PeerChannel::Fetch(fetcher_id.1), Requester::FOLLOWERS),
-            Role::CatchUp => (PeerChannel::CatchUp(fetcher_id.1), Requester::CATCH_UP),
+            FetcherRole::InSync => (PeerChannel::Fetch(fetcher_id.1), Requester::FOLLOWERS),
+            FetcherRole::CatchUp => (PeerChannel::CatchUp(fetcher_id.1), Requester::CATCH_UP),
         }
     }
 
@@ -173,10 +173,10 @@ impl ReplicaFetcher {
         let to = PeerAddress::Broker(fetcher_id.0);
         let deadline = now.mono + broker.view.settings.replica_socket_timeout;
         out.call(match request {
-            StartRequest::Offsets(request) => {
+            RemoteStartRequest::Offsets(request) => {
                 PeerCall::new(to, channel, request, deadline, requester, call_id)
             }
-            StartRequest::Epochs(request) => {
+            RemoteStartRequest::Epochs(request) => {
                 PeerCall::new(to, channel, request, deadline, requester, call_id)
             }
         });
@@ -208,9 +208,9 @@ impl ReplicaFetcher {
                 let mut request = fetch_request(&broker.view, &next);
                 request.max_wait_ms = request.max_wait_ms.min(slot.retry.wait_ms_max(now.mono));
                 if self.shortens_wait {
-                    request.max_wait_ms = request.max_wait_ms.min(WAIT_MS_MAX);
+                    request.max_wait_ms = request.max_wait_ms.min(SHORT_FETCH_WAIT_MS);
                 }
-                if role == Role::CatchUp && slot.fetcher.is_under_quota() {
+                if role == FetcherRole::CatchUp && slot.fetcher.is_under_quota() {
                     // All fetchers may have a request in flight, and a response counts only once it has arrived.
                     let quota_share =
                         broker.partitions.throttles.follower_allowance(now) / fetchers;
@@ -282,7 +282,7 @@ impl ReplicaFetcher {
             RequestInFlight::Fetch => {
                 let response = response.decode::<FetchRequest>();
                 let on_caught_up = |id, epoch| {
-                    if self.role == Role::CatchUp {
+                    if self.role == FetcherRole::CatchUp {
                         caught_up.push((id, epoch));
                     }
                 };
@@ -332,13 +332,13 @@ fn fetcher_count(view: &View) -> u16 {
 fn log_state(
     partitions: &Partitions,
     id: TopicIdPartition,
-    role: Role,
+    role: FetcherRole,
     now: Now,
 ) -> Option<LogState> {
     let hosted = partitions.hosted(id)?;
     let reader = hosted.partition.reader();
     // A fetcher assumes lag until a partition's first response, which must not hold back an in-sync replica.
-    let is_lagging = role == Role::CatchUp || hosted.lag() > 0;
+    let is_lagging = role == FetcherRole::CatchUp || hosted.lag() > 0;
     Some(LogState {
         log_end: reader.log_end(),
         log_start: reader.log_start(),

@@ -7,7 +7,7 @@ use milena_coordinator::Owner;
 use super::{CatchUp, Followers};
 use crate::broker::Broker;
 use crate::events::replication::{CatchUpEvent, FollowersEvent};
-use crate::events::shards::{Deliver, Sharded, broadcast, shard_of_call_id, split, topic_hash};
+use crate::events::shards::{DeliverFn, Sharded, broadcast, shard_of_call_id, split, topic_hash};
 
 impl Followers {
     pub fn sharded(broker: &Broker) -> Sharded<Followers> {
@@ -24,7 +24,7 @@ impl CatchUp {
     }
 }
 
-fn route(event: FollowersEvent, count: usize, deliver: Deliver<'_, FollowersEvent>) {
+fn route(event: FollowersEvent, count: usize, deliver: DeliverFn<'_, FollowersEvent>) {
     use FollowersEvent::{Assigned, CaughtUp, Reconfigured, Response, Stop};
     match event {
         Assigned(all) => split(all, |assignment| assignment.id, Assigned, count, deliver),
@@ -35,7 +35,7 @@ fn route(event: FollowersEvent, count: usize, deliver: Deliver<'_, FollowersEven
     }
 }
 
-fn route_catch_up(event: CatchUpEvent, count: usize, deliver: Deliver<'_, CatchUpEvent>) {
+fn route_catch_up(event: CatchUpEvent, count: usize, deliver: DeliverFn<'_, CatchUpEvent>) {
     use CatchUpEvent::{Assigned, Reconfigured, Response, Stop};
     match event {
         Assigned(all) => split(all, |(id, _)| *id, Assigned, count, deliver),

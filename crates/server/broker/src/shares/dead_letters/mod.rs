@@ -22,7 +22,7 @@ use crate::events::reply::Outbox;
 use crate::events::share_state::call_broker;
 use crate::waiting::parked::{Parked, ParkedSlot, WatchKey};
 use records::{BatchOptions, DeadLetterBatch, pack};
-use target::{Target, TargetError};
+use target::{DeadLetterTarget, TargetError};
 
 /// The backoff between attempts, as in Kafka.
 const BACKOFF_MIN: Duration = Duration::from_secs(1);
@@ -30,9 +30,9 @@ const BACKOFF_MAX: Duration = Duration::from_secs(30);
 /// How long a write may wait for its replicas.
 const REPLICATION_TIMEOUT: Duration = Duration::from_secs(30);
 /// The maximum number of dead letters in one batch.
-const RECORDS_MAX: i64 = 500;
+const BATCH_RECORDS_MAX: i64 = 500;
 /// The last version of Produce that identifies topics by name.
-const PRODUCE_BY_NAME: i16 = 12;
+const PRODUCE_BY_NAME_VERSION: i16 = 12;
 
 /// Writes the dead letters of a range of records.
 pub(super) struct DeadLetterWrite {
@@ -75,7 +75,7 @@ impl Deferred for DeadLetterWrite {
                 self.backoff = BACKOFF_MIN;
                 // One oversized record must not cost the following ones their contents.
                 self.copies_record = true;
-                self.records_max = (2 * self.records_max).min(RECORDS_MAX);
+                self.records_max = (2 * self.records_max).min(BATCH_RECORDS_MAX);
                 if self.next > self.letter.last {
                     self.leader.dead_letter_written(self.letter.clone(), out);
                 } else {
@@ -100,7 +100,7 @@ impl DeadLetterWrite {
             next: letter.first,
             last_sent: letter.first - 1,
             letter,
-            records_max: RECORDS_MAX,
+            records_max: BATCH_RECORDS_MAX,
             copies_record: true,
             backoff: BACKOFF_MIN,
             outcome: None,
@@ -112,7 +112,7 @@ impl DeadLetterWrite {
         let rules = self.leader.rules();
         let view = &self.leader.waiting.partitions.view;
         let partition = self.leader.share_partition.partition;
-        let target = match Target::resolve(view, &rules.dead_letters, partition, now, out) {
+        let target = match DeadLetterTarget::resolve(view, &rules.dead_letters, partition, now, out) {
             Ok(target) => target,
             Err(TargetError::Permanent(reason)) => return self.give_up(&reason, out),
             Err(TargetError::Retriable) => return self.retry_later(now, out),
@@ -140,7 +140,7 @@ impl DeadLetterWrite {
 
     fn append(
         self: Box<Self>,
-        target: &Target,
+        target: &DeadLetterTarget,
         packed: DeadLetterBatch,
         now: Now,
         out: &mut Outbox,
@@ -180,7 +180,7 @@ impl DeadLetterWrite {
         }
     }
 
-    fn send(self: Box<Self>, target: &Target, packed: DeadLetterBatch, now: Now, out: &mut Outbox) {
+    fn send(self: Box<Self>, target: &DeadLetterTarget, packed: DeadLetterBatch, now: Now, out: &mut Outbox) {
         let records = Records::Bytes(packed.batch.to_bytes());
         let request = ProduceRequest {
             acks: -1,
@@ -211,7 +211,7 @@ impl DeadLetterWrite {
         call_broker(
             target.leader,
             request,
-            PRODUCE_BY_NAME,
+            PRODUCE_BY_NAME_VERSION,
             deadline,
             callback,
             out,
@@ -241,7 +241,7 @@ impl DeadLetterWrite {
         let (waiting, backoff) = (self.leader.waiting.clone(), self.backoff);
         let mut write = self;
         write.backoff = (2 * backoff).min(BACKOFF_MAX);
-        let retry = Arc::new(Retry(Mutex::new(Some(write))));
+        let retry = Arc::new(DelayedRetry(Mutex::new(Some(write))));
         waiting.park_unchecked(retry, None, Vec::new(), now.mono + backoff, out);
     }
 
@@ -263,9 +263,9 @@ impl DeadLetterWrite {
 }
 
 /// A write that waits for its next attempt.
-struct Retry(Mutex<Option<Box<DeadLetterWrite>>>);
+struct DelayedRetry(Mutex<Option<Box<DeadLetterWrite>>>);
 
-impl Parked for Retry {
+impl Parked for DelayedRetry {
     fn try_complete(&self, slot: &ParkedSlot<'_>, out: &mut Outbox) {
         if slot.expired && slot.unpark() {
             let write = self.0.lock().expect("no panic while held").take();

@@ -12,19 +12,19 @@ use crate::events::reply::Outbox;
 use crate::remote_reads::reads::{ConsumerRead, RemoteRead};
 use crate::shares::leader::ShareLeader;
 
-const TOPIC: &str = "__dlq.errors.topic";
-const PARTITION: &str = "__dlq.errors.partition";
-const OFFSET: &str = "__dlq.errors.offset";
-const GROUP: &str = "__dlq.errors.group";
-const DELIVERY_COUNT: &str = "__dlq.errors.delivery.count";
-const MESSAGE: &str = "__dlq.errors.message";
+const TOPIC_HEADER: &str = "__dlq.errors.topic";
+const PARTITION_HEADER: &str = "__dlq.errors.partition";
+const OFFSET_HEADER: &str = "__dlq.errors.offset";
+const GROUP_HEADER: &str = "__dlq.errors.group";
+const DELIVERY_COUNT_HEADER: &str = "__dlq.errors.delivery.count";
+const MESSAGE_HEADER: &str = "__dlq.errors.message";
 
 /// Originals are read in pieces of this size.
 const READ_BYTES_MAX: u32 = 1 << 20;
 /// The memory that the parsed headers of an original may take, in addition to its size.
 const HEADERS_BYTES_MAX: usize = 8 << 20;
 /// An upper bound of a record's size without its key, value and headers.
-const RECORD_BYTES: usize = 64;
+const RECORD_OVERHEAD_BYTES: usize = 64;
 
 /// One batch of dead letters.
 pub(super) struct DeadLetterBatch {
@@ -50,7 +50,7 @@ pub(super) fn pack(
     out: &mut Outbox,
 ) -> Result<DeadLetterBatch, ErrorCode> {
     let last = letter.last.min(first + options.records_max - 1);
-    let mut originals = Originals {
+    let mut originals = OriginalRecords {
         records: BTreeMap::new(),
         last,
         bytes: 0,
@@ -101,7 +101,7 @@ fn size(original: Option<&Record>, error_headers: &[(&str, String)]) -> usize {
         .iter()
         .map(|(key, value)| key.len() + value.len() + 4);
     let original = original.map_or(0, |record| record.size as usize);
-    RECORD_BYTES + original + error_headers.sum::<usize>()
+    RECORD_OVERHEAD_BYTES + original + error_headers.sum::<usize>()
 }
 
 fn error_headers<'a>(
@@ -115,17 +115,17 @@ fn error_headers<'a>(
         "Offset delivery count exceeded the threshold."
     };
     vec![
-        (TOPIC, leader.hosted.partition.name.topic.clone()),
-        (PARTITION, leader.share_partition.partition.to_string()),
-        (OFFSET, offset.to_string()),
-        (GROUP, leader.share_partition.group.to_string()),
-        (DELIVERY_COUNT, letter.deliveries.to_string()),
-        (MESSAGE, reason.to_owned()),
+        (TOPIC_HEADER, leader.hosted.partition.name.topic.clone()),
+        (PARTITION_HEADER, leader.share_partition.partition.to_string()),
+        (OFFSET_HEADER, offset.to_string()),
+        (GROUP_HEADER, leader.share_partition.group.to_string()),
+        (DELIVERY_COUNT_HEADER, letter.deliveries.to_string()),
+        (MESSAGE_HEADER, reason.to_owned()),
     ]
 }
 
 /// The original records of consecutive dead letters.
-struct Originals {
+struct OriginalRecords {
     records: BTreeMap<i64, Record>,
     /// The last offset that is covered. If a record up to here is missing, it is no longer in the log, corrupt or huge,
     /// and its dead letter has only headers, as in Kafka.
@@ -133,7 +133,7 @@ struct Originals {
     bytes: usize,
 }
 
-impl Originals {
+impl OriginalRecords {
     /// Reads one piece of the log from `first` on, and lowers `last` to the end of what was read.
     fn read(
         &mut self,

@@ -10,7 +10,7 @@ use crate::view::auto_create::{creation_request_for, with_broker_defaults};
 use crate::view::{View, topics};
 
 /// The partition that receives the dead letters of one source partition.
-pub(super) struct Target {
+pub(super) struct DeadLetterTarget {
     pub id: TopicIdPartition,
     pub topic: Str,
     pub leader: BrokerId,
@@ -26,7 +26,7 @@ pub(super) enum TargetError {
     Retriable,
 }
 
-impl Target {
+impl DeadLetterTarget {
     /// Resolves the topic, which both the broker's and the topic's configuration must allow for dead letters.
     pub fn resolve(
         view: &View,
@@ -34,7 +34,7 @@ impl Target {
         partition: i32,
         now: Now,
         out: &mut Outbox,
-    ) -> Result<Target, TargetError> {
+    ) -> Result<DeadLetterTarget, TargetError> {
         let layers = view.layers();
         let config = layers.current();
         let prefix = config.get(keys::ERRORS_DEADLETTERQUEUE_TOPIC_NAME_PREFIX);
@@ -64,7 +64,7 @@ impl Target {
         let leader = leader
             .filter(|leader| *leader >= 0)
             .ok_or(TargetError::Retriable)?;
-        Ok(Target {
+        Ok(DeadLetterTarget {
             id: TopicIdPartition::new(topic.id, index),
             topic: topic.name.clone(),
             leader: BrokerId(leader),

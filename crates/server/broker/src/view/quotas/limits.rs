@@ -8,23 +8,23 @@ use milena_protocol::Str;
 
 /// The quantity that a quota limits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
-    Produced,
-    Fetched,
+pub enum QuotaKind {
+    ProduceBytes,
+    FetchBytes,
     /// Request processing time.
-    Time,
+    RequestTime,
     /// Partitions created and deleted.
     Mutations,
 }
 
-const KINDS: [(Kind, &str); 4] = [
-    (Kind::Produced, "producer_byte_rate"),
-    (Kind::Fetched, "consumer_byte_rate"),
-    (Kind::Time, "request_percentage"),
-    (Kind::Mutations, "controller_mutation_rate"),
+const QUOTA_KEYS: [(QuotaKind, &str); 4] = [
+    (QuotaKind::ProduceBytes, "producer_byte_rate"),
+    (QuotaKind::FetchBytes, "consumer_byte_rate"),
+    (QuotaKind::RequestTime, "request_percentage"),
+    (QuotaKind::Mutations, "controller_mutation_rate"),
 ];
 
-impl Kind {
+impl QuotaKind {
     pub fn bit(self) -> u8 {
         1 << self as u8
     }
@@ -40,13 +40,13 @@ enum EntityName {
     Absent,
 }
 
-type Name = fn(&Str) -> EntityName;
+type EntityNameFn = fn(&Str) -> EntityName;
 
 /// The precedence of user and client id combinations, most specific first.
-const LEVELS: [[Name; 2]; 8] = {
-    const EXACT: Name = |name| EntityName::Exact(name.clone());
-    const DEFAULT: Name = |_| EntityName::Default;
-    const ABSENT: Name = |_| EntityName::Absent;
+const PRECEDENCE_LEVELS: [[EntityNameFn; 2]; 8] = {
+    const EXACT: EntityNameFn = |name| EntityName::Exact(name.clone());
+    const DEFAULT: EntityNameFn = |_| EntityName::Default;
+    const ABSENT: EntityNameFn = |_| EntityName::Absent;
     [
         [EXACT, EXACT],
         [EXACT, DEFAULT],
@@ -76,7 +76,7 @@ pub struct ClientQuota {
 
 /// All quotas of the cluster.
 #[derive(Debug, Default)]
-pub struct Limits {
+pub struct QuotaLimits {
     clients: [BTreeMap<[EntityName; 2], f64>; 4],
     addresses: BTreeMap<IpAddr, f64>,
     default_address_rate: Option<f64>,
@@ -90,15 +90,15 @@ fn entity_name(entity: &QuotaEntity, kind: &str) -> EntityName {
     }
 }
 
-impl Limits {
-    pub fn new(quotas: &Quotas) -> Limits {
-        let mut limits = Limits::default();
+impl QuotaLimits {
+    pub fn new(quotas: &Quotas) -> QuotaLimits {
+        let mut limits = QuotaLimits::default();
         for (entity, values) in quotas.iter() {
             let client = [
                 entity_name(entity, "user"),
                 entity_name(entity, "client-id"),
             ];
-            for (kind, key) in KINDS {
+            for (kind, key) in QUOTA_KEYS {
                 if let Some(quota) = values.get(key) {
                     limits.clients[kind as usize].insert(client.clone(), *quota);
                 }
@@ -122,16 +122,16 @@ impl Limits {
 
     /// A bit for each kind that has any quota.
     pub fn kinds(&self) -> u8 {
-        let set = KINDS
+        let set = QUOTA_KEYS
             .iter()
             .filter(|(kind, _)| !self.clients[*kind as usize].is_empty());
         set.fold(0, |bits, (kind, _)| bits | kind.bit())
     }
 
-    pub fn find(&self, kind: Kind, user: &str, client_id: &str) -> Option<ClientQuota> {
+    pub fn find(&self, kind: QuotaKind, user: &str, client_id: &str) -> Option<ClientQuota> {
         let quotas = &self.clients[kind as usize];
         let client = [Str::copy(user), Str::copy(client_id)];
-        LEVELS.iter().find_map(|level| {
+        PRECEDENCE_LEVELS.iter().find_map(|level| {
             let names = [level[0](&client[0]), level[1](&client[1])];
             let quota = *quotas.get(&names)?;
             let [user, client_id] = [0, 1].map(|at| {
@@ -162,7 +162,7 @@ mod tests {
 
     type Entity<'a> = &'a [(&'static str, &'static str)];
 
-    fn limits(quotas: &[(Entity<'_>, &'static str, f64)]) -> Limits {
+    fn limits(quotas: &[(Entity<'_>, &'static str, f64)]) -> QuotaLimits {
         let mut image = Image::default();
         for (entity, key, value) in quotas {
             let part = |(kind, name): &(&'static str, &'static str)| EntityData {
@@ -178,7 +178,7 @@ mod tests {
             let record = MetadataRecord::ClientQuota(record);
             image.replay(&record).expect("it is well formed");
         }
-        Limits::new(&image.quotas)
+        QuotaLimits::new(&image.quotas)
     }
 
     /// `""` denotes the default entity of a type.
@@ -195,7 +195,7 @@ mod tests {
             (&[("client-id", "e")], KEY, 7.0),
             (&[("client-id", "")], KEY, 8.0),
         ]);
-        let find = |user, client_id| all.find(Kind::Produced, user, client_id).unwrap();
+        let find = |user, client_id| all.find(QuotaKind::ProduceBytes, user, client_id).unwrap();
         let quota = |user, client_id| find(user, client_id).quota;
         assert_eq!([quota("u", "c"), quota("u", "d")], [1.0, 2.0]);
         assert_eq!([quota("v", "c"), quota("w", "c")], [3.0, 4.0]);
@@ -203,13 +203,13 @@ mod tests {
         // A user's clients share its quota, but each client id has a separate one.
         assert_eq!(find("v", "c").scope, find("v", "d").scope);
         assert_ne!(find("u", "d").scope, find("u", "e").scope);
-        assert_eq!(all.find(Kind::Fetched, "u", "c"), None);
-        assert_eq!(all.kinds(), Kind::Produced.bit());
+        assert_eq!(all.find(QuotaKind::FetchBytes, "u", "c"), None);
+        assert_eq!(all.kinds(), QuotaKind::ProduceBytes.bit());
         let clients = limits(&[
             (&[("client-id", "e")], KEY, 7.0),
             (&[("client-id", "")], KEY, 8.0),
         ]);
-        let find = |user, client_id| clients.find(Kind::Produced, user, client_id).unwrap();
+        let find = |user, client_id| clients.find(QuotaKind::ProduceBytes, user, client_id).unwrap();
         assert_eq!([find("u", "e").quota, find("u", "").quota], [7.0, 8.0]);
         assert_eq!(find("u", "e").scope, find("v", "e").scope);
     }
@@ -220,6 +220,6 @@ mod tests {
         let all = limits(&[(&[("ip", "10.0.0.1")], KEY, 5.0), (&[("ip", "")], KEY, 9.0)]);
         let find = |last| all.address_rate([10, 0, 0, last].into());
         assert_eq!((find(1), find(2)), (Some(5.0), Some(9.0)));
-        assert_eq!(Limits::default().address_rate([10, 0, 0, 1].into()), None);
+        assert_eq!(QuotaLimits::default().address_rate([10, 0, 0, 1].into()), None);
     }
 }

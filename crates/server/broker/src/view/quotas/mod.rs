@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use milena_base::Instant;
-use milena_connection::Incoming;
+use milena_connection::IncomingRequest;
 use milena_protocol::{ApiKey, FetchRequest, Message};
 use milena_quota::{Allowance, Bucket, ExpiringMap, Rate, Windows};
 
@@ -18,8 +18,8 @@ use crate::events::caller::{Caller, Operation, Resource};
 use crate::events::controller_call::ControllerCall;
 use crate::events::peers::PeerRequest;
 pub use limits::ClientQuota;
-pub(crate) use limits::Kind;
-use limits::{Limits, QuotaScope};
+pub(crate) use limits::QuotaKind;
+use limits::{QuotaLimits, QuotaScope};
 
 /// The maximum number of clients tracked per kind of quota. Beyond it, the least recently used are evicted early.
 const CLIENTS_MAX: usize = 50_000;
@@ -27,7 +27,7 @@ const CLIENTS_MAX: usize = 50_000;
 const BUCKET_EXPIRY: Duration = Duration::from_secs(3600);
 
 /// Inter-node and authentication APIs, which are exempt from the request time quota.
-const EXEMPT: &[ApiKey] = &[
+const TIME_QUOTA_EXEMPT_APIS: &[ApiKey] = &[
     ApiKey::SaslHandshake,
     ApiKey::SaslAuthenticate,
     ApiKey::WriteTxnMarkers,
@@ -45,7 +45,7 @@ const EXEMPT: &[ApiKey] = &[
     ApiKey::UpdateRaftVoter,
 ];
 
-type Clients<V> = Mutex<ExpiringMap<QuotaScope, V>>;
+type PerClient<V> = Mutex<ExpiringMap<QuotaScope, V>>;
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().expect("no panic while held")
@@ -59,15 +59,15 @@ fn millis(wait: Duration) -> i32 {
 
 /// The quota state of a node. Shared by all threads.
 pub struct Quotas {
-    /// A bit for each [`Kind`] that has any quota. Without quotas, a request costs only this one load.
+    /// A bit for each [`QuotaKind`] that has any quota. Without quotas, a request costs only this one load.
     kinds: AtomicU8,
-    limits: ArcSwap<Limits>,
+    limits: ArcSwap<QuotaLimits>,
     windows: Windows,
     mutation_windows: Windows,
-    produced: Clients<Rate>,
-    fetched: Clients<Rate>,
-    time: Clients<Rate>,
-    mutations: Clients<Bucket>,
+    produced: PerClient<Rate>,
+    fetched: PerClient<Rate>,
+    time: PerClient<Rate>,
+    mutations: PerClient<Bucket>,
 }
 
 impl Quotas {
@@ -88,14 +88,14 @@ impl Quotas {
 
     /// Applies the quotas from the metadata. Recorded usage is kept.
     pub(super) fn set(&self, quotas: &milena_metadata::Quotas) {
-        let limits = Limits::new(quotas);
+        let limits = QuotaLimits::new(quotas);
         let kinds = limits.kinds();
         self.limits.store(limits.into());
         self.kinds.store(kinds, Ordering::Release);
     }
 
     /// The quota of this kind that applies to a client, if any.
-    pub(crate) fn find(&self, kind: Kind, caller: &Caller) -> Option<ClientQuota> {
+    pub(crate) fn find(&self, kind: QuotaKind, caller: &Caller) -> Option<ClientQuota> {
         if self.kinds.load(Ordering::Relaxed) & kind.bit() == 0 {
             return None;
         }
@@ -105,13 +105,13 @@ impl Quotas {
     }
 
     /// The throttle time of this request in milliseconds. Also records the bytes of a produce request.
-    pub(crate) fn throttle_time_ms(&self, caller: &Caller, incoming: &Incoming) -> i32 {
+    pub(crate) fn throttle_time_ms(&self, caller: &Caller, incoming: &IncomingRequest) -> i32 {
         if self.kinds.load(Ordering::Relaxed) == 0 {
             return 0;
         }
         let (windows, now) = (self.windows, caller.now.mono);
         let is_produce = incoming.api == ApiKey::Produce;
-        let produced = is_produce.then(|| self.find(Kind::Produced, caller));
+        let produced = is_produce.then(|| self.find(QuotaKind::ProduceBytes, caller));
         let bytes_wait = produced.flatten().map(|limit| {
             let mut clients = lock(&self.produced);
             let rate = clients.get(&limit.scope, now);
@@ -129,8 +129,8 @@ impl Quotas {
     }
 
     /// The request time quota, if the I/O layer must time this request. See [`Quotas::record_time`].
-    pub fn time_quota(&self, caller: &Caller, incoming: &Incoming) -> Option<ClientQuota> {
-        let limit = self.find(Kind::Time, caller)?;
+    pub fn time_quota(&self, caller: &Caller, incoming: &IncomingRequest) -> Option<ClientQuota> {
+        let limit = self.find(QuotaKind::RequestTime, caller)?;
         (!is_inter_node(caller, incoming)).then_some(limit)
     }
 
@@ -173,7 +173,7 @@ impl Quotas {
             ApiKey::CreatePartitions => 3,
             _ => return None,
         };
-        let limit = self.find(Kind::Mutations, caller)?;
+        let limit = self.find(QuotaKind::Mutations, caller)?;
         let bucket = *lock(&self.mutations).get(&limit.scope, now);
         let is_strict = caller.version() >= strict_from;
         let windows = self.mutation_windows;
@@ -188,7 +188,7 @@ impl Quotas {
         now: Instant,
     ) {
         let client = call.client.as_ref();
-        let limit = client.and_then(|client| self.find(Kind::Mutations, &client.caller));
+        let limit = client.and_then(|client| self.find(QuotaKind::Mutations, &client.caller));
         if let Some(limit) = limit {
             *lock(&self.mutations).get(&limit.scope, now) = remaining.into_bucket();
         }
@@ -196,11 +196,11 @@ impl Quotas {
     }
 
     /// The current average usage of clients with a quota, in bytes per second or percent of a thread.
-    pub(crate) fn usage(&self, now: Instant) -> Vec<(Kind, QuotaScope, f64)> {
+    pub(crate) fn usage(&self, now: Instant) -> Vec<(QuotaKind, QuotaScope, f64)> {
         let kinds = [
-            (Kind::Produced, &self.produced),
-            (Kind::Fetched, &self.fetched),
-            (Kind::Time, &self.time),
+            (QuotaKind::ProduceBytes, &self.produced),
+            (QuotaKind::FetchBytes, &self.fetched),
+            (QuotaKind::RequestTime, &self.time),
         ];
         let mut all = Vec::new();
         for (kind, clients) in kinds {
@@ -225,13 +225,13 @@ impl Quotas {
     }
 }
 
-fn is_inter_node(caller: &Caller, incoming: &Incoming) -> bool {
+fn is_inter_node(caller: &Caller, incoming: &IncomingRequest) -> bool {
     let is_fetch = incoming.api == ApiKey::Fetch;
-    (EXEMPT.contains(&incoming.api) || is_fetch && is_follower_fetch(incoming))
+    (TIME_QUOTA_EXEMPT_APIS.contains(&incoming.api) || is_fetch && is_follower_fetch(incoming))
         && caller.may(Operation::ClusterAction, Resource::Cluster)
 }
 
-fn is_follower_fetch(incoming: &Incoming) -> bool {
+fn is_follower_fetch(incoming: &IncomingRequest) -> bool {
     let request = FetchRequest::from_bytes(incoming.body.clone(), incoming.version);
     request.is_ok_and(|fetch| fetch.replica_id.max(fetch.replica_state.replica_id) >= 0)
 }

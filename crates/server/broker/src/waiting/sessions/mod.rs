@@ -34,12 +34,12 @@ use milena_auth::Principal;
 use milena_base::{ErrorCode, Instant, Prng, TopicIdPartition};
 use milena_protocol::FetchRequest;
 
-use crate::stripes::{STRIPES, Stripes, stripe_key};
+use crate::stripes::{STRIPE_COUNT, Stripes, stripe_key};
 use session::{EPOCH_INITIAL, Session, forgotten_partitions, requested_partitions};
-use table::{Lookup, OwnedSession, Table};
+use table::{SessionIndex, OwnedSession, SessionCache};
 
 pub use session::{
-    Cursor, FetchAuthState, FetchKey, FetchParameters, NextRead, PartitionResult,
+    PageCursor, FetchAuthState, FetchKey, FetchParameters, NextRead, PartitionResult,
     RequestedPartition,
 };
 pub use table::SessionOwner;
@@ -47,9 +47,9 @@ pub use table::SessionOwner;
 /// Session epoch of a request outside of any session, or one that closes its session.
 const EPOCH_FINAL: i32 = -1;
 /// The stale watches of a stripe are not swept until it has more than this many watches.
-const SWEEP_AT_MIN: usize = 1000 / STRIPES;
+const SWEEP_THRESHOLD_MIN: usize = 1000 / STRIPE_COUNT;
 /// A session's last use is recorded at most this often, so that most fetches do not lock the table of all sessions.
-const USE_RECORDED_EVERY: Duration = Duration::from_secs(1);
+const LAST_USE_UPDATE_INTERVAL: Duration = Duration::from_secs(1);
 
 type SharedSession = Arc<Mutex<Session>>;
 
@@ -93,7 +93,7 @@ impl FetchContext {
     }
 
     /// The next partitions to read, or `None` at the end. If the response is full, the backlog is skipped.
-    pub fn page(&self, cursor: &mut Cursor, is_full: bool) -> Option<Vec<RequestedPartition>> {
+    pub fn page(&self, cursor: &mut PageCursor, is_full: bool) -> Option<Vec<RequestedPartition>> {
         if std::mem::replace(&mut cursor.is_finished, true) {
             return None;
         }
@@ -129,13 +129,13 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 /// A one-shot subscription of a session to a partition. It is stale once the session is closed or drops the partition.
-struct Watch {
+struct SessionWatch {
     session_id: i32,
     session: Weak<Mutex<Session>>,
     key: Weak<FetchKey>,
 }
 
-impl Watch {
+impl SessionWatch {
     fn is_live(&self) -> bool {
         self.key.strong_count() > 0
     }
@@ -143,25 +143,25 @@ impl Watch {
 
 /// The watches of each partition.
 #[derive(Default)]
-struct Watched {
-    by_partition: BTreeMap<TopicIdPartition, Vec<Watch>>,
+struct WatchTable {
+    by_partition: BTreeMap<TopicIdPartition, Vec<SessionWatch>>,
     count: usize,
     /// The number of watches that triggers the next sweep of stale ones.
     sweep_at: usize,
 }
 
-impl Watched {
-    fn add(&mut self, id: TopicIdPartition, watch: Watch) {
+impl WatchTable {
+    fn add(&mut self, id: TopicIdPartition, watch: SessionWatch) {
         let watches = self.by_partition.entry(id).or_default();
         let before = watches.len();
-        watches.retain(Watch::is_live);
+        watches.retain(SessionWatch::is_live);
         if !watches.iter().any(|w| w.session_id == watch.session_id) {
             watches.push(watch);
         }
         self.count = self.count + watches.len() - before;
     }
 
-    fn take(&mut self, id: TopicIdPartition) -> Vec<Watch> {
+    fn take(&mut self, id: TopicIdPartition) -> Vec<SessionWatch> {
         let watches = self.by_partition.remove(&id).unwrap_or_default();
         self.count -= watches.len();
         watches
@@ -169,11 +169,11 @@ impl Watched {
 
     fn sweep(&mut self) {
         self.by_partition.retain(|_, watches| {
-            watches.retain(Watch::is_live);
+            watches.retain(SessionWatch::is_live);
             !watches.is_empty()
         });
         self.count = self.by_partition.values().map(Vec::len).sum();
-        self.sweep_at = (2 * self.count).max(SWEEP_AT_MIN);
+        self.sweep_at = (2 * self.count).max(SWEEP_THRESHOLD_MIN);
     }
 }
 
@@ -187,9 +187,9 @@ pub struct SessionStats {
 
 /// All sessions of this node.
 pub struct FetchSessions {
-    table: Mutex<Table>,
-    lookup: Arc<Lookup>,
-    watched: Stripes<Mutex<Watched>>,
+    table: Mutex<SessionCache>,
+    lookup: Arc<SessionIndex>,
+    watched: Stripes<Mutex<WatchTable>>,
     full_scan_interval: Duration,
 }
 
@@ -198,8 +198,8 @@ impl FetchSessions {
     /// `replica.lag.time.max.ms`. It is how often a session reads all its partitions, so that a follower is also
     /// recorded as caught up on idle ones.
     pub fn new(sessions_max: usize, full_scan_interval: Duration, prng: Prng) -> FetchSessions {
-        let lookup = Arc::new(Lookup::default());
-        let table = Table::new(lookup.clone(), sessions_max, prng);
+        let lookup = Arc::new(SessionIndex::default());
+        let table = SessionCache::new(lookup.clone(), sessions_max, prng);
         FetchSessions {
             table: Mutex::new(table),
             lookup,
@@ -219,7 +219,7 @@ impl FetchSessions {
             return;
         };
         for (requested, id) in all {
-            let watch = Watch {
+            let watch = SessionWatch {
                 session_id: *session_id,
                 session: Arc::downgrade(session),
                 key: Arc::downgrade(&requested.key),
@@ -348,7 +348,7 @@ impl FetchSessions {
                 session.mark_all_changed();
             }
             let is_due =
-                session.len() != len_before || now.since(session.used_at) >= USE_RECORDED_EVERY;
+                session.len() != len_before || now.since(session.used_at) >= LAST_USE_UPDATE_INTERVAL;
             if is_due {
                 session.used_at = now;
             }

@@ -107,7 +107,7 @@ pub enum NextRead {
 
 /// The progress of one attempt through the partitions of a fetch.
 #[derive(Default)]
-pub struct Cursor {
+pub struct PageCursor {
     /// The position of the next partition in the read order.
     pub(super) next_position: u64,
     pub(super) is_finished: bool,
@@ -115,16 +115,16 @@ pub struct Cursor {
 
 /// The partitions that wait for a read, by [`NextRead`] and position. Each is in at most one queue.
 #[derive(Default)]
-struct Queues([Queue; NextRead::OnChange as usize]);
+struct ReadQueues([Queue; NextRead::OnChange as usize]);
 
 type Queue = BTreeMap<u64, Arc<FetchKey>>;
 
-impl Queues {
+impl ReadQueues {
     fn get(&self, queue: NextRead) -> &Queue {
         &self.0[queue as usize]
     }
 
-    fn set_next_read(&mut self, entry: &mut Entry, next_read: NextRead) {
+    fn set_next_read(&mut self, entry: &mut CachedPartition, next_read: NextRead) {
         if entry.next_read == next_read {
             return;
         }
@@ -161,7 +161,7 @@ impl SentOffsets {
     }
 }
 
-struct Entry {
+struct CachedPartition {
     /// The watched key. A later request may refer to the partition by an equal key.
     key: Arc<FetchKey>,
     /// The position in the read order. Partitions that returned data move to the end.
@@ -180,8 +180,8 @@ pub(super) struct Session {
     pub by_id: bool,
     /// The authorization inputs of the last fetch, or `None` without an authorizer.
     pub auth_state: Option<FetchAuthState>,
-    partitions: BTreeMap<Arc<FetchKey>, Entry>,
-    queues: Queues,
+    partitions: BTreeMap<Arc<FetchKey>, CachedPartition>,
+    queues: ReadQueues,
     /// When throttled partitions are read again.
     throttled_until: Instant,
     next_position: u64,
@@ -196,7 +196,7 @@ impl Session {
             by_id,
             auth_state: None,
             partitions: BTreeMap::new(),
-            queues: Queues::default(),
+            queues: ReadQueues::default(),
             throttled_until: now,
             next_position: 0,
         }
@@ -207,7 +207,7 @@ impl Session {
             entry.parameters = parameters;
             return self.mark_changed(&key);
         }
-        let mut entry = Entry {
+        let mut entry = CachedPartition {
             key: key.clone(),
             position: self.next_position,
             next_read: NextRead::OnChange,
@@ -261,7 +261,7 @@ impl Session {
     }
 
     /// The next ready partitions in the read order, merged with the backlog unless the response is full.
-    pub fn page(&self, cursor: &mut Cursor, is_full: bool) -> Vec<RequestedPartition> {
+    pub fn page(&self, cursor: &mut PageCursor, is_full: bool) -> Vec<RequestedPartition> {
         let first = |queue, count| {
             self.queues
                 .get(queue)

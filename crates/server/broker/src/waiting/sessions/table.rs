@@ -19,7 +19,7 @@ const EVICTABLE_AFTER: Duration = Duration::from_secs(120);
 /// (`connections.max.idle.ms`).
 const EXPIRED_AFTER: Duration = Duration::from_secs(600);
 /// The maximum total number of partitions in all sessions.
-const PARTITIONS_MAX: usize = 1_000_000;
+const CACHED_PARTITIONS_MAX: usize = 1_000_000;
 
 /// The client that sends a fetch.
 #[derive(Clone, Copy)]
@@ -34,11 +34,11 @@ pub(super) struct OwnedSession {
     pub session: SharedSession,
 }
 
-/// The sessions by id. It changes only under the lock of the [`Table`].
+/// The sessions by id. It changes only under the lock of the [`SessionCache`].
 #[derive(Default)]
-pub(super) struct Lookup(Stripes<Mutex<BTreeMap<i32, OwnedSession>>>);
+pub(super) struct SessionIndex(Stripes<Mutex<BTreeMap<i32, OwnedSession>>>);
 
-impl Lookup {
+impl SessionIndex {
     fn stripe(&self, id: i32) -> MutexGuard<'_, BTreeMap<i32, OwnedSession>> {
         lock(self.0.get(id.unsigned_abs().into()))
     }
@@ -53,17 +53,17 @@ impl Lookup {
 
 /// A session's last recorded use.
 #[derive(Clone, Copy)]
-struct Usage {
+struct SessionUsage {
     partitions: usize,
     used_at: Instant,
     is_follower: bool,
 }
 
 /// Enforces the limits on all sessions together.
-pub(super) struct Table {
-    lookup: Arc<Lookup>,
+pub(super) struct SessionCache {
+    lookup: Arc<SessionIndex>,
     sessions_max: usize,
-    sessions: BTreeMap<i32, Usage>,
+    sessions: BTreeMap<i32, SessionUsage>,
     by_use: BTreeSet<(Instant, i32)>,
     /// The sessions of consumers, by their number of partitions.
     consumers: BTreeSet<(usize, i32)>,
@@ -74,9 +74,9 @@ pub(super) struct Table {
     prng: Prng,
 }
 
-impl Table {
-    pub fn new(lookup: Arc<Lookup>, sessions_max: usize, prng: Prng) -> Table {
-        Table {
+impl SessionCache {
+    pub fn new(lookup: Arc<SessionIndex>, sessions_max: usize, prng: Prng) -> SessionCache {
+        SessionCache {
             lookup,
             sessions_max,
             sessions: BTreeMap::new(),
@@ -104,7 +104,7 @@ impl Table {
         partitions: usize,
         now: Instant,
     ) -> Option<i32> {
-        let usage = Usage {
+        let usage = SessionUsage {
             partitions,
             used_at: now,
             is_follower,
@@ -129,7 +129,7 @@ impl Table {
         let Some(before) = self.remove(id) else {
             return Ok(()); // closed meanwhile, but this request still gets a response
         };
-        let usage = Usage {
+        let usage = SessionUsage {
             partitions,
             used_at: now,
             ..before
@@ -166,13 +166,13 @@ impl Table {
     }
 
     /// Evicts sessions until one with this usage fits, and returns whether it does.
-    fn evict_for(&mut self, usage: Usage) -> bool {
-        if usage.partitions > PARTITIONS_MAX {
+    fn evict_for(&mut self, usage: SessionUsage) -> bool {
+        if usage.partitions > CACHED_PARTITIONS_MAX {
             return false;
         }
         loop {
             // The smallest session loses the least without its slot, and the largest frees the most partitions.
-            let consumer = if self.partitions + usage.partitions > PARTITIONS_MAX {
+            let consumer = if self.partitions + usage.partitions > CACHED_PARTITIONS_MAX {
                 self.consumers.last()
             } else if self.sessions.len() >= self.sessions_max {
                 self.consumers.first()
@@ -188,7 +188,7 @@ impl Table {
         }
     }
 
-    fn insert(&mut self, id: i32, usage: Usage) {
+    fn insert(&mut self, id: i32, usage: SessionUsage) {
         self.sessions.insert(id, usage);
         self.partitions += usage.partitions;
         self.by_use.insert((usage.used_at, id));
@@ -197,7 +197,7 @@ impl Table {
         }
     }
 
-    fn remove(&mut self, id: i32) -> Option<Usage> {
+    fn remove(&mut self, id: i32) -> Option<SessionUsage> {
         let usage = self.sessions.remove(&id)?;
         self.partitions -= usage.partitions;
         self.by_use.remove(&(usage.used_at, id));
@@ -222,7 +222,7 @@ mod tests {
 
     const NOW: Instant = Instant::ZERO;
 
-    fn open(table: &mut Table, is_follower: bool, partitions: usize) -> Option<i32> {
+    fn open(table: &mut SessionCache, is_follower: bool, partitions: usize) -> Option<i32> {
         let open = OwnedSession {
             owner: Arc::new(Principal::ANONYMOUS),
             session: Arc::new(Mutex::new(Session::new(true, NOW, NOW))),
@@ -230,13 +230,13 @@ mod tests {
         table.open(open, is_follower, partitions, NOW)
     }
 
-    fn exists(table: &Table, id: i32) -> bool {
+    fn exists(table: &SessionCache, id: i32) -> bool {
         table.lookup.find(id, &Principal::ANONYMOUS).is_some()
     }
 
     #[test]
     fn a_follower_evicts_the_smallest_consumer_and_no_follower() {
-        let mut table = Table::new(Arc::default(), 2, Prng::new(1));
+        let mut table = SessionCache::new(Arc::default(), 2, Prng::new(1));
         let consumers = [5, 1].map(|partitions| open(&mut table, false, partitions).unwrap());
         assert_eq!(open(&mut table, false, 9), None);
         let first = open(&mut table, true, 1).unwrap();
@@ -249,10 +249,10 @@ mod tests {
 
     #[test]
     fn consumers_do_not_use_up_the_partitions_of_followers() {
-        let mut table = Table::new(Arc::default(), 10, Prng::new(1));
+        let mut table = SessionCache::new(Arc::default(), 10, Prng::new(1));
         let follower = open(&mut table, true, 1).unwrap();
         let [small, other, large] =
-            [1, 1, PARTITIONS_MAX - 3].map(|n| open(&mut table, false, n).unwrap());
+            [1, 1, CACHED_PARTITIONS_MAX - 3].map(|n| open(&mut table, false, n).unwrap());
         assert_eq!(open(&mut table, false, 1), None);
         assert_eq!(
             table.record_use(other, 3, NOW),

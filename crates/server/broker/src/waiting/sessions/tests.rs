@@ -36,7 +36,7 @@ fn owner() -> SessionOwner<'static> {
 }
 
 fn first_page(context: &FetchContext) -> Vec<RequestedPartition> {
-    context.page(&mut Cursor::default(), false).unwrap()
+    context.page(&mut PageCursor::default(), false).unwrap()
 }
 
 fn sessions() -> FetchSessions {

@@ -45,8 +45,8 @@ struct PendingRequest {
     was_parked: bool,
 }
 
-struct Run {
-    node: Node,
+struct RandomRun {
+    node: AclTestNode,
     prng: Prng,
     acls: BTreeSet<(&'static str, Acl)>,
     sent: Vec<PendingRequest>,
@@ -64,8 +64,8 @@ struct Run {
 fn no_response_has_forbidden_records_or_names() {
     let mut delivered = BTreeSet::new();
     for_each_seed(SEEDS, |seed| {
-        let mut run = Run {
-            node: Node::start(),
+        let mut run = RandomRun {
+            node: AclTestNode::start(),
             prng: Prng::new(seed),
             acls: BTreeSet::new(),
             sent: Vec::new(),
@@ -88,7 +88,7 @@ fn no_response_has_forbidden_records_or_names() {
     }
 }
 
-impl Run {
+impl RandomRun {
     fn step(&mut self) {
         let user = *self.prng.pick(&USERS);
         let topic = self.prng.below(TOPICS.len() as u64) as usize;
@@ -153,7 +153,7 @@ impl Run {
             None => (
                 0,
                 *self.prng.pick(&[0, 0, -1]),
-                *self.prng.pick(&[FETCH_BY_NAME, 13]),
+                *self.prng.pick(&[FETCH_BY_NAME_VERSION, 13]),
             ),
         };
         let mut request = self.node.fetch((id, epoch), topics);

@@ -9,7 +9,7 @@ use super::*;
 
 const SOURCE: &str = "cluster/topic-alpha/AAAAAAAAAAAAAAAAAAAAAA";
 
-impl Node {
+impl AclTestNode {
     fn set_config(&mut self, key: &'static str, value: Option<&'static str>) -> i16 {
         let config = incremental_alter_configs_request::AlterableConfig {
             name: key.into(),
@@ -30,8 +30,8 @@ impl Node {
         response.responses[0].error_code
     }
 
-    fn start_mirrored() -> Node {
-        let mut node = Node::start();
+    fn start_mirrored() -> AclTestNode {
+        let mut node = AclTestNode::start();
         assert_eq!(node.set_config("mirror.source", Some(SOURCE)), 0);
         assert_eq!(node.set_config("mirror.started", Some("true")), 0);
         node
@@ -85,7 +85,7 @@ impl Node {
 
 #[test]
 fn only_a_started_mirror_accepts_mirrored_batches_and_promotion_is_permanent() {
-    let (mut node, rejected) = (Node::start(), PolicyViolation.code());
+    let (mut node, rejected) = (AclTestNode::start(), PolicyViolation.code());
     assert_eq!(node.mirror("root", SOURCE, 0, &[0]).error_code, rejected);
     assert_eq!(
         node.set_config("mirror.promoted", Some("true")),
@@ -133,7 +133,7 @@ fn only_a_started_mirror_accepts_mirrored_batches_and_promotion_is_permanent() {
 
 #[test]
 fn mirrored_batches_keep_their_offsets_whatever_the_limits_of_the_topic() {
-    let mut node = Node::start_mirrored();
+    let mut node = AclTestNode::start_mirrored();
     for (key, value) in [
         ("max.message.bytes", "100"),
         ("message.timestamp.type", "LogAppendTime"),
@@ -155,7 +155,7 @@ fn mirrored_batches_keep_their_offsets_whatever_the_limits_of_the_topic() {
     for _ in 0..3 {
         let mut request = node.fetch((0, -1), &[0]);
         request.topics[0].partitions[0].fetch_offset = next;
-        let response = node.request("root", FETCH_BY_NAME, &request);
+        let response = node.request("root", FETCH_BY_NAME_VERSION, &request);
         let Some(Records::Bytes(records)) = response.responses[0].partitions[0].records.clone()
         else {
             panic!("{response:?}");
@@ -173,7 +173,7 @@ fn mirrored_batches_keep_their_offsets_whatever_the_limits_of_the_topic() {
 
 #[test]
 fn a_mirrored_append_needs_write_and_alter() {
-    let (mut node, topic) = (Node::start_mirrored(), (ResourceType::Topic, TOPICS[0]));
+    let (mut node, topic) = (AclTestNode::start_mirrored(), (ResourceType::Topic, TOPICS[0]));
     let denied = node.mirror("bob", SOURCE, 0, &[]);
     assert_eq!(
         (denied.error_code, denied.log_end_offset),
@@ -195,7 +195,7 @@ fn a_mirrored_append_needs_write_and_alter() {
 
 #[test]
 fn the_cluster_wide_config_cannot_remove_a_mark() {
-    let mut node = Node::start_mirrored();
+    let mut node = AclTestNode::start_mirrored();
     let resources = vec![alter_configs_request::AlterConfigsResource {
         resource_type: 4,
         // The controller does not allow this key to be removed.

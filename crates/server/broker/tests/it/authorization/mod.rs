@@ -28,17 +28,17 @@ group.share.assignment.interval.ms=0
 const TOPICS: [&str; 3] = ["topic-alpha", "topic-beta", "topic-gamma"];
 const GROUP: &str = "g";
 /// The last version of Fetch that names topics.
-const FETCH_BY_NAME: i16 = 12;
+const FETCH_BY_NAME_VERSION: i16 = 12;
 
 /// A broker with an authorizer, the topics, and a share group that subscribes to them.
-struct Node {
+struct AclTestNode {
     inner: TestNode,
     ids: Vec<Uuid>,
 }
 
-impl Node {
-    fn start() -> Node {
-        let mut node = Node {
+impl AclTestNode {
+    fn start() -> AclTestNode {
+        let mut node = AclTestNode {
             inner: TestNode::start(PROPERTIES),
             ids: Vec::new(),
         };
@@ -181,7 +181,7 @@ fn produce(topic: usize, mut batch: BatchBuilder) -> ProduceRequest {
 
 #[test]
 fn a_parked_fetch_does_not_read_a_topic_that_another_fetch_added_to_its_session() {
-    let mut node = Node::start();
+    let mut node = AclTestNode::start();
     node.set_acl(
         "bob",
         AclOperation::Read,
@@ -189,16 +189,16 @@ fn a_parked_fetch_does_not_read_a_topic_that_another_fetch_added_to_its_session(
         true,
     );
     let session = node
-        .request("bob", FETCH_BY_NAME, &node.fetch((0, 0), &[0]))
+        .request("bob", FETCH_BY_NAME_VERSION, &node.fetch((0, 0), &[0]))
         .session_id;
     let (connection, request) = (node.inner.connect(), node.fetch((session, 1), &[]));
-    let parked = node.inner.send(connection, FETCH_BY_NAME, &request);
-    node.request("bob", FETCH_BY_NAME, &node.fetch((session, 2), &[1]));
+    let parked = node.inner.send(connection, FETCH_BY_NAME_VERSION, &request);
+    node.request("bob", FETCH_BY_NAME_VERSION, &node.fetch((session, 2), &[1]));
     node.request("root", 9, &produce(1, BatchBuilder::new(Codec::NONE)));
     node.inner.advance(1000);
     let response = node
         .inner
-        .response::<FetchRequest>(connection, parked, FETCH_BY_NAME);
+        .response::<FetchRequest>(connection, parked, FETCH_BY_NAME_VERSION);
     let partition = &response.unwrap().responses[0].partitions[0];
     assert_eq!(partition.error_code, TopicAuthorizationFailed.code());
     assert!(partition.records.as_ref().is_none_or(Records::is_empty));
@@ -206,20 +206,20 @@ fn a_parked_fetch_does_not_read_a_topic_that_another_fetch_added_to_its_session(
 
 #[test]
 fn another_principal_can_neither_use_nor_close_a_fetch_session() {
-    let mut node = Node::start();
+    let mut node = AclTestNode::start();
     let session = node
-        .request("root", FETCH_BY_NAME, &node.fetch((0, 0), &[0]))
+        .request("root", FETCH_BY_NAME_VERSION, &node.fetch((0, 0), &[0]))
         .session_id;
-    let response = node.request("bob", FETCH_BY_NAME, &node.fetch((session, 1), &[]));
+    let response = node.request("bob", FETCH_BY_NAME_VERSION, &node.fetch((session, 1), &[]));
     assert_eq!(response.error_code, FetchSessionIdNotFound.code());
     for closing_epoch in [-1, 0] {
         node.request(
             "bob",
-            FETCH_BY_NAME,
+            FETCH_BY_NAME_VERSION,
             &node.fetch((session, closing_epoch), &[]),
         );
     }
-    let response = node.request("root", FETCH_BY_NAME, &node.fetch((session, 1), &[]));
+    let response = node.request("root", FETCH_BY_NAME_VERSION, &node.fetch((session, 1), &[]));
     assert_eq!((response.error_code, response.session_id), (0, session));
 }
 
@@ -245,7 +245,7 @@ impl Authorizer for AllowsOneWrite {
 
 #[test]
 fn a_produce_is_authorized_again_after_its_transaction_was_verified() {
-    let mut node = Node::start();
+    let mut node = AclTestNode::start();
     let init = InitProducerIdRequest {
         transactional_id: Some("txn".into()),
         transaction_timeout_ms: 60_000,
@@ -258,7 +258,7 @@ fn a_produce_is_authorized_again_after_its_transaction_was_verified() {
     let producer = { attempts }
         .find(|response| response.error_code == 0)
         .unwrap();
-    let attempt = |node: &mut Node| {
+    let attempt = |node: &mut AclTestNode| {
         let batch = BatchBuilder::new(Codec::NONE)
             .producer(producer.producer_id, producer.producer_epoch, 0)
             .transactional(true);
@@ -278,7 +278,7 @@ fn a_produce_is_authorized_again_after_its_transaction_was_verified() {
 
 #[test]
 fn naming_a_share_group_twice_does_not_reveal_its_topics() {
-    let mut node = Node::start();
+    let mut node = AclTestNode::start();
     node.set_acl(
         "bob",
         AclOperation::Read,

@@ -50,7 +50,7 @@ const AUTHORIZATION_ERRORS: &[ErrorCode] = &[
 
 /// Builds a node's table: each request's baseline result, and each permission that changes it.
 pub fn build(node: &mut impl Node) -> String {
-    let mut table = Table {
+    let mut table = PermissionTable {
         node,
         text: String::new(),
     };
@@ -60,12 +60,12 @@ pub fn build(node: &mut impl Node) -> String {
 }
 
 /// See [`build`].
-pub struct Table<'a, N> {
+pub struct PermissionTable<'a, N> {
     node: &'a mut N,
     text: String,
 }
 
-impl<N: Node> Table<'_, N> {
+impl<N: Node> PermissionTable<'_, N> {
     fn prepare(&mut self) {
         let creations = users::acls();
         let created = self.as_root(3, &CreateAclsRequest { creations });
@@ -228,7 +228,7 @@ fn collect(json: &Json, path: &str, found: &mut Vec<String>) {
                     Json::Int(bits) if name.ends_with("AuthorizedOperations") => {
                         found.push(format!("{name} {bits}"));
                     }
-                    Json::Array(items) if COUNTED.contains(&&**name) && !items.is_empty() => {
+                    Json::Array(items) if FILTERED_LIST_FIELDS.contains(&&**name) && !items.is_empty() => {
                         found.push(format!("{} {name}", items.len()));
                         collect(value, &path, found);
                     }
@@ -293,7 +293,7 @@ fn normalize(json: &Json) -> Json {
 }
 
 /// The lists from which unauthorized entries are omitted.
-const COUNTED: &[&str] = &[
+const FILTERED_LIST_FIELDS: &[&str] = &[
     "groups",
     "topics",
     "topicPartitions",

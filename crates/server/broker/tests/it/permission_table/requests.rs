@@ -5,7 +5,7 @@ use milena_base::{Timestamp, Uuid};
 use milena_protocol::*;
 use milena_records::{BatchBuilder, Codec, NewRecord};
 
-use super::{Node, Table};
+use super::{Node, PermissionTable};
 
 /// A request with some fields set.
 macro_rules! request_with {
@@ -23,11 +23,11 @@ mod shares;
 
 const TOPIC: &str = "t";
 const GROUP: &str = "g";
-const TRANSACTION: &str = "x";
+const TRANSACTIONAL_ID: &str = "x";
 /// A nonexistent partition, which is looked up only after authorization.
 const PARTITION: i32 = 99;
 
-pub fn probe_all<N: Node>(table: &mut Table<'_, N>) {
+pub fn probe_all<N: Node>(table: &mut PermissionTable<'_, N>) {
     prepare(table);
     records(table);
     topics(table);
@@ -45,7 +45,7 @@ pub fn probe_all<N: Node>(table: &mut Table<'_, N>) {
     by_request::auto_creation(table);
 }
 
-fn create_topic<N: Node>(table: &mut Table<'_, N>, name: &'static str) {
+fn create_topic<N: Node>(table: &mut PermissionTable<'_, N>, name: &'static str) {
     let topic = request_with!(create_topics_request::CreatableTopic {
         name: name.into(),
         num_partitions: 1,
@@ -58,7 +58,7 @@ fn create_topic<N: Node>(table: &mut Table<'_, N>, name: &'static str) {
     table.as_root(7, &request);
 }
 
-fn topic_id<N: Node>(table: &mut Table<'_, N>, name: &'static str) -> Uuid {
+fn topic_id<N: Node>(table: &mut PermissionTable<'_, N>, name: &'static str) -> Uuid {
     let topic = request_with!(metadata_request::MetadataRequestTopic {
         name: Some(name.into())
     });
@@ -70,7 +70,7 @@ fn topic_id<N: Node>(table: &mut Table<'_, N>, name: &'static str) -> Uuid {
 }
 
 /// A topic, a group with an offset, and a transactional id.
-fn prepare<N: Node>(table: &mut Table<'_, N>) {
+fn prepare<N: Node>(table: &mut PermissionTable<'_, N>) {
     create_topic(table, TOPIC);
     let partition = request_with!(offset_commit_request::OffsetCommitRequestPartition {
         partition_index: 0,
@@ -86,14 +86,14 @@ fn prepare<N: Node>(table: &mut Table<'_, N>) {
         topics: vec![topic],
     });
     let start = request_with!(InitProducerIdRequest {
-        transactional_id: Some(TRANSACTION.into()),
+        transactional_id: Some(TRANSACTIONAL_ID.into()),
         transaction_timeout_ms: 60_000,
         producer_id: -1,
         producer_epoch: -1,
     });
     // Both coordinators are created on first lookup.
     table.until(|table| {
-        for (key_type, key) in [(0, GROUP), (1, TRANSACTION)] {
+        for (key_type, key) in [(0, GROUP), (1, TRANSACTIONAL_ID)] {
             let find = request_with!(FindCoordinatorRequest {
                 key_type: key_type,
                 coordinator_keys: vec![key.into()],
@@ -121,8 +121,8 @@ fn batch(transactional: bool) -> Records {
     Records::Bytes(builder.build().to_bytes())
 }
 
-fn records<N: Node>(table: &mut Table<'_, N>) {
-    for transaction in [None, Some(TRANSACTION)] {
+fn records<N: Node>(table: &mut PermissionTable<'_, N>) {
+    for transaction in [None, Some(TRANSACTIONAL_ID)] {
         let partition = produce_request::PartitionProduceData {
             index: PARTITION,
             records: Some(batch(transaction.is_some())),
@@ -143,7 +143,7 @@ fn records<N: Node>(table: &mut Table<'_, N>) {
     reads(table);
 }
 
-fn reads<N: Node>(table: &mut Table<'_, N>) {
+fn reads<N: Node>(table: &mut PermissionTable<'_, N>) {
     for (label, topic, replica_id) in [
         ("", TOPIC, -1),
         (", no such topic", "t-none", -1),
@@ -197,7 +197,7 @@ fn reads<N: Node>(table: &mut Table<'_, N>) {
     deletes(table);
 }
 
-fn deletes<N: Node>(table: &mut Table<'_, N>) {
+fn deletes<N: Node>(table: &mut PermissionTable<'_, N>) {
     let partition = request_with!(delete_records_request::DeleteRecordsPartition {
         partition_index: PARTITION,
     });
@@ -226,7 +226,7 @@ fn deletes<N: Node>(table: &mut Table<'_, N>) {
     );
 }
 
-fn topics<N: Node>(table: &mut Table<'_, N>) {
+fn topics<N: Node>(table: &mut PermissionTable<'_, N>) {
     let request = request_with!(MetadataRequest {
         topics: Some(Vec::new()),
         include_cluster_authorized_operations: true,
@@ -292,7 +292,7 @@ fn topics<N: Node>(table: &mut Table<'_, N>) {
     table.probe("", 3, &request);
 }
 
-fn configs<N: Node>(table: &mut Table<'_, N>) {
+fn configs<N: Node>(table: &mut PermissionTable<'_, N>) {
     for (label, kind, name) in [
         (", topic", 2, TOPIC),
         (", broker", 4, "1"),
@@ -339,7 +339,7 @@ fn configs<N: Node>(table: &mut Table<'_, N>) {
     table.probe("", 1, &ListConfigResourcesRequest::default());
 }
 
-fn groups<N: Node>(table: &mut Table<'_, N>) {
+fn groups<N: Node>(table: &mut PermissionTable<'_, N>) {
     let member = || Str::from("no-member");
     let protocol = request_with!(join_group_request::JoinGroupRequestProtocol {
         name: "range".into()
@@ -385,7 +385,7 @@ fn groups<N: Node>(table: &mut Table<'_, N>) {
     newer_groups(table);
 }
 
-fn newer_groups<N: Node>(table: &mut Table<'_, N>) {
+fn newer_groups<N: Node>(table: &mut PermissionTable<'_, N>) {
     for (label, topic) in [("", None), (", to a topic", Some(TOPIC))] {
         let request = request_with!(ConsumerGroupHeartbeatRequest {
             group_id: "g-new".into(),
@@ -418,7 +418,7 @@ fn newer_groups<N: Node>(table: &mut Table<'_, N>) {
     offsets(table);
     for (label, key_type, key) in [
         (", group", 0, GROUP),
-        (", transaction", 1, TRANSACTION),
+        (", transaction", 1, TRANSACTIONAL_ID),
         (", share", 2, "s"),
     ] {
         let request = request_with!(FindCoordinatorRequest {
@@ -429,7 +429,7 @@ fn newer_groups<N: Node>(table: &mut Table<'_, N>) {
     }
 }
 
-fn offsets<N: Node>(table: &mut Table<'_, N>) {
+fn offsets<N: Node>(table: &mut PermissionTable<'_, N>) {
     let partition = request_with!(offset_commit_request::OffsetCommitRequestPartition {
         partition_index: PARTITION,
     });
@@ -477,8 +477,8 @@ fn offsets<N: Node>(table: &mut Table<'_, N>) {
     );
 }
 
-fn transactions<N: Node>(table: &mut Table<'_, N>) {
-    for (label, id) in [("", None), (", transactional", Some(TRANSACTION))] {
+fn transactions<N: Node>(table: &mut PermissionTable<'_, N>) {
+    for (label, id) in [("", None), (", transactional", Some(TRANSACTIONAL_ID))] {
         let request = request_with!(InitProducerIdRequest {
             transactional_id: id.map(Str::from),
             transaction_timeout_ms: 60_000,
@@ -494,14 +494,14 @@ fn transactions<N: Node>(table: &mut Table<'_, N>) {
         })
     };
     let request = request_with!(AddPartitionsToTxnRequest {
-        v3_and_below_transactional_id: TRANSACTION.into(),
+        v3_and_below_transactional_id: TRANSACTIONAL_ID.into(),
         v3_and_below_producer_id: 123_456,
         v3_and_below_topics: vec![topic()],
     });
     table.probe("", 3, &request);
     let transaction = request_with!(
         add_partitions_to_txn_request::AddPartitionsToTxnTransaction {
-            transactional_id: TRANSACTION.into(),
+            transactional_id: TRANSACTIONAL_ID.into(),
             producer_id: 123_456,
             verify_only: true,
             topics: vec![topic()],
@@ -515,20 +515,20 @@ fn transactions<N: Node>(table: &mut Table<'_, N>) {
         }),
     );
     let request = request_with!(AddOffsetsToTxnRequest {
-        transactional_id: TRANSACTION.into(),
+        transactional_id: TRANSACTIONAL_ID.into(),
         producer_id: 123_456,
         group_id: GROUP.into(),
     });
     table.probe("", 3, &request);
     let request = request_with!(EndTxnRequest {
-        transactional_id: TRANSACTION.into(),
+        transactional_id: TRANSACTIONAL_ID.into(),
         producer_id: 123_456,
     });
     table.probe("", 3, &request);
     transaction_completion(table);
 }
 
-fn transaction_completion<N: Node>(table: &mut Table<'_, N>) {
+fn transaction_completion<N: Node>(table: &mut PermissionTable<'_, N>) {
     let partition = request_with!(txn_offset_commit_request::TxnOffsetCommitRequestPartition {
         partition_index: PARTITION,
     });
@@ -537,7 +537,7 @@ fn transaction_completion<N: Node>(table: &mut Table<'_, N>) {
         partitions: vec![partition],
     });
     let request = request_with!(TxnOffsetCommitRequest {
-        transactional_id: TRANSACTION.into(),
+        transactional_id: TRANSACTIONAL_ID.into(),
         group_id: GROUP.into(),
         producer_id: 123_456,
         topics: vec![topic],
@@ -557,7 +557,7 @@ fn transaction_completion<N: Node>(table: &mut Table<'_, N>) {
             markers: vec![marker]
         }),
     );
-    let transactional_ids = vec![TRANSACTION.into()];
+    let transactional_ids = vec![TRANSACTIONAL_ID.into()];
     table.probe(
         "",
         0,
@@ -568,7 +568,7 @@ fn transaction_completion<N: Node>(table: &mut Table<'_, N>) {
     table.probe("", 1, &ListTransactionsRequest::default());
 }
 
-fn cluster<N: Node>(table: &mut Table<'_, N>) {
+fn cluster<N: Node>(table: &mut PermissionTable<'_, N>) {
     let request = request_with!(DescribeClusterRequest {
         endpoint_type: 1,
         include_cluster_authorized_operations: true,
@@ -622,7 +622,7 @@ fn cluster<N: Node>(table: &mut Table<'_, N>) {
     cluster_membership(table);
 }
 
-fn cluster_membership<N: Node>(table: &mut Table<'_, N>) {
+fn cluster_membership<N: Node>(table: &mut PermissionTable<'_, N>) {
     let partition = request_with!(describe_quorum_request::PartitionData { partition_index: 0 });
     let topic = request_with!(describe_quorum_request::TopicData {
         topic_name: "__cluster_metadata".into(),
@@ -671,7 +671,7 @@ fn cluster_membership<N: Node>(table: &mut Table<'_, N>) {
 }
 
 /// The requests that other nodes send to a controller. Any cluster id in them is wrong.
-fn nodes<N: Node>(table: &mut Table<'_, N>) {
+fn nodes<N: Node>(table: &mut PermissionTable<'_, N>) {
     let wrong_cluster = || Some(Str::from("no-such-cluster"));
     let request = request_with!(VoteRequest {
         cluster_id: wrong_cluster()

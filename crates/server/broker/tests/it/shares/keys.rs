@@ -7,9 +7,9 @@ use milena_base::ErrorCode;
 use milena_disk::{Op, SimDisk};
 
 use super::*;
-use crate::keys::{OTHER, TIMEOUT, create_at, register_other, timed};
+use crate::keys::{OTHER_BROKER, LONG_SESSION_CONFIG, create_at, register_other, timed};
 
-const STATES: &str = "__share_group_state";
+const STATE_TOPIC: &str = "__share_group_state";
 const RENEW: i8 = 4;
 
 /// A group with these configs on the topic `t`, and its member.
@@ -43,7 +43,7 @@ fn stored(node: &mut TestNode) -> String {
         _ => 'u',
     };
     let mut kinds = String::new();
-    for batch in batches(fetch_bytes(node, STATES)) {
+    for batch in batches(fetch_bytes(node, STATE_TOPIC)) {
         let batch = batch.unwrap();
         let records = batch.records(Default::default());
         kinds.extend(records.map(Result::unwrap).map(kind));
@@ -165,7 +165,7 @@ fn the_state_topic_is_pruned_at_the_configured_interval() {
     let mut member = member(&mut node, &[]);
     accept(&mut node, &mut member, 9);
     let fetch_error = |node: &mut TestNode| {
-        let request = fetch_request_for(node, STATES);
+        let request = fetch_request_for(node, STATE_TOPIC);
         let connection = node.connect();
         node.request(connection, 13, &request).responses[0].partitions[0].error_code
     };
@@ -182,19 +182,19 @@ fn the_state_topic_uses_the_configured_codec_and_segment_size() {
     );
     member(&mut node, &[]);
     // The codec is in the lowest bits of a batch's attributes.
-    assert_eq!(fetch_bytes(&mut node, STATES)[22] & 7, 3);
+    assert_eq!(fetch_bytes(&mut node, STATE_TOPIC)[22] & 7, 3);
     let image = node.parts.broker.view.image();
-    let topic = milena_metadata::ConfigResource::topic(STATES);
+    let topic = milena_metadata::ConfigResource::topic(STATE_TOPIC);
     let bytes = image.configs.value(&topic, "segment.bytes");
     assert_eq!(bytes.map(|bytes| &**bytes), Some("2000000"));
 }
 
 #[test]
 fn a_state_write_times_out_as_configured() {
-    let mut node = start_with(&format!("{TIMEOUT}share.coordinator.write.timeout.ms=1500"));
+    let mut node = start_with(&format!("{LONG_SESSION_CONFIG}share.coordinator.write.timeout.ms=1500"));
     register_other(&mut node, true);
     create_at(&mut node, "t", 1, &[1]);
-    create_at(&mut node, STATES, 1, &[1, OTHER]);
+    create_at(&mut node, STATE_TOPIC, 1, &[1, OTHER_BROKER]);
     let topic = node.parts.broker.view.topic_id("t").expect("it is there");
     let (response, elapsed_ms) = timed(&mut node, 0, &initialization(topic));
     let timeout_code = ErrorCode::CoordinatorNotAvailable.code();
@@ -206,7 +206,7 @@ fn a_state_write_times_out_as_configured() {
 
 #[test]
 fn state_is_loaded_with_the_configured_buffer_size() {
-    const UPDATES: i64 = 20;
+    const UPDATE_COUNT: i64 = 20;
     let start_on = |disk: &SimDisk, extra: &str| {
         let configs = format!("{CONFIGS}{extra}");
         TestNode::start_on(Arc::new(disk.clone()), Path::new("/data"), &configs)
@@ -214,7 +214,7 @@ fn state_is_loaded_with_the_configured_buffer_size() {
     let disk = SimDisk::new(1);
     let mut node = start_on(&disk, "");
     let mut member = member(&mut node, &[]);
-    accept(&mut node, &mut member, UPDATES);
+    accept(&mut node, &mut member, UPDATE_COUNT);
     drop(node);
     let [single, together] = [1, 1 << 20].map(|bytes| {
         let disk = disk.fork(1);
@@ -225,7 +225,7 @@ fn state_is_loaded_with_the_configured_buffer_size() {
         disk.calls(Op::Read)
     });
     assert!(
-        single >= together + UPDATES as u64 - 1,
+        single >= together + UPDATE_COUNT as u64 - 1,
         "{single} reads, {together}"
     );
 }

@@ -187,10 +187,10 @@ fn a_deleted_topic_is_closed_although_a_worker_holds_a_record() {
 /// A quadratic handler needs many minutes for these requests.
 #[test]
 fn requests_with_very_many_topics_and_partitions_get_one_result_for_each() {
-    const MANY: i32 = 50_000;
+    const ELEMENT_COUNT: i32 = 50_000;
     let mut node = start();
     let unknown = |number: i32| Uuid((1000 + number as u128).to_be_bytes());
-    let topics = (0..MANY).map(|number| (unknown(number), 0..if number == 0 { MANY } else { 1 }));
+    let topics = (0..ELEMENT_COUNT).map(|number| (unknown(number), 0..if number == 0 { ELEMENT_COUNT } else { 1 }));
     let mut member = Member::connect(&mut node, "a", Uuid::ONE);
     let mut request = member.request(&[], 5);
     let fetched = topics
@@ -210,7 +210,7 @@ fn requests_with_very_many_topics_and_partitions_get_one_result_for_each() {
         .responses
         .iter()
         .map(|topic| topic.partitions.len());
-    assert_eq!(results.sum::<usize>(), 2 * MANY as usize - 1);
+    assert_eq!(results.sum::<usize>(), 2 * ELEMENT_COUNT as usize - 1);
 
     let acknowledged = topics
         .clone()
@@ -227,7 +227,7 @@ fn requests_with_very_many_topics_and_partitions_get_one_result_for_each() {
     };
     assert_eq!(
         node.request(member.connection, 1, &request).responses.len(),
-        MANY as usize
+        ELEMENT_COUNT as usize
     );
 
     member.epoch = 2;

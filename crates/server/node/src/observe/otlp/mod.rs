@@ -62,9 +62,9 @@ pub async fn watch(node: Arc<NodeContext>) {
 }
 
 /// The request bodies of one push, in order.
-type Requests = VecDeque<Bytes>;
+type RequestBodies = VecDeque<Bytes>;
 
-fn collect(node: &NodeContext, settings: &Settings, started: Timestamp) -> Requests {
+fn collect(node: &NodeContext, settings: &Settings, started: Timestamp) -> RequestBodies {
     let now = node.clock.now();
     let mut export = Export::new(&settings.resource, started, now.wall);
     export_metrics(node, Vec::new(), &mut export);
@@ -78,7 +78,7 @@ fn collect(node: &NodeContext, settings: &Settings, started: Timestamp) -> Reque
 }
 
 /// Sends the remaining requests of a push, dropping those that the collector accepts or permanently rejects.
-async fn send(client: &Client, push: &mut Requests, settings: &Settings) -> Result<(), String> {
+async fn send(client: &Client, push: &mut RequestBodies, settings: &Settings) -> Result<(), String> {
     while let Some(body) = push.front() {
         let mut request = Request::new(Method::POST, settings.url.clone())
             .header("Content-Type", CONTENT_TYPE)

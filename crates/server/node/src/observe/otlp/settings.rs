@@ -7,11 +7,11 @@ use milena_base::percent;
 use milena_http_client::{Tls, Url};
 use milena_telemetry::Resource;
 
-const INTERVAL_MS: u64 = 60_000;
+const DEFAULT_INTERVAL_MS: u64 = 60_000;
 const INTERVAL_MS_MIN: u64 = 100;
-const TIMEOUT_MS: u64 = 10_000;
+const DEFAULT_TIMEOUT_MS: u64 = 10_000;
 /// Appended to a general endpoint that is not specific to metrics.
-const PATH: &str = "v1/metrics";
+const METRICS_PATH: &str = "v1/metrics";
 
 /// The exporter's settings.
 pub struct Settings {
@@ -24,11 +24,11 @@ pub struct Settings {
     pub resource: Resource,
 }
 
-type Variable<'a> = &'a dyn Fn(&str) -> Option<String>;
+type EnvLookup<'a> = &'a dyn Fn(&str) -> Option<String>;
 
 impl Settings {
     /// Returns `None` if there is no endpoint or exporting is disabled. `node` identifies this node.
-    pub fn read(variable: Variable<'_>, node: &str) -> Result<Option<Settings>, String> {
+    pub fn read(variable: EnvLookup<'_>, node: &str) -> Result<Option<Settings>, String> {
         let variable = |name: &str| variable(name).filter(|value| !value.trim().is_empty());
         // A metrics-specific variable takes precedence over the general one.
         let metrics_variable = |name: &str| {
@@ -62,11 +62,11 @@ impl Settings {
                 .map_err(|_| format!("{name}={text} is not a number of milliseconds")),
         };
         let interval = "OTEL_METRIC_EXPORT_INTERVAL";
-        let interval = millis(interval, variable(interval), INTERVAL_MS)?;
+        let interval = millis(interval, variable(interval), DEFAULT_INTERVAL_MS)?;
         let timeout = millis(
             "OTEL_EXPORTER_OTLP_TIMEOUT",
             metrics_variable("TIMEOUT"),
-            TIMEOUT_MS,
+            DEFAULT_TIMEOUT_MS,
         )?;
         Ok(Some(Settings {
             url,
@@ -80,7 +80,7 @@ impl Settings {
 }
 
 fn with_metrics_path(base: &str) -> String {
-    format!("{}/{PATH}", base.trim().trim_end_matches('/'))
+    format!("{}/{METRICS_PATH}", base.trim().trim_end_matches('/'))
 }
 
 fn tls(certificate: Option<String>) -> Tls {
@@ -108,24 +108,24 @@ fn pairs(name: &str, text: &str) -> Result<Vec<(String, String)>, String> {
 }
 
 fn parse_headers(headers: &str) -> Result<Vec<(String, Secret)>, String> {
-    const NAME: &str = "OTEL_EXPORTER_OTLP_HEADERS";
+    const VARIABLE_NAME: &str = "OTEL_EXPORTER_OTLP_HEADERS";
     let mut parsed = Vec::new();
-    for (name, value) in pairs(NAME, headers)? {
+    for (name, value) in pairs(VARIABLE_NAME, headers)? {
         let is_name = !name.is_empty()
             && name
                 .bytes()
                 .all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
         if !is_name || value.contains(|c: char| c.is_control()) {
-            return Err(format!("{NAME} has an invalid header name or value"));
+            return Err(format!("{VARIABLE_NAME} has an invalid header name or value"));
         }
         parsed.push((name, value.into()));
     }
     Ok(parsed)
 }
 
-fn resource(variable: Variable<'_>, node: &str) -> Result<Resource, String> {
-    const NAME: &str = "OTEL_RESOURCE_ATTRIBUTES";
-    let mut attributes = pairs(NAME, &variable(NAME).unwrap_or_default())?;
+fn resource(variable: EnvLookup<'_>, node: &str) -> Result<Resource, String> {
+    const VARIABLE_NAME: &str = "OTEL_RESOURCE_ATTRIBUTES";
+    let mut attributes = pairs(VARIABLE_NAME, &variable(VARIABLE_NAME).unwrap_or_default())?;
     if let Some(name) = variable("OTEL_SERVICE_NAME") {
         attributes.retain(|(key, _)| key != "service.name");
         attributes.push(("service.name".into(), name));

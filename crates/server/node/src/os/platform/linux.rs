@@ -7,14 +7,14 @@ use std::path::Path;
 use std::time::Duration;
 
 use milena_base::Timestamp;
-use milena_broker::monitoring::Process;
+use milena_broker::monitoring::ProcessStats;
 use rustix::net::SendFlags;
 use rustix::process::{Resource, Rlimit, getrlimit};
 
 /// Linux reports CPU time in hundredths of a second.
 const TICKS_PER_SECOND: f64 = 100.0;
 /// A thread with this niceness gets about a tenth of a contended core.
-const NICENESS: i32 = 10;
+const LOW_PRIORITY_NICENESS: i32 = 10;
 
 /// Sends bytes that more bytes will follow at once, so that they can share a packet.
 pub fn send_more(socket: BorrowedFd<'_>, bytes: &[u8]) -> io::Result<usize> {
@@ -39,7 +39,7 @@ pub fn send_file(
 /// Lowers this thread's priority (`nice`).
 pub fn lower_thread_priority() {
     // A failure is harmless, because the thread also works at normal priority.
-    let _ = rustix::process::setpriority_process(None, NICENESS);
+    let _ = rustix::process::setpriority_process(None, LOW_PRIORITY_NICENESS);
 }
 
 /// The highest soft limit of open files that can be set.
@@ -48,12 +48,12 @@ pub fn open_files_max(limit: Rlimit) -> Option<u64> {
 }
 
 /// The statistics of this process. Unavailable values are omitted from the metrics.
-pub fn process(started: Timestamp) -> Process {
+pub fn process(started: Timestamp) -> ProcessStats {
     let read = |name: &str| fs::read_to_string(format!("/proc/self/{name}")).unwrap_or_default();
     let (status, io) = (read("status"), read("io"));
     let kilobytes = |key| field(&status, key).map(|kilobytes| kilobytes * 1024);
     let files = fs::read_dir("/proc/self/fd").ok();
-    Process {
+    ProcessStats {
         started,
         cpu_seconds: cpu_time(Path::new("/proc/self")).map(|time| time.as_secs_f64()),
         threads: field(&status, "Threads:"),

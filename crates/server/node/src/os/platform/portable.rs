@@ -7,7 +7,7 @@ use std::os::fd::BorrowedFd;
 use std::time::Duration;
 
 use milena_base::Timestamp;
-use milena_broker::monitoring::Process;
+use milena_broker::monitoring::ProcessStats;
 use rustix::net::SendFlags;
 use rustix::process::{Resource, Rlimit, getrlimit};
 
@@ -53,15 +53,15 @@ pub fn open_files_max(limit: Rlimit) -> Option<u64> {
     limit.maximum.or_else(guaranteed)
 }
 
-pub fn process(started: Timestamp) -> Process {
+pub fn process(started: Timestamp) -> ProcessStats {
     let files = fs::read_dir("/dev/fd").ok();
-    Process {
+    ProcessStats {
         started,
         cpu_seconds: cpu_seconds(),
         // Exclude the descriptor of the directory itself.
         open_files: files.map(|files| files.count().saturating_sub(1) as u64),
         open_files_max: getrlimit(Resource::Nofile).current,
-        ..Process::default()
+        ..ProcessStats::default()
     }
 }
 

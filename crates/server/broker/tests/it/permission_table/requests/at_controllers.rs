@@ -2,10 +2,10 @@
 
 use milena_protocol::*;
 
-use super::super::{Node, Table};
+use super::super::{Node, PermissionTable};
 use super::TOPIC;
 
-pub fn probe_all<N: Node>(table: &mut Table<'_, N>) {
+pub fn probe_all<N: Node>(table: &mut PermissionTable<'_, N>) {
     topics(table);
     let resource = request_with!(describe_configs_request::DescribeConfigsResource {
         resource_type: 4,
@@ -49,7 +49,7 @@ pub fn probe_all<N: Node>(table: &mut Table<'_, N>) {
     others(table);
 }
 
-fn others<N: Node>(table: &mut Table<'_, N>) {
+fn others<N: Node>(table: &mut PermissionTable<'_, N>) {
     let request = request_with!(ControllerRegistrationRequest { controller_id: 99 });
     table.probe_controllers("", 0, &request);
     let request = request_with!(UnregisterControllerRequest { controller_id: 99 });
@@ -57,7 +57,7 @@ fn others<N: Node>(table: &mut Table<'_, N>) {
     table.probe_controllers("", 0, &EnvelopeRequest::default());
 }
 
-fn topics<N: Node>(table: &mut Table<'_, N>) {
+fn topics<N: Node>(table: &mut PermissionTable<'_, N>) {
     let topic = request_with!(create_topics_request::CreatableTopic {
         name: "t-new".into(),
         num_partitions: 1,

@@ -3,10 +3,10 @@
 use milena_base::Uuid;
 use milena_protocol::*;
 
-use super::super::{Node, Table};
+use super::super::{Node, PermissionTable};
 use super::{GROUP, PARTITION, TOPIC, batch, create_topic};
 
-pub fn probe_all<N: Node>(table: &mut Table<'_, N>) {
+pub fn probe_all<N: Node>(table: &mut PermissionTable<'_, N>) {
     let unknown = Uuid::from_parts(7, 7);
     for (label, id) in [
         (", by id", super::topic_id(table, TOPIC)),
@@ -45,7 +45,7 @@ fn deletion(id: Uuid) -> DeleteTopicsRequest {
     })
 }
 
-fn records<N: Node>(table: &mut Table<'_, N>, label: &str, id: Uuid) {
+fn records<N: Node>(table: &mut PermissionTable<'_, N>, label: &str, id: Uuid) {
     let partition = produce_request::PartitionProduceData {
         index: PARTITION,
         records: Some(batch(false)),
@@ -75,7 +75,7 @@ fn records<N: Node>(table: &mut Table<'_, N>, label: &str, id: Uuid) {
     table.probe(label, 17, &request);
 }
 
-fn offsets<N: Node>(table: &mut Table<'_, N>, label: &str, id: Uuid) {
+fn offsets<N: Node>(table: &mut PermissionTable<'_, N>, label: &str, id: Uuid) {
     let partition = request_with!(offset_commit_request::OffsetCommitRequestPartition {
         partition_index: PARTITION,
     });

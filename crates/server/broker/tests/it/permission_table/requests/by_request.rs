@@ -2,10 +2,10 @@
 
 use milena_protocol::*;
 
-use super::super::{Node, Table};
+use super::super::{Node, PermissionTable};
 
 /// Requests about a token that `root` created on behalf of `other`.
-pub fn tokens<N: Node>(table: &mut Table<'_, N>) {
+pub fn tokens<N: Node>(table: &mut PermissionTable<'_, N>) {
     let for_other = request_with!(CreateDelegationTokenRequest {
         owner_principal_type: Some("User".into()),
         owner_principal_name: Some("other".into()),
@@ -40,7 +40,7 @@ pub fn tokens<N: Node>(table: &mut Table<'_, N>) {
 }
 
 /// Each user requests a different new topic.
-pub fn auto_creation<N: Node>(table: &mut Table<'_, N>) {
+pub fn auto_creation<N: Node>(table: &mut PermissionTable<'_, N>) {
     table.probe_numbered(", with auto-creation", 12, |number| {
         let topic = request_with!(metadata_request::MetadataRequestTopic {
             name: Some(Str::from(format!("t-auto-{number}")))

@@ -4,12 +4,12 @@ use milena_base::ErrorCode;
 use milena_base::acl::{AclOperation, PatternType, Permission, ResourceType};
 use milena_protocol::*;
 
-use super::super::{Node, Table};
-use super::{TOPIC, TRANSACTION};
+use super::super::{Node, PermissionTable};
+use super::{TOPIC, TRANSACTIONAL_ID};
 
-const MEMBER: &str = "AAAAAAAAAAAAAAAAAAAAAg";
+const MEMBER_ID: &str = "AAAAAAAAAAAAAAAAAAAAAg";
 
-pub fn probe_all<N: Node>(table: &mut Table<'_, N>) {
+pub fn probe_all<N: Node>(table: &mut PermissionTable<'_, N>) {
     transaction(table);
     consumer_group(table);
     share_group(table);
@@ -18,9 +18,9 @@ pub fn probe_all<N: Node>(table: &mut Table<'_, N>) {
     fetch_sessions(table);
 }
 
-fn transaction<N: Node>(table: &mut Table<'_, N>) {
+fn transaction<N: Node>(table: &mut PermissionTable<'_, N>) {
     let start = request_with!(InitProducerIdRequest {
-        transactional_id: Some(TRANSACTION.into()),
+        transactional_id: Some(TRANSACTIONAL_ID.into()),
         transaction_timeout_ms: 600_000,
         producer_id: -1,
         producer_epoch: -1,
@@ -32,7 +32,7 @@ fn transaction<N: Node>(table: &mut Table<'_, N>) {
             partitions: vec![0],
         });
         request_with!(AddPartitionsToTxnRequest {
-            v3_and_below_transactional_id: TRANSACTION.into(),
+            v3_and_below_transactional_id: TRANSACTIONAL_ID.into(),
             v3_and_below_producer_id: producer.producer_id,
             v3_and_below_producer_epoch: producer.producer_epoch,
             v3_and_below_topics: vec![topic],
@@ -40,7 +40,7 @@ fn transaction<N: Node>(table: &mut Table<'_, N>) {
     };
     table.as_root(3, &add(TOPIC));
     let request = request_with!(DescribeTransactionsRequest {
-        transactional_ids: vec![TRANSACTION.into()]
+        transactional_ids: vec![TRANSACTIONAL_ID.into()]
     });
     table.probe(", that is open", 0, &request);
     table.probe_each::<AddPartitionsToTxnRequest>(
@@ -53,13 +53,13 @@ fn transaction<N: Node>(table: &mut Table<'_, N>) {
 fn join_heartbeat(group: Str) -> ConsumerGroupHeartbeatRequest {
     request_with!(ConsumerGroupHeartbeatRequest {
         group_id: group,
-        member_id: MEMBER.into(),
+        member_id: MEMBER_ID.into(),
         rebalance_timeout_ms: 60_000,
         topic_partitions: Some(Vec::new()),
     })
 }
 
-fn consumer_group<N: Node>(table: &mut Table<'_, N>) {
+fn consumer_group<N: Node>(table: &mut PermissionTable<'_, N>) {
     let group = || Str::from("g-consumers");
     let mut heartbeat = join_heartbeat(group());
     heartbeat.subscribed_topic_names = Some(vec![TOPIC.into()]);
@@ -78,11 +78,11 @@ fn consumer_group<N: Node>(table: &mut Table<'_, N>) {
     table.probe(", of the consumer protocol", 6, &request);
 }
 
-fn share_group<N: Node>(table: &mut Table<'_, N>) {
+fn share_group<N: Node>(table: &mut PermissionTable<'_, N>) {
     let group = || Str::from("g-queue");
     let mut heartbeat = request_with!(ShareGroupHeartbeatRequest {
         group_id: group(),
-        member_id: MEMBER.into(),
+        member_id: MEMBER_ID.into(),
         subscribed_topic_names: Some(vec![TOPIC.into()]),
     });
     table.until(|table| {
@@ -104,7 +104,7 @@ fn share_group<N: Node>(table: &mut Table<'_, N>) {
     table.probe(", all of a group with a member", 0, &request);
 }
 
-fn streams_group<N: Node>(table: &mut Table<'_, N>) {
+fn streams_group<N: Node>(table: &mut PermissionTable<'_, N>) {
     let group = || Str::from("g-streams");
     let part = request_with!(streams_group_heartbeat_request::Subtopology {
         subtopology_id: "0".into(),
@@ -115,7 +115,7 @@ fn streams_group<N: Node>(table: &mut Table<'_, N>) {
     });
     let heartbeat = request_with!(StreamsGroupHeartbeatRequest {
         group_id: group(),
-        member_id: MEMBER.into(),
+        member_id: MEMBER_ID.into(),
         rebalance_timeout_ms: 60_000,
         topology: Some(topology),
         active_tasks: Some(Vec::new()),
@@ -137,7 +137,7 @@ fn streams_group<N: Node>(table: &mut Table<'_, N>) {
 
 /// Each user subscribes by regular expression in a separate group. The assignment is recorded once the expression is
 /// resolved.
-fn regular_expressions<N: Node>(table: &mut Table<'_, N>) {
+fn regular_expressions<N: Node>(table: &mut PermissionTable<'_, N>) {
     let label = ", by a regular expression";
     table.probe_each::<ConsumerGroupHeartbeatRequest>(label, 1, |table, name, number| {
         let group = Str::from(format!("g-regex-{number}"));
@@ -161,14 +161,14 @@ fn regular_expressions<N: Node>(table: &mut Table<'_, N>) {
 }
 
 /// Each user catches up with a topic in a session, and then all users are denied read access to it.
-fn fetch_sessions<N: Node>(table: &mut Table<'_, N>) {
-    const NAME: &str = "t-revoked";
-    super::create_topic(table, NAME);
+fn fetch_sessions<N: Node>(table: &mut PermissionTable<'_, N>) {
+    const REVOKED_TOPIC: &str = "t-revoked";
+    super::create_topic(table, REVOKED_TOPIC);
     let partition = request_with!(fetch_request::FetchPartition {
         partition_max_bytes: 1000
     });
     let topic = request_with!(fetch_request::FetchTopic {
-        topic: NAME.into(),
+        topic: REVOKED_TOPIC.into(),
         partitions: vec![partition],
     });
     let opening = request_with!(FetchRequest {
@@ -195,7 +195,7 @@ fn fetch_sessions<N: Node>(table: &mut Table<'_, N>) {
     }
     let denial = create_acls_request::AclCreation {
         resource_type: ResourceType::Topic.code(),
-        resource_name: NAME.into(),
+        resource_name: REVOKED_TOPIC.into(),
         resource_pattern_type: PatternType::Literal.code(),
         principal: "User:*".into(),
         host: "*".into(),

@@ -2,9 +2,9 @@
 
 use milena_protocol::*;
 
-use super::super::{Node, Table};
+use super::super::{Node, PermissionTable};
 
-pub fn probe_all<N: Node>(table: &mut Table<'_, N>) {
+pub fn probe_all<N: Node>(table: &mut PermissionTable<'_, N>) {
     table.probe(
         "",
         1,
@@ -45,7 +45,7 @@ pub fn probe_all<N: Node>(table: &mut Table<'_, N>) {
     acls(table);
 }
 
-fn acls<N: Node>(table: &mut Table<'_, N>) {
+fn acls<N: Node>(table: &mut PermissionTable<'_, N>) {
     let any = 1;
     let request = request_with!(DescribeAclsRequest {
         resource_type_filter: 2,

@@ -3,12 +3,12 @@
 use milena_base::Uuid;
 use milena_protocol::*;
 
-use super::super::{Node, Table};
+use super::super::{Node, PermissionTable};
 use super::{PARTITION, TOPIC};
 
 const GROUP: &str = "g-shares";
 
-pub fn probe_all<N: Node>(table: &mut Table<'_, N>) {
+pub fn probe_all<N: Node>(table: &mut PermissionTable<'_, N>) {
     members(table);
     let ids = || vec![Str::from(GROUP)];
     table.probe(
@@ -24,7 +24,7 @@ pub fn probe_all<N: Node>(table: &mut Table<'_, N>) {
     states(table, id);
 }
 
-fn members<N: Node>(table: &mut Table<'_, N>) {
+fn members<N: Node>(table: &mut PermissionTable<'_, N>) {
     for (label, topic) in [("", None), (", to a topic", Some(TOPIC))] {
         let request = request_with!(ShareGroupHeartbeatRequest {
             group_id: GROUP.into(),
@@ -52,7 +52,7 @@ fn members<N: Node>(table: &mut Table<'_, N>) {
     }
 }
 
-fn fetches<N: Node>(table: &mut Table<'_, N>, id: Uuid) {
+fn fetches<N: Node>(table: &mut PermissionTable<'_, N>, id: Uuid) {
     table.probe_numbered("", 1, |number| {
         let partition = request_with!(share_fetch_request::FetchPartition {
             partition_index: PARTITION
@@ -77,7 +77,7 @@ fn fetches<N: Node>(table: &mut Table<'_, N>, id: Uuid) {
     table.probe("", 1, &request);
 }
 
-fn offsets<N: Node>(table: &mut Table<'_, N>) {
+fn offsets<N: Node>(table: &mut PermissionTable<'_, N>) {
     let topic = request_with!(
         describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestTopic {
             topic_name: TOPIC.into(),
@@ -142,7 +142,7 @@ macro_rules! state {
     };
 }
 
-fn states<N: Node>(table: &mut Table<'_, N>, id: Uuid) {
+fn states<N: Node>(table: &mut PermissionTable<'_, N>, id: Uuid) {
     state!(
         table,
         id,
