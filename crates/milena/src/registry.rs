@@ -45,7 +45,7 @@ struct NodeUsers {
 impl Users for NodeUsers {
     fn has_users(&self) -> bool {
         // Without a listener for passwords, every login then fails.
-        self.connector.has_users() || self.connector.check_access().is_err()
+        self.connector.requires_login() || self.connector.check_access().is_err()
     }
 
     fn has_acls(&self) -> bool {
@@ -58,8 +58,8 @@ impl Users for NodeUsers {
             if let Some((user, password)) = login {
                 return self.connector.log_in(user, password, address).await;
             }
-            let mut config = self.connector.anonymous()?;
-            config.forwarding = Some(self.connector.forwarding(address, None));
+            let mut config = self.connector.anonymous_config()?;
+            config.forwarding = Some(self.connector.forwarding_for(address, None));
             Ok(config)
         })
     }

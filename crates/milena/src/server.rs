@@ -239,7 +239,7 @@ fn start_apps(
     config: &NodeConfig,
     ready: &ReadyNode,
 ) -> (Option<Console>, Result<Option<registry::Registry>, String>) {
-    let listeners = ready.addresses.iter().zip(&ready.bound);
+    let listeners = ready.addresses.iter().zip(&ready.bound_listeners);
     let own_listeners = listeners
         .map(|(advertised, (name, host, port))| NodeListener::new(name, advertised, (host, *port)));
     let own_listeners: Vec<NodeListener> = own_listeners.collect();

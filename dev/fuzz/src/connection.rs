@@ -52,7 +52,7 @@ pub fn serve(input: &[u8]) {
     connection.read_buffer().extend_from_slice(input);
     let (session, now) = (connect(), now());
     loop {
-        connection.expect(session.expects());
+        connection.set_expected_frame(session.expects());
         let serves =
             |api: ApiKey, version| api.has_version(version) && session.accepts(api, || now.mono);
         let Some(incoming) = connection.next_request(serves) else {

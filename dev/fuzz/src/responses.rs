@@ -124,7 +124,7 @@ pub fn receive_responses(input: &[u8]) {
     };
     link.call(call, now);
     link.poll(now);
-    link.connected(now);
+    link.on_connected(now);
     let mut nonce = Vec::new();
     for correlation_id in 0..8_i32 {
         while let Some(frame) = link.poll_transmit() {
@@ -136,7 +136,7 @@ pub fn receive_responses(input: &[u8]) {
         frame.extend_from_slice(&(response.len() as u32 + 4).to_be_bytes());
         frame.extend_from_slice(&correlation_id.to_be_bytes());
         frame.extend_from_slice(&response);
-        link.received(now);
+        link.on_bytes_received(now);
         while let Some(next) = link.poll(now) {
             match next {
                 Action::RunLoginStep(work) => link.resume_login(work.run(), now),

@@ -322,7 +322,7 @@ fn counts(criterion: &mut Criterion) {
     group.bench_function("a produce of one record", |bench| {
         bench.iter(|| {
             let requests = &counts.requests;
-            let weight = requests.weight_of_next(ApiKey::Produce, 13, black_box(7));
+            let weight = requests.next_sample_weight(ApiKey::Produce, 13, black_box(7));
             requests.record_request(kind, 13, 7);
             partition.record_append(1, black_box(1_100));
             requests.record_response(ApiKey::Produce, &no_errors, 7);

@@ -55,12 +55,12 @@ impl ClientLink {
 
     fn receive(&mut self, packet: Packet, now: Instant) {
         match packet {
-            Packet::Opened => self.link.connected(now),
-            Packet::Refused => self.link.disconnected(CallError::Refused, now),
-            Packet::Closed => self.link.disconnected(CallError::Unreachable, now),
+            Packet::Opened => self.link.on_connected(now),
+            Packet::Refused => self.link.on_disconnected(CallError::Refused, now),
+            Packet::Closed => self.link.on_disconnected(CallError::Unreachable, now),
             Packet::Frame(bytes) => {
                 self.link.buffer().extend_from_slice(&bytes);
-                self.link.received(now);
+                self.link.on_bytes_received(now);
             }
         }
     }
@@ -107,7 +107,7 @@ impl World {
             return self.post(node, action);
         };
         let (view, target) = (&live.broker.view, (host.clone(), port, call.channel));
-        let login = || view.login_to(&host, call.channel, now);
+        let login = || view.login_for_peer(&host, call.channel, now);
         let link = live.links.get_or_create(target, id, login);
         let initiator = Initiator::Link {
             node,

@@ -258,7 +258,7 @@ impl Live {
             ($posted:expr, $mailbox:expr) => {
                 let coordinator = &$posted.mailbox;
                 let runtime = coordinator.coordinator().runtime();
-                all.extend(runtime.active().filter_map(|index| {
+                all.extend(runtime.active_shards().filter_map(|index| {
                     Some(CoordinatedPartition {
                         mailbox: $mailbox,
                         topic: coordinator.topic(),

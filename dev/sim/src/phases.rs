@@ -166,7 +166,7 @@ impl World {
 
     /// Logs and images that lag behind the others.
     fn lagging(&self) -> Option<String> {
-        let offsets = |n: &crate::node::Node| Some(n.live.as_ref()?.broker.view.published());
+        let offsets = |n: &crate::node::Node| Some(n.live.as_ref()?.broker.view.published_offset());
         let images: Vec<Option<Offset>> = self.nodes.iter().map(offsets).collect();
         if images.iter().any(|at| *at != images[0]) {
             return Some(format!("published metadata is at {images:?}"));

@@ -144,7 +144,7 @@ impl World {
     pub fn unmute(&mut self, id: ConnId) {
         let now = Instant(self.now);
         let end = self.net.get(id).and_then(|conn| conn.end.as_mut());
-        if end.is_some_and(|end| end.muted_for(now).is_zero()) {
+        if end.is_some_and(|end| end.remaining_mute_time(now).is_zero()) {
             self.serve(id);
         }
     }
@@ -160,10 +160,10 @@ impl World {
             };
             let now = self.nodes[server].clock(self.now).mono;
             let serves = |api, version| {
-                milena_broker::requests::serves(&live.broker.view, client.listener, api, version)
+                milena_broker::requests::is_served_on_listener(&live.broker.view, client.listener, api, version)
                     && client.session.accepts(api, || now)
             };
-            end.expect(client.session.expects());
+            end.set_expected_frame(client.session.expects());
             let Some(incoming) = end.next_request(serves) else {
                 break;
             };
@@ -198,7 +198,7 @@ impl World {
                 let reason = end.close_reason().map(ToString::to_string);
                 return match end.next_step() {
                     NextConnectionStep::Wait if end.is_muted() => {
-                        let pause = end.muted_for(Instant(self.now));
+                        let pause = end.remaining_mute_time(Instant(self.now));
                         let unmute_at = self.now + pause.as_nanos() as Time;
                         self.schedule_at(unmute_at, Event::Unmuted { conn: id });
                     }

@@ -301,7 +301,7 @@ impl World {
         self.note_node(node, "has left");
         self.close_server_ends(node);
         let closed = self.on_node(node, |live, now, out| {
-            live.broker.partitions.begin_stop();
+            live.broker.partitions.begin_shutdown();
             live.stop_work(now, out);
             for slot in &mut live.slots[QUORUM + 1..] {
                 slot.is_finished = true;

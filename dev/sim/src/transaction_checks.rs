@@ -23,7 +23,7 @@ pub fn check_matches_log(node: &Node) -> Check {
         return Ok(());
     };
     let coordinator = live.transactions().coordinator();
-    for index in coordinator.runtime().active() {
+    for index in coordinator.runtime().active_shards() {
         let Some(hosted) = live
             .broker
             .partitions
@@ -37,7 +37,7 @@ pub fn check_matches_log(node: &Node) -> Check {
         if !is_leader || is_behind || coordinator.epoch(index) != Some(role.leader_epoch) {
             continue;
         }
-        let (shard, _) = coordinator.runtime().peek(index).expect("it is active");
+        let (shard, _) = coordinator.runtime().loaded_shard(index).expect("it is active");
         let in_memory = shard.transactions().iter();
         let in_memory: Transactions = in_memory
             .map(|(id, t)| (id.clone(), as_logged(t)))

@@ -109,7 +109,7 @@ impl Shared {
     fn close_with(&self, reason: Error) {
         let mut state = self.lock();
         self.close(&mut state, reason);
-        state.link.disconnected(CallError::Unreachable, self.now());
+        state.link.on_disconnected(CallError::Unreachable, self.now());
         self.run_actions(&mut state);
     }
 
@@ -345,7 +345,7 @@ fn connected_link<W>(config: &ClientConfig, security: &Security, host: &str) -> 
     };
     let mut link = Link::new(options, security.login(host));
     link.set_forwarded_client(config.forwarding.as_ref().map(|sign| sign.0()));
-    link.connected(Instant::ZERO);
+    link.on_connected(Instant::ZERO);
     link
 }
 
@@ -425,7 +425,7 @@ async fn read(
             Ok(0) => return shared.disconnect("it closed the connection".to_string()),
             Ok(_) => {
                 let mut state = shared.lock();
-                state.link.received(shared.now());
+                state.link.on_bytes_received(shared.now());
                 shared.run_actions(&mut state);
                 if let Some(work) = state.login_work.take() {
                     tokio::spawn(log_in(work, wake.clone(), shared.clone()));

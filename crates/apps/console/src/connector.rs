@@ -57,7 +57,7 @@ impl ListenerRoute {
     fn new(config: &NodeConfig, node_listener: &NodeListener) -> Result<ListenerRoute, String> {
         let protocol = protocol(config, node_listener);
         let name = &node_listener.name;
-        if protocol.has_sasl() && !has_passwords(config, name) {
+        if protocol.has_sasl() && !has_password_mechanism(config, name) {
             return Err(format!(
                 "listener {name} has no password mechanism: the console needs a listener with SCRAM or PLAIN"
             ));
@@ -76,7 +76,7 @@ impl ListenerRoute {
         })
     }
 
-    fn client(&self, properties: &BTreeMap<String, String>) -> Result<ClientConfig, Error> {
+    fn client_config(&self, properties: &BTreeMap<String, String>) -> Result<ClientConfig, Error> {
         let mut config = ClientConfig::new(properties)?;
         let (advertised, local) = (
             self.node_listener.advertised.clone(),
@@ -103,22 +103,22 @@ impl Connector {
         broker: Arc<dyn LocalBroker>,
     ) -> Result<Connector, String> {
         check_login_listener(config, &*broker)?;
-        let routes = candidates(config, listeners)?.into_iter();
+        let routes = candidate_listeners(config, listeners)?.into_iter();
         let routes = routes.map(|listeners| ListenerRoute::new(config, listeners));
         let routes: Vec<ListenerRoute> = routes.collect::<Result<_, _>>()?;
         let has_tls = listeners
             .iter()
             .any(|listeners| protocol(config, listeners) == SecurityProtocol::Ssl);
-        let may_change = has_tls && !routes[0].protocol.has_sasl();
+        let may_require_certificates = has_tls && !routes[0].protocol.has_sasl();
         Ok(Connector {
             routes,
             broker,
-            config: may_change.then(|| config.clone()),
+            config: may_require_certificates.then(|| config.clone()),
         })
     }
 
     /// Returns the first listener that reaches every broker. Brokers come and go, so this is decided at each login.
-    fn route(&self) -> &ListenerRoute {
+    fn select_route(&self) -> &ListenerRoute {
         let mut routes = self.routes.iter();
         let reachable = routes.find(|route| {
             route.is_inter_broker || self.broker.reaches_every_broker(&route.node_listener.name)
@@ -149,7 +149,7 @@ impl Connector {
     }
 
     /// Whether users must log in.
-    pub fn has_users(&self) -> bool {
+    pub fn requires_login(&self) -> bool {
         self.routes[0].protocol.has_sasl()
     }
 
@@ -160,21 +160,21 @@ impl Connector {
     }
 
     /// The `--bootstrap-server` value for command lines.
-    pub fn address(&self) -> String {
-        self.route().node_listener.advertised.to_string()
+    pub fn bootstrap_server(&self) -> String {
+        self.select_route().node_listener.advertised.to_string()
     }
 
     /// The client configuration if there are no users.
-    pub fn anonymous(&self) -> Result<ClientConfig, Error> {
-        let route = self.route();
-        route.client(&self.properties(route)?)
+    pub fn anonymous_config(&self) -> Result<ClientConfig, Error> {
+        let route = self.select_route();
+        route.client_config(&self.properties(route)?)
     }
 
     /// Makes brokers apply ACLs and write logs with the browser's address instead of this node's.
-    pub fn forwarding(&self, browser: IpAddr, user: Option<&str>) -> Forwarding {
+    pub fn forwarding_for(&self, browser_ip: IpAddr, user: Option<&str>) -> Forwarding {
         let anonymous = Principal::ANONYMOUS;
         let client = ForwardedClient {
-            address: browser,
+            address: browser_ip,
             user: user.unwrap_or(anonymous.name()).to_owned(),
         };
         let broker = self.broker.clone();
@@ -186,9 +186,9 @@ impl Connector {
         &self,
         user: &str,
         password: &str,
-        browser: IpAddr,
+        browser_ip: IpAddr,
     ) -> Result<ClientConfig, Error> {
-        let route = self.route();
+        let route = self.select_route();
         let listener = &route.node_listener.name;
         let Some(mechanism) = self.broker.mechanism_for(listener, user, password) else {
             let reason = format!("listener {listener} no longer has SCRAM or PLAIN enabled");
@@ -199,16 +199,16 @@ impl Connector {
         } else {
             "scram.ScramLoginModule"
         };
-        let line = format!(
+        let jaas_config = format!(
             "{LOGIN_MODULE_PACKAGE}.{module} required username={} password={};",
-            quoted(user),
-            quoted(password)
+            jaas_quoted(user),
+            jaas_quoted(password)
         );
         let mut properties = self.properties(route)?;
         properties.insert("sasl.mechanism".into(), mechanism.into());
-        properties.insert("sasl.jaas.config".into(), line);
-        let mut config = route.client(&properties)?;
-        config.forwarding = Some(self.forwarding(browser, Some(user)));
+        properties.insert("sasl.jaas.config".into(), jaas_config);
+        let mut config = route.client_config(&properties)?;
+        config.forwarding = Some(self.forwarding_for(browser_ip, Some(user)));
         let mut client = Client::new(config.clone(), milena_base::Prng::new(0));
         client.connection(milena_client::Target::Any).await?;
         Ok(config)
@@ -267,30 +267,30 @@ fn check_login_listener(config: &NodeConfig, broker: &dyn LocalBroker) -> Result
 
 /// Returns the listeners to use, in order of preference. Listeners with users win, so that no page shows more than a
 /// user may see. Among those the inter-broker listener is the last resort, because it often has only the nodes' users.
-fn candidates<'a>(
+fn candidate_listeners<'a>(
     config: &NodeConfig,
     listeners: &'a [NodeListener],
 ) -> Result<Vec<&'a NodeListener>, String> {
     let is_controller =
         |listeners: &&NodeListener| config.controller_listener_names().contains(&listeners.name);
-    let mut all = listeners
+    let mut broker_listeners = listeners
         .iter()
         .filter(|listeners| !is_controller(listeners));
-    let chosen = config
+    let configured_name = config
         .get(keys::CONSOLE_LOGIN_LISTENER)
         .unwrap_or_default()
         .trim();
-    if !chosen.is_empty() {
-        let found = all.find(|listeners| listeners.name.eq_ignore_ascii_case(chosen));
-        let missing = || format!("{LOGIN_LISTENER}={chosen} is not a broker listener of this node");
+    if !configured_name.is_empty() {
+        let found = broker_listeners.find(|listeners| listeners.name.eq_ignore_ascii_case(configured_name));
+        let missing = || format!("{LOGIN_LISTENER}={configured_name} is not a broker listener of this node");
         return Ok(vec![found.ok_or_else(missing)?]);
     }
-    let has_users = |listeners: &&NodeListener| protocol(config, listeners).has_sasl();
+    let has_sasl = |listeners: &&NodeListener| protocol(config, listeners).has_sasl();
     let is_inter_broker =
         |listeners: &&NodeListener| listeners.name == config.inter_broker_listener();
-    let with_users = all.clone().filter(has_users);
-    let mut usable: Vec<&NodeListener> = with_users
-        .filter(|listeners| has_passwords(config, &listeners.name))
+    let with_sasl = broker_listeners.clone().filter(has_sasl);
+    let mut usable: Vec<&NodeListener> = with_sasl
+        .filter(|listeners| has_password_mechanism(config, &listeners.name))
         .collect();
     if !usable.is_empty() {
         usable.sort_by_key(is_inter_broker);
@@ -298,9 +298,9 @@ fn candidates<'a>(
     }
     let is_plain =
         |listeners: &&NodeListener| protocol(config, listeners) == SecurityProtocol::Plaintext;
-    let best = all.max_by_key(|listeners| {
+    let best = broker_listeners.max_by_key(|listeners| {
         (
-            has_users(listeners),
+            has_sasl(listeners),
             is_plain(listeners),
             is_inter_broker(listeners),
         )
@@ -314,7 +314,7 @@ fn protocol(config: &NodeConfig, node_listener: &NodeListener) -> SecurityProtoc
     protocol.copied().unwrap_or(SecurityProtocol::Plaintext)
 }
 
-fn has_passwords(config: &NodeConfig, listener: &str) -> bool {
+fn has_password_mechanism(config: &NodeConfig, listener: &str) -> bool {
     let enabled = config.get_at_listener(listener, keys::SASL_ENABLED_MECHANISMS);
     let enabled = enabled.unwrap_or_default();
     let mut enabled = enabled.split(',');
@@ -340,6 +340,6 @@ fn properties(
 }
 
 /// Quotes a value for a JAAS configuration.
-fn quoted(text: &str) -> String {
+fn jaas_quoted(text: &str) -> String {
     format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\""))
 }

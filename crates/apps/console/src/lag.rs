@@ -12,7 +12,7 @@ use milena_protocol::fetch_response::PartitionData;
 use milena_protocol::{Str, TopicPartition};
 use tokio::time::timeout;
 
-use crate::parts::{count, duration, pluralize};
+use crate::parts::{format_count, format_duration, pluralize};
 use crate::peek;
 use crate::queries::{self, OffsetSpec};
 
@@ -35,9 +35,9 @@ pub struct Lag {
     /// The age of the oldest unread record, if it could be read.
     pub age_ms: Option<i64>,
     /// The numbers of partitions: with a lag, with an unknown end offset, and with an offset beyond the end.
-    pub known: usize,
-    pub unknown: usize,
-    pub beyond_end: usize,
+    pub known_partitions: usize,
+    pub unknown_partitions: usize,
+    pub partitions_beyond_end: usize,
 }
 
 impl Lag {
@@ -45,29 +45,29 @@ impl Lag {
         Lag {
             records: self.records.saturating_add(other.records),
             age_ms: self.age_ms.max(other.age_ms),
-            known: self.known + other.known,
-            unknown: self.unknown + other.unknown,
-            beyond_end: self.beyond_end + other.beyond_end,
+            known_partitions: self.known_partitions + other.known_partitions,
+            unknown_partitions: self.unknown_partitions + other.unknown_partitions,
+            partitions_beyond_end: self.partitions_beyond_end + other.partitions_beyond_end,
         }
     }
 
     pub fn is_partial(&self) -> bool {
-        self.unknown + self.beyond_end > 0
+        self.unknown_partitions + self.partitions_beyond_end > 0
     }
 
     /// A lag of at least 0 has no meaning.
     pub fn is_known(&self) -> bool {
-        self.records > 0 || self.known > 0 && !self.is_partial()
+        self.records > 0 || self.known_partitions > 0 && !self.is_partial()
     }
 
-    pub fn time(&self) -> Markup {
-        html! { (self.age_ms.map_or("–".into(), duration)) }
+    pub fn time_lag_cell(&self) -> Markup {
+        html! { (self.age_ms.map_or("–".into(), format_duration)) }
     }
 
     /// A sentence about the offsets that are beyond the end, if there are any.
-    pub fn warning(&self, group: &str) -> Option<String> {
-        let partitions = pluralize(self.beyond_end, "partition");
-        (self.beyond_end > 0).then(|| {
+    pub fn beyond_end_warning(&self, group: &str) -> Option<String> {
+        let partitions = pluralize(self.partitions_beyond_end, "partition");
+        (self.partitions_beyond_end > 0).then(|| {
             format!("Group {group} has an offset beyond the end of {partitions}, so it can skip records.")
         })
     }
@@ -76,9 +76,9 @@ impl Lag {
 impl Render for Lag {
     fn render(&self) -> Markup {
         html! {
-            @if self.is_known() { @if self.is_partial() { "at least " } (count(self.records)) }
-            @else if self.beyond_end == 0 { "–" }
-            @if self.beyond_end > 0 { " " span.badge.bad { "offset beyond the end" } }
+            @if self.is_known() { @if self.is_partial() { "at least " } (format_count(self.records)) }
+            @else if self.partitions_beyond_end == 0 { "–" }
+            @if self.partitions_beyond_end > 0 { " " span.badge.bad { "offset beyond the end" } }
         }
     }
 }
@@ -99,12 +99,12 @@ struct NextRecordSearch {
 }
 
 impl LagLookup {
-    /// Reads the next record of the offsets that are at most `distance_max` behind. This needs READ on the topic;
+    /// Reads the next record of the offsets that are at most `lag_max` behind. This needs READ on the topic;
     /// without it, the lag is the difference of the offsets.
     pub async fn fetch<'a>(
         client: &mut Client,
         groups: impl IntoIterator<Item = &'a CommittedOffsets>,
-        distance_max: i64,
+        lag_max: i64,
     ) -> LagLookup {
         let positions = groups.into_iter().flatten();
         let positions: BTreeSet<PartitionOffset> =
@@ -125,21 +125,21 @@ impl LagLookup {
         lags.end_offsets = queries::offsets(client, &partitions, OffsetSpec::End)
             .await
             .unwrap_or_default();
-        let distance = |(partition, offset): &PartitionOffset| {
+        let offset_lag = |(partition, offset): &PartitionOffset| {
             lags.end_offsets
                 .get(partition)
                 .map_or(0, |end| end - offset)
         };
         let mut lagging: Vec<PartitionOffset> = positions.into_iter().collect();
-        lagging.retain(|position| (1..=distance_max).contains(&distance(position)));
-        lagging.sort_by_key(distance);
+        lagging.retain(|position| (1..=lag_max).contains(&offset_lag(position)));
+        lagging.sort_by_key(offset_lag);
         lagging.truncate(SEARCHES_MAX);
         // The results so far remain after a timeout.
-        let _ = timeout(SEARCH_TIMEOUT, lags.search(client, lagging)).await;
+        let _ = timeout(SEARCH_TIMEOUT, lags.find_next_records(client, lagging)).await;
         lags
     }
 
-    async fn search(&mut self, client: &mut Client, positions: Vec<PartitionOffset>) {
+    async fn find_next_records(&mut self, client: &mut Client, positions: Vec<PartitionOffset>) {
         let partitions: Vec<TopicPartition> = positions.iter().map(|it| it.0.clone()).collect();
         let start_offsets = queries::offsets(client, &partitions, OffsetSpec::Beginning)
             .await
@@ -161,13 +161,13 @@ impl LagLookup {
                 let matching = searches
                     .iter()
                     .filter(|it| it.1.is_read_committed == is_read_committed);
-                let chosen: CommittedOffsets = matching.map(|(position, _)| position.clone()).collect();
+                let round_positions: CommittedOffsets = matching.map(|(position, _)| position.clone()).collect();
                 let offset = |(p, committed): (&TopicPartition, &i64)| {
                     (p.clone(), searches[&(p.clone(), *committed)].offset)
                 };
-                let starts = chosen.iter().map(offset).collect();
+                let starts = round_positions.iter().map(offset).collect();
                 let mut fetched = peek::fetch(client, &starts, is_read_committed).await;
-                for position in chosen {
+                for position in round_positions {
                     let data = fetched.remove(&position.0).filter(|it| it.error_code == 0);
                     let (Some(mut search), Some(data)) = (searches.remove(&position), data) else {
                         has_progressed = true;
@@ -175,7 +175,7 @@ impl LagLookup {
                     };
                     bytes += peek::batches(&data).len();
                     let before = (search.offset, search.is_read_committed);
-                    let next = search.advance(&position.0, &data, self.end_offsets[&position.0]);
+                    let next = search.scan_fetched(&position.0, &data, self.end_offsets[&position.0]);
                     has_progressed |=
                         next.is_some() || before != (search.offset, search.is_read_committed);
                     match next {
@@ -190,14 +190,14 @@ impl LagLookup {
     pub fn for_partition(&self, partition: &TopicPartition, offset: i64) -> Lag {
         let mut lag = Lag::default();
         match self.end_offsets.get(partition) {
-            None => lag.unknown = 1,
-            Some(end) if *end < offset => lag.beyond_end = 1,
+            None => lag.unknown_partitions = 1,
+            Some(end) if *end < offset => lag.partitions_beyond_end = 1,
             Some(end) => {
                 let next = self
                     .next_timestamps
                     .get(&(partition.clone(), offset))
                     .copied();
-                lag.known = 1;
+                lag.known_partitions = 1;
                 lag.records = if next == Some(None) { 0 } else { end - offset };
                 let timestamp = next.flatten().filter(|timestamp| *timestamp >= 0);
                 lag.age_ms = timestamp.map(|timestamp| (now_millis() - timestamp).max(0));
@@ -220,10 +220,10 @@ pub async fn backlog(
     group: &str,
 ) -> Result<BTreeMap<TopicPartition, Option<Backlog>>, Error> {
     let mut backlogs = share::backlog(client, group).await?;
-    let first_ready = |(partition, backlog): (&TopicPartition, &Option<Backlog>)| {
+    let first_ready_offset = |(partition, backlog): (&TopicPartition, &Option<Backlog>)| {
         Some((partition.clone(), backlog.as_ref()?.ready.first_offset?))
     };
-    let offsets: CommittedOffsets = backlogs.iter().filter_map(first_ready).collect();
+    let offsets: CommittedOffsets = backlogs.iter().filter_map(first_ready_offset).collect();
     let lags = LagLookup::fetch(client, [&offsets], VERIFIED_LAG_MAX).await;
     for position in offsets {
         if let (Some(None), Some(Some(backlog))) = (
@@ -238,7 +238,7 @@ pub async fn backlog(
 
 impl NextRecordSearch {
     /// Returns the result once there is one: the timestamp of the next record, or `None` if the search reached `end`.
-    fn advance(
+    fn scan_fetched(
         &mut self,
         partition: &TopicPartition,
         data: &PartitionData,

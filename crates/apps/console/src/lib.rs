@@ -72,43 +72,43 @@ impl Console {
         let address: Address = listener.parse()?;
         let connector = Connector::from_config(config, listeners, broker)?;
         let mut proxies = Proxies::from_config(config)?;
-        let describe = |error: io::Error| error.to_string();
-        let socket = address.bind().map_err(describe)?;
-        let bound = socket.local_addr().map_err(describe)?;
-        let is_public = !bound.ip().to_canonical().is_loopback();
-        proxies.is_required = is_public && connector.has_users() && !address.tls;
-        if proxies.is_required && !proxies.has_trusted() {
+        let to_message = |error: io::Error| error.to_string();
+        let socket = address.bind().map_err(to_message)?;
+        let bound_address = socket.local_addr().map_err(to_message)?;
+        let is_public = !bound_address.ip().to_canonical().is_loopback();
+        proxies.is_proxy_required = is_public && connector.requires_login() && !address.tls;
+        if proxies.is_proxy_required && !proxies.has_trusted_proxies() {
             return Err("passwords would cross the network in plain text: use https:// or a loopback address, or set \
                         console.proxies to a proxy that terminates TLS".into());
         }
-        let configured = configured_token(config, &connector);
-        let needs_token = (is_public || proxies.is_published()) && !connector.has_users();
-        let generated = (needs_token && configured.is_none()).then(random::token);
-        let generated = generated.transpose().map_err(describe)?;
+        let token_from_config = configured_token(config, &connector);
+        let needs_token = (is_public || proxies.is_behind_proxy()) && !connector.requires_login();
+        let generated_token = (needs_token && token_from_config.is_none()).then(random::token);
+        let generated_token = generated_token.transpose().map_err(to_message)?;
         let mut options = Options::named("console");
-        options.hosts = [hosts(&address, listeners), proxies.hosts.clone()].concat();
+        options.hosts = [allowed_hosts(&address, listeners), proxies.hosts.clone()].concat();
         if address.tls {
             options.tls = Some(connector.certificate(config)?);
         }
-        let sessions = Sessions::new(configured.or(generated.as_deref()));
+        let sessions = Sessions::new(token_from_config.or(generated_token.as_deref()));
         let host = match address.host.as_str() {
             "" | "0.0.0.0" | "::" => "localhost".to_owned(),
             host => host.to_owned(),
         };
-        let port = bound.port();
+        let port = bound_address.port();
         let mut url = Address {
             host,
             port,
             ..address
         }
         .to_string();
-        if let Some(token) = generated {
+        if let Some(token) = generated_token {
             let token = Pairs(vec![("token".into(), token)]).encode();
             url += &format!("/login?{token}");
         }
         let site = Arc::new(Site::new(connector, sessions, proxies, port, schemas)?);
         let handle = move |request| site.clone().handle(request);
-        let server = Server::start(socket, options, Arc::new(handle)).map_err(describe)?;
+        let server = Server::start(socket, options, Arc::new(handle)).map_err(to_message)?;
         Ok(Console {
             _server: server,
             url,
@@ -122,7 +122,7 @@ fn configured_token<'a>(config: &'a NodeConfig, connector: &Connector) -> Option
     if token.is_empty() {
         return None;
     }
-    if connector.has_users() {
+    if connector.requires_login() {
         tracing::warn!("console.token is ignored: users log in with their passwords");
         return None;
     }
@@ -130,9 +130,9 @@ fn configured_token<'a>(config: &'a NodeConfig, connector: &Connector) -> Option
 }
 
 /// The host names that browsers may use for this node.
-fn hosts(address: &Address, listeners: &[NodeListener]) -> Vec<String> {
-    let advertised = listeners
+fn allowed_hosts(address: &Address, listeners: &[NodeListener]) -> Vec<String> {
+    let advertised_hosts = listeners
         .iter()
         .map(|listeners| listeners.advertised.host.clone());
-    advertised.chain([address.host.clone()]).collect()
+    advertised_hosts.chain([address.host.clone()]).collect()
 }

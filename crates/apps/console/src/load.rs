@@ -50,7 +50,7 @@ impl LoadHistory {
         load
     }
 
-    pub fn latest(&self, broker: i32) -> Option<&LoadSample> {
+    pub fn latest_sample(&self, broker: i32) -> Option<&LoadSample> {
         self.0.get(&broker)?.as_ref().ok()?.last()
     }
 
@@ -61,14 +61,14 @@ impl LoadHistory {
         value: fn(&LoadSample) -> i64,
         combine: fn(i64, i64) -> i64,
     ) -> Vec<(i32, i64)> {
-        let point = |ago: i32| {
+        let point = |seconds_ago: i32| {
             // Brokers sample at different moments. A sample covers the interval that ends at it.
             let values = self.0.values().flatten().filter_map(|samples| {
-                let older = samples.partition_point(|sample| sample.seconds_ago >= ago);
-                let sample = samples[..older].last()?;
-                (sample.seconds_ago < ago + 2 * SAMPLE_INTERVAL_SECONDS).then(|| value(sample))
+                let older_count = samples.partition_point(|sample| sample.seconds_ago >= seconds_ago);
+                let sample = samples[..older_count].last()?;
+                (sample.seconds_ago < seconds_ago + 2 * SAMPLE_INTERVAL_SECONDS).then(|| value(sample))
             });
-            Some((ago, values.filter(|value| *value >= 0).reduce(combine)?))
+            Some((seconds_ago, values.filter(|value| *value >= 0).reduce(combine)?))
         };
         (0..HOUR_SECONDS)
             .step_by(SAMPLE_INTERVAL_SECONDS as usize)
@@ -77,7 +77,7 @@ impl LoadHistory {
     }
 
     /// Explains which brokers the series omit, if any.
-    pub fn omissions(&self) -> Vec<String> {
+    pub fn omission_notices(&self) -> Vec<String> {
         let mut by_reason: BTreeMap<String, Vec<String>> = BTreeMap::new();
         for (id, samples) in &self.0 {
             let reason = match samples {
@@ -119,6 +119,6 @@ mod tests {
         ]));
         let series = load.series(|sample| sample.bytes_in_per_sec, i64::saturating_add);
         assert_eq!(series, [(0, 23), (10, 12), (20, 11)]);
-        assert!(load.omissions()[0].starts_with("Broker 3 is not included."));
+        assert!(load.omission_notices()[0].starts_with("Broker 3 is not included."));
     }
 }

@@ -49,12 +49,12 @@ impl From<Error> for PageError {
             Some(_) => 400,
             None => 502,
         };
-        let last = match &error {
+        let last_error = match &error {
             Error::TimedOut {
-                last: Some(last), ..
-            } => format!(" The last error was: {last}"),
+                last: Some(last_error), ..
+            } => format!(" The last error was: {last_error}"),
             _ => String::new(),
         };
-        PageError::new(status, format!("{error}{last}"))
+        PageError::new(status, format!("{error}{last_error}"))
     }
 }

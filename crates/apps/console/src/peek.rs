@@ -20,11 +20,11 @@ const RESPONSE_BYTES_MAX: i32 = 2 << 20;
 /// know the leaders.
 pub async fn fetch(
     client: &mut Client,
-    starts: &BTreeMap<TopicPartition, i64>,
+    start_offsets: &BTreeMap<TopicPartition, i64>,
     is_read_committed: bool,
 ) -> BTreeMap<TopicPartition, PartitionData> {
     let mut by_leader: BTreeMap<i32, Vec<FetchTopic>> = BTreeMap::new();
-    for ((topic, partition), offset) in starts {
+    for ((topic, partition), offset) in start_offsets {
         let Ok(leader) = client.leader(topic, *partition) else {
             continue;
         };
@@ -52,12 +52,12 @@ pub async fn fetch(
             topics,
             ..Default::default()
         };
-        fetched.extend(call(client, leader, &request).await.unwrap_or_default());
+        fetched.extend(fetch_from_leader(client, leader, &request).await.unwrap_or_default());
     }
     fetched
 }
 
-async fn call(
+async fn fetch_from_leader(
     client: &mut Client,
     leader: i32,
     request: &FetchRequest,

@@ -13,7 +13,7 @@ pub struct Proxies {
     pub hosts: Vec<String>,
     trusted: Vec<AclHost>,
     /// Passwords arrive without TLS, so other machines must come through a proxy.
-    pub is_required: bool,
+    pub is_proxy_required: bool,
 }
 
 impl Proxies {
@@ -37,30 +37,30 @@ impl Proxies {
         Ok(Proxies {
             hosts: hosts.to_vec(),
             trusted: trusted.collect::<Result<_, _>>()?,
-            is_required: false,
+            is_proxy_required: false,
         })
     }
 
     /// Whether the configuration says that a proxy publishes the console.
-    pub fn is_published(&self) -> bool {
-        !self.hosts.is_empty() || self.has_trusted()
+    pub fn is_behind_proxy(&self) -> bool {
+        !self.hosts.is_empty() || self.has_trusted_proxies()
     }
 
-    pub fn has_trusted(&self) -> bool {
+    pub fn has_trusted_proxies(&self) -> bool {
         !self.trusted.is_empty()
     }
 
     /// Returns the address of the browser.
-    pub fn browser(&self, request: &Request) -> Result<IpAddr, PageError> {
+    pub fn browser_ip(&self, request: &Request) -> Result<IpAddr, PageError> {
         let lines = request.headers("x-forwarded-for");
         let lines: Vec<_> = lines.map(String::from_utf8_lossy).collect();
-        self.resolve(request.peer(), &lines.join(","))
+        self.resolve_client_ip(request.peer(), &lines.join(","))
     }
 
     /// Each proxy appends the address of its peer. The first untrusted address from the right is therefore the
     /// browser's, and everything before it is the browser's own text.
-    fn resolve(&self, peer: IpAddr, forwarded_for: &str) -> Result<IpAddr, PageError> {
-        if self.is_required && !self.trusts(peer) && !peer.is_loopback() {
+    fn resolve_client_ip(&self, peer: IpAddr, forwarded_for: &str) -> Result<IpAddr, PageError> {
+        if self.is_proxy_required && !self.trusts(peer) && !peer.is_loopback() {
             let reason =
                 format!("Open the console through its proxy: {peer} is not in console.proxies.");
             return Err(PageError::new(403, reason));
@@ -98,7 +98,7 @@ mod tests {
     }
 
     fn browser(proxies: &Proxies, peer: &str, header: &str) -> Result<String, u16> {
-        let found = proxies.resolve(peer.parse().expect("an address"), header);
+        let found = proxies.resolve_client_ip(peer.parse().expect("an address"), header);
         found.map(|ip| ip.to_string()).map_err(|error| error.status)
     }
 
@@ -120,7 +120,7 @@ mod tests {
     #[test]
     fn a_required_proxy_cannot_be_bypassed() {
         let mut proxies = proxies();
-        proxies.is_required = true;
+        proxies.is_proxy_required = true;
         assert_eq!(browser(&proxies, "192.0.2.1", "10.0.0.1"), Err(403));
         assert!(browser(&proxies, "10.0.0.1", "192.0.2.1").is_ok());
     }

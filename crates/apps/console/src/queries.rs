@@ -52,11 +52,11 @@ async fn send_to_all<R: Request>(
 pub type LogDirsByBroker = BTreeMap<i32, Result<Vec<DescribeLogDirsResult>, Error>>;
 
 /// The replicas of one topic, or of all topics.
-pub async fn directories(
+pub async fn describe_log_dirs(
     client: &mut Client,
     topic: Option<&MetadataResponseTopic>,
 ) -> LogDirsByBroker {
-    let describable = |topic: &MetadataResponseTopic| DescribableLogDirTopic {
+    let to_request_topic = |topic: &MetadataResponseTopic| DescribableLogDirTopic {
         topic: topic.name.clone().unwrap_or_default(),
         partitions: topic
             .partitions
@@ -66,7 +66,7 @@ pub async fn directories(
     };
     // Null selects all topics. The default, an empty list, selects none.
     let request = DescribeLogDirsRequest {
-        topics: topic.map(|topic| vec![describable(topic)]),
+        topics: topic.map(|topic| vec![to_request_topic(topic)]),
     };
     let responses = send_to_all(client, &request).await;
     let described = responses.into_iter().map(|(broker, response)| {
@@ -80,7 +80,7 @@ pub async fn directories(
 }
 
 /// A sentence about the brokers that did not describe their log directories, if there are any.
-pub fn unreported_notice(directories: &LogDirsByBroker) -> Option<String> {
+pub fn missing_brokers_notice(directories: &LogDirsByBroker) -> Option<String> {
     let error = directories.values().find_map(|dirs| dirs.as_ref().err())?;
     let failed = directories.iter().filter(|(_, dirs)| dirs.is_err());
     let brokers: Vec<String> = failed.map(|(broker, _)| broker.to_string()).collect();
@@ -113,7 +113,7 @@ pub struct PartitionSize {
 }
 
 /// The size of each partition that a broker reported, by topic and index.
-pub fn sizes(directories: &LogDirsByBroker) -> BTreeMap<(&str, i32), PartitionSize> {
+pub fn partition_sizes(directories: &LogDirsByBroker) -> BTreeMap<(&str, i32), PartitionSize> {
     let mut sizes: BTreeMap<_, PartitionSize> = BTreeMap::new();
     let dirs = directories.values().flatten().flatten();
     for topic in dirs.flat_map(|dir| &dir.topics) {
@@ -131,7 +131,7 @@ pub fn sizes(directories: &LogDirsByBroker) -> BTreeMap<(&str, i32), PartitionSi
 
 /// Records per second in each partition over the last minute. Partitions that fail are omitted. The client must already
 /// know their leaders.
-pub async fn rates(
+pub async fn record_rates(
     client: &mut Client,
     partitions: Vec<TopicPartition>,
 ) -> BTreeMap<TopicPartition, f64> {
@@ -151,17 +151,17 @@ async fn look_up_rates(
         .await
         .unwrap_or_default();
     let minute_ago = OffsetSpec::AtTimestamp(now_millis() - RATE_WINDOW_SECONDS * 1000);
-    let before = offsets(client, partitions, minute_ago).await;
-    let before = before.unwrap_or_default();
+    let earlier_offsets = offsets(client, partitions, minute_ago).await;
+    let earlier_offsets = earlier_offsets.unwrap_or_default();
     let rate = |(partition, end): (&TopicPartition, &i64)| {
         // There is no offset if all records are older.
-        let start = before.get(partition).filter(|offset| **offset >= 0);
+        let start = earlier_offsets.get(partition).filter(|offset| **offset >= 0);
         let records = start.map_or(0, |start| end - start);
         (partition.clone(), records as f64 / RATE_WINDOW_SECONDS as f64)
     };
     end_offsets
         .iter()
-        .filter(|(partition, _)| before.contains_key(*partition))
+        .filter(|(partition, _)| earlier_offsets.contains_key(*partition))
         .map(rate)
         .collect()
 }
@@ -210,7 +210,7 @@ pub async fn wait_until_visible(mut is_visible: impl AsyncFnMut() -> bool) {
 }
 
 /// A topic's metadata. It retries briefly, because a new topic may not have reached every broker yet.
-pub async fn topic(client: &mut Client, name: &str) -> Result<MetadataResponseTopic, PageError> {
+pub async fn topic_metadata(client: &mut Client, name: &str) -> Result<MetadataResponseTopic, PageError> {
     let names = [Str::copy(name)];
     for _ in 0..METADATA_ATTEMPTS {
         let mut topics = client
@@ -220,11 +220,11 @@ pub async fn topic(client: &mut Client, name: &str) -> Result<MetadataResponseTo
         let Some(topic) = topics.pop() else {
             break;
         };
-        let unknown = [
+        let retriable_codes = [
             ErrorCode::UnknownTopicOrPartition.code(),
             ErrorCode::LeaderNotAvailable.code(),
         ];
-        if !unknown.contains(&topic.error_code) {
+        if !retriable_codes.contains(&topic.error_code) {
             Error::check_topic(name, topic.error_code)?;
             return Ok(topic);
         }

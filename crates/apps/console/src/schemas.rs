@@ -11,7 +11,7 @@ use milena_schemas::json::Json;
 use milena_schemas::{Notation, wire};
 
 use crate::page_error::PageError;
-use crate::parts::quoted;
+use crate::parts::shell_quoted;
 use crate::session::Session;
 
 /// This node's registry.
@@ -40,7 +40,7 @@ pub struct RegistryApi {
 }
 
 impl RegistryApi {
-    pub fn required(session: &Session) -> Result<RegistryApi, PageError> {
+    pub fn for_session(session: &Session) -> Result<RegistryApi, PageError> {
         let reason = "This node has no schema registry. Set schema.registry.listener, or start it with --schema-registry.";
         let source = session
             .schemas
@@ -80,11 +80,11 @@ impl RegistryApi {
     }
 
     /// The equivalent command line.
-    pub fn curl(&self, arguments: &str, target: &str) -> Markup {
-        let url = quoted(&format!("{}{target}", self.url), "url");
+    pub fn curl_command(&self, arguments: &str, target: &str) -> Markup {
+        let url = shell_quoted(&format!("{}{target}", self.url), "url");
         html! {
             div.line { code {
-                "curl " @if let Some(user) = &self.login { "-u " (quoted(user, "user")) " " } (arguments) " " (url)
+                "curl " @if let Some(user) = &self.login { "-u " (shell_quoted(user, "user")) " " } (arguments) " " (url)
             } }
         }
     }
@@ -103,11 +103,11 @@ impl RegistryApi {
 
 /// `None` if this node has no registry.
 pub fn resolver(session: &Session) -> Option<Resolver> {
-    required(session).ok()
+    require_resolver(session).ok()
 }
 
-fn required(session: &Session) -> Result<Resolver, PageError> {
-    RegistryApi::required(session).map(RegistryApi::into_resolver)
+fn require_resolver(session: &Session) -> Result<Resolver, PageError> {
+    RegistryApi::for_session(session).map(RegistryApi::into_resolver)
 }
 
 /// The value of `--schema-registry`; empty if this node has no registry.
@@ -147,7 +147,7 @@ pub async fn encode(
     if subject.is_empty() {
         return Ok(Bytes::copy_from_slice(text.as_bytes()));
     }
-    let found = required(session)?.version(subject, "latest").await;
+    let found = require_resolver(session)?.version(subject, "latest").await;
     let (id, schema) = found.map_err(page_error)?;
     let message = Some(message).filter(|it| !it.is_empty());
     let payload = schema.encode_as(text, message, Notation::Readable);

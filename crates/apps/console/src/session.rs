@@ -50,11 +50,11 @@ impl Session {
         config: ClientConfig,
         can_log_out: bool,
     ) -> io::Result<Arc<Session>> {
-        let basic =
+        let basic_auth =
             |(user, password)| format!("Basic {}", STANDARD.encode(format!("{user}:{password}")));
         Ok(Arc::new(Session {
             user: login.map(|(user, _)| user.to_owned()),
-            authorization: login.map(basic),
+            authorization: login.map(basic_auth),
             is_closed: Arc::default(),
             config,
             schemas: None,
@@ -65,7 +65,7 @@ impl Session {
     }
 
     /// Returns the session for one request. A browser's address can change while it is logged in.
-    pub fn forwarded(&self, forwarding: Forwarding, schemas: Option<SchemaSource>) -> Arc<Session> {
+    pub fn with_forwarding(&self, forwarding: Forwarding, schemas: Option<SchemaSource>) -> Arc<Session> {
         let mut session = self.clone();
         session.config.forwarding = Some(forwarding);
         session.schemas = schemas;
@@ -138,10 +138,10 @@ impl Sessions {
     }
 
     /// Opens a session, and returns the value of its cookie.
-    pub fn begin(&self, session: Arc<Session>) -> io::Result<String> {
+    pub fn open_session(&self, session: Arc<Session>) -> io::Result<String> {
         let id = random::token()?;
         let now = Instant::now();
-        let mut open = self.current();
+        let mut open = self.unexpired_sessions();
         if open.len() >= SESSIONS_MAX
             && let Some(index) = (0..open.len()).min_by_key(|index| open[*index].last_used_at)
         {
@@ -157,18 +157,18 @@ impl Sessions {
     }
 
     pub fn find(&self, id: &str) -> Option<Arc<Session>> {
-        let mut open = self.current();
+        let mut open = self.unexpired_sessions();
         let entry = open.iter_mut().find(|open| open.id.matches(id))?;
         entry.last_used_at = Instant::now();
         Some(entry.session.clone())
     }
 
-    pub fn end(&self, id: &str) {
-        self.current().retain(|open| !open.id.matches(id));
+    pub fn close_session(&self, id: &str) {
+        self.unexpired_sessions().retain(|open| !open.id.matches(id));
     }
 
     /// The sessions that have not expired.
-    fn current(&self) -> MutexGuard<'_, Vec<OpenSession>> {
+    fn unexpired_sessions(&self) -> MutexGuard<'_, Vec<OpenSession>> {
         let mut open = lock(&self.open);
         open.retain(|open| {
             open.last_used_at.elapsed() < IDLE_TIMEOUT && open.created_at.elapsed() < SESSION_AGE_MAX

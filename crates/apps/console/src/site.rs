@@ -31,8 +31,8 @@ pub struct Site {
     pub sessions: Sessions,
     proxies: Proxies,
     /// The shared session if no login is required.
-    anonymous: Option<Arc<Session>>,
-    cookie: String,
+    anonymous_session: Option<Arc<Session>>,
+    cookie_name: String,
     schemas: Option<SchemaSource>,
 }
 
@@ -44,10 +44,10 @@ impl Site {
         port: u16,
         schemas: Option<SchemaSource>,
     ) -> Result<Site, String> {
-        let anonymous = if connector.has_users() || sessions.requires_token() {
+        let anonymous = if connector.requires_login() || sessions.requires_token() {
             None
         } else {
-            let config = connector.anonymous().map_err(|error| error.to_string())?;
+            let config = connector.anonymous_config().map_err(|error| error.to_string())?;
             let session = Session::new(None, config, false);
             Some(session.map_err(|error| error.to_string())?)
         };
@@ -55,57 +55,57 @@ impl Site {
             connector,
             sessions,
             proxies,
-            anonymous,
+            anonymous_session: anonymous,
             schemas,
             // Browsers send a cookie to all ports of a host.
-            cookie: format!("milena-console-{port}"),
+            cookie_name: format!("milena-console-{port}"),
         })
     }
 
     pub fn handle(self: Arc<Site>, request: Request) -> ResponseFuture {
         Box::pin(async move {
-            let file = |kind, text: &'static str| {
+            let static_file = |kind, text: &'static str| {
                 Response::new(200, kind, text).with("cache-control", "private, max-age=600")
             };
             match request.path() {
-                "/console.css" => return file("text/css; charset=utf-8", STYLE),
-                "/console.js" => return file("text/javascript; charset=utf-8", SCRIPT),
+                "/console.css" => return static_file("text/css; charset=utf-8", STYLE),
+                "/console.js" => return static_file("text/javascript; charset=utf-8", SCRIPT),
                 _ => {}
             }
             if let Err(reason) = self.connector.check_access() {
                 return Response::text(403, format!("The console is off: {reason}"));
             }
-            self.page(request).await
+            self.handle_page(request).await
         })
     }
 
-    async fn page(&self, mut request: Request) -> Response {
+    async fn handle_page(&self, mut request: Request) -> Response {
         let checked = check_method(&request, &self.proxies.hosts);
-        let browser = match checked.and_then(|()| self.proxies.browser(&request)) {
-            Ok(browser) => browser,
+        let browser_ip = match checked.and_then(|()| self.proxies.browser_ip(&request)) {
+            Ok(browser_ip) => browser_ip,
             Err(error) => return self.error_page(None, &error),
         };
-        let session = self.session(&request).map(|session| {
-            let forwarding = self.connector.forwarding(browser, session.user.as_deref());
-            session.forwarded(forwarding, self.schemas.clone())
+        let session = self.find_session(&request).map(|session| {
+            let forwarding = self.connector.forwarding_for(browser_ip, session.user.as_deref());
+            session.with_forwarding(forwarding, self.schemas.clone())
         });
         match (request.path(), session) {
-            ("/login", _) => login::handle(self, request, browser).await,
+            ("/login", _) => login::handle(self, request, browser_ip).await,
             (_, None) => login::redirect(&request),
-            ("/logout", Some(session)) => match self.form(&mut request, &session).await {
+            ("/logout", Some(session)) => match self.verified_form(&mut request, &session).await {
                 Ok(Some(_)) => self.log_out(&request),
                 Ok(None) => Response::see_other("/"),
                 Err(response) => response,
             },
-            (_, Some(session)) => match self.form(&mut request, &session).await {
+            (_, Some(session)) => match self.verified_form(&mut request, &session).await {
                 Ok(form) => self.render(&request, form, session).await,
                 Err(response) => response,
             },
         }
     }
 
-    fn session(&self, request: &Request) -> Option<Arc<Session>> {
-        match &self.anonymous {
+    fn find_session(&self, request: &Request) -> Option<Arc<Session>> {
+        match &self.anonymous_session {
             Some(session) => Some(session.clone()),
             None => self.sessions.find(self.session_id(request)?),
         }
@@ -115,7 +115,7 @@ impl Site {
         let cookies = request.header("cookie")?.split(';');
         let mut pairs = cookies.filter_map(|cookie| cookie.trim().split_once('='));
         pairs
-            .find(|(name, _)| *name == self.cookie)
+            .find(|(name, _)| *name == self.cookie_name)
             .map(|(_, id)| id)
     }
 
@@ -126,9 +126,9 @@ impl Site {
         session: Arc<Session>,
         location: &str,
     ) -> Response {
-        match self.sessions.begin(session) {
+        match self.sessions.open_session(session) {
             Ok(id) => {
-                Response::see_other(location).with("set-cookie", &self.cookie(request, &id, ""))
+                Response::see_other(location).with("set-cookie", &self.set_cookie_value(request, &id, ""))
             }
             Err(error) => Response::text(500, format!("cannot generate random bytes: {error}")),
         }
@@ -136,12 +136,12 @@ impl Site {
 
     fn log_out(&self, request: &Request) -> Response {
         self.sessions
-            .end(self.session_id(request).unwrap_or_default());
-        let expired = self.cookie(request, "", "; Max-Age=0");
+            .close_session(self.session_id(request).unwrap_or_default());
+        let expired = self.set_cookie_value(request, "", "; Max-Age=0");
         Response::see_other("/").with("set-cookie", &expired)
     }
 
-    fn cookie(&self, request: &Request, id: &str, attributes: &str) -> String {
+    fn set_cookie_value(&self, request: &Request, id: &str, attributes: &str) -> String {
         // Behind a proxy that terminates TLS, only the origin shows that the browser uses it.
         let origin = request.header("origin").unwrap_or_default();
         let secure = if request.is_tls() || origin.starts_with("https://") {
@@ -149,12 +149,12 @@ impl Site {
         } else {
             ""
         };
-        let name = &self.cookie;
+        let name = &self.cookie_name;
         format!("{name}={id}; Path=/; HttpOnly; SameSite=Lax{secure}{attributes}")
     }
 
     /// Returns the submitted form after verifying the session's token.
-    async fn form(
+    async fn verified_form(
         &self,
         request: &mut Request,
         session: &Session,
@@ -190,7 +190,7 @@ impl Site {
             params,
             query,
             form,
-            commands: CommandLines::new(&self.connector.address(), session.user.is_some()),
+            commands: CommandLines::new(&self.connector.bootstrap_server(), session.user.is_some()),
             session: session.clone(),
         };
         let result = (page.show)(ctx).await;
@@ -208,7 +208,7 @@ impl Site {
             Ok(PageResponse::Streamed(title, stream)) => {
                 // A random marker cannot occur in the page by accident.
                 let marker = random::token().unwrap_or_default();
-                streamed(
+                streamed_response(
                     &layout(&title).wrap(&maud::html! { (marker) }),
                     &marker,
                     stream,
@@ -272,7 +272,7 @@ pub fn html(status: u16, page: Markup) -> Response {
 }
 
 /// A streamed page whose content replaces the marker `marker` in its frame.
-fn streamed(layout: &Markup, marker: &str, stream: StreamBody) -> Response {
+fn streamed_response(layout: &Markup, marker: &str, stream: StreamBody) -> Response {
     let (head, tail) = layout.0.split_once(marker).unwrap_or((&layout.0, ""));
     let (head, tail) = (head.to_owned(), tail.to_owned());
     let body = Body::from_task(|chunks| async move {

@@ -17,7 +17,7 @@ pub fn build_batch(
     codec: Codec,
     now: Timestamp,
 ) -> Result<ValidBatch, BuildError> {
-    fill(BatchBuilder::new(codec), records, now)
+    append_and_build(BatchBuilder::new(codec), records, now)
 }
 
 /// Like [`build_batch`], but the batch belongs to a producer's open transaction and has no sequence number.
@@ -30,7 +30,7 @@ pub fn build_transactional_batch(
     let builder = BatchBuilder::new(codec)
         .producer(producer.id, producer.epoch, NO_SEQUENCE)
         .transactional(true);
-    fill(builder, records, now)
+    append_and_build(builder, records, now)
 }
 
 /// The control batch with a transaction marker.
@@ -45,7 +45,7 @@ pub fn build_marker(marker: &Marker, now: Timestamp) -> ValidBatch {
         .expect("a marker is small and of this century")
 }
 
-fn fill(
+fn append_and_build(
     mut builder: BatchBuilder,
     records: &[KeyValue],
     now: Timestamp,

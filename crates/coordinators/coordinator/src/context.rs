@@ -33,16 +33,16 @@ pub struct ShardContext<'a, T, K> {
     /// The leader epoch.
     pub epoch: Epoch,
     /// The state at the high watermark, if it differs from the current one.
-    pub(crate) committed: Option<&'a dyn Any>,
+    pub(crate) committed_state: Option<&'a dyn Any>,
     pub(crate) timers: &'a mut Timers<T>,
     pub(crate) outputs: &'a mut Vec<ShardOutput<K>>,
 }
 
 impl<T: Ord + Clone, K> ShardContext<'_, T, K> {
     /// The replicated state at the high watermark, for responses that are sent immediately.
-    pub fn committed<S: Shard>(&self, shard: &S) -> S::Snapshot {
+    pub fn committed_state<S: Shard>(&self, shard: &S) -> S::Snapshot {
         let snapshot = self
-            .committed
+            .committed_state
             .map(|state| state.downcast_ref::<S::Snapshot>());
         match snapshot {
             Some(state) => state.expect("the snapshot of this shard").clone(),
@@ -52,7 +52,7 @@ impl<T: Ord + Clone, K> ShardContext<'_, T, K> {
 
     /// Responds immediately.
     pub fn reply<A: Send + 'static>(&mut self, reply_handle: ReplyHandle<A>, response: A) {
-        let pending: PendingResponse = (reply_handle.number, Box::new(response));
+        let pending: PendingResponse = (reply_handle.id, Box::new(response));
         self.outputs.push(ShardOutput::Response(pending, Ok(())));
     }
 
@@ -81,11 +81,11 @@ impl<T: Ord + Clone, K> ShardContext<'_, T, K> {
 #[derive(Debug)]
 pub struct Write<R, A> {
     pub(crate) records: Vec<R>,
-    pub(crate) replay: bool,
-    pub(crate) atomic: bool,
+    pub(crate) needs_replay: bool,
+    pub(crate) is_atomic: bool,
     pub(crate) producer: Option<Producer>,
     pub(crate) response: Option<PendingResponse>,
-    pub(crate) follow_up: Option<A>,
+    pub(crate) post_write_action: Option<A>,
 }
 
 impl<R, A> Write<R, A> {
@@ -94,32 +94,32 @@ impl<R, A> Write<R, A> {
     pub fn new(records: Vec<R>) -> Write<R, A> {
         Write {
             records,
-            replay: true,
-            atomic: true,
+            needs_replay: true,
+            is_atomic: true,
             producer: None,
             response: None,
-            follow_up: None,
+            post_write_action: None,
         }
     }
 
     /// Responds once the records are committed.
     #[must_use]
     pub fn respond<T: Send + 'static>(mut self, reply_handle: ReplyHandle<T>, response: T) -> Write<R, A> {
-        self.response = Some((reply_handle.number, Box::new(response)));
+        self.response = Some((reply_handle.id, Box::new(response)));
         self
     }
 
     /// Calls [`Shard::on_write_complete`] when the records are committed or have failed.
     #[must_use]
-    pub fn follow_up(mut self, follow_up: A) -> Write<R, A> {
-        self.follow_up = Some(follow_up);
+    pub fn with_post_write_action(mut self, post_write_action: A) -> Write<R, A> {
+        self.post_write_action = Some(post_write_action);
         self
     }
 
     /// The records are not replayed, since the shard's state has the change already.
     #[must_use]
     pub fn without_replay(mut self) -> Write<R, A> {
-        self.replay = false;
+        self.needs_replay = false;
         self
     }
 
@@ -133,19 +133,19 @@ impl<R, A> Write<R, A> {
     /// The records may be in several batches.
     #[must_use]
     pub fn non_atomic(mut self) -> Write<R, A> {
-        self.atomic = false;
+        self.is_atomic = false;
         self
     }
 
     /// Converts the write of a part of the shard to one of the whole shard.
-    pub fn map_follow_up<B>(self, convert: impl FnOnce(A) -> B) -> Write<R, B> {
+    pub fn map_post_write_action<B>(self, convert: impl FnOnce(A) -> B) -> Write<R, B> {
         Write {
             records: self.records,
-            replay: self.replay,
-            atomic: self.atomic,
+            needs_replay: self.needs_replay,
+            is_atomic: self.is_atomic,
             producer: self.producer,
             response: self.response,
-            follow_up: self.follow_up.map(convert),
+            post_write_action: self.post_write_action.map(convert),
         }
     }
 }

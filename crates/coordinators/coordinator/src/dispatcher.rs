@@ -29,25 +29,25 @@ enum ResponseRoute<To> {
 
 /// A response that combines the results of several shards, in request order.
 struct MultiShardResponse<To> {
-    to: To,
+    reply_to: To,
     parts: Vec<Option<OperationOutcome>>,
-    missing: usize,
+    missing_parts: usize,
     compose: ComposeResults,
     /// Whether the owner composes it ([`Effect::LargeResponse`]).
-    is_large: bool,
+    is_offloaded: bool,
 }
 
 /// All shards of one kind that this node leads. Requests enter through [`crate::Request::dispatch`], and partition events
 /// through [`Dispatcher::step`]. The owner performs the effects of [`Dispatcher::poll`] in order. `To` is the destination of a
-/// response. Several fronts can divide the partitions between them ([`Dispatcher::owned_by`]).
+/// response. Several fronts can divide the partitions between them ([`Dispatcher::with_owner`]).
 pub struct Dispatcher<S: Shard, To> {
     runtime: Runtime<S>,
     owner: Owner,
     handoffs: VecDeque<Handoff<S>>,
     partitions: i32,
     last_reply_id: u64,
-    pending: BTreeMap<u64, ResponseRoute<To>>,
-    gathers: BTreeMap<u64, MultiShardResponse<To>>,
+    response_routes: BTreeMap<u64, ResponseRoute<To>>,
+    multi_shard_responses: BTreeMap<u64, MultiShardResponse<To>>,
     /// A reusable buffer. It is empty between calls.
     outputs: Vec<ShardOutput<S::Task>>,
     effects: VecDeque<Effect<S::Task, To>>,
@@ -62,8 +62,8 @@ impl<S: Shard, To> Dispatcher<S, To> {
             handoffs: VecDeque::new(),
             partitions: partitions.max(1),
             last_reply_id: 0,
-            pending: BTreeMap::new(),
-            gathers: BTreeMap::new(),
+            response_routes: BTreeMap::new(),
+            multi_shard_responses: BTreeMap::new(),
             outputs: Vec::new(),
             effects: VecDeque::new(),
         }
@@ -72,7 +72,7 @@ impl<S: Shard, To> Dispatcher<S, To> {
     /// Makes this one of several fronts. It must receive the events and markers of the partitions that [`owner_of`]
     /// assigns to it, and no others. It accepts requests for any partition.
     #[must_use]
-    pub fn owned_by(mut self, owner: Owner) -> Dispatcher<S, To> {
+    pub fn with_owner(mut self, owner: Owner) -> Dispatcher<S, To> {
         self.owner = owner;
         self
     }
@@ -80,8 +80,8 @@ impl<S: Shard, To> Dispatcher<S, To> {
     /// The partitions that this front leads and all partitions of the other fronts, in ascending order.
     pub fn candidate_shards(&self) -> Vec<i32> {
         let Owner { index, count } = self.owner;
-        let others = (0..self.partitions).filter(|shard| owner_of(*shard, count) != index);
-        let mut shards: Vec<i32> = others.chain(self.runtime.leader_partitions()).collect();
+        let foreign_shards = (0..self.partitions).filter(|shard| owner_of(*shard, count) != index);
+        let mut shards: Vec<i32> = foreign_shards.chain(self.runtime.leader_partitions()).collect();
         shards.sort_unstable();
         shards
     }
@@ -119,25 +119,25 @@ impl<S: Shard, To> Dispatcher<S, To> {
     // Requests.
 
     /// Responds without involving a shard.
-    pub fn respond(&mut self, to: To, response: impl Response) {
+    pub fn respond(&mut self, reply_to: To, response: impl Response) {
         let response = Box::new(response);
-        self.effects.push_back(Effect::Respond { to, response });
+        self.effects.push_back(Effect::Respond { reply_to, response });
     }
 
     /// Routes an operation to one shard and responds with its result.
-    pub fn dispatch<Q: ShardOperation<S>>(&mut self, to: To, shard: i32, operation: Q, now: Now)
+    pub fn dispatch<Q: ShardOperation<S>>(&mut self, reply_to: To, shard: i32, operation: Q, now: Now)
     where
         Q::Output: Response,
     {
         let convert = |outcome| final_result::<S, Q>(outcome) as Box<dyn Response>;
-        let route = ResponseRoute::Single(to, Box::new(convert));
-        self.route(Some(route), shard, operation, now);
+        let route = ResponseRoute::Single(reply_to, Box::new(convert));
+        self.route_operation(Some(route), shard, operation, now);
     }
 
     /// Routes an operation to one shard; `convert` builds the response from its result.
-    pub fn dispatch_then<Q: ShardOperation<S>, A: Response>(
+    pub fn dispatch_and_map<Q: ShardOperation<S>, A: Response>(
         &mut self,
-        to: To,
+        reply_to: To,
         shard: i32,
         operation: Q,
         convert: impl FnOnce(Q::Output) -> A + Send + 'static,
@@ -145,94 +145,94 @@ impl<S: Shard, To> Dispatcher<S, To> {
     ) {
         let convert =
             |outcome| Box::new(convert(*final_result::<S, Q>(outcome))) as Box<dyn Response>;
-        let route = ResponseRoute::Single(to, Box::new(convert));
-        self.route(Some(route), shard, operation, now);
+        let route = ResponseRoute::Single(reply_to, Box::new(convert));
+        self.route_operation(Some(route), shard, operation, now);
     }
 
     /// Routes operations to several shards; `compose` builds one response from their results, which are in the same
     /// order.
     pub fn dispatch_each<Q: ShardOperation<S>, A: Response>(
         &mut self,
-        to: To,
+        reply_to: To,
         operations: Vec<(i32, Q)>,
         compose: impl FnOnce(Vec<Q::Output>) -> A + Send + 'static,
         now: Now,
     ) {
-        self.gather(to, operations, compose, false, now);
+        self.dispatch_to_shards(reply_to, operations, compose, false, now);
     }
 
     /// Like [`Dispatcher::dispatch_each`], for a slow `compose`. The owner runs it through [`Effect::LargeResponse`].
-    pub fn dispatch_each_large<Q: ShardOperation<S>, A: Response>(
+    pub fn dispatch_each_offloaded<Q: ShardOperation<S>, A: Response>(
         &mut self,
-        to: To,
+        reply_to: To,
         operations: Vec<(i32, Q)>,
         compose: impl FnOnce(Vec<Q::Output>) -> A + Send + 'static,
         now: Now,
     ) {
-        self.gather(to, operations, compose, true, now);
+        self.dispatch_to_shards(reply_to, operations, compose, true, now);
     }
 
-    fn gather<Q: ShardOperation<S>, A: Response>(
+    fn dispatch_to_shards<Q: ShardOperation<S>, A: Response>(
         &mut self,
-        to: To,
+        reply_to: To,
         operations: Vec<(i32, Q)>,
         compose: impl FnOnce(Vec<Q::Output>) -> A + Send + 'static,
-        is_large: bool,
+        is_offloaded: bool,
         now: Now,
     ) {
         if operations.is_empty() {
-            return self.respond(to, compose(Vec::new()));
+            return self.respond(reply_to, compose(Vec::new()));
         }
         let compose = |parts: Vec<OperationOutcome>| {
             let parts = parts.into_iter().map(|part| *final_result::<S, Q>(part));
             Box::new(compose(parts.collect())) as Box<dyn Response>
         };
         self.last_reply_id += 1;
-        let gather_id = self.last_reply_id;
-        let gather = MultiShardResponse {
-            to,
+        let response_id = self.last_reply_id;
+        let combined = MultiShardResponse {
+            reply_to,
             parts: operations.iter().map(|_| None).collect(),
-            missing: operations.len(),
+            missing_parts: operations.len(),
             compose: Box::new(compose),
-            is_large,
+            is_offloaded,
         };
-        self.gathers.insert(gather_id, gather);
+        self.multi_shard_responses.insert(response_id, combined);
         for (index, (shard, operation)) in operations.into_iter().enumerate() {
-            let part = ResponseRoute::Part(gather_id, index);
-            self.route(Some(part), shard, operation, now);
+            let part = ResponseRoute::Part(response_id, index);
+            self.route_operation(Some(part), shard, operation, now);
         }
     }
 
     /// Notifies a shard and discards the result.
     pub fn notify<Q: ShardOperation<S>>(&mut self, shard: i32, operation: Q, now: Now) {
-        self.route(None, shard, operation, now);
+        self.route_operation(None, shard, operation, now);
     }
 
     /// Like [`Dispatcher::notify`], for all active shards.
     pub fn notify_all<Q: ShardOperation<S> + Clone>(&mut self, operation: &Q, now: Now) {
-        for shard in self.runtime.active().collect::<Vec<_>>() {
+        for shard in self.runtime.active_shards().collect::<Vec<_>>() {
             self.notify(shard, operation.clone(), now);
         }
     }
 
     /// Appends the end of a transaction to a shard's log, after all earlier requests to the shard. [`Effect::TransactionEnded`] follows.
-    pub fn end_transaction(&mut self, to: To, shard: i32, marker: Marker, now: Now) {
+    pub fn end_transaction(&mut self, reply_to: To, shard: i32, marker: Marker, now: Now) {
         self.last_reply_id += 1;
         let reply_id = self.last_reply_id;
-        if let Err(error) = self.runtime.availability(shard) {
-            let effect = Effect::TransactionEnded { to, error };
+        if let Err(error) = self.runtime.check_available(shard) {
+            let effect = Effect::TransactionEnded { reply_to, error };
             return self.effects.push_back(effect);
         }
-        self.pending.insert(reply_id, ResponseRoute::Marker(to));
+        self.response_routes.insert(reply_id, ResponseRoute::Marker(reply_to));
         let outputs = &mut self.outputs;
         self.runtime
             .with_slot(shard, now, outputs, |slot, context| {
                 slot.end_transaction(marker, reply_id, context)
             });
-        self.deliver();
+        self.drain_outputs();
     }
 
-    fn route<Q: ShardOperation<S>>(
+    fn route_operation<Q: ShardOperation<S>>(
         &mut self,
         route: Option<ResponseRoute<To>>,
         shard: i32,
@@ -242,20 +242,20 @@ impl<S: Shard, To> Dispatcher<S, To> {
         self.last_reply_id += 1;
         let reply_id = self.last_reply_id;
         if let Some(route) = route {
-            self.pending.insert(reply_id, route);
+            self.response_routes.insert(reply_id, route);
         }
-        let to = owner_of(shard, self.owner.count);
-        if to != self.owner.index {
+        let owner_index = owner_of(shard, self.owner.count);
+        if owner_index != self.owner.index {
             let content = HandoffMessage::Operation {
-                from: self.owner.index,
+                source_index: self.owner.index,
                 shard,
                 partitions: self.partitions,
                 operation: Box::new(operation),
             };
-            return self.hand_off(to, reply_id, content);
+            return self.hand_off(owner_index, reply_id, content);
         }
         let outputs = &mut self.outputs;
-        match self.runtime.availability(shard) {
+        match self.runtime.check_available(shard) {
             Ok(()) => self
                 .runtime
                 .with_slot(shard, now, outputs, |slot, context| {
@@ -266,7 +266,7 @@ impl<S: Shard, To> Dispatcher<S, To> {
                 outputs.push(ShardOutput::Response(rejection, Ok(())));
             }
         }
-        self.deliver();
+        self.drain_outputs();
     }
 
     // Other fronts.
@@ -278,33 +278,33 @@ impl<S: Shard, To> Dispatcher<S, To> {
 
     fn hand_off(&mut self, to: usize, reply_id: u64, content: HandoffMessage<S>) {
         self.handoffs.push_back(Handoff {
-            to,
+            target_index: to,
             reply_id,
-            content,
+            message: content,
         });
     }
 
     /// Handles a message from another front.
     pub fn handle_handoff(&mut self, handoff: Handoff<S>, now: Now) {
-        match handoff.content {
+        match handoff.message {
             HandoffMessage::Operation {
-                from,
+                source_index: from,
                 shard,
                 partitions,
                 operation,
             } => {
                 self.last_reply_id += 1;
                 let reply_id = self.last_reply_id;
-                self.pending
+                self.response_routes
                     .insert(reply_id, ResponseRoute::Dispatcher(from, handoff.reply_id));
                 // With an outdated number of partitions, the other front may have chosen the wrong one.
-                let available = if partitions == self.partitions {
-                    self.runtime.availability(shard)
+                let availability = if partitions == self.partitions {
+                    self.runtime.check_available(shard)
                 } else {
                     Err(ErrorCode::CoordinatorLoadInProgress)
                 };
                 let outputs = &mut self.outputs;
-                match available {
+                match availability {
                     Ok(()) => self
                         .runtime
                         .with_slot(shard, now, outputs, |slot, context| {
@@ -317,10 +317,10 @@ impl<S: Shard, To> Dispatcher<S, To> {
                         ));
                     }
                 }
-                self.deliver();
+                self.drain_outputs();
             }
             HandoffMessage::Result(outcome) => {
-                let effect = self.complete(handoff.reply_id, outcome);
+                let effect = self.complete_operation(handoff.reply_id, outcome);
                 self.effects.extend(effect);
             }
         }
@@ -331,7 +331,7 @@ impl<S: Shard, To> Dispatcher<S, To> {
     /// Handles an event.
     pub fn step(&mut self, event: Event, now: Now) {
         self.runtime.step(event, now, &mut self.outputs);
-        self.deliver();
+        self.drain_outputs();
     }
 
     /// The next effect to carry out.
@@ -340,12 +340,12 @@ impl<S: Shard, To> Dispatcher<S, To> {
     }
 
     /// Turns the output of shards into effects.
-    fn deliver(&mut self) {
+    fn drain_outputs(&mut self) {
         let mut outputs = std::mem::take(&mut self.outputs);
         for output in outputs.drain(..) {
             let effect = match output {
                 ShardOutput::Response((reply_id, response), result) => {
-                    self.complete(reply_id, (response, result))
+                    self.complete_operation(reply_id, (response, result))
                 }
                 ShardOutput::Task(task) => Some(Effect::Task(task)),
                 ShardOutput::Load(shard, epoch) => Some(Effect::Load { shard, epoch }),
@@ -360,34 +360,34 @@ impl<S: Shard, To> Dispatcher<S, To> {
         self.outputs = outputs;
     }
 
-    fn complete(&mut self, reply_id: u64, outcome: OperationOutcome) -> Option<Effect<S::Task, To>> {
-        let (to, response) = match self.pending.remove(&reply_id)? {
-            ResponseRoute::Single(to, convert) => (to, convert(outcome)),
-            ResponseRoute::Part(gather_id, index) => {
-                let gather = self.gathers.get_mut(&gather_id)?;
-                gather.parts[index] = Some(outcome);
-                gather.missing -= 1;
-                if gather.missing > 0 {
+    fn complete_operation(&mut self, reply_id: u64, outcome: OperationOutcome) -> Option<Effect<S::Task, To>> {
+        let (reply_to, response) = match self.response_routes.remove(&reply_id)? {
+            ResponseRoute::Single(reply_to, convert) => (reply_to, convert(outcome)),
+            ResponseRoute::Part(response_id, index) => {
+                let combined = self.multi_shard_responses.get_mut(&response_id)?;
+                combined.parts[index] = Some(outcome);
+                combined.missing_parts -= 1;
+                if combined.missing_parts > 0 {
                     return None;
                 }
-                let gather = self.gathers.remove(&gather_id)?;
-                let (to, compose) = (gather.to, gather.compose);
-                let parts = gather.parts.into_iter().flatten().collect();
-                if gather.is_large {
+                let combined = self.multi_shard_responses.remove(&response_id)?;
+                let (reply_to, compose) = (combined.reply_to, combined.compose);
+                let parts = combined.parts.into_iter().flatten().collect();
+                if combined.is_offloaded {
                     let response = LargeResponse(Box::new(|| compose(parts)));
-                    return Some(Effect::LargeResponse { to, response });
+                    return Some(Effect::LargeResponse { reply_to, response });
                 }
-                (to, compose(parts))
+                (reply_to, compose(parts))
             }
-            ResponseRoute::Dispatcher(to, reply_id) => {
-                self.hand_off(to, reply_id, HandoffMessage::Result(outcome));
+            ResponseRoute::Dispatcher(reply_to, reply_id) => {
+                self.hand_off(reply_to, reply_id, HandoffMessage::Result(outcome));
                 return None;
             }
-            ResponseRoute::Marker(to) => {
+            ResponseRoute::Marker(reply_to) => {
                 let error = outcome.1.err().unwrap_or(ErrorCode::None);
-                return Some(Effect::TransactionEnded { to, error });
+                return Some(Effect::TransactionEnded { reply_to, error });
             }
         };
-        Some(Effect::Respond { to, response })
+        Some(Effect::Respond { reply_to, response })
     }
 }

@@ -37,7 +37,7 @@ impl FakeLogs {
             .map(Vec::as_slice)
             .unwrap_or_default();
         let (first, second) = log.split_at(log.len() / 2);
-        let read = |records: &[LoadedRecord]| Event::Records {
+        let records_event = |records: &[LoadedRecord]| Event::Records {
             shard,
             epoch,
             records: records.to_vec(),
@@ -49,7 +49,7 @@ impl FakeLogs {
             epoch,
             result,
         };
-        vec![read(first), read(second), loaded]
+        vec![records_event(first), records_event(second), loaded]
     }
 
     /// `producer_id` is −1 outside of transactions.
@@ -72,7 +72,7 @@ impl FakeLogs {
     }
 
     /// Appends a record that did not come from this coordinator, as if another broker had led the partition.
-    pub fn write(&mut self, shard: i32, producer_id: i64, payload: Payload) {
+    pub fn append_committed(&mut self, shard: i32, producer_id: i64, payload: Payload) {
         self.push(shard, producer_id, payload);
         self.high_watermarks.insert(shard, self.log_end(shard));
     }
@@ -88,7 +88,7 @@ impl FakeLogs {
     }
 
     /// Advances the high watermark to the end of each log.
-    pub fn release(&mut self) -> Vec<Event> {
+    pub fn release_high_watermarks(&mut self) -> Vec<Event> {
         self.hold_high_watermark = false;
         let shards: Vec<i32> = self.records.keys().copied().collect();
         shards
@@ -109,7 +109,7 @@ impl FakeLogs {
     }
 
     /// Drops the records that are not committed.
-    pub fn truncate(&mut self, shard: i32) {
+    pub fn truncate_uncommitted(&mut self, shard: i32) {
         let committed = *self.high_watermarks.get(&shard).unwrap_or(&Offset::ZERO);
         let log = self.records.entry(shard).or_default();
         log.retain(|record| record.offset < committed);

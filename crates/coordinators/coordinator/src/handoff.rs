@@ -14,16 +14,16 @@ use crate::slot::{RuntimeContext, Slot};
 /// A message from one front to another. See [`crate::Dispatcher::poll_handoff`].
 pub struct Handoff<S: Shard> {
     /// The index of the receiving front.
-    pub to: usize,
+    pub target_index: usize,
     /// The ticket of the question at the front that received the request.
     pub(crate) reply_id: u64,
-    pub(crate) content: HandoffMessage<S>,
+    pub(crate) message: HandoffMessage<S>,
 }
 
 pub(crate) enum HandoffMessage<S: Shard> {
     Operation {
         /// The index of the front that receives the result.
-        from: usize,
+        source_index: usize,
         shard: i32,
         /// The number of partitions from which `shard` was computed.
         partitions: i32,
@@ -34,8 +34,8 @@ pub(crate) enum HandoffMessage<S: Shard> {
 
 impl<S: Shard> fmt::Debug for Handoff<S> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (to, reply_id) = (self.to, self.reply_id);
-        match &self.content {
+        let (to, reply_id) = (self.target_index, self.reply_id);
+        match &self.message {
             HandoffMessage::Operation { shard, .. } => {
                 write!(f, "question {reply_id} for partition {shard}")
             }

@@ -42,7 +42,7 @@ pub use fake_logs::FakeLogs;
 pub use handoff::Handoff;
 pub use load::{PREFIX_BYTES, read_batches};
 pub use operation::{
-    Request, RequestContext, Response, ShardOperation, ReplyHandle, TopicAuthorizer, append_error,
+    Request, RequestContext, Response, ShardOperation, ReplyHandle, TopicAuthorizer, client_error_for_append,
 };
 pub use partitioning::{Owner, owner_of, partition_for};
 pub use runtime::{Options, Runtime};

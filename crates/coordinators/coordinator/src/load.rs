@@ -59,28 +59,28 @@ fn records<'a>(
     // A second scan follows the first one, so that a batch is decompressed at most twice.
     let (mut full_scan, mut skipped) = (None, 0);
     Box::new(std::iter::from_fn(move || {
-        let mut read = next_prefix(&mut scan, PREFIX_BYTES)?;
-        let is_incomplete = |(outline, prefix): &(RecordOutline, KeyValue)| {
-            outline.key_bytes.max(outline.value_bytes) > PREFIX_BYTES as i32 && is_truncated(prefix)
+        let mut read = read_record_prefix(&mut scan, PREFIX_BYTES)?;
+        let is_incomplete = |(summary, prefix): &(RecordOutline, KeyValue)| {
+            summary.key_bytes.max(summary.value_bytes) > PREFIX_BYTES as i32 && is_truncated(prefix)
         };
         if read.as_ref().is_ok_and(is_incomplete) {
             let full_scan = full_scan.get_or_insert_with(|| batch.scan(Limits::default()));
             full_scan.take(std::mem::take(&mut skipped)).for_each(drop);
-            read = next_prefix(full_scan, usize::MAX).unwrap_or(Err(RecordError::Cut));
+            read = read_record_prefix(full_scan, usize::MAX).unwrap_or(Err(RecordError::Cut));
         } else {
             skipped += 1;
         }
-        Some(read.map(|(outline, record)| (outline.offset, record)))
+        Some(read.map(|(summary, record)| (summary.offset, record)))
     }))
 }
 
 /// Reads the next record, with at most `bytes_max` bytes each of its key and value, and without its headers.
-fn next_prefix(
+fn read_record_prefix(
     scan: &mut Scan<'_>,
     bytes_max: usize,
 ) -> Option<Result<(RecordOutline, KeyValue), RecordError>> {
     let (mut key, mut value) = (Vec::new(), Vec::new());
-    let outline = scan.next_with(|piece| {
+    let summary = scan.next_with(|piece| {
         let (Piece::Length(field, _) | Piece::Bytes(field, _)) = piece;
         let out: &mut Vec<u8> = match field {
             Field::Key => &mut key,
@@ -94,9 +94,9 @@ fn next_prefix(
             }
         }
     })?;
-    Some(outline.map(|outline| {
-        let (key, value) = (key.into(), (outline.value_bytes >= 0).then(|| value.into()));
-        (outline, KeyValue { key, value })
+    Some(summary.map(|summary| {
+        let (key, value) = (key.into(), (summary.value_bytes >= 0).then(|| value.into()));
+        (summary, KeyValue { key, value })
     }))
 }
 

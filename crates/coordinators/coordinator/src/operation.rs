@@ -50,15 +50,15 @@ impl RequestContext {
 pub trait Request<S: Shard>: Debug + Send + Sized + 'static {
     /// The first group id or transactional id that the request names. If several fronts divide the partitions, the
     /// request goes to the front of this id. Any other front would also work, at the cost of a handoff.
-    fn first_id(&self) -> Option<&str> {
+    fn routing_id(&self) -> Option<&str> {
         None
     }
 
-    /// Validates the request and routes it to its shards. Exactly one response is sent to `to`.
+    /// Validates the request and routes it to its shards. Exactly one response is sent to `reply_to`.
     fn dispatch<To>(
         self,
         dispatcher: &mut Dispatcher<S, To>,
-        to: To,
+        reply_to: To,
         context: RequestContext,
         now: Now,
     );
@@ -87,7 +87,7 @@ pub trait ShardOperation<S: Shard>: Send + Sized + 'static {
 }
 
 /// Converts the error of an append to the error that clients get.
-pub fn append_error(error: ErrorCode) -> ErrorCode {
+pub fn client_error_for_append(error: ErrorCode) -> ErrorCode {
     match error {
         ErrorCode::UnknownTopicOrPartition
         | ErrorCode::NotEnoughReplicas
@@ -103,14 +103,14 @@ pub fn append_error(error: ErrorCode) -> ErrorCode {
 
 /// A handle for a pending operation with result type `A`. A shard may keep the ticket and respond later.
 pub struct ReplyHandle<A> {
-    pub(crate) number: u64,
+    pub(crate) id: u64,
     output: PhantomData<fn(A)>,
 }
 
 impl<A> ReplyHandle<A> {
-    pub(crate) fn new(number: u64) -> ReplyHandle<A> {
+    pub(crate) fn new(id: u64) -> ReplyHandle<A> {
         ReplyHandle {
-            number,
+            id,
             output: PhantomData,
         }
     }
@@ -127,13 +127,13 @@ impl<A> Copy for ReplyHandle<A> {}
 
 impl<A> PartialEq for ReplyHandle<A> {
     fn eq(&self, other: &ReplyHandle<A>) -> bool {
-        self.number == other.number
+        self.id == other.id
     }
 }
 
 impl<A> Debug for ReplyHandle<A> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "ReplyHandle({})", self.number)
+        write!(f, "ReplyHandle({})", self.id)
     }
 }
 
@@ -168,7 +168,7 @@ pub(crate) fn final_result<S: Shard, Q: ShardOperation<S>>(
     let response = response.expect("a ticket is answered with its own type");
     match result {
         Ok(()) => response,
-        Err(error) => Box::new(Q::failed(*response, append_error(error))),
+        Err(error) => Box::new(Q::failed(*response, client_error_for_append(error))),
     }
 }
 

@@ -37,7 +37,7 @@ enum LoadState<S: Shard> {
 
 struct LeaderPartition<S: Shard> {
     epoch: Epoch,
-    stage: LoadState<S>,
+    load_state: LoadState<S>,
     /// Its deadline in [`Runtime::deadlines`]; [`Instant::NEVER`] if it has none there.
     deadline: Instant,
 }
@@ -77,7 +77,7 @@ impl<S: Shard> Runtime<S> {
                 epoch,
                 records,
                 high_watermark,
-            } => self.load(shard, epoch, records, high_watermark),
+            } => self.load_records(shard, epoch, records, high_watermark),
             Event::Loaded {
                 shard,
                 epoch,
@@ -109,8 +109,8 @@ impl<S: Shard> Runtime<S> {
     }
 
     /// Checks that a shard can serve requests. Errors: `NOT_COORDINATOR`, `COORDINATOR_LOAD_IN_PROGRESS`.
-    pub fn availability(&self, shard: i32) -> Result<(), ErrorCode> {
-        match self.shards.get(&shard).map(|partition| &partition.stage) {
+    pub fn check_available(&self, shard: i32) -> Result<(), ErrorCode> {
+        match self.shards.get(&shard).map(|partition| &partition.load_state) {
             Some(LoadState::Active(_)) => Ok(()),
             Some(LoadState::Loading(_)) => Err(ErrorCode::CoordinatorLoadInProgress),
             Some(LoadState::Failed) | None => Err(ErrorCode::NotCoordinator),
@@ -128,24 +128,24 @@ impl<S: Shard> Runtime<S> {
     }
 
     /// Partitions whose shards are loaded, in ascending order.
-    pub fn active(&self) -> impl Iterator<Item = i32> + '_ {
-        let active = |(&shard, partition): (&i32, &LeaderPartition<S>)| {
-            matches!(partition.stage, LoadState::Active(_)).then_some(shard)
+    pub fn active_shards(&self) -> impl Iterator<Item = i32> + '_ {
+        let if_active = |(&shard, partition): (&i32, &LeaderPartition<S>)| {
+            matches!(partition.load_state, LoadState::Active(_)).then_some(shard)
         };
-        self.shards.iter().filter_map(active)
+        self.shards.iter().filter_map(if_active)
     }
 
     /// A loaded shard and its committed state, for metrics and tests.
-    pub fn peek(&self, shard: i32) -> Option<(&S, S::Snapshot)> {
-        match &self.shards.get(&shard)?.stage {
-            LoadState::Active(slot) => Some((slot.shard(), slot.committed())),
+    pub fn loaded_shard(&self, shard: i32) -> Option<(&S, S::Snapshot)> {
+        match &self.shards.get(&shard)?.load_state {
+            LoadState::Active(slot) => Some((slot.shard(), slot.committed_state())),
             LoadState::Loading(_) | LoadState::Failed => None,
         }
     }
 
     /// The offset below which a loaded shard treats its records as committed.
     pub fn committed_offset(&self, shard: i32) -> Option<Offset> {
-        match &self.shards.get(&shard)?.stage {
+        match &self.shards.get(&shard)?.load_state {
             LoadState::Active(slot) => Some(slot.committed_offset()),
             LoadState::Loading(_) | LoadState::Failed => None,
         }
@@ -155,20 +155,20 @@ impl<S: Shard> Runtime<S> {
     /// have dropped it. A failed load is repeated in the same epoch too, because the log may not have been open yet.
     fn on_elected(&mut self, shard: i32, epoch: Epoch, outputs: &mut Vec<ShardOutput<S::Task>>) {
         if let Some(partition) = self.shards.get_mut(&shard) {
-            let has_failed = matches!(partition.stage, LoadState::Failed);
+            let has_failed = matches!(partition.load_state, LoadState::Failed);
             if epoch < partition.epoch || (epoch == partition.epoch && !has_failed) {
                 return;
             }
-            if let LoadState::Active(_) = partition.stage {
+            if let LoadState::Active(_) = partition.load_state {
                 partition.epoch = epoch;
                 return;
             }
         }
-        let stage = LoadState::Loading(Slot::new(S::new(shard, &self.shared)));
+        let load_state = LoadState::Loading(Slot::new(S::new(shard, &self.shared)));
         let deadline = Instant::NEVER;
         let partition = LeaderPartition {
             epoch,
-            stage,
+            load_state,
             deadline,
         };
         self.shards.insert(shard, partition);
@@ -182,16 +182,16 @@ impl<S: Shard> Runtime<S> {
         now: Now,
         outputs: &mut Vec<ShardOutput<S::Task>>,
     ) {
-        let stale =
+        let is_stale =
             |partition: &LeaderPartition<S>| epoch.is_some_and(|epoch| epoch <= partition.epoch);
-        if self.shards.get(&shard).is_none_or(stale) {
+        if self.shards.get(&shard).is_none_or(is_stale) {
             return;
         }
         let Some(partition) = self.shards.remove(&shard) else {
             return;
         };
         self.deadlines.remove(&(partition.deadline, shard));
-        if let LoadState::Active(slot) | LoadState::Loading(slot) = partition.stage {
+        if let LoadState::Active(slot) | LoadState::Loading(slot) = partition.load_state {
             slot.unload(&mut RuntimeContext {
                 now,
                 prng: &mut self.prng,
@@ -202,22 +202,22 @@ impl<S: Shard> Runtime<S> {
         }
     }
 
-    fn load(
+    fn load_records(
         &mut self,
         shard: i32,
         epoch: Epoch,
         records: Vec<LoadedRecord>,
         high_watermark: Offset,
     ) {
-        let Some(partition) = self.shards.get_mut(&shard).filter(|l| l.epoch == epoch) else {
+        let Some(partition) = self.shards.get_mut(&shard).filter(|it| it.epoch == epoch) else {
             return;
         };
-        let LoadState::Loading(slot) = &mut partition.stage else {
+        let LoadState::Loading(slot) = &mut partition.load_state else {
             return;
         };
         if let Err(reason) = slot.load(records, high_watermark) {
             tracing::error!(shard, "failed to load a coordinator partition: {reason}");
-            partition.stage = LoadState::Failed;
+            partition.load_state = LoadState::Failed;
         }
     }
 
@@ -229,17 +229,17 @@ impl<S: Shard> Runtime<S> {
         now: Now,
         outputs: &mut Vec<ShardOutput<S::Task>>,
     ) {
-        let Some(partition) = self.shards.get_mut(&shard).filter(|l| l.epoch == epoch) else {
+        let Some(partition) = self.shards.get_mut(&shard).filter(|it| it.epoch == epoch) else {
             return;
         };
-        let stage = std::mem::replace(&mut partition.stage, LoadState::Failed);
-        let LoadState::Loading(slot) = stage else {
-            partition.stage = stage;
+        let load_state = std::mem::replace(&mut partition.load_state, LoadState::Failed);
+        let LoadState::Loading(slot) = load_state else {
+            partition.load_state = load_state;
             return;
         };
         match result {
             Ok(end) => {
-                partition.stage = LoadState::Active(slot);
+                partition.load_state = LoadState::Active(slot);
                 self.with_slot(shard, now, outputs, |slot, context| {
                     slot.finish_load(end, context)
                 });
@@ -261,7 +261,7 @@ impl<S: Shard> Runtime<S> {
         let Some(partition) = self.shards.get_mut(&shard) else {
             return;
         };
-        let LoadState::Active(slot) = &mut partition.stage else {
+        let LoadState::Active(slot) = &mut partition.load_state else {
             return;
         };
         let batch = work(

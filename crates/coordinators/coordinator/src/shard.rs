@@ -64,7 +64,7 @@ pub trait Shard: Sized + 'static {
     /// shard is unloaded.
     fn on_write_complete(
         &mut self,
-        follow_up: Self::PostWriteAction,
+        post_write_action: Self::PostWriteAction,
         result: Result<(), ErrorCode>,
         context: &mut ShardContextOf<'_, Self>,
     ) -> Option<WriteOf<Self>>;
@@ -96,5 +96,5 @@ pub trait Shard: Sized + 'static {
     fn decode(record: KeyValue) -> Result<Option<Self::Record>, String>;
 
     /// Inspects a record before it is parsed, so that a shard can write the same versions that it finds in its log.
-    fn inspect(&mut self, _record: &KeyValue) {}
+    fn inspect_raw_record(&mut self, _record: &KeyValue) {}
 }

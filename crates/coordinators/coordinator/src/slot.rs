@@ -55,32 +55,32 @@ struct InFlightAppend<S: Shard> {
     next_batches: VecDeque<(Vec<S::Record>, Vec<KeyValue>)>,
     kind: BatchKind,
     response: Option<PendingResponse>,
-    follow_up: Option<S::PostWriteAction>,
+    post_write_action: Option<S::PostWriteAction>,
 }
 
-/// A response that waits until the high watermark reaches `end`. The queue is sorted by `end`, and thus by `deadline`.
+/// A response that waits until the high watermark reaches `end_offset`. The queue is sorted by `end_offset`, and thus by `deadline`.
 struct Parked<S: Shard> {
-    end: Offset,
+    end_offset: Offset,
     deadline: Instant,
     response: Option<PendingResponse>,
-    follow_up: Option<S::PostWriteAction>,
+    post_write_action: Option<S::PostWriteAction>,
 }
 
-/// A shard with its queues. Invariants: `high_watermark` and `written` never decrease. `snapshots` are in ascending order, above
+/// A shard with its queues. Invariants: `high_watermark` and `written_offset` never decrease. `snapshots` are in ascending order, above
 /// `high_watermark`. If there are none, everything is committed.
 pub(crate) struct Slot<S: Shard> {
     shard: S,
     timers: Timers<S::Timer>,
     /// The state at the high watermark, if it differs from the current one. Otherwise it is `None`: then the shard's maps are not shared and
     /// can be changed in place.
-    committed: Option<S::Snapshot>,
+    committed_state: Option<S::Snapshot>,
     snapshots: VecDeque<(Offset, S::Snapshot)>,
-    written: Offset,
+    written_offset: Offset,
     high_watermark: Offset,
     appending: Option<InFlightAppend<S>>,
     parked: VecDeque<Parked<S>>,
     /// The follow-ups of finished writes. They run before `queue`, since they belong to earlier requests.
-    follow_ups: VecDeque<(S::PostWriteAction, Result<(), ErrorCode>)>,
+    post_write_actions: VecDeque<(S::PostWriteAction, Result<(), ErrorCode>)>,
     queue: VecDeque<QueuedWork<S>>,
 }
 
@@ -105,13 +105,13 @@ impl<S: Shard> Slot<S> {
         Slot {
             shard,
             timers: Timers::new(),
-            committed: None,
+            committed_state: None,
             snapshots: VecDeque::new(),
-            written: Offset::ZERO,
+            written_offset: Offset::ZERO,
             high_watermark: Offset::ZERO,
             appending: None,
             parked: VecDeque::new(),
-            follow_ups: VecDeque::new(),
+            post_write_actions: VecDeque::new(),
             queue: VecDeque::new(),
         }
     }
@@ -120,13 +120,13 @@ impl<S: Shard> Slot<S> {
         &self.shard
     }
 
-    pub(crate) fn committed(&self) -> S::Snapshot {
+    pub(crate) fn committed_state(&self) -> S::Snapshot {
         let current = || self.shard.snapshot();
-        self.committed.clone().unwrap_or_else(current)
+        self.committed_state.clone().unwrap_or_else(current)
     }
 
     pub(crate) fn committed_offset(&self) -> Offset {
-        self.high_watermark.min(self.written)
+        self.high_watermark.min(self.written_offset)
     }
 
     // Loading.
@@ -143,7 +143,7 @@ impl<S: Shard> Slot<S> {
             } else {
                 reached("a coordinator loads records that are not committed yet");
                 let state = self.shard.snapshot();
-                self.committed = Some(state.clone());
+                self.committed_state = Some(state.clone());
                 self.snapshots.push_back((record.offset, state));
             }
             match record.payload {
@@ -151,7 +151,7 @@ impl<S: Shard> Slot<S> {
                     self.shard.end_transaction(record.producer_id, committed);
                 }
                 Payload::Data(data) => {
-                    self.shard.inspect(&data);
+                    self.shard.inspect_raw_record(&data);
                     match S::decode(data) {
                         Ok(Some(data)) => {
                             self.shard.replay(record.offset, record.producer_id, data);
@@ -177,20 +177,20 @@ impl<S: Shard> Slot<S> {
         end: LogEnd,
         context: &mut RuntimeContextOf<'_, S>,
     ) -> Option<Batch> {
-        self.written = end.log_end;
+        self.written_offset = end.log_end;
         self.high_watermark = end.high_watermark.min(end.log_end);
         self.snapshots.clear();
-        if self.high_watermark >= self.written {
-            self.committed = None;
+        if self.high_watermark >= self.written_offset {
+            self.committed_state = None;
         } else {
             let state = self.shard.snapshot();
-            self.snapshots.push_back((self.written, state));
+            self.snapshots.push_back((self.written_offset, state));
         }
         let write = self.with_context(context, |shard, shard_context| {
             shard.on_loaded(shard_context)
         });
-        self.begin_or_queue(write, context)
-            .or_else(|| self.drive(context))
+        self.begin_or_queue_write(write, context)
+            .or_else(|| self.process_queue(context))
     }
 
     // Running.
@@ -201,16 +201,16 @@ impl<S: Shard> Slot<S> {
         operation: Q,
         context: &mut RuntimeContextOf<'_, S>,
     ) -> Option<Batch> {
-        if self.appending.is_some() || !self.follow_ups.is_empty() || !self.queue.is_empty() {
+        if self.appending.is_some() || !self.post_write_actions.is_empty() || !self.queue.is_empty() {
             self.queue
                 .push_back(QueuedWork::Operation(reply_id, Box::new(operation)));
-            return self.drive(context);
+            return self.process_queue(context);
         }
         let write = self.with_context(context, |shard, shard_context| {
             operation.decide(shard, ReplyHandle::new(reply_id), shard_context)
         });
-        self.begin_or_queue(write, context)
-            .or_else(|| self.drive(context))
+        self.begin_or_queue_write(write, context)
+            .or_else(|| self.process_queue(context))
     }
 
     /// Appends a transaction marker after all earlier requests.
@@ -221,7 +221,7 @@ impl<S: Shard> Slot<S> {
         context: &mut RuntimeContextOf<'_, S>,
     ) -> Option<Batch> {
         self.queue.push_back(QueuedWork::EndTransaction(marker, reply_id));
-        self.drive(context)
+        self.process_queue(context)
     }
 
     /// Fails responses that have timed out, and handles due timers.
@@ -234,9 +234,9 @@ impl<S: Shard> Slot<S> {
             let parked = self.parked.pop_front().expect("it was looked at");
             reached("a coordinator's records are not committed in time");
             let timed_out = Err(ErrorCode::RequestTimedOut);
-            self.complete(parked.response, parked.follow_up, timed_out, context);
+            self.complete_write(parked.response, parked.post_write_action, timed_out, context);
         }
-        self.drive(context)
+        self.process_queue(context)
     }
 
     pub(crate) fn on_high_watermark(
@@ -245,8 +245,8 @@ impl<S: Shard> Slot<S> {
         context: &mut RuntimeContextOf<'_, S>,
     ) -> Option<Batch> {
         self.high_watermark = self.high_watermark.max(offset);
-        self.commit(context);
-        self.drive(context)
+        self.advance_committed_state(context);
+        self.process_queue(context)
     }
 
     /// The batch was appended, or the append has failed. A result without an append in progress is ignored.
@@ -259,19 +259,19 @@ impl<S: Shard> Slot<S> {
         match result {
             Err(error) => {
                 reached("a coordinator's records can't be appended");
-                self.complete(appending.response, appending.follow_up, Err(error), context);
-                self.drive(context)
+                self.complete_write(appending.response, appending.post_write_action, Err(error), context);
+                self.process_queue(context)
             }
-            Ok(base) => {
+            Ok(base_offset) => {
                 let records = std::mem::take(&mut appending.in_flight);
-                self.apply_batch(base, records, appending.kind, context);
+                self.apply_batch(base_offset, records, appending.kind, context);
                 if let Some((records, bytes)) = appending.next_batches.pop_front() {
                     appending.in_flight = records;
                     self.appending = Some(appending);
                     return Some(Batch::Records(bytes));
                 }
-                self.park(appending.response, appending.follow_up, context);
-                self.drive(context)
+                self.park_until_committed(appending.response, appending.post_write_action, context);
+                self.process_queue(context)
             }
         }
     }
@@ -281,17 +281,17 @@ impl<S: Shard> Slot<S> {
         let error = ErrorCode::NotCoordinator;
         let parked = self.parked.drain(..).filter_map(|p| p.response);
         let pending = self.appending.take().and_then(|a| a.response);
-        let failed = |pending| ShardOutput::Response(pending, Err(error));
-        context.outputs.extend(parked.chain(pending).map(failed));
+        let to_failure = |pending| ShardOutput::Response(pending, Err(error));
+        context.outputs.extend(parked.chain(pending).map(to_failure));
         for work in self.queue.drain(..) {
             match work {
                 QueuedWork::Operation(reply_id, operation) => {
                     let rejection = (reply_id, operation.reject_boxed(error));
                     context.outputs.push(ShardOutput::Response(rejection, Ok(())));
                 }
-                QueuedWork::Write(write) => context.outputs.extend(write.response.map(failed)),
+                QueuedWork::Write(write) => context.outputs.extend(write.response.map(to_failure)),
                 QueuedWork::EndTransaction(_, reply_id) => {
-                    context.outputs.push(failed(marker_response(reply_id)))
+                    context.outputs.push(to_failure(marker_response(reply_id)))
                 }
             }
         }
@@ -313,13 +313,13 @@ impl<S: Shard> Slot<S> {
     // Internals.
 
     /// Handles queued requests and due timers until one of them appends something.
-    fn drive(&mut self, context: &mut RuntimeContextOf<'_, S>) -> Option<Batch> {
+    fn process_queue(&mut self, context: &mut RuntimeContextOf<'_, S>) -> Option<Batch> {
         while self.appending.is_none() {
-            if let Some((follow_up, result)) = self.follow_ups.pop_front() {
+            if let Some((post_write_action, result)) = self.post_write_actions.pop_front() {
                 let write = self.with_context(context, |shard, shard_context| {
-                    shard.on_write_complete(follow_up, result, shard_context)
+                    shard.on_write_complete(post_write_action, result, shard_context)
                 });
-                match self.begin_or_queue(write, context) {
+                match self.begin_or_queue_write(write, context) {
                     Some(batch) => return Some(batch),
                     None => continue,
                 }
@@ -340,7 +340,7 @@ impl<S: Shard> Slot<S> {
                     })
                 }
             };
-            if let Some(batch) = self.begin_or_queue(write, context) {
+            if let Some(batch) = self.begin_or_queue_write(write, context) {
                 return Some(batch);
             }
         }
@@ -356,7 +356,7 @@ impl<S: Shard> Slot<S> {
             now: context.now,
             prng: context.prng,
             epoch: context.epoch,
-            committed: self.committed.as_ref().map(|state| state as &dyn Any),
+            committed_state: self.committed_state.as_ref().map(|state| state as &dyn Any),
             timers: &mut self.timers,
             outputs: context.outputs,
         };
@@ -369,12 +369,12 @@ impl<S: Shard> Slot<S> {
             next_batches: VecDeque::new(),
             kind: BatchKind::Marker(marker),
             response: Some(marker_response(reply_id)),
-            follow_up: None,
+            post_write_action: None,
         });
         Batch::Marker(marker)
     }
 
-    fn begin_or_queue(
+    fn begin_or_queue_write(
         &mut self,
         write: Option<WriteOf<S>>,
         context: &mut RuntimeContextOf<'_, S>,
@@ -385,10 +385,10 @@ impl<S: Shard> Slot<S> {
             return None;
         }
         if write.records.is_empty() {
-            self.park(write.response, write.follow_up, context);
+            self.park_until_committed(write.response, write.post_write_action, context);
             return None;
         }
-        let limit = if write.atomic || write.producer.is_some() {
+        let limit = if write.is_atomic || write.producer.is_some() {
             usize::MAX
         } else {
             context.options.batch_bytes_max
@@ -398,7 +398,7 @@ impl<S: Shard> Slot<S> {
             Err(reason) => {
                 tracing::error!("failed to serialize a record: {reason}");
                 let error = Err(ErrorCode::UnknownServerError);
-                self.complete(write.response, write.follow_up, error, context);
+                self.complete_write(write.response, write.post_write_action, error, context);
                 return None;
             }
         };
@@ -409,11 +409,11 @@ impl<S: Shard> Slot<S> {
             kind: match write.producer {
                 Some(producer) => BatchKind::Transactional(producer),
                 None => BatchKind::Plain {
-                    replay: write.replay,
+                    replay: write.needs_replay,
                 },
             },
             response: write.response,
-            follow_up: write.follow_up,
+            post_write_action: write.post_write_action,
         });
         Some(match write.producer {
             Some(producer) => Batch::Transactional(producer, bytes),
@@ -423,23 +423,23 @@ impl<S: Shard> Slot<S> {
 
     fn apply_batch(
         &mut self,
-        base: Offset,
+        base_offset: Offset,
         batch: Vec<S::Record>,
         kind: BatchKind,
         context: &mut RuntimeContextOf<'_, S>,
     ) {
-        debug_assert!(base >= self.written, "the log went back");
+        debug_assert!(base_offset >= self.written_offset, "the log went back");
         let producer_id = match kind {
             BatchKind::Transactional(producer) => producer.id,
             BatchKind::Plain { .. } | BatchKind::Marker(_) => -1,
         };
-        self.written = match kind {
-            BatchKind::Marker(_) => base + 1,
-            BatchKind::Plain { .. } | BatchKind::Transactional(_) => base + batch.len() as i64,
+        self.written_offset = match kind {
+            BatchKind::Marker(_) => base_offset + 1,
+            BatchKind::Plain { .. } | BatchKind::Transactional(_) => base_offset + batch.len() as i64,
         };
-        let is_committed = self.written <= self.high_watermark;
-        if !is_committed && self.committed.is_none() {
-            self.committed = Some(self.shard.snapshot());
+        let is_committed = self.written_offset <= self.high_watermark;
+        if !is_committed && self.committed_state.is_none() {
+            self.committed_state = Some(self.shard.snapshot());
         }
         if let BatchKind::Marker(marker) = kind {
             self.shard
@@ -447,68 +447,68 @@ impl<S: Shard> Slot<S> {
         }
         if !matches!(kind, BatchKind::Plain { replay: false }) {
             for (i, record) in batch.into_iter().enumerate() {
-                self.shard.replay(base + i as i64, producer_id, record);
+                self.shard.replay(base_offset + i as i64, producer_id, record);
             }
         }
         if !is_committed {
             let state = self.shard.snapshot();
-            self.snapshots.push_back((self.written, state));
+            self.snapshots.push_back((self.written_offset, state));
         }
-        self.commit(context);
+        self.advance_committed_state(context);
     }
 
-    fn park(
+    fn park_until_committed(
         &mut self,
         response: Option<PendingResponse>,
-        follow_up: Option<S::PostWriteAction>,
+        post_write_action: Option<S::PostWriteAction>,
         context: &mut RuntimeContextOf<'_, S>,
     ) {
-        if response.is_none() && follow_up.is_none() {
+        if response.is_none() && post_write_action.is_none() {
             return;
         }
         self.parked.push_back(Parked {
-            end: self.written,
+            end_offset: self.written_offset,
             deadline: context.now.mono + context.options.commit_timeout,
             response,
-            follow_up,
+            post_write_action,
         });
-        self.commit(context);
+        self.advance_committed_state(context);
     }
 
     /// Updates the committed state and sends the responses that waited for it.
-    fn commit(&mut self, context: &mut RuntimeContextOf<'_, S>) {
+    fn advance_committed_state(&mut self, context: &mut RuntimeContextOf<'_, S>) {
         while self
             .snapshots
             .front()
             .is_some_and(|(end, _)| *end <= self.high_watermark)
         {
             let (_, state) = self.snapshots.pop_front().expect("it was looked at");
-            self.committed = Some(state);
+            self.committed_state = Some(state);
         }
         if self.snapshots.is_empty() {
-            self.committed = None;
+            self.committed_state = None;
         }
         while self
             .parked
             .front()
-            .is_some_and(|p| p.end <= self.high_watermark)
+            .is_some_and(|p| p.end_offset <= self.high_watermark)
         {
             let parked = self.parked.pop_front().expect("it was looked at");
-            self.complete(parked.response, parked.follow_up, Ok(()), context);
+            self.complete_write(parked.response, parked.post_write_action, Ok(()), context);
         }
     }
 
-    fn complete(
+    fn complete_write(
         &mut self,
         response: Option<PendingResponse>,
-        follow_up: Option<S::PostWriteAction>,
+        post_write_action: Option<S::PostWriteAction>,
         result: Result<(), ErrorCode>,
         context: &mut RuntimeContextOf<'_, S>,
     ) {
         let output = response.map(|pending| ShardOutput::Response(pending, result));
         context.outputs.extend(output);
-        self.follow_ups
-            .extend(follow_up.map(|follow_up| (follow_up, result)));
+        self.post_write_actions
+            .extend(post_write_action.map(|post_write_action| (post_write_action, result)));
     }
 }
 

@@ -21,9 +21,9 @@ type QueueKey = (Instant, u64);
 
 #[derive(Clone, Copy, Debug)]
 struct Timer {
-    due: QueueKey,
+    due_key: QueueKey,
     /// Its position in the queue.
-    queued: QueueKey,
+    queued_key: QueueKey,
 }
 
 impl<K: Ord + Clone> Timers<K> {
@@ -39,24 +39,24 @@ impl<K: Ord + Clone> Timers<K> {
         self.sequence += 1;
         let due = (deadline, self.sequence);
         if let Some(timer) = self.by_name.get_mut(&name) {
-            timer.due = due;
-            if timer.queued <= due {
+            timer.due_key = due;
+            if timer.queued_key <= due {
                 return;
             }
-            self.queue.remove(&timer.queued);
+            self.queue.remove(&timer.queued_key);
         }
         self.queue.insert(due, name.clone());
-        self.by_name.insert(name, Timer { due, queued: due });
+        self.by_name.insert(name, Timer { due_key: due, queued_key: due });
     }
 
     pub(crate) fn cancel(&mut self, name: &K) {
         if let Some(timer) = self.by_name.remove(name) {
-            self.queue.remove(&timer.queued);
+            self.queue.remove(&timer.queued_key);
         }
     }
 
     pub(crate) fn deadline(&self, name: &K) -> Option<Instant> {
-        self.by_name.get(name).map(|timer| timer.due.0)
+        self.by_name.get(name).map(|timer| timer.due_key.0)
     }
 
     /// When to call [`Timers::pop_due`]. The timer may have been postponed by then.
@@ -74,11 +74,11 @@ impl<K: Ord + Clone> Timers<K> {
             let position = *first.key();
             let timer = self.by_name.get_mut(first.get());
             let timer = timer.expect("both maps have it");
-            if timer.due != position {
+            if timer.due_key != position {
                 // Move all postponed timers at once, so that the next deadline is a real one.
-                timer.queued = timer.due;
+                timer.queued_key = timer.due_key;
                 let name = first.remove();
-                self.queue.insert(timer.due, name);
+                self.queue.insert(timer.due_key, name);
                 scan_limit = Instant::NEVER;
             } else if position.0 <= now {
                 let name = first.remove();

@@ -153,7 +153,7 @@ pub struct StreamsGroupSettings {
 }
 
 impl StreamsGroupSettings {
-    pub(crate) fn standbys(&self) -> usize {
+    pub(crate) fn standby_count(&self) -> usize {
         usize::try_from(self.standby_replicas).unwrap_or(0)
     }
 }

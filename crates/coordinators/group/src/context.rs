@@ -57,13 +57,13 @@ pub enum Timer {
     ExpireOffsets,
 }
 
-/// Whether the assignment interval has passed since the last target. `last` is in milliseconds since 1970; 0 allows the
+/// Whether the assignment interval has passed since the last target. `last_assignment_ms` is in milliseconds since 1970; 0 allows the
 /// next target immediately.
-pub(crate) fn may_assign(last: i64, interval_ms: i32, now: Now) -> bool {
-    last == 0 || now.ms_after(last) >= i64::from(interval_ms)
+pub(crate) fn is_assignment_due(last_assignment_ms: i64, interval_ms: i32, now: Now) -> bool {
+    last_assignment_ms == 0 || now.ms_after(last_assignment_ms) >= i64::from(interval_ms)
 }
 
 /// A future instant. A negative delay is treated as zero.
-pub(crate) fn after_ms(now: Now, delay_ms: i32) -> Instant {
+pub(crate) fn deadline_after_ms(now: Now, delay_ms: i32) -> Instant {
     now.mono + Duration::from_millis(u64::try_from(delay_ms).unwrap_or(0))
 }

@@ -33,14 +33,14 @@ pub(crate) struct CommitAttempt<'a> {
     /// The version of the OffsetCommit; `None` within a transaction.
     pub(crate) version: Option<i16>,
     pub(crate) topics: &'a dyn Topics,
-    pub(crate) metadata_max: usize,
+    pub(crate) metadata_len_max: usize,
 }
 
 impl CommitAttempt<'_> {
     /// Kafka counts UTF-16 units.
     pub(crate) fn metadata_too_large(&self, partition: &OffsetCommitRequestPartition) -> bool {
         let metadata = partition.committed_metadata.as_ref();
-        metadata.map_or(0, |text| text.encode_utf16().count()) > self.metadata_max
+        metadata.map_or(0, |text| text.encode_utf16().count()) > self.metadata_len_max
     }
 
     /// Whether a group with member epochs skips member validation. Transactional commits without a member come from
@@ -52,7 +52,7 @@ impl CommitAttempt<'_> {
     }
 
     /// Whether the request's version supports only generations.
-    pub(crate) fn has_no_member_epoch(&self) -> bool {
+    pub(crate) fn predates_member_epochs(&self) -> bool {
         let version = self.version;
         version.is_some_and(|version| version < MEMBER_EPOCH_MIN_VERSION)
     }
@@ -106,15 +106,15 @@ pub(crate) fn reject<T>(code: ErrorCode, message: impl Into<String>) -> Result<T
 
 // Errors shared by all group types that have member epochs.
 
-/// A full group rejects new members. `is_known`: the member is already in the group.
+/// A full group rejects new members. `is_member`: the member is already in the group.
 pub(crate) fn check_group_size(
     kind: &str,
     members: usize,
     max: i32,
-    is_known: bool,
+    is_member: bool,
 ) -> Result<(), ApiError> {
-    let full = members >= usize::try_from(max).unwrap_or(0);
-    if full && !is_known {
+    let is_full = members >= usize::try_from(max).unwrap_or(0);
+    if is_full && !is_member {
         let reason = format!("The {kind} group has its maximum of {max} members.");
         reject(ErrorCode::GroupMaxSizeReached, reason)
     } else {
@@ -122,13 +122,13 @@ pub(crate) fn check_group_size(
     }
 }
 
-pub(crate) fn unknown_member<T>(member_id: &str, group_id: &str) -> Result<T, ApiError> {
+pub(crate) fn unknown_member_error<T>(member_id: &str, group_id: &str) -> Result<T, ApiError> {
     let reason = format!("Member {member_id} is not a member of group {group_id}.");
     reject(ErrorCode::UnknownMemberId, reason)
 }
 
 /// `resources`: the resources that the member must give up.
-pub(crate) fn fenced_epoch<T>(
+pub(crate) fn fenced_epoch_error<T>(
     epoch: i32,
     known_epoch: i32,
     resources: &str,
@@ -140,7 +140,7 @@ pub(crate) fn fenced_epoch<T>(
 }
 
 /// The instance id is unknown or belongs to another member.
-pub(crate) fn instance_mismatch<T>(instance_id: &str, owner: Option<&Str>) -> Result<T, ApiError> {
+pub(crate) fn instance_mismatch_error<T>(instance_id: &str, owner: Option<&Str>) -> Result<T, ApiError> {
     let Some(owner) = owner else {
         let reason = format!("Instance id {instance_id} is unknown.");
         return reject(ErrorCode::UnknownMemberId, reason);
@@ -150,7 +150,7 @@ pub(crate) fn instance_mismatch<T>(instance_id: &str, owner: Option<&Str>) -> Re
 }
 
 /// The member that has the instance id has not left.
-pub(crate) fn instance_in_use<T>(instance_id: &str, owner: &Str) -> Result<T, ApiError> {
+pub(crate) fn instance_in_use_error<T>(instance_id: &str, owner: &Str) -> Result<T, ApiError> {
     let reason = format!("Instance id {instance_id} is in use by member {owner}.");
     reject(ErrorCode::UnreleasedInstanceId, reason)
 }

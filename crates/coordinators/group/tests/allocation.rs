@@ -181,7 +181,7 @@ impl World {
 }
 
 /// The allocations until the response is ready, after warm-up.
-fn allocations(
+fn count_allocations(
     world: &mut World,
     version: i16,
     request: impl Request<GroupShard> + Clone,
@@ -189,9 +189,9 @@ fn allocations(
     for _ in 0..20 {
         world.send(version, request.clone()).expect("an answer");
     }
-    let measured = request.clone();
+    let measured_request = request.clone();
     let region = Region::new(GLOBAL);
-    let response = world.send(version, measured);
+    let response = world.send(version, measured_request);
     let allocations = region.change().allocations;
     assert!(response.is_some());
     allocations
@@ -223,8 +223,8 @@ fn heartbeats_and_offset_commits_allocate_little() {
         }],
         ..Default::default()
     };
-    let heartbeat = allocations(&mut world, 4, heartbeat);
-    let commit = allocations(&mut world, 7, commit);
+    let heartbeat = count_allocations(&mut world, 4, heartbeat);
+    let commit = count_allocations(&mut world, 7, commit);
     println!("a heartbeat allocates {heartbeat} times, a commit of three offsets {commit} times");
     assert!(heartbeat <= HEARTBEAT_ALLOCATIONS_MAX, "{heartbeat}");
     assert!(commit <= COMMIT_ALLOCATIONS_MAX, "{commit}");

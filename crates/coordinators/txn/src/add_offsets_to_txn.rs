@@ -12,12 +12,12 @@ impl Request<TxnShard> for AddOffsetsToTxnRequest {
     fn dispatch<To>(
         self,
         dispatcher: &mut Dispatcher<TxnShard, To>,
-        to: To,
+        reply_to: To,
         context: RequestContext,
         now: Now,
     ) {
         if self.transactional_id.is_empty() {
-            return dispatcher.respond(to, self.error_response(ErrorCode::InvalidRequest));
+            return dispatcher.respond(reply_to, self.error_response(ErrorCode::InvalidRequest));
         }
         let operation = AddPartitions {
             id: self.transactional_id.detached(),
@@ -47,6 +47,6 @@ impl Request<TxnShard> for AddOffsetsToTxnRequest {
                 ..Default::default()
             }
         };
-        dispatcher.dispatch_then(to, shard, operation, to_response, now);
+        dispatcher.dispatch_and_map(reply_to, shard, operation, to_response, now);
     }
 }

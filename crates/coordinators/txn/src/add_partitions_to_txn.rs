@@ -28,7 +28,7 @@ impl Request<TxnShard> for AddPartitionsToTxnRequest {
     fn dispatch<To>(
         self,
         dispatcher: &mut Dispatcher<TxnShard, To>,
-        to: To,
+        reply_to: To,
         context: RequestContext,
         now: Now,
     ) {
@@ -36,18 +36,18 @@ impl Request<TxnShard> for AddPartitionsToTxnRequest {
         let (mut results, mut dispatched, mut operations) = (Vec::new(), Vec::new(), Vec::new());
         for (index, transaction) in transactions(self, version).into_iter().enumerate() {
             let partitions = partitions_of(&transaction.topics);
-            let rejection = validate(
+            let error_result = validate(
                 &transaction,
                 &partitions,
                 &*dispatcher.shared().cluster,
                 version,
             );
-            if rejection.is_none() {
+            if error_result.is_none() {
                 let operation = AddPartitions::new(&transaction, partitions, version);
                 operations.push((dispatcher.shard_of(&operation.id), operation));
                 dispatched.push((index, transaction));
             }
-            results.push(rejection.unwrap_or_default());
+            results.push(error_result.unwrap_or_default());
         }
         let compose = move |outcome: Vec<_>| {
             for ((index, transaction), outcome) in dispatched.into_iter().zip(outcome) {
@@ -56,7 +56,7 @@ impl Request<TxnShard> for AddPartitionsToTxnRequest {
             }
             build_response(results, version)
         };
-        dispatcher.dispatch_each(to, operations, compose, now);
+        dispatcher.dispatch_each(reply_to, operations, compose, now);
     }
 }
 
@@ -233,9 +233,9 @@ impl ShardOperation<TxnShard> for AddPartitions {
             let missing = found.and_then(|transaction| self.missing_partitions(transaction));
             return Some(Write::new(Vec::new()).respond(reply_handle, missing));
         }
-        let admitted =
+        let validated =
             found.and_then(|transaction| self.validate_add(transaction).map(|()| transaction));
-        let transaction = match admitted {
+        let transaction = match validated {
             Ok(transaction) => transaction,
             Err(error) => {
                 context.reply(reply_handle, Err(error));
@@ -250,7 +250,7 @@ impl ShardOperation<TxnShard> for AddPartitions {
         } else {
             let (now_ms, version) = (context.now.wall.0, self.client_version);
             let next = transaction.with_partitions(self.partitions, version, now_ms);
-            vec![shard.record(self.id, next)]
+            vec![shard.state_record(self.id, next)]
         };
         Some(Write::new(records).respond(reply_handle, Ok(BTreeSet::new())))
     }

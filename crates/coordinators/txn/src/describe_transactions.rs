@@ -12,7 +12,7 @@ impl Request<TxnShard> for DescribeTransactionsRequest {
     fn dispatch<To>(
         self,
         dispatcher: &mut Dispatcher<TxnShard, To>,
-        to: To,
+        reply_to: To,
         _: RequestContext,
         now: Now,
     ) {
@@ -22,7 +22,7 @@ impl Request<TxnShard> for DescribeTransactionsRequest {
             transaction_states,
             ..Default::default()
         };
-        dispatcher.dispatch_each(to, operations, compose, now);
+        dispatcher.dispatch_each(reply_to, operations, compose, now);
     }
 }
 
@@ -37,7 +37,7 @@ impl ShardOperation<TxnShard> for DescribeTransaction {
         reply_handle: ReplyHandle<Described>,
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
-        let described = describe(&context.committed(shard), self.0);
+        let described = describe(&context.committed_state(shard), self.0);
         context.reply(reply_handle, described);
         None
     }

@@ -17,27 +17,27 @@ impl TxnShard {
         client_version: i16,
         now_ms: i64,
     ) -> Result<Transaction, ErrorCode> {
-        let rotate_id = client_version >= EPOCH_BUMP_MIN_VERSION && transaction.is_exhausted();
-        let next_id = if rotate_id {
+        let needs_new_producer_id = client_version >= EPOCH_BUMP_MIN_VERSION && transaction.is_epoch_exhausted();
+        let next_id = if needs_new_producer_id {
             reached("a transaction ends with the last epoch of its producer id");
             Some(self.next_producer_id()?)
         } else {
             None
         };
-        Ok(transaction.prepared(committed, client_version, next_id, now_ms))
+        Ok(transaction.to_prepared(committed, client_version, next_id, now_ms))
     }
 
     /// Aborts a transaction so that its producer can't continue it.
     fn abort(&self, transaction: &Transaction, now_ms: i64) -> Result<Transaction, ErrorCode> {
-        let version = self.cluster_version();
+        let version = self.transaction_version();
         if version >= EPOCH_BUMP_MIN_VERSION {
             return self.prepare_end(transaction, false, version, now_ms);
         }
-        Ok(transaction.fenced().prepared(false, 0, None, now_ms))
+        Ok(transaction.with_fencing_epoch().to_prepared(false, 0, None, now_ms))
     }
 
     /// Aborts the open transaction of the previous producer. The new producer has to retry.
-    pub(crate) fn fence(
+    pub(crate) fn fence_producer(
         &mut self,
         reply_handle: ReplyHandle<Result<Producer, ErrorCode>>,
         id: Str,
@@ -45,12 +45,12 @@ impl TxnShard {
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         match self.abort(transaction, context.now.wall.0) {
-            Ok(next) => {
+            Ok(updated) => {
                 reached("a producer that starts aborts what the one before left open");
                 let response = Err(ErrorCode::ConcurrentTransactions);
                 let write =
-                    Write::new(vec![self.record(id.clone(), next)]).respond(reply_handle, response);
-                Some(write.follow_up(PostWriteAction::Prepared(vec![id])))
+                    Write::new(vec![self.state_record(id.clone(), updated)]).respond(reply_handle, response);
+                Some(write.with_post_write_action(PostWriteAction::Prepared(vec![id])))
             }
             Err(error) => {
                 context.reply(reply_handle, Err(error));
@@ -68,24 +68,24 @@ impl TxnShard {
                 continue;
             }
             // If no new producer id is available, the next check retries.
-            if let Ok(next) = self.abort(transaction, now_ms) {
+            if let Ok(updated) = self.abort(transaction, now_ms) {
                 reached("a transaction has timed out");
                 tracing::info!(%id, "aborting a transaction that has timed out");
-                records.push(self.record(id.clone(), next));
+                records.push(self.state_record(id.clone(), updated));
                 ids.push(id.clone());
             }
         }
         (!ids.is_empty()).then(|| {
             Write::new(records)
                 .non_atomic()
-                .follow_up(PostWriteAction::Prepared(ids))
+                .with_post_write_action(PostWriteAction::Prepared(ids))
         })
     }
 
     /// Writes the completion record of a transaction.
-    pub(crate) fn complete(&self, id: Str, now_ms: i64) -> Option<Write> {
-        let next = self.transactions.get(&id)?.completed(now_ms);
-        let write = Write::new(vec![self.record(id.clone(), next)]);
-        Some(write.follow_up(PostWriteAction::Completed(id)))
+    pub(crate) fn complete_transaction(&self, id: Str, now_ms: i64) -> Option<Write> {
+        let updated = self.transactions.get(&id)?.to_completed(now_ms);
+        let write = Write::new(vec![self.state_record(id.clone(), updated)]);
+        Some(write.with_post_write_action(PostWriteAction::Completed(id)))
     }
 }

@@ -19,12 +19,12 @@ impl Request<TxnShard> for EndTxnRequest {
     fn dispatch<To>(
         self,
         dispatcher: &mut Dispatcher<TxnShard, To>,
-        to: To,
+        reply_to: To,
         context: RequestContext,
         now: Now,
     ) {
         if self.transactional_id.is_empty() {
-            return dispatcher.respond(to, self.error_response(ErrorCode::InvalidRequest));
+            return dispatcher.respond(reply_to, self.error_response(ErrorCode::InvalidRequest));
         }
         let version = context.api_version;
         let operation = EndTxn {
@@ -52,7 +52,7 @@ impl Request<TxnShard> for EndTxnRequest {
                 ..Default::default()
             },
         };
-        dispatcher.dispatch_then(to, shard, operation, to_response, now);
+        dispatcher.dispatch_and_map(reply_to, shard, operation, to_response, now);
     }
 }
 
@@ -84,9 +84,9 @@ impl ShardOperation<TxnShard> for EndTxn {
         match self.transition(shard, context.now.wall.0) {
             Ok((producer, None)) => Some(Write::new(Vec::new()).respond(reply_handle, Ok(producer))),
             Ok((producer, Some(next))) => {
-                let record = shard.record(self.id.clone(), next);
+                let record = shard.state_record(self.id.clone(), next);
                 let write = Write::new(vec![record]).respond(reply_handle, Ok(producer));
-                Some(write.follow_up(PostWriteAction::Prepared(vec![self.id])))
+                Some(write.with_post_write_action(PostWriteAction::Prepared(vec![self.id])))
             }
             Err(error) => {
                 context.reply(reply_handle, Err(error));
@@ -122,7 +122,7 @@ impl EndTxn {
             }
             EndAction::Prepare => {
                 let next = shard.prepare_end(transaction, committed, version, now_ms)?;
-                Ok((producer_of(&next.completed(now_ms)), Some(next)))
+                Ok((producer_of(&next.to_completed(now_ms)), Some(next)))
             }
         }
     }

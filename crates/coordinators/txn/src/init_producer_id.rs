@@ -8,7 +8,7 @@ use milena_protocol::{InitProducerIdRequest, InitProducerIdResponse, Str};
 use crate::config::TxnConfig;
 use crate::shard::TxnShard;
 use crate::state::State;
-use crate::transaction::{NO_EPOCH, NO_TIMEOUT_MS, Transaction, is_exhausted};
+use crate::transaction::{NO_EPOCH, NO_TIMEOUT_MS, Transaction, is_epoch_exhausted};
 use crate::{ShardContext, Write, error_for_version};
 
 /// The first version that supports PRODUCER_FENCED.
@@ -18,7 +18,7 @@ impl Request<TxnShard> for InitProducerIdRequest {
     fn dispatch<To>(
         self,
         dispatcher: &mut Dispatcher<TxnShard, To>,
-        to: To,
+        reply_to: To,
         context: RequestContext,
         now: Now,
     ) {
@@ -42,9 +42,9 @@ impl Request<TxnShard> for InitProducerIdRequest {
         match InitProducer::parse(self, &dispatcher.shared().config) {
             Ok(operation) => {
                 let shard = dispatcher.shard_of(&operation.id);
-                dispatcher.dispatch_then(to, shard, operation, to_response, now);
+                dispatcher.dispatch_and_map(reply_to, shard, operation, to_response, now);
             }
-            Err(error) => dispatcher.respond(to, to_response(Err(error))),
+            Err(error) => dispatcher.respond(reply_to, to_response(Err(error))),
         }
     }
 }
@@ -54,7 +54,7 @@ struct InitProducer {
     id: Str,
     timeout_ms: i32,
     /// The producer's previous id and epoch.
-    expected: Option<Producer>,
+    expected_producer: Option<Producer>,
 }
 
 impl InitProducer {
@@ -84,7 +84,7 @@ impl InitProducer {
         Ok(InitProducer {
             id: id.detached(),
             timeout_ms,
-            expected: has_id.then_some(Producer {
+            expected_producer: has_id.then_some(Producer {
                 id: request.producer_id,
                 epoch: request.producer_epoch,
             }),
@@ -104,24 +104,24 @@ impl ShardOperation<TxnShard> for InitProducer {
         let InitProducer {
             id,
             timeout_ms,
-            expected,
+            expected_producer,
         } = self;
         let now_ms = context.now.wall.0;
         let result = match shard.transactions.get(&id).cloned() {
             Some(transaction) if transaction.state == State::Ongoing => {
-                match validate_init(&transaction, expected) {
+                match validate_init(&transaction, expected_producer) {
                     // The producer has to retry, until the transaction of the previous producer is aborted.
-                    Ok(()) => return shard.fence(reply_handle, id, &transaction, context),
+                    Ok(()) => return shard.fence_producer(reply_handle, id, &transaction, context),
                     Err(error) => Err(error),
                 }
             }
-            Some(transaction) => shard.init_existing(&transaction, timeout_ms, expected, now_ms),
-            None => shard.init_new(timeout_ms, expected, now_ms),
+            Some(transaction) => shard.init_existing(&transaction, timeout_ms, expected_producer, now_ms),
+            None => shard.init_new(timeout_ms, expected_producer, now_ms),
         };
         match result {
             Ok(next) => {
                 let response = Ok(producer_of(&next));
-                Some(Write::new(vec![shard.record(id, next)]).respond(reply_handle, response))
+                Some(Write::new(vec![shard.state_record(id, next)]).respond(reply_handle, response))
             }
             Err(error) => {
                 context.reply(reply_handle, Err(error));
@@ -139,46 +139,46 @@ impl TxnShard {
     fn init_new(
         &self,
         timeout_ms: i32,
-        expected: Option<Producer>,
+        expected_producer: Option<Producer>,
         now_ms: i64,
     ) -> Result<Transaction, ErrorCode> {
         let transaction = Transaction::new(self.next_producer_id()?, timeout_ms, now_ms);
-        transaction.with_next_epoch(timeout_ms, expected.map(|p| p.epoch), now_ms)
+        transaction.with_next_epoch(timeout_ms, expected_producer.map(|p| p.epoch), now_ms)
     }
 
     fn init_existing(
         &self,
         transaction: &Transaction,
         timeout_ms: i32,
-        expected: Option<Producer>,
+        expected_producer: Option<Producer>,
         now_ms: i64,
     ) -> Result<Transaction, ErrorCode> {
-        validate_init(transaction, expected)?;
+        validate_init(transaction, expected_producer)?;
         let is_current = |p: Producer| p.epoch == transaction.producer_epoch;
-        if transaction.is_exhausted() && expected.is_none_or(is_current) {
+        if transaction.is_epoch_exhausted() && expected_producer.is_none_or(is_current) {
             let new_id = self.next_producer_id()?;
-            let remember_epoch = expected.is_some();
+            let remember_epoch = expected_producer.is_some();
             return Ok(transaction.with_producer_id(new_id, timeout_ms, remember_epoch, now_ms));
         }
-        if transaction.is_exhausted()
-            && expected.map(|p| p.epoch) != Some(transaction.last_producer_epoch)
+        if transaction.is_epoch_exhausted()
+            && expected_producer.map(|p| p.epoch) != Some(transaction.last_producer_epoch)
         {
             return Err(ErrorCode::ProducerFenced);
         }
-        transaction.with_next_epoch(timeout_ms, expected.map(|p| p.epoch), now_ms)
+        transaction.with_next_epoch(timeout_ms, expected_producer.map(|p| p.epoch), now_ms)
     }
 }
 
-fn validate_init(transaction: &Transaction, expected: Option<Producer>) -> Result<(), ErrorCode> {
+fn validate_init(transaction: &Transaction, expected_producer: Option<Producer>) -> Result<(), ErrorCode> {
     if transaction.state.is_prepared() {
         return Err(ErrorCode::ConcurrentTransactions);
     }
-    let is_known = |p: Producer| {
+    let is_known_producer = |p: Producer| {
         transaction.producer_epoch == NO_EPOCH
             || p.id == transaction.producer_id
-            || (p.id == transaction.previous_producer_id && is_exhausted(p.epoch))
+            || (p.id == transaction.previous_producer_id && is_epoch_exhausted(p.epoch))
     };
-    if expected.is_none_or(is_known) {
+    if expected_producer.is_none_or(is_known_producer) {
         Ok(())
     } else {
         Err(ErrorCode::ProducerFenced)

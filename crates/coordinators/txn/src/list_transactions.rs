@@ -18,13 +18,13 @@ impl Request<TxnShard> for ListTransactionsRequest {
     fn dispatch<To>(
         self,
         dispatcher: &mut Dispatcher<TxnShard, To>,
-        to: To,
+        reply_to: To,
         _: RequestContext,
         now: Now,
     ) {
-        let (filter, unknown) = match Filter::parse(&self) {
+        let (filter, unknown_states) = match Filter::parse(&self) {
             Ok(parsed) => parsed,
-            Err(error) => return dispatcher.respond(to, self.error_response(error)),
+            Err(error) => return dispatcher.respond(reply_to, self.error_response(error)),
         };
         let list = ListShardTransactions(Arc::new(filter));
         let operations = dispatcher
@@ -32,7 +32,7 @@ impl Request<TxnShard> for ListTransactionsRequest {
             .leader_partitions()
             .map(|shard| (shard, list.clone()));
         let operations = operations.collect();
-        dispatcher.dispatch_each(to, operations, |parts| build_response(parts, unknown), now);
+        dispatcher.dispatch_each(reply_to, operations, |parts| build_response(parts, unknown_states), now);
     }
 }
 
@@ -69,7 +69,7 @@ impl ShardOperation<TxnShard> for ListShardTransactions {
         reply_handle: ReplyHandle<Self::Output>,
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
-        let listed = list(&context.committed(shard), &self.0, context.now.wall.0);
+        let listed = list(&context.committed_state(shard), &self.0, context.now.wall.0);
         context.reply(reply_handle, Ok(listed));
         None
     }
@@ -87,7 +87,7 @@ impl ShardOperation<TxnShard> for ListShardTransactions {
 #[derive(Debug)]
 struct Filter {
     states: BTreeSet<State>,
-    any_state: bool,
+    matches_any_state: bool,
     producer_ids: BTreeSet<i64>,
     duration_ms: i64,
     pattern: Option<Regex>,
@@ -98,11 +98,11 @@ impl Filter {
     ///
     /// Errors: INVALID_REGULAR_EXPRESSION.
     fn parse(request: &ListTransactionsRequest) -> Result<(Filter, Vec<Str>), ErrorCode> {
-        let (mut states, mut unknown) = (BTreeSet::new(), Vec::new());
+        let (mut states, mut unknown_states) = (BTreeSet::new(), Vec::new());
         for name in &request.state_filters {
             match State::from_name(name) {
                 Some(state) => _ = states.insert(state),
-                None => unknown.push(name.clone()),
+                None => unknown_states.push(name.clone()),
             }
         }
         let pattern = request.transactional_id_pattern.as_deref();
@@ -111,17 +111,17 @@ impl Filter {
         let pattern = pattern.map(full_match).transpose();
         let filter = Filter {
             states,
-            any_state: request.state_filters.is_empty(),
+            matches_any_state: request.state_filters.is_empty(),
             producer_ids: request.producer_id_filters.iter().copied().collect(),
             duration_ms: request.duration_filter,
             pattern: pattern.map_err(|_| ErrorCode::InvalidRegularExpression)?,
         };
-        Ok((filter, unknown))
+        Ok((filter, unknown_states))
     }
 
     fn matches(&self, id: &str, transaction: &Transaction, now_ms: i64) -> bool {
         let age_ms = now_ms.saturating_sub(transaction.start_ms);
-        (self.any_state || self.states.contains(&transaction.state))
+        (self.matches_any_state || self.states.contains(&transaction.state))
             && (self.producer_ids.is_empty()
                 || self.producer_ids.contains(&transaction.producer_id))
             && (self.duration_ms < 0 || age_ms > self.duration_ms)

@@ -51,7 +51,7 @@ impl ShardOperation<TxnShard> for MarkersWritten {
             reached("the markers of a transaction are written once more after its end");
             return None;
         }
-        shard.complete(self.transactional_id, context.now.wall.0)
+        shard.complete_transaction(self.transactional_id, context.now.wall.0)
     }
 
     fn reject(self, error: ErrorCode) -> Self::Output {

@@ -29,7 +29,7 @@ pub trait Cluster {
 /// The source of new producer ids.
 pub trait ProducerIds {
     /// A new producer id; `None` while the node waits for its next block of ids.
-    fn take(&self) -> Option<i64>;
+    fn next_id(&self) -> Option<i64>;
 }
 
 /// The transactions of a shard, by transactional id. A clone is cheap and serves as a snapshot.
@@ -62,7 +62,7 @@ const PREPARED_RECHECK_DELAY: Duration = Duration::from_secs(1);
 #[derive(Clone)]
 pub struct TxnShared {
     pub config: Arc<TxnConfig>,
-    pub ids: Arc<dyn ProducerIds + Send + Sync>,
+    pub producer_ids: Arc<dyn ProducerIds + Send + Sync>,
     pub cluster: Arc<dyn Cluster + Send + Sync>,
 }
 
@@ -82,18 +82,18 @@ impl TxnShard {
     }
 
     /// The finalized `transaction.version`.
-    pub(crate) fn cluster_version(&self) -> i16 {
+    pub(crate) fn transaction_version(&self) -> i16 {
         self.shared.cluster.transaction_version()
     }
 
     pub(crate) fn next_producer_id(&self) -> Result<i64, ErrorCode> {
         self.shared
-            .ids
-            .take()
+            .producer_ids
+            .next_id()
             .ok_or(ErrorCode::CoordinatorLoadInProgress)
     }
 
-    pub(crate) fn record(&self, id: Str, transaction: Transaction) -> TxnRecord {
+    pub(crate) fn state_record(&self, id: Str, transaction: Transaction) -> TxnRecord {
         TxnRecord {
             transactional_id: id,
             transaction: Some(transaction),
@@ -102,7 +102,7 @@ impl TxnShard {
     }
 
     fn record_version(&self) -> i16 {
-        i16::from(self.cluster_version() >= 1)
+        i16::from(self.transaction_version() >= 1)
     }
 
     /// Gives the owner the task to write the markers of prepared transactions.
@@ -136,7 +136,7 @@ impl TxnShard {
         }
     }
 
-    fn expire(&self, now_ms: i64) -> Option<Write> {
+    fn expire_ids(&self, now_ms: i64) -> Option<Write> {
         let cutoff_ms = now_ms.saturating_sub(self.shared.config.id_expiration_ms);
         let expired = self
             .transactions
@@ -165,7 +165,7 @@ impl TxnShard {
 
     /// Whether the current state of a transaction is committed.
     fn is_committed(&self, id: &Str, context: &ShardContext<'_>) -> bool {
-        context.committed(self).get(id) == self.transactions.get(id)
+        context.committed_state(self).get(id) == self.transactions.get(id)
     }
 }
 
@@ -200,7 +200,7 @@ impl Shard for TxnShard {
             }
             Timer::ExpireIds => {
                 self.schedule(Timer::ExpireIds, context);
-                self.expire(context.now.wall.0)
+                self.expire_ids(context.now.wall.0)
             }
             Timer::RecheckPrepared(id) => {
                 if self.is_committed(&id, context) {
@@ -215,11 +215,11 @@ impl Shard for TxnShard {
 
     fn on_write_complete(
         &mut self,
-        follow_up: PostWriteAction,
+        post_write_action: PostWriteAction,
         result: Result<(), ErrorCode>,
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
-        let ids = match (follow_up, result) {
+        let ids = match (post_write_action, result) {
             (PostWriteAction::Prepared(ids), Ok(())) => {
                 self.request_markers(ids, context);
                 return None;
@@ -228,7 +228,7 @@ impl Shard for TxnShard {
             (PostWriteAction::Completed(id), Err(ErrorCode::RequestTimedOut))
                 if planted(Plant::Kafka10080) =>
             {
-                return self.complete(id, context.now.wall.0);
+                return self.complete_transaction(id, context.now.wall.0);
             }
             // The records may still be committed later.
             (PostWriteAction::Prepared(ids), Err(_)) => {
@@ -278,7 +278,7 @@ impl Shard for TxnShard {
             reached("a coordinator finds a transaction that was decided before it was elected");
         }
         // There are no records to write: this waits until the loaded ones are committed.
-        (!ids.is_empty()).then(|| Write::new(Vec::new()).follow_up(PostWriteAction::Prepared(ids)))
+        (!ids.is_empty()).then(|| Write::new(Vec::new()).with_post_write_action(PostWriteAction::Prepared(ids)))
     }
 
     fn on_unloaded(&mut self, _: &mut ShardContext<'_>) {}

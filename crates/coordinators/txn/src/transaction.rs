@@ -41,7 +41,7 @@ pub struct Transaction {
 }
 
 /// Whether the producer epoch is exhausted.
-pub(crate) fn is_exhausted(epoch: i16) -> bool {
+pub(crate) fn is_epoch_exhausted(epoch: i16) -> bool {
     epoch >= CLIENT_EPOCH_MAX
 }
 
@@ -63,8 +63,8 @@ impl Transaction {
         }
     }
 
-    pub fn is_exhausted(&self) -> bool {
-        is_exhausted(self.producer_epoch)
+    pub fn is_epoch_exhausted(&self) -> bool {
+        is_epoch_exhausted(self.producer_epoch)
     }
 
     /// Whether the open transaction has timed out.
@@ -84,31 +84,31 @@ impl Transaction {
         }
     }
 
-    /// Bumps the epoch for an initializing producer. `expected` is its previous epoch.
+    /// Bumps the epoch for an initializing producer. `expected_epoch` is its previous epoch.
     ///
     /// Errors: PRODUCER_FENCED if another producer has been initialized since.
     pub(crate) fn with_next_epoch(
         &self,
         timeout_ms: i32,
-        expected: Option<i16>,
+        expected_epoch: Option<i16>,
         now_ms: i64,
     ) -> Result<Transaction, ErrorCode> {
-        let (epoch, last) = match expected {
+        let (epoch, last_epoch) = match expected_epoch {
             None => (self.producer_epoch + 1, NO_EPOCH),
-            Some(expected)
-                if self.producer_epoch == NO_EPOCH || expected == self.producer_epoch =>
+            Some(expected_epoch)
+                if self.producer_epoch == NO_EPOCH || expected_epoch == self.producer_epoch =>
             {
                 (self.producer_epoch + 1, self.producer_epoch)
             }
             // This is a retry: the response to the first request was lost.
-            Some(expected) if expected == self.last_producer_epoch => {
+            Some(expected_epoch) if expected_epoch == self.last_producer_epoch => {
                 (self.producer_epoch, self.last_producer_epoch)
             }
             Some(_) => return Err(ErrorCode::ProducerFenced),
         };
         Ok(Transaction {
             producer_epoch: epoch,
-            last_producer_epoch: last,
+            last_producer_epoch: last_epoch,
             timeout_ms,
             partitions: BTreeSet::new(),
             start_ms: NO_TIMESTAMP,
@@ -121,13 +121,13 @@ impl Transaction {
         &self,
         producer_id: i64,
         timeout_ms: i32,
-        remember_epoch: bool,
+        keeps_last_epoch: bool,
         now_ms: i64,
     ) -> Transaction {
         Transaction {
             producer_id,
             producer_epoch: 0,
-            last_producer_epoch: if remember_epoch {
+            last_producer_epoch: if keeps_last_epoch {
                 self.producer_epoch
             } else {
                 NO_EPOCH
@@ -157,7 +157,7 @@ impl Transaction {
 
     /// Raises the epoch, so that the previous producer can't continue its transaction. This is only needed before `transaction.version` 2: from
     /// then on every end raises the epoch.
-    pub(crate) fn fenced(&self) -> Transaction {
+    pub(crate) fn with_fencing_epoch(&self) -> Transaction {
         Transaction {
             producer_epoch: self.producer_epoch.saturating_add(1),
             last_producer_epoch: NO_EPOCH,
@@ -166,7 +166,7 @@ impl Transaction {
     }
 
     /// Prepares a commit or abort. `next_producer_id` is set if the epoch is exhausted.
-    pub(crate) fn prepared(
+    pub(crate) fn to_prepared(
         &self,
         committed: bool,
         client_version: i16,
@@ -193,7 +193,7 @@ impl Transaction {
     }
 
     /// Ends the transaction after all markers were written.
-    pub(crate) fn completed(&self, now_ms: i64) -> Transaction {
+    pub(crate) fn to_completed(&self, now_ms: i64) -> Transaction {
         let state = match self.state {
             State::PrepareCommit => State::CompleteCommit,
             _ => State::CompleteAbort,

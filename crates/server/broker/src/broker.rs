@@ -33,7 +33,7 @@ pub struct Broker {
     /// The same, striped by connection, because every fetch holds a reference to it.
     pub(crate) striped_remote_reads: Arc<Stripes<StripedArc<RemoteReads>>>,
     pub shares: Arc<Shares>,
-    pub samples: Arc<LagSamples>,
+    pub lag_samples: Arc<LagSamples>,
     pub telemetry: Arc<Telemetry>,
 }
 
@@ -53,7 +53,7 @@ impl Broker {
             striped_remote_reads: Arc::new(StripedArc::stripes(remote_reads.clone())),
             remote_reads,
             waiting,
-            samples: Arc::default(),
+            lag_samples: Arc::default(),
             telemetry: Arc::new(telemetry),
         }
     }

@@ -76,7 +76,7 @@ pub mod peers {
 /// The request path: [`handle`](requests::handle), the caller and the reply, and the state that is kept between
 /// requests.
 pub mod requests {
-    pub use crate::api::{handle, served_apis, serves};
+    pub use crate::api::{handle, served_apis, is_served_on_listener};
     pub use crate::events::caller::{
         Authorizer, Caller, ClientConnection, ClientRequest, Operation, Resource, ResponseFilters,
     };

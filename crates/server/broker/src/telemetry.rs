@@ -48,13 +48,13 @@ impl Telemetry {
             return;
         }
         subscribed.configs = image.configs.clone();
-        let resources = resources(image);
+        let resources = subscription_configs(image);
         if subscribed.resources == resources {
             return;
         }
-        let all = resources.iter();
-        let all = all.map(|(name, values)| (name.as_str(), values.clone()));
-        for name in self.clients.subscribe(all) {
+        let entries = resources.iter();
+        let entries = entries.map(|(name, values)| (name.as_str(), values.clone()));
+        for name in self.clients.subscribe(entries) {
             warn!(
                 "the client metrics subscription {name} matches no client: its match has an unsupported pattern"
             );
@@ -63,9 +63,9 @@ impl Telemetry {
     }
 }
 
-fn resources(image: &Image) -> ConfigsBySubscription {
-    let all = image.configs.iter();
-    let subscriptions = all.filter(|(resource, _)| resource.kind == ConfigResource::CLIENT_METRICS);
+fn subscription_configs(image: &Image) -> ConfigsBySubscription {
+    let configs = image.configs.iter();
+    let subscriptions = configs.filter(|(resource, _)| resource.kind == ConfigResource::CLIENT_METRICS);
     let entries = subscriptions.map(|(resource, values)| {
         let values = values.iter();
         let values = values.map(|(key, value)| (key.to_string(), value.to_string()));
@@ -75,7 +75,7 @@ fn resources(image: &Image) -> ConfigsBySubscription {
 }
 
 /// Describes the client that sent a request.
-pub(crate) fn client<'a>(caller: &'a Caller, session: &'a Session) -> Client<'a> {
+pub(crate) fn telemetry_client<'a>(caller: &'a Caller, session: &'a Session) -> Client<'a> {
     let (software_name, software_version) = session.software();
     Client {
         id: caller.client_id.as_deref(),

@@ -19,7 +19,7 @@ pub fn encode<R: Request>(
         correlation_id,
         client_id,
     };
-    encode_with(header, |w| request.encode(w, version))
+    encode_with_body(header, |w| request.encode(w, version))
 }
 
 /// Like [`encode`], with a function that writes the body.
@@ -27,7 +27,7 @@ pub fn encode<R: Request>(
 /// # Panics
 ///
 /// Panics if the header's API key is unknown.
-pub fn encode_with(
+pub fn encode_with_body(
     header: RequestHeader,
     body: impl FnOnce(&mut Writer) -> Result<(), EncodeError>,
 ) -> Result<Bytes, EncodeError> {
@@ -54,14 +54,14 @@ pub fn decode<R: Request>(frame: Bytes, version: i16) -> Result<R::Response, Dec
 }
 
 /// The body of a response to a request of `api` in this version. The frame has no length prefix.
-pub fn body(frame: Bytes, api: ApiKey, version: i16) -> Result<Bytes, DecodeError> {
+pub fn response_body(frame: Bytes, api: ApiKey, version: i16) -> Result<Bytes, DecodeError> {
     let mut reader = Reader::new(frame);
     ResponseHeader::decode(&mut reader, api.response_header_version(version))?;
     Ok(reader.rest())
 }
 
 /// The API, header and body of a request; `None` if the API is unknown. The frame has no length prefix.
-pub fn request(frame: Bytes) -> Result<Option<(ApiKey, RequestHeader, Bytes)>, DecodeError> {
+pub fn parse_request(frame: Bytes) -> Result<Option<(ApiKey, RequestHeader, Bytes)>, DecodeError> {
     let mut reader = Reader::new(frame.clone());
     let (key, version) = (reader.i16()?, reader.i16()?);
     let Some(api) = ApiKey::from_code(key).filter(|api| api.has_version(version)) else {

@@ -93,15 +93,15 @@ enum ResponseSlot {
 pub struct Connection {
     pub input: InputBuffer,
     /// Whether the client has half-closed the connection.
-    input_ended: bool,
+    is_input_closed: bool,
     /// Why no further request is executed.
     close_reason: Option<ProtocolError>,
     limits: Limits,
-    expected: ExpectedFrame,
+    expected_frame: ExpectedFrame,
     first_sequence: u64,
-    slots: VecDeque<ResponseSlot>,
+    response_slots: VecDeque<ResponseSlot>,
     output_bytes: usize,
-    blocked: usize,
+    blocking_requests: usize,
     mute: Option<MuteState>,
 }
 
@@ -117,22 +117,22 @@ impl Connection {
     pub fn new(limits: Limits) -> Connection {
         Connection {
             input: InputBuffer::new(limits.frame_bytes_max),
-            input_ended: false,
+            is_input_closed: false,
             close_reason: None,
             limits,
-            expected: ExpectedFrame::Request,
+            expected_frame: ExpectedFrame::Request,
             first_sequence: 0,
-            slots: VecDeque::new(),
+            response_slots: VecDeque::new(),
             output_bytes: 0,
-            blocked: 0,
+            blocking_requests: 0,
             mute: None,
         }
     }
 
     /// Sets the expected kind of the next frame. The owner gets it from the client's session before each frame.
-    pub fn expect(&mut self, expected: ExpectedFrame) {
-        if self.expected != expected {
-            self.expected = expected;
+    pub fn set_expected_frame(&mut self, expected: ExpectedFrame) {
+        if self.expected_frame != expected {
+            self.expected_frame = expected;
             self.input.set_frame_bytes_max(match expected {
                 ExpectedFrame::Request => self.limits.frame_bytes_max,
                 ExpectedFrame::Login { bytes_max } | ExpectedFrame::RawSaslToken { bytes_max } => {
@@ -151,19 +151,19 @@ impl Connection {
     pub fn accepts_requests(&self) -> bool {
         self.close_reason.is_none()
             && self.mute.is_none()
-            && self.blocked == 0
-            && self.slots.len() < self.limits.requests_in_flight_max
+            && self.blocking_requests == 0
+            && self.response_slots.len() < self.limits.requests_in_flight_max
             && self.output_bytes < self.limits.output_bytes_max
     }
 
-    /// Whether the client is throttled; see [`Connection::muted_for`].
+    /// Whether the client is throttled; see [`Connection::remaining_mute_time`].
     pub fn is_muted(&self) -> bool {
         self.mute.is_some()
     }
 
     /// How long the client is still throttled. The owner calls this while [`Connection::is_muted`], and again after that time. When it returns
     /// zero, requests are executed again.
-    pub fn muted_for(&mut self, now: Instant) -> Duration {
+    pub fn remaining_mute_time(&mut self, now: Instant) -> Duration {
         let mute = self.mute.take().unwrap_or_default();
         let until = mute.until.max(now + mute.throttle_time);
         if until > now {
@@ -186,20 +186,20 @@ impl Connection {
 
     /// Whether to read from the socket now.
     pub fn accepts_input(&self) -> bool {
-        !self.input_ended && self.accepts_requests()
+        !self.is_input_closed && self.accepts_requests()
     }
 
     /// Reports that the client has half-closed the connection. As in Kafka, fully received requests still get
     /// responses.
-    pub fn end_input(&mut self) {
-        self.input_ended = true;
+    pub fn close_input(&mut self) {
+        self.is_input_closed = true;
     }
 
     /// What to do after the last frame of [`Connection::poll_transmit`].
     pub fn next_step(&self) -> NextConnectionStep {
         let has_frame = self.input.has_frame();
-        let accepts_more = self.close_reason.is_none() && (!self.input_ended || has_frame);
-        match self.slots.is_empty() && !accepts_more {
+        let may_have_more_requests = self.close_reason.is_none() && (!self.is_input_closed || has_frame);
+        match self.response_slots.is_empty() && !may_have_more_requests {
             true => NextConnectionStep::Close,
             false if self.accepts_requests() && has_frame => NextConnectionStep::Execute,
             false => NextConnectionStep::Wait,
@@ -219,18 +219,18 @@ impl Connection {
         if !self.accepts_requests() {
             return None;
         }
-        let sequence = self.first_sequence + self.slots.len() as u64;
+        let sequence = self.first_sequence + self.response_slots.len() as u64;
         let next = self.input.next_frame();
-        let parse = |frame| match self.expected {
-            ExpectedFrame::RawSaslToken { .. } => Ok(token(frame, sequence)),
-            _ => parse(frame, sequence, supports),
+        let parse_frame = |frame| match self.expected_frame {
+            ExpectedFrame::RawSaslToken { .. } => Ok(wrap_sasl_token(frame, sequence)),
+            _ => parse_request(frame, sequence, supports),
         };
-        match next.and_then(|frame| frame.map(parse).transpose()) {
+        match next.and_then(|frame| frame.map(parse_frame).transpose()) {
             Ok(incoming) => {
                 let is_pipelined =
                     matches!(incoming.as_ref()?.api, ApiKey::Produce | ApiKey::Fetch);
-                self.blocked += usize::from(!is_pipelined);
-                self.slots.push_back(ResponseSlot::Waiting { is_pipelined });
+                self.blocking_requests += usize::from(!is_pipelined);
+                self.response_slots.push_back(ResponseSlot::Waiting { is_pipelined });
                 incoming
             }
             Err(reason) => {
@@ -252,7 +252,7 @@ impl Connection {
                 self.complete(sequence, None);
             }
             Reply::Parked => {}
-            Reply::ParkedBlocking => self.hold(sequence),
+            Reply::ParkedBlocking => self.block_later_requests(sequence),
             Reply::Close(reason) => {
                 if sequence > self.first_sequence {
                     reached("a connection is to end behind answers that are due");
@@ -264,13 +264,13 @@ impl Connection {
     }
 
     /// Blocks later requests until this one is complete.
-    fn hold(&mut self, sequence: u64) {
+    fn block_later_requests(&mut self, sequence: u64) {
         let index = sequence
             .checked_sub(self.first_sequence)
             .map(|index| index as usize);
-        let slot = index.and_then(|index| self.slots.get_mut(index));
+        let slot = index.and_then(|index| self.response_slots.get_mut(index));
         if let Some(ResponseSlot::Waiting { is_pipelined }) = slot {
-            self.blocked += usize::from(std::mem::replace(is_pipelined, false));
+            self.blocking_requests += usize::from(std::mem::replace(is_pipelined, false));
         }
     }
 
@@ -282,11 +282,11 @@ impl Connection {
         let index = sequence
             .checked_sub(self.first_sequence)
             .expect("an answer for a request that was answered") as usize;
-        let slot = self.slots.get_mut(index).expect("an answer for no request");
+        let slot = self.response_slots.get_mut(index).expect("an answer for no request");
         let ResponseSlot::Waiting { is_pipelined } = *slot else {
             panic!("a second answer for request {sequence}");
         };
-        self.blocked -= usize::from(!is_pipelined);
+        self.blocking_requests -= usize::from(!is_pipelined);
         self.output_bytes += response.as_ref().map_or(0, Frame::wire_length);
         let throttle_time = response
             .as_ref()
@@ -304,9 +304,9 @@ impl Connection {
 
     /// The next frame to send, or `None` if its response is not ready.
     pub fn poll_transmit(&mut self) -> Option<Frame> {
-        while matches!(self.slots.front(), Some(ResponseSlot::Done(_))) {
+        while matches!(self.response_slots.front(), Some(ResponseSlot::Done(_))) {
             self.first_sequence += 1;
-            if let Some(ResponseSlot::Done(Some(frame))) = self.slots.pop_front() {
+            if let Some(ResponseSlot::Done(Some(frame))) = self.response_slots.pop_front() {
                 self.output_bytes -= frame.wire_length();
                 return Some(frame);
             }
@@ -317,23 +317,23 @@ impl Connection {
     /// Whether the request with this sequence number has a response.
     pub fn has_response(&self, sequence: u64) -> bool {
         let index = sequence.checked_sub(self.first_sequence);
-        let slot = index.and_then(|index| self.slots.get(index as usize));
+        let slot = index.and_then(|index| self.response_slots.get(index as usize));
         !matches!(slot, Some(ResponseSlot::Waiting { .. }))
     }
 
     /// The sequence of the first request whose response [`Connection::poll_transmit`] has not returned yet.
-    pub fn first_unsent(&self) -> u64 {
+    pub fn first_unsent_sequence(&self) -> u64 {
         self.first_sequence
     }
 
     /// The number of requests whose responses were not sent yet.
     pub fn in_flight(&self) -> usize {
-        self.slots.len()
+        self.response_slots.len()
     }
 }
 
 /// Wraps a raw SASL token in a request.
-fn token(message: Bytes, sequence: u64) -> IncomingRequest {
+fn wrap_sasl_token(message: Bytes, sequence: u64) -> IncomingRequest {
     let mut body = BytesMut::with_capacity(4 + message.len());
     body.put_i32(message.len() as i32);
     body.put_slice(&message);
@@ -348,7 +348,7 @@ fn token(message: Bytes, sequence: u64) -> IncomingRequest {
     }
 }
 
-fn parse(
+fn parse_request(
     frame: Bytes,
     sequence: u64,
     supports: impl Fn(ApiKey, i16) -> bool,
@@ -386,7 +386,7 @@ fn parse(
     })
 }
 
-fn i16_at(frame: &Bytes, at: usize) -> Option<i16> {
-    let bytes = frame.get(at..at + 2)?;
+fn i16_at(frame: &Bytes, position: usize) -> Option<i16> {
+    let bytes = frame.get(position..position + 2)?;
     Some(i16::from_be_bytes([bytes[0], bytes[1]]))
 }

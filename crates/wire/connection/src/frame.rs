@@ -49,22 +49,22 @@ impl Frame {
     ) -> Result<Frame, EncodeError> {
         let encode = |writer: &mut Writer| body.encode(writer, version);
         let encoded = encode_response(api, version, correlation_id, encode)?;
-        Ok(Frame::assemble(api, encoded, slices))
+        Ok(Frame::from_encoded(api, encoded, slices))
     }
 
     /// Like [`Frame::response`], with a function that writes the body.
-    pub fn response_with(
+    pub fn response_with_encoder(
         api: ApiKey,
         version: i16,
         correlation_id: i32,
         encode: impl FnOnce(&mut Writer) -> Result<(), EncodeError>,
     ) -> Result<Frame, EncodeError> {
         let encoded = encode_response(api, version, correlation_id, encode)?;
-        Ok(Frame::assemble(api, encoded, Vec::new()))
+        Ok(Frame::from_encoded(api, encoded, Vec::new()))
     }
 
     /// A raw SASL token that is not wrapped in a response.
-    pub fn raw(message: &[u8]) -> Frame {
+    pub fn raw_sasl_token(message: &[u8]) -> Frame {
         let mut bytes = BytesMut::with_capacity(4 + message.len());
         bytes.put_i32(message.len() as i32);
         bytes.put_slice(message);
@@ -80,7 +80,7 @@ impl Frame {
         }
     }
 
-    fn assemble(api: ApiKey, encoded: Encoded, slices: Vec<FileSlice>) -> Frame {
+    fn from_encoded(api: ApiKey, encoded: Encoded, slices: Vec<FileSlice>) -> Frame {
         let mut bytes = encoded.bytes;
         let mut parts = Vec::with_capacity(1 + 2 * encoded.holes.len());
         let mut consumed = 0;

@@ -96,10 +96,10 @@ impl InputBuffer {
         };
         let frame_length = 4 + declared.clamp(0, self.frame_bytes_max as i64) as usize;
         let missing = frame_length.saturating_sub(self.buffer.len());
-        let trusted = PREALLOCATED_BYTES_MAX.max(self.buffer.len());
-        if missing > trusted {
+        let preallocation_max = PREALLOCATED_BYTES_MAX.max(self.buffer.len());
+        if missing > preallocation_max {
             // The buffer grows only when it is full, so that the frame is copied only a few times.
-            (1, trusted)
+            (1, preallocation_max)
         } else if frame_length <= READ_AHEAD_BYTES || missing == 0 {
             // Without room for further frames, a backlog of small requests would be read and answered one by one.
             (missing.max(1), missing + self.read_ahead_bytes)
@@ -128,7 +128,7 @@ impl InputBuffer {
     }
 
     /// The size of the first frame without its length prefix, if the prefix has arrived and is valid.
-    pub fn frame_bytes(&self) -> Option<usize> {
+    pub fn next_frame_length(&self) -> Option<usize> {
         let declared = usize::try_from(self.declared_length()?).ok()?;
         (declared <= self.frame_bytes_max).then_some(declared)
     }
@@ -184,10 +184,10 @@ mod tests {
     #[test]
     fn frames_are_reassembled_from_any_split() {
         let stream = b"\0\0\0\x03abc\0\0\0\0\0\0\0\x01z";
-        for cut in 1..stream.len() {
+        for chunk_size in 1..stream.len() {
             let mut input = InputBuffer::new(100);
             let mut frames = Vec::new();
-            for piece in stream.chunks(cut) {
+            for piece in stream.chunks(chunk_size) {
                 input.buffer().put_slice(piece);
                 while let Some(frame) = input.next_frame().unwrap() {
                     frames.push(frame);

@@ -4,7 +4,7 @@
 //! For example, a Metadata request on a new link proceeds as follows:
 //!
 //! 1. The owner submits the request with [`Link::call`]. The link queues it and returns [`Action::Connect`].
-//! 2. The owner opens a socket and calls [`Link::connected`]. The first frame to write is ApiVersions.
+//! 2. The owner opens a socket and calls [`Link::on_connected`]. The first frame to write is ApiVersions.
 //! 3. The response arrives in [`Link::buffer`]: the broker supports Metadata up to version 12, and we support 13. The
 //!    next frame to write is the Metadata request in version 12, with a correlation id.
 //! 4. The response with this id arrives, and the link returns [`Action::Response`].
@@ -97,7 +97,7 @@ pub struct Call<W> {
 /// An action that the owner of a link must perform.
 #[derive(Debug)]
 pub enum Action<W> {
-    /// Open a connection, then call [`Link::connected`] or [`Link::disconnected`].
+    /// Open a connection, then call [`Link::on_connected`] or [`Link::on_disconnected`].
     Connect,
     /// No action is needed. Version negotiation and authentication or re-authentication are complete, so calls are
     /// being sent.
@@ -198,7 +198,7 @@ pub struct Link<W> {
     /// Requests in wire order.
     in_flight: VecDeque<EncodedCall<W>>,
     /// The number of requests at the front that the owner has taken for writing.
-    transmitted: usize,
+    transmitted_count: usize,
     next_correlation_id: i32,
     actions: VecDeque<Action<W>>,
     /// The last reconnect backoff. It is reset to zero when a connection opens.
@@ -226,7 +226,7 @@ impl<W> Link<W> {
             input: InputBuffer::new(options.response_bytes_max),
             queued: VecDeque::new(),
             in_flight: VecDeque::new(),
-            transmitted: 0,
+            transmitted_count: 0,
             next_correlation_id: 0,
             actions: VecDeque::new(),
             backoff: Duration::ZERO,
@@ -267,13 +267,13 @@ impl<W> Link<W> {
         now: Instant,
     ) -> Result<i16, SendError> {
         self.last_used_at = Some(now);
-        let framed = self.enqueue_call(request, version_max, deadline)?;
-        framed.recipient = waiter.map(ResponseRecipient::Caller);
-        Ok(framed.version)
+        let encoded = self.enqueue_call(request, version_max, deadline)?;
+        encoded.recipient = waiter.map(ResponseRecipient::Caller);
+        Ok(encoded.version)
     }
 
     /// Reports that the connection is established.
-    pub fn connected(&mut self, now: Instant) {
+    pub fn on_connected(&mut self, now: Instant) {
         self.state = LinkState::Connected;
         self.request_versions(API_VERSIONS_VERSION_MAX, now);
     }
@@ -284,13 +284,13 @@ impl<W> Link<W> {
     }
 
     /// Handles new bytes in the buffer.
-    pub fn received(&mut self, now: Instant) {
-        let mut largest = 0;
+    pub fn on_bytes_received(&mut self, now: Instant) {
+        let mut largest_frame_bytes = 0;
         loop {
             let result = match self.input.next_frame() {
                 Ok(None) => break,
                 Ok(Some(frame)) => {
-                    largest = largest.max(frame.len());
+                    largest_frame_bytes = largest_frame_bytes.max(frame.len());
                     self.on_response(frame, now)
                 }
                 Err(error) => Err(Closed::Unexpected(error.to_string())),
@@ -299,7 +299,7 @@ impl<W> Link<W> {
                 return self.close(reason, now);
             }
         }
-        if largest > READ_AHEAD_BYTES {
+        if largest_frame_bytes > READ_AHEAD_BYTES {
             // The rest of a small buffer is reused, but an idle connection must not keep a large one.
             self.input.release_if_idle();
         }
@@ -307,19 +307,19 @@ impl<W> Link<W> {
 
     /// Resumes authentication with the result of [`Action::RunLoginStep`].
     pub fn resume_login(&mut self, step: Result<LoginStep, String>, now: Instant) {
-        if !self.session.as_ref().is_some_and(SaslSession::is_waiting) {
+        if !self.session.as_ref().is_some_and(SaslSession::is_waiting_for_work) {
             return;
         }
-        let result = self.advance_login(|session| Ok(session.next(step?)), now);
+        let result = self.continue_login(|session| Ok(session.apply_login_step(step?)), now);
         if let Err(reason) = result {
             self.close(reason, now);
         }
     }
 
     /// Reports that the connection could not be opened or was closed.
-    pub fn disconnected(&mut self, reason: CallError, now: Instant) {
+    pub fn on_disconnected(&mut self, reason: CallError, now: Instant) {
         if !matches!(self.state, LinkState::Closed { .. }) {
-            self.fail_all(reason, now);
+            self.fail_all_calls(reason, now);
         }
     }
 
@@ -334,14 +334,14 @@ impl<W> Link<W> {
     /// The next frame to write. Call this while the socket is writable.
     pub fn poll_transmit(&mut self) -> Option<Bytes> {
         let is_logging_in = self.session.as_ref().is_some_and(|s| s.in_progress);
-        let next = self.in_flight.get_mut(self.transmitted)?;
+        let next = self.in_flight.get_mut(self.transmitted_count)?;
         if is_logging_in && matches!(next.recipient, Some(ResponseRecipient::Caller(_)) | None) {
             return None;
         }
         let frame = std::mem::take(&mut next.frame);
         match next.recipient {
-            Some(_) => self.transmitted += 1,
-            None => drop(self.in_flight.remove(self.transmitted)),
+            Some(_) => self.transmitted_count += 1,
+            None => drop(self.in_flight.remove(self.transmitted_count)),
         }
         Some(frame)
     }
@@ -359,10 +359,10 @@ impl<W> Link<W> {
                 .map_or(Instant::NEVER, SaslSession::deadline),
             LinkState::Closed { .. } | LinkState::Connected => Instant::NEVER,
         };
-        let others = [state, self.idle_deadline()];
+        let other_deadlines = [state, self.idle_deadline()];
         queued
             .chain(in_flight)
-            .chain(others)
+            .chain(other_deadlines)
             .min()
             .expect("two others")
     }
@@ -378,7 +378,7 @@ impl<W> Link<W> {
 
     /// Handles expired deadlines.
     fn handle_timeouts(&mut self, now: Instant) {
-        if self.in_flight.iter().any(|framed| framed.deadline <= now) {
+        if self.in_flight.iter().any(|encoded| encoded.deadline <= now) {
             return self.close(Closed::TimedOut, now);
         }
         self.expire_queued(now);
@@ -390,10 +390,10 @@ impl<W> Link<W> {
             }
             LinkState::Connecting { until } if *until <= now => self.close(Closed::TimedOut, now),
             LinkState::Open(_) if self.session.as_ref().is_some_and(|s| s.deadline() <= now) => {
-                if self.session.as_ref().is_some_and(SaslSession::is_waiting) {
+                if self.session.as_ref().is_some_and(SaslSession::is_waiting_for_work) {
                     self.close(Closed::TimedOut, now)
                 } else {
-                    self.log_in(now)
+                    self.start_login(now)
                 }
             }
             _ => {}
@@ -410,11 +410,11 @@ impl<W> Link<W> {
     fn expire_queued(&mut self, now: Instant) {
         let actions = &mut self.actions;
         self.queued.retain_mut(|call| {
-            let is_late = call.deadline <= now;
-            if let Some(waiter) = call.waiter.take_if(|_| is_late) {
+            let is_expired = call.deadline <= now;
+            if let Some(waiter) = call.waiter.take_if(|_| is_expired) {
                 actions.push_back(Action::Response(waiter, Err(CallError::TimedOut)));
             }
-            !is_late
+            !is_expired
         });
     }
 
@@ -425,11 +425,11 @@ impl<W> Link<W> {
 
     fn close(&mut self, reason: Closed, now: Instant) {
         self.actions.push_back(Action::Close(reason));
-        self.fail_all(CallError::Unreachable, now);
+        self.fail_all_calls(CallError::Unreachable, now);
     }
 
     /// Fails all in-flight and queued calls. Calls past their deadline fail with a timeout.
-    fn fail_all(&mut self, reason: CallError, now: Instant) {
+    fn fail_all_calls(&mut self, reason: CallError, now: Instant) {
         let in_flight = self
             .in_flight
             .drain(..)
@@ -441,11 +441,11 @@ impl<W> Link<W> {
         let queued = queued.map(|call| (call.waiter, call.deadline));
         self.actions
             .extend(in_flight.chain(queued).filter_map(|(waiter, deadline)| {
-                let is_late = deadline <= now;
-                let reason = if is_late { CallError::TimedOut } else { reason };
+                let is_expired = deadline <= now;
+                let reason = if is_expired { CallError::TimedOut } else { reason };
                 Some(Action::Response(waiter?, Err(reason)))
             }));
-        self.transmitted = 0;
+        self.transmitted_count = 0;
         self.input = InputBuffer::new(self.options.response_bytes_max);
         if let Some(session) = &mut self.session {
             session.reset();
@@ -465,7 +465,7 @@ impl<W> Link<W> {
             && let Some(call) = self.queued.pop_front()
         {
             match self.enqueue_call(&*call.request, call.version_max, call.deadline) {
-                Ok(framed) => framed.recipient = call.waiter.map(ResponseRecipient::Caller),
+                Ok(encoded) => encoded.recipient = call.waiter.map(ResponseRecipient::Caller),
                 Err(_) => self.complete_call(call.waiter, Err(CallError::UnsupportedVersion)),
             }
         }
@@ -496,16 +496,16 @@ impl<W> Link<W> {
         deadline: Instant,
     ) -> Result<&mut EncodedCall<W>, EncodeError> {
         let correlation_id = self.next_correlation_id;
-        let frame = request.frame(version, correlation_id, self.options.client_id.clone())?;
+        let frame = request.encode_frame(version, correlation_id, self.options.client_id.clone())?;
         self.next_correlation_id = correlation_id.wrapping_add(1) & i32::MAX;
-        let framed = EncodedCall {
+        let encoded = EncodedCall {
             correlation_id,
             version,
             deadline,
             recipient: None,
             frame,
         };
-        self.in_flight.insert(index, framed);
+        self.in_flight.insert(index, encoded);
         Ok(&mut self.in_flight[index])
     }
 
@@ -515,7 +515,7 @@ impl<W> Link<W> {
         let Some(actual) = call::correlation_id(&frame) else {
             return unexpected("it sent a frame without a correlation id".into());
         };
-        match self.in_flight.front().filter(|_| self.transmitted > 0) {
+        match self.in_flight.front().filter(|_| self.transmitted_count > 0) {
             Some(first) if first.correlation_id == actual => {}
             Some(first) => {
                 let expected = first.correlation_id;
@@ -529,22 +529,22 @@ impl<W> Link<W> {
                 ));
             }
         }
-        self.transmitted -= 1;
-        let framed = self.in_flight.pop_front().expect("it was just looked at");
-        match framed.recipient {
+        self.transmitted_count -= 1;
+        let encoded = self.in_flight.pop_front().expect("it was just looked at");
+        match encoded.recipient {
             Some(ResponseRecipient::Caller(waiter)) => {
                 self.last_used_at = Some(now);
-                self.complete_call(Some(waiter), Ok(RawResponse::new(framed.version, frame)));
+                self.complete_call(Some(waiter), Ok(RawResponse::new(encoded.version, frame)));
                 Ok(())
             }
-            Some(ResponseRecipient::ApiVersions) => self.on_versions(framed.version, frame, now),
+            Some(ResponseRecipient::ApiVersions) => self.on_versions(encoded.version, frame, now),
             Some(ResponseRecipient::Handshake) => {
-                let response = decode::<SaslHandshakeRequest>(frame, framed.version)?;
-                self.advance_login(|session| session.on_handshake(&response, now), now)
+                let response = decode::<SaslHandshakeRequest>(frame, encoded.version)?;
+                self.continue_login(|session| session.on_handshake(&response, now), now)
             }
             Some(ResponseRecipient::Authenticate) => {
-                let response = decode::<SaslAuthenticateRequest>(frame, framed.version)?;
-                self.advance_login(|session| session.on_authenticate(&response, now), now)
+                let response = decode::<SaslAuthenticateRequest>(frame, encoded.version)?;
+                self.continue_login(|session| session.on_authenticate(&response, now), now)
             }
             None => Ok(()),
         }
@@ -559,8 +559,8 @@ impl<W> Link<W> {
         now: Instant,
     ) {
         let deadline = now + self.options.setup_timeout;
-        let framed = self.enqueue(self.transmitted, request, version, deadline);
-        framed
+        let encoded = self.enqueue(self.transmitted_count, request, version, deadline);
+        encoded
             .expect("a step has a form in every version")
             .recipient = Some(recipient);
     }
@@ -593,29 +593,29 @@ impl<W> Link<W> {
         }
         self.state = LinkState::Open(Arc::new(PeerVersions::new(response)));
         match self.session {
-            Some(_) => self.log_in(now),
-            None => self.opened(),
+            Some(_) => self.start_login(now),
+            None => self.on_opened(),
         }
         self.send_queued();
         Ok(())
     }
 
-    fn opened(&mut self) {
+    fn on_opened(&mut self) {
         if let LinkState::Open(versions) = &self.state {
             self.backoff = Duration::ZERO;
             self.actions.push_back(Action::Opened(versions.clone()));
         }
     }
 
-    fn log_in(&mut self, now: Instant) {
+    fn start_login(&mut self, now: Instant) {
         if let Some(session) = &mut self.session {
-            let request = session.begin();
+            let request = session.begin_handshake();
             self.send_setup_request(&request, SASL_HANDSHAKE_VERSION, ResponseRecipient::Handshake, now);
         }
     }
 
     /// Sends the mechanism's next message, or releases the waiting calls.
-    fn advance_login(
+    fn continue_login(
         &mut self,
         next: impl FnOnce(&mut SaslSession) -> Result<SaslStep, String>,
         now: Instant,
@@ -632,10 +632,10 @@ impl<W> Link<W> {
                 self.send_setup_request(&request, version, ResponseRecipient::Authenticate, now);
             }
             SaslStep::Wait(work) => {
-                session.wait_until(now + self.options.setup_timeout);
+                session.set_work_deadline(now + self.options.setup_timeout);
                 self.actions.push_back(Action::RunLoginStep(work));
             }
-            SaslStep::Authenticated => self.opened(),
+            SaslStep::Authenticated => self.on_opened(),
         }
         Ok(())
     }

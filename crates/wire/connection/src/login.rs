@@ -99,15 +99,15 @@ impl SaslSession {
     }
 
     /// The exchange is waiting for external work.
-    pub fn wait_until(&mut self, deadline: Instant) {
+    pub fn set_work_deadline(&mut self, deadline: Instant) {
         self.work_deadline = Some(deadline);
     }
 
-    pub fn is_waiting(&self) -> bool {
+    pub fn is_waiting_for_work(&self) -> bool {
         self.work_deadline.is_some()
     }
 
-    pub fn begin(&mut self) -> SaslHandshakeRequest {
+    pub fn begin_handshake(&mut self) -> SaslHandshakeRequest {
         self.in_progress = true;
         self.reauth_at = Instant::NEVER;
         SaslHandshakeRequest {
@@ -151,10 +151,10 @@ impl SaslSession {
 
     fn step(&mut self, challenge: Option<&[u8]>, now: Instant) -> Result<SaslStep, String> {
         let step = self.login.step(challenge, now)?;
-        Ok(self.next(step))
+        Ok(self.apply_login_step(step))
     }
 
-    pub fn next(&mut self, step: LoginStep) -> SaslStep {
+    pub fn apply_login_step(&mut self, step: LoginStep) -> SaslStep {
         self.work_deadline = None;
         match step {
             LoginStep::Send(auth_bytes) => SaslStep::Send(SaslAuthenticateRequest { auth_bytes }),

@@ -12,7 +12,7 @@ pub trait PeerRequest: fmt::Debug + Send {
     fn api(&self) -> ApiKey;
 
     /// Encodes the whole frame. Fails if this version cannot represent the request.
-    fn frame(
+    fn encode_frame(
         &self,
         version: i16,
         correlation_id: i32,
@@ -25,7 +25,7 @@ impl<R: Request> PeerRequest for R {
         R::API_KEY
     }
 
-    fn frame(
+    fn encode_frame(
         &self,
         version: i16,
         correlation_id: i32,
@@ -51,7 +51,7 @@ impl RawResponse {
 
     /// The response's body, undecoded.
     pub fn body(self, api: ApiKey) -> Result<Bytes, CallError> {
-        call::body(self.frame, api, self.version).map_err(|_| CallError::Malformed)
+        call::response_body(self.frame, api, self.version).map_err(|_| CallError::Malformed)
     }
 
     /// Decodes the response to a request of type `R`.

@@ -16,8 +16,8 @@ fn supports(api: ApiKey, version: i16) -> bool {
     api.has_version(version)
 }
 
-fn send<R: Request>(connection: &mut Connection, request: &R, version: i16, correlation: i32) {
-    let bytes = call::encode(request, version, correlation, Some("me".into())).unwrap();
+fn send<R: Request>(connection: &mut Connection, request: &R, version: i16, correlation_id: i32) {
+    let bytes = call::encode(request, version, correlation_id, Some("me".into())).unwrap();
     connection.read_buffer().put_slice(&bytes);
 }
 
@@ -25,7 +25,7 @@ fn next_request(connection: &mut Connection) -> Option<IncomingRequest> {
     connection.next_request(supports)
 }
 
-fn next_sent(connection: &mut Connection) -> Option<Bytes> {
+fn next_sent_bytes(connection: &mut Connection) -> Option<Bytes> {
     let frame = connection.poll_transmit()?;
     let bytes = frame.parts.iter().flat_map(|part| match part {
         FramePart::Bytes(bytes) => bytes.to_vec(),
@@ -45,7 +45,7 @@ fn a_request_round_trips() {
     let frame =
         Frame::response(incoming.api, 12, incoming.correlation_id, &body, Vec::new()).unwrap();
     connection.complete(incoming.sequence, Some(frame));
-    let bytes = next_sent(&mut connection).unwrap();
+    let bytes = next_sent_bytes(&mut connection).unwrap();
     assert_eq!(
         bytes.len(),
         4 + i32::from_be_bytes(bytes[..4].try_into().unwrap()) as usize
@@ -73,18 +73,18 @@ fn later_requests_overtake_a_waiting_fetch_and_responses_stay_ordered() {
     };
     connection.complete(heartbeat.sequence, response(&heartbeat));
     assert!(
-        next_sent(&mut connection).is_none(),
+        next_sent_bytes(&mut connection).is_none(),
         "the fetch comes first"
     );
     let last = next_request(&mut connection).unwrap();
     connection.complete(last.sequence, None);
     connection.complete(fetch.sequence, response(&fetch));
-    for correlation in [1, 2] {
-        let bytes = next_sent(&mut connection).unwrap();
-        assert_eq!(call::correlation_id(&bytes[4..]), Some(correlation));
+    for correlation_id in [1, 2] {
+        let bytes = next_sent_bytes(&mut connection).unwrap();
+        assert_eq!(call::correlation_id(&bytes[4..]), Some(correlation_id));
     }
     assert!(
-        next_sent(&mut connection).is_none(),
+        next_sent_bytes(&mut connection).is_none(),
         "nothing is sent for the last"
     );
     assert_eq!(connection.in_flight(), 0);
@@ -141,19 +141,19 @@ fn a_throttled_client_gets_responses_but_is_not_read() {
     }
     let [first, second] = [(); 2].map(|()| next_request(&mut connection).unwrap());
     let response =
-        |throttle_time| Some(heartbeat(1).with_throttle_time(Duration::from_millis(throttle_time)));
+        |throttle_time| Some(heartbeat_frame(1).with_throttle_time(Duration::from_millis(throttle_time)));
     connection.complete(first.sequence, response(300));
     assert!(
-        next_sent(&mut connection).is_some(),
+        next_sent_bytes(&mut connection).is_some(),
         "the answer leaves at once"
     );
     assert!(connection.is_muted() && !connection.accepts_input());
     assert!(next_request(&mut connection).is_none());
-    let mut remaining = |at| connection.muted_for(Instant::from_millis(at)).as_millis();
+    let mut remaining = |at| connection.remaining_mute_time(Instant::from_millis(at)).as_millis();
     assert_eq!([remaining(1000), remaining(1200)], [300, 100]);
     // An in-flight response has a shorter throttle time; the longer one applies.
     connection.complete(second.sequence, response(50));
-    let mut remaining = |at| connection.muted_for(Instant::from_millis(at)).as_millis();
+    let mut remaining = |at| connection.remaining_mute_time(Instant::from_millis(at)).as_millis();
     assert_eq!([remaining(1200), remaining(1300)], [100, 0]);
     let third = next_request(&mut connection).unwrap();
     connection.set_reply(third.sequence, Reply::NoResponse(Duration::from_secs(1)));
@@ -175,7 +175,7 @@ fn requests_beyond_the_limit_become_available_once_responses_are_sent() {
     }
     for _ in 0..2 {
         let incoming = next_request(&mut connection).unwrap();
-        connection.complete(incoming.sequence, Some(heartbeat(0)));
+        connection.complete(incoming.sequence, Some(heartbeat_frame(0)));
     }
     assert_eq!(connection.next_step(), NextConnectionStep::Wait);
     assert!(next_request(&mut connection).is_none());
@@ -191,7 +191,7 @@ fn check_responses_before_close(close: impl FnOnce(&mut Connection)) {
     let mut connection = Connection::new(Limits::default());
     send(&mut connection, &MetadataRequest::default(), 12, 1);
     let first = next_request(&mut connection).unwrap();
-    connection.set_reply(first.sequence, Reply::Now(heartbeat(1)));
+    connection.set_reply(first.sequence, Reply::Now(heartbeat_frame(1)));
     send(&mut connection, &FetchRequest::default(), 12, 2);
     let parked = next_request(&mut connection).unwrap();
     connection.set_reply(parked.sequence, Reply::Parked);
@@ -203,26 +203,26 @@ fn check_responses_before_close(close: impl FnOnce(&mut Connection)) {
     );
     assert!(!connection.accepts_input());
     let correlation_of = |bytes: Option<Bytes>| call::correlation_id(&bytes?[4..]);
-    assert_eq!(correlation_of(next_sent(&mut connection)), Some(1));
-    assert_eq!(correlation_of(next_sent(&mut connection)), None);
+    assert_eq!(correlation_of(next_sent_bytes(&mut connection)), Some(1));
+    assert_eq!(correlation_of(next_sent_bytes(&mut connection)), None);
     assert_ne!(
         connection.next_step(),
         NextConnectionStep::Close,
         "the second is not answered yet"
     );
-    connection.complete(parked.sequence, Some(heartbeat(2)));
+    connection.complete(parked.sequence, Some(heartbeat_frame(2)));
     assert_ne!(
         connection.next_step(),
         NextConnectionStep::Close,
         "its answer is not taken yet"
     );
-    assert_eq!(correlation_of(next_sent(&mut connection)), Some(2));
-    assert_eq!(correlation_of(next_sent(&mut connection)), None);
+    assert_eq!(correlation_of(next_sent_bytes(&mut connection)), Some(2));
+    assert_eq!(correlation_of(next_sent_bytes(&mut connection)), None);
     assert_eq!(connection.next_step(), NextConnectionStep::Close);
     assert!(connection.close_reason().is_some());
 }
 
-fn heartbeat(correlation_id: i32) -> Frame {
+fn heartbeat_frame(correlation_id: i32) -> Frame {
     let body = HeartbeatResponse::default();
     Frame::response(ApiKey::Heartbeat, 4, correlation_id, &body, vec![]).unwrap()
 }
@@ -231,8 +231,8 @@ fn heartbeat(correlation_id: i32) -> Frame {
 fn a_request_that_closes_the_connection_does_not_drop_earlier_responses() {
     check_responses_before_close(|connection| {
         send(connection, &ProduceRequest::default(), 9, 3);
-        let failing = next_request(connection).unwrap();
-        connection.set_reply(failing.sequence, Reply::Close("it failed".into()));
+        let failing_request = next_request(connection).unwrap();
+        connection.set_reply(failing_request.sequence, Reply::Close("it failed".into()));
     });
     check_responses_before_close(|connection| {
         let mut unsupported = call::encode(&MetadataRequest::default(), 12, 3, None)
@@ -254,15 +254,15 @@ fn requests_received_before_a_half_close_get_responses() {
     send(&mut connection, &HeartbeatRequest::default(), 4, 1);
     send(&mut connection, &HeartbeatRequest::default(), 4, 2);
     connection.read_buffer().put_slice(&[0, 0]); // the beginning of a third
-    connection.end_input();
-    for correlation in [1, 2] {
+    connection.close_input();
+    for correlation_id in [1, 2] {
         assert_ne!(connection.next_step(), NextConnectionStep::Close);
         assert!(!connection.accepts_input());
         let incoming = next_request(&mut connection).unwrap();
-        assert_eq!(incoming.correlation_id, correlation);
-        connection.set_reply(incoming.sequence, Reply::Now(heartbeat(correlation)));
+        assert_eq!(incoming.correlation_id, correlation_id);
+        connection.set_reply(incoming.sequence, Reply::Now(heartbeat_frame(correlation_id)));
         assert_ne!(connection.next_step(), NextConnectionStep::Close);
-        assert!(next_sent(&mut connection).is_some());
+        assert!(next_sent_bytes(&mut connection).is_some());
     }
     assert_eq!(connection.next_step(), NextConnectionStep::Close);
     assert_eq!(connection.close_reason(), None);

@@ -14,7 +14,7 @@ pub fn next_request(mut socket: &TcpStream) -> Option<(ApiKey, RequestHeader, By
     socket.read_exact(&mut length).ok()?;
     let mut frame = vec![0; i32::from_be_bytes(length) as usize];
     socket.read_exact(&mut frame).ok()?;
-    let request = call::request(frame.into());
+    let request = call::parse_request(frame.into());
     Some(request.expect("a header").expect("known"))
 }
 

@@ -20,7 +20,7 @@ use milena_protocol::{
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
 use crate::parts::{
-    Button, ROWS_PER_PAGE, choice, field, form, hidden, left, pagination, pluralize, search, table,
+    Button, ROWS_PER_PAGE, dropdown, field, form, hidden_field, text_column, pagination, pluralize, search_form, table,
 };
 use crate::queries;
 
@@ -57,11 +57,11 @@ const OPERATIONS: [Operation; 13] = [
 async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     if ctx.form.is_some() {
         return match ctx.field("remove") {
-            "" => add(&mut ctx).await,
-            _ => remove(&mut ctx).await,
+            "" => add_acl(&mut ctx).await,
+            _ => remove_acl(&mut ctx).await,
         };
     }
-    let acls = match describe(&mut ctx.client).await {
+    let acls = match describe_acls(&mut ctx.client).await {
         Err(error) if error.code() == Some(ErrorCode::SecurityDisabled) => {
             let body = html! { p { "The brokers have no authorizer, so every operation is allowed. To enable ACLs, set " code { "authorizer.class.name" } "." } };
             return PageResponse::page("ACLs", body);
@@ -70,7 +70,7 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     };
     let verdict = match ctx.field("who") {
         "" => None,
-        _ => Some(verdict(&ctx, &acls)?),
+        _ => Some(check_access(&ctx, &acls)?),
     };
     let filter = ctx.field("find").to_lowercase();
     let matches = |acl: &&AccessControlEntryRecord| {
@@ -87,9 +87,9 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
             (access_form(&ctx))
             @if let Some(verdict) = verdict { (verdict) }
             h2 { "All ACLs" }
-            (search(PAGE.path, "Search", field("Principal or resource", "find", ctx.field("find"), "contains")))
+            (search_form(PAGE.path, "Search", field("Principal or resource", "find", ctx.field("find"), "contains")))
             p { (pluralize(found.len(), "ACL")) "." }
-            (rows(&ctx, shown.copied()))
+            (acls_table(&ctx, shown.copied()))
             (pagination(&ctx.query, PAGE.path, start, found.len()))
             h2 { "Add an ACL" }
             (add_form(&ctx))
@@ -97,16 +97,16 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     )
 }
 
-async fn describe(client: &mut Client) -> Result<Vec<AccessControlEntryRecord>, Error> {
-    let any = ResourceType::Any.code();
+async fn describe_acls(client: &mut Client) -> Result<Vec<AccessControlEntryRecord>, Error> {
+    let any_code = ResourceType::Any.code();
     let request = DescribeAclsRequest {
-        resource_type_filter: any,
+        resource_type_filter: any_code,
         resource_name_filter: None,
-        pattern_type_filter: any,
+        pattern_type_filter: any_code,
         principal_filter: None,
         host_filter: None,
-        operation: any,
-        permission_type: any,
+        operation: any_code,
+        permission_type: any_code,
     };
     let response = client.call("describeAcls", Target::Any, &request).await?;
     Error::check(response.error_code, response.error_message.as_deref())?;
@@ -129,35 +129,35 @@ async fn describe(client: &mut Client) -> Result<Vec<AccessControlEntryRecord>, 
     Ok(acls)
 }
 
-fn name_of(operation: Operation) -> &'static str {
+fn operation_name(operation: Operation) -> &'static str {
     AclOperation::from_code(operation as i8).map_or("", AclOperation::name)
 }
 
-fn kinds() -> Vec<(&'static str, &'static str)> {
+fn resource_type_options() -> Vec<(&'static str, &'static str)> {
     RESOURCE_TYPES
         .iter()
         .map(|kind| (kind.name(), kind.name()))
         .collect()
 }
 
-fn operations() -> Vec<(&'static str, &'static str)> {
-    let named = OPERATIONS.iter().map(|operation| name_of(*operation));
+fn operation_options() -> Vec<(&'static str, &'static str)> {
+    let named = OPERATIONS.iter().map(|operation| operation_name(*operation));
     named.map(|name| (name, name)).collect()
 }
 
 fn access_form(ctx: &PageContext) -> Markup {
     let fields = html! {
         (field("User", "who", ctx.field("who"), "alice"))
-        (choice("Operation", "operation", &operations(), ctx.field("operation")))
-        (choice("Resource type", "kind", &kinds(), ctx.field("kind")))
+        (dropdown("Operation", "operation", &operation_options(), ctx.field("operation")))
+        (dropdown("Resource type", "kind", &resource_type_options(), ctx.field("kind")))
         (field("Resource name", "name", ctx.field("name"), "orders"))
         (field("Host", "host", ctx.field("host"), "127.0.0.1"))
     };
-    search(PAGE.path, "Check", fields)
+    search_form(PAGE.path, "Check", fields)
 }
 
 /// Evaluates the current ACLs with the brokers' authorizer.
-fn verdict(ctx: &PageContext, acls: &[AccessControlEntryRecord]) -> Result<Markup, PageError> {
+fn check_access(ctx: &PageContext, acls: &[AccessControlEntryRecord]) -> Result<Markup, PageError> {
     let user = ctx.field("who").to_owned();
     let principal = if user.contains(':') {
         Principal::parse(&user)
@@ -167,7 +167,7 @@ fn verdict(ctx: &PageContext, acls: &[AccessControlEntryRecord]) -> Result<Marku
     };
     let operation = OPERATIONS
         .into_iter()
-        .find(|operation| name_of(*operation) == ctx.field("operation"))
+        .find(|operation| operation_name(*operation) == ctx.field("operation"))
         .ok_or_else(|| PageError::bad_request("The operation is unknown."))?;
     let host = match ctx.field("host") {
         "" => "127.0.0.1",
@@ -212,7 +212,7 @@ fn verdict(ctx: &PageContext, acls: &[AccessControlEntryRecord]) -> Result<Marku
     })
 }
 
-fn rows<'a>(ctx: &PageContext, acls: impl Iterator<Item = &'a AccessControlEntryRecord>) -> Markup {
+fn acls_table<'a>(ctx: &PageContext, acls: impl Iterator<Item = &'a AccessControlEntryRecord>) -> Markup {
     let row = |acl: &AccessControlEntryRecord| {
         let kind = ResourceType::from_code(acl.resource_type).map_or("", ResourceType::name);
         let operation = AclOperation::from_code(acl.operation).map_or("", AclOperation::name);
@@ -228,12 +228,12 @@ fn rows<'a>(ctx: &PageContext, acls: impl Iterator<Item = &'a AccessControlEntry
         ]
     };
     let columns = [
-        left("Principal"),
-        left("Permission"),
-        left("Operation"),
-        left("Resource"),
-        left("Host"),
-        left(""),
+        text_column("Principal"),
+        text_column("Permission"),
+        text_column("Operation"),
+        text_column("Resource"),
+        text_column("Host"),
+        text_column(""),
     ];
     table(&columns, acls.map(row))
 }
@@ -247,8 +247,8 @@ fn remove_form(ctx: &PageContext, acl: &AccessControlEntryRecord) -> Markup {
     ];
     let codes = codes.map(|code| code.to_string()).join(" ");
     let fields = html! {
-        (hidden("remove", &codes)) (hidden("name", &acl.resource_name))
-        (hidden("principal", &acl.principal)) (hidden("host", &acl.host))
+        (hidden_field("remove", &codes)) (hidden_field("name", &acl.resource_name))
+        (hidden_field("principal", &acl.principal)) (hidden_field("host", &acl.host))
     };
     form(
         ctx,
@@ -264,11 +264,11 @@ fn add_form(ctx: &PageContext) -> Markup {
     let patterns = [("literal", "Literal"), ("prefixed", "Prefixed")];
     let fields = html! {
         (field("Principal", "principal", "", "User:alice"))
-        (choice("Permission", "permission", &permissions, "allow"))
-        (choice("Operation", "operation", &operations(), "READ"))
-        (choice("Resource type", "kind", &kinds(), "TOPIC"))
+        (dropdown("Permission", "permission", &permissions, "allow"))
+        (dropdown("Operation", "operation", &operation_options(), "READ"))
+        (dropdown("Resource type", "kind", &resource_type_options(), "TOPIC"))
         (field("Name", "name", "", "* for all"))
-        (choice("Pattern type", "pattern", &patterns, "literal"))
+        (dropdown("Pattern type", "pattern", &patterns, "literal"))
         (field("Host", "host", "*", "an address, or * for all"))
     };
     let arguments = "--add --{permission}-principal {principal} --operation {operation} --{permission}-host {host} --resource-pattern-type {pattern} --topic {name}";
@@ -285,7 +285,7 @@ fn add_form(ctx: &PageContext) -> Markup {
     form(ctx, PAGE.path, Button::Normal("Add"), fields, line)
 }
 
-async fn add(ctx: &mut PageContext) -> Result<PageResponse, PageError> {
+async fn add_acl(ctx: &mut PageContext) -> Result<PageResponse, PageError> {
     let require = |name: &str, code: Option<i8>| {
         code.ok_or_else(|| PageError::bad_request(format!("{name:?} is not a valid choice.")))
     };
@@ -334,7 +334,7 @@ async fn add(ctx: &mut PageContext) -> Result<PageResponse, PageError> {
         acl.principal == creation.principal && acl.resource_name == creation.resource_name
     };
     queries::wait_until_visible(async || {
-        describe(client)
+        describe_acls(client)
             .await
             .is_ok_and(|all| all.iter().any(is_created))
     })
@@ -342,13 +342,13 @@ async fn add(ctx: &mut PageContext) -> Result<PageResponse, PageError> {
     ctx.redirect_with_warning("The ACL was added.", warning, PAGE.path)
 }
 
-async fn remove(ctx: &mut PageContext) -> Result<PageResponse, PageError> {
+async fn remove_acl(ctx: &mut PageContext) -> Result<PageResponse, PageError> {
     let codes = ctx.field("remove").split(' ').map(str::parse::<i8>);
     let codes: Vec<i8> = codes.filter_map(Result::ok).collect();
     let [kind, pattern, operation, permission] = codes[..] else {
         return Err(PageError::bad_request("The form does not describe an ACL."));
     };
-    let before = describe(&mut ctx.client).await?.len();
+    let before = describe_acls(&mut ctx.client).await?.len();
     let text = |name| Some(Str::copy(ctx.field(name)));
     let request = DeleteAclsRequest {
         filters: vec![DeleteAclsFilter {
@@ -370,7 +370,7 @@ async fn remove(ctx: &mut PageContext) -> Result<PageResponse, PageError> {
     }
     let client = &mut ctx.client;
     queries::wait_until_visible(async || {
-        describe(client).await.is_ok_and(|all| all.len() < before)
+        describe_acls(client).await.is_ok_and(|all| all.len() < before)
     })
     .await;
     ctx.redirect("The ACL was removed.", PAGE.path)

@@ -11,7 +11,7 @@ use tokio::task::spawn_blocking;
 
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
-use crate::parts::{ROWS_PER_PAGE, bytes, choice, duration, left, pluralize, right, search, table};
+use crate::parts::{ROWS_PER_PAGE, format_bytes, dropdown, format_duration, text_column, pluralize, number_column, search_form, table};
 
 pub const PAGE: Page = Page {
     path: "/balance",
@@ -36,7 +36,7 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     let is_requested = ctx.query.get("broker").is_some() && ctx.query.get("refresh").is_none();
     let state = Arc::new(state);
     let proposal = if is_requested {
-        Some(proposal(Arc::clone(&state), broker).await)
+        Some(compute_proposal(Arc::clone(&state), broker).await)
     } else {
         None
     };
@@ -57,14 +57,14 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     PageResponse::page(
         "Balance",
         html! {
-            div id="now" data-fresh="5" data-from=(refresh) { (progress(&Status::from_state(&state))) (decommissions(&state, broker)) }
+            div id="now" data-fresh="5" data-from=(refresh) { (progress_section(&Status::from_state(&state))) (decommission_section(&state, broker)) }
             h2 { "Plan" }
-            (search(PAGE.path, "Show the plan", choice("Goal", "broker", &options, &field)))
+            (search_form(PAGE.path, "Show the plan", dropdown("Goal", "broker", &options, &field)))
             @match &proposal {
                 None => {},
                 Some(Ok(proposal)) => {
-                    (plan(proposal))
-                    div.line { code { (ctx.commands.milena(&command)) " --execute" } }
+                    (plan_section(proposal))
+                    div.line { code { (ctx.commands.milena_command(&command)) " --execute" } }
                 }
                 Some(Err(failure)) => p { "This is not possible now: " (failure) "." },
             }
@@ -73,7 +73,7 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
 }
 
 /// Runs the planner on another thread, because one thread serves all pages.
-async fn proposal(state: Arc<State>, broker: Option<i32>) -> Result<Proposal, String> {
+async fn compute_proposal(state: Arc<State>, broker: Option<i32>) -> Result<Proposal, String> {
     let planned = spawn_blocking(move || match broker {
         Some(id) => decommission::check(&state, id, None),
         None => propose(&state, &Goal::Balance, None),
@@ -82,7 +82,7 @@ async fn proposal(state: Arc<State>, broker: Option<i32>) -> Result<Proposal, St
     planned.map_err(|failure| failure.to_string())
 }
 
-fn progress(status: &Status) -> Markup {
+fn progress_section(status: &Status) -> Markup {
     let ids = |ids: &[i32]| {
         ids.iter()
             .map(i32::to_string)
@@ -96,17 +96,17 @@ fn progress(status: &Status) -> Markup {
             html! { (ids(&transfer.adding)) @if let Some(dir) = &transfer.dir { ", " (dir) } },
             html! {
                 meter min="0" max=(transfer.bytes.max(1)) value=(transfer.bytes_done) { }
-                " " (bytes(transfer.bytes_done as i64)) " of " (bytes(transfer.bytes as i64))
+                " " (format_bytes(transfer.bytes_done as i64)) " of " (format_bytes(transfer.bytes as i64))
             },
             html! { @if let Some(obstacle) = transfer.obstacle { "Stalled: " (obstacle) } @else { "Copying" } },
         ]
     };
     let columns = [
-        left("Partition"),
-        left("From broker"),
-        left("To broker"),
-        left("Copied"),
-        left("State"),
+        text_column("Partition"),
+        text_column("From broker"),
+        text_column("To broker"),
+        text_column("Copied"),
+        text_column("State"),
     ];
     html! {
         @if status.transfers.is_empty() { p { "No moves are in progress." } }
@@ -115,7 +115,7 @@ fn progress(status: &Status) -> Markup {
             (table(&columns, status.transfers.iter().take(ROWS_PER_PAGE).map(row)))
         }
         p {
-            @if let Some(rate) = status.throttle { "The throttle is " (bytes(rate as i64)) "/s per broker. " }
+            @if let Some(rate) = status.throttle { "The throttle is " (format_bytes(rate as i64)) "/s per broker. " }
             @if !status.others.is_empty() { "Other clients are reassigning " (pluralize(status.others.len(), "partition")) ". " }
             @if let Some(mode) = &status.mode { code { "balancer.mode" } " is " (mode) "." }
         }
@@ -123,7 +123,7 @@ fn progress(status: &Status) -> Markup {
 }
 
 /// The brokers that are cordoned, and the chosen one.
-fn decommissions(state: &State, chosen: Option<i32>) -> Markup {
+fn decommission_section(state: &State, chosen: Option<i32>) -> Markup {
     let shown = state
         .snapshot
         .brokers
@@ -139,22 +139,22 @@ fn decommissions(state: &State, chosen: Option<i32>) -> Markup {
     }
 }
 
-fn plan(proposal: &Proposal) -> Markup {
-    let change =
+fn plan_section(proposal: &Proposal) -> Markup {
+    let format_change =
         |before: String, after: String| html! { (before) @if before != after { " → " (after) } };
     let row = |BrokerChange { id, before, after }: &BrokerChange| {
         vec![
             html! { (id.0) },
-            change(before.replicas.to_string(), after.replicas.to_string()),
-            change(before.leaders.to_string(), after.leaders.to_string()),
-            change(bytes(before.bytes as i64), bytes(after.bytes as i64)),
+            format_change(before.replicas.to_string(), after.replicas.to_string()),
+            format_change(before.leaders.to_string(), after.leaders.to_string()),
+            format_change(format_bytes(before.bytes as i64), format_bytes(after.bytes as i64)),
         ]
     };
     let columns = [
-        left("Broker"),
-        right("Replicas"),
-        right("Leaders"),
-        right("Size"),
+        text_column("Broker"),
+        number_column("Replicas"),
+        number_column("Leaders"),
+        number_column("Size"),
     ];
     html! {
         (table(&columns, proposal.brokers.iter().map(row)))
@@ -162,9 +162,9 @@ fn plan(proposal: &Proposal) -> Markup {
         @if proposal.is_empty() { p.well { (proposal.describe_empty()) } }
         @else {
             p {
-                (pluralize(proposal.moves.len() + proposal.dir_moves.len(), "move")) ", " (bytes(proposal.bytes() as i64))
-                " to copy. Estimated time: " (duration(proposal.estimated_time.as_millis() as i64))
-                " at " (bytes(proposal.throttle as i64)) "/s per broker."
+                (pluralize(proposal.moves.len() + proposal.dir_moves.len(), "move")) ", " (format_bytes(proposal.bytes() as i64))
+                " to copy. Estimated time: " (format_duration(proposal.estimated_time.as_millis() as i64))
+                " at " (format_bytes(proposal.throttle as i64)) "/s per broker."
             }
         }
     }

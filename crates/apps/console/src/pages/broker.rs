@@ -9,13 +9,13 @@ use milena_admin::snapshot::{Broker, LogDir, Partition};
 use milena_protocol::describe_configs_response::DescribeConfigsResourceResult as Config;
 use milena_web::path;
 
-use super::brokers::{self, broker_state, disk};
-use super::topic_configuration::{DEFAULT_CONFIG_SOURCE, source, value};
+use super::brokers::{self, broker_state, disk_usage_cell};
+use super::topic_configuration::{DEFAULT_CONFIG_SOURCE, source_label, display_value};
 use crate::load::LoadHistory;
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
 use crate::parts::{
-    ROWS_PER_PAGE, bytes, count, left, pagination, pluralize, produce_latency, right, table, throughput,
+    ROWS_PER_PAGE, format_bytes, format_count, text_column, pagination, pluralize, produce_latency_chart, number_column, table, throughput_chart,
     tiles,
 };
 
@@ -43,29 +43,29 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
         .filter(|it| it.2.replicas.contains(&broker.id));
     let hosted: Vec<HostedPartition<'_>> = hosted.collect();
     let start: usize = ctx.field("from").parse().unwrap_or(0);
-    let describe = "--describe --all --entity-type brokers --entity-name {broker}";
+    let describe_arguments = "--describe --all --entity-type brokers --entity-name {broker}";
     let body = html! {
         nav.tabs aria-label="This broker" {
             a href="#directories" { "Log directories" }
             a href="#configuration" { "Configuration" }
             a href="#partitions" { "Partitions" }
         }
-        (summary(broker, &hosted))
-        div.charts.grid { (throughput(&load)) (produce_latency(&load, "Produce p99")) }
-        @for omission in load.omissions() { p.soft { (omission) } }
+        (summary_tiles(broker, &hosted))
+        div.charts.grid { (throughput_chart(&load)) (produce_latency_chart(&load, "Produce p99")) }
+        @for omission in load.omission_notices() { p.soft { (omission) } }
         h2 id="directories" { "Log directories" }
         @match &broker.log_dirs {
-            Ok(dirs) => (directories(dirs)),
+            Ok(dirs) => (log_dirs_table(dirs)),
             Err(error) => p.soft { "The log directories are unknown: " (error) },
         }
         h2 id="configuration" { "Configuration" }
         @match &broker.configs {
-            Ok(configs) => (configuration(configs.0.values())),
+            Ok(configs) => (configs_table(configs.0.values())),
             Err(error) => p.soft { "The configuration is unknown: " (error) },
         }
-        (ctx.commands.line("kafka-configs", describe, &[("broker", &name)]))
+        (ctx.commands.line("kafka-configs", describe_arguments, &[("broker", &name)]))
         h2 id="partitions" { "Partitions" }
-        (partitions(broker, hosted.iter().skip(start).take(ROWS_PER_PAGE)))
+        (partitions_table(broker, hosted.iter().skip(start).take(ROWS_PER_PAGE)))
         (pagination(&ctx.query, &format!("{}#partitions", path(&["brokers", &name])), start, hosted.len()))
     };
     PageResponse::page(format!("Broker {name}"), body)
@@ -78,7 +78,7 @@ fn stored_bytes(dir: &LogDir) -> i64 {
         .sum()
 }
 
-fn summary(broker: &Broker, hosted: &[HostedPartition<'_>]) -> Markup {
+fn summary_tiles(broker: &Broker, hosted: &[HostedPartition<'_>]) -> Markup {
     let leaders = hosted.iter().filter(|it| it.2.leader == Some(broker.id));
     let stored = broker
         .log_dirs
@@ -88,35 +88,35 @@ fn summary(broker: &Broker, hosted: &[HostedPartition<'_>]) -> Markup {
         p.soft { (broker.address) @if let Some(rack) = &broker.rack { ", rack " (rack) } }
         (tiles(&[
             ("State", broker_state(broker)),
-            ("Leaders", html! { (count(leaders.count() as i64)) }),
-            ("Replicas", html! { (count(hosted.len() as i64)) }),
-            ("Stored", html! { (stored.map_or("–".into(), bytes)) }),
+            ("Leaders", html! { (format_count(leaders.count() as i64)) }),
+            ("Replicas", html! { (format_count(hosted.len() as i64)) }),
+            ("Stored", html! { (stored.map_or("–".into(), format_bytes)) }),
         ]))
     }
 }
 
-fn directories(dirs: &[LogDir]) -> Markup {
+fn log_dirs_table(dirs: &[LogDir]) -> Markup {
     let row = |dir: &LogDir| {
         let if_online = |text: String| html! { @if dir.error.is_none() { (text) } @else { "–" } };
         vec![
             html! { code { (dir.path) } },
-            if_online(count(dir.replicas.len() as i64)),
-            if_online(bytes(stored_bytes(dir))),
-            html! { (dir.total_bytes.map_or("–".into(), |total| bytes(total as i64))) },
-            disk(dir),
+            if_online(format_count(dir.replicas.len() as i64)),
+            if_online(format_bytes(stored_bytes(dir))),
+            html! { (dir.total_bytes.map_or("–".into(), |total| format_bytes(total as i64))) },
+            disk_usage_cell(dir),
         ]
     };
     let columns = [
-        left("Directory"),
-        right("Replicas"),
-        right("Stored"),
-        right("Volume size"),
-        left("Disk"),
+        text_column("Directory"),
+        number_column("Replicas"),
+        number_column("Stored"),
+        number_column("Volume size"),
+        text_column("Disk"),
     ];
     table(&columns, dirs.iter().map(row))
 }
 
-fn configuration<'a>(configs: impl Iterator<Item = &'a Config>) -> Markup {
+fn configs_table<'a>(configs: impl Iterator<Item = &'a Config>) -> Markup {
     let (defaults, configured): (Vec<_>, Vec<_>) =
         configs.partition(|it| it.config_source == DEFAULT_CONFIG_SOURCE);
     let row = |config: &&Config| {
@@ -126,18 +126,18 @@ fn configuration<'a>(configs: impl Iterator<Item = &'a Config>) -> Markup {
             overridden.filter_map(|it| Some((it, it.value.as_ref().filter(|it| !it.is_empty())?)));
         vec![
             html! { (config.name) },
-            html! { code { (value(config)) } },
-            html! { (source(config.config_source)) },
+            html! { code { (display_value(config)) } },
+            html! { (source_label(config.config_source)) },
             html! { @for (synonym, value) in overridden { div.soft {
-                code { @if synonym.name != config.name { (synonym.name) "=" } (value) } " (" (source(synonym.source)) ")"
+                code { @if synonym.name != config.name { (synonym.name) "=" } (value) } " (" (source_label(synonym.source)) ")"
             } } },
         ]
     };
     let columns = [
-        left("Key"),
-        left("Value"),
-        left("Source"),
-        left("Overrides"),
+        text_column("Key"),
+        text_column("Value"),
+        text_column("Source"),
+        text_column("Overrides"),
     ];
     html! {
         (table(&columns, configured.iter().map(row)))
@@ -148,7 +148,7 @@ fn configuration<'a>(configs: impl Iterator<Item = &'a Config>) -> Markup {
     }
 }
 
-fn partitions<'a>(broker: &Broker, hosted: impl Iterator<Item = &'a HostedPartition<'a>>) -> Markup {
+fn partitions_table<'a>(broker: &Broker, hosted: impl Iterator<Item = &'a HostedPartition<'a>>) -> Markup {
     let mut stored = BTreeMap::new();
     for dir in broker.log_dirs.iter().flatten() {
         for replica in dir.replicas.iter().filter(|replica| !replica.is_future) {
@@ -168,17 +168,17 @@ fn partitions<'a>(broker: &Broker, hosted: impl Iterator<Item = &'a HostedPartit
                 @else { span.bad { "not in sync" } }
             },
             html! { @for id in &partition.replicas { (brokers::link(*id)) " " } },
-            html! { (stored.map_or("–".into(), |(_, size)| bytes(*size))) },
+            html! { (stored.map_or("–".into(), |(_, size)| format_bytes(*size))) },
             html! { @if let Some((dir, _)) = stored { code { (dir) } } @else { "–" } },
         ]
     };
     let columns = [
-        left("Topic"),
-        right("Partition"),
-        left("Role"),
-        left("Replicas"),
-        right("Size"),
-        left("Directory"),
+        text_column("Topic"),
+        number_column("Partition"),
+        text_column("Role"),
+        text_column("Replicas"),
+        number_column("Size"),
+        text_column("Directory"),
     ];
     table(&columns, hosted.map(row))
 }

@@ -10,7 +10,7 @@ use milena_admin::snapshot::{Broker, LogDir};
 use crate::load::{LoadHistory, SAMPLE_INTERVAL_SECONDS};
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
-use crate::parts::{byte_rate, bytes, count, latency, left, right, table};
+use crate::parts::{format_byte_rate, format_bytes, format_count, format_latency, text_column, number_column, table};
 
 pub const PAGE: Page = Page {
     path: "/brokers",
@@ -25,7 +25,7 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     let snapshot = Snapshot::take_without_topic_configs(&mut ctx.client, SNAPSHOT_TIMEOUT).await?;
     let live: Vec<i32> = snapshot.live_brokers().map(|broker| broker.id).collect();
     let load = LoadHistory::fetch(&mut ctx.client, &live, None).await;
-    let body = html! { div id="now" data-fresh=(SAMPLE_INTERVAL_SECONDS) { (brokers(&snapshot, &load)) } };
+    let body = html! { div id="now" data-fresh=(SAMPLE_INTERVAL_SECONDS) { (brokers_table(&snapshot, &load)) } };
     PageResponse::page("Brokers", body)
 }
 
@@ -33,7 +33,7 @@ pub fn link(id: i32) -> Markup {
     html! { a href={ (PAGE.path) "/" (id) } { (id) } }
 }
 
-pub fn brokers(snapshot: &Snapshot, load: &LoadHistory) -> Markup {
+pub fn brokers_table(snapshot: &Snapshot, load: &LoadHistory) -> Markup {
     let (mut leaders, mut replicas) = (BTreeMap::<i32, i64>::new(), BTreeMap::<i32, i64>::new());
     for (_, _, partition) in snapshot.partitions() {
         *leaders.entry(partition.leader.unwrap_or(-1)).or_default() += 1;
@@ -42,30 +42,30 @@ pub fn brokers(snapshot: &Snapshot, load: &LoadHistory) -> Markup {
         }
     }
     let row = |broker: &Broker| {
-        let (id, sample) = (broker.id, load.latest(broker.id));
+        let (id, sample) = (broker.id, load.latest_sample(broker.id));
         let text = |value: Option<String>| html! { (value.unwrap_or("–".into())) };
         vec![
             link(id),
             html! { (broker.address) @if let Some(rack) = &broker.rack { " " span.soft { (rack) } } },
             broker_state(broker),
-            html! { (count(leaders.get(&id).copied().unwrap_or(0))) },
-            html! { (count(replicas.get(&id).copied().unwrap_or(0))) },
-            text(sample.map(|sample| byte_rate(sample.bytes_in_per_sec))),
-            text(sample.map(|sample| byte_rate(sample.bytes_out_per_sec))),
-            text(sample.map(|sample| latency(sample.produce_p99_micros))),
-            html! { @if let Ok(dirs) = &broker.log_dirs { @for dir in dirs { (disk(dir)) } } @else { "–" } },
+            html! { (format_count(leaders.get(&id).copied().unwrap_or(0))) },
+            html! { (format_count(replicas.get(&id).copied().unwrap_or(0))) },
+            text(sample.map(|sample| format_byte_rate(sample.bytes_in_per_sec))),
+            text(sample.map(|sample| format_byte_rate(sample.bytes_out_per_sec))),
+            text(sample.map(|sample| format_latency(sample.produce_p99_micros))),
+            html! { @if let Ok(dirs) = &broker.log_dirs { @for dir in dirs { (disk_usage_cell(dir)) } } @else { "–" } },
         ]
     };
     let columns = [
-        left("Broker"),
-        left("Address"),
-        left("State"),
-        right("Leaders"),
-        right("Replicas"),
-        right("Bytes in"),
-        right("Bytes out"),
-        right("Produce p99"),
-        left("Disks"),
+        text_column("Broker"),
+        text_column("Address"),
+        text_column("State"),
+        number_column("Leaders"),
+        number_column("Replicas"),
+        number_column("Bytes in"),
+        number_column("Bytes out"),
+        number_column("Produce p99"),
+        text_column("Disks"),
     ];
     table(&columns, snapshot.brokers.values().map(row))
 }
@@ -79,13 +79,13 @@ pub fn broker_state(broker: &Broker) -> Markup {
     }
 }
 
-pub fn disk(dir: &LogDir) -> Markup {
+pub fn disk_usage_cell(dir: &LogDir) -> Markup {
     html! {
         div.disk title=(dir.path) {
             @if dir.error.is_some() { span.bad { "offline" } " " (dir.path) }
             @else if let Some((total, free)) = dir.total_bytes.zip(dir.usable_bytes) {
                 meter min="0" max=(total) high=(total / 100 * 85) optimum="0" value=(total.saturating_sub(free)) { }
-                " " (bytes(free as i64)) " free"
+                " " (format_bytes(free as i64)) " free"
             }
             @else { (dir.path) }
             @if dir.is_cordoned { " " span.soft { "cordoned" } }

@@ -9,14 +9,14 @@ use milena_admin::snapshot::{Quorum, ReplicaState};
 use milena_client::{Client, Error, groups};
 use tokio::time::timeout;
 
-use super::brokers::{SNAPSHOT_TIMEOUT, brokers};
-use super::groups::committed;
+use super::brokers::{SNAPSHOT_TIMEOUT, brokers_table};
+use super::groups::fetch_committed_offsets;
 use crate::lag;
 use crate::load::{LoadHistory, SAMPLE_INTERVAL_SECONDS};
 use crate::page::{Page, PageContext, PageResponse, new_client};
 use crate::page_error::PageError;
 use crate::parts::{
-    Series, bytes, count, left, produce_latency, right, table, throughput, tiles, timeline,
+    Series, format_bytes, format_count, text_column, produce_latency_chart, number_column, table, throughput_chart, tiles, timeline,
 };
 
 pub const PAGE: Page = Page {
@@ -34,7 +34,7 @@ struct LargestLags {
     /// The groups with the largest lag, each with pairs of seconds ago and records.
     largest: Vec<(String, Vec<(i32, i64)>)>,
     /// The number of groups whose lag was not determined.
-    omitted: usize,
+    omitted_groups: usize,
     /// One for each group with an offset beyond the end.
     warnings: Vec<String>,
 }
@@ -43,7 +43,7 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     let mut group_client = new_client(&ctx.session);
     let (snapshot, lags) = tokio::join!(
         Snapshot::take(&mut ctx.client, SNAPSHOT_TIMEOUT),
-        timeout(SNAPSHOT_TIMEOUT, lags(&mut group_client))
+        timeout(SNAPSHOT_TIMEOUT, fetch_largest_lags(&mut group_client))
     );
     let lags =
         lags.unwrap_or_else(|_| Err(Error::NotKnown("a broker did not respond in time".into())));
@@ -66,11 +66,11 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
         Ok(snapshot) => {
             health::check(
                 snapshot,
-                &|tool, arguments| ctx.commands.remedy(tool, arguments),
+                &|tool, arguments| ctx.commands.remedy_command(tool, arguments),
                 &mut report,
             );
             let live: Vec<i32> = snapshot.live_brokers().map(|broker| broker.id).collect();
-            details(
+            details_section(
                 snapshot,
                 &LoadHistory::fetch(&mut ctx.client, &live, None).await,
                 &lags,
@@ -87,29 +87,29 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     };
     PageResponse::page(
         "Dashboard",
-        html! { div id="now" data-fresh=(SAMPLE_INTERVAL_SECONDS) { (findings(&report)) (details) } },
+        html! { div id="now" data-fresh=(SAMPLE_INTERVAL_SECONDS) { (findings_section(&report)) (details) } },
     )
 }
 
-async fn lags(client: &mut Client) -> Result<LargestLags, Error> {
+async fn fetch_largest_lags(client: &mut Client) -> Result<LargestLags, Error> {
     let mut all = groups::list_all(client).await?;
     all.retain(|group| group.group_type != "Share");
-    let offsets = committed(client, &all[..all.len().min(GROUPS_COMPARED_MAX)]).await;
+    let offsets = fetch_committed_offsets(client, &all[..all.len().min(GROUPS_COMPARED_MAX)]).await;
     let fetched = lag::LagLookup::fetch(client, offsets.values(), lag::VERIFIED_LAG_MAX).await;
     let totals = || {
         offsets
             .iter()
             .map(|(id, committed)| (id, fetched.total(committed)))
     };
-    let complete = totals().filter(|(_, lag)| !lag.is_partial());
-    let mut known: Vec<(String, i64)> = complete
+    let complete_lags = totals().filter(|(_, lag)| !lag.is_partial());
+    let mut known: Vec<(String, i64)> = complete_lags
         .map(|(id, lag)| (id.clone(), lag.records))
         .collect();
     known.sort_by_key(|(_, lag)| Reverse(*lag));
     let mut lags = LargestLags {
         largest: Vec::new(),
-        omitted: all.len().saturating_sub(known.len()),
-        warnings: totals().filter_map(|(id, lag)| lag.warning(id)).collect(),
+        omitted_groups: all.len().saturating_sub(known.len()),
+        warnings: totals().filter_map(|(id, lag)| lag.beyond_end_warning(id)).collect(),
     };
     for (id, lag) in known.into_iter().take(GROUPS_SHOWN) {
         let history = groups::lag_history(client, &id).await.unwrap_or_default();
@@ -123,7 +123,7 @@ async fn lags(client: &mut Client) -> Result<LargestLags, Error> {
     Ok(lags)
 }
 
-fn findings(report: &Report) -> Markup {
+fn findings_section(report: &Report) -> Markup {
     html! {
         @if report.is_healthy() { p.well { (report.summary()) "." } }
         ul.problems {
@@ -140,15 +140,15 @@ fn findings(report: &Report) -> Markup {
     }
 }
 
-fn details(snapshot: &Snapshot, load: &LoadHistory, lags: &Result<LargestLags, Error>) -> Markup {
+fn details_section(snapshot: &Snapshot, load: &LoadHistory, lags: &Result<LargestLags, Error>) -> Markup {
     html! {
-        (totals(snapshot))
-        (charts(load, lags))
+        (totals_tiles(snapshot))
+        (charts_section(load, lags))
         h2 { "Brokers" }
-        (brokers(snapshot, load))
+        (brokers_table(snapshot, load))
         h2 { "Controllers" }
         @match &snapshot.quorum {
-            Ok(quorum) => (controllers(quorum)),
+            Ok(quorum) => (controllers_table(quorum)),
             Err(error) => p.soft { "The state of the controllers is unknown: " (error) },
         }
         p.soft {
@@ -158,7 +158,7 @@ fn details(snapshot: &Snapshot, load: &LoadHistory, lags: &Result<LargestLags, E
     }
 }
 
-fn totals(snapshot: &Snapshot) -> Markup {
+fn totals_tiles(snapshot: &Snapshot) -> Markup {
     let online = snapshot
         .live_brokers()
         .filter(|broker| broker.connectivity.is_ok())
@@ -181,21 +181,21 @@ fn totals(snapshot: &Snapshot) -> Markup {
             "Brokers online",
             format!("{online} of {}", snapshot.brokers.len()),
         ),
-        ("Topics", count(snapshot.topics.len() as i64)),
-        ("Partitions", count(snapshot.partitions().count() as i64)),
+        ("Topics", format_count(snapshot.topics.len() as i64)),
+        ("Partitions", format_count(snapshot.partitions().count() as i64)),
         (
             "Under-replicated",
             if_known(
                 snapshot.quorum.is_ok(),
-                count(under_replicated.count() as i64),
+                format_count(under_replicated.count() as i64),
             ),
         ),
-        ("Stored", if_known(is_complete, bytes(stored as i64))),
+        ("Stored", if_known(is_complete, format_bytes(stored as i64))),
     ];
     tiles(&totals.map(|(name, value)| (name, html! { (value) })))
 }
 
-fn charts(load: &LoadHistory, lags: &Result<LargestLags, Error>) -> Markup {
+fn charts_section(load: &LoadHistory, lags: &Result<LargestLags, Error>) -> Markup {
     let single_series = |name, points| {
         [Series {
             name,
@@ -217,19 +217,19 @@ fn charts(load: &LoadHistory, lags: &Result<LargestLags, Error>) -> Markup {
         .collect();
     html! {
         div.charts.grid {
-            (throughput(load))
-            (produce_latency(load, "Slowest broker"))
-            (timeline("Under-replicated partitions", &single_series("Partitions", under_replicated), count))
-            (timeline("Largest consumer lags (records)", &largest, count))
+            (throughput_chart(load))
+            (produce_latency_chart(load, "Slowest broker"))
+            (timeline("Under-replicated partitions", &single_series("Partitions", under_replicated), format_count))
+            (timeline("Largest consumer lags (records)", &largest, format_count))
         }
-        @for omission in load.omissions() { p.soft { (omission) } }
-        @if let Some(lags) = lags.as_ref().ok().filter(|lags| lags.omitted > 0) {
-            p.soft { "Groups whose lag was not determined: " (lags.omitted) "." }
+        @for omission in load.omission_notices() { p.soft { (omission) } }
+        @if let Some(lags) = lags.as_ref().ok().filter(|lags| lags.omitted_groups > 0) {
+            p.soft { "Groups whose lag was not determined: " (lags.omitted_groups) "." }
         }
     }
 }
 
-fn controllers(quorum: &Quorum) -> Markup {
+fn controllers_table(quorum: &Quorum) -> Markup {
     let row = |voter: &ReplicaState| {
         let state = match health::voter_status(quorum, voter) {
             VoterStatus::Leader => html! { "leader" },
@@ -243,11 +243,11 @@ fn controllers(quorum: &Quorum) -> Markup {
         vec![
             html! { (voter.replica_id) },
             state,
-            html! { (lag.map_or("–".into(), count)) },
+            html! { (lag.map_or("–".into(), format_count)) },
         ]
     };
     table(
-        &[left("Controller"), left("State"), right("Lag")],
+        &[text_column("Controller"), text_column("State"), number_column("Lag")],
         quorum.voters.iter().map(row),
     )
 }

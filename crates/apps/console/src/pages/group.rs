@@ -13,8 +13,8 @@ use crate::lag::{LagLookup, CommittedOffsets};
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
 use crate::parts::{
-    self, Button, check_confirmed, confirm, count, duration, form, hidden, last_hour, left,
-    pluralize, right, table,
+    self, Button, check_confirmed, confirm_field, format_count, format_duration, form, hidden_field, last_hour_chart, text_column,
+    pluralize, number_column, table,
 };
 
 pub const PAGE: Page = Page {
@@ -37,7 +37,7 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
         groups::delete(&mut ctx.client, &id).await?;
         return ctx.redirect(format!("The group {id} was deleted."), "/groups");
     }
-    let group = describe(&mut ctx.client, &id).await?;
+    let group = describe_group(&mut ctx.client, &id).await?;
     let offsets = groups::committed_offsets(&mut ctx.client, &id)
         .await?
         .into_iter();
@@ -56,18 +56,18 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
         html! {
             (tabs(&id, ""))
             div id="now" data-fresh="5" {
-                @if let Some(warning) = lags.total(&offsets).warning(&id) {
+                @if let Some(warning) = lags.total(&offsets).beyond_end_warning(&id) {
                     p."trouble" role="alert" {
                         (warning) " The partition lost records, or a client committed a wrong offset. "
                         a href=(path(&["groups", &id, "offsets"])) { "Reset the offsets" } "."
                     }
                 }
-                (state(&group))
-                @if !group.members.is_empty() { h2 { "Members" } (members(&group.members)) }
+                (state_section(&group))
+                @if !group.members.is_empty() { h2 { "Members" } (members_table(&group.members)) }
                 h2 { "Offsets" }
-                (progress(&group, &offsets, &lags))
+                (offsets_section(&group, &offsets, &lags))
                 h2 { "Last hour" }
-                (history(&samples.unwrap_or_default()))
+                (lag_history_charts(&samples.unwrap_or_default()))
             }
             (ctx.commands.line("kafka-consumer-groups", "--describe --group {group}", &[("group", &id)]))
             @if group.state == "Empty" { (delete_form(&ctx, &id)) }
@@ -76,7 +76,7 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
 }
 
 /// Other kinds of groups, such as those of Kafka Streams and Connect, are shown without their members.
-async fn describe(client: &mut Client, id: &str) -> Result<Group, Error> {
+async fn describe_group(client: &mut Client, id: &str) -> Result<Group, Error> {
     let error = match groups::describe(client, id).await {
         Err(error) if !error.is_retriable() => error,
         described => return described,
@@ -92,7 +92,7 @@ async fn describe(client: &mut Client, id: &str) -> Result<Group, Error> {
     })
 }
 
-fn state(group: &Group) -> Markup {
+fn state_section(group: &Group) -> Markup {
     let (host, port, id) = &group.coordinator;
     html! {
         dl {
@@ -103,7 +103,7 @@ fn state(group: &Group) -> Markup {
     }
 }
 
-fn members(members: &[Member]) -> Markup {
+fn members_table(members: &[Member]) -> Markup {
     let row = |member: &Member| {
         let mut topics: BTreeMap<&str, Vec<String>> = BTreeMap::new();
         for (topic, partition) in &member.assigned {
@@ -117,22 +117,22 @@ fn members(members: &[Member]) -> Markup {
         ]
     };
     let columns = [
-        left("Client"),
-        left("Host"),
-        left("Partitions"),
-        left("Member id"),
+        text_column("Client"),
+        text_column("Host"),
+        text_column("Partitions"),
+        text_column("Member id"),
     ];
     table(&columns, members.iter().map(row))
 }
 
-fn progress(group: &Group, offsets: &CommittedOffsets, lags: &LagLookup) -> Markup {
+fn offsets_section(group: &Group, offsets: &CommittedOffsets, lags: &LagLookup) -> Markup {
     let assigned = group.members.iter().flat_map(|member| &member.assigned);
     let all: BTreeSet<&TopicPartition> = assigned.chain(offsets.keys()).collect();
     let consumer_of = |partition: &TopicPartition| {
         let mut members = group.members.iter();
         members.find(|member| member.assigned.contains(partition))
     };
-    let number = |number: Option<i64>| html! { (number.map_or("–".into(), count)) };
+    let number = |number: Option<i64>| html! { (number.map_or("–".into(), format_count)) };
     let row = |partition: &TopicPartition| {
         let (topic, index) = partition;
         let offset = offsets.get(partition).copied();
@@ -145,19 +145,19 @@ fn progress(group: &Group, offsets: &CommittedOffsets, lags: &LagLookup) -> Mark
             number(offset),
             number(lags.end_offsets.get(partition).copied()),
             html! { (lag) },
-            lag.time(),
+            lag.time_lag_cell(),
             html! { @if let Some(member) = consumer_of(partition) { (member.client_id) } @else { "–" } },
         ]
     };
     let total = lags.total(offsets);
     let columns = [
-        left("Topic"),
-        right("Partition"),
-        right("Committed offset"),
-        right("End offset"),
-        right("Lag"),
-        left("Time lag"),
-        left("Consumer"),
+        text_column("Topic"),
+        number_column("Partition"),
+        number_column("Committed offset"),
+        number_column("End offset"),
+        number_column("Lag"),
+        text_column("Time lag"),
+        text_column("Consumer"),
     ];
     html! {
         p {
@@ -166,14 +166,14 @@ fn progress(group: &Group, offsets: &CommittedOffsets, lags: &LagLookup) -> Mark
                 @if total.is_partial() { "at least " }
                 (pluralize(total.records as usize, "record"))
             }
-            @if total.age_ms.is_some() { " (" (total.time()) ")" }
+            @if total.age_ms.is_some() { " (" (total.time_lag_cell()) ")" }
             "."
         }
         (table(&columns, all.into_iter().map(row)))
     }
 }
 
-fn history(lags: &BTreeMap<i16, Lag>) -> Markup {
+fn lag_history_charts(lags: &BTreeMap<i16, Lag>) -> Markup {
     let values = |value_of: fn(&Lag) -> i64| -> Vec<(i16, i64)> {
         lags.iter()
             .map(|(ago, lag)| (*ago, value_of(lag)))
@@ -184,8 +184,8 @@ fn history(lags: &BTreeMap<i16, Lag>) -> Markup {
             p.soft { "No samples yet. Milena samples the lag once a minute; Apache Kafka does not." }
         } @else {
             div.charts {
-                (last_hour("Lag in records", &values(|lag| lag.records), count))
-                (last_hour("Time lag", &values(|lag| i64::from(lag.seconds) * 1000), duration))
+                (last_hour_chart("Lag in records", &values(|lag| lag.records), format_count))
+                (last_hour_chart("Time lag", &values(|lag| i64::from(lag.seconds) * 1000), format_duration))
             }
         }
     }
@@ -197,7 +197,7 @@ fn delete_form(ctx: &PageContext, id: &str) -> Markup {
         "--delete --group {group}",
         &[("group", id)],
     );
-    let fields = html! { (hidden("group", id)) (confirm(id)) };
+    let fields = html! { (hidden_field("group", id)) (confirm_field(id)) };
     html! {
         h2 { "Delete" }
         p.soft { "This deletes the group's committed offsets, but no records." }

@@ -9,11 +9,11 @@ use milena_protocol::Str;
 use milena_web::path;
 
 use super::group::tabs;
-use super::records::filter::time;
+use super::records::filter::parse_time;
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
 use crate::parts::{
-    Button, choice, count, field, form, hidden, left, pluralize, right, search, table,
+    Button, dropdown, format_count, field, form, hidden_field, text_column, pluralize, number_column, search_form, table,
 };
 use crate::queries::{self, OffsetSpec};
 
@@ -46,16 +46,16 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     let plan = if target.is_empty() {
         None
     } else {
-        Some(plan(&mut ctx, &target, &committed).await?)
+        Some(plan_reset(&mut ctx, &target, &committed).await?)
     };
     if let (Some(_), Some(plan)) = (&ctx.form, &plan) {
-        return apply(&mut ctx, &group, plan).await;
+        return apply_reset(&mut ctx, &group, plan).await;
     }
     let mut topics: Vec<&str> = committed.keys().map(|(topic, _)| &**topic).collect();
     topics.dedup();
     let fields = html! {
         (field("Topic", "topic", ctx.field("topic"), topics.first().copied().unwrap_or("orders")))
-        (choice("Reset to", "to", &RESET_TARGETS, &target))
+        (dropdown("Reset to", "to", &RESET_TARGETS, &target))
         (field("Time, offset or shift", "at", ctx.field("at"), "2h, 1700, -10"))
     };
     PageResponse::page(
@@ -63,25 +63,25 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
         html! {
             (tabs(&group, TAB))
             p.soft { "Stop the group's members first. If no topic is given, all topics with committed offsets are reset." }
-            (search(&path(&["groups", &group, TAB]), "Preview", fields))
-            @if let Some(plan) = &plan { (preview(&ctx, &group, plan)) }
+            (search_form(&path(&["groups", &group, TAB]), "Preview", fields))
+            @if let Some(plan) = &plan { (preview_section(&ctx, &group, plan)) }
         },
     )
 }
 
-async fn plan(
+async fn plan_reset(
     ctx: &mut PageContext,
     target: &str,
     committed: &BTreeMap<TopicPartition, i64>,
 ) -> Result<ResetPlan, PageError> {
-    let (topic, at) = (ctx.field("topic").to_owned(), ctx.field("at").to_owned());
+    let (topic, reset_value) = (ctx.field("topic").to_owned(), ctx.field("at").to_owned());
     let client = &mut ctx.client;
-    let partitions = partitions(client, &topic, committed).await?;
+    let partitions = partitions_to_reset(client, &topic, committed).await?;
     let start_offsets = queries::offsets(client, &partitions, OffsetSpec::Beginning).await?;
     let end_offsets = queries::offsets(client, &partitions, OffsetSpec::End).await?;
     let number = || -> Result<i64, PageError> {
-        at.parse()
-            .map_err(|_| PageError::bad_request(format!("{at:?} is not a number.")))
+        reset_value.parse()
+            .map_err(|_| PageError::bad_request(format!("{reset_value:?} is not a number.")))
     };
     let targets = match target {
         "earliest" => start_offsets.clone(),
@@ -90,7 +90,7 @@ async fn plan(
             let mut found = queries::offsets(
                 client,
                 &partitions,
-                OffsetSpec::AtTimestamp(time(&at, now_millis())?),
+                OffsetSpec::AtTimestamp(parse_time(&reset_value, now_millis())?),
             )
             .await?;
             // If all records are older, the end offset is used.
@@ -132,13 +132,13 @@ async fn plan(
 }
 
 /// All partitions of the topic or, without a topic, those with committed offsets. It also loads their leaders.
-async fn partitions(
+async fn partitions_to_reset(
     client: &mut Client,
     topic: &str,
     committed: &BTreeMap<TopicPartition, i64>,
 ) -> Result<Vec<TopicPartition>, PageError> {
     if !topic.is_empty() {
-        let found = queries::topic(client, topic).await?;
+        let found = queries::topic_metadata(client, topic).await?;
         let all = found
             .partitions
             .iter()
@@ -156,25 +156,25 @@ async fn partitions(
     Ok(committed.keys().cloned().collect())
 }
 
-fn preview(ctx: &PageContext, group: &str, plan: &ResetPlan) -> Markup {
+fn preview_section(ctx: &PageContext, group: &str, plan: &ResetPlan) -> Markup {
     let row = |(partition, (before, after)): (&TopicPartition, &(Option<i64>, i64))| {
         let shift = before.map(|before| after - before);
         vec![
             html! { (partition.0) },
             html! { (partition.1) },
-            html! { (before.map_or("–".into(), count)) },
-            html! { (count(*after)) },
-            html! { (shift.map_or("–".into(), count)) },
+            html! { (before.map_or("–".into(), format_count)) },
+            html! { (format_count(*after)) },
+            html! { (shift.map_or("–".into(), format_count)) },
         ]
     };
     let columns = [
-        left("Topic"),
-        right("Partition"),
-        right("Current offset"),
-        right("New offset"),
-        right("Change"),
+        text_column("Topic"),
+        number_column("Partition"),
+        number_column("Current offset"),
+        number_column("New offset"),
+        number_column("Change"),
     ];
-    let (topic, target, at) = (ctx.field("topic"), ctx.field("to"), ctx.field("at"));
+    let (topic, target, reset_value) = (ctx.field("topic"), ctx.field("to"), ctx.field("at"));
     let flag = match target {
         "earliest" => "--to-earliest",
         "latest" => "--to-latest",
@@ -185,11 +185,11 @@ fn preview(ctx: &PageContext, group: &str, plan: &ResetPlan) -> Markup {
     let arguments = format!(
         "--reset-offsets --group {{group}}[ --topic {{topic}}][!topic  --all-topics] {flag} --execute"
     );
-    let iso = match target {
-        "time" => time(at, now_millis())
-            .map(crate::parts::utc)
+    let formatted_value = match target {
+        "time" => parse_time(reset_value, now_millis())
+            .map(crate::parts::format_utc)
             .unwrap_or_default(),
-        _ => at.to_owned(),
+        _ => reset_value.to_owned(),
     };
     let line = ctx.commands.text(
         "kafka-consumer-groups",
@@ -197,10 +197,10 @@ fn preview(ctx: &PageContext, group: &str, plan: &ResetPlan) -> Markup {
         &[
             ("group", group),
             ("topic", topic),
-            ("at", iso.trim_end_matches('Z')),
+            ("at", formatted_value.trim_end_matches('Z')),
         ],
     );
-    let fields = html! { (hidden("topic", topic)) (hidden("to", target)) (hidden("at", at)) };
+    let fields = html! { (hidden_field("topic", topic)) (hidden_field("to", target)) (hidden_field("at", reset_value)) };
     html! {
         h2 { "Preview" }
         (table(&columns, plan.iter().map(row)))
@@ -208,7 +208,7 @@ fn preview(ctx: &PageContext, group: &str, plan: &ResetPlan) -> Markup {
     }
 }
 
-async fn apply(ctx: &mut PageContext, group: &str, plan: &ResetPlan) -> Result<PageResponse, PageError> {
+async fn apply_reset(ctx: &mut PageContext, group: &str, plan: &ResetPlan) -> Result<PageResponse, PageError> {
     // For a group with members, the broker would return an unhelpful error code.
     if let Ok(described) = groups::describe(&mut ctx.client, group).await
         && !described.members.is_empty()

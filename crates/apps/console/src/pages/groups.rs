@@ -11,7 +11,7 @@ use milena_web::path;
 use crate::lag::{LagLookup, CommittedOffsets};
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
-use crate::parts::{ROWS_PER_PAGE, count, field, left, pagination, pluralize, right, search, table};
+use crate::parts::{ROWS_PER_PAGE, format_count, field, text_column, pagination, pluralize, number_column, search_form, table};
 
 pub const PAGE: Page = Page {
     path: "/groups",
@@ -28,24 +28,24 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     let mut all = groups::list_all(&mut ctx.client).await?;
     // Share groups have a separate page.
     all.retain(|group| group.group_type != "Share" && group.id.to_lowercase().contains(&filter));
-    let found = all.len();
+    let match_count = all.len();
     let shown: Vec<GroupListing> = all.into_iter().skip(start).take(ROWS_PER_PAGE).collect();
-    let offsets = committed(&mut ctx.client, &shown).await;
+    let offsets = fetch_committed_offsets(&mut ctx.client, &shown).await;
     let lags = LagLookup::fetch(&mut ctx.client, offsets.values(), i64::MAX).await;
     let fields = field("Name", "find", ctx.field("find"), "contains");
     PageResponse::page(
         "Groups",
         html! {
-            div.toolbar { (search(PAGE.path, "Search", fields)) span.soft { (pluralize(found, "group")) } }
-            (rows(&shown, &offsets, &lags))
-            (pagination(&ctx.query, PAGE.path, start, found))
+            div.toolbar { (search_form(PAGE.path, "Search", fields)) span.soft { (pluralize(match_count, "group")) } }
+            (groups_table(&shown, &offsets, &lags))
+            (pagination(&ctx.query, PAGE.path, start, match_count))
             (ctx.commands.line("kafka-consumer-groups", "--list --state", &[]))
         },
     )
 }
 
 /// The committed offsets by group id. Groups whose offsets cannot be read are omitted.
-pub async fn committed(client: &mut Client, all: &[GroupListing]) -> BTreeMap<String, CommittedOffsets> {
+pub async fn fetch_committed_offsets(client: &mut Client, all: &[GroupListing]) -> BTreeMap<String, CommittedOffsets> {
     let mut offsets = BTreeMap::new();
     for chunk in all.chunks(GROUPS_PER_REQUEST) {
         let ids = chunk.iter().map(|group| Str::copy(&group.id)).collect();
@@ -58,7 +58,7 @@ pub async fn committed(client: &mut Client, all: &[GroupListing]) -> BTreeMap<St
     offsets
 }
 
-fn rows(shown: &[GroupListing], offsets: &BTreeMap<String, CommittedOffsets>, lags: &LagLookup) -> Markup {
+fn groups_table(shown: &[GroupListing], offsets: &BTreeMap<String, CommittedOffsets>, lags: &LagLookup) -> Markup {
     let row = |group: &GroupListing| {
         let committed = offsets.get(&group.id);
         let lag = committed
@@ -74,18 +74,18 @@ fn rows(shown: &[GroupListing], offsets: &BTreeMap<String, CommittedOffsets>, la
             html! { a href=(path(&["groups", &group.id])) { (group.id) } },
             html! { (group.group_type) },
             html! { (group.state) },
-            html! { (topics.map_or("–".into(), |topics| count(topics.len() as i64))) },
+            html! { (topics.map_or("–".into(), |topics| format_count(topics.len() as i64))) },
             html! { (lag) },
-            lag.time(),
+            lag.time_lag_cell(),
         ]
     };
     let columns = [
-        left("Group"),
-        left("Protocol"),
-        left("State"),
-        right("Topics"),
-        right("Lag"),
-        left("Time lag"),
+        text_column("Group"),
+        text_column("Protocol"),
+        text_column("State"),
+        number_column("Topics"),
+        number_column("Lag"),
+        text_column("Time lag"),
     ];
     table(&columns, shown.iter().map(row))
 }

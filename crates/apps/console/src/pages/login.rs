@@ -23,7 +23,7 @@ pub fn redirect(request: &Request) -> Response {
     }
 }
 
-pub async fn handle(site: &Site, mut request: Request, browser: IpAddr) -> Response {
+pub async fn handle(site: &Site, mut request: Request, browser_ip: IpAddr) -> Response {
     let query = request.query();
     let target = local_path(query.get("to").unwrap_or("/")).to_owned();
     let credentials = match request.method() {
@@ -33,11 +33,11 @@ pub async fn handle(site: &Site, mut request: Request, browser: IpAddr) -> Respo
         },
         // The URL in the startup line includes the token.
         _ if site.sessions.requires_token() && query.get("token").is_some() => query,
-        _ => return page(site, None),
+        _ => return login_page(site, None),
     };
-    match log_in(site, &credentials, browser).await {
+    match log_in(site, &credentials, browser_ip).await {
         Ok(session) => site.start_session(&request, session, &target),
-        Err(error) => page(site, Some(&error)),
+        Err(error) => login_page(site, Some(&error)),
     }
 }
 
@@ -52,15 +52,15 @@ fn local_path(target: &str) -> &str {
 async fn log_in(
     site: &Site,
     credentials: &Pairs,
-    browser: IpAddr,
+    browser_ip: IpAddr,
 ) -> Result<std::sync::Arc<Session>, PageError> {
     let field = |name| credentials.get(name).unwrap_or_default();
-    let (login, config) = match site.connector.has_users() {
+    let (login, config) = match site.connector.requires_login() {
         true => {
             let user = field("user").trim();
             let config = site
                 .connector
-                .log_in(user, field("password"), browser)
+                .log_in(user, field("password"), browser_ip)
                 .await;
             let config = config.map_err(|error| match error {
                 Error::Login { .. } => PageError::new(403, "Invalid user name or password."),
@@ -69,7 +69,7 @@ async fn log_in(
             (Some((user, field("password"))), config)
         }
         false if site.sessions.accepts_token(field("token").trim()) => {
-            (None, site.connector.anonymous()?)
+            (None, site.connector.anonymous_config()?)
         }
         false => {
             return Err(PageError::new(403, "Invalid token."));
@@ -79,11 +79,11 @@ async fn log_in(
         .map_err(|error| PageError::new(500, format!("cannot generate random bytes: {error}")))
 }
 
-fn page(site: &Site, error: Option<&PageError>) -> Response {
+fn login_page(site: &Site, error: Option<&PageError>) -> Response {
     let body = html! {
         @if let Some(error) = error { (error_banner(error)) }
         form.login method="post" {
-            @if site.connector.has_users() { (user_fields()) } @else { (token_field()) }
+            @if site.connector.requires_login() { (user_fields()) } @else { (token_field()) }
             button { "Log in" }
         }
     };
@@ -118,14 +118,14 @@ mod tests {
     #[test]
     fn a_login_never_redirects_to_another_site() {
         assert_eq!(local_path("/topics/a?b=c"), "/topics/a?b=c");
-        for foreign in [
+        for external_url in [
             "//evil.example",
             "https://evil.example",
             "/\\evil.example",
             "",
             "/\t/evil.example",
         ] {
-            assert_eq!(local_path(foreign), "/");
+            assert_eq!(local_path(external_url), "/");
         }
     }
 }

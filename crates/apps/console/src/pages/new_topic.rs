@@ -9,7 +9,7 @@ use milena_web::path;
 
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
-use crate::parts::{Button, choice, field, form};
+use crate::parts::{Button, dropdown, field, form};
 
 pub const PAGE: Page = Page {
     path: "/new-topic",
@@ -27,13 +27,13 @@ const CLEANUP_POLICIES: [(&str, &str); 4] = [
 
 async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     if ctx.form.is_some() {
-        return create(&mut ctx).await;
+        return create_topic(&mut ctx).await;
     }
     let fields = html! {
         (field("Name", "topic", "", "orders"))
         (field("Partitions", "partitions", "", "broker default"))
         (field("Replication factor", "replicas", "", "broker default"))
-        (choice("Cleanup policy", "cleanup", &CLEANUP_POLICIES, ""))
+        (dropdown("Cleanup policy", "cleanup", &CLEANUP_POLICIES, ""))
     };
     let line = ctx.commands.line("kafka-topics", COMMAND_TEMPLATE, &[]);
     PageResponse::page(
@@ -42,11 +42,11 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     )
 }
 
-async fn create(ctx: &mut PageContext) -> Result<PageResponse, PageError> {
+async fn create_topic(ctx: &mut PageContext) -> Result<PageResponse, PageError> {
     let topic = CreatableTopic {
         name: Str::copy(ctx.field("topic")),
-        num_partitions: number(ctx, "partitions")?,
-        replication_factor: number(ctx, "replicas")?,
+        num_partitions: number_or_default(ctx, "partitions")?,
+        replication_factor: number_or_default(ctx, "replicas")?,
         configs: match ctx.field("cleanup") {
             "" => Vec::new(),
             policy => vec![CreatableTopicConfig {
@@ -79,7 +79,7 @@ async fn create(ctx: &mut PageContext) -> Result<PageResponse, PageError> {
 }
 
 /// An empty field yields −1, which selects the broker's default.
-fn number<N: std::str::FromStr + From<i8>>(ctx: &PageContext, name: &str) -> Result<N, PageError> {
+fn number_or_default<N: std::str::FromStr + From<i8>>(ctx: &PageContext, name: &str) -> Result<N, PageError> {
     match ctx.field(name) {
         "" => Ok(N::from(-1)),
         text => text.parse().map_err(|_| {

@@ -8,7 +8,7 @@ use milena_web::path;
 use crate::lag::backlog;
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
-use crate::parts::{count, duration, left, right, table};
+use crate::parts::{format_count, format_duration, text_column, number_column, table};
 
 pub const PAGE: Page = Page {
     path: "/queues/{}",
@@ -18,8 +18,8 @@ pub const PAGE: Page = Page {
 
 async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     let id = ctx.params[0].clone();
-    let all = backlog(&mut ctx.client, &id).await?;
-    let rows = all.iter().map(|((topic, partition), backlog)| {
+    let backlogs = backlog(&mut ctx.client, &id).await?;
+    let rows = backlogs.iter().map(|((topic, partition), backlog)| {
         let mut cells = vec![
             html! { a href=(path(&["topics", topic])) { (topic) } },
             html! { (partition) },
@@ -28,12 +28,12 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
         cells
     });
     let columns = [
-        left("Topic"),
-        right("Partition"),
-        right("Ready"),
-        right("Locked"),
-        right("Delayed"),
-        right("Dead"),
+        text_column("Topic"),
+        number_column("Partition"),
+        number_column("Ready"),
+        number_column("Locked"),
+        number_column("Delayed"),
+        number_column("Dead"),
     ];
     let line = ctx.commands.line(
         "kafka-share-groups",
@@ -62,9 +62,9 @@ fn backlog_cells(backlog: Option<&Backlog>) -> Vec<Markup> {
     let cell = |bucket: BacklogRecords| {
         let age = bucket
             .first_timestamp
-            .map(|timestamp| duration(now_millis().saturating_sub(timestamp)));
+            .map(|timestamp| format_duration(now_millis().saturating_sub(timestamp)));
         html! {
-            (count(bucket.records))
+            (format_count(bucket.records))
             @if let Some(age) = age.filter(|_| bucket.records > 0) { div.soft { "oldest: " (age) } }
         }
     };

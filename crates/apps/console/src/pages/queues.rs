@@ -8,7 +8,7 @@ use milena_web::path;
 use crate::lag::backlog;
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
-use crate::parts::{ROWS_PER_PAGE, count, field, left, pagination, pluralize, right, search, table};
+use crate::parts::{ROWS_PER_PAGE, format_count, field, text_column, pagination, pluralize, number_column, search_form, table};
 
 pub const PAGE: Page = Page {
     path: "/queues",
@@ -24,42 +24,42 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     let start: usize = ctx.field("from").parse().unwrap_or(0);
     let mut all = groups::list_all(&mut ctx.client).await?;
     all.retain(|group| group.group_type == "Share" && group.id.to_lowercase().contains(&filter));
-    let found = all.len();
+    let match_count = all.len();
     let shown: Vec<GroupListing> = all.into_iter().skip(start).take(ROWS_PER_PAGE).collect();
     let mut rows = Vec::new();
     for (index, group) in shown.iter().enumerate() {
-        let counted = if index < BACKLOG_GROUPS_MAX {
+        let group_backlogs = if index < BACKLOG_GROUPS_MAX {
             backlog(&mut ctx.client, &group.id).await.ok()
         } else {
             None
         };
-        let totals = counted.map(|backlogs| sums(backlogs.values().flatten()));
+        let totals = group_backlogs.map(|backlogs| sum_backlogs(backlogs.values().flatten()));
         rows.push(row(group, totals));
     }
     let columns = [
-        left("Share group"),
-        left("State"),
-        right("Ready"),
-        right("Locked"),
-        right("Delayed"),
-        right("Dead"),
+        text_column("Share group"),
+        text_column("State"),
+        number_column("Ready"),
+        number_column("Locked"),
+        number_column("Delayed"),
+        number_column("Dead"),
     ];
     PageResponse::page(
         "Queues",
         html! {
             div.toolbar {
-                (search(PAGE.path, "Search", field("Name", "find", ctx.field("find"), "contains")))
-                span.soft { (pluralize(found, "share group")) ". Each record is delivered to one member of a share group." }
+                (search_form(PAGE.path, "Search", field("Name", "find", ctx.field("find"), "contains")))
+                span.soft { (pluralize(match_count, "share group")) ". Each record is delivered to one member of a share group." }
             }
             (table(&columns, rows))
-            (pagination(&ctx.query, PAGE.path, start, found))
+            (pagination(&ctx.query, PAGE.path, start, match_count))
             (ctx.commands.line("kafka-share-groups", "--list --state", &[]))
         },
     )
 }
 
 /// Records that are ready, locked, delayed and dead.
-fn sums<'a>(all: impl Iterator<Item = &'a Backlog>) -> [i64; 4] {
+fn sum_backlogs<'a>(all: impl Iterator<Item = &'a Backlog>) -> [i64; 4] {
     all.fold([0; 4], |sums, backlog| {
         let backlog = [backlog.ready, backlog.locked, backlog.delayed, backlog.dead];
         std::array::from_fn(|index| sums[index] + backlog[index].records)
@@ -72,7 +72,7 @@ fn row(group: &GroupListing, totals: Option<[i64; 4]>) -> Vec<Markup> {
         html! { (group.state) },
     ];
     let number =
-        |index: usize| html! { (totals.map_or("–".into(), |totals| count(totals[index]))) };
+        |index: usize| html! { (totals.map_or("–".into(), |totals| format_count(totals[index]))) };
     cells.extend((0..4).map(number));
     cells
 }

@@ -7,7 +7,7 @@ use milena_protocol::describe_client_quotas_response::EntryData;
 
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
-use crate::parts::{Button, choice, count, field, form, left, pluralize, right, table};
+use crate::parts::{Button, dropdown, format_count, field, form, text_column, pluralize, number_column, table};
 use crate::queries;
 
 pub const PAGE: Page = Page {
@@ -35,12 +35,12 @@ const DEFAULT_ENTITY: &str = "*";
 
 async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     if ctx.form.is_some() {
-        return set(&mut ctx).await;
+        return set_quota(&mut ctx).await;
     }
-    let all = describe(&mut ctx.client).await?;
+    let all = describe_quotas(&mut ctx.client).await?;
     let fields = html! {
         @for (name, label, _) in ENTITY_TYPES { (field(label, name, ctx.field(name), "* for the default")) }
-        (choice("Quota", "key", &QUOTA_KEYS, ctx.field("key")))
+        (dropdown("Quota", "key", &QUOTA_KEYS, ctx.field("key")))
         (field("Value", "value", "", "empty to remove"))
     };
     let entities = ENTITY_TYPES
@@ -56,7 +56,7 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
         "Quotas",
         html! {
             p { (pluralize(all.len(), "quota")) ". The most specific one applies: user and client id together, then the user, then the client id." }
-            (rows(&all))
+            (quotas_table(&all))
             h2 { "Set a quota" }
             p.soft { "* sets the default for entities without their own quota. On the command line, use --entity-default instead of a name." }
             (form(&ctx, PAGE.path, Button::Normal("Set"), fields, line))
@@ -64,7 +64,7 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     )
 }
 
-async fn describe(client: &mut Client) -> Result<Vec<EntryData>, Error> {
+async fn describe_quotas(client: &mut Client) -> Result<Vec<EntryData>, Error> {
     let request = DescribeClientQuotasRequest::default();
     let response = client
         .call("describeClientQuotas", Target::Any, &request)
@@ -73,7 +73,7 @@ async fn describe(client: &mut Client) -> Result<Vec<EntryData>, Error> {
     Ok(response.entries.unwrap_or_default())
 }
 
-fn rows(all: &[EntryData]) -> Markup {
+fn quotas_table(all: &[EntryData]) -> Markup {
     let label = |key: &str| {
         let found = QUOTA_KEYS.iter().find(|(found, _)| *found == key);
         found.map_or(key.to_owned(), |(_, label)| (*label).to_owned())
@@ -91,7 +91,7 @@ fn rows(all: &[EntryData]) -> Markup {
         };
         let mut cells = Vec::from(ENTITY_TYPES.map(|(kind, _, _)| html! { (name(kind)) }));
         let number = if value.value.fract() == 0.0 {
-            count(value.value as i64)
+            format_count(value.value as i64)
         } else {
             value.value.to_string()
         };
@@ -99,32 +99,32 @@ fn rows(all: &[EntryData]) -> Markup {
         cells
     };
     let columns = [
-        left("User"),
-        left("Client id"),
-        left("IP address"),
-        right("Limit"),
-        left("Quota"),
+        text_column("User"),
+        text_column("Client id"),
+        text_column("IP address"),
+        number_column("Limit"),
+        text_column("Quota"),
     ];
     table(&columns, values.map(row))
 }
 
-async fn set(ctx: &mut PageContext) -> Result<PageResponse, PageError> {
-    let entered: Vec<(&'static str, String)> = ENTITY_TYPES
+async fn set_quota(ctx: &mut PageContext) -> Result<PageResponse, PageError> {
+    let entered_entities: Vec<(&'static str, String)> = ENTITY_TYPES
         .iter()
         .map(|(kind, _, _)| (*kind, ctx.field(kind).to_owned()))
         .filter(|(_, name)| !name.is_empty())
         .collect();
-    if entered.is_empty() {
+    if entered_entities.is_empty() {
         return Err(PageError::bad_request(
             "Enter a user, a client id or an IP address.",
         ));
     }
-    let entity: Vec<(&'static str, &str)> = entered
+    let entity: Vec<(&'static str, &str)> = entered_entities
         .iter()
         .map(|(kind, name)| (*kind, if name == DEFAULT_ENTITY { "" } else { name.as_str() }))
         .collect();
     let (key, value) = (ctx.field("key").to_owned(), ctx.field("value").to_owned());
-    let before = describe(&mut ctx.client).await?;
+    let before = describe_quotas(&mut ctx.client).await?;
     if value.is_empty() {
         users::alter_quotas(&mut ctx.client, &entity, &[], std::slice::from_ref(&key)).await?;
         wait_for_change(&mut ctx.client, &before).await;
@@ -140,6 +140,6 @@ async fn set(ctx: &mut PageContext) -> Result<PageResponse, PageError> {
 
 /// Waits until the quotas have changed, or until a timeout, because the same value may have been set again.
 async fn wait_for_change(client: &mut Client, before: &[EntryData]) {
-    queries::wait_until_visible(async || describe(client).await.is_ok_and(|all| all != before))
+    queries::wait_until_visible(async || describe_quotas(client).await.is_ok_and(|all| all != before))
         .await;
 }

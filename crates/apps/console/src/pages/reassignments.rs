@@ -11,7 +11,7 @@ use tokio::time::sleep;
 
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
-use crate::parts::{Button, bytes, duration, form, hidden, left, pluralize, right, table};
+use crate::parts::{Button, format_bytes, format_duration, form, hidden_field, text_column, pluralize, number_column, table};
 use crate::queries::{self, LogDirsByBroker};
 
 pub const PAGE: Page = Page {
@@ -31,17 +31,17 @@ type CopyProgress = BTreeMap<ReplicaCopy, (i64, i64)>;
 
 async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     if ctx.form.is_some() {
-        return cancel(&mut ctx).await;
+        return cancel_reassignment(&mut ctx).await;
     }
     let moves = reassignments::list(&mut ctx.client, None).await?;
     ctx.client.metadata("listNodes", Some(&[])).await?;
-    let directories = queries::directories(&mut ctx.client, None).await;
-    let before = progress(&directories, &moves);
+    let directories = queries::describe_log_dirs(&mut ctx.client, None).await;
+    let before = copy_progress(&directories, &moves);
     let after = if before.is_empty() {
         CopyProgress::new()
     } else {
         sleep(MEASURE_INTERVAL).await;
-        progress(&queries::directories(&mut ctx.client, None).await, &moves)
+        copy_progress(&queries::describe_log_dirs(&mut ctx.client, None).await, &moves)
     };
     let line = ctx
         .commands
@@ -53,10 +53,10 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
                 @if moves.is_empty() && after.is_empty() { p.well { "No reassignment is in progress." } }
                 @else {
                     p { "Copying " (pluralize(after.len(), "replica")) "." }
-                    (copies(&before, &after))
+                    (copies_table(&before, &after))
                 }
-                @if let Some(omission) = queries::unreported_notice(&directories) { p.soft { (omission) } }
-                @if !moves.is_empty() { h2 { "Partition reassignments" } (rows(&ctx, &moves)) }
+                @if let Some(omission) = queries::missing_brokers_notice(&directories) { p.soft { (omission) } }
+                @if !moves.is_empty() { h2 { "Partition reassignments" } (reassignments_table(&ctx, &moves)) }
             }
             div.line { code { (line) } }
         },
@@ -64,14 +64,14 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
 }
 
 /// The progress of each copy, from the replica sizes that the brokers report.
-fn progress(directories: &LogDirsByBroker, moves: &Reassignments) -> CopyProgress {
+fn copy_progress(directories: &LogDirsByBroker, moves: &Reassignments) -> CopyProgress {
     let mut full_sizes: BTreeMap<TopicPartition, i64> = BTreeMap::new();
-    for (_, partition, reported) in replicas(directories) {
+    for (_, partition, reported) in reported_replicas(directories) {
         let size = full_sizes.entry(partition).or_default();
         *size = reported.partition_size.max(*size);
     }
     let mut progress = CopyProgress::new();
-    for (broker, partition, reported) in replicas(directories) {
+    for (broker, partition, reported) in reported_replicas(directories) {
         let is_adding = moves
             .get(&milena_base::TopicPartition::new(
                 partition.0.as_str(),
@@ -89,7 +89,7 @@ fn progress(directories: &LogDirsByBroker, moves: &Reassignments) -> CopyProgres
     progress
 }
 
-fn replicas(
+fn reported_replicas(
     directories: &LogDirsByBroker,
 ) -> impl Iterator<Item = (i32, TopicPartition, &DescribeLogDirsPartition)> {
     let reported = directories
@@ -111,32 +111,32 @@ fn replicas(
     })
 }
 
-fn copies(before: &CopyProgress, after: &CopyProgress) -> Markup {
+fn copies_table(before: &CopyProgress, after: &CopyProgress) -> Markup {
     let row = |(copy, (copied, total)): (&ReplicaCopy, &(i64, i64))| {
         let (broker, (topic, partition), is_dir_move) = copy;
-        let growth = before.get(copy).map_or(0, |(earlier, _)| copied - earlier);
+        let bytes_per_interval = before.get(copy).map_or(0, |(earlier, _)| copied - earlier);
         let remaining = (total - copied).max(0);
-        let eta = (growth > 0).then(|| {
-            let rounds = remaining as f64 / growth as f64;
-            duration((rounds * MEASURE_INTERVAL.as_millis() as f64) as i64)
+        let eta = (bytes_per_interval > 0).then(|| {
+            let intervals_remaining = remaining as f64 / bytes_per_interval as f64;
+            format_duration((intervals_remaining * MEASURE_INTERVAL.as_millis() as f64) as i64)
         });
         vec![
             html! { (topic) "-" (partition) },
             html! { "broker " (broker) @if *is_dir_move { ", another directory" } },
-            html! { meter min="0" max=((*total).max(1)) value=(copied) { } " " (bytes(*copied)) " of " (bytes(*total)) },
+            html! { meter min="0" max=((*total).max(1)) value=(copied) { } " " (format_bytes(*copied)) " of " (format_bytes(*total)) },
             html! { @if remaining == 0 { "nearly done" } @else { (eta.unwrap_or("–".into())) } },
         ]
     };
     let columns = [
-        left("Partition"),
-        left("To"),
-        left("Copied"),
-        left("Time remaining"),
+        text_column("Partition"),
+        text_column("To"),
+        text_column("Copied"),
+        text_column("Time remaining"),
     ];
     table(&columns, after.iter().map(row))
 }
 
-fn rows(ctx: &PageContext, moves: &Reassignments) -> Markup {
+fn reassignments_table(ctx: &PageContext, moves: &Reassignments) -> Markup {
     let brokers = |all: &[i32]| {
         all.iter()
             .map(i32::to_string)
@@ -146,7 +146,7 @@ fn rows(ctx: &PageContext, moves: &Reassignments) -> Markup {
     let row = |(key, reassignment): (&milena_base::TopicPartition, &Reassignment)| {
         let (topic, partition) = (&key.topic, key.partition);
         let fields =
-            html! { (hidden("topic", topic)) (hidden("partition", &partition.to_string())) };
+            html! { (hidden_field("topic", topic)) (hidden_field("partition", &partition.to_string())) };
         vec![
             html! { (topic) },
             html! { (partition) },
@@ -162,16 +162,16 @@ fn rows(ctx: &PageContext, moves: &Reassignments) -> Markup {
         ]
     };
     let columns = [
-        left("Topic"),
-        right("Partition"),
-        left("Adding replicas"),
-        left("Removing replicas"),
-        left(""),
+        text_column("Topic"),
+        number_column("Partition"),
+        text_column("Adding replicas"),
+        text_column("Removing replicas"),
+        text_column(""),
     ];
     table(&columns, moves.iter().map(row))
 }
 
-async fn cancel(ctx: &mut PageContext) -> Result<PageResponse, PageError> {
+async fn cancel_reassignment(ctx: &mut PageContext) -> Result<PageResponse, PageError> {
     let (topic, partition) = (
         ctx.field("topic").to_owned(),
         ctx.field("partition").to_owned(),

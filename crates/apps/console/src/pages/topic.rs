@@ -15,7 +15,7 @@ use super::{brokers, mirror_marks, topic_groups};
 use crate::load::{LoadHistory, SAMPLE_INTERVAL_SECONDS};
 use crate::page::{Page, PageContext, PageResponse, new_client};
 use crate::page_error::PageError;
-use crate::parts::{self, Button, bytes, count, field, form, hidden, left, right, table, tiles};
+use crate::parts::{self, Button, format_bytes, format_count, field, form, hidden_field, text_column, number_column, table, tiles};
 use crate::queries::{self, OffsetSpec, PartitionSize};
 
 pub const PAGE: Page = Page {
@@ -53,7 +53,7 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     if ctx.form.is_some() {
         return add_partitions(&mut ctx, &name).await;
     }
-    let mut topic = queries::topic(&mut ctx.client, &name).await?;
+    let mut topic = queries::topic_metadata(&mut ctx.client, &name).await?;
     topic
         .partitions
         .sort_by_key(|partition| partition.partition_index);
@@ -71,7 +71,7 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     let mirror_notice = mirror_marks::notice(&mut ctx.client, &name).await;
     let partition_count = topic.partitions.len().to_string();
     let fields = html! {
-        (hidden("topic", &name))
+        (hidden_field("topic", &name))
         (field("Total partitions", "partitions", &partition_count, "a number"))
     };
     let line = ctx.commands.line(
@@ -85,13 +85,13 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
             (tabs(&name, ""))
             (mirror_notice)
             div id="now" data-fresh=(SAMPLE_INTERVAL_SECONDS) data-from="?refresh=1" {
-                (summary(&topic, &details))
-                (parts::throughput(&load))
-                @for omission in load.omissions() { p.soft { (omission) } }
+                (summary_tiles(&topic, &details))
+                (parts::throughput_chart(&load))
+                @for omission in load.omission_notices() { p.soft { (omission) } }
             }
             (groups)
             h2 { "Partitions" }
-            (partitions(&topic, &details))
+            (partitions_table(&topic, &details))
             h2 { "Add partitions" }
             p.soft { "Partitions cannot be removed. Adding some changes which partition each key maps to." }
             (form(&ctx, &path(&["topics", &name]), Button::Normal("Add"), fields, line))
@@ -101,8 +101,8 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
 
 async fn fetch_details(client: &mut Client, topic: &MetadataResponseTopic) -> PartitionDetails {
     let name = topic.name.clone().unwrap_or_default();
-    let directories = queries::directories(client, Some(topic)).await;
-    let sizes = queries::sizes(&directories);
+    let directories = queries::describe_log_dirs(client, Some(topic)).await;
+    let sizes = queries::partition_sizes(&directories);
     let mut details = PartitionDetails {
         bytes: queries::topic_bytes(topic, &sizes),
         sizes: sizes
@@ -120,11 +120,11 @@ async fn fetch_details(client: &mut Client, topic: &MetadataResponseTopic) -> Pa
     details.end_offsets = queries::offsets(client, &all, OffsetSpec::End)
         .await
         .unwrap_or_default();
-    details.rates = queries::rates(client, all).await;
+    details.rates = queries::record_rates(client, all).await;
     details
 }
 
-fn summary(topic: &MetadataResponseTopic, details: &PartitionDetails) -> Markup {
+fn summary_tiles(topic: &MetadataResponseTopic, details: &PartitionDetails) -> Markup {
     let partitions = &topic.partitions;
     let replicas = partitions.iter().map(|it| it.replica_nodes.len()).max();
     let is_complete = details.start_offsets.len() == partitions.len()
@@ -133,22 +133,22 @@ fn summary(topic: &MetadataResponseTopic, details: &PartitionDetails) -> Markup 
         details.end_offsets.values().sum::<i64>() - details.start_offsets.values().sum::<i64>();
     let rate = details.rates.values().copied().reduce(|a, b| a + b);
     tiles(&[
-        ("Partitions", html! { (count(partitions.len() as i64)) }),
+        ("Partitions", html! { (format_count(partitions.len() as i64)) }),
         ("Replication factor", html! { (replicas.unwrap_or(0)) }),
-        ("Size", html! { (details.bytes.map_or("–".into(), bytes)) }),
+        ("Size", html! { (details.bytes.map_or("–".into(), format_bytes)) }),
         // Markers and compacted records have offsets too.
         (
             "Records (at most)",
-            html! { @if is_complete { (count(offsets)) } @else { "–" } },
+            html! { @if is_complete { (format_count(offsets)) } @else { "–" } },
         ),
         ("Records/s", html! { (format_rate(rate)) }),
     ])
 }
 
-fn partitions(topic: &MetadataResponseTopic, details: &PartitionDetails) -> Markup {
+fn partitions_table(topic: &MetadataResponseTopic, details: &PartitionDetails) -> Markup {
     const SIZE_COLUMN: usize = 3;
     let name = topic.name.clone().unwrap_or_default();
-    let number = |number: Option<&i64>| html! { (number.map_or("–".into(), |n| count(*n))) };
+    let number = |number: Option<&i64>| html! { (number.map_or("–".into(), |n| format_count(*n))) };
     let is_tiered = details.sizes.values().any(|size| size.remote.is_some());
     let row = |partition: &MetadataResponsePartition| {
         let key = (name.clone(), partition.partition_index);
@@ -157,7 +157,7 @@ fn partitions(topic: &MetadataResponseTopic, details: &PartitionDetails) -> Mark
             html! { (partition.partition_index) },
             html! { @if partition.leader_id < 0 { span.bad { "none" } } @else { (brokers::link(partition.leader_id)) } },
             html! { @for replica in &partition.replica_nodes { (replica_state(*replica, partition)) " " } },
-            html! { (size.map_or("–".into(), |size| bytes(size.local))) },
+            html! { (size.map_or("–".into(), |size| format_bytes(size.local))) },
             number(details.start_offsets.get(&key)),
             number(details.end_offsets.get(&key)),
             html! { (format_rate(details.rates.get(&key).copied())) },
@@ -166,23 +166,23 @@ fn partitions(topic: &MetadataResponseTopic, details: &PartitionDetails) -> Mark
             let remote = size.and_then(|size| size.remote);
             cells.insert(
                 SIZE_COLUMN + 1,
-                html! { (remote.map_or("–".into(), bytes)) },
+                html! { (remote.map_or("–".into(), format_bytes)) },
             );
         }
         cells
     };
     let mut columns = vec![
-        left("Partition"),
-        left("Leader"),
-        left("Replicas"),
-        right("Size"),
-        right("Start offset"),
-        right("End offset"),
-        right("Records/s"),
+        text_column("Partition"),
+        text_column("Leader"),
+        text_column("Replicas"),
+        number_column("Size"),
+        number_column("Start offset"),
+        number_column("End offset"),
+        number_column("Records/s"),
     ];
     if is_tiered {
-        columns[SIZE_COLUMN] = right("Local size");
-        columns.insert(SIZE_COLUMN + 1, right("Remote size"));
+        columns[SIZE_COLUMN] = number_column("Local size");
+        columns.insert(SIZE_COLUMN + 1, number_column("Remote size"));
     }
     table(&columns, topic.partitions.iter().map(row))
 }

@@ -11,7 +11,7 @@ use milena_web::{Pairs, path};
 use super::topic::tabs;
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
-use crate::parts::{Button, field, form, hidden, left, table};
+use crate::parts::{Button, field, form, hidden_field, text_column, table};
 
 const TAB: &str = "configuration";
 pub const PAGE: Page = Page {
@@ -33,9 +33,9 @@ pub const DEFAULT_CONFIG_SOURCE: i8 = 5;
 async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     let topic = ctx.params[0].clone();
     if ctx.form.is_some() {
-        return alter(&mut ctx, &topic).await;
+        return alter_config(&mut ctx, &topic).await;
     }
-    let configs = describe(&mut ctx.client, &topic).await?;
+    let configs = describe_configs(&mut ctx.client, &topic).await?;
     let chosen = ctx.query.get("key");
     let chosen = chosen.and_then(|key| configs.iter().find(|config| *config.name == *key));
     PageResponse::page(
@@ -43,12 +43,12 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
         html! {
             (tabs(&topic, TAB))
             @if let Some(config) = chosen { (edit_forms(&ctx, &topic, config)) }
-            (keys(&topic, &configs))
+            (configs_table(&topic, &configs))
         },
     )
 }
 
-async fn describe(
+async fn describe_configs(
     client: &mut Client,
     topic: &str,
 ) -> Result<Vec<DescribeConfigsResourceResult>, PageError> {
@@ -77,7 +77,7 @@ async fn describe(
     Ok(configs)
 }
 
-pub fn source(config_source: i8) -> &'static str {
+pub fn source_label(config_source: i8) -> &'static str {
     match config_source {
         TOPIC_CONFIG_SOURCE => "this topic",
         2 => "dynamic broker config",
@@ -87,7 +87,7 @@ pub fn source(config_source: i8) -> &'static str {
     }
 }
 
-pub fn value(config: &DescribeConfigsResourceResult) -> &str {
+pub fn display_value(config: &DescribeConfigsResourceResult) -> &str {
     match &config.value {
         _ if config.is_sensitive => "hidden",
         Some(value) => value,
@@ -95,22 +95,22 @@ pub fn value(config: &DescribeConfigsResourceResult) -> &str {
     }
 }
 
-fn keys(topic: &str, configs: &[DescribeConfigsResourceResult]) -> Markup {
+fn configs_table(topic: &str, configs: &[DescribeConfigsResourceResult]) -> Markup {
     let page = path(&["topics", topic, TAB]);
     let row = |config: &DescribeConfigsResourceResult| {
         let key = Pairs(vec![("key".into(), config.name.to_string())]).encode();
         vec![
             html! { a href={ (page) "?" (key) } { (config.name) } },
-            html! { code { (value(config)) } },
-            html! { @if config.config_source == TOPIC_CONFIG_SOURCE { b { (source(TOPIC_CONFIG_SOURCE)) } } @else { (source(config.config_source)) } },
+            html! { code { (display_value(config)) } },
+            html! { @if config.config_source == TOPIC_CONFIG_SOURCE { b { (source_label(TOPIC_CONFIG_SOURCE)) } } @else { (source_label(config.config_source)) } },
             html! { span.soft { (config.documentation.as_deref().unwrap_or_default()) } },
         ]
     };
     let columns = [
-        left("Key"),
-        left("Value"),
-        left("Source"),
-        left("Description"),
+        text_column("Key"),
+        text_column("Value"),
+        text_column("Source"),
+        text_column("Description"),
     ];
     table(&columns, configs.iter().map(row))
 }
@@ -118,11 +118,11 @@ fn keys(topic: &str, configs: &[DescribeConfigsResourceResult]) -> Markup {
 /// Forms for one key.
 fn edit_forms(ctx: &PageContext, topic: &str, config: &DescribeConfigsResourceResult) -> Markup {
     let page = path(&["topics", topic, TAB]);
-    let names = html! { (hidden("topic", topic)) (hidden("key", &config.name)) };
+    let names = html! { (hidden_field("topic", topic)) (hidden_field("key", &config.name)) };
     let values = [
         ("topic", topic),
         ("key", &*config.name),
-        ("value", value(config)),
+        ("value", display_value(config)),
     ];
     let set = "--alter --topic {topic} --add-config {key}={value*}";
     let reset = "--alter --topic {topic} --delete-config {key}";
@@ -133,7 +133,7 @@ fn edit_forms(ctx: &PageContext, topic: &str, config: &DescribeConfigsResourceRe
             ctx,
             &page,
             Button::Normal("Set"),
-            html! { (names) (field("Value", "value", value(config), "")) },
+            html! { (names) (field("Value", "value", display_value(config), "")) },
             ctx.commands.line("kafka-configs", set, &values),
         ))
         @if config.config_source == TOPIC_CONFIG_SOURCE {
@@ -141,7 +141,7 @@ fn edit_forms(ctx: &PageContext, topic: &str, config: &DescribeConfigsResourceRe
                 ctx,
                 &page,
                 Button::Normal("Reset to default"),
-                html! { (names) (hidden("reset", "yes")) },
+                html! { (names) (hidden_field("reset", "yes")) },
                 ctx.commands.line("kafka-configs", reset, &values),
             ))
         }
@@ -149,7 +149,7 @@ fn edit_forms(ctx: &PageContext, topic: &str, config: &DescribeConfigsResourceRe
     }
 }
 
-async fn alter(ctx: &mut PageContext, topic: &str) -> Result<PageResponse, PageError> {
+async fn alter_config(ctx: &mut PageContext, topic: &str) -> Result<PageResponse, PageError> {
     let (key, value) = (ctx.field("key").to_owned(), ctx.field("value").to_owned());
     let is_reset = !ctx.field("reset").is_empty();
     let request = IncrementalAlterConfigsRequest {

@@ -10,7 +10,7 @@ use milena_web::path;
 use super::topic::tabs;
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
-use crate::parts::{Button, check_confirmed, confirm, form, pluralize};
+use crate::parts::{Button, check_confirmed, confirm_field, form, pluralize};
 use crate::queries;
 
 const TAB: &str = "deletion";
@@ -25,13 +25,13 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     if ctx.form.is_some() {
         return delete(&mut ctx, &name).await;
     }
-    let topic = queries::topic(&mut ctx.client, &name).await?;
+    let topic = queries::topic_metadata(&mut ctx.client, &name).await?;
     let line = ctx.commands.line(
         "kafka-topics",
         "--delete --topic {topic}",
         &[("topic", &name)],
     );
-    let fields = html! { input type="hidden" name="topic" value=(name); (confirm(&name)) };
+    let fields = html! { input type="hidden" name="topic" value=(name); (confirm_field(&name)) };
     PageResponse::page(
         name.clone(),
         html! {

@@ -8,9 +8,9 @@ use milena_client::{Client, Error};
 use milena_web::path;
 use tokio::time::timeout;
 
-use super::groups::committed;
+use super::groups::fetch_committed_offsets;
 use crate::lag::{Lag, LagLookup, CommittedOffsets, backlog};
-use crate::parts::{count, left, pluralize, right, table};
+use crate::parts::{format_count, text_column, pluralize, number_column, table};
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// The number of groups whose offsets are fetched.
@@ -32,7 +32,7 @@ struct ConsumingGroups {
 }
 
 pub async fn section(client: &mut Client, topic: &str) -> Markup {
-    let readers = timeout(TIMEOUT, readers(client, topic)).await;
+    let readers = timeout(TIMEOUT, find_consuming_groups(client, topic)).await;
     let readers =
         readers.unwrap_or_else(|_| Err(Error::NotKnown("a broker did not respond in time".into())));
     html! {
@@ -40,7 +40,7 @@ pub async fn section(client: &mut Client, topic: &str) -> Markup {
         @match readers {
             Err(error) => p.soft { "The groups that read this topic are unknown: " (error) },
             Ok(ConsumingGroups { found, unchecked }) => {
-                @if !found.is_empty() { (rows(&found)) }
+                @if !found.is_empty() { (groups_table(&found)) }
                 @else if unchecked == 0 { p.soft { "No group that you may describe reads this topic." } }
                 @if unchecked > 0 { p.soft { (pluralize(unchecked, "group")) " could not be checked." } }
             },
@@ -48,31 +48,31 @@ pub async fn section(client: &mut Client, topic: &str) -> Markup {
     }
 }
 
-async fn readers(client: &mut Client, topic: &str) -> Result<ConsumingGroups, Error> {
+async fn find_consuming_groups(client: &mut Client, topic: &str) -> Result<ConsumingGroups, Error> {
     let all = groups::list_all(client).await?;
-    let (shares, others): (Vec<_>, Vec<_>) =
+    let (share_groups, consumer_groups): (Vec<_>, Vec<_>) =
         all.into_iter().partition(|it| it.group_type == "Share");
-    let mut offsets = committed(client, &others[..others.len().min(GROUPS_MAX)]).await;
+    let mut offsets = fetch_committed_offsets(client, &consumer_groups[..consumer_groups.len().min(GROUPS_MAX)]).await;
     let mut readers = ConsumingGroups {
-        unchecked: others.len().saturating_sub(offsets.len()),
+        unchecked: consumer_groups.len().saturating_sub(offsets.len()),
         ..ConsumingGroups::default()
     };
-    let is_starting = |group: &&GroupListing| {
+    let has_not_committed = |group: &&GroupListing| {
         group.state != "Empty"
             && group.protocol == "consumer"
             && offsets.get(&group.id).is_some_and(CommittedOffsets::is_empty)
     };
-    let single: Vec<GroupListing> = others
+    let separate_lookups: Vec<GroupListing> = consumer_groups
         .iter()
-        .filter(is_starting)
+        .filter(has_not_committed)
         .cloned()
-        .chain(shares)
+        .chain(share_groups)
         .collect();
     for committed in offsets.values_mut() {
         committed.retain(|(name, _), _| *name == topic);
     }
     let lags = LagLookup::fetch(client, offsets.values(), i64::MAX).await;
-    for group in others {
+    for group in consumer_groups {
         if let Some(committed) = offsets
             .get(&group.id)
             .filter(|committed| !committed.is_empty())
@@ -85,9 +85,9 @@ async fn readers(client: &mut Client, topic: &str) -> Result<ConsumingGroups, Er
             });
         }
     }
-    readers.unchecked += single.len().saturating_sub(SEPARATE_LOOKUPS_MAX);
-    for group in single.into_iter().take(SEPARATE_LOOKUPS_MAX) {
-        match single_reader(client, group, topic).await {
+    readers.unchecked += separate_lookups.len().saturating_sub(SEPARATE_LOOKUPS_MAX);
+    for group in separate_lookups.into_iter().take(SEPARATE_LOOKUPS_MAX) {
+        match look_up_group(client, group, topic).await {
             Ok(reader) => readers
                 .found
                 .extend((reader.partitions > 0).then_some(reader)),
@@ -98,7 +98,7 @@ async fn readers(client: &mut Client, topic: &str) -> Result<ConsumingGroups, Er
 }
 
 /// A share group, or a group whose members have partitions but no committed offsets.
-async fn single_reader(
+async fn look_up_group(
     client: &mut Client,
     group: GroupListing,
     topic: &str,
@@ -108,10 +108,10 @@ async fn single_reader(
         let mut backlogs = backlog(client, &group.id).await?;
         backlogs.retain(|(name, _), _| *name == topic);
         for backlog in backlogs.values().flatten() {
-            lag.known += 1;
+            lag.known_partitions += 1;
             lag.records += backlog.ready.records + backlog.locked.records + backlog.delayed.records;
         }
-        lag.unknown = backlogs.len() - lag.known;
+        lag.unknown_partitions = backlogs.len() - lag.known_partitions;
         backlogs.len()
     } else {
         let members = groups::describe(client, &group.id).await?.members;
@@ -125,7 +125,7 @@ async fn single_reader(
     })
 }
 
-fn rows(readers: &[ConsumingGroup]) -> Markup {
+fn groups_table(readers: &[ConsumingGroup]) -> Markup {
     let row = |ConsumingGroup {
                    group,
                    partitions,
@@ -140,18 +140,18 @@ fn rows(readers: &[ConsumingGroup]) -> Markup {
             html! { a href=(path(&[list, &group.id])) { (group.id) } },
             html! { (group.group_type) },
             html! { (group.state) },
-            html! { (count(*partitions as i64)) },
+            html! { (format_count(*partitions as i64)) },
             html! { (lag) },
-            lag.time(),
+            lag.time_lag_cell(),
         ]
     };
     let columns = [
-        left("Group"),
-        left("Protocol"),
-        left("State"),
-        right("Partitions"),
-        right("Lag"),
-        left("Time lag"),
+        text_column("Group"),
+        text_column("Protocol"),
+        text_column("State"),
+        number_column("Partitions"),
+        number_column("Lag"),
+        text_column("Time lag"),
     ];
     table(&columns, readers.iter().map(row))
 }

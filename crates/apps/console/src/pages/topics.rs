@@ -12,7 +12,7 @@ use super::mirror_marks::{self, Mirrors};
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
 use crate::parts::{
-    ROWS_PER_PAGE, bytes, choice, count, field, left, pagination, pluralize, right, search, switch,
+    ROWS_PER_PAGE, format_bytes, dropdown, format_count, field, text_column, pagination, pluralize, number_column, search_form, checkbox,
     table,
 };
 use crate::queries::{self, PartitionSize};
@@ -43,57 +43,57 @@ struct TopicRow {
 
 async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     let filter = ctx.field("find").to_lowercase();
-    let (sort, internal) = (
+    let (sort, includes_internal) = (
         ctx.field("sort").to_owned(),
         !ctx.field("internal").is_empty(),
     );
     let start: usize = ctx.field("from").parse().unwrap_or(0);
     let all = ctx.client.metadata("listTopics", None).await?.topics;
-    let directories = queries::directories(&mut ctx.client, None).await;
-    let sizes = queries::sizes(&directories);
+    let directories = queries::describe_log_dirs(&mut ctx.client, None).await;
+    let sizes = queries::partition_sizes(&directories);
     let matches = |topic: &&MetadataResponseTopic| {
         let name = topic.name.as_deref().unwrap_or_default();
-        (internal || !topic.is_internal) && name.to_lowercase().contains(&filter)
+        (includes_internal || !topic.is_internal) && name.to_lowercase().contains(&filter)
     };
     let mut topics: Vec<TopicRow> = all
         .iter()
         .filter(matches)
-        .map(|topic| row(topic, &sizes))
+        .map(|topic| to_topic_row(topic, &sizes))
         .collect();
     match sort.as_str() {
         "size" => topics.sort_by_key(|topic| Reverse(topic.bytes)),
         "partitions" => topics.sort_by_key(|topic| Reverse(topic.partitions)),
         _ => topics.sort_by(|a, b| a.name.cmp(&b.name)),
     }
-    let found = topics.len();
+    let match_count = topics.len();
     let shown: Vec<TopicRow> = topics.into_iter().skip(start).take(ROWS_PER_PAGE).collect();
     let partitions = shown
         .iter()
         .flat_map(|t| (0..t.partitions as i32).map(|p| (t.name.clone(), p)));
-    let rates = queries::rates(&mut ctx.client, partitions.collect()).await;
+    let rates = queries::record_rates(&mut ctx.client, partitions.collect()).await;
     let names = shown.iter().map(|topic| topic.name.clone());
     let mirrors = mirror_marks::fetch(&mut ctx.client, names.collect()).await;
     let fields = html! {
         (field("Name", "find", ctx.field("find"), "contains"))
-        (choice("Sort by", "sort", &SORT_OPTIONS, &sort))
-        (switch("Include internal topics", "internal", internal))
+        (dropdown("Sort by", "sort", &SORT_OPTIONS, &sort))
+        (checkbox("Include internal topics", "internal", includes_internal))
     };
     PageResponse::page(
         "Topics",
         html! {
             div.toolbar {
-                (search(PAGE.path, "Search", fields))
-                span.soft { (pluralize(found, "topic")) }
+                (search_form(PAGE.path, "Search", fields))
+                span.soft { (pluralize(match_count, "topic")) }
                 a.button href="/new-topic" { "Create a topic" }
             }
             (topics_table(&shown, &rates, &mirrors))
-            @if let Some(omission) = queries::unreported_notice(&directories) { p.soft { (omission) } }
-            (pagination(&ctx.query, PAGE.path, start, found))
+            @if let Some(omission) = queries::missing_brokers_notice(&directories) { p.soft { (omission) } }
+            (pagination(&ctx.query, PAGE.path, start, match_count))
         },
     )
 }
 
-fn row(topic: &MetadataResponseTopic, sizes: &BTreeMap<(&str, i32), PartitionSize>) -> TopicRow {
+fn to_topic_row(topic: &MetadataResponseTopic, sizes: &BTreeMap<(&str, i32), PartitionSize>) -> TopicRow {
     let name = topic.name.clone().unwrap_or_default();
     let partitions = &topic.partitions;
     let size = |index| {
@@ -138,9 +138,9 @@ fn topics_table(
         let rate: Option<f64> = topic_rates.map(|(_, rate)| *rate).reduce(|a, b| a + b);
         let mut cells = vec![
             html! { a href=(path(&["topics", &topic.name])) { (topic.name) } (mirror_marks::badge(mirrors, &topic.name)) },
-            html! { (count(topic.partitions as i64)) },
+            html! { (format_count(topic.partitions as i64)) },
             html! { (topic.replicas) },
-            html! { (topic.bytes.map_or("–".into(), bytes)) },
+            html! { (topic.bytes.map_or("–".into(), format_bytes)) },
             html! { (format_rate(rate)) },
             html! {
                 @if topic.leaderless > 0 { span.bad { (pluralize(topic.leaderless, "partition")) " without a leader" } }
@@ -151,22 +151,22 @@ fn topics_table(
         if is_tiered {
             cells.insert(
                 SIZE_COLUMN + 1,
-                html! { (topic.remote_bytes.map_or("–".into(), bytes)) },
+                html! { (topic.remote_bytes.map_or("–".into(), format_bytes)) },
             );
         }
         cells
     };
     let mut columns = vec![
-        left("Topic"),
-        right("Partitions"),
-        right("Replicas"),
-        right("Size"),
-        right("Records/s"),
-        left("State"),
+        text_column("Topic"),
+        number_column("Partitions"),
+        number_column("Replicas"),
+        number_column("Size"),
+        number_column("Records/s"),
+        text_column("State"),
     ];
     if is_tiered {
-        columns[SIZE_COLUMN] = right("Local size");
-        columns.insert(SIZE_COLUMN + 1, right("Remote size"));
+        columns[SIZE_COLUMN] = number_column("Local size");
+        columns.insert(SIZE_COLUMN + 1, number_column("Remote size"));
     }
     table(&columns, topics.iter().map(row))
 }
@@ -177,7 +177,7 @@ pub fn format_rate(rate: Option<f64>) -> String {
         None => "–".into(),
         Some(rate) if rate > 0.0 && rate < 1.0 => format!("{rate:.2}"),
         Some(rate) if rate > 0.0 && rate < 10.0 => format!("{rate:.1}"),
-        Some(rate) => count(rate as i64),
+        Some(rate) => format_count(rate as i64),
     }
 }
 
@@ -214,7 +214,7 @@ mod tests {
             ..Default::default()
         };
         topics_table(
-            &[row(&topic, &queries::sizes(&directories))],
+            &[to_topic_row(&topic, &queries::partition_sizes(&directories))],
             &BTreeMap::new(),
             &Mirrors::new(),
         )
@@ -227,7 +227,7 @@ mod tests {
         let position = |text: &str| tiered.find(text).unwrap();
         assert!(
             position("Local size") < position("Remote size")
-                && position(&bytes(321)) < position(&bytes(777))
+                && position(&format_bytes(321)) < position(&format_bytes(777))
         );
         assert!(!render([(100, -1), (321, -1)]).contains("Remote size"));
     }

@@ -9,7 +9,7 @@ use milena_web::Pairs;
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
 use crate::parts::{
-    Button, check_confirmed, choice, confirm, field, form, hidden, left, pluralize, table,
+    Button, check_confirmed, dropdown, confirm_field, field, form, hidden_field, text_column, pluralize, table,
 };
 
 pub const PAGE: Page = Page {
@@ -34,22 +34,22 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     }
     let mut all = users::credentials(&mut ctx.client, &[]).await?;
     all.sort_by(|a, b| a.0.cmp(&b.0));
-    let chosen = ctx.field("user").to_owned();
+    let selected_user = ctx.field("user").to_owned();
     PageResponse::page(
         "Users",
         html! {
             p {
                 (pluralize(all.len(), "user")) " with SCRAM credentials. Users from the broker's configuration, certificates and tokens are not listed."
             }
-            (rows(&all))
+            (users_table(&all))
             h2 { "Set a password" }
-            (password_form(&ctx, &chosen))
-            @if all.iter().any(|(user, _)| *user == chosen) { h2 { "Delete " (chosen) } (delete_form(&ctx, &chosen)) }
+            (password_form(&ctx, &selected_user))
+            @if all.iter().any(|(user, _)| *user == selected_user) { h2 { "Delete " (selected_user) } (delete_form(&ctx, &selected_user)) }
         },
     )
 }
 
-fn mechanisms(credentials: &Credentials) -> String {
+fn mechanism_names(credentials: &Credentials) -> String {
     let Ok(infos) = &credentials.1 else {
         return "–".into();
     };
@@ -62,15 +62,15 @@ fn mechanisms(credentials: &Credentials) -> String {
         .join(", ")
 }
 
-fn rows(all: &[Credentials]) -> Markup {
+fn users_table(all: &[Credentials]) -> Markup {
     let row = |credentials: &Credentials| {
         let query = Pairs(vec![("user".into(), credentials.0.clone())]).encode();
         vec![
             html! { a href={ (PAGE.path) "?" (query) } { (credentials.0) } },
-            html! { (mechanisms(credentials)) },
+            html! { (mechanism_names(credentials)) },
         ]
     };
-    table(&[left("User"), left("Mechanisms")], all.iter().map(row))
+    table(&[text_column("User"), text_column("Mechanisms")], all.iter().map(row))
 }
 
 fn password_form(ctx: &PageContext, user: &str) -> Markup {
@@ -86,8 +86,8 @@ fn password_form(ctx: &PageContext, user: &str) -> Markup {
     let fields = html! {
         (field("User", "user", user, "alice"))
         label { "Password" input name="password" type="password" autocomplete="new-password" required; }
-        (choice("Mechanism", "mechanism", &MECHANISMS, MECHANISMS[0].0))
-        (hidden("secret", secret))
+        (dropdown("Mechanism", "mechanism", &MECHANISMS, MECHANISMS[0].0))
+        (hidden_field("secret", secret))
     };
     form(
         ctx,
@@ -100,7 +100,7 @@ fn password_form(ctx: &PageContext, user: &str) -> Markup {
 
 fn delete_form(ctx: &PageContext, user: &str) -> Markup {
     let arguments = "--alter --entity-type users --entity-name {user} --delete-config SCRAM-SHA-256,SCRAM-SHA-512";
-    let fields = html! { (hidden("user", user)) (hidden("delete", "yes")) (confirm(user)) };
+    let fields = html! { (hidden_field("user", user)) (hidden_field("delete", "yes")) (confirm_field(user)) };
     let line = ctx
         .commands
         .line("kafka-configs", arguments, &[("user", user)]);

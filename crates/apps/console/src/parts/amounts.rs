@@ -4,7 +4,7 @@ use maud::{Markup, html};
 use milena_base::{Timestamp, UtcTime};
 
 /// `1.5 GiB`.
-pub fn bytes(bytes: i64) -> String {
+pub fn format_bytes(bytes: i64) -> String {
     const UNITS: [&str; 6] = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"];
     let mut amount = bytes.max(0) as f64;
     let mut unit = 0;
@@ -20,7 +20,7 @@ pub fn bytes(bytes: i64) -> String {
 }
 
 /// `1,234,567`.
-pub fn count(number: i64) -> String {
+pub fn format_count(number: i64) -> String {
     let digits = number.unsigned_abs().to_string();
     let mut text = String::from(if number < 0 { "−" } else { "" });
     for (index, digit) in digits.char_indices() {
@@ -35,11 +35,11 @@ pub fn count(number: i64) -> String {
 /// `1 topic`, `2 topics`.
 pub fn pluralize(number: usize, singular: &str) -> String {
     let suffix = if number == 1 { "" } else { "s" };
-    format!("{} {singular}{suffix}", count(number as i64))
+    format!("{} {singular}{suffix}", format_count(number as i64))
 }
 
 /// A duration in its largest unit: `3 minutes`.
-pub fn duration(millis: i64) -> String {
+pub fn format_duration(millis: i64) -> String {
     const UNITS: [(i64, &str); 4] = [
         (86_400_000, "day"),
         (3_600_000, "hour"),
@@ -53,13 +53,13 @@ pub fn duration(millis: i64) -> String {
 }
 
 /// A time in milliseconds since 1970, in UTC; the page's script converts it to local time.
-pub fn time(millis: i64) -> Markup {
-    let text = utc(millis);
+pub fn time_element(millis: i64) -> Markup {
+    let text = format_utc(millis);
     html! { time datetime=(text) { (text.replace('T', " ").replace('Z', " UTC")) } }
 }
 
 /// `2026-12-20T23:48:28.123Z`.
-pub fn utc(millis: i64) -> String {
+pub fn format_utc(millis: i64) -> String {
     let time = UtcTime::from_timestamp(Timestamp(millis));
     format!("{}T{}.{:03}Z", time.date(), time.clock(), time.millisecond)
 }
@@ -70,13 +70,13 @@ mod tests {
 
     #[test]
     fn amounts_are_abbreviated() {
-        let formatted = [0, 999, 1000, 1_500_000, 20 << 30, i64::MAX].map(bytes);
+        let formatted = [0, 999, 1000, 1_500_000, 20 << 30, i64::MAX].map(format_bytes);
         assert_eq!(
             formatted,
             ["0 B", "999 B", "1.0 KiB", "1.4 MiB", "20 GiB", "8192 PiB"]
         );
         assert_eq!(
-            [0, 999, 1000, -1_234_567].map(count),
+            [0, 999, 1000, -1_234_567].map(format_count),
             ["0", "999", "1,000", "−1,234,567"]
         );
         assert_eq!(
@@ -84,14 +84,14 @@ mod tests {
             ("1 topic".into(), "0 topics".into())
         );
         assert_eq!(
-            [0, 59_999, 60_000, 90_000_000].map(duration),
+            [0, 59_999, 60_000, 90_000_000].map(format_duration),
             ["less than a second", "59 seconds", "1 minute", "1 day"]
         );
     }
 
     #[test]
     fn dates_follow_the_calendar() {
-        assert_eq!(utc(951_782_400_123), "2000-02-29T00:00:00.123Z");
-        assert_eq!(utc(-1), "1969-12-31T23:59:59.999Z");
+        assert_eq!(format_utc(951_782_400_123), "2000-02-29T00:00:00.123Z");
+        assert_eq!(format_utc(-1), "1969-12-31T23:59:59.999Z");
     }
 }

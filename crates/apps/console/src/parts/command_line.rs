@@ -8,7 +8,7 @@ use maud::{Markup, html};
 #[derive(Clone, Debug)]
 pub struct CommandLines {
     /// The options of every line: the cluster's address, and a client properties file if a login is required.
-    connection: String,
+    connection_options: String,
 }
 
 impl CommandLines {
@@ -19,7 +19,7 @@ impl CommandLines {
             ""
         };
         CommandLines {
-            connection: format!("--bootstrap-server {address}{login}"),
+            connection_options: format!("--bootstrap-server {address}{login}"),
         }
     }
 
@@ -29,21 +29,21 @@ impl CommandLines {
     /// contains commas in brackets, as kafka-configs requires.
     pub fn text(&self, tool: &str, template: &str, values: &[(&str, &str)]) -> String {
         let value = |name: &str| {
-            let bare = name.trim_end_matches('*');
-            let entry = values.iter().find(|(entry, _)| *entry == bare);
+            let bare_name = name.trim_end_matches('*');
+            let entry = values.iter().find(|(entry, _)| *entry == bare_name);
             let value = entry.map_or("", |(_, value)| value);
-            if bare != name && value.contains(',') {
+            if bare_name != name && value.contains(',') {
                 format!("[{value}]")
             } else {
                 value.to_owned()
             }
         };
-        format!("{} {}", self.start(tool), fill(template, &value))
+        format!("{} {}", self.command_prefix(tool), fill_template(template, &value))
     }
 
     /// Returns a command line as markup. Inside a form, it is updated from the fields with the same names.
     pub fn line(&self, tool: &str, template: &str, values: &[(&str, &str)]) -> Markup {
-        let start = self.start(tool);
+        let start = self.command_prefix(tool);
         html! {
             div.line {
                 code data-start=(start) data-rest=(template) { (self.text(tool, template, values)) }
@@ -52,31 +52,31 @@ impl CommandLines {
     }
 
     /// Returns the command line in the remedy of a health check.
-    pub fn remedy(&self, tool: &str, arguments: &str) -> String {
+    pub fn remedy_command(&self, tool: &str, arguments: &str) -> String {
         let program = if tool.starts_with("kafka-") {
             format!("{tool}.sh")
         } else {
             format!("milena {tool}")
         };
-        milena_admin::health::command_line(&program, &self.connection, arguments)
+        milena_admin::health::command_line(&program, &self.connection_options, arguments)
     }
 
     /// Returns the line of a command that only Milena has.
-    pub fn milena(&self, command: &str) -> String {
-        format!("milena {command} {}", self.connection)
+    pub fn milena_command(&self, command: &str) -> String {
+        format!("milena {command} {}", self.connection_options)
     }
 
-    fn start(&self, tool: &str) -> String {
-        format!("{tool}.sh {}", self.connection)
+    fn command_prefix(&self, tool: &str) -> String {
+        format!("{tool}.sh {}", self.connection_options)
     }
 }
 
-fn fill(template: &str, value: &dyn Fn(&str) -> String) -> String {
+fn fill_template(template: &str, value: &dyn Fn(&str) -> String) -> String {
     let mut text = String::new();
     for (index, part) in template.split(['[', ']']).enumerate() {
         // Every second part was in brackets.
         let part = if index % 2 == 1 {
-            optional(part, value)
+            evaluate_optional_part(part, value)
         } else {
             part
         };
@@ -84,14 +84,14 @@ fn fill(template: &str, value: &dyn Fn(&str) -> String) -> String {
         text += pieces.next().unwrap_or_default();
         for piece in pieces {
             let (name, suffix) = piece.split_once('}').unwrap_or((piece, ""));
-            let _ = write!(text, "{}{suffix}", quoted(&value(name), name));
+            let _ = write!(text, "{}{suffix}", shell_quoted(&value(name), name));
         }
     }
     text
 }
 
 /// Evaluates a part in brackets.
-fn optional<'a>(part: &'a str, value: &dyn Fn(&str) -> String) -> &'a str {
+fn evaluate_optional_part<'a>(part: &'a str, value: &dyn Fn(&str) -> String) -> &'a str {
     let (is_included, rest) = match part.split_once(' ') {
         Some((condition, rest)) if condition.starts_with('?') => {
             (!value(&condition[1..]).is_empty(), rest)
@@ -99,18 +99,18 @@ fn optional<'a>(part: &'a str, value: &dyn Fn(&str) -> String) -> &'a str {
         Some((condition, rest)) if condition.starts_with('!') => {
             (value(&condition[1..]).is_empty(), rest)
         }
-        _ => (fields(part).all(|name| !value(name).is_empty()), part),
+        _ => (placeholder_names(part).all(|name| !value(name).is_empty()), part),
     };
     if is_included { rest } else { "" }
 }
 
-fn fields(part: &str) -> impl Iterator<Item = &str> {
+fn placeholder_names(part: &str) -> impl Iterator<Item = &str> {
     let pieces = part.split('{').skip(1);
     pieces.filter_map(|piece| piece.split_once('}').map(|(name, _)| name))
 }
 
 /// Quotes a value for a shell. An empty value becomes an upper-case placeholder.
-pub fn quoted(value: &str, name: &str) -> String {
+pub fn shell_quoted(value: &str, name: &str) -> String {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "_./:=,@%+-".contains(c);
     match value {
         "" => name.trim_end_matches('*').to_uppercase(),
@@ -141,9 +141,9 @@ mod tests {
             "--create --topic 'it'\\''s; rm -r {config}' --config 'a=[1]'"
         );
         assert_eq!(text("{a*} {b*}", &[("a", "x,y"), ("b", "z")]), "'[x,y]' z");
-        let either = "a[?key  -k] [?key {key}:][!key none]";
+        let conditional_template = "a[?key  -k] [?key {key}:][!key none]";
         assert_eq!(
-            (text(either, &[]), text(either, &[("key", "b")])),
+            (text(conditional_template, &[]), text(conditional_template, &[("key", "b")])),
             ("a none".into(), "a -k b:".into())
         );
         let with_login = CommandLines::new("h:9092", true).text("kafka-topics", "--list", &[]);

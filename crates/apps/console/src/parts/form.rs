@@ -32,17 +32,17 @@ pub fn form(ctx: &PageContext, path: &str, button: Button, fields: Markup, line:
 }
 
 /// A form that changes nothing. Its fields become query parameters.
-pub fn search(path: &str, button: &str, fields: Markup) -> Markup {
+pub fn search_form(path: &str, button: &str, fields: Markup) -> Markup {
     html! { form role="search" action=(path) { (fields) button { (button) } } }
 }
 
 /// Another button of a form. If it is pressed, the field `name` is set.
-pub fn second_button(name: &str, label: &str) -> Markup {
+pub fn secondary_button(name: &str, label: &str) -> Markup {
     html! { button.second name=(name) value="yes" { (label) } }
 }
 
 /// A hidden field.
-pub fn hidden(name: &str, value: &str) -> Markup {
+pub fn hidden_field(name: &str, value: &str) -> Markup {
     html! { input type="hidden" name=(name) value=(value); }
 }
 
@@ -51,13 +51,13 @@ pub fn field(label: &str, name: &str, value: &str, hint: &str) -> Markup {
 }
 
 /// A multi-line field.
-pub fn long_field(label: &str, name: &str, value: &str, hint: &str) -> Markup {
+pub fn multiline_field(label: &str, name: &str, value: &str, hint: &str) -> Markup {
     // A browser drops the first line break.
     html! { label.long { (label) textarea name=(name) rows="5" placeholder=(hint) spellcheck="false" { "\n" (value) } } }
 }
 
 /// A drop-down list. `options` are pairs of value and label.
-pub fn choice(label: &str, name: &str, options: &[(&str, &str)], chosen: &str) -> Markup {
+pub fn dropdown(label: &str, name: &str, options: &[(&str, &str)], chosen: &str) -> Markup {
     html! {
         label {
             (label)
@@ -69,12 +69,12 @@ pub fn choice(label: &str, name: &str, options: &[(&str, &str)], chosen: &str) -
 }
 
 /// A checkbox. Its value is `on` or empty.
-pub fn switch(label: &str, name: &str, is_on: bool) -> Markup {
+pub fn checkbox(label: &str, name: &str, is_on: bool) -> Markup {
     html! { label.switch { input type="checkbox" name=(name) checked[is_on]; (label) } }
 }
 
 /// A field in which the user must type the name of the object to delete.
-pub fn confirm(name: &str) -> Markup {
+pub fn confirm_field(name: &str) -> Markup {
     html! { label { span { "Type " b { (name) } " to confirm" } input name=(CONFIRM_FIELD) required autocomplete="off" autocapitalize="none" spellcheck="false"; } }
 }
 

@@ -3,7 +3,7 @@
 use maud::{Markup, html};
 use milena_web::Pairs;
 
-use super::count;
+use super::format_count;
 
 /// Rows on one page of a long table.
 pub const ROWS_PER_PAGE: usize = 100;
@@ -11,12 +11,12 @@ pub const ROWS_PER_PAGE: usize = 100;
 /// A column's heading, and whether it is numeric.
 pub struct Column(&'static str, bool);
 
-pub fn left(heading: &'static str) -> Column {
+pub fn text_column(heading: &'static str) -> Column {
     Column(heading, false)
 }
 
 /// A right-aligned column for numbers.
-pub fn right(heading: &'static str) -> Column {
+pub fn number_column(heading: &'static str) -> Column {
     Column(heading, true)
 }
 
@@ -63,7 +63,7 @@ pub fn pagination(query: &Pairs, path: &str, start: usize, total: usize) -> Mark
     html! {
         @if start > 0 || end < total {
             p.pages {
-                @if start < end { span.soft { (count(start as i64 + 1)) "–" (count(end as i64)) " of " (count(total as i64)) } }
+                @if start < end { span.soft { (format_count(start as i64 + 1)) "–" (format_count(end as i64)) " of " (format_count(total as i64)) } }
                 @if start > 0 { a.button rel="prev" href=(link_to(start.min(total).saturating_sub(ROWS_PER_PAGE))) { "Previous" } }
                 @if end < total { a.button rel="next" href=(link_to(end)) { "Next " (ROWS_PER_PAGE.min(total - end)) } }
             }

@@ -5,13 +5,13 @@ use milena_web::path;
 
 /// `base` is the path of the first page, and `pages` holds the path suffix and label of each page.
 pub fn tabs(label: &str, base: &[&str], pages: &[(&str, &str)], active: &str) -> Markup {
-    let address = |part: &str| match part {
+    let href_of = |part: &str| match part {
         "" => path(base),
         part => path(&[base, &[part]].concat()),
     };
     html! {
         nav.tabs aria-label=(label) {
-            @for (part, name) in pages { a href=(address(part)) aria-current=[(*part == active).then_some("page")] { (name) } }
+            @for (part, name) in pages { a href=(href_of(part)) aria-current=[(*part == active).then_some("page")] { (name) } }
         }
     }
 }

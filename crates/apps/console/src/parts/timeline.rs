@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use maud::{Markup, html};
 
-use super::bytes;
+use super::format_bytes;
 use crate::load::{LoadHistory, SAMPLE_INTERVAL_SECONDS};
 
 const WIDTH: i32 = 600;
@@ -29,15 +29,15 @@ pub fn timeline(title: &str, all: &[Series<'_>], format: fn(i64) -> String) -> M
         .into_iter()
         .find(|minutes| minutes * 60 >= oldest)
         .unwrap_or(60);
-    let scale = peak.map_or("no data".to_owned(), |peak| {
+    let peak_label = peak.map_or("no data".to_owned(), |peak| {
         format!("peak {}", format(peak))
     });
     html! {
         figure.chart.timeline {
-            figcaption { b { (title) } span.soft { (scale) } }
-            svg viewBox={ "0 0 " (WIDTH) " " (HEIGHT) } preserveAspectRatio="none" role="img" aria-label={ (title) ": " (scale) } {
+            figcaption { b { (title) } span.soft { (peak_label) } }
+            svg viewBox={ "0 0 " (WIDTH) " " (HEIGHT) } preserveAspectRatio="none" role="img" aria-label={ (title) ": " (peak_label) } {
                 @for (index, series) in all.iter().enumerate() {
-                    path class={ "series" (index) } d=(path(series, minutes * 60, peak.unwrap_or(0))) {}
+                    path class={ "series" (index) } d=(svg_path(series, minutes * 60, peak.unwrap_or(0))) {}
                 }
             }
             div.soft { span { (minutes) " min ago" } span { "now" } }
@@ -51,16 +51,16 @@ pub fn timeline(title: &str, all: &[Series<'_>], format: fn(i64) -> String) -> M
     }
 }
 
-fn path(series: &Series<'_>, window_seconds: i32, peak: i64) -> String {
+fn svg_path(series: &Series<'_>, window_seconds: i32, peak: i64) -> String {
     let (mut path, mut previous) = (String::new(), None);
     for &(ago, value) in &series.points {
         let x = WIDTH - WIDTH * ago.clamp(0, window_seconds) / window_seconds;
         let y = HEIGHT - HEIGHT * value as f64 / peak.max(1) as f64;
-        let continues = previous
+        let is_connected = previous
             .replace(ago)
             .is_some_and(|newer| ago - newer <= series.step_seconds);
         // The line of length zero makes an isolated point visible.
-        let _ = if continues {
+        let _ = if is_connected {
             write!(path, "L{x} {y:.1}")
         } else {
             write!(path, "M{x} {y:.1}h0")
@@ -69,12 +69,12 @@ fn path(series: &Series<'_>, window_seconds: i32, peak: i64) -> String {
     path
 }
 
-pub fn byte_rate(bytes_per_second: i64) -> String {
-    format!("{}/s", bytes(bytes_per_second))
+pub fn format_byte_rate(bytes_per_second: i64) -> String {
+    format!("{}/s", format_bytes(bytes_per_second))
 }
 
 /// The bytes that producers wrote and that consumers read, without replication.
-pub fn throughput(load: &LoadHistory) -> Markup {
+pub fn throughput_chart(load: &LoadHistory) -> Markup {
     let series = |name, points| Series {
         name,
         points,
@@ -90,10 +90,10 @@ pub fn throughput(load: &LoadHistory) -> Markup {
             load.series(|sample| sample.bytes_out_per_sec, i64::saturating_add),
         ),
     ];
-    timeline("Throughput", &all, byte_rate)
+    timeline("Throughput", &all, format_byte_rate)
 }
 
-pub fn latency(micros: i64) -> String {
+pub fn format_latency(micros: i64) -> String {
     if micros < 0 {
         "–".into()
     } else {
@@ -102,13 +102,13 @@ pub fn latency(micros: i64) -> String {
 }
 
 /// The highest 99th percentile among the brokers.
-pub fn produce_latency(load: &LoadHistory, name: &str) -> Markup {
+pub fn produce_latency_chart(load: &LoadHistory, name: &str) -> Markup {
     let series = Series {
         name,
         points: load.series(|sample| sample.produce_p99_micros, i64::max),
         step_seconds: SAMPLE_INTERVAL_SECONDS,
     };
-    timeline("Produce latency (p99)", &[series], latency)
+    timeline("Produce latency (p99)", &[series], format_latency)
 }
 
 #[cfg(test)]
@@ -122,6 +122,6 @@ mod tests {
             points: vec![(0, 4), (10, 2), (60, 0)],
             step_seconds: 10,
         };
-        assert_eq!(path(&series, 120, 4), "M600 0.0h0L550 50.0M300 100.0h0");
+        assert_eq!(svg_path(&series, 120, 4), "M600 0.0h0L550 50.0M300 100.0h0");
     }
 }

@@ -2,13 +2,13 @@
 
 use crate::browser::Browser;
 use crate::node::Node;
-use crate::with_users_and;
+use crate::start_sasl_node_with;
 
 const PROXY_HEADERS: &str = "Origin: https://ui.example.com\r\nSec-Fetch-Site: same-origin\r\n";
 const NODE_LOGIN_FORM: &str = "user=node&password=node-pw";
 
 fn can_log_in(node: &Node, form: &str) -> bool {
-    Browser::new(&node.console())
+    Browser::new(&node.console_url())
         .post("/login", "", form)
         .status
         == 303
@@ -17,7 +17,7 @@ fn can_log_in(node: &Node, form: &str) -> bool {
 #[test]
 fn a_configured_token_is_required_on_loopback_and_never_shown() {
     let node = Node::start(&[("console.token", "from the vault")]);
-    let url = node.console();
+    let url = node.console_url();
     assert!(!url.contains("vault"), "{url}");
     let browser = Browser::new(&url);
     assert_eq!(
@@ -37,14 +37,14 @@ fn a_configured_token_is_required_on_loopback_and_never_shown() {
             .status,
         200
     );
-    let open = node.try_console("0.0.0.0:0").expect("it starts");
-    assert!(!open.url.contains("vault"), "{}", open.url);
+    let public_console = node.try_start_console("0.0.0.0:0").expect("it starts");
+    assert!(!public_console.url.contains("vault"), "{}", public_console.url);
 }
 
 #[test]
 fn a_proxy_may_pass_on_or_rewrite_the_host() {
-    let node = with_users_and(&[("console.hosts", "ui.example.com")]);
-    let browser = Browser::new(&node.console());
+    let node = start_sasl_node_with(&[("console.hosts", "ui.example.com")]);
+    let browser = Browser::new(&node.console_url());
     let log_in = |host, headers| browser.request("POST", "/login", host, headers, NODE_LOGIN_FORM);
     for host in ["ui.example.com", "127.0.0.1:9080"] {
         let response = log_in(host, PROXY_HEADERS);
@@ -52,27 +52,27 @@ fn a_proxy_may_pass_on_or_rewrite_the_host() {
         assert!(response.header("set-cookie").contains("; Secure"));
     }
     assert_eq!(log_in("other.example.com", PROXY_HEADERS).status, 421);
-    let foreign = "Origin: https://other.example.com\r\nX-Forwarded-Host: other.example.com\r\n";
-    assert_eq!(log_in("ui.example.com", foreign).status, 403);
+    let cross_origin_headers = "Origin: https://other.example.com\r\nX-Forwarded-Host: other.example.com\r\n";
+    assert_eq!(log_in("ui.example.com", cross_origin_headers).status, 403);
 }
 
 #[test]
 fn a_published_console_without_users_requires_a_token() {
     let node = Node::start(&[("console.hosts", "ui.example.com")]);
-    assert!(node.console().contains("/login?token="));
+    assert!(node.console_url().contains("/login?token="));
 }
 
 #[test]
 fn a_trusted_proxy_may_terminate_tls() {
-    let node = with_users_and(&[("console.proxies", "192.0.2.0/24")]);
-    assert!(node.try_console("0.0.0.0:0").is_ok());
+    let node = start_sasl_node_with(&[("console.proxies", "192.0.2.0/24")]);
+    assert!(node.try_start_console("0.0.0.0:0").is_ok());
 }
 
 #[test]
 fn host_acls_apply_to_the_address_of_each_request() {
     for (proxies, denied_status) in [("127.0.0.1", 403), ("192.0.2.200", 200)] {
-        let node = with_users_and(&[("console.proxies", proxies)]);
-        let admin = Browser::new(&node.console());
+        let node = start_sasl_node_with(&[("console.proxies", proxies)]);
+        let admin = Browser::new(&node.console_url());
         admin.post("/login", "", NODE_LOGIN_FORM);
         admin.submit_with_token("/new-topic", &[("topic", "orders")]);
         // The denial comes first, so that it applies once the permission does.
@@ -89,7 +89,7 @@ fn host_acls_apply_to_the_address_of_each_request() {
             let added = admin.submit_with_token("/rights", &acl);
             assert!(added.text.contains("The ACL was added."), "{}", added.text);
         }
-        let alice = Browser::new(&node.console());
+        let alice = Browser::new(&node.console_url());
         alice.submit("/login", &[("user", "alice"), ("password", "a\"lice\\pw")]);
         let status_from = |address: &str| {
             let header = format!("X-Forwarded-For: {address}\r\n");
@@ -120,7 +120,7 @@ fn users_log_in_at_the_client_listener_unless_another_is_chosen() {
         ("console.login.listener", "clients"),
     ];
     let login_results = |keys: &[(&str, &str)]| {
-        let node = with_users_and(keys);
+        let node = start_sasl_node_with(keys);
         ["user=bob&password=pw", NODE_LOGIN_FORM].map(|form| can_log_in(&node, form))
     };
     assert_eq!(login_results(&keys[..3]), [true, false]);

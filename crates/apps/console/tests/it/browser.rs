@@ -50,7 +50,7 @@ fn without_tags(markup: &str) -> String {
 }
 
 /// The target of the link with this text.
-pub fn link(page: &str, text: &str) -> Option<String> {
+pub fn link_target(page: &str, text: &str) -> Option<String> {
     let before = &page[..page.find(&format!(">{text}</a>"))?];
     let address = before.rsplit_once("href=\"")?.1.split('"').next()?;
     Some(address.replace("&amp;", "&"))
@@ -93,7 +93,7 @@ impl Browser {
         let status = head[9..12].parse().expect("a status");
         let is_chunked = head.to_lowercase().contains("transfer-encoding: chunked");
         let text = if is_chunked {
-            dechunk(text)
+            decode_chunked(text)
         } else {
             text.to_owned()
         };
@@ -129,7 +129,7 @@ impl Browser {
     }
 
     /// The session's form token.
-    pub fn token(&self) -> String {
+    pub fn form_token(&self) -> String {
         let page = self.get("/new-topic").text;
         let token = page.split("name=\"form-token\" value=\"").nth(1);
         token
@@ -156,12 +156,12 @@ impl Browser {
 
     /// Like `submit`, with the session's form token.
     pub fn submit_with_token(&self, path: &str, fields: &[(&str, &str)]) -> Response {
-        let token = self.token();
+        let token = self.form_token();
         self.submit(path, &[fields, &[("form-token", &token)]].concat())
     }
 }
 
-fn dechunk(mut text: &str) -> String {
+fn decode_chunked(mut text: &str) -> String {
     let mut body = Vec::new();
     while let Some((length, rest)) = text.split_once("\r\n") {
         let length = usize::from_str_radix(length, 16).expect("a length");

@@ -10,13 +10,13 @@ use milena_client::{Client, ClientConfig, Target};
 use milena_protocol::{ApiKey, DescribeClusterRequest};
 
 use crate::node::Node;
-use crate::{admin_and_alice, with_users};
+use crate::{admin_and_alice, start_sasl_node};
 
 /// Forwards one connection, and closes it at its first DescribeConfigs request.
-fn forward_until_configs(listener: &TcpListener, target: &str) -> io::Result<()> {
+fn proxy_until_describe_configs(listener: &TcpListener, target: &str) -> io::Result<()> {
     let (mut client, mut broker) = (listener.accept()?.0, TcpStream::connect(target)?);
-    let (mut from, mut to) = (broker.try_clone()?, client.try_clone()?);
-    std::thread::spawn(move || io::copy(&mut from, &mut to));
+    let (mut broker_reader, mut client_writer) = (broker.try_clone()?, client.try_clone()?);
+    std::thread::spawn(move || io::copy(&mut broker_reader, &mut client_writer));
     loop {
         let mut length = [0; 4];
         client.read_exact(&mut length)?;
@@ -34,18 +34,18 @@ fn a_failed_request_for_configs_is_not_taken_for_a_lost_quorum() {
     let node = Node::start(&[]);
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let (proxy, target) = (listener.local_addr().unwrap(), node.address());
-    std::thread::spawn(move || forward_until_configs(&listener, &target));
+    std::thread::spawn(move || proxy_until_describe_configs(&listener, &target));
     let properties = [("bootstrap.servers".to_owned(), proxy.to_string())];
     let mut client = Client::new(ClientConfig::new(&properties.into()).unwrap(), Prng::new(1));
-    let take = Snapshot::take(&mut client, Duration::from_secs(60));
-    let snapshot = milena_client::run(take).unwrap();
+    let snapshot_future = Snapshot::take(&mut client, Duration::from_secs(60));
+    let snapshot = milena_client::run(snapshot_future).unwrap();
     assert!(snapshot.default_configs.is_err());
     assert_eq!(snapshot.quorum.unwrap().leader, 1);
 }
 
 #[test]
 fn the_load_is_charted_for_users_that_may_describe_it() {
-    let node = with_users();
+    let node = start_sasl_node();
     let (admin, alice) = admin_and_alice(&node);
     admin.submit_with_token("/new-topic", &[("topic", "orders")]);
     let has_traffic = |page: &str| page.contains("B/s") && !page.contains("peak 0 B/s");

@@ -5,7 +5,7 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 use crate::browser::Browser;
-use crate::with_users;
+use crate::start_sasl_node;
 
 /// Logs in, and returns the session's cookie.
 fn log_in(browser: &Browser, address: &str) -> String {
@@ -17,8 +17,8 @@ fn log_in(browser: &Browser, address: &str) -> String {
 
 #[test]
 fn a_live_view_shows_no_records_after_logout() {
-    let node = with_users();
-    let url = node.console();
+    let node = start_sasl_node();
+    let url = node.console_url();
     let address = url
         .trim_start_matches("http://")
         .replace("localhost", "127.0.0.1");

@@ -21,11 +21,11 @@ const USERS_JAAS_CONFIG: &str = "org.apache.kafka.common.security.plain.PlainLog
                      user_node=node-pw user_alice=\"a\\\"lice\\\\pw\";";
 
 /// A node that requires a login. Only the user `node` has permissions.
-fn with_users() -> Node {
-    with_users_and(&[])
+fn start_sasl_node() -> Node {
+    start_sasl_node_with(&[])
 }
 
-fn with_users_and(extra: &[(&str, &str)]) -> Node {
+fn start_sasl_node_with(extra: &[(&str, &str)]) -> Node {
     let keys = [
         (
             "listeners",
@@ -52,9 +52,9 @@ fn with_users_and(extra: &[(&str, &str)]) -> Node {
     Node::start(&[&keys[..], extra].concat())
 }
 
-/// Browsers that are logged in at a node from [`with_users`].
+/// Browsers that are logged in at a node from [`start_sasl_node`].
 fn admin_and_alice(node: &Node) -> (Browser, Browser) {
-    let (admin, alice) = (Browser::new(&node.console()), Browser::new(&node.console()));
+    let (admin, alice) = (Browser::new(&node.console_url()), Browser::new(&node.console_url()));
     admin.submit("/login", &[("user", "node"), ("password", "node-pw")]);
     alice.submit("/login", &[("user", "alice"), ("password", "a\"lice\\pw")]);
     (admin, alice)
@@ -77,7 +77,7 @@ fn allow_alice(admin: &Browser, operation: &str, topic: &str) {
 #[test]
 fn a_local_browser_needs_no_login_at_a_cluster_without_users() {
     let node = Node::start(&[]);
-    let browser = Browser::new(&node.console());
+    let browser = Browser::new(&node.console_url());
     let page = browser.get("/");
     assert_eq!(page.status, 200, "{}", page.text);
     assert!(page.text.contains("<h2>Brokers</h2>"), "{}", page.text);
@@ -120,11 +120,11 @@ fn a_local_browser_needs_no_login_at_a_cluster_without_users() {
         &[("key", "retention.ms"), ("reset", "yes")],
     );
     assert!(!reset.text.contains("<b>this topic</b>"), "{}", reset.text);
-    let grown = browser.submit_with_token("/topics/orders", &[("partitions", "4")]);
+    let expanded = browser.submit_with_token("/topics/orders", &[("partitions", "4")]);
     assert!(
-        grown.text.contains("now has 4 partitions"),
+        expanded.text.contains("now has 4 partitions"),
         "{}",
-        grown.text
+        expanded.text
     );
 
     let unconfirmed = browser.submit_with_token("/topics/orders/deletion", &[("confirm", "order")]);
@@ -146,7 +146,7 @@ fn a_local_browser_needs_no_login_at_a_cluster_without_users() {
 #[test]
 fn records_are_text_and_never_markup() {
     let node = Node::start(&[]);
-    let browser = Browser::new(&node.console());
+    let browser = Browser::new(&node.console_url());
     browser.submit_with_token("/new-topic", &[("topic", "t"), ("partitions", "2")]);
     let markup = "<script>alert(1)</script>\"'&amp;";
     for number in 0..60 {
@@ -177,22 +177,22 @@ fn records_are_text_and_never_markup() {
         newest.text
     );
     // The rest is on the next page.
-    let next_page = browser::link(&newest.text, "Continue").expect("there are more");
+    let next_page = browser::link_target(&newest.text, "Continue").expect("there are more");
     assert!(positions(&browser.get(&next_page).text)[2].is_some());
 
-    let from = |query: &str| browser.get(&format!("/topics/t/records?{query}")).text;
-    let oldest = from("from=oldest");
+    let records_page = |query: &str| browser.get(&format!("/topics/t/records?{query}")).text;
+    let oldest = records_page("from=oldest");
     assert!(
         oldest.contains(&format!("{escaped} 0<")) && !oldest.contains(&format!("{escaped} 59<"))
     );
-    let searched = from("value=ALERT(1)%3C/script%3E%22%27%26amp;+42&header=from:+%3Cb");
+    let searched = records_page("value=ALERT(1)%3C/script%3E%22%27%26amp;+42&header=from:+%3Cb");
     assert!(
         searched.contains("1 record found in 60 scanned")
             && searched.contains(&format!("{escaped} 42<")),
         "{searched}"
     );
-    assert!(from("from=offset&at=58&value=nothing").contains("0 records found in 2 scanned"));
-    assert!(from("from=time&at=1h&key=K").contains("50 records found in 50"));
+    assert!(records_page("from=offset&at=58&value=nothing").contains("0 records found in 2 scanned"));
+    assert!(records_page("from=time&at=1h&key=K").contains("50 records found in 50"));
 
     let file = browser.get("/topics/t/records.jsonl?value=+59");
     assert!(file.header("content-disposition").contains("t.jsonl"));
@@ -211,7 +211,7 @@ fn records_are_text_and_never_markup() {
 #[test]
 fn a_groups_offsets_are_reset_after_a_preview() {
     let node = Node::start(&[("offsets.topic.replication.factor", "1")]);
-    let browser = Browser::new(&node.console());
+    let browser = Browser::new(&node.console_url());
     browser.submit_with_token("/new-topic", &[("topic", "t"), ("partitions", "1")]);
     for _ in 0..5 {
         browser.submit_with_token("/topics/t/new-record", &[("value", "v")]);
@@ -248,9 +248,9 @@ fn a_queue_shows_its_locked_records() {
         ("share.coordinator.state.topic.replication.factor", "1"),
         ("share.coordinator.state.topic.min.isr", "1"),
     ]);
-    let browser = Browser::new(&node.console());
+    let browser = Browser::new(&node.console_url());
     browser.submit_with_token("/new-topic", &[("topic", "jobs"), ("partitions", "1")]);
-    milena_client::run(acquire_one(&node.address(), || {
+    milena_client::run(acquire_one_record(&node.address(), || {
         browser.submit_with_token("/topics/jobs/new-record", &[("value", "v")]);
     }));
     let queues = browser.get("/queues").text;
@@ -260,7 +260,7 @@ fn a_queue_shows_its_locked_records() {
 }
 
 /// A worker acquires a record and disappears, so the record stays locked.
-async fn acquire_one(address: &str, produce: impl Fn()) {
+async fn acquire_one_record(address: &str, produce: impl Fn()) {
     let properties = [("bootstrap.servers", address), ("group.id", "workers")];
     let properties = properties.map(|(key, value)| (key.to_owned(), value.to_owned()));
     let properties = BTreeMap::from(properties);
@@ -282,8 +282,8 @@ async fn acquire_one(address: &str, produce: impl Fn()) {
 #[test]
 fn cross_site_requests_are_rejected() {
     let node = Node::start(&[]);
-    let browser = Browser::new(&node.console());
-    let token = browser.token();
+    let browser = Browser::new(&node.console_url());
+    let token = browser.form_token();
     let body = format!("topic=evil&form-token={token}");
     let send = |headers: &str, body: &str| browser.post("/new-topic", headers, body).status;
     assert_eq!(send("", "topic=evil"), 403, "without the session's token");
@@ -301,8 +301,8 @@ fn cross_site_requests_are_rejected() {
 
 #[test]
 fn each_user_is_limited_by_their_acls() {
-    let node = with_users();
-    let browser = Browser::new(&node.console());
+    let node = start_sasl_node();
+    let browser = Browser::new(&node.console_url());
     let redirect = browser.post("/topics", "", "");
     assert_eq!(
         (redirect.status, redirect.header("location")),
@@ -332,7 +332,7 @@ fn each_user_is_limited_by_their_acls() {
     assert_eq!(denied.status, 403, "{}", denied.text);
     assert!(browser.get("/").text.contains("Not checked: quorum"));
 
-    let other = Browser::new(&node.console());
+    let other = Browser::new(&node.console_url());
     assert_eq!(log_in(&other, "node", "node-pw").0, 200);
     let created = other.submit_with_token("/new-topic", &[("topic", "orders")]);
     assert!(
@@ -358,8 +358,8 @@ fn each_user_is_limited_by_their_acls() {
 
 #[test]
 fn users_get_passwords_acls_and_quotas() {
-    let node = with_users();
-    let browser = Browser::new(&node.console());
+    let node = start_sasl_node();
+    let browser = Browser::new(&node.console_url());
     browser.submit("/login?to=/", &[("user", "node"), ("password", "node-pw")]);
 
     let password = [
@@ -428,8 +428,8 @@ fn users_get_passwords_acls_and_quotas() {
 
 #[test]
 fn ineffective_user_names_and_patterns_produce_a_warning() {
-    let node = with_users();
-    let browser = Browser::new(&node.console());
+    let node = start_sasl_node();
+    let browser = Browser::new(&node.console_url());
     browser.submit("/login?to=/", &[("user", "node"), ("password", "node-pw")]);
     let user = [
         ("user", "zoë"),
@@ -454,7 +454,7 @@ fn ineffective_user_names_and_patterns_produce_a_warning() {
 #[test]
 fn a_public_listener_requires_a_login() {
     let node = Node::start(&[("console.listener", "0.0.0.0:0")]);
-    let url = node.console();
+    let url = node.console_url();
     let (address, query) = url.split_once("/login").expect("it has a token");
     let browser = Browser::new(address);
     assert!(
@@ -473,9 +473,9 @@ fn a_public_listener_requires_a_login() {
     assert_eq!(browser.get("/topics").status, 200);
 
     drop(node);
-    let with_users = with_users();
-    let error = with_users
-        .try_console("0.0.0.0:0")
+    let sasl_node = start_sasl_node();
+    let error = sasl_node
+        .try_start_console("0.0.0.0:0")
         .err()
         .expect("it is refused");
     assert!(error.contains("plain text"), "{error}");

@@ -83,14 +83,14 @@ impl Node {
             .expect("it is set")
             .to_owned();
         node.console = Some(
-            node.try_console(&listener)
+            node.try_start_console(&listener)
                 .unwrap_or_else(|reason| panic!("{reason}")),
         );
         node
     }
 
     /// The address of its console.
-    pub fn console(&self) -> String {
+    pub fn console_url(&self) -> String {
         self.console
             .as_ref()
             .map(|console| console.url.clone())
@@ -114,7 +114,7 @@ impl Node {
     }
 
     /// Starts another console.
-    pub fn try_console(&self, listener: &str) -> Result<Console, String> {
+    pub fn try_start_console(&self, listener: &str) -> Result<Console, String> {
         let mut properties = self.properties.clone();
         properties.set("console.listener", listener.to_owned());
         Console::start(
@@ -134,7 +134,7 @@ fn config(properties: &Properties) -> NodeConfig {
 }
 
 fn listeners(ready: &ReadyNode) -> Vec<NodeListener> {
-    let listeners = ready.addresses.iter().zip(&ready.bound);
+    let listeners = ready.addresses.iter().zip(&ready.bound_listeners);
     listeners
         .map(|(advertised, (name, host, port))| NodeListener::new(name, advertised, (host, *port)))
         .collect()

@@ -8,7 +8,7 @@ use milena_console::SchemaSource;
 use milena_registry::service::{ClusterUsers, Registry, Settings};
 
 use crate::node::Node;
-use crate::{admin_and_alice, allow_alice, with_users};
+use crate::{admin_and_alice, allow_alice, start_sasl_node};
 
 const SUBJECT_PATH: &str = "/schemas/orders-value";
 const NEW_VERSION_PATH: &str = "/schemas/orders-value/new-version";
@@ -30,7 +30,7 @@ fn start_registry(node: &Node) -> Registry {
 
 #[test]
 fn schemas_are_tested_registered_and_configured_under_the_users_acls() {
-    let mut node = with_users();
+    let mut node = start_sasl_node();
     let registry = start_registry(&node);
     node.restart_console(SchemaSource::new(&registry));
     let (admin, alice) = admin_and_alice(&node);
@@ -53,28 +53,28 @@ fn schemas_are_tested_registered_and_configured_under_the_users_acls() {
         [["orders-value", "AVRO", "1", "1", "BACKWARD"]]
     );
 
-    let (long, string) = (("schema", "\"long\""), ("schema", "\"string\""));
-    let test = |schema| {
+    let (long_schema, string_schema) = (("schema", "\"long\""), ("schema", "\"string\""));
+    let test_compatibility = |schema| {
         alice
             .submit_with_token(NEW_VERSION_PATH, &[schema, ("test", "yes")])
             .text
     };
-    assert!(test(long).contains("The schema is compatible."));
-    assert!(test(string).contains("The schema is not compatible."));
-    let denied = alice.submit_with_token(NEW_VERSION_PATH, &[long]);
+    assert!(test_compatibility(long_schema).contains("The schema is compatible."));
+    assert!(test_compatibility(string_schema).contains("The schema is not compatible."));
+    let denied = alice.submit_with_token(NEW_VERSION_PATH, &[long_schema]);
     assert!(denied.status == 403 && denied.text.contains("&quot;long&quot;</textarea>"));
-    assert_eq!(admin.submit_with_token(NEW_VERSION_PATH, &[string]).status, 409);
+    assert_eq!(admin.submit_with_token(NEW_VERSION_PATH, &[string_schema]).status, 409);
 
     allow_alice(&admin, "WRITE", "orders");
     assert!(
         alice
-            .submit_with_token(NEW_VERSION_PATH, &[long])
+            .submit_with_token(NEW_VERSION_PATH, &[long_schema])
             .text
             .contains("was registered with id 2.")
     );
     assert!(
         alice
-            .submit_with_token(NEW_VERSION_PATH, &[long])
+            .submit_with_token(NEW_VERSION_PATH, &[long_schema])
             .text
             .contains("already has this schema")
     );

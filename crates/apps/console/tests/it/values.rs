@@ -6,7 +6,7 @@ use milena_base::Prng;
 use milena_client::producer::{ProducerConfig, Record};
 use milena_client::{Client, ClientConfig, Producer, groups};
 
-use crate::browser::{Browser, link};
+use crate::browser::{Browser, link_target};
 use crate::node::Node;
 
 const INTERNAL_TOPIC_CONFIGS: [(&str, &str); 5] = [
@@ -31,7 +31,7 @@ fn commit(node: &Node, group: &str, topic: &'static str, offset: i64) {
 }
 
 /// Writes one record to the topic `t` in a transaction, after aborting the open one.
-fn transact(node: &Node, value: &'static str, commits: bool) {
+fn produce_in_transaction(node: &Node, value: &'static str, should_commit: bool) {
     let mut properties = properties(node);
     properties.insert("transactional.id".into(), "writer".into());
     milena_client::run(async {
@@ -48,7 +48,7 @@ fn transact(node: &Node, value: &'static str, commits: bool) {
         };
         producer.append(record).await?;
         producer.flush().await?;
-        if commits {
+        if should_commit {
             producer.commit_transaction().await
         } else {
             Ok(())
@@ -60,7 +60,7 @@ fn transact(node: &Node, value: &'static str, commits: bool) {
 #[test]
 fn sizes_are_those_of_the_files() {
     let node = Node::start(&[("log.retention.hours", "5")]);
-    let browser = Browser::new(&node.console());
+    let browser = Browser::new(&node.console_url());
     for (topic, length) in [("a-small", 1), ("b-large", 300)] {
         browser.submit_with_token("/new-topic", &[("topic", topic), ("partitions", "1")]);
         let value = "x".repeat(length);
@@ -81,7 +81,7 @@ fn sizes_are_those_of_the_files() {
     );
 
     let dir = node.log_dir().display().to_string();
-    let broker = browser.get(&link(&browser.get("/brokers").text, "1").unwrap());
+    let broker = browser.get(&link_target(&browser.get("/brokers").text, "1").unwrap());
     assert_eq!(
         broker.row("b-large")[1..],
         ["0", "leader", "1", &size, &dir]
@@ -100,7 +100,7 @@ fn sizes_are_those_of_the_files() {
 
 #[test]
 fn sizes_that_the_user_may_not_see_are_unknown() {
-    let node = crate::with_users();
+    let node = crate::start_sasl_node();
     let (admin, alice) = crate::admin_and_alice(&node);
     admin.submit_with_token("/new-topic", &[("topic", "t")]);
     crate::allow_alice(&admin, "DESCRIBE", "t");
@@ -112,10 +112,10 @@ fn sizes_that_the_user_may_not_see_are_unknown() {
 #[test]
 fn only_records_count_as_lag_and_aborted_ones_are_marked() {
     let node = Node::start(&INTERNAL_TOPIC_CONFIGS);
-    let browser = Browser::new(&node.console());
+    let browser = Browser::new(&node.console_url());
     browser.submit_with_token("/new-topic", &[("topic", "t"), ("partitions", "1")]);
-    transact(&node, "kept", true);
-    transact(&node, "dropped", false);
+    produce_in_transaction(&node, "kept", true);
+    produce_in_transaction(&node, "dropped", false);
     for (group, offset) in [("behind", 0), ("done", 1), ("beyond", 99)] {
         commit(&node, group, "t", offset);
     }
@@ -123,7 +123,7 @@ fn only_records_count_as_lag_and_aborted_ones_are_marked() {
     assert!(browser.get("/topics/t/records").rows()[1][4].starts_with("undecided dropped"));
 
     // The log now has a record, a commit marker, an aborted record and an abort marker.
-    transact(&node, "", false);
+    produce_in_transaction(&node, "", false);
     for page in [browser.get("/groups"), browser.get("/topics/t")] {
         assert_eq!(page.row("done")[3..], ["1", "0", "–"]);
         assert_eq!(page.row("beyond")[4], "offset beyond the end");
@@ -145,8 +145,8 @@ fn only_records_count_as_lag_and_aborted_ones_are_marked() {
         rows[1][4].starts_with("aborted dropped") && rows[2][4].starts_with("kept"),
         "{rows:?}"
     );
-    transact(&node, "later", true);
-    let file = browser.get(&link(&page.text, "Download").unwrap()).text;
+    produce_in_transaction(&node, "later", true);
+    let file = browser.get(&link_target(&page.text, "Download").unwrap()).text;
     let summary = |line: &str| {
         let record: serde_json::Value = serde_json::from_str(line).unwrap();
         format!("{} {}", record["value"], record["transaction"])
@@ -158,7 +158,7 @@ fn only_records_count_as_lag_and_aborted_ones_are_marked() {
 #[test]
 fn escaped_text_is_shown_and_found_as_people_write_it() {
     let node = Node::start(&[]);
-    let browser = Browser::new(&node.console());
+    let browser = Browser::new(&node.console_url());
     browser.submit_with_token("/new-topic", &[("topic", "t")]);
     browser.submit_with_token(
         "/topics/t/new-record",
@@ -180,7 +180,7 @@ fn escaped_text_is_shown_and_found_as_people_write_it() {
 #[test]
 fn a_mirror_is_marked_until_it_is_promoted() {
     let node = Node::start(&[]);
-    let browser = Browser::new(&node.console());
+    let browser = Browser::new(&node.console_url());
     for topic in ["copy", "own"] {
         browser.submit_with_token("/new-topic", &[("topic", topic)]);
     }

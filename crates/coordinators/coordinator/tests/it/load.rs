@@ -24,21 +24,21 @@ fn record(key: &'static str, value: Vec<u8>) -> KeyValue {
     }
 }
 
-fn compressed(records: &[KeyValue]) -> Bytes {
+fn compressed_batch(records: &[KeyValue]) -> Bytes {
     let batch = build_batch(records, Codec::of(Compression::Zstd), Timestamp(5));
     batch.unwrap().to_bytes()
 }
 
 #[test]
 fn a_large_compressed_batch_is_loaded_in_bounded_memory() {
-    let many = vec![record("state", vec![0; 2 << 20]); 24];
+    let many_records = vec![record("state", vec![0; 2 << 20]); 24];
     let huge_value = vec![record("other", vec![0; 48 << 20])];
     let huge_key = vec![KeyValue {
         key: vec![0; 48 << 20].into(),
         value: None,
     }];
-    for records in [many, huge_value, huge_key] {
-        let (bytes, mut offsets) = (compressed(&records), Vec::new());
+    for records in [many_records, huge_value, huge_key] {
+        let (bytes, mut offsets) = (compressed_batch(&records), Vec::new());
         let on_part = |part: Vec<LoadedRecord>| {
             offsets.extend(part.iter().map(|record| record.offset.0));
             Ok(())
@@ -59,7 +59,7 @@ fn a_large_record_is_loaded_whole_if_parsing_needs_it() {
         record("small", vec![4]),
         record("state", vec![5; (1 << 20) + 1]),
     ];
-    let loaded = read_all(compressed(&records)).unwrap();
+    let loaded = read_all(compressed_batch(&records)).unwrap();
     let payloads = loaded.into_iter().map(|record| record.payload);
     assert!(payloads.eq(records.map(Payload::Data)));
 }

@@ -41,10 +41,10 @@ impl Harness {
     }
 
     /// Elected and loaded, with an empty log.
-    fn active() -> Harness {
+    fn with_loaded_shard() -> Harness {
         let mut harness = Harness::new();
-        harness.step(elected(1));
-        harness.step(loaded(1, 0, 0));
+        harness.step(elected_event(1));
+        harness.step(loaded_event(1, 0, 0));
         harness
     }
 
@@ -77,14 +77,14 @@ impl Harness {
         converted.collect()
     }
 
-    fn appended(&mut self, base: i64) -> Vec<TestEffect> {
+    fn report_appended(&mut self, base: i64) -> Vec<TestEffect> {
         self.step(Event::Appended {
             shard: SHARD,
             result: Ok(Offset(base)),
         })
     }
 
-    fn committed(&mut self, offset: i64) -> Vec<TestEffect> {
+    fn report_high_watermark(&mut self, offset: i64) -> Vec<TestEffect> {
         self.step(Event::HighWatermark {
             shard: SHARD,
             offset: Offset(offset),
@@ -92,14 +92,14 @@ impl Harness {
     }
 }
 
-fn elected(epoch: i32) -> Event {
+fn elected_event(epoch: i32) -> Event {
     Event::Elected {
         shard: SHARD,
         epoch: Epoch(epoch),
     }
 }
 
-fn loaded(epoch: i32, log_end: i64, high_watermark: i64) -> Event {
+fn loaded_event(epoch: i32, log_end: i64, high_watermark: i64) -> Event {
     let end = LogEnd {
         log_end: Offset(log_end),
         high_watermark: Offset(high_watermark),
@@ -120,7 +120,7 @@ fn reply(to: u64, response: ToyResponse) -> TestEffect {
     TestEffect::Response(to, response)
 }
 
-fn append_of(epoch: i32, pairs: &[(&str, i64)]) -> TestEffect {
+fn append_effect(epoch: i32, pairs: &[(&str, i64)]) -> TestEffect {
     let records = pairs.iter().map(|(key, value)| toy::record(key, *value));
     TestEffect::Append(Epoch(epoch), Batch::Records(records.collect()))
 }
@@ -135,94 +135,94 @@ fn record_at(offset: i64, key: &str, value: i64) -> LoadedRecord {
 
 #[test]
 fn an_append_that_commits_immediately_is_visible_immediately() {
-    let mut harness = Harness::active();
+    let mut harness = Harness::with_loaded_shard();
     for value in 1..4 {
-        let (put_id, out) = harness.dispatch(ToyOperation::Put("a", value));
-        assert_eq!(out, [append_of(1, &[("a", value)])]);
-        assert_eq!(harness.committed(value), []);
+        let (put_id, effects) = harness.dispatch(ToyOperation::Put("a", value));
+        assert_eq!(effects, [append_effect(1, &[("a", value)])]);
+        assert_eq!(harness.report_high_watermark(value), []);
         assert_eq!(
-            harness.appended(value - 1),
+            harness.report_appended(value - 1),
             [reply(put_id, ToyResponse::Done)]
         );
-        let (get_id, out) = harness.dispatch(ToyOperation::Get("a"));
-        assert_eq!(out, [reply(get_id, ToyResponse::Value(Some(value)))]);
+        let (get_id, effects) = harness.dispatch(ToyOperation::Get("a"));
+        assert_eq!(effects, [reply(get_id, ToyResponse::Value(Some(value)))]);
     }
     // From now on replicas lag behind, and then they catch up.
     let (put_id, _) = harness.dispatch(ToyOperation::Put("a", 9));
-    harness.appended(3);
-    let (get_id, out) = harness.dispatch(ToyOperation::Get("a"));
-    assert_eq!(out, [reply(get_id, ToyResponse::Value(Some(3)))]);
-    assert_eq!(harness.committed(4), [reply(put_id, ToyResponse::Done)]);
-    let (get_id, out) = harness.dispatch(ToyOperation::Get("a"));
-    assert_eq!(out, [reply(get_id, ToyResponse::Value(Some(9)))]);
+    harness.report_appended(3);
+    let (get_id, effects) = harness.dispatch(ToyOperation::Get("a"));
+    assert_eq!(effects, [reply(get_id, ToyResponse::Value(Some(3)))]);
+    assert_eq!(harness.report_high_watermark(4), [reply(put_id, ToyResponse::Done)]);
+    let (get_id, effects) = harness.dispatch(ToyOperation::Get("a"));
+    assert_eq!(effects, [reply(get_id, ToyResponse::Value(Some(9)))]);
 }
 
 #[test]
 fn a_response_waits_for_the_high_watermark_and_reads_see_committed_state() {
-    let mut harness = Harness::active();
-    let (put_id, out) = harness.dispatch(ToyOperation::Put("a", 1));
-    assert_eq!(out, [append_of(1, &[("a", 1)])]);
-    assert_eq!(harness.appended(0), []);
-    let (get_id, out) = harness.dispatch(ToyOperation::Get("a"));
-    assert_eq!(out, [reply(get_id, ToyResponse::Value(None))]);
+    let mut harness = Harness::with_loaded_shard();
+    let (put_id, effects) = harness.dispatch(ToyOperation::Put("a", 1));
+    assert_eq!(effects, [append_effect(1, &[("a", 1)])]);
+    assert_eq!(harness.report_appended(0), []);
+    let (get_id, effects) = harness.dispatch(ToyOperation::Get("a"));
+    assert_eq!(effects, [reply(get_id, ToyResponse::Value(None))]);
     // A write without records waits for those before it.
-    let (newest_id, out) = harness.dispatch(ToyOperation::GetUncommitted("a"));
-    assert_eq!(out, []);
-    assert_eq!(harness.committed(0), []);
-    let out = harness.committed(1);
+    let (newest_id, effects) = harness.dispatch(ToyOperation::GetUncommitted("a"));
+    assert_eq!(effects, []);
+    assert_eq!(harness.report_high_watermark(0), []);
+    let effects = harness.report_high_watermark(1);
     assert_eq!(
-        out,
+        effects,
         [
             reply(put_id, ToyResponse::Done),
             reply(newest_id, ToyResponse::Value(Some(1)))
         ]
     );
-    let (get_id, out) = harness.dispatch(ToyOperation::Get("a"));
-    assert_eq!(out, [reply(get_id, ToyResponse::Value(Some(1)))]);
+    let (get_id, effects) = harness.dispatch(ToyOperation::Get("a"));
+    assert_eq!(effects, [reply(get_id, ToyResponse::Value(Some(1)))]);
 }
 
 #[test]
 fn requests_are_queued_during_an_append() {
-    let mut harness = Harness::active();
+    let mut harness = Harness::with_loaded_shard();
     let (first, _) = harness.dispatch(ToyOperation::Put("a", 1));
-    let (second, out) = harness.dispatch(ToyOperation::Add("a", 5));
-    assert_eq!(out, []);
-    let (get_id, out) = harness.dispatch(ToyOperation::Get("a"));
-    assert_eq!(out, []);
+    let (second, effects) = harness.dispatch(ToyOperation::Add("a", 5));
+    assert_eq!(effects, []);
+    let (get_id, effects) = harness.dispatch(ToyOperation::Get("a"));
+    assert_eq!(effects, []);
     // The second request sees the first one's write.
-    assert_eq!(harness.appended(0), [append_of(1, &[("a", 6)])]);
-    assert_eq!(harness.committed(1), [reply(first, ToyResponse::Done)]);
+    assert_eq!(harness.report_appended(0), [append_effect(1, &[("a", 6)])]);
+    assert_eq!(harness.report_high_watermark(1), [reply(first, ToyResponse::Done)]);
     assert_eq!(
-        harness.appended(1),
+        harness.report_appended(1),
         [reply(get_id, ToyResponse::Value(Some(1)))]
     );
-    assert_eq!(harness.committed(2), [reply(second, ToyResponse::Done)]);
+    assert_eq!(harness.report_high_watermark(2), [reply(second, ToyResponse::Done)]);
 }
 
 #[test]
 fn a_rejected_append_changes_nothing() {
-    let mut harness = Harness::active();
+    let mut harness = Harness::with_loaded_shard();
     let (put_id, _) = harness.dispatch(ToyOperation::Put("a", 1));
     let (get_id, _) = harness.dispatch(ToyOperation::GetUncommitted("a"));
     let result = Err(ErrorCode::NotLeaderOrFollower);
-    let out = harness.step(Event::Appended {
+    let effects = harness.step(Event::Appended {
         shard: SHARD,
         result,
     });
     // The error is converted for clients.
     let failed = ToyResponse::Failed(ErrorCode::NotCoordinator);
     assert_eq!(
-        out,
+        effects,
         [
             reply(put_id, failed),
             reply(get_id, ToyResponse::Value(None))
         ]
     );
     // An unexpected append result is ignored.
-    assert_eq!(harness.appended(7), []);
-    let (put_id, out) = harness.dispatch(ToyOperation::PutUnencodable);
+    assert_eq!(harness.report_appended(7), []);
+    let (put_id, effects) = harness.dispatch(ToyOperation::PutUnencodable);
     assert_eq!(
-        out,
+        effects,
         [reply(
             put_id,
             ToyResponse::Failed(ErrorCode::UnknownServerError)
@@ -232,77 +232,77 @@ fn a_rejected_append_changes_nothing() {
 
 #[test]
 fn non_atomic_records_are_split_into_batches() {
-    let mut harness = Harness::active();
+    let mut harness = Harness::with_loaded_shard();
     let pairs = [
         ("aaaaaaaaaaaaaaaaaaaa", 1),
         ("bbbbbbbbbbbbbbbbbbbb", 2),
         ("c", 3),
     ];
-    let (atomic, out) = harness.dispatch(ToyOperation::PutAll(pairs.to_vec(), false));
-    assert_eq!(out, [append_of(1, &pairs)]);
-    harness.appended(0);
-    assert_eq!(harness.committed(3), [reply(atomic, ToyResponse::Done)]);
-    let (non_atomic, out) = harness.dispatch(ToyOperation::PutAll(pairs.to_vec(), true));
-    assert_eq!(out, [append_of(1, &pairs[..1])]);
-    assert_eq!(harness.appended(3), [append_of(1, &pairs[1..])]);
-    assert_eq!(harness.committed(4), []);
-    assert_eq!(harness.appended(4), []);
-    assert_eq!(harness.committed(6), [reply(non_atomic, ToyResponse::Done)]);
+    let (atomic, effects) = harness.dispatch(ToyOperation::PutAll(pairs.to_vec(), false));
+    assert_eq!(effects, [append_effect(1, &pairs)]);
+    harness.report_appended(0);
+    assert_eq!(harness.report_high_watermark(3), [reply(atomic, ToyResponse::Done)]);
+    let (non_atomic, effects) = harness.dispatch(ToyOperation::PutAll(pairs.to_vec(), true));
+    assert_eq!(effects, [append_effect(1, &pairs[..1])]);
+    assert_eq!(harness.report_appended(3), [append_effect(1, &pairs[1..])]);
+    assert_eq!(harness.report_high_watermark(4), []);
+    assert_eq!(harness.report_appended(4), []);
+    assert_eq!(harness.report_high_watermark(6), [reply(non_atomic, ToyResponse::Done)]);
 }
 
 #[test]
 fn the_follow_up_action_runs_before_the_next_request() {
-    let mut harness = Harness::active();
+    let mut harness = Harness::with_loaded_shard();
     let (put_id, _) = harness.dispatch(ToyOperation::PutThenAdd("a", 1));
-    harness.appended(0);
+    harness.report_appended(0);
     let (add_id, _) = harness.dispatch(ToyOperation::Put("b", 1));
-    harness.appended(1);
-    let out = harness.committed(2);
+    harness.report_appended(1);
+    let effects = harness.report_high_watermark(2);
     assert_eq!(
-        out,
+        effects,
         [
             reply(put_id, ToyResponse::Done),
             reply(add_id, ToyResponse::Done),
-            append_of(1, &[("a", 2)])
+            append_effect(1, &[("a", 2)])
         ]
     );
-    assert_eq!(harness.appended(2), []);
+    assert_eq!(harness.report_appended(2), []);
     // The shard is also notified of failures, but only of those that it can act on.
     harness.dispatch(ToyOperation::PutThenAdd("a", 1));
     let result = Err(ErrorCode::KafkaStorageError);
-    let out = harness.step(Event::Appended {
+    let effects = harness.step(Event::Appended {
         shard: SHARD,
         result,
     });
-    assert_eq!(out.len(), 1);
+    assert_eq!(effects.len(), 1);
     assert_eq!(
-        harness.dispatcher.runtime().peek(SHARD).unwrap().0.failures,
+        harness.dispatcher.runtime().loaded_shard(SHARD).unwrap().0.failures,
         [ErrorCode::KafkaStorageError]
     );
 }
 
 #[test]
 fn follow_up_actions_run_in_order_and_before_queued_requests() {
-    let mut harness = Harness::active();
+    let mut harness = Harness::with_loaded_shard();
     for (offset, key) in [(0, "a"), (1, "b")] {
         harness.dispatch(ToyOperation::PutThenAdd(key, 1));
-        harness.appended(offset);
+        harness.report_appended(offset);
     }
     harness.dispatch(ToyOperation::Put("appending", 1));
     harness.dispatch(ToyOperation::Put("queued", 1));
-    harness.committed(2);
+    harness.report_high_watermark(2);
     for (offset, next) in [(2, ("a", 2)), (3, ("b", 2)), (4, ("queued", 1))] {
-        assert_eq!(harness.appended(offset), [append_of(1, &[next])]);
+        assert_eq!(harness.report_appended(offset), [append_effect(1, &[next])]);
     }
 }
 
 #[test]
 fn responses_time_out_and_timers_fire() {
-    let mut harness = Harness::active();
+    let mut harness = Harness::with_loaded_shard();
     let (put_id, _) = harness.dispatch(ToyOperation::Put("a", 1));
-    harness.appended(0);
-    let (_, out) = harness.dispatch(ToyOperation::SetTimer(7000));
-    assert_eq!(out, []);
+    harness.report_appended(0);
+    let (_, effects) = harness.dispatch(ToyOperation::SetTimer(7000));
+    assert_eq!(effects, []);
     assert_eq!(
         harness.dispatcher.next_deadline(),
         Some(Instant::from_millis(5000))
@@ -320,35 +320,35 @@ fn responses_time_out_and_timers_fire() {
     harness.now_ms = 7000;
     harness.dispatch(ToyOperation::Put("b", 1));
     assert_eq!(harness.step(Event::Tick), []);
-    assert_eq!(harness.appended(1), [append_of(1, &[("alarm", 1)])]);
-    assert_eq!(harness.appended(2), []);
+    assert_eq!(harness.report_appended(1), [append_effect(1, &[("alarm", 1)])]);
+    assert_eq!(harness.report_appended(2), []);
     // The timed-out record is still committed.
-    harness.committed(3);
-    let (get_id, out) = harness.dispatch(ToyOperation::Get("a"));
-    assert_eq!(out, [reply(get_id, ToyResponse::Value(Some(1)))]);
+    harness.report_high_watermark(3);
+    let (get_id, effects) = harness.dispatch(ToyOperation::Get("a"));
+    assert_eq!(effects, [reply(get_id, ToyResponse::Value(Some(1)))]);
 }
 
 #[test]
 fn all_pending_requests_fail_when_the_shard_is_unloaded() {
-    let mut harness = Harness::active();
+    let mut harness = Harness::with_loaded_shard();
     let (parked, _) = harness.dispatch(ToyOperation::Put("a", 1));
-    harness.appended(0);
+    harness.report_appended(0);
     let (deferred, _) = harness.dispatch(ToyOperation::Defer);
     let (appending, _) = harness.dispatch(ToyOperation::Put("b", 1));
     let (queued, _) = harness.dispatch(ToyOperation::Get("a"));
     // An event from an older epoch is ignored.
-    let out = harness.step(Event::Resigned {
+    let effects = harness.step(Event::Resigned {
         shard: SHARD,
         epoch: Some(Epoch(1)),
     });
-    assert_eq!(out, []);
-    let out = harness.step(Event::Resigned {
+    assert_eq!(effects, []);
+    let effects = harness.step(Event::Resigned {
         shard: SHARD,
         epoch: Some(Epoch(2)),
     });
     let not_coordinator = || ToyResponse::Failed(ErrorCode::NotCoordinator);
     assert_eq!(
-        out,
+        effects,
         [
             reply(parked, not_coordinator()),
             reply(appending, not_coordinator()),
@@ -356,10 +356,10 @@ fn all_pending_requests_fail_when_the_shard_is_unloaded() {
             reply(deferred, not_coordinator())
         ]
     );
-    assert_eq!(harness.appended(1), []);
-    assert_eq!(harness.committed(2), []);
-    let (after_unload, out) = harness.dispatch(ToyOperation::Get("a"));
-    assert_eq!(out, [reply(after_unload, not_coordinator())]);
+    assert_eq!(harness.report_appended(1), []);
+    assert_eq!(harness.report_high_watermark(2), []);
+    let (after_unload, effects) = harness.dispatch(ToyOperation::Get("a"));
+    assert_eq!(effects, [reply(after_unload, not_coordinator())]);
     assert_eq!(harness.dispatcher.next_deadline(), None);
 }
 
@@ -367,13 +367,13 @@ fn all_pending_requests_fail_when_the_shard_is_unloaded() {
 fn a_shard_is_loaded_once_and_by_its_own_epoch() {
     let mut harness = Harness::new();
     let load = |epoch| TestEffect::Load(Epoch(epoch));
-    assert_eq!(harness.step(elected(4)), [load(4)]);
-    assert_eq!(harness.step(elected(4)), []);
-    let (early, out) = harness.dispatch(ToyOperation::Get("a"));
+    assert_eq!(harness.step(elected_event(4)), [load(4)]);
+    assert_eq!(harness.step(elected_event(4)), []);
+    let (early_id, effects) = harness.dispatch(ToyOperation::Get("a"));
     let loading = ToyResponse::Failed(ErrorCode::CoordinatorLoadInProgress);
-    assert_eq!(out, [reply(early, loading)]);
+    assert_eq!(effects, [reply(early_id, loading)]);
     // A newer election restarts loading, and records read for the older one are ignored.
-    assert_eq!(harness.step(elected(5)), [load(5)]);
+    assert_eq!(harness.step(elected_event(5)), [load(5)]);
     let records = |epoch, records: Vec<LoadedRecord>| Event::Records {
         shard: SHARD,
         epoch: Epoch(epoch),
@@ -381,30 +381,30 @@ fn a_shard_is_loaded_once_and_by_its_own_epoch() {
         high_watermark: Offset(2),
     };
     harness.step(records(4, vec![record_at(0, "stale", 1)]));
-    harness.step(loaded(4, 1, 1));
+    harness.step(loaded_event(4, 1, 1));
     harness.step(records(5, vec![record_at(0, "a", 1), record_at(1, "b", 1)]));
     harness.step(records(5, vec![record_at(2, "a", 9), record_at(3, "c", 9)]));
-    harness.step(loaded(5, 4, 2));
+    harness.step(loaded_event(5, 4, 2));
     for (key, value) in [("a", Some(1)), ("b", Some(1)), ("c", None), ("stale", None)] {
-        let (get_id, out) = harness.dispatch(ToyOperation::Get(key));
-        assert_eq!(out, [reply(get_id, ToyResponse::Value(value))], "{key}");
+        let (get_id, effects) = harness.dispatch(ToyOperation::Get(key));
+        assert_eq!(effects, [reply(get_id, ToyResponse::Value(value))], "{key}");
     }
-    let (newest_id, out) = harness.dispatch(ToyOperation::GetUncommitted("a"));
-    assert_eq!(out, []);
+    let (newest_id, effects) = harness.dispatch(ToyOperation::GetUncommitted("a"));
+    assert_eq!(effects, []);
     assert_eq!(
-        harness.committed(4),
+        harness.report_high_watermark(4),
         [reply(newest_id, ToyResponse::Value(Some(9)))]
     );
     // Remaining leader in a new epoch changes only the epoch of appends.
-    assert_eq!(harness.step(elected(6)), []);
-    let (_, out) = harness.dispatch(ToyOperation::Put("a", 1));
-    assert_eq!(out, [append_of(6, &[("a", 1)])]);
+    assert_eq!(harness.step(elected_event(6)), []);
+    let (_, effects) = harness.dispatch(ToyOperation::Put("a", 1));
+    assert_eq!(effects, [append_effect(6, &[("a", 1)])]);
 }
 
 #[test]
 fn a_shard_that_fails_to_load_is_not_served() {
     let mut harness = Harness::new();
-    harness.step(elected(1));
+    harness.step(elected_event(1));
     let broken = KeyValue {
         key: vec![0xff].into(),
         value: None,
@@ -419,17 +419,17 @@ fn a_shard_that_fails_to_load_is_not_served() {
         records: vec![record],
         high_watermark: Offset(1),
     });
-    harness.step(loaded(1, 1, 1));
-    let (get_id, out) = harness.dispatch(ToyOperation::Get("a"));
+    harness.step(loaded_event(1, 1, 1));
+    let (get_id, effects) = harness.dispatch(ToyOperation::Get("a"));
     assert_eq!(
-        out,
+        effects,
         [reply(
             get_id,
             ToyResponse::Failed(ErrorCode::NotCoordinator)
         )]
     );
     // The next election tries again.
-    assert_eq!(harness.step(elected(2)).len(), 1);
+    assert_eq!(harness.step(elected_event(2)).len(), 1);
     let result = Err("a disk error".to_string());
     harness.step(Event::Loaded {
         shard: SHARD,
@@ -437,16 +437,16 @@ fn a_shard_that_fails_to_load_is_not_served() {
         result,
     });
     assert_eq!(
-        harness.dispatcher.runtime().availability(SHARD),
+        harness.dispatcher.runtime().check_available(SHARD),
         Err(ErrorCode::NotCoordinator)
     );
 }
 
 #[test]
 fn a_response_combines_several_shards_in_request_order() {
-    let mut harness = Harness::active();
+    let mut harness = Harness::with_loaded_shard();
     let now = harness.now();
-    let join = |parts: Vec<ToyResponse>| {
+    let combine = |parts: Vec<ToyResponse>| {
         let values = parts.iter().map(|part| match part {
             ToyResponse::Value(value) => value.unwrap_or(0),
             ToyResponse::Done => 1,
@@ -460,18 +460,18 @@ fn a_response_combines_several_shards_in_request_order() {
         (SHARD, ToyOperation::Get("a")),
         (SHARD + 1, ToyOperation::Get("a")),
     ];
-    harness.dispatcher.dispatch_each(7, operations, join, now);
-    assert_eq!(harness.take_effects(), [append_of(1, &[("a", 1)])]);
-    assert_eq!(harness.appended(0), []);
+    harness.dispatcher.dispatch_each(7, operations, combine, now);
+    assert_eq!(harness.take_effects(), [append_effect(1, &[("a", 1)])]);
+    assert_eq!(harness.report_appended(0), []);
     let combined = ToyResponse::Value(Some(100 - 1));
-    assert_eq!(harness.committed(1), [reply(7, combined)]);
+    assert_eq!(harness.report_high_watermark(1), [reply(7, combined)]);
     let operations = vec![
         (SHARD, ToyOperation::Get("a")),
         (SHARD, ToyOperation::Get("b")),
     ];
     harness
         .dispatcher
-        .dispatch_each_large(8, operations, join, now);
+        .dispatch_each_offloaded(8, operations, combine, now);
     assert_eq!(
         harness.take_effects(),
         [reply(8, ToyResponse::Value(Some(10)))]
@@ -479,7 +479,7 @@ fn a_response_combines_several_shards_in_request_order() {
     // With no operations, the response is sent immediately.
     harness
         .dispatcher
-        .dispatch_each(8, Vec::<(i32, ToyOperation)>::new(), join, now);
+        .dispatch_each(8, Vec::<(i32, ToyOperation)>::new(), combine, now);
     assert_eq!(
         harness.take_effects(),
         [reply(8, ToyResponse::Value(Some(0)))]
@@ -488,15 +488,15 @@ fn a_response_combines_several_shards_in_request_order() {
 
 #[test]
 fn a_notification_produces_no_response() {
-    let mut harness = Harness::active();
+    let mut harness = Harness::with_loaded_shard();
     harness
         .dispatcher
         .notify_all(&ToyOperation::Put("a", 1), harness.now());
-    assert_eq!(harness.take_effects(), [append_of(1, &[("a", 1)])]);
-    harness.appended(0);
-    assert_eq!(harness.committed(1), []);
-    let (get_id, out) = harness.dispatch(ToyOperation::Get("a"));
-    assert_eq!(out, [reply(get_id, ToyResponse::Value(Some(1)))]);
+    assert_eq!(harness.take_effects(), [append_effect(1, &[("a", 1)])]);
+    harness.report_appended(0);
+    assert_eq!(harness.report_high_watermark(1), []);
+    let (get_id, effects) = harness.dispatch(ToyOperation::Get("a"));
+    assert_eq!(effects, [reply(get_id, ToyResponse::Value(Some(1)))]);
 }
 
 #[test]
@@ -507,18 +507,18 @@ fn a_transaction_marker_is_queued_and_reported_when_committed() {
         committed: true,
         transaction_version: 2,
     };
-    let mut harness = Harness::active();
+    let mut harness = Harness::with_loaded_shard();
     harness.dispatch(ToyOperation::Put("a", 1));
     harness
         .dispatcher
         .end_transaction(70, SHARD, marker, harness.now());
     assert_eq!(harness.take_effects(), []);
     let end = TestEffect::Append(Epoch(1), Batch::Marker(marker));
-    assert_eq!(harness.appended(0), [end]);
-    assert_eq!(harness.appended(1), []);
-    let out = harness.committed(2);
+    assert_eq!(harness.report_appended(0), [end]);
+    assert_eq!(harness.report_appended(1), []);
+    let effects = harness.report_high_watermark(2);
     assert_eq!(
-        out.last(),
+        effects.last(),
         Some(&TestEffect::TransactionEnded(70, ErrorCode::None))
     );
     harness
@@ -548,23 +548,23 @@ fn records_round_trip_through_batches() {
         assert_eq!(read[1].offset, Offset(1));
         assert!(read.iter().all(|record| record.producer_id == -1));
         assert!(read_all(bytes.slice(..70)).is_ok_and(|r| r.is_empty()));
-        let mut torn = bytes.to_vec();
-        torn[16] = 1;
-        assert!(read_all(torn.into()).is_err());
+        let mut corrupted = bytes.to_vec();
+        corrupted[16] = 1;
+        assert!(read_all(corrupted.into()).is_err());
     }
 }
 
 #[test]
 fn a_failed_load_is_repeated_in_the_same_epoch() {
     let mut harness = Harness::new();
-    harness.step(elected(1));
+    harness.step(elected_event(1));
     harness.step(Event::Loaded {
         shard: SHARD,
         epoch: Epoch(1),
         result: Err("the log is not open".into()),
     });
-    assert_eq!(harness.step(elected(0)), []);
-    assert_eq!(harness.step(elected(1)), [TestEffect::Load(Epoch(1))]);
-    harness.step(loaded(1, 0, 0));
-    assert_eq!(harness.step(elected(1)), []);
+    assert_eq!(harness.step(elected_event(0)), []);
+    assert_eq!(harness.step(elected_event(1)), [TestEffect::Load(Epoch(1))]);
+    harness.step(loaded_event(1, 0, 0));
+    assert_eq!(harness.step(elected_event(1)), []);
 }

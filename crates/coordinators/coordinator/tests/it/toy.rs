@@ -90,11 +90,11 @@ impl ShardOperation<Toy> for ToyOperation {
                 }
             }
             ToyOperation::PutThenAdd(key, value) => {
-                Write::new(vec![put(key, value)]).follow_up(key.to_string())
+                Write::new(vec![put(key, value)]).with_post_write_action(key.to_string())
             }
             ToyOperation::PutUnencodable => Write::new(vec![put("unwritable", 0)]),
             ToyOperation::Get(key) => {
-                let value = context.committed(shard).get(key).copied();
+                let value = context.committed_state(shard).get(key).copied();
                 context.reply(reply_handle, ToyResponse::Value(value));
                 return None;
             }

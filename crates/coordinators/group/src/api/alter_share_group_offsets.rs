@@ -25,18 +25,18 @@ use crate::share::{StateCallback, with_initializing};
 use crate::topics::Topics;
 
 impl Request<GroupShard> for AlterShareGroupOffsetsRequest {
-    fn first_id(&self) -> Option<&str> {
+    fn routing_id(&self) -> Option<&str> {
         Some(&self.group_id)
     }
 
     fn dispatch<To>(
         self,
         dispatcher: &mut GroupCoordinator<To>,
-        to: To,
+        reply_to: To,
         _: RequestContext,
         now: Now,
     ) {
-        share_offsets::dispatch(self, dispatcher, to, now);
+        share_offsets::dispatch(self, dispatcher, reply_to, now);
     }
 }
 
@@ -51,12 +51,12 @@ impl OffsetChangeRequest for AlterShareGroupOffsetsRequest {
         response
     }
 
-    fn change(
+    fn change_offsets(
         &self,
         shard: &mut GroupShard,
         reply_handle: ReplyHandle<AlterShareGroupOffsetsResponse>,
     ) -> Result<Write, ApiError> {
-        let group = shard.share_group_for(&self.group_id, true)?;
+        let group = shard.get_or_create_share_group(&self.group_id, true)?;
         group.validate_delete()?;
         let epoch = group.epoch + 1;
         let mut response = AlterShareGroupOffsetsResponse::default();
@@ -92,7 +92,7 @@ impl OffsetChangeRequest for AlterShareGroupOffsetsRequest {
         let write = shard
             .share_manager
             .request_after_commit(&group.id, records, partitions, callback);
-        Ok(write.map_follow_up(PostWriteAction::Share))
+        Ok(write.map_post_write_action(PostWriteAction::Share))
     }
 }
 

@@ -15,31 +15,31 @@ use crate::context::ShardContext;
 use crate::shard::{PostWriteAction, GroupShard, Write};
 
 impl Request<GroupShard> for ConsumerGroupHeartbeatRequest {
-    fn first_id(&self) -> Option<&str> {
+    fn routing_id(&self) -> Option<&str> {
         Some(&self.group_id)
     }
 
     fn dispatch<To>(
         self,
         dispatcher: &mut GroupCoordinator<To>,
-        to: To,
+        reply_to: To,
         context: RequestContext,
         now: Now,
     ) {
         let shared = dispatcher.shared();
         if !shared.topics.consumer_groups_enabled() {
-            return dispatcher.respond(to, self.error_response(ErrorCode::UnsupportedVersion));
+            return dispatcher.respond(reply_to, self.error_response(ErrorCode::UnsupportedVersion));
         }
         let assignors = &shared.config.consumer.assignors;
         if let Err((code, reason)) = validate(&self, context.api_version, assignors) {
-            return dispatcher.respond(to, error_response(code, Some(reason)));
+            return dispatcher.respond(reply_to, error_response(code, Some(reason)));
         }
         let shard = dispatcher.shard_of(&self.group_id);
         let operation = Heartbeat {
             context,
             request: self,
         };
-        dispatcher.dispatch(to, shard, operation, now);
+        dispatcher.dispatch(reply_to, shard, operation, now);
     }
 }
 
@@ -66,7 +66,7 @@ impl ShardOperation<GroupShard> for Heartbeat {
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         let result = match self.request.member_epoch {
-            LEAVE_EPOCH | LEAVE_STATIC_EPOCH => shard.leave_consumer(&self.request, context),
+            LEAVE_EPOCH | LEAVE_STATIC_EPOCH => shard.leave_consumer_group(&self.request, context),
             _ => self.heartbeat(shard, context),
         };
         let (write, response) = result.unwrap_or_else(|rejection| {
@@ -90,17 +90,17 @@ impl Heartbeat {
     ) -> Result<(Write, ConsumerGroupHeartbeatResponse), ApiError> {
         let request = &self.request;
         let is_joining = request.member_epoch == JOIN_EPOCH;
-        let mut change = shard.consumer_group_for(&request.group_id, is_joining)?;
-        let groups = &mut shard.consumer_manager;
-        let (old, new) = groups.heartbeat(&mut change, &self.context, request, context)?;
+        let mut change = shard.get_or_create_consumer_group(&request.group_id, is_joining)?;
+        let manager = &mut shard.consumer_manager;
+        let (old_member, new_member) = manager.heartbeat(&mut change, &self.context, request, context)?;
         if change.is_upgrade {
-            shard.announce_upgrade(&change.group, context);
+            shard.on_upgrade_started(&change.group, context);
         }
-        let groups = &mut shard.consumer_manager;
-        groups.schedule_member_session(&change.group, &new, context);
-        let response = groups.heartbeat_response(request, &old, &new);
-        let write = groups.build_write(change, &self.context);
-        Ok((write.map_follow_up(PostWriteAction::Consumer), response))
+        let manager = &mut shard.consumer_manager;
+        manager.schedule_member_session(&change.group, &new_member, context);
+        let response = manager.heartbeat_response(request, &old_member, &new_member);
+        let write = manager.build_write(change, &self.context);
+        Ok((write.map_post_write_action(PostWriteAction::Consumer), response))
     }
 }
 
@@ -134,7 +134,7 @@ fn validate(
 
 fn validation_error(request: &ConsumerGroupHeartbeatRequest, version: i16) -> Option<&'static str> {
     let is_empty = |text: &str| text.trim().is_empty();
-    let is_empty_option = |text: &Option<Str>| text.as_deref().is_some_and(is_empty);
+    let is_present_but_empty = |text: &Option<Str>| text.as_deref().is_some_and(is_empty);
     let epoch = request.member_epoch;
     let needs_member_id = version >= MEMBER_ID_MIN_VERSION || epoch > 0 || epoch == LEAVE_EPOCH;
     if needs_member_id && is_empty(&request.member_id) {
@@ -143,10 +143,10 @@ fn validation_error(request: &ConsumerGroupHeartbeatRequest, version: i16) -> Op
     if is_empty(&request.group_id) {
         return Some("GroupId can't be empty.");
     }
-    if is_empty_option(&request.instance_id) {
+    if is_present_but_empty(&request.instance_id) {
         return Some("InstanceId can't be empty.");
     }
-    if is_empty_option(&request.rack_id) {
+    if is_present_but_empty(&request.rack_id) {
         return Some("RackId can't be empty.");
     }
     match epoch {

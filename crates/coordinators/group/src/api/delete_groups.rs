@@ -12,7 +12,7 @@ use crate::context::ShardContext;
 use crate::shard::{GroupShard, Write};
 
 impl Request<GroupShard> for DeleteGroupsRequest {
-    fn first_id(&self) -> Option<&str> {
+    fn routing_id(&self) -> Option<&str> {
         self.groups_names.first().map(|id| &**id)
     }
 
@@ -20,7 +20,7 @@ impl Request<GroupShard> for DeleteGroupsRequest {
     fn dispatch<To>(
         self,
         dispatcher: &mut GroupCoordinator<To>,
-        to: To,
+        reply_to: To,
         _: RequestContext,
         now: Now,
     ) {
@@ -33,7 +33,7 @@ impl Request<GroupShard> for DeleteGroupsRequest {
             results,
             ..Default::default()
         };
-        dispatcher.dispatch_each(to, operations, compose, now);
+        dispatcher.dispatch_each(reply_to, operations, compose, now);
     }
 }
 

@@ -16,18 +16,18 @@ use crate::shard::{PostWriteAction, GroupShard, Write};
 use crate::share::StateCallback;
 
 impl Request<GroupShard> for DeleteShareGroupOffsetsRequest {
-    fn first_id(&self) -> Option<&str> {
+    fn routing_id(&self) -> Option<&str> {
         Some(&self.group_id)
     }
 
     fn dispatch<To>(
         self,
         dispatcher: &mut GroupCoordinator<To>,
-        to: To,
+        reply_to: To,
         _: RequestContext,
         now: Now,
     ) {
-        share_offsets::dispatch(self, dispatcher, to, now);
+        share_offsets::dispatch(self, dispatcher, reply_to, now);
     }
 }
 
@@ -42,12 +42,12 @@ impl OffsetChangeRequest for DeleteShareGroupOffsetsRequest {
         response
     }
 
-    fn change(
+    fn change_offsets(
         &self,
         shard: &mut GroupShard,
         reply_handle: ReplyHandle<DeleteShareGroupOffsetsResponse>,
     ) -> Result<Write, ApiError> {
-        let group = shard.share_group_for(&self.group_id, false)?;
+        let group = shard.get_or_create_share_group(&self.group_id, false)?;
         group.validate_delete()?;
         let mut topics = ShareTopics::clone(&group.topics);
         let mut response = DeleteShareGroupOffsetsResponse::default();
@@ -78,7 +78,7 @@ impl OffsetChangeRequest for DeleteShareGroupOffsetsRequest {
         let write = shard
             .share_manager
             .request_after_commit(&group.id, records, partitions, callback);
-        Ok(write.map_follow_up(PostWriteAction::Share))
+        Ok(write.map_post_write_action(PostWriteAction::Share))
     }
 }
 

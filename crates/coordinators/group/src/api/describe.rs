@@ -16,7 +16,7 @@ pub(super) struct DescribeGroup<F> {
     /// The group type for error messages such as "is not a share group".
     pub kind: &'static str,
     /// Returns the committed group, or `None` if there is no group of this type.
-    pub find: F,
+    pub find_group: F,
 }
 
 /// A group's entry in a describe response.
@@ -49,9 +49,9 @@ where
         reply_handle: ReplyHandle<D>,
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
-        let committed = context.committed(shard);
-        let DescribeGroup { id, kind, find } = self;
-        let described = match find(shard, &committed, &id) {
+        let committed = context.committed_state(shard);
+        let DescribeGroup { id, kind, find_group } = self;
+        let described = match find_group(shard, &committed, &id) {
             Some(group) => group,
             None if id.is_empty() => D::missing(id, ErrorCode::InvalidGroupId, None),
             None => {

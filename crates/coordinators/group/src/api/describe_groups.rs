@@ -16,14 +16,14 @@ const GROUP_ID_NOT_FOUND_MIN_VERSION: i16 = 6;
 const DEAD_STATE_NAME: &str = "Dead";
 
 impl Request<GroupShard> for DescribeGroupsRequest {
-    fn first_id(&self) -> Option<&str> {
+    fn routing_id(&self) -> Option<&str> {
         self.groups.first().map(|id| &**id)
     }
 
     fn dispatch<To>(
         self,
         dispatcher: &mut GroupCoordinator<To>,
-        to: To,
+        reply_to: To,
         context: RequestContext,
         now: Now,
     ) {
@@ -40,7 +40,7 @@ impl Request<GroupShard> for DescribeGroupsRequest {
             ..Default::default()
         };
         // A request may name every group, so the response is built off this mailbox to avoid delaying heartbeats.
-        dispatcher.dispatch_each_large(to, operations, compose, now);
+        dispatcher.dispatch_each_offloaded(reply_to, operations, compose, now);
     }
 }
 
@@ -58,7 +58,7 @@ impl ShardOperation<GroupShard> for DescribeClassicGroup {
         reply_handle: ReplyHandle<DescribedGroup>,
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
-        let committed = context.committed(shard);
+        let committed = context.committed_state(shard);
         let group = shard.groups.get(&self.id);
         let described = match group.filter(|_| committed.groups.contains(&self.id)) {
             Some(Group::Classic(group)) => describe(group),

@@ -17,19 +17,19 @@ use crate::context::ShardContext;
 use crate::shard::{GroupShard, Write};
 
 impl Request<GroupShard> for DescribeShareGroupOffsetsRequest {
-    fn first_id(&self) -> Option<&str> {
+    fn routing_id(&self) -> Option<&str> {
         self.groups.first().map(|group| &*group.group_id)
     }
 
     fn dispatch<To>(
         self,
         dispatcher: &mut GroupCoordinator<To>,
-        to: To,
+        reply_to: To,
         _: RequestContext,
         now: Now,
     ) {
         if !dispatcher.shared().topics.share_groups_enabled() {
-            return dispatcher.respond(to, self.error_response(ErrorCode::UnsupportedVersion));
+            return dispatcher.respond(reply_to, self.error_response(ErrorCode::UnsupportedVersion));
         }
         let describe = |group| {
             let describe = DescribeShareOffsets(group);
@@ -40,7 +40,7 @@ impl Request<GroupShard> for DescribeShareGroupOffsetsRequest {
             groups,
             ..Default::default()
         };
-        dispatcher.dispatch_each(to, operations, compose, now);
+        dispatcher.dispatch_each(reply_to, operations, compose, now);
     }
 }
 
@@ -59,16 +59,16 @@ impl ShardOperation<GroupShard> for DescribeShareOffsets {
         let group_id = self.0.group_id.detached();
         let topics = match self.0.topics {
             Some(topics) => {
-                let named = topics.into_iter().map(|topic| {
+                let requested_topics = topics.into_iter().map(|topic| {
                     let id = shard.topics.id(&topic.topic_name).unwrap_or_default();
                     topic_without_offsets(topic.topic_name.detached(), id, topic.partitions)
                 });
-                named.collect()
+                requested_topics.collect()
             }
             None => {
                 let group = shard.share_group(&group_id);
                 let initialized = group.iter().flat_map(|group| &group.topics.initialized);
-                let known = initialized.filter_map(|(id, (_, partitions))| {
+                let existing_topics = initialized.filter_map(|(id, (_, partitions))| {
                     let name = shard.topics.name(*id)?;
                     Some(topic_without_offsets(
                         name,
@@ -76,7 +76,7 @@ impl ShardOperation<GroupShard> for DescribeShareOffsets {
                         partitions.iter().copied().collect(),
                     ))
                 });
-                known.collect()
+                existing_topics.collect()
             }
         };
         let response = DescribeShareGroupOffsetsResponseGroup {
@@ -86,7 +86,7 @@ impl ShardOperation<GroupShard> for DescribeShareOffsets {
         };
         shard
             .share_manager
-            .read_progress(&group_id, reply_handle, response, context);
+            .read_offsets_and_lag(&group_id, reply_handle, response, context);
         None
     }
 

@@ -9,22 +9,22 @@ use crate::context::ShardContext;
 use crate::shard::{GroupShard, Write};
 
 impl Request<GroupShard> for HeartbeatRequest {
-    fn first_id(&self) -> Option<&str> {
+    fn routing_id(&self) -> Option<&str> {
         Some(&self.group_id)
     }
 
     fn dispatch<To>(
         self,
         dispatcher: &mut GroupCoordinator<To>,
-        to: To,
+        reply_to: To,
         _: RequestContext,
         now: Now,
     ) {
         if self.group_id.is_empty() {
-            return dispatcher.respond(to, self.error_response(ErrorCode::InvalidGroupId));
+            return dispatcher.respond(reply_to, self.error_response(ErrorCode::InvalidGroupId));
         }
         let shard = dispatcher.shard_of(&self.group_id);
-        dispatcher.dispatch(to, shard, self, now);
+        dispatcher.dispatch(reply_to, shard, self, now);
     }
 }
 
@@ -39,7 +39,7 @@ impl ShardOperation<GroupShard> for HeartbeatRequest {
     ) -> Option<Write> {
         let error = match shard.consumer_group_with_members(&self.group_id) {
             Some(group) => shard.classic_heartbeat(&group, &self, context),
-            None => match shard.classic_mut(&self.group_id) {
+            None => match shard.classic_group_mut(&self.group_id) {
                 Some(group) => group.heartbeat(&self, context),
                 None => ErrorCode::UnknownMemberId,
             },

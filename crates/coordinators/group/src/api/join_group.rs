@@ -16,33 +16,33 @@ use crate::shard::{PostWriteAction, Group, GroupShard, Write};
 const NULL_PROTOCOL_NAME_MIN_VERSION: i16 = 7;
 
 impl Request<GroupShard> for JoinGroupRequest {
-    fn first_id(&self) -> Option<&str> {
+    fn routing_id(&self) -> Option<&str> {
         Some(&self.group_id)
     }
 
     fn dispatch<To>(
         self,
         dispatcher: &mut GroupCoordinator<To>,
-        to: To,
+        reply_to: To,
         context: RequestContext,
         now: Now,
     ) {
         let version = context.api_version;
         if let Some(error) = validation_error(&self, &dispatcher.shared().config) {
             let rejection = join_error(self.member_id, error);
-            return dispatcher.respond(to, for_version(rejection, version));
+            return dispatcher.respond(reply_to, adapt_to_version(rejection, version));
         }
         let shard = dispatcher.shard_of(&self.group_id);
         let operation = JoinOperation {
             context,
             request: self,
         };
-        let to_response = move |response| for_version(response, version);
-        dispatcher.dispatch_then(to, shard, operation, to_response, now);
+        let to_response = move |response| adapt_to_version(response, version);
+        dispatcher.dispatch_and_map(reply_to, shard, operation, to_response, now);
     }
 }
 
-fn for_version(mut response: JoinGroupResponse, version: i16) -> JoinGroupResponse {
+fn adapt_to_version(mut response: JoinGroupResponse, version: i16) -> JoinGroupResponse {
     if version < NULL_PROTOCOL_NAME_MIN_VERSION {
         response.protocol_name.get_or_insert(Str::EMPTY);
     }
@@ -51,14 +51,14 @@ fn for_version(mut response: JoinGroupResponse, version: i16) -> JoinGroupRespon
 
 /// The error response to a JoinGroup that reaches no group.
 pub fn join_error_response(error: ErrorCode, version: i16) -> JoinGroupResponse {
-    for_version(join_error(Str::EMPTY, error), version)
+    adapt_to_version(join_error(Str::EMPTY, error), version)
 }
 
 fn validation_error(request: &JoinGroupRequest, config: &GroupConfig) -> Option<ErrorCode> {
-    let bounds = config.session_timeout_ms_min..=config.session_timeout_ms_max;
+    let timeout_range = config.session_timeout_ms_min..=config.session_timeout_ms_max;
     match request.group_id.is_empty() {
         true => Some(ErrorCode::InvalidGroupId),
-        false if bounds.contains(&request.session_timeout_ms) => None,
+        false if timeout_range.contains(&request.session_timeout_ms) => None,
         false => Some(ErrorCode::InvalidSessionTimeout),
     }
 }
@@ -94,7 +94,7 @@ impl ShardOperation<GroupShard> for JoinOperation {
         let error = match shard.groups.get(&request.group_id) {
             Some(Group::Classic(_)) => {
                 let id = request.group_id.detached();
-                return shard.with_classic(id, |group, _| group.join(&attempt, context));
+                return shard.with_classic_group(id, |group, _| group.join(&attempt, context));
             }
             Some(Group::Share(_)) => ErrorCode::InconsistentGroupProtocol,
             Some(Group::Streams(group)) if !group.is_empty() => {
@@ -139,10 +139,10 @@ fn create_and_join(
     }
     records.push(group.to_empty_record());
     shard.insert_group(id.clone(), Group::Classic(Box::new(group)));
-    let follow_up = PostWriteAction::GroupCreated {
+    let post_write_action = PostWriteAction::GroupCreated {
         group: id,
         reply_handle: attempt.reply_handle,
         replaced,
     };
-    Some(Write::new(records).without_replay().follow_up(follow_up))
+    Some(Write::new(records).without_replay().with_post_write_action(post_write_action))
 }

@@ -14,23 +14,23 @@ use crate::shard::{GroupShard, Write};
 const MEMBERS_MIN_VERSION: i16 = 3;
 
 impl Request<GroupShard> for LeaveGroupRequest {
-    fn first_id(&self) -> Option<&str> {
+    fn routing_id(&self) -> Option<&str> {
         Some(&self.group_id)
     }
 
     fn dispatch<To>(
         mut self,
         dispatcher: &mut GroupCoordinator<To>,
-        to: To,
+        reply_to: To,
         context: RequestContext,
         now: Now,
     ) {
         if self.group_id.is_empty() {
-            return dispatcher.respond(to, self.error_response(ErrorCode::InvalidGroupId));
+            return dispatcher.respond(reply_to, self.error_response(ErrorCode::InvalidGroupId));
         }
         let shard = dispatcher.shard_of(&self.group_id);
         if context.api_version >= MEMBERS_MIN_VERSION {
-            return dispatcher.dispatch(to, shard, self, now);
+            return dispatcher.dispatch(reply_to, shard, self, now);
         }
         // Before v3 the single member is not in the list, and its error is the top-level error.
         self.members = vec![MemberIdentity {
@@ -45,7 +45,7 @@ impl Request<GroupShard> for LeaveGroupRequest {
             }
             response
         };
-        dispatcher.dispatch_then(to, shard, self, to_response, now);
+        dispatcher.dispatch_and_map(reply_to, shard, self, to_response, now);
     }
 }
 
@@ -63,12 +63,12 @@ impl ShardOperation<GroupShard> for LeaveGroupRequest {
             return Some(write.respond(reply_handle, response));
         }
         let mut response = None;
-        let write = shard.with_classic(self.group_id.detached(), |group, config| {
+        let write = shard.with_classic_group(self.group_id.detached(), |group, config| {
             let (result, write) = group.leave(&self, config, context);
             response = Some(result);
             write
         });
-        let response = response.unwrap_or_else(|| all_unknown(self));
+        let response = response.unwrap_or_else(|| unknown_members_response(self));
         let write = write.unwrap_or_else(|| Write::new(Vec::new()));
         Some(write.respond(reply_handle, response))
     }
@@ -79,7 +79,7 @@ impl ShardOperation<GroupShard> for LeaveGroupRequest {
 }
 
 /// An unknown group means unknown members.
-fn all_unknown(request: LeaveGroupRequest) -> LeaveGroupResponse {
+fn unknown_members_response(request: LeaveGroupRequest) -> LeaveGroupResponse {
     let unknown = request.members.into_iter().map(|member| MemberResponse {
         member_id: member.member_id,
         group_instance_id: member.group_instance_id,

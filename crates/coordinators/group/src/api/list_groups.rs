@@ -18,14 +18,14 @@ impl Request<GroupShard> for ListGroupsRequest {
     fn dispatch<To>(
         self,
         dispatcher: &mut GroupCoordinator<To>,
-        to: To,
+        reply_to: To,
         _: RequestContext,
         now: Now,
     ) {
         let shards = dispatcher.candidate_shards().into_iter();
         let operations = shards.map(|shard| (shard, ListShardGroups)).collect();
-        dispatcher.dispatch_each_large(
-            to,
+        dispatcher.dispatch_each_offloaded(
+            reply_to,
             operations,
             move |parts| build_response(&self, parts),
             now,
@@ -91,7 +91,7 @@ impl ShardOperation<GroupShard> for ListShardGroups {
         reply_handle: ReplyHandle<Self::Output>,
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
-        let committed = context.committed(shard);
+        let committed = context.committed_state(shard);
         let listed = shard.groups.keys().filter_map(|id| {
             let group = shard.committed_group(id, &committed)?;
             Some(ListedGroup {

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-/// Appends `results` to `rejected`. If a topic's key is already there, `join` adds it to the first topic with that key.
+/// Appends `results` to `rejected`. If a topic's key is already there, `combine` adds it to the first topic with that key.
 pub(super) fn merge_topics<T, K: Ord>(
     mut rejected: Vec<T>,
     results: Vec<T>,
     key: impl Fn(&T) -> K,
-    join: impl Fn(&mut T, T),
+    combine: impl Fn(&mut T, T),
 ) -> Vec<T> {
     let mut indexes = BTreeMap::new();
     for (index, topic) in rejected.iter().enumerate() {
@@ -16,7 +16,7 @@ pub(super) fn merge_topics<T, K: Ord>(
     for topic in results {
         let index = *indexes.entry(key(&topic)).or_insert(rejected.len());
         match rejected.get_mut(index) {
-            Some(first) => join(first, topic),
+            Some(first) => combine(first, topic),
             None => rejected.push(topic),
         }
     }

@@ -25,25 +25,25 @@ const GROUP_ID_NOT_FOUND_MIN_VERSION: i16 = 9;
 const TOPIC_IDS_MIN_VERSION: i16 = 10;
 
 impl Request<GroupShard> for OffsetCommitRequest {
-    fn first_id(&self) -> Option<&str> {
+    fn routing_id(&self) -> Option<&str> {
         Some(&self.group_id)
     }
 
     fn dispatch<To>(
         mut self,
         dispatcher: &mut GroupCoordinator<To>,
-        to: To,
+        reply_to: To,
         context: RequestContext,
         now: Now,
     ) {
         let version = context.api_version;
-        let rejected = remove_unknown(&mut self, version, &*dispatcher.shared().topics);
+        let rejected = remove_unknown_partitions(&mut self, version, &*dispatcher.shared().topics);
         if self.topics.is_empty() {
             let response = OffsetCommitResponse {
                 topics: rejected,
                 ..Default::default()
             };
-            return dispatcher.respond(to, response);
+            return dispatcher.respond(reply_to, response);
         }
         let shard = dispatcher.shard_of(&self.group_id);
         let commit = CommitOffsets {
@@ -52,9 +52,9 @@ impl Request<GroupShard> for OffsetCommitRequest {
             producer: None,
         };
         if rejected.is_empty() {
-            return dispatcher.dispatch(to, shard, commit, now);
+            return dispatcher.dispatch(reply_to, shard, commit, now);
         }
-        dispatcher.dispatch_then(to, shard, commit, |response| merge(rejected, response), now);
+        dispatcher.dispatch_and_map(reply_to, shard, commit, |response| merge_rejected(rejected, response), now);
     }
 }
 
@@ -80,7 +80,7 @@ impl ShardOperation<GroupShard> for CommitOffsets {
             request: &self.request,
             version: self.producer.is_none().then_some(self.version),
             topics: &*topics,
-            metadata_max: config.offset_metadata_max,
+            metadata_len_max: config.offset_metadata_max,
         };
         if let Err(error) = self.validate(&attempt, shard, context) {
             let response = self.request.error_response(error);
@@ -130,7 +130,7 @@ impl CommitOffsets {
 }
 
 /// Keeps the existing partitions in the request, with topic name and id filled in, and returns errors for the rest.
-pub(crate) fn remove_unknown(
+pub(crate) fn remove_unknown_partitions(
     request: &mut OffsetCommitRequest,
     version: i16,
     topics: &dyn Topics,
@@ -189,7 +189,7 @@ fn reject_partitions(
 }
 
 /// Appends the group's results to the rejected partitions. A topic that is in both appears once.
-pub(crate) fn merge(
+pub(crate) fn merge_rejected(
     rejected: Vec<OffsetCommitResponseTopic>,
     response: OffsetCommitResponse,
 ) -> OffsetCommitResponse {

@@ -15,27 +15,27 @@ use crate::shard::{GroupShard, Write};
 use crate::topics::Topics;
 
 impl Request<GroupShard> for OffsetDeleteRequest {
-    fn first_id(&self) -> Option<&str> {
+    fn routing_id(&self) -> Option<&str> {
         Some(&self.group_id)
     }
 
     fn dispatch<To>(
         mut self,
         dispatcher: &mut GroupCoordinator<To>,
-        to: To,
+        reply_to: To,
         _: RequestContext,
         now: Now,
     ) {
         if self.group_id.is_empty() {
-            return dispatcher.respond(to, self.error_response(ErrorCode::InvalidGroupId));
+            return dispatcher.respond(reply_to, self.error_response(ErrorCode::InvalidGroupId));
         }
-        let rejected = remove_unknown(&mut self, &*dispatcher.shared().topics);
+        let rejected = remove_unknown_partitions(&mut self, &*dispatcher.shared().topics);
         let shard = dispatcher.shard_of(&self.group_id);
         let to_response = |response: OffsetDeleteResponse| match response.error_code {
-            0 => merge(rejected, response),
+            0 => merge_rejected(rejected, response),
             _ => response,
         };
-        dispatcher.dispatch_then(to, shard, self, to_response, now);
+        dispatcher.dispatch_and_map(reply_to, shard, self, to_response, now);
     }
 }
 
@@ -71,7 +71,7 @@ impl ShardOperation<GroupShard> for OffsetDeleteRequest {
 }
 
 /// Keeps the existing partitions in the request and returns errors for the rest.
-fn remove_unknown(
+fn remove_unknown_partitions(
     request: &mut OffsetDeleteRequest,
     topics: &dyn Topics,
 ) -> Vec<OffsetDeleteResponseTopic> {
@@ -100,7 +100,7 @@ fn remove_unknown(
 }
 
 /// Appends the group's results to the rejected partitions.
-fn merge(
+fn merge_rejected(
     rejected: Vec<OffsetDeleteResponseTopic>,
     response: OffsetDeleteResponse,
 ) -> OffsetDeleteResponse {

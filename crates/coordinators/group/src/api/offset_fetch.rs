@@ -28,15 +28,15 @@ const TOPIC_IDS_MIN_VERSION: i16 = 10;
 const GROUP_ERROR_MIN_VERSION: i16 = 2;
 
 impl Request<GroupShard> for OffsetFetchRequest {
-    fn first_id(&self) -> Option<&str> {
-        let batched = self.groups.first();
-        Some(batched.map_or(&*self.group_id, |group| &*group.group_id))
+    fn routing_id(&self) -> Option<&str> {
+        let first_group = self.groups.first();
+        Some(first_group.map_or(&*self.group_id, |group| &*group.group_id))
     }
 
     fn dispatch<To>(
         self,
         dispatcher: &mut GroupCoordinator<To>,
-        to: To,
+        reply_to: To,
         context: RequestContext,
         now: Now,
     ) {
@@ -44,9 +44,9 @@ impl Request<GroupShard> for OffsetFetchRequest {
         let topics = dispatcher.shared().topics.clone();
         let groups = split_by_group(self, version, &*topics);
         let (groups, pending): (Vec<_>, Vec<_>) = groups.into_iter().unzip();
-        let any_all_topics = pending
+        let has_unfiltered_group = pending
             .iter()
-            .any(|pending: &PendingGroup| pending.all_topics);
+            .any(|pending: &PendingGroup| pending.requests_all_topics);
         let fetch = |group: OffsetFetchRequestGroup| {
             let shard = dispatcher.shard_of(&group.group_id);
             let fetch = FetchOffsets {
@@ -60,10 +60,10 @@ impl Request<GroupShard> for OffsetFetchRequest {
             let groups = groups.into_iter().zip(pending).collect();
             build_response(groups, version, &*topics)
         };
-        if any_all_topics {
-            dispatcher.dispatch_each_large(to, operations, compose, now)
+        if has_unfiltered_group {
+            dispatcher.dispatch_each_offloaded(reply_to, operations, compose, now)
         } else {
-            dispatcher.dispatch_each(to, operations, compose, now)
+            dispatcher.dispatch_each(reply_to, operations, compose, now)
         }
     }
 }
@@ -88,7 +88,7 @@ impl ShardOperation<GroupShard> for FetchOffsets {
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         let id = &self.group.group_id;
-        let committed = context.committed(shard);
+        let committed = context.committed_state(shard);
         let group = if self.require_stable {
             shard.groups.get(id).map(Group::kind)
         } else {
@@ -103,13 +103,13 @@ impl ShardOperation<GroupShard> for FetchOffsets {
             let offsets = &shard.offsets;
             let view = View {
                 table: exists.then(|| offsets.table.clone()),
-                open: offsets.open.keys_of(id).cloned().collect(),
+                unstable_keys: offsets.open_transactions.keys_of(id).cloned().collect(),
             };
             return Some(Write::new(Vec::new()).respond(reply_handle, Ok((view, self.group))));
         }
         let view = View {
             table: exists.then_some(committed.offsets),
-            open: BTreeSet::new(),
+            unstable_keys: BTreeSet::new(),
         };
         context.reply(reply_handle, Ok((view, self.group)));
         None
@@ -137,7 +137,7 @@ struct PendingGroup {
     /// The requested partitions, for versions that have no group-level error.
     requested: Vec<OffsetFetchRequestTopics>,
     /// Whether all topics were requested.
-    all_topics: bool,
+    requests_all_topics: bool,
 }
 
 impl PendingGroup {
@@ -146,7 +146,7 @@ impl PendingGroup {
             group: group.group_id.clone(),
             rejected: Vec::new(),
             requested: Vec::new(),
-            all_topics: group.topics.is_none(),
+            requests_all_topics: group.topics.is_none(),
         }
     }
 }
@@ -233,16 +233,16 @@ fn build_response(
     version: i16,
     topics: &dyn Topics,
 ) -> OffsetFetchResponse {
-    let finished = groups
+    let group_responses = groups
         .into_iter()
         .map(|(group, pending)| group_response(group, pending, version, topics));
     if version >= GROUPS_MIN_VERSION {
         return OffsetFetchResponse {
-            groups: finished.collect(),
+            groups: group_responses.collect(),
             ..Default::default()
         };
     }
-    let Some(group) = finished.into_iter().next() else {
+    let Some(group) = group_responses.into_iter().next() else {
         return OffsetFetchResponse::default();
     };
     OffsetFetchResponse {
@@ -276,7 +276,7 @@ fn group_response(
             };
         }
     };
-    if pending.all_topics && version >= TOPIC_IDS_MIN_VERSION {
+    if pending.requests_all_topics && version >= TOPIC_IDS_MIN_VERSION {
         group
             .topics
             .retain_mut(|topic| match topics.id(&topic.name) {

@@ -9,27 +9,27 @@ use super::describe::DescribeGroup;
 use crate::shard::{CommittedState, GroupShard};
 
 impl Request<GroupShard> for ShareGroupDescribeRequest {
-    fn first_id(&self) -> Option<&str> {
+    fn routing_id(&self) -> Option<&str> {
         self.group_ids.first().map(|id| &**id)
     }
 
     fn dispatch<To>(
         self,
         dispatcher: &mut GroupCoordinator<To>,
-        to: To,
+        reply_to: To,
         _: RequestContext,
         now: Now,
     ) {
         if !dispatcher.shared().topics.share_groups_enabled() {
-            return dispatcher.respond(to, self.error_response(ErrorCode::UnsupportedVersion));
+            return dispatcher.respond(reply_to, self.error_response(ErrorCode::UnsupportedVersion));
         }
         let describe = |id: Str| {
             let find = |shard: &GroupShard, committed: &CommittedState, id: &Str| {
-                let group = committed.shares.get(id)?;
+                let group = committed.share_groups.get(id)?;
                 Some(group.describe(&*shard.topics))
             };
             let kind = "share";
-            (dispatcher.shard_of(&id), DescribeGroup { id, kind, find })
+            (dispatcher.shard_of(&id), DescribeGroup { id, kind, find_group: find })
         };
         let operations = self.group_ids.into_iter().map(describe).collect();
         let compose = |groups| ShareGroupDescribeResponse {
@@ -37,6 +37,6 @@ impl Request<GroupShard> for ShareGroupDescribeRequest {
             ..Default::default()
         };
         // A request may name every group, so the response is built off this mailbox to avoid delaying heartbeats.
-        dispatcher.dispatch_each_large(to, operations, compose, now);
+        dispatcher.dispatch_each_offloaded(reply_to, operations, compose, now);
     }
 }

@@ -17,30 +17,30 @@ use crate::share::{JOIN_EPOCH, LEAVE_EPOCH};
 const MEMBER_ID_CHARS_MAX: usize = 36;
 
 impl Request<GroupShard> for ShareGroupHeartbeatRequest {
-    fn first_id(&self) -> Option<&str> {
+    fn routing_id(&self) -> Option<&str> {
         Some(&self.group_id)
     }
 
     fn dispatch<To>(
         self,
         dispatcher: &mut GroupCoordinator<To>,
-        to: To,
+        reply_to: To,
         context: RequestContext,
         now: Now,
     ) {
         if !dispatcher.shared().topics.share_groups_enabled() {
-            return dispatcher.respond(to, self.error_response(ErrorCode::UnsupportedVersion));
+            return dispatcher.respond(reply_to, self.error_response(ErrorCode::UnsupportedVersion));
         }
         if let Some(reason) = validation_error(&self) {
             let response = error_response(ErrorCode::InvalidRequest, Some(reason.into()));
-            return dispatcher.respond(to, response);
+            return dispatcher.respond(reply_to, response);
         }
         let shard = dispatcher.shard_of(&self.group_id);
         let operation = Heartbeat {
             context,
             request: self,
         };
-        dispatcher.dispatch(to, shard, operation, now);
+        dispatcher.dispatch(reply_to, shard, operation, now);
     }
 }
 
@@ -107,10 +107,10 @@ impl Heartbeat {
         context: &mut ShardContext<'_>,
     ) -> Result<(Write, ShareGroupHeartbeatResponse), ApiError> {
         let is_joining = self.request.member_epoch == JOIN_EPOCH;
-        let group = shard.share_group_for(&self.request.group_id, is_joining)?;
+        let group = shard.get_or_create_share_group(&self.request.group_id, is_joining)?;
         let share = &mut shard.share_manager;
         let (write, response) = share.heartbeat(&group, &self.context, &self.request, context)?;
-        Ok((write.map_follow_up(PostWriteAction::Share), response))
+        Ok((write.map_post_write_action(PostWriteAction::Share), response))
     }
 
     fn leave(
@@ -119,18 +119,18 @@ impl Heartbeat {
         context: &mut ShardContext<'_>,
     ) -> Result<(Write, ShareGroupHeartbeatResponse), ApiError> {
         let id = &self.request.member_id;
-        let group = shard.share_group_for(&self.request.group_id, false)?;
+        let group = shard.get_or_create_share_group(&self.request.group_id, false)?;
         let Some(member) = group.members.get(id) else {
             let reason = format!("Member {id} is not a member of group {}.", group.id);
             return reject(ErrorCode::UnknownMemberId, reason);
         };
         tracing::debug!(group = %group.id, member = %id, "member leaves the share group");
-        let write = shard.share_manager.remove(&group, member, context);
+        let write = shard.share_manager.remove_member(&group, member, context);
         let response = ShareGroupHeartbeatResponse {
             member_id: Some(id.clone()),
             member_epoch: self.request.member_epoch,
             ..Default::default()
         };
-        Ok((write.map_follow_up(PostWriteAction::Share), response))
+        Ok((write.map_post_write_action(PostWriteAction::Share), response))
     }
 }

@@ -12,7 +12,7 @@ use crate::shard::{GroupShard, Write};
 pub(super) trait OffsetChangeRequest: ErrorResponse + 'static {
     fn group_id(&self) -> &str;
 
-    fn change(
+    fn change_offsets(
         &self,
         shard: &mut GroupShard,
         reply_handle: ReplyHandle<Self::Response>,
@@ -22,7 +22,7 @@ pub(super) trait OffsetChangeRequest: ErrorResponse + 'static {
     fn rejection_response(&self, rejection: ApiError) -> Self::Response;
 }
 
-pub(super) fn dispatch<R, To>(request: R, dispatcher: &mut GroupCoordinator<To>, to: To, now: Now)
+pub(super) fn dispatch<R, To>(request: R, dispatcher: &mut GroupCoordinator<To>, reply_to: To, now: Now)
 where
     R: OffsetChangeRequest,
     R::Response: Failable + Response,
@@ -35,10 +35,10 @@ where
         () => None,
     };
     if let Some(error) = rejection {
-        return dispatcher.respond(to, request.error_response(error));
+        return dispatcher.respond(reply_to, request.error_response(error));
     }
     let shard = dispatcher.shard_of(request.group_id());
-    dispatcher.dispatch(to, shard, ChangeShareOffsets(request), now);
+    dispatcher.dispatch(reply_to, shard, ChangeShareOffsets(request), now);
 }
 
 struct ChangeShareOffsets<R>(R);
@@ -56,7 +56,7 @@ where
         reply_handle: ReplyHandle<R::Response>,
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
-        match self.0.change(shard, reply_handle) {
+        match self.0.change_offsets(shard, reply_handle) {
             Ok(write) => Some(write),
             Err(rejection) => {
                 context.reply(reply_handle, self.0.rejection_response(rejection));

@@ -26,7 +26,7 @@ impl ShardOperation<GroupShard> for StateTaskResults {
         _: ReplyHandle<Self::Output>,
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
-        let group = shard.share_manager.group_of(self.task_id)?.clone();
+        let group = shard.share_manager.group_of_task(self.task_id)?.clone();
         let group = shard.share_group(&group);
         let results = StateResults {
             task_id: self.task_id,
@@ -35,7 +35,7 @@ impl ShardOperation<GroupShard> for StateTaskResults {
         let write = shard
             .share_manager
             .on_results(&results, group.as_ref(), context)?;
-        Some(write.map_follow_up(PostWriteAction::Share))
+        Some(write.map_post_write_action(PostWriteAction::Share))
     }
 
     fn reject(self, error: ErrorCode) -> Self::Output {

@@ -13,38 +13,38 @@ use crate::shard::{GroupShard, Write};
 use crate::streams::{JOIN_EPOCH, LEAVE_EPOCH, LEAVE_STATIC_EPOCH, StreamsHeartbeatResult};
 
 impl Request<GroupShard> for StreamsGroupHeartbeatRequest {
-    fn first_id(&self) -> Option<&str> {
+    fn routing_id(&self) -> Option<&str> {
         Some(&self.group_id)
     }
 
     fn dispatch<To>(
         self,
         dispatcher: &mut GroupCoordinator<To>,
-        to: To,
+        reply_to: To,
         context: RequestContext,
         now: Now,
     ) {
         if !dispatcher.shared().topics.streams_groups_enabled() {
             let rejection = self.error_response(ErrorCode::UnsupportedVersion);
-            return dispatcher.respond(to, rejection);
+            return dispatcher.respond(reply_to, rejection);
         }
         if let Some(reason) = validation_error(&self) {
             let code = ErrorCode::InvalidRequest;
             return dispatcher
-                .respond(to, StreamsHeartbeatResult::error(code, Some(reason.into())));
+                .respond(reply_to, StreamsHeartbeatResult::error(code, Some(reason.into())));
         }
         let shard = dispatcher.shard_of(&self.group_id);
         let operation = Heartbeat {
             context,
             request: self,
         };
-        dispatcher.dispatch(to, shard, operation, now);
+        dispatcher.dispatch(reply_to, shard, operation, now);
     }
 }
 
 fn validation_error(request: &StreamsGroupHeartbeatRequest) -> Option<&'static str> {
     let is_empty = |text: &str| text.trim().is_empty();
-    let is_empty_option = |text: &Option<Str>| text.as_deref().is_some_and(is_empty);
+    let is_present_but_empty = |text: &Option<Str>| text.as_deref().is_some_and(is_empty);
     let mut subtopologies = request.topology.iter().flat_map(|it| &it.subtopologies);
     let is_joining = request.member_epoch == JOIN_EPOCH;
     match request {
@@ -53,8 +53,8 @@ fn validation_error(request: &StreamsGroupHeartbeatRequest) -> Option<&'static s
         }
         _ if is_empty(&request.member_id) => Some("MemberId can't be empty."),
         _ if is_empty(&request.group_id) => Some("GroupId can't be empty."),
-        _ if is_empty_option(&request.instance_id) => Some("InstanceId can't be empty."),
-        _ if is_empty_option(&request.rack_id) => Some("RackId can't be empty."),
+        _ if is_present_but_empty(&request.instance_id) => Some("InstanceId can't be empty."),
+        _ if is_present_but_empty(&request.rack_id) => Some("RackId can't be empty."),
         _ if request.member_epoch < LEAVE_STATIC_EPOCH => Some("MemberEpoch is invalid."),
         _ if request.member_epoch == LEAVE_STATIC_EPOCH && request.instance_id.is_none() => {
             Some("InstanceId can't be null.")
@@ -72,7 +72,7 @@ fn validation_error(request: &StreamsGroupHeartbeatRequest) -> Option<&'static s
     }
 }
 
-fn tasks(request: &StreamsGroupHeartbeatRequest) -> [&Option<Vec<TaskIds>>; 3] {
+fn task_lists(request: &StreamsGroupHeartbeatRequest) -> [&Option<Vec<TaskIds>>; 3] {
     [
         &request.active_tasks,
         &request.standby_tasks,
@@ -81,7 +81,7 @@ fn tasks(request: &StreamsGroupHeartbeatRequest) -> [&Option<Vec<TaskIds>>; 3] {
 }
 
 fn tasks_error(request: &StreamsGroupHeartbeatRequest) -> Option<&'static str> {
-    let present = tasks(request).into_iter().filter(|tasks| tasks.is_some());
+    let present = task_lists(request).into_iter().filter(|tasks| tasks.is_some());
     match present.count() {
         0 | 3 => None,
         _ => Some("If one task-type is non-null, all must be non-null."),
@@ -90,7 +90,7 @@ fn tasks_error(request: &StreamsGroupHeartbeatRequest) -> Option<&'static str> {
 
 /// Returns the error message if a joining member omits a required field.
 fn missing_field_error(request: &StreamsGroupHeartbeatRequest) -> Option<&'static str> {
-    let mut tasks = tasks(request).into_iter().flatten();
+    let mut tasks = task_lists(request).into_iter().flatten();
     match request {
         _ if request.rebalance_timeout_ms == -1 => {
             Some("RebalanceTimeoutMs must be provided in first request.")
@@ -138,11 +138,11 @@ impl Heartbeat {
     ) -> Result<(Write, StreamsHeartbeatResult), ApiError> {
         let (request, request_context) = (&self.request, &self.context);
         let is_joining = request.member_epoch == JOIN_EPOCH;
-        let change = shard.streams_group_for(&request.group_id, is_joining)?;
-        let groups = &mut shard.streams_manager;
+        let change = shard.get_or_create_streams_group(&request.group_id, is_joining)?;
+        let manager = &mut shard.streams_manager;
         let (write, response) = match request.member_epoch {
-            LEAVE_EPOCH | LEAVE_STATIC_EPOCH => groups.leave(&change.group, request, context)?,
-            _ => groups.heartbeat(change, request_context, request, context)?,
+            LEAVE_EPOCH | LEAVE_STATIC_EPOCH => manager.leave(&change.group, request, context)?,
+            _ => manager.heartbeat(change, request_context, request, context)?,
         };
         Ok((to_shard_write(write), response))
     }

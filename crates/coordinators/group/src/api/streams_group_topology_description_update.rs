@@ -15,19 +15,19 @@ use crate::record::GroupRecord;
 use crate::shard::{GroupShard, Write};
 
 impl Request<GroupShard> for StreamsGroupTopologyDescriptionUpdateRequest {
-    fn first_id(&self) -> Option<&str> {
+    fn routing_id(&self) -> Option<&str> {
         Some(&self.group_id)
     }
 
     fn dispatch<To>(
         self,
         dispatcher: &mut GroupCoordinator<To>,
-        to: To,
+        reply_to: To,
         _: RequestContext,
         now: Now,
     ) {
         if !dispatcher.shared().topics.streams_groups_enabled() {
-            return dispatcher.respond(to, self.error_response(ErrorCode::UnsupportedVersion));
+            return dispatcher.respond(reply_to, self.error_response(ErrorCode::UnsupportedVersion));
         }
         let is_empty = |text: &Str| text.trim().is_empty();
         let invalid = match &self {
@@ -37,12 +37,12 @@ impl Request<GroupShard> for StreamsGroupTopologyDescriptionUpdateRequest {
         };
         if let Some(reason) = invalid {
             return dispatcher.respond(
-                to,
+                reply_to,
                 build_response(ErrorCode::InvalidRequest, Some(reason.into())),
             );
         }
         let shard = dispatcher.shard_of(&self.group_id);
-        dispatcher.dispatch(to, shard, self, now);
+        dispatcher.dispatch(reply_to, shard, self, now);
     }
 }
 

@@ -14,29 +14,29 @@ use crate::shard::{GroupShard, Write};
 const PROTOCOL_MIN_VERSION: i16 = 5;
 
 impl Request<GroupShard> for SyncGroupRequest {
-    fn first_id(&self) -> Option<&str> {
+    fn routing_id(&self) -> Option<&str> {
         Some(&self.group_id)
     }
 
     fn dispatch<To>(
         self,
         dispatcher: &mut GroupCoordinator<To>,
-        to: To,
+        reply_to: To,
         context: RequestContext,
         now: Now,
     ) {
         let missing_protocol = self.protocol_type.is_none() || self.protocol_name.is_none();
         if context.api_version >= PROTOCOL_MIN_VERSION && missing_protocol {
             return dispatcher.respond(
-                to,
+                reply_to,
                 self.error_response(ErrorCode::InconsistentGroupProtocol),
             );
         }
         if self.group_id.is_empty() {
-            return dispatcher.respond(to, self.error_response(ErrorCode::InvalidGroupId));
+            return dispatcher.respond(reply_to, self.error_response(ErrorCode::InvalidGroupId));
         }
         let shard = dispatcher.shard_of(&self.group_id);
-        dispatcher.dispatch(to, shard, self, now);
+        dispatcher.dispatch(reply_to, shard, self, now);
     }
 }
 
@@ -54,12 +54,12 @@ impl ShardOperation<GroupShard> for SyncGroupRequest {
             let response = response.unwrap_or_else(sync_error);
             return Some(Write::new(Vec::new()).respond(reply_handle, response));
         }
-        if shard.classic_mut(&self.group_id).is_none() {
+        if shard.classic_group_mut(&self.group_id).is_none() {
             context.reply(reply_handle, self.error_response(ErrorCode::UnknownMemberId));
             return None;
         }
         let id = self.group_id.detached();
-        shard.with_classic(id, |group, _| group.sync(reply_handle, self, context))
+        shard.with_classic_group(id, |group, _| group.sync(reply_handle, self, context))
     }
 
     fn reject(self, error: ErrorCode) -> SyncGroupResponse {

@@ -24,7 +24,7 @@ impl ShardOperation<GroupShard> for TopicsDeleted {
         _: &mut ShardContext<'_>,
     ) -> Option<Write> {
         let mut records = shard.offsets.delete_topics(&self.0);
-        records.extend(shard.share_topics_deleted(&self.0));
+        records.extend(shard.on_share_topics_deleted(&self.0));
         Some(Write::new(records).non_atomic())
     }
 
@@ -38,7 +38,7 @@ impl ShardOperation<GroupShard> for TopicsDeleted {
 pub struct TopicsChanged {
     pub names: Arc<[Str]>,
     /// Whether any topic was created.
-    pub created: bool,
+    pub has_new_topics: bool,
 }
 
 impl ShardOperation<GroupShard> for TopicsChanged {
@@ -50,7 +50,7 @@ impl ShardOperation<GroupShard> for TopicsChanged {
         _: ReplyHandle<Self::Output>,
         _: &mut ShardContext<'_>,
     ) -> Option<Write> {
-        shard.topics_changed(&self.names, self.created);
+        shard.topics_changed(&self.names, self.has_new_topics);
         None
     }
 

@@ -16,7 +16,7 @@ use milena_protocol::{
 };
 
 use super::GroupCoordinator;
-use crate::api::offset_commit::{CommitOffsets, merge, remove_unknown};
+use crate::api::offset_commit::{CommitOffsets, merge_rejected, remove_unknown_partitions};
 use crate::shard::GroupShard;
 
 /// The first version with topic ids. The following constants are OffsetCommit versions with and without them.
@@ -29,30 +29,30 @@ const LOAD_IN_PROGRESS_MIN_VERSION: i16 = 2;
 const CONSUMER_ERRORS_MIN_VERSION: i16 = 6;
 
 impl Request<GroupShard> for TxnOffsetCommitRequest {
-    fn first_id(&self) -> Option<&str> {
+    fn routing_id(&self) -> Option<&str> {
         Some(&self.group_id)
     }
 
     fn dispatch<To>(
         self,
         dispatcher: &mut GroupCoordinator<To>,
-        to: To,
+        reply_to: To,
         context: RequestContext,
         now: Now,
     ) {
         if self.group_id.is_empty() {
-            return dispatcher.respond(to, self.error_response(ErrorCode::InvalidGroupId));
+            return dispatcher.respond(reply_to, self.error_response(ErrorCode::InvalidGroupId));
         }
         let producer = Producer {
             id: self.producer_id,
             epoch: self.producer_epoch,
         };
         let (mut request, version) = to_offset_commit(self, context.api_version);
-        let rejected = remove_unknown(&mut request, version, &*dispatcher.shared().topics);
+        let rejected = remove_unknown_partitions(&mut request, version, &*dispatcher.shared().topics);
         let to_response =
-            move |result| to_txn_response(merge(rejected, result), context.api_version);
+            move |result| to_txn_response(merge_rejected(rejected, result), context.api_version);
         if request.topics.is_empty() {
-            return dispatcher.respond(to, to_response(OffsetCommitResponse::default()));
+            return dispatcher.respond(reply_to, to_response(OffsetCommitResponse::default()));
         }
         let shard = dispatcher.shard_of(&request.group_id);
         let commit = CommitOffsets {
@@ -60,7 +60,7 @@ impl Request<GroupShard> for TxnOffsetCommitRequest {
             version,
             producer: Some(producer),
         };
-        dispatcher.dispatch_then(to, shard, commit, to_response, now);
+        dispatcher.dispatch_and_map(reply_to, shard, commit, to_response, now);
     }
 }
 

@@ -11,19 +11,19 @@ const FIBONACCI_HASH_MULTIPLIER: i64 = -7_046_029_254_386_353_131;
 
 /// `Uuid.hashCode()` of Kafka.
 pub(crate) fn uuid_hash(id: Uuid) -> i32 {
-    let (high, low) = halves(id);
+    let (high, low) = signed_halves(id);
     let mixed = high ^ low;
     ((mixed >> 32) as i32) ^ (mixed as i32)
 }
 
 /// Both halves, signed, as Kafka compares ids.
-pub(crate) fn halves(id: Uuid) -> (i64, i64) {
+pub(crate) fn signed_halves(id: Uuid) -> (i64, i64) {
     let bits = u128::from_be_bytes(id.0);
     ((bits >> 64) as i64, bits as i64)
 }
 
 /// The table size of a `HashSet` that is constructed from a collection.
-pub(crate) fn capacity_for_copy(len: usize) -> usize {
+pub(crate) fn hash_set_capacity(len: usize) -> usize {
     let needed = (len as f32 / 0.75) as usize + 1;
     needed.max(DEFAULT_CAPACITY).next_power_of_two()
 }
@@ -53,21 +53,21 @@ impl Default for TimelineHashMapOrder {
 
 impl TimelineHashMapOrder {
     /// Whether the table grows on the next insertion, even if the name is already present.
-    pub(crate) fn is_full(&self) -> bool {
+    pub(crate) fn grows_on_next_insert(&self) -> bool {
         (self.len + 1) * 3 > self.slots.len() * 4
     }
 
     /// Inserts a name. An existing name keeps its position.
-    pub(crate) fn put(&mut self, name: &Str) {
-        if self.is_full() {
+    pub(crate) fn insert(&mut self, name: &Str) {
+        if self.grows_on_next_insert() {
             let slots = self.slots.len() * 2;
             let before = std::mem::replace(&mut self.slots, vec![Vec::new(); slots]);
             for name in before.into_iter().flatten() {
-                let slot = self.slot(&name);
+                let slot = self.slot_index(&name);
                 self.slots[slot].push(name);
             }
         }
-        let slot = self.slot(name);
+        let slot = self.slot_index(name);
         if !self.slots[slot].contains(name) {
             self.slots[slot].push(name.clone());
             self.len += 1;
@@ -75,13 +75,13 @@ impl TimelineHashMapOrder {
     }
 
     pub(crate) fn remove(&mut self, name: &Str) {
-        let slot = self.slot(name);
+        let slot = self.slot_index(name);
         let before = self.slots[slot].len();
         self.slots[slot].retain(|other| other != name);
         self.len -= before - self.slots[slot].len();
     }
 
-    fn slot(&self, name: &str) -> usize {
+    fn slot_index(&self, name: &str) -> usize {
         (timeline_hash(name) >> (64 - self.slots.len().trailing_zeros())) as usize
     }
 
@@ -116,12 +116,12 @@ pub(crate) struct JavaHashMap<K, V> {
 
 impl<K, V> Default for JavaHashMap<K, V> {
     fn default() -> JavaHashMap<K, V> {
-        JavaHashMap::with_table(DEFAULT_CAPACITY)
+        JavaHashMap::with_table_size(DEFAULT_CAPACITY)
     }
 }
 
 impl<K, V> JavaHashMap<K, V> {
-    fn with_table(slots: usize) -> JavaHashMap<K, V> {
+    fn with_table_size(slots: usize) -> JavaHashMap<K, V> {
         let mut bins = Vec::new();
         bins.resize_with(slots, Vec::new);
         JavaHashMap { bins, len: 0 }
@@ -130,7 +130,7 @@ impl<K, V> JavaHashMap<K, V> {
     /// Sizes the map for `len` entries, as Kafka's assignors do.
     pub(crate) fn with_capacity(len: usize) -> JavaHashMap<K, V> {
         let capacity = ((len + 1) as f32 / 0.75 + 1.0) as usize;
-        JavaHashMap::with_table(capacity.next_power_of_two())
+        JavaHashMap::with_table_size(capacity.next_power_of_two())
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -139,27 +139,27 @@ impl<K, V> JavaHashMap<K, V> {
 }
 
 impl<K: JavaHashKey, V: Default> JavaHashMap<K, V> {
-    fn bin(&self, key: K) -> usize {
+    fn bin_index(&self, key: K) -> usize {
         let hash = key.hash() as u32;
         (hash ^ (hash >> 16)) as usize & (self.bins.len() - 1)
     }
 
     /// Returns the value of a key, inserting it if it is missing.
     pub(crate) fn entry(&mut self, key: K) -> &mut V {
-        let mut bin = self.bin(key);
+        let mut bin = self.bin_index(key);
         let index = self.bins[bin].iter().position(|(other, _)| *other == key);
         let index = index.unwrap_or_else(|| {
             self.bins[bin].push((key, V::default()));
             self.len += 1;
             if self.len > self.bins.len() * 3 / 4 {
-                let larger = JavaHashMap::with_table(self.bins.len() * 2);
+                let larger = JavaHashMap::with_table_size(self.bins.len() * 2);
                 let before = std::mem::replace(self, larger);
                 self.len = before.len;
                 for (key, value) in before.bins.into_iter().flatten() {
-                    let bin = self.bin(key);
+                    let bin = self.bin_index(key);
                     self.bins[bin].push((key, value));
                 }
-                bin = self.bin(key);
+                bin = self.bin_index(key);
             }
             let mut keys = self.bins[bin].iter();
             keys.position(|(other, _)| *other == key)
@@ -169,7 +169,7 @@ impl<K: JavaHashKey, V: Default> JavaHashMap<K, V> {
     }
 
     pub(crate) fn remove(&mut self, key: K) {
-        let bin = self.bin(key);
+        let bin = self.bin_index(key);
         let before = self.bins[bin].len();
         self.bins[bin].retain(|(other, _)| *other != key);
         self.len -= before - self.bins[bin].len();

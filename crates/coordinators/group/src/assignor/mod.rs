@@ -44,7 +44,7 @@ impl Assignor {
     pub fn assign(self, group: &GroupSpec<'_>) -> Vec<Arc<Partitions>> {
         match self {
             Assignor::Range => range::assign(group),
-            Assignor::Uniform if group.homogeneous => uniform::assign(group),
+            Assignor::Uniform if group.is_homogeneous => uniform::assign(group),
             Assignor::Uniform => heterogeneous::assign(group),
         }
     }
@@ -55,9 +55,9 @@ pub struct GroupSpec<'a> {
     /// The members in Kafka's iteration order.
     pub members: Vec<MemberSpec>,
     /// Whether all members subscribe to the same topics.
-    pub homogeneous: bool,
+    pub is_homogeneous: bool,
     /// The number of partitions of a topic that exists.
-    pub partitions: &'a dyn Fn(Uuid) -> i32,
+    pub partition_count: &'a dyn Fn(Uuid) -> i32,
     /// Whether a partition is in some member's target now.
     pub is_assigned: &'a dyn Fn(Uuid, i32) -> bool,
 }
@@ -74,11 +74,11 @@ pub struct MemberSpec {
 }
 
 /// The members' indices in Kafka's iteration order.
-fn members_in_order(group: &GroupSpec<'_>) -> Vec<usize> {
-    in_order_of_ids(&group.members)
+fn member_indices_in_order(group: &GroupSpec<'_>) -> Vec<usize> {
+    indices_in_hash_order(&group.members)
 }
 
-fn in_order_of_ids(members: &[MemberSpec]) -> Vec<usize> {
+fn indices_in_hash_order(members: &[MemberSpec]) -> Vec<usize> {
     let indices = (0..members.len()).collect();
     java::in_order(indices, java::DEFAULT_CAPACITY, |&index| {
         java::string_hash(&members[index].id)
@@ -88,6 +88,6 @@ fn in_order_of_ids(members: &[MemberSpec]) -> Vec<usize> {
 /// A topic's partitions in the iteration order of a set that was read from a record.
 fn partitions_in_order(partitions: &BTreeSet<i32>) -> Vec<i32> {
     let keys: Vec<i32> = partitions.iter().copied().collect();
-    let capacity = java::capacity_for_copy(keys.len());
+    let capacity = java::hash_set_capacity(keys.len());
     java::in_order(keys, capacity, |&partition| partition)
 }

@@ -18,24 +18,24 @@ pub struct ShareSpec<'a> {
     /// The members in Kafka's iteration order.
     pub members: Vec<MemberSpec>,
     /// Whether all members subscribe to the same topics.
-    pub homogeneous: bool,
+    pub is_homogeneous: bool,
     /// The partitions of a topic whose share state is initialized, in ascending order. Only these may be assigned.
-    pub assignable: &'a dyn Fn(Uuid) -> Vec<i32>,
+    pub assignable_partitions: &'a dyn Fn(Uuid) -> Vec<i32>,
 }
 
 /// The new target of every member, in the order of the members.
 pub fn assign(group: &ShareSpec<'_>) -> Vec<Arc<Partitions>> {
-    let order = super::in_order_of_ids(&group.members);
-    let members: Vec<&MemberSpec> = order.iter().map(|&at| &group.members[at]).collect();
+    let order = super::indices_in_hash_order(&group.members);
+    let members: Vec<&MemberSpec> = order.iter().map(|&index| &group.members[index]).collect();
     let targets = match members.first() {
         None => return Vec::new(),
-        Some(first) if group.homogeneous => assign_homogeneous(group, &members, &first.topics),
+        Some(first) if group.is_homogeneous => assign_homogeneous(group, &members, &first.topics),
         Some(_) => assign_heterogeneous(group, &members),
     };
     let mut member_targets = vec![Arc::default(); targets.len()];
-    for (at, mut target) in order.into_iter().zip(targets) {
+    for (index, mut target) in order.into_iter().zip(targets) {
         target.retain(|_, partitions| !partitions.is_empty());
-        member_targets[at] = Arc::new(target);
+        member_targets[index] = Arc::new(target);
     }
     member_targets
 }
@@ -50,10 +50,10 @@ fn assign_homogeneous(
         return vec![Partitions::new(); members.len()];
     }
     let subscribed: BTreeSet<Uuid> = topics.iter().copied().collect();
-    let topic_partitions = |&id: &Uuid| (group.assignable)(id).into_iter().map(move |p| (id, p));
+    let topic_partitions = |&id: &Uuid| (group.assignable_partitions)(id).into_iter().map(move |p| (id, p));
     let partitions: Vec<(Uuid, i32)> = topics.iter().flat_map(topic_partitions).collect();
-    let all: Vec<usize> = (0..members.len()).collect();
-    let mut builder = AssignmentBuilder::new(members.len(), &all, partitions.len(), |key| key);
+    let all_members: Vec<usize> = (0..members.len()).collect();
+    let mut builder = AssignmentBuilder::new(members.len(), &all_members, partitions.len(), |key| key);
     for (member, spec) in members.iter().enumerate() {
         let mut target = Partitions::clone(&spec.target);
         target.retain(|id, _| subscribed.contains(id));
@@ -64,12 +64,12 @@ fn assign_homogeneous(
         );
         for id in ids {
             for partition in partitions_in_order(&target[&id]) {
-                builder.keep(member, (id, partition));
+                builder.keep_partition(member, (id, partition));
             }
         }
         builder.targets.push(target);
     }
-    builder.build(&all, partitions)
+    builder.build(&all_members, partitions)
 }
 
 /// Assigns each topic separately to its subscribers.
@@ -85,13 +85,13 @@ fn assign_heterogeneous(group: &ShareSpec<'_>, members: &[&MemberSpec]) -> Vec<P
         .map(|spec| Partitions::clone(&spec.target))
         .collect();
     for (id, subscribers) in subscribers {
-        let partitions = (group.assignable)(id);
+        let partitions = (group.assignable_partitions)(id);
         let to_partition = move |partition| (id, partition);
         let mut builder =
             AssignmentBuilder::new(members.len(), &subscribers, partitions.len(), to_partition);
         for (member, target) in targets.iter().enumerate() {
             for partition in target.get(&id).map(partitions_in_order).unwrap_or_default() {
-                builder.keep(member, partition);
+                builder.keep_partition(member, partition);
             }
         }
         builder.targets = targets;
@@ -124,10 +124,10 @@ impl<K: JavaHashKey, N: Fn(K) -> (Uuid, i32)> AssignmentBuilder<K, N> {
             partitions => subscribers.len().div_ceil(partitions),
         };
         let average = (members_per_partition * partitions) as f64 / subscribers.len() as f64;
-        let cumulative = |count: usize| (average * count as f64).ceil() as usize;
+        let cumulative_quota = |count: usize| (average * count as f64).ceil() as usize;
         let mut quotas = vec![0; members];
-        for (at, &member) in subscribers.iter().enumerate() {
-            quotas[member] = cumulative(at + 1) - cumulative(at);
+        for (index, &member) in subscribers.iter().enumerate() {
+            quotas[member] = cumulative_quota(index + 1) - cumulative_quota(index);
         }
         AssignmentBuilder {
             targets: Vec::with_capacity(members),
@@ -140,19 +140,19 @@ impl<K: JavaHashKey, N: Fn(K) -> (Uuid, i32)> AssignmentBuilder<K, N> {
     }
 
     /// Keeps a partition with its previous member.
-    fn keep(&mut self, member: usize, partition: K) {
+    fn keep_partition(&mut self, member: usize, partition: K) {
         self.owners.entry(partition).entry(member as i32);
         self.assigned.entry(member).or_default().entry(partition);
     }
 
-    fn count(&self, member: usize) -> usize {
+    fn assigned_count(&self, member: usize) -> usize {
         self.assigned.get(&member).map_or(0, JavaHashMap::len)
     }
 
     fn revoke(&mut self, member: usize, partition: K) {
-        let (id, number) = (self.to_partition)(partition);
+        let (id, partition_index) = (self.to_partition)(partition);
         if let Some(partitions) = self.targets[member].get_mut(&id) {
-            partitions.remove(&number);
+            partitions.remove(&partition_index);
         }
         self.owners.entry(partition).remove(member as i32);
         self.assigned.entry(member).or_default().remove(partition);
@@ -160,7 +160,7 @@ impl<K: JavaHashKey, N: Fn(K) -> (Uuid, i32)> AssignmentBuilder<K, N> {
 
     fn build(mut self, subscribers: &[usize], partitions: Vec<K>) -> Vec<Partitions> {
         for member in self.assigned.keys().copied().collect::<Vec<_>>() {
-            let excess = self.count(member).saturating_sub(self.quotas[member]);
+            let excess = self.assigned_count(member).saturating_sub(self.quotas[member]);
             for partition in self.assigned[&member].keys().into_iter().take(excess) {
                 self.revoke(member, partition);
             }
@@ -175,43 +175,43 @@ impl<K: JavaHashKey, N: Fn(K) -> (Uuid, i32)> AssignmentBuilder<K, N> {
         for partition in partitions {
             self.owners.entry(partition);
         }
-        self.fill(subscribers);
+        self.fill_to_quota(subscribers);
         self.targets
     }
 
     /// Assigns partitions that lack members to members that lack partitions, round-robin.
-    fn fill(&mut self, subscribers: &[usize]) {
-        let is_unfilled = |member: &usize| self.count(*member) < self.quotas[*member];
-        let mut unfilled: Vec<usize> = subscribers.iter().copied().filter(is_unfilled).collect();
-        unfilled.sort_unstable();
+    fn fill_to_quota(&mut self, subscribers: &[usize]) {
+        let is_under_quota = |member: &usize| self.assigned_count(*member) < self.quotas[*member];
+        let mut under_quota: Vec<usize> = subscribers.iter().copied().filter(is_under_quota).collect();
+        under_quota.sort_unstable();
         let (mut next, mut assigned_any) = (0, false);
         for partition in self.owners.keys() {
-            if unfilled.is_empty() {
+            if under_quota.is_empty() {
                 return;
             }
             // The member that gets it now is not added, so it may get it again in the next round.
             let owners = self.owners.entry(partition).keys();
             let mut missing = self.members_per_partition.saturating_sub(owners.len());
             while missing > 0 {
-                if next == unfilled.len() {
-                    if !assigned_any || unfilled.is_empty() {
+                if next == under_quota.len() {
+                    if !assigned_any || under_quota.is_empty() {
                         break;
                     }
                     (next, assigned_any) = (0, false);
                 }
-                let member = unfilled[next];
+                let member = under_quota[next];
                 next += 1;
                 if owners.contains(&(member as i32)) {
                     continue;
                 }
-                let (id, number) = (self.to_partition)(partition);
-                self.targets[member].entry(id).or_default().insert(number);
+                let (id, partition_index) = (self.to_partition)(partition);
+                self.targets[member].entry(id).or_default().insert(partition_index);
                 self.assigned.entry(member).or_default().entry(partition);
                 missing -= 1;
                 assigned_any = true;
-                if self.count(member) >= self.quotas[member] {
+                if self.assigned_count(member) >= self.quotas[member] {
                     next -= 1;
-                    unfilled.remove(next);
+                    under_quota.remove(next);
                 }
             }
         }

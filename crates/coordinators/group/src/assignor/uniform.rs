@@ -7,23 +7,23 @@ use std::sync::Arc;
 use milena_base::Uuid;
 
 use crate::assignor::Partitions;
-use crate::assignor::{GroupSpec, java, members_in_order, partitions_in_order};
+use crate::assignor::{GroupSpec, java, member_indices_in_order, partitions_in_order};
 
 struct HomogeneousBuilder<'a> {
     group: &'a GroupSpec<'a>,
     topics: BTreeSet<Uuid>,
     /// Partitions that are unassigned or were taken from an overloaded member, in assignment order.
-    free: Vec<(Uuid, i32)>,
+    unassigned_partitions: Vec<(Uuid, i32)>,
     /// The members below their quota, with the number of partitions that they lack.
-    unfilled: Vec<(usize, usize)>,
+    members_under_quota: Vec<(usize, usize)>,
     targets: Vec<Arc<Partitions>>,
     base_quota: usize,
     /// The number of members that get one partition above the quota.
-    extra: usize,
+    extra_partitions: usize,
 }
 
 pub(super) fn assign(group: &GroupSpec<'_>) -> Vec<Arc<Partitions>> {
-    let order = members_in_order(group);
+    let order = member_indices_in_order(group);
     let topics = order
         .first()
         .map(|&first| group.members[first].topics.to_vec());
@@ -32,49 +32,49 @@ pub(super) fn assign(group: &GroupSpec<'_>) -> Vec<Arc<Partitions>> {
         return vec![Arc::default(); group.members.len()];
     }
     let mut builder = HomogeneousBuilder::new(group, topics);
-    builder.revoke(&order);
-    builder.fill();
+    builder.revoke_excess(&order);
+    builder.assign_remaining();
     builder.targets
 }
 
 impl<'a> HomogeneousBuilder<'a> {
     fn new(group: &'a GroupSpec<'a>, topics: Vec<Uuid>) -> HomogeneousBuilder<'a> {
-        let capacity = java::capacity_for_copy(topics.len());
+        let capacity = java::hash_set_capacity(topics.len());
         let topics = java::in_order(topics, capacity, |id| java::uuid_hash(*id));
-        let mut free = Vec::new();
+        let mut unassigned_partitions = Vec::new();
         let mut total = 0;
         for &topic in &topics {
-            let partitions = (group.partitions)(topic);
+            let partitions = (group.partition_count)(topic);
             total += usize::try_from(partitions).unwrap_or(0);
             let unassigned = (0..partitions).filter(|&p| !(group.is_assigned)(topic, p));
-            free.extend(unassigned.map(|partition| (topic, partition)));
+            unassigned_partitions.extend(unassigned.map(|partition| (topic, partition)));
         }
         HomogeneousBuilder {
             group,
             topics: topics.into_iter().collect(),
-            free,
-            unfilled: Vec::new(),
+            unassigned_partitions,
+            members_under_quota: Vec::new(),
             targets: vec![Arc::default(); group.members.len()],
             base_quota: total / group.members.len(),
-            extra: total % group.members.len(),
+            extra_partitions: total % group.members.len(),
         }
     }
 
-    fn revoke(&mut self, order: &[usize]) {
+    fn revoke_excess(&mut self, order: &[usize]) {
         for (position, &index) in order.iter().enumerate() {
             let mut quota = self.base_quota;
-            let mut has_extra = self.extra > 0;
+            let mut has_extra = self.extra_partitions > 0;
             quota += usize::from(has_extra);
             let target = self.retain_up_to_quota(index, &mut quota);
             // Not all remaining members need an extra partition, so leave it to one that already has it.
-            if quota > 0 && has_extra && order.len() - position > self.extra {
+            if quota > 0 && has_extra && order.len() - position > self.extra_partitions {
                 quota -= 1;
                 has_extra = false;
             }
             if quota > 0 {
-                self.unfilled.push((index, quota));
+                self.members_under_quota.push((index, quota));
             }
-            self.extra -= usize::from(has_extra);
+            self.extra_partitions -= usize::from(has_extra);
             self.targets[index] = target;
         }
     }
@@ -100,7 +100,7 @@ impl<'a> HomogeneousBuilder<'a> {
             let in_order = partitions_in_order(partitions);
             let (staying, revoked) = in_order.split_at(*quota);
             *quota = 0;
-            self.free
+            self.unassigned_partitions
                 .extend(revoked.iter().map(|&partition| (topic, partition)));
             let retained = retained.get_or_insert_with(|| Partitions::clone(old));
             if staying.is_empty() {
@@ -112,11 +112,11 @@ impl<'a> HomogeneousBuilder<'a> {
         retained.map_or_else(|| old.clone(), Arc::new)
     }
 
-    fn fill(&mut self) {
-        let mut free = std::mem::take(&mut self.free).into_iter();
-        for (index, missing) in std::mem::take(&mut self.unfilled) {
+    fn assign_remaining(&mut self) {
+        let mut unassigned_partitions = std::mem::take(&mut self.unassigned_partitions).into_iter();
+        for (index, missing) in std::mem::take(&mut self.members_under_quota) {
             let target = Arc::make_mut(&mut self.targets[index]);
-            for (topic, partition) in free.by_ref().take(missing) {
+            for (topic, partition) in unassigned_partitions.by_ref().take(missing) {
                 target.entry(topic).or_default().insert(partition);
             }
         }

@@ -15,7 +15,7 @@ use milena_protocol::{
 
 use crate::classic::member::{Member, Protocol};
 use crate::classic::recent::RecentRebalances;
-use crate::context::{ShardContext, Timer, after_ms};
+use crate::context::{ShardContext, Timer, deadline_after_ms};
 use crate::join::{CONSUMER_PROTOCOL_TYPE, join_error};
 use crate::kind::{CommitAttempt, GroupKind, RetentionStart};
 use crate::record::GroupRecord;
@@ -48,8 +48,8 @@ pub(crate) struct InitialDelay {
     pub(crate) remaining_ms: i32,
 }
 
-/// A classic group. Invariants: `static_members` maps each member's instance id to it; `supported` counts the
-/// members by protocol; `awaiting_join` counts the members whose JoinGroup waits; the leader is a member;
+/// A classic group. Invariants: `static_members` maps each member's instance id to it; `protocol_support_counts` counts the
+/// members by protocol; `awaiting_join_count` counts the members whose JoinGroup waits; the leader is a member;
 /// `pending_join` and `members` are disjoint, `pending_sync` is within `members`.
 #[derive(Clone, Debug)]
 pub struct ClassicGroup {
@@ -57,7 +57,7 @@ pub struct ClassicGroup {
     pub(crate) state: ClassicState,
     pub(crate) previous_state: ClassicState,
     /// Milliseconds since 1970.
-    pub(crate) state_since: Option<i64>,
+    pub(crate) state_since_ms: Option<i64>,
     pub(crate) protocol_type: Option<Str>,
     pub(crate) protocol_name: Option<Str>,
     pub(crate) generation: i32,
@@ -67,8 +67,8 @@ pub struct ClassicGroup {
     pub(crate) pending_join: BTreeSet<Str>,
     pub(crate) pending_sync: BTreeSet<Str>,
     subscribed_topics: Option<BTreeSet<Str>>,
-    supported: BTreeMap<Str, usize>,
-    awaiting_join: usize,
+    protocol_support_counts: BTreeMap<Str, usize>,
+    awaiting_join_count: usize,
     pub(crate) new_member_added: bool,
     pub(crate) initial_delay: Option<InitialDelay>,
     /// The generation that the sync timer was set in.
@@ -77,12 +77,12 @@ pub struct ClassicGroup {
 }
 
 impl ClassicGroup {
-    pub(crate) fn new(id: Str, state_since: Option<i64>) -> ClassicGroup {
+    pub(crate) fn new(id: Str, state_since_ms: Option<i64>) -> ClassicGroup {
         ClassicGroup {
             id,
             state: ClassicState::Empty,
             previous_state: ClassicState::Empty,
-            state_since,
+            state_since_ms,
             protocol_type: None,
             protocol_name: None,
             generation: 0,
@@ -92,8 +92,8 @@ impl ClassicGroup {
             pending_join: BTreeSet::new(),
             pending_sync: BTreeSet::new(),
             subscribed_topics: None,
-            supported: BTreeMap::new(),
-            awaiting_join: 0,
+            protocol_support_counts: BTreeMap::new(),
+            awaiting_join_count: 0,
             new_member_added: false,
             initial_delay: None,
             sync_generation: -1,
@@ -102,7 +102,7 @@ impl ClassicGroup {
     }
 
     /// Creates a stable consumer group in this generation. The caller adds the members.
-    pub(crate) fn stable(id: Str, generation: i32, since: i64) -> ClassicGroup {
+    pub(crate) fn new_stable(id: Str, generation: i32, since: i64) -> ClassicGroup {
         ClassicGroup {
             state: ClassicState::Stable,
             previous_state: ClassicState::CompletingRebalance,
@@ -122,7 +122,7 @@ impl ClassicGroup {
         group.protocol_name = value.protocol;
         for member in value.members {
             group.remove_duplicates_of(&member);
-            group.add(Member::from_record(member, group.protocol_name.as_ref()));
+            group.add_member(Member::from_record(member, group.protocol_name.as_ref()));
         }
         group.leader = value
             .leader
@@ -137,13 +137,13 @@ impl ClassicGroup {
 
     /// A record that names a member or an instance twice is invalid; the last entry wins.
     fn remove_duplicates_of(&mut self, member: &MemberMetadata) {
-        self.remove(&member.member_id);
+        self.remove_member(&member.member_id);
         let instance_id = member.group_instance_id.as_ref();
         if let Some(other) = instance_id
             .and_then(|id| self.static_members.get(id))
             .cloned()
         {
-            self.remove(&other);
+            self.remove_member(&other);
         }
     }
 
@@ -158,7 +158,7 @@ impl ClassicGroup {
                 generation: self.generation,
                 protocol: self.protocol_name.clone(),
                 leader: self.leader.clone(),
-                current_state_timestamp: self.state_since.unwrap_or(-1),
+                current_state_timestamp: self.state_since_ms.unwrap_or(-1),
                 members: self.members.values().map(record).collect(),
             }),
         }
@@ -171,7 +171,7 @@ impl ClassicGroup {
             value: Some(GroupMetadataValue {
                 protocol: None,
                 leader: None,
-                current_state_timestamp: self.state_since.unwrap_or(-1),
+                current_state_timestamp: self.state_since_ms.unwrap_or(-1),
                 ..Default::default()
             }),
         }
@@ -217,12 +217,12 @@ impl ClassicGroup {
             .is_some_and(|kind| *kind == CONSUMER_PROTOCOL_TYPE)
     }
 
-    pub(crate) fn awaiting_join(&self) -> usize {
-        self.awaiting_join
+    pub(crate) fn awaiting_join_count(&self) -> usize {
+        self.awaiting_join_count
     }
 
     pub(crate) fn has_all_members_joined(&self) -> bool {
-        self.members.len() == self.awaiting_join && self.pending_join.is_empty()
+        self.members.len() == self.awaiting_join_count && self.pending_join.is_empty()
     }
 
     /// The longest rebalance timeout of the members.
@@ -303,11 +303,11 @@ impl ClassicGroup {
     // Protocols.
 
     /// Whether the member's protocols are compatible with the group.
-    pub(crate) fn supports(&self, request: &JoinGroupRequest) -> bool {
+    pub(crate) fn supports_protocols(&self, request: &JoinGroupRequest) -> bool {
         if self.state == ClassicState::Empty {
             return !request.protocol_type.is_empty() && !request.protocols.is_empty();
         }
-        let is_supported = |name: &Str| self.is_candidate(name);
+        let is_supported = |name: &Str| self.is_supported_by_all(name);
         self.protocol_type.as_ref() == Some(&request.protocol_type)
             && request
                 .protocols
@@ -315,8 +315,8 @@ impl ClassicGroup {
                 .any(|protocol| is_supported(&protocol.name))
     }
 
-    fn is_candidate(&self, protocol: &Str) -> bool {
-        self.supported.get(protocol).copied().unwrap_or(0) == self.members.len()
+    fn is_supported_by_all(&self, protocol: &Str) -> bool {
+        self.protocol_support_counts.get(protocol).copied().unwrap_or(0) == self.members.len()
     }
 
     /// Selects the protocol with the most votes among those that all members support. The leader's preference breaks
@@ -324,7 +324,7 @@ impl ClassicGroup {
     pub(crate) fn select_protocol(&self) -> Option<Str> {
         let mut votes: BTreeMap<&Str, usize> = BTreeMap::new();
         for member in self.members.values() {
-            let vote = member.vote(|name| self.is_candidate(name))?;
+            let vote = member.preferred_protocol(|name| self.is_supported_by_all(name))?;
             *votes.entry(vote).or_default() += 1;
         }
         let max_votes = votes.values().max()?;
@@ -333,22 +333,22 @@ impl ClassicGroup {
             .as_ref()
             .and_then(|leader| self.members.get(leader));
         let preferred =
-            leader.and_then(|leader| leader.vote(|name| votes.get(name) == Some(max_votes)));
+            leader.and_then(|leader| leader.preferred_protocol(|name| votes.get(name) == Some(max_votes)));
         let first = votes.iter().find(|(_, count)| *count == max_votes);
         preferred.or(first.map(|(name, _)| *name)).cloned()
     }
 
-    fn count_protocols(&mut self, protocols: &[Protocol], present: bool) {
+    fn update_protocol_counts(&mut self, protocols: &[Protocol], increment: bool) {
         let names: BTreeSet<&Str> = protocols.iter().map(|protocol| &protocol.name).collect();
         for name in names {
-            let count = self.supported.entry(name.clone()).or_default();
-            if present {
+            let count = self.protocol_support_counts.entry(name.clone()).or_default();
+            if increment {
                 *count += 1;
             } else {
                 *count = count.saturating_sub(1);
             }
             if *count == 0 {
-                self.supported.remove(name);
+                self.protocol_support_counts.remove(name);
             }
         }
     }
@@ -364,27 +364,27 @@ impl ClassicGroup {
         let protocol = self.protocol_name.as_ref()?;
         let mut topics = BTreeSet::new();
         for member in self.members.values() {
-            topics.extend(subscription(member.metadata(protocol)?)?);
+            topics.extend(parse_subscribed_topics(member.metadata(protocol)?)?);
         }
         Some(topics)
     }
 
     // Bookkeeping.
 
-    pub(crate) fn transition(&mut self, state: ClassicState, context: &ShardContext<'_>) {
+    pub(crate) fn transition_to(&mut self, state: ClassicState, context: &ShardContext<'_>) {
         self.previous_state = self.state;
         self.state = state;
-        self.state_since = Some(context.now.wall.0);
+        self.state_since_ms = Some(context.now.wall.0);
     }
 
     /// The first member determines the group's protocol type.
-    pub(crate) fn set_protocol_type_of(&mut self, request: &JoinGroupRequest) {
+    pub(crate) fn init_protocol_type(&mut self, request: &JoinGroupRequest) {
         if self.members.is_empty() {
             self.protocol_type = Some(request.protocol_type.detached());
         }
     }
 
-    pub(crate) fn add(&mut self, member: Member) {
+    pub(crate) fn add_member(&mut self, member: Member) {
         debug_assert!(!self.members.contains_key(&member.id), "members join once");
         if let Some(instance_id) = &member.instance_id {
             self.static_members
@@ -393,17 +393,17 @@ impl ClassicGroup {
         if self.leader.is_none() {
             self.leader = Some(member.id.clone());
         }
-        self.count_protocols(&member.protocols, true);
-        self.awaiting_join += usize::from(member.awaiting_join.is_some());
+        self.update_protocol_counts(&member.protocols, true);
+        self.awaiting_join_count += usize::from(member.awaiting_join.is_some());
         self.pending_join.remove(&member.id);
         self.members.insert(member.id.clone(), member);
     }
 
     /// Removes a member, pending or not. Its requests must already have been completed.
-    pub(crate) fn remove(&mut self, member_id: &Str) {
+    pub(crate) fn remove_member(&mut self, member_id: &Str) {
         if let Some(member) = self.members.remove(member_id) {
-            self.count_protocols(&member.protocols, false);
-            self.awaiting_join -= usize::from(member.awaiting_join.is_some());
+            self.update_protocol_counts(&member.protocols, false);
+            self.awaiting_join_count -= usize::from(member.awaiting_join.is_some());
             if let Some(instance_id) = &member.instance_id {
                 self.static_members.remove(instance_id);
             }
@@ -444,18 +444,18 @@ impl ClassicGroup {
         member.rebalance_timeout_ms = rebalance_timeout_ms;
         member.session_timeout_ms = session_timeout_ms;
         let before = std::mem::replace(&mut member.protocols, protocols.clone());
-        self.count_protocols(&before, false);
-        self.count_protocols(&protocols, true);
+        self.update_protocol_counts(&before, false);
+        self.update_protocol_counts(&protocols, true);
     }
 
     /// Sets the agreed protocol without starting a new generation.
-    pub(crate) fn choose_protocol(&mut self) {
+    pub(crate) fn update_selected_protocol(&mut self) {
         self.protocol_name = self.select_protocol();
         self.subscribed_topics = self.compute_subscribed_topics();
     }
 
     /// Sets a member's assignment, encoded for its subscription.
-    pub(crate) fn assign<E>(
+    pub(crate) fn set_member_assignment<E>(
         &mut self,
         member_id: &Str,
         assignment: impl FnOnce(&Bytes) -> Result<Bytes, E>,
@@ -469,7 +469,7 @@ impl ClassicGroup {
     }
 
     /// Parks a member's JoinGroup. An earlier parked request is superseded and completed.
-    pub(crate) fn await_join(
+    pub(crate) fn park_join(
         &mut self,
         member_id: &Str,
         reply_handle: ReplyHandle<JoinGroupResponse>,
@@ -479,7 +479,7 @@ impl ClassicGroup {
         self.respond_to_join(member_id, context, |_| superseded);
         if let Some(member) = self.members.get_mut(member_id) {
             member.awaiting_join = Some(reply_handle);
-            self.awaiting_join += 1;
+            self.awaiting_join_count += 1;
         }
     }
 
@@ -492,7 +492,7 @@ impl ClassicGroup {
     ) {
         let member = self.members.get_mut(member_id);
         if let Some(reply_handle) = member.and_then(|member| member.awaiting_join.take()) {
-            self.awaiting_join -= 1;
+            self.awaiting_join_count -= 1;
             context.reply(reply_handle, build_response(self));
         }
     }
@@ -500,13 +500,13 @@ impl ClassicGroup {
     pub(crate) fn init_next_generation(&mut self, context: &ShardContext<'_>) {
         self.generation = self.generation.wrapping_add(1).max(0);
         self.rebalances.record(context.now.mono);
-        self.choose_protocol();
+        self.update_selected_protocol();
         let state = if self.members.is_empty() {
             ClassicState::Empty
         } else {
             ClassicState::CompletingRebalance
         };
-        self.transition(state, context);
+        self.transition_to(state, context);
         self.pending_sync.clear();
     }
 
@@ -545,7 +545,7 @@ impl ClassicGroup {
         context: &mut ShardContext<'_>,
     ) {
         let timer = Timer::Session(self.id.clone(), member_id.clone());
-        context.schedule(timer, after_ms(context.now, timeout_ms));
+        context.schedule(timer, deadline_after_ms(context.now, timeout_ms));
     }
 
     /// Restarts a member's session timeout.
@@ -567,7 +567,7 @@ impl ClassicGroup {
             .values()
             .filter(|m| m.awaiting_join.is_some())
             .count();
-        assert_eq!(awaiting, self.awaiting_join);
+        assert_eq!(awaiting, self.awaiting_join_count);
         for (id, member) in &self.members {
             assert_eq!(*id, member.id);
             assert!(!self.pending_join.contains(id));
@@ -575,12 +575,12 @@ impl ClassicGroup {
                 assert_eq!(self.static_members.get(instance), Some(id));
             }
         }
-        let statics = self
+        let static_count = self
             .members
             .values()
             .filter(|m| m.instance_id.is_some())
             .count();
-        assert_eq!(statics, self.static_members.len());
+        assert_eq!(static_count, self.static_members.len());
         assert!(
             self.pending_sync
                 .iter()
@@ -588,7 +588,7 @@ impl ClassicGroup {
         );
         assert_eq!(self.leader.is_none(), self.members.is_empty());
         assert!(self.leader.iter().all(|id| self.members.contains_key(id)));
-        for (name, count) in &self.supported {
+        for (name, count) in &self.protocol_support_counts {
             let supporters = self.members.values().filter(|m| m.supports(name)).count();
             assert_eq!(supporters, *count);
         }
@@ -632,7 +632,7 @@ impl GroupKind for ClassicGroup {
             return Some(RetentionStart::Commit);
         }
         match self.state {
-            ClassicState::Empty => Some(match self.state_since {
+            ClassicState::Empty => Some(match self.state_since_ms {
                 Some(since) => RetentionStart::Empty(since),
                 None => RetentionStart::Commit,
             }),
@@ -686,7 +686,7 @@ impl GroupKind for ClassicGroup {
 }
 
 /// The topics of a consumer's subscription. All versions are read as version 0: later ones only append.
-fn subscription(metadata: &Bytes) -> Option<Vec<Str>> {
+fn parse_subscribed_topics(metadata: &Bytes) -> Option<Vec<Str>> {
     let mut r = Reader::new(metadata.clone());
     r.i16().ok()?;
     let subscription = ConsumerProtocolSubscription::decode(&mut r, 0).ok()?;

@@ -19,30 +19,30 @@ impl ClassicGroup {
     ) -> Option<Write> {
         let request = attempt.request;
         let member_id = &request.member_id;
-        if !self.accepts(request, attempt.config) {
+        if !self.has_capacity_for(request, attempt.config) {
             self.respond_to_join(member_id, context, |_| {
                 join_error(Str::EMPTY, ErrorCode::GroupMaxSizeReached)
             });
-            self.remove(member_id);
+            self.remove_member(member_id);
             attempt.reject(&Str::EMPTY, ErrorCode::GroupMaxSizeReached, context);
             // This may have been the last member that the rebalance was waiting for.
             return self.maybe_complete_join(context);
         }
-        if !self.supports(request) {
+        if !self.supports_protocols(request) {
             attempt.reject(member_id, ErrorCode::InconsistentGroupProtocol, context);
             return None;
         }
         if member_id.is_empty() {
-            self.join_new(attempt, context)
+            self.join_new_member(attempt, context)
         } else {
-            self.join_known(attempt, context)
+            self.join_existing_member(attempt, context)
         }
     }
 
     /// Accepts new members up to the maximum size. While a rebalance is being prepared, only members that have rejoined
     /// are counted, so the last ones are rejected if the maximum was lowered. A restarted static member replaces
     /// itself. (Kafka rejects it if the group is full.)
-    fn accepts(&self, request: &JoinGroupRequest, config: &GroupConfig) -> bool {
+    fn has_capacity_for(&self, request: &JoinGroupRequest, config: &GroupConfig) -> bool {
         let instance_id = request.group_instance_id.as_ref();
         let static_id = instance_id.and_then(|id| self.static_members.get(id));
         let static_id = static_id.filter(|_| request.member_id.is_empty());
@@ -52,7 +52,7 @@ impl ClassicGroup {
             ClassicState::Empty => true,
             ClassicState::PreparingRebalance => {
                 member.is_some_and(|member| member.awaiting_join.is_some())
-                    || self.awaiting_join() < members_max
+                    || self.awaiting_join_count() < members_max
             }
             ClassicState::CompletingRebalance | ClassicState::Stable => {
                 member.is_some() || self.members.len() < members_max
@@ -60,7 +60,7 @@ impl ClassicGroup {
         }
     }
 
-    fn join_new(
+    fn join_new_member(
         &mut self,
         attempt: &JoinAttempt<'_>,
         context: &mut ShardContext<'_>,
@@ -69,11 +69,11 @@ impl ClassicGroup {
         let instance_id = request.group_instance_id.as_ref();
         let prefix = instance_id.unwrap_or(&attempt.context.client_id);
         let member_id = generate_member_id(prefix, context.prng);
-        if let Some(old) = instance_id
+        if let Some(old_member_id) = instance_id
             .and_then(|id| self.static_members.get(id))
             .cloned()
         {
-            return self.rejoin_static(attempt, &old, &member_id, context);
+            return self.rejoin_static_member(attempt, &old_member_id, &member_id, context);
         }
         if instance_id.is_none() && attempt.context.api_version >= MEMBER_ID_REQUIRED_MIN_VERSION {
             self.schedule_session(&member_id, request.session_timeout_ms, context);
@@ -84,7 +84,7 @@ impl ClassicGroup {
         self.add_then_rebalance(attempt, member_id, context)
     }
 
-    fn join_known(
+    fn join_existing_member(
         &mut self,
         attempt: &JoinAttempt<'_>,
         context: &mut ShardContext<'_>,
@@ -107,7 +107,7 @@ impl ClassicGroup {
         let unchanged = self
             .members
             .get(member_id)
-            .is_some_and(|m| m.matches(&request.protocols));
+            .is_some_and(|m| m.has_same_protocols(&request.protocols));
         match self.state {
             ClassicState::PreparingRebalance => self.update_then_rebalance(attempt, context),
             // It may have missed the response to its last JoinGroup.
@@ -151,8 +151,8 @@ impl ClassicGroup {
         {
             self.new_member_added = true;
         }
-        self.set_protocol_type_of(request);
-        self.add(Member {
+        self.init_protocol_type(request);
+        self.add_member(Member {
             id: member_id.clone(),
             instance_id: request.group_instance_id.as_ref().map(Str::detached),
             client_id: attempt.context.client_id.detached(),
@@ -179,12 +179,12 @@ impl ClassicGroup {
         attempt: &JoinAttempt<'_>,
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
-        self.update_from(attempt, &attempt.request.member_id, context);
+        self.update_member_from_join(attempt, &attempt.request.member_id, context);
         self.rebalance_or_complete_join(attempt.config, context)
     }
 
     /// Updates a member from a JoinGroup request and parks the request.
-    pub(crate) fn update_from(
+    pub(crate) fn update_member_from_join(
         &mut self,
         attempt: &JoinAttempt<'_>,
         member_id: &Str,
@@ -197,6 +197,6 @@ impl ClassicGroup {
             attempt.rebalance_timeout_ms(),
             request.session_timeout_ms,
         );
-        self.await_join(member_id, attempt.reply_handle, context);
+        self.park_join(member_id, attempt.reply_handle, context);
     }
 }

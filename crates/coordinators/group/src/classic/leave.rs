@@ -40,19 +40,19 @@ impl ClassicGroup {
     ) -> (LeaveGroupResponse, Option<Write>) {
         let mut members = Vec::with_capacity(request.members.len());
         for member in &request.members {
-            let error = self.leave_member(member, context).err();
+            let error = self.remove_leaving_member(member, context).err();
             members.push(MemberResponse {
                 member_id: member.member_id.clone(),
                 group_instance_id: member.group_instance_id.clone(),
                 error_code: error.unwrap_or(ErrorCode::None).code(),
             });
         }
-        let any_left = members.iter().any(|member| member.error_code == 0);
+        let has_any_member_left = members.iter().any(|member| member.error_code == 0);
         let write = match self.state {
-            ClassicState::Stable | ClassicState::CompletingRebalance if any_left => {
+            ClassicState::Stable | ClassicState::CompletingRebalance if has_any_member_left => {
                 self.rebalance_or_complete_join(config, context)
             }
-            ClassicState::PreparingRebalance if any_left => self.maybe_complete_join(context),
+            ClassicState::PreparingRebalance if has_any_member_left => self.maybe_complete_join(context),
             _ => None,
         };
         let response = LeaveGroupResponse {
@@ -63,7 +63,7 @@ impl ClassicGroup {
     }
 
     /// An empty member id means that an administrator is removing a static member.
-    fn leave_member(
+    fn remove_leaving_member(
         &mut self,
         leaving: &MemberIdentity,
         context: &mut ShardContext<'_>,
@@ -76,7 +76,7 @@ impl ClassicGroup {
             found.ok_or(ErrorCode::UnknownMemberId)?
         } else if self.pending_join.contains(&leaving.member_id) {
             self.cancel_session(&leaving.member_id, context);
-            self.remove(&leaving.member_id);
+            self.remove_member(&leaving.member_id);
             return Ok(());
         } else {
             self.validate_member(&leaving.member_id, instance_id)?;
@@ -84,7 +84,7 @@ impl ClassicGroup {
         };
         let reason = leaving.reason.as_deref().unwrap_or("not provided");
         tracing::debug!(group = %self.id, member = %member_id, reason, "member leaves");
-        self.drop_member(&member_id, context);
+        self.evict_member(&member_id, context);
         Ok(())
     }
 }

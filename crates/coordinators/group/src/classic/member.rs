@@ -53,17 +53,17 @@ impl Member {
     }
 
     /// The member's preferred candidate.
-    pub(crate) fn vote(&self, is_candidate: impl Fn(&Str) -> bool) -> Option<&Str> {
+    pub(crate) fn preferred_protocol(&self, is_candidate: impl Fn(&Str) -> bool) -> Option<&Str> {
         let mut names = self.protocols.iter().map(|protocol| &protocol.name);
         names.find(|name| is_candidate(name))
     }
 
     /// Whether the protocols, their metadata and their order are unchanged.
-    pub(crate) fn matches(&self, protocols: &[JoinGroupRequestProtocol]) -> bool {
-        let same = |(current, other): (&Protocol, &JoinGroupRequestProtocol)| {
+    pub(crate) fn has_same_protocols(&self, protocols: &[JoinGroupRequestProtocol]) -> bool {
+        let is_same = |(current, other): (&Protocol, &JoinGroupRequestProtocol)| {
             current.name == other.name && current.metadata == other.metadata
         };
-        self.protocols.len() == protocols.len() && self.protocols.iter().zip(protocols).all(same)
+        self.protocols.len() == protocols.len() && self.protocols.iter().zip(protocols).all(is_same)
     }
 
     /// Whether the member is exempt from heartbeats: it has its id and is waiting for a response.

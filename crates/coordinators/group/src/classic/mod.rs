@@ -50,12 +50,12 @@ pub enum PostWriteAction {
 impl ClassicGroup {
     pub(crate) fn on_write_complete(
         &mut self,
-        follow_up: PostWriteAction,
+        post_write_action: PostWriteAction,
         result: Result<(), ErrorCode>,
         config: &GroupConfig,
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
-        match follow_up {
+        match post_write_action {
             PostWriteAction::AssignmentWritten {
                 generation,
                 assignment,
@@ -68,7 +68,7 @@ impl ClassicGroup {
                     context,
                 );
             }
-            PostWriteAction::StaticMemberReplaced(change) => self.on_static_replaced(*change, result, context),
+            PostWriteAction::StaticMemberReplaced(replacement) => self.on_static_member_replaced(*replacement, result, context),
             PostWriteAction::BecameEmpty => {
                 if let Err(error) = result {
                     tracing::warn!(group = %self.id, %error, "failed to write the empty generation; the group may be reloaded with its old members, whose \

@@ -6,7 +6,7 @@ use milena_protocol::Str;
 use crate::classic::group::{ClassicGroup, ClassicState, InitialDelay};
 use crate::classic::{PostWriteAction, Write};
 use crate::config::GroupConfig;
-use crate::context::{ShardContext, Timer, after_ms};
+use crate::context::{ShardContext, Timer, deadline_after_ms};
 use crate::join::{join_error, sync_error};
 
 impl ClassicGroup {
@@ -34,7 +34,7 @@ impl ClassicGroup {
         self.pending_sync.clear();
         context.cancel(&Timer::Sync(self.id.clone()));
         let is_initial = self.state == ClassicState::Empty;
-        self.transition(ClassicState::PreparingRebalance, context);
+        self.transition_to(ClassicState::PreparingRebalance, context);
         if !is_initial {
             return self.complete_join_or_wait(context);
         }
@@ -54,7 +54,7 @@ impl ClassicGroup {
         self.initial_delay = Some(delay);
         context.schedule(
             Timer::Join(self.id.clone()),
-            after_ms(context.now, delay.delay_ms),
+            deadline_after_ms(context.now, delay.delay_ms),
         );
     }
 
@@ -68,7 +68,7 @@ impl ClassicGroup {
 
     fn wait_for_members(&mut self, context: &mut ShardContext<'_>) {
         self.initial_delay = None;
-        let deadline = after_ms(context.now, self.rebalance_timeout_ms());
+        let deadline = deadline_after_ms(context.now, self.rebalance_timeout_ms());
         context.schedule(Timer::Join(self.id.clone()), deadline);
     }
 
@@ -112,11 +112,11 @@ impl ClassicGroup {
     pub(crate) fn complete_join(&mut self, context: &mut ShardContext<'_>) -> Option<Write> {
         context.cancel(&Timer::Join(self.id.clone()));
         self.initial_delay = None;
-        let absent = self.members.values();
-        let absent = absent.filter(|m| m.awaiting_join.is_none() && m.instance_id.is_none());
-        let absent: Vec<Str> = absent.map(|member| member.id.clone()).collect();
-        for member_id in &absent {
-            self.remove(member_id);
+        let absent_members = self.members.values();
+        let absent_members = absent_members.filter(|m| m.awaiting_join.is_none() && m.instance_id.is_none());
+        let absent_members: Vec<Str> = absent_members.map(|member| member.id.clone()).collect();
+        for member_id in &absent_members {
+            self.remove_member(member_id);
             self.cancel_session(member_id, context);
         }
         if !self.elect_joined_leader() && !self.members.is_empty() {
@@ -130,9 +130,9 @@ impl ClassicGroup {
             tracing::info!(group = %self.id, generation = self.generation, "group is empty");
             let record = self.to_record(|_| Default::default());
             let write = Write::new(vec![record]).without_replay();
-            return Some(write.follow_up(PostWriteAction::BecameEmpty));
+            return Some(write.with_post_write_action(PostWriteAction::BecameEmpty));
         }
-        self.announce_generation(context);
+        self.send_join_responses(context);
         None
     }
 
@@ -161,7 +161,7 @@ impl ClassicGroup {
         }
     }
 
-    fn announce_generation(&mut self, context: &mut ShardContext<'_>) {
+    fn send_join_responses(&mut self, context: &mut ShardContext<'_>) {
         tracing::debug!(group = %self.id, generation = self.generation, members = self.members.len(), "generation begins");
         let member_ids: Vec<Str> = self.members.keys().cloned().collect();
         for member_id in member_ids {
@@ -173,7 +173,7 @@ impl ClassicGroup {
             self.pending_sync.insert(member_id);
         }
         self.sync_generation = self.generation;
-        let deadline = after_ms(context.now, self.rebalance_timeout_ms());
+        let deadline = deadline_after_ms(context.now, self.rebalance_timeout_ms());
         context.schedule(Timer::Sync(self.id.clone()), deadline);
     }
 
@@ -199,7 +199,7 @@ impl ClassicGroup {
             self.respond_to_sync(&member_id, context, || {
                 sync_error(ErrorCode::UnknownMemberId)
             });
-            self.remove(&member_id);
+            self.remove_member(&member_id);
             self.cancel_session(&member_id, context);
         }
         self.prepare_rebalance(config, context)
@@ -213,25 +213,25 @@ impl ClassicGroup {
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         if self.pending_join.contains(member_id) {
-            self.remove(member_id);
-            return self.complete_if_joined(context);
+            self.remove_member(member_id);
+            return self.complete_join_if_all_joined(context);
         }
         let member = self.members.get(member_id)?;
         if member.has_satisfied_heartbeat() {
             return None;
         }
         tracing::info!(group = %self.id, member = %member_id, "session timed out");
-        self.drop_member(member_id, context);
+        self.evict_member(member_id, context);
         match self.state {
             ClassicState::Stable | ClassicState::CompletingRebalance => {
                 self.rebalance_or_complete_join(config, context)
             }
-            ClassicState::PreparingRebalance => self.complete_if_joined(context),
+            ClassicState::PreparingRebalance => self.complete_join_if_all_joined(context),
             ClassicState::Empty => None,
         }
     }
 
-    fn complete_if_joined(&mut self, context: &mut ShardContext<'_>) -> Option<Write> {
+    fn complete_join_if_all_joined(&mut self, context: &mut ShardContext<'_>) -> Option<Write> {
         if self.state == ClassicState::PreparingRebalance && self.has_all_members_joined() {
             self.complete_join(context)
         } else {
@@ -240,11 +240,11 @@ impl ClassicGroup {
     }
 
     /// Removes a member and fails its parked requests, so that it rejoins if it is still alive.
-    pub(crate) fn drop_member(&mut self, member_id: &Str, context: &mut ShardContext<'_>) {
+    pub(crate) fn evict_member(&mut self, member_id: &Str, context: &mut ShardContext<'_>) {
         let unknown = ErrorCode::UnknownMemberId;
         self.respond_to_join(member_id, context, |_| join_error(Str::EMPTY, unknown));
         self.respond_to_sync(member_id, context, || sync_error(unknown));
         self.cancel_session(member_id, context);
-        self.remove(member_id);
+        self.remove_member(member_id);
     }
 }

@@ -1,7 +1,7 @@
 //! A static member that rejoins without a member id gets a new id and keeps the old id's assignment (KIP-345).
 
 use milena_base::{ErrorCode, reached};
-use milena_coordinator::{ReplyHandle, append_error};
+use milena_coordinator::{ReplyHandle, client_error_for_append};
 use milena_protocol::{JoinGroupResponse, Str};
 
 use crate::classic::group::{ClassicGroup, ClassicState};
@@ -31,31 +31,31 @@ pub struct StaticMemberReplacement {
 }
 
 impl ClassicGroup {
-    pub(crate) fn rejoin_static(
+    pub(crate) fn rejoin_static_member(
         &mut self,
         attempt: &JoinAttempt<'_>,
-        old: &Str,
-        new: &Str,
+        old_id: &Str,
+        new_id: &Str,
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
-        let replacement = self.begin_replacement(attempt, old, new)?;
-        self.fence(old, context);
-        self.replace_member_id(&replacement.instance_id, old, new);
+        let replacement = self.begin_replacement(attempt, old_id, new_id)?;
+        self.fence_old_member(old_id, context);
+        self.replace_member_id(&replacement.instance_id, old_id, new_id);
         let request_context = attempt.context;
         self.set_client(
-            new,
+            new_id,
             (request_context.client_id.detached(), request_context.host()),
         );
-        self.reschedule_session(new, context);
-        self.update_from(attempt, new, context);
+        self.reschedule_session(new_id, context);
+        self.update_member_from_join(attempt, new_id, context);
         match self.state {
             ClassicState::Stable if self.select_protocol() == self.protocol_name => {
                 let record = self.to_record(|member| member.assignment.clone());
-                let follow_up = PostWriteAction::StaticMemberReplaced(Box::new(replacement));
+                let post_write_action = PostWriteAction::StaticMemberReplaced(Box::new(replacement));
                 Some(
                     Write::new(vec![record])
                         .without_replay()
-                        .follow_up(follow_up),
+                        .with_post_write_action(post_write_action),
                 )
             }
             ClassicState::Stable => self.rebalance_or_complete_join(attempt.config, context),
@@ -70,15 +70,15 @@ impl ClassicGroup {
     fn begin_replacement(
         &self,
         attempt: &JoinAttempt<'_>,
-        old: &Str,
-        new: &Str,
+        old_id: &Str,
+        new_id: &Str,
     ) -> Option<StaticMemberReplacement> {
-        let member = self.members.get(old)?;
+        let member = self.members.get(old_id)?;
         Some(StaticMemberReplacement {
             generation: self.generation,
             instance_id: member.instance_id.clone()?,
-            old_member: old.clone(),
-            new_member: new.clone(),
+            old_member: old_id.clone(),
+            new_member: new_id.clone(),
             old_client: (member.client_id.clone(), member.client_host.clone()),
             old_leader: self.leader.clone(),
             protocols: member.protocols.clone(),
@@ -97,7 +97,7 @@ impl ClassicGroup {
     }
 
     /// Fences the client that uses the old id.
-    fn fence(&mut self, member_id: &Str, context: &mut ShardContext<'_>) {
+    fn fence_old_member(&mut self, member_id: &Str, context: &mut ShardContext<'_>) {
         let fenced = ErrorCode::FencedInstanceId;
         let response = join_error(member_id.clone(), fenced);
         self.respond_to_join(member_id, context, |_| response);
@@ -107,78 +107,78 @@ impl ClassicGroup {
 
     /// Handles the result of writing the new id. If a rebalance has started meanwhile, the JoinGroup becomes part of
     /// it, and the next generation writes the id.
-    pub(crate) fn on_static_replaced(
+    pub(crate) fn on_static_member_replaced(
         &mut self,
-        change: StaticMemberReplacement,
+        replacement: StaticMemberReplacement,
         result: Result<(), ErrorCode>,
         context: &mut ShardContext<'_>,
     ) {
-        if self.state != ClassicState::Stable || self.generation != change.generation {
+        if self.state != ClassicState::Stable || self.generation != replacement.generation {
             return;
         }
         match result {
             Ok(()) => {
-                let build_response = |group: &ClassicGroup| group.replacement_response(&change);
-                self.respond_to_join(&change.new_member, context, build_response);
+                let build_response = |group: &ClassicGroup| group.replacement_response(&replacement);
+                self.respond_to_join(&replacement.new_member, context, build_response);
             }
-            Err(error) => self.undo_static_replacement(change, error, context),
+            Err(error) => self.undo_static_replacement(replacement, error, context),
         }
     }
 
-    fn replacement_response(&self, change: &StaticMemberReplacement) -> JoinGroupResponse {
-        let joined = self.join_response(&change.new_member);
-        if change.api_version >= SKIP_ASSIGNMENT_MIN_VERSION {
+    fn replacement_response(&self, replacement: &StaticMemberReplacement) -> JoinGroupResponse {
+        let join_response = self.join_response(&replacement.new_member);
+        if replacement.api_version >= SKIP_ASSIGNMENT_MIN_VERSION {
             return JoinGroupResponse {
-                skip_assignment: self.is_leader(&change.new_member),
-                ..joined
+                skip_assignment: self.is_leader(&replacement.new_member),
+                ..join_response
             };
         }
         // An older leader must not assign, so the response names the old id as the leader.
         JoinGroupResponse {
-            leader: change.old_leader.clone().unwrap_or_default(),
+            leader: replacement.old_leader.clone().unwrap_or_default(),
             members: Vec::new(),
-            ..joined
+            ..join_response
         }
     }
 
     fn undo_static_replacement(
         &mut self,
-        change: StaticMemberReplacement,
+        replacement: StaticMemberReplacement,
         error: ErrorCode,
         context: &mut ShardContext<'_>,
     ) {
         reached("a static member's new id can't be recorded");
-        let awaiting = self
+        let parked_join = self
             .members
-            .get(&change.new_member)
+            .get(&replacement.new_member)
             .map(|member| member.awaiting_join);
-        let Some(awaiting) = awaiting else {
+        let Some(parked_join) = parked_join else {
             return;
         };
-        if awaiting == Some(change.reply_handle) {
+        if parked_join == Some(replacement.reply_handle) {
             let build_response = |group: &ClassicGroup| JoinGroupResponse {
-                error_code: append_error(error).code(),
+                error_code: client_error_for_append(error).code(),
                 member_id: Str::EMPTY,
-                leader: change.old_leader.clone().unwrap_or_default(),
+                leader: replacement.old_leader.clone().unwrap_or_default(),
                 members: Vec::new(),
-                ..group.join_response(&change.new_member)
+                ..group.join_response(&replacement.new_member)
             };
-            self.respond_to_join(&change.new_member, context, build_response);
+            self.respond_to_join(&replacement.new_member, context, build_response);
         }
-        self.fence(&change.new_member, context);
-        self.replace_member_id(&change.instance_id, &change.new_member, &change.old_member);
-        self.set_client(&change.old_member, change.old_client);
+        self.fence_old_member(&replacement.new_member, context);
+        self.replace_member_id(&replacement.instance_id, &replacement.new_member, &replacement.old_member);
+        self.set_client(&replacement.old_member, replacement.old_client);
         self.update_member(
-            &change.old_member,
-            change.protocols,
-            change.rebalance_timeout_ms,
-            change.session_timeout_ms,
+            &replacement.old_member,
+            replacement.protocols,
+            replacement.rebalance_timeout_ms,
+            replacement.session_timeout_ms,
         );
-        self.reschedule_session(&change.old_member, context);
+        self.reschedule_session(&replacement.old_member, context);
     }
 
     /// Completes the parked requests of all members.
-    pub(crate) fn reject_parked(&mut self, error: ErrorCode, context: &mut ShardContext<'_>) {
+    pub(crate) fn reject_parked_requests(&mut self, error: ErrorCode, context: &mut ShardContext<'_>) {
         for member_id in self.member_ids().cloned().collect::<Vec<_>>() {
             let response = join_error(member_id.clone(), error);
             self.respond_to_join(&member_id, context, |_| response);

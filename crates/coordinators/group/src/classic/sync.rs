@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use milena_base::ErrorCode;
-use milena_coordinator::{ReplyHandle, append_error};
+use milena_coordinator::{ReplyHandle, client_error_for_append};
 use milena_protocol::{Str, SyncGroupRequest, SyncGroupResponse};
 
 use crate::classic::group::{ClassicGroup, ClassicState};
@@ -43,11 +43,11 @@ impl ClassicGroup {
         if request.generation_id != self.generation {
             return Err(ErrorCode::IllegalGeneration);
         }
-        let differ = |requested: &Option<Str>, actual: &Option<Str>| {
+        let differs = |requested: &Option<Str>, actual: &Option<Str>| {
             requested.is_some() && actual.is_some() && requested != actual
         };
-        if differ(&request.protocol_type, &self.protocol_type)
-            || differ(&request.protocol_name, &self.protocol_name)
+        if differs(&request.protocol_type, &self.protocol_type)
+            || differs(&request.protocol_name, &self.protocol_name)
         {
             return Err(ErrorCode::InconsistentGroupProtocol);
         }
@@ -87,14 +87,14 @@ impl ClassicGroup {
         });
         let assignment: BTreeMap<Str, Bytes> = assigned.collect();
         let record = self.to_record(|m| assignment.get(&m.id).cloned().unwrap_or_default());
-        let follow_up = PostWriteAction::AssignmentWritten {
+        let post_write_action = PostWriteAction::AssignmentWritten {
             generation: self.generation,
             assignment,
         };
         Some(
             Write::new(vec![record])
                 .without_replay()
-                .follow_up(follow_up),
+                .with_post_write_action(post_write_action),
         )
     }
 
@@ -111,8 +111,8 @@ impl ClassicGroup {
             return None;
         }
         if let Err(error) = result {
-            self.warn_of_lost_assignment(error);
-            self.reset_assignment(append_error(error), context);
+            self.log_assignment_write_failure(error);
+            self.reset_assignment(client_error_for_append(error), context);
             return self.rebalance_or_complete_join(config, context);
         }
         for member in self.members.values_mut() {
@@ -125,12 +125,12 @@ impl ClassicGroup {
                 self.reschedule_session(&member_id, context);
             }
         }
-        self.transition(ClassicState::Stable, context);
+        self.transition_to(ClassicState::Stable, context);
         None
     }
 
     /// All members of a classic group are in one record. If it is too large, no rebalance can ever succeed.
-    fn warn_of_lost_assignment(&self, error: ErrorCode) {
+    fn log_assignment_write_failure(&self, error: ErrorCode) {
         let members = self.members.len();
         match error {
             ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge => {

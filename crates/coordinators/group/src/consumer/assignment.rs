@@ -15,7 +15,7 @@ use crate::topics::Topics;
 pub type OwnedPartitions = BTreeMap<Uuid, BTreeMap<i32, i32>>;
 
 /// A member's owned partitions, in record form.
-pub(crate) fn to_current(owned: &OwnedPartitions) -> Vec<current::TopicPartitions> {
+pub(crate) fn to_record_partitions(owned: &OwnedPartitions) -> Vec<current::TopicPartitions> {
     let topic = |(&topic_id, epochs): (&Uuid, &BTreeMap<i32, i32>)| current::TopicPartitions {
         topic_id,
         partitions: epochs.keys().copied().collect(),
@@ -25,16 +25,16 @@ pub(crate) fn to_current(owned: &OwnedPartitions) -> Vec<current::TopicPartition
 }
 
 /// Records that predate per-partition epochs use the member's epoch (KIP-1251).
-pub(crate) fn from_current(
+pub(crate) fn from_record_partitions(
     topics: Vec<current::TopicPartitions>,
     member_epoch: i32,
 ) -> OwnedPartitions {
-    let default = member_epoch.max(0);
+    let default_epoch = member_epoch.max(0);
     let mut owned = OwnedPartitions::new();
     for topic in topics {
         let epochs = topic.assignment_epochs.unwrap_or_default();
         let has_epochs = epochs.len() == topic.partitions.len();
-        let epoch = |i: usize| if has_epochs { epochs[i] } else { default };
+        let epoch = |i: usize| if has_epochs { epochs[i] } else { default_epoch };
         let partitions = topic.partitions.iter().enumerate();
         let partitions: BTreeMap<i32, i32> = partitions.map(|(i, &p)| (p, epoch(i))).collect();
         if !partitions.is_empty() {
@@ -45,7 +45,7 @@ pub(crate) fn from_current(
 }
 
 /// The assignment for a heartbeat response.
-pub(crate) fn to_heartbeat(
+pub(crate) fn to_heartbeat_assignment(
     owned: &OwnedPartitions,
 ) -> consumer_group_heartbeat_response::Assignment {
     let topic = |(&topic_id, epochs): (&Uuid, &BTreeMap<i32, i32>)| {
@@ -62,17 +62,17 @@ pub(crate) fn to_heartbeat(
 /// For ConsumerGroupDescribe. Deleted topics are omitted.
 pub(crate) fn describe<'a>(
     topics: impl Iterator<Item = (Uuid, Vec<i32>)> + 'a,
-    names: &dyn Topics,
+    topic_names: &dyn Topics,
 ) -> consumer_group_describe_response::Assignment {
-    let known = topics.filter_map(|(topic_id, partitions)| {
+    let existing = topics.filter_map(|(topic_id, partitions)| {
         Some(consumer_group_describe_response::TopicPartitions {
             topic_id,
-            topic_name: names.name(topic_id)?,
+            topic_name: topic_names.name(topic_id)?,
             partitions,
         })
     });
     consumer_group_describe_response::Assignment {
-        topic_partitions: known.collect(),
+        topic_partitions: existing.collect(),
     }
 }
 

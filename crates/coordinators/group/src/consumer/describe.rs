@@ -8,7 +8,7 @@ use crate::consumer::{ConsumerGroup, ConsumerGroups};
 impl ConsumerGroups {
     pub(crate) fn describe(&self, group: &ConsumerGroup) -> DescribedGroup {
         let assignor = group.preferred_assignor();
-        let default = || Str::copy(self.default_assignor().name());
+        let default_assignor = || Str::copy(self.default_assignor().name());
         let members = group.members_in_order().map(|member| {
             let target = group.targets.get(&member.id).cloned().unwrap_or_default();
             member.describe(&target, &*self.topics)
@@ -18,7 +18,7 @@ impl ConsumerGroups {
             group_state: group.state().name().into(),
             group_epoch: group.epoch,
             assignment_epoch: group.assignment_epoch,
-            assignor_name: assignor.unwrap_or_else(default),
+            assignor_name: assignor.unwrap_or_else(default_assignor),
             members: members.collect(),
             ..Default::default()
         }

@@ -86,15 +86,15 @@ pub(crate) fn write_assignment(
     subscription: &Bytes,
     topics: &dyn Topics,
 ) -> Result<Bytes, EmbeddedProtocolError> {
-    let version = version(subscription)?;
-    let named = partitions.filter_map(|(id, partitions)| {
+    let version = read_version(subscription)?;
+    let named_partitions = partitions.filter_map(|(id, partitions)| {
         Some(TopicPartition {
             topic: topics.name(id)?,
             partitions,
         })
     });
     let assignment = ConsumerProtocolAssignment {
-        assigned_partitions: named.collect(),
+        assigned_partitions: named_partitions.collect(),
         user_data: None,
     };
     encode_versioned(&assignment, version).map_err(|_| EmbeddedProtocolError::Malformed)
@@ -115,12 +115,12 @@ pub(crate) fn target_by_topic(target: &Partitions) -> impl Iterator<Item = (Uuid
 }
 
 fn read<M: Message>(bytes: &Bytes) -> Result<M, EmbeddedProtocolError> {
-    let version = version(bytes)?;
+    let version = read_version(bytes)?;
     let mut r = Reader::new(bytes.slice(2..));
     M::decode(&mut r, version).map_err(|_| EmbeddedProtocolError::Malformed)
 }
 
-fn version(bytes: &Bytes) -> Result<i16, EmbeddedProtocolError> {
+fn read_version(bytes: &Bytes) -> Result<i16, EmbeddedProtocolError> {
     let version = Reader::new(bytes.clone()).i16();
     match version {
         Ok(version) if version >= 0 => Ok(version.min(VERSION_MAX)),

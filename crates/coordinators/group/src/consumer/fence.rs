@@ -9,12 +9,12 @@ use crate::consumer::group::ConsumerGroup;
 use crate::consumer::heartbeat::PendingGroupChange;
 use crate::consumer::member::{ConsumerMember, LEAVE_STATIC_EPOCH, MemberState};
 use crate::consumer::{ConsumerGroups, Write};
-use crate::context::{ShardContext, Timer, after_ms};
+use crate::context::{ShardContext, Timer, deadline_after_ms};
 use crate::record::{ConsumerRecord, GroupRecord};
 
 impl ConsumerGroups {
     /// Removes members and bumps the group epoch, so that their partitions are reassigned.
-    pub(crate) fn fence(
+    pub(crate) fn fence_members(
         &mut self,
         group: &Arc<ConsumerGroup>,
         members: &[Arc<ConsumerMember>],
@@ -30,14 +30,14 @@ impl ConsumerGroups {
             is_upgrade: false,
         };
         for member in members {
-            change.remove(&member.id);
+            change.push_member_tombstones(&member.id);
         }
-        let regexes = group.regexes_unused_without(members);
+        let regexes = group.regexes_unused_after_removing(members);
         for regex in &regexes {
             let record = ConsumerRecord::Regex(regex.clone(), None);
             change.records.push(group.record(record));
         }
-        let subscriptions = group.subscriptions_without(members, &regexes);
+        let subscriptions = group.subscriptions_after_removing(members, &regexes);
         let hash = self.metadata_hash(&subscriptions);
         let epoch = group.epoch + 1;
         change.records.push(group.epoch_record(epoch, hash));
@@ -63,7 +63,7 @@ impl ConsumerGroups {
         member: &ConsumerMember,
         context: &mut ShardContext<'_>,
     ) {
-        let timeout_ms = match &member.classic {
+        let timeout_ms = match &member.classic_metadata {
             Some(classic) => classic.session_timeout_ms,
             None => self.settings_of(&group.id).session_timeout_ms,
         };
@@ -71,13 +71,13 @@ impl ConsumerGroups {
     }
 
     /// Restarts all sessions with the group's timeout after the group is loaded.
-    pub(crate) fn load(&self, group: &ConsumerGroup, context: &mut ShardContext<'_>) {
+    pub(crate) fn restart_timers(&self, group: &ConsumerGroup, context: &mut ShardContext<'_>) {
         let timeout_ms = self.settings_of(&group.id).session_timeout_ms;
         for member in group.members.values() {
             schedule_session(group, member, timeout_ms, context);
             if member.state == MemberState::UnrevokedPartitions {
                 let timer = Timer::Rebalance(group.id.clone(), member.id.clone());
-                context.schedule(timer, after_ms(context.now, member.rebalance_timeout_ms));
+                context.schedule(timer, deadline_after_ms(context.now, member.rebalance_timeout_ms));
             }
         }
     }
@@ -85,7 +85,7 @@ impl ConsumerGroups {
 
 impl PendingGroupChange {
     /// The tombstones of a member, in the order that Kafka's replay requires.
-    pub(crate) fn remove(&mut self, member_id: &Str) {
+    pub(crate) fn push_member_tombstones(&mut self, member_id: &Str) {
         let id = || member_id.clone();
         for record in [
             ConsumerRecord::CurrentAssignment(id(), None),
@@ -97,14 +97,14 @@ impl PendingGroupChange {
     }
 
     /// Replaces a static member with one that has a new id.
-    pub(crate) fn replace(&mut self, old: &ConsumerMember, new: &ConsumerMember) {
-        self.remove(&old.id);
-        let target = self.group.target_of(&old.id, None);
+    pub(crate) fn replace_static_member(&mut self, old: &ConsumerMember, new: &ConsumerMember) {
+        self.push_member_tombstones(&old.id);
+        let target = self.group.target_assignment_of(&old.id, None);
         let id = || new.id.clone();
         for record in [
-            ConsumerRecord::Member(id(), Some(Box::new(new.to_metadata()))),
+            ConsumerRecord::Member(id(), Some(Box::new(new.to_metadata_record()))),
             ConsumerRecord::TargetAssignment(id(), Some(target.as_ref().clone())),
-            ConsumerRecord::CurrentAssignment(id(), Some(Box::new(new.to_current()))),
+            ConsumerRecord::CurrentAssignment(id(), Some(Box::new(new.to_assignment_record()))),
         ] {
             self.records.push(self.group.record(record));
         }
@@ -118,11 +118,11 @@ impl ConsumerGroup {
         renamed: Option<(&Str, &Str)>,
         records: &mut Vec<GroupRecord>,
     ) {
-        let name = |id: &Str| match renamed {
+        let current_id = |id: &Str| match renamed {
             Some((old, new)) if old == id => new.clone(),
             _ => id.clone(),
         };
-        let ids: Vec<Str> = self.members.keys().map(name).collect();
+        let ids: Vec<Str> = self.members.keys().map(current_id).collect();
         let per_member = |to_record: fn(Str) -> ConsumerRecord| {
             ids.iter()
                 .map(move |id| self.record(to_record(id.clone())))
@@ -132,7 +132,7 @@ impl ConsumerGroup {
         records.extend(per_member(|id| ConsumerRecord::TargetAssignment(id, None)));
         records.push(self.record(ConsumerRecord::TargetMetadata(None)));
         records.extend(per_member(|id| ConsumerRecord::Member(id, None)));
-        for regex in self.resolved.keys() {
+        for regex in self.resolved_regexes.keys() {
             records.push(self.record(ConsumerRecord::Regex(regex.clone(), None)));
         }
         records.push(self.record(ConsumerRecord::PartitionMetadata(None)));
@@ -141,7 +141,7 @@ impl ConsumerGroup {
 }
 
 /// A static member that leaves temporarily keeps its partitions, and its replacement may commit for them.
-pub(crate) fn temporarily_left(member: ConsumerMember) -> ConsumerMember {
+pub(crate) fn after_static_leave(member: ConsumerMember) -> ConsumerMember {
     let mut assigned = OwnedPartitions::clone(&member.assigned);
     for epoch in assigned
         .values_mut()
@@ -164,7 +164,7 @@ fn schedule_session(
     context: &mut ShardContext<'_>,
 ) {
     let timer = Timer::Session(group.id.clone(), member.id.clone());
-    context.schedule(timer, after_ms(context.now, timeout_ms));
+    context.schedule(timer, deadline_after_ms(context.now, timeout_ms));
 }
 
 pub(crate) fn cancel_member_timers(

@@ -62,19 +62,19 @@ pub struct ConsumerGroup {
     pub(crate) assignment_timestamp: i64,
     pub(crate) members: OrdMap<Str, Arc<ConsumerMember>>,
     pub(crate) targets: OrdMap<Str, Arc<Partitions>>,
-    pub(crate) resolved: OrdMap<Str, Arc<ResolvedRegex>>,
+    pub(crate) resolved_regexes: OrdMap<Str, Arc<ResolvedRegex>>,
     /// A record from a release before 4.1 that needs a tombstone.
     pub(crate) has_partition_metadata: bool,
     /// Member ids by instance id.
     pub(crate) static_members: OrdMap<Str, Str>,
     pub(crate) subscriptions: Subscriptions,
     /// The number of members per subscribed regular expression.
-    pub(crate) regexes: CountsByName,
-    pub(crate) assignors: CountsByName,
+    pub(crate) regex_counts: CountsByName,
+    pub(crate) assignor_counts: CountsByName,
     /// The members in Kafka's order.
-    order: Arc<java::TimelineHashMapOrder>,
-    pub(crate) classic_members: usize,
-    pub(crate) classic_protocols: CountsByName,
+    member_order: Arc<java::TimelineHashMapOrder>,
+    pub(crate) classic_member_count: usize,
+    pub(crate) classic_protocol_counts: CountsByName,
     target_owners: OrdMap<(Uuid, i32), Str>,
     /// The epoch of each partition's current owner.
     partition_epochs: OrdMap<(Uuid, i32), i32>,
@@ -90,15 +90,15 @@ impl ConsumerGroup {
             assignment_timestamp: 0,
             members: OrdMap::new(),
             targets: OrdMap::new(),
-            resolved: OrdMap::new(),
+            resolved_regexes: OrdMap::new(),
             has_partition_metadata: false,
             static_members: OrdMap::new(),
             subscriptions: OrdMap::new(),
-            regexes: OrdMap::new(),
-            assignors: OrdMap::new(),
-            order: Arc::default(),
-            classic_members: 0,
-            classic_protocols: OrdMap::new(),
+            regex_counts: OrdMap::new(),
+            assignor_counts: OrdMap::new(),
+            member_order: Arc::default(),
+            classic_member_count: 0,
+            classic_protocol_counts: OrdMap::new(),
             target_owners: OrdMap::new(),
             partition_epochs: OrdMap::new(),
         }
@@ -148,7 +148,7 @@ impl ConsumerGroup {
     }
 
     /// The target of a member, or of the static member that it replaces.
-    pub(crate) fn target_of(&self, member_id: &Str, instance_id: Option<&Str>) -> Arc<Partitions> {
+    pub(crate) fn target_assignment_of(&self, member_id: &Str, instance_id: Option<&Str>) -> Arc<Partitions> {
         let id = match instance_id {
             None => Some(member_id),
             Some(instance_id) => self.static_members.get(instance_id),
@@ -167,10 +167,10 @@ impl ConsumerGroup {
     }
 
     /// A member's subscribed topics, including those of its regular expression if it is resolved.
-    pub(crate) fn topics_of(&self, member: &ConsumerMember) -> Arc<BTreeSet<Str>> {
+    pub(crate) fn subscribed_topics_of(&self, member: &ConsumerMember) -> Arc<BTreeSet<Str>> {
         let resolved = member
             .subscribed_regex()
-            .and_then(|regex| self.resolved.get(regex));
+            .and_then(|regex| self.resolved_regexes.get(regex));
         match resolved {
             Some(resolved) if member.topics.is_empty() => resolved.topics.clone(),
             Some(resolved) if !resolved.topics.is_empty() => {
@@ -182,26 +182,26 @@ impl ConsumerGroup {
 
     /// The members in Kafka's iteration order, which determines which member keeps a partition.
     pub(crate) fn members_in_order(&self) -> impl Iterator<Item = &Arc<ConsumerMember>> {
-        self.order.iter().filter_map(|id| self.members.get(id))
+        self.member_order.iter().filter_map(|id| self.members.get(id))
     }
 
     /// The assignor that most members request. Ties go to the first in Kafka's iteration order.
     pub(crate) fn preferred_assignor(&self) -> Option<Str> {
-        preferred(&self.assignors_in_order())
+        most_requested(&self.assignors_in_order())
     }
 
     /// The preferred assignor after a member changes. Kafka copies the counts, removes the old choice and inserts the
     /// new one, so a newly inserted or reinserted assignor wins ties.
-    pub(crate) fn preferred_assignor_with(
+    pub(crate) fn preferred_assignor_after(
         &self,
         old: &ConsumerMember,
         new: &ConsumerMember,
     ) -> Option<Str> {
         let mut counts = self.assignors_in_order();
         if let Some(old) = &old.assignor
-            && let Some(at) = counts.iter().position(|(name, _)| name == old)
+            && let Some(index) = counts.iter().position(|(name, _)| name == old)
         {
-            counts[at].1 -= 1;
+            counts[index].1 -= 1;
             counts.retain(|(_, count)| *count > 0);
         }
         if let Some(new) = &new.assignor {
@@ -210,39 +210,39 @@ impl ConsumerGroup {
                 None => counts.insert(0, (new.clone(), 1)),
             }
         }
-        preferred(&counts)
+        most_requested(&counts)
     }
 
     fn assignors_in_order(&self) -> Vec<(Str, usize)> {
         let mut table = java::TimelineHashMapOrder::default();
-        self.assignors.keys().for_each(|name| table.put(name));
-        let counted = table
+        self.assignor_counts.keys().for_each(|name| table.insert(name));
+        let with_counts = table
             .iter()
-            .map(|name| (name.clone(), self.assignors.get(name)));
-        counted
+            .map(|name| (name.clone(), self.assignor_counts.get(name)));
+        with_counts
             .map(|(name, count)| (name, count.copied().unwrap_or(0)))
             .collect()
     }
 
     // The aggregates as they would be after a member changes. `None` means that there is no such member.
 
-    pub(crate) fn assignors_with(
+    pub(crate) fn assignor_counts_after(
         &self,
         old: Option<&ConsumerMember>,
         new: Option<&ConsumerMember>,
     ) -> CountsByName {
-        let mut counts = self.assignors.clone();
+        let mut counts = self.assignor_counts.clone();
         update_count(&mut counts, old.and_then(|m| m.assignor.as_ref()), false);
         update_count(&mut counts, new.and_then(|m| m.assignor.as_ref()), true);
         counts
     }
 
-    pub(crate) fn regexes_with(
+    pub(crate) fn regex_counts_after(
         &self,
         old: Option<&ConsumerMember>,
         new: Option<&ConsumerMember>,
     ) -> CountsByName {
-        let mut counts = self.regexes.clone();
+        let mut counts = self.regex_counts.clone();
         update_count(
             &mut counts,
             old.and_then(ConsumerMember::subscribed_regex),
@@ -257,43 +257,43 @@ impl ConsumerGroup {
     }
 
     /// An unused regular expression no longer contributes its topics.
-    pub(crate) fn subscriptions_with(
+    pub(crate) fn subscriptions_after(
         &self,
         old: &ConsumerMember,
         new: &ConsumerMember,
     ) -> Subscriptions {
         let mut topics = self.subscriptions.clone();
         if old.topics != new.topics {
-            count_names(&mut topics, &old.topics, false);
-            count_names(&mut topics, &new.topics, true);
+            update_name_subscribers(&mut topics, &old.topics, false);
+            update_name_subscribers(&mut topics, &new.topics, true);
         }
         if let Some(regex) = old.subscribed_regex()
             && new.subscribed_regex() != Some(regex)
-            && self.regexes.get(regex) == Some(&1)
-            && let Some(resolved) = self.resolved.get(regex)
+            && self.regex_counts.get(regex) == Some(&1)
+            && let Some(resolved) = self.resolved_regexes.get(regex)
         {
-            count_regex(&mut topics, &resolved.topics, false);
+            update_regex_subscribers(&mut topics, &resolved.topics, false);
         }
         topics
     }
 
-    pub(crate) fn subscriptions_without(
+    pub(crate) fn subscriptions_after_removing(
         &self,
         members: &[Arc<ConsumerMember>],
         regexes: &BTreeSet<Str>,
     ) -> Subscriptions {
         let mut topics = self.subscriptions.clone();
         for member in members {
-            count_names(&mut topics, &member.topics, false);
+            update_name_subscribers(&mut topics, &member.topics, false);
         }
-        for resolved in regexes.iter().filter_map(|regex| self.resolved.get(regex)) {
-            count_regex(&mut topics, &resolved.topics, false);
+        for resolved in regexes.iter().filter_map(|regex| self.resolved_regexes.get(regex)) {
+            update_regex_subscribers(&mut topics, &resolved.topics, false);
         }
         topics
     }
 
     /// The regular expressions that become unused when these members leave.
-    pub(crate) fn regexes_unused_without(&self, members: &[Arc<ConsumerMember>]) -> BTreeSet<Str> {
+    pub(crate) fn regexes_unused_after_removing(&self, members: &[Arc<ConsumerMember>]) -> BTreeSet<Str> {
         let mut counts: BTreeMap<&Str, usize> = BTreeMap::new();
         for regex in members
             .iter()
@@ -301,7 +301,7 @@ impl ConsumerGroup {
         {
             *counts.entry(regex).or_default() += 1;
         }
-        let is_unused = |(regex, count): &(&Str, usize)| self.regexes.get(*regex) == Some(count);
+        let is_unused = |(regex, count): &(&Str, usize)| self.regex_counts.get(*regex) == Some(count);
         let unused = counts.into_iter().filter(is_unused);
         unused.map(|(regex, _)| regex.clone()).collect()
     }
@@ -320,17 +320,17 @@ impl ConsumerGroup {
                 self.has_partition_metadata = value.is_some();
             }
             ConsumerRecord::Member(id, Some(value)) => {
-                let member = self.member_or_new(&id).with_metadata(*value);
+                let member = self.existing_or_new_member(&id).with_metadata_record(*value);
                 self.put_member(member);
             }
             ConsumerRecord::Member(id, None) => self.remove_member(&id),
             ConsumerRecord::CurrentAssignment(id, Some(value)) => {
-                let member = self.member_or_new(&id).with_current(*value);
+                let member = self.existing_or_new_member(&id).with_assignment_record(*value);
                 self.put_member(member);
             }
             ConsumerRecord::CurrentAssignment(id, None) => {
                 if let Some(member) = self.members.get(&id) {
-                    let member = ConsumerMember::clone(member).without_current();
+                    let member = ConsumerMember::clone(member).without_assignment();
                     self.put_member(member);
                 }
             }
@@ -339,12 +339,12 @@ impl ConsumerGroup {
                 (self.assignment_epoch, self.assignment_timestamp) = value.unwrap_or((-1, 0));
             }
             ConsumerRecord::TargetAssignment(id, value) => self.put_target(id, value),
-            ConsumerRecord::Regex(regex, value) => self.put_resolved(regex, value),
+            ConsumerRecord::Regex(regex, value) => self.put_resolved_regex(regex, value),
         }
         true
     }
 
-    fn member_or_new(&self, id: &Str) -> ConsumerMember {
+    fn existing_or_new_member(&self, id: &Str) -> ConsumerMember {
         match self.members.get(id) {
             Some(member) => ConsumerMember::clone(member),
             None => ConsumerMember::new(id.clone()),
@@ -353,8 +353,8 @@ impl ConsumerGroup {
 
     fn put_member(&mut self, mut member: ConsumerMember) {
         let old = self.members.get(&member.id).cloned();
-        self.share_topics(&mut member, old.as_deref());
-        self.count_member(old.as_deref(), Some(&member));
+        self.intern_topics(&mut member, old.as_deref());
+        self.update_member_counts(old.as_deref(), Some(&member));
         if let Some(old) = &old {
             self.release_partitions(&old.assigned, old.epoch);
             self.release_partitions(&old.pending_revocation, old.epoch);
@@ -368,16 +368,16 @@ impl ConsumerGroup {
             self.static_members
                 .insert(instance_id.clone(), member.id.clone());
         }
-        if old.is_none() || self.order.is_full() {
-            Arc::make_mut(&mut self.order).put(&member.id);
+        if old.is_none() || self.member_order.grows_on_next_insert() {
+            Arc::make_mut(&mut self.member_order).insert(&member.id);
         }
         self.members.insert(member.id.clone(), Arc::new(member));
     }
 
     /// Members usually subscribe to the same topics, so equal sets share one allocation.
-    fn share_topics(&self, member: &mut ConsumerMember, old: Option<&ConsumerMember>) {
-        let sample = self.members.values().next().map(|sample| &sample.topics);
-        let known = old.map(|old| &old.topics).into_iter().chain(sample);
+    fn intern_topics(&self, member: &mut ConsumerMember, old: Option<&ConsumerMember>) {
+        let first_member = self.members.values().next().map(|first_member| &first_member.topics);
+        let known = old.map(|old| &old.topics).into_iter().chain(first_member);
         if let Some(same) = known.into_iter().find(|topics| **topics == member.topics) {
             member.topics = same.clone();
         }
@@ -387,8 +387,8 @@ impl ConsumerGroup {
         let Some(old) = self.members.remove(id) else {
             return;
         };
-        Arc::make_mut(&mut self.order).remove(id);
-        self.count_member(Some(&old), None);
+        Arc::make_mut(&mut self.member_order).remove(id);
+        self.update_member_counts(Some(&old), None);
         self.release_partitions(&old.assigned, old.epoch);
         self.release_partitions(&old.pending_revocation, old.epoch);
         if let Some(instance_id) = &old.instance_id {
@@ -396,25 +396,25 @@ impl ConsumerGroup {
         }
     }
 
-    fn count_member(&mut self, old: Option<&ConsumerMember>, new: Option<&ConsumerMember>) {
-        self.assignors = self.assignors_with(old, new);
-        self.regexes = self.regexes_with(old, new);
+    fn update_member_counts(&mut self, old: Option<&ConsumerMember>, new: Option<&ConsumerMember>) {
+        self.assignor_counts = self.assignor_counts_after(old, new);
+        self.regex_counts = self.regex_counts_after(old, new);
         if old.map(|old| &old.topics) != new.map(|new| &new.topics) {
             if let Some(old) = old {
-                count_names(&mut self.subscriptions, &old.topics, false);
+                update_name_subscribers(&mut self.subscriptions, &old.topics, false);
             }
             if let Some(new) = new {
-                count_names(&mut self.subscriptions, &new.topics, true);
+                update_name_subscribers(&mut self.subscriptions, &new.topics, true);
             }
         }
         for (member, increment) in [(old, false), (new, true)] {
-            let Some(classic) = member.and_then(|member| member.classic.as_ref()) else {
+            let Some(classic) = member.and_then(|member| member.classic_metadata.as_ref()) else {
                 continue;
             };
-            self.classic_members = if increment {
-                self.classic_members + 1
+            self.classic_member_count = if increment {
+                self.classic_member_count + 1
             } else {
-                self.classic_members.saturating_sub(1)
+                self.classic_member_count.saturating_sub(1)
             };
             let names: BTreeSet<&Str> = classic
                 .supported_protocols
@@ -422,7 +422,7 @@ impl ConsumerGroup {
                 .map(|p| &p.name)
                 .collect();
             for name in names {
-                update_count(&mut self.classic_protocols, Some(name), increment);
+                update_count(&mut self.classic_protocol_counts, Some(name), increment);
             }
         }
     }
@@ -453,12 +453,12 @@ impl ConsumerGroup {
         };
         let old = old.unwrap_or_default();
         let new = value.unwrap_or_default();
-        let has = |set: &Partitions, topic, partition: &i32| {
+        let contains_partition = |set: &Partitions, topic, partition: &i32| {
             let partitions: Option<&BTreeSet<i32>> = set.get(topic);
             partitions.is_some_and(|partitions| partitions.contains(partition))
         };
         for (topic, partitions) in old.iter() {
-            for partition in partitions.iter().filter(|p| !has(&new, topic, p)) {
+            for partition in partitions.iter().filter(|p| !contains_partition(&new, topic, p)) {
                 let key = (*topic, *partition);
                 if self.target_owners.get(&key) == Some(&id) {
                     self.target_owners.remove(&key);
@@ -466,19 +466,19 @@ impl ConsumerGroup {
             }
         }
         for (topic, partitions) in &new {
-            for partition in partitions.iter().filter(|p| !has(&old, topic, p)) {
+            for partition in partitions.iter().filter(|p| !contains_partition(&old, topic, p)) {
                 self.target_owners.insert((*topic, *partition), id.clone());
             }
         }
     }
 
-    fn put_resolved(&mut self, regex: Str, value: Option<ResolvedRegex>) {
-        if let Some(old) = self.resolved.remove(&regex) {
-            count_regex(&mut self.subscriptions, &old.topics, false);
+    fn put_resolved_regex(&mut self, regex: Str, value: Option<ResolvedRegex>) {
+        if let Some(old) = self.resolved_regexes.remove(&regex) {
+            update_regex_subscribers(&mut self.subscriptions, &old.topics, false);
         }
         if let Some(new) = value {
-            count_regex(&mut self.subscriptions, &new.topics, true);
-            self.resolved.insert(regex, Arc::new(new));
+            update_regex_subscribers(&mut self.subscriptions, &new.topics, true);
+            self.resolved_regexes.insert(regex, Arc::new(new));
         }
     }
 
@@ -492,18 +492,18 @@ impl ConsumerGroup {
         for (id, target) in &self.targets {
             rebuilt.put_target(id.clone(), Some(Partitions::clone(target)));
         }
-        for (regex, resolved) in &self.resolved {
-            rebuilt.put_resolved(regex.clone(), Some(ResolvedRegex::clone(resolved)));
+        for (regex, resolved) in &self.resolved_regexes {
+            rebuilt.put_resolved_regex(regex.clone(), Some(ResolvedRegex::clone(resolved)));
         }
         assert_eq!(rebuilt.static_members, self.static_members);
         assert_eq!(rebuilt.subscriptions, self.subscriptions);
-        assert_eq!(rebuilt.regexes, self.regexes);
-        assert_eq!(rebuilt.assignors, self.assignors);
-        let ordered: BTreeSet<&Str> = self.order.iter().collect();
+        assert_eq!(rebuilt.regex_counts, self.regex_counts);
+        assert_eq!(rebuilt.assignor_counts, self.assignor_counts);
+        let ordered: BTreeSet<&Str> = self.member_order.iter().collect();
         assert!(ordered.into_iter().eq(self.members.keys()));
-        assert_eq!(self.order.iter().count(), self.members.len());
-        assert_eq!(rebuilt.classic_members, self.classic_members);
-        assert_eq!(rebuilt.classic_protocols, self.classic_protocols);
+        assert_eq!(self.member_order.iter().count(), self.members.len());
+        assert_eq!(rebuilt.classic_member_count, self.classic_member_count);
+        assert_eq!(rebuilt.classic_protocol_counts, self.classic_protocol_counts);
         assert_eq!(rebuilt.partition_epochs, self.partition_epochs);
         let mut owners: BTreeMap<(Uuid, i32), &Str> = BTreeMap::new();
         for member in self.members.values() {
@@ -531,7 +531,7 @@ impl ConsumerGroup {
 }
 
 /// The first entry with the highest count.
-fn preferred(counts: &[(Str, usize)]) -> Option<Str> {
+fn most_requested(counts: &[(Str, usize)]) -> Option<Str> {
     let max = counts.iter().map(|(_, count)| *count).max()?;
     let first = counts.iter().find(|(_, count)| *count == max);
     first.map(|(name, _)| name.clone())
@@ -553,7 +553,7 @@ fn update_count(counts: &mut CountsByName, name: Option<&Str>, increment: bool) 
     };
 }
 
-pub(crate) fn count_names(topics: &mut Subscriptions, names: &BTreeSet<Str>, increment: bool) {
+pub(crate) fn update_name_subscribers(topics: &mut Subscriptions, names: &BTreeSet<Str>, increment: bool) {
     for name in names {
         update_subscribers(topics, name, |subscribers| {
             subscribers.names = if increment {
@@ -565,7 +565,7 @@ pub(crate) fn count_names(topics: &mut Subscriptions, names: &BTreeSet<Str>, inc
     }
 }
 
-pub(crate) fn count_regex(topics: &mut Subscriptions, names: &BTreeSet<Str>, increment: bool) {
+pub(crate) fn update_regex_subscribers(topics: &mut Subscriptions, names: &BTreeSet<Str>, increment: bool) {
     for name in names {
         update_subscribers(topics, name, |subscribers| {
             subscribers.regexes = if increment {

@@ -14,10 +14,10 @@ use crate::consumer::member::{ConsumerMember, LEAVE_STATIC_EPOCH, MemberState};
 use crate::consumer::reconcile::Reconciler;
 use crate::consumer::target::{TargetAssignmentBuilder, is_homogeneous};
 use crate::consumer::{ConsumerGroups, PostWriteAction, ResolveRegexes, Write};
-use crate::context::{ShardContext, Timer, after_ms, may_assign};
+use crate::context::{ShardContext, Timer, deadline_after_ms, is_assignment_due};
 pub(crate) use crate::kind::JOIN_EPOCH;
 use crate::kind::{
-    check_group_size, fenced_epoch, instance_in_use, instance_mismatch, unknown_member,
+    check_group_size, fenced_epoch_error, instance_in_use_error, instance_mismatch_error, unknown_member_error,
 };
 use crate::record::{ConsumerRecord, GroupRecord};
 
@@ -35,7 +35,7 @@ pub(crate) struct PendingGroupChange {
 pub(crate) struct MemberChange<'a> {
     pub(crate) old: &'a ConsumerMember,
     pub(crate) new: ConsumerMember,
-    pub(crate) reported: Option<&'a ReportedPartitions>,
+    pub(crate) reported_partitions: Option<&'a ReportedPartitions>,
 }
 
 /// The effect of a member's change on the group.
@@ -64,20 +64,20 @@ impl ConsumerGroups {
         } else {
             request.member_id.detached()
         };
-        let reported = request.topic_partitions.as_deref();
+        let reported_partitions = request.topic_partitions.as_deref();
         let old = match instance_id {
-            None => dynamic_member(&change.group, &member_id, is_joining)?,
-            Some(instance_id) => static_member(change, &member_id, instance_id, is_joining, false)?,
+            None => resolve_dynamic_member(&change.group, &member_id, is_joining)?,
+            Some(instance_id) => resolve_static_member(change, &member_id, instance_id, is_joining, false)?,
         };
-        check_epoch(&old, request.member_epoch, reported)?;
+        check_epoch(&old, request.member_epoch, reported_partitions)?;
         let new = updated_member(&old, request_context, request);
-        let update = MemberChange {
+        let member_change = MemberChange {
             old: &old,
             new,
-            reported,
+            reported_partitions,
         };
-        let epoch_update = self.record_member_change(change, &update, context)?;
-        let new = self.assign_and_reconcile(change, &update, &epoch_update, context)?;
+        let epoch_update = self.record_member_change(change, &member_change, context)?;
+        let new = self.assign_and_reconcile(change, &member_change, &epoch_update, context)?;
         Ok((old, new))
     }
 
@@ -91,8 +91,8 @@ impl ConsumerGroups {
             return write;
         };
         let group = change.group.id.clone();
-        self.cache.resolving.insert(group.clone());
-        write.follow_up(PostWriteAction::ResolveRegexes(ResolveRegexes {
+        self.cache.groups_resolving_regexes.insert(group.clone());
+        write.with_post_write_action(PostWriteAction::ResolveRegexes(ResolveRegexes {
             group,
             regexes,
             authorizer: request_context.authorizer.clone(),
@@ -106,17 +106,17 @@ impl ConsumerGroups {
         old: &ConsumerMember,
         new: &ConsumerMember,
     ) -> ConsumerGroupHeartbeatResponse {
-        let subscribes =
+        let has_subscription =
             request.subscribed_topic_names.is_some() || request.subscribed_topic_regex.is_some();
         let is_full_request =
-            request.rebalance_timeout_ms != -1 && subscribes && request.topic_partitions.is_some();
+            request.rebalance_timeout_ms != -1 && has_subscription && request.topic_partitions.is_some();
         let send_assignment =
             request.member_epoch == JOIN_EPOCH || is_full_request || old.assigned != new.assigned;
         ConsumerGroupHeartbeatResponse {
             member_id: Some(new.id.clone()),
             member_epoch: new.epoch,
             heartbeat_interval_ms: self.settings_of(&request.group_id).heartbeat_interval_ms,
-            assignment: send_assignment.then(|| assignment::to_heartbeat(&new.assigned)),
+            assignment: send_assignment.then(|| assignment::to_heartbeat_assignment(&new.assigned)),
             ..Default::default()
         }
     }
@@ -128,41 +128,41 @@ impl ConsumerGroups {
         instance_id: Option<&Str>,
     ) -> Result<(), ApiError> {
         let is_returning = instance_id.is_some_and(|id| group.static_members.contains_key(id));
-        let is_known = is_returning || group.member(member_id).is_some();
+        let is_member = is_returning || group.member(member_id).is_some();
         let max = self.config.consumer.members_max;
-        check_group_size("consumer", group.members.len(), max, is_known)
+        check_group_size("consumer", group.members.len(), max, is_member)
     }
 
     /// Writes the records for a member's change and bumps the group epoch if necessary.
     pub(crate) fn record_member_change(
         &mut self,
         change: &mut PendingGroupChange,
-        update: &MemberChange<'_>,
+        member_change: &MemberChange<'_>,
         context: &mut ShardContext<'_>,
     ) -> Result<EpochUpdate, ApiError> {
         let group = change.group.clone();
-        let (old, new) = (update.old, &update.new);
+        let (old, new) = (member_change.old, &member_change.new);
         if old != new {
-            let value = Box::new(new.to_metadata());
+            let value = Box::new(new.to_metadata_record());
             let record = ConsumerRecord::Member(new.id.clone(), Some(value));
             change.records.push(group.record(record));
         }
         let topics_changed = old.topics != new.topics;
         let regex = self.update_regexes(change, old, new, context.now)?;
-        let bump = if new.uses_classic_protocol() {
-            regex.changed
+        let needs_epoch_bump = if new.uses_classic_protocol() {
+            regex.is_changed
         } else {
-            regex.resolved || self.preference_changed(&group, old, new)
+            regex.is_resolved || self.preferred_assignor_changed(&group, old, new)
         };
-        let bump = bump || topics_changed;
-        let (epoch, homogeneous) = self.update_epoch(change, old, new, bump, context);
+        let needs_epoch_bump = needs_epoch_bump || topics_changed;
+        let (epoch, homogeneous) = self.update_epoch(change, old, new, needs_epoch_bump, context);
         Ok(EpochUpdate {
             epoch,
             homogeneous,
             subscription_changed: if new.uses_classic_protocol() {
-                bump
+                needs_epoch_bump
             } else {
-                topics_changed || regex.changed
+                topics_changed || regex.is_changed
             },
         })
     }
@@ -171,20 +171,20 @@ impl ConsumerGroups {
     pub(crate) fn assign_and_reconcile(
         &mut self,
         change: &mut PendingGroupChange,
-        update: &MemberChange<'_>,
+        member_change: &MemberChange<'_>,
         epoch_update: &EpochUpdate,
         context: &mut ShardContext<'_>,
     ) -> Result<ConsumerMember, ApiError> {
-        let (epoch, partitions) = self.update_target(change, update, epoch_update, context);
+        let (epoch, partitions) = self.update_target(change, member_change, epoch_update, context);
         let target = MemberTarget {
             epoch,
             partitions: &partitions,
             subscription_changed: epoch_update.subscription_changed,
         };
-        self.reconcile(change, &update.new, &target, update.reported, context)
+        self.reconcile(change, &member_change.new, &target, member_change.reported_partitions, context)
     }
 
-    fn preference_changed(
+    fn preferred_assignor_changed(
         &self,
         group: &ConsumerGroup,
         old: &ConsumerMember,
@@ -193,10 +193,10 @@ impl ConsumerGroups {
         if old.assignor == new.assignor && group.member(&new.id).is_some() {
             return false;
         }
-        let default = || Str::copy(self.default_assignor().name());
-        let current = group.preferred_assignor().unwrap_or_else(default);
-        let next = group.preferred_assignor_with(old, new);
-        next.unwrap_or_else(default) != current
+        let default_assignor = || Str::copy(self.default_assignor().name());
+        let current = group.preferred_assignor().unwrap_or_else(default_assignor);
+        let next = group.preferred_assignor_after(old, new);
+        next.unwrap_or_else(default_assignor) != current
     }
 
     /// Bumps the group epoch on changes. Topic metadata is checked only if it may have changed.
@@ -205,30 +205,30 @@ impl ConsumerGroups {
         change: &mut PendingGroupChange,
         old: &ConsumerMember,
         new: &ConsumerMember,
-        bump: bool,
+        needs_epoch_bump: bool,
         context: &ShardContext<'_>,
     ) -> (i32, Option<bool>) {
         let group = change.group.clone();
-        if !bump && !self.is_stale(&group, context.now) {
+        if !needs_epoch_bump && !self.has_stale_metadata(&group, context.now) {
             return (group.epoch, None);
         }
-        let subscriptions = group.subscriptions_with(old, new);
+        let subscriptions = group.subscriptions_after(old, new);
         let hash = self.metadata_hash(&subscriptions);
-        let known = group.member(&new.id).is_some()
+        let is_member = group.member(&new.id).is_some()
             || new
                 .instance_id
                 .as_ref()
                 .is_some_and(|id| group.static_members.contains_key(id));
-        let members = group.members.len() + usize::from(!known);
-        let regexes = group.regexes_with(Some(old), Some(new));
+        let members = group.members.len() + usize::from(!is_member);
+        let regexes = group.regex_counts_after(Some(old), Some(new));
         let homogeneous = is_homogeneous(&regexes, &subscriptions, members);
         let mut epoch = group.epoch;
-        if bump || hash != group.metadata_hash {
+        if needs_epoch_bump || hash != group.metadata_hash {
             epoch += 1;
             change.records.push(group.epoch_record(epoch, hash));
             tracing::debug!(group = %group.id, epoch, "bumped the group epoch");
         }
-        self.mark_fresh(&group.id, epoch, context.now);
+        self.mark_metadata_refreshed(&group.id, epoch, context.now);
         if group.has_partition_metadata {
             let record = ConsumerRecord::PartitionMetadata(None);
             change.records.push(group.record(record));
@@ -239,24 +239,24 @@ impl ConsumerGroups {
     fn update_target(
         &self,
         change: &mut PendingGroupChange,
-        update: &MemberChange<'_>,
+        member_change: &MemberChange<'_>,
         epoch_update: &EpochUpdate,
         context: &ShardContext<'_>,
     ) -> (i32, Arc<Partitions>) {
         let group = change.group.clone();
-        let (old, new, epoch) = (update.old, &update.new, epoch_update.epoch);
-        if group.assignment_epoch >= epoch || !self.may_assign(&group, context) {
-            let target = group.target_of(&new.id, new.instance_id.as_ref());
+        let (old, new, epoch) = (member_change.old, &member_change.new, epoch_update.epoch);
+        if group.assignment_epoch >= epoch || !self.is_assignment_due(&group, context) {
+            let target = group.target_assignment_of(&new.id, new.instance_id.as_ref());
             return (group.assignment_epoch, target);
         }
-        let preferred = group.preferred_assignor_with(old, new);
+        let preferred = group.preferred_assignor_after(old, new);
         let preferred = preferred.and_then(|name| crate::assignor::Assignor::from_name(&name));
         let builder = TargetAssignmentBuilder {
             group: &group,
             topics: &*self.topics,
             epoch,
-            homogeneous: epoch_update.homogeneous.unwrap_or_else(|| {
-                is_homogeneous(&group.regexes, &group.subscriptions, group.members.len())
+            is_homogeneous: epoch_update.homogeneous.unwrap_or_else(|| {
+                is_homogeneous(&group.regex_counts, &group.subscriptions, group.members.len())
             }),
             assignor: preferred.unwrap_or_else(|| self.default_assignor()),
             now: context.now,
@@ -266,9 +266,9 @@ impl ConsumerGroups {
     }
 
     /// Whether `consumer.assignment.interval.ms` allows a new target assignment now.
-    pub(crate) fn may_assign(&self, group: &ConsumerGroup, context: &ShardContext<'_>) -> bool {
+    pub(crate) fn is_assignment_due(&self, group: &ConsumerGroup, context: &ShardContext<'_>) -> bool {
         let interval_ms = self.settings_of(&group.id).assignment_interval_ms;
-        may_assign(group.assignment_timestamp, interval_ms, context.now)
+        is_assignment_due(group.assignment_timestamp, interval_ms, context.now)
     }
 
     pub(crate) fn reconcile(
@@ -276,7 +276,7 @@ impl ConsumerGroups {
         change: &mut PendingGroupChange,
         member: &ConsumerMember,
         target: &MemberTarget<'_>,
-        reported: Option<&ReportedPartitions>,
+        reported_partitions: Option<&ReportedPartitions>,
         context: &mut ShardContext<'_>,
     ) -> Result<ConsumerMember, ApiError> {
         let group = change.group.clone();
@@ -286,19 +286,19 @@ impl ConsumerGroups {
             target_epoch: target.epoch,
             target: target.partitions,
             subscription_changed: target.subscription_changed,
-            reported,
+            reported_partitions,
         };
         let next = reconciler.step(member)?;
         if next == *member {
             return Ok(next);
         }
-        let value = Box::new(next.to_current());
+        let value = Box::new(next.to_assignment_record());
         let record = ConsumerRecord::CurrentAssignment(next.id.clone(), Some(value));
         change.records.push(group.record(record));
         if !next.uses_classic_protocol() {
             let timer = Timer::Rebalance(group.id.clone(), next.id.clone());
             if next.state == MemberState::UnrevokedPartitions {
-                context.schedule(timer, after_ms(context.now, next.rebalance_timeout_ms))
+                context.schedule(timer, deadline_after_ms(context.now, next.rebalance_timeout_ms))
             } else {
                 context.cancel(&timer)
             }
@@ -339,7 +339,7 @@ fn updated_member(
     request_context: &RequestContext,
     request: &ConsumerGroupHeartbeatRequest,
 ) -> ConsumerMember {
-    let or_previous = |new: &Option<Str>, old: &Option<Str>| match new {
+    let new_or_previous = |new: &Option<Str>, old: &Option<Str>| match new {
         Some(new) => Some(new.detached()),
         None => old.clone(),
     };
@@ -352,23 +352,23 @@ fn updated_member(
         }
     });
     ConsumerMember {
-        instance_id: or_previous(&request.instance_id, &old.instance_id),
-        rack_id: or_previous(&request.rack_id, &old.rack_id),
+        instance_id: new_or_previous(&request.instance_id, &old.instance_id),
+        rack_id: new_or_previous(&request.rack_id, &old.rack_id),
         rebalance_timeout_ms: match request.rebalance_timeout_ms {
             -1 => old.rebalance_timeout_ms,
             timeout => timeout,
         },
-        assignor: or_previous(&request.server_assignor, &old.assignor),
+        assignor: new_or_previous(&request.server_assignor, &old.assignor),
         topics: topics.unwrap_or_else(|| old.topics.clone()),
-        regex: or_previous(&request.subscribed_topic_regex, &old.regex),
+        regex: new_or_previous(&request.subscribed_topic_regex, &old.regex),
         client_id: request_context.client_id.detached(),
         client_host: request_context.host(),
-        classic: None,
+        classic_metadata: None,
         ..old.clone()
     }
 }
 
-pub(crate) fn dynamic_member(
+pub(crate) fn resolve_dynamic_member(
     group: &ConsumerGroup,
     member_id: &Str,
     is_joining: bool,
@@ -376,30 +376,30 @@ pub(crate) fn dynamic_member(
     match group.member(member_id) {
         Some(member) => Ok(ConsumerMember::clone(member)),
         None if is_joining => Ok(ConsumerMember::new(member_id.clone())),
-        None => unknown_member(member_id, &group.id),
+        None => unknown_member_error(member_id, &group.id),
     }
 }
 
 /// A rejoining static member replaces the one that left with its instance id. If that member has not left, the join
 /// fails, unless either uses the classic protocol.
-pub(crate) fn static_member(
+pub(crate) fn resolve_static_member(
     change: &mut PendingGroupChange,
     member_id: &Str,
     instance_id: &Str,
     is_joining: bool,
-    classic: bool,
+    is_classic: bool,
 ) -> Result<ConsumerMember, ApiError> {
     let group = change.group.clone();
     let existing = group.static_member(instance_id);
     if !is_joining {
-        return known_static_member(existing, member_id, instance_id);
+        return validate_static_member(existing, member_id, instance_id);
     }
     let Some(existing) = existing else {
-        return dynamic_member(&group, member_id, true);
+        return resolve_dynamic_member(&group, member_id, true);
     };
-    let released = existing.epoch == LEAVE_STATIC_EPOCH;
-    if !classic && !existing.uses_classic_protocol() && !released {
-        return instance_in_use(instance_id, &existing.id);
+    let has_left = existing.epoch == LEAVE_STATIC_EPOCH;
+    if !is_classic && !existing.uses_classic_protocol() && !has_left {
+        return instance_in_use_error(instance_id, &existing.id);
     }
     let new = ConsumerMember {
         id: member_id.clone(),
@@ -407,18 +407,18 @@ pub(crate) fn static_member(
         previous_epoch: JOIN_EPOCH,
         ..ConsumerMember::clone(existing)
     };
-    change.replace(existing, &new);
+    change.replace_static_member(existing, &new);
     Ok(new)
 }
 
-pub(crate) fn known_static_member(
+pub(crate) fn validate_static_member(
     existing: Option<&Arc<ConsumerMember>>,
     member_id: &Str,
     instance_id: &Str,
 ) -> Result<ConsumerMember, ApiError> {
     match existing {
         Some(existing) if existing.id == *member_id => Ok(ConsumerMember::clone(existing)),
-        other => instance_mismatch(instance_id, other.map(|other| &other.id)),
+        other => instance_mismatch_error(instance_id, other.map(|other| &other.id)),
     }
 }
 
@@ -426,9 +426,9 @@ pub(crate) fn known_static_member(
 fn check_epoch(
     member: &ConsumerMember,
     epoch: i32,
-    reported: Option<&ReportedPartitions>,
+    reported_partitions: Option<&ReportedPartitions>,
 ) -> Result<(), ApiError> {
-    let missed_response = epoch == member.previous_epoch && is_subset(reported, &member.assigned);
+    let missed_response = epoch == member.previous_epoch && is_subset(reported_partitions, &member.assigned);
     if epoch == JOIN_EPOCH || epoch == member.epoch {
         return Ok(());
     }
@@ -436,5 +436,5 @@ fn check_epoch(
         reached("a member did not hear of its new epoch");
         return Ok(());
     }
-    fenced_epoch(epoch, member.epoch, "partitions")
+    fenced_epoch_error(epoch, member.epoch, "partitions")
 }

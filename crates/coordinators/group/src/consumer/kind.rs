@@ -22,7 +22,7 @@ impl CommitScope<'_> {
             return Ok(());
         };
         match member.partition_epoch(topic, partition) {
-            Some(since) if *epoch >= since => Ok(()),
+            Some(owned_since_epoch) if *epoch >= owned_since_epoch => Ok(()),
             _ => Err(stale_epoch_error(member)),
         }
     }
@@ -44,7 +44,7 @@ impl ConsumerGroup {
         let request = commit.request;
         let (member_id, epoch) = (&request.member_id, request.generation_id_or_member_epoch);
         let member = self.member(member_id).ok_or(ErrorCode::UnknownMemberId)?;
-        if commit.has_no_member_epoch() && !member.uses_classic_protocol() {
+        if commit.predates_member_epochs() && !member.uses_classic_protocol() {
             return Err(ErrorCode::UnsupportedVersion);
         }
         match epoch.cmp(&member.epoch) {
@@ -97,8 +97,8 @@ impl GroupKind for ConsumerGroup {
         let scope = self.commit_scope(commit)?;
         for topic in &commit.request.topics {
             // Requests before v10 and transactional commits carry only topic names.
-            let known = Some(topic.topic_id).filter(|id| !id.is_zero());
-            let id = known.or_else(|| commit.topics.id(&topic.name));
+            let requested_id = Some(topic.topic_id).filter(|id| !id.is_zero());
+            let id = requested_id.or_else(|| commit.topics.id(&topic.name));
             let partitions = topic.partitions.iter();
             for partition in partitions.filter(|p| !commit.metadata_too_large(p)) {
                 scope.check(id.unwrap_or(Uuid::ZERO), partition.partition_index)?;

@@ -65,7 +65,7 @@ pub struct ConsumerMember {
     pub assigned: Arc<OwnedPartitions>,
     pub pending_revocation: Arc<OwnedPartitions>,
     /// Present for members that use the classic protocol.
-    pub classic: Option<Arc<ClassicMemberMetadata>>,
+    pub classic_metadata: Option<Arc<ClassicMemberMetadata>>,
 }
 
 impl ConsumerMember {
@@ -85,7 +85,7 @@ impl ConsumerMember {
             assignor: None,
             assigned: Arc::default(),
             pending_revocation: Arc::default(),
-            classic: None,
+            classic_metadata: None,
         }
     }
 
@@ -95,14 +95,14 @@ impl ConsumerMember {
     }
 
     pub fn uses_classic_protocol(&self) -> bool {
-        self.classic.is_some()
+        self.classic_metadata.is_some()
     }
 
     pub(crate) fn is_reconciled_to(&self, target_epoch: i32) -> bool {
         self.state == MemberState::Stable && self.epoch == target_epoch
     }
 
-    pub(crate) fn at_epoch(mut self, epoch: i32) -> ConsumerMember {
+    pub(crate) fn with_epoch(mut self, epoch: i32) -> ConsumerMember {
         self.previous_epoch = self.epoch;
         self.epoch = epoch;
         self
@@ -116,7 +116,7 @@ impl ConsumerMember {
 
     // Records.
 
-    pub(crate) fn to_metadata(&self) -> ConsumerGroupMemberMetadataValue {
+    pub(crate) fn to_metadata_record(&self) -> ConsumerGroupMemberMetadataValue {
         ConsumerGroupMemberMetadataValue {
             instance_id: self.instance_id.clone(),
             rack_id: self.rack_id.clone(),
@@ -126,11 +126,11 @@ impl ConsumerMember {
             subscribed_topic_regex: self.regex.clone(),
             rebalance_timeout_ms: self.rebalance_timeout_ms,
             server_assignor: self.assignor.clone(),
-            classic_member_metadata: self.classic.as_deref().cloned(),
+            classic_member_metadata: self.classic_metadata.as_deref().cloned(),
         }
     }
 
-    pub(crate) fn with_metadata(self, value: ConsumerGroupMemberMetadataValue) -> ConsumerMember {
+    pub(crate) fn with_metadata_record(self, value: ConsumerGroupMemberMetadataValue) -> ConsumerMember {
         ConsumerMember {
             instance_id: value.instance_id,
             rack_id: value.rack_id,
@@ -140,27 +140,27 @@ impl ConsumerMember {
             regex: value.subscribed_topic_regex,
             rebalance_timeout_ms: value.rebalance_timeout_ms,
             assignor: value.server_assignor,
-            classic: value.classic_member_metadata.map(Arc::new),
+            classic_metadata: value.classic_member_metadata.map(Arc::new),
             ..self
         }
     }
 
-    pub(crate) fn to_current(&self) -> ConsumerGroupCurrentMemberAssignmentValue {
+    pub(crate) fn to_assignment_record(&self) -> ConsumerGroupCurrentMemberAssignmentValue {
         ConsumerGroupCurrentMemberAssignmentValue {
             member_epoch: self.epoch,
             previous_member_epoch: self.previous_epoch,
             state: self.state.code(),
-            assigned_partitions: assignment::to_current(&self.assigned),
-            partitions_pending_revocation: assignment::to_current(&self.pending_revocation),
+            assigned_partitions: assignment::to_record_partitions(&self.assigned),
+            partitions_pending_revocation: assignment::to_record_partitions(&self.pending_revocation),
         }
     }
 
-    pub(crate) fn with_current(
+    pub(crate) fn with_assignment_record(
         self,
         value: ConsumerGroupCurrentMemberAssignmentValue,
     ) -> ConsumerMember {
         let epoch = value.member_epoch;
-        let owned = |topics| Arc::new(assignment::from_current(topics, epoch));
+        let owned = |topics| Arc::new(assignment::from_record_partitions(topics, epoch));
         ConsumerMember {
             epoch,
             previous_epoch: value.previous_member_epoch,
@@ -172,7 +172,7 @@ impl ConsumerMember {
     }
 
     /// The member with its assignment cleared.
-    pub(crate) fn without_current(self) -> ConsumerMember {
+    pub(crate) fn without_assignment(self) -> ConsumerMember {
         ConsumerMember {
             epoch: LEAVE_EPOCH,
             previous_epoch: LEAVE_EPOCH,

@@ -20,7 +20,7 @@ pub(crate) struct Reconciler<'a> {
     pub(crate) target: &'a Partitions,
     pub(crate) subscription_changed: bool,
     /// The owned partitions that the member reports.
-    pub(crate) reported: Option<&'a ReportedPartitions>,
+    pub(crate) reported_partitions: Option<&'a ReportedPartitions>,
 }
 
 impl Reconciler<'_> {
@@ -34,10 +34,10 @@ impl Reconciler<'_> {
         }
         let is_waiting = match member.state {
             MemberState::Stable => member.epoch == self.target_epoch,
-            MemberState::UnrevokedPartitions => overlaps(self.reported, &member.pending_revocation),
+            MemberState::UnrevokedPartitions => overlaps(self.reported_partitions, &member.pending_revocation),
             MemberState::UnreleasedPartitions => false,
             MemberState::Unknown => {
-                return if self.reported.is_some_and(<[_]>::is_empty) {
+                return if self.reported_partitions.is_some_and(<[_]>::is_empty) {
                     Ok(self.next_assignment(member, self.target_epoch))
                 } else {
                     Err(ErrorCode::FencedMemberEpoch)
@@ -46,13 +46,13 @@ impl Reconciler<'_> {
         };
         Ok(match is_waiting {
             false => self.next_assignment(member, member.epoch),
-            true if self.subscription_changed => self.drop_unsubscribed(member),
+            true if self.subscription_changed => self.revoke_unsubscribed(member),
             true => member.clone(),
         })
     }
 
-    fn subscribed(&self, member: &ConsumerMember) -> BTreeSet<Uuid> {
-        let names = self.group.topics_of(member);
+    fn subscribed_topic_ids(&self, member: &ConsumerMember) -> BTreeSet<Uuid> {
+        let names = self.group.subscribed_topics_of(member);
         names
             .iter()
             .filter_map(|name| self.topics.id(name))
@@ -60,8 +60,8 @@ impl Reconciler<'_> {
     }
 
     /// The target is unchanged, but partitions of unsubscribed topics are revoked immediately.
-    fn drop_unsubscribed(&self, member: &ConsumerMember) -> ConsumerMember {
-        let subscribed = self.subscribed(member);
+    fn revoke_unsubscribed(&self, member: &ConsumerMember) -> ConsumerMember {
+        let subscribed = self.subscribed_topic_ids(member);
         let (retained, dropped): (OwnedPartitions, OwnedPartitions) = member
             .assigned
             .iter()
@@ -74,8 +74,8 @@ impl Reconciler<'_> {
         for (topic, partitions) in dropped {
             pending.entry(topic).or_default().extend(partitions);
         }
-        let next = member.clone().at_epoch(member.epoch);
-        if overlaps(self.reported, &pending) {
+        let next = member.clone().with_epoch(member.epoch);
+        if overlaps(self.reported_partitions, &pending) {
             ConsumerMember {
                 state: MemberState::UnrevokedPartitions,
                 assigned: Arc::new(retained),
@@ -91,7 +91,7 @@ impl Reconciler<'_> {
     }
 
     fn next_assignment(&self, member: &ConsumerMember, epoch: i32) -> ConsumerMember {
-        let subscribed = self.subscribed(member);
+        let subscribed = self.subscribed_topic_ids(member);
         let empty = BTreeSet::new();
         let mut retained = OwnedPartitions::new();
         let mut revoked = OwnedPartitions::new();
@@ -106,35 +106,35 @@ impl Reconciler<'_> {
             insert_non_empty(&mut retained, *topic, staying);
             insert_non_empty(&mut revoked, *topic, revoking);
         }
-        if !revoked.is_empty() && overlaps(self.reported, &revoked) {
+        if !revoked.is_empty() && overlaps(self.reported_partitions, &revoked) {
             return ConsumerMember {
                 state: MemberState::UnrevokedPartitions,
                 assigned: Arc::new(retained),
                 pending_revocation: Arc::new(revoked),
-                ..member.clone().at_epoch(epoch)
+                ..member.clone().with_epoch(epoch)
             };
         }
-        let unreleased = self.assign_free(member, &subscribed, &mut retained);
+        let has_unreleased = self.assign_released_partitions(member, &subscribed, &mut retained);
         ConsumerMember {
-            state: if unreleased {
+            state: if has_unreleased {
                 MemberState::UnreleasedPartitions
             } else {
                 MemberState::Stable
             },
             assigned: Arc::new(retained),
             pending_revocation: Arc::default(),
-            ..member.clone().at_epoch(self.target_epoch)
+            ..member.clone().with_epoch(self.target_epoch)
         }
     }
 
     /// Adds the free partitions of the target. Returns whether other members still own some of it.
-    fn assign_free(
+    fn assign_released_partitions(
         &self,
         member: &ConsumerMember,
         subscribed: &BTreeSet<Uuid>,
         retained: &mut OwnedPartitions,
     ) -> bool {
-        let mut unreleased = false;
+        let mut has_unreleased = false;
         let target = self
             .target
             .iter()
@@ -149,16 +149,16 @@ impl Reconciler<'_> {
                     continue;
                 }
                 let has_owner = self.group.partition_epoch(topic, partition).is_some();
-                let is_own = pending.is_some_and(|pending| pending.contains_key(&partition));
-                if has_owner && !is_own {
-                    unreleased = true;
+                let is_owned_by_member = pending.is_some_and(|pending| pending.contains_key(&partition));
+                if has_owner && !is_owned_by_member {
+                    has_unreleased = true;
                 } else {
                     let retained = retained.entry(topic).or_default();
                     retained.insert(partition, self.target_epoch);
                 }
             }
         }
-        unreleased
+        has_unreleased
     }
 }
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use milena_base::{ApiError, ErrorCode, Now};
 use milena_protocol::Str;
 
-use crate::consumer::group::{ConsumerGroup, count_regex};
+use crate::consumer::group::{ConsumerGroup, update_regex_subscribers};
 use crate::consumer::heartbeat::PendingGroupChange;
 use crate::consumer::member::ConsumerMember;
 use crate::consumer::regex::Regex;
@@ -21,9 +21,9 @@ const REFRESH_INTERVAL_MS_MIN: i64 = 10_000;
 /// The effect of a member's change on its regular expression.
 #[derive(Default)]
 pub(crate) struct RegexUpdate {
-    pub(crate) changed: bool,
+    pub(crate) is_changed: bool,
     /// It changed, and the new expression is already resolved.
-    pub(crate) resolved: bool,
+    pub(crate) is_resolved: bool,
 }
 
 impl ConsumerGroups {
@@ -38,54 +38,54 @@ impl ConsumerGroups {
     ) -> Result<RegexUpdate, ApiError> {
         let group = change.group.clone();
         let mut update = RegexUpdate::default();
-        let mut required = false;
+        let mut must_resolve = false;
         if old.regex != new.regex {
-            update.changed = true;
+            update.is_changed = true;
             let previous = old.subscribed_regex();
             if let Some(previous) =
-                previous.filter(|previous| group.regexes.get(*previous) == Some(&1))
+                previous.filter(|previous| group.regex_counts.get(*previous) == Some(&1))
             {
                 let record = ConsumerRecord::Regex(previous.clone(), None);
                 change.records.push(group.record(record));
             }
             match new.subscribed_regex() {
-                Some(regex) if !group.regexes.contains_key(regex) => {
+                Some(regex) if !group.regex_counts.contains_key(regex) => {
                     validate_regex(regex)?;
-                    required = true;
+                    must_resolve = true;
                 }
-                Some(regex) => update.resolved = group.resolved.contains_key(regex),
-                None => update.resolved = previous.is_some(),
+                Some(regex) => update.is_resolved = group.resolved_regexes.contains_key(regex),
+                None => update.is_resolved = previous.is_some(),
             }
         }
-        if required || !group.regexes.is_empty() {
-            change.regexes_to_resolve = self.due_regexes(&group, old, new, required, now);
+        if must_resolve || !group.regex_counts.is_empty() {
+            change.regexes_to_resolve = self.regexes_due_for_resolution(&group, old, new, must_resolve, now);
         }
         Ok(update)
     }
 
-    fn due_regexes(
+    fn regexes_due_for_resolution(
         &mut self,
         group: &ConsumerGroup,
         old: &ConsumerMember,
         new: &ConsumerMember,
-        required: bool,
+        must_resolve: bool,
         now: Now,
     ) -> Option<BTreeSet<Str>> {
-        if self.cache.resolving.contains(&group.id) {
+        if self.cache.groups_resolving_regexes.contains(&group.id) {
             return None;
         }
-        let sample = group.resolved.values().next();
-        let age = sample.map_or(i64::MAX, |sample| now.ms_after(sample.timestamp));
+        let any_resolved = group.resolved_regexes.values().next();
+        let age = any_resolved.map_or(i64::MAX, |any_resolved| now.ms_after(any_resolved.timestamp));
         if age <= REFRESH_INTERVAL_MS_MIN {
             return None;
         }
-        let regexes = group.regexes_with(Some(old), Some(new));
+        let regexes = group.regex_counts_after(Some(old), Some(new));
         let interval = i64::from(self.config.consumer.regex_refresh_interval_ms);
-        let due = required
-            || regexes.len() != group.resolved.len()
-            || sample.map_or(0, |sample| sample.version) < self.cache.last_new_topic_version
+        let is_due = must_resolve
+            || regexes.len() != group.resolved_regexes.len()
+            || any_resolved.map_or(0, |any_resolved| any_resolved.version) < self.cache.last_new_topic_version
             || age > interval;
-        if !due || regexes.is_empty() {
+        if !is_due || regexes.is_empty() {
             return None;
         }
         Some(regexes.keys().cloned().collect())
@@ -94,26 +94,26 @@ impl ConsumerGroups {
     /// Matches all topics and writes the resolved regular expressions.
     pub(crate) fn resolve_regexes(
         &mut self,
-        resolve: &ResolveRegexes,
+        resolve_request: &ResolveRegexes,
         group: Option<Arc<ConsumerGroup>>,
         result: Result<(), ErrorCode>,
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
-        let (group_id, regexes) = (&resolve.group, &resolve.regexes);
-        self.cache.resolving.remove(group_id);
+        let (group_id, regexes) = (&resolve_request.group, &resolve_request.regexes);
+        self.cache.groups_resolving_regexes.remove(group_id);
         result.ok()?;
         let group = group?;
         let mut records = Vec::new();
         let mut subscriptions = group.subscriptions.clone();
-        let mut bump = false;
+        let mut needs_epoch_bump = false;
         let names = self.topics.names();
         let version = self.topics.version();
         for regex in regexes
             .iter()
-            .filter(|regex| group.regexes.contains_key(*regex))
+            .filter(|regex| group.regex_counts.contains_key(*regex))
         {
-            let mut topics = matching(regex, &names);
-            if let Some(authorizer) = &resolve.authorizer {
+            let mut topics = matching_topics(regex, &names);
+            if let Some(authorizer) = &resolve_request.authorizer {
                 topics.retain(|topic| authorizer.may_describe(topic));
             }
             let new = ResolvedRegex {
@@ -121,20 +121,20 @@ impl ConsumerGroups {
                 version,
                 timestamp: context.now.wall.0,
             };
-            let old = group.resolved.get(regex).cloned().unwrap_or_default();
+            let old = group.resolved_regexes.get(regex).cloned().unwrap_or_default();
             if old.topics != new.topics {
-                bump = true;
-                count_regex(&mut subscriptions, &old.topics, false);
-                count_regex(&mut subscriptions, &new.topics, true);
+                needs_epoch_bump = true;
+                update_regex_subscribers(&mut subscriptions, &old.topics, false);
+                update_regex_subscribers(&mut subscriptions, &new.topics, true);
             }
             let record = ConsumerRecord::Regex(regex.clone(), Some(new));
             records.push(group.record(record));
         }
         let hash = self.metadata_hash(&subscriptions);
-        if bump || hash != group.metadata_hash {
+        if needs_epoch_bump || hash != group.metadata_hash {
             let epoch = group.epoch + 1;
             records.push(group.epoch_record(epoch, hash));
-            self.mark_fresh(group_id, epoch, context.now);
+            self.mark_metadata_refreshed(group_id, epoch, context.now);
         }
         Some(Write::new(records))
     }
@@ -151,7 +151,7 @@ fn validate_regex(regex: &str) -> Result<(), ApiError> {
 }
 
 /// A stored expression that no longer parses matches nothing.
-fn matching(regex: &str, names: &[Str]) -> BTreeSet<Str> {
+fn matching_topics(regex: &str, names: &[Str]) -> BTreeSet<Str> {
     match Regex::parse(regex) {
         Ok(regex) => {
             let matching = names.iter().filter(|name| regex.matches(name));

@@ -16,9 +16,9 @@ use crate::topics::{TopicIdResolver, Topics};
 pub(crate) fn is_homogeneous(regexes: &CountsByName, topics: &Subscriptions, members: usize) -> bool {
     match regexes.values().next() {
         None => topics.values().all(|topic| topic.names == members),
-        Some(&users) => {
+        Some(&regex_subscribers) => {
             let only_by_regex = |regexes, names| regexes == 1 && names == 0;
-            users == members && topics.values().all(|t| only_by_regex(t.regexes, t.names))
+            regex_subscribers == members && topics.values().all(|t| only_by_regex(t.regexes, t.names))
         }
     }
 }
@@ -28,7 +28,7 @@ pub(crate) struct TargetAssignmentBuilder<'a> {
     pub(crate) group: &'a ConsumerGroup,
     pub(crate) topics: &'a dyn Topics,
     pub(crate) epoch: i32,
-    pub(crate) homogeneous: bool,
+    pub(crate) is_homogeneous: bool,
     pub(crate) assignor: Assignor,
     pub(crate) now: Now,
 }
@@ -36,9 +36,9 @@ pub(crate) struct TargetAssignmentBuilder<'a> {
 /// The group's members, including the one that changes.
 struct MembersAfterChange<'a> {
     /// In Kafka's iteration order, with a new member last.
-    all: Vec<&'a ConsumerMember>,
+    in_order: Vec<&'a ConsumerMember>,
     /// The previous target of that member.
-    target: Option<&'a Arc<Partitions>>,
+    previous_target: Option<&'a Arc<Partitions>>,
 }
 
 impl TargetAssignmentBuilder<'_> {
@@ -48,31 +48,31 @@ impl TargetAssignmentBuilder<'_> {
         member: &ConsumerMember,
         records: &mut Vec<GroupRecord>,
     ) -> Arc<Partitions> {
-        let members = self.members_with(member);
-        let mut ids = TopicIdResolver::new(self.topics);
+        let members = self.members_after_change(member);
+        let mut id_resolver = TopicIdResolver::new(self.topics);
         let specs: Vec<MemberSpec> = members
-            .all
+            .in_order
             .iter()
             .map(|each| MemberSpec {
                 id: each.id.clone(),
                 instance_id: each.instance_id.clone(),
-                topics: ids.resolve(self.group.topics_of(each)),
+                topics: id_resolver.resolve(self.group.subscribed_topics_of(each)),
                 target: self
                     .old_target(&members, each, member)
                     .cloned()
                     .unwrap_or_default(),
             })
             .collect();
-        let counts = ids.partition_counts;
+        let counts = id_resolver.partition_counts;
         let spec = GroupSpec {
             members: specs,
-            homogeneous: self.homogeneous,
-            partitions: &|id| counts.get(&id).copied().unwrap_or(0),
+            is_homogeneous: self.is_homogeneous,
+            partition_count: &|id| counts.get(&id).copied().unwrap_or(0),
             is_assigned: &|id, partition| self.group.is_in_target(id, partition),
         };
         let targets = self.assignor.assign(&spec);
         let mut member_target = Arc::default();
-        let mut assignments: Vec<_> = members.all.iter().zip(targets).collect();
+        let mut assignments: Vec<_> = members.in_order.iter().zip(targets).collect();
         assignments.sort_by_key(|(each, _)| &each.id);
         for (each, target) in assignments {
             let old = self.old_target(&members, each, member);
@@ -94,7 +94,7 @@ impl TargetAssignmentBuilder<'_> {
         member_target
     }
 
-    fn members_with<'a>(&'a self, member: &'a ConsumerMember) -> MembersAfterChange<'a> {
+    fn members_after_change<'a>(&'a self, member: &'a ConsumerMember) -> MembersAfterChange<'a> {
         let group = self.group;
         let instance_id = member.instance_id.as_ref();
         let previous = instance_id.and_then(|id| group.static_members.get(id));
@@ -115,7 +115,7 @@ impl TargetAssignmentBuilder<'_> {
             all.push(member);
         }
         let target = group.targets.get(previous.unwrap_or(&member.id));
-        MembersAfterChange { all, target }
+        MembersAfterChange { in_order: all, previous_target: target }
     }
 
     fn old_target<'a>(
@@ -125,7 +125,7 @@ impl TargetAssignmentBuilder<'_> {
         changed: &ConsumerMember,
     ) -> Option<&'a Arc<Partitions>> {
         if member.id == changed.id {
-            members.target
+            members.previous_target
         } else {
             self.group.targets.get(&member.id)
         }

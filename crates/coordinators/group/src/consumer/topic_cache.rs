@@ -19,54 +19,54 @@ use crate::topics::MetadataCache;
 pub(crate) struct TopicCache {
     pub(crate) metadata: MetadataCache,
     /// Groups whose regular expressions are about to be resolved.
-    pub(crate) resolving: BTreeSet<Str>,
+    pub(crate) groups_resolving_regexes: BTreeSet<Str>,
     /// The latest metadata version that added topics.
     pub(crate) last_new_topic_version: i64,
 }
 
 impl ConsumerGroups {
     /// Resets the state after the partition is loaded.
-    pub(crate) fn reset(&mut self) {
+    pub(crate) fn reset_cache(&mut self) {
         self.cache = TopicCache {
             last_new_topic_version: self.topics.version(),
             ..TopicCache::default()
         };
     }
 
-    pub(crate) fn remove(&mut self, group_id: &Str) {
+    pub(crate) fn remove_cached(&mut self, group_id: &Str) {
         self.cache.metadata.remove(group_id);
     }
 
     /// Drops the entries of groups that do not exist. An entry is added before its group is written, and some groups
     /// never are.
-    pub(crate) fn retain(&mut self, exists: impl Fn(&Str) -> bool) {
+    pub(crate) fn retain_cached(&mut self, exists: impl Fn(&Str) -> bool) {
         self.cache.metadata.retain(exists);
     }
 
     /// Whether the group's topics may have changed since its last refresh.
-    pub(crate) fn is_stale(&self, group: &ConsumerGroup, now: Now) -> bool {
+    pub(crate) fn has_stale_metadata(&self, group: &ConsumerGroup, now: Now) -> bool {
         self.cache.metadata.is_stale(&group.id, group.epoch, now)
     }
 
-    pub(crate) fn mark_fresh(&mut self, group_id: &Str, epoch: i32, now: Now) {
-        self.cache.metadata.mark_fresh(group_id, epoch, now);
+    pub(crate) fn mark_metadata_refreshed(&mut self, group_id: &Str, epoch: i32, now: Now) {
+        self.cache.metadata.mark_refreshed(group_id, epoch, now);
     }
 
-    /// Handles topics that were created, deleted or expanded. `created` is true if at least one is new.
+    /// Handles topics that were created, deleted or expanded. `has_new_topics` is true if at least one is new.
     pub(crate) fn topics_changed(
         &mut self,
         names: &[Str],
-        created: bool,
+        has_new_topics: bool,
         groups: &OrdMap<Str, Arc<ConsumerGroup>>,
     ) {
         self.cache.metadata.invalidate(names);
-        if created {
+        if has_new_topics {
             self.cache.last_new_topic_version = self.topics.version();
         }
         let is_affected =
             |group: &Arc<ConsumerGroup>| names.iter().any(|n| group.is_subscribed_to(n));
         let is_unaffected = |id: &Str| groups.get(id).is_some_and(|group| !is_affected(group));
-        self.retain(is_unaffected);
+        self.retain_cached(is_unaffected);
     }
 
     /// The first of `group.consumer.assignors`.

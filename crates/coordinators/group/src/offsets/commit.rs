@@ -12,23 +12,23 @@ use crate::record::{GroupRecord, OffsetKey};
 
 /// Returns the records of a commit and its response.
 pub(crate) fn commit(
-    commit: &CommitAttempt<'_>,
+    attempt: &CommitAttempt<'_>,
     now: Now,
 ) -> (Vec<GroupRecord>, OffsetCommitResponse) {
-    let expire_timestamp = match commit.request.retention_time_ms {
+    let expire_timestamp = match attempt.request.retention_time_ms {
         -1 => -1,
         retention => now.wall.0.saturating_add(retention),
     };
     let mut records = Vec::new();
-    let mut topics = Vec::with_capacity(commit.request.topics.len());
-    for topic in &commit.request.topics {
+    let mut topics = Vec::with_capacity(attempt.request.topics.len());
+    for topic in &attempt.request.topics {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for partition in &topic.partitions {
-            let too_large = commit.metadata_too_large(partition);
+            let too_large = attempt.metadata_too_large(partition);
             if !too_large {
                 records.push(GroupRecord::Offset {
                     key: OffsetKey::new(
-                        &commit.request.group_id,
+                        &attempt.request.group_id,
                         &topic.name,
                         partition.partition_index,
                     ),

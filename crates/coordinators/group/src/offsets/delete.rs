@@ -48,15 +48,15 @@ impl Offsets {
     }
 
     fn contains(&self, key: &OffsetKey) -> bool {
-        self.table.get(key).is_some() || self.open.contains(key)
+        self.table.get(key).is_some() || self.open_transactions.contains(key)
     }
 
     /// Writes tombstones for all offsets of a group, including those pending in transactions.
     pub(crate) fn delete_group(&self, group: &Str, records: &mut Vec<GroupRecord>) {
-        let committed = self.table.of_group(group).map(|(key, _)| key);
-        let open = self.open.keys_of(group);
-        let open = open.filter(|key| self.table.get(key).is_none());
-        let keys = committed.chain(open).cloned();
+        let committed = self.table.group_offsets(group).map(|(key, _)| key);
+        let pending = self.open_transactions.keys_of(group);
+        let pending = pending.filter(|key| self.table.get(key).is_none());
+        let keys = committed.chain(pending).cloned();
         records.extend(keys.map(GroupRecord::offset_tombstone));
     }
 
@@ -68,11 +68,11 @@ impl Offsets {
             |name: &Str, id: Uuid| names.contains(name) && (id.is_zero() || ids.contains(&id));
         let committed = self.table.iter();
         let committed = committed.filter(|(key, offset)| is_deleted(&key.topic, offset.topic_id));
-        let open = self.open.all();
-        let open = open.filter(|(key, offset)| {
+        let pending = self.open_transactions.all_offsets();
+        let pending = pending.filter(|(key, offset)| {
             self.table.get(key).is_none() && is_deleted(&key.topic, offset.topic_id)
         });
-        let keys = committed.chain(open).map(|(key, _)| key.clone());
+        let keys = committed.chain(pending).map(|(key, _)| key.clone());
         keys.map(GroupRecord::offset_tombstone).collect()
     }
 }

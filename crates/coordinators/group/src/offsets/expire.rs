@@ -18,12 +18,12 @@ impl Offsets {
         records: &mut Vec<GroupRecord>,
     ) -> bool {
         let since = group.retention_start();
-        let mut any_remaining = self.open.has_group(id);
-        for (key, offset) in self.table.of_group(id) {
+        let mut any_remaining = self.open_transactions.has_group(id);
+        for (key, offset) in self.table.group_offsets(id) {
             let is_expired = |since| offset.is_expired(since, retention_ms, wall_ms);
             let expired = since.is_some_and(is_expired)
                 && !group.is_subscribed_to(&key.topic)
-                && !self.open.contains(key);
+                && !self.open_transactions.contains(key);
             if expired {
                 reached("a committed offset expires");
                 records.push(GroupRecord::offset_tombstone(key.clone()));
@@ -40,10 +40,10 @@ impl CommittedOffset {
         if self.expire_timestamp != -1 || planted(Plant::Kafka8069) {
             return wall_ms >= self.expire_timestamp;
         }
-        let base = match since {
+        let start_ms = match since {
             RetentionStart::Commit => self.commit_timestamp,
             RetentionStart::Empty(since) => since,
         };
-        wall_ms.saturating_sub(base) >= retention_ms
+        wall_ms.saturating_sub(start_ms) >= retention_ms
     }
 }

@@ -21,7 +21,7 @@ pub(crate) struct View {
     /// `None`: there is no such group.
     pub(crate) table: Option<OffsetTable>,
     /// The offsets pending in open transactions, if stable offsets are required.
-    pub(crate) open: BTreeSet<OffsetKey>,
+    pub(crate) unstable_keys: BTreeSet<OffsetKey>,
 }
 
 impl View {
@@ -34,10 +34,10 @@ impl View {
             Some(topics) => {
                 let fetched = topics
                     .iter()
-                    .map(|topic| self.topic(&request.group_id, topic, metadata));
+                    .map(|topic| self.fetch_topic(&request.group_id, topic, metadata));
                 fetched.collect()
             }
-            None => self.all_topics(&request.group_id, metadata),
+            None => self.fetch_all_topics(&request.group_id, metadata),
         };
         OffsetFetchResponseGroup {
             group_id: request.group_id,
@@ -46,7 +46,7 @@ impl View {
         }
     }
 
-    fn topic(
+    fn fetch_topic(
         &self,
         group: &Str,
         topic: &OffsetFetchRequestTopics,
@@ -63,7 +63,7 @@ impl View {
         };
         let partitions = topic.partition_indexes.iter().map(|&partition| {
             key.partition = partition;
-            self.partition(&key, topic_id)
+            self.fetch_partition(&key, topic_id)
         });
         OffsetFetchResponseTopics {
             name: topic.name.clone(),
@@ -73,14 +73,14 @@ impl View {
         }
     }
 
-    fn all_topics(&self, group: &Str, metadata: &dyn Topics) -> Vec<OffsetFetchResponseTopics> {
+    fn fetch_all_topics(&self, group: &Str, metadata: &dyn Topics) -> Vec<OffsetFetchResponseTopics> {
         let mut topics: Vec<OffsetFetchResponseTopics> = Vec::new();
         let table = self.table.iter();
-        for (key, offset) in table.flat_map(|table| table.of_group(group)) {
+        for (key, offset) in table.flat_map(|table| table.group_offsets(group)) {
             if !matches_topic_id(offset, metadata.id(&key.topic).unwrap_or(Uuid::ZERO)) {
                 continue;
             }
-            let partition = self.partition(key, Uuid::ZERO);
+            let partition = self.fetch_partition(key, Uuid::ZERO);
             match topics.last_mut().filter(|topic| topic.name == key.topic) {
                 Some(topic) => topic.partitions.push(partition),
                 None => topics.push(OffsetFetchResponseTopics {
@@ -93,7 +93,7 @@ impl View {
         topics
     }
 
-    fn partition(&self, key: &OffsetKey, topic_id: Uuid) -> OffsetFetchResponsePartitions {
+    fn fetch_partition(&self, key: &OffsetKey, topic_id: Uuid) -> OffsetFetchResponsePartitions {
         let no_offset = OffsetFetchResponsePartitions {
             partition_index: key.partition,
             committed_offset: -1,
@@ -101,7 +101,7 @@ impl View {
             metadata: Some(Str::EMPTY),
             error_code: 0,
         };
-        if self.open.contains(key) {
+        if self.unstable_keys.contains(key) {
             return OffsetFetchResponsePartitions {
                 error_code: ErrorCode::UnstableOffsetCommit.code(),
                 ..no_offset

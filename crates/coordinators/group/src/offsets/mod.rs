@@ -58,12 +58,12 @@ impl OffsetTable {
     }
 
     /// The offsets of one group, by topic and partition.
-    pub fn of_group<'a>(
+    pub fn group_offsets<'a>(
         &'a self,
         group: &'a Str,
     ) -> impl Iterator<Item = (&'a OffsetKey, &'a CommittedOffset)> {
         self.0
-            .range(OffsetKey::first_of(group)..)
+            .range(OffsetKey::lower_bound(group)..)
             .take_while(move |(key, _)| key.group == *group)
     }
 
@@ -123,12 +123,12 @@ impl OpenTransactions {
 
     pub(crate) fn keys_of<'a>(&'a self, group: &'a Str) -> impl Iterator<Item = &'a OffsetKey> {
         self.producers
-            .range(OffsetKey::first_of(group)..)
+            .range(OffsetKey::lower_bound(group)..)
             .map(|(key, _)| key)
             .take_while(move |key| key.group == *group)
     }
 
-    pub(crate) fn all(&self) -> impl Iterator<Item = (&OffsetKey, &CommittedOffset)> {
+    pub(crate) fn all_offsets(&self) -> impl Iterator<Item = (&OffsetKey, &CommittedOffset)> {
         self.by_producer.values().flatten()
     }
 
@@ -141,7 +141,7 @@ impl OpenTransactions {
 #[derive(Debug, Default)]
 pub(crate) struct Offsets {
     pub(crate) table: OffsetTable,
-    pub(crate) open: OpenTransactions,
+    pub(crate) open_transactions: OpenTransactions,
 }
 
 impl Offsets {
@@ -159,25 +159,25 @@ impl Offsets {
                 let offset = CommittedOffset::from_record(record_offset, value);
                 match producer_id {
                     -1 => _ = self.table.0.insert(key, offset),
-                    _ => self.open.insert(producer_id, key, offset),
+                    _ => self.open_transactions.insert(producer_id, key, offset),
                 }
             }
             None => {
                 self.table.0.remove(&key);
-                self.open.remove(&key);
+                self.open_transactions.remove(&key);
             }
         }
     }
 
     /// Applies a transaction's offsets, except those superseded by a later commit outside the transaction.
     pub(crate) fn end_transaction(&mut self, producer_id: i64, committed: bool) {
-        let offsets = self.open.take(producer_id);
+        let offsets = self.open_transactions.take(producer_id);
         if !committed {
             return;
         }
         for (key, offset) in offsets {
-            let newer = |existing: &CommittedOffset| existing.record_offset >= offset.record_offset;
-            if self.table.get(&key).is_some_and(newer) {
+            let is_newer = |existing: &CommittedOffset| existing.record_offset >= offset.record_offset;
+            if self.table.get(&key).is_some_and(is_newer) {
                 reached("an offset was committed since by somebody without a transaction")
             } else {
                 _ = self.table.0.insert(key, offset);

@@ -19,7 +19,7 @@ use milena_protocol::{
     GroupCoordinatorValue, Str, consumer_group_target_assignment_member_value as target,
 };
 
-use super::{encode_value, from_topics, to_topics};
+use super::{encode_value, from_topic_list, to_topic_list};
 use crate::assignor::Partitions;
 
 /// The topics that a regular expression matched when it was last resolved.
@@ -83,7 +83,7 @@ impl ConsumerRecord {
                         topic_id,
                         partitions,
                     };
-                    let topic_partitions = to_topics(partitions, topic);
+                    let topic_partitions = to_topic_list(partitions, topic);
                     ConsumerGroupTargetAssignmentMemberValue { topic_partitions }
                 });
                 encode_value(value.as_ref())
@@ -162,7 +162,7 @@ impl ConsumerRecord {
             Key::ConsumerGroupTargetAssignmentMember(key) => {
                 let value = take!(value, ConsumerGroupTargetAssignmentMember);
                 let value = value.map(|value| {
-                    from_topics(value.topic_partitions, |t| (t.topic_id, t.partitions))
+                    from_topic_list(value.topic_partitions, |t| (t.topic_id, t.partitions))
                 });
                 let record = ConsumerRecord::TargetAssignment(key.member_id.detached(), value);
                 (&key.group_id, record)

@@ -20,20 +20,20 @@ const OLDEST_VALUE_VERSION: i16 = 1;
 /// The versions in which values are written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ValueVersions {
-    pub offset: i16,
-    pub group: i16,
+    pub offset_version: i16,
+    pub group_version: i16,
     /// Brokers before 2.1 delete an offset at the expiry time in its record, regardless of `offsets.retention.minutes`.
     pub offset_retention_ms: i64,
 }
 
 impl ValueVersions {
     pub(super) const CURRENT: ValueVersions = ValueVersions {
-        offset: OFFSET_COMMIT_VERSION,
-        group: GROUP_METADATA_VERSION,
+        offset_version: OFFSET_COMMIT_VERSION,
+        group_version: GROUP_METADATA_VERSION,
         offset_retention_ms: 0,
     };
 
-    pub(super) fn expiry(self, value: &OffsetCommitValue) -> i64 {
+    pub(super) fn expire_timestamp(self, value: &OffsetCommitValue) -> i64 {
         match value.expire_timestamp {
             -1 => value
                 .commit_timestamp
@@ -46,8 +46,8 @@ impl ValueVersions {
 /// The largest versions of values that a partition holds.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct SeenVersions {
-    offset: i16,
-    group: i16,
+    offset_version: i16,
+    group_version: i16,
 }
 
 impl SeenVersions {
@@ -62,19 +62,19 @@ impl SeenVersions {
             return;
         };
         match kind {
-            0 | 1 => self.offset = self.offset.max(version),
-            2 => self.group = self.group.max(version),
+            0 | 1 => self.offset_version = self.offset_version.max(version),
+            2 => self.group_version = self.group_version.max(version),
             _ => {}
         }
     }
 
     /// The versions that the brokers that wrote them can read.
-    pub(crate) fn readable(self, offset_retention_ms: i64) -> ValueVersions {
-        let is_since_2_1 = self.offset.max(self.group) > OLDEST_VALUE_VERSION;
+    pub(crate) fn compatible_versions(self, offset_retention_ms: i64) -> ValueVersions {
+        let is_since_2_1 = self.offset_version.max(self.group_version) > OLDEST_VALUE_VERSION;
         ValueVersions {
-            offset: if is_since_2_1 { 3 } else { OLDEST_VALUE_VERSION },
-            group: if is_since_2_1 {
-                self.group.clamp(2, 3)
+            offset_version: if is_since_2_1 { 3 } else { OLDEST_VALUE_VERSION },
+            group_version: if is_since_2_1 {
+                self.group_version.clamp(2, 3)
             } else {
                 OLDEST_VALUE_VERSION
             },
@@ -120,7 +120,7 @@ mod tests {
             });
         }
         records().map(|record| {
-            let written = record.encode_as(seen.readable(500)).expect("it is written");
+            let written = record.encode_with_versions(seen.compatible_versions(500)).expect("it is written");
             let value = written.value.expect("there is one");
             i16::from_be_bytes([value[0], value[1]])
         })
@@ -141,8 +141,8 @@ mod tests {
     #[test]
     fn values_for_brokers_before_2_1_have_an_expiry_time() {
         let [offset, _] = records();
-        let old = SeenVersions::default().readable(500);
-        let written = offset.encode_as(old).expect("it is written");
+        let old = SeenVersions::default().compatible_versions(500);
+        let written = offset.encode_with_versions(old).expect("it is written");
         let read = GroupRecord::decode(written).expect("it is read");
         let Some(GroupRecord::Offset {
             value: Some(value), ..

@@ -33,7 +33,7 @@ pub use consumer::{ConsumerRecord, ResolvedRegex};
 pub(crate) use legacy_versions::{SeenVersions, ValueVersions};
 pub use share::{PartitionsWithTopicNames, ShareAssignment, ShareGroupRecord, ShareTopics};
 pub use streams::{CurrentTasks, StreamsRecord};
-pub(crate) use tasks::to_lists;
+pub(crate) use tasks::group_by_subtopology;
 pub use tasks::{MemberTasks, TargetTasks, Task, Tasks};
 pub use topology::RecordedTopology;
 pub(crate) use topology::copy_subtopology;
@@ -64,7 +64,7 @@ impl OffsetKey {
     }
 
     /// A lower bound for all keys of the group.
-    pub(crate) fn first_of(group: &Str) -> OffsetKey {
+    pub(crate) fn lower_bound(group: &Str) -> OffsetKey {
         OffsetKey {
             group: group.clone(),
             topic: Str::EMPTY,
@@ -113,19 +113,19 @@ impl GroupRecord {
 
     /// Encodes in the current versions. Fails if a string is too long for a record.
     pub(crate) fn encode(&self) -> Result<KeyValue, EncodeError> {
-        self.encode_as(ValueVersions::CURRENT)
+        self.encode_with_versions(ValueVersions::CURRENT)
     }
 
-    pub(crate) fn encode_as(&self, versions: ValueVersions) -> Result<KeyValue, EncodeError> {
+    pub(crate) fn encode_with_versions(&self, versions: ValueVersions) -> Result<KeyValue, EncodeError> {
         let (key, value) = match self {
             GroupRecord::Offset { key, value } => {
-                let with_expiry = OFFSET_COMMIT_VERSION_WITH_EXPIRY;
+                let expiry_version = OFFSET_COMMIT_VERSION_WITH_EXPIRY;
                 let encode = |value: &OffsetCommitValue| match value.expire_timestamp {
-                    -1 if versions.offset > with_expiry => encode_versioned(value, versions.offset),
+                    -1 if versions.offset_version > expiry_version => encode_versioned(value, versions.offset_version),
                     _ => {
                         let mut value = value.clone();
-                        value.expire_timestamp = versions.expiry(&value);
-                        encode_versioned(&value, with_expiry)
+                        value.expire_timestamp = versions.expire_timestamp(&value);
+                        encode_versioned(&value, expiry_version)
                     }
                 };
                 let key = GroupCoordinatorKey::OffsetCommit(OffsetCommitKey {
@@ -136,7 +136,7 @@ impl GroupRecord {
                 (key.encode()?, value.as_ref().map(encode).transpose()?)
             }
             GroupRecord::Classic { group, value } => {
-                let encode = |value| encode_versioned(value, versions.group);
+                let encode = |value| encode_versioned(value, versions.group_version);
                 let group = group.clone();
                 let key = GroupCoordinatorKey::GroupMetadata(GroupMetadataKey { group });
                 (key.encode()?, value.as_ref().map(encode).transpose()?)
@@ -178,7 +178,7 @@ impl GroupRecord {
             other => {
                 let parsed = parse(other.type_id())?;
                 let mut parsed = parsed.map(|(value, _)| value);
-                return Ok(parse_modern_record(&other, &mut parsed, value));
+                return Ok(parse_non_classic_record(&other, &mut parsed, value));
             }
         };
         Ok(Some(parsed))
@@ -193,15 +193,15 @@ fn encode_value<M: Message>(value: Option<&M>) -> Option<Result<Bytes, EncodeErr
 }
 
 /// Partitions in the form that records and responses use.
-pub(crate) fn to_topics<T>(assignment: &Partitions, topic: impl Fn(Uuid, Vec<i32>) -> T) -> Vec<T> {
+pub(crate) fn to_topic_list<T>(assignment: &Partitions, topic: impl Fn(Uuid, Vec<i32>) -> T) -> Vec<T> {
     let topics = assignment.iter();
     let topics = topics.map(|(id, partitions)| topic(*id, partitions.iter().copied().collect()));
     topics.collect()
 }
 
-fn from_topics<T>(topics: Vec<T>, parts: impl Fn(T) -> (Uuid, Vec<i32>)) -> Partitions {
+fn from_topic_list<T>(topics: Vec<T>, split: impl Fn(T) -> (Uuid, Vec<i32>)) -> Partitions {
     let mut assignment = Partitions::new();
-    for (id, partitions) in topics.into_iter().map(parts) {
+    for (id, partitions) in topics.into_iter().map(split) {
         if !partitions.is_empty() {
             assignment.entry(id).or_default().extend(partitions);
         }
@@ -211,7 +211,7 @@ fn from_topics<T>(topics: Vec<T>, parts: impl Fn(T) -> (Uuid, Vec<i32>)) -> Part
 
 /// Parses a consumer, share or streams group record. Each type consumes the value only if the key is one of its own.
 /// `raw` is the encoded value.
-fn parse_modern_record(
+fn parse_non_classic_record(
     key: &GroupCoordinatorKey,
     value: &mut Option<GroupCoordinatorValue>,
     raw: Option<&Bytes>,

@@ -17,7 +17,7 @@ use milena_protocol::{
     share_group_target_assignment_member_value as target,
 };
 
-use super::{encode_value, from_topics, to_topics};
+use super::{encode_value, from_topic_list, to_topic_list};
 use crate::assignor::Partitions;
 
 /// Partitions of topics, by id, each with the topic's name.
@@ -67,15 +67,15 @@ impl ShareGroupRecord {
                     value
                         .as_ref()
                         .map(|assignment| ShareGroupTargetAssignmentMemberValue {
-                            topic_partitions: to_topics(assignment, topic),
+                            topic_partitions: to_topic_list(assignment, topic),
                         });
                 encode_value(value.as_ref())
             }
             ShareGroupRecord::CurrentAssignment(_, value) => {
-                encode_value(value.as_ref().map(to_current).as_ref())
+                encode_value(value.as_ref().map(to_assignment_value).as_ref())
             }
             ShareGroupRecord::Topics(value) => {
-                encode_value(value.as_deref().map(to_states).as_ref())
+                encode_value(value.as_deref().map(to_state_partition_metadata).as_ref())
             }
         };
         Ok(KeyValue {
@@ -135,18 +135,18 @@ impl ShareGroupRecord {
                 let topics = take!(value, ShareGroupTargetAssignmentMember);
                 let topics = topics.map(|v| v.topic_partitions);
                 let topics =
-                    topics.map(|topics| from_topics(topics, |t| (t.topic_id, t.partitions)));
+                    topics.map(|topics| from_topic_list(topics, |t| (t.topic_id, t.partitions)));
                 let record = ShareGroupRecord::TargetAssignment(key.member_id.detached(), topics);
                 (&key.group_id, record)
             }
             Key::ShareGroupCurrentMemberAssignment(key) => {
-                let value = take!(value, ShareGroupCurrentMemberAssignment).map(from_current);
+                let value = take!(value, ShareGroupCurrentMemberAssignment).map(from_assignment_value);
                 let record = ShareGroupRecord::CurrentAssignment(key.member_id.detached(), value);
                 (&key.group_id, record)
             }
             Key::ShareGroupStatePartitionMetadata(key) => {
                 let value = take!(value, ShareGroupStatePartitionMetadata);
-                let value = value.map(|value| Box::new(from_states(value)));
+                let value = value.map(|value| Box::new(from_state_partition_metadata(value)));
                 (&key.group_id, ShareGroupRecord::Topics(value))
             }
             _ => return None,
@@ -177,7 +177,7 @@ fn copy_member_metadata(value: ShareGroupMemberMetadataValue) -> ShareGroupMembe
     }
 }
 
-fn to_current(assignment: &ShareAssignment) -> ShareGroupCurrentMemberAssignmentValue {
+fn to_assignment_value(assignment: &ShareAssignment) -> ShareGroupCurrentMemberAssignmentValue {
     let topic = |topic_id, partitions| current::TopicPartitions {
         topic_id,
         partitions,
@@ -187,20 +187,20 @@ fn to_current(assignment: &ShareAssignment) -> ShareGroupCurrentMemberAssignment
         previous_member_epoch: assignment.previous_epoch,
         // Always stable: share group members never revoke partitions first.
         state: 0,
-        assigned_partitions: to_topics(&assignment.partitions, topic),
+        assigned_partitions: to_topic_list(&assignment.partitions, topic),
     }
 }
 
-fn from_current(value: ShareGroupCurrentMemberAssignmentValue) -> ShareAssignment {
+fn from_assignment_value(value: ShareGroupCurrentMemberAssignmentValue) -> ShareAssignment {
     let topics = value.assigned_partitions;
     ShareAssignment {
         epoch: value.member_epoch,
         previous_epoch: value.previous_member_epoch,
-        partitions: Arc::new(from_topics(topics, |t| (t.topic_id, t.partitions))),
+        partitions: Arc::new(from_topic_list(topics, |t| (t.topic_id, t.partitions))),
     }
 }
 
-fn to_states(share_topics: &ShareTopics) -> ShareGroupStatePartitionMetadataValue {
+fn to_state_partition_metadata(share_topics: &ShareTopics) -> ShareGroupStatePartitionMetadataValue {
     let to_infos = |topics: &PartitionsWithTopicNames| {
         let topics = topics.iter();
         let topics = topics.map(|(id, (name, partitions))| states::TopicPartitionsInfo {
@@ -224,7 +224,7 @@ fn to_states(share_topics: &ShareTopics) -> ShareGroupStatePartitionMetadataValu
     }
 }
 
-fn from_states(value: ShareGroupStatePartitionMetadataValue) -> ShareTopics {
+fn from_state_partition_metadata(value: ShareGroupStatePartitionMetadataValue) -> ShareTopics {
     let from_infos = |topics: Vec<states::TopicPartitionsInfo>| {
         let topics = topics.into_iter().map(|topic| {
             let partitions = topic.partitions.into_iter().collect();

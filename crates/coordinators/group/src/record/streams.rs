@@ -16,7 +16,7 @@ use milena_protocol::{
 };
 
 use super::encode_value;
-use super::tasks::{MemberTasks, TargetTasks, Task, from_lists, to_lists};
+use super::tasks::{MemberTasks, TargetTasks, Task, flatten_task_lists, group_by_subtopology};
 use super::topology::RecordedTopology;
 
 /// A member's reconciliation state and current tasks.
@@ -52,7 +52,7 @@ impl StreamsRecord {
                 encode_value(value.as_deref().map(to_target_value).as_ref())
             }
             StreamsRecord::CurrentAssignment(_, value) => {
-                encode_value(value.as_ref().map(to_current_value).as_ref())
+                encode_value(value.as_ref().map(to_current_assignment_value).as_ref())
             }
         };
         Ok(KeyValue {
@@ -122,7 +122,7 @@ impl StreamsRecord {
             }
             Key::StreamsGroupCurrentMemberAssignment(key) => {
                 let value = take!(value, StreamsGroupCurrentMemberAssignment);
-                let value = value.map(from_current_value);
+                let value = value.map(from_current_assignment_value);
                 let record = StreamsRecord::CurrentAssignment(key.member_id.detached(), value);
                 (&key.group_id, record)
             }
@@ -146,7 +146,7 @@ impl StreamsRecord {
 
 fn to_target_value(tasks: &TargetTasks) -> StreamsGroupTargetAssignmentMemberValue {
     let lists = |tasks| {
-        to_lists(tasks, |subtopology_id, partitions| target::TaskIds {
+        group_by_subtopology(tasks, |subtopology_id, partitions| target::TaskIds {
             subtopology_id,
             partitions,
         })
@@ -160,7 +160,7 @@ fn to_target_value(tasks: &TargetTasks) -> StreamsGroupTargetAssignmentMemberVal
 
 fn from_target_value(value: StreamsGroupTargetAssignmentMemberValue) -> TargetTasks {
     let tasks = |lists| {
-        from_lists(lists, |list: target::TaskIds| {
+        flatten_task_lists(lists, |list: target::TaskIds| {
             (list.subtopology_id, list.partitions)
         })
     };
@@ -171,9 +171,9 @@ fn from_target_value(value: StreamsGroupTargetAssignmentMemberValue) -> TargetTa
     }
 }
 
-fn to_current_value(current: &CurrentTasks) -> StreamsGroupCurrentMemberAssignmentValue {
+fn to_current_assignment_value(current: &CurrentTasks) -> StreamsGroupCurrentMemberAssignmentValue {
     let active = |tasks: &MemberTasks| {
-        to_lists(tasks.active.keys(), |subtopology_id, partitions| {
+        group_by_subtopology(tasks.active.keys(), |subtopology_id, partitions| {
             let epoch = |p: &i32| tasks.active.get(&(subtopology_id.clone(), *p)).copied();
             let epochs = partitions.iter().filter_map(epoch).collect();
             TaskIds {
@@ -184,7 +184,7 @@ fn to_current_value(current: &CurrentTasks) -> StreamsGroupCurrentMemberAssignme
         })
     };
     let without_epochs = |tasks| {
-        to_lists(tasks, |subtopology_id, partitions| TaskIds {
+        group_by_subtopology(tasks, |subtopology_id, partitions| TaskIds {
             subtopology_id,
             partitions,
             assignment_epochs: None,
@@ -204,10 +204,10 @@ fn to_current_value(current: &CurrentTasks) -> StreamsGroupCurrentMemberAssignme
     }
 }
 
-fn from_current_value(value: StreamsGroupCurrentMemberAssignmentValue) -> CurrentTasks {
+fn from_current_assignment_value(value: StreamsGroupCurrentMemberAssignmentValue) -> CurrentTasks {
     let epoch = value.member_epoch;
     let without_epochs = |lists| {
-        from_lists(lists, |list: TaskIds| {
+        flatten_task_lists(lists, |list: TaskIds| {
             (list.subtopology_id, list.partitions)
         })
     };
@@ -215,7 +215,7 @@ fn from_current_value(value: StreamsGroupCurrentMemberAssignmentValue) -> Curren
         Arc::new(MemberTasks {
             active: active
                 .into_iter()
-                .flat_map(|list| with_epochs(list, epoch))
+                .flat_map(|list| tasks_with_epochs(list, epoch))
                 .collect(),
             standby: without_epochs(standby),
             warmup: without_epochs(warmup),
@@ -235,7 +235,7 @@ fn from_current_value(value: StreamsGroupCurrentMemberAssignmentValue) -> Curren
 }
 
 /// Records that predate per-task epochs use the member's epoch.
-fn with_epochs(list: TaskIds, member_epoch: i32) -> Vec<(Task, i32)> {
+fn tasks_with_epochs(list: TaskIds, member_epoch: i32) -> Vec<(Task, i32)> {
     let id = list.subtopology_id.detached();
     let epochs = list.assignment_epochs.unwrap_or_default();
     let has_epochs = epochs.len() == list.partitions.len();

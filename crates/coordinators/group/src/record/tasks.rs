@@ -34,9 +34,9 @@ impl MemberTasks {
 }
 
 /// Converts tasks to the form used in records and responses: ascending partitions per subtopology.
-pub(crate) fn to_lists<'a, T>(
+pub(crate) fn group_by_subtopology<'a, T>(
     tasks: impl IntoIterator<Item = &'a Task>,
-    list: impl Fn(Str, Vec<i32>) -> T,
+    make_entry: impl Fn(Str, Vec<i32>) -> T,
 ) -> Vec<T> {
     let mut lists: Vec<(Str, Vec<i32>)> = Vec::new();
     for (subtopology, partition) in tasks {
@@ -46,12 +46,12 @@ pub(crate) fn to_lists<'a, T>(
         }
     }
     let lists = lists.into_iter();
-    lists.map(|(id, partitions)| list(id, partitions)).collect()
+    lists.map(|(id, partitions)| make_entry(id, partitions)).collect()
 }
 
 /// The inverse conversion. The ids are copied out of the read buffer.
-pub(crate) fn from_lists<T>(lists: Vec<T>, parts: impl Fn(T) -> (Str, Vec<i32>)) -> Tasks {
-    let lists = lists.into_iter().map(parts);
+pub(crate) fn flatten_task_lists<T>(lists: Vec<T>, split: impl Fn(T) -> (Str, Vec<i32>)) -> Tasks {
+    let lists = lists.into_iter().map(split);
     let tasks = lists.flat_map(|(id, partitions)| {
         let id = id.detached();
         let task = move |partition| (id.clone(), partition);

@@ -23,13 +23,13 @@ pub struct RecordedTopology {
 
 impl RecordedTopology {
     pub(crate) fn encode(&self) -> Result<Bytes, EncodeError> {
-        let plain = encode_versioned(&self.to_value(), VERSION)?;
+        let without_description = encode_versioned(&self.to_value(), VERSION)?;
         let Some(description) = &self.description else {
-            return Ok(plain);
+            return Ok(without_description);
         };
         // The number of tagged fields, which is 0, comes last.
-        let mut writer = Writer::with_capacity(plain.len() + description.len() + 8);
-        writer.raw(&plain[..plain.len() - 1]);
+        let mut writer = Writer::with_capacity(without_description.len() + description.len() + 8);
+        writer.raw(&without_description[..without_description.len() - 1]);
         writer.uvarint(1);
         writer.uvarint(DESCRIPTION_TAG);
         writer.uvarint(description.len() as u32);
@@ -46,7 +46,7 @@ impl RecordedTopology {
 
     /// `value` holds the standard Kafka fields decoded from `raw`.
     pub(crate) fn from_value(value: StreamsGroupTopologyValue, raw: &Bytes) -> RecordedTopology {
-        let description = description(raw).ok().flatten();
+        let description = read_description_tag(raw).ok().flatten();
         RecordedTopology {
             epoch: value.epoch,
             subtopologies: value
@@ -59,7 +59,7 @@ impl RecordedTopology {
     }
 }
 
-fn description(raw: &Bytes) -> Result<Option<Bytes>, DecodeError> {
+fn read_description_tag(raw: &Bytes) -> Result<Option<Bytes>, DecodeError> {
     let mut reader = Reader::new(raw.clone());
     let (_version, _epoch) = (reader.i16()?, reader.i32()?);
     // A compact array stores its length plus one.

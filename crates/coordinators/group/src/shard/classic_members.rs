@@ -21,10 +21,10 @@ use crate::config::MigrationPolicy;
 use crate::consumer::embedded::{self, Subscription};
 use crate::consumer::group::ConsumerGroup;
 use crate::consumer::heartbeat::{
-    PendingGroupChange, MemberChange, MemberTarget, dynamic_member, static_member,
+    PendingGroupChange, MemberChange, MemberTarget, resolve_dynamic_member, resolve_static_member,
 };
 use crate::consumer::member::{ConsumerMember, MemberState};
-use crate::context::{ShardContext, Timer, after_ms};
+use crate::context::{ShardContext, Timer, deadline_after_ms};
 use crate::join::{CONSUMER_PROTOCOL_TYPE, JoinAttempt, MEMBER_ID_REQUIRED_MIN_VERSION};
 use crate::shard::migrate::Downgrade;
 use crate::shard::{PostWriteAction, GroupShard, Write};
@@ -57,7 +57,7 @@ impl GroupShard {
         if self.config.consumer.migration == MigrationPolicy::Disabled {
             return Err((Str::EMPTY, ErrorCode::InconsistentGroupProtocol));
         }
-        let change = self.consumer_group_for(&request.group_id, false);
+        let change = self.get_or_create_consumer_group(&request.group_id, false);
         let mut change = change.map_err(to_error)?;
         let member_id = if is_new {
             Str::from(Uuid::random(context.prng).to_string())
@@ -67,16 +67,16 @@ impl GroupShard {
         self.consumer_manager
             .check_group_size(&change.group, &member_id, instance_id)
             .map_err(to_error)?;
-        if !supports(&change.group, request) {
+        if !supports_protocols(&change.group, request) {
             return Err((Str::EMPTY, ErrorCode::InconsistentGroupProtocol));
         }
-        let is_identified = instance_id.is_some() || !is_new;
-        if !is_identified && attempt.context.api_version >= MEMBER_ID_REQUIRED_MIN_VERSION {
+        let has_member_or_instance_id = instance_id.is_some() || !is_new;
+        if !has_member_or_instance_id && attempt.context.api_version >= MEMBER_ID_REQUIRED_MIN_VERSION {
             return Err((member_id, ErrorCode::MemberIdRequired));
         }
         let old = match instance_id {
-            None => dynamic_member(&change.group, &member_id, true),
-            Some(id) => static_member(&mut change, &member_id, id, is_new, true),
+            None => resolve_dynamic_member(&change.group, &member_id, true),
+            Some(id) => resolve_static_member(&mut change, &member_id, id, is_new, true),
         };
         let old = old.map_err(to_error)?;
         self.add_classic_member(change, attempt, &old, context)
@@ -99,21 +99,21 @@ impl GroupShard {
         let replaced = replaced
             .filter(|member| self.may_downgrade(&group, std::slice::from_ref(member), true));
         let owned = subscription.owned.clone();
-        let update = MemberChange {
+        let member_change = MemberChange {
             old,
             new: updated_member(old, attempt, subscription),
-            reported: Some(&owned),
+            reported_partitions: Some(&owned),
         };
         let epoch_update =
             self.consumer_manager
-                .record_member_change(&mut change, &update, context)?;
+                .record_member_change(&mut change, &member_change, context)?;
         if let Some(replaced) = replaced {
-            let stale = group.assignment_epoch < epoch_update.epoch;
-            let mut new = update.new;
-            if !stale {
+            let is_target_stale = group.assignment_epoch < epoch_update.epoch;
+            let mut new = member_change.new;
+            if !is_target_stale {
                 let target = MemberTarget {
                     epoch: group.assignment_epoch,
-                    partitions: &group.target_of(&new.id, new.instance_id.as_ref()),
+                    partitions: &group.target_assignment_of(&new.id, new.instance_id.as_ref()),
                     subscription_changed: epoch_update.subscription_changed,
                 };
                 new = self.consumer_manager.reconcile(
@@ -128,24 +128,24 @@ impl GroupShard {
                 group: &group,
                 leaving: &[replaced],
                 joining: Some(&new),
-                needs_rebalance: stale,
+                needs_rebalance: is_target_stale,
             };
             let write = self.downgrade(&downgrade, change.records, context)?;
             return Ok(write.respond(attempt.reply_handle, join_response(&new)));
         }
         let new = self.consumer_manager.assign_and_reconcile(
             &mut change,
-            &update,
+            &member_change,
             &epoch_update,
             context,
         )?;
         context.cancel(&Timer::ClassicJoin(group.id.clone(), new.id.clone()));
         self.consumer_manager
             .schedule_member_session(&group, &new, context);
-        let sync = Timer::ClassicSync(group.id.clone(), new.id.clone());
-        context.schedule(sync, after_ms(context.now, attempt.rebalance_timeout_ms()));
+        let sync_timer = Timer::ClassicSync(group.id.clone(), new.id.clone());
+        context.schedule(sync_timer, deadline_after_ms(context.now, attempt.rebalance_timeout_ms()));
         let write = self.consumer_manager.build_write(change, attempt.context);
-        let write = write.map_follow_up(PostWriteAction::Consumer);
+        let write = write.map_post_write_action(PostWriteAction::Consumer);
         Ok(write.respond(attempt.reply_handle, join_response(&new)))
     }
 
@@ -171,10 +171,10 @@ impl GroupShard {
             return Err(ErrorCode::InconsistentGroupProtocol);
         }
         // A member that is revoking partitions has already joined, and rejoins when it is done.
-        if self.is_behind(group, member, context)
+        if self.is_behind_target(group, member, context)
             && member.state != MemberState::UnrevokedPartitions
         {
-            await_join(group, member, context);
+            schedule_join_timeout(group, member, context);
             return Err(ErrorCode::RebalanceInProgress);
         }
         let owned = embedded::owned_by_topic(&member.assigned);
@@ -208,31 +208,31 @@ impl GroupShard {
         self.consumer_manager
             .schedule_member_session(group, member, context);
         let must_rejoin = match member.state {
-            _ if self.is_behind(group, member, context) => true,
+            _ if self.is_behind_target(group, member, context) => true,
             MemberState::UnrevokedPartitions => true,
-            MemberState::UnreleasedPartitions => !waits_for_others(group, member),
+            MemberState::UnreleasedPartitions => !has_unreleased_partitions(group, member),
             MemberState::Stable | MemberState::Unknown => false,
         };
         if !must_rejoin {
             return ErrorCode::None;
         }
-        await_join(group, member, context);
+        schedule_join_timeout(group, member, context);
         ErrorCode::RebalanceInProgress
     }
 
     /// Whether there is a newer target than the member has. If all members use the classic protocol, the next target is
     /// computed when one of them rejoins. (Kafka makes them wait.)
-    fn is_behind(
+    fn is_behind_target(
         &self,
         group: &ConsumerGroup,
         member: &ConsumerMember,
         context: &ShardContext<'_>,
     ) -> bool {
-        let all_classic = group.classic_members == group.members.len();
-        let due = all_classic
+        let all_classic = group.classic_member_count == group.members.len();
+        let is_assignment_due = all_classic
             && group.epoch > group.assignment_epoch
-            && self.consumer_manager.may_assign(group, context);
-        member.epoch < group.assignment_epoch || due
+            && self.consumer_manager.is_assignment_due(group, context);
+        member.epoch < group.assignment_epoch || is_assignment_due
     }
 
     /// Handles LeaveGroup, which can remove members of either protocol. Administrators use it to remove static members.
@@ -262,14 +262,14 @@ impl GroupShard {
             members,
             ..Default::default()
         };
-        (response, self.fence(group, leaving, context))
+        (response, self.fence_members(group, leaving, context))
     }
 }
 
 /// Whether a member with these protocols is compatible with the other classic members.
-fn supports(group: &ConsumerGroup, request: &JoinGroupRequest) -> bool {
+fn supports_protocols(group: &ConsumerGroup, request: &JoinGroupRequest) -> bool {
     let supported_by_all = |name: &Str| {
-        group.classic_protocols.get(name).copied().unwrap_or(0) == group.classic_members
+        group.classic_protocol_counts.get(name).copied().unwrap_or(0) == group.classic_member_count
     };
     request.protocol_type == CONSUMER_PROTOCOL_TYPE
         && request
@@ -308,7 +308,7 @@ fn updated_member(
         regex: Some(Str::EMPTY),
         client_id: attempt.context.client_id.detached(),
         client_host: attempt.context.host(),
-        classic: Some(Arc::new(classic)),
+        classic_metadata: Some(Arc::new(classic)),
         ..old.clone()
     }
 }
@@ -325,7 +325,7 @@ fn join_response(member: &ConsumerMember) -> JoinGroupResponse {
 }
 
 fn first_protocol(member: &ConsumerMember) -> Option<&ClassicProtocol> {
-    member.classic.as_ref()?.supported_protocols.first()
+    member.classic_metadata.as_ref()?.supported_protocols.first()
 }
 
 fn classic_member<'a>(
@@ -366,8 +366,8 @@ fn leaving_member<'a>(
 }
 
 /// Whether another member still owns part of this member's target.
-fn waits_for_others(group: &ConsumerGroup, member: &ConsumerMember) -> bool {
-    let target = group.target_of(&member.id, None);
+fn has_unreleased_partitions(group: &ConsumerGroup, member: &ConsumerMember) -> bool {
+    let target = group.target_assignment_of(&member.id, None);
     target.iter().any(|(&topic, partitions)| {
         let assigned = member.assigned.get(&topic);
         let missing = |p: &&i32| !assigned.is_some_and(|assigned| assigned.contains_key(p));
@@ -377,9 +377,9 @@ fn waits_for_others(group: &ConsumerGroup, member: &ConsumerMember) -> bool {
 }
 
 /// A member that must rejoin has the rebalance timeout to do so.
-fn await_join(group: &ConsumerGroup, member: &ConsumerMember, context: &mut ShardContext<'_>) {
+fn schedule_join_timeout(group: &ConsumerGroup, member: &ConsumerMember, context: &mut ShardContext<'_>) {
     let timer = Timer::ClassicJoin(group.id.clone(), member.id.clone());
     if context.deadline(&timer).is_none() {
-        context.schedule(timer, after_ms(context.now, member.rebalance_timeout_ms));
+        context.schedule(timer, deadline_after_ms(context.now, member.rebalance_timeout_ms));
     }
 }

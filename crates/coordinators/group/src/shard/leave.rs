@@ -7,8 +7,8 @@ use milena_base::ApiError;
 use milena_base::reached;
 use milena_protocol::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, Str};
 
-use crate::consumer::fence::temporarily_left;
-use crate::consumer::heartbeat::{dynamic_member, known_static_member};
+use crate::consumer::fence::after_static_leave;
+use crate::consumer::heartbeat::{resolve_dynamic_member, validate_static_member};
 use crate::consumer::{ConsumerGroup, ConsumerMember, LEAVE_STATIC_EPOCH, MemberState};
 use crate::context::ShardContext;
 use crate::record::ConsumerRecord;
@@ -16,16 +16,16 @@ use crate::shard::migrate::Downgrade;
 use crate::shard::{PostWriteAction, GroupShard, Write};
 
 impl GroupShard {
-    pub(crate) fn leave_consumer(
+    pub(crate) fn leave_consumer_group(
         &mut self,
         request: &ConsumerGroupHeartbeatRequest,
         context: &mut ShardContext<'_>,
     ) -> Result<(Write, ConsumerGroupHeartbeatResponse), ApiError> {
-        let mut change = self.consumer_group_for(&request.group_id, false)?;
+        let mut change = self.get_or_create_consumer_group(&request.group_id, false)?;
         let group = change.group.clone();
         let member = match &request.instance_id {
-            None => dynamic_member(&group, &request.member_id, false)?,
-            Some(id) => known_static_member(group.static_member(id), &request.member_id, id)?,
+            None => resolve_dynamic_member(&group, &request.member_id, false)?,
+            Some(id) => validate_static_member(group.static_member(id), &request.member_id, id)?,
         };
         let response = ConsumerGroupHeartbeatResponse {
             member_id: Some(member.id.clone()),
@@ -35,21 +35,21 @@ impl GroupShard {
         let is_temporary =
             request.instance_id.is_some() && request.member_epoch == LEAVE_STATIC_EPOCH;
         if is_temporary {
-            let departed = temporarily_left(member);
+            let departed = after_static_leave(member);
             let record =
-                ConsumerRecord::CurrentAssignment(departed.id.clone(), Some(Box::new(departed.to_current())));
+                ConsumerRecord::CurrentAssignment(departed.id.clone(), Some(Box::new(departed.to_assignment_record())));
             change.records.push(group.record(record));
             return Ok((Write::new(change.records), response));
         }
         tracing::debug!(group = %group.id, member = %member.id, "member leaves");
         Ok((
-            self.fence(&group, vec![Arc::new(member)], context),
+            self.fence_members(&group, vec![Arc::new(member)], context),
             response,
         ))
     }
 
     /// Removes members, and downgrades the group when the last consumer protocol member leaves.
-    pub(crate) fn fence(
+    pub(crate) fn fence_members(
         &mut self,
         group: &Arc<ConsumerGroup>,
         members: Vec<Arc<ConsumerMember>>,
@@ -70,8 +70,8 @@ impl GroupShard {
                 Err(error) => tracing::warn!(group = %group.id, "why" = error.message),
             }
         }
-        let write = self.consumer_manager.fence(group, &members, context);
-        write.map_follow_up(PostWriteAction::Consumer)
+        let write = self.consumer_manager.fence_members(group, &members, context);
+        write.map_post_write_action(PostWriteAction::Consumer)
     }
 
     /// Fences a member whose session, join or sync timeout has expired.
@@ -85,7 +85,7 @@ impl GroupShard {
         let group = self.consumer_group(group_id)?;
         let member = group.member(member_id)?.clone();
         tracing::info!(group = %group_id, member = %member_id, "member is fenced: {reason}");
-        Some(self.fence(&group, vec![member], context))
+        Some(self.fence_members(&group, vec![member], context))
     }
 
     /// Handles a member that did not revoke its partitions in time.
@@ -97,8 +97,8 @@ impl GroupShard {
     ) -> Option<Write> {
         let group = self.consumer_group(group_id)?;
         let member = group.member(member_id)?;
-        let is_unrevoked = member.state == MemberState::UnrevokedPartitions && member.epoch >= 0;
-        if is_unrevoked {
+        let has_unrevoked_partitions = member.state == MemberState::UnrevokedPartitions && member.epoch >= 0;
+        if has_unrevoked_partitions {
             reached("a member does not give back its partitions in time");
             self.on_member_timeout(
                 group_id,

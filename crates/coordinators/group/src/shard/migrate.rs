@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use milena_base::{ApiError, ErrorCode, Uuid, reached};
-use milena_coordinator::append_error;
+use milena_coordinator::client_error_for_append;
 use milena_protocol::ConsumerGroupTargetAssignmentMetadataValue;
 use milena_protocol::Str;
 use milena_protocol::consumer_group_member_metadata_value::{
@@ -39,19 +39,19 @@ impl GroupShard {
     // From classic to consumer.
 
     /// Returns the request's group, creating it if a member joins a group that does not exist.
-    pub(crate) fn consumer_group_for(
+    pub(crate) fn get_or_create_consumer_group(
         &mut self,
         id: &Str,
         is_joining: bool,
     ) -> Result<PendingGroupChange, ApiError> {
         let mut records = Vec::new();
-        let new = || Arc::new(ConsumerGroup::new(id.detached()));
+        let new_group = || Arc::new(ConsumerGroup::new(id.detached()));
         let group = match self.groups.get(id) {
             Some(Group::Consumer(group)) => group.clone(),
-            None if is_joining => new(),
+            None if is_joining => new_group(),
             Some(Group::Classic(group)) if is_joining && group.is_empty() => {
                 records.push(GroupRecord::classic_tombstone(&id.detached()));
-                new()
+                new_group()
             }
             Some(Group::Classic(group)) if is_joining => {
                 let classic = group.clone();
@@ -124,13 +124,13 @@ impl GroupShard {
             group.replay(record);
         };
         for member in &members {
-            let value = Some(Box::new(member.to_metadata()));
+            let value = Some(Box::new(member.to_metadata_record()));
             apply(&mut group, ConsumerRecord::Member(member.id.clone(), value));
         }
         let hash = self.consumer_manager.metadata_hash(&group.subscriptions);
         apply(&mut group, ConsumerRecord::epoch(classic.generation, hash));
         for member in &members {
-            let target = Some(target_of(member));
+            let target = Some(target_from_assignment(member));
             apply(
                 &mut group,
                 ConsumerRecord::TargetAssignment(member.id.clone(), target),
@@ -142,7 +142,7 @@ impl GroupShard {
         };
         apply(&mut group, ConsumerRecord::TargetMetadata(Some(metadata)));
         for member in &members {
-            let value = Some(Box::new(member.to_current()));
+            let value = Some(Box::new(member.to_assignment_record()));
             apply(
                 &mut group,
                 ConsumerRecord::CurrentAssignment(member.id.clone(), value),
@@ -158,15 +158,15 @@ impl GroupShard {
 
     /// The upgrade will be written, so members that wait for a classic rebalance must rejoin. If the write fails, the
     /// classic group remains and its timers keep running.
-    pub(crate) fn announce_upgrade(
+    pub(crate) fn on_upgrade_started(
         &mut self,
         group: &ConsumerGroup,
         context: &mut ShardContext<'_>,
     ) {
         reached("a classic group becomes a consumer group");
         tracing::info!(group = %group.id, "converting a classic group to a consumer group");
-        if let Some(classic) = self.classic_mut(&group.id) {
-            classic.reject_parked(ErrorCode::RebalanceInProgress, context);
+        if let Some(classic) = self.classic_group_mut(&group.id) {
+            classic.reject_parked_requests(ErrorCode::RebalanceInProgress, context);
         }
         for member in group
             .members()
@@ -179,25 +179,25 @@ impl GroupShard {
 
     // From consumer to classic.
 
-    /// Whether the group must be downgraded when these members leave. `replaced`: a classic member replaces the leaving
+    /// Whether the group must be downgraded when these members leave. `is_replaced`: a classic member replaces the leaving
     /// one.
     pub(crate) fn may_downgrade(
         &self,
         group: &ConsumerGroup,
         leaving: &[Arc<ConsumerMember>],
-        replaced: bool,
+        is_replaced: bool,
     ) -> bool {
         let classic = leaving
             .iter()
             .filter(|member| member.uses_classic_protocol());
         let classic = classic.count();
         let remaining = group.members.len() - leaving.len();
-        if group.classic_members - classic != remaining || (replaced && classic > 0) {
+        if group.classic_member_count - classic != remaining || (is_replaced && classic > 0) {
             return false;
         }
-        let size_after = remaining + usize::from(replaced);
-        let fits = size_after <= usize::try_from(self.config.members_max).unwrap_or(0);
-        let allowed = fits && self.config.consumer.migration.allows_downgrade();
+        let size_after = remaining + usize::from(is_replaced);
+        let fits_max_size = size_after <= usize::try_from(self.config.members_max).unwrap_or(0);
+        let allowed = fits_max_size && self.config.consumer.migration.allows_downgrade();
         if size_after > 0 && !allowed {
             tracing::info!(group = %group.id, after = size_after, "cannot downgrade a consumer group that has only classic members");
         }
@@ -208,12 +208,12 @@ impl GroupShard {
     /// Returns `GROUP_ID_NOT_FOUND` if a member's subscription cannot be parsed.
     pub(crate) fn downgrade(
         &mut self,
-        change: &Downgrade<'_>,
+        plan: &Downgrade<'_>,
         mut records: Vec<GroupRecord>,
         context: &mut ShardContext<'_>,
     ) -> Result<Write, ApiError> {
-        let group = change.group;
-        let classic = to_classic_group(change, &*self.topics, context);
+        let group = plan.group;
+        let classic = to_classic_group(plan, &*self.topics, context);
         let Ok(classic) = classic else {
             let reason = format!(
                 "Cannot downgrade the consumer group {}: a subscription is malformed.",
@@ -223,9 +223,9 @@ impl GroupShard {
         };
         reached("a consumer group becomes a classic group");
         tracing::info!(group = %group.id, "converting a consumer group to a classic group");
-        let leaving = change.leaving.first();
-        let renamed = change.joining.zip(leaving);
-        group.push_tombstones(renamed.map(|(new, old)| (&old.id, &new.id)), &mut records);
+        let leaving = plan.leaving.first();
+        let renamed = plan.joining.zip(leaving);
+        group.push_tombstones(renamed.map(|(new_member, old)| (&old.id, &new_member.id)), &mut records);
         records.push(classic.to_record(|member| member.assignment.clone()));
         for member in group.members() {
             cancel_member_timers(&group.id, &member.id, context);
@@ -236,18 +236,18 @@ impl GroupShard {
         let classic = Group::Classic(Box::new(classic));
         self.insert_group(group.id.clone(), classic);
         let config = self.config.clone();
-        if let Some(classic) = self.classic_mut(&group.id) {
+        if let Some(classic) = self.classic_group_mut(&group.id) {
             let members: Vec<Str> = classic.member_ids().cloned().collect();
             for member_id in &members {
                 classic.reschedule_session(member_id, context);
             }
-            if change.needs_rebalance {
+            if plan.needs_rebalance {
                 let write = classic.prepare_rebalance(&config, context);
                 debug_assert!(write.is_none(), "no member has joined yet");
             }
         }
         let write = Write::new(records).without_replay();
-        Ok(write.follow_up(PostWriteAction::Downgraded(group.clone())))
+        Ok(write.with_post_write_action(PostWriteAction::Downgraded(group.clone())))
     }
 
     /// The write failed, so the group reverts to its previous type.
@@ -261,11 +261,11 @@ impl GroupShard {
             // The records are in the log, and may yet be committed.
             return;
         }
-        let Some(classic) = self.classic_mut(&group.id) else {
+        let Some(classic) = self.classic_group_mut(&group.id) else {
             return;
         };
         reached("a consumer group stays one because the change can't be recorded");
-        classic.reject_parked(append_error(error), context);
+        classic.reject_parked_requests(client_error_for_append(error), context);
         for member_id in classic.member_ids().cloned().collect::<Vec<_>>() {
             classic.cancel_session(&member_id, context);
         }
@@ -303,12 +303,12 @@ fn to_consumer_members(
                 return Err(EmbeddedProtocolError::CustomAssignor);
             }
         }
-        members.push(consumer_member(classic, member, subscription, &assigned));
+        members.push(to_consumer_member(classic, member, subscription, &assigned));
     }
     Ok(members)
 }
 
-fn consumer_member(
+fn to_consumer_member(
     classic: &ClassicGroup,
     member: &Member,
     subscription: Subscription,
@@ -337,12 +337,12 @@ fn consumer_member(
         client_host: member.client_host.clone(),
         topics: Arc::new(subscription.topics),
         assigned: Arc::new(owned.collect::<OwnedPartitions>()),
-        classic: Some(Arc::new(metadata)),
+        classic_metadata: Some(Arc::new(metadata)),
         ..ConsumerMember::new(member.id.clone())
     }
 }
 
-fn target_of(member: &ConsumerMember) -> Partitions {
+fn target_from_assignment(member: &ConsumerMember) -> Partitions {
     let topics = member.assigned.iter();
     topics
         .map(|(id, partitions)| (*id, partitions.keys().copied().collect()))
@@ -351,36 +351,36 @@ fn target_of(member: &ConsumerMember) -> Partitions {
 
 /// Builds the classic group from the remaining members, each with its target as its assignment.
 fn to_classic_group(
-    change: &Downgrade<'_>,
+    downgrade: &Downgrade<'_>,
     topics: &dyn Topics,
     context: &ShardContext<'_>,
 ) -> Result<ClassicGroup, EmbeddedProtocolError> {
-    let group = change.group;
-    let mut classic = ClassicGroup::stable(group.id.clone(), group.epoch, context.now.wall.0);
-    let leaving: BTreeSet<&Str> = change.leaving.iter().map(|member| &member.id).collect();
+    let group = downgrade.group;
+    let mut classic = ClassicGroup::new_stable(group.id.clone(), group.epoch, context.now.wall.0);
+    let leaving: BTreeSet<&Str> = downgrade.leaving.iter().map(|member| &member.id).collect();
     for member in group
         .members()
         .filter(|member| !leaving.contains(&member.id))
     {
-        classic.add(classic_member(member)?);
+        classic.add_member(to_classic_member(member)?);
     }
-    if let Some(joining) = change.joining {
-        classic.add(classic_member(joining)?);
+    if let Some(joining) = downgrade.joining {
+        classic.add_member(to_classic_member(joining)?);
     }
-    classic.choose_protocol();
+    classic.update_selected_protocol();
     for member_id in classic.member_ids().cloned().collect::<Vec<_>>() {
-        let joining = change.joining.filter(|joining| joining.id == member_id);
-        let replaced = joining.and(change.leaving.first());
-        let target = group.target_of(replaced.map_or(&member_id, |replaced| &replaced.id), None);
-        classic.assign(&member_id, |subscription| {
+        let joining = downgrade.joining.filter(|joining| joining.id == member_id);
+        let replaced = joining.and(downgrade.leaving.first());
+        let target = group.target_assignment_of(replaced.map_or(&member_id, |replaced| &replaced.id), None);
+        classic.set_member_assignment(&member_id, |subscription| {
             embedded::write_assignment(embedded::target_by_topic(&target), subscription, topics)
         })?;
     }
     Ok(classic)
 }
 
-fn classic_member(member: &ConsumerMember) -> Result<Member, EmbeddedProtocolError> {
-    let classic = member.classic.as_ref().ok_or(EmbeddedProtocolError::Malformed)?;
+fn to_classic_member(member: &ConsumerMember) -> Result<Member, EmbeddedProtocolError> {
+    let classic = member.classic_metadata.as_ref().ok_or(EmbeddedProtocolError::Malformed)?;
     let protocols = classic.supported_protocols.iter().map(|protocol| Protocol {
         name: protocol.name.clone(),
         metadata: protocol.metadata.clone(),

@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use imbl::{OrdMap, OrdSet};
 use milena_base::{ErrorCode, Offset, reached};
-use milena_coordinator::{KeyValue, Options, Shard, ReplyHandle, append_error};
+use milena_coordinator::{KeyValue, Options, Shard, ReplyHandle, client_error_for_append};
 use milena_protocol::{GroupMetadataValue, JoinGroupResponse, Str};
 
 use crate::classic::{self, ClassicGroup};
@@ -86,23 +86,23 @@ pub struct CommittedState {
     /// The ids of committed groups. Membership changes are soft state and are read at their latest value.
     pub groups: OrdSet<Str>,
     /// Consumer groups. Their entire state is replicated.
-    pub consumers: OrdMap<Str, Arc<ConsumerGroup>>,
+    pub consumer_groups: OrdMap<Str, Arc<ConsumerGroup>>,
     /// Share groups. Their entire state is replicated.
-    pub shares: OrdMap<Str, Arc<ShareGroup>>,
+    pub share_groups: OrdMap<Str, Arc<ShareGroup>>,
     /// Streams groups. Their entire state is replicated.
-    pub streams: OrdMap<Str, Arc<StreamsGroup>>,
+    pub streams_groups: OrdMap<Str, Arc<StreamsGroup>>,
     pub offsets: OffsetTable,
 }
 
-/// One partition's groups. Invariant: `group_ids` holds the keys of `groups`, `consumers`, `shares` and `streams` the groups of those kinds.
+/// One partition's groups. Invariant: `group_ids` holds the keys of `groups`, `consumer_groups`, `share_groups` and `streams_groups` the groups of those kinds.
 pub struct GroupShard {
     pub(crate) config: Arc<GroupConfig>,
     pub(crate) topics: Arc<dyn Topics + Send + Sync>,
     pub(crate) groups: BTreeMap<Str, Group>,
     group_ids: OrdSet<Str>,
-    consumers: OrdMap<Str, Arc<ConsumerGroup>>,
-    shares: OrdMap<Str, Arc<ShareGroup>>,
-    streams: OrdMap<Str, Arc<StreamsGroup>>,
+    consumer_groups: OrdMap<Str, Arc<ConsumerGroup>>,
+    share_groups: OrdMap<Str, Arc<ShareGroup>>,
+    streams_groups: OrdMap<Str, Arc<StreamsGroup>>,
     pub(crate) offsets: Offsets,
     pub(crate) consumer_manager: ConsumerGroups,
     pub(crate) share_manager: ShareGroups,
@@ -140,60 +140,60 @@ impl GroupShard {
     fn put_group(&mut self, id: Str, group: Group) {
         self.group_ids.insert(id.clone());
         match &group {
-            Group::Consumer(group) => _ = self.consumers.insert(id.clone(), group.clone()),
-            Group::Share(group) => _ = self.shares.insert(id.clone(), group.clone()),
-            Group::Streams(group) => _ = self.streams.insert(id.clone(), group.clone()),
+            Group::Consumer(group) => _ = self.consumer_groups.insert(id.clone(), group.clone()),
+            Group::Share(group) => _ = self.share_groups.insert(id.clone(), group.clone()),
+            Group::Streams(group) => _ = self.streams_groups.insert(id.clone(), group.clone()),
             Group::Classic(_) => {}
         }
         self.groups.insert(id, group);
     }
 
     fn remove_from_type_maps(&mut self, id: &Str) {
-        self.consumers.remove(id);
-        self.shares.remove(id);
-        self.streams.remove(id);
+        self.consumer_groups.remove(id);
+        self.share_groups.remove(id);
+        self.streams_groups.remove(id);
     }
 
     pub(crate) fn remove_group(&mut self, id: &Str) -> Option<Group> {
         self.group_ids.remove(id);
         self.remove_from_type_maps(id);
-        self.consumer_manager.remove(id);
+        self.consumer_manager.remove_cached(id);
         self.share_manager.remove_cached(id);
         self.streams_manager.remove_cached(id);
         self.groups.remove(id)
     }
 
-    pub(crate) fn classic_mut(&mut self, id: &Str) -> Option<&mut ClassicGroup> {
+    pub(crate) fn classic_group_mut(&mut self, id: &Str) -> Option<&mut ClassicGroup> {
         match self.groups.get_mut(id)? {
             Group::Classic(group) => Some(group),
             Group::Consumer(_) | Group::Share(_) | Group::Streams(_) => None,
         }
     }
 
-    pub(crate) fn topics_changed(&mut self, names: &[Str], created: bool) {
+    pub(crate) fn topics_changed(&mut self, names: &[Str], has_new_topics: bool) {
         self.consumer_manager
-            .topics_changed(names, created, &self.consumers);
-        let shares = &self.shares;
+            .topics_changed(names, has_new_topics, &self.consumer_groups);
+        let shares = &self.share_groups;
         self.share_manager.topics_changed(names, |id| {
             let group = shares.get(id);
             group.is_none_or(|group| names.iter().any(|name| group.is_subscribed_to(name)))
         });
-        let streams = &self.streams;
+        let streams = &self.streams_groups;
         self.streams_manager.topics_changed(names, |id| {
             let group = streams.get(id);
-            group.is_none_or(|group| group.uses_any_of(names))
+            group.is_none_or(|group| group.uses_any_topic(names))
         });
     }
 
     /// The latest state of a consumer group, if it has members.
     pub(crate) fn consumer_group_with_members(&self, id: &Str) -> Option<Arc<ConsumerGroup>> {
-        let group = self.consumers.get(id)?;
+        let group = self.consumer_groups.get(id)?;
         (!group.is_empty()).then(|| group.clone())
     }
 
     /// The latest state of a consumer group.
     pub(crate) fn consumer_group(&self, id: &Str) -> Option<Arc<ConsumerGroup>> {
-        self.consumers.get(id).cloned()
+        self.consumer_groups.get(id).cloned()
     }
 
     /// A committed group. The membership of a classic group is soft state and is read at its latest value.
@@ -202,13 +202,13 @@ impl GroupShard {
         id: &Str,
         committed: &'a CommittedState,
     ) -> Option<&'a dyn GroupKind> {
-        if let Some(group) = committed.consumers.get(id) {
+        if let Some(group) = committed.consumer_groups.get(id) {
             return Some(&**group);
         }
-        if let Some(group) = committed.shares.get(id) {
+        if let Some(group) = committed.share_groups.get(id) {
             return Some(&**group);
         }
-        if let Some(group) = committed.streams.get(id) {
+        if let Some(group) = committed.streams_groups.get(id) {
             return Some(&**group);
         }
         let group = self.groups.get(id).map(Group::kind);
@@ -216,18 +216,18 @@ impl GroupShard {
     }
 
     /// Runs an operation on a classic group.
-    pub(crate) fn with_classic(
+    pub(crate) fn with_classic_group(
         &mut self,
         id: Str,
         decide: impl FnOnce(&mut ClassicGroup, &GroupConfig) -> Option<classic::Write>,
     ) -> Option<Write> {
         let config = self.config.clone();
-        let write = decide(self.classic_mut(&id)?, &config)?;
-        Some(write.map_follow_up(|follow_up| PostWriteAction::Classic(id, follow_up)))
+        let write = decide(self.classic_group_mut(&id)?, &config)?;
+        Some(write.map_post_write_action(|post_write_action| PostWriteAction::Classic(id, post_write_action)))
     }
 
     /// Writes tombstones for expired offsets, and deletes empty groups that have no offsets left.
-    fn expire(&self, wall_ms: i64) -> Write {
+    fn expire_offsets_and_groups(&self, wall_ms: i64) -> Write {
         let mut records = Vec::new();
         let retention_ms = self.config.offsets_retention_ms;
         for (id, group) in &self.groups {
@@ -275,7 +275,7 @@ impl GroupShard {
             _ if record.is_tombstone() => return,
             _ => Arc::new(ConsumerGroup::new(id.clone())),
         };
-        self.replay_into(id, group, Group::Consumer, |group| group.replay(record));
+        self.replay_into_group(id, group, Group::Consumer, |group| group.replay(record));
     }
 
     fn replay_share(&mut self, id: Str, record: ShareGroupRecord) {
@@ -284,7 +284,7 @@ impl GroupShard {
             _ if record.is_tombstone() => return,
             _ => Arc::new(ShareGroup::new(id.clone())),
         };
-        self.replay_into(id, group, Group::Share, |group| group.replay(record));
+        self.replay_into_group(id, group, Group::Share, |group| group.replay(record));
     }
 
     fn replay_streams(&mut self, id: Str, record: StreamsRecord) {
@@ -293,22 +293,22 @@ impl GroupShard {
             _ if record.is_tombstone() => return,
             _ => Arc::new(StreamsGroup::new(id.clone())),
         };
-        self.replay_into(id, group, Group::Streams, |group| group.replay(record));
+        self.replay_into_group(id, group, Group::Streams, |group| group.replay(record));
     }
 
     /// `replay` returns false if the group was deleted.
-    fn replay_into<G: Clone>(
+    fn replay_into_group<G: Clone>(
         &mut self,
         id: Str,
         mut group: Arc<G>,
-        wrap: fn(Arc<G>) -> Group,
+        to_group: fn(Arc<G>) -> Group,
         replay: impl FnOnce(&mut G) -> bool,
     ) {
         // Remove the group from the maps first, so that it is updated in place if there is no other reference.
         self.groups.remove(&id);
         self.remove_from_type_maps(&id);
         if replay(Arc::make_mut(&mut group)) {
-            self.put_group(id, wrap(group))
+            self.put_group(id, to_group(group))
         } else {
             _ = self.remove_group(&id);
         }
@@ -324,15 +324,15 @@ impl GroupShard {
         error: ErrorCode,
         context: &mut ShardContext<'_>,
     ) {
-        let code = append_error(error);
-        let Some(group) = self.classic_mut(id) else {
+        let code = client_error_for_append(error);
+        let Some(group) = self.classic_group_mut(id) else {
             return;
         };
-        let awaiting = group
+        let parked_member = group
             .members
             .values()
             .find(|member| member.awaiting_join == Some(reply_handle));
-        if let Some(member_id) = awaiting.map(|member| member.id.clone()) {
+        if let Some(member_id) = parked_member.map(|member| member.id.clone()) {
             group.respond_to_join(&member_id, context, |_| join_error(Str::EMPTY, code));
         }
         if error == ErrorCode::RequestTimedOut {
@@ -366,9 +366,9 @@ impl Shard for GroupShard {
             topics: topics.clone(),
             groups: BTreeMap::new(),
             group_ids: OrdSet::new(),
-            consumers: OrdMap::new(),
-            shares: OrdMap::new(),
-            streams: OrdMap::new(),
+            consumer_groups: OrdMap::new(),
+            share_groups: OrdMap::new(),
+            streams_groups: OrdMap::new(),
             offsets: Offsets::default(),
             consumer_manager: ConsumerGroups::new(config.clone(), topics.clone()),
             share_manager: ShareGroups::new(index, config.clone(), topics.clone()),
@@ -386,20 +386,20 @@ impl Shard for GroupShard {
 
     fn on_timer(&mut self, timer: Timer, context: &mut ShardContext<'_>) -> Option<Write> {
         match timer {
-            Timer::Session(id, member_id) if self.consumers.contains_key(&id) => {
+            Timer::Session(id, member_id) if self.consumer_groups.contains_key(&id) => {
                 self.on_member_timeout(&id, &member_id, "its session timed out", context)
             }
-            Timer::Session(id, member_id) if self.shares.contains_key(&id) => {
+            Timer::Session(id, member_id) if self.share_groups.contains_key(&id) => {
                 self.on_share_session_timeout(&id, &member_id, context)
             }
-            Timer::Session(id, member_id) if self.streams.contains_key(&id) => {
+            Timer::Session(id, member_id) if self.streams_groups.contains_key(&id) => {
                 self.on_streams_session_timeout(&id, &member_id, context)
             }
-            Timer::Rebalance(id, member_id) if self.streams.contains_key(&id) => {
+            Timer::Rebalance(id, member_id) if self.streams_groups.contains_key(&id) => {
                 self.on_streams_rebalance_timeout(&id, &member_id, context)
             }
-            Timer::Join(id) if self.streams.contains_key(&id) => {
-                self.on_streams_delay_elapsed(&id, context)
+            Timer::Join(id) if self.streams_groups.contains_key(&id) => {
+                self.on_streams_initial_delay_elapsed(&id, context)
             }
             Timer::Rebalance(id, member_id) => self.on_rebalance_timeout(&id, &member_id, context),
             Timer::ClassicJoin(id, member_id) => {
@@ -411,33 +411,33 @@ impl Shard for GroupShard {
                 "it did not send SyncGroup in time",
                 context,
             ),
-            Timer::Session(id, member_id) => self.with_classic(id, |group, config| {
+            Timer::Session(id, member_id) => self.with_classic_group(id, |group, config| {
                 group.on_session_timeout(&member_id, config, context)
             }),
             Timer::Join(id) => {
-                self.with_classic(id, |group, config| group.on_join_timeout(config, context))
+                self.with_classic_group(id, |group, config| group.on_join_timeout(config, context))
             }
             Timer::Sync(id) => {
-                self.with_classic(id, |group, config| group.on_sync_timeout(config, context))
+                self.with_classic_group(id, |group, config| group.on_sync_timeout(config, context))
             }
             Timer::ExpireOffsets => {
                 self.schedule_expiry(context);
                 let groups = &self.groups;
-                self.consumer_manager.retain(|id| groups.contains_key(id));
-                self.share_manager.retain(|id| groups.contains_key(id));
-                self.streams_manager.retain(|id| groups.contains_key(id));
-                Some(self.expire(context.now.wall.0))
+                self.consumer_manager.retain_cached(|id| groups.contains_key(id));
+                self.share_manager.retain_cached(|id| groups.contains_key(id));
+                self.streams_manager.retain_cached(|id| groups.contains_key(id));
+                Some(self.expire_offsets_and_groups(context.now.wall.0))
             }
         }
     }
 
     fn on_write_complete(
         &mut self,
-        follow_up: PostWriteAction,
+        post_write_action: PostWriteAction,
         result: Result<(), ErrorCode>,
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
-        match follow_up {
+        match post_write_action {
             PostWriteAction::GroupCreated {
                 group,
                 reply_handle,
@@ -447,19 +447,19 @@ impl Shard for GroupShard {
                 self.on_create_failed(&group, reply_handle, replaced, error, context);
                 None
             }
-            PostWriteAction::Classic(id, follow_up) => self.with_classic(id, |group, config| {
-                group.on_write_complete(follow_up, result, config, context)
+            PostWriteAction::Classic(id, post_write_action) => self.with_classic_group(id, |group, config| {
+                group.on_write_complete(post_write_action, result, config, context)
             }),
-            PostWriteAction::Consumer(consumer::PostWriteAction::ResolveRegexes(resolve)) => {
-                let group = self.consumer_group(&resolve.group);
+            PostWriteAction::Consumer(consumer::PostWriteAction::ResolveRegexes(resolve_request)) => {
+                let group = self.consumer_group(&resolve_request.group);
                 let write = self
                     .consumer_manager
-                    .resolve_regexes(&resolve, group, result, context);
-                Some(write?.map_follow_up(PostWriteAction::Consumer))
+                    .resolve_regexes(&resolve_request, group, result, context);
+                Some(write?.map_post_write_action(PostWriteAction::Consumer))
             }
-            PostWriteAction::Share(follow_up) => {
+            PostWriteAction::Share(post_write_action) => {
                 self.share_manager
-                    .on_write_complete(follow_up, result, context);
+                    .on_write_complete(post_write_action, result, context);
                 None
             }
             PostWriteAction::Downgraded(group) => {
@@ -496,15 +496,15 @@ impl Shard for GroupShard {
         self.schedule_expiry(context);
         let config = self.config.clone();
         let members_max = usize::try_from(config.members_max).unwrap_or(0);
-        self.consumer_manager.reset();
-        for group in self.consumers.values() {
-            self.consumer_manager.load(group, context);
+        self.consumer_manager.reset_cache();
+        for group in self.consumer_groups.values() {
+            self.consumer_manager.restart_timers(group, context);
         }
-        for group in self.shares.values() {
-            self.share_manager.load(group, context);
+        for group in self.share_groups.values() {
+            self.share_manager.restart_timers(group, context);
         }
-        for group in self.streams.values() {
-            self.streams_manager.load(group, context);
+        for group in self.streams_groups.values() {
+            self.streams_manager.restart_timers(group, context);
         }
         for group in self.groups.values_mut() {
             let Group::Classic(group) = group else {
@@ -543,9 +543,9 @@ impl Shard for GroupShard {
     fn snapshot(&self) -> CommittedState {
         CommittedState {
             groups: self.group_ids.clone(),
-            consumers: self.consumers.clone(),
-            shares: self.shares.clone(),
-            streams: self.streams.clone(),
+            consumer_groups: self.consumer_groups.clone(),
+            share_groups: self.share_groups.clone(),
+            streams_groups: self.streams_groups.clone(),
             offsets: self.offsets.table.clone(),
         }
     }
@@ -555,13 +555,13 @@ impl Shard for GroupShard {
     }
 
     fn encode_for_log(&self, record: &GroupRecord) -> Result<KeyValue, String> {
-        if !self.topics.may_roll_back() {
+        if !self.topics.may_roll_back_migration() {
             return GroupShard::encode(record);
         }
         let versions = self
             .seen_versions
-            .readable(self.config.offsets_retention_ms);
-        let encoded = record.encode_as(versions);
+            .compatible_versions(self.config.offsets_retention_ms);
+        let encoded = record.encode_with_versions(versions);
         encoded.map_err(|error| error.to_string())
     }
 
@@ -569,7 +569,7 @@ impl Shard for GroupShard {
         GroupRecord::decode(record).map_err(|error| error.to_string())
     }
 
-    fn inspect(&mut self, record: &KeyValue) {
+    fn inspect_raw_record(&mut self, record: &KeyValue) {
         self.seen_versions.observe(record);
     }
 }

@@ -17,16 +17,16 @@ use crate::topics::DeletedTopic;
 impl GroupShard {
     /// The latest state of a share group.
     pub(crate) fn share_group(&self, id: &Str) -> Option<Arc<ShareGroup>> {
-        self.shares.get(id).cloned()
+        self.share_groups.get(id).cloned()
     }
 
     /// Returns the request's group, creating it if `create` is set. A group of another type is not converted.
-    pub(crate) fn share_group_for(
+    pub(crate) fn get_or_create_share_group(
         &self,
         id: &Str,
         create: bool,
     ) -> Result<Arc<ShareGroup>, ApiError> {
-        match self.shares.get(id) {
+        match self.share_groups.get(id) {
             Some(group) => Ok(group.clone()),
             None if self.groups.contains_key(id) => {
                 let reason = format!("Group {id} is not a share group.");
@@ -49,8 +49,8 @@ impl GroupShard {
         let group = self.share_group(group_id)?;
         let member = group.members.get(member_id)?;
         tracing::info!(group = %group_id, member = %member_id, "member is fenced: its session timed out");
-        let write = self.share_manager.remove(&group, member, context);
-        Some(write.map_follow_up(PostWriteAction::Share))
+        let write = self.share_manager.remove_member(&group, member, context);
+        Some(write.map_post_write_action(PostWriteAction::Share))
     }
 
     /// A share group is deleted after its states in the share coordinator. Returns `None` if it has none or is not a
@@ -89,12 +89,12 @@ impl GroupShard {
         let write =
             self.share_manager
                 .request_after_commit(id, records, operations.collect(), callback);
-        Some(write.map_follow_up(PostWriteAction::Share))
+        Some(write.map_post_write_action(PostWriteAction::Share))
     }
 
     /// The share coordinator removes the states of deleted topics itself.
-    pub(crate) fn share_topics_deleted(&self, deleted: &[DeletedTopic]) -> Vec<GroupRecord> {
-        let changed = self.shares.values().filter_map(|group| {
+    pub(crate) fn on_share_topics_deleted(&self, deleted: &[DeletedTopic]) -> Vec<GroupRecord> {
+        let changed = self.share_groups.values().filter_map(|group| {
             let mut topics = ShareTopics::clone(&group.topics);
             for topic in deleted {
                 topics.initializing.remove(&topic.id);

@@ -14,22 +14,22 @@ use crate::streams::{self, PendingGroupChange, StreamsGroup};
 
 /// Streams group writes have no follow-up action.
 pub(crate) fn to_shard_write(write: streams::Write) -> Write {
-    write.map_follow_up(|never| match never {})
+    write.map_post_write_action(|never| match never {})
 }
 
 impl GroupShard {
     /// The latest state of a streams group.
     pub(crate) fn streams_group(&self, id: &Str) -> Option<Arc<StreamsGroup>> {
-        self.streams.get(id).cloned()
+        self.streams_groups.get(id).cloned()
     }
 
     /// Returns the request's group. A join creates it if it does not exist or is an empty classic group.
-    pub(crate) fn streams_group_for(
+    pub(crate) fn get_or_create_streams_group(
         &self,
         id: &Str,
         is_joining: bool,
     ) -> Result<PendingGroupChange, ApiError> {
-        let new = |records| PendingGroupChange {
+        let new_group = |records| PendingGroupChange {
             group: Arc::new(StreamsGroup::new(id.detached())),
             records,
         };
@@ -38,10 +38,10 @@ impl GroupShard {
                 group: group.clone(),
                 records: Vec::new(),
             }),
-            None if is_joining => Ok(new(Vec::new())),
+            None if is_joining => Ok(new_group(Vec::new())),
             Some(Group::Classic(group)) if is_joining && group.is_empty() => {
                 tracing::info!(group = %id, "converting an empty classic group to a streams group");
-                Ok(new(vec![GroupRecord::classic_tombstone(&id.detached())]))
+                Ok(new_group(vec![GroupRecord::classic_tombstone(&id.detached())]))
             }
             None => reject(
                 ErrorCode::GroupIdNotFound,
@@ -80,7 +80,7 @@ impl GroupShard {
         write.map(to_shard_write)
     }
 
-    pub(super) fn on_streams_delay_elapsed(
+    pub(super) fn on_streams_initial_delay_elapsed(
         &mut self,
         group_id: &Str,
         context: &ShardContext<'_>,

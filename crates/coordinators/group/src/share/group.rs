@@ -31,10 +31,10 @@ pub struct ShareGroup {
     /// Aggregated over all members.
     pub(crate) subscriptions: Subscriptions,
     /// The members in Kafka's order.
-    order: Arc<java::TimelineHashMapOrder>,
-    /// The result of [`ShareGroup::has_unassigned`], cached until the next record so that a heartbeat does not scan all
+    member_order: Arc<java::TimelineHashMapOrder>,
+    /// The result of [`ShareGroup::has_unassigned_partitions`], cached until the next record so that a heartbeat does not scan all
     /// members.
-    has_unassigned: OnceLock<bool>,
+    has_unassigned_partitions: OnceLock<bool>,
 }
 
 impl ShareGroup {
@@ -49,8 +49,8 @@ impl ShareGroup {
             targets: OrdMap::new(),
             topics: Arc::default(),
             subscriptions: OrdMap::new(),
-            order: Arc::default(),
-            has_unassigned: OnceLock::new(),
+            member_order: Arc::default(),
+            has_unassigned_partitions: OnceLock::new(),
         }
     }
 
@@ -65,7 +65,7 @@ impl ShareGroup {
 
     /// The members in Kafka's order.
     pub(crate) fn members_in_order(&self) -> impl Iterator<Item = &Arc<ShareMember>> {
-        self.order.iter().filter_map(|id| self.members.get(id))
+        self.member_order.iter().filter_map(|id| self.members.get(id))
     }
 
     pub fn is_empty(&self) -> bool {
@@ -91,17 +91,17 @@ impl ShareGroup {
     }
 
     /// Whether any initialized partition is in no member's target.
-    pub(crate) fn has_unassigned(&self) -> bool {
+    pub(crate) fn has_unassigned_partitions(&self) -> bool {
         let is_unassigned = |(id, (name, partitions)): (&Uuid, &(Str, BTreeSet<i32>))| {
             let topic_targets = self.targets.values().filter_map(|target| target.get(id));
             let assigned: BTreeSet<i32> = topic_targets.flatten().copied().collect();
             self.subscriptions.contains_key(name) && assigned != *partitions
         };
-        let find = || self.topics.initialized.iter().any(is_unassigned);
-        *self.has_unassigned.get_or_init(find)
+        let compute = || self.topics.initialized.iter().any(is_unassigned);
+        *self.has_unassigned_partitions.get_or_init(compute)
     }
 
-    pub(crate) fn subscriptions_with(
+    pub(crate) fn subscriptions_after(
         &self,
         old: Option<&ShareMember>,
         new: Option<&ShareMember>,
@@ -150,7 +150,7 @@ impl ShareGroup {
 
     /// Replays a record. Returns false if the group was deleted.
     pub(crate) fn replay(&mut self, record: ShareGroupRecord) -> bool {
-        self.has_unassigned = OnceLock::new();
+        self.has_unassigned_partitions = OnceLock::new();
         match record {
             ShareGroupRecord::Metadata(None) => return false,
             ShareGroupRecord::Metadata(Some(value)) => {
@@ -158,12 +158,12 @@ impl ShareGroup {
                 self.metadata_hash = value.metadata_hash;
             }
             ShareGroupRecord::Member(id, Some(value)) => {
-                let member = self.member_or_new(&id).with_metadata(*value);
+                let member = self.existing_or_new_member(&id).with_metadata_record(*value);
                 self.put_member(member);
             }
             ShareGroupRecord::Member(id, None) => self.remove_member(&id),
             ShareGroupRecord::CurrentAssignment(id, Some(assigned)) => {
-                let member = self.member_or_new(&id);
+                let member = self.existing_or_new_member(&id);
                 self.put_member(ShareMember { assigned, ..member });
             }
             ShareGroupRecord::CurrentAssignment(id, None) => {
@@ -187,7 +187,7 @@ impl ShareGroup {
         true
     }
 
-    fn member_or_new(&self, id: &Str) -> ShareMember {
+    fn existing_or_new_member(&self, id: &Str) -> ShareMember {
         match self.members.get(id) {
             Some(member) => ShareMember::clone(member),
             None => ShareMember::new(id.clone()),
@@ -197,22 +197,22 @@ impl ShareGroup {
     fn put_member(&mut self, mut member: ShareMember) {
         let old = self.members.get(&member.id).cloned();
         // Members usually subscribe to the same topics, so equal sets share one allocation.
-        if let Some(sample) = self.members.values().next()
-            && sample.topics == member.topics
+        if let Some(first_member) = self.members.values().next()
+            && first_member.topics == member.topics
         {
-            member.topics = sample.topics.clone();
+            member.topics = first_member.topics.clone();
         }
-        self.subscriptions = self.subscriptions_with(old.as_deref(), Some(&member));
-        if old.is_none() || self.order.is_full() {
-            Arc::make_mut(&mut self.order).put(&member.id);
+        self.subscriptions = self.subscriptions_after(old.as_deref(), Some(&member));
+        if old.is_none() || self.member_order.grows_on_next_insert() {
+            Arc::make_mut(&mut self.member_order).insert(&member.id);
         }
         self.members.insert(member.id.clone(), Arc::new(member));
     }
 
     fn remove_member(&mut self, id: &Str) {
         if let Some(old) = self.members.remove(id) {
-            Arc::make_mut(&mut self.order).remove(id);
-            self.subscriptions = self.subscriptions_with(Some(&old), None);
+            Arc::make_mut(&mut self.member_order).remove(id);
+            self.subscriptions = self.subscriptions_after(Some(&old), None);
         }
     }
 }

@@ -11,9 +11,9 @@ use milena_protocol::{
 };
 
 use crate::assignor::Partitions;
-use crate::context::{ShardContext, Timer, after_ms, may_assign};
-use crate::kind::{check_group_size, fenced_epoch, unknown_member};
-use crate::record::{GroupRecord, ShareAssignment, ShareGroupRecord, to_topics};
+use crate::context::{ShardContext, Timer, deadline_after_ms, is_assignment_due};
+use crate::kind::{check_group_size, fenced_epoch_error, unknown_member_error};
+use crate::record::{GroupRecord, ShareAssignment, ShareGroupRecord, to_topic_list};
 use crate::share::group::{ShareGroup, Subscriptions};
 use crate::share::member::ShareMember;
 use crate::share::{JOIN_EPOCH, ShareGroups, Write, target};
@@ -36,16 +36,16 @@ impl ShareGroups {
         let mut new = updated_member(&old, request_context, request);
         let mut records = Vec::new();
         if new != old {
-            let value = Some(Box::new(new.to_metadata()));
+            let value = Some(Box::new(new.to_metadata_record()));
             records.push(group.record(ShareGroupRecord::Member(new.id.clone(), value)));
         }
         let (epoch, subscriptions) =
             self.update_epoch(group, &old, &new, context.now, &mut records);
         let settings = self.settings_of(&group.id);
-        let wait_ms = settings.assignment_interval_ms;
-        let due = group.assignment_epoch < epoch
-            && may_assign(group.assignment_timestamp, wait_ms, context.now);
-        let (target_epoch, target) = if due {
+        let assignment_interval_ms = settings.assignment_interval_ms;
+        let should_assign = group.assignment_epoch < epoch
+            && is_assignment_due(group.assignment_timestamp, assignment_interval_ms, context.now);
+        let (target_epoch, target) = if should_assign {
             let changed = (&new, &subscriptions);
             let topics = &*self.topics;
             let member_target =
@@ -59,12 +59,12 @@ impl ShareGroups {
             self.apply_target(group, &mut new, target_epoch, target, &mut records);
         }
         let timer = Timer::Session(group.id.clone(), new.id.clone());
-        context.schedule(timer, after_ms(context.now, settings.session_timeout_ms));
+        context.schedule(timer, deadline_after_ms(context.now, settings.session_timeout_ms));
         let send_assignment = request.member_epoch == JOIN_EPOCH
             || request.subscribed_topic_names.is_some()
             || old.assigned.partitions != new.assigned.partitions;
         let interval_ms = settings.heartbeat_interval_ms;
-        let write = self.heartbeat_write(group, epoch, &subscriptions, records);
+        let write = self.build_heartbeat_write(group, epoch, &subscriptions, records);
         let response = ShareGroupHeartbeatResponse {
             member_id: Some(new.id.clone()),
             member_epoch: new.epoch(),
@@ -73,14 +73,14 @@ impl ShareGroups {
             } else {
                 interval_ms
             },
-            assignment: send_assignment.then(|| to_heartbeat(&new.assigned.partitions)),
+            assignment: send_assignment.then(|| to_heartbeat_assignment(&new.assigned.partitions)),
             ..Default::default()
         };
         Ok((write, response))
     }
 
     /// Removes a member and bumps the group epoch, so that its partitions are reassigned.
-    pub(crate) fn remove(
+    pub(crate) fn remove_member(
         &mut self,
         group: &Arc<ShareGroup>,
         member: &ShareMember,
@@ -91,7 +91,7 @@ impl ShareGroups {
             group.record(ShareGroupRecord::TargetAssignment(member.id.clone(), None)),
             group.record(ShareGroupRecord::Member(member.id.clone(), None)),
         ];
-        let subscriptions = group.subscriptions_with(Some(member), None);
+        let subscriptions = group.subscriptions_after(Some(member), None);
         let hashes = &mut self.metadata;
         let hash = hashes.metadata_hash(&*self.topics, subscriptions.keys());
         let epoch = group.epoch + 1;
@@ -109,18 +109,18 @@ impl ShareGroups {
     }
 
     /// Starts the members' session timeouts after the partition is loaded.
-    pub(crate) fn load(&self, group: &ShareGroup, context: &mut ShardContext<'_>) {
+    pub(crate) fn restart_timers(&self, group: &ShareGroup, context: &mut ShardContext<'_>) {
         let timeout_ms = self.settings_of(&group.id).session_timeout_ms;
         for id in group.members.keys() {
             let timer = Timer::Session(group.id.clone(), id.clone());
-            context.schedule(timer, after_ms(context.now, timeout_ms));
+            context.schedule(timer, deadline_after_ms(context.now, timeout_ms));
         }
     }
 
     fn check_group_size(&self, group: &ShareGroup, member_id: &str) -> Result<(), ApiError> {
-        let is_known = group.members.contains_key(member_id);
+        let is_member = group.members.contains_key(member_id);
         let max = self.config.share.members_max;
-        check_group_size("share", group.members.len(), max, is_known)
+        check_group_size("share", group.members.len(), max, is_member)
     }
 
     /// Bumps the group epoch when subscriptions or topics change, or when new partitions have been initialized.
@@ -132,21 +132,21 @@ impl ShareGroups {
         now: Now,
         records: &mut Vec<GroupRecord>,
     ) -> (i32, Subscriptions) {
-        let needs_assignment = group.assignment_epoch >= group.epoch && group.has_unassigned();
-        let bump = old.topics != new.topics || needs_assignment;
-        if !bump && !self.metadata.is_stale(&group.id, group.epoch, now) {
+        let needs_assignment = group.assignment_epoch >= group.epoch && group.has_unassigned_partitions();
+        let needs_epoch_bump = old.topics != new.topics || needs_assignment;
+        if !needs_epoch_bump && !self.metadata.is_stale(&group.id, group.epoch, now) {
             return (group.epoch, group.subscriptions.clone());
         }
-        let subscriptions = group.subscriptions_with(Some(old), Some(new));
+        let subscriptions = group.subscriptions_after(Some(old), Some(new));
         let hashes = &mut self.metadata;
         let hash = hashes.metadata_hash(&*self.topics, subscriptions.keys());
         let mut epoch = group.epoch;
-        if bump || hash != group.metadata_hash {
+        if needs_epoch_bump || hash != group.metadata_hash {
             epoch += 1;
             records.push(group.epoch_record(epoch, hash));
             tracing::debug!(group = %group.id, epoch, "bumped the share group epoch");
         }
-        hashes.mark_fresh(&group.id, epoch, now);
+        hashes.mark_refreshed(&group.id, epoch, now);
         (epoch, subscriptions)
     }
 
@@ -196,17 +196,17 @@ fn get_or_create_member(
     match group.members.get(id) {
         Some(member) => Ok(ShareMember::clone(member)),
         None if request.member_epoch == JOIN_EPOCH => Ok(ShareMember::new(id.detached())),
-        None => unknown_member(id, &group.id),
+        None => unknown_member_error(id, &group.id),
     }
 }
 
 /// A member may be one epoch behind if it missed the last response.
 fn check_epoch(member: &ShareMember, epoch: i32) -> Result<(), ApiError> {
-    let valid = [JOIN_EPOCH, member.epoch(), member.assigned.previous_epoch];
-    if valid.contains(&epoch) {
+    let valid_epochs = [JOIN_EPOCH, member.epoch(), member.assigned.previous_epoch];
+    if valid_epochs.contains(&epoch) {
         return Ok(());
     }
-    fenced_epoch(epoch, member.epoch(), "partitions")
+    fenced_epoch_error(epoch, member.epoch(), "partitions")
 }
 
 /// Updates a member from a request. Omitted fields keep their values.
@@ -228,12 +228,12 @@ fn updated_member(
     }
 }
 
-fn to_heartbeat(partitions: &Partitions) -> response::Assignment {
+fn to_heartbeat_assignment(partitions: &Partitions) -> response::Assignment {
     let topic = |topic_id, partitions| response::TopicPartitions {
         topic_id,
         partitions,
     };
     response::Assignment {
-        topic_partitions: to_topics(partitions, topic),
+        topic_partitions: to_topic_list(partitions, topic),
     }
 }

@@ -40,7 +40,7 @@ impl ShareMember {
         self.assigned.epoch
     }
 
-    pub(crate) fn to_metadata(&self) -> ShareGroupMemberMetadataValue {
+    pub(crate) fn to_metadata_record(&self) -> ShareGroupMemberMetadataValue {
         ShareGroupMemberMetadataValue {
             rack_id: self.rack_id.clone(),
             client_id: self.client_id.clone(),
@@ -49,7 +49,7 @@ impl ShareMember {
         }
     }
 
-    pub(crate) fn with_metadata(self, value: ShareGroupMemberMetadataValue) -> ShareMember {
+    pub(crate) fn with_metadata_record(self, value: ShareGroupMemberMetadataValue) -> ShareMember {
         ShareMember {
             rack_id: value.rack_id,
             client_id: value.client_id,

@@ -39,8 +39,8 @@ pub(crate) struct ShareGroups {
     topics: Arc<dyn Topics + Send + Sync>,
     metadata: MetadataCache,
     /// Pending requests to the share coordinator, by number.
-    pending: BTreeMap<u64, PendingStateRequest>,
-    last_request: u64,
+    pending_requests: BTreeMap<u64, PendingStateRequest>,
+    last_request_id: u64,
 }
 
 impl ShareGroups {
@@ -54,8 +54,8 @@ impl ShareGroups {
             config,
             topics,
             metadata: MetadataCache::default(),
-            pending: BTreeMap::new(),
-            last_request: 0,
+            pending_requests: BTreeMap::new(),
+            last_request_id: 0,
         }
     }
 
@@ -70,7 +70,7 @@ impl ShareGroups {
 
     /// Drops the entries of groups that do not exist. An entry is added before its group is written, and some groups
     /// never are.
-    pub(crate) fn retain(&mut self, exists: impl Fn(&Str) -> bool) {
+    pub(crate) fn retain_cached(&mut self, exists: impl Fn(&Str) -> bool) {
         self.metadata.retain(exists);
     }
 

@@ -6,7 +6,7 @@ use std::ops::RangeBounds;
 use std::sync::Arc;
 
 use milena_base::{Epoch, ErrorCode, TopicIdPartition, Uuid};
-use milena_coordinator::{ReplyHandle, append_error};
+use milena_coordinator::{ReplyHandle, client_error_for_append};
 use milena_protocol::alter_share_group_offsets_response::AlterShareGroupOffsetsResponsePartition;
 use milena_protocol::delete_groups_response::DeletableGroupResult;
 use milena_protocol::delete_share_group_offsets_response::DeleteShareGroupOffsetsResponseTopic;
@@ -74,14 +74,14 @@ pub(crate) struct StateResults {
 
 impl ShareGroups {
     /// Builds the write for a heartbeat, and initializes the state of subscribed partitions that have none.
-    pub(super) fn heartbeat_write(
+    pub(super) fn build_heartbeat_write(
         &mut self,
         group: &ShareGroup,
         epoch: i32,
         subscriptions: &Subscriptions,
         mut records: Vec<GroupRecord>,
     ) -> Write {
-        let missing = self.uninitialized(group, subscriptions);
+        let missing = self.uninitialized_partitions(group, subscriptions);
         if missing.is_empty() {
             return Write::new(records);
         }
@@ -102,7 +102,7 @@ impl ShareGroups {
         self.request_after_commit(&group.id, records, partitions, StateCallback::Initialized)
     }
 
-    fn uninitialized(&self, group: &ShareGroup, subscriptions: &Subscriptions) -> PartitionsWithTopicNames {
+    fn uninitialized_partitions(&self, group: &ShareGroup, subscriptions: &Subscriptions) -> PartitionsWithTopicNames {
         let mut missing = PartitionsWithTopicNames::new();
         let in_flight = self.in_flight_partitions(&group.id);
         for name in subscriptions.keys() {
@@ -127,7 +127,7 @@ impl ShareGroups {
 
     /// Whether partitions of a group are being initialized.
     pub(super) fn is_initializing(&self, group: &str) -> bool {
-        let mut pending = self.pending.values();
+        let mut pending = self.pending_requests.values();
         pending.any(|request| {
             *request.group == *group && matches!(request.callback, StateCallback::Initialized)
         })
@@ -136,28 +136,28 @@ impl ShareGroups {
     /// The partitions of a group that have a pending request.
     fn in_flight_partitions(&self, group: &Str) -> BTreeSet<TopicIdPartition> {
         let pending = self
-            .pending
+            .pending_requests
             .values()
             .filter(|request| request.group == *group);
         let partitions = pending.flat_map(|request| &request.partitions);
         partitions.map(|(partition_id, _)| *partition_id).collect()
     }
 
-    fn register(
+    fn register_request(
         &mut self,
         group: &Str,
         partitions: Vec<(TopicIdPartition, StateOperation)>,
         callback: StateCallback,
     ) -> u64 {
-        self.last_request += 1;
+        self.last_request_id += 1;
         let pending = PendingStateRequest {
             group: group.clone(),
             epoch: None,
             partitions,
             callback,
         };
-        self.pending.insert(self.last_request, pending);
-        self.last_request
+        self.pending_requests.insert(self.last_request_id, pending);
+        self.last_request_id
     }
 
     /// Sends the request to the share coordinator once the records are committed.
@@ -168,38 +168,38 @@ impl ShareGroups {
         partitions: Vec<(TopicIdPartition, StateOperation)>,
         callback: StateCallback,
     ) -> Write {
-        let number = self.register(group, partitions, callback);
-        Write::new(records).follow_up(PostWriteAction(number))
+        let request_id = self.register_request(group, partitions, callback);
+        Write::new(records).with_post_write_action(PostWriteAction(request_id))
     }
 
     pub(crate) fn on_write_complete(
         &mut self,
-        PostWriteAction(number): PostWriteAction,
+        PostWriteAction(request_id): PostWriteAction,
         result: Result<(), ErrorCode>,
         context: &mut ShardContext<'_>,
     ) {
         if let Err(error) = result {
-            if let Some(pending) = self.pending.remove(&number) {
-                pending.callback.fail(append_error(error), context);
+            if let Some(pending) = self.pending_requests.remove(&request_id) {
+                pending.callback.fail(client_error_for_append(error), context);
             }
             return;
         }
         let epoch = context.epoch;
-        let Some(pending) = self.pending.get_mut(&number) else {
+        let Some(pending) = self.pending_requests.get_mut(&request_id) else {
             return;
         };
         pending.epoch = Some(epoch);
         context.submit_task(StateTask {
             shard: self.shard,
-            id: StateTaskId { epoch, number },
+            id: StateTaskId { epoch, number: request_id },
             group: pending.group.clone(),
             partitions: pending.partitions.clone(),
         });
     }
 
     /// The group that a result belongs to, or `None` if the request is no longer pending.
-    pub(crate) fn group_of(&self, task_id: StateTaskId) -> Option<&Str> {
-        let pending = self.pending.get(&task_id.number)?;
+    pub(crate) fn group_of_task(&self, task_id: StateTaskId) -> Option<&Str> {
+        let pending = self.pending_requests.get(&task_id.number)?;
         (pending.epoch == Some(task_id.epoch)).then_some(&pending.group)
     }
 
@@ -210,9 +210,9 @@ impl ShareGroups {
         group: Option<&Arc<ShareGroup>>,
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
-        let pending = self.pending.remove(&results.task_id.number)?;
+        let pending = self.pending_requests.remove(&results.task_id.number)?;
         if let StateCallback::OffsetsDescribed(reply_handle, response) = pending.callback {
-            context.reply(reply_handle, with_progress(response, results));
+            context.reply(reply_handle, with_offsets_and_lag(response, results));
             return None;
         }
         let Some(group) = group else {
@@ -260,13 +260,13 @@ impl ShareGroups {
 
     /// The shard is being unloaded.
     pub(crate) fn unload(&mut self, context: &mut ShardContext<'_>) {
-        for pending in std::mem::take(&mut self.pending).into_values() {
+        for pending in std::mem::take(&mut self.pending_requests).into_values() {
             pending.callback.fail(ErrorCode::NotCoordinator, context);
         }
     }
 
     /// Reads the state of partitions for a describe request, whether or not the group exists.
-    pub(crate) fn read_progress(
+    pub(crate) fn read_offsets_and_lag(
         &mut self,
         group: &Str,
         reply_handle: ReplyHandle<DescribeShareGroupOffsetsResponseGroup>,
@@ -288,12 +288,12 @@ impl ShareGroups {
         if partitions.is_empty() {
             return context.reply(reply_handle, response);
         }
-        let number = self.register(
+        let request_id = self.register_request(
             group,
             partitions,
             StateCallback::OffsetsDescribed(reply_handle, response),
         );
-        self.on_write_complete(PostWriteAction(number), Ok(()), context);
+        self.on_write_complete(PostWriteAction(request_id), Ok(()), context);
     }
 }
 
@@ -440,7 +440,7 @@ fn complete_delete_group(
     Write::new(records).respond(reply_handle, response)
 }
 
-fn with_progress(
+fn with_offsets_and_lag(
     mut response: DescribeShareGroupOffsetsResponseGroup,
     results: &StateResults,
 ) -> DescribeShareGroupOffsetsResponseGroup {
@@ -448,7 +448,7 @@ fn with_progress(
         for partition in &mut topic.partitions {
             let partition_id = TopicIdPartition::new(topic.topic_id, partition.partition_index);
             if let Some(result) = results.results.get(&partition_id) {
-                describe(partition, *result);
+                fill_partition_progress(partition, *result);
             }
         }
     }
@@ -456,7 +456,7 @@ fn with_progress(
 }
 
 /// A partition that does not exist is reported as unread.
-fn describe(
+fn fill_partition_progress(
     partition: &mut DescribeShareGroupOffsetsResponsePartition,
     result: Result<Option<ShareProgress>, ErrorCode>,
 ) {

@@ -34,17 +34,17 @@ pub(super) fn assign(
     if !group.members.contains_key(&member.id) {
         members.push(member);
     }
-    let mut ids = TopicIdResolver::new(topics);
+    let mut id_resolver = TopicIdResolver::new(topics);
     let specs = members.iter().map(|each| MemberSpec {
         id: each.id.clone(),
         instance_id: None,
-        topics: ids.resolve(each.topics.clone()),
+        topics: id_resolver.resolve(each.topics.clone()),
         target: group.targets.get(&each.id).cloned().unwrap_or_default(),
     });
     let specs: Vec<MemberSpec> = specs.collect();
-    let counts = ids.partition_counts;
+    let counts = id_resolver.partition_counts;
     // Partitions are not assigned until their share state is initialized.
-    let assignable = |id: Uuid| {
+    let assignable_partitions = |id: Uuid| {
         let count = counts.get(&id).copied().unwrap_or(0);
         let initialized = group.topics.initialized.get(&id);
         let partitions = initialized
@@ -53,9 +53,9 @@ pub(super) fn assign(
         partitions.copied().filter(|p| *p < count).collect()
     };
     let targets = simple::assign(&ShareSpec {
-        homogeneous: subscriptions.values().all(|count| *count == members.len()),
+        is_homogeneous: subscriptions.values().all(|count| *count == members.len()),
         members: specs,
-        assignable: &assignable,
+        assignable_partitions: &assignable_partitions,
     });
     let mut member_target = Arc::default();
     let mut assignments: Vec<_> = members.into_iter().zip(targets).collect();

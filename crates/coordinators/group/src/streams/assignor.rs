@@ -25,16 +25,16 @@ pub struct SubtopologySpec {
     pub is_stateful: bool,
 }
 
-/// Returns each member's tasks, in the order of `members`. `standbys` is the number of standbys per stateful task.
+/// Returns each member's tasks, in the order of `members`. `standby_count` is the number of standbys per stateful task.
 pub fn assign(
     members: &[StreamsMemberSpec<'_>],
     subtopologies: &[SubtopologySpec],
-    standbys: usize,
+    standby_count: usize,
 ) -> Vec<TargetTasks> {
     if members.is_empty() {
         return Vec::new();
     }
-    let mut assignor = StickyAssignor::new(members, subtopologies, standbys);
+    let mut assignor = StickyAssignor::new(members, subtopologies, standby_count);
     let tasks = |stateful_only: bool| {
         let selected = subtopologies.iter();
         let selected = selected.filter(move |s| s.is_stateful || !stateful_only);
@@ -43,8 +43,8 @@ pub fn assign(
             .collect::<Vec<Task>>()
     };
     assignor.assign_active(tasks(false));
-    if standbys > 0 {
-        assignor.assign_standby(tasks(true), standbys);
+    if standby_count > 0 {
+        assignor.assign_standby(tasks(true), standby_count);
     }
     assignor.targets
 }
@@ -84,16 +84,16 @@ struct ProcessLoad {
 
 impl ProcessLoad {
     /// Compares loads without the tie-break.
-    fn is_below(&self, other: &ProcessLoad) -> bool {
+    fn is_less_loaded_than(&self, other: &ProcessLoad) -> bool {
         self.tasks * other.members < other.tasks * self.members
     }
 }
 
 impl Ord for ProcessLoad {
     fn cmp(&self, other: &ProcessLoad) -> Ordering {
-        let (own_load, other_load) = (self.tasks * other.members, other.tasks * self.members);
+        let (own_load, reported_offsets) = (self.tasks * other.members, other.tasks * self.members);
         own_load
-            .cmp(&other_load)
+            .cmp(&reported_offsets)
             .then(self.process.cmp(&other.process))
     }
 }
@@ -124,16 +124,16 @@ struct StickyAssignor {
     /// The process of each member.
     process_of: Vec<usize>,
     /// The number of tasks assigned to each member so far.
-    counts: Vec<usize>,
+    task_counts: Vec<usize>,
     /// All processes, least loaded first.
-    by_load: BTreeSet<ProcessLoad>,
+    processes_by_load: BTreeSet<ProcessLoad>,
     targets: Vec<TargetTasks>,
     /// The member that runs a task now.
     active_owner: BTreeMap<Task, usize>,
     /// The members that have a copy of each task's state, best first.
-    copies: BTreeMap<Task, Vec<usize>>,
-    active: Quota,
-    total: Quota,
+    members_with_state: BTreeMap<Task, Vec<usize>>,
+    active_quota: Quota,
+    total_quota: Quota,
 }
 
 impl StickyAssignor {
@@ -146,19 +146,19 @@ impl StickyAssignor {
         let mut processes: Vec<Process> = Vec::new();
         let mut process_of = Vec::with_capacity(members.len());
         let mut active_owner = BTreeMap::new();
-        for (at, member) in members.iter().enumerate() {
+        for (member_index, member) in members.iter().enumerate() {
             let index = *indexes.entry(member.process_id).or_insert(processes.len());
             if index == processes.len() {
                 processes.push(Process::default());
             }
-            processes[index].members.push(at);
+            processes[index].members.push(member_index);
             process_of.push(index);
-            active_owner.extend(member.tasks.active.keys().map(|task| (task.clone(), at)));
+            active_owner.extend(member.tasks.active.keys().map(|task| (task.clone(), member_index)));
         }
         let sum = |count: &dyn Fn(&SubtopologySpec) -> usize| subtopologies.iter().map(count).sum();
         let tasks = |s: &SubtopologySpec| usize::try_from(s.tasks).unwrap_or(0);
         let active: usize = sum(&tasks);
-        let copies: usize = sum(&|s| {
+        let standby_count: usize = sum(&|s| {
             if s.is_stateful {
                 tasks(s) * standbys
             } else {
@@ -168,25 +168,25 @@ impl StickyAssignor {
         let mut assignor = StickyAssignor {
             processes,
             process_of,
-            counts: vec![0; members.len()],
-            by_load: BTreeSet::new(),
+            task_counts: vec![0; members.len()],
+            processes_by_load: BTreeSet::new(),
             targets: vec![TargetTasks::default(); members.len()],
             active_owner,
-            copies: copies_of(members),
-            active: Quota::new(active, members.len()),
-            total: Quota::new(active + copies, members.len()),
+            members_with_state: rank_members_with_state(members),
+            active_quota: Quota::new(active, members.len()),
+            total_quota: Quota::new(active + standby_count, members.len()),
         };
-        let loads = (0..assignor.processes.len()).map(|process| assignor.load(process));
-        assignor.by_load = loads.collect();
+        let loads = (0..assignor.processes.len()).map(|process| assignor.process_load(process));
+        assignor.processes_by_load = loads.collect();
         assignor
     }
 
-    fn load(&self, process: usize) -> ProcessLoad {
+    fn process_load(&self, process: usize) -> ProcessLoad {
         let state = &self.processes[process];
         let tasks = state
             .members
             .iter()
-            .map(|member| self.counts[*member])
+            .map(|member| self.task_counts[*member])
             .sum();
         ProcessLoad {
             tasks,
@@ -197,10 +197,10 @@ impl StickyAssignor {
 
     fn assign_task(&mut self, member: usize, task: Task, is_active: bool) {
         let process = self.process_of[member];
-        let before = self.load(process);
-        self.by_load.remove(&before);
-        self.counts[member] += 1;
-        self.by_load.insert(ProcessLoad {
+        let before = self.process_load(process);
+        self.processes_by_load.remove(&before);
+        self.task_counts[member] += 1;
+        self.processes_by_load.insert(ProcessLoad {
             tasks: before.tasks + 1,
             ..before
         });
@@ -211,11 +211,11 @@ impl StickyAssignor {
         } else {
             target.standby.insert(task)
         };
-        let count = self.counts[member];
+        let count = self.task_counts[member];
         if is_active {
-            self.active.update(count);
+            self.active_quota.update(count);
         }
-        self.total.update(count);
+        self.total_quota.update(count);
     }
 
     /// Prefers the current owner, then a member with a copy of the state, then the least loaded member.
@@ -223,21 +223,21 @@ impl StickyAssignor {
         tasks.sort_by(|(a, x), (b, y)| x.cmp(y).then(a.cmp(b)));
         tasks.retain(|task| {
             let member = self.active_owner.get(task).copied();
-            let member = member.filter(|member| self.counts[*member] < self.active.per_member);
+            let member = member.filter(|member| self.task_counts[*member] < self.active_quota.per_member);
             member
                 .inspect(|member| self.assign_task(*member, task.clone(), true))
                 .is_none()
         });
         tasks.retain(|task| {
-            let member = self.best_copy(task, false);
-            let member = member.filter(|member| self.counts[*member] < self.active.per_member);
+            let member = self.best_member_with_state(task, false);
+            let member = member.filter(|member| self.task_counts[*member] < self.active_quota.per_member);
             member
                 .inspect(|member| self.assign_task(*member, task.clone(), true))
                 .is_none()
         });
         tasks.sort();
         for task in tasks {
-            let least_loaded = self.by_load.first().map(|load| load.process);
+            let least_loaded = self.processes_by_load.first().map(|load| load.process);
             if let Some(process) = least_loaded {
                 self.assign_task(self.least_loaded_member(process), task, true);
             }
@@ -245,24 +245,24 @@ impl StickyAssignor {
     }
 
     /// Assigns standby tasks in the same way. No process gets a task twice.
-    fn assign_standby(&mut self, mut tasks: Vec<Task>, standbys: usize) {
+    fn assign_standby(&mut self, mut tasks: Vec<Task>, standby_count: usize) {
         tasks.sort_by(|(a, x), (b, y)| y.cmp(x).then(b.cmp(a)));
         let mut rest: Vec<(Task, usize)> = Vec::new();
         for task in tasks {
-            let assigned = (0..standbys)
+            let assigned = (0..standby_count)
                 .take_while(|_| self.assign_sticky_standby(&task))
                 .count();
-            if assigned < standbys {
-                rest.push((task, standbys - assigned));
+            if assigned < standby_count {
+                rest.push((task, standby_count - assigned));
             }
         }
         rest.sort_by(|(a, _), (b, _)| b.cmp(a));
         let mut shortfall = 0;
         for (task, needed) in rest {
             for assigned in 0..needed {
-                let mut by_load = self.by_load.iter().map(|load| load.process);
-                let free = by_load.find(|at| !self.processes[*at].tasks.contains(&task));
-                let Some(process) = free else {
+                let mut processes_by_load = self.processes_by_load.iter().map(|load| load.process);
+                let process_without_task = processes_by_load.find(|process_index| !self.processes[*process_index].tasks.contains(&task));
+                let Some(process) = process_without_task else {
                     shortfall += needed - assigned;
                     break;
                 };
@@ -280,30 +280,30 @@ impl StickyAssignor {
     /// Assigns a standby task to a member that has its state. Returns false if that would exceed the member's quota.
     fn assign_sticky_standby(&mut self, task: &Task) -> bool {
         let owner = self.active_owner.get(task).copied();
-        let owner = owner.filter(|member| !self.process_has(*member, task));
-        let fits = |member: &usize| self.counts[*member] < self.total.per_member;
+        let owner = owner.filter(|member| !self.process_owns_task(*member, task));
+        let fits = |member: &usize| self.task_counts[*member] < self.total_quota.per_member;
         let member = owner.filter(fits);
-        let member = member.or_else(|| self.best_copy(task, true).filter(fits));
+        let member = member.or_else(|| self.best_member_with_state(task, true).filter(fits));
         member
             .inspect(|member| self.assign_task(*member, task.clone(), false))
             .is_some()
     }
 
     /// Whether a member's process has the task.
-    fn process_has(&self, member: usize, task: &Task) -> bool {
+    fn process_owns_task(&self, member: usize, task: &Task) -> bool {
         self.processes[self.process_of[member]].tasks.contains(task)
     }
 
     /// Picks a member that has a task's state: the first, or a later one if both it and its process are less loaded.
-    fn best_copy(&self, task: &Task, on_new_process: bool) -> Option<usize> {
+    fn best_member_with_state(&self, task: &Task, on_new_process: bool) -> Option<usize> {
         let mut best: Option<usize> = None;
-        for &member in self.copies.get(task).into_iter().flatten() {
-            if on_new_process && self.process_has(member, task) {
+        for &member in self.members_with_state.get(task).into_iter().flatten() {
+            if on_new_process && self.process_owns_task(member, task) {
                 continue;
             }
-            let load = |member: usize| self.load(self.process_of[member]);
+            let load = |member: usize| self.process_load(self.process_of[member]);
             let is_better = best.is_none_or(|best| {
-                load(member).is_below(&load(best)) && self.counts[member] < self.counts[best]
+                load(member).is_less_loaded_than(&load(best)) && self.task_counts[member] < self.task_counts[best]
             });
             if is_better {
                 best = Some(member);
@@ -314,33 +314,33 @@ impl StickyAssignor {
 
     fn least_loaded_member(&self, process: usize) -> usize {
         let members = self.processes[process].members.iter().copied();
-        let least_loaded = members.min_by_key(|member| (self.counts[*member], *member));
+        let least_loaded = members.min_by_key(|member| (self.task_counts[*member], *member));
         least_loaded.expect("a process has a member")
     }
 }
 
 /// Standby tasks rank before other local state; ties go to the higher offset.
-fn copies_of(members: &[StreamsMemberSpec<'_>]) -> BTreeMap<Task, Vec<usize>> {
+fn rank_members_with_state(members: &[StreamsMemberSpec<'_>]) -> BTreeMap<Task, Vec<usize>> {
     let mut found: BTreeMap<Task, Vec<(bool, i64, usize)>> = BTreeMap::new();
-    for (at, member) in members.iter().enumerate() {
+    for (member_index, member) in members.iter().enumerate() {
         for task in &member.tasks.standby {
             let offset = member.offsets.get(task).copied().unwrap_or(0);
             found
                 .entry(task.clone())
                 .or_default()
-                .push((false, offset, at));
+                .push((false, offset, member_index));
         }
-        let other_load = member.offsets.iter();
-        for (task, offset) in other_load.filter(|(task, _)| !member.tasks.standby.contains(*task)) {
+        let reported_offsets = member.offsets.iter();
+        for (task, offset) in reported_offsets.filter(|(task, _)| !member.tasks.standby.contains(*task)) {
             found
                 .entry(task.clone())
                 .or_default()
-                .push((true, *offset, at));
+                .push((true, *offset, member_index));
         }
     }
-    let ranked = found.into_iter().map(|(task, mut copies)| {
-        copies.sort_by_key(|(is_leftover, offset, at)| (*is_leftover, Reverse(*offset), *at));
-        (task, copies.into_iter().map(|(_, _, at)| at).collect())
+    let ranked = found.into_iter().map(|(task, mut candidates)| {
+        candidates.sort_by_key(|(is_leftover_state, offset, member_index)| (*is_leftover_state, Reverse(*offset), *member_index));
+        (task, candidates.into_iter().map(|(_, _, member_index)| member_index).collect())
     });
     ranked.collect()
 }

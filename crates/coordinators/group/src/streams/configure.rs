@@ -10,8 +10,8 @@ use milena_protocol::streams_group_heartbeat_response::Status;
 use milena_protocol::streams_group_topology_value::{Subtopology, TopicInfo};
 
 use crate::kind::reject;
-use crate::streams::status::{StatusCode, summarize};
-use crate::streams::topology::{Topology, copartitioned, sources_of};
+use crate::streams::status::{StatusCode, summarize_topics};
+use crate::streams::topology::{Topology, copartitioned_topics, source_topics_of};
 use crate::topics::Topics;
 
 /// A topology resolved against the current topic metadata.
@@ -20,13 +20,13 @@ pub(crate) struct ConfiguredTopology {
     /// The topology epoch.
     pub(crate) epoch: i32,
     /// The metadata hash of the topology's topics.
-    pub(crate) hash: i64,
+    pub(crate) metadata_hash: i64,
     /// By id. Empty if source topics are missing or invalid.
     pub(crate) subtopologies: BTreeMap<Str, ConfiguredSubtopology>,
     /// The actual or required partition count of each internal topic.
     pub(crate) partitions: BTreeMap<Str, i32>,
     /// The internal topics to create.
-    pub(crate) missing: Vec<CreatableTopic>,
+    pub(crate) missing_topics: Vec<CreatableTopic>,
     /// The reason why no task can be assigned yet.
     pub(crate) status: Option<Status>,
 }
@@ -59,14 +59,14 @@ pub(crate) fn configure(
     let mut configurer = TopologyConfigurer {
         subtopologies: &topology.record.subtopologies,
         topics,
-        resolved: BTreeMap::new(),
+        resolved_counts: BTreeMap::new(),
     };
     let mut configured = ConfiguredTopology {
         epoch: topology.epoch(),
-        hash,
+        metadata_hash: hash,
         subtopologies: BTreeMap::new(),
         partitions: BTreeMap::new(),
-        missing: Vec::new(),
+        missing_topics: Vec::new(),
         status: None,
     };
     match configurer.configure(&mut configured) {
@@ -74,7 +74,7 @@ pub(crate) fn configure(
         Err(ConfigureError::Topology(reason)) => reject(ErrorCode::StreamsInvalidTopology, reason),
         Err(ConfigureError::Topics(status)) => Ok(ConfiguredTopology {
             subtopologies: BTreeMap::new(),
-            missing: Vec::new(),
+            missing_topics: Vec::new(),
             status: Some(status),
             ..configured
         }),
@@ -85,50 +85,50 @@ struct TopologyConfigurer<'a> {
     subtopologies: &'a [Subtopology],
     topics: &'a dyn Topics,
     /// The partition counts of internal topics that are resolved so far.
-    resolved: BTreeMap<&'a Str, i32>,
+    resolved_counts: BTreeMap<&'a Str, i32>,
 }
 
 impl<'a> TopologyConfigurer<'a> {
     fn configure(&mut self, configured: &mut ConfiguredTopology) -> Result<(), ConfigureError> {
-        self.check_sources()?;
+        self.check_source_topics()?;
         self.resolve_repartition_topics()?;
-        self.align_copartitioned()?;
+        self.enforce_copartition_groups()?;
         for subtopology in self.subtopologies {
-            let tasks = self.largest_source(subtopology).unwrap_or(0);
+            let tasks = self.max_source_partitions(subtopology).unwrap_or(0);
             for changelog in &subtopology.state_changelog_topics {
-                self.resolved.insert(&changelog.name, tasks);
+                self.resolved_counts.insert(&changelog.name, tasks);
             }
             let configured_subtopology = ConfiguredSubtopology {
                 tasks,
                 is_stateful: !subtopology.state_changelog_topics.is_empty(),
-                sources: sources_of(subtopology).cloned().collect(),
+                sources: source_topics_of(subtopology).cloned().collect(),
             };
             let id = subtopology.subtopology_id.clone();
             configured.subtopologies.insert(id, configured_subtopology);
         }
-        let resolved = self.resolved.iter();
+        let resolved = self.resolved_counts.iter();
         configured.partitions = resolved.map(|(name, n)| (Str::clone(name), *n)).collect();
-        configured.missing = self.missing_topics()?;
-        if !configured.missing.is_empty() {
-            let names: Vec<Str> = configured.missing.iter().map(|t| t.name.clone()).collect();
-            let reason = format!("Internal topics are missing: {}", summarize(names.iter()));
+        configured.missing_topics = self.missing_topics()?;
+        if !configured.missing_topics.is_empty() {
+            let names: Vec<Str> = configured.missing_topics.iter().map(|t| t.name.clone()).collect();
+            let reason = format!("Internal topics are missing: {}", summarize_topics(names.iter()));
             configured.status = Some(StatusCode::MissingInternalTopics.with_detail(reason));
         }
         Ok(())
     }
 
     /// The partition count of an existing or planned topic.
-    fn partitions(&self, topic: &Str) -> Option<i32> {
+    fn partition_count(&self, topic: &Str) -> Option<i32> {
         let existing = self.topics.partitions(topic);
-        existing.or_else(|| self.resolved.get(topic).copied())
+        existing.or_else(|| self.resolved_counts.get(topic).copied())
     }
 
-    fn largest_source(&self, subtopology: &Subtopology) -> Option<i32> {
-        let sources = sources_of(subtopology);
-        sources.filter_map(|topic| self.partitions(topic)).max()
+    fn max_source_partitions(&self, subtopology: &Subtopology) -> Option<i32> {
+        let sources = source_topics_of(subtopology);
+        sources.filter_map(|topic| self.partition_count(topic)).max()
     }
 
-    fn check_sources(&self) -> Result<(), ConfigureError> {
+    fn check_source_topics(&self) -> Result<(), ConfigureError> {
         let sources = self.subtopologies.iter().flat_map(|s| &s.source_topics);
         let is_missing = |topic: &&Str| self.topics.partitions(topic).is_none();
         let missing: BTreeSet<&Str> = sources.filter(is_missing).collect();
@@ -138,7 +138,7 @@ impl<'a> TopologyConfigurer<'a> {
             let missing: Vec<&Str> = missing.into_iter().collect();
             let reason = format!(
                 "Source topics {} are missing.",
-                summarize(missing.iter().copied())
+                summarize_topics(missing.iter().copied())
             );
             Err(ConfigureError::Topics(
                 StatusCode::MissingSourceTopics.with_detail(reason),
@@ -150,35 +150,35 @@ impl<'a> TopologyConfigurer<'a> {
     /// subtopology that writes it. Resolving one topic may therefore resolve others.
     fn resolve_repartition_topics(&mut self) -> Result<(), ConfigureError> {
         let subtopologies = self.subtopologies;
-        let mut readers: BTreeMap<&Str, Vec<usize>> = BTreeMap::new();
-        for (at, subtopology) in subtopologies.iter().enumerate() {
+        let mut readers_by_topic: BTreeMap<&Str, Vec<usize>> = BTreeMap::new();
+        for (index, subtopology) in subtopologies.iter().enumerate() {
             for topic in &subtopology.repartition_source_topics {
-                readers.entry(&topic.name).or_default().push(at);
+                readers_by_topic.entry(&topic.name).or_default().push(index);
                 if topic.partitions != 0 {
-                    self.resolved.insert(&topic.name, topic.partitions);
+                    self.resolved_counts.insert(&topic.name, topic.partitions);
                 }
             }
         }
         let mut queue: VecDeque<usize> = (0..subtopologies.len()).collect();
-        let mut done = vec![false; subtopologies.len()];
-        while let Some(at) = queue.pop_front() {
-            if done[at] {
+        let mut is_done = vec![false; subtopologies.len()];
+        while let Some(index) = queue.pop_front() {
+            if is_done[index] {
                 continue;
             }
-            let Some(partitions) = self.largest_source(&subtopologies[at]) else {
+            let Some(partitions) = self.max_source_partitions(&subtopologies[index]) else {
                 continue;
             };
-            done[at] = true;
-            for sink in &subtopologies[at].repartition_sink_topics {
-                self.resolved.entry(sink).or_insert_with(|| {
+            is_done[index] = true;
+            for sink in &subtopologies[index].repartition_sink_topics {
+                self.resolved_counts.entry(sink).or_insert_with(|| {
                     // Only once for each topic, however many subtopologies write it.
-                    queue.extend(readers.get(sink).into_iter().flatten());
+                    queue.extend(readers_by_topic.get(sink).into_iter().flatten());
                     partitions
                 });
             }
         }
-        let is_resolved = |topic: &&Str| self.resolved.contains_key(*topic);
-        match readers.keys().find(|topic| !is_resolved(topic)) {
+        let is_resolved = |topic: &&Str| self.resolved_counts.contains_key(*topic);
+        match readers_by_topic.keys().find(|topic| !is_resolved(topic)) {
             None => Ok(()),
             Some(topic) => Err(ConfigureError::Topology(format!(
                 "The number of partitions of repartition topic {topic} can't be told: no subtopology writes it, or only one that reads it."
@@ -187,38 +187,38 @@ impl<'a> TopologyConfigurer<'a> {
     }
 
     /// Copartitioned topics must have the same number of partitions.
-    fn align_copartitioned(&mut self) -> Result<(), ConfigureError> {
+    fn enforce_copartition_groups(&mut self) -> Result<(), ConfigureError> {
         let internal = self.subtopologies.iter();
         let internal = internal.flat_map(|s| &s.repartition_source_topics);
-        let fixed: BTreeMap<&Str, i32> = internal.map(|t| (&t.name, t.partitions)).collect();
+        let declared_counts: BTreeMap<&Str, i32> = internal.map(|t| (&t.name, t.partitions)).collect();
         for subtopology in self.subtopologies {
             for group in &subtopology.copartition_groups {
-                let topics = copartitioned(subtopology, group).unwrap_or_default();
-                self.align(&topics, &fixed)?;
+                let topics = copartitioned_topics(subtopology, group).unwrap_or_default();
+                self.enforce_copartitioning(&topics, &declared_counts)?;
             }
         }
         Ok(())
     }
 
-    /// `fixed`: the repartition topics with the partition counts that the topology specifies; 0 means unspecified.
-    fn align(
+    /// `declared_counts`: the repartition topics with the partition counts that the topology specifies; 0 means unspecified.
+    fn enforce_copartitioning(
         &mut self,
         topics: &BTreeSet<&'a Str>,
-        fixed: &BTreeMap<&'a Str, i32>,
+        declared_counts: &BTreeMap<&'a Str, i32>,
     ) -> Result<(), ConfigureError> {
-        let count = |topic: &&'a Str| (*topic, self.partitions(topic).unwrap_or(0));
+        let count = |topic: &&'a Str| (*topic, self.partition_count(topic).unwrap_or(0));
         let counts: BTreeMap<&'a Str, i32> = topics.iter().map(count).collect();
-        let select = |predicate: &dyn Fn(&Str) -> bool| {
+        let counts_where = |predicate: &dyn Fn(&Str) -> bool| {
             let selected = counts.iter().filter(|(topic, _)| predicate(topic));
             selected
                 .map(|(topic, n)| (*topic, *n))
                 .collect::<BTreeMap<_, _>>()
         };
-        let external = select(&|topic| !fixed.contains_key(topic));
-        let specified = select(&|topic| fixed.get(topic).is_some_and(|n| *n != 0));
+        let external = counts_where(&|topic| !declared_counts.contains_key(topic));
+        let specified = counts_where(&|topic| declared_counts.get(topic).is_some_and(|n| *n != 0));
         let partitions = match (external.is_empty(), specified.is_empty()) {
-            (false, _) => common_count(&external)?,
-            (true, false) => common_count(&specified)?,
+            (false, _) => common_partition_count(&external)?,
+            (true, false) => common_partition_count(&specified)?,
             (true, true) => counts.values().copied().max().unwrap_or(0),
         };
         if let Some((topic, n)) = specified.iter().find(|(_, n)| **n != partitions) {
@@ -226,8 +226,8 @@ impl<'a> TopologyConfigurer<'a> {
                 "Number of partitions [{n}] of repartition topic [{topic}] doesn't match number of partitions [{partitions}] of the source topic."
             ));
         }
-        let internal = topics.iter().filter(|topic| fixed.contains_key(*topic));
-        self.resolved
+        let internal = topics.iter().filter(|topic| declared_counts.contains_key(*topic));
+        self.resolved_counts
             .extend(internal.map(|topic| (*topic, partitions)));
         Ok(())
     }
@@ -238,13 +238,13 @@ impl<'a> TopologyConfigurer<'a> {
         for subtopology in self.subtopologies {
             let repartition = subtopology.repartition_source_topics.iter();
             for topic in repartition.chain(&subtopology.state_changelog_topics) {
-                let resolved = self.resolved.get(&topic.name).copied().unwrap_or(0);
+                let resolved = self.resolved_counts.get(&topic.name).copied().unwrap_or(0);
                 let expected = match topic.partitions {
                     0 => resolved,
-                    fixed => fixed,
+                    declared => declared,
                 };
                 match self.topics.partitions(&topic.name) {
-                    None => _ = missing.insert(&topic.name, creatable(topic, expected)),
+                    None => _ = missing.insert(&topic.name, to_creatable_topic(topic, expected)),
                     Some(existing) if existing == expected => {}
                     Some(existing) => {
                         return incorrectly_partitioned(format!(
@@ -259,7 +259,7 @@ impl<'a> TopologyConfigurer<'a> {
     }
 }
 
-fn common_count(counts: &BTreeMap<&Str, i32>) -> Result<i32, ConfigureError> {
+fn common_partition_count(counts: &BTreeMap<&Str, i32>) -> Result<i32, ConfigureError> {
     let first = counts.values().next().copied().unwrap_or(0);
     if counts.values().all(|n| *n == first) {
         return Ok(first);
@@ -276,7 +276,7 @@ fn incorrectly_partitioned<T>(reason: String) -> Result<T, ConfigureError> {
     Err(ConfigureError::Topics(status))
 }
 
-fn creatable(topic: &TopicInfo, partitions: i32) -> CreatableTopic {
+fn to_creatable_topic(topic: &TopicInfo, partitions: i32) -> CreatableTopic {
     let configs = topic.topic_configs.iter();
     CreatableTopic {
         name: topic.name.clone(),

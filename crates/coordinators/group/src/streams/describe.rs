@@ -9,7 +9,7 @@ use milena_protocol::streams_group_describe_response::{
 };
 use milena_protocol::streams_group_topology_value as recorded;
 
-use crate::record::{Task, to_lists};
+use crate::record::{Task, group_by_subtopology};
 use crate::streams::description;
 use crate::streams::group::StreamsGroup;
 use crate::streams::member::StreamsMember;
@@ -56,9 +56,9 @@ impl StreamsGroups {
 
 /// Once all topics exist, internal topics are reported with their computed partition counts.
 fn describe_topology(topology: &Topology, soft_state: Option<&SoftState>) -> Described {
-    let configured = soft_state.and_then(|soft_state| soft_state.configured.as_ref());
+    let configured = soft_state.and_then(|soft_state| soft_state.configured_topology.as_ref());
     let configured = configured.filter(|it| it.status.is_none() && it.epoch == topology.epoch());
-    let info = |topic: &recorded::TopicInfo| TopicInfo {
+    let to_topic_info = |topic: &recorded::TopicInfo| TopicInfo {
         name: topic.name.clone(),
         partitions: match configured.and_then(|it| it.partitions.get(&topic.name)) {
             Some(partitions) if topic.partitions == 0 => *partitions,
@@ -75,7 +75,7 @@ fn describe_topology(topology: &Topology, soft_state: Option<&SoftState>) -> Des
             .collect(),
     };
     let infos = |topics: &[recorded::TopicInfo]| {
-        let mut infos: Vec<TopicInfo> = topics.iter().map(info).collect();
+        let mut infos: Vec<TopicInfo> = topics.iter().map(to_topic_info).collect();
         infos.sort_by(|a, b| a.name.cmp(&b.name));
         infos
     };
@@ -113,7 +113,7 @@ fn describe_member(
         key: key.clone(),
         value: value.clone(),
     });
-    let reported = |select: fn(&SoftState) -> &BTreeMap<Str, BTreeMap<Task, i64>>| {
+    let reported_offsets = |select: fn(&SoftState) -> &BTreeMap<Str, BTreeMap<Task, i64>>| {
         let offsets = soft_state.and_then(|soft_state| select(soft_state).get(&member.id));
         let offset = |((id, partition), offset): (&Task, &i64)| TaskOffset {
             subtopology_id: id.clone(),
@@ -136,8 +136,8 @@ fn describe_member(
             port: endpoint.port,
         }),
         client_tags: tags.collect(),
-        task_offsets: reported(|soft_state| &soft_state.offsets),
-        task_end_offsets: reported(|soft_state| &soft_state.end_offsets),
+        task_offsets: reported_offsets(|soft_state| &soft_state.offsets),
+        task_end_offsets: reported_offsets(|soft_state| &soft_state.end_offsets),
         assignment: Assignment {
             active_tasks: to_task_ids(assigned.active.keys()),
             standby_tasks: to_task_ids(&assigned.standby),
@@ -153,7 +153,7 @@ fn describe_member(
 }
 
 fn to_task_ids<'a>(tasks: impl IntoIterator<Item = &'a Task>) -> Vec<TaskIds> {
-    to_lists(tasks, |subtopology_id, partitions| TaskIds {
+    group_by_subtopology(tasks, |subtopology_id, partitions| TaskIds {
         subtopology_id,
         partitions,
     })

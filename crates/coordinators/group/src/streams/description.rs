@@ -11,7 +11,7 @@ use milena_protocol::{
     Str, StreamsGroupTopologyDescriptionUpdateRequest, decode_versioned, encode_versioned,
 };
 
-use crate::kind::{reject, unknown_member};
+use crate::kind::{reject, unknown_member_error};
 use crate::record::{GroupRecord, RecordedTopology, StreamsRecord};
 use crate::streams::group::StreamsGroup;
 use crate::streams::soft_state::{DescriptionRequestBackoff, StreamsGroups};
@@ -39,7 +39,7 @@ impl StreamsGroups {
             return false;
         }
         let epoch = topology.epoch();
-        let requests = &mut self.soft_state_mut(group_id).description;
+        let requests = &mut self.soft_state_mut(group_id).description_backoff;
         let previous = requests
             .as_ref()
             .filter(|requests| requests.topology_epoch == epoch);
@@ -64,7 +64,7 @@ impl StreamsGroups {
     ) -> Result<GroupRecord, ApiError> {
         let id = &request.member_id;
         if !group.members.contains_key(id) {
-            return unknown_member(id, &group.id);
+            return unknown_member_error(id, &group.id);
         }
         let topology = group.topology.as_ref();
         let topology = topology.filter(|it| it.epoch() == request.topology_epoch);
@@ -77,24 +77,24 @@ impl StreamsGroups {
             return reject(ErrorCode::InvalidRequest, reason);
         };
         validate(&request.topology_description)?;
-        let stripped = StreamsGroupTopologyDescriptionUpdateRequest {
+        let description_only = StreamsGroupTopologyDescriptionUpdateRequest {
             topology_description: request.topology_description.clone(),
             ..Default::default()
         };
-        let too_large = || ApiError {
+        let too_large_error = || ApiError {
             code: ErrorCode::StreamsTopologyDescriptionUpdateFailed,
             message: Some("The topology description is too large to be kept.".to_owned()),
         };
-        let description = encode_versioned(&stripped, VERSION).map_err(|_| too_large())?;
+        let description = encode_versioned(&description_only, VERSION).map_err(|_| too_large_error())?;
         let record = RecordedTopology {
             description: Some(description),
             ..topology.record.clone()
         };
-        let bytes = record.encode().map_err(|_| too_large())?.len();
+        let bytes = record.encode().map_err(|_| too_large_error())?.len();
         if bytes <= self.config.batch_bytes_max {
             Ok(group.record(StreamsRecord::Topology(Some(record))))
         } else {
-            Err(too_large())
+            Err(too_large_error())
         }
     }
 }

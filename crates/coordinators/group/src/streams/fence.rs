@@ -9,10 +9,10 @@ use milena_protocol::{
     StreamsGroupTargetAssignmentMetadataValue,
 };
 
-use crate::context::{ShardContext, Timer, after_ms};
+use crate::context::{ShardContext, Timer, deadline_after_ms};
 use crate::record::StreamsRecord;
 use crate::streams::group::StreamsGroup;
-use crate::streams::heartbeat::{StreamsHeartbeatResult, dynamic_member, known_static_member};
+use crate::streams::heartbeat::{StreamsHeartbeatResult, resolve_dynamic_member, validate_static_member};
 use crate::streams::member::{MemberState, StreamsMember};
 use crate::streams::soft_state::StreamsGroups;
 use crate::streams::{PendingGroupChange, LEAVE_STATIC_EPOCH, Write};
@@ -26,8 +26,8 @@ impl StreamsGroups {
     ) -> Result<(Write, StreamsHeartbeatResult), ApiError> {
         let id = &request.member_id;
         let member = match &request.instance_id {
-            Some(instance_id) => known_static_member(group, id, instance_id)?,
-            None => dynamic_member(group, id, false)?,
+            Some(instance_id) => validate_static_member(group, id, instance_id)?,
+            None => resolve_dynamic_member(group, id, false)?,
         };
         let soft_state = self.soft_state_mut(&group.id);
         if request.shutdown_application && soft_state.shutdown_requested_by.is_none() {
@@ -45,16 +45,16 @@ impl StreamsGroups {
         let is_temporary =
             request.instance_id.is_some() && request.member_epoch == LEAVE_STATIC_EPOCH;
         if is_temporary {
-            let departed = member.temporarily_left().to_current();
+            let departed = member.after_static_leave().to_assignment_record();
             let record = group.record(StreamsRecord::CurrentAssignment(member.id, Some(departed)));
             return Ok((Write::new(vec![record]), response));
         }
         tracing::debug!(group = %group.id, member = %member.id, "member leaves the streams group");
-        Ok((self.remove(group, &member.id, context), response))
+        Ok((self.remove_member(group, &member.id, context), response))
     }
 
     /// Removes a member and bumps the group epoch, so that its tasks are reassigned.
-    pub(crate) fn remove(
+    pub(crate) fn remove_member(
         &mut self,
         group: &Arc<StreamsGroup>,
         member_id: &Str,
@@ -70,7 +70,7 @@ impl StreamsGroups {
             group: group.clone(),
             records: Vec::new(),
         };
-        change.remove(member_id);
+        change.push_member_tombstones(member_id);
         let mut metadata = group.metadata.clone();
         metadata.epoch += 1;
         let epoch = metadata.epoch;
@@ -98,7 +98,7 @@ impl StreamsGroups {
     ) -> Option<Write> {
         let member = group.members.get(member_id)?.clone();
         tracing::info!(group = %group.id, member = %member.id, "member is fenced: its session timed out");
-        Some(self.remove(group, member_id, context))
+        Some(self.remove_member(group, member_id, context))
     }
 
     /// Handles a member that did not revoke its tasks in time.
@@ -114,23 +114,23 @@ impl StreamsGroups {
         }
         reached("a member does not give back its tasks in time");
         tracing::info!(group = %group.id, member = %member.id, "member is fenced: it did not release its revoked tasks in time");
-        Some(self.remove(group, member_id, context))
+        Some(self.remove_member(group, member_id, context))
     }
 
     /// Restarts all sessions after the group is loaded.
-    pub(crate) fn load(&self, group: &StreamsGroup, context: &mut ShardContext<'_>) {
+    pub(crate) fn restart_timers(&self, group: &StreamsGroup, context: &mut ShardContext<'_>) {
         let timeout_ms = self.settings_of(&group.id).session_timeout_ms;
         for member in group.members() {
             let ids = || (group.id.clone(), member.id.clone());
             let (group_id, member_id) = ids();
             let session = Timer::Session(group_id, member_id);
-            context.schedule(session, after_ms(context.now, timeout_ms));
+            context.schedule(session, deadline_after_ms(context.now, timeout_ms));
             if member.state == MemberState::UnrevokedTasks {
                 let (group_id, member_id) = ids();
                 let rebalance = Timer::Rebalance(group_id, member_id);
                 context.schedule(
                     rebalance,
-                    after_ms(context.now, member.rebalance_timeout_ms),
+                    deadline_after_ms(context.now, member.rebalance_timeout_ms),
                 );
             }
         }
@@ -139,7 +139,7 @@ impl StreamsGroups {
 
 impl PendingGroupChange {
     /// The tombstones of a member, in the order that Kafka's replay requires.
-    fn remove(&mut self, member_id: &Str) {
+    fn push_member_tombstones(&mut self, member_id: &Str) {
         let id = || member_id.clone();
         for record in [
             StreamsRecord::CurrentAssignment(id(), None),
@@ -151,14 +151,14 @@ impl PendingGroupChange {
     }
 
     /// Replaces a static member with one that has a new id.
-    pub(crate) fn replace(&mut self, old: &StreamsMember, new: &StreamsMember) {
-        self.remove(&old.id);
+    pub(crate) fn replace_static_member(&mut self, old: &StreamsMember, new: &StreamsMember) {
+        self.push_member_tombstones(&old.id);
         let target = self.group.targets.get(&old.id).cloned().unwrap_or_default();
         let id = || new.id.clone();
         for record in [
-            StreamsRecord::Member(id(), Some(Box::new(new.to_metadata()))),
+            StreamsRecord::Member(id(), Some(Box::new(new.to_metadata_record()))),
             StreamsRecord::TargetAssignment(id(), Some(target)),
-            StreamsRecord::CurrentAssignment(id(), Some(new.to_current())),
+            StreamsRecord::CurrentAssignment(id(), Some(new.to_assignment_record())),
         ] {
             self.records.push(self.group.record(record));
         }

@@ -29,9 +29,9 @@ pub struct StreamsGroup {
     /// Member ids by instance id.
     pub(crate) static_members: OrdMap<Str, Str>,
     /// The process that runs a task.
-    active: OrdMap<Task, Str>,
-    standby: OrdSet<TaskAndProcess>,
-    warmup: OrdSet<TaskAndProcess>,
+    active_task_owners: OrdMap<Task, Str>,
+    standby_task_owners: OrdSet<TaskAndProcess>,
+    warmup_task_owners: OrdSet<TaskAndProcess>,
 }
 
 impl StreamsGroup {
@@ -51,9 +51,9 @@ impl StreamsGroup {
             members: OrdMap::new(),
             targets: OrdMap::new(),
             static_members: OrdMap::new(),
-            active: OrdMap::new(),
-            standby: OrdSet::new(),
-            warmup: OrdSet::new(),
+            active_task_owners: OrdMap::new(),
+            standby_task_owners: OrdSet::new(),
+            warmup_task_owners: OrdSet::new(),
         }
     }
 
@@ -78,9 +78,9 @@ impl StreamsGroup {
 
     /// The state as ListGroups reports it. Scans all members if the group is not empty and has its target.
     pub fn state(&self) -> &'static str {
-        let validated = self.metadata.validated_topology_epoch;
+        let validated_epoch = self.metadata.validated_topology_epoch;
         let target = self.assignment_epoch;
-        let is_ready = |topology: &Arc<Topology>| topology.epoch() == validated;
+        let is_ready = |topology: &Arc<Topology>| topology.epoch() == validated_epoch;
         match self {
             _ if self.members.is_empty() => "Empty",
             _ if !self.topology.as_ref().is_some_and(is_ready) => "NotReady",
@@ -91,22 +91,22 @@ impl StreamsGroup {
     }
 
     /// Whether the topology reads, writes or creates any of these topics.
-    pub(crate) fn uses_any_of(&self, names: &[Str]) -> bool {
+    pub(crate) fn uses_any_topic(&self, names: &[Str]) -> bool {
         let topology = self.topology.as_ref();
         topology.is_none_or(|topology| names.iter().any(|name| topology.topics.contains(name)))
     }
 
     /// The process that runs a task.
     pub(crate) fn active_process(&self, task: &Task) -> Option<&Str> {
-        self.active.get(task)
+        self.active_task_owners.get(task)
     }
 
     pub(crate) fn has_standby(&self, task: &Task, process: &Str) -> bool {
-        self.standby.contains(&(task.clone(), process.clone()))
+        self.standby_task_owners.contains(&(task.clone(), process.clone()))
     }
 
     pub(crate) fn has_warmup(&self, task: &Task, process: &Str) -> bool {
-        self.warmup.contains(&(task.clone(), process.clone()))
+        self.warmup_task_owners.contains(&(task.clone(), process.clone()))
     }
 
     // Records.
@@ -127,7 +127,7 @@ impl StreamsGroup {
                 self.topology = value.map(|value| Arc::new(Topology::new(value)));
             }
             StreamsRecord::Member(id, Some(value)) => {
-                let member = self.member_or_new(&id).with_metadata(*value);
+                let member = self.existing_or_new_member(&id).with_metadata_record(*value);
                 self.put_member(member);
             }
             StreamsRecord::Member(id, None) => {
@@ -136,12 +136,12 @@ impl StreamsGroup {
                 }
             }
             StreamsRecord::CurrentAssignment(id, Some(value)) => {
-                let member = self.member_or_new(&id).with_current(value);
+                let member = self.existing_or_new_member(&id).with_assignment_record(value);
                 self.put_member(member);
             }
             StreamsRecord::CurrentAssignment(id, None) => {
                 if let Some(member) = self.members.get(&id) {
-                    let member = StreamsMember::clone(member).without_current();
+                    let member = StreamsMember::clone(member).without_assignment();
                     self.put_member(member);
                 }
             }
@@ -155,7 +155,7 @@ impl StreamsGroup {
         true
     }
 
-    fn member_or_new(&self, id: &Str) -> StreamsMember {
+    fn existing_or_new_member(&self, id: &Str) -> StreamsMember {
         match self.members.get(id) {
             Some(member) => StreamsMember::clone(member),
             None => StreamsMember::new(id.clone()),
@@ -166,8 +166,8 @@ impl StreamsGroup {
         if let Some(old) = self.members.get(&member.id).cloned() {
             self.unindex_member(&old);
         }
-        self.claim(&member.assigned, &member.process_id);
-        self.claim(&member.pending_revocation, &member.process_id);
+        self.claim_tasks(&member.assigned, &member.process_id);
+        self.claim_tasks(&member.pending_revocation, &member.process_id);
         if let Some(instance_id) = &member.instance_id {
             self.static_members
                 .insert(instance_id.clone(), member.id.clone());
@@ -176,37 +176,37 @@ impl StreamsGroup {
     }
 
     fn unindex_member(&mut self, old: &StreamsMember) {
-        self.release(&old.assigned, &old.process_id);
-        self.release(&old.pending_revocation, &old.process_id);
+        self.release_tasks(&old.assigned, &old.process_id);
+        self.release_tasks(&old.pending_revocation, &old.process_id);
         if let Some(instance_id) = &old.instance_id {
             self.static_members.remove(instance_id);
         }
     }
 
-    fn claim(&mut self, tasks: &MemberTasks, process: &Str) {
+    fn claim_tasks(&mut self, tasks: &MemberTasks, process: &Str) {
         for task in tasks.active.keys() {
-            self.active.insert(task.clone(), process.clone());
+            self.active_task_owners.insert(task.clone(), process.clone());
         }
         for task in &tasks.standby {
-            self.standby.insert((task.clone(), process.clone()));
+            self.standby_task_owners.insert((task.clone(), process.clone()));
         }
         for task in &tasks.warmup {
-            self.warmup.insert((task.clone(), process.clone()));
+            self.warmup_task_owners.insert((task.clone(), process.clone()));
         }
     }
 
     /// An active task is free only if no other process took it since.
-    fn release(&mut self, tasks: &MemberTasks, process: &Str) {
+    fn release_tasks(&mut self, tasks: &MemberTasks, process: &Str) {
         for task in tasks.active.keys() {
-            if self.active.get(task) == Some(process) {
-                self.active.remove(task);
+            if self.active_task_owners.get(task) == Some(process) {
+                self.active_task_owners.remove(task);
             }
         }
         for task in &tasks.standby {
-            self.standby.remove(&(task.clone(), process.clone()));
+            self.standby_task_owners.remove(&(task.clone(), process.clone()));
         }
         for task in &tasks.warmup {
-            self.warmup.remove(&(task.clone(), process.clone()));
+            self.warmup_task_owners.remove(&(task.clone(), process.clone()));
         }
     }
 }

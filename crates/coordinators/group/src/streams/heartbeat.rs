@@ -15,11 +15,11 @@ use milena_protocol::{
 };
 
 use crate::config::StreamsGroupSettings;
-use crate::context::{ShardContext, Timer, after_ms, may_assign};
+use crate::context::{ShardContext, Timer, deadline_after_ms, is_assignment_due};
 use crate::kind::{
-    check_group_size, fenced_epoch, instance_in_use, instance_mismatch, reject, unknown_member,
+    check_group_size, fenced_epoch_error, instance_in_use_error, instance_mismatch_error, reject, unknown_member_error,
 };
-use crate::record::{StreamsRecord, TargetTasks, Task, to_lists};
+use crate::record::{StreamsRecord, TargetTasks, Task, group_by_subtopology};
 use crate::streams::configure::{ConfiguredTopology, configure};
 use crate::streams::group::StreamsGroup;
 use crate::streams::member::{MemberState, StreamsMember};
@@ -73,9 +73,9 @@ struct HeartbeatState<'a> {
     settings: StreamsGroupSettings,
     change: PendingGroupChange,
     /// The static member that this one replaces.
-    replaced: Option<Str>,
-    old: StreamsMember,
-    new: StreamsMember,
+    replaced_id: Option<Str>,
+    old_member: StreamsMember,
+    new_member: StreamsMember,
     status: Vec<Status>,
 }
 
@@ -93,11 +93,11 @@ impl StreamsGroups {
         self.check_group_size(&change.group, &request.member_id, instance_id)?;
         let (old, replaced) = match instance_id {
             None => (
-                dynamic_member(&change.group, &request.member_id, is_joining)?,
+                resolve_dynamic_member(&change.group, &request.member_id, is_joining)?,
                 None,
             ),
             Some(instance_id) => {
-                static_member(&mut change, &request.member_id, instance_id, is_joining)?
+                resolve_static_member(&mut change, &request.member_id, instance_id, is_joining)?
             }
         };
         check_epoch(&old, request)?;
@@ -105,25 +105,25 @@ impl StreamsGroups {
             request,
             version: request_context.api_version,
             settings: self.settings_of(&request.group_id),
-            new: old.updated_from(request_context, request),
+            new_member: old.updated_from_request(request_context, request),
             change,
-            replaced,
-            old,
+            replaced_id: replaced,
+            old_member: old,
             status: Vec::new(),
         };
-        let mut due = state.record_member();
+        let mut needs_epoch_bump = state.record_member_change();
         let topology = state.record_topology()?;
-        due |= self.refresh_topics(&state, &topology, context)?;
-        let configured = self.configured(&state);
+        needs_epoch_bump |= self.refresh_topics(&state, &topology, context)?;
+        let configured = self.configured_topology(&state);
         state.check_tasks(&configured)?;
-        self.store_offsets(&state, &configured)?;
-        let epoch = self.update_epoch(&mut state, &topology, &configured, due, context);
+        self.store_task_offsets(&state, &configured)?;
+        let epoch = self.update_epoch(&mut state, &topology, &configured, needs_epoch_bump, context);
         let (target_epoch, target) = self.update_target(&mut state, &configured, epoch, context);
         state.reconcile(target_epoch, &target, context)?;
-        let timer = Timer::Session(state.change.group.id.clone(), state.new.id.clone());
+        let timer = Timer::Session(state.change.group.id.clone(), state.new_member.id.clone());
         context.schedule(
             timer,
-            after_ms(context.now, state.settings.session_timeout_ms),
+            deadline_after_ms(context.now, state.settings.session_timeout_ms),
         );
         let response = self.build_response(&mut state, &topology, &configured, context);
         Ok((Write::new(state.change.records), response))
@@ -136,9 +136,9 @@ impl StreamsGroups {
         instance_id: Option<&str>,
     ) -> Result<(), ApiError> {
         let is_returning = instance_id.is_some_and(|id| group.static_members.contains_key(id));
-        let is_known = is_returning || group.members.contains_key(member_id);
+        let is_member = is_returning || group.members.contains_key(member_id);
         let max = self.config.streams.members_max;
-        check_group_size("streams", group.members.len(), max, is_known)
+        check_group_size("streams", group.members.len(), max, is_member)
     }
 
     /// Refreshes the topology's topic metadata if it may be stale. Returns whether it changed.
@@ -150,40 +150,40 @@ impl StreamsGroups {
     ) -> Result<bool, ApiError> {
         let group = &state.change.group;
         let topics = self.topics.clone();
-        let recorded = group.metadata.metadata_hash;
+        let recorded_hash = group.metadata.metadata_hash;
         let cached = self
             .soft_state(&group.id)
-            .and_then(|soft_state| soft_state.configured.clone());
+            .and_then(|soft_state| soft_state.configured_topology.clone());
         let cached = cached.filter(|it| it.epoch == topology.epoch() && group.topology.is_some());
         if let Some(cached) = &cached
             && !self
                 .metadata
                 .is_stale(&group.id, group.epoch(), context.now)
         {
-            return Ok(cached.hash != recorded);
+            return Ok(cached.metadata_hash != recorded_hash);
         }
         let hash = self
             .metadata
             .metadata_hash(&*topics, topology.topics.iter());
-        if cached.is_none_or(|cached| cached.hash != hash) {
+        if cached.is_none_or(|cached| cached.metadata_hash != hash) {
             let configured = configure(topology, hash, &*topics)?;
-            self.soft_state_mut(&group.id).configured = Some(Arc::new(configured));
+            self.soft_state_mut(&group.id).configured_topology = Some(Arc::new(configured));
         }
         self.metadata
-            .mark_fresh(&group.id, group.epoch(), context.now);
-        Ok(hash != recorded)
+            .mark_refreshed(&group.id, group.epoch(), context.now);
+        Ok(hash != recorded_hash)
     }
 
-    fn configured(&mut self, state: &HeartbeatState<'_>) -> Arc<ConfiguredTopology> {
+    fn configured_topology(&mut self, state: &HeartbeatState<'_>) -> Arc<ConfiguredTopology> {
         let configured = self
             .soft_state_mut(&state.change.group.id)
-            .configured
+            .configured_topology
             .clone();
         configured.expect("it was looked at just now")
     }
 
     /// Stores the task offsets that a member reports, ignoring unknown tasks.
-    fn store_offsets(
+    fn store_task_offsets(
         &mut self,
         state: &HeartbeatState<'_>,
         configured: &ConfiguredTopology,
@@ -196,7 +196,7 @@ impl StreamsGroups {
             (reported_end_offsets, &mut soft_state.end_offsets),
         ] {
             if let Some(reported) = reported {
-                stored.insert(state.new.id.clone(), parse_offsets(reported, configured)?);
+                stored.insert(state.new_member.id.clone(), parse_offsets(reported, configured)?);
             }
         }
         Ok(())
@@ -208,37 +208,37 @@ impl StreamsGroups {
         state: &mut HeartbeatState<'_>,
         topology: &Topology,
         configured: &ConfiguredTopology,
-        due: bool,
+        needs_epoch_bump: bool,
         context: &mut ShardContext<'_>,
     ) -> i32 {
         let group = state.change.group.clone();
-        let validated = match configured.status {
+        let validated_epoch = match configured.status {
             None => topology.epoch(),
             Some(_) => -1,
         };
         let configs = Some(assignment_configs(&state.settings));
         let before = &group.metadata;
-        let due = due
-            || validated != before.validated_topology_epoch
+        let needs_epoch_bump = needs_epoch_bump
+            || validated_epoch != before.validated_topology_epoch
             || configs != before.last_assignment_configs;
-        if due {
+        if needs_epoch_bump {
             let mut metadata = before.clone();
             metadata.epoch += 1;
-            metadata.metadata_hash = configured.hash;
-            metadata.validated_topology_epoch = validated;
+            metadata.metadata_hash = configured.metadata_hash;
+            metadata.validated_topology_epoch = validated_epoch;
             metadata.last_assignment_configs = configs;
             let epoch = metadata.epoch;
             let record = StreamsRecord::Metadata(Some(metadata));
             state.change.records.push(group.record(record));
-            self.metadata.mark_fresh(&group.id, epoch, context.now);
+            self.metadata.mark_refreshed(&group.id, epoch, context.now);
             tracing::debug!(group = %group.id, epoch, "bumped the streams group epoch");
         }
         let delay = state.settings.initial_rebalance_delay_ms;
         let timer = Timer::Join(group.id.clone());
         if group.is_empty() && delay > 0 && context.deadline(&timer).is_none() {
-            context.schedule(timer, after_ms(context.now, delay));
+            context.schedule(timer, deadline_after_ms(context.now, delay));
         }
-        group.epoch() + i32::from(due)
+        group.epoch() + i32::from(needs_epoch_bump)
     }
 
     /// Computes a new target if one is due. Returns the current target's epoch and the member's part of it.
@@ -258,7 +258,7 @@ impl StreamsGroups {
             return (group.assignment_epoch, Arc::default());
         }
         let current = || {
-            let id = state.replaced.as_ref().unwrap_or(&state.new.id);
+            let id = state.replaced_id.as_ref().unwrap_or(&state.new_member.id);
             let target = group.targets.get(id).cloned().unwrap_or_default();
             (group.assignment_epoch, target)
         };
@@ -266,7 +266,7 @@ impl StreamsGroups {
             return current();
         }
         let interval = state.settings.assignment_interval_ms;
-        if !may_assign(group.assignment_timestamp, interval, context.now) {
+        if !is_assignment_due(group.assignment_timestamp, interval, context.now) {
             let current = current();
             let reason = "Assignment delayed due to the configured assignment interval.";
             state
@@ -278,11 +278,11 @@ impl StreamsGroups {
             group: &group,
             configured,
             epoch,
-            standbys: state.settings.standbys(),
+            standby_count: state.settings.standby_count(),
             offsets: &self.soft_state_mut(&group.id).offsets,
             now: context.now,
         };
-        let changed = Some((&state.new, state.replaced.as_ref()));
+        let changed = Some((&state.new_member, state.replaced_id.as_ref()));
         let target = builder.assign(changed, &mut state.change.records);
         (epoch, target)
     }
@@ -293,7 +293,7 @@ impl StreamsGroups {
         group: &Arc<StreamsGroup>,
         context: &ShardContext<'_>,
     ) -> Option<Write> {
-        let configured = self.soft_state(&group.id)?.configured.clone()?;
+        let configured = self.soft_state(&group.id)?.configured_topology.clone()?;
         if group.is_empty() || group.epoch() <= group.assignment_epoch {
             return None;
         }
@@ -302,7 +302,7 @@ impl StreamsGroups {
             group,
             configured: &configured,
             epoch: group.epoch(),
-            standbys: self.settings_of(&group.id).standbys(),
+            standby_count: self.settings_of(&group.id).standby_count(),
             offsets: &self.soft_state_mut(&group.id).offsets,
             now: context.now,
         };
@@ -319,7 +319,7 @@ impl StreamsGroups {
         configured: &ConfiguredTopology,
         context: &ShardContext<'_>,
     ) -> StreamsHeartbeatResult {
-        let (old, new) = (&state.old, &state.new);
+        let (old, new) = (&state.old_member, &state.new_member);
         let is_joining = state.request.member_epoch == JOIN_EPOCH;
         let tasks_changed = old.assigned != new.assigned;
         let assigned = Some(&new.assigned).filter(|_| is_joining || tasks_changed);
@@ -341,7 +341,7 @@ impl StreamsGroups {
         }
         response.endpoint_information_epoch = soft_state.endpoints_epoch;
         if soft_state.endpoints_epoch != state.request.endpoint_information_epoch {
-            let replaced = state.replaced.as_ref();
+            let replaced = state.replaced_id.as_ref();
             let endpoints = self.endpoints(&state.change.group, new, replaced, configured);
             response.partitions_by_user_endpoint = Some(endpoints);
         }
@@ -352,7 +352,7 @@ impl StreamsGroups {
         response.status = Some(std::mem::take(&mut state.status));
         StreamsHeartbeatResult {
             response,
-            missing_topics: configured.missing.clone(),
+            missing_topics: configured.missing_topics.clone(),
         }
     }
 
@@ -360,7 +360,7 @@ impl StreamsGroups {
         state.status.extend(configured.status.clone());
         let soft_state = self.soft_state_mut(&state.change.group.id);
         if state.request.shutdown_application && soft_state.shutdown_requested_by.is_none() {
-            soft_state.shutdown_requested_by = Some(state.new.id.clone());
+            soft_state.shutdown_requested_by = Some(state.new_member.id.clone());
         }
         if let Some(member) = &soft_state.shutdown_requested_by {
             let reason = format!(
@@ -371,7 +371,7 @@ impl StreamsGroups {
                 .push(StatusCode::ShutdownApplication.with_detail(reason));
         }
         let tags = state.settings.rack_tags.iter();
-        let missing = tags.filter(|tag| !state.new.client_tags.contains_key(*tag));
+        let missing = tags.filter(|tag| !state.new_member.client_tags.contains_key(*tag));
         let missing: Vec<&str> = missing.map(Str::as_str).collect();
         // Version 0 clients fail on an unknown status.
         if state.version > 0 && !missing.is_empty() {
@@ -388,14 +388,14 @@ impl StreamsGroups {
 
 impl HeartbeatState<'_> {
     /// Records the member's changes. Returns whether they can affect the assignment.
-    fn record_member(&mut self) -> bool {
-        if self.old == self.new {
+    fn record_member_change(&mut self) -> bool {
+        if self.old_member == self.new_member {
             return false;
         }
-        let value = Some(Box::new(self.new.to_metadata()));
-        let record = StreamsRecord::Member(self.new.id.clone(), value);
+        let value = Some(Box::new(self.new_member.to_metadata_record()));
+        let record = StreamsRecord::Member(self.new_member.id.clone(), value);
         self.change.records.push(self.change.group.record(record));
-        self.request.instance_id.is_none() || !self.old.is_equivalent_to(&self.new)
+        self.request.instance_id.is_none() || !self.old_member.has_same_assignment_inputs(&self.new_member)
     }
 
     /// The first member provides the topology. An older one is ignored, and a newer one is rejected.
@@ -410,7 +410,7 @@ impl HeartbeatState<'_> {
             (Some(existing), Some(provided)) if existing.epoch() > provided.epoch => {
                 existing.clone()
             }
-            (Some(existing), Some(provided)) if existing.is_same(&provided) => existing.clone(),
+            (Some(existing), Some(provided)) if existing.is_equivalent_to(&provided) => existing.clone(),
             (Some(_), Some(_)) => {
                 let reason = "Topology updates are not supported yet.";
                 return reject(ErrorCode::InvalidRequest, reason);
@@ -425,10 +425,10 @@ impl HeartbeatState<'_> {
                 return reject(ErrorCode::FencedMemberEpoch, reason);
             }
         };
-        if self.new.topology_epoch < topology.epoch() {
+        if self.new_member.topology_epoch < topology.epoch() {
             let reason = format!(
                 "The member's topology epoch {} is behind the group's topology epoch {}.",
-                self.new.topology_epoch,
+                self.new_member.topology_epoch,
                 topology.epoch()
             );
             self.status
@@ -445,7 +445,7 @@ impl HeartbeatState<'_> {
             return Ok(());
         };
         for lists in [reported.active, reported.standby, reported.warmup] {
-            check_lists(lists, configured)?;
+            check_task_ids(lists, configured)?;
         }
         Ok(())
     }
@@ -456,7 +456,7 @@ impl HeartbeatState<'_> {
         target: &TargetTasks,
         context: &mut ShardContext<'_>,
     ) -> Result<(), ApiError> {
-        if self.new.is_reconciled_to(target_epoch) {
+        if self.new_member.is_reconciled_to(target_epoch) {
             return Ok(());
         }
         let group = self.change.group.clone();
@@ -464,33 +464,33 @@ impl HeartbeatState<'_> {
             group: &group,
             target_epoch,
             target,
-            reported: ReportedTasks::from_request(self.request),
+            reported_tasks: ReportedTasks::from_request(self.request),
         };
-        let next = reconciler.step(&self.new)?;
-        if next == self.new {
+        let next = reconciler.step(&self.new_member)?;
+        if next == self.new_member {
             return Ok(());
         }
-        let record = StreamsRecord::CurrentAssignment(next.id.clone(), Some(next.to_current()));
+        let record = StreamsRecord::CurrentAssignment(next.id.clone(), Some(next.to_assignment_record()));
         self.change.records.push(group.record(record));
         let timer = Timer::Rebalance(group.id.clone(), next.id.clone());
         if next.state == MemberState::UnrevokedTasks {
-            context.schedule(timer, after_ms(context.now, next.rebalance_timeout_ms));
+            context.schedule(timer, deadline_after_ms(context.now, next.rebalance_timeout_ms));
         } else {
             context.cancel(&timer);
         }
-        self.new = next;
+        self.new_member = next;
         Ok(())
     }
 }
 
 fn to_task_ids<'a>(tasks: impl IntoIterator<Item = &'a Task>) -> Vec<AssignedTasks> {
-    to_lists(tasks, |subtopology_id, partitions| AssignedTasks {
+    group_by_subtopology(tasks, |subtopology_id, partitions| AssignedTasks {
         subtopology_id,
         partitions,
     })
 }
 
-fn check_lists(lists: &[TaskIds], configured: &ConfiguredTopology) -> Result<(), ApiError> {
+fn check_task_ids(lists: &[TaskIds], configured: &ConfiguredTopology) -> Result<(), ApiError> {
     for list in lists {
         let id = &list.subtopology_id;
         let Some(subtopology) = configured.subtopologies.get(id) else {
@@ -547,7 +547,7 @@ fn assignment_configs(settings: &StreamsGroupSettings) -> Vec<LastAssignmentConf
     configs
 }
 
-pub(crate) fn dynamic_member(
+pub(crate) fn resolve_dynamic_member(
     group: &StreamsGroup,
     member_id: &Str,
     is_joining: bool,
@@ -555,13 +555,13 @@ pub(crate) fn dynamic_member(
     match group.members.get(member_id) {
         Some(member) => Ok(StreamsMember::clone(member)),
         None if is_joining => Ok(StreamsMember::new(member_id.detached())),
-        None => unknown_member(member_id, &group.id),
+        None => unknown_member_error(member_id, &group.id),
     }
 }
 
 /// A rejoining static member replaces the one that left with its instance id, whose member id is also returned. If that
 /// member has not left, the join fails.
-fn static_member(
+fn resolve_static_member(
     change: &mut PendingGroupChange,
     member_id: &Str,
     instance_id: &str,
@@ -569,13 +569,13 @@ fn static_member(
 ) -> Result<(StreamsMember, Option<Str>), ApiError> {
     let group = change.group.clone();
     if !is_joining {
-        return Ok((known_static_member(&group, member_id, instance_id)?, None));
+        return Ok((validate_static_member(&group, member_id, instance_id)?, None));
     }
     let Some(existing) = group.static_member(instance_id) else {
-        return Ok((dynamic_member(&group, member_id, true)?, None));
+        return Ok((resolve_dynamic_member(&group, member_id, true)?, None));
     };
     if existing.epoch != LEAVE_STATIC_EPOCH {
-        return instance_in_use(instance_id, &existing.id);
+        return instance_in_use_error(instance_id, &existing.id);
     }
     let new = StreamsMember {
         id: member_id.detached(),
@@ -583,19 +583,19 @@ fn static_member(
         previous_epoch: JOIN_EPOCH,
         ..StreamsMember::clone(existing)
     };
-    change.replace(existing, &new);
+    change.replace_static_member(existing, &new);
     let replaced = Some(existing.id.clone()).filter(|id| id != member_id);
     Ok((new, replaced))
 }
 
-pub(crate) fn known_static_member(
+pub(crate) fn validate_static_member(
     group: &StreamsGroup,
     member_id: &Str,
     instance_id: &str,
 ) -> Result<StreamsMember, ApiError> {
     match group.static_member(instance_id) {
         Some(existing) if existing.id == *member_id => Ok(StreamsMember::clone(existing)),
-        other => instance_mismatch(instance_id, other.map(|other| &other.id)),
+        other => instance_mismatch_error(instance_id, other.map(|other| &other.id)),
     }
 }
 
@@ -615,5 +615,5 @@ fn check_epoch(
         reached("a member of a streams group did not hear of its new epoch");
         return Ok(());
     }
-    fenced_epoch(epoch, member.epoch, "tasks")
+    fenced_epoch_error(epoch, member.epoch, "tasks")
 }

@@ -23,12 +23,12 @@ impl StreamsGroup {
         let sources = self.topology.as_ref().map(|topology| &topology.sources);
         let subtopology = sources.and_then(|sources| sources.get(topic));
         let task = subtopology.map(|id| (id.clone(), partition));
-        let since = task.and_then(|task| {
+        let owned_since_epoch = task.and_then(|task| {
             let (assigned, revoking) = (&member.assigned.active, &member.pending_revocation.active);
             assigned.get(&task).or_else(|| revoking.get(&task)).copied()
         });
-        match since {
-            Some(since) if epoch >= since => Ok(()),
+        match owned_since_epoch {
+            Some(owned_since_epoch) if epoch >= owned_since_epoch => Ok(()),
             _ => Err(ErrorCode::StaleMemberEpoch),
         }
     }
@@ -82,7 +82,7 @@ impl GroupKind for StreamsGroup {
         let (member_id, epoch) = (&request.member_id, request.generation_id_or_member_epoch);
         let member = self.members.get(member_id);
         let member = member.ok_or(ErrorCode::UnknownMemberId)?;
-        if commit.has_no_member_epoch() {
+        if commit.predates_member_epochs() {
             return Err(ErrorCode::UnsupportedVersion);
         }
         match epoch.cmp(&member.epoch) {

@@ -90,12 +90,12 @@ impl StreamsMember {
     }
 
     /// Updates the member from a request. Omitted fields keep their values.
-    pub(crate) fn updated_from(
+    pub(crate) fn updated_from_request(
         &self,
         request_context: &RequestContext,
         request: &StreamsGroupHeartbeatRequest,
     ) -> StreamsMember {
-        let or_previous = |new: &Option<Str>, old: &Option<Str>| match new {
+        let new_or_previous = |new: &Option<Str>, old: &Option<Str>| match new {
             Some(new) => Some(new.detached()),
             None => old.clone(),
         };
@@ -110,8 +110,8 @@ impl StreamsMember {
         let process_id = request.process_id.as_ref().map(Str::detached);
         let topology_epoch = request.topology.as_ref().map(|topology| topology.epoch);
         StreamsMember {
-            instance_id: or_previous(&request.instance_id, &self.instance_id),
-            rack_id: or_previous(&request.rack_id, &self.rack_id),
+            instance_id: new_or_previous(&request.instance_id, &self.instance_id),
+            rack_id: new_or_previous(&request.rack_id, &self.rack_id),
             rebalance_timeout_ms: match request.rebalance_timeout_ms {
                 -1 => self.rebalance_timeout_ms,
                 timeout => timeout,
@@ -130,7 +130,7 @@ impl StreamsMember {
     }
 
     /// Whether a change of the member can affect the assignment. A static member's new id cannot.
-    pub(crate) fn is_equivalent_to(&self, other: &StreamsMember) -> bool {
+    pub(crate) fn has_same_assignment_inputs(&self, other: &StreamsMember) -> bool {
         self.topology_epoch == other.topology_epoch
             && self.rack_id == other.rack_id
             && self.client_tags == other.client_tags
@@ -138,7 +138,7 @@ impl StreamsMember {
     }
 
     /// A static member that leaves temporarily keeps its tasks, and its replacement may commit for them.
-    pub(crate) fn temporarily_left(&self) -> StreamsMember {
+    pub(crate) fn after_static_leave(&self) -> StreamsMember {
         let mut assigned = MemberTasks::clone(&self.assigned);
         assigned.active.values_mut().for_each(|epoch| *epoch = 0);
         StreamsMember {
@@ -151,7 +151,7 @@ impl StreamsMember {
 
     // Records.
 
-    pub(crate) fn to_metadata(&self) -> StreamsGroupMemberMetadataValue {
+    pub(crate) fn to_metadata_record(&self) -> StreamsGroupMemberMetadataValue {
         let tags = self.client_tags.iter().map(|(key, value)| KeyValue {
             key: key.clone(),
             value: value.clone(),
@@ -169,7 +169,7 @@ impl StreamsMember {
         }
     }
 
-    pub(crate) fn with_metadata(self, value: StreamsGroupMemberMetadataValue) -> StreamsMember {
+    pub(crate) fn with_metadata_record(self, value: StreamsGroupMemberMetadataValue) -> StreamsMember {
         let tags = value.client_tags.into_iter().map(|t| (t.key, t.value));
         StreamsMember {
             instance_id: value.instance_id,
@@ -185,7 +185,7 @@ impl StreamsMember {
         }
     }
 
-    pub(crate) fn to_current(&self) -> CurrentTasks {
+    pub(crate) fn to_assignment_record(&self) -> CurrentTasks {
         CurrentTasks {
             epoch: self.epoch,
             previous_epoch: self.previous_epoch,
@@ -195,7 +195,7 @@ impl StreamsMember {
         }
     }
 
-    pub(crate) fn with_current(self, current: CurrentTasks) -> StreamsMember {
+    pub(crate) fn with_assignment_record(self, current: CurrentTasks) -> StreamsMember {
         StreamsMember {
             epoch: current.epoch,
             previous_epoch: current.previous_epoch,
@@ -207,7 +207,7 @@ impl StreamsMember {
     }
 
     /// The member with its assignment cleared.
-    pub(crate) fn without_current(self) -> StreamsMember {
+    pub(crate) fn without_assignment(self) -> StreamsMember {
         StreamsMember {
             epoch: LEAVE_EPOCH,
             previous_epoch: LEAVE_EPOCH,

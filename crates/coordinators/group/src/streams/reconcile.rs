@@ -63,7 +63,7 @@ pub(crate) struct Reconciler<'a> {
     pub(crate) group: &'a StreamsGroup,
     pub(crate) target_epoch: i32,
     pub(crate) target: &'a TargetTasks,
-    pub(crate) reported: Option<ReportedTasks<'a>>,
+    pub(crate) reported_tasks: Option<ReportedTasks<'a>>,
 }
 
 /// The tasks of one role: kept, revoked, and newly assigned.
@@ -71,26 +71,26 @@ pub(crate) struct Reconciler<'a> {
 struct TaskDiff {
     retained: Tasks,
     revoked: Tasks,
-    free: Tasks,
+    assignable: Tasks,
     /// Whether other members still own part of the target.
-    unreleased: bool,
+    has_unreleased: bool,
 }
 
 impl TaskDiff {
     fn between(current: &Tasks, target: &Tasks, has_owner: impl Fn(&Task) -> bool) -> TaskDiff {
         let missing = target.difference(current);
-        let (owned, free): (Tasks, Tasks) = missing.cloned().partition(has_owner);
+        let (owned, assignable): (Tasks, Tasks) = missing.cloned().partition(has_owner);
         TaskDiff {
             retained: current.intersection(target).cloned().collect(),
             revoked: current.difference(target).cloned().collect(),
-            free,
-            unreleased: !owned.is_empty(),
+            assignable,
+            has_unreleased: !owned.is_empty(),
         }
     }
 
     /// The member owns the task in another role, so it switches roles without waiting.
     fn switch_role(&mut self, task: &Task) -> bool {
-        let switched = self.free.remove(task);
+        let switched = self.assignable.remove(task);
         if switched {
             self.retained.insert(task.clone());
         }
@@ -115,7 +115,7 @@ impl Reconciler<'_> {
             // The member has completed the revocation from its last epoch.
             MemberState::UnrevokedTasks => self.next_assignment(member, member.epoch + 1),
             MemberState::Unknown => {
-                if self.reported.is_some_and(|reported| reported.is_empty()) {
+                if self.reported_tasks.is_some_and(|reported| reported.is_empty()) {
                     self.next_assignment(member, self.target_epoch)
                 } else {
                     return Err(ErrorCode::FencedMemberEpoch);
@@ -126,13 +126,13 @@ impl Reconciler<'_> {
 
     /// A member that does not report its tasks may still own all of them.
     fn still_owns(&self, tasks: &MemberTasks) -> bool {
-        let reported = self.reported;
+        let reported = self.reported_tasks;
         reported.is_none_or(|reported| reported.overlaps(tasks))
     }
 
     fn next_assignment(&self, member: &StreamsMember, epoch: i32) -> StreamsMember {
         let assigned = &*member.assigned;
-        let (mut active, mut standby, mut warmup) = self.differences(member);
+        let (mut active, mut standby, mut warmup) = self.task_diffs(member);
         switch_roles(assigned, &mut standby, &mut warmup);
         // A standby is promoted in place: it is not revoked, but kept until the active task is free.
         let becomes_active = |task: &Task| self.target.active.contains(task);
@@ -155,20 +155,20 @@ impl Reconciler<'_> {
             warmup: std::mem::take(&mut warmup.revoked),
         };
         let must_revoke = !revoked.is_empty() && self.still_owns(&revoked);
-        for (copies, role) in [
+        for (owned_tasks, role) in [
             (&assigned.standby, &mut standby),
             (&assigned.warmup, &mut warmup),
         ] {
             let is_deferred = |task: &&Task| {
-                becomes_active(task) && (must_revoke || !active.free.contains(*task))
+                becomes_active(task) && (must_revoke || !active.assignable.contains(*task))
             };
             role.retained
-                .extend(copies.iter().filter(is_deferred).cloned());
+                .extend(owned_tasks.iter().filter(is_deferred).cloned());
         }
-        let unreleased = active.unreleased || standby.unreleased || warmup.unreleased;
+        let has_unreleased = active.has_unreleased || standby.has_unreleased || warmup.has_unreleased;
         if !must_revoke {
             for role in [&mut active, &mut standby, &mut warmup] {
-                role.retained.append(&mut role.free);
+                role.retained.append(&mut role.assignable);
             }
         }
         let assigned = MemberTasks {
@@ -177,7 +177,7 @@ impl Reconciler<'_> {
             warmup: warmup.retained,
         };
         let empty = MemberTasks::default();
-        let (state, epoch, pending) = match (must_revoke, unreleased) {
+        let (state, epoch, pending) = match (must_revoke, has_unreleased) {
             (true, _) => (MemberState::UnrevokedTasks, epoch, revoked),
             (false, true) => (MemberState::UnreleasedTasks, self.target_epoch, empty),
             (false, false) => (MemberState::Stable, self.target_epoch, empty),
@@ -192,24 +192,24 @@ impl Reconciler<'_> {
         }
     }
 
-    fn differences(&self, member: &StreamsMember) -> (TaskDiff, TaskDiff, TaskDiff) {
+    fn task_diffs(&self, member: &StreamsMember) -> (TaskDiff, TaskDiff, TaskDiff) {
         let (group, process, assigned) = (self.group, &member.process_id, &*member.assigned);
         let is_active_in_process = |task: &Task| group.active_process(task) == Some(process);
-        let other_standby =
+        let is_standby_elsewhere =
             |task: &Task| group.has_standby(task, process) && !assigned.standby.contains(task);
-        let other_warmup =
+        let is_warmup_elsewhere =
             |task: &Task| group.has_warmup(task, process) && !assigned.warmup.contains(task);
         let active: Tasks = assigned.active.keys().cloned().collect();
         let active = TaskDiff::between(&active, &self.target.active, |task| {
-            group.active_process(task).is_some() || other_standby(task) || other_warmup(task)
+            group.active_process(task).is_some() || is_standby_elsewhere(task) || is_warmup_elsewhere(task)
         });
         let standby = TaskDiff::between(&assigned.standby, &self.target.standby, |task| {
             is_active_in_process(task) && !assigned.active.contains_key(task)
                 || group.has_standby(task, process)
-                || other_warmup(task)
+                || is_warmup_elsewhere(task)
         });
         let warmup = TaskDiff::between(&assigned.warmup, &self.target.warmup, |task| {
-            is_active_in_process(task) || other_standby(task) || group.has_warmup(task, process)
+            is_active_in_process(task) || is_standby_elsewhere(task) || group.has_warmup(task, process)
         });
         (active, standby, warmup)
     }

@@ -23,7 +23,7 @@ pub(crate) struct StreamsGroups {
 #[derive(Debug, Default)]
 pub(crate) struct SoftState {
     /// The topology with its topics as of the last refresh.
-    pub(crate) configured: Option<Arc<ConfiguredTopology>>,
+    pub(crate) configured_topology: Option<Arc<ConfiguredTopology>>,
     /// Each member's task offsets and task end offsets.
     pub(crate) offsets: BTreeMap<Str, BTreeMap<Task, i64>>,
     pub(crate) end_offsets: BTreeMap<Str, BTreeMap<Task, i64>>,
@@ -31,7 +31,7 @@ pub(crate) struct SoftState {
     pub(crate) endpoints_epoch: i32,
     /// The member that requested an application shutdown.
     pub(crate) shutdown_requested_by: Option<Str>,
-    pub(crate) description: Option<DescriptionRequestBackoff>,
+    pub(crate) description_backoff: Option<DescriptionRequestBackoff>,
 }
 
 /// When members were last asked to describe a topology.
@@ -67,7 +67,7 @@ impl StreamsGroups {
 
     /// Drops the entries of groups that do not exist. An entry is added before its group is written, and some groups
     /// never are.
-    pub(crate) fn retain(&mut self, exists: impl Fn(&Str) -> bool) {
+    pub(crate) fn retain_cached(&mut self, exists: impl Fn(&Str) -> bool) {
         self.metadata.retain(&exists);
         self.soft_states.retain(|id, _| exists(id));
     }

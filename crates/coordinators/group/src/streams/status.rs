@@ -25,12 +25,12 @@ impl StatusCode {
 }
 
 /// The first few names, and how many more there are.
-pub(crate) fn summarize<'a>(names: impl ExactSizeIterator<Item = &'a Str>) -> String {
+pub(crate) fn summarize_topics<'a>(names: impl ExactSizeIterator<Item = &'a Str>) -> String {
     const NAMES_SHOWN_MAX: usize = 3;
-    let more = names.len().saturating_sub(NAMES_SHOWN_MAX);
+    let omitted = names.len().saturating_sub(NAMES_SHOWN_MAX);
     let shown: Vec<&str> = names.take(NAMES_SHOWN_MAX).map(Str::as_str).collect();
-    match more {
+    match omitted {
         0 => shown.join(", "),
-        more => format!("{} and {more} additional topics", shown.join(", ")),
+        omitted => format!("{} and {omitted} additional topics", shown.join(", ")),
     }
 }

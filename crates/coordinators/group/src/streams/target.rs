@@ -17,21 +17,21 @@ pub(crate) struct TargetAssignmentBuilder<'a> {
     pub(crate) group: &'a StreamsGroup,
     pub(crate) configured: &'a ConfiguredTopology,
     pub(crate) epoch: i32,
-    pub(crate) standbys: usize,
+    pub(crate) standby_count: usize,
     /// The task offsets of each member.
     pub(crate) offsets: &'a BTreeMap<Str, BTreeMap<Task, i64>>,
     pub(crate) now: Now,
 }
 
 impl TargetAssignmentBuilder<'_> {
-    /// Appends the records and returns the target of the new or changed member. `changed` is that member, with the id
+    /// Appends the records and returns the target of the new or changed member. `changed_member` is that member, with the id
     /// of the static member that it replaces.
     pub(crate) fn assign(
         &self,
-        changed: Option<(&StreamsMember, Option<&Str>)>,
+        changed_member: Option<(&StreamsMember, Option<&Str>)>,
         records: &mut Vec<GroupRecord>,
     ) -> Arc<TargetTasks> {
-        let (new, replaced) = changed.unzip();
+        let (new, replaced) = changed_member.unzip();
         let replaced = replaced.flatten();
         let mut members: BTreeMap<&Str, &StreamsMember> = BTreeMap::new();
         members.extend(self.group.members().map(|member| (&member.id, member)));
@@ -42,12 +42,12 @@ impl TargetAssignmentBuilder<'_> {
         let mut member_target = Arc::default();
         for (member, target) in members.values().zip(self.targets(&members)) {
             let is_new = new.is_some_and(|new| new.id == member.id);
-            let before = match replaced.filter(|_| is_new) {
+            let previous_target = match replaced.filter(|_| is_new) {
                 Some(replaced) => self.group.targets.get(replaced),
                 None => self.group.targets.get(&member.id),
             };
-            let target = match before {
-                Some(before) if **before == target => before.clone(),
+            let target = match previous_target {
+                Some(previous_target) if **previous_target == target => previous_target.clone(),
                 _ => {
                     let target = Arc::new(target);
                     let record = StreamsRecord::TargetAssignment(member.id.clone(), Some(target.clone()));
@@ -86,6 +86,6 @@ impl TargetAssignmentBuilder<'_> {
             is_stateful: subtopology.is_stateful,
         });
         let subtopologies: Vec<SubtopologySpec> = subtopologies.collect();
-        assign(&specs.collect::<Vec<_>>(), &subtopologies, self.standbys)
+        assign(&specs.collect::<Vec<_>>(), &subtopologies, self.standby_count)
     }
 }

@@ -27,7 +27,7 @@ impl Topology {
         let mut topics = BTreeSet::new();
         let mut sources = BTreeMap::new();
         for subtopology in &record.subtopologies {
-            for name in sources_of(subtopology) {
+            for name in source_topics_of(subtopology) {
                 topics.insert(name.clone());
                 sources.insert(name.clone(), subtopology.subtopology_id.clone());
             }
@@ -46,7 +46,7 @@ impl Topology {
     }
 
     /// Whether the two are equivalent, ignoring the order of subtopologies.
-    pub(crate) fn is_same(&self, other: &RecordedTopology) -> bool {
+    pub(crate) fn is_equivalent_to(&self, other: &RecordedTopology) -> bool {
         let by_id = |topology: &RecordedTopology| {
             let mut all: Vec<Subtopology> = topology.subtopologies.clone();
             all.sort_by(|a, b| a.subtopology_id.cmp(&b.subtopology_id));
@@ -57,22 +57,22 @@ impl Topology {
 }
 
 /// A subtopology's inputs: external source topics and repartition topics.
-pub(crate) fn sources_of(subtopology: &Subtopology) -> impl Iterator<Item = &Str> {
+pub(crate) fn source_topics_of(subtopology: &Subtopology) -> impl Iterator<Item = &Str> {
     let internal = subtopology.repartition_source_topics.iter();
     let internal = internal.map(|topic| &topic.name);
     subtopology.source_topics.iter().chain(internal)
 }
 
 /// The topics of a copartition group. `None` stands for a topic that is not in the subtopology.
-pub(crate) fn copartitioned<'a>(
+pub(crate) fn copartitioned_topics<'a>(
     subtopology: &'a Subtopology,
     group: &CopartitionGroup,
 ) -> Option<BTreeSet<&'a Str>> {
-    let at = |index: &i16| usize::try_from(*index).ok();
+    let to_usize = |index: &i16| usize::try_from(*index).ok();
     let external = group.source_topics.iter();
-    let external = external.map(|index| subtopology.source_topics.get(at(index)?));
+    let external = external.map(|index| subtopology.source_topics.get(to_usize(index)?));
     let internal = group.repartition_source_topics.iter().map(|index| {
-        let topic = subtopology.repartition_source_topics.get(at(index)?)?;
+        let topic = subtopology.repartition_source_topics.get(to_usize(index)?)?;
         Some(&topic.name)
     });
     external.chain(internal).collect()
@@ -94,15 +94,15 @@ pub(crate) fn from_request(topology: &request::Topology) -> Result<RecordedTopol
     let mut subtopologies = Vec::with_capacity(topology.subtopologies.len());
     for subtopology in &topology.subtopologies {
         let id = &subtopology.subtopology_id;
-        let subtopology = to_recorded(subtopology);
+        let subtopology = to_record_subtopology(subtopology);
         if !ids.insert(id) {
             return invalid(format!("Subtopology {id} is there twice."));
         }
-        if sources_of(&subtopology).next().is_none() {
+        if source_topics_of(&subtopology).next().is_none() {
             return invalid(format!("No source topics found for subtopology {id}"));
         }
         let mut groups = subtopology.copartition_groups.iter();
-        if groups.any(|group| copartitioned(&subtopology, group).is_none()) {
+        if groups.any(|group| copartitioned_topics(&subtopology, group).is_none()) {
             return invalid(format!(
                 "Subtopology {id} has a copartition group with a topic that it does not read."
             ));
@@ -131,7 +131,7 @@ pub(crate) fn from_request(topology: &request::Topology) -> Result<RecordedTopol
     })
 }
 
-fn to_recorded(subtopology: &request::Subtopology) -> Subtopology {
+fn to_record_subtopology(subtopology: &request::Subtopology) -> Subtopology {
     let groups = subtopology.copartition_groups.iter();
     let groups = groups.map(|group| CopartitionGroup {
         source_topics: group.source_topics.clone(),

@@ -16,7 +16,7 @@ const REFRESH_INTERVAL_MS: u64 = i32::MAX as u64;
 pub(crate) struct MetadataCache {
     /// For each group, its epoch after the last refresh and the refresh deadline. If that epoch was not committed, the
     /// group refreshes again.
-    fresh: BTreeMap<Str, (i32, Instant)>,
+    last_refreshes: BTreeMap<Str, (i32, Instant)>,
     /// Hashes of topics that exist.
     hashes: BTreeMap<Str, u64>,
 }
@@ -24,22 +24,22 @@ pub(crate) struct MetadataCache {
 impl MetadataCache {
     /// Whether a group's topics may have changed since its last refresh.
     pub(crate) fn is_stale(&self, group_id: &Str, epoch: i32, now: Now) -> bool {
-        let fresh = self.fresh.get(group_id);
-        fresh
+        let last_refresh = self.last_refreshes.get(group_id);
+        last_refresh
             .is_none_or(|(refresh_epoch, deadline)| epoch < *refresh_epoch || now.mono >= *deadline)
     }
 
-    pub(crate) fn mark_fresh(&mut self, group_id: &Str, epoch: i32, now: Now) {
+    pub(crate) fn mark_refreshed(&mut self, group_id: &Str, epoch: i32, now: Now) {
         let deadline = now.mono + Duration::from_millis(REFRESH_INTERVAL_MS);
-        self.fresh.insert(group_id.clone(), (epoch, deadline));
+        self.last_refreshes.insert(group_id.clone(), (epoch, deadline));
     }
 
     pub(crate) fn remove(&mut self, group_id: &Str) {
-        self.fresh.remove(group_id);
+        self.last_refreshes.remove(group_id);
     }
 
     pub(crate) fn retain(&mut self, keep: impl Fn(&Str) -> bool) {
-        self.fresh.retain(|id, _| keep(id));
+        self.last_refreshes.retain(|id, _| keep(id));
     }
 
     /// Invalidates the cache for topics that were created, deleted or expanded.

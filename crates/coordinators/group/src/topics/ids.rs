@@ -15,7 +15,7 @@ type ResolvedTopicIds = (Arc<BTreeSet<Str>>, Arc<[Uuid]>);
 /// Topic ids for sets of names. Most members have the same set.
 pub(crate) struct TopicIdResolver<'a> {
     topics: &'a dyn Topics,
-    last: Option<ResolvedTopicIds>,
+    last_resolved: Option<ResolvedTopicIds>,
     /// The number of partitions of each topic that was named.
     pub(crate) partition_counts: BTreeMap<Uuid, i32>,
 }
@@ -24,20 +24,20 @@ impl<'a> TopicIdResolver<'a> {
     pub(crate) fn new(topics: &'a dyn Topics) -> TopicIdResolver<'a> {
         TopicIdResolver {
             topics,
-            last: None,
+            last_resolved: None,
             partition_counts: BTreeMap::new(),
         }
     }
 
     /// In Kafka's iteration order of the names.
     pub(crate) fn resolve(&mut self, names: Arc<BTreeSet<Str>>) -> Arc<[Uuid]> {
-        if let Some((last, ids)) = &self.last
+        if let Some((last, ids)) = &self.last_resolved
             && (Arc::ptr_eq(last, &names) || *last == names)
         {
             return ids.clone();
         }
         let sorted: Vec<&Str> = names.iter().collect();
-        let capacity = java::capacity_for_copy(sorted.len());
+        let capacity = java::hash_set_capacity(sorted.len());
         let ordered = java::in_order(sorted, capacity, |name| java::string_hash(name));
         let mut ids = Vec::with_capacity(ordered.len());
         for name in ordered {
@@ -47,7 +47,7 @@ impl<'a> TopicIdResolver<'a> {
             }
         }
         let ids: Arc<[Uuid]> = ids.into();
-        self.last = Some((names, ids.clone()));
+        self.last_resolved = Some((names, ids.clone()));
         ids
     }
 }

@@ -34,7 +34,7 @@ pub trait Topics {
     }
     /// Whether a ZooKeeper migration can still be rolled back, so that the old brokers must be able to read new
     /// records.
-    fn may_roll_back(&self) -> bool {
+    fn may_roll_back_migration(&self) -> bool {
         false
     }
     /// A consumer group's config overrides, if any.

@@ -56,13 +56,13 @@ fn random_requests_get_a_response_in_their_version() {
             members: Vec::new(),
         };
         for _ in 0..300 {
-            let (version, request) = fuzzer.request();
+            let (version, request) = fuzzer.random_request();
             let (_, mut outputs) = world.request(version, "c", request);
             while let Some(Output::Task(task)) =
                 outputs.pop_if(|output| matches!(output, Output::Task(_)))
             {
-                let fails = fuzzer.prng.chance(1, 4);
-                let result = if fails {
+                let should_fail = fuzzer.prng.chance(1, 4);
+                let result = if should_fail {
                     Err(ErrorCode::CoordinatorNotAvailable)
                 } else {
                     Ok(None)
@@ -76,10 +76,10 @@ fn random_requests_get_a_response_in_their_version() {
                     results: results.collect(),
                 }));
             }
-            fuzzer.observe(&outputs);
+            fuzzer.collect_member_ids(&outputs);
             responses += encode_responses(version, outputs);
-            let later = world.advance(fuzzer.prng.below(2_000));
-            fuzzer.observe(&later);
+            let timer_outputs = world.advance_clock(fuzzer.prng.below(2_000));
+            fuzzer.collect_member_ids(&timer_outputs);
         }
     });
     assert!(responses > 1000);
@@ -128,7 +128,7 @@ struct Fuzzer<'a> {
 }
 
 impl Fuzzer<'_> {
-    fn observe(&mut self, outputs: &[Output]) {
+    fn collect_member_ids(&mut self, outputs: &[Output]) {
         for output in outputs {
             match output {
                 Output::Reply(_, GroupResponse::JoinGroup(response)) => {
@@ -148,7 +148,7 @@ impl Fuzzer<'_> {
         }
     }
 
-    fn text(&mut self) -> Str {
+    fn random_text(&mut self) -> Str {
         match self.prng.below(4) {
             0 => Str::EMPTY,
             1 => Str::from(self.prng.text(6)),
@@ -156,19 +156,19 @@ impl Fuzzer<'_> {
         }
     }
 
-    fn member(&mut self) -> Str {
+    fn random_member_id(&mut self) -> Str {
         if self.members.is_empty() || self.prng.chance(1, 4) {
-            self.text()
+            self.random_text()
         } else {
             self.prng.pick(&self.members).clone()
         }
     }
 
-    fn instance(&mut self) -> Option<Str> {
+    fn random_optional_text(&mut self) -> Option<Str> {
         self.prng.chance(1, 3).then(|| Str::from(self.prng.text(1)))
     }
 
-    fn number(&mut self) -> i32 {
+    fn random_number(&mut self) -> i32 {
         match self.prng.below(6) {
             0 => i32::MIN,
             1 => i32::MAX,
@@ -177,71 +177,71 @@ impl Fuzzer<'_> {
         }
     }
 
-    fn list<T>(&mut self, mut item: impl FnMut(&mut Self) -> T) -> Vec<T> {
+    fn random_list<T>(&mut self, mut item: impl FnMut(&mut Self) -> T) -> Vec<T> {
         (0..self.prng.below(4)).map(|_| item(self)).collect()
     }
 
-    fn version(&mut self, first: i16, last: i16) -> i16 {
+    fn random_version(&mut self, first: i16, last: i16) -> i16 {
         first + self.prng.below((last - first + 1) as u64) as i16
     }
 
-    fn request(&mut self) -> (i16, GroupRequest) {
+    fn random_request(&mut self) -> (i16, GroupRequest) {
         match self.prng.below(30) {
-            0..=2 => (self.version(0, 9), self.join().into()),
-            3 => (self.version(0, 5), self.sync().into()),
+            0..=2 => (self.random_version(0, 9), self.join_request().into()),
+            3 => (self.random_version(0, 5), self.sync_request().into()),
             4 => (
-                self.version(0, 4),
+                self.random_version(0, 4),
                 HeartbeatRequest {
-                    group_id: self.text(),
-                    generation_id: self.number(),
-                    member_id: self.member(),
-                    group_instance_id: self.instance(),
+                    group_id: self.random_text(),
+                    generation_id: self.random_number(),
+                    member_id: self.random_member_id(),
+                    group_instance_id: self.random_optional_text(),
                 }
                 .into(),
             ),
             5 => (
-                self.version(0, 5),
+                self.random_version(0, 5),
                 LeaveGroupRequest {
-                    group_id: self.text(),
-                    member_id: self.member(),
-                    members: self.list(|n| MemberIdentity {
-                        member_id: n.member(),
-                        group_instance_id: n.instance(),
-                        reason: n.instance(),
+                    group_id: self.random_text(),
+                    member_id: self.random_member_id(),
+                    members: self.random_list(|fuzzer| MemberIdentity {
+                        member_id: fuzzer.random_member_id(),
+                        group_instance_id: fuzzer.random_optional_text(),
+                        reason: fuzzer.random_optional_text(),
                     }),
                 }
                 .into(),
             ),
-            6 => (self.version(2, 10), self.commit().into()),
+            6 => (self.random_version(2, 10), self.commit_request().into()),
             7 => {
-                let version = self.version(1, 10);
-                (version, self.fetch(version).into())
+                let version = self.random_version(1, 10);
+                (version, self.fetch_request(version).into())
             }
             8 => (0, self.offset_delete().into()),
             9 => (
-                self.version(0, 5),
+                self.random_version(0, 5),
                 ListGroupsRequest {
-                    states_filter: self.list(Self::text),
-                    types_filter: self.list(Self::text),
+                    states_filter: self.random_list(Self::random_text),
+                    types_filter: self.random_list(Self::random_text),
                 }
                 .into(),
             ),
             10 => (
-                self.version(0, 6),
+                self.random_version(0, 6),
                 DescribeGroupsRequest {
-                    groups: self.list(Self::text),
+                    groups: self.random_list(Self::random_text),
                     ..Default::default()
                 }
                 .into(),
             ),
-            11..=14 => (self.version(0, 1), self.consumer_heartbeat().into()),
-            15 => (self.version(0, 1), self.consumer_describe().into()),
-            16..=20 => self.share(),
-            21..=28 => self.streams(),
+            11..=14 => (self.random_version(0, 1), self.consumer_heartbeat().into()),
+            15 => (self.random_version(0, 1), self.consumer_describe().into()),
+            16..=20 => self.share_request(),
+            21..=28 => self.streams_request(),
             _ => (
-                self.version(0, 3),
+                self.random_version(0, 3),
                 DeleteGroupsRequest {
-                    groups_names: self.list(Self::text),
+                    groups_names: self.random_list(Self::random_text),
                 }
                 .into(),
             ),
@@ -249,65 +249,65 @@ impl Fuzzer<'_> {
     }
 
     /// Usually a separate group, because a group of another type is never converted.
-    fn share_group(&mut self) -> Str {
+    fn random_share_group_id(&mut self) -> Str {
         if self.prng.chance(1, 5) {
-            self.text()
+            self.random_text()
         } else {
             "s".into()
         }
     }
 
-    fn share(&mut self) -> (i16, GroupRequest) {
-        let group_id = self.share_group();
-        let names = |n: &mut Self| {
-            if n.prng.chance(3, 4) {
+    fn share_request(&mut self) -> (i16, GroupRequest) {
+        let group_id = self.random_share_group_id();
+        let names = |fuzzer: &mut Self| {
+            if fuzzer.prng.chance(3, 4) {
                 "t".into()
             } else {
-                n.text()
+                fuzzer.random_text()
             }
         };
         let request: GroupRequest = match self.prng.below(8) {
             0 => ShareGroupDescribeRequest {
-                group_ids: vec![group_id, self.text()],
+                group_ids: vec![group_id, self.random_text()],
                 ..Default::default()
             }
             .into(),
             1 => {
                 let topics = self.prng.chance(1, 2).then(|| {
-                    self.list(|n| DescribeShareGroupOffsetsRequestTopic {
-                        topic_name: names(n),
-                        partitions: n.list(Self::number),
+                    self.random_list(|fuzzer| DescribeShareGroupOffsetsRequestTopic {
+                        topic_name: names(fuzzer),
+                        partitions: fuzzer.random_list(Self::random_number),
                     })
                 });
                 let groups = vec![DescribeShareGroupOffsetsRequestGroup { group_id, topics }];
                 DescribeShareGroupOffsetsRequest { groups }.into()
             }
             2 => {
-                let topics = self.list(|n| AlterShareGroupOffsetsRequestTopic {
-                    topic_name: names(n),
-                    partitions: n.list(|n| AlterShareGroupOffsetsRequestPartition {
-                        partition_index: n.number(),
-                        start_offset: n.number().into(),
+                let topics = self.random_list(|fuzzer| AlterShareGroupOffsetsRequestTopic {
+                    topic_name: names(fuzzer),
+                    partitions: fuzzer.random_list(|fuzzer| AlterShareGroupOffsetsRequestPartition {
+                        partition_index: fuzzer.random_number(),
+                        start_offset: fuzzer.random_number().into(),
                     }),
                 });
                 AlterShareGroupOffsetsRequest { group_id, topics }.into()
             }
             3 => {
-                let topics = self.list(|n| DeleteShareGroupOffsetsRequestTopic {
-                    topic_name: names(n),
+                let topics = self.random_list(|fuzzer| DeleteShareGroupOffsetsRequestTopic {
+                    topic_name: names(fuzzer),
                 });
                 DeleteShareGroupOffsetsRequest { group_id, topics }.into()
             }
             _ => ShareGroupHeartbeatRequest {
                 group_id,
-                member_id: self.member(),
+                member_id: self.random_member_id(),
                 member_epoch: if self.prng.chance(1, 2) {
                     0
                 } else {
-                    self.number()
+                    self.random_number()
                 },
-                rack_id: self.instance(),
-                subscribed_topic_names: self.prng.chance(3, 4).then(|| self.list(names)),
+                rack_id: self.random_optional_text(),
+                subscribed_topic_names: self.prng.chance(3, 4).then(|| self.random_list(names)),
             }
             .into(),
         };
@@ -319,38 +319,38 @@ impl Fuzzer<'_> {
     }
 
     /// About half of the generated topologies are inconsistent.
-    fn streams(&mut self) -> (i16, GroupRequest) {
+    fn streams_request(&mut self) -> (i16, GroupRequest) {
         let group_id = if self.prng.chance(1, 5) {
-            self.text()
+            self.random_text()
         } else {
             "w".into()
         };
         let is_joining = self.prng.chance(1, 2);
         let request: GroupRequest = match self.prng.below(8) {
             0 => StreamsGroupDescribeRequest {
-                group_ids: vec![group_id, self.text()],
+                group_ids: vec![group_id, self.random_text()],
                 include_topology_description: true,
                 ..Default::default()
             }
             .into(),
             1 => StreamsGroupTopologyDescriptionUpdateRequest {
                 group_id,
-                member_id: self.member(),
+                member_id: self.random_member_id(),
                 topology_epoch: self.prng.below(2) as i32,
                 ..Default::default()
             }
             .into(),
             _ => StreamsGroupHeartbeatRequest {
                 group_id,
-                member_id: self.member(),
-                member_epoch: if is_joining { 0 } else { self.number() },
-                instance_id: self.instance(),
-                rebalance_timeout_ms: self.number(),
-                topology: is_joining.then(|| self.topology()),
-                active_tasks: self.prng.chance(3, 4).then(|| self.tasks(is_joining)),
-                standby_tasks: self.prng.chance(3, 4).then(|| self.tasks(is_joining)),
-                warmup_tasks: self.prng.chance(3, 4).then(|| self.tasks(is_joining)),
-                process_id: self.instance(),
+                member_id: self.random_member_id(),
+                member_epoch: if is_joining { 0 } else { self.random_number() },
+                instance_id: self.random_optional_text(),
+                rebalance_timeout_ms: self.random_number(),
+                topology: is_joining.then(|| self.random_topology()),
+                active_tasks: self.prng.chance(3, 4).then(|| self.random_tasks(is_joining)),
+                standby_tasks: self.prng.chance(3, 4).then(|| self.random_tasks(is_joining)),
+                warmup_tasks: self.prng.chance(3, 4).then(|| self.random_tasks(is_joining)),
+                process_id: self.random_optional_text(),
                 ..Default::default()
             }
             .into(),
@@ -362,41 +362,41 @@ impl Fuzzer<'_> {
         (version, request)
     }
 
-    fn tasks(&mut self, empty: bool) -> Vec<streams::TaskIds> {
-        let all = self.list(|n| streams::TaskIds {
-            subtopology_id: n.subtopology(),
-            partitions: n.list(Self::number),
+    fn random_tasks(&mut self, empty: bool) -> Vec<streams::TaskIds> {
+        let all = self.random_list(|fuzzer| streams::TaskIds {
+            subtopology_id: fuzzer.random_subtopology_id(),
+            partitions: fuzzer.random_list(Self::random_number),
         });
         all.into_iter().filter(|_| !empty).collect()
     }
 
-    fn subtopology(&mut self) -> Str {
+    fn random_subtopology_id(&mut self) -> Str {
         ["0", "1"][self.prng.below(2) as usize].into()
     }
 
-    fn topology(&mut self) -> streams::Topology {
-        let topic = |n: &mut Self| {
-            if n.prng.chance(3, 4) {
-                ["t", "u", "r"][n.prng.below(3) as usize].into()
+    fn random_topology(&mut self) -> streams::Topology {
+        let topic = |fuzzer: &mut Self| {
+            if fuzzer.prng.chance(3, 4) {
+                ["t", "u", "r"][fuzzer.prng.below(3) as usize].into()
             } else {
-                n.text()
+                fuzzer.random_text()
             }
         };
-        let info = |n: &mut Self| streams::TopicInfo {
-            name: topic(n),
-            partitions: if n.prng.chance(3, 4) { 0 } else { n.number() },
+        let info = |fuzzer: &mut Self| streams::TopicInfo {
+            name: topic(fuzzer),
+            partitions: if fuzzer.prng.chance(3, 4) { 0 } else { fuzzer.random_number() },
             ..Default::default()
         };
         streams::Topology {
             epoch: self.prng.below(2) as i32,
-            subtopologies: self.list(|n| streams::Subtopology {
-                subtopology_id: n.subtopology(),
-                source_topics: n.list(topic),
-                repartition_sink_topics: n.list(topic),
-                repartition_source_topics: n.list(info),
-                state_changelog_topics: n.list(info),
-                copartition_groups: n.list(|n| streams::CopartitionGroup {
-                    source_topics: n.list(|n| n.prng.below(3) as i16 - 1),
+            subtopologies: self.random_list(|fuzzer| streams::Subtopology {
+                subtopology_id: fuzzer.random_subtopology_id(),
+                source_topics: fuzzer.random_list(topic),
+                repartition_sink_topics: fuzzer.random_list(topic),
+                repartition_source_topics: fuzzer.random_list(info),
+                state_changelog_topics: fuzzer.random_list(info),
+                copartition_groups: fuzzer.random_list(|fuzzer| streams::CopartitionGroup {
+                    source_topics: fuzzer.random_list(|fuzzer| fuzzer.prng.below(3) as i16 - 1),
                     ..Default::default()
                 }),
                 ..Default::default()
@@ -406,11 +406,11 @@ impl Fuzzer<'_> {
 
     fn offset_delete(&mut self) -> OffsetDeleteRequest {
         OffsetDeleteRequest {
-            group_id: self.text(),
-            topics: self.list(|n| OffsetDeleteRequestTopic {
-                name: n.text(),
-                partitions: n.list(|n| OffsetDeleteRequestPartition {
-                    partition_index: n.number(),
+            group_id: self.random_text(),
+            topics: self.random_list(|fuzzer| OffsetDeleteRequestTopic {
+                name: fuzzer.random_text(),
+                partitions: fuzzer.random_list(|fuzzer| OffsetDeleteRequestPartition {
+                    partition_index: fuzzer.random_number(),
                 }),
             }),
         }
@@ -418,111 +418,111 @@ impl Fuzzer<'_> {
 
     fn consumer_describe(&mut self) -> ConsumerGroupDescribeRequest {
         ConsumerGroupDescribeRequest {
-            group_ids: self.list(Self::text),
+            group_ids: self.random_list(Self::random_text),
             include_authorized_operations: false,
         }
     }
 
     fn consumer_heartbeat(&mut self) -> ConsumerGroupHeartbeatRequest {
         let is_joining = self.prng.chance(1, 2);
-        let names = |n: &mut Self| {
-            if n.prng.chance(1, 2) {
+        let names = |fuzzer: &mut Self| {
+            if fuzzer.prng.chance(1, 2) {
                 "t".into()
             } else {
-                n.text()
+                fuzzer.random_text()
             }
         };
         ConsumerGroupHeartbeatRequest {
-            group_id: self.text(),
-            member_id: self.member(),
-            member_epoch: if is_joining { 0 } else { self.number() },
-            instance_id: self.instance(),
-            rack_id: self.instance(),
-            rebalance_timeout_ms: self.number(),
-            subscribed_topic_names: self.prng.chance(1, 2).then(|| self.list(names)),
-            subscribed_topic_regex: self.prng.chance(1, 3).then(|| self.text()),
+            group_id: self.random_text(),
+            member_id: self.random_member_id(),
+            member_epoch: if is_joining { 0 } else { self.random_number() },
+            instance_id: self.random_optional_text(),
+            rack_id: self.random_optional_text(),
+            rebalance_timeout_ms: self.random_number(),
+            subscribed_topic_names: self.prng.chance(1, 2).then(|| self.random_list(names)),
+            subscribed_topic_regex: self.prng.chance(1, 3).then(|| self.random_text()),
             server_assignor: self.prng.chance(1, 4).then(|| "range".into()),
             topic_partitions: if is_joining {
                 Some(Vec::new())
             } else {
                 self.prng.chance(1, 2).then(|| {
-                    self.list(|n| TopicPartitions {
-                        topic_id: Uuid::from_parts(0, n.prng.below(3)),
-                        partitions: n.list(Self::number),
+                    self.random_list(|fuzzer| TopicPartitions {
+                        topic_id: Uuid::from_parts(0, fuzzer.prng.below(3)),
+                        partitions: fuzzer.random_list(Self::random_number),
                     })
                 })
             },
         }
     }
 
-    fn join(&mut self) -> JoinGroupRequest {
+    fn join_request(&mut self) -> JoinGroupRequest {
         JoinGroupRequest {
-            group_id: self.text(),
+            group_id: self.random_text(),
             session_timeout_ms: if self.prng.chance(3, 4) {
                 6000
             } else {
-                self.number()
+                self.random_number()
             },
-            rebalance_timeout_ms: self.number(),
-            member_id: self.member(),
-            group_instance_id: self.instance(),
+            rebalance_timeout_ms: self.random_number(),
+            member_id: self.random_member_id(),
+            group_instance_id: self.random_optional_text(),
             protocol_type: if self.prng.chance(3, 4) {
                 "consumer".into()
             } else {
-                self.text()
+                self.random_text()
             },
             // The same name may come twice, and metadata may be any bytes.
-            protocols: self.list(|n| JoinGroupRequestProtocol {
-                name: Str::from(n.prng.text(1)),
-                metadata: n.prng.bytes(12).into(),
+            protocols: self.random_list(|fuzzer| JoinGroupRequestProtocol {
+                name: Str::from(fuzzer.prng.text(1)),
+                metadata: fuzzer.prng.bytes(12).into(),
             }),
-            reason: self.instance(),
+            reason: self.random_optional_text(),
         }
     }
 
-    fn sync(&mut self) -> SyncGroupRequest {
+    fn sync_request(&mut self) -> SyncGroupRequest {
         SyncGroupRequest {
-            group_id: self.text(),
-            generation_id: self.number(),
-            member_id: self.member(),
-            group_instance_id: self.instance(),
-            protocol_type: self.instance(),
-            protocol_name: self.instance(),
-            assignments: self.list(|n| SyncGroupRequestAssignment {
-                member_id: n.member(),
-                assignment: n.prng.bytes(9).into(),
+            group_id: self.random_text(),
+            generation_id: self.random_number(),
+            member_id: self.random_member_id(),
+            group_instance_id: self.random_optional_text(),
+            protocol_type: self.random_optional_text(),
+            protocol_name: self.random_optional_text(),
+            assignments: self.random_list(|fuzzer| SyncGroupRequestAssignment {
+                member_id: fuzzer.random_member_id(),
+                assignment: fuzzer.prng.bytes(9).into(),
             }),
         }
     }
 
-    fn commit(&mut self) -> OffsetCommitRequest {
+    fn commit_request(&mut self) -> OffsetCommitRequest {
         OffsetCommitRequest {
-            group_id: self.text(),
-            generation_id_or_member_epoch: self.number(),
-            member_id: self.member(),
-            group_instance_id: self.instance(),
-            retention_time_ms: i64::from(self.number()),
-            topics: self.list(|n| OffsetCommitRequestTopic {
-                name: if n.prng.chance(1, 2) {
+            group_id: self.random_text(),
+            generation_id_or_member_epoch: self.random_number(),
+            member_id: self.random_member_id(),
+            group_instance_id: self.random_optional_text(),
+            retention_time_ms: i64::from(self.random_number()),
+            topics: self.random_list(|fuzzer| OffsetCommitRequestTopic {
+                name: if fuzzer.prng.chance(1, 2) {
                     "t".into()
                 } else {
-                    n.text()
+                    fuzzer.random_text()
                 },
-                topic_id: Uuid::from_parts(0, n.prng.below(3)),
-                partitions: n.list(|n| OffsetCommitRequestPartition {
-                    partition_index: n.number(),
-                    committed_offset: i64::from(n.number()),
-                    committed_leader_epoch: n.number(),
-                    committed_metadata: n.instance(),
+                topic_id: Uuid::from_parts(0, fuzzer.prng.below(3)),
+                partitions: fuzzer.random_list(|fuzzer| OffsetCommitRequestPartition {
+                    partition_index: fuzzer.random_number(),
+                    committed_offset: i64::from(fuzzer.random_number()),
+                    committed_leader_epoch: fuzzer.random_number(),
+                    committed_metadata: fuzzer.random_optional_text(),
                 }),
             }),
         }
     }
 
-    fn fetch(&mut self, version: i16) -> OffsetFetchRequest {
+    fn fetch_request(&mut self, version: i16) -> OffsetFetchRequest {
         if version < 8 {
             return OffsetFetchRequest {
-                group_id: self.text(),
+                group_id: self.random_text(),
                 topics: None,
                 require_stable: version == 7,
                 ..Default::default()
@@ -530,15 +530,15 @@ impl Fuzzer<'_> {
         }
         OffsetFetchRequest {
             require_stable: self.prng.chance(1, 2),
-            groups: self.list(|n| OffsetFetchRequestGroup {
-                group_id: n.text(),
-                member_id: n.instance(),
-                member_epoch: n.number(),
-                topics: n.prng.chance(1, 2).then(|| {
-                    n.list(|n| OffsetFetchRequestTopics {
-                        name: n.text(),
-                        topic_id: Uuid::from_parts(0, n.prng.below(3)),
-                        partition_indexes: n.list(Self::number),
+            groups: self.random_list(|fuzzer| OffsetFetchRequestGroup {
+                group_id: fuzzer.random_text(),
+                member_id: fuzzer.random_optional_text(),
+                member_epoch: fuzzer.random_number(),
+                topics: fuzzer.prng.chance(1, 2).then(|| {
+                    fuzzer.random_list(|fuzzer| OffsetFetchRequestTopics {
+                        name: fuzzer.random_text(),
+                        topic_id: Uuid::from_parts(0, fuzzer.prng.below(3)),
+                        partition_indexes: fuzzer.random_list(Self::random_number),
                     })
                 }),
             }),
@@ -613,13 +613,13 @@ fn corrupt_records_load_or_are_rejected() {
         let intact = kafka_record(&command.word::<String>(0), &command);
         for corrupt in corruptions(&intact) {
             let mut world = World::new(GroupConfig::default(), 1, 1);
-            world.logs.write(0, -1, Payload::Data(corrupt));
+            world.logs.append_committed(0, -1, Payload::Data(corrupt));
             world.elect(0);
-            match world.coordinator.runtime().peek(0) {
+            match world.coordinator.runtime().loaded_shard(0) {
                 Some(_) => loaded += 1,
                 None => rejected += 1,
             }
-            world.advance(700_000);
+            world.advance_clock(700_000);
         }
     }
     assert!(

@@ -14,52 +14,52 @@ use milena_protocol::{
 };
 use milena_testkit::{Command, check_each};
 
-use crate::print::{MemberNames, code};
+use crate::print::{MemberNames, error_name};
 use crate::transcripts::new_runner;
 use crate::world::GroupRequest;
 
 #[test]
-fn consumer() {
+fn consumer_group_transcripts() {
     check_each("consumer", new_runner);
 }
 
 /// Parses `beat member=a epoch=0 topics=t,u`. In `owns=t-0,t-1`, topics are given by the number of their id;
 /// `owns=none` is the empty set. A joining member gets all required fields.
 pub fn heartbeat_request(
-    c: &Command,
+    command: &Command,
     group_id: Str,
     member_id: Str,
     instance: Option<Str>,
 ) -> GroupRequest {
-    let epoch: i32 = c.get("epoch");
-    let is_joining = epoch == 0 && !c.find("bare").unwrap_or(false);
-    let text = |key: &str| c.find::<String>(key).map(|text| Str::from(unquoted(&text)));
-    let topics: Option<String> = c.find("topics");
+    let epoch: i32 = command.get("epoch");
+    let is_joining = epoch == 0 && !command.find("bare").unwrap_or(false);
+    let text = |key: &str| command.find::<String>(key).map(|text| Str::from(unquoted(&text)));
+    let topics: Option<String> = command.find("topics");
     let topics = topics.map(|topics| {
         let names = topics.split(',').filter(|name| *name != "none");
         names.map(Str::copy).collect()
     });
-    let owns: Option<String> = c.find("owns");
+    let owned_text: Option<String> = command.find("owns");
     ConsumerGroupHeartbeatRequest {
         group_id: Str::from(unquoted(&group_id)),
         member_id,
         member_epoch: epoch,
         instance_id: instance.map(|id| Str::from(unquoted(&id))),
         rack_id: text("rack"),
-        rebalance_timeout_ms: c
+        rebalance_timeout_ms: command
             .find("rebalance")
             .unwrap_or(if is_joining { 30_000 } else { -1 }),
         subscribed_topic_names: topics,
         subscribed_topic_regex: text("regex"),
         server_assignor: text("assignor"),
-        topic_partitions: owns
-            .map(|owns| parse_owned(&owns))
+        topic_partitions: owned_text
+            .map(|owned_text| parse_owned(&owned_text))
             .or(is_joining.then(Vec::new)),
     }
     .into()
 }
 
-pub fn describe(group_ids: Vec<Str>) -> GroupRequest {
+pub fn describe_request(group_ids: Vec<Str>) -> GroupRequest {
     ConsumerGroupDescribeRequest {
         group_ids,
         ..Default::default()
@@ -93,8 +93,8 @@ fn parse_owned(text: &str) -> Vec<TopicPartitions> {
 }
 
 /// The owned partitions that a classic member reports.
-pub fn owned_by_name(c: &Command) -> Vec<subscription::TopicPartition> {
-    let owned: Vec<String> = c.list("owns");
+pub fn owned_by_name(command: &Command) -> Vec<subscription::TopicPartition> {
+    let owned: Vec<String> = command.list("owns");
     let named = owned.iter().map(|partition| {
         let (topic, partition) = partition.rsplit_once('-').expect("topic-partition");
         subscription::TopicPartition {
@@ -106,7 +106,7 @@ pub fn owned_by_name(c: &Command) -> Vec<subscription::TopicPartition> {
 }
 
 /// Builds a leader's assignment. `=t-0+t-1` is encoded in the consumer format, and other text is used verbatim.
-pub fn assignment(text: &str) -> Bytes {
+pub fn parse_assignment(text: &str) -> Bytes {
     let Some(partitions) = text.strip_prefix('=') else {
         return text.as_bytes().to_vec().into();
     };
@@ -129,8 +129,8 @@ pub fn assignment(text: &str) -> Bytes {
 
 /// The inverse of `assignment`.
 pub fn assignment_text(assignment: &Bytes) -> Option<String> {
-    let readable = assignment.first() == Some(&0) && assignment.get(1).is_some_and(|v| *v < 4);
-    let (read, _) = readable
+    let has_consumer_format = assignment.first() == Some(&0) && assignment.get(1).is_some_and(|v| *v < 4);
+    let (read, _) = has_consumer_format
         .then(|| decode_versioned::<ConsumerProtocolAssignment>(assignment).ok())
         .flatten()?;
     let topics = read.assigned_partitions.iter();
@@ -156,7 +156,7 @@ fn format_partitions<'a>(topics: impl Iterator<Item = (Uuid, &'a Vec<i32>)>) -> 
 pub fn format_heartbeat(names: &mut MemberNames, r: &ConsumerGroupHeartbeatResponse) -> String {
     if r.error_code != 0 {
         let reason = r.error_message.as_deref().unwrap_or("null");
-        return format!("ConsumerGroupHeartbeat {} {reason:?}", code(r.error_code));
+        return format!("ConsumerGroupHeartbeat {} {reason:?}", error_name(r.error_code));
     }
     let member = r.member_id.as_deref().unwrap_or("null");
     let mut line = format!(
@@ -186,7 +186,7 @@ pub fn format_describe(names: &mut MemberNames, r: &ConsumerGroupDescribeRespons
         )
     };
     for g in &r.groups {
-        let _ = write!(line, " {} {}", g.group_id, code(g.error_code));
+        let _ = write!(line, " {} {}", g.group_id, error_name(g.error_code));
         if let Some(reason) = &g.error_message {
             let _ = write!(line, " {reason:?}");
         }

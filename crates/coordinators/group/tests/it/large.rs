@@ -72,7 +72,7 @@ impl LargeGroup {
     fn converge(&mut self, partitions: usize) -> (usize, usize) {
         let before = (self.heartbeats, self.records);
         for _ in 0..5 {
-            self.world.advance(1_000);
+            self.world.advance_clock(1_000);
             for id in self.members.keys().cloned().collect::<Vec<_>>() {
                 self.heartbeat(&id);
             }
@@ -91,45 +91,45 @@ impl LargeGroup {
 #[test]
 fn a_large_group_moves_only_the_affected_members() {
     let config = GroupConfig::default();
-    let mut large = LargeGroup {
+    let mut group = LargeGroup {
         world: World::new(config, 1, 1),
         members: BTreeMap::new(),
         heartbeats: 0,
         records: 0,
     };
     for topic in 1..=TOPICS {
-        large
+        group
             .world
             .topics
             .create(&format!("t{topic}"), topic, PARTITIONS);
     }
-    large.world.elect(0);
+    group.world.elect(0);
     for number in 0..MEMBERS {
         let id = format!("m{number:04}");
-        large.members.insert(id.clone(), Member::default());
-        large.heartbeat(&id);
+        group.members.insert(id.clone(), Member::default());
+        group.heartbeat(&id);
     }
     let total = TOPICS as usize * PARTITIONS as usize;
-    let (heartbeats, records) = large.converge(total);
+    let (heartbeats, records) = group.converge(total);
     println!(
         "{MEMBERS} members, {total} partitions: settled by {heartbeats} beats, {records} records"
     );
 
-    let (lost, _) = large.members.pop_first().expect("one of them");
+    let (lost_member_id, _) = group.members.pop_first().expect("one of them");
     let request = ConsumerGroupHeartbeatRequest {
         group_id: "g".into(),
-        member_id: Str::from(lost),
+        member_id: Str::from(lost_member_id),
         member_epoch: -1,
         ..Default::default()
     };
-    large.world.request(1, "c", request);
-    let owned = |large: &LargeGroup| -> Vec<usize> {
+    group.world.request(1, "c", request);
+    let owned = |group: &LargeGroup| -> Vec<usize> {
         let count = |member: &Member| member.owned.values().map(Vec::len).sum();
-        large.members.values().map(count).collect()
+        group.members.values().map(count).collect()
     };
-    let before = owned(&large);
-    let (heartbeats, records) = large.converge(total);
-    let moved = before.iter().zip(owned(&large)).filter(|(a, b)| **a != *b);
+    let before = owned(&group);
+    let (heartbeats, records) = group.converge(total);
+    let moved = before.iter().zip(owned(&group)).filter(|(a, b)| **a != *b);
     let moved = moved.count();
     println!(
         "one lost: settled by {heartbeats} beats, {records} records, {moved} members have something new"

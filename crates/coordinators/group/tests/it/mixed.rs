@@ -38,12 +38,12 @@ enum NextStep {
 
 #[derive(Debug)]
 struct Client {
-    classic: bool,
+    is_classic: bool,
     id: Str,
     /// The generation or the member epoch.
     generation: i32,
     owned: BTreeSet<i32>,
-    next: NextStep,
+    next_step: NextStep,
     /// The members that this client assigns as leader.
     members: Vec<Str>,
 }
@@ -52,27 +52,27 @@ struct MixedGroup {
     world: World,
     prng: Prng,
     clients: BTreeMap<u32, Client>,
-    created: u32,
+    created_count: u32,
     in_flight: BTreeMap<RequestId, u32>,
-    changes: u64,
+    migration_count: u64,
     last_kind: Option<&'static str>,
 }
 
 #[test]
 fn members_of_both_protocols_share_a_group() {
-    let (mut changes, mut requests) = (0, 0);
+    let (mut migration_count, mut requests) = (0, 0);
     for_each_seed(60, |seed| {
-        let mut mixed = MixedGroup::new(seed);
+        let mut group = MixedGroup::new(seed);
         for _ in 0..CHURN_ROUNDS {
-            mixed.change();
-            mixed.round();
+            group.random_membership_change();
+            group.run_round();
         }
-        mixed.converge();
-        changes += mixed.changes;
-        requests += mixed.world.now_ms / ROUND_MS;
+        group.converge();
+        migration_count += group.migration_count;
+        requests += group.world.now_ms / ROUND_MS;
     });
-    println!("{changes} changes of kind in {requests} rounds");
-    assert!(changes > 60, "groups change their kind: {changes}");
+    println!("{migration_count} changes of kind in {requests} rounds");
+    assert!(migration_count > 60, "groups change their kind: {migration_count}");
 }
 
 impl MixedGroup {
@@ -90,63 +90,63 @@ impl MixedGroup {
             world,
             prng: Prng::new(seed),
             clients: BTreeMap::new(),
-            created: 0,
+            created_count: 0,
             in_flight: BTreeMap::new(),
-            changes: 0,
+            migration_count: 0,
             last_kind: None,
         }
     }
 
-    fn change(&mut self) {
+    fn random_membership_change(&mut self) {
         match self.prng.below(8) {
-            0..=1 if self.clients.len() < 7 => self.add(),
+            0..=1 if self.clients.len() < 7 => self.add_client(),
             2 => self.leave(),
-            3 => _ = self.random_client().map(|at| self.kill(at)),
+            3 => _ = self.random_client().map(|client_id| self.kill_client(client_id)),
             _ => {}
         }
     }
 
     fn random_client(&mut self) -> Option<u32> {
         let ids: Vec<u32> = self.clients.keys().copied().collect();
-        let at = self.prng.below(ids.len().max(1) as u64) as usize;
-        ids.get(at).copied()
+        let index = self.prng.below(ids.len().max(1) as u64) as usize;
+        ids.get(index).copied()
     }
 
-    fn add(&mut self) {
-        self.created += 1;
+    fn add_client(&mut self) {
+        self.created_count += 1;
         let classic = self.prng.chance(1, 2);
         self.clients.insert(
-            self.created,
+            self.created_count,
             Client {
-                classic,
+                is_classic: classic,
                 id: if classic {
                     Str::EMPTY
                 } else {
-                    Str::from(format!("n{}", self.created))
+                    Str::from(format!("n{}", self.created_count))
                 },
                 generation: 0,
                 owned: BTreeSet::new(),
-                next: NextStep::Join,
+                next_step: NextStep::Join,
                 members: Vec::new(),
             },
         );
     }
 
-    fn kill(&mut self, at: u32) {
-        self.clients.remove(&at);
-        self.in_flight.retain(|_, client| *client != at);
+    fn kill_client(&mut self, client_id: u32) {
+        self.clients.remove(&client_id);
+        self.in_flight.retain(|_, client| *client != client_id);
     }
 
     fn leave(&mut self) {
-        let Some(at) = self.random_client() else {
+        let Some(client_id) = self.random_client() else {
             return;
         };
-        let client = &self.clients[&at];
+        let client = &self.clients[&client_id];
         if client.id.is_empty() {
             return;
         }
         let id = client.id.clone();
-        let outputs = if client.classic {
+        let outputs = if client.is_classic {
             let request = LeaveGroupRequest {
                 group_id: "g".into(),
                 members: vec![MemberIdentity {
@@ -165,39 +165,39 @@ impl MixedGroup {
             };
             self.world.request(1, "c", request).1
         };
-        self.kill(at);
-        self.observe(outputs);
+        self.kill_client(client_id);
+        self.handle_outputs(outputs);
     }
 
     /// Every member takes its next step, in random order, and time advances.
-    fn round(&mut self) {
+    fn run_round(&mut self) {
         let mut order: Vec<u32> = self.clients.keys().copied().collect();
         while !order.is_empty() {
-            let at = order.swap_remove(self.prng.below(order.len() as u64) as usize);
-            if self.clients.contains_key(&at) {
-                self.act(at);
+            let client_id = order.swap_remove(self.prng.below(order.len() as u64) as usize);
+            if self.clients.contains_key(&client_id) {
+                self.step_client(client_id);
             }
         }
-        let outputs = self.world.advance(ROUND_MS);
-        self.observe(outputs);
+        let outputs = self.world.advance_clock(ROUND_MS);
+        self.handle_outputs(outputs);
     }
 
-    fn act(&mut self, at: u32) {
-        let client = self.clients.get_mut(&at).expect("it is there");
-        let (token, outputs) = match (client.classic, client.next) {
+    fn step_client(&mut self, client_id: u32) {
+        let client = self.clients.get_mut(&client_id).expect("it is there");
+        let (request_id, outputs) = match (client.is_classic, client.next_step) {
             (_, NextStep::Wait) => return,
             (false, _) => {
-                let request = heartbeat(client);
+                let request = heartbeat_request(client);
                 self.world.request(1, "c", request)
             }
             (true, NextStep::Join) => {
                 // The member revokes all partitions before it joins.
                 client.owned.clear();
-                let request = join(client);
+                let request = join_request(client);
                 self.world.request(9, "c", request)
             }
             (true, NextStep::Sync) => {
-                let request = sync(client);
+                let request = sync_request(client);
                 self.world.request(5, "c", request)
             }
             (true, NextStep::Heartbeat) => {
@@ -210,25 +210,25 @@ impl MixedGroup {
                 self.world.request(4, "c", request)
             }
         };
-        self.clients.get_mut(&at).expect("it is there").next = NextStep::Wait;
-        self.in_flight.insert(token, at);
-        self.observe(outputs);
+        self.clients.get_mut(&client_id).expect("it is there").next_step = NextStep::Wait;
+        self.in_flight.insert(request_id, client_id);
+        self.handle_outputs(outputs);
     }
 
-    fn observe(&mut self, outputs: Vec<Output>) {
+    fn handle_outputs(&mut self, outputs: Vec<Output>) {
         for output in outputs {
-            let Output::Reply(token, response) = output else {
+            let Output::Reply(request_id, response) = output else {
                 continue;
             };
-            let Some(at) = self.in_flight.remove(&token) else {
+            let Some(client_id) = self.in_flight.remove(&request_id) else {
                 continue;
             };
-            let client = self.clients.get_mut(&at).expect("the living wait");
+            let client = self.clients.get_mut(&client_id).expect("the living wait");
             match response {
                 GroupResponse::JoinGroup(response) => on_join(client, response),
                 GroupResponse::SyncGroup(response) => on_sync(client, &response),
                 GroupResponse::Heartbeat(response) => {
-                    client.next = match response.error_code {
+                    client.next_step = match response.error_code {
                         0 => NextStep::Heartbeat,
                         code => on_error(client, code),
                     };
@@ -237,11 +237,11 @@ impl MixedGroup {
                 other => panic!("unexpected output: {other:?}"),
             }
         }
-        self.check();
+        self.check_invariants();
     }
 
-    fn check(&mut self) {
-        let (shard, _) = self.world.coordinator.runtime().peek(0).expect("it is led");
+    fn check_invariants(&mut self) {
+        let (shard, _) = self.world.coordinator.runtime().loaded_shard(0).expect("it is led");
         let kind = shard.groups().next().map(|(_, group)| match group {
             Group::Consumer(group) => {
                 group.check_invariants();
@@ -255,13 +255,13 @@ impl MixedGroup {
             Group::Streams(_) => "streams",
         });
         if kind.is_some() && self.last_kind.is_some() && kind != self.last_kind {
-            self.changes += 1;
+            self.migration_count += 1;
         }
         self.last_kind = kind.or(self.last_kind);
         let mut owners = BTreeMap::new();
-        for (at, client) in &self.clients {
+        for (client_id, client) in &self.clients {
             for partition in &client.owned {
-                let other = owners.insert(*partition, at);
+                let other = owners.insert(*partition, client_id);
                 assert_eq!(other, None, "{partition} is with two: {:#?}", self.clients);
             }
         }
@@ -269,15 +269,15 @@ impl MixedGroup {
 
     fn converge(&mut self) {
         if self.clients.is_empty() {
-            self.add();
+            self.add_client();
         }
         for _ in 0..CONVERGE_ROUNDS_MAX {
-            self.round();
+            self.run_round();
             let owned: usize = self.clients.values().map(|client| client.owned.len()).sum();
             let all_stable = self
                 .clients
                 .values()
-                .all(|client| client.next == NextStep::Heartbeat);
+                .all(|client| client.next_step == NextStep::Heartbeat);
             if owned == PARTITIONS as usize && all_stable {
                 return;
             }
@@ -286,7 +286,7 @@ impl MixedGroup {
     }
 }
 
-fn join(client: &Client) -> JoinGroupRequest {
+fn join_request(client: &Client) -> JoinGroupRequest {
     let subscription = ConsumerProtocolSubscription {
         topics: vec!["t".into()],
         ..Default::default()
@@ -306,10 +306,10 @@ fn join(client: &Client) -> JoinGroupRequest {
 }
 
 /// No member owns anything while the leader assigns, so it reassigns all partitions.
-fn sync(client: &Client) -> SyncGroupRequest {
+fn sync_request(client: &Client) -> SyncGroupRequest {
     let members = client.members.len().max(1);
-    let assignments = client.members.iter().enumerate().map(|(at, member)| {
-        let partitions = (0..PARTITIONS).filter(|p| *p as usize % members == at);
+    let assignments = client.members.iter().enumerate().map(|(index, member)| {
+        let partitions = (0..PARTITIONS).filter(|p| *p as usize % members == index);
         let assignment = ConsumerProtocolAssignment {
             assigned_partitions: vec![TopicPartition {
                 topic: "t".into(),
@@ -333,7 +333,7 @@ fn sync(client: &Client) -> SyncGroupRequest {
     }
 }
 
-fn heartbeat(client: &Client) -> ConsumerGroupHeartbeatRequest {
+fn heartbeat_request(client: &Client) -> ConsumerGroupHeartbeatRequest {
     let owned = TopicPartitions {
         topic_id: milena_base::Uuid::from_parts(0, 1),
         partitions: client.owned.iter().copied().collect(),
@@ -358,32 +358,32 @@ fn on_join(client: &mut Client, response: JoinGroupResponse) {
         if !response.member_id.is_empty() {
             client.id = response.member_id;
         }
-        client.next = on_error(client, response.error_code);
+        client.next_step = on_error(client, response.error_code);
         return;
     }
     client.id = response.member_id;
     client.generation = response.generation_id;
     client.members = response.members.into_iter().map(|m| m.member_id).collect();
-    client.next = NextStep::Sync;
+    client.next_step = NextStep::Sync;
 }
 
 fn on_sync(client: &mut Client, response: &SyncGroupResponse) {
     if response.error_code != 0 {
-        client.next = on_error(client, response.error_code);
+        client.next_step = on_error(client, response.error_code);
         return;
     }
     let read = decode_versioned::<ConsumerProtocolAssignment>(&response.assignment);
     let (assignment, _) = read.expect("an assignment");
     let topics = assignment.assigned_partitions.into_iter();
     client.owned = topics.flat_map(|topic| topic.partitions).collect();
-    client.next = NextStep::Heartbeat;
+    client.next_step = NextStep::Heartbeat;
 }
 
 fn on_heartbeat(client: &mut Client, response: ConsumerGroupHeartbeatResponse) {
     if response.error_code != 0 {
         client.owned.clear();
         client.generation = 0;
-        client.next = NextStep::Join;
+        client.next_step = NextStep::Join;
         return;
     }
     client.generation = response.member_epoch;
@@ -391,7 +391,7 @@ fn on_heartbeat(client: &mut Client, response: ConsumerGroupHeartbeatResponse) {
         let topics = assignment.topic_partitions.into_iter();
         client.owned = topics.flat_map(|topic| topic.partitions).collect();
     }
-    client.next = NextStep::Heartbeat;
+    client.next_step = NextStep::Heartbeat;
 }
 
 /// Handles an error as a classic member does. The member drops its id if the coordinator does not know it.

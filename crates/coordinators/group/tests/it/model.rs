@@ -27,7 +27,7 @@ use milena_protocol::{
 };
 use milena_testkit::{Arbitrary, for_each_seed, sweep_size};
 
-use crate::print::code;
+use crate::print::error_name;
 use crate::world::{GroupResponse, Output, RequestId, World};
 
 const GROUP: &str = "g";
@@ -56,7 +56,7 @@ struct Client {
     assignment: Option<(i32, String)>,
     heartbeat: Option<RequestId>,
     last_heartbeat_ms: u64,
-    alive: bool,
+    is_alive: bool,
 }
 
 impl Client {
@@ -72,18 +72,18 @@ impl Client {
 struct OffsetModel {
     sent: i64,
     acknowledged: i64,
-    unknown: BTreeSet<i64>,
+    unknown_outcomes: BTreeSet<i64>,
 }
 
 struct RandomScenario {
     world: World,
     prng: Prng,
     clients: Vec<Client>,
-    owners: BTreeMap<RequestId, usize>,
+    client_by_request: BTreeMap<RequestId, usize>,
     commits: BTreeMap<RequestId, i64>,
     fetches: BTreeMap<RequestId, bool>,
-    others: BTreeSet<RequestId>,
-    offset: OffsetModel,
+    untracked_requests: BTreeSet<RequestId>,
+    offset_model: OffsetModel,
     recorded_generation: i32,
     rebalances: u64,
     rejected: u64,
@@ -96,12 +96,12 @@ fn random_scenarios_preserve_the_group_invariants() {
     for_each_seed(sweep_size(40, 150), |seed| {
         let mut run = RandomScenario::new(seed);
         for _ in 0..400 {
-            run.chaos();
-            run.check();
+            run.random_step();
+            run.check_invariants();
         }
-        run.heal();
+        run.recover_and_verify();
         rebalances += run.rebalances;
-        commits += run.offset.acknowledged;
+        commits += run.offset_model.acknowledged;
     });
     // The test proves nothing if nothing happened.
     assert!(rebalances > 100, "only {rebalances} generations");
@@ -127,7 +127,7 @@ impl RandomScenario {
             assignment: None,
             heartbeat: None,
             last_heartbeat_ms: 0,
-            alive: true,
+            is_alive: true,
         });
         let clients = clients.map(|mut client| {
             if client.instance.is_some() {
@@ -139,11 +139,11 @@ impl RandomScenario {
             world,
             clients: clients.collect(),
             prng,
-            owners: BTreeMap::new(),
+            client_by_request: BTreeMap::new(),
             commits: BTreeMap::new(),
             fetches: BTreeMap::new(),
-            others: BTreeSet::new(),
-            offset: OffsetModel::default(),
+            untracked_requests: BTreeSet::new(),
+            offset_model: OffsetModel::default(),
             recorded_generation: 0,
             rebalances: 0,
             rejected: 0,
@@ -156,13 +156,13 @@ impl RandomScenario {
 
     // Fault injection.
 
-    fn chaos(&mut self) {
+    fn random_step(&mut self) {
         match self.prng.below(100) {
             0..=2 => self.world.logs.append_error = Some(*self.prng.pick(&APPEND_ERRORS)),
             3..=9 => self.world.logs.append_error = None,
             10..=12 => self.world.logs.hold_high_watermark = true,
             13..=17 => {
-                let outputs = self.world.release();
+                let outputs = self.world.release_high_watermarks();
                 self.handle_outputs(outputs);
             }
             18..=19 => self.resign(),
@@ -180,10 +180,10 @@ impl RandomScenario {
         let outputs = self.world.resign(0);
         self.is_leader = false;
         self.handle_outputs(outputs);
-        assert!(self.owners.is_empty() && self.commits.is_empty() && self.fetches.is_empty());
+        assert!(self.client_by_request.is_empty() && self.commits.is_empty() && self.fetches.is_empty());
         if self.prng.chance(1, 2) {
             // Uncommitted records are lost with the old leader.
-            self.world.logs.truncate(0);
+            self.world.logs.truncate_uncommitted(0);
         }
         self.world.logs.hold_high_watermark = false;
         self.world.logs.append_error = None;
@@ -201,46 +201,46 @@ impl RandomScenario {
 
     /// A member crashes. A static member may return with its instance id.
     fn crash(&mut self) {
-        let at = self.prng.below(self.clients.len() as u64) as usize;
-        let client = &mut self.clients[at];
-        client.alive = !client.alive;
+        let client_index = self.prng.below(self.clients.len() as u64) as usize;
+        let client = &mut self.clients[client_index];
+        client.is_alive = !client.is_alive;
         client.phase = Phase::NotJoined;
         client.member_id = Str::EMPTY;
         client.heartbeat = None;
-        self.owners.retain(|_, owner| *owner != at);
-        self.others.clear();
+        self.client_by_request.retain(|_, owner| *owner != client_index);
+        self.untracked_requests.clear();
     }
 
     fn run_clients(&mut self, millis_max: u64) {
-        for at in 0..self.clients.len() {
-            if self.clients[at].alive {
-                self.act(at);
+        for client_index in 0..self.clients.len() {
+            if self.clients[client_index].is_alive {
+                self.step_client(client_index);
             }
         }
         let millis = self.prng.below(millis_max) + 1;
-        let outputs = self.world.advance(millis);
+        let outputs = self.world.advance_clock(millis);
         self.handle_outputs(outputs);
     }
 
     // The members.
 
-    fn act(&mut self, at: usize) {
+    fn step_client(&mut self, client_index: usize) {
         let now_ms = self.world.now_ms;
-        match self.clients[at].phase.clone() {
-            Phase::NotJoined => self.join(at),
-            Phase::Joined(members) => self.sync(at, &members),
+        match self.clients[client_index].phase.clone() {
+            Phase::NotJoined => self.join(client_index),
+            Phase::Joined(members) => self.sync(client_index, &members),
             Phase::Stable | Phase::Syncing(_)
-                if self.clients[at].heartbeat.is_none()
-                    && now_ms >= self.clients[at].last_heartbeat_ms + HEARTBEAT_MS =>
+                if self.clients[client_index].heartbeat.is_none()
+                    && now_ms >= self.clients[client_index].last_heartbeat_ms + HEARTBEAT_MS =>
             {
-                self.heartbeat(at);
+                self.heartbeat(client_index);
             }
             _ => {}
         }
     }
 
-    fn join(&mut self, at: usize) {
-        let client = &self.clients[at];
+    fn join(&mut self, client_index: usize) {
+        let client = &self.clients[client_index];
         let request = JoinGroupRequest {
             group_id: GROUP.into(),
             session_timeout_ms: SESSION_MS,
@@ -257,14 +257,14 @@ impl RandomScenario {
             reason: None,
         };
         let version = client.version;
-        let (token, outputs) = self.world.request(version, "c", request);
-        self.clients[at].phase = Phase::Joining(token);
-        self.owners.insert(token, at);
+        let (request_id, outputs) = self.world.request(version, "c", request);
+        self.clients[client_index].phase = Phase::Joining(request_id);
+        self.client_by_request.insert(request_id, client_index);
         self.handle_outputs(outputs);
     }
 
-    fn sync(&mut self, at: usize, members: &[(Str, String)]) {
-        let client = &self.clients[at];
+    fn sync(&mut self, client_index: usize, members: &[(Str, String)]) {
+        let client = &self.clients[client_index];
         let generation = client.generation;
         let assignments = members
             .iter()
@@ -280,31 +280,31 @@ impl RandomScenario {
             assignments: assignments.collect(),
             ..Default::default()
         };
-        let (token, outputs) = self.world.request(4, "c", request);
-        self.clients[at].phase = Phase::Syncing(token);
-        self.owners.insert(token, at);
+        let (request_id, outputs) = self.world.request(4, "c", request);
+        self.clients[client_index].phase = Phase::Syncing(request_id);
+        self.client_by_request.insert(request_id, client_index);
         self.handle_outputs(outputs);
     }
 
-    fn heartbeat(&mut self, at: usize) {
-        let client = &self.clients[at];
+    fn heartbeat(&mut self, client_index: usize) {
+        let client = &self.clients[client_index];
         let request = HeartbeatRequest {
             group_id: GROUP.into(),
             generation_id: client.generation,
             member_id: client.member_id.clone(),
             group_instance_id: client.instance.clone(),
         };
-        let (token, outputs) = self.world.request(4, "c", request);
-        self.clients[at].heartbeat = Some(token);
-        self.clients[at].last_heartbeat_ms = self.world.now_ms;
-        self.owners.insert(token, at);
+        let (request_id, outputs) = self.world.request(4, "c", request);
+        self.clients[client_index].heartbeat = Some(request_id);
+        self.clients[client_index].last_heartbeat_ms = self.world.now_ms;
+        self.client_by_request.insert(request_id, client_index);
         self.handle_outputs(outputs);
     }
 
     fn leave(&mut self) {
-        let at = self.prng.below(self.clients.len() as u64) as usize;
-        let client = &mut self.clients[at];
-        if !client.alive || client.phase != Phase::Stable {
+        let client_index = self.prng.below(self.clients.len() as u64) as usize;
+        let client = &mut self.clients[client_index];
+        if !client.is_alive || client.phase != Phase::Stable {
             return;
         }
         let request = LeaveGroupRequest {
@@ -319,9 +319,9 @@ impl RandomScenario {
         client.phase = Phase::NotJoined;
         client.member_id = Str::EMPTY;
         client.heartbeat = None;
-        self.owners.retain(|_, owner| *owner != at);
-        let (token, outputs) = self.world.request(5, "c", request);
-        self.others.insert(token);
+        self.client_by_request.retain(|_, owner| *owner != client_index);
+        let (request_id, outputs) = self.world.request(5, "c", request);
+        self.untracked_requests.insert(request_id);
         self.handle_outputs(outputs);
     }
 
@@ -333,11 +333,11 @@ impl RandomScenario {
             member_id: Str::from(self.prng.text(3)),
             ..Default::default()
         };
-        let (token, outputs) = self.world.request(3, "stray", request);
-        self.others.insert(token);
+        let (request_id, outputs) = self.world.request(3, "stray", request);
+        self.untracked_requests.insert(request_id);
         self.handle_outputs(outputs);
         assert!(
-            !self.others.contains(&token),
+            !self.untracked_requests.contains(&request_id),
             "strangers are answered at once"
         );
     }
@@ -346,10 +346,10 @@ impl RandomScenario {
 
     /// A commit by the chosen member, or without a member.
     fn commit(&mut self) {
-        let at = self.prng.below(self.clients.len() as u64) as usize;
-        let client = &self.clients[at];
-        self.offset.sent += 1;
-        let value = self.offset.sent;
+        let client_index = self.prng.below(self.clients.len() as u64) as usize;
+        let client = &self.clients[client_index];
+        self.offset_model.sent += 1;
+        let value = self.offset_model.sent;
         let (member_id, generation) = (client.member_id.clone(), client.generation);
         let request = OffsetCommitRequest {
             group_id: GROUP.into(),
@@ -368,9 +368,9 @@ impl RandomScenario {
         };
         let before = self.world.logs.log_end(0);
         let current = self
-            .classic()
+            .classic_group_state()
             .map(|(_, generation, members)| (generation, members));
-        let (token, outputs) = self.world.request(8, "c", request);
+        let (request_id, outputs) = self.world.request(8, "c", request);
         if self.world.logs.log_end(0) > before && generation >= 0 {
             let (current_generation, members) =
                 current.expect("only a group takes a member's commit");
@@ -380,12 +380,12 @@ impl RandomScenario {
             );
             assert!(members.contains(&member_id), "a commit of a stranger");
         }
-        self.commits.insert(token, value);
+        self.commits.insert(request_id, value);
         self.handle_outputs(outputs);
     }
 
     fn fetch(&mut self) {
-        let stable = self.prng.chance(1, 2);
+        let require_stable = self.prng.chance(1, 2);
         let request = OffsetFetchRequest {
             groups: vec![OffsetFetchRequestGroup {
                 group_id: GROUP.into(),
@@ -396,11 +396,11 @@ impl RandomScenario {
                 }]),
                 ..Default::default()
             }],
-            require_stable: stable,
+            require_stable,
             ..Default::default()
         };
-        let (token, outputs) = self.world.request(9, "c", request);
-        self.fetches.insert(token, stable);
+        let (request_id, outputs) = self.world.request(9, "c", request);
+        self.fetches.insert(request_id, require_stable);
         self.handle_outputs(outputs);
     }
 
@@ -418,7 +418,7 @@ impl RandomScenario {
                     unreachable!("the model uses no transactions")
                 }
                 Output::Loading(_) => {}
-                Output::Reply(token, response) => self.on_response(token, response),
+                Output::Reply(request_id, response) => self.on_response(request_id, response),
             }
         }
     }
@@ -442,35 +442,35 @@ impl RandomScenario {
         }
     }
 
-    fn on_response(&mut self, token: RequestId, response: GroupResponse) {
+    fn on_response(&mut self, request_id: RequestId, response: GroupResponse) {
         match response {
             GroupResponse::OffsetCommit(response) => {
-                let value = self.commits.remove(&token).expect("answered once");
+                let value = self.commits.remove(&request_id).expect("answered once");
                 self.on_commit(value, response.topics[0].partitions[0].error_code);
             }
             GroupResponse::OffsetFetch(response) => {
-                self.fetches.remove(&token).expect("answered once");
+                self.fetches.remove(&request_id).expect("answered once");
                 self.on_fetch(&response.groups[0]);
             }
-            response => match self.owners.remove(&token) {
-                Some(at) => self.on_member_response(at, token, response),
+            response => match self.client_by_request.remove(&request_id) {
+                Some(client_index) => self.on_member_response(client_index, request_id, response),
                 // The response is for a removed or unknown member.
-                None => _ = self.others.remove(&token),
+                None => _ = self.untracked_requests.remove(&request_id),
             },
         }
     }
 
     fn on_commit(&mut self, value: i64, error: i16) {
-        match code(error) {
+        match error_name(error) {
             "NONE" => {
-                self.offset.acknowledged = self.offset.acknowledged.max(value);
-                let acknowledged = self.offset.acknowledged;
-                self.offset
-                    .unknown
+                self.offset_model.acknowledged = self.offset_model.acknowledged.max(value);
+                let acknowledged = self.offset_model.acknowledged;
+                self.offset_model
+                    .unknown_outcomes
                     .retain(|unknown| *unknown > acknowledged);
             }
             "COORDINATOR_NOT_AVAILABLE" | "NOT_COORDINATOR" => {
-                self.offset.unknown.insert(value);
+                self.offset_model.unknown_outcomes.insert(value);
             }
             "UNKNOWN_MEMBER_ID"
             | "ILLEGAL_GENERATION"
@@ -485,36 +485,36 @@ impl RandomScenario {
         group: &milena_protocol::offset_fetch_response::OffsetFetchResponseGroup,
     ) {
         if group.error_code != 0 {
-            assert_eq!(code(group.error_code), "NOT_COORDINATOR");
+            assert_eq!(error_name(group.error_code), "NOT_COORDINATOR");
             return;
         }
         let value = group.topics[0].partitions[0].committed_offset.max(0);
         let in_flight = self.commits.values().any(|sent| *sent == value);
         assert!(
-            value == self.offset.acknowledged || self.offset.unknown.contains(&value) || in_flight,
+            value == self.offset_model.acknowledged || self.offset_model.unknown_outcomes.contains(&value) || in_flight,
             "read {value}, which is not {:?}",
-            self.offset
+            self.offset_model
         );
     }
 
-    fn on_member_response(&mut self, at: usize, token: RequestId, response: GroupResponse) {
+    fn on_member_response(&mut self, client_index: usize, request_id: RequestId, response: GroupResponse) {
         match response {
-            GroupResponse::JoinGroup(response) => self.on_join(at, response),
-            GroupResponse::SyncGroup(response) => self.on_sync(at, &response),
+            GroupResponse::JoinGroup(response) => self.on_join(client_index, response),
+            GroupResponse::SyncGroup(response) => self.on_sync(client_index, &response),
             GroupResponse::Heartbeat(response) => {
-                if self.clients[at].heartbeat == Some(token) {
-                    self.clients[at].heartbeat = None;
+                if self.clients[client_index].heartbeat == Some(request_id) {
+                    self.clients[client_index].heartbeat = None;
                 }
-                self.on_member_error(at, response.error_code);
+                self.on_member_error(client_index, response.error_code);
             }
             other => panic!("unexpected output: {other:?}"),
         }
     }
 
-    fn on_join(&mut self, at: usize, response: JoinGroupResponse) {
-        let client = &mut self.clients[at];
+    fn on_join(&mut self, client_index: usize, response: JoinGroupResponse) {
+        let client = &mut self.clients[client_index];
         client.phase = Phase::NotJoined;
-        match code(response.error_code) {
+        match error_name(response.error_code) {
             "NONE" => {}
             "MEMBER_ID_REQUIRED" => return client.member_id = response.member_id,
             "UNKNOWN_MEMBER_ID" | "FENCED_INSTANCE_ID" | "GROUP_MAX_SIZE_REACHED" => {
@@ -547,10 +547,10 @@ impl RandomScenario {
         self.rebalances += u64::from(is_assignor);
     }
 
-    fn on_sync(&mut self, at: usize, response: &SyncGroupResponse) {
-        let client = &mut self.clients[at];
+    fn on_sync(&mut self, client_index: usize, response: &SyncGroupResponse) {
+        let client = &mut self.clients[client_index];
         if response.error_code != 0 {
-            return self.on_member_error(at, response.error_code);
+            return self.on_member_error(client_index, response.error_code);
         }
         let assignment = String::from_utf8(response.assignment.to_vec()).unwrap();
         let expected = format!("{}/{}", client.generation, client.identity());
@@ -560,9 +560,9 @@ impl RandomScenario {
     }
 
     /// Handles an error as a member does.
-    fn on_member_error(&mut self, at: usize, error: i16) {
-        let client = &mut self.clients[at];
-        match code(error) {
+    fn on_member_error(&mut self, client_index: usize, error: i16) {
+        let client = &mut self.clients[client_index];
+        match error_name(error) {
             "NONE" => {}
             "REBALANCE_IN_PROGRESS" => client.phase = Phase::NotJoined,
             "ILLEGAL_GENERATION" | "UNKNOWN_MEMBER_ID" | "FENCED_INSTANCE_ID" => {
@@ -580,14 +580,14 @@ impl RandomScenario {
         if *phase == Phase::NotJoined {
             // Its other requests belong to its previous incarnation.
             client.heartbeat = None;
-            self.owners.retain(|_, owner| *owner != at);
+            self.client_by_request.retain(|_, owner| *owner != client_index);
         }
     }
 
     // Checks.
 
-    fn classic(&self) -> Option<(ClassicState, i32, BTreeSet<Str>)> {
-        let (shard, _) = self.world.coordinator.runtime().peek(0)?;
+    fn classic_group_state(&self) -> Option<(ClassicState, i32, BTreeSet<Str>)> {
+        let (shard, _) = self.world.coordinator.runtime().loaded_shard(0)?;
         let group = shard.groups().find(|(id, _)| **id == GROUP)?.1;
         match group {
             Group::Classic(group) => {
@@ -601,31 +601,31 @@ impl RandomScenario {
         }
     }
 
-    fn check(&self) {
-        self.classic();
+    fn check_invariants(&self) {
+        self.classic_group_state();
     }
 
     /// Without faults, all live members must reach the same generation within a bounded time.
-    fn heal(&mut self) {
+    fn recover_and_verify(&mut self) {
         self.reelect();
         self.world.logs.append_error = None;
-        let outputs = self.world.release();
+        let outputs = self.world.release_high_watermarks();
         self.handle_outputs(outputs);
         self.clients
             .iter_mut()
-            .for_each(|client| client.alive = true);
+            .for_each(|client| client.is_alive = true);
         let end = self.world.now_ms + 120_000;
         while self.world.now_ms < end {
             self.run_clients(500);
-            self.check();
+            self.check_invariants();
         }
-        let (state, generation, members) = self.classic().expect("there is a group");
+        let (state, generation, members) = self.classic_group_state().expect("there is a group");
         let stable = self.clients.iter().filter(|c| c.phase == Phase::Stable);
         let stable: Vec<&Client> = stable.collect();
         assert_eq!(state, ClassicState::Stable);
-        let full = members.len() == 3 && stable.len() == 3;
+        let is_full = members.len() == 3 && stable.len() == 3;
         assert!(
-            stable.len() == self.clients.len() || full,
+            stable.len() == self.clients.len() || is_full,
             "{:?}",
             self.clients
         );
@@ -634,33 +634,33 @@ impl RandomScenario {
             assert!(members.contains(&client.member_id));
             assert!(client.assignment.is_some());
         }
-        self.restart_static();
+        self.restart_static_member();
         self.fetch();
         let outputs = self.world.resign(0);
         self.handle_outputs(outputs);
-        assert!(self.owners.is_empty(), "unanswered: {:?}", self.owners);
+        assert!(self.client_by_request.is_empty(), "unanswered: {:?}", self.client_by_request);
         assert!(self.commits.is_empty() && self.fetches.is_empty());
     }
 
     /// A static member that returns within its session keeps its assignment without a rebalance.
-    fn restart_static(&mut self) {
+    fn restart_static_member(&mut self) {
         let found = self
             .clients
             .iter()
             .position(|c| c.instance.is_some() && c.phase == Phase::Stable);
-        let Some(at) = found else {
+        let Some(client_index) = found else {
             return;
         };
-        let assignment = self.clients[at].assignment.clone();
-        self.clients[at].member_id = Str::EMPTY;
-        self.clients[at].phase = Phase::NotJoined;
-        self.clients[at].heartbeat = None;
-        let before = self.classic().expect("it is there").1;
-        self.join(at);
-        self.act(at);
-        assert_eq!(self.clients[at].phase, Phase::Stable);
-        assert_eq!(self.clients[at].assignment, assignment);
-        assert_eq!(self.classic().expect("it is there").1, before);
+        let assignment = self.clients[client_index].assignment.clone();
+        self.clients[client_index].member_id = Str::EMPTY;
+        self.clients[client_index].phase = Phase::NotJoined;
+        self.clients[client_index].heartbeat = None;
+        let before = self.classic_group_state().expect("it is there").1;
+        self.join(client_index);
+        self.step_client(client_index);
+        assert_eq!(self.clients[client_index].phase, Phase::Stable);
+        assert_eq!(self.clients[client_index].assignment, assignment);
+        assert_eq!(self.classic_group_state().expect("it is there").1, before);
     }
 }
 

@@ -35,7 +35,7 @@ impl MemberNames {
         Str::copy(found.map_or(name, |(id, _)| id))
     }
 
-    pub fn record(&mut self, record: &KeyValue) -> String {
+    pub fn format_record(&mut self, record: &KeyValue) -> String {
         let key = match GroupCoordinatorKey::decode(&record.key) {
             Ok(key) => key,
             Err(error) => return format!("unreadable key: {error}"),
@@ -81,7 +81,7 @@ impl MemberNames {
                         m.client_host,
                         m.session_timeout,
                         m.rebalance_timeout,
-                        text(&m.subscription),
+                        format_bytes(&m.subscription),
                         format_assignment(&m.assignment)
                     );
                 }
@@ -98,12 +98,12 @@ impl MemberNames {
         }
     }
 
-    pub fn response(&mut self, response: &GroupResponse) -> String {
+    pub fn format_response(&mut self, response: &GroupResponse) -> String {
         match response {
             GroupResponse::JoinGroup(r) => {
                 if r.error_code != 0 {
                     let member = self.name(&r.member_id);
-                    return format!("JoinGroup {} member={member}", code(r.error_code));
+                    return format!("JoinGroup {} member={member}", error_name(r.error_code));
                 }
                 let members: Vec<String> = r
                     .members
@@ -111,8 +111,8 @@ impl MemberNames {
                     .map(|m| {
                         let name = self.name(&m.member_id);
                         match &m.group_instance_id {
-                            Some(instance) => format!("{name}({instance})={}", text(&m.metadata)),
-                            None => format!("{name}={}", text(&m.metadata)),
+                            Some(instance) => format!("{name}({instance})={}", format_bytes(&m.metadata)),
+                            None => format!("{name}={}", format_bytes(&m.metadata)),
                         }
                     })
                     .collect();
@@ -132,7 +132,7 @@ impl MemberNames {
                 )
             }
             GroupResponse::SyncGroup(r) if r.error_code != 0 => {
-                format!("SyncGroup {}", code(r.error_code))
+                format!("SyncGroup {}", error_name(r.error_code))
             }
             GroupResponse::SyncGroup(r) => format!(
                 "SyncGroup type={} protocol={} assignment={}",
@@ -140,13 +140,13 @@ impl MemberNames {
                 r.protocol_name.as_deref().unwrap_or("null"),
                 format_assignment(&r.assignment)
             ),
-            GroupResponse::Heartbeat(r) => format!("Heartbeat {}", code(r.error_code)),
+            GroupResponse::Heartbeat(r) => format!("Heartbeat {}", error_name(r.error_code)),
             GroupResponse::LeaveGroup(r) => {
-                let mut line = format!("LeaveGroup {}", code(r.error_code));
+                let mut line = format!("LeaveGroup {}", error_name(r.error_code));
                 for m in &r.members {
                     let name = self.name(&m.member_id);
                     let instance = m.group_instance_id.as_deref().unwrap_or("null");
-                    let _ = write!(line, " [{name} instance={instance} {}]", code(m.error_code));
+                    let _ = write!(line, " [{name} instance={instance} {}]", error_name(m.error_code));
                 }
                 line
             }
@@ -169,7 +169,7 @@ impl MemberNames {
                     let partitions = t.partitions.iter();
                     partitions.map(|p| (&t.name, (p.partition_index, p.error_code)))
                 });
-                with_errors(&format!("OffsetDelete {}", code(r.error_code)), errors)
+                with_errors(&format!("OffsetDelete {}", error_name(r.error_code)), errors)
             }
             GroupResponse::OffsetFetch(r) => format_fetch(r),
             GroupResponse::ListGroups(r) => format_list(r),
@@ -179,7 +179,7 @@ impl MemberNames {
             GroupResponse::DeleteGroups(r) => {
                 let mut line = "DeleteGroups".to_string();
                 for g in &r.results {
-                    let _ = write!(line, " {}={}", g.group_id, code(g.error_code));
+                    let _ = write!(line, " {}={}", g.group_id, error_name(g.error_code));
                 }
                 line
             }
@@ -197,7 +197,7 @@ impl MemberNames {
                 line,
                 " {} {} state={} type={:?} protocol={:?}",
                 g.group_id,
-                code(g.error_code),
+                error_name(g.error_code),
                 g.group_state,
                 g.protocol_type,
                 g.protocol_data
@@ -212,7 +212,7 @@ impl MemberNames {
                     " [{name} {}{} metadata={} assignment={}]",
                     m.client_id,
                     m.client_host,
-                    text(&m.member_metadata),
+                    format_bytes(&m.member_metadata),
                     format_assignment(&m.member_assignment)
                 );
             }
@@ -222,7 +222,7 @@ impl MemberNames {
 }
 
 fn format_list(r: &milena_protocol::ListGroupsResponse) -> String {
-    let mut line = format!("ListGroups {}", code(r.error_code));
+    let mut line = format!("ListGroups {}", error_name(r.error_code));
     for g in &r.groups {
         let _ = write!(
             line,
@@ -234,7 +234,7 @@ fn format_list(r: &milena_protocol::ListGroupsResponse) -> String {
 }
 
 fn format_fetch(r: &milena_protocol::OffsetFetchResponse) -> String {
-    let mut line = format!("OffsetFetch {}", code(r.error_code));
+    let mut line = format!("OffsetFetch {}", error_name(r.error_code));
     for t in &r.topics {
         for p in &t.partitions {
             let _ = write!(
@@ -243,12 +243,12 @@ fn format_fetch(r: &milena_protocol::OffsetFetchResponse) -> String {
                 t.name, p.partition_index, p.committed_offset
             );
             if p.error_code != 0 {
-                let _ = write!(line, "({})", code(p.error_code));
+                let _ = write!(line, "({})", error_name(p.error_code));
             }
         }
     }
     for g in &r.groups {
-        let _ = write!(line, " [{} {}", g.group_id, code(g.error_code));
+        let _ = write!(line, " [{} {}", g.group_id, error_name(g.error_code));
         for t in &g.topics {
             for p in &t.partitions {
                 let name = if t.name.is_empty() {
@@ -264,7 +264,7 @@ fn format_fetch(r: &milena_protocol::OffsetFetchResponse) -> String {
                     let _ = write!(line, "{metadata:?}");
                 }
                 if p.error_code != 0 {
-                    let _ = write!(line, "({})", code(p.error_code));
+                    let _ = write!(line, "({})", error_name(p.error_code));
                 }
             }
         }
@@ -273,12 +273,12 @@ fn format_fetch(r: &milena_protocol::OffsetFetchResponse) -> String {
     line
 }
 
-pub fn code(error: i16) -> &'static str {
+pub fn error_name(error: i16) -> &'static str {
     ErrorCode::from_code(error).map_or("unknown code", ErrorCode::name)
 }
 
 /// Printable bytes as they are; a consumer's subscription as its topics.
-fn text(bytes: &Bytes) -> String {
+fn format_bytes(bytes: &Bytes) -> String {
     match std::str::from_utf8(bytes) {
         Ok(text) if text.chars().all(|c| c.is_ascii_graphic()) => format!("{text:?}"),
         _ => format!("{} bytes", bytes.len()),
@@ -287,12 +287,12 @@ fn text(bytes: &Bytes) -> String {
 
 /// A consumer's assignment as its partitions.
 fn format_assignment(assignment: &Bytes) -> String {
-    consumer::assignment_text(assignment).unwrap_or_else(|| text(assignment))
+    consumer::assignment_text(assignment).unwrap_or_else(|| format_bytes(assignment))
 }
 
 /// Appends each partition's error to `prefix`.
 fn with_errors<'a>(prefix: &str, errors: impl Iterator<Item = (&'a Str, (i32, i16))>) -> String {
     errors.fold(prefix.to_string(), |line, (topic, (partition, error))| {
-        format!("{line} {topic}-{partition}={}", code(error))
+        format!("{line} {topic}-{partition}={}", error_name(error))
     })
 }

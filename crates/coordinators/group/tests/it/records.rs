@@ -15,12 +15,12 @@ use milena_testkit::Command;
 type VersionedRecord = (GroupCoordinatorKey, GroupCoordinatorValue, i16);
 
 /// A record that a transcript's `kafka_record` names.
-pub fn kafka_record(kind: &str, c: &Command) -> KeyValue {
-    let group_id = Str::from(c.find::<String>("group").unwrap_or("g".to_string()));
-    let tombstone = c.find("tombstone").unwrap_or(false);
+pub fn kafka_record(kind: &str, command: &Command) -> KeyValue {
+    let group_id = Str::from(command.find::<String>("group").unwrap_or("g".to_string()));
+    let tombstone = command.find("tombstone").unwrap_or(false);
     let (key, value, version): VersionedRecord = match kind {
-        "offset" => offset_record(group_id, c),
-        "classic" => classic_record(group_id, c),
+        "offset" => offset_record(group_id, command),
+        "classic" => classic_record(group_id, command),
         "consumer" => {
             let value = ConsumerGroupMetadataValue {
                 epoch: 1,
@@ -76,15 +76,15 @@ pub fn kafka_record(kind: &str, c: &Command) -> KeyValue {
     }
 }
 
-fn offset_record(group: Str, c: &Command) -> VersionedRecord {
-    let (topic, partition): (String, i32) = (c.get("topic"), c.find("partition").unwrap_or(0));
-    let topic_id = Uuid::from_parts(0, c.find("id").unwrap_or(0));
+fn offset_record(group: Str, command: &Command) -> VersionedRecord {
+    let (topic, partition): (String, i32) = (command.get("topic"), command.find("partition").unwrap_or(0));
+    let topic_id = Uuid::from_parts(0, command.find("id").unwrap_or(0));
     let key = OffsetCommitKey {
         group,
         topic: topic.into(),
         partition,
     };
-    let offset = c.find("offset").unwrap_or(0);
+    let offset = command.find("offset").unwrap_or(0);
     let value = OffsetCommitValue {
         offset,
         topic_id,
@@ -93,8 +93,8 @@ fn offset_record(group: Str, c: &Command) -> VersionedRecord {
     (key.into(), value.into(), 4)
 }
 
-fn classic_record(group: Str, c: &Command) -> VersionedRecord {
-    let members: Vec<String> = c.list("members");
+fn classic_record(group: Str, command: &Command) -> VersionedRecord {
+    let members: Vec<String> = command.list("members");
     let members = members.into_iter().map(|id| MemberMetadata {
         member_id: id.into(),
         session_timeout: 10_000,
@@ -107,9 +107,9 @@ fn classic_record(group: Str, c: &Command) -> VersionedRecord {
         protocol: members.first().map(|_| "range".into()),
         leader: members.first().map(|member| member.member_id.clone()),
         members,
-        protocol_type: c.find("type").unwrap_or("consumer".to_string()).into(),
-        generation: c.find("generation").unwrap_or(1),
-        current_state_timestamp: c.find("since").unwrap_or(-1),
+        protocol_type: command.find("type").unwrap_or("consumer".to_string()).into(),
+        generation: command.find("generation").unwrap_or(1),
+        current_state_timestamp: command.find("since").unwrap_or(-1),
     };
     (GroupMetadataKey { group }.into(), value.into(), 3)
 }

@@ -21,11 +21,11 @@ use milena_protocol::{
 };
 use milena_testkit::{Command, check_each};
 
-use crate::print::{MemberNames, code};
+use crate::print::{MemberNames, error_name};
 use crate::world::{GroupRequest, GroupResponse, Output, World};
 
 #[test]
-fn share() {
+fn share_group_transcripts() {
     check_each("share", || {
         let mut runner = TranscriptRunner {
             world: World::new(GroupConfig::default(), 1, 1),
@@ -44,33 +44,33 @@ struct TranscriptRunner {
 
 impl TranscriptRunner {
     fn run_line(&mut self, line: &str) -> String {
-        let c = Command::parse(line);
+        let command = Command::parse(line);
         let world = &mut self.world;
-        let outputs = match c.name() {
+        let outputs = match command.name() {
             "elect" => {
                 world.resign(0);
                 world.elect(0)
             }
-            "tick" => world.advance(c.millis(&c.word::<String>(0))),
-            "topic" => world.topic_changed(&c.word::<String>(0), c.word(1), c.word(2)),
-            "topic_deleted" => world.topic_deleted(&c.word::<String>(0)),
+            "tick" => world.advance_clock(command.millis(&command.word::<String>(0))),
+            "topic" => world.topic_changed(&command.word::<String>(0), command.word(1), command.word(2)),
+            "topic_deleted" => world.topic_deleted(&command.word::<String>(0)),
             "store" => match self.task.take() {
-                Some(task) => world.deliver_results(task_results(&c, &task)),
+                Some(task) => world.deliver_results(task_results(&command, &task)),
                 None => return "it was asked nothing".into(),
             },
-            _ => world.request(1, "c", request(&c)).1,
+            _ => world.request(1, "c", parse_request(&command)).1,
         };
         let lines: Vec<String> = outputs
             .into_iter()
-            .map(|output| self.print(output))
+            .map(|output| self.format_output(output))
             .collect();
         lines.join("\n")
     }
 
-    fn print(&mut self, output: Output) -> String {
+    fn format_output(&mut self, output: Output) -> String {
         match output {
-            Output::Appended(record) => format!("write {}", self.names.record(&record)),
-            Output::Reply(_, response) => self.names.response(&response),
+            Output::Appended(record) => format!("write {}", self.names.format_record(&record)),
+            Output::Reply(_, response) => self.names.format_response(&response),
             Output::Loading(_) => "load".into(),
             Output::Task(task) => {
                 let mut line = format!("ask the store for {}:", task.group);
@@ -102,8 +102,8 @@ fn topic_number(id: Uuid) -> u8 {
 }
 
 /// With `fail=1-0`, that partition times out.
-fn task_results(c: &Command, task: &StateTask) -> StateTaskResults {
-    let failed: String = c.find("fail").unwrap_or_default();
+fn task_results(command: &Command, task: &StateTask) -> StateTaskResults {
+    let failed: String = command.find("fail").unwrap_or_default();
     let result = |(partition, operation): &(TopicIdPartition, StateOperation)| {
         let progress = ShareProgress {
             start_offset: 5,
@@ -132,16 +132,16 @@ fn task_results(c: &Command, task: &StateTask) -> StateTaskResults {
     }
 }
 
-fn request(c: &Command) -> GroupRequest {
-    let group_id: Str = c.find::<String>("group").unwrap_or("g".into()).into();
-    let names = |key| -> Vec<Str> { c.list::<String>(key).into_iter().map(Str::from).collect() };
-    match c.name() {
+fn parse_request(command: &Command) -> GroupRequest {
+    let group_id: Str = command.find::<String>("group").unwrap_or("g".into()).into();
+    let names = |key| -> Vec<Str> { command.list::<String>(key).into_iter().map(Str::from).collect() };
+    match command.name() {
         "beat" | "leave" => {
-            let is_leaving = c.name() == "leave";
+            let is_leaving = command.name() == "leave";
             ShareGroupHeartbeatRequest {
                 group_id,
-                member_id: c.word::<String>(0).into(),
-                member_epoch: if is_leaving { -1 } else { c.get("epoch") },
+                member_id: command.word::<String>(0).into(),
+                member_epoch: if is_leaving { -1 } else { command.get("epoch") },
                 subscribed_topic_names: Some(names("topics")).filter(|names| !names.is_empty()),
                 ..Default::default()
             }
@@ -163,7 +163,7 @@ fn request(c: &Command) -> GroupRequest {
             DescribeShareGroupOffsetsRequest { groups }.into()
         }
         "alter" => {
-            let partitions = c.list("offsets").into_iter().enumerate();
+            let partitions = command.list("offsets").into_iter().enumerate();
             let partitions =
                 partitions.map(
                     |(at, start_offset)| AlterShareGroupOffsetsRequestPartition {
@@ -172,14 +172,14 @@ fn request(c: &Command) -> GroupRequest {
                     },
                 );
             let topics = vec![AlterShareGroupOffsetsRequestTopic {
-                topic_name: c.word::<String>(0).into(),
+                topic_name: command.word::<String>(0).into(),
                 partitions: partitions.collect(),
             }];
             AlterShareGroupOffsetsRequest { group_id, topics }.into()
         }
         "forget" => {
             let topics = vec![DeleteShareGroupOffsetsRequestTopic {
-                topic_name: c.word::<String>(0).into(),
+                topic_name: command.word::<String>(0).into(),
             }];
             DeleteShareGroupOffsetsRequest { group_id, topics }.into()
         }
@@ -262,19 +262,19 @@ fn format_heartbeat(r: &milena_protocol::ShareGroupHeartbeatResponse) -> String 
         topics.collect::<Vec<_>>().join("+")
     });
     let assigned = assigned.map_or(String::new(), |all| format!(" assigned={all}"));
-    let marker = if (1..5_000).contains(&r.heartbeat_interval_ms) {
+    let interval_hint = if (1..5_000).contains(&r.heartbeat_interval_ms) {
         " soon"
     } else {
         ""
     };
-    format!("epoch={}{assigned}{marker}", r.member_epoch)
+    format!("epoch={}{assigned}{interval_hint}", r.member_epoch)
 }
 
 /// Formats a share group response as one line.
 pub fn format_response(response: &GroupResponse) -> String {
     match response {
         GroupResponse::ShareGroupHeartbeat(r) if r.error_code != 0 => {
-            format!("{}: {:?}", code(r.error_code), r.error_message)
+            format!("{}: {:?}", error_name(r.error_code), r.error_message)
         }
         GroupResponse::ShareGroupHeartbeat(r) => format_heartbeat(r),
         GroupResponse::ShareGroupDescribe(r) => {
@@ -290,7 +290,7 @@ pub fn format_response(response: &GroupResponse) -> String {
                 .collect();
             format!(
                 "{} {} {} epoch={} target={} [{}]",
-                code(g.error_code),
+                error_name(g.error_code),
                 g.group_state,
                 g.assignor_name,
                 g.group_epoch,
@@ -300,7 +300,7 @@ pub fn format_response(response: &GroupResponse) -> String {
         }
         GroupResponse::DescribeShareGroupOffsets(r) => {
             let g = &r.groups[0];
-            let mut line = format!("{} ", code(g.error_code));
+            let mut line = format!("{} ", error_name(g.error_code));
             for t in &g.topics {
                 for p in &t.partitions {
                     let _ = write!(
@@ -310,7 +310,7 @@ pub fn format_response(response: &GroupResponse) -> String {
                         p.partition_index,
                         p.start_offset,
                         p.lag,
-                        code(p.error_code)
+                        error_name(p.error_code)
                     );
                 }
             }
@@ -324,16 +324,16 @@ pub fn format_response(response: &GroupResponse) -> String {
                         " {}-{}={}",
                         t.topic_name,
                         p.partition_index,
-                        code(p.error_code)
+                        error_name(p.error_code)
                     )
                 })
             });
-            code(r.error_code).to_string() + &partitions.collect::<String>()
+            error_name(r.error_code).to_string() + &partitions.collect::<String>()
         }
         GroupResponse::DeleteShareGroupOffsets(r) => {
             let topics = r.responses.iter();
-            let topics = topics.map(|t| format!(" {}={}", t.topic_name, code(t.error_code)));
-            code(r.error_code).to_string() + &topics.collect::<String>()
+            let topics = topics.map(|t| format!(" {}={}", t.topic_name, error_name(t.error_code)));
+            error_name(r.error_code).to_string() + &topics.collect::<String>()
         }
         _ => unreachable!("about another kind of group"),
     }

@@ -26,11 +26,11 @@ use milena_protocol::{
 };
 use milena_testkit::{Command, check_each};
 
-use crate::print::{MemberNames, code};
+use crate::print::{MemberNames, error_name};
 use crate::world::{GroupRequest, GroupResponse, Output, World};
 
 #[test]
-fn streams() {
+fn streams_group_transcripts() {
     check_each("streams", || {
         let mut runner = TranscriptRunner {
             world: World::new(GroupConfig::default(), 1, 1),
@@ -50,43 +50,43 @@ struct TranscriptRunner {
 
 impl TranscriptRunner {
     fn run_line(&mut self, line: &str) -> String {
-        let c = Command::parse(line);
+        let command = Command::parse(line);
         let world = &mut self.world;
-        let outputs = match c.name() {
+        let outputs = match command.name() {
             "elect" => {
                 world.resign(0);
                 world.elect(0)
             }
             "config" => {
-                self.configure(&c);
+                self.configure(&command);
                 Vec::new()
             }
-            "tick" => world.advance(c.millis(&c.word::<String>(0))),
-            "topic" => world.topic_changed(&c.word::<String>(0), c.word(1), c.word(2)),
-            "topic_deleted" => world.topic_deleted(&c.word::<String>(0)),
+            "tick" => world.advance_clock(command.millis(&command.word::<String>(0))),
+            "topic" => world.topic_changed(&command.word::<String>(0), command.word(1), command.word(2)),
+            "topic_deleted" => world.topic_deleted(&command.word::<String>(0)),
             _ => {
-                let (version, request) = request(&c, &self.epochs);
+                let (version, request) = parse_request(&command, &self.epochs);
                 world.request(version, "c", request).1
             }
         };
         let lines: Vec<String> = outputs
             .into_iter()
-            .map(|output| self.print(output))
+            .map(|output| self.format_output(output))
             .collect();
         lines.join("\n")
     }
 
     /// Without `delay=` a new group does not wait for more members.
-    fn configure(&mut self, c: &Command) {
+    fn configure(&mut self, command: &Command) {
         let settings = StreamsGroupSettings {
             session_timeout_ms: 45_000,
             heartbeat_interval_ms: 5_000,
-            assignment_interval_ms: c.find("interval").unwrap_or(0),
-            initial_rebalance_delay_ms: c.find("delay").unwrap_or(0),
-            standby_replicas: c.find("standbys").unwrap_or(0),
+            assignment_interval_ms: command.find("interval").unwrap_or(0),
+            initial_rebalance_delay_ms: command.find("delay").unwrap_or(0),
+            standby_replicas: command.find("standbys").unwrap_or(0),
             task_offset_interval_ms: 60_000,
             acceptable_recovery_lag: 10_000,
-            rack_tags: c
+            rack_tags: command
                 .list::<String>("tags")
                 .into_iter()
                 .map(Str::from)
@@ -96,9 +96,9 @@ impl TranscriptRunner {
         *self.world.topics.4.lock().unwrap() = Some(settings);
     }
 
-    fn print(&mut self, output: Output) -> String {
+    fn format_output(&mut self, output: Output) -> String {
         match output {
-            Output::Appended(record) => format!("write {}", self.names.record(&record)),
+            Output::Appended(record) => format!("write {}", self.names.format_record(&record)),
             Output::Reply(_, response) => {
                 if let GroupResponse::StreamsGroupHeartbeat(r) = &response
                     && r.response.error_code == 0
@@ -106,7 +106,7 @@ impl TranscriptRunner {
                     let (id, epoch) = (r.response.member_id.clone(), r.response.member_epoch);
                     self.epochs.insert(id, epoch);
                 }
-                self.names.response(&response)
+                self.names.format_response(&response)
             }
             Output::Loading(_) => "load".into(),
             _ => unreachable!("nothing is refused, and there are no transactions"),
@@ -114,23 +114,23 @@ impl TranscriptRunner {
     }
 }
 
-fn request(c: &Command, epochs: &BTreeMap<Str, i32>) -> (i16, GroupRequest) {
-    let group_id: Str = c.find::<String>("group").unwrap_or("g".into()).into();
-    let request = match c.name() {
-        "beat" | "leave" => return (c.find("v").unwrap_or(1), heartbeat(c, group_id, epochs)),
+fn parse_request(command: &Command, epochs: &BTreeMap<Str, i32>) -> (i16, GroupRequest) {
+    let group_id: Str = command.find::<String>("group").unwrap_or("g".into()).into();
+    let request = match command.name() {
+        "beat" | "leave" => return (command.find("v").unwrap_or(1), heartbeat(command, group_id, epochs)),
         "describe" => StreamsGroupDescribeRequest {
             group_ids: vec![group_id],
             include_authorized_operations: false,
-            include_topology_description: c.find("whole").unwrap_or(false),
+            include_topology_description: command.find("whole").unwrap_or(false),
         }
         .into(),
-        "explain" => return (0, description_update(c, group_id)),
-        "commit" => return (9, commit(c, group_id)),
+        "explain" => return (0, description_update(command, group_id)),
+        "commit" => return (9, commit_request(command, group_id)),
         "fetch" => {
             let group = OffsetFetchRequestGroup {
                 group_id,
-                member_id: c.find::<String>("member").map(Str::from),
-                member_epoch: c.find("epoch").unwrap_or(-1),
+                member_id: command.find::<String>("member").map(Str::from),
+                member_epoch: command.find("epoch").unwrap_or(-1),
                 topics: None,
             };
             let groups = vec![group];
@@ -165,8 +165,8 @@ fn request(c: &Command, epochs: &BTreeMap<Str, i32>) -> (i16, GroupRequest) {
     (1, request)
 }
 
-fn commit(c: &Command, group_id: Str) -> GroupRequest {
-    let (topic, partition): (String, i32) = (c.word(1), c.word(2));
+fn commit_request(command: &Command, group_id: Str) -> GroupRequest {
+    let (topic, partition): (String, i32) = (command.word(1), command.word(2));
     let partition = OffsetCommitRequestPartition {
         partition_index: partition,
         committed_offset: 5,
@@ -177,10 +177,10 @@ fn commit(c: &Command, group_id: Str) -> GroupRequest {
         partitions: vec![partition],
         ..Default::default()
     };
-    let member: String = c.word(0);
+    let member: String = command.word(0);
     let request = OffsetCommitRequest {
         group_id,
-        generation_id_or_member_epoch: c.find("epoch").unwrap_or(-1),
+        generation_id_or_member_epoch: command.find("epoch").unwrap_or(-1),
         member_id: Str::from(member.replace('-', "")),
         topics: vec![topic],
         ..Default::default()
@@ -188,16 +188,16 @@ fn commit(c: &Command, group_id: Str) -> GroupRequest {
     request.into()
 }
 
-fn heartbeat(c: &Command, group_id: Str, epochs: &BTreeMap<Str, i32>) -> GroupRequest {
-    let is_leaving = c.name() == "leave";
-    let member_id: Str = c.word::<String>(0).into();
-    let topology: Option<String> = c.find("topology");
-    let epoch = c.find("epoch").unwrap_or(match epochs.get(&member_id) {
+fn heartbeat(command: &Command, group_id: Str, epochs: &BTreeMap<Str, i32>) -> GroupRequest {
+    let is_leaving = command.name() == "leave";
+    let member_id: Str = command.word::<String>(0).into();
+    let topology: Option<String> = command.find("topology");
+    let epoch = command.find("epoch").unwrap_or(match epochs.get(&member_id) {
         _ if is_leaving => -1,
         Some(epoch) if topology.is_none() => *epoch,
         _ => 0,
     });
-    let text = |key: &str| c.find::<String>(key).map(Str::from);
+    let text = |key: &str| command.find::<String>(key).map(Str::from);
     let tags = |tags: String| {
         let tags = tags.split(',').map(|tag| tag.split_once(':').unwrap());
         let tag = |(key, value)| heartbeat_request::KeyValue {
@@ -206,37 +206,37 @@ fn heartbeat(c: &Command, group_id: Str, epochs: &BTreeMap<Str, i32>) -> GroupRe
         };
         tags.map(tag).collect()
     };
-    let [active, standby, warmup] = ["active", "standby", "warmup"].map(|key| tasks(c, key));
+    let [active, standby, warmup] = ["active", "standby", "warmup"].map(|key| parse_tasks(command, key));
     let reports_tasks = epoch == 0 || active.is_some() || standby.is_some() || warmup.is_some();
-    let or_none = |tasks: Option<Vec<_>>| reports_tasks.then(|| tasks.unwrap_or_default());
+    let if_reported = |tasks: Option<Vec<_>>| reports_tasks.then(|| tasks.unwrap_or_default());
     StreamsGroupHeartbeatRequest {
         group_id,
         process_id: text("process").or_else(|| (epoch == 0).then(|| member_id.clone())),
         member_id,
         member_epoch: epoch,
-        endpoint_information_epoch: c.find("endpoints").unwrap_or(0),
+        endpoint_information_epoch: command.find("endpoints").unwrap_or(0),
         instance_id: text("instance"),
         rack_id: text("rack"),
         rebalance_timeout_ms: if epoch == 0 { 60_000 } else { -1 },
         topology: topology.map(|text| heartbeat_request::Topology {
-            epoch: c.find("topology_epoch").unwrap_or(0),
-            subtopologies: text.split(';').map(subtopology).collect(),
+            epoch: command.find("topology_epoch").unwrap_or(0),
+            subtopologies: text.split(';').map(parse_subtopology).collect(),
         }),
-        active_tasks: or_none(active),
-        standby_tasks: or_none(standby),
-        warmup_tasks: or_none(warmup),
+        active_tasks: if_reported(active),
+        standby_tasks: if_reported(standby),
+        warmup_tasks: if_reported(warmup),
         user_endpoint: text("endpoint").map(|host| heartbeat_request::Endpoint { host, port: 80 }),
-        client_tags: c.find("tags").map(tags),
+        client_tags: command.find("tags").map(tags),
         task_offsets: None,
         task_end_offsets: None,
-        shutdown_application: c.find("stop_all").unwrap_or(false),
+        shutdown_application: command.find("stop_all").unwrap_or(false),
     }
     .into()
 }
 
 /// Parses `0-1,1-0` as pairs of subtopology and partition.
-fn tasks(c: &Command, key: &str) -> Option<Vec<heartbeat_request::TaskIds>> {
-    let tasks: String = c.find(key)?;
+fn parse_tasks(command: &Command, key: &str) -> Option<Vec<heartbeat_request::TaskIds>> {
+    let tasks: String = command.find(key)?;
     let tasks = tasks.split(',').filter(|task| *task != "none");
     let tasks = tasks.map(|task| {
         let (id, partition) = task.split_once('-').unwrap();
@@ -248,7 +248,7 @@ fn tasks(c: &Command, key: &str) -> Option<Vec<heartbeat_request::TaskIds>> {
     Some(tasks.collect())
 }
 
-fn subtopology(text: &str) -> heartbeat_request::Subtopology {
+fn parse_subtopology(text: &str) -> heartbeat_request::Subtopology {
     let (id, topics) = text.split_once(':').unwrap();
     let mut subtopology = heartbeat_request::Subtopology {
         subtopology_id: Str::copy(id),
@@ -268,13 +268,13 @@ fn subtopology(text: &str) -> heartbeat_request::Subtopology {
             ("<", name) => subtopology.repartition_source_topics.push(info(name)),
             ("!", name) => subtopology.state_changelog_topics.push(info(name)),
             ("&", _) => {
-                let all = |len: usize| (0..len as i16).collect();
+                let all_indexes = |len: usize| (0..len as i16).collect();
                 subtopology
                     .copartition_groups
                     .push(heartbeat_request::CopartitionGroup {
-                        source_topics: all(subtopology.source_topics.len()),
+                        source_topics: all_indexes(subtopology.source_topics.len()),
                         source_topic_regex: Vec::new(),
-                        repartition_source_topics: all(subtopology.repartition_source_topics.len()),
+                        repartition_source_topics: all_indexes(subtopology.repartition_source_topics.len()),
                     });
             }
             _ => subtopology.source_topics.push(Str::copy(topic)),
@@ -283,10 +283,10 @@ fn subtopology(text: &str) -> heartbeat_request::Subtopology {
     subtopology
 }
 
-fn description_update(c: &Command, group_id: Str) -> GroupRequest {
+fn description_update(command: &Command, group_id: Str) -> GroupRequest {
     let node = description::TopologyDescriptionNode {
         name: "source".into(),
-        node_type: c.find("type").unwrap_or(1),
+        node_type: command.find("type").unwrap_or(1),
         source_topics: vec!["in".into()],
         ..Default::default()
     };
@@ -296,8 +296,8 @@ fn description_update(c: &Command, group_id: Str) -> GroupRequest {
     };
     StreamsGroupTopologyDescriptionUpdateRequest {
         group_id,
-        member_id: c.word::<String>(0).into(),
-        topology_epoch: c.find("topology_epoch").unwrap_or(0),
+        member_id: command.word::<String>(0).into(),
+        topology_epoch: command.find("topology_epoch").unwrap_or(0),
         topology_description: description::TopologyDescription {
             subtopologies: vec![subtopology],
             global_stores: Vec::new(),
@@ -348,7 +348,7 @@ pub fn format_record(
         None => "tombstone".into(),
         Some(Value::StreamsGroupMetadata(v)) => {
             let configs = v.last_assignment_configs.iter().flatten();
-            let configs = configs.map(|c| format!("{}={}", c.key, c.value));
+            let configs = configs.map(|config| format!("{}={}", config.key, config.value));
             format!(
                 "{} validated={} {}",
                 v.epoch,
@@ -384,7 +384,7 @@ fn current_line(v: &current::StreamsGroupCurrentMemberAssignmentValue) -> String
             let epochs = list.assignment_epochs.clone().unwrap_or_default();
             let partitions = list.partitions.iter().enumerate();
             let label =
-                move |(at, p): (usize, &i32)| format!("{}-{p}@{}", list.subtopology_id, epochs[at]);
+                move |(index, p): (usize, &i32)| format!("{}-{p}@{}", list.subtopology_id, epochs[index]);
             partitions.map(label).collect::<Vec<_>>()
         });
         items.collect::<Vec<_>>().join(" ")
@@ -406,7 +406,7 @@ pub fn format_response(response: &GroupResponse) -> Option<String> {
     Some(match response {
         GroupResponse::StreamsGroupHeartbeat(r) if r.response.error_code != 0 => {
             let reason = r.response.error_message.as_deref().unwrap_or("null");
-            format!("{} {reason:?}", code(r.response.error_code))
+            format!("{} {reason:?}", error_name(r.response.error_code))
         }
         GroupResponse::StreamsGroupHeartbeat(r) => {
             let mut line = heartbeat_line(&r.response);
@@ -418,7 +418,7 @@ pub fn format_response(response: &GroupResponse) -> Option<String> {
         GroupResponse::StreamsGroupDescribe(r) => describe_lines(&r.groups[0]),
         GroupResponse::StreamsGroupTopologyDescriptionUpdate(r) => {
             let reason = r.error_message.as_deref().unwrap_or("");
-            format!("{} {reason}", code(r.error_code)).trim_end().into()
+            format!("{} {reason}", error_name(r.error_code)).trim_end().into()
         }
         _ => return None,
     })
@@ -462,7 +462,7 @@ fn heartbeat_line(r: &heartbeat_response::StreamsGroupHeartbeatResponse) -> Stri
 
 fn describe_lines(g: &described::DescribedGroup) -> String {
     if g.error_code != 0 {
-        return format!("{} {:?}", code(g.error_code), g.error_message);
+        return format!("{} {:?}", error_name(g.error_code), g.error_message);
     }
     let mut line = format!(
         "{} epoch={} target={} {}",

@@ -33,17 +33,17 @@ use crate::records;
 use crate::world::{GroupRequest, Output, World};
 
 #[test]
-fn classic() {
+fn classic_group_transcripts() {
     check_each("classic", new_runner);
 }
 
 #[test]
-fn offsets() {
+fn offset_transcripts() {
     check_each("offsets", new_runner);
 }
 
 #[test]
-fn runtime() {
+fn runtime_transcripts() {
     check_each("runtime", new_runner);
 }
 
@@ -74,7 +74,7 @@ fn to_txn_topic(topic: OffsetCommitRequestTopic) -> TxnOffsetCommitRequestTopic 
 }
 
 fn txn_commit(
-    c: &Command,
+    command: &Command,
     generation: Option<i32>,
     group_id: Str,
     member_id: Str,
@@ -83,30 +83,30 @@ fn txn_commit(
     TxnOffsetCommitRequest {
         transactional_id: "tx".into(),
         group_id,
-        producer_id: c.get("producer"),
-        producer_epoch: c.find("epoch").unwrap_or(0),
+        producer_id: command.get("producer"),
+        producer_epoch: command.find("epoch").unwrap_or(0),
         generation_id_or_member_epoch: generation.unwrap_or(-1),
         member_id,
         group_instance_id: instance,
-        topics: commits(c).into_iter().map(to_txn_topic).collect(),
+        topics: parse_commits(command).into_iter().map(to_txn_topic).collect(),
     }
     .into()
 }
 
-fn marker(c: &Command) -> Marker {
+fn parse_marker(command: &Command) -> Marker {
     Marker {
         producer: Producer {
-            id: c.get("producer"),
-            epoch: c.find("epoch").unwrap_or(1),
+            id: command.get("producer"),
+            epoch: command.find("epoch").unwrap_or(1),
         },
         coordinator_epoch: 0,
-        committed: c.find("committed").unwrap_or(true),
+        committed: command.find("committed").unwrap_or(true),
         transaction_version: 2,
     }
 }
 
-fn delete(c: &Command) -> GroupRequest {
-    let groups_names = positional_args(c);
+fn delete_request(command: &Command) -> GroupRequest {
+    let groups_names = positional_args(command);
     DeleteGroupsRequest { groups_names }.into()
 }
 
@@ -135,14 +135,14 @@ impl TranscriptRunner {
     }
 
     pub fn run_line(&mut self, line: &str) -> String {
-        let c = Command::parse(line);
-        let outputs = match c.name() {
+        let command = Command::parse(line);
+        let outputs = match command.name() {
             "config" => {
-                self.configure(&c);
+                self.configure(&command);
                 Vec::new()
             }
             "elect" => {
-                let shard = c.find("shard").unwrap_or(0);
+                let shard = command.find("shard").unwrap_or(0);
                 self.world().elect(shard)
             }
             "elect_without_loading" => {
@@ -154,40 +154,40 @@ impl TranscriptRunner {
             "finish_load" => self.world().finish_load(0),
             "resign" => self.world().resign(0),
             "tick" => {
-                let millis = c.millis(&c.word::<String>(0));
-                self.world().advance(millis)
+                let millis = command.millis(&command.word::<String>(0));
+                self.world().advance_clock(millis)
             }
             "hold" => {
                 self.world().logs.hold_high_watermark = true;
                 Vec::new()
             }
-            "release" => self.world().release(),
+            "release" => self.world().release_high_watermarks(),
             "refuse" => {
-                self.set_append_error(&c);
+                self.set_append_error(&command);
                 Vec::new()
             }
             "high_watermark" => {
-                let offset = c.word(0);
+                let offset = command.word(0);
                 self.world()
                     .logs
                     .set_high_watermark(0, milena_base::Offset(offset));
                 Vec::new()
             }
             "topic" => {
-                let (name, id): (String, u64) = (c.word(0), c.get("id"));
-                let partitions = c.find("partitions").unwrap_or(2);
+                let (name, id): (String, u64) = (command.word(0), command.get("id"));
+                let partitions = command.find("partitions").unwrap_or(2);
                 self.world().topic_changed(&name, id, partitions)
             }
             "group_config" => {
-                self.configure_group(&c);
+                self.configure_group(&command);
                 Vec::new()
             }
             "delete_topic" => {
-                let name: String = c.word(0);
+                let name: String = command.word(0);
                 self.world().topic_deleted(&name)
             }
             "written" => {
-                self.write_kafka_record(&c);
+                self.write_kafka_record(&command);
                 Vec::new()
             }
             "classic_only" => {
@@ -195,37 +195,37 @@ impl TranscriptRunner {
                 classic_only.store(true, std::sync::atomic::Ordering::Relaxed);
                 Vec::new()
             }
-            "end_transaction" => self.world().end_transaction(0, marker(&c)).1,
+            "end_transaction" => self.world().end_transaction(0, parse_marker(&command)).1,
             _ => {
-                let (version, client, request) = self.request(&c);
+                let (version, client, request) = self.parse_request(&command);
                 self.world().request(version, &client, request).1
             }
         };
-        self.print(outputs)
+        self.format_outputs(outputs)
     }
 
     /// Makes later appends fail with the named error. `NONE` clears it.
-    fn set_append_error(&mut self, c: &Command) {
-        let name: String = c.word(0);
+    fn set_append_error(&mut self, command: &Command) {
+        let name: String = command.word(0);
         let error = ErrorCode::ALL.iter().find(|e| e.name() == name);
         self.world().logs.append_error = error.copied().filter(|e| !e.is_none());
     }
 
-    fn configure_group(&mut self, c: &Command) {
-        let group: String = c.find("group").unwrap_or("g".to_string());
+    fn configure_group(&mut self, command: &Command) {
+        let group: String = command.find("group").unwrap_or("g".to_string());
         let settings = ConsumerGroupSettings {
-            session_timeout_ms: c.find("session").unwrap_or(45_000),
-            heartbeat_interval_ms: c.find("heartbeat").unwrap_or(5_000),
-            assignment_interval_ms: c.find("interval").unwrap_or(1_000),
+            session_timeout_ms: command.find("session").unwrap_or(45_000),
+            heartbeat_interval_ms: command.find("heartbeat").unwrap_or(5_000),
+            assignment_interval_ms: command.find("interval").unwrap_or(1_000),
         };
         self.world().topics.configure(&group, settings);
     }
 
-    fn print(&mut self, outputs: Vec<Output>) -> String {
+    fn format_outputs(&mut self, outputs: Vec<Output>) -> String {
         let lines = outputs.into_iter().map(|output| match output {
-            Output::Appended(record) => format!("write {}", self.names.record(&record)),
+            Output::Appended(record) => format!("write {}", self.names.format_record(&record)),
             Output::AppendedInTransaction(producer, record) => {
-                format!("write within {producer} {}", self.names.record(&record))
+                format!("write within {producer} {}", self.names.format_record(&record))
             }
             Output::Marker(producer, committed) => {
                 format!(
@@ -233,99 +233,99 @@ impl TranscriptRunner {
                     if committed { "commit" } else { "abort" }
                 )
             }
-            Output::Rejected(record) => format!("refused {}", self.names.record(&record)),
+            Output::Rejected(record) => format!("refused {}", self.names.format_record(&record)),
             Output::Loading(shard) => format!("load {shard}"),
             Output::Task(task) => format!("ask the store for {}", task.group),
-            Output::TransactionEnded(token, error) => {
-                format!("[{}] TransactionEnded {error}", token.0)
+            Output::TransactionEnded(request_id, error) => {
+                format!("[{}] TransactionEnded {error}", request_id.0)
             }
-            Output::Reply(token, response) => {
-                format!("[{}] {}", token.0, self.names.response(&response))
+            Output::Reply(request_id, response) => {
+                format!("[{}] {}", request_id.0, self.names.format_response(&response))
             }
         });
         lines.collect::<Vec<_>>().join("\n")
     }
 
-    fn configure(&mut self, c: &Command) {
+    fn configure(&mut self, command: &Command) {
         let config = &mut self.config;
-        let set = |key: &str, field: &mut i32| {
-            *field = c.find(key).unwrap_or(*field);
+        let set_if_present = |key: &str, field: &mut i32| {
+            *field = command.find(key).unwrap_or(*field);
         };
-        set("max_size", &mut config.members_max);
-        set("initial_delay", &mut config.initial_rebalance_delay_ms);
-        set("new_member_timeout", &mut config.new_member_join_timeout_ms);
-        set("consumer_max_size", &mut config.consumer.members_max);
-        set(
+        set_if_present("max_size", &mut config.members_max);
+        set_if_present("initial_delay", &mut config.initial_rebalance_delay_ms);
+        set_if_present("new_member_timeout", &mut config.new_member_join_timeout_ms);
+        set_if_present("consumer_max_size", &mut config.consumer.members_max);
+        set_if_present(
             "consumer_session",
             &mut config.consumer.defaults.session_timeout_ms,
         );
-        set(
+        set_if_present(
             "interval",
             &mut config.consumer.defaults.assignment_interval_ms,
         );
-        if let Some(first) = c.find::<String>("assignors") {
+        if let Some(first) = command.find::<String>("assignors") {
             let named = first
                 .split(',')
                 .filter_map(milena_group::assignor::Assignor::from_name);
             config.consumer.assignors = named.collect();
         }
-        set("partitions", &mut self.partitions);
-        if let Some(policy) = c.find::<String>("policy") {
+        set_if_present("partitions", &mut self.partitions);
+        if let Some(policy) = command.find::<String>("policy") {
             let policy = MigrationPolicy::from_name(&policy);
             config.consumer.migration = policy.expect("a policy");
         }
-        if let Some(max) = c.find("metadata_max") {
+        if let Some(max) = command.find("metadata_max") {
             self.config.offset_metadata_max = max;
         }
-        if let Some(ms) = c.find("retention_ms") {
+        if let Some(ms) = command.find("retention_ms") {
             self.config.offsets_retention_ms = ms;
         }
-        if let Some(ms) = c.find("check_ms") {
+        if let Some(ms) = command.find("check_ms") {
             self.config.offsets_retention_check_interval_ms = ms;
         }
-        if let Some(max) = c.find("batch_bytes") {
+        if let Some(max) = command.find("batch_bytes") {
             self.config.batch_bytes_max = max;
         }
     }
 
     /// Appends records as if an Apache Kafka broker had written them.
-    fn write_kafka_record(&mut self, c: &Command) {
-        let producer = c.find("producer").unwrap_or(-1);
-        let record_type: String = c.word(0);
+    fn write_kafka_record(&mut self, command: &Command) {
+        let producer = command.find("producer").unwrap_or(-1);
+        let record_type: String = command.word(0);
         let payload = match record_type.as_str() {
             "commit" => Payload::EndTransaction { committed: true },
             "abort" => Payload::EndTransaction { committed: false },
-            kind => Payload::Data(records::kafka_record(kind, c)),
+            kind => Payload::Data(records::kafka_record(kind, command)),
         };
-        self.world().logs.write(0, producer, payload);
+        self.world().logs.append_committed(0, producer, payload);
     }
 
-    fn request(&self, c: &Command) -> (i16, String, GroupRequest) {
-        let group = Str::from(c.find::<String>("group").unwrap_or("g".to_string()));
+    fn parse_request(&self, command: &Command) -> (i16, String, GroupRequest) {
+        let group = Str::from(command.find::<String>("group").unwrap_or("g".to_string()));
         let member_id = self
             .names
-            .id(&c.find::<String>("member").unwrap_or_default());
-        let instance = c.find::<String>("instance").map(Str::from);
-        let client = c.find("client").unwrap_or("c".to_string());
-        let generation: Option<i32> = c.find("generation");
-        let (version, request): (i16, GroupRequest) = match c.name() {
+            .id(&command.find::<String>("member").unwrap_or_default());
+        let instance = command.find::<String>("instance").map(Str::from);
+        let client = command.find("client").unwrap_or("c".to_string());
+        let generation: Option<i32> = command.find("generation");
+        let (version, request): (i16, GroupRequest) = match command.name() {
             "join" => (
                 9,
                 JoinGroupRequest {
                     group_id: group,
-                    session_timeout_ms: c.find("session").unwrap_or(10_000),
-                    rebalance_timeout_ms: c.find("rebalance").unwrap_or(60_000),
+                    session_timeout_ms: command.find("session").unwrap_or(10_000),
+                    rebalance_timeout_ms: command.find("rebalance").unwrap_or(60_000),
                     member_id,
                     group_instance_id: instance,
-                    protocol_type: c.find("type").unwrap_or("consumer".to_string()).into(),
-                    protocols: protocols(c),
+                    protocol_type: command.find("type").unwrap_or("consumer".to_string()).into(),
+                    protocols: parse_protocols(command),
                     reason: None,
                 }
                 .into(),
             ),
             "sync" => (
                 5,
-                self.sync(c, group, member_id, instance, generation.unwrap_or(1)),
+                self.sync_request(command, group, member_id, instance, generation.unwrap_or(1)),
             ),
             "heartbeat" => (
                 4,
@@ -342,7 +342,7 @@ impl TranscriptRunner {
                 LeaveGroupRequest {
                     group_id: group,
                     member_id,
-                    members: self.leaving(c),
+                    members: self.parse_leaving_members(command),
                 }
                 .into(),
             ),
@@ -353,24 +353,24 @@ impl TranscriptRunner {
                     generation_id_or_member_epoch: generation.unwrap_or(-1),
                     member_id,
                     group_instance_id: instance,
-                    retention_time_ms: c.find("retention").unwrap_or(-1),
-                    topics: commits(c),
+                    retention_time_ms: command.find("retention").unwrap_or(-1),
+                    topics: parse_commits(command),
                 }
                 .into(),
             ),
-            "txn_commit" => (5, txn_commit(c, generation, group, member_id, instance)),
+            "txn_commit" => (5, txn_commit(command, generation, group, member_id, instance)),
             "beat" => (
                 1,
-                consumer::heartbeat_request(c, group, member_id, instance),
+                consumer::heartbeat_request(command, group, member_id, instance),
             ),
-            _ => admin_request(c, group),
+            _ => admin_request(command, group),
         };
-        (c.find("v").unwrap_or(version), client, request)
+        (command.find("v").unwrap_or(version), client, request)
     }
 
-    fn sync(
+    fn sync_request(
         &self,
-        c: &Command,
+        command: &Command,
         group_id: Str,
         member_id: Str,
         group_instance_id: Option<Str>,
@@ -381,29 +381,29 @@ impl TranscriptRunner {
             generation_id,
             member_id,
             group_instance_id,
-            protocol_type: Some(c.find("type").unwrap_or("consumer".to_string()).into()),
-            protocol_name: Some(c.find("protocol").unwrap_or("range".to_string()).into()),
-            assignments: self.assignments(c),
+            protocol_type: Some(command.find("type").unwrap_or("consumer".to_string()).into()),
+            protocol_name: Some(command.find("protocol").unwrap_or("range".to_string()).into()),
+            assignments: self.assignments(command),
         }
         .into()
     }
 
-    fn assignments(&self, c: &Command) -> Vec<SyncGroupRequestAssignment> {
-        let entries: Vec<String> = c.list("assign");
+    fn assignments(&self, command: &Command) -> Vec<SyncGroupRequestAssignment> {
+        let entries: Vec<String> = command.list("assign");
         let entries = entries
             .iter()
             .map(|a| a.split_once(':').expect("member:assignment"));
         entries
             .map(|(member, assignment)| SyncGroupRequestAssignment {
                 member_id: self.names.id(member),
-                assignment: consumer::assignment(assignment),
+                assignment: consumer::parse_assignment(assignment),
             })
             .collect()
     }
 
     /// `members=m1,m2:instance,:instance`.
-    fn leaving(&self, c: &Command) -> Vec<MemberIdentity> {
-        let members: Vec<String> = c.list("members");
+    fn parse_leaving_members(&self, command: &Command) -> Vec<MemberIdentity> {
+        let members: Vec<String> = command.list("members");
         let members = members.iter().map(|member| {
             let (id, instance) = member.split_once(':').unwrap_or((member, ""));
             MemberIdentity {
@@ -417,47 +417,47 @@ impl TranscriptRunner {
 }
 
 /// A request that needs no membership, with its default version.
-fn admin_request(c: &Command, group: Str) -> (i16, GroupRequest) {
-    match c.name() {
-        "fetch" => (9, fetch(c, group)),
-        "fetch_old" => (7, legacy_fetch(c, group)),
+fn admin_request(command: &Command, group: Str) -> (i16, GroupRequest) {
+    match command.name() {
+        "fetch" => (9, fetch_request(command, group)),
+        "fetch_old" => (7, legacy_fetch(command, group)),
         "delete_offsets" => (
             0,
             OffsetDeleteRequest {
                 group_id: group,
-                topics: deletions(c),
+                topics: parse_deletions(command),
             }
             .into(),
         ),
         "list" => (
             5,
             ListGroupsRequest {
-                states_filter: strs(c, "states"),
-                types_filter: strs(c, "types"),
+                states_filter: string_list(command, "states"),
+                types_filter: string_list(command, "types"),
             }
             .into(),
         ),
         "describe" => (
             6,
             DescribeGroupsRequest {
-                groups: positional_args(c),
+                groups: positional_args(command),
                 ..Default::default()
             }
             .into(),
         ),
-        "describe_consumer" => (1, consumer::describe(positional_args(c))),
-        "delete" => (3, delete(c)),
+        "describe_consumer" => (1, consumer::describe_request(positional_args(command))),
+        "delete" => (3, delete_request(command)),
         other => panic!("not recognized: {other:?}"),
     }
 }
 
 /// `protocols=range:x,roundrobin:y`, or `topics=a,b` for a consumer that ranges over them; it may say `owns=a-0,b-1`.
-fn protocols(c: &Command) -> Vec<JoinGroupRequestProtocol> {
-    let topics: Vec<String> = c.list("topics");
+fn parse_protocols(command: &Command) -> Vec<JoinGroupRequestProtocol> {
+    let topics: Vec<String> = command.list("topics");
     if !topics.is_empty() {
         let subscription = ConsumerProtocolSubscription {
             topics: topics.into_iter().map(Str::from).collect(),
-            owned_partitions: consumer::owned_by_name(c),
+            owned_partitions: consumer::owned_by_name(command),
             ..Default::default()
         };
         return vec![JoinGroupRequestProtocol {
@@ -465,7 +465,7 @@ fn protocols(c: &Command) -> Vec<JoinGroupRequestProtocol> {
             metadata: encode_versioned(&subscription, 1).unwrap(),
         }];
     }
-    let entries: Option<String> = c.find("protocols");
+    let entries: Option<String> = command.find("protocols");
     let entries = entries.unwrap_or("range:x".to_string());
     let entries = entries.split(',').filter(|p| *p != "none");
     entries
@@ -480,7 +480,7 @@ fn protocols(c: &Command) -> Vec<JoinGroupRequestProtocol> {
 }
 
 /// Each `topic-partition`, with what follows `=`.
-fn partitions(c: &Command) -> Vec<(String, i32, String)> {
+fn parse_partitions(command: &Command) -> Vec<(String, i32, String)> {
     let parse = |word: &String| {
         let (partition, rest) = word.split_once(':').unwrap_or((word, ""));
         let (topic, partition) = partition.rsplit_once('-').expect("topic-partition");
@@ -490,30 +490,30 @@ fn partitions(c: &Command) -> Vec<(String, i32, String)> {
             rest.to_string(),
         )
     };
-    c.words().iter().map(parse).collect()
+    command.words().iter().map(parse).collect()
 }
 
-fn id_of(topic: &str) -> Option<Uuid> {
+fn parse_topic_id(topic: &str) -> Option<Uuid> {
     topic
         .strip_prefix('#')
         .map(|id| Uuid::from_parts(0, id.parse().expect("a number")))
 }
 
 /// `commit t-0:5` or `commit t-0:5:metadata`; `#7-0:5` names the topic by id.
-fn commits(c: &Command) -> Vec<OffsetCommitRequestTopic> {
-    let epoch = c.find("epoch").unwrap_or(-1);
-    let commits = partitions(c).into_iter().map(|(topic, partition, rest)| {
+fn parse_commits(command: &Command) -> Vec<OffsetCommitRequestTopic> {
+    let epoch = command.find("epoch").unwrap_or(-1);
+    let commits = parse_partitions(command).into_iter().map(|(topic, partition, rest)| {
         let (offset, metadata) = match rest.split_once(':') {
             Some((offset, metadata)) => (offset, Some(metadata)),
             None => (rest.as_str(), None),
         };
         OffsetCommitRequestTopic {
-            name: if id_of(&topic).is_some() {
+            name: if parse_topic_id(&topic).is_some() {
                 Str::EMPTY
             } else {
                 Str::copy(&topic)
             },
-            topic_id: id_of(&topic).unwrap_or(Uuid::ZERO),
+            topic_id: parse_topic_id(&topic).unwrap_or(Uuid::ZERO),
             partitions: vec![OffsetCommitRequestPartition {
                 partition_index: partition,
                 committed_offset: offset.parse().expect("an offset"),
@@ -525,29 +525,29 @@ fn commits(c: &Command) -> Vec<OffsetCommitRequestTopic> {
     commits.collect()
 }
 
-fn fetch(c: &Command, group: Str) -> GroupRequest {
-    let all = c.words().is_empty();
-    let topics = partitions(c)
+fn fetch_request(command: &Command, group: Str) -> GroupRequest {
+    let fetches_all = command.words().is_empty();
+    let topics = parse_partitions(command)
         .into_iter()
         .map(|(topic, partition, _)| OffsetFetchRequestTopics {
-            name: if id_of(&topic).is_some() {
+            name: if parse_topic_id(&topic).is_some() {
                 Str::EMPTY
             } else {
                 Str::copy(&topic)
             },
-            topic_id: id_of(&topic).unwrap_or(Uuid::ZERO),
+            topic_id: parse_topic_id(&topic).unwrap_or(Uuid::ZERO),
             partition_indexes: vec![partition],
         });
     let topics: Vec<_> = topics.collect();
-    let named: Vec<Str> = strs(c, "groups");
+    let named: Vec<Str> = string_list(command, "groups");
     let groups = if named.is_empty() { vec![group] } else { named };
     OffsetFetchRequest {
-        require_stable: c.find("stable").unwrap_or(false),
+        require_stable: command.find("stable").unwrap_or(false),
         groups: groups
             .into_iter()
             .map(|group_id| OffsetFetchRequestGroup {
                 group_id,
-                topics: Some(topics.clone()).filter(|_| !all),
+                topics: Some(topics.clone()).filter(|_| !fetches_all),
                 ..Default::default()
             })
             .collect(),
@@ -556,8 +556,8 @@ fn fetch(c: &Command, group: Str) -> GroupRequest {
     .into()
 }
 
-fn legacy_fetch(c: &Command, group: Str) -> GroupRequest {
-    let topics = partitions(c)
+fn legacy_fetch(command: &Command, group: Str) -> GroupRequest {
+    let topics = parse_partitions(command)
         .into_iter()
         .map(|(topic, partition, _)| OffsetFetchRequestTopic {
             name: Str::from(topic),
@@ -565,15 +565,15 @@ fn legacy_fetch(c: &Command, group: Str) -> GroupRequest {
         });
     OffsetFetchRequest {
         group_id: group,
-        topics: Some(topics.collect()).filter(|_| !c.words().is_empty()),
-        require_stable: c.find("stable").unwrap_or(false),
+        topics: Some(topics.collect()).filter(|_| !command.words().is_empty()),
+        require_stable: command.find("stable").unwrap_or(false),
         ..Default::default()
     }
     .into()
 }
 
-fn deletions(c: &Command) -> Vec<OffsetDeleteRequestTopic> {
-    let deletions = partitions(c)
+fn parse_deletions(command: &Command) -> Vec<OffsetDeleteRequestTopic> {
+    let deletions = parse_partitions(command)
         .into_iter()
         .map(|(topic, partition_index, _)| OffsetDeleteRequestTopic {
             name: Str::from(topic),
@@ -582,10 +582,10 @@ fn deletions(c: &Command) -> Vec<OffsetDeleteRequestTopic> {
     deletions.collect()
 }
 
-fn positional_args(c: &Command) -> Vec<Str> {
-    c.words().iter().map(|word| Str::copy(word)).collect()
+fn positional_args(command: &Command) -> Vec<Str> {
+    command.words().iter().map(|word| Str::copy(word)).collect()
 }
 
-fn strs(c: &Command, key: &str) -> Vec<Str> {
-    c.list::<String>(key).into_iter().map(Str::from).collect()
+fn string_list(command: &Command, key: &str) -> Vec<Str> {
+    command.list::<String>(key).into_iter().map(Str::from).collect()
 }

@@ -168,7 +168,7 @@ pub struct World {
     pub logs: FakeLogs,
     pub now_ms: u64,
     pub epoch: i32,
-    last_token: u64,
+    last_request_id: u64,
 }
 
 /// Wall-clock time at the beginning, in milliseconds.
@@ -188,7 +188,7 @@ impl World {
             logs: FakeLogs::default(),
             now_ms: 0,
             epoch: 0,
-            last_token: 0,
+            last_request_id: 0,
         }
     }
 
@@ -207,7 +207,7 @@ impl World {
     /// Loads the shard's log.
     pub fn finish_load(&mut self, shard: i32) -> Vec<Output> {
         let events = self.logs.load(shard, Epoch(self.epoch));
-        self.steps(events)
+        self.step_all(events)
     }
 
     pub fn resign(&mut self, shard: i32) -> Vec<Output> {
@@ -221,8 +221,8 @@ impl World {
         client: &str,
         request: impl Into<GroupRequest>,
     ) -> (RequestId, Vec<Output>) {
-        self.last_token += 1;
-        let token = RequestId(self.last_token);
+        self.last_request_id += 1;
+        let request_id = RequestId(self.last_request_id);
         let context = RequestContext {
             api_version: version,
             client_id: Str::copy(client),
@@ -232,8 +232,8 @@ impl World {
         let now = self.now();
         request
             .into()
-            .dispatch(&mut self.coordinator, token, context, now);
-        (token, self.run_effects())
+            .dispatch(&mut self.coordinator, request_id, context, now);
+        (request_id, self.run_effects())
     }
 
     pub fn step(&mut self, event: Event) -> Vec<Output> {
@@ -241,7 +241,7 @@ impl World {
         self.run_effects()
     }
 
-    fn steps(&mut self, events: Vec<Event>) -> Vec<Output> {
+    fn step_all(&mut self, events: Vec<Event>) -> Vec<Output> {
         events
             .into_iter()
             .flat_map(|event| self.step(event))
@@ -257,7 +257,7 @@ impl World {
 
     fn notify_topics_changed(&mut self, name: &str, created: bool) -> Vec<Output> {
         let names = [Str::copy(name)].into();
-        let changed = TopicsChanged { names, created };
+        let changed = TopicsChanged { names, has_new_topics: created };
         self.coordinator.notify_all(&changed, self.now());
         self.run_effects()
     }
@@ -279,7 +279,7 @@ impl World {
     }
 
     /// Advances the clock, stopping at each deadline.
-    pub fn advance(&mut self, millis: u64) -> Vec<Output> {
+    pub fn advance_clock(&mut self, millis: u64) -> Vec<Output> {
         let end = self.now_ms + millis;
         let mut outputs = Vec::new();
         loop {
@@ -295,31 +295,31 @@ impl World {
     }
 
     /// Advances the high watermark to the end of each log.
-    pub fn release(&mut self) -> Vec<Output> {
-        let events = self.logs.release();
-        self.steps(events)
+    pub fn release_high_watermarks(&mut self) -> Vec<Output> {
+        let events = self.logs.release_high_watermarks();
+        self.step_all(events)
     }
 
     fn run_effects(&mut self) -> Vec<Output> {
         let mut outputs = Vec::new();
         let effects: Vec<_> = std::iter::from_fn(|| self.coordinator.poll()).collect();
-        let data = |records: Vec<KeyValue>| records.into_iter().map(Payload::Data).collect();
+        let to_payloads = |records: Vec<KeyValue>| records.into_iter().map(Payload::Data).collect();
         for effect in effects {
             match effect {
-                Effect::Respond { to, response } => {
+                Effect::Respond { reply_to: to, response } => {
                     outputs.push(Output::Reply(to, response.into()))
                 }
-                Effect::LargeResponse { to, response } => {
+                Effect::LargeResponse { reply_to: to, response } => {
                     outputs.push(Output::Reply(to, response.build().into()));
                 }
-                Effect::TransactionEnded { to, error } => {
+                Effect::TransactionEnded { reply_to: to, error } => {
                     outputs.push(Output::TransactionEnded(to, error));
                 }
                 Effect::Load { shard, .. } => outputs.push(Output::Loading(shard)),
                 Effect::Append { shard, batch, .. } => outputs.extend(match batch {
-                    Batch::Records(records) => self.append(shard, -1, data(records)),
+                    Batch::Records(records) => self.append(shard, -1, to_payloads(records)),
                     Batch::Transactional(producer, records) => {
-                        self.append(shard, producer.id, data(records))
+                        self.append(shard, producer.id, to_payloads(records))
                     }
                     Batch::Marker(marker) => {
                         let committed = marker.committed;
@@ -348,16 +348,16 @@ impl World {
             Some(_) => payloads.iter().filter_map(to_rejected).collect(),
         };
         let events = self.logs.append(shard, producer_id, payloads);
-        outputs.extend(self.steps(events));
+        outputs.extend(self.step_all(events));
         outputs
     }
 
     /// Writes a transaction marker to a partition.
     pub fn end_transaction(&mut self, shard: i32, marker: Marker) -> (RequestId, Vec<Output>) {
-        self.last_token += 1;
-        let token = RequestId(self.last_token);
+        self.last_request_id += 1;
+        let request_id = RequestId(self.last_request_id);
         let now = self.now();
-        self.coordinator.end_transaction(token, shard, marker, now);
-        (token, self.run_effects())
+        self.coordinator.end_transaction(request_id, shard, marker, now);
+        (request_id, self.run_effects())
     }
 }

@@ -224,7 +224,7 @@ impl Shard for ShareShard {
             Timer::Prune => {
                 let before = self.oldest_needed_offset();
                 // The empty write waits until those snapshots are committed.
-                (before > self.pruned).then(|| Write::new(Vec::new()).follow_up(before))
+                (before > self.pruned).then(|| Write::new(Vec::new()).with_post_write_action(before))
             }
         }
     }

@@ -63,7 +63,7 @@ impl RandomScenario {
         }
     }
 
-    fn id(&mut self) -> Str {
+    fn random_id(&mut self) -> Str {
         match self.prng.below(60) {
             0 => Str::from(""),
             1 => Str::from("x".repeat(STRING_BYTES_MAX)),
@@ -72,7 +72,7 @@ impl RandomScenario {
         }
     }
 
-    fn producer(&mut self, id: &Str) -> Producer {
+    fn random_producer(&mut self, id: &Str) -> Producer {
         let known = self
             .producers
             .get(id)
@@ -89,7 +89,7 @@ impl RandomScenario {
         producer
     }
 
-    fn topics(&mut self) -> Vec<AddPartitionsToTxnTopic> {
+    fn random_topics(&mut self) -> Vec<AddPartitionsToTxnTopic> {
         let count = self.prng.below(3);
         let mut topic = || AddPartitionsToTxnTopic {
             name: Str::from(*self.prng.pick(&["t", "t", "u", "t", "u", "missing"])),
@@ -100,12 +100,12 @@ impl RandomScenario {
         (0..count).map(|_| topic()).collect()
     }
 
-    fn request(&mut self) -> (i16, TxnRequest) {
-        let id = self.id();
+    fn random_request(&mut self) -> (i16, TxnRequest) {
+        let id = self.random_id();
         let Producer {
             id: producer_id,
             epoch: producer_epoch,
-        } = self.producer(&id);
+        } = self.random_producer(&id);
         match self.prng.below(12) {
             0 | 1 => {
                 let has_producer = self.prng.chance(1, 3);
@@ -119,7 +119,7 @@ impl RandomScenario {
                 };
                 (3 + self.prng.below(3) as i16, request.into())
             }
-            2..=5 => self.add(id, producer_id, producer_epoch),
+            2..=5 => self.random_add_partitions(id, producer_id, producer_epoch),
             6 => {
                 let request = AddOffsetsToTxnRequest {
                     transactional_id: id,
@@ -163,8 +163,8 @@ impl RandomScenario {
         }
     }
 
-    fn add(&mut self, id: Str, producer_id: i64, producer_epoch: i16) -> (i16, TxnRequest) {
-        let topics = self.topics();
+    fn random_add_partitions(&mut self, id: Str, producer_id: i64, producer_epoch: i16) -> (i16, TxnRequest) {
+        let topics = self.random_topics();
         if self.prng.chance(1, 3) {
             let request = AddPartitionsToTxnRequest {
                 v3_and_below_transactional_id: id,
@@ -183,8 +183,8 @@ impl RandomScenario {
             topics,
         };
         let other = AddPartitionsToTxnTransaction {
-            transactional_id: self.id(),
-            topics: self.topics(),
+            transactional_id: self.random_id(),
+            topics: self.random_topics(),
             ..first.clone()
         };
         let mut transactions = vec![first, other];
@@ -202,7 +202,7 @@ impl RandomScenario {
                 self.world.logs.hold_high_watermark = true;
                 Vec::new()
             }
-            1 | 2 => self.world.release(),
+            1 | 2 => self.world.release_high_watermarks(),
             3 => {
                 let errors = [
                     ErrorCode::NotEnoughReplicas,
@@ -218,9 +218,9 @@ impl RandomScenario {
             }
             6 => self.move_shard(),
             7..=10 => self.world.write_markers(),
-            11..=13 => self.world.advance(self.prng.below(20_000)),
+            11..=13 => self.world.advance_clock(self.prng.below(20_000)),
             _ => {
-                let (version, request) = self.request();
+                let (version, request) = self.random_request();
                 let id = match &request {
                     TxnRequest::InitProducerId(r) => r.transactional_id.clone(),
                     TxnRequest::EndTxn(r) => Some(r.transactional_id.clone()),
@@ -232,7 +232,7 @@ impl RandomScenario {
                 outputs
             }
         };
-        self.check(outputs);
+        self.check_outputs(outputs);
     }
 
     fn move_shard(&mut self) -> Vec<Output> {
@@ -269,12 +269,12 @@ impl RandomScenario {
         }
     }
 
-    fn check(&mut self, outputs: Vec<Output>) {
+    fn check_outputs(&mut self, outputs: Vec<Output>) {
         for output in outputs {
             match output {
                 Output::Reply(token, response) => {
                     let version = self.in_flight.remove(&token);
-                    encode(&response, version.expect("one answer to each request"));
+                    assert_encodable(&response, version.expect("one answer to each request"));
                     self.responses += 1;
                 }
                 Output::Markers(markers) => self.check_markers(&markers),
@@ -298,11 +298,11 @@ impl RandomScenario {
             "{transaction:?} after epoch {last}"
         );
         *last = transaction.producer_epoch;
-        let open = matches!(
+        let is_open = matches!(
             transaction.state,
             State::Ongoing | State::PrepareCommit | State::PrepareAbort
         );
-        assert!(open || transaction.partitions.is_empty(), "{transaction:?}");
+        assert!(is_open || transaction.partitions.is_empty(), "{transaction:?}");
     }
 
     fn check_markers(&mut self, markers: &Markers) {
@@ -322,15 +322,15 @@ impl RandomScenario {
         self.ended_count += 1;
     }
 
-    fn heal(&mut self) {
+    fn recover_and_verify(&mut self) {
         self.world.logs.append_error = None;
         for _ in 0..6 {
-            let outputs = self.world.release();
-            self.check(outputs);
-            let outputs = self.world.advance(70_000);
-            self.check(outputs);
+            let outputs = self.world.release_high_watermarks();
+            self.check_outputs(outputs);
+            let outputs = self.world.advance_clock(70_000);
+            self.check_outputs(outputs);
             let outputs = self.world.write_markers();
-            self.check(outputs);
+            self.check_outputs(outputs);
         }
         assert!(
             self.in_flight.is_empty(),
@@ -362,12 +362,12 @@ impl RandomScenario {
                 }
             }
         }
-        self.check(outputs);
+        self.check_outputs(outputs);
     }
 }
 
 /// The response can be encoded in the request's version.
-fn encode(response: &TxnResponse, version: i16) {
+fn assert_encodable(response: &TxnResponse, version: i16) {
     fn check<M: Message>(message: &M, version: i16) {
         let mut writer = milena_protocol::Writer::new();
         message
@@ -392,7 +392,7 @@ fn random_scenarios_preserve_the_invariants() {
         for _ in 0..400 {
             run.step();
         }
-        run.heal();
+        run.recover_and_verify();
         responses += run.responses;
         ended_count += run.ended_count;
     });
@@ -437,7 +437,7 @@ fn arbitrary_log_content_does_not_cause_a_panic() {
             });
         }
         world.elect(0);
-        world.advance(100_000);
+        world.advance_clock(100_000);
         world.write_markers();
         world.step(Event::Tick);
         log_count += 1;

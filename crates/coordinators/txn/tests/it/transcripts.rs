@@ -42,53 +42,53 @@ impl TranscriptRunner {
     }
 
     fn run_line(&mut self, line: &str) -> String {
-        let c = Command::parse(line);
-        let outputs = match c.name() {
+        let command = Command::parse(line);
+        let outputs = match command.name() {
             "config" => {
-                self.configure(&c);
+                self.configure(&command);
                 Vec::new()
             }
             "elect" => self.world().elect(0),
             "resign" => self.world().resign(0),
             "tick" => {
-                let millis = c.millis(&c.word::<String>(0));
-                self.world().advance(millis)
+                let millis = command.millis(&command.word::<String>(0));
+                self.world().advance_clock(millis)
             }
             "hold" => {
                 self.world().logs.hold_high_watermark = true;
                 Vec::new()
             }
-            "release" => self.world().release(),
+            "release" => self.world().release_high_watermarks(),
             "refuse" => {
-                let name: String = c.word(0);
+                let name: String = command.word(0);
                 let error = ErrorCode::ALL.iter().find(|e| e.name() == name);
                 self.world().logs.append_error = error.copied().filter(|e| !e.is_none());
                 Vec::new()
             }
             "written" => self.world().write_markers(),
             "ids" => {
-                match c.word::<String>(0).as_str() {
+                match command.word::<String>(0).as_str() {
                     "none" => self.world().cluster.exhaust_ids(),
                     _ => self.world().cluster.grant_ids(10),
                 }
                 Vec::new()
             }
             "level" => {
-                let level = c.word(0);
+                let level = command.word(0);
                 let cluster = &self.world().cluster;
                 cluster
                     .version
                     .store(level, std::sync::atomic::Ordering::Relaxed);
                 Vec::new()
             }
-            "spin" => self.init_until_epoch("x", c.word(0)),
-            "spin_id" => self.init_until_epoch(&c.word::<String>(0), c.word(1)),
+            "spin" => self.init_until_epoch("x", command.word(0)),
+            "spin_id" => self.init_until_epoch(&command.word::<String>(0), command.word(1)),
             _ => {
-                let (version, request) = request(&c);
+                let (version, request) = parse_request(&command);
                 self.world().request(version, request).1
             }
         };
-        let lines: Vec<String> = outputs.into_iter().map(print).collect();
+        let lines: Vec<String> = outputs.into_iter().map(output_text).collect();
         lines.join("\n")
     }
 
@@ -106,14 +106,14 @@ impl TranscriptRunner {
     }
 
     fn init_producer(&mut self, id: &str) -> Vec<Output> {
-        let (version, request) = request(&Command::parse(&format!("init id={id}")));
+        let (version, request) = parse_request(&Command::parse(&format!("init id={id}")));
         self.world().request(version, request).1
     }
 
-    fn configure(&mut self, c: &Command) {
+    fn configure(&mut self, command: &Command) {
         let config = &mut self.config;
-        let value: i64 = c.word(1);
-        match c.word::<String>(0).as_str() {
+        let value: i64 = command.word(1);
+        match command.word::<String>(0).as_str() {
             "timeout_max" => config.timeout_ms_max = value as i32,
             "id_expiration" => config.id_expiration_ms = value,
             "two_phase" => config.two_phase_commit = value == 1,
@@ -122,22 +122,22 @@ impl TranscriptRunner {
     }
 }
 
-fn request(c: &Command) -> (i16, TxnRequest) {
-    let id: Str = c.find::<String>("id").unwrap_or("x".to_string()).into();
-    let (producer_id, producer_epoch) = producer(c);
-    match c.name() {
+fn parse_request(command: &Command) -> (i16, TxnRequest) {
+    let id: Str = command.find::<String>("id").unwrap_or("x".to_string()).into();
+    let (producer_id, producer_epoch) = parse_producer(command);
+    match command.name() {
         "init" => {
             let request = InitProducerIdRequest {
                 transactional_id: Some(id),
-                transaction_timeout_ms: c.find("timeout").unwrap_or(60_000),
+                transaction_timeout_ms: command.find("timeout").unwrap_or(60_000),
                 producer_id,
                 producer_epoch,
-                enable2_pc: c.find("two_phase").unwrap_or(false),
+                enable2_pc: command.find("two_phase").unwrap_or(false),
                 ..Default::default()
             };
-            (c.find("v").unwrap_or(5), request.into())
+            (command.find("v").unwrap_or(5), request.into())
         }
-        "add" | "verify" => add_partitions(c, id, (producer_id, producer_epoch)),
+        "add" | "verify" => add_partitions(command, id, (producer_id, producer_epoch)),
         "add_offsets" => {
             let request = AddOffsetsToTxnRequest {
                 transactional_id: id,
@@ -145,32 +145,32 @@ fn request(c: &Command) -> (i16, TxnRequest) {
                 producer_epoch,
                 group_id: "g".into(),
             };
-            (c.find("v").unwrap_or(4), request.into())
+            (command.find("v").unwrap_or(4), request.into())
         }
         "commit" | "abort" => {
             let request = EndTxnRequest {
                 transactional_id: id,
                 producer_id,
                 producer_epoch,
-                committed: c.name() == "commit",
+                committed: command.name() == "commit",
             };
-            (c.find("v").unwrap_or(5), request.into())
+            (command.find("v").unwrap_or(5), request.into())
         }
         "list" => {
             let request = ListTransactionsRequest {
-                state_filters: c
+                state_filters: command
                     .list::<String>("states")
                     .into_iter()
                     .map(Str::from)
                     .collect(),
-                producer_id_filters: c.list("producers"),
-                duration_filter: c.find("duration").unwrap_or(-1),
-                transactional_id_pattern: c.find::<String>("pattern").map(Str::from),
+                producer_id_filters: command.list("producers"),
+                duration_filter: command.find("duration").unwrap_or(-1),
+                transactional_id_pattern: command.find::<String>("pattern").map(Str::from),
             };
             (2, request.into())
         }
         "describe" => {
-            let ids = c.list::<String>("ids");
+            let ids = command.list::<String>("ids");
             let request = DescribeTransactionsRequest {
                 transactional_ids: ids.into_iter().map(Str::from).collect(),
             };
@@ -181,19 +181,19 @@ fn request(c: &Command) -> (i16, TxnRequest) {
 }
 
 fn add_partitions(
-    c: &Command,
+    command: &Command,
     id: Str,
     (producer_id, producer_epoch): (i64, i16),
 ) -> (i16, TxnRequest) {
-    let version = c.find("v").unwrap_or(5);
-    let topics = topics(c);
+    let version = command.find("v").unwrap_or(5);
+    let topics = parse_topics(command);
     let request = if version >= 4 {
         AddPartitionsToTxnRequest {
             transactions: vec![AddPartitionsToTxnTransaction {
                 transactional_id: id,
                 producer_id,
                 producer_epoch,
-                verify_only: c.name() == "verify",
+                verify_only: command.name() == "verify",
                 topics,
             }],
             ..Default::default()
@@ -210,15 +210,15 @@ fn add_partitions(
     (version, request.into())
 }
 
-fn producer(c: &Command) -> (i64, i16) {
-    let text = c.find::<String>("p").unwrap_or("-1:-1".to_string());
+fn parse_producer(command: &Command) -> (i64, i16) {
+    let text = command.find::<String>("p").unwrap_or("-1:-1".to_string());
     let (id, epoch) = text.split_once(':').expect("id:epoch");
     (id.parse().unwrap(), epoch.parse().unwrap())
 }
 
-fn topics(c: &Command) -> Vec<AddPartitionsToTxnTopic> {
+fn parse_topics(command: &Command) -> Vec<AddPartitionsToTxnTopic> {
     let mut topics: Vec<AddPartitionsToTxnTopic> = Vec::new();
-    for word in c.words() {
+    for word in command.words() {
         let (name, partition) = word.rsplit_once('-').expect("topic-partition");
         let partition: i32 = partition.parse().unwrap();
         match topics.last_mut().filter(|t| t.name == name) {
@@ -232,7 +232,7 @@ fn topics(c: &Command) -> Vec<AddPartitionsToTxnTopic> {
     topics
 }
 
-fn print(output: Output) -> String {
+fn output_text(output: Output) -> String {
     match output {
         Output::Appended(record) => format!("write {}", record_text(&record)),
         Output::Rejected(record) => format!("refused {}", record_text(&record)),
@@ -295,20 +295,20 @@ fn record_text(record: &KeyValue) -> String {
     text
 }
 
-fn code(code: i16) -> &'static str {
+fn error_name(code: i16) -> &'static str {
     ErrorCode::from_code(code).expect("a known code").name()
 }
 
 fn response_text(response: &TxnResponse) -> String {
     match response {
         TxnResponse::InitProducerId(r) if r.error_code != 0 => {
-            format!("InitProducerId {}", code(r.error_code))
+            format!("InitProducerId {}", error_name(r.error_code))
         }
         TxnResponse::InitProducerId(r) => {
             format!("InitProducerId p={}:{}", r.producer_id, r.producer_epoch)
         }
-        TxnResponse::AddOffsetsToTxn(r) => format!("AddOffsetsToTxn {}", code(r.error_code)),
-        TxnResponse::EndTxn(r) if r.error_code != 0 => format!("EndTxn {}", code(r.error_code)),
+        TxnResponse::AddOffsetsToTxn(r) => format!("AddOffsetsToTxn {}", error_name(r.error_code)),
+        TxnResponse::EndTxn(r) if r.error_code != 0 => format!("EndTxn {}", error_name(r.error_code)),
         TxnResponse::EndTxn(r) => format!("EndTxn p={}:{}", r.producer_id, r.producer_epoch),
         TxnResponse::AddPartitionsToTxn(r) => {
             let mut text = "AddPartitionsToTxn".to_string();
@@ -318,14 +318,14 @@ fn response_text(response: &TxnResponse) -> String {
                 .flat_map(|t| &t.topic_results);
             for topic in batched.chain(&r.results_by_topic_v3_and_below) {
                 for p in &topic.results_by_partition {
-                    let error = code(p.partition_error_code);
+                    let error = error_name(p.partition_error_code);
                     let _ = write!(text, " {}-{}={error}", topic.name, p.partition_index);
                 }
             }
             text
         }
         TxnResponse::ListTransactions(r) => {
-            let mut text = format!("ListTransactions {}", code(r.error_code));
+            let mut text = format!("ListTransactions {}", error_name(r.error_code));
             for t in &r.transaction_states {
                 let _ = write!(
                     text,
@@ -355,7 +355,7 @@ fn response_text(response: &TxnResponse) -> String {
                         .map(|t| (&t.topic, &t.partitions))
                         .collect::<Vec<_>>()
                 ),
-                error => format!("{} {}", state.transactional_id, code(error)),
+                error => format!("{} {}", state.transactional_id, error_name(error)),
             });
             states.collect::<Vec<_>>().join("\n")
         }

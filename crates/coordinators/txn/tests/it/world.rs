@@ -36,24 +36,24 @@ pub struct FakeCluster {
     pub version: AtomicI16,
     pub topics: Mutex<BTreeMap<String, i32>>,
     next_id: AtomicI64,
-    ids_end: AtomicI64,
+    id_block_end: AtomicI64,
 }
 
 impl FakeCluster {
     pub fn grant_ids(&self, count: i64) {
-        self.ids_end.fetch_add(count, Ordering::Relaxed);
+        self.id_block_end.fetch_add(count, Ordering::Relaxed);
     }
 
     pub fn exhaust_ids(&self) {
         let next = self.next_id.load(Ordering::Relaxed);
-        self.ids_end.store(next, Ordering::Relaxed);
+        self.id_block_end.store(next, Ordering::Relaxed);
     }
 }
 
 impl ProducerIds for FakeCluster {
-    fn take(&self) -> Option<i64> {
+    fn next_id(&self) -> Option<i64> {
         let next = self.next_id.load(Ordering::Relaxed);
-        if next >= self.ids_end.load(Ordering::Relaxed) {
+        if next >= self.id_block_end.load(Ordering::Relaxed) {
             return None;
         }
         self.next_id.store(next + 1, Ordering::Relaxed);
@@ -93,7 +93,7 @@ pub struct World {
     pub pending_markers: Vec<Markers>,
     pub epoch: i32,
     now_ms: u64,
-    last_token: u64,
+    last_request_id: u64,
 }
 
 impl World {
@@ -102,12 +102,12 @@ impl World {
             version: AtomicI16::new(2),
             topics: Mutex::new(BTreeMap::from([("t".to_string(), 4), ("u".to_string(), 2)])),
             next_id: AtomicI64::new(1000),
-            ids_end: AtomicI64::new(2000),
+            id_block_end: AtomicI64::new(2000),
         });
         let prng = Prng::new(7);
         let shared = TxnShared {
             config: Arc::new(config),
-            ids: cluster.clone(),
+            producer_ids: cluster.clone(),
             cluster: cluster.clone(),
         };
         World {
@@ -117,7 +117,7 @@ impl World {
             pending_markers: Vec::new(),
             epoch: 4,
             now_ms: 1_000_000,
-            last_token: 0,
+            last_request_id: 0,
         }
     }
 
@@ -130,7 +130,7 @@ impl World {
         let epoch = Epoch(self.epoch);
         let mut outputs = self.step(Event::Elected { shard, epoch });
         let events = self.logs.load(shard, epoch);
-        outputs.extend(self.steps(events));
+        outputs.extend(self.step_all(events));
         outputs
     }
 
@@ -139,8 +139,8 @@ impl World {
     }
 
     pub fn request(&mut self, version: i16, request: TxnRequest) -> (RequestId, Vec<Output>) {
-        self.last_token += 1;
-        let token = RequestId(self.last_token);
+        self.last_request_id += 1;
+        let request_id = RequestId(self.last_request_id);
         let context = RequestContext {
             api_version: version,
             client_id: Str::EMPTY,
@@ -148,8 +148,8 @@ impl World {
             authorizer: None,
         };
         let now = self.now();
-        request.dispatch(&mut self.coordinator, token, context, now);
-        (token, self.run_effects())
+        request.dispatch(&mut self.coordinator, request_id, context, now);
+        (request_id, self.run_effects())
     }
 
     /// Writes all pending markers.
@@ -170,7 +170,7 @@ impl World {
         self.run_effects()
     }
 
-    fn steps(&mut self, events: Vec<Event>) -> Vec<Output> {
+    fn step_all(&mut self, events: Vec<Event>) -> Vec<Output> {
         events
             .into_iter()
             .flat_map(|event| self.step(event))
@@ -178,7 +178,7 @@ impl World {
     }
 
     /// Advances the clock, stopping at each deadline.
-    pub fn advance(&mut self, millis: u64) -> Vec<Output> {
+    pub fn advance_clock(&mut self, millis: u64) -> Vec<Output> {
         let end = self.now_ms + millis;
         let mut outputs = Vec::new();
         loop {
@@ -194,9 +194,9 @@ impl World {
     }
 
     /// Advances the high watermark to the end of each log.
-    pub fn release(&mut self) -> Vec<Output> {
-        let events = self.logs.release();
-        self.steps(events)
+    pub fn release_high_watermarks(&mut self) -> Vec<Output> {
+        let events = self.logs.release_high_watermarks();
+        self.step_all(events)
     }
 
     fn run_effects(&mut self) -> Vec<Output> {
@@ -208,7 +208,7 @@ impl World {
                     self.pending_markers.push(markers.clone());
                     outputs.push(Output::Markers(markers));
                 }
-                Effect::Respond { to, response } => {
+                Effect::Respond { reply_to: to, response } => {
                     outputs.push(Output::Reply(to, Box::new(response.into())));
                 }
                 Effect::LargeResponse { .. } => unreachable!("it asks for none"),
@@ -234,7 +234,7 @@ impl World {
         let mut outputs: Vec<Output> = records.iter().cloned().map(to_output).collect();
         let payloads = records.into_iter().map(Payload::Data).collect();
         let events = self.logs.append(shard, -1, payloads);
-        outputs.extend(self.steps(events));
+        outputs.extend(self.step_all(events));
         outputs
     }
 }

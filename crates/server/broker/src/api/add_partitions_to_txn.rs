@@ -17,7 +17,7 @@ use crate::view::topics::is_internal;
 
 pub(super) const API: Api = Api {
     served_on: ServedOn::Brokers,
-    quick: true,
+    is_quick: true,
 };
 
 pub(super) fn handle(

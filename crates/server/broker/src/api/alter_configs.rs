@@ -4,14 +4,14 @@ use milena_protocol::alter_configs_request::AlterConfigsResource;
 use milena_protocol::alter_configs_response::AlterConfigsResourceResponse;
 use milena_protocol::{AlterConfigsRequest, Str};
 
-use super::config_changes::{AlterConfigsApi, LocalResult, alter, check_replacement, common_parts};
+use super::config_changes::{AlterConfigsApi, LocalResult, alter_resource_configs, check_replacement, common_parts};
 use super::{Api, Broker, Caller, Outbox, Reply, ServedOn, milena_keys};
 use crate::view::View;
 use crate::view::settings::ListenerKind;
 
 pub(super) const API: Api = Api {
     served_on: ServedOn::Both,
-    quick: false,
+    is_quick: false,
 };
 
 pub(super) fn handle(
@@ -21,13 +21,13 @@ pub(super) fn handle(
     out: &mut Outbox,
 ) -> Reply {
     let final_filters = milena_keys::strip_milena_keys(&broker.view, caller, &mut request);
-    alter(broker, caller, request, final_filters, out)
+    alter_resource_configs(broker, caller, request, final_filters, out)
 }
 
 impl AlterConfigsApi for AlterConfigsRequest {
     common_parts!(AlterConfigsResource, AlterConfigsResourceResponse);
 
-    fn decide(
+    fn handle_locally(
         &self,
         resource: &AlterConfigsResource,
         view: &View,

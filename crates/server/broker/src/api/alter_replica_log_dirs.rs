@@ -4,11 +4,11 @@ use milena_protocol::AlterReplicaLogDirsRequest;
 
 use super::{Api, Broker, Caller, Operation, Outbox, Reply, Resource, ServedOn};
 use crate::events::maintenance::MovesEvent;
-use crate::maintenance::moves::response_for_each;
+use crate::maintenance::moves::response_per_replica;
 
 pub(super) const API: Api = Api {
     served_on: ServedOn::Brokers,
-    quick: false,
+    is_quick: false,
 };
 
 /// The mailbox that moves replicas sends the response.
@@ -19,7 +19,7 @@ pub(super) fn handle(
     out: &mut Outbox,
 ) -> Reply {
     if let Err(code) = caller.authorize(Operation::Alter, Resource::Cluster) {
-        return caller.respond(&response_for_each(request, |_, _| code));
+        return caller.respond(&response_per_replica(request, |_, _| code));
     }
     out.post(MovesEvent::Request(Box::new((caller.clone(), request))));
     Reply::Parked

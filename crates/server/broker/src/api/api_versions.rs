@@ -19,7 +19,7 @@ use crate::view::View;
 
 pub(super) const API: Api = Api {
     served_on: ServedOn::Both,
-    quick: false,
+    is_quick: false,
 };
 
 pub(super) fn handle(
@@ -41,7 +41,7 @@ pub(super) fn handle(
         return caller.reject(&request, code);
     }
     if let Some(claim) = &request.forwarded_client
-        && let Err(reason) = forward(&broker.view, caller, claim)
+        && let Err(reason) = apply_forwarded_client(&broker.view, caller, claim)
     {
         // Serving the connection under the console's own address would bypass host ACLs.
         return Reply::Close(format!("its forwarded address was rejected: {reason}"));
@@ -58,8 +58,8 @@ pub(super) fn handle(
 }
 
 /// Attributes the connection to the browser that a broker's console has signed for.
-fn forward(view: &View, caller: &Caller, claim: &[u8]) -> Result<(), String> {
-    let client = view.verify_claim(claim, caller.now.wall);
+fn apply_forwarded_client(view: &View, caller: &Caller, claim: &[u8]) -> Result<(), String> {
+    let client = view.verify_forwarded_client(claim, caller.now.wall);
     let client = client.map_err(|reason| reason.to_string())?;
     let session = caller.session.as_ref();
     if session.is_some_and(|session| session.forward(client)) {
@@ -78,13 +78,13 @@ fn served_versions(view: &View, listener: usize) -> Vec<ApiVersion> {
 
 /// The enabled features, including `metadata.version` and `kraft.version`, which are stored separately.
 fn finalized_features(features: &Features, kraft_version: i16) -> Vec<FinalizedFeatureKey> {
-    let others = features
+    let other_features = features
         .finalized()
         .map(|(name, level)| (name.clone(), level));
     let metadata = features.metadata_version().map_or(0, |v| v.level());
-    let separate = [(METADATA_VERSION, metadata), (KRAFT_VERSION, kraft_version)];
-    let separate = separate.map(|(name, level)| (Str::from_static(name), level));
-    let all: BTreeMap<Str, i16> = others.chain(separate).collect();
+    let stored_separately = [(METADATA_VERSION, metadata), (KRAFT_VERSION, kraft_version)];
+    let stored_separately = stored_separately.map(|(name, level)| (Str::from_static(name), level));
+    let all: BTreeMap<Str, i16> = other_features.chain(stored_separately).collect();
     let enabled = all.into_iter().filter(|(_, level)| *level > 0);
     enabled
         .map(|(name, level)| FinalizedFeatureKey {
@@ -96,7 +96,7 @@ fn finalized_features(features: &Features, kraft_version: i16) -> Vec<FinalizedF
 }
 
 /// Responds to an unsupported version with a version 0 response that lists the supported versions.
-pub(crate) fn unsupported(caller: &Caller) -> Reply {
+pub(crate) fn respond_unsupported_version(caller: &Caller) -> Reply {
     let mut body = ApiVersionsRequest::default().error_response(ErrorCode::UnsupportedVersion);
     body.api_keys = vec![api_version(
         ApiKey::ApiVersions,
@@ -114,22 +114,22 @@ pub(crate) fn unsupported(caller: &Caller) -> Reply {
 
 /// Checks the software name and version against Kafka's pattern: letters and digits, with dots and dashes only inside.
 fn has_valid_software(request: &ApiVersionsRequest) -> bool {
-    let valid = |text: &str| {
-        let inner = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '.';
+    let is_valid = |text: &str| {
+        let is_inner_char = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '.';
         let is_boundary_char = |c: Option<char>| c.is_some_and(|c| c.is_ascii_alphanumeric());
-        is_boundary_char(text.chars().next()) && is_boundary_char(text.chars().last()) && text.chars().all(inner)
+        is_boundary_char(text.chars().next()) && is_boundary_char(text.chars().last()) && text.chars().all(is_inner_char)
     };
-    valid(&request.client_software_name) && valid(&request.client_software_version)
+    is_valid(&request.client_software_name) && is_valid(&request.client_software_version)
 }
 
 /// Detects a misrouted client, which names another cluster or node (KIP-1242).
 fn misrouted_error(view: &View, request: &ApiVersionsRequest) -> Option<ErrorCode> {
-    let other_cluster = request
+    let is_other_cluster = request
         .cluster_id
         .as_ref()
         .is_some_and(|id| id.as_str() != view.settings.cluster_id);
-    let other_node = request.node_id >= 0 && request.node_id != view.node().0;
-    (other_cluster || other_node).then_some(ErrorCode::RebootstrapRequired)
+    let is_other_node = request.node_id >= 0 && request.node_id != view.node().0;
+    (is_other_cluster || is_other_node).then_some(ErrorCode::RebootstrapRequired)
 }
 
 fn api_version(api: ApiKey, max_version: i16) -> ApiVersion {

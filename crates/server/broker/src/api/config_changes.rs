@@ -39,7 +39,7 @@ pub(super) trait AlterConfigsApi: ErrorResponse + Into<ControllerRequest> {
     }
 
     /// Handles a resource locally. Returns `None` if the controller must handle it.
-    fn decide(
+    fn handle_locally(
         &self,
         entry: &Self::Entry,
         view: &View,
@@ -82,7 +82,7 @@ pub(super) use common_parts;
 pub(super) type LocalResult = Result<(), ApiError>;
 
 /// `final_filters` holds the changes to apply to the complete response.
-pub(super) fn alter<Q: AlterConfigsApi>(
+pub(super) fn alter_resource_configs<Q: AlterConfigsApi>(
     broker: &Broker,
     caller: &Caller,
     mut request: Q,
@@ -128,12 +128,12 @@ pub(super) fn alter<Q: AlterConfigsApi>(
     };
     for entry in entry {
         let (kind, name) = Q::resource(&entry);
-        let decided = if duplicates.contains(&(kind, name.clone())) {
+        let local_result = if duplicates.contains(&(kind, name.clone())) {
             Some(invalid_request("Each resource must appear at most once."))
         } else {
-            request.decide(&entry, &broker.view, listener)
+            request.handle_locally(&entry, &broker.view, listener)
         };
-        match decided {
+        match local_result {
             Some(Ok(())) => results.push(Q::entry_result(&entry, ErrorCode::None.code(), None)),
             Some(Err(ApiError { code, message })) => {
                 results.push(Q::entry_result(&entry, code.code(), message.map(Str::from)));
@@ -182,21 +182,21 @@ fn invalid_request<T>(reason: impl Into<String>) -> Result<T, ApiError> {
 /// Checks that each key appears once and has a value unless it is being deleted. A null value would otherwise delete a
 /// key that the client meant to set.
 fn check_entries<'a>(entries: impl Iterator<Item = (&'a str, bool)>) -> Result<(), ApiError> {
-    let (mut seen, mut without_value) = (BTreeSet::new(), Vec::new());
+    let (mut seen, mut keys_without_value) = (BTreeSet::new(), Vec::new());
     for (name, is_value_missing) in entries {
         if !seen.insert(name) {
             return invalid_request("Error due to duplicate config keys");
         }
         if is_value_missing {
-            without_value.push(name);
+            keys_without_value.push(name);
         }
     }
-    if without_value.is_empty() {
+    if keys_without_value.is_empty() {
         Ok(())
     } else {
         invalid_request(format!(
             "Null value not supported for : {}",
-            without_value.join(",")
+            keys_without_value.join(",")
         ))
     }
 }
@@ -204,8 +204,8 @@ fn check_entries<'a>(entries: impl Iterator<Item = (&'a str, bool)>) -> Result<(
 pub(super) fn check_incremental_entries(resource: &Altered) -> Result<(), ApiError> {
     let configs = resource.configs.iter();
     check_entries(configs.map(|c| {
-        let deletes = AlterOp::from_id(c.config_operation) == Some(AlterOp::Delete);
-        (c.name.as_str(), c.value.is_none() && !deletes)
+        let is_delete = AlterOp::from_id(c.config_operation) == Some(AlterOp::Delete);
+        (c.name.as_str(), c.value.is_none() && !is_delete)
     }))
 }
 
@@ -285,15 +285,15 @@ fn check_security(
     changes: &ConfigChanges,
 ) -> Result<(), ApiError> {
     let is_default = *target == ConfigResource::default_broker();
-    let changes_key = |pattern: &str| changes.iter().any(|(key, _)| key.contains(pattern));
-    if is_default || !(changes_key(".ssl.") || changes_key("sasl.")) {
+    let changes_key_containing = |pattern: &str| changes.iter().any(|(key, _)| key.contains(pattern));
+    if is_default || !(changes_key_containing(".ssl.") || changes_key_containing("sasl.")) {
         return Ok(());
     }
-    let default = overrides(&view.image(), &ConfigResource::default_broker());
-    let new = alter::apply(current, changes);
-    let (layers, _) = view.layers().with_dynamic(&default, &new);
+    let cluster_defaults = overrides(&view.image(), &ConfigResource::default_broker());
+    let new_configs = alter::apply(current, changes);
+    let (layers, _) = view.layers().with_dynamic(&cluster_defaults, &new_configs);
     let config = layers.current();
-    let checked = if changes_key(".ssl.") {
+    let checked = if changes_key_containing(".ssl.") {
         view.check_certificates(config)
     } else {
         Ok(())
@@ -310,13 +310,13 @@ pub(super) fn check_replacement(view: &View, resource: &Replaced) -> Result<(), 
     let Some(target) = broker_resource(view, resource.resource_type, name)? else {
         return Ok(());
     };
-    let new: Vec<_> = resource
+    let new_configs: Vec<_> = resource
         .configs
         .iter()
         .map(|c| (c.name.to_string(), c.value.as_ref().map(|v| v.to_string())))
         .collect();
     let current = overrides(&view.image(), &target);
-    let changes = alter::replace(ResourceType::Broker, &current, &new);
+    let changes = alter::replace(ResourceType::Broker, &current, &new_configs);
     let layers = view.layers();
     layers.check_broker_change(!name.is_empty(), &current, &changes)?;
     check_security(view, &target, &current, &changes)

@@ -9,7 +9,7 @@ use super::{Action, Api, Broker, Caller, Outbox, Reply, ServedOn, to_coordinator
 
 pub(super) const API: Api = Api {
     served_on: ServedOn::Brokers,
-    quick: false,
+    is_quick: false,
 };
 
 pub(super) fn handle(
@@ -44,7 +44,7 @@ impl GroupDescription for DescribedGroup {
         })
     }
 
-    fn hide(&mut self) {
+    fn hide_as_unauthorized(&mut self) {
         *self = std::mem::take(self).failed(ErrorCode::TopicAuthorizationFailed);
         self.error_message = Some(UNAUTHORIZED_TOPICS_MESSAGE.into());
     }

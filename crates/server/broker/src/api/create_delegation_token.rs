@@ -11,7 +11,7 @@ use super::{
 
 pub(super) const API: Api = Api {
     served_on: ServedOn::Both,
-    quick: false,
+    is_quick: false,
 };
 
 /// The request is authorized here, both on the broker and on the controller that it is forwarded to.
@@ -21,7 +21,7 @@ pub(super) fn handle(
     request: CreateDelegationTokenRequest,
     out: &mut Outbox,
 ) -> Reply {
-    let owner = owner(&request);
+    let owner = requested_owner(&request);
     let owner = owner.as_ref().unwrap_or(&caller.principal);
     let authorized = match owner.as_str() == caller.principal() {
         _ if !may_request_tokens(&broker.view, caller) => {
@@ -44,7 +44,7 @@ pub(super) fn handle(
     Reply::Parked
 }
 
-fn owner(request: &CreateDelegationTokenRequest) -> Option<Principal> {
+fn requested_owner(request: &CreateDelegationTokenRequest) -> Option<Principal> {
     let name = request.owner_principal_name.as_deref()?;
     let kind = request.owner_principal_type.as_deref().unwrap_or("User");
     Principal::parse(&format!("{kind}:{name}"))

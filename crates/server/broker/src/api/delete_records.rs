@@ -13,7 +13,7 @@ use crate::view::topics;
 
 pub(super) const API: Api = Api {
     served_on: ServedOn::Brokers,
-    quick: false,
+    is_quick: false,
 };
 
 pub(super) fn handle(
@@ -36,7 +36,7 @@ pub(super) fn handle(
             else {
                 continue;
             };
-            let result = delete(
+            let result = delete_partition_records(
                 broker,
                 caller,
                 &topic.name,
@@ -67,7 +67,7 @@ pub(super) fn handle(
     })
 }
 
-fn delete(
+fn delete_partition_records(
     broker: &Broker,
     caller: &Caller,
     topic: &Str,
@@ -76,11 +76,11 @@ fn delete(
     out: &mut Outbox,
 ) -> Result<Offset, ErrorCode> {
     caller.authorize(Operation::Delete, Resource::Topic(topic))?;
-    let (id, hosted) = broker.partitions.find_named(topic, index)?;
+    let (id, hosted) = broker.partitions.find_by_name(topic, index)?;
     if topics::is_internal(topic) {
         return Err(ErrorCode::InvalidTopicException);
     }
-    if !hosted.rules().deletes {
+    if !hosted.rules().has_delete_policy {
         return Err(ErrorCode::PolicyViolation);
     }
     let deleted = hosted.partition.delete_records(before_offset);

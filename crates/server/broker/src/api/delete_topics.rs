@@ -13,7 +13,7 @@ use super::{remove_unauthorized_for_controller, to_controller};
 
 pub(super) const API: Api = Api {
     served_on: ServedOn::Both,
-    quick: false,
+    is_quick: false,
 };
 
 pub(super) fn handle(

@@ -28,7 +28,7 @@ enum NameMatch {
 
 pub(super) const API: Api = Api {
     served_on: ServedOn::Brokers,
-    quick: false,
+    is_quick: false,
 };
 
 pub(super) fn handle(
@@ -40,9 +40,9 @@ pub(super) fn handle(
     let authorized = caller.authorize(Operation::DescribeConfigs, Resource::Cluster);
     let authorized = authorized
         .map_err(|code| ApiError::new(code, authorization_message(code).unwrap_or_default()));
-    let response = match authorized.and_then(|()| filter(&request.components)) {
+    let response = match authorized.and_then(|()| parse_filter(&request.components)) {
         Ok(filter) => DescribeClientQuotasResponse {
-            entries: Some(matching(&broker.view.image(), &filter, request.strict)),
+            entries: Some(matching_quotas(&broker.view.image(), &filter, request.strict)),
             ..DescribeClientQuotasResponse::default()
         },
         Err(ApiError { code, message }) => DescribeClientQuotasResponse {
@@ -55,7 +55,7 @@ pub(super) fn handle(
     caller.respond(&response)
 }
 
-fn filter(components: &[ComponentData]) -> Result<BTreeMap<&str, NameMatch>, ApiError> {
+fn parse_filter(components: &[ComponentData]) -> Result<BTreeMap<&str, NameMatch>, ApiError> {
     let invalid = |reason: String| ApiError::new(ErrorCode::InvalidRequest, reason);
     let mut filter = BTreeMap::new();
     for component in components {
@@ -97,13 +97,13 @@ fn filter(components: &[ComponentData]) -> Result<BTreeMap<&str, NameMatch>, Api
     Ok(filter)
 }
 
-fn matching(image: &Image, filter: &BTreeMap<&str, NameMatch>, strict: bool) -> Vec<EntryData> {
+fn matching_quotas(image: &Image, filter: &BTreeMap<&str, NameMatch>, strict: bool) -> Vec<EntryData> {
     let is_match = |entity: &QuotaEntity| {
         let all_match = filter.iter().all(|(kind, name_match)| {
-            let part = entity
+            let component = entity
                 .iter()
                 .find(|(entity_type, _)| entity_type.as_str() == *kind);
-            part.is_some_and(|(_, name)| match name_match {
+            component.is_some_and(|(_, name)| match name_match {
                 NameMatch::Any => true,
                 NameMatch::Named(name_match) => name == name_match,
             })

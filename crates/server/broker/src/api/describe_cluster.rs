@@ -14,7 +14,7 @@ const CONTROLLER_ENDPOINT_TYPE: i8 = 2;
 
 pub(super) const API: Api = Api {
     served_on: ServedOn::Both,
-    quick: false,
+    is_quick: false,
 };
 
 pub(super) fn handle(
@@ -69,18 +69,18 @@ pub(super) fn handle(
     }
     let listener = broker.view.listener_name(caller.listener);
     match kind {
-        ListenerKind::Broker => brokers(
+        ListenerKind::Broker => add_brokers(
             &broker.view,
             caller,
             request.include_fenced_brokers,
             &mut response,
         ),
-        ListenerKind::Controller => controllers(&broker.view, listener, &mut response),
+        ListenerKind::Controller => add_controllers(&broker.view, listener, &mut response),
     }
     if request.include_cluster_authorized_operations {
         response.cluster_authorized_operations =
             if caller.may(Operation::Describe, Resource::Cluster) {
-                caller.operations(Resource::Cluster)
+                caller.authorized_operations(Resource::Cluster)
             } else {
                 0
             };
@@ -96,10 +96,10 @@ fn load_history(
 ) -> Result<Vec<LoadSample>, ErrorCode> {
     if topic.is_empty() {
         caller.authorize(Operation::Describe, Resource::Cluster)?;
-        Ok(broker.samples.load().broker_samples(caller.now.mono))
+        Ok(broker.lag_samples.load_history().broker_samples(caller.now.mono))
     } else {
         caller.authorize(Operation::Describe, Resource::Topic(topic))?;
-        Ok(broker.samples.load().topic_samples(topic, caller.now.mono))
+        Ok(broker.lag_samples.load_history().topic_samples(topic, caller.now.mono))
     }
 }
 
@@ -111,7 +111,7 @@ fn reject(caller: &Caller, code: ErrorCode, reason: String) -> Reply {
     })
 }
 
-fn brokers(
+fn add_brokers(
     view: &View,
     caller: &Caller,
     include_fenced: bool,
@@ -137,7 +137,7 @@ fn brokers(
     response.brokers = rows.collect();
 }
 
-fn controllers(view: &View, listener: &str, response: &mut DescribeClusterResponse) {
+fn add_controllers(view: &View, listener: &str, response: &mut DescribeClusterResponse) {
     let image = view.image();
     response.controller_id = view.active_controller();
     let rows = image.cluster.controllers.values().filter_map(|node| {

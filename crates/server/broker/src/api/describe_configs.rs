@@ -21,7 +21,7 @@ use crate::view::topics;
 
 pub(super) const API: Api = Api {
     served_on: ServedOn::Both,
-    quick: false,
+    is_quick: false,
 };
 
 pub(super) fn handle(
@@ -31,7 +31,7 @@ pub(super) fn handle(
     _: &mut Outbox,
 ) -> Reply {
     let results = request.resources.iter().map(|resource| {
-        let described = describe(&broker.view, caller, resource);
+        let described = describe_resource(&broker.view, caller, resource);
         let mut result = DescribeConfigsResult {
             resource_type: resource.resource_type,
             resource_name: resource.resource_name.clone(),
@@ -61,7 +61,7 @@ pub(super) fn handle(
     })
 }
 
-fn describe(
+fn describe_resource(
     view: &View,
     caller: &Caller,
     resource: &DescribeConfigsResource,
@@ -86,7 +86,7 @@ fn describe(
             }
             let overrides = overrides(&image, &ConfigResource::topic(name));
             let mut entries = layers.describe_topic(&overrides);
-            entries.extend(milena_keys::entries(&image, Owner::Topic, name));
+            entries.extend(milena_keys::milena_config_entries(&image, Owner::Topic, name));
             Ok(entries)
         }
         ConfigResource::BROKER if name.is_empty() => Ok(layers.describe_broker_defaults()),
@@ -104,7 +104,7 @@ fn describe(
             }
             Ok(layers.describe_broker())
         }
-        ConfigResource::BROKER_LOGGER => loggers(view, name),
+        ConfigResource::BROKER_LOGGER => describe_loggers(view, name),
         ConfigResource::GROUP => {
             if name.is_empty() {
                 let reason = "Group name must not be empty".to_owned();
@@ -112,7 +112,7 @@ fn describe(
             }
             let overrides = overrides(&image, &ConfigResource::group(name));
             let mut entries = layers.describe_group(&overrides).map_err(invalid)?;
-            entries.extend(milena_keys::entries(&image, Owner::Group, name));
+            entries.extend(milena_keys::milena_config_entries(&image, Owner::Group, name));
             Ok(entries)
         }
         ConfigResource::CLIENT_METRICS => {
@@ -133,11 +133,11 @@ fn describe(
 }
 
 /// The log levels of this node.
-fn loggers(view: &View, name: &str) -> Result<Vec<ConfigEntry>, ApiError> {
+fn describe_loggers(view: &View, name: &str) -> Result<Vec<ConfigEntry>, ApiError> {
     let node_id = view.node().0;
     let reason = match name.parse::<i32>() {
         Ok(id) if id == node_id => {
-            let levels = view.loggers().map(|loggers| loggers.all());
+            let levels = view.loggers().map(|loggers| loggers.effective_levels());
             let entry = |(name, level)| ConfigEntry {
                 name,
                 value: Some(level),

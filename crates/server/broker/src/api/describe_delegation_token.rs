@@ -19,7 +19,7 @@ use super::{
 
 pub(super) const API: Api = Api {
     served_on: ServedOn::Both,
-    quick: false,
+    is_quick: false,
 };
 
 pub(super) fn handle(
@@ -42,7 +42,7 @@ pub(super) fn handle(
     };
     let image = broker.view.image();
     let tokens = image.security.tokens.values();
-    let owners = owners(&request);
+    let owners = requested_owners(&request);
     let is_requested = |token: &DelegationTokenRecord| {
         let owners = owners.as_ref();
         owners.is_none_or(|owners| principals(token).any(|name| owners.contains(name)))
@@ -63,7 +63,7 @@ fn principals(token: &DelegationTokenRecord) -> impl Iterator<Item = &str> {
 }
 
 /// The principals whose tokens are requested. No list means all tokens, and an empty list means none.
-fn owners(request: &DescribeDelegationTokenRequest) -> Option<BTreeSet<String>> {
+fn requested_owners(request: &DescribeDelegationTokenRequest) -> Option<BTreeSet<String>> {
     let name = |owner: &DescribeDelegationTokenOwner| {
         format!("{}:{}", owner.principal_type, owner.principal_name)
     };
@@ -84,17 +84,17 @@ fn describe_token(
     secret: &TokenSecret,
     version: i16,
 ) -> DescribedDelegationToken {
-    let parts = |principal: &str| {
+    let split_principal = |principal: &str| {
         let (kind, name) = principal.split_once(':').unwrap_or(("User", principal));
         (Str::copy(kind), Str::copy(name))
     };
-    let (principal_type, principal_name) = parts(&token.owner);
+    let (principal_type, principal_name) = split_principal(&token.owner);
     let (token_requester_principal_type, token_requester_principal_name) = match version {
         ..3 => Default::default(), // this version has no requester fields
-        _ => parts(&token.requester),
+        _ => split_principal(&token.requester),
     };
     let renewer = |name: &Str| {
-        let (principal_type, principal_name) = parts(name);
+        let (principal_type, principal_name) = split_principal(name);
         DescribedDelegationTokenRenewer {
             principal_type,
             principal_name,

@@ -8,7 +8,7 @@ use super::{Action, Api, Broker, Caller, Outbox, Reply, ServedOn, to_coordinator
 
 pub(super) const API: Api = Api {
     served_on: ServedOn::Brokers,
-    quick: false,
+    is_quick: false,
 };
 
 pub(super) fn handle(

@@ -20,7 +20,7 @@ type PartitionFilter = Option<BTreeMap<String, BTreeSet<i32>>>;
 
 pub(super) const API: Api = Api {
     served_on: ServedOn::Brokers,
-    quick: false,
+    is_quick: false,
 };
 
 pub(super) fn handle(
@@ -57,13 +57,13 @@ pub(super) fn handle(
         let (total, free) = space.map_or((-1, -1), |s| (s.total as i64, s.free as i64));
         DescribeLogDirsResult {
             log_dir: path,
-            topics: topics(broker, &hosted, index, &filter),
+            topics: topics_in_dir(broker, &hosted, index, &filter),
             total_bytes: total,
             usable_bytes: free,
             is_cordoned: dir.is_cordoned(),
             stray_directories: filter
                 .as_ref()
-                .map_or_else(|| count_strays(&dir.log_dir), |_| 0),
+                .map_or_else(|| count_stray_directories(&dir.log_dir), |_| 0),
             ..DescribeLogDirsResult::default()
         }
     });
@@ -77,7 +77,7 @@ pub(super) fn handle(
 }
 
 /// An operator can remove these at any time, so the directory is listed.
-fn count_strays(dir: &LogDir) -> i32 {
+fn count_stray_directories(dir: &LogDir) -> i32 {
     let found = dir.partitions().unwrap_or_default();
     let strays = found.iter().filter(|it| it.kind == DirectoryKind::Stray);
     strays.count() as i32
@@ -112,7 +112,7 @@ fn remote_health(broker: &Broker, now: Now) -> DescribeLogDirsResponse {
 }
 
 /// The replicas in one log directory, including future replicas.
-fn topics(
+fn topics_in_dir(
     broker: &Broker,
     hosted: &[(TopicIdPartition, Arc<Hosted>)],
     dir: usize,
@@ -130,7 +130,7 @@ fn topics(
             continue;
         }
         let current = (hosted.dir() == dir).then(|| current_replica(broker, hosted));
-        let future = hosted.future().filter(|future| future.dir == dir);
+        let future = hosted.future_replica().filter(|future| future.dir == dir);
         let future = future.map(|future| future_replica(hosted, &future.reader));
         for partition in current.into_iter().chain(future) {
             let partitions = topics.entry(name.topic.clone()).or_default();
@@ -147,12 +147,12 @@ fn topics(
 }
 
 fn current_replica(broker: &Broker, hosted: &Hosted) -> DescribeLogDirsPartition {
-    let tiers = broker.view.counts.tiering.partition(hosted.partition.id);
+    let tier_stats = broker.view.counts.tiering.partition(hosted.partition.id);
     DescribeLogDirsPartition {
         partition_index: hosted.partition.name.partition,
         partition_size: hosted.partition.reader().size_bytes() as i64,
-        remote_size: tiers.map_or(-1, |tiers| tiers.remote.bytes as i64),
-        pending_upload_size: tiers.map_or(-1, |tiers| tiers.copy_lag.bytes as i64),
+        remote_size: tier_stats.map_or(-1, |tier_stats| tier_stats.remote.bytes as i64),
+        pending_upload_size: tier_stats.map_or(-1, |tier_stats| tier_stats.copy_lag.bytes as i64),
         ..DescribeLogDirsPartition::default()
     }
 }

@@ -13,7 +13,7 @@ use crate::view::topics;
 
 pub(super) const API: Api = Api {
     served_on: ServedOn::Brokers,
-    quick: false,
+    is_quick: false,
 };
 
 pub(super) fn handle(
@@ -27,7 +27,7 @@ pub(super) fn handle(
     }
     let topics = request.topics.iter().map(|topic| {
         let partitions = topic.partition_indexes.iter().map(|&index| {
-            let found = producers(&broker.partitions, caller, &topic.name, index);
+            let found = active_producer_states(&broker.partitions, caller, &topic.name, index);
             let mut response = PartitionResponse {
                 partition_index: index,
                 ..PartitionResponse::default()
@@ -54,7 +54,7 @@ pub(super) fn handle(
     })
 }
 
-fn producers(
+fn active_producer_states(
     partitions: &Partitions,
     caller: &Caller,
     topic: &Str,
@@ -64,7 +64,7 @@ fn producers(
     if !topics::is_legal(topic) {
         return Err(ErrorCode::InvalidTopicException);
     }
-    let (_, hosted) = partitions.find_named(topic, index)?;
+    let (_, hosted) = partitions.find_by_name(topic, index)?;
     let found = hosted.partition.with_log(|log| {
         let entries = log.active_producers();
         entries

@@ -20,7 +20,7 @@ use super::{remove_unauthorized, to_coordinator};
 
 pub(super) const API: Api = Api {
     served_on: ServedOn::Brokers,
-    quick: false,
+    is_quick: false,
 };
 
 pub(super) fn handle(

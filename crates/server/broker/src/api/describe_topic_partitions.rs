@@ -17,7 +17,7 @@ use crate::view::topics;
 
 pub(super) const API: Api = Api {
     served_on: ServedOn::Brokers,
-    quick: false,
+    is_quick: false,
 };
 
 pub(super) fn handle(
@@ -41,15 +41,15 @@ pub(super) fn handle(
         caller,
         image: &image,
         listener: broker.view.listener_name(caller.listener),
-        remaining: limit as usize,
+        remaining_partitions: limit as usize,
         topics: Vec::new(),
-        next: None,
+        next_cursor: None,
     };
-    let (first, mut start) = match request.cursor {
+    let (first_topic, mut start) = match request.cursor {
         Some(cursor) => (cursor.topic_name, cursor.partition_index),
         None => (Str::default(), 0),
     };
-    for name in topic_names(&image, &request.topics, &first) {
+    for name in topic_names(&image, &request.topics, &first_topic) {
         if request.topics.is_empty() {
             // A client does not learn of topics that it may not describe.
             if !caller.may_describe(&name) {
@@ -59,15 +59,15 @@ pub(super) fn handle(
             page.topics.push(error_topic(&name, code));
             continue;
         }
-        let first_partition = if name == first { start } else { 0 };
+        let first_partition = if name == first_topic { start } else { 0 };
         start = 0;
-        if !page.add(&name, first_partition) {
+        if !page.add_topic(&name, first_partition) {
             break;
         }
     }
     caller.respond(&DescribeTopicPartitionsResponse {
         topics: page.topics,
-        next_cursor: page.next,
+        next_cursor: page.next_cursor,
         ..DescribeTopicPartitionsResponse::default()
     })
 }
@@ -82,7 +82,7 @@ fn is_cursor_valid(request: &DescribeTopicPartitionsRequest) -> bool {
     cursor.partition_index >= 0 && (is_named || request.topics.is_empty())
 }
 
-fn topic_names(image: &Image, requested: &[TopicRequest], first: &Str) -> Vec<Str> {
+fn topic_names(image: &Image, requested: &[TopicRequest], first_topic: &Str) -> Vec<Str> {
     let mut names: Vec<Str> = if requested.is_empty() {
         image
             .topics
@@ -94,7 +94,7 @@ fn topic_names(image: &Image, requested: &[TopicRequest], first: &Str) -> Vec<St
     };
     names.sort();
     names.dedup();
-    names.retain(|name| name >= first);
+    names.retain(|name| name >= first_topic);
     names
 }
 
@@ -102,14 +102,14 @@ struct Page<'a> {
     caller: &'a Caller,
     image: &'a Image,
     listener: &'a str,
-    remaining: usize,
+    remaining_partitions: usize,
     topics: Vec<TopicRow>,
-    next: Option<Cursor>,
+    next_cursor: Option<Cursor>,
 }
 
 impl Page<'_> {
     /// Returns false if the page is full.
-    fn add(&mut self, name: &Str, first_partition: i32) -> bool {
+    fn add_topic(&mut self, name: &Str, first_partition: i32) -> bool {
         let Some(topic) = self.image.topics.named(name) else {
             let code = if topics::is_legal(name) {
                 ErrorCode::UnknownTopicOrPartition
@@ -117,44 +117,44 @@ impl Page<'_> {
                 ErrorCode::InvalidTopicException
             };
             self.topics.push(TopicRow {
-                topic_authorized_operations: self.caller.operations(Resource::Topic(name)),
+                topic_authorized_operations: self.caller.authorized_operations(Resource::Topic(name)),
                 ..error_topic(name, code)
             });
             return true;
         };
-        if self.remaining == 0 {
-            self.next = Some(cursor(name, first_partition));
+        if self.remaining_partitions == 0 {
+            self.next_cursor = Some(cursor(name, first_partition));
             return false;
         }
         let all = topic.partitions.range(first_partition..);
         let rows: Vec<PartitionRow> = all
-            .take(self.remaining)
-            .map(|(index, partition)| self.row(*index, partition))
+            .take(self.remaining_partitions)
+            .map(|(index, partition)| self.partition_row(*index, partition))
             .collect();
         let end = rows
             .last()
             .map_or(first_partition, |row| row.partition_index + 1);
-        self.remaining -= rows.len();
-        self.push(topic, rows);
+        self.remaining_partitions -= rows.len();
+        self.push_topic(topic, rows);
         if topic.partitions.range(end..).next().is_some() {
-            self.next = Some(cursor(name, end));
+            self.next_cursor = Some(cursor(name, end));
             return false;
         }
         true
     }
 
-    fn push(&mut self, topic: &Topic, partitions: Vec<PartitionRow>) {
+    fn push_topic(&mut self, topic: &Topic, partitions: Vec<PartitionRow>) {
         self.topics.push(TopicRow {
             error_code: ErrorCode::None.code(),
             name: Some(topic.name.clone()),
             topic_id: topic.id,
             is_internal: topics::is_internal(&topic.name),
             partitions,
-            topic_authorized_operations: self.caller.operations(Resource::Topic(&topic.name)),
+            topic_authorized_operations: self.caller.authorized_operations(Resource::Topic(&topic.name)),
         });
     }
 
-    fn row(&self, index: i32, partition: &milena_metadata::Partition) -> PartitionRow {
+    fn partition_row(&self, index: i32, partition: &milena_metadata::Partition) -> PartitionRow {
         let code = leader_error(self.image, self.listener, partition);
         PartitionRow {
             error_code: code.code(),

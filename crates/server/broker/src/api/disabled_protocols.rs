@@ -7,9 +7,9 @@ use tracing::warn;
 use super::Broker;
 
 /// Logs why the group type is unavailable. Clients keep retrying, so each type is logged only once.
-pub(super) fn warn_if_disabled(broker: &Broker, warned: &Once, kind: &str, group: &str) {
+pub(super) fn warn_if_disabled(broker: &Broker, warning: &Once, kind: &str, group: &str) {
     if broker.view.image().configs.is_migration_unfinished() {
-        warned.call_once(|| {
+        warning.call_once(|| {
             warn!(
                 group,
                 "a client requested {kind}, which ZooKeeper-based brokers do not support. To enable it, finalize \

@@ -9,7 +9,7 @@ use super::{
 
 pub(super) const API: Api = Api {
     served_on: ServedOn::Brokers,
-    quick: true,
+    is_quick: true,
 };
 
 pub(super) fn handle(

@@ -14,7 +14,7 @@ use crate::events::reply::EnvelopeHeader;
 
 pub(super) const API: Api = Api {
     served_on: ServedOn::Controllers,
-    quick: false,
+    is_quick: false,
 };
 
 pub(super) fn handle(
@@ -36,34 +36,34 @@ pub(super) fn handle(
     let Some(principal) = principal else {
         return reject(ErrorCode::PrincipalDeserializationFailure);
     };
-    let Some(host) = address(&request.client_host_address) else {
+    let Some(host) = parse_address(&request.client_host_address) else {
         return reject(ErrorCode::InvalidRequest);
     };
-    let (api, header, body) = match call::request(request.request_data) {
+    let (api, header, body) = match call::parse_request(request.request_data) {
         Ok(Some(found)) => found,
         Ok(None) => return reject(ErrorCode::UnsupportedVersion),
         Err(error) => return Reply::Close(format!("a request in an envelope: {error}")),
     };
     let version = header.request_api_version;
-    let served = super::serves(&broker.view, caller.listener, api, version);
-    if !is_forwardable(api) || !served {
+    let is_served = super::is_served_on_listener(&broker.view, caller.listener, api, version);
+    if !is_forwardable(api) || !is_served {
         return reject(ErrorCode::InvalidRequest);
     }
-    let mut to = caller.to;
-    to.envelope = Some(EnvelopeHeader {
+    let mut reply_to = caller.to;
+    reply_to.envelope = Some(EnvelopeHeader {
         version: caller.to.version,
         correlation_id: caller.to.correlation_id,
     });
-    (to.api, to.version, to.correlation_id) = (api, version, header.correlation_id);
-    let inner = Caller {
-        to,
+    (reply_to.api, reply_to.version, reply_to.correlation_id) = (api, version, header.correlation_id);
+    let inner_caller = Caller {
+        to: reply_to,
         client_id: header.client_id.clone(),
         host,
         principal: Arc::new(principal),
         ..caller.clone()
     };
     let incoming = IncomingRequest {
-        sequence: to.sequence,
+        sequence: reply_to.sequence,
         api,
         version,
         correlation_id: header.correlation_id,
@@ -71,10 +71,10 @@ pub(super) fn handle(
         unsupported_version: false,
         body,
     };
-    super::dispatch(broker, &inner, incoming, out)
+    super::dispatch(broker, &inner_caller, incoming, out)
 }
 
-fn address(bytes: &[u8]) -> Option<IpAddr> {
+fn parse_address(bytes: &[u8]) -> Option<IpAddr> {
     let v4: Result<[u8; 4], _> = bytes.try_into();
     let v6: Result<[u8; 16], _> = bytes.try_into();
     v4.map(IpAddr::from).or(v6.map(IpAddr::from)).ok()

@@ -33,7 +33,7 @@ use crate::view::View;
 use crate::view::quotas::{ClientQuota, QuotaKind};
 use crate::view::settings::{ListenerKind, Settings};
 use crate::waiting::Waiting;
-use crate::waiting::follower_wakeups::wait_after;
+use crate::waiting::follower_wakeups::backoff_since;
 use crate::waiting::parked::{DelayedOperation, Parked, ParkedSlot, WatchKey};
 use crate::waiting::sessions::{
     PageCursor, FetchAuthState, FetchContext, FetchKey, FetchParameters, NextRead, PartitionResult,
@@ -42,7 +42,7 @@ use crate::waiting::sessions::{
 
 pub(super) const API: Api = Api {
     served_on: ServedOn::Both,
-    quick: false,
+    is_quick: false,
 };
 
 pub(super) fn handle(
@@ -67,7 +67,7 @@ pub(super) fn handle(
             });
         }
     };
-    let reader = FetchClient::new(&broker.view.settings, caller, &request);
+    let client = FetchClient::new(&broker.view.settings, caller, &request);
     if let Some(authorizer) = &caller.authorizer {
         context.set_auth_state(FetchAuthState {
             host: caller.host,
@@ -75,31 +75,31 @@ pub(super) fn handle(
             revision: authorizer.revision(),
         });
     }
-    let quota = match &reader {
+    let quota = match &client {
         FetchClient::Consumer { .. } => broker.view.quotas.find(QuotaKind::FetchBytes, caller),
         FetchClient::Follower(..) => None,
     };
     let quota_bytes_max = quota
         .as_ref()
         .map(|s| broker.view.quotas.fetch_bytes_max(s));
-    let max_bytes = bounded(request.max_bytes, broker.view.settings.fetch_bytes_max);
+    let max_bytes = clamp_bytes(request.max_bytes, broker.view.settings.fetch_bytes_max);
     let max_bytes = max_bytes.min(quota_bytes_max.unwrap_or(usize::MAX));
-    let remote = broker.striped_remote_reads.get(caller.to.connection.0);
+    let remote_reads = broker.striped_remote_reads.get(caller.to.connection.0);
     let fetch = Fetch {
         caller: caller.for_parking(),
         min_bytes: (request.min_bytes.max(0) as usize).min(max_bytes),
         max_bytes,
-        fetch_now_at: reader.fetch_now_at(&broker.waiting),
-        reader,
+        fetch_now_at: client.fetch_now_at(&broker.waiting),
+        client,
         quota,
         context,
-        remote: remote.clone(),
+        remote_reads: remote_reads.clone(),
     };
     if caller.to.throttle_time_ms > 0 {
         return fetch.empty_response(&broker.waiting, caller.to);
     }
-    let attempt = fetch.attempt(&broker.waiting, ReadPass::First, out);
-    let wait = fetch.wait_max(&attempt, request.max_wait_ms);
+    let attempt = fetch.attempt_read(&broker.waiting, ReadPass::First, out);
+    let wait = fetch.max_wait(&attempt, request.max_wait_ms);
     if wait.is_zero() || fetch.context.is_empty() || fetch.is_satisfied_by(&attempt) {
         return fetch.respond(&broker.waiting, attempt);
     }
@@ -129,7 +129,7 @@ fn session_owner<'a>(
 /// The consumer or follower that fetches.
 enum FetchClient {
     Consumer {
-        from: ReadFrom,
+        read_from: ReadFrom,
         /// The consumer's rack, if it may be redirected to a nearby replica (KIP-392).
         rack: Option<Str>,
         listener: usize,
@@ -149,13 +149,13 @@ impl FetchClient {
             1 => Isolation::ReadCommitted,
             _ => Isolation::ReadUncommitted,
         };
-        let by_rack = settings.reads_by_rack && !request.rack_id.is_empty();
+        let reads_by_rack = settings.is_rack_aware_fetch && !request.rack_id.is_empty();
         FetchClient::Consumer {
-            from: match caller.version() {
+            read_from: match caller.version() {
                 11.. => ReadFrom::Nearest(isolation),
                 _ => ReadFrom::Consumer(isolation),
             },
-            rack: by_rack.then(|| request.rack_id.detached()),
+            rack: reads_by_rack.then(|| request.rack_id.detached()),
             listener: caller.listener,
         }
     }
@@ -167,7 +167,7 @@ impl FetchClient {
         }
     }
 
-    fn permit<'a>(&self, caller: &'a Caller, topic: &'a str) -> Result<ReadPermit<'a>, ErrorCode> {
+    fn read_permit<'a>(&self, caller: &'a Caller, topic: &'a str) -> Result<ReadPermit<'a>, ErrorCode> {
         let permit = match self {
             FetchClient::Follower(..) => ReadPermit::for_follower(caller),
             FetchClient::Consumer { .. } => ReadPermit::for_consumer(caller, topic),
@@ -183,13 +183,13 @@ impl FetchClient {
         key: &FetchKey,
     ) -> Result<(TopicIdPartition, ReadPermit<'a>), ErrorCode> {
         match key.resolve_with_name(image) {
-            Ok((id, topic)) => Ok((id, self.permit(caller, topic)?)),
+            Ok((id, topic)) => Ok((id, self.read_permit(caller, topic)?)),
             // An unknown id has no name to authorize.
             Err(code) if key.topic.is_empty() && matches!(self, FetchClient::Consumer { .. }) => {
                 Err(code)
             }
             // An unauthorized client must not learn whether the topic exists.
-            Err(code) => self.permit(caller, &key.topic).and(Err(code)),
+            Err(code) => self.read_permit(caller, &key.topic).and(Err(code)),
         }
     }
 }
@@ -201,7 +201,7 @@ enum ReadPass {
     Retry,
 }
 
-fn bounded(requested: i32, max: usize) -> usize {
+fn clamp_bytes(requested: i32, max: usize) -> usize {
     (requested.max(0) as usize).min(max)
 }
 
@@ -210,26 +210,26 @@ struct Fetch {
     caller: Caller,
     min_bytes: usize,
     max_bytes: usize,
-    reader: FetchClient,
+    client: FetchClient,
     /// When the follower was last expedited before this fetch arrived.
     fetch_now_at: Option<Instant>,
     /// The consumer's quota, if it has one.
     quota: Option<ClientQuota>,
     context: FetchContext,
-    remote: StripedArc<RemoteReads>,
+    remote_reads: StripedArc<RemoteReads>,
 }
 
 impl Parked for Fetch {
     fn try_complete(&self, slot: &ParkedSlot<'_>, out: &mut Outbox) {
-        let attempt = self.attempt(slot.waiting, ReadPass::Retry, out);
-        let must_fetch_now = self.reader.fetch_now_at(slot.waiting) != self.fetch_now_at;
+        let attempt = self.attempt_read(slot.waiting, ReadPass::Retry, out);
+        let must_fetch_now = self.client.fetch_now_at(slot.waiting) != self.fetch_now_at;
         if (slot.expired || must_fetch_now || self.is_satisfied_by(&attempt)) && slot.unpark() {
             if slot.expired {
-                let waits = &slot.waiting.partitions.view.counts.waits;
-                match self.reader {
-                    _ if attempt.waits_for_remote => waits.expired_remote_fetches.increment(),
-                    FetchClient::Consumer { .. } => waits.expired_consumer_fetches.increment(),
-                    FetchClient::Follower(..) => waits.expired_follower_fetches.increment(),
+                let wait_counts = &slot.waiting.partitions.view.counts.waits;
+                match self.client {
+                    _ if attempt.waits_for_remote => wait_counts.expired_remote_fetches.increment(),
+                    FetchClient::Consumer { .. } => wait_counts.expired_consumer_fetches.increment(),
+                    FetchClient::Follower(..) => wait_counts.expired_follower_fetches.increment(),
                 }
             }
             let reply = self.respond(slot.waiting, attempt);
@@ -253,7 +253,7 @@ struct ReadAttempt {
     /// An error or a diverging epoch is returned immediately.
     must_respond: bool,
     /// The reads from remote storage, with their sizes.
-    remote: Vec<(Arc<Hosted>, ReadKey, usize)>,
+    remote_reads: Vec<(Arc<Hosted>, ReadKey, usize)>,
     /// The most bytes that pending remote reads will return. They limit further remote reads, but not local ones.
     pending_bytes: usize,
     /// Whether a remote read is pending or has failed.
@@ -265,7 +265,7 @@ struct ReadAttempt {
 impl Fetch {
     /// The events that can complete this fetch: a change of its session, its partitions or its follower.
     fn watch_keys(&self, view: &View) -> Vec<WatchKey> {
-        let follower = match self.reader {
+        let follower = match self.client {
             FetchClient::Follower(follower, _) => Some(WatchKey::Follower(follower)),
             FetchClient::Consumer { .. } => None,
         };
@@ -286,22 +286,22 @@ impl Fetch {
         attempt.must_respond || attempt.bytes >= min_bytes
     }
 
-    fn wait_max(&self, attempt: &ReadAttempt, max_wait_ms: i32) -> Duration {
+    fn max_wait(&self, attempt: &ReadAttempt, max_wait_ms: i32) -> Duration {
         if attempt.waits_for_remote {
-            return self.remote.wait_max();
+            return self.remote_reads.max_wait();
         }
         let requested = Duration::from_millis(max_wait_ms.max(0) as u64);
         match self.fetch_now_at {
-            Some(at) => requested.min(wait_after(at, self.caller.now.mono)),
+            Some(at) => requested.min(backoff_since(at, self.caller.now.mono)),
             None => requested,
         }
     }
 
-    fn attempt(&self, waiting: &Waiting, pass: ReadPass, out: &mut Outbox) -> ReadAttempt {
+    fn attempt_read(&self, waiting: &Waiting, pass: ReadPass, out: &mut Outbox) -> ReadAttempt {
         let (mut attempt, mut cursor) = (ReadAttempt::default(), PageCursor::default());
         loop {
             let is_full = attempt.has_backlog && attempt.bytes >= self.min_bytes;
-            let Some(page) = self.context.page(&mut cursor, is_full) else {
+            let Some(page) = self.context.next_page(&mut cursor, is_full) else {
                 break;
             };
             self.read_page(page, &mut attempt, waiting, pass, out);
@@ -321,7 +321,7 @@ impl Fetch {
         let image = waiting.partitions.view.borrow_image();
         let find = |requested: &RequestedPartition| {
             let (id, permit) = self
-                .reader
+                .client
                 .authorize(&self.caller, &image, &requested.key)?;
             let hosted = waiting.partitions.find(id)?;
             Ok(HostedPartition { id, hosted, permit })
@@ -359,7 +359,7 @@ impl Fetch {
                     attempt.moved_to_remote(partition, log_start)
                 }
                 Ok((PartitionReadOutcome::PreferredReplica(replica, offsets), _)) => {
-                    attempt.redirect(partition, replica, offsets)
+                    attempt.redirect_to_replica(partition, replica, offsets)
                 }
                 Err(code) => {
                     attempt.must_respond = true;
@@ -395,7 +395,7 @@ impl Fetch {
     /// Consumers accept an empty response only when throttled, because a session must start with a full response.
     fn empty_response(&self, waiting: &Waiting, to: ReplyTo) -> Reply {
         let response = FetchResponse {
-            session_id: waiting.sessions.empty_response_id(&self.context),
+            session_id: waiting.sessions.session_id_for_empty_response(&self.context),
             ..FetchResponse::default()
         };
         to.respond(&response, Vec::new())
@@ -403,12 +403,12 @@ impl Fetch {
 
     /// Updates the metrics for outgoing bytes.
     fn record_metrics(&self, attempt: &ReadAttempt) {
-        for (hosted, key, bytes) in &attempt.remote {
-            self.remote
+        for (hosted, key, bytes) in &attempt.remote_reads {
+            self.remote_reads
                 .record_sent(hosted, *key, *bytes, self.caller.now);
         }
         for (slice, hosted) in attempt.slices.iter().zip(&attempt.slice_partitions) {
-            match self.reader {
+            match self.client {
                 FetchClient::Consumer { .. } => hosted.traffic.bytes_out.add(slice.length.into()),
                 FetchClient::Follower(..) => hosted.traffic.replicated_out.add(slice.length.into()),
             }
@@ -481,15 +481,15 @@ impl PartitionReader<'_> {
             hosted.traffic.fetches.increment();
         }
         let partitions = &self.waiting.partitions;
-        let read = match &self.fetch.reader {
+        let read = match &self.fetch.client {
             FetchClient::Follower(follower, epoch) => {
-                let state = FollowerFetch {
+                let follower_fetch = FollowerFetch {
                     follower: *follower,
                     offset: Offset(self.parameters.offset),
                     log_start: Offset(self.parameters.log_start),
                     broker_epoch: *epoch,
                 };
-                match self.replicate(found, &state, out) {
+                match self.read_for_follower(found, &follower_fetch, out) {
                     Err(ReadFailure::Code(ErrorCode::OffsetMovedToTieredStorage)) => {
                         Ok(PartitionReadOutcome::MovedToRemote(hosted.partition.offsets().log_start))
                     }
@@ -497,7 +497,7 @@ impl PartitionReader<'_> {
                 }
             }
             FetchClient::Consumer {
-                from,
+                read_from: from,
                 rack,
                 listener,
             } => {
@@ -511,7 +511,7 @@ impl PartitionReader<'_> {
                         .leader_for(self.parameters.current_leader_epoch)?;
                     return Ok(PartitionReadOutcome::PreferredReplica(replica, hosted.partition.offsets()));
                 }
-                self.consume(found, *from, out)
+                self.read_for_consumer(found, *from, out)
             }
         };
         read.map_err(|error| match error {
@@ -526,7 +526,7 @@ impl PartitionReader<'_> {
         })
     }
 
-    fn consume(
+    fn read_for_consumer(
         &self,
         found: &HostedPartition<'_>,
         from: ReadFrom,
@@ -543,8 +543,8 @@ impl PartitionReader<'_> {
             remote_bytes_max: remaining.max(usize::from(is_first)) as u32,
             now: self.fetch.caller.now,
         };
-        let local = |request| found.permit.read(&found.hosted.partition, request);
-        Ok(match self.fetch.remote.read(read, local, out)? {
+        let read_local = |request| found.permit.read(&found.hosted.partition, request);
+        Ok(match self.fetch.remote_reads.read(read, read_local, out)? {
             (result, Some(remote)) => PartitionReadOutcome::Remote(result, remote),
             (result, None) => {
                 let next = self.next_read(&result);
@@ -575,10 +575,10 @@ impl PartitionReader<'_> {
         }
     }
 
-    fn replicate(
+    fn read_for_follower(
         &self,
         found: &HostedPartition<'_>,
-        state: &FollowerFetch,
+        follower_fetch: &FollowerFetch,
         out: &mut Outbox,
     ) -> Result<(ReadResult, NextRead), ReadFailure> {
         let (id, hosted, permit) = (found.id, &*found.hosted, found.permit);
@@ -591,14 +591,14 @@ impl PartitionReader<'_> {
             (read.bytes_max, read.at_least_one) = (0, false);
             return Ok((permit.read(partition, read)?, NextRead::Always));
         }
-        let allowance = throttles.leader_allowance(hosted, state.follower, self.fetch.caller.now);
-        read.bytes_max = allowance.min(read.bytes_max as usize) as u32;
-        read.at_least_one &= allowance > 0;
+        let allowed_bytes = throttles.leader_allowed_bytes(hosted, follower_fetch.follower, self.fetch.caller.now);
+        read.bytes_max = allowed_bytes.min(read.bytes_max as usize) as u32;
+        read.at_least_one &= allowed_bytes > 0;
         let result = match self.pass {
             ReadPass::Retry => permit.read(partition, read)?,
             ReadPass::First => {
                 let (result, update) =
-                    permit.read_for_replication(partition, read, state, self.fetch.caller.now)?;
+                    permit.read_for_replication(partition, read, follower_fetch, self.fetch.caller.now)?;
                 if update.high_watermark_moved {
                     self.waiting.on_high_watermark_moved(id, hosted, out);
                 }
@@ -615,8 +615,8 @@ impl PartitionReader<'_> {
         throttles.record_read(hosted, bytes, self.fetch.caller.now);
         let next = match self.next_read(&result) {
             // An out-of-sync follower may become eligible for the ISR without a change of the partition.
-            NextRead::OnChange if !partition.is_in_sync(state.follower) => NextRead::NextRequest,
-            NextRead::Always | NextRead::Backlog if allowance == 0 => NextRead::AfterThrottle,
+            NextRead::OnChange if !partition.is_in_sync(follower_fetch.follower) => NextRead::NextRequest,
+            NextRead::Always | NextRead::Backlog if allowed_bytes == 0 => NextRead::AfterThrottle,
             next => next,
         };
         Ok((result, next))
@@ -634,16 +634,16 @@ fn preferred_replica(
     offset: Offset,
 ) -> Option<BrokerId> {
     let image = view.borrow_image();
-    let in_rack = |id: BrokerId| {
+    let if_in_rack = |id: BrokerId| {
         let broker = image.cluster.broker(id.0)?;
         let reachable = broker.listeners.contains_key(view.listener_name(listener));
         let is_in_rack = broker.rack.as_ref() == Some(rack);
         (!broker.fenced && reachable && is_in_rack).then_some(id)
     };
-    in_rack(view.node()).is_none().then_some(())?;
+    if_in_rack(view.node()).is_none().then_some(())?;
     image.topics.partition(id.topic_id, id.partition)?;
     let readable = hosted.partition.readable_at(offset).into_iter();
-    let candidates = readable.filter(|(id, _)| in_rack(*id).is_some());
+    let candidates = readable.filter(|(id, _)| if_in_rack(*id).is_some());
     candidates
         .max_by_key(|(id, end)| (*end, std::cmp::Reverse(*id)))
         .map(|(id, _)| id)
@@ -651,7 +651,7 @@ fn preferred_replica(
 
 impl ReadAttempt {
     /// Returns the preferred read replica without any records.
-    fn redirect(&mut self, partition: i32, replica: BrokerId, offsets: Offsets) -> PartitionData {
+    fn redirect_to_replica(&mut self, partition: i32, replica: BrokerId, offsets: Offsets) -> PartitionData {
         self.must_respond = true;
         PartitionData {
             partition_index: partition,
@@ -685,10 +685,10 @@ impl ReadAttempt {
             RemoteRead::Records(batches) => {
                 // More records follow, but no append would wake a fetch that waits for `min_bytes`.
                 self.must_respond = true;
-                self.remote
+                self.remote_reads
                     .push((hosted.clone(), batches.key, batches.bytes.len()));
                 // The response shares the cache's bytes instead of copying them.
-                self.attach(&mut data, batches.slice(), hosted);
+                self.attach_records(&mut data, batches.slice(), hosted);
             }
             RemoteRead::Pending => {
                 self.waits_for_remote = true;
@@ -734,12 +734,12 @@ impl ReadAttempt {
             };
         }
         if let Some(slice) = result.slice {
-            self.attach(&mut data, slice, hosted);
+            self.attach_records(&mut data, slice, hosted);
         }
         data
     }
 
-    fn attach(&mut self, data: &mut PartitionData, slice: FileSlice, hosted: Arc<Hosted>) {
+    fn attach_records(&mut self, data: &mut PartitionData, slice: FileSlice, hosted: Arc<Hosted>) {
         self.bytes += slice.length as usize;
         data.records = Some(Records::External {
             id: self.slices.len() as u64,

@@ -10,7 +10,7 @@ use milena_protocol::{
 use milena_share::SharePartition;
 
 use super::{Api, Broker, Caller, Operation, Outbox, Reply, Resource, ServedOn};
-use crate::view::auto_create::create_internal;
+use crate::view::auto_create::create_internal_topic;
 use crate::view::{View, topics};
 use crate::waiting::parked::{Parked, ParkedSlot, WatchKey};
 
@@ -20,7 +20,7 @@ const SHARE_KEY_TYPE: i8 = 2;
 
 pub(super) const API: Api = Api {
     served_on: ServedOn::Brokers,
-    quick: false,
+    is_quick: false,
 };
 
 /// How long a client waits for the internal topic that its first group or transaction needs.
@@ -33,15 +33,15 @@ pub(super) fn handle(
     out: &mut Outbox,
 ) -> Reply {
     let response = build_response(&broker.view, caller, &request);
-    let Some(missing) = missing_topic(&broker.view, caller, &request) else {
+    let Some(topic_to_create) = missing_topic(&broker.view, caller, &request) else {
         return caller.respond(&response);
     };
     // The broker creates the topic on its own behalf, so the client needs no ACL for it.
-    create_internal(&broker.view, missing, caller.now, out);
+    create_internal_topic(&broker.view, topic_to_create, caller.now, out);
     let delayed = DelayedFindCoordinator {
         caller: caller.clone(),
         request,
-        missing,
+        topic_to_create,
     };
     let deadline = caller.now.mono + TOPIC_CREATION_TIMEOUT;
     let (connection, watch_keys) = (Some(caller.to.connection), vec![WatchKey::InternalTopic]);
@@ -57,11 +57,11 @@ fn missing_topic(
     caller: &Caller,
     request: &FindCoordinatorRequest,
 ) -> Option<&'static str> {
-    let keys = keys(caller, request);
-    let kind = request.key_type;
-    let name = internal_topic(kind)?;
+    let keys = requested_keys(caller, request);
+    let key_type = request.key_type;
+    let name = internal_topic(key_type)?;
     let is_allowed =
-        |key: &Str| is_valid_key(caller, kind, key) && authorize(caller, kind, key).is_ok();
+        |key: &Str| is_valid_key(caller, key_type, key) && authorize(caller, key_type, key).is_ok();
     (view.topic_id(name).is_none() && keys.iter().any(is_allowed)).then_some(name)
 }
 
@@ -69,13 +69,13 @@ fn missing_topic(
 struct DelayedFindCoordinator {
     caller: Caller,
     request: FindCoordinatorRequest,
-    missing: &'static str,
+    topic_to_create: &'static str,
 }
 
 impl Parked for DelayedFindCoordinator {
     fn try_complete(&self, slot: &ParkedSlot<'_>, out: &mut Outbox) {
         let view = &slot.waiting.partitions.view;
-        let is_complete = slot.expired || view.topic_id(self.missing).is_some();
+        let is_complete = slot.expired || view.topic_id(self.topic_to_create).is_some();
         if is_complete && slot.unpark() {
             out.reply(
                 self.caller.to,
@@ -85,7 +85,7 @@ impl Parked for DelayedFindCoordinator {
     }
 }
 
-fn keys<'a>(caller: &Caller, request: &'a FindCoordinatorRequest) -> &'a [Str] {
+fn requested_keys<'a>(caller: &Caller, request: &'a FindCoordinatorRequest) -> &'a [Str] {
     if caller.version() >= 4 {
         &request.coordinator_keys
     } else {
@@ -98,8 +98,8 @@ fn build_response(
     caller: &Caller,
     request: &FindCoordinatorRequest,
 ) -> FindCoordinatorResponse {
-    let keys = keys(caller, request).iter();
-    let mut found = keys.map(|key| find(view, caller, request.key_type, key.clone()));
+    let keys = requested_keys(caller, request).iter();
+    let mut found = keys.map(|key| find_coordinator(view, caller, request.key_type, key.clone()));
     if caller.version() >= 4 {
         return FindCoordinatorResponse {
             coordinators: found.collect(),
@@ -117,8 +117,8 @@ fn build_response(
     }
 }
 
-fn authorize(caller: &Caller, kind: i8, key: &Str) -> Result<(), ErrorCode> {
-    match kind {
+fn authorize(caller: &Caller, key_type: i8, key: &Str) -> Result<(), ErrorCode> {
+    match key_type {
         GROUP_KEY_TYPE => caller.authorize(Operation::Describe, Resource::Group(key)),
         TRANSACTION_KEY_TYPE => caller.authorize(Operation::Describe, Resource::TransactionalId(key)),
         SHARE_KEY_TYPE => caller.authorize(Operation::ClusterAction, Resource::Cluster),
@@ -126,9 +126,9 @@ fn authorize(caller: &Caller, kind: i8, key: &Str) -> Result<(), ErrorCode> {
     }
 }
 
-fn find(view: &View, caller: &Caller, kind: i8, key: Str) -> Coordinator {
-    let located = authorize(caller, kind, &key).and_then(|()| match internal_topic(kind) {
-        Some(log) if is_valid_key(caller, kind, &key) => locate(view, caller, log, &key),
+fn find_coordinator(view: &View, caller: &Caller, key_type: i8, key: Str) -> Coordinator {
+    let located = authorize(caller, key_type, &key).and_then(|()| match internal_topic(key_type) {
+        Some(topic_name) if is_valid_key(caller, key_type, &key) => locate_coordinator(view, caller, topic_name, &key),
         _ => Err(ErrorCode::InvalidRequest),
     });
     match located {
@@ -145,15 +145,15 @@ fn find(view: &View, caller: &Caller, kind: i8, key: Str) -> Coordinator {
             node_id: -1,
             port: -1,
             error_code: code.code(),
-            error_message: Some(error_message(view, kind, code)),
+            error_message: Some(error_message(view, key_type, code)),
             ..Coordinator::default()
         },
     }
 }
 
 /// The internal topic whose partitions' leaders are the coordinators of this type.
-fn internal_topic(kind: i8) -> Option<&'static str> {
-    match kind {
+fn internal_topic(key_type: i8) -> Option<&'static str> {
+    match key_type {
         GROUP_KEY_TYPE => Some(topics::CONSUMER_OFFSETS),
         TRANSACTION_KEY_TYPE => Some(topics::TRANSACTION_STATE),
         SHARE_KEY_TYPE => Some(topics::SHARE_GROUP_STATE),
@@ -162,13 +162,13 @@ fn internal_topic(kind: i8) -> Option<&'static str> {
 }
 
 /// Whether the key is valid for its type, and the request version supports the type.
-fn is_valid_key(caller: &Caller, kind: i8, key: &str) -> bool {
-    kind != SHARE_KEY_TYPE || (caller.version() >= 6 && key.parse::<SharePartition>().is_ok())
+fn is_valid_key(caller: &Caller, key_type: i8, key: &str) -> bool {
+    key_type != SHARE_KEY_TYPE || (caller.version() >= 6 && key.parse::<SharePartition>().is_ok())
 }
 
-fn error_message(view: &View, kind: i8, code: ErrorCode) -> Str {
-    let log = internal_topic(kind).filter(|_| code == ErrorCode::CoordinatorNotAvailable);
-    let creation_error = log.and_then(|log| view.creations.error(log));
+fn error_message(view: &View, key_type: i8, code: ErrorCode) -> Str {
+    let topic_name = internal_topic(key_type).filter(|_| code == ErrorCode::CoordinatorNotAvailable);
+    let creation_error = topic_name.and_then(|topic_name| view.topic_creations.error(topic_name));
     match code {
         _ if creation_error.is_some() => creation_error.unwrap_or_default().into(),
         ErrorCode::CoordinatorNotAvailable => "The coordinator is not available.".into(),
@@ -182,15 +182,15 @@ fn error_message(view: &View, kind: i8, code: ErrorCode) -> Str {
     }
 }
 
-fn locate(
+fn locate_coordinator(
     view: &View,
     caller: &Caller,
-    log: &'static str,
+    topic_name: &'static str,
     key: &Str,
 ) -> Result<(i32, Str, i32), ErrorCode> {
     let unavailable = ErrorCode::CoordinatorNotAvailable;
     let image = view.image();
-    let topic = image.topics.named(log).ok_or(unavailable)?;
+    let topic = image.topics.named(topic_name).ok_or(unavailable)?;
     let count = topic.partitions.len() as i32;
     let index = milena_coordinator::partition_for(key, count);
     let partition = topic.partitions.get(&index).ok_or(unavailable)?;

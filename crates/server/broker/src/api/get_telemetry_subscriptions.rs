@@ -6,11 +6,11 @@ use milena_protocol::{GetTelemetrySubscriptionsRequest, GetTelemetrySubscription
 use milena_records::Compression;
 
 use super::{Api, Broker, Caller, Outbox, Reply, ServedOn};
-use crate::telemetry::client;
+use crate::telemetry::telemetry_client;
 
 pub(super) const API: Api = Api {
     served_on: ServedOn::Brokers,
-    quick: false,
+    is_quick: false,
 };
 
 /// The accepted compression codecs, in order of preference. Compression is optional.
@@ -32,7 +32,7 @@ pub(super) fn handle(
     };
     let telemetry = &broker.telemetry;
     telemetry.update_subscriptions(&broker.view.image());
-    let (client, now) = (client(caller, session), caller.now.mono);
+    let (client, now) = (telemetry_client(caller, session), caller.now.mono);
     let subscription =
         match { &telemetry.clients }.subscription(request.client_instance_id, &client, now) {
             Ok(subscription) => subscription,

@@ -23,7 +23,7 @@ pub(super) trait GroupDescription: Send + Sync + 'static {
     }
 
     /// Replaces the description by TOPIC_AUTHORIZATION_FAILED.
-    fn hide(&mut self) {}
+    fn hide_as_unauthorized(&mut self) {}
 }
 
 /// Removes the groups that the caller may not describe from the request. The returned amends add their errors, and hide
@@ -40,9 +40,9 @@ pub(super) fn authorize_describe<Q: ErrorResponse, G: GroupDescription>(
     filters.add(move |response: &mut Q::Response| {
         for group in groups(response) {
             if !group.topics().all(|topic| client.may_describe(topic)) {
-                group.hide();
+                group.hide_as_unauthorized();
             } else if with_operations && let Some((id, operations)) = group.id_and_operations() {
-                *operations = client.operations(Resource::Group(id));
+                *operations = client.authorized_operations(Resource::Group(id));
             }
         }
     });

@@ -8,7 +8,7 @@ use milena_protocol::{IncrementalAlterConfigsRequest, Str};
 use milena_tiered::storage::MARKER_ID;
 
 use super::config_changes::{
-    AlterConfigsApi, LocalResult, alter, alter_loggers, check_incremental,
+    AlterConfigsApi, LocalResult, alter_resource_configs, alter_loggers, check_incremental,
     check_incremental_entries, common_parts,
 };
 use super::{Api, Broker, Caller, Outbox, Reply, ServedOn, milena_keys};
@@ -17,7 +17,7 @@ use crate::view::settings::ListenerKind;
 
 pub(super) const API: Api = Api {
     served_on: ServedOn::Both,
-    quick: false,
+    is_quick: false,
 };
 
 pub(super) fn handle(
@@ -26,12 +26,12 @@ pub(super) fn handle(
     mut request: IncrementalAlterConfigsRequest,
     out: &mut Outbox,
 ) -> Reply {
-    let final_filters = milena_keys::redirect(&broker.view, caller, &mut request);
-    alter(broker, caller, request, final_filters, out)
+    let final_filters = milena_keys::redirect_to_cluster_defaults(&broker.view, caller, &mut request);
+    alter_resource_configs(broker, caller, request, final_filters, out)
 }
 
 /// Whether these changes begin a generation of backups. They may also disable deletions, but not enable them.
-fn begins_generation(configs: &[AlterableConfig]) -> bool {
+fn begins_backup_generation(configs: &[AlterableConfig]) -> bool {
     let disables_deletion = |config: &AlterableConfig| {
         *config.name == *REMOTE_DELETION
             && config.config_operation == 0
@@ -47,10 +47,10 @@ impl AlterConfigsApi for IncrementalAlterConfigsRequest {
         let is_marker = matches!(&resource.configs[..], [only] if only.name == MARKER_ID);
         resource.resource_type == ConfigResource::BROKER
             && resource.resource_name.is_empty()
-            && (is_marker || begins_generation(&resource.configs))
+            && (is_marker || begins_backup_generation(&resource.configs))
     }
 
-    fn decide(
+    fn handle_locally(
         &self,
         resource: &AlterConfigsResource,
         view: &View,

@@ -10,7 +10,7 @@ use crate::waiting::producer_ids;
 
 pub(super) const API: Api = Api {
     served_on: ServedOn::Brokers,
-    quick: true,
+    is_quick: true,
 };
 
 pub(super) fn handle(
@@ -19,7 +19,7 @@ pub(super) fn handle(
     request: InitProducerIdRequest,
     out: &mut Outbox,
 ) -> Reply {
-    let both_or_none = (request.producer_id == -1) == (request.producer_epoch == -1);
+    let id_and_epoch_agree = (request.producer_id == -1) == (request.producer_epoch == -1);
     let transactional_id = request.transactional_id.as_deref();
     let reject = |code| caller.respond(&producer_ids::error_response(code));
     if let Some(id) = transactional_id
@@ -27,7 +27,7 @@ pub(super) fn handle(
     {
         return reject(code);
     }
-    if !both_or_none || transactional_id == Some("") {
+    if !id_and_epoch_agree || transactional_id == Some("") {
         return reject(ErrorCode::InvalidRequest);
     }
     if transactional_id.is_none() {

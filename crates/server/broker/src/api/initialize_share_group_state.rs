@@ -6,7 +6,7 @@ use super::{Api, Broker, Caller, Outbox, Reply, ServedOn, to_share_state};
 
 pub(super) const API: Api = Api {
     served_on: ServedOn::Brokers,
-    quick: true,
+    is_quick: true,
 };
 
 pub(super) fn handle(

@@ -19,7 +19,7 @@ const SUPPORTED_RESOURCE_TYPES: [i8; 5] = [
 
 pub(super) const API: Api = Api {
     served_on: ServedOn::Brokers,
-    quick: false,
+    is_quick: false,
 };
 
 pub(super) fn handle(
@@ -41,7 +41,7 @@ pub(super) fn handle(
     }
     let image = broker.view.image();
     let rows = requested.into_iter().flat_map(|kind| {
-        names(&image, kind).into_iter().map(move |name| Row {
+        resource_names(&image, kind).into_iter().map(move |name| Row {
             resource_name: name,
             resource_type: kind,
         })
@@ -52,7 +52,7 @@ pub(super) fn handle(
     })
 }
 
-fn names(image: &Image, kind: i8) -> Vec<Str> {
+fn resource_names(image: &Image, kind: i8) -> Vec<Str> {
     let brokers = || {
         image
             .cluster
@@ -70,7 +70,7 @@ fn names(image: &Image, kind: i8) -> Vec<Str> {
                 .map(|(resource, _)| resource.name.clone())
                 .collect();
             if kind == ConfigResource::GROUP {
-                names.extend(milena_keys::groups(image));
+                names.extend(milena_keys::groups_with_milena_configs(image));
             }
             names.into_iter().collect()
         }

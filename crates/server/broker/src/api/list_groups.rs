@@ -9,7 +9,7 @@ use super::{
 
 pub(super) const API: Api = Api {
     served_on: ServedOn::Brokers,
-    quick: false,
+    is_quick: false,
 };
 
 /// A client without DESCRIBE on the cluster is shown the groups that it may describe.

@@ -25,7 +25,7 @@ use crate::waiting::parked::{Parked, ParkedSlot};
 
 pub(super) const API: Api = Api {
     served_on: ServedOn::Brokers,
-    quick: false,
+    is_quick: false,
 };
 
 pub(super) fn handle(
@@ -52,7 +52,7 @@ pub(super) fn handle(
             let found = match duplicates.contains(&key) {
                 true if !rejected_duplicates.insert(key) => continue,
                 true => Err(ErrorCode::InvalidRequest),
-                false => look_up(
+                false => look_up_offset(
                     &broker.partitions,
                     caller,
                     &topic.name,
@@ -106,14 +106,14 @@ struct DelayedRemoteListOffsets {
 
 impl DelayedRemoteListOffsets {
     /// Adds a search's result to the response. Returns whether it was the last one.
-    fn finish(
+    fn add_search_result(
         &self,
         position: ResponsePosition,
         outcome: LookupOutcome,
         partitions: &Partitions,
         out: &mut Outbox,
     ) -> bool {
-        let (response, unfinished) = &mut *self.state.lock().expect("no panic while held");
+        let (response, unfinished_searches) = &mut *self.state.lock().expect("no panic while held");
         let topic = &mut response.topics[position.0];
         let index = topic.partitions[position.1].partition_index;
         // The ACL may have been removed during the search.
@@ -121,8 +121,8 @@ impl DelayedRemoteListOffsets {
         let found = allowed
             .and_then(|()| partition_response(index, outcome, &self.caller, partitions, out));
         topic.partitions[position.1] = found.unwrap_or_else(|code| error_response(index, code));
-        *unfinished -= 1;
-        *unfinished == 0
+        *unfinished_searches -= 1;
+        *unfinished_searches == 0
     }
 
     fn respond(&self, out: &mut Outbox) {
@@ -171,11 +171,11 @@ fn park(
     let connection = Some(caller.to.connection);
     let id = broker
         .waiting
-        .park_unchecked(delayed.clone(), connection, Vec::new(), deadline, out);
+        .park_without_recheck(delayed.clone(), connection, Vec::new(), deadline, out);
     for (position, search) in searches {
         let (delayed, waiting) = (delayed.clone(), broker.waiting.clone());
         let callback = move |outcome: LookupOutcome, _: Now, out: &mut Outbox| {
-            if delayed.finish(position, outcome, &waiting.partitions, out) && waiting.unpark(id) {
+            if delayed.add_search_result(position, outcome, &waiting.partitions, out) && waiting.unpark(id) {
                 delayed.respond(out);
             }
         };
@@ -214,7 +214,7 @@ fn parse_lookup(timestamp: i64, version: i16) -> Result<Lookup, ErrorCode> {
     }
 }
 
-fn look_up(
+fn look_up_offset(
     partitions: &Partitions,
     caller: &Caller,
     topic: &Str,
@@ -224,11 +224,11 @@ fn look_up(
 ) -> Result<PartitionLookup, ErrorCode> {
     caller.authorize_describe(topic)?;
     let lookup = parse_lookup(requested.timestamp, caller.version())?;
-    let (_, hosted) = partitions.find_named(topic, requested.partition_index)?;
+    let (_, hosted) = partitions.find_by_name(topic, requested.partition_index)?;
     let epoch = requested.current_leader_epoch;
     // The local lookup comes first, so that a segment that is deleted meanwhile leads to a remote search.
     let found = hosted.partition.look_up(lookup, requester, epoch);
-    match RemoteLookup::if_needed(&hosted, lookup, requester, epoch) {
+    match RemoteLookup::new_if_needed(&hosted, lookup, requester, epoch) {
         Some(search) => Ok(PartitionLookup::Remote(search)),
         None => partition_response(requested.partition_index, found, caller, partitions, out)
             .map(PartitionLookup::Local),

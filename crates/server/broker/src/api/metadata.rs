@@ -22,7 +22,7 @@ use crate::view::topics;
 
 pub(super) const API: Api = Api {
     served_on: ServedOn::Brokers,
-    quick: false,
+    is_quick: false,
 };
 
 pub(super) fn handle(
@@ -47,7 +47,7 @@ pub(super) fn handle(
     if let Some(rejection) = requested.and_then(|requested| reject_topic_ids(caller, requested)) {
         return rejection;
     }
-    let mut missing = Vec::new();
+    let mut missing_topics = Vec::new();
     let topics = match requested {
         None => {
             let visible = image
@@ -57,20 +57,20 @@ pub(super) fn handle(
             visible.map(|topic| view.topic(topic)).collect()
         }
         Some(requested) => {
-            let mut returned = BTreeSet::new();
+            let mut returned_topics = BTreeSet::new();
             // Duplicates are dropped first, because each row lists all partitions of its topic.
             let mut seen = BTreeSet::new();
             let distinct = requested
                 .iter()
                 .filter(|&topic| seen.insert(dedup_key(&image, topic)));
             let rows = distinct.map(|topic| view.requested_topic(topic));
-            rows.filter(|row| returned.insert((row.name.clone(), row.topic_id)))
-                .inspect(|row| missing.extend(missing_name(row)))
+            rows.filter(|row| returned_topics.insert((row.name.clone(), row.topic_id)))
+                .inspect(|row| missing_topics.extend(missing_topic_name(row)))
                 .collect()
         }
     };
     if request.allow_auto_topic_creation
-        && let Some(request) = creation_request(&broker.view, &missing, caller.now)
+        && let Some(request) = creation_request(&broker.view, &missing_topics, caller.now)
     {
         auto_create(&broker.view, caller, request, Arc::new(IgnoreResult), out);
     }
@@ -82,7 +82,7 @@ pub(super) fn handle(
         topics,
         cluster_authorized_operations: match include_cluster_operations {
             true if caller.may(Operation::Describe, Resource::Cluster) => {
-                caller.operations(Resource::Cluster)
+                caller.authorized_operations(Resource::Cluster)
             }
             true => 0,
             false => AUTHORIZED_OPERATIONS_OMITTED,
@@ -98,7 +98,7 @@ fn dedup_key<'a>(image: &Image, topic: &'a MetadataRequestTopic) -> (Uuid, Optio
 }
 
 /// The name of a missing topic that could be auto-created.
-fn missing_name(row: &MetadataResponseTopic) -> Option<Str> {
+fn missing_topic_name(row: &MetadataResponseTopic) -> Option<Str> {
     let missing = ErrorCode::UnknownTopicOrPartition.code();
     row.name.clone().filter(|_| row.error_code == missing)
 }
@@ -176,7 +176,7 @@ impl MetadataView<'_> {
         };
         let operations = match (code, &topic.name) {
             (ErrorCode::UnknownTopicOrPartition | ErrorCode::InvalidTopicException, Some(name)) => {
-                self.operations_on(name)
+                self.authorized_operations(name)
             }
             _ => AUTHORIZED_OPERATIONS_OMITTED,
         };
@@ -204,13 +204,13 @@ impl MetadataView<'_> {
             partitions: partitions
                 .map(|(index, partition)| self.partition(*index, partition))
                 .collect(),
-            topic_authorized_operations: self.operations_on(&topic.name),
+            topic_authorized_operations: self.authorized_operations(&topic.name),
         }
     }
 
-    fn operations_on(&self, topic: &str) -> i32 {
+    fn authorized_operations(&self, topic: &str) -> i32 {
         if self.include_operations {
-            self.caller.operations(Resource::Topic(topic))
+            self.caller.authorized_operations(Resource::Topic(topic))
         } else {
             AUTHORIZED_OPERATIONS_OMITTED
         }

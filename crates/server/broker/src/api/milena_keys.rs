@@ -33,7 +33,7 @@ pub(super) use new_topics::extract_from_new_topics;
 /// request also changes other configs of the resource, or the error.
 type RedirectedResources = BTreeMap<(i8, Str), Result<bool, ApiError>>;
 
-fn owner(resource_type: i8, name: &str) -> Option<Owner> {
+fn config_owner(resource_type: i8, name: &str) -> Option<Owner> {
     match resource_type {
         _ if name.is_empty() => None,
         ConfigResource::GROUP => Some(Owner::Group),
@@ -43,13 +43,13 @@ fn owner(resource_type: i8, name: &str) -> Option<Owner> {
 }
 
 /// Moves Milena-specific configs from groups and topics to the cluster-wide broker resource, and maps the results back.
-pub(super) fn redirect(
+pub(super) fn redirect_to_cluster_defaults(
     view: &View,
     caller: &Caller,
     request: &mut IncrementalAlterConfigsRequest,
 ) -> ResponseFilters {
     let mut filters = ResponseFilters::default();
-    let mut moved = Vec::new();
+    let mut moved_configs = Vec::new();
     let mut redirected = RedirectedResources::new();
     let image = view.image();
     for resource in &mut request.resources {
@@ -58,7 +58,7 @@ pub(super) fn redirect(
         {
             redirected.insert((resource.resource_type, Str::EMPTY), Err(error));
         }
-        let Some(owner) = owner(resource.resource_type, &resource.resource_name) else {
+        let Some(owner) = config_owner(resource.resource_type, &resource.resource_name) else {
             continue;
         };
         let is_milena_key =
@@ -78,7 +78,7 @@ pub(super) fn redirect(
                 ));
             }
             let key = ExtensionKey::find(owner, &config.name).expect("it was found above");
-            check(key, &config)?;
+            check_config_change(key, &config)?;
             to_stored_config(view, &image, resource, key, config)
         });
         let stored: Result<Vec<AlterableConfig>, ApiError> = stored.collect();
@@ -87,7 +87,7 @@ pub(super) fn redirect(
             continue;
         }
         let has_other_configs = stored.map(|stored| {
-            moved.extend(stored);
+            moved_configs.extend(stored);
             !resource.configs.is_empty()
         });
         let name = (resource.resource_type, resource.resource_name.clone());
@@ -96,17 +96,17 @@ pub(super) fn redirect(
     if redirected.is_empty() {
         return filters;
     }
-    if !moved.is_empty() {
-        moved.extend(deleted_topic_cleanup(&image));
+    if !moved_configs.is_empty() {
+        moved_configs.extend(deleted_topic_cleanup(&image));
     }
     let is_forwarded = |resource: &AlterConfigsResource| {
         let redirected = redirected.get(&(resource.resource_type, resource.resource_name.clone()));
         redirected.is_none_or(|has_other_configs| matches!(has_other_configs, Ok(true)))
     };
     request.resources.retain(is_forwarded);
-    let is_added = add_to_cluster_defaults(request, moved);
+    let added_cluster_resource = add_to_cluster_defaults(request, moved_configs);
     filters.add(move |response: &mut IncrementalAlterConfigsResponse| {
-        copy_results_to_owners(response, redirected, is_added);
+        copy_results_to_owners(response, redirected, added_cluster_resource);
     });
     filters
 }
@@ -122,7 +122,7 @@ fn may_see_error(caller: &Caller, resource: &AlterConfigsResource) -> bool {
 /// Returns true if the request did not already contain the cluster-wide broker resource.
 fn add_to_cluster_defaults(
     request: &mut IncrementalAlterConfigsRequest,
-    moved: Vec<AlterableConfig>,
+    moved_configs: Vec<AlterableConfig>,
 ) -> bool {
     let is_cluster_default = |resource: &AlterConfigsResource| {
         resource.resource_type == ConfigResource::BROKER && resource.resource_name.is_empty()
@@ -132,16 +132,16 @@ fn add_to_cluster_defaults(
         .iter_mut()
         .find(|resource| is_cluster_default(resource))
     {
-        Some(all) => {
-            all.configs.extend(moved);
+        Some(defaults) => {
+            defaults.configs.extend(moved_configs);
             false
         }
         None => {
-            if !moved.is_empty() {
+            if !moved_configs.is_empty() {
                 request.resources.push(AlterConfigsResource {
                     resource_type: ConfigResource::BROKER,
                     resource_name: Str::EMPTY,
-                    configs: moved,
+                    configs: moved_configs,
                 });
             }
             true
@@ -149,15 +149,15 @@ fn add_to_cluster_defaults(
     }
 }
 
-fn invalid(reason: String) -> ApiError {
+fn invalid_config(reason: String) -> ApiError {
     ApiError::new(ErrorCode::InvalidConfig, reason)
 }
 
-fn check(key: &ExtensionKey, config: &AlterableConfig) -> Result<(), ApiError> {
+fn check_config_change(key: &ExtensionKey, config: &AlterableConfig) -> Result<(), ApiError> {
     match (AlterOp::from_id(config.config_operation), &config.value) {
         (Some(AlterOp::Delete), _) => Ok(()),
-        (Some(AlterOp::Set), Some(value)) => key.check(value).map_err(|reason| invalid(reason.0)),
-        _ => Err(invalid(format!(
+        (Some(AlterOp::Set), Some(value)) => key.check(value).map_err(|reason| invalid_config(reason.0)),
+        _ => Err(invalid_config(format!(
             "{} can only be set or deleted.",
             config.name
         ))),
@@ -215,7 +215,7 @@ fn check_topic(
         } else {
             Err("does not apply to an internal topic")
         };
-        return checked.map_err(|reason| invalid(format!("{} {reason}", key.name)));
+        return checked.map_err(|reason| invalid_config(format!("{} {reason}", key.name)));
     }
     if key.name != RETENTION_ON_FULL || value.and_then(switch) != Some(true) {
         return Ok(());
@@ -229,7 +229,7 @@ fn check_topic(
         (_, true) => "compacted",
         _ => return Ok(()),
     };
-    Err(invalid(format!(
+    Err(invalid_config(format!(
         "{topic} is {kind}: {} applies only to topics whose old records may be deleted",
         key.name
     )))
@@ -237,7 +237,7 @@ fn check_topic(
 
 /// Removes the configs that remain stored for deleted topics.
 fn deleted_topic_cleanup(image: &Image) -> Vec<AlterableConfig> {
-    let all = image.configs.get(&ConfigResource::default_broker());
+    let defaults = image.configs.get(&ConfigResource::default_broker());
     let is_deleted = |stored: &&Str| match ExtensionKey::parse_stored(stored) {
         Some((key, id)) if key.owner == Owner::Topic => {
             let id = id.parse::<Uuid>().ok();
@@ -245,7 +245,7 @@ fn deleted_topic_cleanup(image: &Image) -> Vec<AlterableConfig> {
         }
         _ => false,
     };
-    let deletions = all.keys().filter(is_deleted).map(|stored| AlterableConfig {
+    let deletions = defaults.keys().filter(is_deleted).map(|stored| AlterableConfig {
         name: stored.clone(),
         config_operation: AlterOp::Delete as i8,
         value: None,
@@ -257,12 +257,12 @@ fn deleted_topic_cleanup(image: &Image) -> Vec<AlterableConfig> {
 fn copy_results_to_owners(
     response: &mut IncrementalAlterConfigsResponse,
     redirected: RedirectedResources,
-    is_added: bool,
+    added_cluster_resource: bool,
 ) {
     let cluster_result = response.responses.iter().position(|response| {
         response.resource_type == ConfigResource::BROKER && response.resource_name.is_empty()
     });
-    let cluster_result = match (cluster_result, is_added) {
+    let cluster_result = match (cluster_result, added_cluster_resource) {
         (Some(at), true) => Some(response.responses.remove(at)),
         (Some(at), false) => Some(response.responses[at].clone()),
         (None, _) => None,
@@ -312,22 +312,22 @@ pub(super) fn strip_milena_keys(
     request.resources.retain_mut(|resource| {
         marks::preserve(&image, resource);
         let (kind, name) = (resource.resource_type, &resource.resource_name);
-        let Some(owner) = owner(kind, name) else {
+        let Some(owner) = config_owner(kind, name) else {
             return true;
         };
-        let current = entries(&image, owner, name);
-        let mut changed = None;
+        let current = milena_config_entries(&image, owner, name);
+        let mut changed_key = None;
         resource.configs.retain(|config| {
             let Some(key) = ExtensionKey::find(owner, &config.name) else {
                 return true;
             };
             let current = current.iter().find(|entry| entry.name == key.name);
             if current.and_then(|entry| entry.value.as_deref()) != config.value.as_deref() {
-                changed = Some(key.name);
+                changed_key = Some(key.name);
             }
             false
         });
-        let Some(key) = changed else {
+        let Some(key) = changed_key else {
             return true;
         };
         if authorize_resource(caller, Operation::AlterConfigs, kind, name).is_err() {
@@ -352,7 +352,7 @@ pub(super) fn strip_milena_keys(
 }
 
 /// The Milena-specific configs that are set for a group or topic.
-pub(super) fn entries(image: &Image, owner: Owner, name: &str) -> Vec<ConfigEntry> {
+pub(super) fn milena_config_entries(image: &Image, owner: Owner, name: &str) -> Vec<ConfigEntry> {
     let owner_id = match owner {
         Owner::Group => Some(name.to_owned()),
         Owner::Topic => image.topics.id(name).map(|id| id.to_string()),
@@ -360,9 +360,9 @@ pub(super) fn entries(image: &Image, owner: Owner, name: &str) -> Vec<ConfigEntr
     let Some(owner_id) = owner_id else {
         return Vec::new();
     };
-    let all = image.configs.get(&ConfigResource::default_broker());
+    let defaults = image.configs.get(&ConfigResource::default_broker());
     let entries = ExtensionKey::all(owner).filter_map(|key| {
-        let value = all.get(key.stored(&owner_id).as_str())?;
+        let value = defaults.get(key.stored(&owner_id).as_str())?;
         let source = match owner {
             Owner::Group => ConfigSource::Group,
             Owner::Topic => ConfigSource::DynamicTopic,
@@ -387,9 +387,9 @@ pub(super) fn entries(image: &Image, owner: Owner, name: &str) -> Vec<ConfigEntr
 }
 
 /// The groups that have Milena-specific configs.
-pub(super) fn groups(image: &Image) -> BTreeSet<Str> {
-    let all = image.configs.get(&ConfigResource::default_broker());
-    let groups = all.keys().filter_map(|key| {
+pub(super) fn groups_with_milena_configs(image: &Image) -> BTreeSet<Str> {
+    let defaults = image.configs.get(&ConfigResource::default_broker());
+    let groups = defaults.keys().filter_map(|key| {
         let (key, group) = ExtensionKey::parse_stored(key)?;
         (key.owner == Owner::Group).then(|| Str::copy(group))
     });

@@ -122,7 +122,7 @@ struct Api {
     served_on: ServedOn,
     /// Whether handling the request takes about as long as an append. If so, the network thread may step the mailbox
     /// itself.
-    quick: bool,
+    is_quick: bool,
 }
 
 /// The listeners that serve an API.
@@ -260,16 +260,16 @@ fn run<Q: Message>(
 /// Executes one request.
 pub fn handle(broker: &Broker, caller: &Caller, incoming: IncomingRequest, out: &mut Outbox) -> Reply {
     if incoming.unsupported_version {
-        return api_versions::unsupported(caller);
+        return api_versions::respond_unsupported_version(caller);
     }
     match broker.view.quotas.throttle_time_ms(caller, &incoming) {
         0 => dispatch(broker, caller, incoming, out),
-        ms => dispatch(broker, &caller.throttled(ms), incoming, out),
+        ms => dispatch(broker, &caller.with_throttle_time(ms), incoming, out),
     }
 }
 
 fn is_quick(key: ApiKey) -> bool {
-    api(key).quick
+    api(key).is_quick
 }
 
 /// Whether an API is served on a kind of listener.
@@ -288,7 +288,7 @@ fn served_keys(kind: ListenerKind) -> impl Iterator<Item = ApiKey> {
 }
 
 /// Whether a listener serves an API at a version.
-pub fn serves(view: &View, listener: usize, key: ApiKey, version: i16) -> bool {
+pub fn is_served_on_listener(view: &View, listener: usize, key: ApiKey, version: i16) -> bool {
     is_served(view.listener_kind(listener), key)
         && (key.min_version()..=view.settings.max_version(key)).contains(&version)
 }

@@ -10,7 +10,7 @@ use super::{authorize_topic, remove_unauthorized, to_coordinator};
 
 pub(super) const API: Api = Api {
     served_on: ServedOn::Brokers,
-    quick: true,
+    is_quick: true,
 };
 
 pub(super) fn handle(

@@ -13,7 +13,7 @@ use super::{Action, Api, Broker, Caller, Operation, Outbox, Reply, ServedOn, to_
 
 pub(super) const API: Api = Api {
     served_on: ServedOn::Brokers,
-    quick: false,
+    is_quick: false,
 };
 
 pub(super) fn handle(

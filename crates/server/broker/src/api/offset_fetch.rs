@@ -20,7 +20,7 @@ use crate::view::View;
 
 pub(super) const API: Api = Api {
     served_on: ServedOn::Brokers,
-    quick: true,
+    is_quick: true,
 };
 
 pub(super) fn handle(
@@ -37,29 +37,29 @@ pub(super) fn handle(
         {
             return caller.respond(&error_response(&request, caller.version(), code));
         }
-        let hidden = request
+        let denied_groups = request
             .groups
             .extract_if(.., |group| authorize(&group.group_id).is_err());
-        let hidden = hidden.map(|group| OffsetFetchResponseGroup {
+        let denied_groups = denied_groups.map(|group| OffsetFetchResponseGroup {
             group_id: group.group_id,
             error_code: ErrorCode::GroupAuthorizationFailed.code(),
             ..OffsetFetchResponseGroup::default()
         });
-        let hidden: Vec<OffsetFetchResponseGroup> = hidden.collect();
-        let all_topics_groups = request.groups.iter().filter(|group| group.topics.is_none());
-        let all_topics_groups: BTreeSet<Str> = all_topics_groups
+        let denied_groups: Vec<OffsetFetchResponseGroup> = denied_groups.collect();
+        let groups_fetching_all = request.groups.iter().filter(|group| group.topics.is_none());
+        let groups_fetching_all: BTreeSet<Str> = groups_fetching_all
             .map(|group| group.group_id.clone())
             .collect();
         let requests_all = request.topics.is_none();
         let (view, caller) = (broker.view.clone(), caller.clone());
         filters.add(move |response: &mut OffsetFetchResponse| {
-            hide_topics(&view, &caller, response, requests_all, &all_topics_groups);
-            response.groups.extend(hidden);
+            hide_topics(&view, &caller, response, requests_all, &groups_fetching_all);
+            response.groups.extend(denied_groups);
         });
     }
     if request.include_lag_history {
         let (broker, now) = (broker.clone(), caller.now);
-        filters.add_with(move |response, out| add_lag_history(&broker, response, now, out));
+        filters.add_with_outbox(move |response, out| add_lag_history(&broker, response, now, out));
     }
     to_coordinator(Action::Groups, caller, request, filters, out)
 }
@@ -79,7 +79,7 @@ fn add_lag_history(
             let name = name.unwrap_or_else(|| topic.name.clone());
             let has_offset = topic.partitions.iter().any(|p| p.committed_offset >= 0);
             if has_offset && included.insert((group.group_id.clone(), name.clone())) {
-                topic.lag_history = broker.samples.lag_history(&group.group_id, &name, now);
+                topic.lag_history = broker.lag_samples.lag_history(&group.group_id, &name, now);
             }
         }
     }
@@ -112,14 +112,14 @@ fn error_response(
     }
 }
 
-/// Removes the offsets of unauthorized topics. For the groups in `all_topics_groups`, which requested all topics, it removes the
+/// Removes the offsets of unauthorized topics. For the groups in `groups_fetching_all`, which requested all topics, it removes the
 /// topics themselves.
 fn hide_topics(
     view: &View,
     caller: &Caller,
     response: &mut OffsetFetchResponse,
     requests_all: bool,
-    all_topics_groups: &BTreeSet<Str>,
+    groups_fetching_all: &BTreeSet<Str>,
 ) {
     macro_rules! hide {
         ($topics:expr, $fetches_all:expr, $id:expr) => {
@@ -143,7 +143,7 @@ fn hide_topics(
         |_: &OffsetFetchResponseTopic| { Uuid::ZERO }
     );
     for group in &mut response.groups {
-        let requests_all = all_topics_groups.contains(&group.group_id);
+        let requests_all = groups_fetching_all.contains(&group.group_id);
         hide!(
             group.topics,
             requests_all,

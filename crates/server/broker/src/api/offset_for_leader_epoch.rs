@@ -12,7 +12,7 @@ use crate::partitions::Partitions;
 
 pub(super) const API: Api = Api {
     served_on: ServedOn::Brokers,
-    quick: false,
+    is_quick: false,
 };
 
 pub(super) fn handle(
@@ -55,7 +55,7 @@ fn epoch_end_offset(
     if !caller.may(Operation::ClusterAction, Resource::Cluster) {
         caller.authorize_describe(topic)?;
     }
-    let (_, hosted) = partitions.find_named(topic, requested.partition)?;
+    let (_, hosted) = partitions.find_by_name(topic, requested.partition)?;
     let epoch = Epoch(requested.leader_epoch);
     let found = hosted
         .partition

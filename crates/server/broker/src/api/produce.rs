@@ -41,7 +41,7 @@ const TOPIC_ID_VERSION_MIN: i16 = 13;
 
 pub(super) const API: Api = Api {
     served_on: ServedOn::Brokers,
-    quick: false,
+    is_quick: false,
 };
 
 pub(super) fn handle(
@@ -57,13 +57,13 @@ pub(super) fn handle(
         acks: request.acks,
         txn_authorization: authorize_transaction(caller, request.transactional_id.as_deref()),
         transactional_id: request.transactional_id,
-        pending: Vec::new(),
-        held_batches: Vec::new(),
+        pending_appends: Vec::new(),
+        unverified_batches: Vec::new(),
         has_failed: false,
     };
     let topics = request.topic_data.into_iter().enumerate();
     let mut responses: Vec<_> = topics
-        .map(|(position, topic)| produce.topic(position, topic, out))
+        .map(|(position, topic)| produce.produce_to_topic(position, topic, out))
         .collect();
     for topic in request.mirror_data {
         responses.push(produce.mirror_topic(responses.len(), topic, out));
@@ -73,8 +73,8 @@ pub(super) fn handle(
         ..ProduceResponse::default()
     };
     let timeout = Duration::from_millis(request.timeout_ms.max(0) as u64);
-    if produce.held_batches.is_empty() {
-        produce.finish(response, timeout, out)
+    if produce.unverified_batches.is_empty() {
+        produce.respond_or_park(response, timeout, out)
     } else {
         produce.await_verification(response, timeout, out)
     }
@@ -119,7 +119,7 @@ struct UnverifiedProduce {
     timeout: Duration,
     /// Holds the results of the partitions that did not have to wait.
     response: ProduceResponse,
-    pending: Vec<PendingAppend>,
+    pending_appends: Vec<PendingAppend>,
     has_failed: bool,
     batches: Vec<UnverifiedBatch>,
     /// The coordinator's results, once it has responded.
@@ -158,7 +158,7 @@ impl Deferred for UnverifiedProduce {
             acks,
             timeout,
             mut response,
-            pending,
+            pending_appends: pending,
             has_failed: failed,
             batches,
             verification_results,
@@ -169,9 +169,9 @@ impl Deferred for UnverifiedProduce {
             now,
             acks,
             transactional_id: None,
-            pending,
+            pending_appends: pending,
             txn_authorization: authorize_transaction(&caller, Some(&transactional_id)),
-            held_batches: Vec::new(),
+            unverified_batches: Vec::new(),
             has_failed: failed,
         };
         for pending in batches {
@@ -188,11 +188,11 @@ impl Deferred for UnverifiedProduce {
             response.responses[topic].partition_responses[partition] =
                 produce.partition_response(index, result);
         }
-        match produce.finish(response, timeout, out) {
+        match produce.respond_or_park(response, timeout, out) {
             Reply::Parked => {}
             reply => out.replies.push((caller.to, reply)),
         }
-        broker.waiting.release(caller.to.connection);
+        broker.waiting.release_connection(caller.to.connection);
     }
 }
 
@@ -224,8 +224,8 @@ struct ProduceHandler<'a> {
     transactional_id: Option<Str>,
     /// The result of authorizing the transactional id.
     txn_authorization: Result<(), ErrorCode>,
-    pending: Vec<PendingAppend>,
-    held_batches: Vec<UnverifiedBatch>,
+    pending_appends: Vec<PendingAppend>,
+    unverified_batches: Vec<UnverifiedBatch>,
     has_failed: bool,
 }
 
@@ -242,7 +242,7 @@ impl From<PartitionError> for PartitionOutcome {
 }
 
 impl<'a> ProduceHandler<'a> {
-    fn finish(self, response: ProduceResponse, timeout: Duration, out: &mut Outbox) -> Reply {
+    fn respond_or_park(self, response: ProduceResponse, timeout: Duration, out: &mut Outbox) -> Reply {
         if self.acks == 0 {
             return if self.has_failed {
                 Reply::Close("a produce with acks=0 failed".into())
@@ -250,17 +250,17 @@ impl<'a> ProduceHandler<'a> {
                 Reply::NoResponse(self.caller.to.mute_duration())
             };
         }
-        if self.pending.is_empty() {
+        if self.pending_appends.is_empty() {
             return self.caller.respond(&response);
         }
         let watch_keys = self
-            .pending
+            .pending_appends
             .iter()
             .map(|p| WatchKey::Partition(p.partition));
         let watch_keys = watch_keys.collect();
         let parked = ParkedProduce {
             to: self.caller.to,
-            state: Mutex::new((response, self.pending)),
+            state: Mutex::new((response, self.pending_appends)),
         };
         let (connection, deadline) = (Some(self.caller.to.connection), self.now.mono + timeout);
         self.broker
@@ -276,9 +276,9 @@ impl<'a> ProduceHandler<'a> {
         timeout: Duration,
         out: &mut Outbox,
     ) -> Reply {
-        let first = *self.held_batches[0].batch.header();
+        let first = *self.unverified_batches[0].batch.header();
         let names = self
-            .held_batches
+            .unverified_batches
             .iter()
             .map(|pending| pending.hosted.partition.name.clone());
         let transactional_id = self.transactional_id.unwrap_or_default().detached();
@@ -287,7 +287,7 @@ impl<'a> ProduceHandler<'a> {
             producer_id: first.producer_id(),
             producer_epoch: first.producer_epoch(),
             partitions: names.collect(),
-            support: TxnSupport::for_produce(self.caller.version()),
+            txn_support: TxnSupport::for_produce(self.caller.version()),
             waiter: Box::new(UnverifiedProduce {
                 broker: self.broker.clone(),
                 caller: self.caller.clone(),
@@ -295,18 +295,18 @@ impl<'a> ProduceHandler<'a> {
                 acks: self.acks,
                 timeout,
                 response,
-                pending: self.pending,
+                pending_appends: self.pending_appends,
                 has_failed: self.has_failed,
-                batches: self.held_batches,
+                batches: self.unverified_batches,
                 verification_results: VerificationResults::new(),
             }),
         };
-        self.broker.waiting.hold(self.caller.to.connection);
+        self.broker.waiting.hold_connection(self.caller.to.connection);
         out.post(TxnEvent::Verify(Box::new(verification)));
         Reply::ParkedBlocking
     }
 
-    fn topic(
+    fn produce_to_topic(
         &mut self,
         position: usize,
         topic: TopicProduceData,
@@ -314,15 +314,15 @@ impl<'a> ProduceHandler<'a> {
     ) -> TopicProduceResponse {
         // The name is borrowed, because all producers of the topic would share the reference count of a clone.
         let image = self.broker.view.borrow_image();
-        let found = self.find(&image, topic.topic_id, topic.name.as_str());
+        let found = self.authorize_topic(&image, topic.topic_id, topic.name.as_str());
         let partitions = topic.partition_data.into_iter().enumerate();
         let partition_responses = partitions
             .map(|(partition, data)| {
                 let index = data.index;
-                match self.partition((position, partition), found, data, out) {
+                match self.produce_to_partition((position, partition), found, data, out) {
                     PartitionOutcome::Done(result) => self.partition_response(index, result),
                     PartitionOutcome::AwaitsVerification(hosted, id, batch, guard) => {
-                        self.held_batches.push(UnverifiedBatch {
+                        self.unverified_batches.push(UnverifiedBatch {
                             position: (position, partition),
                             id,
                             hosted,
@@ -345,7 +345,7 @@ impl<'a> ProduceHandler<'a> {
     }
 
     /// The topic's id, and the permit to write to it. The request has either `id` or `name`, depending on its version.
-    fn find<'t>(
+    fn authorize_topic<'t>(
         &self,
         image: &'t Image,
         id: Uuid,
@@ -377,7 +377,7 @@ impl<'a> ProduceHandler<'a> {
         Ok((id, permit))
     }
 
-    fn partition(
+    fn produce_to_partition(
         &mut self,
         position: (usize, usize),
         topic: Result<(Uuid, WritePermit<'_>), ErrorCode>,
@@ -397,7 +397,7 @@ impl<'a> ProduceHandler<'a> {
             Err(code) => return PartitionError::from(code).into(),
         };
         let bytes = data.records.as_ref().map_or(0, Records::len);
-        let checked = self.check(&hosted, data.records);
+        let checked = self.check_records(&hosted, data.records);
         match checked.and_then(|batch| {
             self.plan_verification(&hosted, &batch)
                 .map(|plan| (batch, plan))
@@ -415,7 +415,7 @@ impl<'a> ProduceHandler<'a> {
         }
     }
 
-    fn check(
+    fn check_records(
         &self,
         hosted: &Hosted,
         records: Option<Records>,
@@ -425,7 +425,7 @@ impl<'a> ProduceHandler<'a> {
             _ => return Err(ErrorCode::InvalidRecord.into()),
         };
         hosted.partition.leader_view()?;
-        Ok(check(bytes, &self.options(hosted), self.now.wall)?)
+        Ok(check(bytes, &self.check_options(hosted), self.now.wall)?)
     }
 
     /// Determines how to verify that a transactional batch belongs to an open transaction.
@@ -444,13 +444,13 @@ impl<'a> ProduceHandler<'a> {
         if !self
             .broker
             .view
-            .verifies(TxnSupport::for_produce(self.caller.version()))
+            .verifies_transactions(TxnSupport::for_produce(self.caller.version()))
         {
             return Ok(VerificationPlan::Resolved(TransactionCheck::NotNeeded));
         }
         let (id, epoch) = (header.producer_id(), header.producer_epoch());
         let first = self
-            .held_batches
+            .unverified_batches
             .first()
             .map(|pending| *pending.batch.header());
         if first.is_some_and(|f| (f.producer_id(), f.producer_epoch()) != (id, epoch)) {
@@ -525,7 +525,7 @@ impl<'a> ProduceHandler<'a> {
         }
         let appended = self.broker.waiting.on_appended(hosted, appended, out)?;
         if acks_all && !hosted.partition.is_committed(&appended) {
-            self.pending.push(PendingAppend {
+            self.pending_appends.push(PendingAppend {
                 partition: id,
                 position,
                 epoch: appended.leader_epoch,
@@ -535,7 +535,7 @@ impl<'a> ProduceHandler<'a> {
         Ok(appended)
     }
 
-    fn options(&self, hosted: &Hosted) -> CheckOptions {
+    fn check_options(&self, hosted: &Hosted) -> CheckOptions {
         CheckOptions {
             produce_version: self.caller.version(),
             ..hosted.rules().check.clone()

@@ -6,11 +6,11 @@ use milena_telemetry::Push;
 use tracing::warn;
 
 use super::{Api, Broker, Caller, Outbox, Reply, ServedOn};
-use crate::telemetry::client;
+use crate::telemetry::telemetry_client;
 
 pub(super) const API: Api = Api {
     served_on: ServedOn::Brokers,
-    quick: false,
+    is_quick: false,
 };
 
 pub(super) fn handle(
@@ -24,7 +24,7 @@ pub(super) fn handle(
     };
     let telemetry = &broker.telemetry;
     telemetry.update_subscriptions(&broker.view.image());
-    let (client, now) = (client(caller, session), caller.now.mono);
+    let (client, now) = (telemetry_client(caller, session), caller.now.mono);
     let push = Push {
         instance: request.client_instance_id,
         subscription: request.subscription_id,

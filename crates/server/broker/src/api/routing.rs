@@ -30,7 +30,7 @@ pub(super) fn client_request<R>(
         caller: caller.clone(),
         request,
         filters,
-        quick: is_quick(caller.to.api),
+        is_quick: is_quick(caller.to.api),
     })
 }
 
@@ -236,9 +236,9 @@ pub(super) fn remove_unauthorized_with<Q: Request, I, A: Send + Sync + 'static>(
         match authorize(&item) {
             Ok(()) => entries(request).push(item),
             Err(code) => {
-                let mut single = Q::default();
-                entries(&mut single).push(item);
-                errors.append(results(&mut error_response(single, code)));
+                let mut single_request = Q::default();
+                entries(&mut single_request).push(item);
+                errors.append(results(&mut error_response(single_request, code)));
             }
         }
     }

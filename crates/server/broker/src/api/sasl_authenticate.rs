@@ -11,7 +11,7 @@ use super::{Api, Broker, Caller, Outbox, Reply, ServedOn};
 
 pub(super) const API: Api = Api {
     served_on: ServedOn::Both,
-    quick: false,
+    is_quick: false,
 };
 
 pub(super) fn handle(
@@ -21,14 +21,14 @@ pub(super) fn handle(
     out: &mut Outbox,
 ) -> Reply {
     let Some(session) = &caller.session else {
-        return illegal_state(caller);
+        return reject_illegal_state(caller);
     };
     let (is_raw, image) = (session.is_raw(), broker.view.image());
     let bootstrap_users = broker.view.bootstrap_users(caller.listener);
     let security = bootstrap_users.unwrap_or(&image.security);
     match session.authenticate(&request.auth_bytes, security, caller.now) {
-        AuthResult::Illegal => illegal_state(caller),
-        AuthResult::Next(message, _) if is_raw => Reply::Now(Frame::raw(&message)),
+        AuthResult::Illegal => reject_illegal_state(caller),
+        AuthResult::Next(message, _) if is_raw => Reply::Now(Frame::raw_sasl_token(&message)),
         AuthResult::Next(auth_bytes, session_lifetime_ms) => {
             caller.respond(&SaslAuthenticateResponse {
                 auth_bytes,
@@ -53,7 +53,7 @@ pub(super) fn handle(
     }
 }
 
-fn illegal_state(caller: &Caller) -> Reply {
+fn reject_illegal_state(caller: &Caller) -> Reply {
     let reason = if caller
         .session
         .as_ref()

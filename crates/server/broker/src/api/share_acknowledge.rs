@@ -17,7 +17,7 @@ use crate::view::View;
 
 pub(super) const API: Api = Api {
     served_on: ServedOn::Brokers,
-    quick: false,
+    is_quick: false,
 };
 
 /// The maximum length of a member id, which is that of a UUID.
@@ -64,7 +64,7 @@ pub(super) fn handle(
     let lock_ms = broker.shares.rules(&member.group).lock_ms();
     let callback = move |results: PartitionErrors, now: Now, out: &mut Outbox| {
         if let Some(member) = leaving_member {
-            callback_broker.shares.leave(&member, now, out);
+            callback_broker.shares.remove_member(&member, now, out);
         }
         let mut response = build_response(&callback_broker.view, listener, &results);
         response.acquisition_lock_timeout_ms = lock_ms;
@@ -136,8 +136,8 @@ pub(super) fn check_caller(
         .ok_or(invalid("The request names no group."))?;
     let authorized = caller.authorize(Operation::Read, Resource::Group(group));
     authorized.map_err(|code| (code, None))?;
-    let is_id = |id: &&Str| !id.is_empty() && id.chars().count() <= MEMBER_ID_CHARS_MAX;
-    let member = member.as_ref().filter(is_id);
+    let is_valid_id = |id: &&Str| !id.is_empty() && id.chars().count() <= MEMBER_ID_CHARS_MAX;
+    let member = member.as_ref().filter(is_valid_id);
     let member = member.ok_or(invalid("The request names no member."))?;
     Ok(Member {
         group: group.detached(),
@@ -183,31 +183,31 @@ pub(super) struct AckBatch<'a> {
 pub(super) fn validate_batches<'a>(
     caller: &Caller,
     broker: &Broker,
-    all: Vec<(TopicIdPartition, Vec<AckBatch<'a>>)>,
+    ack_batches: Vec<(TopicIdPartition, Vec<AckBatch<'a>>)>,
     is_renew: bool,
 ) -> (Vec<PartitionAcks<'a>>, PartitionErrors) {
     let (mut acks, mut errors) = (Vec::new(), Vec::new());
-    for (id, batches) in all {
+    for (id, batches) in ack_batches {
         let authorized = authorize_partition(caller, broker, id);
-        match authorized.and_then(|()| check(&batches, caller.version() >= 2 && is_renew)) {
+        match authorized.and_then(|()| check_ack_batches(&batches, caller.version() >= 2 && is_renew)) {
             Err(code) => errors.push((id, code)),
             Ok(()) if batches.is_empty() => {}
             Ok(()) => {
-                let all = batches.iter().map(|batch| Acknowledgement {
+                let ack_batches = batches.iter().map(|batch| Acknowledgement {
                     first: batch.first,
                     last: batch.last,
                     types: batch.types,
                 });
-                let all = all.collect();
-                acks.push(PartitionAcks { id, acks: all });
+                let ack_batches = ack_batches.collect();
+                acks.push(PartitionAcks { id, acks: ack_batches });
             }
         }
     }
     (acks, errors)
 }
 
-fn check(batches: &[AckBatch<'_>], is_renew: bool) -> Result<(), ErrorCode> {
-    let type_max = if is_renew {
+fn check_ack_batches(batches: &[AckBatch<'_>], is_renew: bool) -> Result<(), ErrorCode> {
+    let ack_type_max = if is_renew {
         acknowledge_type::RENEW
     } else {
         acknowledge_type::REJECT
@@ -220,7 +220,7 @@ fn check(batches: &[AckBatch<'_>], is_renew: bool) -> Result<(), ErrorCode> {
             && batch.first >= previous_last
             && batch.first >= 0
             && (batch.types.len() == 1 || has_type_per_record)
-            && batch.types.iter().all(|t| (0..=type_max).contains(t));
+            && batch.types.iter().all(|t| (0..=ack_type_max).contains(t));
         if !is_valid {
             return Err(ErrorCode::InvalidRequest);
         }
@@ -244,16 +244,16 @@ pub(super) fn current_leader(
         ErrorCode::NotLeaderOrFollower | ErrorCode::FencedLeaderEpoch
     );
     let image = view.image();
-    let assigned = image.topics.partition(id.topic_id, id.partition);
-    let Some(assigned) = assigned.filter(|_| is_wrong_leader) else {
+    let partition = image.topics.partition(id.topic_id, id.partition);
+    let Some(partition) = partition.filter(|_| is_wrong_leader) else {
         return (None, None);
     };
-    let broker = image.cluster.broker(assigned.leader);
+    let broker = image.cluster.broker(partition.leader);
     let endpoint = broker.and_then(|broker| {
         let endpoint = broker.listeners.get(view.listener_name(listener))?;
         let port = i32::from(endpoint.port);
         let host = endpoint.host.clone();
         Some((broker.id, host, port, broker.rack.clone()))
     });
-    (Some((assigned.leader, assigned.leader_epoch)), endpoint)
+    (Some((partition.leader, partition.leader_epoch)), endpoint)
 }

@@ -25,7 +25,7 @@ use crate::view::quotas::{ClientQuota, QuotaKind};
 
 pub(super) const API: Api = Api {
     served_on: ServedOn::Brokers,
-    quick: false,
+    is_quick: false,
 };
 
 pub(super) fn handle(
@@ -47,18 +47,18 @@ pub(super) fn handle(
         let mut partitions = topic.partitions.iter();
         partitions.any(|partition| !partition.acknowledgement_batches.is_empty())
     };
-    let acknowledges = request.topics.iter().any(has_acknowledgements);
-    if acknowledges && request.share_session_epoch == INITIAL_EPOCH {
+    let has_acks = request.topics.iter().any(has_acknowledgements);
+    if has_acks && request.share_session_epoch == INITIAL_EPOCH {
         let reason = "A request that opens a session must not contain acknowledgements.";
         return reject(caller, ErrorCode::InvalidRequest, Some(reason));
     }
-    let change = SessionUpdate {
+    let session_change = SessionUpdate {
         epoch: request.share_session_epoch,
-        add: &added_partitions(&request),
-        remove: &forgotten_partitions(&request),
+        added: &added_partitions(&request),
+        forgotten: &forgotten_partitions(&request),
         connection: caller.to.connection,
     };
-    let partitions = match broker.shares.sessions.fetch(&member, &change) {
+    let partitions = match broker.shares.sessions.apply_fetch(&member, &session_change) {
         Ok(partitions) => partitions,
         Err(code @ ErrorCode::ShareSessionLimitReached) => {
             let until = caller.now.mono + max_wait(&request);
@@ -69,8 +69,8 @@ pub(super) fn handle(
         Err(code) => return reject(caller, code, None),
     };
     let fetch = Fetch::new(broker, caller, &request, member, partitions);
-    if !acknowledges {
-        fetch.begin(Vec::new(), caller.now, out);
+    if !has_acks {
+        fetch.fetch_records(Vec::new(), caller.now, out);
         return Reply::Parked;
     }
     let batches = request.topics.iter().flat_map(|topic| {
@@ -88,7 +88,7 @@ pub(super) fn handle(
     });
     let (acks, errors) = validate_batches(caller, broker, batches.collect(), request.is_renew_ack);
     let member = fetch.member.clone();
-    let callback = Box::new(move |results, now, out: &mut Outbox| fetch.begin(results, now, out));
+    let callback = Box::new(move |results, now, out: &mut Outbox| fetch.fetch_records(results, now, out));
     let shares = &broker.shares;
     shares.acknowledge(&member, acks, errors, callback, caller.now, out);
     Reply::Parked
@@ -144,7 +144,7 @@ struct Fetch {
     /// The member's quota, if it has one.
     quota: Option<ClientQuota>,
     /// Whether this request closes the session.
-    is_last: bool,
+    closes_session: bool,
 }
 
 impl Fetch {
@@ -169,7 +169,7 @@ impl Fetch {
             connection: caller.to.connection,
             records_max: i64::from(request.max_records),
             batch_size: i64::from(request.batch_size.max(1)),
-            is_strict: request.share_acquire_mode == 1,
+            is_record_limit_strict: request.share_acquire_mode == 1,
             min_bytes: (request.min_bytes.max(0) as usize).min(max_bytes),
             max_bytes,
             deadline: caller.now.mono + max_wait(request),
@@ -183,11 +183,11 @@ impl Fetch {
             errors,
             parameters,
             quota,
-            is_last: request.share_session_epoch == FINAL_EPOCH,
+            closes_session: request.share_session_epoch == FINAL_EPOCH,
         }
     }
 
-    fn begin(self, results: PartitionErrors, now: Now, out: &mut Outbox) {
+    fn fetch_records(self, ack_results: PartitionErrors, now: Now, out: &mut Outbox) {
         let Fetch {
             broker,
             to,
@@ -197,15 +197,15 @@ impl Fetch {
             errors,
             parameters,
             quota,
-            is_last,
+            closes_session,
         } = self;
-        if is_last {
-            broker.shares.leave(&member, now, out);
+        if closes_session {
+            broker.shares.remove_member(&member, now, out);
         }
         let shares = broker.shares.clone();
         let connection = to.connection;
         // The client may have disconnected while its acknowledgements were being stored.
-        let is_idle = parameters.records_max <= 0
+        let skips_fetch = parameters.records_max <= 0
             || parameters.max_bytes == 0
             || partitions.is_empty()
             || !shares.sessions.is_connected(&member, connection);
@@ -224,18 +224,18 @@ impl Fetch {
             broker,
             to,
             listener,
-            results,
+            ack_results,
             errors,
             quota,
             lock_ms: shares.rules(&group).lock_ms(),
         };
-        if is_idle || to.throttle_time_ms > 0 {
+        if skips_fetch || to.throttle_time_ms > 0 {
             return respond.send(ShareFetchResult::default(), now, out);
         }
         let owner = shares.clone();
-        let respond = Box::new(move |found, now, out: &mut Outbox| {
-            owner.release_if_disconnected(&member, connection, &found, now, out);
-            respond.send(found, now, out);
+        let respond = Box::new(move |fetch_result, now, out: &mut Outbox| {
+            owner.release_if_disconnected(&member, connection, &fetch_result, now, out);
+            respond.send(fetch_result, now, out);
         });
         shares.fetch(&group, &partitions, parameters, respond, now, out);
     }
@@ -246,21 +246,21 @@ struct Responder {
     broker: Broker,
     to: ReplyTo,
     listener: usize,
-    results: PartitionErrors,
+    ack_results: PartitionErrors,
     errors: PartitionErrors,
     quota: Option<ClientQuota>,
     lock_ms: i32,
 }
 
 impl Responder {
-    fn send(self, found: ShareFetchResult, now: Now, out: &mut Outbox) {
+    fn send(self, fetch_result: ShareFetchResult, now: Now, out: &mut Outbox) {
         let mut to = self.to;
         if let Some(quota) = &self.quota {
             let throttle = self
                 .broker
                 .view
                 .quotas
-                .record_fetch(quota, found.bytes(), now.mono);
+                .record_fetch(quota, fetch_result.bytes(), now.mono);
             let (Ok(ms) | Err(ms)) = throttle;
             to.throttle_time_ms = to.throttle_time_ms.max(ms);
         }
@@ -268,9 +268,9 @@ impl Responder {
             acquisition_lock_timeout_ms: self.lock_ms,
             ..ShareFetchResponse::default()
         };
-        let (mut slices, mut positions) = (Vec::new(), ResponseIndex::default());
-        for fetched in found.slices {
-            let data = positions.partition(&mut response, fetched.id);
+        let (mut slices, mut response_index) = (Vec::new(), ResponseIndex::default());
+        for fetched in fetch_result.slices {
+            let data = response_index.partition_entry(&mut response, fetched.id);
             let records = fetched.acquired.iter().map(|acquired| AcquiredRecords {
                 first_offset: acquired.first,
                 last_offset: acquired.last,
@@ -283,7 +283,7 @@ impl Responder {
             };
             slices.push(fetched.slice);
         }
-        for (id, code) in self.errors.iter().chain(&found.errors) {
+        for (id, code) in self.errors.iter().chain(&fetch_result.errors) {
             let (leader, endpoint) = current_leader(&self.broker.view, self.listener, *id, *code);
             if let Some((id, host, port, rack)) = endpoint {
                 let is_listed = response
@@ -298,7 +298,7 @@ impl Responder {
                 };
                 response.node_endpoints.extend((!is_listed).then_some(node));
             }
-            let data = positions.partition(&mut response, *id);
+            let data = response_index.partition_entry(&mut response, *id);
             data.error_code = code.code();
             if let Some((leader_id, leader_epoch)) = leader {
                 data.current_leader = LeaderIdAndEpoch {
@@ -307,9 +307,9 @@ impl Responder {
                 };
             }
         }
-        for (id, code) in &self.results {
-            positions
-                .partition(&mut response, *id)
+        for (id, code) in &self.ack_results {
+            response_index
+                .partition_entry(&mut response, *id)
                 .acknowledge_error_code = code.code();
         }
         out.replies.push((to, to.respond(&response, slices)));
@@ -325,7 +325,7 @@ struct ResponseIndex {
 
 impl ResponseIndex {
     /// Returns the entry of a partition, adding it if necessary.
-    fn partition<'a>(
+    fn partition_entry<'a>(
         &mut self,
         response: &'a mut ShareFetchResponse,
         id: TopicIdPartition,

@@ -12,7 +12,7 @@ use super::{
 
 pub(super) const API: Api = Api {
     served_on: ServedOn::Brokers,
-    quick: false,
+    is_quick: false,
 };
 
 static DISABLED_WARNING: Once = Once::new();

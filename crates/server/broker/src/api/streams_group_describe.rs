@@ -9,7 +9,7 @@ use super::{Action, Api, Broker, Caller, Outbox, Reply, ServedOn, to_coordinator
 
 pub(super) const API: Api = Api {
     served_on: ServedOn::Brokers,
-    quick: false,
+    is_quick: false,
 };
 
 pub(super) fn handle(
@@ -42,7 +42,7 @@ impl GroupDescription for DescribedGroup {
         subtopologies.flatten().flat_map(topics)
     }
 
-    fn hide(&mut self) {
+    fn hide_as_unauthorized(&mut self) {
         let reason =
             "The described group uses topics that the client is not authorized to describe.";
         *self = DescribedGroup {

@@ -25,7 +25,7 @@ use crate::view::{View, topics};
 
 pub(super) const API: Api = Api {
     served_on: ServedOn::Brokers,
-    quick: false,
+    is_quick: false,
 };
 
 /// Kafka's status `MISSING_INTERNAL_TOPICS`.
@@ -45,7 +45,7 @@ pub(super) fn handle(
         return caller.reject(&request, code);
     }
     if let Some(topology) = &request.topology
-        && let Err((code, reason)) = check(caller, topology)
+        && let Err((code, reason)) = check_topology(caller, topology)
     {
         return caller.respond(&StreamsGroupHeartbeatResponse {
             error_message: reason.map(Str::from),
@@ -55,14 +55,14 @@ pub(super) fn handle(
     warn_if_disabled(broker, &DISABLED_WARNING, "a streams group", &request.group_id);
     let mut filters = ResponseFilters::default();
     let (view, client) = (broker.view.clone(), caller.clone());
-    filters.add_with(move |heartbeat: &mut StreamsHeartbeatResult, out| {
+    filters.add_with_outbox(move |heartbeat: &mut StreamsHeartbeatResult, out| {
         create_missing_topics(&view, &client, heartbeat, out);
     });
     to_coordinator(Action::Groups, caller, request, filters, out)
 }
 
 /// Checks that the topology names only valid, non-internal topics that the client may describe.
-fn check(caller: &Caller, topology: &Topology) -> Result<(), (ErrorCode, Option<String>)> {
+fn check_topology(caller: &Caller, topology: &Topology) -> Result<(), (ErrorCode, Option<String>)> {
     let names = || {
         topology.subtopologies.iter().flat_map(|subtopology| {
             let infos = subtopology.repartition_source_topics.iter();
@@ -103,23 +103,23 @@ fn create_missing_topics(
     let denied: Vec<&str> = denied.map(Str::as_str).collect();
     if !denied.is_empty() {
         let names = denied.join(", ");
-        return add_detail(
+        return add_status_detail(
             heartbeat,
             &format!("Unauthorized to CREATE on topics {names}."),
         );
     }
     let creation_error = |topic: &CreatableTopic| {
-        let reason = view.creations.error(&topic.name)?;
+        let reason = view.topic_creations.error(&topic.name)?;
         Some(format!("{} ({reason})", topic.name))
     };
     let errors: Vec<String> = missing.iter().filter_map(creation_error).collect();
     if !errors.is_empty() {
-        let more = match errors.len().saturating_sub(REPORTED_ERRORS_MAX) {
+        let omitted = match errors.len().saturating_sub(REPORTED_ERRORS_MAX) {
             0 => String::new(),
-            more => format!(" and {more} more"),
+            omitted => format!(" and {omitted} more"),
         };
         let listed = errors[..errors.len().min(REPORTED_ERRORS_MAX)].join(", ");
-        add_detail(heartbeat, &format!("Creation failed: {listed}{more}."));
+        add_status_detail(heartbeat, &format!("Creation failed: {listed}{omitted}."));
     }
     if let Some(request) = creation_request_for(view, missing, caller.now) {
         auto_create(
@@ -132,7 +132,7 @@ fn create_missing_topics(
     }
 }
 
-fn add_detail(heartbeat: &mut StreamsHeartbeatResult, detail: &str) {
+fn add_status_detail(heartbeat: &mut StreamsHeartbeatResult, detail: &str) {
     let statuses = heartbeat.response.status.iter_mut().flatten();
     for status in statuses.filter(|status| status.status_code == MISSING_INTERNAL_TOPICS) {
         status.status_detail = format!("{}; {detail}", status.status_detail).into();
@@ -156,13 +156,13 @@ impl ControllerCallback for CreationResultRecorder {
         let success_codes = [ErrorCode::None, ErrorCode::TopicAlreadyExists].map(ErrorCode::code);
         for topic in &body.topics {
             if success_codes.contains(&topic.error_code) {
-                self.0.creations.clear_error(&topic.name);
+                self.0.topic_creations.clear_error(&topic.name);
                 continue;
             }
             let code_name =
                 ErrorCode::from_code(topic.error_code).map_or("UNKNOWN", ErrorCode::name);
             let reason = topic.error_message.as_deref().unwrap_or(code_name);
-            if self.0.creations.record_error(&topic.name, reason) {
+            if self.0.topic_creations.record_error(&topic.name, reason) {
                 tracing::warn!(topic = %topic.name, "failed to create an internal topic of a streams application: {reason}");
             }
         }

@@ -20,7 +20,7 @@ use crate::view::topics;
 
 pub(super) const API: Api = Api {
     served_on: ServedOn::Brokers,
-    quick: true,
+    is_quick: true,
 };
 
 pub(super) fn handle(
@@ -49,8 +49,8 @@ pub(super) fn handle(
     );
     let support = TxnSupport::for_offset_commit(caller.version());
     let index = broker.view.offsets_partition(&request.group_id);
-    let verifies = broker.view.verifies(support);
-    let verification = if verifies {
+    let needs_verification = broker.view.verifies_transactions(support);
+    let verification = if needs_verification {
         begin_verification(broker, &request, index)
     } else {
         // The group coordinator rejects a partition that is not hosted here.
@@ -69,13 +69,13 @@ pub(super) fn handle(
                 producer_id,
                 producer_epoch,
                 partitions: vec![TopicPartition::new(topics::CONSUMER_OFFSETS, index)],
-                support,
+                txn_support: support,
                 waiter: Box::new(UnverifiedCommit { commit, guard }),
             })))
         }
         Ok(Verification::NotNeeded) | Err(_) => out.post(GroupsEvent::TxnOffsetCommit {
             commit,
-            txn_check: if verifies {
+            txn_check: if needs_verification {
                 TransactionCheck::AlreadyOpen
             } else {
                 TransactionCheck::NotNeeded

@@ -6,7 +6,7 @@ use super::{Api, Broker, Caller, Operation, Outbox, Reply, RequiredAcls, ServedO
 
 pub(super) const API: Api = Api {
     served_on: ServedOn::Both,
-    quick: false,
+    is_quick: false,
 };
 
 pub(super) fn handle(

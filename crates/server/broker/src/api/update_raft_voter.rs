@@ -7,7 +7,7 @@ use super::{Api, Broker, Caller, Operation, Outbox, Reply, ServedOn, to_quorum};
 
 pub(super) const API: Api = Api {
     served_on: ServedOn::Controllers,
-    quick: false,
+    is_quick: false,
 };
 
 pub(super) fn handle(

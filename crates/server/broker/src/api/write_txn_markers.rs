@@ -18,7 +18,7 @@ use crate::events::reply::ReplyTo;
 
 pub(super) const API: Api = Api {
     served_on: ServedOn::Brokers,
-    quick: false,
+    is_quick: false,
 };
 
 pub(super) fn handle(
@@ -32,20 +32,20 @@ pub(super) fn handle(
     {
         return caller.reject(&request, code);
     }
-    let ids = request.markers.iter().map(|m| m.producer_id).collect();
+    let producer_ids = request.markers.iter().map(|m| m.producer_id).collect();
     let topics = request.markers.iter().flat_map(|marker| &marker.topics);
     let outstanding: usize = topics.map(|topic| topic.partition_indexes.len()).sum();
     if outstanding == 0 {
         return caller.respond(&WriteTxnMarkersResponse::default());
     }
-    let collector = Arc::new(ResponseCollector::new(caller.to, ids, outstanding));
+    let collector = Arc::new(ResponseCollector::new(caller.to, producer_ids, outstanding));
     for (index, entry) in request.markers.iter().enumerate() {
-        let marker = marker(entry);
+        let marker = to_marker(entry);
         for topic in &entry.topics {
             for &partition in &topic.partition_indexes {
-                let requester = Box::new(PartitionMarkerCallback {
+                let callback = Box::new(PartitionMarkerCallback {
                     collector: collector.clone(),
-                    marker: index,
+                    marker_index: index,
                     topic: topic.name.clone(),
                     partition,
                 });
@@ -53,7 +53,7 @@ pub(super) fn handle(
                     broker: broker.clone(),
                     partition: TopicPartition::new(topic.name.as_str(), partition),
                     marker,
-                    requester,
+                    requester: callback,
                 });
                 append.execute(caller.now, out);
             }
@@ -62,7 +62,7 @@ pub(super) fn handle(
     Reply::Parked
 }
 
-fn marker(entry: &WritableTxnMarker) -> Marker {
+fn to_marker(entry: &WritableTxnMarker) -> Marker {
     Marker {
         producer: Producer {
             id: entry.producer_id,
@@ -78,7 +78,7 @@ fn marker(entry: &WritableTxnMarker) -> Marker {
 #[derive(Debug)]
 struct PartitionMarkerCallback {
     collector: Arc<ResponseCollector>,
-    marker: usize,
+    marker_index: usize,
     topic: Str,
     partition: i32,
 }
@@ -87,7 +87,7 @@ impl MarkerCallback for PartitionMarkerCallback {
     fn on_result(&self, error: ErrorCode, out: &mut Outbox) {
         let (topic, partition) = (&self.topic, self.partition);
         self.collector
-            .on_result(self.marker, topic, partition, error, out);
+            .on_result(self.marker_index, topic, partition, error, out);
     }
 }
 
@@ -102,7 +102,7 @@ struct ResponseCollector {
 struct CollectorState {
     response: WriteTxnMarkersResponse,
     /// The index of each topic within its marker.
-    positions: BTreeMap<(usize, Str), usize>,
+    topic_indexes: BTreeMap<(usize, Str), usize>,
     outstanding: usize,
 }
 
@@ -122,7 +122,7 @@ impl ResponseCollector {
             to,
             state: Mutex::new(CollectorState {
                 response,
-                positions: BTreeMap::new(),
+                topic_indexes: BTreeMap::new(),
                 outstanding,
             }),
         }
@@ -130,7 +130,7 @@ impl ResponseCollector {
 
     fn on_result(
         &self,
-        marker: usize,
+        marker_index: usize,
         topic: &Str,
         partition: i32,
         error: ErrorCode,
@@ -139,15 +139,15 @@ impl ResponseCollector {
         let mut state = self.state.lock().expect("no panic while held");
         let CollectorState {
             response,
-            positions,
+            topic_indexes,
             outstanding,
         } = &mut *state;
         let result = WritableTxnMarkerPartitionResult {
             partition_index: partition,
             error_code: error.code(),
         };
-        let topics = &mut response.markers[marker].topics;
-        let position = positions.entry((marker, topic.clone())).or_insert_with(|| {
+        let topics = &mut response.markers[marker_index].topics;
+        let position = topic_indexes.entry((marker_index, topic.clone())).or_insert_with(|| {
             topics.push(WritableTxnMarkerTopicResult {
                 name: topic.clone(),
                 partitions: Vec::new(),

@@ -58,7 +58,7 @@ impl CoordinatorAppend {
             waiting,
             ..
         } = &self.broker;
-        let found = partitions.find_named(self.topic, self.shard);
+        let found = partitions.find_by_name(self.topic, self.shard);
         let (_, hosted) = found.map_err(|_| ErrorCode::NotLeaderOrFollower)?;
         hosted.partition.leader_view()?;
         if self.batch.len() > hosted.rules().check.message_bytes_max {

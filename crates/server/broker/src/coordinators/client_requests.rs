@@ -20,11 +20,11 @@ impl<K: CoordinatorKind, R: Request<K::Shard>> CoordinatorRequest<K> for ClientR
     }
 
     fn is_quick(&self) -> bool {
-        self.quick
+        self.is_quick
     }
 
     fn first_id(&self) -> Option<&str> {
-        self.request.first_id()
+        self.request.routing_id()
     }
 }
 

@@ -26,7 +26,7 @@ pub(crate) struct CoordinatorLog {
     broker: Broker,
     topic: &'static str,
     /// The read size for loading a partition.
-    load_bytes: u32,
+    load_buffer_bytes: u32,
     codec: Codec,
     /// The number of each shard's pending append.
     pending_appends: BTreeMap<i32, u64>,
@@ -37,13 +37,13 @@ impl CoordinatorLog {
     pub(crate) fn new(
         broker: Broker,
         topic: &'static str,
-        load_bytes: u32,
+        load_buffer_bytes: u32,
         codec: Codec,
     ) -> CoordinatorLog {
         CoordinatorLog {
             broker,
             topic,
-            load_bytes,
+            load_buffer_bytes,
             codec,
             pending_appends: BTreeMap::new(),
             last_sequence: 0,
@@ -182,21 +182,21 @@ impl CoordinatorLog {
             offset.ok_or("this broker is not the leader of the partition")
         };
         let reader = hosted.partition.reader();
-        let mut next = reader.log_start();
+        let mut next_offset = reader.log_start();
         let mut count = 0;
-        while next < reader.log_end() {
-            let read = reader.read(next, self.load_bytes, reader.log_end(), true);
+        while next_offset < reader.log_end() {
+            let read = reader.read(next_offset, self.load_buffer_bytes, reader.log_end(), true);
             let slice = read.map_err(|error| format!("{error:?}"))?;
             let file = slice.file.ok_or("a batch can't be found")?;
             let bytes = Bytes::from(file.read().map_err(|error| error.to_string())?);
-            let from = next;
+            let start_offset = next_offset;
             let last = batches(bytes.clone()).map_while(Result::ok).last();
-            next = last.map_or(from, |batch| batch.header().next_offset());
-            if next == from {
+            next_offset = last.map_or(start_offset, |batch| batch.header().next_offset());
+            if next_offset == start_offset {
                 return Err("a batch is truncated".into());
             }
-            let on_part = |mut records: Vec<LoadedRecord>| {
-                records.retain(|record| record.offset >= from);
+            let on_records = |mut records: Vec<LoadedRecord>| {
+                records.retain(|record| record.offset >= start_offset);
                 count += records.len();
                 deliver(Event::Records {
                     shard,
@@ -206,10 +206,10 @@ impl CoordinatorLog {
                 });
                 Ok(())
             };
-            read_batches(bytes, |prefix| is_truncated(self.topic, prefix), on_part)?;
+            read_batches(bytes, |prefix| is_truncated(self.topic, prefix), on_records)?;
         }
         let end = LogEnd {
-            log_end: next,
+            log_end: next_offset,
             high_watermark: high_watermark()?,
         };
         Ok((end, count))

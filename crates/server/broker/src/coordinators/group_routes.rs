@@ -48,17 +48,17 @@ impl OffsetsPartitionCount {
                 }
                 GroupsEvent::EndOffsetResult(response) => shard_of_call_id(response.call_id, count),
                 GroupsEvent::SampleLag { mailbox, .. } => *mailbox,
-                GroupsEvent::Handoff(handoff) => handoff.to,
+                GroupsEvent::Handoff(handoff) => handoff.target_index,
                 GroupsEvent::TopicDeleted { id, name } => {
                     return broadcast(count, deliver, || {
                         let (id, name) = (*id, name.clone());
                         Event::KindSpecific(GroupsEvent::TopicDeleted { id, name })
                     });
                 }
-                GroupsEvent::TopicsChanged { names, created } => {
+                GroupsEvent::TopicsChanged { names, has_new_topics: created } => {
                     return broadcast(count, deliver, || {
                         let (names, created) = (names.clone(), *created);
-                        Event::KindSpecific(GroupsEvent::TopicsChanged { names, created })
+                        Event::KindSpecific(GroupsEvent::TopicsChanged { names, has_new_topics: created })
                     });
                 }
             },

@@ -61,7 +61,7 @@ impl ShareStateRequests {
         }
     }
 
-    pub(crate) fn begin(&mut self, task: StateTask, now: Now, out: &mut Outbox) {
+    pub(crate) fn start_task(&mut self, task: StateTask, now: Now, out: &mut Outbox) {
         let collector_id = self.call_ids.next_call_id();
         for (partition, operation) in &task.partitions {
             let share_partition =
@@ -116,7 +116,7 @@ impl ShareStateRequests {
                     share_partition,
                     data,
                     deadline,
-                    on_done(post_result),
+                    empty_result_callback(post_result),
                     out,
                 );
             }
@@ -128,7 +128,7 @@ impl ShareStateRequests {
                     share_partition,
                     data,
                     deadline,
-                    on_done(post_result),
+                    empty_result_callback(post_result),
                     out,
                 );
             }
@@ -274,7 +274,7 @@ impl ShareStateRequests {
 }
 
 /// The callback for a request whose response has nothing but an error code.
-fn on_done<T>(
+fn empty_result_callback<T>(
     post_result: impl FnOnce(Result<ShareStateResult>, &mut Outbox),
 ) -> impl FnOnce(Result<T>, &mut Outbox) {
     move |result, out| post_result(result.map(|_| ShareStateResult::Done), out)

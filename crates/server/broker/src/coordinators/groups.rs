@@ -27,7 +27,7 @@ use crate::events::coordinators::{
     self, DispatcherOf, GroupsEvent, GroupsKind, GroupsRequester, RespondTo,
 };
 use crate::events::reply::{Outbox, ReplyTo};
-use crate::events::shards::{Sharded, prng_of};
+use crate::events::shards::{Sharded, shard_prng};
 use crate::events::lag_sampler::{SampledGroups, LagSamplerEvent};
 use crate::view::group_cache::MetadataDerivedCache;
 use crate::view::{View, configs, topics};
@@ -40,7 +40,7 @@ pub type Groups = Coordinator<GroupHooks>;
 /// The coordinator's view of the topics that exist.
 struct ImageTopics {
     view: Arc<View>,
-    streams: MetadataDerivedCache<Option<StreamsGroupSettings>>,
+    streams_settings_cache: MetadataDerivedCache<Option<StreamsGroupSettings>>,
 }
 
 impl Topics for ImageTopics {
@@ -99,12 +99,12 @@ impl Topics for ImageTopics {
         self.is_enabled("consumer", "group.version")
     }
 
-    fn may_roll_back(&self) -> bool {
+    fn may_roll_back_migration(&self) -> bool {
         self.view.image().configs.is_migration_unfinished()
     }
 
     fn consumer_settings(&self, group_id: &str) -> Option<ConsumerGroupSettings> {
-        self.settings(&CONSUMER_KEYS, group_id)
+        self.timing_settings(&CONSUMER_KEYS, group_id)
     }
 
     fn share_groups_enabled(&self) -> bool {
@@ -112,7 +112,7 @@ impl Topics for ImageTopics {
     }
 
     fn share_settings(&self, group_id: &str) -> Option<ConsumerGroupSettings> {
-        self.settings(&SHARE_KEYS, group_id)
+        self.timing_settings(&SHARE_KEYS, group_id)
     }
 
     fn streams_groups_enabled(&self) -> bool {
@@ -120,7 +120,7 @@ impl Topics for ImageTopics {
     }
 
     fn streams_settings(&self, group_id: &str) -> Option<StreamsGroupSettings> {
-        self.streams.get_or_compute(&self.view, group_id, || {
+        self.streams_settings_cache.get_or_compute(&self.view, group_id, || {
             self.resolve_streams_settings(group_id)
         })
     }
@@ -195,7 +195,7 @@ impl ImageTopics {
     }
 
     /// Read on every call, because group and broker configs can change.
-    fn settings(&self, timing: &TimingKeys, group_id: &str) -> Option<ConsumerGroupSettings> {
+    fn timing_settings(&self, timing: &TimingKeys, group_id: &str) -> Option<ConsumerGroupSettings> {
         let overrides = self
             .view
             .image()
@@ -230,21 +230,21 @@ impl ImageTopics {
 /// The behavior specific to the group coordinator.
 pub struct GroupHooks {
     owner: Owner,
-    partitions: OffsetsPartitionCount,
+    partition_count: OffsetsPartitionCount,
     /// The verification of each producer's next transactional batch in a partition. It is kept until the batch is
     /// appended or its request completes.
-    txn_check: BTreeMap<(i32, i64), (ReplyTo, TransactionCheck)>,
+    txn_checks: BTreeMap<(i32, i64), (ReplyTo, TransactionCheck)>,
     waiting: Arc<Waiting>,
-    states: ShareStateRequests,
+    share_state_requests: ShareStateRequests,
 }
 
 impl Groups {
-    /// `load_bytes` is the read size for loading a partition (`offsets.load.buffer.size`). `codec` compresses written
+    /// `load_buffer_bytes` is the read size for loading a partition (`offsets.load.buffer.size`). `codec` compresses written
     /// batches (`offsets.topic.compression.codec`).
     pub fn sharded(
         broker: &Broker,
         config: GroupConfig,
-        load_bytes: u32,
+        load_buffer_bytes: u32,
         codec: Codec,
         mut prng: Prng,
     ) -> Sharded<Groups> {
@@ -259,20 +259,20 @@ impl Groups {
                 config: config.clone(),
                 topics: Arc::new(ImageTopics {
                     view: broker.view.clone(),
-                    streams: MetadataDerivedCache::default(),
+                    streams_settings_cache: MetadataDerivedCache::default(),
                 }),
             };
             let dispatcher =
-                GroupCoordinator::new(shared, partitions.get(), prng_of(owner, &mut prng));
+                GroupCoordinator::new(shared, partitions.get(), shard_prng(owner, &mut prng));
             let hooks = GroupHooks {
                 owner,
-                partitions: partitions.clone(),
-                txn_check: BTreeMap::new(),
+                partition_count: partitions.clone(),
+                txn_checks: BTreeMap::new(),
                 waiting: broker.waiting.clone(),
-                states: ShareStateRequests::new(broker.clone(), owner, initialize_timeout),
+                share_state_requests: ShareStateRequests::new(broker.clone(), owner, initialize_timeout),
             };
-            let dispatcher = dispatcher.owned_by(owner);
-            Groups::with_hooks(hooks, broker.clone(), dispatcher, load_bytes, codec)
+            let dispatcher = dispatcher.with_owner(owner);
+            Groups::with_hooks(hooks, broker.clone(), dispatcher, load_buffer_bytes, codec)
         };
         let routes = partitions.clone();
         Sharded::new(settings.threads.groups, shard, move |event, count, to| {
@@ -300,7 +300,7 @@ impl GroupHooks {
                 sampled,
             });
         } else {
-            report(dispatcher, sampled, include_shares, now, out);
+            report_sampled_groups(dispatcher, sampled, include_shares, now, out);
         }
     }
 }
@@ -325,7 +325,7 @@ impl CoordinatorHooks for GroupHooks {
                     // It was routed before the number of partitions was known. A handoff would lose its verification.
                     return out.post(GroupsEvent::TxnOffsetCommit { commit, txn_check });
                 }
-                self.txn_check.insert(producer, (to, txn_check));
+                self.txn_checks.insert(producer, (to, txn_check));
                 let to =
                     |filters| RespondTo::Other(GroupsRequester::Producer(to, filters, producer));
                 client_requests::dispatch_request::<GroupsKind, _>(*commit, to, dispatcher, now);
@@ -348,14 +348,14 @@ impl CoordinatorHooks for GroupHooks {
                 result,
             } => {
                 if let Some((shard, results)) =
-                    self.states
+                    self.share_state_requests
                         .on_state_result(collector_id, partition, result, now, out)
                 {
                     dispatcher.notify(shard, results, now);
                 }
             }
             GroupsEvent::EndOffsetResult(response) => {
-                if let Some((shard, results)) = self.states.on_end_offset(response) {
+                if let Some((shard, results)) = self.share_state_requests.on_end_offset(response) {
                     dispatcher.notify(shard, results, now);
                 }
             }
@@ -365,9 +365,9 @@ impl CoordinatorHooks for GroupHooks {
                 ..
             } => self.sample_groups(sampled, include_shares, dispatcher, now, out),
             GroupsEvent::Handoff(handoff) => dispatcher.handle_handoff(handoff, now),
-            GroupsEvent::TopicsChanged { names, created } => {
+            GroupsEvent::TopicsChanged { names, has_new_topics: created } => {
                 let names = names.into();
-                dispatcher.notify_all(&TopicsChanged { names, created }, now);
+                dispatcher.notify_all(&TopicsChanged { names, has_new_topics: created }, now);
                 // This follows the elections, so that a waiting client finds an active coordinator.
                 self.waiting.notify(WatchKey::InternalTopic, out);
             }
@@ -384,8 +384,8 @@ impl CoordinatorHooks for GroupHooks {
         match to {
             GroupsRequester::Producer(to, filters, producer) => {
                 let is_same_request = |(reply_to, _): &(ReplyTo, TransactionCheck)| *reply_to == to;
-                if self.txn_check.get(&producer).is_some_and(is_same_request) {
-                    self.txn_check.remove(&producer);
+                if self.txn_checks.get(&producer).is_some_and(is_same_request) {
+                    self.txn_checks.remove(&producer);
                 }
                 coordinators::respond(to, filters, response, out);
             }
@@ -413,25 +413,25 @@ impl CoordinatorHooks for GroupHooks {
     ) {
         match effect {
             Effect::TransactionEnded {
-                to: RespondTo::Other(GroupsRequester::Marker(requester)),
+                reply_to: RespondTo::Other(GroupsRequester::Marker(requester)),
                 error,
             } => requester.on_result(to_leader_error(error), out),
-            Effect::Task(task) => self.states.begin(task, now, out),
+            Effect::Task(task) => self.share_state_requests.start_task(task, now, out),
             _ => {}
         }
     }
 
     fn txn_check(&mut self, shard: i32, producer: Producer) -> TransactionCheck {
-        let entry = self.txn_check.remove(&(shard, producer.id));
+        let entry = self.txn_checks.remove(&(shard, producer.id));
         entry.map_or(TransactionCheck::AlreadyOpen, |(_, txn_check)| txn_check)
     }
 
     fn before_step(&mut self, dispatcher: &mut DispatcherOf<GroupsKind>) {
-        dispatcher.set_partitions(self.partitions.get());
+        dispatcher.set_partitions(self.partition_count.get());
     }
 
     fn on_partition_count(&mut self, partitions: i32) {
-        self.partitions.set(partitions);
+        self.partition_count.set(partitions);
     }
 
     fn post_handoffs(&mut self, dispatcher: &mut DispatcherOf<GroupsKind>, out: &mut Outbox) {
@@ -451,8 +451,8 @@ impl CoordinatorHooks for GroupHooks {
 /// Adds the committed state of this mailbox's groups to a survey.
 fn add_groups(dispatcher: &DispatcherOf<GroupsKind>, sampled: &mut SampledGroups, now: Now) {
     let runtime = dispatcher.runtime();
-    for shard in runtime.active() {
-        if let Some((shard, committed)) = runtime.peek(shard) {
+    for shard in runtime.active_shards() {
+        if let Some((shard, committed)) = runtime.loaded_shard(shard) {
             sampled.groups.extend(shard.summaries(&committed, now.mono));
             sampled.offsets.push(committed.offsets);
         }
@@ -460,7 +460,7 @@ fn add_groups(dispatcher: &DispatcherOf<GroupsKind>, sampled: &mut SampledGroups
 }
 
 /// Reports the groups of all mailboxes. If `include_shares` is true, share group progress follows.
-fn report(
+fn report_sampled_groups(
     dispatcher: &mut DispatcherOf<GroupsKind>,
     mut sampled: Box<SampledGroups>,
     include_shares: bool,
@@ -473,7 +473,7 @@ fn report(
         topics: None,
     });
     let groups: Vec<_> = groups.filter(|_| include_shares).collect();
-    sampled.awaits_shares = !groups.is_empty();
+    sampled.awaits_share_offsets = !groups.is_empty();
     out.post(LagSamplerEvent::Groups(sampled));
     if !groups.is_empty() {
         let context = RequestContext::internal(1);

@@ -56,10 +56,10 @@ impl<Q: InternalRequest> InternalRequests<Q> {
         out: &mut Outbox,
     ) {
         let request = internal.request();
-        if let Some(other) = self.other_coordinator(internal.id()) {
+        if let Some(coordinator) = self.remote_coordinator(internal.id()) {
             self.last_call_id += 1;
             self.in_flight.insert(self.last_call_id, (internal, retry_deadline));
-            let (to, deadline) = (PeerAddress::Broker(other), now.mono + REQUEST_TIMEOUT);
+            let (to, deadline) = (PeerAddress::Broker(coordinator), now.mono + REQUEST_TIMEOUT);
             let call = PeerCall::new(to, Q::CHANNEL, request, deadline, Q::REQUESTER, self.last_call_id);
             return out.call(call);
         }
@@ -73,7 +73,7 @@ impl<Q: InternalRequest> InternalRequests<Q> {
     }
 
     /// The coordinator of an id, if it is another broker.
-    fn other_coordinator(&self, id: &str) -> Option<BrokerId> {
+    fn remote_coordinator(&self, id: &str) -> Option<BrokerId> {
         let image = self.view.image();
         let topic = image.topics.named(self.topic)?;
         let index = partition_for(id, topic.partitions.len() as i32);
@@ -141,10 +141,10 @@ impl<Q: InternalRequest> InternalRequests<Q> {
         now: Now,
         out: &mut Outbox,
     ) {
-        let (due, later): (Vec<_>, Vec<_>) = std::mem::take(&mut self.retries)
+        let (due, not_due): (Vec<_>, Vec<_>) = std::mem::take(&mut self.retries)
             .into_iter()
             .partition(|(retry_at, _)| *retry_at <= now.mono);
-        self.retries = later;
+        self.retries = not_due;
         for (_, (internal, retry_deadline)) in due {
             self.send(internal, retry_deadline, dispatcher, now, out);
         }

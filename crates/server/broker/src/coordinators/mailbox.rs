@@ -104,16 +104,16 @@ pub struct Coordinator<D: CoordinatorHooks> {
 }
 
 impl<D: CoordinatorHooks> Coordinator<D> {
-    /// `load_bytes` is the read size for loading a partition. `codec` compresses written batches.
+    /// `load_buffer_bytes` is the read size for loading a partition. `codec` compresses written batches.
     pub(crate) fn with_hooks(
         hooks: D,
         broker: Broker,
         dispatcher: DispatcherOf<D::Kind>,
-        load_bytes: u32,
+        load_buffer_bytes: u32,
         codec: Codec,
     ) -> Coordinator<D> {
         Coordinator {
-            log: CoordinatorLog::new(broker.clone(), D::TOPIC, load_bytes, codec),
+            log: CoordinatorLog::new(broker.clone(), D::TOPIC, load_buffer_bytes, codec),
             broker,
             dispatcher,
             hooks,
@@ -157,20 +157,20 @@ impl<D: CoordinatorHooks> Coordinator<D> {
                     let deliver = |event| dispatcher.step(event, now);
                     self.log.load(D::CONTENT_DESCRIPTION, shard, epoch, deliver);
                 }
-                Effect::Respond { to, response } => match to {
+                Effect::Respond { reply_to: to, response } => match to {
                     RespondTo::Client(to, filters) => {
                         coordinators::respond(to, filters, response, out)
                     }
                     RespondTo::Other(requester) => hooks.on_response(requester, response, now, out),
                 },
-                Effect::LargeResponse { to, response } => match to {
+                Effect::LargeResponse { reply_to: to, response } => match to {
                     RespondTo::Client(to, filters) => {
-                        let large = OffloadedReply {
+                        let offloaded = OffloadedReply {
                             to,
                             filters,
                             response,
                         };
-                        out.actions.push(Action::OffloadedReply(Box::new(large)));
+                        out.actions.push(Action::OffloadedReply(Box::new(offloaded)));
                     }
                     RespondTo::Other(requester) => {
                         hooks.on_response(requester, response.build(), now, out)

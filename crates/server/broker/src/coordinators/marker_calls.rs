@@ -26,7 +26,7 @@ impl MarkerCalls {
     pub(crate) fn write_markers(
         &mut self,
         leader: BrokerId,
-        task: u64,
+        task_id: u64,
         marker: &Marker,
         partitions: Vec<TopicPartition>,
         now: Instant,
@@ -34,7 +34,7 @@ impl MarkerCalls {
     ) {
         let request = markers_request(marker, &partitions);
         self.last_call_id += 1;
-        self.in_flight.insert(self.last_call_id, (task, partitions));
+        self.in_flight.insert(self.last_call_id, (task_id, partitions));
         let (to, channel) = (PeerAddress::Broker(leader), PeerChannel::Markers);
         let (deadline, requester) = (now + REQUEST_TIMEOUT, Requester::MARKERS);
         out.call(PeerCall::new(
@@ -47,7 +47,7 @@ impl MarkerCalls {
         &mut self,
         peer_response: PeerResponse,
     ) -> Vec<(u64, TopicPartition, ErrorCode)> {
-        let Some((task, partitions)) = self.in_flight.remove(&peer_response.call_id) else {
+        let Some((task_id, partitions)) = self.in_flight.remove(&peer_response.call_id) else {
             return Vec::new();
         };
         let errors = marker_errors(peer_response);
@@ -55,7 +55,7 @@ impl MarkerCalls {
             // A partition that is missing from the response is retried.
             let error = errors.get(&partition).copied();
             (
-                task,
+                task_id,
                 partition,
                 error.unwrap_or(ErrorCode::NetworkException),
             )

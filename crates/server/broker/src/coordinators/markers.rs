@@ -46,7 +46,7 @@ impl Deferred for WriteMarker {
             marker,
             requester,
         } = *self;
-        let Ok((id, hosted)) = broker.partitions.find_named(&topic, partition) else {
+        let Ok((id, hosted)) = broker.partitions.find_by_name(&topic, partition) else {
             return requester.on_result(ErrorCode::UnknownTopicOrPartition, out);
         };
         if topic == topics::CONSUMER_OFFSETS {
@@ -81,14 +81,14 @@ impl Deferred for WriteMarker {
 /// Notifies the local transaction coordinator, which tracks the marker by this task number.
 #[derive(Debug)]
 pub(crate) struct MarkerTaskCallback {
-    pub task: u64,
+    pub task_id: u64,
     pub partition: TopicPartition,
 }
 
 impl MarkerCallback for MarkerTaskCallback {
     fn on_result(&self, error: ErrorCode, out: &mut Outbox) {
         out.post(TxnEvent::MarkerResult {
-            task: self.task,
+            task_id: self.task_id,
             partition: self.partition.clone(),
             error,
         });

@@ -18,7 +18,7 @@ use crate::events::reply::Outbox;
 use crate::events::share_state::{
     PeerCallback, ShareStateEvent, ShareStateKind, StateCall, StateResponse,
 };
-use crate::view::auto_create::create_internal;
+use crate::view::auto_create::create_internal_topic;
 use crate::view::{View, topics};
 
 /// The timeout for requests to other brokers.
@@ -68,12 +68,12 @@ pub struct ShareStateHooks {
 }
 
 impl ShareStates {
-    /// `load_bytes` is the read size for loading a partition (`share.coordinator.load.buffer.size`). `codec` compresses
+    /// `load_buffer_bytes` is the read size for loading a partition (`share.coordinator.load.buffer.size`). `codec` compresses
     /// written batches (`share.coordinator.state.topic.compression.codec`).
     pub fn new(
         broker: Broker,
         config: ShareConfig,
-        load_bytes: u32,
+        load_buffer_bytes: u32,
         codec: Codec,
         prng: Prng,
     ) -> ShareStates {
@@ -91,7 +91,7 @@ impl ShareStates {
             retries: Vec::new(),
         };
         let coordinator = ShareCoordinator::new(shared, partitions, prng);
-        ShareStates::with_hooks(hooks, broker, coordinator, load_bytes, codec)
+        ShareStates::with_hooks(hooks, broker, coordinator, load_buffer_bytes, codec)
     }
 }
 
@@ -123,7 +123,7 @@ impl ShareStateHooks {
         if leader == self.broker.view.node() {
             call.dispatch(dispatcher, call_id, now);
         } else {
-            out.call(call.call(leader, now.mono + REQUEST_TIMEOUT, call_id));
+            out.call(call.to_peer_call(leader, now.mono + REQUEST_TIMEOUT, call_id));
         }
         self.in_flight.insert(call_id, (call, retry_deadline));
     }
@@ -133,7 +133,7 @@ impl ShareStateHooks {
         let view = &self.broker.view;
         let image = view.image();
         let Some(topic) = image.topics.named(topics::SHARE_GROUP_STATE) else {
-            create_internal(view, topics::SHARE_GROUP_STATE, now, out);
+            create_internal_topic(view, topics::SHARE_GROUP_STATE, now, out);
             return None;
         };
         let index = partition_for(
@@ -164,11 +164,11 @@ impl ShareStateHooks {
     }
 
     /// Followers receive the new log start offset with their next fetch.
-    fn prune(&self, prune: Prune, out: &mut Outbox) {
+    fn prune_state_log(&self, prune: Prune, out: &mut Outbox) {
         let found = self
             .broker
             .partitions
-            .find_named(topics::SHARE_GROUP_STATE, prune.shard);
+            .find_by_name(topics::SHARE_GROUP_STATE, prune.shard);
         let Ok((id, hosted)) = found else {
             return;
         };
@@ -202,7 +202,7 @@ impl CoordinatorHooks for ShareStateHooks {
             }
             ShareStateEvent::Call(call) => {
                 self.last_call_id += 1;
-                out.call((call.call)(self.last_call_id));
+                out.call((call.build_call)(self.last_call_id));
                 self.callbacks.insert(self.last_call_id, call.callback);
             }
             ShareStateEvent::Response(response) => {
@@ -230,7 +230,7 @@ impl CoordinatorHooks for ShareStateHooks {
         out: &mut Outbox,
     ) {
         if let Effect::Task(prune) = effect {
-            self.prune(prune, out);
+            self.prune_state_log(prune, out);
         }
     }
 

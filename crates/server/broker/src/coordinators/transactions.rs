@@ -35,7 +35,7 @@ type TxnDispatcher = DispatcherOf<TxnKind>;
 #[derive(Clone, Copy, Debug)]
 pub struct TransactionsOptions {
     /// The read size for loading a partition (`transaction.state.log.load.buffer.size`).
-    pub load_bytes: u32,
+    pub load_buffer_bytes: u32,
     /// `add.partitions.to.txn.retry.backoff.ms`.
     pub verification_backoff: Duration,
     /// How long to keep retrying (`add.partitions.to.txn.retry.backoff.max.ms`).
@@ -67,7 +67,7 @@ impl Cluster for ImageCluster {
 /// Markers that are being written.
 struct MarkerWrite {
     markers: Markers,
-    remaining: BTreeSet<TopicPartition>,
+    remaining_partitions: BTreeSet<TopicPartition>,
     /// Partitions with a marker request in flight.
     in_flight: BTreeSet<TopicPartition>,
     /// When to retry the failed markers.
@@ -78,14 +78,14 @@ struct MarkerWrite {
 pub struct TxnHooks {
     broker: Broker,
     options: TransactionsOptions,
-    tasks: BTreeMap<u64, MarkerWrite>,
-    next_task: u64,
+    marker_tasks: BTreeMap<u64, MarkerWrite>,
+    next_task_id: u64,
     /// InitProducerId requests that are waiting for a producer id.
     awaiting_producer_id: VecDeque<Box<dyn CoordinatorRequest<TxnKind>>>,
     /// Transaction verification requests.
     verifications: InternalRequests<VerificationRequest>,
     /// Markers that other brokers write.
-    calls: MarkerCalls,
+    marker_calls: MarkerCalls,
 }
 
 impl Transactions {
@@ -98,26 +98,26 @@ impl Transactions {
         let partitions = broker.view.settings.transaction_topic_partitions;
         let shared = TxnShared {
             config: Arc::new(config),
-            ids: broker.waiting.producer_ids.clone(),
+            producer_ids: broker.waiting.producer_ids.clone(),
             cluster: Arc::new(ImageCluster(broker.view.clone())),
         };
         let hooks = TxnHooks {
             broker: broker.clone(),
             options,
-            tasks: BTreeMap::new(),
-            next_task: 1,
+            marker_tasks: BTreeMap::new(),
+            next_task_id: 1,
             awaiting_producer_id: VecDeque::new(),
             verifications: InternalRequests::new(
                 broker.view.clone(),
                 topics::TRANSACTION_STATE,
                 options.verification_backoff,
             ),
-            calls: MarkerCalls::default(),
+            marker_calls: MarkerCalls::default(),
         };
         let coordinator = TxnCoordinator::new(shared, partitions, prng);
         // As in Kafka, this is not configurable.
         let codec = Codec::NONE;
-        Transactions::with_hooks(hooks, broker, coordinator, options.load_bytes, codec)
+        Transactions::with_hooks(hooks, broker, coordinator, options.load_buffer_bytes, codec)
     }
 }
 
@@ -139,43 +139,43 @@ impl TxnHooks {
             task.markers.shard == markers.shard
                 && task.markers.transactional_id == markers.transactional_id
         };
-        self.tasks.retain(|_, task| !is_same_transaction(task));
-        let task_id = self.next_task;
-        self.next_task += 1;
+        self.marker_tasks.retain(|_, task| !is_same_transaction(task));
+        let task_id = self.next_task_id;
+        self.next_task_id += 1;
         let task = MarkerWrite {
-            remaining: markers.partitions.clone(),
+            remaining_partitions: markers.partitions.clone(),
             in_flight: BTreeSet::new(),
             retry_at: Instant::NEVER,
             markers,
         };
-        self.tasks.insert(task_id, task);
-        self.send(task_id, now, out);
+        self.marker_tasks.insert(task_id, task);
+        self.send_markers(task_id, now, out);
         self.finish_if_done(task_id, dispatcher, now);
     }
 
     /// Sends a task's markers to the remaining partitions that have no request in flight.
-    fn send(&mut self, task_id: u64, now: Now, out: &mut Outbox) {
-        let Some(task) = self.tasks.get_mut(&task_id) else {
+    fn send_markers(&mut self, task_id: u64, now: Now, out: &mut Outbox) {
+        let Some(task) = self.marker_tasks.get_mut(&task_id) else {
             return;
         };
         task.retry_at = Instant::NEVER;
         let image = self.broker.view.image();
-        let waiting: Vec<_> = task
-            .remaining
+        let unsent: Vec<_> = task
+            .remaining_partitions
             .difference(&task.in_flight)
             .cloned()
             .collect();
         let mut by_leader: BTreeMap<BrokerId, Vec<TopicPartition>> = BTreeMap::new();
-        for partition in waiting {
+        for partition in unsent {
             let topic = image.topics.named(&partition.topic);
-            let assigned = topic.and_then(|t| t.partitions.get(&partition.partition));
-            match assigned {
+            let registration = topic.and_then(|t| t.partitions.get(&partition.partition));
+            match registration {
                 // The partition was deleted with its topic.
-                None => _ = task.remaining.remove(&partition),
-                Some(assigned) if assigned.leader == self.broker.view.node().0 => {
+                None => _ = task.remaining_partitions.remove(&partition),
+                Some(registration) if registration.leader == self.broker.view.node().0 => {
                     task.in_flight.insert(partition.clone());
                     let requester = Box::new(MarkerTaskCallback {
-                        task: task_id,
+                        task_id,
                         partition: partition.clone(),
                     });
                     out.actions.push(Action::Deferred(Box::new(WriteMarker {
@@ -185,9 +185,9 @@ impl TxnHooks {
                         requester,
                     })));
                 }
-                Some(assigned) if assigned.leader >= 0 => {
+                Some(registration) if registration.leader >= 0 => {
                     task.in_flight.insert(partition.clone());
-                    let leader = BrokerId(assigned.leader);
+                    let leader = BrokerId(registration.leader);
                     by_leader.entry(leader).or_default().push(partition);
                 }
                 // The partition has no leader now.
@@ -196,7 +196,7 @@ impl TxnHooks {
         }
         for (leader, partitions) in by_leader {
             let marker = &task.markers.marker;
-            self.calls
+            self.marker_calls
                 .write_markers(leader, task_id, marker, partitions, now.mono, out);
         }
     }
@@ -209,32 +209,32 @@ impl TxnHooks {
         dispatcher: &mut TxnDispatcher,
         now: Now,
     ) {
-        let Some(task) = self.tasks.get_mut(&task_id) else {
+        let Some(task) = self.marker_tasks.get_mut(&task_id) else {
             return;
         };
         task.in_flight.remove(partition);
         match error {
-            ErrorCode::None => _ = task.remaining.remove(partition),
+            ErrorCode::None => _ = task.remaining_partitions.remove(partition),
             // A newer coordinator or producer epoch has fenced this marker, so retrying is pointless.
             ErrorCode::TransactionCoordinatorFenced | ErrorCode::InvalidProducerEpoch => {
                 warn!(%partition, %error, id = %task.markers.transactional_id, "abandoning a fenced transaction marker");
-                self.tasks.remove(&task_id);
+                self.marker_tasks.remove(&task_id);
                 return;
             }
             _ => {
-                let at = now.mono + self.options.marker_backoff;
-                task.retry_at = task.retry_at.min(at);
+                let retry_at = now.mono + self.options.marker_backoff;
+                task.retry_at = task.retry_at.min(retry_at);
             }
         }
         self.finish_if_done(task_id, dispatcher, now);
     }
 
     fn finish_if_done(&mut self, task_id: u64, dispatcher: &mut TxnDispatcher, now: Now) {
-        let is_done = |task: &MarkerWrite| task.remaining.is_empty();
-        if !self.tasks.get(&task_id).is_some_and(is_done) {
+        let is_done = |task: &MarkerWrite| task.remaining_partitions.is_empty();
+        if !self.marker_tasks.get(&task_id).is_some_and(is_done) {
             return;
         }
-        if let Some(MarkerWrite { markers, .. }) = self.tasks.remove(&task_id) {
+        if let Some(MarkerWrite { markers, .. }) = self.marker_tasks.remove(&task_id) {
             dispatcher.notify(markers.shard, MarkersWritten::from(&markers), now);
             // A producer that waits for the end of this transaction may begin the next.
             self.verifications.retry_now(&markers.transactional_id, now);
@@ -243,9 +243,9 @@ impl TxnHooks {
 
     fn retry_markers(&mut self, dispatcher: &mut TxnDispatcher, now: Now, out: &mut Outbox) {
         let due = |(_, task): &(&u64, &MarkerWrite)| task.retry_at <= now.mono;
-        let due: Vec<u64> = self.tasks.iter().filter(due).map(|(n, _)| *n).collect();
+        let due: Vec<u64> = self.marker_tasks.iter().filter(due).map(|(n, _)| *n).collect();
         for task_id in due {
-            self.send(task_id, now, out);
+            self.send_markers(task_id, now, out);
             self.finish_if_done(task_id, dispatcher, now);
         }
     }
@@ -283,7 +283,7 @@ impl CoordinatorHooks for TxnHooks {
                 }
             }
             TxnEvent::MarkerResult {
-                task,
+                task_id: task,
                 partition,
                 error,
             } => self.on_marker_result(task, &partition, error, dispatcher, now),
@@ -292,12 +292,12 @@ impl CoordinatorHooks for TxnHooks {
             }
             TxnEvent::SampleTransactions => {
                 let runtime = dispatcher.runtime();
-                let shards = runtime.active().filter_map(|shard| runtime.peek(shard));
+                let shards = runtime.active_shards().filter_map(|shard| runtime.loaded_shard(shard));
                 let transactions = shards.map(|(_, committed)| committed).collect();
                 out.post(LagSamplerEvent::Transactions(transactions));
             }
             TxnEvent::MarkersResponse(response) => {
-                for (task, partition, error) in self.calls.on_response(response) {
+                for (task, partition, error) in self.marker_calls.on_response(response) {
                     self.on_marker_result(task, &partition, error, dispatcher, now);
                 }
             }
@@ -330,7 +330,7 @@ impl CoordinatorHooks for TxnHooks {
     fn on_leadership_change(&mut self, shard: i32, dispatcher: &TxnDispatcher, out: &mut Outbox) {
         match dispatcher.epoch(shard) {
             Some(_) => _ = self.has_producer_ids(out),
-            None => self.tasks.retain(|_, task| task.markers.shard != shard),
+            None => self.marker_tasks.retain(|_, task| task.markers.shard != shard),
         }
     }
 
@@ -344,7 +344,7 @@ impl CoordinatorHooks for TxnHooks {
     }
 
     fn deadline(&self) -> Instant {
-        let tasks = self.tasks.values().map(|task| task.retry_at).min();
+        let tasks = self.marker_tasks.values().map(|task| task.retry_at).min();
         let verifications = self.verifications.deadline();
         tasks.unwrap_or(Instant::NEVER).min(verifications)
     }

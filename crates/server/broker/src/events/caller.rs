@@ -150,7 +150,7 @@ impl Caller {
     }
 
     /// The authorized operations on a resource, as a bit field.
-    pub(crate) fn operations(&self, resource: Resource<'_>) -> i32 {
+    pub(crate) fn authorized_operations(&self, resource: Resource<'_>) -> i32 {
         let allowed = resource
             .operations()
             .iter()
@@ -180,7 +180,7 @@ impl Caller {
     }
 
     /// A copy of the caller with a throttle time.
-    pub(crate) fn throttled(&self, ms: i32) -> Caller {
+    pub(crate) fn with_throttle_time(&self, ms: i32) -> Caller {
         let mut caller = self.clone();
         caller.to.throttle_time_ms = ms;
         caller
@@ -229,11 +229,11 @@ impl fmt::Debug for ResponseFilters {
 
 impl ResponseFilters {
     pub(crate) fn add<M: 'static>(&mut self, filter: impl FnOnce(&mut M) + Send + Sync + 'static) {
-        self.add_with(|response, _| filter(response));
+        self.add_with_outbox(|response, _| filter(response));
     }
 
     /// Adds a change that can also trigger effects.
-    pub(crate) fn add_with<M: 'static>(
+    pub(crate) fn add_with_outbox<M: 'static>(
         &mut self,
         filter: impl FnOnce(&mut M, &mut Outbox) + Send + Sync + 'static,
     ) {
@@ -265,5 +265,5 @@ pub struct ClientRequest<R> {
     pub request: R,
     pub filters: ResponseFilters,
     /// Whether the request takes about as long as an append, so that the network thread may step the mailbox itself.
-    pub quick: bool,
+    pub is_quick: bool,
 }

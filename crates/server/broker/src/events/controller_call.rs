@@ -66,7 +66,7 @@ impl PeerRequest for QuorumRequest {
         }
     }
 
-    fn frame(
+    fn encode_frame(
         &self,
         version: i16,
         correlation_id: i32,
@@ -78,7 +78,7 @@ impl PeerRequest for QuorumRequest {
             correlation_id,
             client_id,
         };
-        call::encode_with(header, |w| match self {
+        call::encode_with_body(header, |w| match self {
             QuorumRequest::Controller(request, _) => request.encode(w, version),
             QuorumRequest::Quorum(request) => encode_raft(request, w, version),
         })
@@ -159,7 +159,7 @@ impl ControllerCall {
         } else if let Some(client) = self.client {
             client.filters.apply(response.body(), out);
             let to = client.caller.to;
-            let response = to.throttled(&response, ControllerResponse::set_throttle_time_ms);
+            let response = to.with_throttle_time(&response, ControllerResponse::set_throttle_time_ms);
             let reply = to.respond_with(|w| response.encode(w, to.version));
             out.replies.push((to, reply));
         }

@@ -168,10 +168,10 @@ pub enum GroupsEvent {
     },
     /// A part of a request that another mailbox of the group coordinator received, or its result.
     Handoff(Handoff<GroupShard>),
-    /// Topics were created, deleted or reassigned. `created` is true if at least one was created.
+    /// Topics were created, deleted or reassigned. `has_new_topics` is true if at least one was created.
     TopicsChanged {
         names: Vec<Str>,
-        created: bool,
+        has_new_topics: bool,
     },
 }
 
@@ -205,7 +205,7 @@ pub enum TxnEvent {
     ProducerIdsResponse,
     /// The result of writing a marker to one partition.
     MarkerResult {
-        task: u64,
+        task_id: u64,
         partition: TopicPartition,
         error: ErrorCode,
     },

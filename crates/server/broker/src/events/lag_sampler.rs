@@ -27,5 +27,5 @@ pub struct SampledGroups {
     pub groups: Vec<GroupSummary>,
     pub offsets: Vec<OffsetTable>,
     /// Whether [`LagSamplerEvent::ShareOffsets`] follows.
-    pub awaits_shares: bool,
+    pub awaits_share_offsets: bool,
 }

@@ -22,7 +22,7 @@ pub enum HousekeepingTask {
     RemoveDir {
         dir: usize,
         path: PathBuf,
-        due: Instant,
+        due_at: Instant,
     },
     /// A replica moved to another directory or a future replica was deleted, so the checkpoints must be rewritten.
     Checkpoint,

@@ -29,15 +29,15 @@ pub enum QuorumEvent {
 /// An event for the publisher of committed metadata.
 #[derive(Debug)]
 pub enum MetadataEvent {
-    /// A committed batch; `last` names its last record.
+    /// A committed batch; `last_record` names its last record.
     Batch {
         records: Vec<MetadataRecord>,
-        last: Provenance,
+        last_record: Provenance,
     },
     /// A snapshot that replaces all earlier state.
     Snapshot {
         records: Vec<MetadataRecord>,
-        last: Provenance,
+        last_record: Provenance,
     },
     /// All metadata that was committed at startup has been delivered. From now on, a directory that belongs to no topic
     /// is stray.
@@ -66,7 +66,7 @@ pub enum LifecycleEvent {
         /// Whether the view shows this broker as unfenced.
         is_unfenced: bool,
         /// The cordoned log directories, or `None` if the cluster does not support cordoning.
-        cordoned: Option<Vec<Uuid>>,
+        cordoned_dirs: Option<Vec<Uuid>>,
     },
     /// The disk lost records after a clean shutdown. The broker's registration claims that its logs are complete, so it
     /// registers again as a new incarnation without that claim. Precedes `LogsLoaded`.

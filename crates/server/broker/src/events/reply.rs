@@ -47,10 +47,10 @@ impl ReplyTo {
     }
 
     /// Sets the throttle time of a response. `ReplyTo::respond_dyn` is the only other place that does.
-    pub fn throttled<B: Clone>(self, body: &B, set: fn(&mut B, i32)) -> Cow<'_, B> {
+    pub fn with_throttle_time<B: Clone>(self, body: &B, set_throttle_time: fn(&mut B, i32)) -> Cow<'_, B> {
         let mut body = Cow::Borrowed(body);
         if self.throttle_time_ms > 0 {
-            set(body.to_mut(), self.throttle_time_ms);
+            set_throttle_time(body.to_mut(), self.throttle_time_ms);
         }
         body
     }
@@ -58,7 +58,7 @@ impl ReplyTo {
     /// Encodes a response. If it has a value that its version does not allow, the connection is closed. That is a
     /// handler bug, but no reason to stop the node.
     pub fn respond<M: Message>(&self, body: &M, slices: Vec<FileSlice>) -> Reply {
-        let body = &*self.throttled(body, M::set_throttle_time_ms);
+        let body = &*self.with_throttle_time(body, M::set_throttle_time_ms);
         if self.envelope.is_some() {
             return self.respond_with(|w| body.encode(w, self.version));
         }
@@ -82,7 +82,7 @@ impl ReplyTo {
         &self,
         encode: impl FnOnce(&mut Writer) -> Result<(), EncodeError>,
     ) -> Reply {
-        let frame = Frame::response_with(self.api, self.version, self.correlation_id, encode);
+        let frame = Frame::response_with_encoder(self.api, self.version, self.correlation_id, encode);
         match (frame, self.envelope) {
             (Ok(frame), Some(envelope)) => envelope.wrap(&frame),
             (Ok(frame), None) => Reply::Now(frame.with_throttle_time(self.mute_duration())),

@@ -17,17 +17,17 @@ type RouteFn<E> = Arc<dyn Fn(E, usize, DeliverFn<'_, E>) + Send + Sync>;
 
 /// Selects the shards for an event. It may split the event, or copy it to every shard.
 pub struct Router<E> {
-    count: usize,
+    shard_count: usize,
     route: RouteFn<E>,
 }
 
 impl<E> Router<E> {
     /// Calls `deliver` with the index of each receiving shard and its event.
     pub fn route(&self, event: E, mut deliver: impl FnMut(usize, E)) {
-        if self.count == 1 {
+        if self.shard_count == 1 {
             deliver(0, event);
         } else {
-            (self.route)(event, self.count, &mut deliver);
+            (self.route)(event, self.shard_count, &mut deliver);
         }
     }
 }
@@ -58,7 +58,7 @@ impl<M: Mailbox> Sharded<M> {
         let route = Arc::new(route);
         Sharded {
             shards: owners.map(shard).collect(),
-            router: Router { count, route },
+            router: Router { shard_count: count, route },
         }
     }
 }
@@ -92,7 +92,7 @@ pub(crate) fn broadcast<E>(count: usize, deliver: DeliverFn<'_, E>, event: impl 
 }
 
 /// Delivers to each shard the items that concern its partitions, if there are any.
-pub(crate) fn split<T, E>(
+pub(crate) fn split_by_shard<T, E>(
     items: Vec<T>,
     id: fn(&T) -> TopicIdPartition,
     event: fn(Vec<T>) -> E,
@@ -122,7 +122,7 @@ pub(crate) fn topic_hash(id: TopicIdPartition) -> u32 {
 }
 
 /// The random numbers of one shard, derived from those of its mailbox.
-pub(crate) fn prng_of(owner: Owner, prng: &mut Prng) -> Prng {
+pub(crate) fn shard_prng(owner: Owner, prng: &mut Prng) -> Prng {
     if owner.count == 1 {
         prng.clone()
     } else {
@@ -133,20 +133,20 @@ pub(crate) fn prng_of(owner: Owner, prng: &mut Prng) -> Prng {
 /// The tags of a shard's requests. No two shards use the same tag, so a response finds its shard ([`shard_of_call_id`]).
 pub(crate) struct CallIds {
     next: u64,
-    step: u64,
+    stride: u64,
 }
 
 impl CallIds {
     pub fn new(owner: Owner) -> CallIds {
         CallIds {
             next: owner.index as u64,
-            step: owner.count as u64,
+            stride: owner.count as u64,
         }
     }
 
     pub fn next_call_id(&mut self) -> u64 {
-        self.next += self.step;
-        self.next - self.step
+        self.next += self.stride;
+        self.next - self.stride
     }
 }
 

@@ -50,7 +50,7 @@ pub trait StateCall: fmt::Debug + Send {
     fn dispatch(&self, dispatcher: &mut DispatcherOf<ShareStateKind>, call_id: u64, now: Now);
 
     /// Builds the call to a remote coordinator.
-    fn call(&self, to: BrokerId, deadline: Instant, call_id: u64) -> PeerCall;
+    fn to_peer_call(&self, to: BrokerId, deadline: Instant, call_id: u64) -> PeerCall;
 
     /// Handles the response. Returns the call for a retry if the error is retriable and `may_retry` is true.
     fn on_response(
@@ -116,7 +116,7 @@ impl<R: StateRequest> StateCall for TypedStateCall<R> {
         request.dispatch(dispatcher, RespondTo::Other(call_id), context, now);
     }
 
-    fn call(&self, to: BrokerId, deadline: Instant, call_id: u64) -> PeerCall {
+    fn to_peer_call(&self, to: BrokerId, deadline: Instant, call_id: u64) -> PeerCall {
         let request = R::for_partition(&self.share_partition, self.data.clone());
         let (to, requester) = (PeerAddress::Broker(to), Requester::SHARE_STATE);
         PeerCall::new(
@@ -185,7 +185,7 @@ pub type PeerCallback = Box<dyn FnOnce(PeerResponse, &mut Outbox) + Send>;
 /// A request to another broker, with its callback.
 pub struct BrokerCall {
     /// Builds the call from the tag that will identify its response.
-    pub call: Box<dyn FnOnce(u64) -> PeerCall + Send>,
+    pub build_call: Box<dyn FnOnce(u64) -> PeerCall + Send>,
     pub callback: PeerCallback,
 }
 
@@ -220,7 +220,7 @@ pub(crate) fn call_broker<R: Request>(
         }
     };
     out.post(ShareStateEvent::Call(BrokerCall {
-        call: Box::new(call),
+        build_call: Box::new(call),
         callback: Box::new(|response, out| callback(response.decode::<R>(), out)),
     }));
 }

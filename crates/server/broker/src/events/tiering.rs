@@ -18,12 +18,12 @@ pub enum TieringEvent {
     MetadataTopicReadable,
     /// An upload ended. The result is the segment's custom metadata.
     Uploaded {
-        job: u64,
+        job_id: u64,
         result: Result<Option<Bytes>, RemoteError>,
     },
     /// The objects of the job's first `count` segments are deleted.
     Deleted {
-        job: u64,
+        job_id: u64,
         count: usize,
         error: Option<RemoteError>,
     },

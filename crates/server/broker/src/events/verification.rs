@@ -34,11 +34,11 @@ impl TxnSupport {
         TxnSupport::for_version(version, 4)
     }
 
-    /// `abortable` is the first version that supports TRANSACTION_ABORTABLE. Later versions add partitions implicitly.
-    fn for_version(version: i16, abortable: i16) -> TxnSupport {
+    /// `abortable_version` is the first version that supports TRANSACTION_ABORTABLE. Later versions add partitions implicitly.
+    fn for_version(version: i16, abortable_version: i16) -> TxnSupport {
         match version {
-            v if v > abortable => TxnSupport::AddsPartitionsImplicitly,
-            v if v == abortable => TxnSupport::AbortableError,
+            v if v > abortable_version => TxnSupport::AddsPartitionsImplicitly,
+            v if v == abortable_version => TxnSupport::AbortableError,
             _ => TxnSupport::LegacyErrors,
         }
     }
@@ -59,7 +59,7 @@ pub struct VerificationRequest {
     pub producer_id: i64,
     pub producer_epoch: i16,
     pub partitions: Vec<TopicPartition>,
-    pub support: TxnSupport,
+    pub txn_support: TxnSupport,
     pub waiter: Box<dyn VerificationWaiter>,
 }
 
@@ -94,7 +94,7 @@ impl InternalRequest for VerificationRequest {
                 transactional_id: self.transactional_id.clone(),
                 producer_id: self.producer_id,
                 producer_epoch: self.producer_epoch,
-                verify_only: self.support != TxnSupport::AddsPartitionsImplicitly,
+                verify_only: self.txn_support != TxnSupport::AddsPartitionsImplicitly,
                 topics: topics.collect(),
             }],
             ..Default::default()
@@ -108,7 +108,7 @@ impl InternalRequest for VerificationRequest {
         let mut partitions = transactions
             .flat_map(|t| &t.topic_results)
             .flat_map(|topic| &topic.results_by_partition);
-        self.support == TxnSupport::AddsPartitionsImplicitly
+        self.txn_support == TxnSupport::AddsPartitionsImplicitly
             && partitions.any(|result| result.partition_error_code == concurrent)
     }
 
@@ -119,7 +119,7 @@ impl InternalRequest for VerificationRequest {
     ) {
         let results =
             match response.map(|response| (ErrorCode::from_code(response.error_code), response)) {
-                Ok((Some(ErrorCode::None), response)) => self.results(&response),
+                Ok((Some(ErrorCode::None), response)) => self.partition_results(&response),
                 Ok((error, _)) => {
                     self.same_error_for_all(error.unwrap_or(ErrorCode::UnknownServerError))
                 }
@@ -131,7 +131,7 @@ impl InternalRequest for VerificationRequest {
 
 impl VerificationRequest {
     /// The result of each partition, mapped to errors that the client supports.
-    fn results(&self, response: &AddPartitionsToTxnResponse) -> VerificationResults {
+    fn partition_results(&self, response: &AddPartitionsToTxnResponse) -> VerificationResults {
         let transactions = response.results_by_transaction.iter();
         let topics = transactions.flat_map(|t| &t.topic_results);
         let partitions = topics.flat_map(|topic| {
@@ -154,7 +154,7 @@ impl VerificationRequest {
     fn supported_error(&self, error: ErrorCode) -> ErrorCode {
         match error {
             ErrorCode::ProducerFenced => ErrorCode::InvalidProducerEpoch,
-            ErrorCode::TransactionAbortable if self.support == TxnSupport::LegacyErrors => {
+            ErrorCode::TransactionAbortable if self.txn_support == TxnSupport::LegacyErrors => {
                 ErrorCode::InvalidTxnState
             }
             other => other,

@@ -20,7 +20,7 @@ use crate::broker::Broker;
 use crate::events::mailbox::Mailbox;
 use crate::events::maintenance::CleanerEvent;
 use crate::events::reply::Outbox;
-use crate::events::shards::{DeliverFn, Sharded, broadcast, prng_of};
+use crate::events::shards::{DeliverFn, Sharded, broadcast, shard_prng};
 use crate::partitions::hosted::Hosted;
 
 /// A changed rate takes effect within this time.
@@ -47,9 +47,9 @@ struct Candidate {
 #[derive(Default)]
 struct SharedState {
     /// Held while a shard scans the logs and claims some, so that no other shard cleans a candidate in between.
-    scanning: Mutex<()>,
+    scan_lock: Mutex<()>,
     /// The logs that are being cleaned, with the index of their shard.
-    claimed: Mutex<BTreeMap<TopicIdPartition, usize>>,
+    claimed_logs: Mutex<BTreeMap<TopicIdPartition, usize>>,
     /// Logs that cannot be cleaned. Each is reported once.
     uncleanable: Mutex<BTreeSet<TopicIdPartition>>,
 }
@@ -64,34 +64,34 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 pub struct Cleaner {
     broker: Broker,
     owner: Owner,
-    pool: Arc<SharedState>,
+    shared: Arc<SharedState>,
     prng: Prng,
     jobs: VecDeque<CleaningJob>,
-    next_scan: Instant,
+    next_scan_at: Instant,
     /// The bytes of I/O in excess of the throttle, and when they were counted.
     excess_bytes: f64,
-    excess_at: Instant,
+    excess_counted_at: Instant,
     /// When to check the throttle again.
-    next_step: Instant,
+    next_step_at: Instant,
     stopped: bool,
 }
 
 impl Cleaner {
     pub fn sharded(broker: &Broker, mut prng: Prng, now: Now) -> Sharded<Cleaner> {
-        let pool = Arc::new(SharedState::default());
+        let shared = Arc::new(SharedState::default());
         let shard = |owner| {
-            let prng = prng_of(owner, &mut prng);
-            Cleaner::new(broker.clone(), owner, pool.clone(), prng, now)
+            let prng = shard_prng(owner, &mut prng);
+            Cleaner::new(broker.clone(), owner, shared.clone(), prng, now)
         };
         Sharded::new(broker.view.settings.threads.cleaners, shard, route)
     }
 
-    fn new(broker: Broker, owner: Owner, pool: Arc<SharedState>, prng: Prng, now: Now) -> Cleaner {
+    fn new(broker: Broker, owner: Owner, shared: Arc<SharedState>, prng: Prng, now: Now) -> Cleaner {
         let layers = broker.view.layers();
         let is_enabled = layers.current().get(keys::LOG_CLEANER_ENABLE)
             && layers.current().get(keys::LOG_CLEANER_THREADS) > 0;
         Cleaner {
-            next_scan: if is_enabled {
+            next_scan_at: if is_enabled {
                 now.mono + layers.current().millis(keys::LOG_CLEANER_BACKOFF_MS)
             } else {
                 Instant::NEVER
@@ -99,45 +99,45 @@ impl Cleaner {
             broker,
             prng,
             owner,
-            pool,
+            shared,
             jobs: VecDeque::new(),
             excess_bytes: 0.0,
-            excess_at: now.mono,
-            next_step: now.mono,
+            excess_counted_at: now.mono,
+            next_step_at: now.mono,
             stopped: false,
         }
     }
 
     fn jobs_max(&self) -> usize {
         let view = &self.broker.view;
-        view.settings.threads.cleanings(view.layers().current())
+        view.settings.threads.concurrent_cleanings(view.layers().current())
     }
 
     /// Starts as many cleanings as allowed, dirtiest logs first.
     fn scan(&mut self, now: Now, out: &mut Outbox) {
         let jobs_max = self.jobs_max();
         let layers = self.broker.view.layers();
-        self.next_scan = now.mono + layers.current().millis(keys::LOG_CLEANER_BACKOFF_MS);
+        self.next_scan_at = now.mono + layers.current().millis(keys::LOG_CLEANER_BACKOFF_MS);
         let shard_capacity = jobs_max
             .div_ceil(self.owner.count)
             .saturating_sub(self.jobs.len());
         if shard_capacity == 0 {
             return;
         }
-        let pool = self.pool.clone();
-        let _scanning = lock(&pool.scanning);
-        let capacity = shard_capacity.min(jobs_max.saturating_sub(lock(&pool.claimed).len()));
+        let shared = self.shared.clone();
+        let _scan_guard = lock(&shared.scan_lock);
+        let capacity = shard_capacity.min(jobs_max.saturating_sub(lock(&shared.claimed_logs).len()));
         if capacity == 0 {
             return;
         }
-        let mut candidates = self.candidates(now, out);
+        let mut candidates = self.find_candidates(now, out);
         self.update_metrics(now);
         candidates.sort_by(|a, b| {
             let ratio = |candidate: &Candidate| candidate.cleanable.dirty_ratio();
             ratio(b).total_cmp(&ratio(a))
         });
         for candidate in candidates.into_iter().take(capacity) {
-            self.begin(candidate, jobs_max, now, out);
+            self.start_cleaning(candidate, jobs_max, now, out);
         }
     }
 
@@ -145,38 +145,38 @@ impl Cleaner {
     fn update_metrics(&self, now: Now) {
         let dir = |id: &TopicIdPartition| self.broker.partitions.dir_index(*id);
         let counts = &self.broker.view.counts.cleaner;
-        let uncleanable = lock(&self.pool.uncleanable).clone();
+        let uncleanable = lock(&self.shared.uncleanable).clone();
         counts.record_scan(now.mono, uncleanable.iter().filter_map(dir));
     }
 
     /// The logs that need cleaning. Also corrects checkpoints that are inconsistent with their logs.
-    fn candidates(&mut self, now: Now, out: &mut Outbox) -> Vec<Candidate> {
+    fn find_candidates(&mut self, now: Now, out: &mut Outbox) -> Vec<Candidate> {
         let mut found = Vec::new();
         let mut stale_dirs = BTreeSet::new();
-        let mut dirtiest = 0.0;
-        self.broker.partitions.open_all_now();
-        let is_hosted = |id: &TopicIdPartition| self.broker.partitions.hosted_open(*id).is_some();
-        lock(&self.pool.uncleanable).retain(is_hosted);
-        for (id, hosted) in self.broker.partitions.filter_open(Hosted::is_compacted) {
-            let is_busy = lock(&self.pool.claimed).contains_key(&id) || hosted.future().is_some();
+        let mut max_dirty_ratio = 0.0;
+        self.broker.partitions.open_all_logs();
+        let is_hosted = |id: &TopicIdPartition| self.broker.partitions.hosted_if_open(*id).is_some();
+        lock(&self.shared.uncleanable).retain(is_hosted);
+        for (id, hosted) in self.broker.partitions.open_partitions_where(Hosted::is_compacted) {
+            let is_busy = lock(&self.shared.claimed_logs).contains_key(&id) || hosted.future_replica().is_some();
             let dir = self.broker.partitions.dirs.get(hosted.dir());
             let is_unavailable = dir.is_offline() || dir.health.is_stalled();
-            if is_busy || is_unavailable || lock(&self.pool.uncleanable).contains(&id) {
+            if is_busy || is_unavailable || lock(&self.shared.uncleanable).contains(&id) {
                 continue;
             }
-            self.flush_closed(id, &hosted, now, out);
+            self.flush_closed_segments(id, &hosted, now, out);
             let cleaned_to = hosted.cleaned_to();
             let high_watermark = hosted.partition.high_watermark();
             let checked = hosted
                 .partition
-                .with_log(|log| cleanable(log, cleaned_to, high_watermark, now));
+                .with_log(|log| cleanable_range(log, cleaned_to, high_watermark, now));
             match checked {
                 Some(Ok((cleanable, is_due))) => {
                     if cleanable.is_reset {
                         hosted.set_cleaned_to(cleanable.first_dirty);
                         stale_dirs.insert(hosted.dir());
                     }
-                    dirtiest = cleanable.dirty_ratio().max(dirtiest);
+                    max_dirty_ratio = cleanable.dirty_ratio().max(max_dirty_ratio);
                     if is_due {
                         found.push(Candidate {
                             id,
@@ -193,7 +193,7 @@ impl Cleaner {
         for dir in stale_dirs {
             self.write_checkpoint(dir, out);
         }
-        let percent = (100.0 * dirtiest) as i64;
+        let percent = (100.0 * max_dirty_ratio) as i64;
         self.broker
             .view
             .counts
@@ -204,7 +204,7 @@ impl Cleaner {
     }
 
     /// Flushes segments that a crash left unflushed, since those are not cleaned. Usually there are none.
-    fn flush_closed(&self, id: TopicIdPartition, hosted: &Hosted, now: Now, out: &mut Outbox) {
+    fn flush_closed_segments(&self, id: TopicIdPartition, hosted: &Hosted, now: Now, out: &mut Outbox) {
         let flushed = match hosted.partition.with_log(Log::start_flush_of_closed) {
             Some(Ok(Some(flush))) => hosted.partition.make_durable(&flush, now),
             Some(Err(fault)) => Err(AppendFailure::Fault(fault)),
@@ -217,20 +217,20 @@ impl Cleaner {
         }
     }
 
-    fn begin(&mut self, candidate: Candidate, jobs_max: usize, now: Now, out: &mut Outbox) {
+    fn start_cleaning(&mut self, candidate: Candidate, jobs_max: usize, now: Now, out: &mut Outbox) {
         let Candidate {
             id,
             hosted,
             cleanable,
             high_watermark,
         } = candidate;
-        let options = self.options(jobs_max);
+        let options = self.cleaner_options(jobs_max);
         let started = hosted
             .partition
             .with_log(|log| log.begin_cleaning(&cleanable, high_watermark, now.wall, &options));
         match started {
             Some(Ok(cleaning)) => {
-                lock(&self.pool.claimed).insert(id, self.owner.index);
+                lock(&self.shared.claimed_logs).insert(id, self.owner.index);
                 self.jobs.push_back(CleaningJob {
                     id,
                     hosted,
@@ -244,7 +244,7 @@ impl Cleaner {
         }
     }
 
-    fn options(&mut self, jobs_max: usize) -> CleanerOptions {
+    fn cleaner_options(&mut self, jobs_max: usize) -> CleanerOptions {
         let layers = self.broker.view.layers();
         let config = layers.current();
         let jobs = jobs_max as u64;
@@ -268,22 +268,22 @@ impl Cleaner {
         };
         let hosted = self.broker.partitions.hosted(job.id);
         let is_still_cleanable = hosted.is_some_and(|hosted| Arc::ptr_eq(&hosted, &job.hosted))
-            && job.hosted.future().is_none()
+            && job.hosted.future_replica().is_none()
             && job.hosted.rules().check.compacted;
         job.steps += 1;
-        let stepped = if is_still_cleanable {
+        let step_result = if is_still_cleanable {
             job.cleaning.step()
         } else {
             Err(CleanError::LogChanged)
         };
-        match stepped {
+        match step_result {
             Ok(CleanStep::Worked { bytes }) => {
                 self.throttle(bytes, now);
                 self.jobs.push_back(job);
             }
             Ok(CleanStep::Ready) => self.swap_segments(job, now, out),
-            Ok(CleanStep::Done { cleaned_to }) => self.finish(job, cleaned_to, now, out),
-            Err(error) => self.abandon(job, error, out),
+            Ok(CleanStep::Done { cleaned_to }) => self.finish_cleaning(job, cleaned_to, now, out),
+            Err(error) => self.abandon_cleaning(job, error, out),
         }
     }
 
@@ -295,36 +295,36 @@ impl Cleaner {
         let rate = config
             .get(keys::LOG_CLEANER_IO_MAX_BYTES_PER_SECOND)
             .max(1.0)
-            * self.rate_share();
-        let elapsed = now.mono.since(self.excess_at).as_secs_f64();
+            * self.io_rate_fraction();
+        let elapsed = now.mono.since(self.excess_counted_at).as_secs_f64();
         self.excess_bytes = (self.excess_bytes - elapsed * rate).max(0.0) + bytes as f64;
-        self.excess_at = now.mono;
+        self.excess_counted_at = now.mono;
         let pause = (self.excess_bytes / rate).min(THROTTLE_PAUSE_SECS_MAX);
-        self.next_step = now.mono + Duration::from_secs_f64(pause);
+        self.next_step_at = now.mono + Duration::from_secs_f64(pause);
     }
 
     /// This shard's fraction of the broker's I/O rate, which is its fraction of the cleanings in progress.
-    fn rate_share(&self) -> f64 {
-        let claimed = lock(&self.pool.claimed);
-        let local = claimed.values().filter(|shard| **shard == self.owner.index);
-        local.count().max(1) as f64 / claimed.len().max(1) as f64
+    fn io_rate_fraction(&self) -> f64 {
+        let claimed_logs = lock(&self.shared.claimed_logs);
+        let local = claimed_logs.values().filter(|shard| **shard == self.owner.index);
+        local.count().max(1) as f64 / claimed_logs.len().max(1) as f64
     }
 
     fn swap_segments(&mut self, mut job: CleaningJob, now: Now, out: &mut Outbox) {
         let cleaning = &mut job.cleaning;
         let hosted = &job.hosted;
-        let swapped = hosted.partition.with_log(|log| match hosted.future() {
+        let swapped = hosted.partition.with_log(|log| match hosted.future_replica() {
             None => log.replace_segments(cleaning, now),
             Some(_) => Ok(false), // it is copied as it is
         });
         match swapped {
             Some(Ok(true)) => self.jobs.push_back(job),
-            Some(Ok(false)) | None => self.abandon(job, CleanError::LogChanged, out),
-            Some(Err(fault)) => self.abandon(job, CleanError::Fault(fault), out),
+            Some(Ok(false)) | None => self.abandon_cleaning(job, CleanError::LogChanged, out),
+            Some(Err(fault)) => self.abandon_cleaning(job, CleanError::Fault(fault), out),
         }
     }
 
-    fn finish(&mut self, job: CleaningJob, cleaned_to: Offset, now: Now, out: &mut Outbox) {
+    fn finish_cleaning(&mut self, job: CleaningJob, cleaned_to: Offset, now: Now, out: &mut Outbox) {
         let name = job.hosted.partition.name.clone();
         let stats = job.cleaning.stats();
         info!(
@@ -349,12 +349,12 @@ impl Cleaner {
         self.write_checkpoint(dir, out);
         // The memory is freed before another shard can start a cleaning in its place.
         drop(job.cleaning);
-        lock(&self.pool.claimed).remove(&job.id);
+        lock(&self.shared.claimed_logs).remove(&job.id);
         // There may be more to clean, in this log or another.
-        self.next_scan = now.mono;
+        self.next_scan_at = now.mono;
     }
 
-    fn abandon(&mut self, job: CleaningJob, error: CleanError, out: &mut Outbox) {
+    fn abandon_cleaning(&mut self, job: CleaningJob, error: CleanError, out: &mut Outbox) {
         let CleaningJob {
             id,
             hosted,
@@ -363,7 +363,7 @@ impl Cleaner {
         } = job;
         let abandoned = cleaning.abandon();
         self.on_error(id, &hosted, error, out);
-        lock(&self.pool.claimed).remove(&id);
+        lock(&self.shared.claimed_logs).remove(&id);
         if let Err(fault) = abandoned {
             self.broker.partitions.on_fault(fault, out);
         }
@@ -383,7 +383,7 @@ impl Cleaner {
             CleanError::Uncleanable(reason) => {
                 let name = &hosted.partition.name;
                 warn!(partition = %name, "the log will not be cleaned until the next restart: {reason}");
-                lock(&self.pool.uncleanable).insert(id);
+                lock(&self.shared.uncleanable).insert(id);
             }
         }
     }
@@ -396,7 +396,7 @@ impl Cleaner {
         let all = self
             .broker
             .partitions
-            .filter_open(|hosted| hosted.dir() == dir);
+            .open_partitions_where(|hosted| hosted.dir() == dir);
         // Skip partitions that have since left the directory, because another may have reused the name.
         let present = all.iter().filter(|(_, hosted)| hosted.is_in_dir(dir));
         let written = directory
@@ -416,7 +416,7 @@ fn route(event: CleanerEvent, count: usize, deliver: DeliverFn<'_, CleanerEvent>
 }
 
 /// The cleanable range of a log, and whether it needs cleaning.
-fn cleanable(
+fn cleanable_range(
     log: &mut Log,
     cleaned_to: Option<Offset>,
     high_watermark: Offset,
@@ -433,16 +433,16 @@ impl Mailbox for Cleaner {
     fn step(&mut self, event: CleanerEvent, now: Now, out: &mut Outbox) {
         match event {
             CleanerEvent::Reconfigured => {
-                if self.next_scan != Instant::NEVER {
+                if self.next_scan_at != Instant::NEVER {
                     let layers = self.broker.view.layers();
-                    self.next_scan = self
-                        .next_scan
+                    self.next_scan_at = self
+                        .next_scan_at
                         .min(now.mono + layers.current().millis(keys::LOG_CLEANER_BACKOFF_MS));
                 }
             }
             CleanerEvent::Stop => {
                 for job in std::mem::take(&mut self.jobs) {
-                    self.abandon(job, CleanError::LogChanged, out);
+                    self.abandon_cleaning(job, CleanError::LogChanged, out);
                 }
                 self.stopped = true;
             }
@@ -450,12 +450,12 @@ impl Mailbox for Cleaner {
     }
 
     fn tick(&mut self, now: Now, out: &mut Outbox) {
-        if self.next_scan <= now.mono {
+        if self.next_scan_at <= now.mono {
             self.scan(now, out);
         }
-        if self.next_step <= now.mono && !self.jobs.is_empty() {
+        if self.next_step_at <= now.mono && !self.jobs.is_empty() {
             self.throttle(0, now);
-            if self.next_step <= now.mono {
+            if self.next_step_at <= now.mono {
                 self.step_next_job(now, out);
             }
         }
@@ -463,9 +463,9 @@ impl Mailbox for Cleaner {
 
     fn deadline(&self) -> Instant {
         if self.jobs.is_empty() {
-            self.next_scan
+            self.next_scan_at
         } else {
-            self.next_scan.min(self.next_step)
+            self.next_scan_at.min(self.next_step_at)
         }
     }
 

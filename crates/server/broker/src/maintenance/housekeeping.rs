@@ -18,7 +18,7 @@ use crate::events::mailbox::Mailbox;
 use crate::events::maintenance::HousekeepingTask;
 use crate::events::metadata::{MetadataEvent, QuorumEvent};
 use crate::events::reply::Outbox;
-use crate::partitions::checkpoints::{self, CheckpointRow, rows};
+use crate::partitions::checkpoints::{self, CheckpointRow, checkpoint_rows};
 use crate::partitions::hosted::Hosted;
 
 /// The delay before opening the remaining logs, which gives priority to partitions that clients request.
@@ -36,59 +36,59 @@ const INDIVIDUAL_SYNCS_MAX: usize = 32;
 /// When each kind of repeated work is next due.
 struct Schedule {
     /// When logs that no client has asked for since the start are opened.
-    open_remaining: Instant,
-    retention: Instant,
-    high_watermarks: Instant,
-    recovery_points: Instant,
-    log_starts: Instant,
-    cleaned_to: Instant,
-    flushes: Instant,
-    producers: Instant,
-    new_logs: Instant,
-    renames: Instant,
-    disks: Instant,
+    open_lazy_logs_at: Instant,
+    retention_at: Instant,
+    high_watermarks_at: Instant,
+    recovery_points_at: Instant,
+    log_starts_at: Instant,
+    cleaner_offsets_at: Instant,
+    flush_at: Instant,
+    expire_producers_at: Instant,
+    write_topic_ids_at: Instant,
+    sync_renames_at: Instant,
+    sample_disks_at: Instant,
 }
 
 /// The mailbox of flushes, retention, checkpoints and deletes.
 pub struct Housekeeper {
     broker: Broker,
     schedule: Schedule,
-    removals: BTreeMap<(Instant, PathBuf), usize>,
+    pending_dir_removals: BTreeMap<(Instant, PathBuf), usize>,
     /// Log directories in which partitions' directories were renamed.
-    renamed: BTreeSet<usize>,
+    dirs_with_renames: BTreeSet<usize>,
     new_logs: Vec<TopicIdPartition>,
     /// Each partition's checkpointed offsets as of the last check.
     last_offsets: Vec<(TopicIdPartition, [Offset; 4])>,
     /// Which checkpoints are out of date. An idle node writes none.
-    stale: [bool; 4],
+    stale_checkpoints: [bool; 4],
     stopped: bool,
 }
 
 impl Housekeeper {
     pub fn new(broker: Broker, now: Now) -> Housekeeper {
-        let s = &broker.view.settings;
+        let settings = &broker.view.settings;
         let schedule = Schedule {
-            open_remaining: Instant::NEVER,
+            open_lazy_logs_at: Instant::NEVER,
             // Scheduled once the logs are loaded.
-            retention: Instant::NEVER,
-            high_watermarks: now.mono + s.high_watermark_checkpoint_interval,
-            recovery_points: now.mono + s.recovery_point_checkpoint_interval,
-            log_starts: now.mono + s.log_start_checkpoint_interval,
-            cleaned_to: now.mono + s.recovery_point_checkpoint_interval,
-            flushes: now.mono + s.flush_check_interval,
-            producers: now.mono + s.producer_expiry_interval,
-            new_logs: Instant::NEVER,
-            renames: Instant::NEVER,
-            disks: now.mono,
+            retention_at: Instant::NEVER,
+            high_watermarks_at: now.mono + settings.high_watermark_checkpoint_interval,
+            recovery_points_at: now.mono + settings.recovery_point_checkpoint_interval,
+            log_starts_at: now.mono + settings.log_start_checkpoint_interval,
+            cleaner_offsets_at: now.mono + settings.recovery_point_checkpoint_interval,
+            flush_at: now.mono + settings.flush_check_interval,
+            expire_producers_at: now.mono + settings.producer_expiry_interval,
+            write_topic_ids_at: Instant::NEVER,
+            sync_renames_at: Instant::NEVER,
+            sample_disks_at: now.mono,
         };
         Housekeeper {
             broker,
             schedule,
-            removals: BTreeMap::new(),
-            renamed: BTreeSet::new(),
+            pending_dir_removals: BTreeMap::new(),
+            dirs_with_renames: BTreeSet::new(),
             new_logs: Vec::new(),
             last_offsets: Vec::new(),
-            stale: [false; 4],
+            stale_checkpoints: [false; 4],
             stopped: false,
         }
     }
@@ -112,16 +112,16 @@ impl Housekeeper {
     }
 
     /// Opens the remaining logs. Those that fail to open are left to the publisher.
-    fn open_remaining_logs(&mut self, now: Now, out: &mut Outbox) {
+    fn open_lazy_logs(&mut self, now: Now, out: &mut Outbox) {
         let broker = &self.broker;
-        let rest = broker.partitions.unopened.all();
-        if rest.is_empty() {
+        let unopened = broker.partitions.unopened.all();
+        if unopened.is_empty() {
             return;
         }
-        let logs = rest.len();
+        let logs = unopened.len();
         for (id, hosted) in broker
             .partitions
-            .parallel_map(rest, |id| (id, broker.partitions.open_now(id)))
+            .parallel_map(unopened, |id| (id, broker.partitions.open_log_now(id)))
         {
             let has_no_topic_id =
                 |hosted: Arc<Hosted>| hosted.partition.with_log(|log| log.needs_topic_id_write());
@@ -136,13 +136,13 @@ impl Housekeeper {
             broker.partitions.unopened.remove(id);
         }
         if !self.new_logs.is_empty() {
-            self.schedule.new_logs = self.schedule.new_logs.min(now.mono + TOPIC_ID_WRITE_DELAY);
+            self.schedule.write_topic_ids_at = self.schedule.write_topic_ids_at.min(now.mono + TOPIC_ID_WRITE_DELAY);
         }
         info!(logs, "all logs are open");
     }
 
-    fn retention(&mut self, now: Now, out: &mut Outbox) {
-        for (id, hosted) in self.broker.partitions.all_responsive() {
+    fn apply_retention(&mut self, now: Now, out: &mut Outbox) {
+        for (id, hosted) in self.broker.partitions.responsive_partitions() {
             let high_watermark = hosted.partition.high_watermark();
             let _io_guard = self.broker.partitions.begin_io(&hosted);
             let result = hosted.partition.with_log(|log| {
@@ -150,9 +150,9 @@ impl Housekeeper {
                 log.retention(now, high_watermark)
             });
             match result {
-                Some(Ok(retained)) => {
-                    log_retention(&hosted, &retained);
-                    if let Some(flush) = retained.rolled {
+                Some(Ok(retention)) => {
+                    log_retention_result(&hosted, &retention);
+                    if let Some(flush) = retention.rolled {
                         self.flush(id, &flush, now, out);
                     }
                 }
@@ -163,21 +163,21 @@ impl Housekeeper {
     }
 
     fn expire_producers(&self, now: Now) {
-        for (_, hosted) in self.broker.partitions.all_responsive() {
+        for (_, hosted) in self.broker.partitions.responsive_partitions() {
             hosted.partition.expire_producers(now.wall);
         }
     }
 
     /// Flushes logs whose `flush.ms` has passed or that have deferred writes, and removes files whose delay has passed.
-    fn flush_and_remove(&mut self, now: Now, out: &mut Outbox) {
-        for (id, hosted) in self.broker.partitions.all_responsive() {
+    fn flush_and_delete_files(&mut self, now: Now, out: &mut Outbox) {
+        for (id, hosted) in self.broker.partitions.responsive_partitions() {
             let io_guard = self.broker.partitions.begin_io(&hosted);
             let is_full = self.broker.partitions.dirs.get(hosted.dir()).is_full();
             let work = hosted
                 .partition
-                .with_log(|log| flush_work(log, is_full, now));
-            let Some((due, flush)) = work else { continue };
-            for path in due {
+                .with_log(|log| due_deletions_and_flush(log, is_full, now));
+            let Some((due_files, flush)) = work else { continue };
+            for path in due_files {
                 // A directory that is missing had the name of one that was deleted later, and was removed with it.
                 if let Err(error) = remove_files(&*self.broker.partitions.dirs.disk, &[path]) {
                     warn!("failed to remove a deleted segment's file: {error}");
@@ -194,21 +194,21 @@ impl Housekeeper {
 
     /// Writes `partition.metadata` into new logs, so that their first records need not wait for that.
     fn write_topic_ids(&mut self, out: &mut Outbox) {
-        self.schedule.new_logs = Instant::NEVER;
-        self.maintain_reserves();
+        self.schedule.write_topic_ids_at = Instant::NEVER;
+        self.maintain_disk_reserves();
         let mut by_dir: BTreeMap<usize, Vec<Arc<Hosted>>> = BTreeMap::new();
         for id in std::mem::take(&mut self.new_logs) {
             if let Some(hosted) = self.broker.partitions.hosted(id) {
                 by_dir.entry(hosted.dir()).or_default().push(hosted);
             }
         }
-        for (dir, new) in by_dir {
+        for (dir, logs) in by_dir {
             let log_dir = &self.broker.partitions.dirs.get(dir).log_dir;
-            let is_batched = new.len() > INDIVIDUAL_SYNCS_MAX && log_dir.can_sync_file_system();
+            let is_batched = logs.len() > INDIVIDUAL_SYNCS_MAX && log_dir.can_sync_file_system();
             let written = if is_batched {
-                write_topic_ids_batched(log_dir, &new)
+                write_topic_ids_batched(log_dir, &logs)
             } else {
-                for_each_log(&new, Log::write_topic_id)
+                for_each_log(&logs, Log::write_topic_id)
             };
             if let Err(fault) = written {
                 self.broker.partitions.on_fault(fault, out);
@@ -217,15 +217,15 @@ impl Housekeeper {
     }
 
     fn sync_renames(&mut self, out: &mut Outbox) {
-        self.schedule.renames = Instant::NEVER;
-        for dir in std::mem::take(&mut self.renamed) {
+        self.schedule.sync_renames_at = Instant::NEVER;
+        for dir in std::mem::take(&mut self.dirs_with_renames) {
             if let Err(fault) = self.broker.partitions.dirs.get(dir).log_dir.sync_names() {
                 self.broker.partitions.on_fault(fault, out);
             }
         }
     }
 
-    fn maintain_reserves(&self) {
+    fn maintain_disk_reserves(&self) {
         // The number of partitions is unknown until the logs are loaded.
         if self.broker.partitions.dirs.is_in_use() {
             self.broker.partitions.maintain_reserves();
@@ -234,7 +234,7 @@ impl Housekeeper {
 
     fn sample_disks(&self, now: Now) {
         let dirs = &self.broker.partitions.dirs;
-        let stalled = dirs.stalled();
+        let stalled = dirs.stalled_dirs();
         for (index, dir) in dirs.all().iter().enumerate() {
             if !dir.is_offline()
                 && !stalled.contains(&index)
@@ -247,7 +247,7 @@ impl Housekeeper {
     }
 
     fn remove_dirs(&mut self, now: Now, out: &mut Outbox) {
-        while let Some(entry) = self.removals.first_entry() {
+        while let Some(entry) = self.pending_dir_removals.first_entry() {
             if entry.key().0 > now.mono {
                 return;
             }
@@ -263,20 +263,20 @@ impl Housekeeper {
         out: &mut Outbox,
         write: fn(&milena_log::LogDir, &[CheckpointRow]) -> Result<(), Fault>,
     ) {
-        self.broker.partitions.open_all_now();
-        let stalled = self.broker.partitions.dirs.stalled();
+        self.broker.partitions.open_all_logs();
+        let stalled = self.broker.partitions.dirs.stalled_dirs();
         for (index, dir) in self.broker.partitions.dirs.all().iter().enumerate() {
             if dir.is_offline() || stalled.contains(&index) {
                 continue;
             }
-            let _io_guard = dir.health.begin();
+            let _io_guard = dir.health.begin_io();
             let _checkpoint_lock = dir.lock_checkpoints();
             if let Err(fault) = write(
                 &dir.log_dir,
-                &rows(self.broker.partitions.all_hosted(), index),
+                &checkpoint_rows(self.broker.partitions.all_hosted(), index),
             ) {
                 if fault.is_transient() {
-                    self.stale = [true; 4];
+                    self.stale_checkpoints = [true; 4];
                 }
                 self.broker.partitions.on_fault(fault, out);
             }
@@ -315,20 +315,20 @@ impl Housekeeper {
 
     /// Checks whether any offset of a due checkpoint has changed, without locking any partition.
     fn mark_stale_checkpoints(&mut self, due: [bool; 4]) {
-        let (last_offsets, stale) = (&mut self.last_offsets, &mut self.stale);
+        let (last_offsets, stale) = (&mut self.last_offsets, &mut self.stale_checkpoints);
         let mut index = 0;
         self.broker.partitions.for_each_hosted(|(id, hosted)| {
             match last_offsets.get_mut(index) {
                 Some((last_id, old)) if last_id == id => {
                     for kind in (0..4).filter(|kind| due[*kind]) {
-                        let new = offset(hosted, kind);
+                        let new = checkpoint_offset(hosted, kind);
                         stale[kind] |= std::mem::replace(&mut old[kind], new) != new;
                     }
                 }
                 // Partitions were added or removed.
                 _ => {
                     last_offsets.truncate(index);
-                    last_offsets.push((*id, [0, 1, 2, 3].map(|kind| offset(hosted, kind))));
+                    last_offsets.push((*id, [0, 1, 2, 3].map(|kind| checkpoint_offset(hosted, kind))));
                     *stale = [true; 4];
                 }
             }
@@ -352,18 +352,18 @@ impl Housekeeper {
             checkpoints::write_high_watermarks,
             checkpoints::write_recovery_points,
             checkpoints::write_log_starts,
-            checkpoints::write_cleaned_to,
+            checkpoints::write_cleaner_offsets,
         ];
         for (kind, write) in writes.into_iter().enumerate() {
-            if due[kind] && std::mem::take(&mut self.stale[kind]) {
+            if due[kind] && std::mem::take(&mut self.stale_checkpoints[kind]) {
                 self.checkpoint(out, write);
             }
         }
     }
 }
 
-/// A partition's value in a checkpoint, indexed like [`Housekeeper::stale`].
-fn offset(hosted: &Hosted, kind: usize) -> Offset {
+/// A partition's value in a checkpoint, indexed like [`Housekeeper::stale_checkpoints`].
+fn checkpoint_offset(hosted: &Hosted, kind: usize) -> Offset {
     let partition = &hosted.partition;
     match kind {
         0 => partition.high_watermark(),
@@ -383,38 +383,38 @@ fn for_each_log(
     result.collect()
 }
 
-fn write_topic_ids_batched(dir: &LogDir, new: &[Arc<Hosted>]) -> Result<(), Fault> {
+fn write_topic_ids_batched(dir: &LogDir, logs: &[Arc<Hosted>]) -> Result<(), Fault> {
     reached("many new logs get their topic's id together");
-    for_each_log(new, |log| log.write_topic_id_step(TopicIdStep::Stage))?;
+    for_each_log(logs, |log| log.write_topic_id_step(TopicIdStep::Stage))?;
     dir.sync()?;
-    for_each_log(new, |log| log.write_topic_id_step(TopicIdStep::Rename))?;
+    for_each_log(logs, |log| log.write_topic_id_step(TopicIdStep::Rename))?;
     dir.sync()?;
-    for_each_log(new, |log| log.write_topic_id_step(TopicIdStep::Done))
+    for_each_log(logs, |log| log.write_topic_id_step(TopicIdStep::Done))
 }
 
-fn log_retention(hosted: &Hosted, retained: &RetentionResult) {
+fn log_retention_result(hosted: &Hosted, retention: &RetentionResult) {
     let name = &hosted.partition.name;
-    if retained.segments > 0 {
-        let reason = retained.reasons.join(", ");
-        info!(partition = %name, segments = retained.segments, bytes = retained.bytes, log_start = retained.log_start.0, "retention dropped segments: {reason}");
+    if retention.segments > 0 {
+        let reason = retention.reasons.join(", ");
+        info!(partition = %name, segments = retention.segments, bytes = retention.bytes, log_start = retention.log_start.0, "retention dropped segments: {reason}");
     }
-    if let Some(time) = retained.future_timestamp {
+    if let Some(time) = retention.future_timestamp {
         warn!(partition = %name, "records have future timestamps (up to {}): retention.ms uses the modification time of their file", time.0);
     }
 }
 
-fn flush_work(
+fn due_deletions_and_flush(
     log: &mut Log,
     is_full: bool,
     now: Now,
 ) -> (Vec<PathBuf>, Result<Option<Flush>, Fault>) {
-    let due = log.take_due_deletions(now.mono);
+    let due_files = log.take_due_deletions(now.mono);
     let flush = if log.is_flush_due_by_time(now.mono) || log.has_deferred_writes() && !is_full {
         log.start_flush()
     } else {
         Ok(None)
     };
-    (due, flush)
+    (due_files, flush)
 }
 
 impl Mailbox for Housekeeper {
@@ -425,10 +425,10 @@ impl Mailbox for Housekeeper {
             // Shutdown syncs all pending data together.
             HousekeepingTask::Flush { .. } if self.broker.partitions.is_stopping() => {}
             HousekeepingTask::Flush { partition, flush } => self.flush(partition, &flush, now, out),
-            HousekeepingTask::RemoveDir { dir, path, due } => {
-                self.removals.insert((due, path), dir);
-                self.renamed.insert(dir);
-                self.schedule.renames = self.schedule.renames.min(now.mono + RENAME_SYNC_DELAY);
+            HousekeepingTask::RemoveDir { dir, path, due_at: due } => {
+                self.pending_dir_removals.insert((due, path), dir);
+                self.dirs_with_renames.insert(dir);
+                self.schedule.sync_renames_at = self.schedule.sync_renames_at.min(now.mono + RENAME_SYNC_DELAY);
             }
             HousekeepingTask::Checkpoint => self.checkpoint(out, checkpoints::write_checkpoints),
             HousekeepingTask::Snapshot { builder, image } => {
@@ -442,14 +442,14 @@ impl Mailbox for Housekeeper {
             }
             HousekeepingTask::NewLogs(ids) => {
                 self.new_logs.extend(ids);
-                self.schedule.new_logs = self.schedule.new_logs.min(now.mono + TOPIC_ID_WRITE_DELAY);
+                self.schedule.write_topic_ids_at = self.schedule.write_topic_ids_at.min(now.mono + TOPIC_ID_WRITE_DELAY);
             }
             HousekeepingTask::LogsLoaded => {
                 // As in Kafka, the first check runs soon after startup.
-                let s = &self.broker.view.settings;
-                let delay = s.retention_check_interval.min(s.initial_task_delay);
-                self.schedule.retention = now.mono + delay;
-                self.schedule.open_remaining = now.mono + LAZY_LOG_OPEN_DELAY;
+                let settings = &self.broker.view.settings;
+                let delay = settings.retention_check_interval.min(settings.initial_task_delay);
+                self.schedule.retention_at = now.mono + delay;
+                self.schedule.open_lazy_logs_at = now.mono + LAZY_LOG_OPEN_DELAY;
             }
             HousekeepingTask::Stop => self.stopped = true,
         }
@@ -457,57 +457,57 @@ impl Mailbox for Housekeeper {
 
     fn tick(&mut self, now: Now, out: &mut Outbox) {
         let s = self.broker.view.settings.clone();
-        let due = |at: &mut Instant, interval| {
+        let take_if_due = |at: &mut Instant, interval| {
             let is_due = *at <= now.mono;
             if is_due {
                 *at = now.mono + interval;
             }
             is_due
         };
-        if self.schedule.open_remaining <= now.mono {
-            self.schedule.open_remaining = Instant::NEVER;
-            self.open_remaining_logs(now, out);
+        if self.schedule.open_lazy_logs_at <= now.mono {
+            self.schedule.open_lazy_logs_at = Instant::NEVER;
+            self.open_lazy_logs(now, out);
         }
-        if due(&mut self.schedule.retention, s.retention_check_interval) {
-            self.retention(now, out);
+        if take_if_due(&mut self.schedule.retention_at, s.retention_check_interval) {
+            self.apply_retention(now, out);
         }
-        if due(&mut self.schedule.flushes, s.flush_check_interval) {
-            self.flush_and_remove(now, out);
-            self.maintain_reserves();
+        if take_if_due(&mut self.schedule.flush_at, s.flush_check_interval) {
+            self.flush_and_delete_files(now, out);
+            self.maintain_disk_reserves();
         }
         let checkpoints = [
-            due(
-                &mut self.schedule.high_watermarks,
+            take_if_due(
+                &mut self.schedule.high_watermarks_at,
                 s.high_watermark_checkpoint_interval,
             ),
-            due(
-                &mut self.schedule.recovery_points,
+            take_if_due(
+                &mut self.schedule.recovery_points_at,
                 s.recovery_point_checkpoint_interval,
             ),
-            due(
-                &mut self.schedule.log_starts,
+            take_if_due(
+                &mut self.schedule.log_starts_at,
                 s.log_start_checkpoint_interval,
             ),
-            due(
-                &mut self.schedule.cleaned_to,
+            take_if_due(
+                &mut self.schedule.cleaner_offsets_at,
                 s.recovery_point_checkpoint_interval,
             ),
         ];
         self.write_checkpoints(checkpoints, out);
-        if due(&mut self.schedule.producers, s.producer_expiry_interval) {
+        if take_if_due(&mut self.schedule.expire_producers_at, s.producer_expiry_interval) {
             self.expire_producers(now);
             self.broker.waiting.sessions.expire(now.mono);
-            self.broker.view.creations.expire(now);
+            self.broker.view.topic_creations.expire(now);
             self.broker.view.quotas.expire(now.mono);
         }
-        if self.schedule.new_logs <= now.mono {
+        if self.schedule.write_topic_ids_at <= now.mono {
             self.write_topic_ids(out);
         }
-        if self.schedule.renames <= now.mono {
+        if self.schedule.sync_renames_at <= now.mono {
             self.sync_renames(out);
         }
         self.remove_dirs(now, out);
-        if due(&mut self.schedule.disks, DISK_SAMPLE_INTERVAL) {
+        if take_if_due(&mut self.schedule.sample_disks_at, DISK_SAMPLE_INTERVAL) {
             self.sample_disks(now);
         }
     }
@@ -515,19 +515,19 @@ impl Mailbox for Housekeeper {
     fn deadline(&self) -> Instant {
         let s = &self.schedule;
         let times = [
-            s.open_remaining,
-            s.retention,
-            s.high_watermarks,
-            s.recovery_points,
-            s.log_starts,
-            s.cleaned_to,
-            s.flushes,
-            s.producers,
-            s.new_logs,
-            s.renames,
-            s.disks,
+            s.open_lazy_logs_at,
+            s.retention_at,
+            s.high_watermarks_at,
+            s.recovery_points_at,
+            s.log_starts_at,
+            s.cleaner_offsets_at,
+            s.flush_at,
+            s.expire_producers_at,
+            s.write_topic_ids_at,
+            s.sync_renames_at,
+            s.sample_disks_at,
         ];
-        let removal = self.removals.keys().map(|(at, _)| *at).next();
+        let removal = self.pending_dir_removals.keys().map(|(at, _)| *at).next();
         times
             .into_iter()
             .chain(removal)

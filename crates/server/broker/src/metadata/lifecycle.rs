@@ -74,7 +74,7 @@ pub struct Lifecycle {
     epoch: i64,
     registered_at_offset: Offset,
     /// The offset of the last committed metadata record in this broker's view.
-    published: Arc<AtomicI64>,
+    published_offset: Arc<AtomicI64>,
     is_unfenced_in_image: bool,
     /// Clients are served.
     is_serving: bool,
@@ -92,7 +92,7 @@ pub struct Lifecycle {
     next_heartbeat: Instant,
     /// When the controller's registration is tried again.
     controller_retry_at: Instant,
-    warned_of_duplicate: bool,
+    has_warned_duplicate: bool,
     /// The incarnation id with which the broker is to register once more.
     next_incarnation: Option<Uuid>,
     /// The node halts if it is not registered by this time. Progress postpones it, and registration clears it.
@@ -113,7 +113,7 @@ impl Lifecycle {
     pub fn new(
         registration: Option<Registration>,
         controller: Option<ControllerRegistrationState>,
-        published: Arc<AtomicI64>,
+        published_offset: Arc<AtomicI64>,
         read_progress: ProgressReader,
         now: Now,
     ) -> Lifecycle {
@@ -132,7 +132,7 @@ impl Lifecycle {
             state: LifecycleState::Starting,
             epoch: -1,
             registered_at_offset: Offset::NONE,
-            published,
+            published_offset,
             is_unfenced_in_image: false,
             is_serving: false,
             logs_loaded: false,
@@ -146,7 +146,7 @@ impl Lifecycle {
             heartbeat_pending: false,
             next_heartbeat: Instant::NEVER,
             controller_retry_at: Instant::NEVER,
-            warned_of_duplicate: false,
+            has_warned_duplicate: false,
             next_incarnation: None,
             shutdown_deadline: Instant::NEVER,
             terminated: false,
@@ -158,7 +158,7 @@ impl Lifecycle {
     }
 
     /// Restarts the registration timeout if the quorum has made progress.
-    fn check_progress(&mut self, now: Now) {
+    fn extend_timeout_on_progress(&mut self, now: Now) {
         let is_waiting = self.registration_deadline != Instant::NEVER;
         let Some(registration) = self.registration.as_ref().filter(|_| is_waiting) else {
             return;
@@ -215,7 +215,7 @@ impl Lifecycle {
         let request = BrokerHeartbeatRequest {
             broker_id: registration.broker_id,
             broker_epoch: self.epoch,
-            current_metadata_offset: self.published.load(Ordering::Acquire),
+            current_metadata_offset: self.published_offset.load(Ordering::Acquire),
             want_fence: !self.logs_loaded || self.disks_stalled,
             want_shut_down: self.stopping,
             offline_log_dirs: self.failed_dirs.clone(),
@@ -242,11 +242,11 @@ impl Lifecycle {
         if response.error_code != 0 {
             self.is_rejected |= response.error_code != ErrorCode::RequestTimedOut.code();
             if response.error_code == ErrorCode::DuplicateBrokerRegistration.code() {
-                self.warn_of_duplicate();
+                self.warn_duplicate_registration();
             } else {
                 self.log_error("registration", response.error_code);
             }
-            self.next_heartbeat = now.mono + self.interval();
+            self.next_heartbeat = now.mono + self.heartbeat_interval();
             return;
         }
         self.epoch = response.broker_epoch;
@@ -274,7 +274,7 @@ impl Lifecycle {
         } else {
             registration.incarnation = incarnation;
             // The duplicate registration that it will now encounter is this process's own.
-            self.warned_of_duplicate = true;
+            self.has_warned_duplicate = true;
             (self.state, self.epoch, self.next_heartbeat) =
                 (LifecycleState::Starting, -1, now.mono);
         }
@@ -292,8 +292,8 @@ impl Lifecycle {
         }
         if response.error_code != 0 {
             self.log_error("heartbeat", response.error_code);
-            let stale = response.error_code == ErrorCode::StaleBrokerEpoch.code();
-            if stale && !self.stopping {
+            let is_stale_epoch = response.error_code == ErrorCode::StaleBrokerEpoch.code();
+            if is_stale_epoch && !self.stopping {
                 self.state = LifecycleState::Starting;
                 self.register(out);
             }
@@ -345,7 +345,7 @@ impl Lifecycle {
         }
     }
 
-    fn interval(&self) -> Duration {
+    fn heartbeat_interval(&self) -> Duration {
         let registration = self.registration.as_ref();
         registration.map_or(Duration::MAX, |registration| {
             registration.heartbeat_interval
@@ -392,14 +392,14 @@ impl Lifecycle {
 
     /// Logs once that the controller still considers this broker's previous process alive. Registration waits until
     /// that session expires.
-    fn warn_of_duplicate(&mut self) {
-        if !self.warned_of_duplicate {
+    fn warn_duplicate_registration(&mut self) {
+        if !self.has_warned_duplicate {
             warn!(
                 "the controller considers another process with this node.id alive; if that is a killed instance of \
                  this node, registration will succeed when its session expires (broker.session.timeout.ms)"
             );
         }
-        self.warned_of_duplicate = true;
+        self.has_warned_duplicate = true;
     }
 }
 
@@ -407,7 +407,7 @@ impl Mailbox for Lifecycle {
     type Event = LifecycleEvent;
 
     fn step(&mut self, event: LifecycleEvent, now: Now, out: &mut Outbox) {
-        self.check_progress(now);
+        self.extend_timeout_on_progress(now);
         match event {
             LifecycleEvent::ControllerReady => {
                 self.register_controller(now, out);
@@ -430,9 +430,9 @@ impl Mailbox for Lifecycle {
             LifecycleEvent::Published {
                 offset,
                 is_unfenced,
-                cordoned,
+                cordoned_dirs: cordoned,
             } => {
-                let changed = cordoned != self.cordoned_dirs;
+                let cordons_changed = cordoned != self.cordoned_dirs;
                 self.cordoned_dirs = cordoned;
                 self.is_unfenced_in_image = is_unfenced;
                 self.start_serving_if_ready(out);
@@ -440,7 +440,7 @@ impl Mailbox for Lifecycle {
                 let needs_heartbeat = match self.state {
                     LifecycleState::CatchingUp => is_caught_up,
                     LifecycleState::ShuttingDown => true,
-                    _ => changed,
+                    _ => cordons_changed,
                 };
                 if needs_heartbeat {
                     self.send_heartbeat(now, out);
@@ -470,7 +470,7 @@ impl Mailbox for Lifecycle {
     }
 
     fn tick(&mut self, now: Now, out: &mut Outbox) {
-        self.check_progress(now);
+        self.extend_timeout_on_progress(now);
         for (deadline, reason) in [
             (
                 &mut self.registration_deadline,
@@ -588,7 +588,7 @@ mod tests {
     }
 
     /// The second at which a broker halts within ten minutes, if `progress` gives the quorum's state at each second.
-    fn halts_at(code: ErrorCode, progress: fn(i64) -> QuorumProgress) -> Option<i64> {
+    fn halt_second(code: ErrorCode, progress: fn(i64) -> QuorumProgress) -> Option<i64> {
         let (mut lifecycle, second) = (lifecycle(), Arc::new(AtomicI64::new(0)));
         let clock = second.clone();
         lifecycle.read_progress = Box::new(move || progress(clock.load(Ordering::Relaxed)));
@@ -611,20 +611,20 @@ mod tests {
         };
         let replaying = |second: i64| QuorumProgress {
             epoch: 1,
-            metadata: [0, 0, second],
+            metadata_positions: [0, 0, second],
         };
         let (timeout, duplicate) = (
             ErrorCode::RequestTimedOut,
             ErrorCode::DuplicateBrokerRegistration,
         );
-        assert_eq!(halts_at(timeout, electing), Some(160));
-        assert_eq!(halts_at(duplicate, electing), Some(160));
-        assert_eq!(halts_at(timeout, replaying), None);
-        assert_eq!(halts_at(duplicate, replaying), Some(60));
+        assert_eq!(halt_second(timeout, electing), Some(160));
+        assert_eq!(halt_second(duplicate, electing), Some(160));
+        assert_eq!(halt_second(timeout, replaying), None);
+        assert_eq!(halt_second(duplicate, replaying), Some(60));
     }
 
     /// The incarnation id and previous broker epoch of the last registration sent.
-    fn registered_as(out: &mut Outbox) -> (Uuid, i64) {
+    fn last_registration(out: &mut Outbox) -> (Uuid, i64) {
         match out.actions.pop() {
             Some(Action::ToController(ToControllerEvent::Call(call))) => match call.request {
                 crate::events::controller_call::QuorumRequest::Controller(request, _) => {
@@ -643,7 +643,7 @@ mod tests {
 
     #[test]
     fn a_broker_that_lost_records_after_a_clean_shutdown_registers_as_unclean() {
-        let (mut out, now, second) = (Outbox::default(), Now::default(), Uuid::from_parts(1, 2));
+        let (mut out, now, new_incarnation) = (Outbox::default(), Now::default(), Uuid::from_parts(1, 2));
         for is_reported_first in [true, false] {
             let mut lifecycle = lifecycle();
             lifecycle
@@ -652,12 +652,12 @@ mod tests {
                 .unwrap()
                 .previous_broker_epoch = 5;
             lifecycle.step(LifecycleEvent::ControllerReady, now, &mut out);
-            assert_eq!(registered_as(&mut out), (Uuid::ONE, 5));
+            assert_eq!(last_registration(&mut out), (Uuid::ONE, 5));
             let registered = LifecycleEvent::Registered(Box::new(BrokerRegistrationResponse {
                 broker_epoch: 9,
                 ..BrokerRegistrationResponse::default()
             }));
-            let records_lost = LifecycleEvent::RecordsLost(second);
+            let records_lost = LifecycleEvent::RecordsLost(new_incarnation);
             let (first, next) = if is_reported_first {
                 (records_lost, registered)
             } else {
@@ -667,7 +667,7 @@ mod tests {
             lifecycle.step(next, now, &mut out);
             lifecycle.tick(now, &mut out);
             // The controller now has epoch 9 instead of the marker's epoch 5.
-            assert_eq!(registered_as(&mut out), (second, 5));
+            assert_eq!(last_registration(&mut out), (new_incarnation, 5));
         }
     }
 

@@ -51,7 +51,7 @@ struct PendingQuery {
     /// The end offsets of the logs whose start offsets are not known yet.
     end_offsets: BTreeMap<TopicIdPartition, i64>,
     searches: BTreeMap<TopicIdPartition, EpochSearch>,
-    complete: BTreeMap<TopicIdPartition, LogEnd>,
+    results: BTreeMap<TopicIdPartition, LogEnd>,
 }
 
 /// Searches for the epoch of a log's last record, which is the earliest epoch that ends at the log end offset. Later
@@ -64,15 +64,15 @@ struct EpochSearch {
     start_offset: i64,
     end_offset: i64,
     /// This epoch and all earlier ones end before the log does, or are known to an emptied log. Initially −1.
-    lower: i32,
+    lower_epoch: i32,
     /// The earliest probed epoch for which that is not true.
-    upper: i32,
-    /// The epoch that the broker returned for `upper`, if the log knows it.
-    found: Option<i32>,
+    upper_epoch: i32,
+    /// The epoch that the broker returned for `upper_epoch`, if the log knows it.
+    found_epoch: Option<i32>,
     /// The result is usually one of the latest epochs, so the search descends from there in growing steps.
-    step: i32,
+    stride: i32,
     /// The epoch to name in the next fetch.
-    probe: i32,
+    probe_epoch: i32,
 }
 
 impl EpochSearch {
@@ -80,38 +80,38 @@ impl EpochSearch {
         let search = EpochSearch {
             start_offset,
             end_offset,
-            lower: -1,
-            upper: leader_epoch.saturating_add(1).max(1),
-            found: None,
-            step: 1,
-            probe: 0,
+            lower_epoch: -1,
+            upper_epoch: leader_epoch.saturating_add(1).max(1),
+            found_epoch: None,
+            stride: 1,
+            probe_epoch: 0,
         };
         search.with_next_probe()
     }
 
     fn with_next_probe(mut self) -> EpochSearch {
-        let middle = self.lower + (self.upper - self.lower) / 2;
-        self.probe = middle.max(self.upper.saturating_sub(self.step));
-        self.step = self.step.saturating_mul(2);
+        let middle = self.lower_epoch + (self.upper_epoch - self.lower_epoch) / 2;
+        self.probe_epoch = middle.max(self.upper_epoch.saturating_sub(self.stride));
+        self.stride = self.stride.saturating_mul(2);
         self
     }
 
     /// `response` is the last epoch up to the probed one and its end offset, or `None` if the probed epoch is later
     /// than all epochs of the log.
-    fn advance(mut self, response: Option<(i32, i64)>) -> ControlFlow<LogEnd, EpochSearch> {
+    fn on_probe_response(mut self, response: Option<(i32, i64)>) -> ControlFlow<LogEnd, EpochSearch> {
         let is_emptied = self.start_offset >= self.end_offset;
         match response {
-            Some((_, end)) if end < self.end_offset || is_emptied => self.lower = self.probe,
+            Some((_, end)) if end < self.end_offset || is_emptied => self.lower_epoch = self.probe_epoch,
             _ => {
-                self.upper = self.probe;
-                self.found = response.map(|(epoch, _)| epoch);
+                self.upper_epoch = self.probe_epoch;
+                self.found_epoch = response.map(|(epoch, _)| epoch);
             }
         }
-        if self.lower + 1 < self.upper {
+        if self.lower_epoch + 1 < self.upper_epoch {
             return ControlFlow::Continue(self.with_next_probe());
         }
         ControlFlow::Break(LogEnd {
-            epoch: self.found.unwrap_or(self.lower),
+            epoch: self.found_epoch.unwrap_or(self.lower_epoch),
             offset: self.end_offset,
             start_offset: self.start_offset,
         })
@@ -130,13 +130,13 @@ pub(crate) type QueryResult = (LogEndQuery, BTreeMap<TopicIdPartition, LogEnd>);
 
 impl LogEndQueries {
     pub fn start(&mut self, query: LogEndQuery, now: Now, out: &mut Outbox) {
-        let request = list_offsets(query.partitions.iter(), LATEST);
+        let request = list_offsets_request(query.partitions.iter(), LATEST);
         let pending = PendingQuery {
             query,
             step: QueryStep::EndOffsets,
             end_offsets: BTreeMap::new(),
             searches: BTreeMap::new(),
-            complete: BTreeMap::new(),
+            results: BTreeMap::new(),
         };
         self.send(pending, request, i16::MAX, now, out);
     }
@@ -185,24 +185,24 @@ impl LogEndQueries {
         };
         if handled.is_ok() && !pending.end_offsets.is_empty() {
             pending.step = QueryStep::StartOffsets;
-            let request = list_offsets(pending.partitions_in(&pending.end_offsets), EARLIEST);
+            let request = list_offsets_request(pending.partitions_in(&pending.end_offsets), EARLIEST);
             self.send(pending, request, i16::MAX, now, out);
         } else if handled.is_ok() && !pending.searches.is_empty() {
             pending.step = QueryStep::Epochs;
-            let request = pending.fetch();
+            let request = pending.epoch_probe_request();
             self.send(pending, request, FETCH_VERSION, now, out);
         } else {
-            return Ok(Some((pending.query, pending.complete)));
+            return Ok(Some((pending.query, pending.results)));
         }
         Ok(None)
     }
 }
 
-fn list_offsets<'a>(
+fn list_offsets_request<'a>(
     partitions: impl Iterator<Item = &'a QueriedPartition>,
     timestamp: i64,
 ) -> ListOffsetsRequest {
-    let topics = by_topic(partitions, |queried| ListOffsetsPartition {
+    let topics = group_by_topic(partitions, |queried| ListOffsetsPartition {
         partition_index: queried.id.partition,
         current_leader_epoch: queried.leader_epoch,
         timestamp,
@@ -211,7 +211,7 @@ fn list_offsets<'a>(
 }
 
 /// Groups consecutive partitions of the same topic.
-fn by_topic<'a, P>(
+fn group_by_topic<'a, P>(
     partitions: impl Iterator<Item = &'a QueriedPartition>,
     convert: impl Fn(&QueriedPartition) -> P,
 ) -> Vec<(Str, Vec<P>)> {
@@ -243,7 +243,7 @@ impl PendingQuery {
     }
 
     /// The offsets of a ListOffsets response, without the partitions that have an error.
-    fn offsets(
+    fn decode_offsets(
         &self,
         response: PeerResponse,
     ) -> Result<BTreeMap<TopicIdPartition, i64>, CallError> {
@@ -260,26 +260,26 @@ impl PendingQuery {
     }
 
     fn on_end_offsets(&mut self, response: PeerResponse) -> Result<(), CallError> {
-        for (id, offset) in self.offsets(response)? {
+        for (id, offset) in self.decode_offsets(response)? {
             if offset > 0 {
                 self.end_offsets.insert(id, offset);
             } else {
-                let unused = LogEnd {
+                let empty_log = LogEnd {
                     epoch: -1,
                     offset,
                     start_offset: offset,
                 };
-                self.complete.insert(id, unused);
+                self.results.insert(id, empty_log);
             }
         }
         Ok(())
     }
 
     fn on_start_offsets(&mut self, response: PeerResponse) -> Result<(), CallError> {
-        let starts = self.offsets(response)?;
+        let start_offsets = self.decode_offsets(response)?;
         let end_offsets = std::mem::take(&mut self.end_offsets);
         for queried in &self.query.partitions {
-            if let Some((start, end)) = starts.get(&queried.id).zip(end_offsets.get(&queried.id)) {
+            if let Some((start, end)) = start_offsets.get(&queried.id).zip(end_offsets.get(&queried.id)) {
                 let start = if planted(Plant::EmptiedLogLoses) {
                     0
                 } else {
@@ -304,15 +304,15 @@ impl PendingQuery {
                 };
                 let diverging = partition.diverging_epoch;
                 let next = match ErrorCode::from_code(partition.error_code) {
-                    Some(ErrorCode::OffsetOutOfRange) => search.advance(None),
+                    Some(ErrorCode::OffsetOutOfRange) => search.on_probe_response(None),
                     Some(ErrorCode::None) if diverging.epoch >= 0 => {
-                        search.advance(Some((diverging.epoch, diverging.end_offset)))
+                        search.on_probe_response(Some((diverging.epoch, diverging.end_offset)))
                     }
                     _ => continue,
                 };
                 match next {
                     ControlFlow::Break(log) => {
-                        self.complete.insert(id, log);
+                        self.results.insert(id, log);
                     }
                     ControlFlow::Continue(search) => {
                         self.searches.insert(id, search);
@@ -324,13 +324,13 @@ impl PendingQuery {
     }
 
     /// The fetch offset is beyond the end of every log, so that the broker always responds with a diverging epoch.
-    fn fetch(&self) -> FetchRequest {
+    fn epoch_probe_request(&self) -> FetchRequest {
         let partitions = self.partitions_in(&self.searches);
-        let topics = by_topic(partitions, |queried| FetchPartition {
+        let topics = group_by_topic(partitions, |queried| FetchPartition {
             partition: queried.id.partition,
             current_leader_epoch: queried.leader_epoch,
             fetch_offset: i64::MAX,
-            last_fetched_epoch: self.searches[&queried.id].probe,
+            last_fetched_epoch: self.searches[&queried.id].probe_epoch,
             ..FetchPartition::default()
         });
         let topic = |(topic, partitions)| FetchTopic {
@@ -422,12 +422,12 @@ mod tests {
             }
         }
 
-        fn last(&self) -> LogEnd {
+        fn expected_log_end(&self) -> LogEnd {
             let is_emptied = self.start == self.end && self.end > 0;
             let epochs = self.epochs.iter();
-            let mut written = epochs.filter(|(_, start)| *start < self.end || is_emptied);
+            let mut written_epochs = epochs.filter(|(_, start)| *start < self.end || is_emptied);
             LogEnd {
-                epoch: written.next_back().map_or(-1, |(epoch, _)| *epoch),
+                epoch: written_epochs.next_back().map_or(-1, |(epoch, _)| *epoch),
                 offset: self.end,
                 start_offset: self.start,
             }
@@ -462,7 +462,7 @@ mod tests {
         }
     }
 
-    fn offsets(logs: &[Log], offset: fn(&Log) -> i64) -> ListOffsetsResponse {
+    fn offsets_response(logs: &[Log], offset: fn(&Log) -> i64) -> ListOffsetsResponse {
         let partition = |(at, log): (usize, &Log)| ListOffsetsPartitionResponse {
             partition_index: at as i32,
             offset: offset(log),
@@ -477,13 +477,13 @@ mod tests {
         }
     }
 
-    fn epochs(logs: &[Log], pending: &PendingQuery) -> FetchResponse {
+    fn epoch_response(logs: &[Log], pending: &PendingQuery) -> FetchResponse {
         let partition = |(id, search): (&TopicIdPartition, &EpochSearch)| {
             let mut data = PartitionData {
                 partition_index: id.partition,
                 ..PartitionData::default()
             };
-            match logs[id.partition as usize].end_offset_for(search.probe) {
+            match logs[id.partition as usize].end_offset_for(search.probe_epoch) {
                 None => data.error_code = ErrorCode::OffsetOutOfRange.code(),
                 Some((epoch, end_offset)) => {
                     data.diverging_epoch = EpochEndOffset { epoch, end_offset };
@@ -513,15 +513,15 @@ mod tests {
                 let call = sent_call(&mut out);
                 let pending = &log_ends.pending[&call.call_id];
                 let response = match pending.step {
-                    QueryStep::EndOffsets => respond(&call, &offsets(&logs, |log| log.end), 9),
-                    QueryStep::StartOffsets => respond(&call, &offsets(&logs, |log| log.start), 9),
-                    QueryStep::Epochs => respond(&call, &epochs(&logs, pending), FETCH_VERSION),
+                    QueryStep::EndOffsets => respond(&call, &offsets_response(&logs, |log| log.end), 9),
+                    QueryStep::StartOffsets => respond(&call, &offsets_response(&logs, |log| log.start), 9),
+                    QueryStep::Epochs => respond(&call, &epoch_response(&logs, pending), FETCH_VERSION),
                 };
                 log_ends.on_response(response, now, &mut out).unwrap()
             });
             let (_, found) = result.expect("a binary search over 130 epochs is short");
             let found: Vec<LogEnd> = found.into_values().collect();
-            let expected: Vec<LogEnd> = logs.iter().map(Log::last).collect();
+            let expected: Vec<LogEnd> = logs.iter().map(Log::expected_log_end).collect();
             assert_eq!(found, expected, "seed {seed}");
         }
     }
@@ -536,7 +536,7 @@ mod tests {
             end: 7,
         }];
         log_ends.start(query(&logs), now, &mut out);
-        let end_offsets = respond(&sent_call(&mut out), &offsets(&logs, |log| log.end), 9);
+        let end_offsets = respond(&sent_call(&mut out), &offsets_response(&logs, |log| log.end), 9);
         assert_eq!(
             log_ends.on_response(end_offsets, now, &mut out).unwrap(),
             None

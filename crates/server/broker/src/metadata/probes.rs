@@ -30,7 +30,7 @@ struct ProbeState {
     /// Whether its listener has responded since it started using that connection.
     is_reachable: bool,
     /// When the connection closed, if no request has arrived since.
-    lost_at: Option<Instant>,
+    disconnected_at: Option<Instant>,
     in_flight: bool,
 }
 
@@ -41,7 +41,7 @@ pub(crate) struct ProbeResult {
     /// Whether the connection was refused.
     pub connection_refused: bool,
     /// When its connection was lost, if it was reachable before.
-    pub lost_at: Option<Instant>,
+    pub disconnected_at: Option<Instant>,
 }
 
 /// The probe state of all brokers, kept on the active controller.
@@ -51,12 +51,12 @@ pub(crate) struct Probes(BTreeMap<i32, ProbeState>);
 impl Probes {
     /// Called when this controller becomes active. The previous controller's process may have died, and it may also
     /// have been a broker.
-    pub fn on_activated(&mut self, former: Option<BrokerId>, now: Now, out: &mut Outbox) {
+    pub fn on_activated(&mut self, previous_leader: Option<BrokerId>, now: Now, out: &mut Outbox) {
         self.0.clear();
-        if let Some(former) = former {
-            let state = self.0.entry(former.0).or_default();
-            (state.is_reachable, state.lost_at) = (true, Some(now.mono));
-            self.send(former.0, now, out);
+        if let Some(previous_leader) = previous_leader {
+            let state = self.0.entry(previous_leader.0).or_default();
+            (state.is_reachable, state.disconnected_at) = (true, Some(now.mono));
+            self.send(previous_leader.0, now, out);
         }
     }
 
@@ -72,7 +72,7 @@ impl Probes {
             return;
         };
         let state = self.0.entry(heartbeat.broker_id).or_default();
-        state.lost_at = None;
+        state.disconnected_at = None;
         if state.connection.replace(from.connection) != Some(from.connection) {
             state.is_reachable = false;
         }
@@ -84,9 +84,9 @@ impl Probes {
     /// Handles a closed connection on a controller listener.
     pub fn on_disconnect(&mut self, connection: ConnectionId, now: Now, out: &mut Outbox) {
         let mut all = self.0.iter_mut();
-        let lost = all.find(|(_, state)| state.connection == Some(connection));
-        if let Some((&broker, state)) = lost {
-            (state.connection, state.lost_at) = (None, Some(now.mono));
+        let disconnected = all.find(|(_, state)| state.connection == Some(connection));
+        if let Some((&broker, state)) = disconnected {
+            (state.connection, state.disconnected_at) = (None, Some(now.mono));
             self.send(broker, now, out);
         }
     }
@@ -130,12 +130,12 @@ impl Probes {
         let broker = (response.call_id & u64::from(u32::MAX)) as u32 as i32;
         let state = self.0.entry(broker).or_default();
         state.in_flight = false;
-        let lost_at = state.lost_at.filter(|_| state.is_reachable);
-        let expected = matches!(response.result, Err(CallError::Refused));
+        let disconnected_at = state.disconnected_at.filter(|_| state.is_reachable);
+        let connection_refused = matches!(response.result, Err(CallError::Refused));
         match response.result {
-            Ok(_) => (state.is_reachable, state.lost_at) = (true, None),
+            Ok(_) => (state.is_reachable, state.disconnected_at) = (true, None),
             // The previous probe's connection died with the process. A new connection is more conclusive.
-            Err(CallError::Unreachable) if lost_at.is_some_and(|at| now.mono < at + PROBE_TIMEOUT) => {
+            Err(CallError::Unreachable) if disconnected_at.is_some_and(|at| now.mono < at + PROBE_TIMEOUT) => {
                 self.send(broker, now, out);
             }
             Err(_) => {}
@@ -143,7 +143,7 @@ impl Probes {
         Some(ProbeResult {
             broker,
             connection_refused,
-            lost_at,
+            disconnected_at,
         })
     }
 }
@@ -181,7 +181,7 @@ mod tests {
         }
     }
 
-    fn reachable() -> Result<RawResponse, CallError> {
+    fn ok_response() -> Result<RawResponse, CallError> {
         Ok(RawResponse::new(4, Default::default()))
     }
 
@@ -193,7 +193,7 @@ mod tests {
         let first = sent_call(&mut out);
         heartbeat(&mut probes, 7, at(2), &mut out);
         assert!(out.actions.is_empty(), "one is under way");
-        probes.on_response(&first.complete(reachable()), at(3), &mut out);
+        probes.on_response(&first.complete(ok_response()), at(3), &mut out);
         heartbeat(&mut probes, 7, at(4), &mut out);
         assert!(out.actions.is_empty(), "it was reached");
 
@@ -209,11 +209,11 @@ mod tests {
         let third = sent_call(&mut out);
         let refused = third.complete(Err(CallError::Refused));
         let result = probes.on_response(&refused, at(8), &mut out).unwrap();
-        let lost_at = Some(at(6).mono);
+        let disconnected_at = Some(at(6).mono);
         let expected = ProbeResult {
             broker: 3,
             connection_refused: true,
-            lost_at,
+            disconnected_at,
         };
         assert_eq!(result, expected);
         let mut other = refused;
@@ -228,21 +228,21 @@ mod tests {
         heartbeat(&mut probes, 7, at(1), &mut out);
         let refused = sent_call(&mut out).complete(Err(CallError::Refused));
         let result = probes.on_response(&refused, at(2), &mut out).unwrap();
-        assert_eq!((result.connection_refused, result.lost_at), (true, None));
+        assert_eq!((result.connection_refused, result.disconnected_at), (true, None));
         probes.on_disconnect(ConnectionId(7), at(3), &mut out);
         let refused = sent_call(&mut out).complete(Err(CallError::Refused));
         let result = probes.on_response(&refused, at(4), &mut out).unwrap();
-        assert_eq!(result.lost_at, None, "it was never reachable from here");
+        assert_eq!(result.disconnected_at, None, "it was never reachable from here");
 
         heartbeat(&mut probes, 8, at(5), &mut out);
-        probes.on_response(&sent_call(&mut out).complete(reachable()), at(6), &mut out);
+        probes.on_response(&sent_call(&mut out).complete(ok_response()), at(6), &mut out);
         probes.on_disconnect(ConnectionId(8), at(7), &mut out);
         let probe = sent_call(&mut out);
         heartbeat(&mut probes, 9, at(8), &mut out);
         let refused = probe.complete(Err(CallError::Refused));
         let result = probes.on_response(&refused, at(9), &mut out).unwrap();
         assert_eq!(
-            result.lost_at, None,
+            result.disconnected_at, None,
             "it sends heartbeats over another connection"
         );
     }

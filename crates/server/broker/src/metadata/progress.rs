@@ -9,7 +9,7 @@ pub struct QuorumProgress {
     /// The quorum's epoch. It rises only if a majority of the voters takes part in an election.
     pub epoch: i64,
     /// The log end offset, the high watermark, and the time of the last batch that was replayed.
-    pub metadata: [i64; 3],
+    pub metadata_positions: [i64; 3],
 }
 
 /// Reads the current [`QuorumProgress`].
@@ -24,13 +24,13 @@ impl QuorumProgress {
         ];
         QuorumProgress {
             epoch: counts.epoch.get(),
-            metadata: metadata.map(|gauge| gauge.get()),
+            metadata_positions: metadata.map(|gauge| gauge.get()),
         }
     }
 
     /// Whether the broker should keep trying. The metadata of a healthy cluster grows all the time, so that does not
     /// apply to a broker whose registration is being rejected. A new controller may decide differently.
     pub(super) fn has_advanced_since(self, earlier: QuorumProgress, is_rejected: bool) -> bool {
-        self.epoch != earlier.epoch || !is_rejected && self.metadata != earlier.metadata
+        self.epoch != earlier.epoch || !is_rejected && self.metadata_positions != earlier.metadata_positions
     }
 }

@@ -69,10 +69,10 @@ pub struct Publisher {
     /// The topic that was looked up last, while one delta is published.
     cached_topic: Option<(String, Arc<TopicSettings>)>,
     /// The number of partitions in each log directory, once a placement of the current delta has needed it.
-    dir_sizes: Vec<usize>,
+    partitions_per_dir: Vec<usize>,
     retries: retry::PendingRetries,
     /// Directories that were set aside since the last log line about them.
-    strays: Vec<PathBuf>,
+    stray_dirs: Vec<PathBuf>,
     /// Replicas that a snapshot no longer assigns to this broker, until their logs are set aside.
     missing_from_snapshot: BTreeSet<TopicIdPartition>,
     stopped: bool,
@@ -90,9 +90,9 @@ impl Publisher {
             caught_up: false,
             preloaded: BTreeMap::new(),
             cached_topic: None,
-            dir_sizes: Vec::new(),
+            partitions_per_dir: Vec::new(),
             retries: retry::PendingRetries::default(),
-            strays: Vec::new(),
+            stray_dirs: Vec::new(),
             missing_from_snapshot: BTreeSet::new(),
             stopped: false,
         }
@@ -116,7 +116,7 @@ impl Publisher {
                 .is_some_and(|assigned| self.is_assigned_here(assigned))
             {
                 let (id, name) = id_and_name(&change);
-                self.unassign(id, &name, now, out);
+                self.unassign_replica(id, &name, now, out);
             }
         }
         for change in delta.partitions() {
@@ -125,11 +125,11 @@ impl Publisher {
                 .filter(|assigned| self.is_assigned_here(assigned))
             {
                 let (id, name) = id_and_name(&change);
-                self.assign(image, id, &name, assigned, now, out);
+                self.assign_replica(image, id, &name, assigned, now, out);
             }
         }
         self.preloaded.clear();
-        self.dir_sizes.clear();
+        self.partitions_per_dir.clear();
         self.broker.view.set_image(image.clone());
         self.notify_role_changes(delta.partitions(), now, out);
         self.notify_groups(delta, out);
@@ -149,18 +149,18 @@ impl Publisher {
         out.post(LifecycleEvent::Published {
             offset: image.provenance.offset,
             is_unfenced: registration.is_some_and(|broker| !broker.fenced),
-            cordoned: self
+            cordoned_dirs: self
                 .broker
                 .partitions
                 .dirs
-                .cordoned(image.metadata_version()),
+                .cordoned_dir_ids(image.metadata_version()),
         });
         if !self.published_once {
             self.published_once = true;
             self.broker.partitions.dirs.set_in_use();
-            if self.has_lost_records && self.broker.partitions.dirs.were_clean() {
+            if self.has_lost_records && self.broker.partitions.dirs.had_clean_shutdown() {
                 reached("a node that was stopped cleanly comes back with less");
-                let key = &self.broker.view.settings.forwarding;
+                let key = &self.broker.view.settings.forwarding_key;
                 let incarnation = key.incarnation(Uuid::random(&mut self.prng));
                 out.post(LifecycleEvent::RecordsLost(incarnation));
             }
@@ -177,7 +177,7 @@ impl Publisher {
         assigned.replicas.contains(&self.node_id().0)
     }
 
-    fn assign(
+    fn assign_replica(
         &mut self,
         image: &Image,
         id: TopicIdPartition,
@@ -186,21 +186,21 @@ impl Publisher {
         now: Now,
         out: &mut Outbox,
     ) {
-        let assignment = assignment(assigned);
+        let assignment = to_assignment(assigned);
         let update_assignment =
             |unopened: &mut UnopenedLog| unopened.assignment = assignment.clone();
         if self
             .broker
             .partitions
             .unopened
-            .with(id, update_assignment)
+            .with_log_entry(id, update_assignment)
             .is_some()
         {
             return;
         }
         let hosted = match self.broker.partitions.hosted(id) {
             Some(hosted) => hosted,
-            None => match self.open(image, id, name, assigned, now, out) {
+            None => match self.open_partition(image, id, name, assigned, now, out) {
                 Some(hosted) => hosted,
                 None => return,
             },
@@ -209,7 +209,7 @@ impl Publisher {
             return; // offline until the next restart
         }
         if self.broker.partitions.is_stalled(&hosted) {
-            return self.retries.defer(id, now);
+            return self.retries.defer_role_change(id, now);
         }
         let _io_guard = self.broker.partitions.begin_io(&hosted);
         self.reconcile_directory(id, &hosted, assigned, out);
@@ -232,7 +232,7 @@ impl Publisher {
         }
     }
 
-    fn unassign(
+    fn unassign_replica(
         &mut self,
         id: TopicIdPartition,
         name: &TopicPartition,
@@ -243,10 +243,10 @@ impl Publisher {
         if self
             .broker
             .partitions
-            .hosted_open(id)
+            .hosted_if_open(id)
             .is_some_and(is_stalled)
         {
-            return self.retries.defer(id, now);
+            return self.retries.defer_role_change(id, now);
         }
         let kind = if self.missing_from_snapshot.remove(&id) {
             DirectoryKind::Stray
@@ -254,10 +254,10 @@ impl Publisher {
             DirectoryKind::Deleted
         };
         let is_unopened =
-            self.retries.contains(id) || self.broker.partitions.dir_index(id).is_some();
-        let Some(hosted) = self.broker.partitions.unhost(id) else {
+            self.retries.has_failed_open(id) || self.broker.partitions.dir_index(id).is_some();
+        let Some(hosted) = self.broker.partitions.remove_hosted(id) else {
             if is_unopened {
-                self.retire_unopened(id, name, kind, now, out);
+                self.retire_unopened_log(id, name, kind, now, out);
             }
             return;
         };
@@ -266,21 +266,21 @@ impl Publisher {
             .partition
             .with_log(|log| log.options().file_delete_delay);
         drop(hosted.partition.take_log());
-        if hosted.future().is_some() {
+        if hosted.future_replica().is_some() {
             out.post(MovesEvent::RecheckMoves);
         }
-        let unique = Uuid::random(&mut self.prng);
+        let unique_id = Uuid::random(&mut self.prng);
         match self
             .broker
             .partitions
             .dirs
-            .retire(hosted.dir(), name, kind, unique)
+            .retire_partition_dir(hosted.dir(), name, kind, unique_id)
         {
-            Ok(path) if kind == DirectoryKind::Stray => self.strays.push(path),
+            Ok(path) if kind == DirectoryKind::Stray => self.stray_dirs.push(path),
             Ok(path) => out.post(HousekeepingTask::RemoveDir {
                 dir: hosted.dir(),
                 path,
-                due: now.mono + delay.unwrap_or_default(),
+                due_at: now.mono + delay.unwrap_or_default(),
             }),
             Err(fault) => self.broker.partitions.on_fault(fault, out),
         }
@@ -346,21 +346,21 @@ impl Publisher {
 
     /// Reports the replicas that this broker starts or stops following. Single-replica partitions are skipped.
     fn notify_followers(&self, changes: &[PartitionDelta<'_>], out: &mut Outbox) {
-        let mut all = Vec::new();
+        let mut assignments = Vec::new();
         for change in changes {
-            let replicas = |p: Option<&Arc<Assigned>>| p.map_or(0, |p| p.replicas.len());
-            if replicas(change.new).max(replicas(change.old)) < 2 {
+            let replica_count = |p: Option<&Arc<Assigned>>| p.map_or(0, |p| p.replicas.len());
+            if replica_count(change.new).max(replica_count(change.old)) < 2 {
                 continue;
             }
             let id = TopicIdPartition::new(change.topic_id, change.partition);
             let hosted = self.broker.partitions.hosted(id);
-            let alive =
+            let is_dir_online =
                 hosted.is_some_and(|h| !self.broker.partitions.dirs.get(h.dir()).is_offline());
-            let local = change.new.filter(|p| alive && self.is_assigned_here(p));
+            let local = change.new.filter(|p| is_dir_online && self.is_assigned_here(p));
             let leader = local.filter(|p| p.has_leader() && p.leader != self.node_id().0);
             let leader = leader.map(|p| (BrokerId(p.leader), Epoch(p.leader_epoch)));
             let in_sync = local.is_some_and(|p| p.isr.contains(&self.node_id().0));
-            all.push(FollowerAssignment {
+            assignments.push(FollowerAssignment {
                 id,
                 leader,
                 in_sync,
@@ -370,8 +370,8 @@ impl Publisher {
                 out.post(InSyncEvent::CheckIsr(id));
             }
         }
-        if !all.is_empty() {
-            out.post(FollowersEvent::Assigned(all));
+        if !assignments.is_empty() {
+            out.post(FollowersEvent::Assigned(assignments));
         }
     }
 
@@ -423,7 +423,7 @@ impl Publisher {
         if !names.is_empty() {
             out.post(GroupsEvent::TopicsChanged {
                 names: names.into_iter().collect(),
-                created: delta.created_topics().next().is_some(),
+                has_new_topics: delta.created_topics().next().is_some(),
             });
         }
     }
@@ -434,7 +434,7 @@ impl Publisher {
     }
 }
 
-fn assignment(assigned: &Assigned) -> Assignment {
+fn to_assignment(assigned: &Assigned) -> Assignment {
     let brokers = |ids: &[i32]| ids.iter().map(|id| BrokerId(*id)).collect();
     Assignment {
         leader: BrokerId(assigned.leader),
@@ -451,11 +451,11 @@ impl Mailbox for Publisher {
 
     fn step(&mut self, event: MetadataEvent, now: Now, out: &mut Outbox) {
         let loaded = match event {
-            MetadataEvent::Batch { records, last } => self
+            MetadataEvent::Batch { records, last_record: last } => self
                 .loader
                 .load_batch(&records, last)
-                .inspect(|deltas| self.report_recorded_deletions(deltas, out)),
-            MetadataEvent::Snapshot { records, last } => self
+                .inspect(|deltas| self.report_deleted_topics(deltas, out)),
+            MetadataEvent::Snapshot { records, last_record: last } => self
                 .loader
                 .load_snapshot(records, last)
                 .inspect(|delta| self.track_missing_from_snapshot(delta))
@@ -463,7 +463,7 @@ impl Mailbox for Publisher {
             MetadataEvent::CaughtUp => {
                 self.caught_up = true;
                 self.publish_initial(now, out);
-                return self.warn_of_strays();
+                return self.log_stray_dirs();
             }
             MetadataEvent::Responses(responses) => {
                 out.replies.extend(responses);
@@ -490,12 +490,12 @@ impl Mailbox for Publisher {
                 out,
             ),
         }
-        self.warn_of_strays();
+        self.log_stray_dirs();
     }
 
     fn tick(&mut self, now: Now, out: &mut Outbox) {
         self.retry_due(now, out);
-        self.warn_of_strays();
+        self.log_stray_dirs();
     }
 
     fn deadline(&self) -> Instant {

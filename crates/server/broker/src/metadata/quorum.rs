@@ -56,19 +56,19 @@ pub struct Quorum {
     raft: Raft,
     controller: Controller,
     /// The epoch in which this node's controller is active.
-    active: Option<Epoch>,
-    /// Committed metadata up to `next`, kept until the publisher catches up. A newly active controller starts from it.
-    committed: Option<Loader>,
+    active_epoch: Option<Epoch>,
+    /// Committed metadata up to `next_offset`, kept until the publisher catches up. A newly active controller starts from it.
+    committed_loader: Option<Loader>,
     /// The next committed offset to deliver.
-    next: Offset,
+    next_offset: Offset,
     /// Parked responses, by the high watermark that releases them.
     parked: BTreeMap<Offset, Vec<ParkedResponse>>,
     /// Log lines about metadata changes, by the high watermark that releases them.
     pending_log_lines: VecDeque<(Offset, LogLine)>,
     raft_requests: BTreeMap<u64, (ReplyTo, usize)>,
-    next_token: u64,
+    next_request_token: u64,
     /// In-flight requests to other voters.
-    calls: RaftCalls,
+    raft_calls: RaftCalls,
     probes: Probes,
     log_ends: LogEndQueries,
     /// Unclean elections that are waiting for brokers to report their log end offsets.
@@ -115,14 +115,14 @@ impl Quorum {
             broker,
             raft: parts.raft,
             controller: parts.controller,
-            active: None,
-            committed: parts.is_controller.then(Loader::default),
-            next: Offset::ZERO,
+            active_epoch: None,
+            committed_loader: parts.is_controller.then(Loader::default),
+            next_offset: Offset::ZERO,
             parked: BTreeMap::new(),
             pending_log_lines: VecDeque::new(),
             raft_requests: BTreeMap::new(),
-            next_token: 0,
-            calls: RaftCalls::default(),
+            next_request_token: 0,
+            raft_calls: RaftCalls::default(),
             probes: Probes::default(),
             log_ends: LogEndQueries::default(),
             pending_elections: Vec::new(),
@@ -141,9 +141,9 @@ impl Quorum {
             finished: false,
             metrics: MetricsState::default(),
         };
-        let result = quorum.execute(parts.initial_effects, now, out);
+        let result = quorum.execute_effects(parts.initial_effects, now, out);
         let result = result.and_then(|()| quorum.flush_if_needed(now, out));
-        quorum.halt_on(result, out);
+        quorum.halt_on_fault(result, out);
         quorum
     }
 
@@ -152,17 +152,17 @@ impl Quorum {
         &self.raft
     }
 
-    fn halt_on(&mut self, result: Result<(), Fault>, out: &mut Outbox) {
+    fn halt_on_fault(&mut self, result: Result<(), Fault>, out: &mut Outbox) {
         if let Err(fault) = result {
             self.finished = true;
             out.post(Action::Halt(format!("the metadata log failed: {fault}")));
         }
     }
 
-    fn execute(&mut self, effects: Vec<Effect>, now: Now, out: &mut Outbox) -> Result<(), Fault> {
+    fn execute_effects(&mut self, effects: Vec<Effect>, now: Now, out: &mut Outbox) -> Result<(), Fault> {
         for effect in effects {
             match effect {
-                Effect::Persist(bytes) => self.persist(&bytes)?,
+                Effect::Persist(bytes) => self.persist_quorum_state(&bytes)?,
                 Effect::Flush => self.needs_flush = true,
                 Effect::Send {
                     to,
@@ -171,7 +171,7 @@ impl Quorum {
                 } => {
                     let deadline = now.mono + self.raft.request_timeout();
                     let controllers = self.broker.view.controllers();
-                    self.calls
+                    self.raft_calls
                         .send(to, correlation, request, deadline, &controllers, out);
                 }
                 Effect::Respond { token, response } => {
@@ -190,8 +190,8 @@ impl Quorum {
                 }
                 Effect::Active { epoch, .. } => self.activate(epoch, now, out)?,
                 Effect::SnapshotLoaded(id) => self.load_snapshot(id, out)?,
-                Effect::Lost { from, end } => self.on_lost(from, end)?,
-                Effect::Notice(text) => self.notice(text),
+                Effect::Lost { from, end } => self.on_records_lost(from, end)?,
+                Effect::Notice(text) => self.log_notice_once(text),
                 Effect::Stopped => self.finished = true,
             }
         }
@@ -200,31 +200,31 @@ impl Quorum {
 
     /// Handles controllers that were restored from an older disk. A node that has already applied the lost records
     /// cannot undo them, so it must restart, as in Apache Kafka.
-    fn on_lost(&self, from: Offset, end: Offset) -> Result<(), Fault> {
+    fn on_records_lost(&self, from: Offset, end: Offset) -> Result<(), Fault> {
         let last = end - 1;
-        let lost = format!(
+        let message = format!(
             "the controllers no longer have the metadata records {from} to {last}: their disk is an older copy, and the topics, configurations and offsets of that time are unknown to them"
         );
-        if self.next > from {
+        if self.next_offset > from {
             return Err(Fault::corrupt(format!(
-                "{lost}. Start this node again: it will continue with the controllers' metadata"
+                "{message}. Start this node again: it will continue with the controllers' metadata"
             )));
         }
         warn!(
-            "{lost}. This node continues with the controllers' metadata; logs of unknown topics are set aside"
+            "{message}. This node continues with the controllers' metadata; logs of unknown topics are set aside"
         );
         Ok(())
     }
 
     /// Logs a notice only once, because it recurs with every retry.
-    fn notice(&mut self, text: String) {
+    fn log_notice_once(&mut self, text: String) {
         if self.logged_notices.len() < NOTICES_MAX && !self.logged_notices.contains(&text) {
             warn!("{text}");
             self.logged_notices.insert(text);
         }
     }
 
-    fn persist(&self, bytes: &[u8]) -> Result<(), Fault> {
+    fn persist_quorum_state(&self, bytes: &[u8]) -> Result<(), Fault> {
         write_quorum_state(&*self.broker.partitions.dirs.disk, &self.dir, bytes)
     }
 
@@ -234,10 +234,10 @@ impl Quorum {
         let id = leader.leader.map_or(-1, |id| id.0);
         self.broker.view.set_active_controller(id);
         if id >= 0 {
-            self.broker.view.counts.quorum.controllers.increment();
+            self.broker.view.counts.quorum.controller_changes.increment();
         }
-        let is_still_active = self.active == Some(leader.epoch) && leader.leader == Some(node_id);
-        if self.active.is_some() && !is_still_active {
+        let is_still_active = self.active_epoch == Some(leader.epoch) && leader.leader == Some(node_id);
+        if self.active_epoch.is_some() && !is_still_active {
             self.step_down(leader.leader.map(|id| id.0), out);
         }
         if leader.leader == Some(node_id) {
@@ -257,7 +257,7 @@ impl Quorum {
     /// Deactivates this node's controller. Requests that await a commit are forwarded to the next controller or
     /// rejected, because only the next leader knows whether their records will be committed.
     fn step_down(&mut self, leader: Option<i32>, out: &mut Outbox) {
-        self.active = None;
+        self.active_epoch = None;
         self.pending_log_lines.clear();
         self.controller.on_resigned(leader);
         let parked = std::mem::take(&mut self.parked);
@@ -284,9 +284,9 @@ impl Quorum {
         }
     }
 
-    /// Committed metadata up to `next`: the published image plus the later batches in the log.
+    /// Committed metadata up to `next_offset`: the published image plus the later batches in the log.
     fn committed_metadata(&mut self, out: &mut Outbox) -> Result<Loader, Fault> {
-        if let Some(loader) = self.committed.take() {
+        if let Some(loader) = self.committed_loader.take() {
             return Ok(loader);
         }
         let image = Image::clone(&self.broker.view.image());
@@ -297,15 +297,15 @@ impl Quorum {
             return Err(Fault::corrupt(reason));
         }
         let mut loader = Loader::new(image);
-        while offset < self.next {
+        while offset < self.next_offset {
             let from = offset;
             for batch in walk(self.raft.log().read(offset, READ_CHUNK_BYTES)?) {
                 let batch = batch?;
-                if batch.last_offset >= self.next {
+                if batch.last_offset >= self.next_offset {
                     break;
                 }
                 offset = batch.last_offset + 1;
-                let records = decode(&batch.values)?;
+                let records = decode_records(&batch.values)?;
                 let loaded = loader.load_batch(&records, provenance(&batch));
                 loaded.map_err(|reason| Fault::corrupt(reason.to_string()))?;
             }
@@ -316,15 +316,15 @@ impl Quorum {
         Ok(loader)
     }
 
-    /// Whether the publisher has processed everything before `next`.
-    fn is_published_to(&self, next: Offset) -> bool {
-        self.caught_up && self.broker.view.published() + 1 >= next
+    /// Whether the publisher has processed everything before `next_offset`.
+    fn is_published_to(&self, next_offset: Offset) -> bool {
+        self.caught_up && self.broker.view.published_offset() + 1 >= next_offset
     }
 
     /// Drops the second copy of the metadata once the publisher has caught up.
-    fn drop_committed(&mut self) {
-        if self.is_published_to(self.next) && self.next > Offset::ZERO {
-            self.committed = None;
+    fn drop_committed_loader(&mut self) {
+        if self.is_published_to(self.next_offset) && self.next_offset > Offset::ZERO {
+            self.committed_loader = None;
         }
     }
 
@@ -336,23 +336,23 @@ impl Quorum {
         out: &mut Outbox,
     ) -> Result<(), Fault> {
         let latest = self.raft.log().latest_snapshot();
-        if let Some(id) = latest.filter(|id| id.offset > self.next) {
+        if let Some(id) = latest.filter(|id| id.offset > self.next_offset) {
             self.load_snapshot(id, out)?;
         }
-        while self.next < high_watermark {
-            let bytes = self.raft.log().read(self.next, READ_CHUNK_BYTES)?;
-            let from = self.next;
+        while self.next_offset < high_watermark {
+            let bytes = self.raft.log().read(self.next_offset, READ_CHUNK_BYTES)?;
+            let from = self.next_offset;
             for batch in walk(bytes) {
                 let batch = batch?;
                 if batch.last_offset >= high_watermark {
                     break;
                 }
-                self.next = batch.last_offset + 1;
+                self.next_offset = batch.last_offset + 1;
                 if batch.base_offset >= from || batch.last_offset >= from {
                     self.deliver_batch(batch, now, out)?;
                 }
             }
-            if self.next == from {
+            if self.next_offset == from {
                 return Err(Fault::corrupt("a committed batch can't be read"));
             }
         }
@@ -360,7 +360,7 @@ impl Quorum {
             self.caught_up = true;
             out.post(MetadataEvent::CaughtUp);
         }
-        self.release_committed(out);
+        self.send_committed_responses(out);
         Ok(())
     }
 
@@ -370,11 +370,11 @@ impl Quorum {
         now: Now,
         out: &mut Outbox,
     ) -> Result<(), Fault> {
-        let records = decode(&batch.values)?;
+        let records = decode_records(&batch.values)?;
         let last = provenance(&batch);
         let counts = &self.broker.view.counts.quorum;
         counts.committed_at.set(last.timestamp.0);
-        if let Some(committed) = &mut self.committed {
+        if let Some(committed) = &mut self.committed_loader {
             let loaded = committed.load_batch(&records, last);
             loaded.map_err(|reason| Fault::corrupt(reason.to_string()))?;
         }
@@ -383,10 +383,10 @@ impl Quorum {
         // The NoOp records that an idle controller writes twice a second wake no other mailbox.
         let is_no_op = records.iter().all(|r| matches!(r, MetadataRecord::NoOp(_)));
         if is_no_op && !needs_snapshot && self.is_published_to(batch.base_offset) {
-            self.broker.view.set_published(last.offset);
+            self.broker.view.set_published_offset(last.offset);
             return Ok(());
         }
-        out.post(MetadataEvent::Batch { records, last });
+        out.post(MetadataEvent::Batch { records, last_record: last });
         if needs_snapshot {
             self.snapshot_in_progress = true;
             out.post(MetadataEvent::SnapshotDue);
@@ -397,26 +397,26 @@ impl Quorum {
     fn load_snapshot(&mut self, id: SnapshotId, out: &mut Outbox) -> Result<(), Fault> {
         let mut records = Vec::new();
         for batch in walk(self.raft.log().read_whole_snapshot(id)?) {
-            records.extend(decode(&batch?.values)?);
+            records.extend(decode_records(&batch?.values)?);
         }
         let last = Provenance {
             offset: id.offset - 1,
             epoch: id.epoch,
             timestamp: milena_raft::last_contained_log_timestamp(self.raft.log(), id)?,
         };
-        if let Some(committed) = &mut self.committed {
+        if let Some(committed) = &mut self.committed_loader {
             let loaded = committed.load_snapshot(records.clone(), last);
             loaded.map_err(|reason| Fault::corrupt(reason.to_string()))?;
         }
-        self.next = id.offset;
+        self.next_offset = id.offset;
         info!(offset = id.offset.0, "loaded a metadata snapshot");
         self.broker.view.counts.quorum.snapshots_loaded.increment();
-        out.post(MetadataEvent::Snapshot { records, last });
+        out.post(MetadataEvent::Snapshot { records, last_record: last });
         Ok(())
     }
 
     fn activate(&mut self, epoch: Epoch, now: Now, out: &mut Outbox) -> Result<(), Fault> {
-        self.active = Some(epoch);
+        self.active_epoch = Some(epoch);
         self.probes.on_activated(self.last_leader.take(), now, out);
         let committed = self.committed_metadata(out)?;
         let image = committed.image().clone();
@@ -437,7 +437,7 @@ impl Quorum {
         now: Now,
         out: &mut Outbox,
     ) -> Result<(), Fault> {
-        if matches!(call.request, QuorumRequest::Controller(..)) && self.active.is_none() {
+        if matches!(call.request, QuorumRequest::Controller(..)) && self.active_epoch.is_none() {
             self.forward(call, out);
             return Ok(());
         }
@@ -445,8 +445,8 @@ impl Quorum {
             call.reject(code, out);
             return Ok(());
         }
-        let from = call.reply_to();
-        let allowance = self.broker.view.quotas.allowance(&call, now.mono);
+        let reply_to = call.reply_to();
+        let allowance = self.broker.view.quotas.mutation_allowance(&call, now.mono);
         self.controller.set_allowance(allowance);
         match &mut call.request {
             QuorumRequest::Controller(request, _)
@@ -468,7 +468,7 @@ impl Quorum {
                 if let ControllerRequest::BrokerRegistration(request) = &**request {
                     context.previous_disconnected = self.probes.has_disconnected(request.broker_id);
                 }
-                self.probes.on_request(request, from, now, out);
+                self.probes.on_request(request, reply_to, now, out);
                 let decision = self.controller.handle(request, context, now);
                 if let Some(remaining) = self.controller.take_allowance() {
                     self.broker
@@ -492,8 +492,8 @@ impl Quorum {
             return Ok(());
         };
         let to = client.caller.to;
-        let token = self.next_token;
-        self.next_token += 1;
+        let token = self.next_request_token;
+        self.next_request_token += 1;
         self.raft_requests
             .insert(token, (to, client.caller.listener));
         let event = Event::Request {
@@ -503,16 +503,16 @@ impl Quorum {
         };
         let mut effects = Vec::new();
         self.raft.step(event, now, &mut effects)?;
-        self.execute(effects, now, out)
+        self.execute_effects(effects, now, out)
     }
 
     /// Sends the responses whose records are committed. Client responses pass through the publisher after those
     /// records, so a client that creates a topic here sees it in its next request.
-    fn release_committed(&mut self, out: &mut Outbox) {
+    fn send_committed_responses(&mut self, out: &mut Outbox) {
         let Some(committed) = self.raft.high_watermark() else {
             return;
         };
-        self.log_committed(committed);
+        self.log_committed_changes(committed);
         let earlier_replies = out.replies.len();
         while let Some(entry) = self.parked.first_entry()
             && *entry.key() <= committed
@@ -553,7 +553,7 @@ impl Quorum {
             self.events_since_flush = 0;
             let mut effects = Vec::new();
             self.raft.flush(now, &mut effects)?;
-            self.execute(effects, now, out)?;
+            self.execute_effects(effects, now, out)?;
         }
         Ok(())
     }
@@ -583,8 +583,8 @@ impl Quorum {
             QuorumEvent::Response(response) => {
                 if let Some(result) = self.probes.on_response(&response, now, out) {
                     self.on_probe_result(&result, now);
-                } else if let Some(response) = self.take_log_ends(response, now, out)
-                    && let Some(event) = self.calls.on_response(response)
+                } else if let Some(response) = self.try_handle_log_ends(response, now, out)
+                    && let Some(event) = self.raft_calls.on_response(response)
                 {
                     self.raft.step(event, now, &mut effects)?;
                 }
@@ -612,14 +612,14 @@ impl Quorum {
                 self.raft.step(Event::Stop, now, &mut effects)?;
             }
         }
-        self.execute(effects, now, out)
+        self.execute_effects(effects, now, out)
     }
 
     /// Handles the result of a probe.
     fn on_probe_result(&mut self, result: &ProbeResult, now: Now) {
-        let (broker, lost_at) = (result.broker, result.lost_at);
+        let (broker, lost_at) = (result.broker, result.disconnected_at);
         if result.connection_refused
-            && self.active.is_some()
+            && self.active_epoch.is_some()
             && self.controller.presume_exited(broker, lost_at, now)
         {
             info!(
@@ -630,7 +630,7 @@ impl Quorum {
     }
 
     /// Consumes a response to a log end query, and returns any other response.
-    fn take_log_ends(
+    fn try_handle_log_ends(
         &mut self,
         response: PeerResponse,
         now: Now,
@@ -645,7 +645,7 @@ impl Quorum {
     }
 
     /// Queries brokers for their log end offsets, and runs the elections that were waiting for them.
-    fn compare_logs(&mut self, now: Now, out: &mut Outbox) -> Result<(), Fault> {
+    fn run_log_end_queries(&mut self, now: Now, out: &mut Outbox) -> Result<(), Fault> {
         for query in self.controller.take_log_end_queries() {
             self.log_ends.start(query, now, out);
         }
@@ -661,25 +661,25 @@ impl Quorum {
     fn on_tick(&mut self, now: Now, out: &mut Outbox) -> Result<(), Fault> {
         let mut effects = Vec::new();
         self.raft.step(Event::Tick, now, &mut effects)?;
-        self.execute(effects, now, out)?;
+        self.execute_effects(effects, now, out)?;
         self.controller
             .set_has_followers(self.raft.has_followers(now));
         if self.resume_at.is_some_and(|at| at <= now.mono) {
-            self.resume(now, out)?;
+            self.resume_after_disk_full(now, out)?;
         }
-        while self.active.is_some()
+        while self.active_epoch.is_some()
             && self.resume_at.is_none()
             && let Some(decision) = self.controller.tick(now)
         {
             self.append(decision, None, now, out)?;
         }
-        if self.active.is_some() {
-            self.compare_logs(now, out)?;
+        if self.active_epoch.is_some() {
+            self.run_log_end_queries(now, out)?;
         }
-        if self.active.is_some() {
+        if self.active_epoch.is_some() {
             let node_id = self.broker.view.node().0;
-            let silent = self.controller.silent_brokers(now).into_iter();
-            silent
+            let silent_brokers = self.controller.silent_brokers(now).into_iter();
+            silent_brokers
                 .filter(|id| *id != node_id)
                 .for_each(|id| self.probes.send(id, now, out));
         }
@@ -698,7 +698,7 @@ fn provenance(batch: &MetadataBatch) -> Provenance {
     }
 }
 
-fn decode(values: &[Bytes]) -> Result<Vec<MetadataRecord>, Fault> {
+fn decode_records(values: &[Bytes]) -> Result<Vec<MetadataRecord>, Fault> {
     let records = values.iter().map(MetadataRecord::decode);
     let records: Result<Vec<_>, _> = records.collect();
     records.map_err(|reason| Fault::corrupt(format!("a metadata record can't be read: {reason}")))
@@ -708,8 +708,8 @@ impl Mailbox for Quorum {
     type Event = QuorumEvent;
 
     fn step(&mut self, event: QuorumEvent, now: Now, out: &mut Outbox) {
-        if self.committed.is_some() {
-            self.drop_committed();
+        if self.committed_loader.is_some() {
+            self.drop_committed_loader();
         }
         let mut result = self.handle(event, now, out);
         self.events_since_flush += 1;
@@ -717,21 +717,21 @@ impl Mailbox for Quorum {
             result = result.and_then(|()| self.flush_if_needed(now, out));
         }
         self.update_metrics(now);
-        self.halt_on(result, out);
+        self.halt_on_fault(result, out);
     }
 
     fn tick(&mut self, now: Now, out: &mut Outbox) {
         let result = self.on_tick(now, out);
         self.update_peer_metrics(now);
         self.update_metrics(now);
-        self.halt_on(result, out);
+        self.halt_on_fault(result, out);
     }
 
     fn deadline(&self) -> Instant {
         if self.needs_flush {
             return Instant::ZERO;
         }
-        let controller = match self.active {
+        let controller = match self.active_epoch {
             Some(_) => self.resume_at.unwrap_or(self.controller.next_deadline()),
             None => Instant::NEVER,
         };

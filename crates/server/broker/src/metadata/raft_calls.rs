@@ -45,7 +45,7 @@ impl RaftCalls {
     pub fn send(
         &mut self,
         to: Peer,
-        correlation: u64,
+        correlation_id: u64,
         request: RaftRequest,
         deadline: Instant,
         controllers: &ControllerAddresses,
@@ -54,9 +54,9 @@ impl RaftCalls {
         // Either address may be stale, so switch to the other one after a failure.
         let peer = to.id.0;
         // ApiVersions verifies the endpoint that the voter set will store, so no other address can replace it.
-        let is_fixed = matches!(request, RaftRequest::ApiVersions(_))
+        let skips_zk_address = matches!(request, RaftRequest::ApiVersions(_))
             || self.unreachable_via_zk.contains(&peer);
-        let address = zk_address(peer, controllers).filter(|_| !is_fixed);
+        let address = zk_address(peer, controllers).filter(|_| !skips_zk_address);
         let is_zk_address = address.is_some();
         let (host, port) = address.cloned().unwrap_or((to.host, to.port));
         let call = PeerCall {
@@ -66,25 +66,25 @@ impl RaftCalls {
             version_max: i16::MAX,
             deadline,
             requester: Requester::QUORUM,
-            call_id: correlation,
+            call_id: correlation_id,
         };
         let sent = InFlightCall {
             api: call.request.api(),
             peer,
             is_zk_address,
         };
-        self.in_flight.insert(correlation, sent);
+        self.in_flight.insert(correlation_id, sent);
         out.call(call);
     }
 
     /// Converts a response to a raft event. Returns `None` if the request is no longer pending.
     pub fn on_response(&mut self, response: PeerResponse) -> Option<Event> {
-        let correlation = response.call_id;
+        let correlation_id = response.call_id;
         let InFlightCall {
             api,
             peer,
             is_zk_address,
-        } = self.in_flight.remove(&correlation)?;
+        } = self.in_flight.remove(&correlation_id)?;
         let result = decode(api, response).map_err(|error| match error {
             CallError::UnsupportedVersion => RaftCallError::UnsupportedVersion,
             CallError::Refused => RaftCallError::Refused,
@@ -101,7 +101,7 @@ impl RaftCalls {
             };
         }
         Some(Event::Response {
-            correlation,
+            correlation: correlation_id,
             result,
         })
     }

@@ -44,7 +44,7 @@ pub struct ToController {
     active: Option<ActiveController>,
     /// The node whose controller was active last.
     last_active: Option<BrokerId>,
-    waiting: VecDeque<QueuedCall>,
+    queue: VecDeque<QueuedCall>,
     in_flight: BTreeMap<u64, Box<ControllerCall>>,
     next_call_id: u64,
     stopped: bool,
@@ -56,7 +56,7 @@ impl ToController {
             broker,
             active: None,
             last_active: None,
-            waiting: VecDeque::new(),
+            queue: VecDeque::new(),
             in_flight: BTreeMap::new(),
             next_call_id: 0,
             stopped: false,
@@ -64,19 +64,19 @@ impl ToController {
     }
 
     fn enqueue(&mut self, mut call: Box<ControllerCall>, now: Now, out: &mut Outbox) {
-        if self.waiting.len() >= QUEUED_CALLS_MAX {
+        if self.queue.len() >= QUEUED_CALLS_MAX {
             return call.reject(ErrorCode::RequestTimedOut, out);
         }
         if call.deadline == Instant::NEVER {
-            call.deadline = now.mono + self.time_limit(&call);
+            call.deadline = now.mono + self.total_timeout(&call);
         }
         let not_before = Instant::ZERO;
-        self.waiting.push_back(QueuedCall { call, not_before });
+        self.queue.push_back(QueuedCall { call, not_before });
         self.send_due(now, out);
     }
 
     /// The total timeout of a request, including retries.
-    fn time_limit(&self, call: &ControllerCall) -> Duration {
+    fn total_timeout(&self, call: &ControllerCall) -> Duration {
         match (channel_for(call.request.api()), call.request.api()) {
             // An older heartbeat is useless, because the broker sends a new one.
             (PeerChannel::Heartbeat, _) => self.broker.view.settings.broker_session_timeout / 2,
@@ -90,14 +90,14 @@ impl ToController {
         let Some(active) = self.active.clone() else {
             return;
         };
-        for _ in 0..self.waiting.len() {
-            let Some(waiting) = self.waiting.pop_front() else {
+        for _ in 0..self.queue.len() {
+            let Some(queued) = self.queue.pop_front() else {
                 return;
             };
-            if waiting.not_before <= now.mono {
-                self.send(waiting.call, &active, now, out)
+            if queued.not_before <= now.mono {
+                self.send(queued.call, &active, now, out)
             } else {
-                self.waiting.push_back(waiting)
+                self.queue.push_back(queued)
             }
         }
     }
@@ -121,7 +121,7 @@ impl ToController {
         let deadline = call.deadline.min(now.mono + ATTEMPT_TIMEOUT);
         let peer_call = match &call.client {
             Some(client) => {
-                let Ok(envelope) = envelope(&call, &client.caller) else {
+                let Ok(envelope) = wrap_in_envelope(&call, &client.caller) else {
                     return call.reject(ErrorCode::UnsupportedVersion, out);
                 };
                 let (channel, requester) = (PeerChannel::Forwarding, Requester::TO_CONTROLLER);
@@ -145,7 +145,7 @@ impl ToController {
         let Some(call) = self.in_flight.remove(&peer_response.call_id) else {
             return;
         };
-        let enveloped = call.client.is_some();
+        let is_enveloped = call.client.is_some();
         let result = match peer_response.result {
             Err(CallError::UnsupportedVersion) => Err(ErrorCode::UnsupportedVersion),
             Err(CallError::Overloaded) => Err(ErrorCode::RequestTimedOut),
@@ -153,8 +153,8 @@ impl ToController {
                 debug!(api = %call.request.api(), "why" = ?reason, "the controller did not respond");
                 return self.retry(call, now, out);
             }
-            Ok(raw) if enveloped => open_envelope(raw, &call),
-            Ok(raw) => body(raw, call.request.api()),
+            Ok(raw) if is_enveloped => unwrap_envelope(raw, &call),
+            Ok(raw) => response_body(raw, call.request.api()),
         };
         match result {
             Err(ErrorCode::NotController) => self.retry(call, now, out),
@@ -204,7 +204,7 @@ impl ToController {
         self.last_active = Some(active);
         for call in std::mem::take(&mut self.in_flight).into_values() {
             let not_before = Instant::ZERO;
-            self.waiting.push_back(QueuedCall { call, not_before });
+            self.queue.push_back(QueuedCall { call, not_before });
         }
     }
 
@@ -213,20 +213,20 @@ impl ToController {
             return call.reject(ErrorCode::RequestTimedOut, out);
         }
         let not_before = now.mono + RETRY_BACKOFF;
-        self.waiting.push_front(QueuedCall { call, not_before });
+        self.queue.push_front(QueuedCall { call, not_before });
     }
 
-    fn expire(&mut self, now: Now, out: &mut Outbox) {
-        let due = |waiting: &QueuedCall| waiting.call.deadline <= now.mono;
-        if !self.waiting.iter().any(due) {
+    fn expire_queued_calls(&mut self, now: Now, out: &mut Outbox) {
+        let is_expired = |queued: &QueuedCall| queued.call.deadline <= now.mono;
+        if !self.queue.iter().any(is_expired) {
             return;
         }
-        for waiting in std::mem::take(&mut self.waiting) {
-            if due(&waiting) {
+        for queued in std::mem::take(&mut self.queue) {
+            if is_expired(&queued) {
                 let code = ErrorCode::RequestTimedOut;
-                waiting.call.reject(code, out);
+                queued.call.reject(code, out);
             } else {
-                self.waiting.push_back(waiting)
+                self.queue.push_back(queued)
             }
         }
     }
@@ -254,14 +254,14 @@ fn channel_for(api: ApiKey) -> PeerChannel {
 }
 
 /// Wraps a client request in its original version, with the client's principal and address.
-fn envelope(
+fn wrap_in_envelope(
     call: &ControllerCall,
     client: &Caller,
 ) -> Result<EnvelopeRequest, milena_protocol::EncodeError> {
     let (version, correlation_id) = (client.to.version, client.to.correlation_id);
     let frame = call
         .request
-        .frame(version, correlation_id, client.client_id.clone())?;
+        .encode_frame(version, correlation_id, client.client_id.clone())?;
     Ok(EnvelopeRequest {
         request_data: frame.slice(4..),
         request_principal: Some(client.principal.to_bytes()?),
@@ -272,14 +272,14 @@ fn envelope(
     })
 }
 
-fn body(raw: RawResponse, api: ApiKey) -> Result<(i16, Bytes), ErrorCode> {
+fn response_body(raw: RawResponse, api: ApiKey) -> Result<(i16, Bytes), ErrorCode> {
     let version = raw.version;
     let body = raw.body(api);
     body.map(|body| (version, body))
         .map_err(|_| ErrorCode::UnknownServerError)
 }
 
-fn open_envelope(raw: RawResponse, call: &ControllerCall) -> Result<(i16, Bytes), ErrorCode> {
+fn unwrap_envelope(raw: RawResponse, call: &ControllerCall) -> Result<(i16, Bytes), ErrorCode> {
     let malformed = ErrorCode::UnknownServerError;
     let envelope = raw.decode::<EnvelopeRequest>().map_err(|_| malformed)?;
     match ErrorCode::from_code(envelope.error_code) {
@@ -289,7 +289,7 @@ fn open_envelope(raw: RawResponse, call: &ControllerCall) -> Result<(i16, Bytes)
     }
     let data = envelope.response_data.ok_or(malformed)?;
     let version = call.reply_to().ok_or(malformed)?.version;
-    let body = call::body(data, call.request.api(), version);
+    let body = call::response_body(data, call.request.api(), version);
     body.map(|body| (version, body)).map_err(|_| malformed)
 }
 
@@ -312,24 +312,24 @@ impl Mailbox for ToController {
             }
             ToControllerEvent::Response(response) => {
                 self.on_response(response, now, out);
-                self.expire(now, out);
+                self.expire_queued_calls(now, out);
             }
             ToControllerEvent::Stop => self.stopped = true,
         }
     }
 
     fn tick(&mut self, now: Now, out: &mut Outbox) {
-        self.expire(now, out);
+        self.expire_queued_calls(now, out);
         self.send_due(now, out);
     }
 
     fn deadline(&self) -> Instant {
         let has_controller = self.active.is_some();
-        let due = self.waiting.iter().map(|waiting| {
+        let due = self.queue.iter().map(|queued| {
             if has_controller {
-                waiting.not_before.min(waiting.call.deadline)
+                queued.not_before.min(queued.call.deadline)
             } else {
-                waiting.call.deadline
+                queued.call.deadline
             }
         });
         due.min().unwrap_or(Instant::NEVER)

@@ -20,15 +20,15 @@ impl CheckpointRow {
     /// Returns `None` if the partition has left the directory since its offsets were read, because another may have its
     /// name now.
     pub(crate) fn entry(&self, offset: Offset) -> Option<(&TopicPartition, Offset)> {
-        let is_here = self.hosted.is_in_dir(self.dir);
-        is_here.then_some((&self.hosted.partition.name, offset))
+        let is_in_dir = self.hosted.is_in_dir(self.dir);
+        is_in_dir.then_some((&self.hosted.partition.name, offset))
     }
 }
 
 pub(crate) fn write_checkpoints(dir: &LogDir, rows: &[CheckpointRow]) -> Result<(), Fault> {
     write_recovery_points(dir, rows)?;
     write_log_starts(dir, rows)?;
-    write_cleaned_to(dir, rows)?;
+    write_cleaner_offsets(dir, rows)?;
     write_high_watermarks(dir, rows)
 }
 
@@ -40,36 +40,36 @@ pub(crate) fn write_recovery_points(dir: &LogDir, rows: &[CheckpointRow]) -> Res
 }
 
 pub(crate) fn write_log_starts(dir: &LogDir, rows: &[CheckpointRow]) -> Result<(), Fault> {
-    let moved = rows.iter().filter(|row| {
+    let advanced_rows = rows.iter().filter(|row| {
         row.offsets.is_tiered || row.offsets.log_start > row.offsets.first_segment_base
     });
-    dir.write_log_starts(moved.filter_map(|row| row.entry(row.offsets.log_start)))
+    dir.write_log_starts(advanced_rows.filter_map(|row| row.entry(row.offsets.log_start)))
 }
 
 pub(crate) fn write_high_watermarks(dir: &LogDir, rows: &[CheckpointRow]) -> Result<(), Fault> {
     dir.write_high_watermarks(rows.iter().filter_map(|row| row.entry(row.high_watermark)))
 }
 
-pub(crate) fn write_cleaned_to(dir: &LogDir, rows: &[CheckpointRow]) -> Result<(), Fault> {
+pub(crate) fn write_cleaner_offsets(dir: &LogDir, rows: &[CheckpointRow]) -> Result<(), Fault> {
     let current = rows.iter().filter(|row| row.hosted.dir() == row.dir);
     dir.write_cleaner_offsets(current.filter_map(|row| row.entry(row.hosted.cleaned_to()?)))
 }
 
 /// The rows of one directory's checkpoints, for these partitions.
-pub(crate) fn rows(all: Vec<(TopicIdPartition, Arc<Hosted>)>, dir: usize) -> Vec<CheckpointRow> {
+pub(crate) fn checkpoint_rows(all: Vec<(TopicIdPartition, Arc<Hosted>)>, dir: usize) -> Vec<CheckpointRow> {
     let mut rows = Vec::new();
     for (_, hosted) in all {
         if hosted.dir() == dir {
-            rows.extend(row(&hosted));
+            rows.extend(current_row(&hosted));
         }
-        if let Some(future) = hosted.future().filter(|future| future.dir == dir) {
+        if let Some(future) = hosted.future_replica().filter(|future| future.dir == dir) {
             rows.push(future_row(&hosted, &future));
         }
     }
     rows
 }
 
-fn row(hosted: &Arc<Hosted>) -> Option<CheckpointRow> {
+fn current_row(hosted: &Arc<Hosted>) -> Option<CheckpointRow> {
     let dir = hosted.dir();
     let offsets = hosted.partition.with_log(|log| Closed {
         log_start: log.log_start(),

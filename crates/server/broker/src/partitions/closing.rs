@@ -62,7 +62,7 @@ impl ClosingLog {
 }
 
 /// Fails if the next start has to rebuild files that did not fit on the disk.
-fn check_complete(dir: &LogDir, rows: &[CheckpointRow]) -> Result<(), Fault> {
+fn check_fully_written(dir: &LogDir, rows: &[CheckpointRow]) -> Result<(), Fault> {
     let incomplete = rows.iter().filter(|row| !row.offsets.is_complete).count();
     if incomplete == 0 {
         return Ok(());
@@ -84,19 +84,19 @@ impl Partitions {
         if !self.dirs.is_in_use() {
             return self.keep_clean_markers();
         }
-        let mut open: Vec<Vec<ClosingLog>> = Vec::new();
-        open.resize_with(self.dirs.all().len(), Vec::new);
-        let stalled = self.dirs.stalled();
+        let mut logs_by_dir: Vec<Vec<ClosingLog>> = Vec::new();
+        logs_by_dir.resize_with(self.dirs.all().len(), Vec::new);
+        let stalled = self.dirs.stalled_dirs();
         let mut all = self.all_hosted();
         all.retain(|(_, hosted)| !stalled.contains(&hosted.dir()));
         let unopened = self.unopened.dirs();
         for (_, hosted) in all {
             let high_watermark = hosted.partition.high_watermark();
-            let future = hosted.future();
+            let future = hosted.future_replica();
             let future = future.and_then(|future| Some((future.dir, future.take_log()?)));
             let log = hosted.partition.take_log().map(|log| (hosted.dir(), log));
             for (dir, log) in log.into_iter().chain(future) {
-                open[dir].push(ClosingLog {
+                logs_by_dir[dir].push(ClosingLog {
                     hosted: hosted.clone(),
                     dir,
                     high_watermark: high_watermark.min(log.log_end()),
@@ -104,7 +104,7 @@ impl Partitions {
                 });
             }
         }
-        for ((index, dir), logs) in self.dirs.all().iter().enumerate().zip(open) {
+        for ((index, dir), logs) in self.dirs.all().iter().enumerate().zip(logs_by_dir) {
             if stalled.contains(&index) {
                 continue; // shutdown does not wait for an unresponsive device; the next startup recovers it
             }
@@ -114,9 +114,9 @@ impl Partitions {
             }
             let written = closed.and_then(|rows| {
                 write_checkpoints(&dir.log_dir, &rows)?;
-                check_complete(&dir.log_dir, &rows)
+                check_fully_written(&dir.log_dir, &rows)
             });
-            self.mark_clean(dir, written);
+            self.write_clean_marker(dir, written);
         }
     }
 
@@ -125,17 +125,17 @@ impl Partitions {
         let all = self.dirs.all().iter();
         let was_clean = |dir: &Dir| dir.log_dir.was_clean() || planted(Plant::Kafka10471);
         let clean = all.filter(|dir| !dir.is_offline() && was_clean(dir));
-        clean.for_each(|dir| self.mark_clean(dir, Ok(())));
+        clean.for_each(|dir| self.write_clean_marker(dir, Ok(())));
     }
 
     /// Writes a directory's clean shutdown marker, or logs why it gets none.
-    fn mark_clean(&self, dir: &Dir, closed: Result<(), Fault>) {
+    fn write_clean_marker(&self, dir: &Dir, closed: Result<(), Fault>) {
         let epoch = match self.view.broker_epoch() {
             // The broker never registered, so the controller still has the epoch of its previous process.
             -1 => dir.log_dir.clean_broker_epoch().unwrap_or(-1),
             epoch => epoch,
         };
-        let closed = closed.and_then(|()| dir.check_syncs());
+        let closed = closed.and_then(|()| dir.check_no_failed_sync());
         let written = closed.and_then(|()| dir.log_dir.write_clean_shutdown(epoch));
         if let Err(fault) = written {
             reached("a clean stop leaves a directory unclean");
@@ -150,9 +150,9 @@ impl Partitions {
         logs: Vec<ClosingLog>,
         now: Now,
     ) -> Result<Vec<CheckpointRow>, Fault> {
-        let dirty: usize = logs.iter().map(|open| open.log.dirty_segments()).sum();
-        if dirty <= INDIVIDUAL_SYNCS_MAX || !dir.can_sync_file_system() {
-            let closed = self.parallel_map(logs, |open| open.close(now));
+        let dirty_segments: usize = logs.iter().map(|closing| closing.log.dirty_segments()).sum();
+        if dirty_segments <= INDIVIDUAL_SYNCS_MAX || !dir.can_sync_file_system() {
+            let closed = self.parallel_map(logs, |closing| closing.close(now));
             return closed.into_iter().collect();
         }
         reached("many logs are closed together");

@@ -66,7 +66,7 @@ impl Dir {
     }
 
     /// Fails if a sync has failed while a log was opened.
-    pub(super) fn check_syncs(&self) -> Result<(), Fault> {
+    pub(super) fn check_no_failed_sync(&self) -> Result<(), Fault> {
         self.failed_sync.get().map_or(Ok(()), |reason| {
             let error = std::io::Error::other(format!("an earlier sync failed: {reason}"));
             Err(Fault::new(self.log_dir.path(), error))
@@ -99,14 +99,14 @@ pub struct Dirs {
     pub disk: Arc<dyn Disk>,
     dirs: Vec<Dir>,
     /// A dedicated metadata log directory, kept for its lock.
-    _metadata: Option<LogDir>,
+    _metadata_dir: Option<LogDir>,
     /// The directories requested by AlterReplicaLogDirs for replicas that do not exist yet, with the topic id if the
     /// topic existed.
-    preferred: Mutex<BTreeMap<TopicPartition, (Option<Uuid>, usize)>>,
+    preferred_dirs: Mutex<BTreeMap<TopicPartition, (Option<Uuid>, usize)>>,
     /// The logs that belong to this broker have been opened.
     in_use: AtomicBool,
     /// The number of requests that failed for lack of file descriptors or memory.
-    exhausted: AtomicU64,
+    resource_exhaustions: AtomicU64,
 }
 
 impl Dirs {
@@ -133,10 +133,10 @@ impl Dirs {
         Dirs {
             dirs: dirs.collect(),
             disk,
-            _metadata: metadata,
-            preferred: Mutex::default(),
+            _metadata_dir: metadata,
+            preferred_dirs: Mutex::default(),
             in_use: AtomicBool::new(false),
-            exhausted: AtomicU64::new(0),
+            resource_exhaustions: AtomicU64::new(0),
         }
     }
 
@@ -161,12 +161,12 @@ impl Dirs {
     }
 
     /// Whether every log directory was shut down cleanly.
-    pub(crate) fn were_clean(&self) -> bool {
+    pub(crate) fn had_clean_shutdown(&self) -> bool {
         self.dirs.iter().all(|dir| dir.log_dir.was_clean())
     }
 
     /// The directories whose devices are currently unresponsive.
-    pub(crate) fn stalled(&self) -> BTreeSet<usize> {
+    pub(crate) fn stalled_dirs(&self) -> BTreeSet<usize> {
         let all = self.dirs.iter().enumerate();
         let stalled = all.filter(|(_, dir)| dir.health.is_stalled());
         stalled.map(|(index, _)| index).collect()
@@ -177,14 +177,14 @@ impl Dirs {
     }
 
     /// The ids of the cordoned directories, or `None` if the metadata version does not support cordoning.
-    pub(crate) fn cordoned(&self, version: MetadataVersion) -> Option<Vec<Uuid>> {
+    pub(crate) fn cordoned_dir_ids(&self, version: MetadataVersion) -> Option<Vec<Uuid>> {
         let cordoned = self.dirs.iter().filter(|dir| dir.is_cordoned());
         let supported = version.supports_cordoned_log_dirs();
         supported.then(|| cordoned.map(|dir| dir.id).collect())
     }
 
     /// The index of the directory with this path in `log.dirs`.
-    pub(crate) fn at_path(&self, path: &str) -> Option<usize> {
+    pub(crate) fn index_of_path(&self, path: &str) -> Option<usize> {
         let paths = self.dirs.iter().map(|dir| dir.log_dir.path());
         let mut all = paths.enumerate();
         all.find(|(_, dir_path)| dir_path.as_os_str() == path)
@@ -193,16 +193,16 @@ impl Dirs {
 
     /// Remembers the directory in which to create a future replica. The number of entries is bounded because a client
     /// may name any partition.
-    pub(crate) fn prefer(&self, partition: TopicPartition, topic: Option<Uuid>, index: usize) {
-        let mut preferred = self.preferred.lock().expect("no panic while held");
+    pub(crate) fn set_preferred_dir(&self, partition: TopicPartition, topic: Option<Uuid>, index: usize) {
+        let mut preferred = self.preferred_dirs.lock().expect("no panic while held");
         if preferred.len() < PREFERRED_DIRS_MAX || preferred.contains_key(&partition) {
             preferred.insert(partition, (topic, index));
         }
     }
 
     /// Removes and returns the preferred directory of a new replica.
-    fn take_preferred(&self, partition: &TopicPartition, topic: Uuid) -> Option<usize> {
-        let mut preferred = self.preferred.lock().expect("no panic while held");
+    fn take_preferred_dir(&self, partition: &TopicPartition, topic: Uuid) -> Option<usize> {
+        let mut preferred = self.preferred_dirs.lock().expect("no panic while held");
         let (topic_id, index) = preferred.remove(partition)?;
         let is_same_topic = topic_id.is_none_or(|id| id == topic);
         (is_same_topic && !self.dirs[index].is_offline()).then_some(index)
@@ -214,7 +214,7 @@ impl Dirs {
     }
 
     /// Whether a partition can be nowhere but in this directory.
-    pub(crate) fn must_contain(&self, index: usize, partition: &TopicPartition) -> bool {
+    pub(crate) fn is_only_possible_dir(&self, index: usize, partition: &TopicPartition) -> bool {
         let is_online = !self.dirs[index].is_offline();
         is_online && (self.dirs.len() == 1 || self.contains_partition(index, partition))
     }
@@ -228,7 +228,7 @@ impl Dirs {
         now: Now,
     ) -> Result<OpenLog, Fault> {
         let dir = &self.dirs[index];
-        dir.check_syncs()?;
+        dir.check_no_failed_sync()?;
         let opened = self.open_log(index, partition, options, now);
         opened.inspect_err(|fault| dir.record_sync_failure(fault))
     }
@@ -271,19 +271,19 @@ impl Dirs {
     }
 
     /// Takes a partition's directory out of service; its log must have been dropped.
-    pub fn retire(
+    pub fn retire_partition_dir(
         &self,
         index: usize,
         partition: &TopicPartition,
         kind: DirectoryKind,
-        unique: Uuid,
+        unique_id: Uuid,
     ) -> Result<std::path::PathBuf, Fault> {
-        self.dirs[index].log_dir.rename(partition, kind, unique)
+        self.dirs[index].log_dir.rename(partition, kind, unique_id)
     }
 
     /// Logs a shortage of file descriptors or memory, on the 1st, 2nd, 4th, 8th… failure.
-    fn log_exhausted(&self, fault: &Fault) {
-        let times = self.exhausted.fetch_add(1, Ordering::AcqRel) + 1;
+    fn log_resource_exhaustion(&self, fault: &Fault) {
+        let times = self.resource_exhaustions.fetch_add(1, Ordering::AcqRel) + 1;
         if times.is_power_of_two() {
             warn!(
                 times,
@@ -293,7 +293,7 @@ impl Dirs {
         }
     }
 
-    fn index_and_dir(&self, fault: &Fault) -> Option<(usize, &Dir)> {
+    fn dir_of_fault(&self, fault: &Fault) -> Option<(usize, &Dir)> {
         let mut all = self.dirs.iter().enumerate();
         all.find(|(_, dir)| fault.dir.starts_with(dir.log_dir.path()))
     }
@@ -307,54 +307,54 @@ impl Partitions {
         partition: &TopicPartition,
         topic: Uuid,
         assigned: Uuid,
-        sizes: &mut Vec<usize>,
+        partition_counts: &mut Vec<usize>,
     ) -> Result<Option<usize>, Fault> {
         let dirs = &self.dirs;
-        let preferred = dirs.take_preferred(partition, topic);
+        let preferred = dirs.take_preferred_dir(partition, topic);
         let is_in_failed_dir =
             !assigned.is_reserved_directory() && dirs.index_of(assigned).is_none();
         let assigned = dirs.index_of(assigned);
-        let online = |index: &usize| !dirs.get(*index).is_offline();
+        let is_online = |index: &usize| !dirs.get(*index).is_offline();
         if dirs.dirs.len() == 1 {
-            return Ok(Some(0).filter(online));
+            return Ok(Some(0).filter(is_online));
         }
         let all = assigned.into_iter().chain(0..dirs.dirs.len());
         if let Some(existing) = all
-            .filter(online)
+            .filter(is_online)
             .find(|i| dirs.contains_partition(*i, partition))
         {
             return Ok(Some(existing));
         }
         if let Some(index) = assigned
-            && (!online(&index) || dirs.get(index).log_dir.adopt_future(partition)?)
+            && (!is_online(&index) || dirs.get(index).log_dir.adopt_future(partition)?)
         {
-            return Ok(Some(index).filter(online));
+            return Ok(Some(index).filter(is_online));
         }
         if is_in_failed_dir && dirs.dirs.iter().any(Dir::is_offline) && !planted(Plant::Kafka16234)
         {
             reached("a replica lies in a directory that has failed");
             return Ok(None); // a new log would duplicate the one in a directory that may come back
         }
-        Ok(preferred.or(assigned).or_else(|| self.emptiest(sizes)))
+        Ok(preferred.or(assigned).or_else(|| self.least_loaded_dir(partition_counts)))
     }
 
     /// The online directory with the fewest partitions. A cordoned one is chosen only if there is no other.
-    /// `sizes` holds the number of partitions in each directory. If it is empty, they are counted first.
-    fn emptiest(&self, sizes: &mut Vec<usize>) -> Option<usize> {
+    /// `partition_counts` holds the number of partitions in each directory. If it is empty, they are counted first.
+    fn least_loaded_dir(&self, partition_counts: &mut Vec<usize>) -> Option<usize> {
         let dirs = &self.dirs.dirs;
-        if sizes.is_empty() {
-            sizes.resize(dirs.len(), 0);
+        if partition_counts.is_empty() {
+            partition_counts.resize(dirs.len(), 0);
             let open = self.all_open().into_iter().map(|(_, hosted)| hosted.dir());
             open.chain(self.unopened.dirs())
-                .for_each(|dir| sizes[dir] += 1);
+                .for_each(|dir| partition_counts[dir] += 1);
         }
         let online = (0..dirs.len()).filter(|i| !dirs[*i].is_offline());
-        online.min_by_key(|i| (dirs[*i].is_cordoned(), sizes[*i]))
+        online.min_by_key(|i| (dirs[*i].is_cordoned(), partition_counts[*i]))
     }
 
     /// Takes the directory of a failed file and all its partitions offline until the next restart.
     pub(crate) fn take_offline(&self, fault: &Fault, out: &mut Outbox) {
-        let Some((index, dir)) = self.dirs.index_and_dir(fault) else {
+        let Some((index, dir)) = self.dirs.dir_of_fault(fault) else {
             error!("a disk failed outside of the log directories: {fault}");
             return;
         };
@@ -384,7 +384,7 @@ impl Partitions {
         let partitions = hosted + self.unopened.len();
         for dir in self.dirs.all() {
             if !dir.is_offline() && !dir.health.is_stalled() {
-                let _io_guard = dir.health.begin();
+                let _io_guard = dir.health.begin_io();
                 dir.reserve.resize_for(partitions);
             }
         }
@@ -443,7 +443,7 @@ impl Partitions {
             return; // already logged in `reserve`
         }
         if fault.is_exhausted() {
-            self.dirs.log_exhausted(&fault);
+            self.dirs.log_resource_exhaustion(&fault);
             return;
         }
         reached("a log directory failed while it was used");

@@ -14,11 +14,11 @@ use crate::view::topic_rules::TopicRules;
 /// A hosted partition and the settings derived from its topic's configuration.
 pub struct Hosted {
     pub partition: Partition,
-    topic: ArcSwap<TopicRules>,
+    topic_rules: ArcSwap<TopicRules>,
     /// Index into the node's log directories. It changes only under the partition lock.
     dir: AtomicUsize,
     /// The future replica, while the partition is moving to another directory.
-    future: ArcSwapOption<FutureReplica>,
+    future_replica: ArcSwapOption<FutureReplica>,
     /// The cleaner checkpoint, below which the log is clean. −1 if there is none.
     cleaned_to: AtomicI64,
     /// The number of committed records that this follower lacks, as of the last fetch response.
@@ -38,9 +38,9 @@ impl Hosted {
     ) -> Hosted {
         Hosted {
             partition,
-            topic: ArcSwap::from_pointee(rules),
+            topic_rules: ArcSwap::from_pointee(rules),
             dir: AtomicUsize::new(dir),
-            future: ArcSwapOption::empty(),
+            future_replica: ArcSwapOption::empty(),
             cleaned_to: AtomicI64::new(cleaned_to.unwrap_or(Offset::NONE).0),
             lag: AtomicI64::new(0),
             is_removed: AtomicBool::new(false),
@@ -64,8 +64,8 @@ impl Hosted {
 
     /// Whether this directory holds the partition or its future replica.
     pub(crate) fn is_in_dir(&self, dir: usize) -> bool {
-        let has_future_there = || self.future().is_some_and(|future| future.dir == dir);
-        !self.is_removed.load(Ordering::Acquire) && (self.dir() == dir || has_future_there())
+        let has_future_in_dir = || self.future_replica().is_some_and(|future| future.dir == dir);
+        !self.is_removed.load(Ordering::Acquire) && (self.dir() == dir || has_future_in_dir())
     }
 
     pub(super) fn set_removed(&self) {
@@ -87,25 +87,25 @@ impl Hosted {
     }
 
     /// The future replica in another log directory, if any.
-    pub(crate) fn future(&self) -> Option<Arc<FutureReplica>> {
-        self.future.load_full()
+    pub(crate) fn future_replica(&self) -> Option<Arc<FutureReplica>> {
+        self.future_replica.load_full()
     }
 
-    pub(crate) fn set_future(&self, future: Option<Arc<FutureReplica>>) {
-        self.future.store(future);
+    pub(crate) fn set_future_replica(&self, future: Option<Arc<FutureReplica>>) {
+        self.future_replica.store(future);
     }
 
     pub(crate) fn set_rules(&self, rules: TopicRules) {
-        self.topic.store(Arc::new(rules));
+        self.topic_rules.store(Arc::new(rules));
     }
 
     pub fn rules(&self) -> Arc<TopicRules> {
-        self.topic.load_full()
+        self.topic_rules.load_full()
     }
 
     /// `cleanup.policy` contains `compact`.
     pub fn is_compacted(&self) -> bool {
-        self.topic.load().check.compacted
+        self.topic_rules.load().check.compacted
     }
 }
 

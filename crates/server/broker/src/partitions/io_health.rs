@@ -1,7 +1,7 @@
 //! Detects unresponsive log directories. An append normally writes to the page cache in microseconds, but a frozen,
 //! full or broken device can block it indefinitely, and it cannot be cancelled.
 //!
-//! A thread registers its I/O in a directory with [`IoHealth::begin`]. If I/O is in progress and none completes, the
+//! A thread registers its I/O in a directory with [`IoHealth::begin_io`]. If I/O is in progress and none completes, the
 //! directory is isolated in stages. First, its requests move to a dedicated thread. Then background work skips it.
 //! Finally, its partitions move to other leaders if possible.
 
@@ -60,17 +60,17 @@ impl Drop for IoGuard<'_> {
 }
 
 impl IoHealth {
-    pub fn begin(&self) -> IoGuard<'_> {
-        self.begin_on(0)
+    pub fn begin_io(&self) -> IoGuard<'_> {
+        self.begin_io_on_stripe(0)
     }
 
-    fn begin_on(&self, stripe: u64) -> IoGuard<'_> {
+    fn begin_io_on_stripe(&self, stripe: u64) -> IoGuard<'_> {
         let counts = self.counts.get(stripe);
         counts.started.fetch_add(1, Ordering::Release);
         IoGuard(counts)
     }
 
-    fn sum(&self, count: fn(&IoCounts) -> &AtomicU64) -> u64 {
+    fn sum_counter(&self, count: fn(&IoCounts) -> &AtomicU64) -> u64 {
         let counts = self.counts.iter().map(count);
         counts.map(|count| count.load(Ordering::Acquire)).sum()
     }
@@ -92,7 +92,7 @@ struct DirState {
     completed: u64,
     was_idle: bool,
     /// Since when I/O has been in progress with none completing.
-    since: Instant,
+    busy_since: Instant,
     /// When to check again whether other brokers can lead.
     next_failover_check: Instant,
 }
@@ -123,42 +123,42 @@ impl IoWatchdog {
         self.last_check = now.mono;
         let partitions = self.partitions.clone();
         for (index, dir) in partitions.dirs.all().iter().enumerate() {
-            let completed = dir.health.sum(|counts| &counts.completed);
-            let is_idle = dir.health.sum(|counts| &counts.started) == completed;
+            let completed = dir.health.sum_counter(|counts| &counts.completed);
+            let is_idle = dir.health.sum_counter(|counts| &counts.started) == completed;
             let state = &mut self.states[index];
             if is_idle || state.was_idle || completed != state.completed || was_paused {
                 *state = DirState {
                     completed,
                     was_idle: is_idle,
-                    since: now.mono,
+                    busy_since: now.mono,
                     next_failover_check: now.mono + FAILOVER_AFTER,
                 };
             }
             self.update_stage(index, now, out);
         }
-        let slow = partitions.dirs.all().iter().any(|dir| dir.health.is_slow());
-        partitions.any_slow.store(slow, Ordering::Release);
+        let is_any_slow = partitions.dirs.all().iter().any(|dir| dir.health.is_slow());
+        partitions.has_slow_dir.store(is_any_slow, Ordering::Release);
         self.states.iter().any(|state| !state.was_idle)
     }
 
     fn update_stage(&mut self, index: usize, now: Now, out: &mut Outbox) {
         let dir = self.partitions.dirs.get(index);
         let state = &mut self.states[index];
-        let stage = match now.mono.since(state.since) {
+        let stage = match now.mono.since(state.busy_since) {
             stalled_for if stalled_for >= STALLED_AFTER => STALLED,
             stalled_for if stalled_for >= SLOW_AFTER => SLOW,
             _ => RESPONSIVE,
         };
         let path = dir.log_dir.path().display();
-        let before = dir.health.stage.swap(stage, Ordering::AcqRel);
-        if before < STALLED && stage == STALLED {
+        let previous_stage = dir.health.stage.swap(stage, Ordering::AcqRel);
+        if previous_stage < STALLED && stage == STALLED {
             warn!(
                 "log directory {path} has not responded for {} s: writes to it are blocked, while other directories \
                  are still served; check its device",
                 STALLED_AFTER.as_secs()
             );
         }
-        if before == STALLED && stage < STALLED {
+        if previous_stage == STALLED && stage < STALLED {
             let suffix = if dir.is_offline() {
                 "; it stays offline until the next restart"
             } else {
@@ -170,14 +170,14 @@ impl IoWatchdog {
             }
         } else if now.mono >= state.next_failover_check {
             state.next_failover_check = now.mono + FAILOVER_CHECK_INTERVAL;
-            if !dir.is_offline() && self.others_can_lead(index) {
+            if !dir.is_offline() && self.has_failover_candidate(index) {
                 self.fail_over(index, out);
             }
         }
     }
 
     /// Whether this broker leads a partition in this directory that has another in-sync replica.
-    fn others_can_lead(&self, index: usize) -> bool {
+    fn has_failover_candidate(&self, index: usize) -> bool {
         let image = self.partitions.view.image();
         let node_id = self.partitions.view.node().0;
         let has_other_isr = |(id, hosted): &(TopicIdPartition, Arc<Hosted>)| {
@@ -211,7 +211,7 @@ impl IoWatchdog {
 impl Partitions {
     /// Whether any log directory is slow.
     pub(crate) fn is_any_slow(&self) -> bool {
-        self.any_slow.load(Ordering::Acquire)
+        self.has_slow_dir.load(Ordering::Acquire)
     }
 
     /// Whether a partition's directory is slow.
@@ -231,7 +231,7 @@ impl Partitions {
     }
 
     /// All hosted partitions except those in silent directories.
-    pub(crate) fn all_responsive(&self) -> Vec<(TopicIdPartition, Arc<Hosted>)> {
+    pub(crate) fn responsive_partitions(&self) -> Vec<(TopicIdPartition, Arc<Hosted>)> {
         let mut all = self.all_hosted();
         all.retain(|(_, hosted)| !self.is_stalled(hosted));
         all
@@ -245,6 +245,6 @@ impl Partitions {
     /// Registers I/O in a partition's directory that may block on the device.
     pub(crate) fn begin_io(&self, hosted: &Hosted) -> IoGuard<'_> {
         let health = &self.dirs.get(hosted.dir()).health;
-        health.begin_on(stripe_key(hosted.partition.id))
+        health.begin_io_on_stripe(stripe_key(hosted.partition.id))
     }
 }

@@ -35,11 +35,11 @@ pub struct Partitions {
     pub dirs: Dirs,
     hosted: RwLock<HostedById>,
     /// The same partitions, for the lookups of requests. It changes only under the write lock of `hosted`.
-    lookup: Stripes<RwLock<HostedById>>,
+    striped_lookup: Stripes<RwLock<HostedById>>,
     pub(crate) unopened: UnopenedLogs,
     pub(crate) throttles: Throttles,
     /// Whether any log directory is slow.
-    any_slow: AtomicBool,
+    has_slow_dir: AtomicBool,
     workers: OnceLock<Arc<dyn Workers>>,
     stopping: AtomicBool,
 }
@@ -49,10 +49,10 @@ impl Partitions {
         let partitions = Partitions {
             dirs,
             hosted: RwLock::default(),
-            lookup: Stripes::default(),
+            striped_lookup: Stripes::default(),
             unopened: UnopenedLogs::default(),
             throttles: Throttles::new(&view.settings),
-            any_slow: AtomicBool::new(false),
+            has_slow_dir: AtomicBool::new(false),
             workers: OnceLock::new(),
             stopping: AtomicBool::new(false),
             view,
@@ -63,12 +63,12 @@ impl Partitions {
 
     /// The partition, if this broker hosts it. Opens its log if necessary.
     pub fn hosted(&self, id: TopicIdPartition) -> Option<Arc<Hosted>> {
-        self.hosted_open(id).or_else(|| self.open_now(id))
+        self.hosted_if_open(id).or_else(|| self.open_log_now(id))
     }
 
     /// The partition, if this broker holds it and its log is open.
-    pub(crate) fn hosted_open(&self, id: TopicIdPartition) -> Option<Arc<Hosted>> {
-        let stripe = self.lookup.get(stripe_key(id)).read();
+    pub(crate) fn hosted_if_open(&self, id: TopicIdPartition) -> Option<Arc<Hosted>> {
+        let stripe = self.striped_lookup.get(stripe_key(id)).read();
         stripe.expect("no panic while held").get(&id).cloned()
     }
 
@@ -79,7 +79,7 @@ impl Partitions {
     }
 
     /// Like `find`, by topic name.
-    pub(crate) fn find_named(
+    pub(crate) fn find_by_name(
         &self,
         topic: &str,
         index: i32,
@@ -93,22 +93,22 @@ impl Partitions {
     /// The log directory of a partition whose log is open.
     pub(crate) fn dir_of(&self, topic: &str, index: i32) -> Option<usize> {
         let id = TopicIdPartition::new(self.view.topic_id(topic)?, index);
-        Some(self.hosted_open(id)?.dir())
+        Some(self.hosted_if_open(id)?.dir())
     }
 
     /// All hosted partitions. Opens any logs that are not open yet.
     pub(crate) fn all_hosted(&self) -> Vec<(TopicIdPartition, Arc<Hosted>)> {
-        self.open_all_now();
+        self.open_all_logs();
         self.all_open()
     }
 
     /// All hosted partitions whose logs are open.
     pub fn all_open(&self) -> Vec<(TopicIdPartition, Arc<Hosted>)> {
-        self.filter_open(|_| true)
+        self.open_partitions_where(|_| true)
     }
 
     /// The open partitions that match a predicate, which must be fast and take no lock.
-    pub(crate) fn filter_open(
+    pub(crate) fn open_partitions_where(
         &self,
         predicate: impl Fn(&Hosted) -> bool,
     ) -> Vec<(TopicIdPartition, Arc<Hosted>)> {
@@ -120,40 +120,40 @@ impl Partitions {
     /// Visits all hosted partitions in order. The callback must be fast and take no lock, because it blocks adding and
     /// removing partitions.
     pub(crate) fn for_each_hosted(&self, visit: impl FnMut((&TopicIdPartition, &Arc<Hosted>))) {
-        self.open_all_now();
+        self.open_all_logs();
         let hosted = self.hosted.read().expect("no panic while held");
         hosted.iter().for_each(visit);
     }
 
-    pub(crate) fn host(&self, id: TopicIdPartition, partition: Arc<Hosted>) {
+    pub(crate) fn add_hosted(&self, id: TopicIdPartition, partition: Arc<Hosted>) {
         let mut hosted = self.hosted.write().expect("no panic while held");
         hosted.insert(id, partition.clone());
-        self.lookup_mut(id).insert(id, partition.clone());
+        self.lookup_stripe_mut(id).insert(id, partition.clone());
         drop(hosted);
         // From now on, checkpoints take their values from the open log.
         let log_dir = &self.dirs.get(partition.dir()).log_dir;
         log_dir.log_opened(&partition.partition.name);
     }
 
-    pub(crate) fn unhost(&self, id: TopicIdPartition) -> Option<Arc<Hosted>> {
+    pub(crate) fn remove_hosted(&self, id: TopicIdPartition) -> Option<Arc<Hosted>> {
         if self.unopened.has_any() {
-            self.open_now(id);
+            self.open_log_now(id);
             self.unopened.remove(id);
         }
         let mut all = self.hosted.write().expect("no panic while held");
         let hosted = all.remove(&id)?;
-        self.lookup_mut(id).remove(&id);
+        self.lookup_stripe_mut(id).remove(&id);
         hosted.set_removed();
         Some(hosted)
     }
 
-    fn lookup_mut(&self, id: TopicIdPartition) -> RwLockWriteGuard<'_, HostedById> {
-        let stripe = self.lookup.get(stripe_key(id));
+    fn lookup_stripe_mut(&self, id: TopicIdPartition) -> RwLockWriteGuard<'_, HostedById> {
+        let stripe = self.striped_lookup.get(stripe_key(id));
         stripe.write().expect("no panic while held")
     }
 
     /// Stops new work from starting, because all logs are about to be closed.
-    pub fn begin_stop(&self) {
+    pub fn begin_shutdown(&self) {
         self.stopping.store(true, Ordering::Release);
     }
 

@@ -32,7 +32,7 @@ pub(super) struct ReclaimedSpace {
     bytes: u64,
     /// The time and the directory's space before the first of these files was removed.
     since: Instant,
-    before: SpaceUsage,
+    usage_before: SpaceUsage,
     is_synced: bool,
     /// Number of timeouts since the last record was written.
     timeouts: u32,
@@ -41,20 +41,20 @@ pub(super) struct ReclaimedSpace {
 impl ReclaimedSpace {
     fn add(&mut self, bytes: u64, before: SpaceUsage, now: Instant) {
         if self.bytes == 0 {
-            (self.since, self.before, self.is_synced) = (now, before, false);
+            (self.since, self.usage_before, self.is_synced) = (now, before, false);
         }
         self.bytes += bytes;
     }
 
     /// Forgets the removed files if their space has appeared or the timeout has expired.
-    fn update(&mut self, usage: SpaceUsage, now: Instant) {
-        let written = usage.written - self.before.written;
+    fn reconcile_with_usage(&mut self, usage: SpaceUsage, now: Instant) {
+        let written = usage.written_bytes - self.usage_before.written_bytes;
         if written > 0 {
             self.timeouts = 0;
         }
-        let appeared = (usage.available + written).saturating_sub(self.before.available);
+        let freed_bytes = (usage.available + written).saturating_sub(self.usage_before.available);
         // Indexes, metadata and internal topics use some of the space without being counted.
-        if 2 * appeared >= self.bytes {
+        if 2 * freed_bytes >= self.bytes {
             self.bytes = 0;
         } else if now.since(self.since) >= RECLAIM_TIMEOUT_MIN * 2u32.saturating_pow(self.timeouts) {
             self.bytes = 0;
@@ -63,19 +63,19 @@ impl ReclaimedSpace {
     }
 
     /// Whether the removed files will free enough space. A write can fail although the file system reports enough.
-    fn is_enough(&self, usage: SpaceUsage) -> bool {
-        self.bytes >= usage.shortfall.max(1)
+    fn covers_shortfall(&self, usage: SpaceUsage) -> bool {
+        self.bytes >= usage.shortfall_bytes.max(1)
     }
 
     /// Syncs the file system, once, if the space is late. Returns whether the space has appeared.
-    fn sync_if_late(&mut self, dir: &Dir, now: Instant) -> Result<bool, Fault> {
+    fn sync_if_overdue(&mut self, dir: &Dir, now: Instant) -> Result<bool, Fault> {
         if now.since(self.since) < RECLAIM_SYNC_DELAY || std::mem::replace(&mut self.is_synced, true) {
             return Ok(false);
         }
         if dir.log_dir.can_sync_file_system() {
             milena_disk::run_blocking(|| dir.log_dir.sync())?;
         }
-        self.update(usage(dir)?, now);
+        self.reconcile_with_usage(dir_usage(dir)?, now);
         if self.bytes > 0 {
             warn!(
                 bytes = self.bytes,
@@ -88,7 +88,7 @@ impl ReclaimedSpace {
     }
 }
 
-fn usage(dir: &Dir) -> Result<SpaceUsage, Fault> {
+fn dir_usage(dir: &Dir) -> Result<SpaceUsage, Fault> {
     let usage = dir.reserve.usage();
     usage.map_err(|error| Fault::new(dir.log_dir.path(), error))
 }
@@ -107,8 +107,8 @@ impl Partitions {
         if !is_full(&appended) {
             return appended;
         }
-        let droppable = self.view.droppable_topics();
-        if !droppable.contains(&id.topic_id) {
+        let droppable_topics = self.view.droppable_topics();
+        if !droppable_topics.contains(&id.topic_id) {
             return appended;
         }
         let index = hosted.dir();
@@ -121,7 +121,7 @@ impl Partitions {
             if !is_full(&appended) {
                 return appended;
             }
-            let should_retry = self.reclaim(&droppable, index, &mut reclaimed, now);
+            let should_retry = self.reclaim(&droppable_topics, index, &mut reclaimed, now);
             if !should_retry.map_err(AppendFailure::Fault)? {
                 return appended;
             }
@@ -131,49 +131,49 @@ impl Partitions {
     /// Returns whether the append is worth another try.
     fn reclaim(
         &self,
-        droppable: &BTreeSet<Uuid>,
+        droppable_topics: &BTreeSet<Uuid>,
         index: usize,
         reclaimed: &mut ReclaimedSpace,
         now: Now,
     ) -> Result<bool, Fault> {
         let dir = self.dirs.get(index);
-        let before = usage(dir)?;
-        reclaimed.update(before, now.mono);
-        if reclaimed.is_enough(before) {
-            return reclaimed.sync_if_late(dir, now.mono);
+        let before = dir_usage(dir)?;
+        reclaimed.reconcile_with_usage(before, now.mono);
+        if reclaimed.covers_shortfall(before) {
+            return reclaimed.sync_if_overdue(dir, now.mono);
         }
-        let Some(bytes) = self.remove_oldest(droppable, index, now)? else {
+        let Some(bytes) = self.remove_oldest_segment(droppable_topics, index, now)? else {
             return Ok(false);
         };
         reclaimed.add(bytes, before, now.mono);
         // Most file systems free the space at once. This is noted before other writers can use it.
-        reclaimed.update(usage(dir)?, now.mono);
+        reclaimed.reconcile_with_usage(dir_usage(dir)?, now.mono);
         Ok(true)
     }
 
     /// Removes the files of some segments and returns their size, or `None` if no segment can be dropped.
-    fn remove_oldest(
+    fn remove_oldest_segment(
         &self,
-        droppable: &BTreeSet<Uuid>,
+        droppable_topics: &BTreeSet<Uuid>,
         index: usize,
         now: Now,
     ) -> Result<Option<u64>, Fault> {
-        let mut candidates = self.filter_open(|hosted| hosted.dir() == index);
+        let mut candidates = self.open_partitions_where(|hosted| hosted.dir() == index);
         candidates.retain(|(id, hosted)| {
-            droppable.contains(&id.topic_id) && !topics::is_internal(&hosted.partition.name.topic)
+            droppable_topics.contains(&id.topic_id) && !topics::is_internal(&hosted.partition.name.topic)
         });
         // First remove segments that are already deleted and are waiting for `file.delete.delay.ms`.
         if let Some(bytes) = candidates
             .iter()
-            .find_map(|(_, it)| self.remove_deleted(it))
+            .find_map(|(_, it)| self.remove_deleted_files(it))
         {
             return Ok(Some(bytes));
         }
-        let aged = candidates.into_iter().filter_map(|(_, hosted)| {
-            let age = oldest(&hosted)?;
-            Some((age, hosted))
+        let with_timestamps = candidates.into_iter().filter_map(|(_, hosted)| {
+            let timestamp = oldest_droppable_timestamp(&hosted)?;
+            Some((timestamp, hosted))
         });
-        let Some((_, hosted)) = aged.min_by_key(|(age, _)| *age) else {
+        let Some((_, hosted)) = with_timestamps.min_by_key(|(timestamp, _)| *timestamp) else {
             return Ok(None);
         };
         let high_watermark = hosted.partition.high_watermark();
@@ -181,14 +181,14 @@ impl Partitions {
             .partition
             .with_log(|log| log.drop_oldest_segment(now, high_watermark));
         Ok(dropped.transpose()?.flatten().and_then(|dropped| {
-            log_dropped(&hosted, dropped);
-            self.remove_deleted(&hosted)
+            log_dropped_segment(&hosted, dropped);
+            self.remove_deleted_files(&hosted)
         }))
     }
 
     /// Removes the files of deleted segments at once and returns their size, or `None` if there are none. Their readers
     /// have them open.
-    fn remove_deleted(&self, hosted: &Hosted) -> Option<u64> {
+    fn remove_deleted_files(&self, hosted: &Hosted) -> Option<u64> {
         let deleted = hosted
             .partition
             .with_log(|log| log.take_due_deletions(Instant::NEVER));
@@ -203,7 +203,7 @@ impl Partitions {
     }
 }
 
-fn oldest(hosted: &Arc<Hosted>) -> Option<Timestamp> {
+fn oldest_droppable_timestamp(hosted: &Arc<Hosted>) -> Option<Timestamp> {
     let high_watermark = hosted.partition.high_watermark();
     let oldest = hosted
         .partition
@@ -212,7 +212,7 @@ fn oldest(hosted: &Arc<Hosted>) -> Option<Timestamp> {
     oldest.ok().flatten()
 }
 
-fn log_dropped(hosted: &Hosted, dropped: Dropped) {
+fn log_dropped_segment(hosted: &Hosted, dropped: Dropped) {
     let name = &hosted.partition.name;
     let (topic, partition) = (name.topic.as_str(), name.partition);
     let Dropped {

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use milena_base::{Offset, Plant, TopicPartition, planted};
 
 use super::Partitions;
-use super::checkpoints::rows;
+use super::checkpoints::checkpoint_rows;
 use super::hosted::Hosted;
 use crate::events::reply::Outbox;
 
@@ -20,7 +20,7 @@ impl LoweredRecoveryPoints {
     }
 
     /// Runs a truncation.
-    pub(crate) fn track<T>(&mut self, hosted: &Hosted, truncate: impl FnOnce() -> T) -> T {
+    pub(crate) fn track_truncation<T>(&mut self, hosted: &Hosted, truncate: impl FnOnce() -> T) -> T {
         let before = hosted.partition.reader().recovery_point();
         let result = truncate();
         if hosted.partition.reader().recovery_point() < before {
@@ -32,7 +32,7 @@ impl LoweredRecoveryPoints {
 
 impl Partitions {
     /// Writes the recovery points of these directories, once for all partitions that were truncated.
-    pub(crate) fn write_lowered(&self, lowered: &LoweredRecoveryPoints, out: &mut Outbox) {
+    pub(crate) fn write_lowered_recovery_points(&self, lowered: &LoweredRecoveryPoints, out: &mut Outbox) {
         if lowered.0.is_empty() || planted(Plant::OldRecoveryPoint) {
             return;
         }
@@ -41,7 +41,7 @@ impl Partitions {
             if dir.is_offline() {
                 continue;
             }
-            let _io_guard = dir.health.begin();
+            let _io_guard = dir.health.begin_io();
             let _checkpoint_lock = dir.lock_checkpoints();
             let points = self.recovery_points(*index);
             let rows = points.iter().map(|(name, offset)| (name, *offset));
@@ -56,7 +56,7 @@ impl Partitions {
     fn recovery_points(&self, dir: usize) -> BTreeMap<TopicPartition, Offset> {
         let mut points = BTreeMap::new();
         for id in self.unopened.all() {
-            let hint = self.unopened.with(id, |unopened| {
+            let hint = self.unopened.with_log_entry(id, |unopened| {
                 let hints = self.dirs.get(unopened.dir).log_dir.hints(&unopened.name);
                 (unopened.dir, unopened.name.clone(), hints.recovery_point)
             });
@@ -64,7 +64,7 @@ impl Partitions {
                 points.insert(name, point.max(Offset::ZERO));
             }
         }
-        for row in rows(self.all_open(), dir) {
+        for row in checkpoint_rows(self.all_open(), dir) {
             if let Some((name, point)) = row.entry(row.offsets.recovery_point) {
                 points.insert(name.clone(), point);
             }

@@ -46,7 +46,7 @@ const SPARE_INODE_FILES: usize = 12;
 pub(crate) struct ReserveSize {
     pub bytes: u64,
     /// Whether the reserve grows with the number of partitions, because the key is not set.
-    pub grows: bool,
+    pub grows_with_partitions: bool,
 }
 
 /// What a write is for. The value is the number of eighths of the reserve that it must leave.
@@ -75,13 +75,13 @@ pub(super) struct DiskReserve {
     /// The full size of the file.
     bytes: AtomicU64,
     /// Whether some of the empty files are missing.
-    spares_missing: AtomicBool,
+    has_missing_spare_files: AtomicBool,
     /// Records are refused until there is room.
     is_full: AtomicBool,
     /// The size of the largest write that failed for lack of space.
-    failed_write_max: AtomicU64,
+    largest_failed_write: AtomicU64,
     /// Bytes of all records that were written.
-    written: Stripes<AtomicU64>,
+    written_bytes: Stripes<AtomicU64>,
     /// The length of the file, or `None` until it is first read.
     file_len: Mutex<Option<u64>>,
 }
@@ -93,10 +93,10 @@ impl DiskReserve {
             dir,
             size,
             bytes: AtomicU64::new(size.bytes),
-            spares_missing: AtomicBool::new(false),
+            has_missing_spare_files: AtomicBool::new(false),
             is_full: AtomicBool::new(false),
-            failed_write_max: AtomicU64::new(0),
-            written: Stripes::default(),
+            largest_failed_write: AtomicU64::new(0),
+            written_bytes: Stripes::default(),
             file_len: Mutex::new(None),
         }
     }
@@ -109,7 +109,7 @@ impl DiskReserve {
         self.is_full.load(Ordering::Acquire)
     }
 
-    fn free(&self) -> u64 {
+    fn free_bytes(&self) -> u64 {
         self.disk.space(&self.dir).map_or(0, |space| space.free)
     }
 
@@ -118,7 +118,7 @@ impl DiskReserve {
     }
 
     /// The file's length, and the lock on it.
-    fn lock_len(&self) -> (u64, MutexGuard<'_, Option<u64>>) {
+    fn lock_file_len(&self) -> (u64, MutexGuard<'_, Option<u64>>) {
         let mut cached_len = self.file_len.lock().expect("no panic while held");
         let len = cached_len.unwrap_or_else(|| {
             let stat = self.disk.stat(&self.path()).ok().flatten();
@@ -129,41 +129,41 @@ impl DiskReserve {
     }
 
     /// The size of the reserve on a node with this many partitions.
-    fn bytes_for(&self, partitions: usize) -> u64 {
-        let pieces = (partitions / PARTITIONS_PER_CHUNK) as u64;
-        if !self.size.grows || pieces == 0 {
+    fn size_for_partitions(&self, partitions: usize) -> u64 {
+        let chunks = (partitions / PARTITIONS_PER_CHUNK) as u64;
+        if !self.size.grows_with_partitions || chunks == 0 {
             return self.size.bytes;
         }
         let total = self.disk.space(&self.dir).map_or(0, |space| space.total);
-        self.size.bytes + (pieces * CHUNK_BYTES).min(total / DISK_FRACTION_DIVISOR)
+        self.size.bytes + (chunks * CHUNK_BYTES).min(total / DISK_FRACTION_DIVISOR)
     }
 
     /// Creates the reserve, once the directory is known to belong to this node.
     fn allocate(&self, partitions: usize) {
-        let bytes = self.bytes_for(partitions);
+        let bytes = self.size_for_partitions(partitions);
         self.set_bytes(bytes);
         if bytes == 0 {
             let _ = self.disk.remove_file(&self.path());
-            (0..SPARE_INODE_FILES).for_each(|index| _ = self.disk.remove_file(&self.spare(index)));
+            (0..SPARE_INODE_FILES).for_each(|index| _ = self.disk.remove_file(&self.spare_file_path(index)));
             return;
         }
         if !self.restore(FREE_BYTES_MIN) {
             // Space that a previous process released is still needed for data other than records.
             self.mark_full("cannot allocate the reserve (log.dir.reserve.bytes)");
         }
-        self.spares_missing.store(true, Ordering::Release);
-        let _ = self.restore_spares(); // the next new file tries again
+        self.has_missing_spare_files.store(true, Ordering::Release);
+        let _ = self.restore_spare_files(); // the next new file tries again
     }
 
     /// Adapts the reserve to the number of partitions, and restores it if space was freed. It grows only into free
     /// space.
     pub(super) fn resize_for(&self, partitions: usize) {
-        let (before, bytes) = (self.bytes(), self.bytes_for(partitions));
+        let (before, bytes) = (self.bytes(), self.size_for_partitions(partitions));
         if bytes < before {
             self.set_bytes(bytes);
         }
         let has_free_space = !self.is_full() || self.has_free_space();
-        if has_free_space && bytes > before && self.free() >= bytes - before + FREE_BYTES_MIN {
+        if has_free_space && bytes > before && self.free_bytes() >= bytes - before + FREE_BYTES_MIN {
             self.set_bytes(bytes);
             if !self.restore(0) {
                 self.set_bytes(before);
@@ -172,7 +172,7 @@ impl DiskReserve {
     }
 
     fn set_bytes(&self, bytes: u64) {
-        let (len, mut cached_len) = self.lock_len();
+        let (len, mut cached_len) = self.lock_file_len();
         self.bytes.store(bytes, Ordering::Release);
         if len > bytes {
             *cached_len = self.truncate_to(bytes).ok().map(|()| bytes);
@@ -186,53 +186,53 @@ impl DiskReserve {
 
     /// Restores the file to its full size if that leaves `margin` bytes free, and returns whether it does.
     fn restore(&self, margin: u64) -> bool {
-        let (len, mut cached_len) = self.lock_len();
+        let (len, mut cached_len) = self.lock_file_len();
         let missing = self.bytes().saturating_sub(len);
-        if self.free() < missing + margin {
+        if self.free_bytes() < missing + margin {
             return false;
         }
         *cached_len = None;
-        missing == 0 || self.write(len).is_ok()
+        missing == 0 || self.extend_file(len).is_ok()
     }
 
     /// If space cannot be preallocated, random bytes are written, because some file systems do not allocate zeros. They
     /// need not be durable.
-    fn write(&self, from: u64) -> io::Result<()> {
+    fn extend_file(&self, from: u64) -> io::Result<()> {
         let file = self.disk.open(&self.path(), OpenMode::Create)?;
         let bytes = self.bytes();
         if from < bytes && file.allocate(from, bytes - from).is_ok() {
             return Ok(());
         }
         let mut prng = Prng::new(1);
-        let noise = (0..CHUNK_BYTES / 8).flat_map(|_| prng.next_u64().to_le_bytes());
-        let noise: Vec<u8> = noise.collect();
-        let mut at = from;
-        while at < bytes {
-            let piece = &noise[..(bytes - at).min(CHUNK_BYTES) as usize];
-            file.write_all_at(&[piece], at)?;
-            at += piece.len() as u64;
+        let random_bytes = (0..CHUNK_BYTES / 8).flat_map(|_| prng.next_u64().to_le_bytes());
+        let random_bytes: Vec<u8> = random_bytes.collect();
+        let mut position = from;
+        while position < bytes {
+            let chunk = &random_bytes[..(bytes - position).min(CHUNK_BYTES) as usize];
+            file.write_all_at(&[chunk], position)?;
+            position += chunk.len() as u64;
         }
         Ok(())
     }
 
     /// The part of the reserve that this use must leave.
-    fn floor(&self, purpose: WritePurpose) -> u64 {
+    fn min_reserve_for(&self, purpose: WritePurpose) -> u64 {
         self.bytes() / 8 * purpose as u64
     }
 
     /// The file shrinks gradually, because other processes may be filling the disk.
-    fn step(&self) -> u64 {
+    fn release_step_bytes(&self) -> u64 {
         (self.bytes() / 16).clamp(4096, CHUNK_BYTES)
     }
 
     /// Shrinks the file by one step. Returns false if this use may take no more.
-    fn release(&self, purpose: WritePurpose) -> bool {
-        let (len, mut cached_len) = self.lock_len();
-        let floor = self.floor(purpose);
-        if len <= floor {
+    fn release_chunk(&self, purpose: WritePurpose) -> bool {
+        let (len, mut cached_len) = self.lock_file_len();
+        let min_reserve = self.min_reserve_for(purpose);
+        if len <= min_reserve {
             return false;
         }
-        let new_len = len.saturating_sub(self.step()).max(floor);
+        let new_len = len.saturating_sub(self.release_step_bytes()).max(min_reserve);
         let truncated = self.truncate_to(new_len);
         *cached_len = Some(if truncated.is_ok() { new_len } else { 0 });
         truncated.is_ok()
@@ -240,58 +240,58 @@ impl DiskReserve {
 
     /// Fails if this use may not take `len` bytes of a full disk. Without this check, it could take the rest of each
     /// piece that was released for a more important one.
-    fn admit(&self, purpose: WritePurpose, len: u64) -> io::Result<()> {
-        let floor = self.floor(purpose);
-        if floor == 0 || !self.is_full() {
+    fn check_write_allowed(&self, purpose: WritePurpose, len: u64) -> io::Result<()> {
+        let min_reserve = self.min_reserve_for(purpose);
+        if min_reserve == 0 || !self.is_full() {
             return Ok(());
         }
-        let (reserved, _guard) = self.lock_len();
-        let free = self.free().saturating_sub(self.step());
-        if reserved.saturating_add(free) >= floor + len {
+        let (reserved, _guard) = self.lock_file_len();
+        let free = self.free_bytes().saturating_sub(self.release_step_bytes());
+        if reserved.saturating_add(free) >= min_reserve + len {
             return Ok(());
         }
         let reason = format!("no space in {}", self.dir.display());
         Err(io::Error::new(ErrorKind::StorageFull, reason))
     }
 
-    fn spare(&self, index: usize) -> PathBuf {
+    fn spare_file_path(&self, index: usize) -> PathBuf {
         self.dir.join(format!(".{RESERVE_FILE}-{index}"))
     }
 
     /// Removes one of the empty files. Returns false if this use may take no more.
-    fn release_spare(&self, purpose: WritePurpose) -> bool {
+    fn release_spare_file(&self, purpose: WritePurpose) -> bool {
         let count = match purpose {
             WritePurpose::Metadata => SPARE_INODE_FILES,
             WritePurpose::Maintenance => SPARE_INODE_FILES / 2,
             _ => return false,
         };
-        let is_released = (0..count).any(|index| self.disk.remove_file(&self.spare(index)).is_ok());
-        self.spares_missing.fetch_or(is_released, Ordering::AcqRel);
+        let is_released = (0..count).any(|index| self.disk.remove_file(&self.spare_file_path(index)).is_ok());
+        self.has_missing_spare_files.fetch_or(is_released, Ordering::AcqRel);
         is_released
     }
 
-    fn restore_spares(&self) -> io::Result<()> {
-        if !self.spares_missing.swap(false, Ordering::AcqRel) {
+    fn restore_spare_files(&self) -> io::Result<()> {
+        if !self.has_missing_spare_files.swap(false, Ordering::AcqRel) {
             return Ok(());
         }
-        let create = |index| self.disk.open(&self.spare(index), OpenMode::Create);
+        let create = |index| self.disk.open(&self.spare_file_path(index), OpenMode::Create);
         let restored = (0..SPARE_INODE_FILES)
             .rev()
             .try_for_each(|index| create(index).map(drop));
-        restored.inspect_err(|_| self.spares_missing.store(true, Ordering::Release))
+        restored.inspect_err(|_| self.has_missing_spare_files.store(true, Ordering::Release))
     }
 
     /// Creates a file or directory. Partitions get a new inode only while all spare ones exist.
-    fn create<T>(&self, purpose: WritePurpose, create: impl Fn() -> io::Result<T>) -> io::Result<T> {
+    fn create_or_release<T>(&self, purpose: WritePurpose, create: impl Fn() -> io::Result<T>) -> io::Result<T> {
         if !matches!(purpose, WritePurpose::Metadata | WritePurpose::Maintenance) {
-            let restored = self.restore_spares();
+            let restored = self.restore_spare_files();
             if let Some(error) = restored.err().filter(is_full) {
                 self.mark_full(&error);
                 return Err(error);
             }
         }
-        self.retry(create, || {
-            self.release_spare(purpose) || self.release(purpose)
+        self.retry_while_full(create, || {
+            self.release_spare_file(purpose) || self.release_chunk(purpose)
         })
     }
 
@@ -311,11 +311,11 @@ impl DiskReserve {
         purpose: WritePurpose,
         work: impl Fn() -> io::Result<T>,
     ) -> io::Result<T> {
-        self.retry(work, || self.release(purpose))
+        self.retry_while_full(work, || self.release_chunk(purpose))
     }
 
     /// Repeats a write that finds the disk full for as long as `release` frees something.
-    fn retry<T>(
+    fn retry_while_full<T>(
         &self,
         work: impl Fn() -> io::Result<T>,
         release: impl Fn() -> bool,
@@ -345,9 +345,9 @@ impl DiskReserve {
         }
         let result = write();
         match &result {
-            Ok(()) => _ = self.written.get(stripe).fetch_add(len, Ordering::Relaxed),
+            Ok(()) => _ = self.written_bytes.get(stripe).fetch_add(len, Ordering::Relaxed),
             Err(reason) if is_full(reason) => {
-                self.failed_write_max.fetch_max(len, Ordering::AcqRel);
+                self.largest_failed_write.fetch_max(len, Ordering::AcqRel);
                 self.mark_full(reason);
             }
             Err(_) => {}
@@ -357,18 +357,18 @@ impl DiskReserve {
 
     /// The free space that must be left beside the reserve before records are accepted again.
     fn free_bytes_needed(&self) -> u64 {
-        FREE_BYTES_MIN.max(2 * self.failed_write_max.load(Ordering::Acquire))
+        FREE_BYTES_MIN.max(2 * self.largest_failed_write.load(Ordering::Acquire))
     }
 
     /// Measures the space for records in this directory.
     pub(super) fn usage(&self) -> io::Result<SpaceUsage> {
-        let (reserved, _guard) = self.lock_len();
+        let (reserved, _guard) = self.lock_file_len();
         let available = self.disk.space(&self.dir)?.free + reserved;
         Ok(SpaceUsage {
             available,
-            shortfall: (self.bytes() + self.free_bytes_needed()).saturating_sub(available),
-            written: self
-                .written
+            shortfall_bytes: (self.bytes() + self.free_bytes_needed()).saturating_sub(available),
+            written_bytes: self
+                .written_bytes
                 .iter()
                 .map(|bytes| bytes.load(Ordering::Relaxed))
                 .sum(),
@@ -380,7 +380,7 @@ impl DiskReserve {
         if !self.restore(self.free_bytes_needed()) {
             return false;
         }
-        self.failed_write_max.store(0, Ordering::Release);
+        self.largest_failed_write.store(0, Ordering::Release);
         if self.is_full.swap(false, Ordering::AcqRel) {
             let dir = self.dir.display();
             info!("space is available again in {dir}: accepting records");
@@ -395,7 +395,7 @@ pub(super) struct SpaceUsage {
     /// The free space and the reserve together.
     pub available: u64,
     /// How much more must be available before records are accepted.
-    pub shortfall: u64,
+    pub shortfall_bytes: u64,
     /// All records that were written since the start of the node.
-    pub written: u64,
+    pub written_bytes: u64,
 }

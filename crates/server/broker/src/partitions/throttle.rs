@@ -55,7 +55,7 @@ impl Throttle {
 
     /// The bytes that one read may return: none if the rate is exceeded, and otherwise the unused part of the quota
     /// plus one window, so that reads near the limit do not become tiny.
-    fn allowance(&self, now: Now) -> usize {
+    fn allowed_bytes(&self, now: Now) -> usize {
         let quota = self.quota.load(Ordering::Acquire);
         if quota == i64::MAX {
             return usize::MAX;
@@ -75,7 +75,7 @@ pub(crate) struct Throttles {
     leader: Throttle,
     follower: Throttle,
     /// The throttle of copies between log directories.
-    pub moves: Throttle,
+    pub dir_moves: Throttle,
 }
 
 impl Throttles {
@@ -83,7 +83,7 @@ impl Throttles {
         Throttles {
             leader: Throttle::new(settings.replication_windows),
             follower: Throttle::new(settings.replication_windows),
-            moves: Throttle::new(settings.moves_windows),
+            dir_moves: Throttle::new(settings.dir_move_windows),
         }
     }
 
@@ -93,7 +93,7 @@ impl Throttles {
             (&self.leader, keys::LEADER_REPLICATION_THROTTLED_RATE),
             (&self.follower, keys::FOLLOWER_REPLICATION_THROTTLED_RATE),
             (
-                &self.moves,
+                &self.dir_moves,
                 keys::REPLICA_ALTER_LOG_DIRS_IO_MAX_BYTES_PER_SECOND,
             ),
         ] {
@@ -103,25 +103,25 @@ impl Throttles {
 
     /// Whether fetching for this replica is currently throttled, unless it is in sync.
     pub(crate) fn is_follower_throttled(&self, hosted: &Hosted, now: Now) -> bool {
-        hosted.rules().throttled_follower && self.follower.is_exceeded(now)
+        hosted.rules().is_follower_throttled && self.follower.is_exceeded(now)
     }
 
     /// The bytes that this broker may now fetch for its throttled replicas.
-    pub(crate) fn follower_allowance(&self, now: Now) -> usize {
-        self.follower.allowance(now)
+    pub(crate) fn follower_allowed_bytes(&self, now: Now) -> usize {
+        self.follower.allowed_bytes(now)
     }
 
     /// Records bytes fetched by a local follower.
     pub(crate) fn record_fetched(&self, hosted: &Hosted, bytes: usize, now: Now) {
-        if bytes > 0 && hosted.rules().throttled_follower {
+        if bytes > 0 && hosted.rules().is_follower_throttled {
             self.follower.record(bytes, now);
         }
     }
 
     /// The bytes that a follower may now read from a locally led partition. It is 0 while the follower is throttled.
-    pub(crate) fn leader_allowance(&self, hosted: &Hosted, follower: BrokerId, now: Now) -> usize {
-        if hosted.rules().throttled_leader && !hosted.partition.is_in_sync(follower) {
-            self.leader.allowance(now)
+    pub(crate) fn leader_allowed_bytes(&self, hosted: &Hosted, follower: BrokerId, now: Now) -> usize {
+        if hosted.rules().is_leader_throttled && !hosted.partition.is_in_sync(follower) {
+            self.leader.allowed_bytes(now)
         } else {
             usize::MAX
         }
@@ -129,7 +129,7 @@ impl Throttles {
 
     /// Records bytes read for a remote follower.
     pub(crate) fn record_read(&self, hosted: &Hosted, bytes: usize, now: Now) {
-        if bytes > 0 && hosted.rules().throttled_leader {
+        if bytes > 0 && hosted.rules().is_leader_throttled {
             self.leader.record(bytes, now);
         }
     }
@@ -143,10 +143,10 @@ mod tests {
 
     #[test]
     fn a_rate_is_bytes_over_the_last_windows() {
-        let each = Duration::from_secs(1);
+        let window_size = Duration::from_secs(1);
         let throttle = Throttle::new(Windows {
             count: 11,
-            size: each,
+            size: window_size,
         });
         let at = |ms| Now::from_millis(ms, 0);
         throttle.record(1 << 40, at(0));
@@ -167,18 +167,18 @@ mod tests {
 
     #[test]
     fn a_read_may_exceed_the_quota_by_one_window() {
-        let each = Duration::from_secs(1);
+        let window_size = Duration::from_secs(1);
         let throttle = Throttle::new(Windows {
             count: 11,
-            size: each,
+            size: window_size,
         });
         let now = Now::from_millis(0, 0);
-        assert_eq!(throttle.allowance(now), usize::MAX);
+        assert_eq!(throttle.allowed_bytes(now), usize::MAX);
         throttle.set_rate(1000);
-        assert_eq!(throttle.allowance(now), 11_000);
+        assert_eq!(throttle.allowed_bytes(now), 11_000);
         throttle.record(9000, now);
-        assert_eq!(throttle.allowance(now), 2000);
+        assert_eq!(throttle.allowed_bytes(now), 2000);
         throttle.record(2000, now);
-        assert_eq!(throttle.allowance(now), 0);
+        assert_eq!(throttle.allowed_bytes(now), 0);
     }
 }

@@ -25,7 +25,7 @@ pub(crate) struct UnopenedLog {
     pub dir: usize,
     pub settings: Arc<TopicSettings>,
     pub assignment: Assignment,
-    pub since: Now,
+    pub registered_at: Now,
 }
 
 /// `None` once the log is open. The lock is held while it is being opened.
@@ -74,20 +74,20 @@ impl UnopenedLogs {
     }
 
     /// Runs a function on a partition's entry, if its log is not open.
-    pub(crate) fn with<T>(
+    pub(crate) fn with_log_entry<T>(
         &self,
         id: TopicIdPartition,
-        body: impl FnOnce(&mut UnopenedLog) -> T,
+        action: impl FnOnce(&mut UnopenedLog) -> T,
     ) -> Option<T> {
         let slot = self.slot(id)?;
         let mut slot = slot.lock().expect("no panic while held");
-        slot.as_mut().map(body)
+        slot.as_mut().map(action)
     }
 
     /// The log directory of each unopened log.
     pub(crate) fn dirs(&self) -> Vec<usize> {
         let all = self.all().into_iter();
-        all.filter_map(|id| self.with(id, |unopened| unopened.dir))
+        all.filter_map(|id| self.with_log_entry(id, |unopened| unopened.dir))
             .collect()
     }
 }
@@ -95,11 +95,11 @@ impl UnopenedLogs {
 impl Partitions {
     /// Opens a partition's log. Returns `None` if there is no such partition or if opening fails, in which case the
     /// publisher handles it.
-    pub(crate) fn open_now(&self, id: TopicIdPartition) -> Option<Arc<Hosted>> {
+    pub(crate) fn open_log_now(&self, id: TopicIdPartition) -> Option<Arc<Hosted>> {
         let Some(slot) = self.unopened.slot(id) else {
-            return self.hosted_open(id); // another thread may have opened it just now
+            return self.hosted_if_open(id); // another thread may have opened it just now
         };
-        if self.dirs.were_clean() {
+        if self.dirs.had_clean_shutdown() {
             self.open_slot(id, &slot)
         } else {
             // its tail is recovered first
@@ -110,25 +110,25 @@ impl Partitions {
     fn open_slot(&self, id: TopicIdPartition, slot: &UnopenedSlot) -> Option<Arc<Hosted>> {
         let mut slot = slot.lock().expect("no panic while held");
         let Some(unopened) = &*slot else {
-            return self.hosted_open(id);
+            return self.hosted_if_open(id);
         };
-        let hosted = Arc::new(self.open_log_of(id, unopened)?);
-        self.host(id, hosted.clone());
+        let hosted = Arc::new(self.open_unopened_log(id, unopened)?);
+        self.add_hosted(id, hosted.clone());
         *slot = None;
         Some(hosted)
     }
 
     /// Opens all logs that are not open yet.
-    pub(crate) fn open_all_now(&self) {
+    pub(crate) fn open_all_logs(&self) {
         if self.unopened.has_any() {
             milena_disk::run_blocking(|| {
-                self.parallel_map(self.unopened.all(), |id| self.open_now(id))
+                self.parallel_map(self.unopened.all(), |id| self.open_log_now(id))
             });
         }
     }
 
-    fn open_log_of(&self, id: TopicIdPartition, unopened: &UnopenedLog) -> Option<Hosted> {
-        let (name, now) = (&unopened.name, unopened.since);
+    fn open_unopened_log(&self, id: TopicIdPartition, unopened: &UnopenedLog) -> Option<Hosted> {
+        let (name, now) = (&unopened.name, unopened.registered_at);
         if self.dirs.get(unopened.dir).is_offline() {
             return None;
         }
@@ -189,7 +189,7 @@ impl Partitions {
 
     /// The log directory of a partition that this broker holds.
     pub(crate) fn dir_index(&self, id: TopicIdPartition) -> Option<usize> {
-        let open = self.hosted_open(id).map(|hosted| hosted.dir());
-        open.or_else(|| self.unopened.with(id, |unopened| unopened.dir))
+        let open = self.hosted_if_open(id).map(|hosted| hosted.dir());
+        open.or_else(|| self.unopened.with_log_entry(id, |unopened| unopened.dir))
     }
 }

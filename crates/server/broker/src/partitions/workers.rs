@@ -37,7 +37,7 @@ impl Partitions {
             .get(keys::NUM_RECOVERY_THREADS_PER_DATA_DIR)
             .max(1) as usize;
         let parallelism = per_dir * self.dirs.all().len();
-        workers.run(parallelism, slots.len(), &|index| slots[index].work(&work));
+        workers.run(parallelism, slots.len(), &|index| slots[index].process(&work));
         slots.into_iter().filter_map(WorkSlot::into_result).collect()
     }
 }
@@ -50,7 +50,7 @@ impl<T, R> WorkSlot<T, R> {
         WorkSlot(Mutex::new((Some(item), None)))
     }
 
-    fn work(&self, work: impl Fn(T) -> R) {
+    fn process(&self, work: impl Fn(T) -> R) {
         let mut slot = self.0.lock().expect("one piece, one worker");
         slot.1 = slot.0.take().map(work);
     }
@@ -68,7 +68,7 @@ mod tests {
     fn each_item_is_processed_once_and_order_is_preserved() {
         let slots: Vec<WorkSlot<i32, i32>> = (0..4).map(WorkSlot::new).collect();
         for index in [2, 0, 3, 1] {
-            slots[index].work(|item| item * 10);
+            slots[index].process(|item| item * 10);
         }
         let results: Vec<i32> = slots.into_iter().filter_map(WorkSlot::into_result).collect();
         assert_eq!(results, [0, 10, 20, 30]);

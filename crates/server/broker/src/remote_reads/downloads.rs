@@ -40,7 +40,7 @@ pub(super) type DownloadResult = Result<Download, ErrorCode>;
 #[derive(Debug)]
 struct FinishedDownload {
     result: DownloadResult,
-    at: Instant,
+    finished_at: Instant,
 }
 
 impl FinishedDownload {
@@ -50,8 +50,8 @@ impl FinishedDownload {
             .map_or(0, |download| download.batches.len())
     }
 
-    fn is_current(&self, now: Instant) -> bool {
-        self.result.is_ok() || now < self.at + FAILURE_BACKOFF
+    fn is_reusable(&self, now: Instant) -> bool {
+        self.result.is_ok() || now < self.finished_at + FAILURE_BACKOFF
     }
 }
 
@@ -66,14 +66,14 @@ impl Downloads {
     /// The result of a read, unless it is a failure whose backoff has passed.
     pub fn result(&self, key: ReadKey, now: Instant) -> Option<DownloadResult> {
         let finished = self.finished.get(&key)?;
-        finished.is_current(now).then(|| finished.result.clone())
+        finished.is_reusable(now).then(|| finished.result.clone())
     }
 
     /// The error of a read of this partition that has just failed.
     pub fn recent_failure(&self, partition: TopicIdPartition, now: Instant) -> Option<ErrorCode> {
         let all = self.finished.iter();
         let mut recent =
-            all.filter(|(key, finished)| key.partition == partition && finished.is_current(now));
+            all.filter(|(key, finished)| key.partition == partition && finished.is_reusable(now));
         recent.find_map(|(_, finished)| finished.result.as_ref().err().copied())
     }
 
@@ -82,7 +82,7 @@ impl Downloads {
     }
 
     /// Returns whether the caller must start the read.
-    pub fn begin(&mut self, key: ReadKey) -> bool {
+    pub fn try_begin(&mut self, key: ReadKey) -> bool {
         self.pending.len() < PENDING_READS_MAX && self.pending.insert(key)
     }
 
@@ -90,11 +90,11 @@ impl Downloads {
     pub fn finish(&mut self, key: ReadKey, result: DownloadResult, now: Instant) {
         self.pending.remove(&key);
         self.remove(key);
-        let finished = FinishedDownload { result, at: now };
+        let finished = FinishedDownload { result, finished_at: now };
         while self.bytes + finished.bytes() > RETAINED_BYTES_MAX
             || self.finished.len() >= RETAINED_RESULTS_MAX
         {
-            let oldest = self.finished.iter().min_by_key(|(_, finished)| finished.at);
+            let oldest = self.finished.iter().min_by_key(|(_, finished)| finished.finished_at);
             let Some(oldest) = oldest.map(|(key, _)| *key) else {
                 break;
             };
@@ -104,9 +104,9 @@ impl Downloads {
         self.finished.insert(key, finished);
     }
 
-    pub fn drop_unclaimed(&mut self, now: Instant) {
+    pub fn evict_unclaimed(&mut self, now: Instant) {
         let is_old =
-            |_: &ReadKey, finished: &mut FinishedDownload| now.since(finished.at) >= UNCLAIMED_RESULT_TIMEOUT;
+            |_: &ReadKey, finished: &mut FinishedDownload| now.since(finished.finished_at) >= UNCLAIMED_RESULT_TIMEOUT;
         for (_, finished) in self.finished.extract_if(.., is_old) {
             self.bytes -= finished.bytes();
         }
@@ -137,14 +137,14 @@ mod tests {
     #[test]
     fn a_read_runs_once_and_is_repeated_only_after_a_backoff() {
         let (mut downloads, at) = (Downloads::default(), Instant::from_millis);
-        assert!(downloads.begin(key(0)) && !downloads.begin(key(0)));
+        assert!(downloads.try_begin(key(0)) && !downloads.try_begin(key(0)));
         downloads.finish(key(0), Err(ErrorCode::UnknownServerError), at(10));
         assert_eq!(
             downloads.result(key(0), at(500)),
             Some(Err(ErrorCode::UnknownServerError))
         );
         assert_eq!(downloads.result(key(0), at(1_010)), None);
-        assert!(downloads.begin(key(0)));
+        assert!(downloads.try_begin(key(0)));
     }
 
     #[test]

@@ -24,7 +24,7 @@ pub(crate) struct RemoteLookup {
 
 impl RemoteLookup {
     /// `None` if the local log alone has the result, or if the replica refuses the lookup anyway.
-    pub fn if_needed(
+    pub fn new_if_needed(
         hosted: &Arc<Hosted>,
         lookup: Lookup,
         requester: LookupRequester,
@@ -59,27 +59,27 @@ impl RemoteReads {
         let callback =
             move |result: Result<LookupOutcome, RemoteReadError>, now: Now, out: &mut Outbox| {
                 let outcome = result.unwrap_or_else(|error| {
-                    reads.report(&hosted, "look up an offset in remote storage", &error, now);
+                    reads.log_failure(&hosted, "look up an offset in remote storage", &error, now);
                     Err(error.code().into())
                 });
                 callback(outcome, now, out);
             };
-        spawn(dir, self.clone().search(lookup), callback, out);
+        spawn(dir, self.clone().search_both_tiers(lookup), callback, out);
     }
 
-    async fn search(
+    async fn search_both_tiers(
         self: Arc<Self>,
         request: RemoteLookup,
     ) -> Result<LookupOutcome, RemoteReadError> {
         let partition = &request.hosted.partition;
         loop {
             let log = LogReader::clone(&partition.reader());
-            let to = log.local_start();
+            let local_start = log.local_start();
             let remote = match request.lookup {
                 Lookup::Timestamp(time) => {
-                    self.find_by_timestamp(partition.id, &log, time, to).await?
+                    self.find_by_timestamp(partition.id, &log, time, local_start).await?
                 }
-                _ => self.find_max_timestamp(partition.id, &log, to).await?,
+                _ => self.find_max_timestamp(partition.id, &log, local_start).await?,
             };
             let outcome = partition.look_up_with(
                 request.lookup,
@@ -88,22 +88,22 @@ impl RemoteReads {
                 remote,
             );
             // Otherwise local retention has deleted a segment that neither search has seen.
-            if log.local_start() == to {
+            if log.local_start() == local_start {
                 return Ok(outcome);
             }
         }
     }
 
-    /// The first record below `to` with at least this timestamp.
+    /// The first record below `local_start` with at least this timestamp.
     async fn find_by_timestamp(
         &self,
         id: TopicIdPartition,
         log: &LogReader,
         time: Timestamp,
-        to: Offset,
+        local_start: Offset,
     ) -> Result<Option<FoundOffset>, RemoteReadError> {
         let mut from = log.log_start();
-        while from < to {
+        while from < local_start {
             let SegmentRange { segment, end } = self.segment_range(id, log, from)?;
             if segment.max_timestamp >= time {
                 let found = self.storage()?.find_timestamp(&segment, time, from).await?;
@@ -116,24 +116,24 @@ impl RemoteReads {
         Ok(None)
     }
 
-    /// The first record below `to` with the largest timestamp, unless a local record has a larger one.
+    /// The first record below `local_start` with the largest timestamp, unless a local record has a larger one.
     async fn find_max_timestamp(
         &self,
         id: TopicIdPartition,
         log: &LogReader,
-        to: Offset,
+        local_start: Offset,
     ) -> Result<Option<FoundOffset>, RemoteReadError> {
-        let (mut from, mut largest) = (log.log_start(), Timestamp::NONE);
-        while from < to {
-            let piece = self.segment_range(id, log, from)?;
-            largest = largest.max(piece.segment.max_timestamp);
-            from = piece.end;
+        let (mut from, mut max_timestamp) = (log.log_start(), Timestamp::NONE);
+        while from < local_start {
+            let range = self.segment_range(id, log, from)?;
+            max_timestamp = max_timestamp.max(range.segment.max_timestamp);
+            from = range.end;
         }
         // A failure of the local search is reported when the caller repeats it.
         let local = log.max_timestamp().ok().flatten();
-        if largest == Timestamp::NONE || local.is_some_and(|local| local.timestamp > largest) {
+        if max_timestamp == Timestamp::NONE || local.is_some_and(|local| local.timestamp > max_timestamp) {
             return Ok(None);
         }
-        self.find_by_timestamp(id, log, largest, to).await
+        self.find_by_timestamp(id, log, max_timestamp, local_start).await
     }
 }

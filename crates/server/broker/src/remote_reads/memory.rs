@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use milena_disk::{Advice, File, FileSlice, Generation};
 
-pub(super) fn slice_of(bytes: Bytes) -> FileSlice {
+pub(super) fn in_memory_slice(bytes: Bytes) -> FileSlice {
     let length = bytes.len() as u32;
     FileSlice::new(
         Arc::new(MemoryFile(bytes)),

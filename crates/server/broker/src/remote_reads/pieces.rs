@@ -50,15 +50,15 @@ pub(super) struct SegmentRange {
 
 impl SegmentRange {
     /// The piece that holds `offset`.
-    pub fn at(
+    pub fn containing(
         catalog: &Catalog,
         id: TopicIdPartition,
         log: &LogReader,
         offset: Offset,
     ) -> Result<SegmentRange, RemoteReadError> {
         let remote = catalog.log(id).ok_or(RemoteReadError::NotLoaded)?;
-        let piece = remote.readable_segment_at(&log.epochs(), offset);
-        let (entry, end) = piece.ok_or(RemoteReadError::NoSegment(offset))?;
+        let found = remote.readable_segment_at(&log.epochs(), offset);
+        let (entry, end) = found.ok_or(RemoteReadError::NoSegment(offset))?;
         let segment = remote.metadata(entry);
         Ok(SegmentRange { segment, end })
     }

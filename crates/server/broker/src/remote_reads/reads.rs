@@ -58,7 +58,7 @@ pub(crate) struct RemoteBatches {
 
 impl RemoteBatches {
     pub fn slice(&self) -> FileSlice {
-        super::memory::slice_of(self.bytes.clone())
+        super::memory::in_memory_slice(self.bytes.clone())
     }
 }
 
@@ -82,7 +82,7 @@ pub struct RemoteReads {
     rate: Mutex<Rate>,
     windows: Windows,
     pub(crate) throttle_time_ms: WindowedStat,
-    quiet_until: Mutex<Instant>,
+    next_warning_at: Mutex<Instant>,
 }
 
 impl RemoteReads {
@@ -102,7 +102,7 @@ impl RemoteReads {
                     window(keys::REMOTE_LOG_MANAGER_FETCH_QUOTA_WINDOW_SIZE_SECONDS).max(1) as u64,
                 ),
             },
-            quiet_until: Mutex::new(Instant::ZERO),
+            next_warning_at: Mutex::new(Instant::ZERO),
             view,
         }
     }
@@ -125,11 +125,11 @@ impl RemoteReads {
         offset: Offset,
     ) -> Result<SegmentRange, RemoteReadError> {
         self.storage()?;
-        SegmentRange::at(&self.remote.catalog, id, log, offset)
+        SegmentRange::containing(&self.remote.catalog, id, log, offset)
     }
 
     /// How long a fetch waits for a remote read.
-    pub(crate) fn wait_max(&self) -> Duration {
+    pub(crate) fn max_wait(&self) -> Duration {
         let ms = self
             .view
             .layers()
@@ -138,15 +138,15 @@ impl RemoteReads {
         Duration::from_millis(ms.max(1) as u64)
     }
 
-    /// Reads with `local`, which checks the ACLs and the role, and continues in remote storage if the offset is there.
+    /// Reads with `read_local`, which checks the ACLs and the role, and continues in remote storage if the offset is there.
     pub(crate) fn read(
         self: &Arc<Self>,
         mut read: ConsumerRead<'_>,
-        local: impl Fn(PartitionRead) -> Result<ReadResult, ReadFailure>,
+        read_local: impl Fn(PartitionRead) -> Result<ReadResult, ReadFailure>,
         out: &mut Outbox,
     ) -> Result<(ReadResult, Option<RemoteRead>), ReadFailure> {
         loop {
-            let mut result = local(read.request)?;
+            let mut result = read_local(read.request)?;
             let Some(bound) = result.remote_bound else {
                 return Ok((result, None));
             };
@@ -167,7 +167,7 @@ impl RemoteReads {
                 at_least_one: true,
             };
             let (key, end, download) =
-                match self.download(&read, range, result.aborted.is_some(), out) {
+                match self.get_or_start_download(&read, range, result.aborted.is_some(), out) {
                     Ok(found) => found,
                     Err(outcome) => return Ok((result, Some(outcome))),
                 };
@@ -192,7 +192,7 @@ impl RemoteReads {
     }
 
     /// The batches and the end of their piece, if they are available without waiting.
-    fn download(
+    fn get_or_start_download(
         self: &Arc<Self>,
         read: &ConsumerRead<'_>,
         mut range: RecordRange,
@@ -204,10 +204,10 @@ impl RemoteReads {
             hosted.partition.id,
             LogReader::clone(&hosted.partition.reader()),
         );
-        let failed =
+        let to_failed_read =
             |error: RemoteReadError| RemoteRead::Failed(self.record_failure(hosted, &error, now));
         let SegmentRange { segment, end } =
-            self.segment_range(id, &log, range.offset).map_err(failed)?;
+            self.segment_range(id, &log, range.offset).map_err(to_failed_read)?;
         let key = ReadKey {
             partition: id,
             offset: range.offset,
@@ -224,19 +224,19 @@ impl RemoteReads {
         }
         drop(downloads);
         range.bound = range.bound.min(end);
-        let next = log
+        let next_segment = log
             .is_remote(end)
             .then(|| self.segment_range(id, &log, end).ok());
-        let next = next.flatten().map(|piece| piece.segment);
-        let storage = self.storage().map_err(failed)?;
+        let next_segment = next_segment.flatten().map(|next_range| next_range.segment);
+        let storage = self.storage().map_err(to_failed_read)?;
         if storage.is_short_of_memory() {
-            self.downloads().drop_unclaimed(now.mono);
+            self.downloads().evict_unclaimed(now.mono);
             // Each response still gets a small read of one partition.
             if !read.request.at_least_one {
                 return Err(RemoteRead::Skipped);
             }
         }
-        let cached = match storage.read_cached(&segment, next.as_ref(), range) {
+        let cached = match storage.read_cached(&segment, next_segment.as_ref(), range) {
             Some(RemoteRecords { batches, .. })
                 if !(is_read_committed && is_transactional(&batches)) =>
             {
@@ -245,31 +245,31 @@ impl RemoteReads {
             }
             cached => cached,
         };
-        let is_new = self.downloads().begin(key);
+        let is_new = self.downloads().try_begin(key);
         if is_new {
             let (reads, hosted, dir) = (self.clone(), hosted.clone(), hosted.dir());
-            let work = self.clone().fetch(key, log, segment, next, range, cached);
+            let work = self.clone().download_batches(key, log, segment, next_segment, range, cached);
             let callback =
-                move |result, now, out: &mut Outbox| reads.finish(key, &hosted, result, now, out);
+                move |result, now, out: &mut Outbox| reads.finish_download(key, &hosted, result, now, out);
             spawn(dir, work, callback, out);
         }
         Err(RemoteRead::Pending)
     }
 
     /// Reads the batches unless they were cached, and then their aborted transactions.
-    async fn fetch(
+    async fn download_batches(
         self: Arc<Self>,
         key: ReadKey,
         log: LogReader,
         segment: SegmentMetadata,
-        next: Option<SegmentMetadata>,
+        next_segment: Option<SegmentMetadata>,
         range: RecordRange,
         cached: Option<RemoteRecords>,
     ) -> Result<Download, RemoteReadError> {
         let records = match cached {
             Some(records) => records,
             None => {
-                let read = self.storage()?.read(&segment, next.as_ref(), range).await;
+                let read = self.storage()?.read(&segment, next_segment.as_ref(), range).await;
                 if let Err(RemoteError::Store(StoreError::NotFound(_))) = read {
                     self.view.counts.tiering.lock().missing_segment = Some(segment);
                 }
@@ -281,7 +281,7 @@ impl RemoteReads {
             && key.is_read_committed
             && is_transactional(&records.batches)
         {
-            aborted = self.aborted(key.partition, &log, range.offset, to).await?;
+            aborted = self.aborted_transactions(key.partition, &log, range.offset, to).await?;
         }
         Ok(Download {
             batches: records.batches,
@@ -290,7 +290,7 @@ impl RemoteReads {
     }
 
     /// The aborted transactions with records between `from` and `to`. Their markers may be in any later segment.
-    async fn aborted(
+    async fn aborted_transactions(
         &self,
         id: TopicIdPartition,
         log: &LogReader,
@@ -303,7 +303,7 @@ impl RemoteReads {
                 let local = log.aborted_transactions(from, to);
                 // Otherwise local retention has just deleted the segment.
                 if from >= log.local_start() {
-                    let local = local.map_err(local_failure)?;
+                    let local = local.map_err(local_read_error)?;
                     aborted.extend(local.iter().map(|txn| (txn.producer_id, txn.first_offset)));
                     return Ok(aborted);
                 }
@@ -327,7 +327,7 @@ impl RemoteReads {
         }
     }
 
-    fn finish(
+    fn finish_download(
         &self,
         key: ReadKey,
         hosted: &Hosted,
@@ -348,15 +348,15 @@ impl RemoteReads {
             hosted.traffic.remote_fetches.increment();
             hosted.traffic.failed_remote_fetches.increment();
         }
-        self.report(hosted, "read from remote storage", error, now);
+        self.log_failure(hosted, "read from remote storage", error, now);
         error.code()
     }
 
     /// Logs a failure, unless another one was logged recently.
-    pub(crate) fn report(&self, hosted: &Hosted, action: &str, error: &RemoteReadError, now: Now) {
-        let mut quiet_until = self.quiet_until.lock().expect("no panic while held");
-        if !error.is_expected() && now.mono >= *quiet_until {
-            *quiet_until = now.mono + WARN_INTERVAL;
+    pub(crate) fn log_failure(&self, hosted: &Hosted, action: &str, error: &RemoteReadError, now: Now) {
+        let mut next_warning_at = self.next_warning_at.lock().expect("no panic while held");
+        if !error.is_expected() && now.mono >= *next_warning_at {
+            *next_warning_at = now.mono + WARN_INTERVAL;
             warn!(partition = %hosted.partition.name, "cannot {action}: {error}");
         }
     }
@@ -394,7 +394,7 @@ impl RemoteReads {
     }
 }
 
-fn local_failure(error: ReadError) -> RemoteError {
+fn local_read_error(error: ReadError) -> RemoteError {
     RemoteError::Local(match error {
         ReadError::OutOfRange => "it was deleted".into(),
         ReadError::Corrupt(reason) => reason,
@@ -431,10 +431,10 @@ mod tests {
         let mut builder = BatchBuilder::new(Codec::NONE);
         builder.append(NewRecord::default()).expect("it fits");
         let batch = builder.build().to_bytes();
-        let (three, size) = (Bytes::from(batch.repeat(3)), batch.len());
-        assert_eq!(whole_batches(&three, 3 * size, false).len(), 3 * size);
-        assert_eq!(whole_batches(&three, 3 * size - 1, true).len(), 2 * size);
-        assert_eq!(whole_batches(&three, 1, true).len(), size);
-        assert_eq!(whole_batches(&three, 1, false).len(), 0);
+        let (three_batches, size) = (Bytes::from(batch.repeat(3)), batch.len());
+        assert_eq!(whole_batches(&three_batches, 3 * size, false).len(), 3 * size);
+        assert_eq!(whole_batches(&three_batches, 3 * size - 1, true).len(), 2 * size);
+        assert_eq!(whole_batches(&three_batches, 1, true).len(), size);
+        assert_eq!(whole_batches(&three_batches, 1, false).len(), 0);
     }
 }

@@ -10,7 +10,7 @@ use super::RemoteTier;
 use super::pieces::RemoteReadError;
 
 /// The leader epochs and producers at the end of the segment that holds `offset` in `epoch`.
-pub(crate) async fn state_after(
+pub(crate) async fn download_state_after(
     remote: Arc<RemoteTier>,
     id: TopicIdPartition,
     epoch: Epoch,

@@ -58,12 +58,12 @@ impl ControllerCallback for LastRejection {
 
 impl RemoteLogManager {
     /// Starts an attempt if the cluster is about to write to its store. Returns the time of the next one otherwise.
-    pub(super) fn start_adoption(&mut self, now: Instant, out: &mut Outbox) -> Option<Instant> {
+    pub(super) fn start_store_adoption(&mut self, now: Instant, out: &mut Outbox) -> Option<Instant> {
         let layers = self.broker.view.layers();
         let config = layers.current();
         let has_backups = config.get(keys::REMOTE_STORAGE_BACKUP_INTERVAL_MS) >= 0;
-        if Access::of(config) == Access::ReadOnly || (self.tracked.is_empty() && !has_backups) {
-            self.store.adoption.needed_since = None;
+        if Access::of(config) == Access::ReadOnly || (self.tracked_partitions.is_empty() && !has_backups) {
+            self.store_check.adoption.needed_since = None;
             return Some(Instant::ZERO);
         }
         let image = self.broker.view.image();
@@ -72,27 +72,27 @@ impl RemoteLogManager {
         let rank = brokers
             .filter(|it| it.is_active() && it.id < node_id)
             .count();
-        let since = *self.store.adoption.needed_since.get_or_insert(now);
+        let since = *self.store_check.adoption.needed_since.get_or_insert(now);
         let start_at = since + DELAY_PER_BROKER_RANK * rank.min(BROKER_RANK_MAX) as u32;
         if now < start_at {
             return Some(start_at);
         }
-        let samples = self.sample_recorded();
-        if samples.is_empty() && image.topics.id(TOPIC).is_some() && !self.topic.is_loaded() {
+        let samples = self.sample_recorded_segments();
+        if samples.is_empty() && image.topics.id(TOPIC).is_some() && !self.metadata_topic.is_loaded() {
             return Some(Instant::ZERO);
         }
         let storage = self.storage.clone();
         out.post(Action::Remote(RemoteTask(Box::pin(async move {
-            TieringEvent::StoreMarked(mark(&storage, &samples).await).into()
+            TieringEvent::StoreMarked(write_store_marker(&storage, &samples).await).into()
         }))));
         None
     }
 
     /// The newest finished segment of some partitions. Retention deletes those last.
-    fn sample_recorded(&mut self) -> Vec<SegmentMetadata> {
-        let mut ids = Vec::from_iter(self.topic.partitions());
+    fn sample_recorded_segments(&mut self) -> Vec<SegmentMetadata> {
+        let mut ids = Vec::from_iter(self.metadata_topic.partitions());
         self.prng.shuffle(&mut ids);
-        let logs = ids.into_iter().filter_map(|id| self.topic.log(id));
+        let logs = ids.into_iter().filter_map(|id| self.metadata_topic.log(id));
         let newest = logs.filter_map(|log| {
             let finished = log.entries(Offset::ZERO).filter(|it| it.is_finished());
             Some(log.metadata(finished.last()?))
@@ -100,21 +100,21 @@ impl RemoteLogManager {
         newest.take(SAMPLED_SEGMENTS_MAX).collect()
     }
 
-    pub(super) fn on_marked(
+    pub(super) fn on_store_marked(
         &mut self,
         result: Result<Uuid, StoreError>,
         now: Instant,
         out: &mut Outbox,
     ) {
         if self.storage.gate().identity() != Identity::Unknown {
-            return self.store.finish(now);
+            return self.store_check.finish(now);
         }
         let id = match result {
             Ok(id) => id,
             Err(error) => return self.on_store_failure(&error, now),
         };
-        self.store.finish(now + RETRY_INTERVAL);
-        let adoption = &self.store.adoption;
+        self.store_check.finish(now + RETRY_INTERVAL);
+        let adoption = &self.store_check.adoption;
         let rejection = adoption.rejection.clone();
         if adoption
             .needed_since
@@ -124,7 +124,7 @@ impl RemoteLogManager {
             let error = format!(
                 "the controller has not recorded {MARKER_ID} ({reason}); run milena adopt-store"
             );
-            self.health.failed(TieringActivity::VerifyStore, &error, now);
+            self.health.record_failure(TieringActivity::VerifyStore, &error, now);
         } else {
             info!(marker = %id, "Adopting the remote store.");
         }
@@ -134,7 +134,7 @@ impl RemoteLogManager {
     }
 }
 
-async fn mark(storage: &RemoteStorage, recorded: &[SegmentMetadata]) -> Result<Uuid, StoreError> {
+async fn write_store_marker(storage: &RemoteStorage, recorded: &[SegmentMetadata]) -> Result<Uuid, StoreError> {
     for segment in recorded {
         if storage.has_objects(segment).await? {
             return storage.mark().await;

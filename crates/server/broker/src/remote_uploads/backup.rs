@@ -121,7 +121,7 @@ impl Host for BackupHost {
             .backup
             .set(status.map(|status| BackupState {
                 interval: status.interval,
-                complete_at: status.complete_at,
+                last_completed_at: status.complete_at,
                 second_writer: status.second_writer,
             }));
     }

@@ -16,7 +16,7 @@ pub(super) struct HealthReporter {
     view: Arc<View>,
     logged_at: BTreeMap<TieringActivity, Instant>,
     /// The outages that were logged, whose end is therefore logged too.
-    announced: BTreeSet<TieringActivity>,
+    logged_outages: BTreeSet<TieringActivity>,
     /// The partitions for which each activity fails. `None` stands for the whole store.
     failing: BTreeSet<(TieringActivity, Option<TopicIdPartition>)>,
 }
@@ -31,8 +31,8 @@ impl BackupReporter {
 
     pub fn report(&mut self, result: Result<(), String>, now: Instant) {
         match result {
-            Ok(()) => self.0.succeeded(TieringActivity::Backup, now),
-            Err(error) => self.0.failed(TieringActivity::Backup, &error, now),
+            Ok(()) => self.0.record_success(TieringActivity::Backup, now),
+            Err(error) => self.0.record_failure(TieringActivity::Backup, &error, now),
         }
     }
 }
@@ -42,13 +42,13 @@ impl HealthReporter {
         HealthReporter {
             view,
             logged_at: BTreeMap::new(),
-            announced: BTreeSet::new(),
+            logged_outages: BTreeSet::new(),
             failing: BTreeSet::new(),
         }
     }
 
     /// Reports the failure of one partition, or of the whole store. The success of another one does not end it.
-    pub fn failed_for(
+    pub fn record_partition_failure(
         &mut self,
         activity: TieringActivity,
         partition: Option<TopicIdPartition>,
@@ -56,11 +56,11 @@ impl HealthReporter {
         now: Instant,
     ) {
         self.failing.insert((activity, partition));
-        self.failed(activity, error, now);
+        self.record_failure(activity, error, now);
     }
 
     /// Ends such a failure, and the outage if it was the last one.
-    pub fn succeeded_for(
+    pub fn record_partition_success(
         &mut self,
         activity: TieringActivity,
         partition: Option<TopicIdPartition>,
@@ -69,7 +69,7 @@ impl HealthReporter {
         self.failing.remove(&(activity, partition));
         let mut failing = self.failing.range((activity, None)..);
         if failing.next().is_none_or(|(other, _)| *other != activity) {
-            self.succeeded(activity, now);
+            self.record_success(activity, now);
         }
     }
 
@@ -83,12 +83,12 @@ impl HealthReporter {
     /// Ends the failure of an activity that the partition no longer needs.
     pub fn clear_failure(&mut self, activity: TieringActivity, partition: TopicIdPartition, now: Instant) {
         if self.failing.contains(&(activity, Some(partition))) {
-            self.succeeded_for(activity, Some(partition), now);
+            self.record_partition_success(activity, Some(partition), now);
         }
     }
 
-    pub fn failed(&mut self, activity: TieringActivity, error: &str, now: Instant) {
-        let message = format!("Tiered storage cannot {}: {error}", action(activity));
+    pub fn record_failure(&mut self, activity: TieringActivity, error: &str, now: Instant) {
+        let message = format!("Tiered storage cannot {}: {error}", describe_activity(activity));
         let mut counts = self.view.counts.tiering.lock();
         let since = counts.health.outage(activity, now).map_or(now, |o| o.since);
         let outage = Outage {
@@ -105,7 +105,7 @@ impl HealthReporter {
         let logged_at = self.logged_at.get(&activity);
         if logged_at.is_none_or(|at| now.since(*at) >= LOG_INTERVAL) {
             self.logged_at.insert(activity, now);
-            self.announced.insert(activity);
+            self.logged_outages.insert(activity);
             let failing_seconds = now.since(since).as_secs();
             warn!(
                 failing_seconds,
@@ -114,7 +114,7 @@ impl HealthReporter {
         }
     }
 
-    pub fn succeeded(&mut self, activity: TieringActivity, now: Instant) {
+    pub fn record_success(&mut self, activity: TieringActivity, now: Instant) {
         let mut counts = self.view.counts.tiering.lock();
         let health = &mut counts.health;
         let outage = health.outages.remove(&activity);
@@ -125,19 +125,19 @@ impl HealthReporter {
         }
         drop(counts);
         if let Some(outage) = outage
-            && self.announced.remove(&activity)
+            && self.logged_outages.remove(&activity)
         {
             let outage_seconds = now.since(outage.since).as_secs();
             info!(
                 outage_seconds,
                 "Tiered storage can {} again.",
-                action(activity)
+                describe_activity(activity)
             );
         }
     }
 }
 
-fn action(activity: TieringActivity) -> &'static str {
+fn describe_activity(activity: TieringActivity) -> &'static str {
     match activity {
         TieringActivity::Upload => "upload segments",
         TieringActivity::Backup => "write a backup",

@@ -14,7 +14,7 @@ use tracing::debug;
 
 use super::RemoteLogManager;
 use super::options::Backoff;
-use super::topic::explain;
+use super::topic::describe_error;
 use super::tracking::TieringMode;
 use crate::events::mailbox::Action;
 use crate::events::reply::Outbox;
@@ -54,9 +54,9 @@ impl JobQueue {
 
     /// The next partition. `may_retry` is whether a slot for retries is free.
     fn dequeue(&mut self, may_retry: bool, prng: &mut Prng) -> Option<TopicIdPartition> {
-        let retries =
+        let picks_retry =
             may_retry && !self.retries.is_empty() && (self.queue.is_empty() || prng.chance(1, 2));
-        let queue = if retries {
+        let queue = if picks_retry {
             &mut self.retries
         } else {
             &mut self.queue
@@ -115,25 +115,25 @@ impl Job {
 
 impl RemoteLogManager {
     pub(super) fn start_jobs(&mut self, now: Now, out: &mut Outbox) {
-        if !self.store.is_available() || !self.storage.gate().may_write() {
+        if !self.store_check.is_available() || !self.storage.gate().may_write() {
             return;
         }
-        while let Some(may_retry) = self.free_slot(true, self.options.uploads_max)
-            && !self.uploads.is_empty()
+        while let Some(may_retry) = self.check_free_slot(true, self.options.uploads_max)
+            && !self.upload_queue.is_empty()
             && self.is_within_quota(now.mono)
-            && let Some(id) = self.uploads.dequeue(may_retry, &mut self.prng)
+            && let Some(id) = self.upload_queue.dequeue(may_retry, &mut self.prng)
         {
             self.start_upload(id, now, out);
         }
         while self.storage.gate().may_delete()
-            && let Some(may_retry) = self.free_slot(false, self.options.deletions_max)
+            && let Some(may_retry) = self.check_free_slot(false, self.options.deletions_max)
         {
-            let may_discard = !self.discards.is_empty() && now.mono >= self.discard_backoff.until;
-            if !(may_discard && self.prng.chance(1, 2))
-                && let Some(id) = self.deletions.dequeue(may_retry, &mut self.prng)
+            let may_delete_abandoned = !self.abandoned_uploads.is_empty() && now.mono >= self.abandoned_upload_backoff.until;
+            if !(may_delete_abandoned && self.prng.chance(1, 2))
+                && let Some(id) = self.deletion_queue.dequeue(may_retry, &mut self.prng)
             {
                 self.start_deletion(id, now);
-            } else if may_discard && let Some(segment) = self.discards.pop_front() {
+            } else if may_delete_abandoned && let Some(segment) = self.abandoned_uploads.pop_front() {
                 self.add_job(JobKind::DeleteAbandoned, vec![segment], None, now);
             } else {
                 break;
@@ -142,14 +142,14 @@ impl RemoteLogManager {
     }
 
     /// `None` if all slots of uploads or deletions are taken, and otherwise whether a retry may take the next one.
-    fn free_slot(&self, is_upload: bool, slots: usize) -> Option<bool> {
+    fn check_free_slot(&self, is_upload: bool, slots: usize) -> Option<bool> {
         let jobs = || {
             self.jobs
                 .values()
                 .filter(|job| job.is_upload() == is_upload)
         };
         let is_retry = |job: &&Job| {
-            let tracked = self.tracked.get(&job.partition);
+            let tracked = self.tracked_partitions.get(&job.partition);
             let backoff = tracked.map(|it| {
                 if is_upload {
                     it.upload_backoff
@@ -175,7 +175,7 @@ impl RemoteLogManager {
     }
 
     fn start_upload(&mut self, id: TopicIdPartition, now: Now, out: &mut Outbox) -> Option<()> {
-        let tracked = self.tracked.get(&id)?;
+        let tracked = self.tracked_partitions.get(&id)?;
         let (TieringMode::Leader(epoch), Some(lag)) = (tracked.mode, tracked.copy_lag) else {
             return None;
         };
@@ -186,20 +186,20 @@ impl RemoteLogManager {
         if is_busy || tracked.upload_backoff.until > now.mono || !self.options.may_upload {
             return None;
         }
-        let (topic, view) = (tracked.topic.clone(), self.refresh(id, now, out)?);
-        let next = plan::next_upload(
+        let (topic, view) = (tracked.topic.clone(), self.refresh_remote_offsets(id, now, out)?);
+        let upload = plan::next_upload(
             &view.segments,
             &view.local,
             view.highest_remote,
             lag,
             now.wall,
         )?;
-        let next_base = next.next_base?;
+        let next_base = upload.next_base?;
         let io_guard = self.broker.partitions.begin_io(&view.hosted);
         let files = view
             .hosted
             .partition
-            .with_log(|log| log.closed_segment(next.base))?;
+            .with_log(|log| log.closed_segment(upload.base))?;
         drop(io_guard);
         let files = files.map_err(|fault| self.broker.partitions.on_fault(fault, out));
         let files = files.ok()??;
@@ -211,19 +211,19 @@ impl RemoteLogManager {
                 partition: id,
                 id: Uuid::random(&mut self.prng),
             },
-            start_offset: next.base,
+            start_offset: upload.base,
             end_offset: next_base - 1,
             broker: self.broker.view.node(),
-            max_timestamp: next.max_timestamp,
+            max_timestamp: upload.max_timestamp,
             event_timestamp: now.wall,
-            epochs: plan::segment_epochs(&view.local.epochs, next.base, next_base),
-            size: next.size,
+            epochs: plan::segment_epochs(&view.local.epochs, upload.base, next_base),
+            size: upload.size,
             custom_metadata: None,
             state: CopyStarted,
             is_txn_index_empty: files.txn_index.is_none(),
         };
         self.copy_rate
-            .record(next.size.into(), self.options.copy_windows, now.mono);
+            .record(upload.size.into(), self.options.copy_windows, now.mono);
         self.add_job(JobKind::Upload(epoch), vec![segment], Some(files), now);
         Some(())
     }
@@ -231,7 +231,7 @@ impl RemoteLogManager {
     fn start_deletion(&mut self, id: TopicIdPartition, now: Now) {
         let is_busy = |job: &Job| job.partition == id && matches!(job.kind, JobKind::Expire(_));
         let remote = self.remote_log(id);
-        let Some(tracked) = self.tracked.get_mut(&id) else {
+        let Some(tracked) = self.tracked_partitions.get_mut(&id) else {
             return;
         };
         if self.jobs.values().any(is_busy) {
@@ -239,7 +239,7 @@ impl RemoteLogManager {
         }
         let mut segments = Vec::new();
         while segments.len() < SEGMENTS_PER_DELETION_MAX
-            && let Some((start, id, size)) = tracked.expired.pop_front()
+            && let Some((start, id, size)) = tracked.expired_segments.pop_front()
         {
             tracked.expired_bytes -= u64::from(size);
             segments.extend(remote.get(start, id).map(|entry| remote.metadata(entry)));
@@ -266,25 +266,25 @@ impl RemoteLogManager {
         let job = Job {
             partition: first.id.partition,
             kind,
-            phase: self.recording(state, now),
+            phase: self.writing_metadata_phase(state, now),
             segments,
             files,
         };
-        self.last_job += 1;
-        self.jobs.insert(self.last_job, job);
+        self.last_job_id += 1;
+        self.jobs.insert(self.last_job_id, job);
     }
 
-    fn recording(&self, state: SegmentState, now: Now) -> JobPhase {
+    fn writing_metadata_phase(&self, state: SegmentState, now: Now) -> JobPhase {
         JobPhase::WritingMetadata {
             state,
             write_at: now.mono,
-            deadline: now.mono + self.topic.options.consume_wait,
+            deadline: now.mono + self.metadata_topic.options.consume_wait,
         }
     }
 
     /// Whether the reason for a job still holds.
     fn may_continue(&self, job: &Job) -> bool {
-        let mode = self.tracked.get(&job.partition).map(|tracked| tracked.mode);
+        let mode = self.tracked_partitions.get(&job.partition).map(|tracked| tracked.mode);
         let is_leader = |epoch| self.hosted_as_leader(job.partition, epoch).is_some();
         match job.kind {
             JobKind::Upload(epoch) => {
@@ -296,7 +296,7 @@ impl RemoteLogManager {
     }
 
     /// Whether tiering was enabled again while the deletion of finished segments is about to be recorded.
-    pub(super) fn is_purge_unrecorded(&self, id: TopicIdPartition) -> bool {
+    pub(super) fn has_unrecorded_purge(&self, id: TopicIdPartition) -> bool {
         self.jobs.values().any(|job| {
             job.partition == id
                 && matches!(job.kind, JobKind::Expire(TieringMode::Disabled(_)))
@@ -311,7 +311,7 @@ impl RemoteLogManager {
     }
 
     fn state_of(&self, segment: &SegmentMetadata) -> Option<SegmentState> {
-        let log = self.topic.log(segment.id.partition)?;
+        let log = self.metadata_topic.log(segment.id.partition)?;
         Some(log.get(segment.start_offset, segment.id.id)?.state)
     }
 
@@ -323,7 +323,7 @@ impl RemoteLogManager {
         }
     }
 
-    pub(super) fn advance_jobs(&mut self, now: Now, out: &mut Outbox) {
+    pub(super) fn poll_jobs(&mut self, now: Now, out: &mut Outbox) {
         for job_id in Vec::from_iter(self.jobs.keys().copied()) {
             let job = &self.jobs[&job_id];
             let JobPhase::WritingMetadata {
@@ -339,11 +339,11 @@ impl RemoteLogManager {
                 .iter()
                 .all(|segment| self.is_recorded(segment, state))
             {
-                self.on_recorded(job_id, state, now, out);
+                self.on_metadata_recorded(job_id, state, now, out);
             } else if now.mono >= deadline {
                 let error = "a record was not read back within remote.log.metadata.consume.wait.ms";
-                self.health.failed(TieringActivity::WriteMetadata, error, now.mono);
-                self.abort(job_id, now);
+                self.health.record_failure(TieringActivity::WriteMetadata, error, now.mono);
+                self.abort_job(job_id, now);
             } else if now.mono >= write_at {
                 self.write_records(job_id, state, now);
             }
@@ -362,18 +362,18 @@ impl RemoteLogManager {
             .filter(|segment| !self.is_recorded(segment, state));
         let records = missing.map(|segment| {
             let value = MetadataRecord::transition(segment, state, node_id, now.wall).encode();
-            value.map(|value| (self.topic.index_of_segment(segment), value))
+            value.map(|value| (self.metadata_topic.shard_of_segment(segment), value))
         });
         match records.collect() {
             Ok(values) => {
-                self.topic.write(Some(job_id), values);
+                self.metadata_topic.write(Some(job_id), values);
                 self.set_write_time(job_id, Instant::NEVER);
             }
             Err(error) => {
                 let error = format!("{}: {error}", job.segments[0].id.topic);
                 self.health
-                    .failed(TieringActivity::WriteMetadata, &error, now.mono);
-                self.abort(job_id, now);
+                    .record_failure(TieringActivity::WriteMetadata, &error, now.mono);
+                self.abort_job(job_id, now);
             }
         }
     }
@@ -385,7 +385,7 @@ impl RemoteLogManager {
         }
     }
 
-    pub(super) fn on_written(&mut self, job: Option<u64>, result: Result<(), ErrorCode>, now: Now) {
+    pub(super) fn on_metadata_written(&mut self, job: Option<u64>, result: Result<(), ErrorCode>, now: Now) {
         let Err(code) = result else {
             if let Some(job_id) = job {
                 // A record that was appended locally is lost if the shard's leader changes before it is committed.
@@ -394,7 +394,7 @@ impl RemoteLogManager {
             return;
         };
         self.health
-            .failed(TieringActivity::WriteMetadata, &explain(code), now.mono);
+            .record_failure(TieringActivity::WriteMetadata, &describe_error(code), now.mono);
         let phase = job.and_then(|job_id| Some((job_id, self.jobs.get(&job_id)?.phase)));
         match phase {
             // Only a finished upload is worth holding a slot for.
@@ -405,15 +405,15 @@ impl RemoteLogManager {
                     ..
                 },
             )) => {
-                self.set_write_time(job_id, now.mono + self.options.retry.first);
+                self.set_write_time(job_id, now.mono + self.options.retry.initial_backoff);
             }
-            Some((job_id, JobPhase::WritingMetadata { .. })) => self.abort(job_id, now),
+            Some((job_id, JobPhase::WritingMetadata { .. })) => self.abort_job(job_id, now),
             _ => {}
         }
     }
 
-    fn on_recorded(&mut self, job_id: u64, state: SegmentState, now: Now, out: &mut Outbox) {
-        self.health.succeeded(TieringActivity::WriteMetadata, now.mono);
+    fn on_metadata_recorded(&mut self, job_id: u64, state: SegmentState, now: Now, out: &mut Outbox) {
+        self.health.record_success(TieringActivity::WriteMetadata, now.mono);
         let mut job = self.jobs.remove(&job_id).expect("the job is running");
         match (state, job.files.take()) {
             (CopyStarted, Some(files)) if self.may_continue(&job) => {
@@ -424,7 +424,7 @@ impl RemoteLogManager {
                 return self.on_copy_finished(&job);
             }
             // Leadership moved, or another broker has deleted the segment and may have missed its objects.
-            (CopyStarted | CopyFinished, _) => return self.discard(job.segments),
+            (CopyStarted | CopyFinished, _) => return self.abandon_uploads(job.segments),
             (DeleteFinished, _) => return self.on_delete_finished(&job, now),
         }
         job.phase = JobPhase::InObjectStore;
@@ -433,11 +433,11 @@ impl RemoteLogManager {
 
     fn upload_task(&self, job: u64, segment: SegmentMetadata, files: ClosedSegment) -> Action {
         let mut counts = self.counts();
-        counts.count(&segment.id.topic, |traffic| traffic.copy_requests += 1);
+        counts.record_traffic(&segment.id.topic, |traffic| traffic.copy_requests += 1);
         let storage = self.storage.clone();
         Action::Remote(RemoteTask(Box::pin(async move {
             let result = storage.upload(&segment, files).await;
-            TieringEvent::Uploaded { job, result }.into()
+            TieringEvent::Uploaded { job_id: job, result }.into()
         })))
     }
 
@@ -455,12 +455,12 @@ impl RemoteLogManager {
                 }
                 count += usize::from(error.is_none());
             }
-            TieringEvent::Deleted { job, count, error }.into()
+            TieringEvent::Deleted { job_id: job, count, error }.into()
         })))
     }
 
     /// Removes the job whose task has ended, and returns it unless it was cancelled.
-    fn take_stored(&mut self, job_id: u64) -> Option<Job> {
+    fn take_finished_job(&mut self, job_id: u64) -> Option<Job> {
         let job = self.jobs.remove(&job_id);
         job.filter(|job| matches!(job.phase, JobPhase::InObjectStore))
     }
@@ -471,11 +471,11 @@ impl RemoteLogManager {
         result: Result<Option<Bytes>, RemoteError>,
         now: Now,
     ) {
-        let Some(mut job) = self.take_stored(job_id) else {
+        let Some(mut job) = self.take_finished_job(job_id) else {
             return;
         };
         if matches!(result, Err(RemoteError::Store(_))) {
-            self.store.check_now();
+            self.store_check.check_now();
         }
         job.segments[0].custom_metadata = result.clone().unwrap_or_default();
         let custom_bytes = job.segments[0]
@@ -486,7 +486,7 @@ impl RemoteLogManager {
         if !self.may_continue(&job) {
             // In Apache Kafka's reader, a late record would displace the segments of the next leader.
             reached("an upload ends after its leader has resigned");
-            return self.discard(job.segments);
+            return self.abandon_uploads(job.segments);
         }
         let error = match result {
             Err(error) => error.to_string(),
@@ -495,8 +495,8 @@ impl RemoteLogManager {
             ),
             Ok(_) => {
                 self.health
-                    .succeeded_for(TieringActivity::Upload, Some(job.partition), now.mono);
-                job.phase = self.recording(CopyFinished, now);
+                    .record_partition_success(TieringActivity::Upload, Some(job.partition), now.mono);
+                job.phase = self.writing_metadata_phase(CopyFinished, now);
                 self.jobs.insert(job_id, job);
                 return;
             }
@@ -504,26 +504,26 @@ impl RemoteLogManager {
         let id = &job.segments[0].id;
         let error = format!("{}-{}: {error}", id.topic, id.partition.partition);
         self.health
-            .failed_for(TieringActivity::Upload, Some(job.partition), &error, now.mono);
+            .record_partition_failure(TieringActivity::Upload, Some(job.partition), &error, now.mono);
         let counts = &self.broker.view.counts.tiering;
         counts
             .lock()
-            .count(&id.topic, |traffic| traffic.copy_errors += 1);
+            .record_traffic(&id.topic, |traffic| traffic.copy_errors += 1);
         self.retry_later(&job, now);
-        self.discard(job.segments);
+        self.abandon_uploads(job.segments);
     }
 
     fn on_copy_finished(&mut self, job: &Job) {
         let segment = &job.segments[0];
         debug!(topic = %segment.id.topic, partition = job.partition.partition, start = segment.start_offset.0,
             end = segment.end_offset.0, bytes = segment.size, "Uploaded a segment.");
-        if let Some(tracked) = self.tracked.get_mut(&job.partition) {
+        if let Some(tracked) = self.tracked_partitions.get_mut(&job.partition) {
             let (counts, bytes) = (&self.broker.view.counts.tiering, u64::from(segment.size));
             counts
                 .lock()
-                .count(&segment.id.topic, |traffic| traffic.copy_bytes += bytes);
+                .record_traffic(&segment.id.topic, |traffic| traffic.copy_bytes += bytes);
             tracked.upload_backoff = Backoff::default();
-            self.uploads.enqueue(job.partition, tracked.upload_backoff);
+            self.upload_queue.enqueue(job.partition, tracked.upload_backoff);
         }
     }
 
@@ -534,22 +534,22 @@ impl RemoteLogManager {
         error: Option<RemoteError>,
         now: Now,
     ) {
-        let Some(mut job) = self.take_stored(job_id) else {
+        let Some(mut job) = self.take_finished_job(job_id) else {
             return;
         };
         let (topic, errors) = (job.segments[0].id.topic.clone(), u64::from(error.is_some()));
-        self.counts().count(&topic, |traffic| {
+        self.counts().record_traffic(&topic, |traffic| {
             traffic.delete_requests += count as u64 + errors;
             traffic.delete_errors += errors;
         });
         if let Some(error) = error {
-            self.store.check_now();
+            self.store_check.check_now();
             let error = format!("{topic}-{}: {error}", job.partition.partition);
             self.health
-                .failed_for(TieringActivity::Delete, Some(job.partition), &error, now.mono);
+                .record_partition_failure(TieringActivity::Delete, Some(job.partition), &error, now.mono);
         } else if count > 0 {
             self.health
-                .succeeded_for(TieringActivity::Delete, Some(job.partition), now.mono);
+                .record_partition_success(TieringActivity::Delete, Some(job.partition), now.mono);
         }
         let remaining = job.segments.split_off(count);
         if !remaining.is_empty() {
@@ -557,14 +557,14 @@ impl RemoteLogManager {
         }
         // The partition's leader repeats a deletion that has a record.
         if job.kind == JobKind::DeleteAbandoned && remaining.iter().any(|it| self.state_of(it).is_none()) {
-            self.discard_backoff
-                .fail(self.options.retry, &mut self.prng, now.mono);
-            self.discard(remaining);
-        } else if self.discards.is_empty() {
-            self.discard_backoff = Backoff::default();
+            self.abandoned_upload_backoff
+                .record_failure(self.options.retry, &mut self.prng, now.mono);
+            self.abandon_uploads(remaining);
+        } else if self.abandoned_uploads.is_empty() {
+            self.abandoned_upload_backoff = Backoff::default();
         }
         if count > 0 {
-            job.phase = self.recording(DeleteFinished, now);
+            job.phase = self.writing_metadata_phase(DeleteFinished, now);
             self.jobs.insert(job_id, job);
         }
     }
@@ -572,30 +572,30 @@ impl RemoteLogManager {
     fn on_delete_finished(&mut self, job: &Job, now: Now) {
         debug!(topic = %job.segments[0].id.topic, partition = job.partition.partition,
             segments = job.segments.len(), "Deleted remote segments.");
-        if let Some(tracked) = self.tracked.get_mut(&job.partition)
+        if let Some(tracked) = self.tracked_partitions.get_mut(&job.partition)
             && tracked.delete_backoff.until <= now.mono
         {
             tracked.delete_backoff = Backoff::default();
-            self.deletions
+            self.deletion_queue
                 .enqueue(job.partition, tracked.delete_backoff);
         }
     }
 
     /// Queues uploads for deletion. Their last record was never written or had no effect, so no replica relies on them.
-    fn discard(&mut self, segments: Vec<SegmentMetadata>) {
-        self.discards.extend(segments);
-        self.discards.truncate(ABANDONED_UPLOADS_MAX);
+    fn abandon_uploads(&mut self, segments: Vec<SegmentMetadata>) {
+        self.abandoned_uploads.extend(segments);
+        self.abandoned_uploads.truncate(ABANDONED_UPLOADS_MAX);
     }
 
     /// Ends a job whose record may or may not have been written. The partition's next inspection finds what remains.
-    fn abort(&mut self, job_id: u64, now: Now) {
+    fn abort_job(&mut self, job_id: u64, now: Now) {
         if let Some(job) = self.jobs.remove(&job_id) {
             self.retry_later(&job, now);
         }
     }
 
     fn retry_later(&mut self, job: &Job, now: Now) {
-        let Some(tracked) = self.tracked.get_mut(&job.partition) else {
+        let Some(tracked) = self.tracked_partitions.get_mut(&job.partition) else {
             return;
         };
         let backoff = match job.kind {
@@ -603,14 +603,14 @@ impl RemoteLogManager {
             JobKind::Expire(_) => &mut tracked.delete_backoff,
             JobKind::DeleteAbandoned => return,
         };
-        backoff.fail(self.options.retry, &mut self.prng, now.mono);
+        backoff.record_failure(self.options.retry, &mut self.prng, now.mono);
         let until = backoff.until;
-        self.inspect_by(job.partition, until);
+        self.schedule_inspection(job.partition, until);
     }
 
     /// Abandons all jobs, because the replayed metadata can no longer show whether their records were written.
     pub(super) fn cancel_jobs(&mut self) {
-        self.discards.clear();
+        self.abandoned_uploads.clear();
         self.jobs.retain(|_, job| {
             let is_running = !matches!(job.phase, JobPhase::WritingMetadata { .. });
             job.phase = JobPhase::Cancelled;

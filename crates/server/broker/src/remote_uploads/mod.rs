@@ -58,18 +58,18 @@ impl Mailbox for Tiering {
         match event {
             TieringEvent::Published(changed) => manager.on_published(&changed, now),
             TieringEvent::TopicsDeleted(deleted) => manager.on_topics_deleted(&deleted, now),
-            TieringEvent::Response(response) => manager.topic.on_response(response, now.mono),
-            TieringEvent::MetadataTopicReadable => manager.topic.on_readable(),
+            TieringEvent::Response(response) => manager.metadata_topic.on_response(response, now.mono),
+            TieringEvent::MetadataTopicReadable => manager.metadata_topic.on_readable(),
             TieringEvent::Uploaded { job_id: job, result } => manager.on_uploaded(job, result, now),
-            TieringEvent::Deleted { job, count, error } => {
+            TieringEvent::Deleted { job_id: job, count, error } => {
                 manager.on_deleted(job, count, error, now);
             }
             TieringEvent::StoreVerified { result, segments } => {
-                manager.on_verified(result, segments, now.mono)
+                manager.on_store_verified(result, segments, now.mono)
             }
-            TieringEvent::StoreMarked(result) => manager.on_marked(result, now.mono, out),
+            TieringEvent::StoreMarked(result) => manager.on_store_marked(result, now.mono, out),
             TieringEvent::Stop => {
-                manager.topic.save();
+                manager.metadata_topic.save_snapshot();
                 self.0 = None;
             }
         }
@@ -78,7 +78,7 @@ impl Mailbox for Tiering {
 
     fn tick(&mut self, now: Now, out: &mut Outbox) {
         if let Some(manager) = &mut self.0 {
-            manager.advance(now, out);
+            manager.run_pending_work(now, out);
         }
     }
 
@@ -94,25 +94,25 @@ impl Mailbox for Tiering {
 struct RemoteLogManager {
     broker: Broker,
     storage: Arc<RemoteStorage>,
-    store: StoreCheck,
+    store_check: StoreCheck,
     options: TieringOptions,
     prng: Prng,
     /// Whether the first metadata image is published.
     is_started: bool,
-    topic: MetadataTopic,
-    pending: PendingDeletions,
-    tracked: BTreeMap<TopicIdPartition, TrackedPartition>,
+    metadata_topic: MetadataTopic,
+    pending_deletions: PendingDeletions,
+    tracked_partitions: BTreeMap<TopicIdPartition, TrackedPartition>,
     /// The partitions that wait for a ticket, by shard and ticket.
-    loading: BTreeMap<usize, BTreeMap<u64, TopicIdPartition>>,
+    loading_partitions: BTreeMap<usize, BTreeMap<u64, TopicIdPartition>>,
     /// The next inspection of each partition.
-    timers: BTreeSet<(Instant, TopicIdPartition)>,
+    inspection_timers: BTreeSet<(Instant, TopicIdPartition)>,
     jobs: BTreeMap<u64, Job>,
-    last_job: u64,
-    uploads: JobQueue,
-    deletions: JobQueue,
+    last_job_id: u64,
+    upload_queue: JobQueue,
+    deletion_queue: JobQueue,
     /// Uploads of this process that will never be recorded as finished.
-    discards: VecDeque<SegmentMetadata>,
-    discard_backoff: Backoff,
+    abandoned_uploads: VecDeque<SegmentMetadata>,
+    abandoned_upload_backoff: Backoff,
     copy_rate: Rate,
     throttled_until: Instant,
     health: HealthReporter,
@@ -127,21 +127,21 @@ impl RemoteLogManager {
         let path = config.metadata_log_dir().join(deleted::CHECKPOINT_FILE_NAME);
         RemoteLogManager {
             storage,
-            store: StoreCheck::default(),
+            store_check: StoreCheck::default(),
             options: TieringOptions::from_config(config),
             prng,
             is_started: false,
-            topic: MetadataTopic::new(broker.clone(), topic_options),
-            pending: PendingDeletions::new(path, &broker.view.settings.cluster_id),
-            tracked: BTreeMap::new(),
-            loading: BTreeMap::new(),
-            timers: BTreeSet::new(),
+            metadata_topic: MetadataTopic::new(broker.clone(), topic_options),
+            pending_deletions: PendingDeletions::new(path, &broker.view.settings.cluster_id),
+            tracked_partitions: BTreeMap::new(),
+            loading_partitions: BTreeMap::new(),
+            inspection_timers: BTreeSet::new(),
             jobs: BTreeMap::new(),
-            last_job: 0,
-            uploads: JobQueue::default(),
-            deletions: JobQueue::default(),
-            discards: VecDeque::new(),
-            discard_backoff: Backoff::default(),
+            last_job_id: 0,
+            upload_queue: JobQueue::default(),
+            deletion_queue: JobQueue::default(),
+            abandoned_uploads: VecDeque::new(),
+            abandoned_upload_backoff: Backoff::default(),
             copy_rate: Rate::default(),
             throttled_until: Instant::ZERO,
             health: HealthReporter::new(broker.view.clone()),
@@ -155,15 +155,15 @@ impl RemoteLogManager {
         self.storage
             .gate()
             .configure(self.broker.view.layers().current());
-        if self.topic.apply_metadata() {
-            self.reload(now);
+        if self.metadata_topic.apply_metadata() {
+            self.reload_all_partitions(now);
         }
         if !mem::replace(&mut self.is_started, true) {
-            self.pending.load(&*self.broker.partitions.dirs.disk);
-            let deleted = Vec::from_iter(mem::take(&mut self.pending.partitions));
+            self.pending_deletions.load(&*self.broker.partitions.dirs.disk);
+            let deleted = Vec::from_iter(mem::take(&mut self.pending_deletions.partitions));
             self.on_topics_deleted(&deleted, now);
         }
-        self.track(changed, now);
+        self.track_partitions(changed, now);
     }
 
     fn on_topics_deleted(&mut self, deleted: &[TopicIdPartition], now: Now) {
@@ -173,88 +173,88 @@ impl RemoteLogManager {
             .topic_id(milena_tiered::catalog::TOPIC)
             .is_some();
         if !self.is_started || has_metadata {
-            self.pending.partitions.extend(deleted);
+            self.pending_deletions.partitions.extend(deleted);
         }
         if self.is_started {
-            self.pending.save(&*self.broker.partitions.dirs.disk);
-            self.track(deleted, now);
+            self.pending_deletions.save(&*self.broker.partitions.dirs.disk);
+            self.track_partitions(deleted, now);
         }
     }
 
     /// Does all work that is possible now, and sets the deadline.
-    fn advance(&mut self, now: Now, out: &mut Outbox) {
+    fn run_pending_work(&mut self, now: Now, out: &mut Outbox) {
         self.deadline = Instant::NEVER;
         if !self.is_started || self.broker.partitions.is_stopping() {
             return;
         }
-        let is_needed = || self.tracked.values().any(TrackedPartition::is_tiered);
-        self.topic.create(is_needed, now, out);
+        let is_needed = || self.tracked_partitions.values().any(TrackedPartition::is_tiered);
+        self.metadata_topic.create_if_needed(is_needed, now, out);
         // The first call reads local records, and the second one sends the writes that follow from them.
-        self.topic.send(now, out);
+        self.metadata_topic.send_due_requests(now, out);
         self.apply_changes(now, out);
         self.check_store(now.mono, out);
-        self.inspect_due(now, out);
+        self.run_due_inspections(now, out);
         self.start_jobs(now, out);
-        self.advance_jobs(now, out);
-        self.topic.send(now, out);
-        self.topic.save_if_due(now.mono);
-        self.report(now.mono);
-        let waits = [
-            self.store.due,
-            self.discard_backoff.until,
+        self.poll_jobs(now, out);
+        self.metadata_topic.send_due_requests(now, out);
+        self.metadata_topic.save_snapshot_if_due(now.mono);
+        self.report_health(now.mono);
+        let wake_times = [
+            self.store_check.next_check_at,
+            self.abandoned_upload_backoff.until,
             self.throttled_until,
         ];
-        let waits = waits.into_iter().filter(|at| *at > now.mono);
-        let timer = self.timers.first().map(|(at, _)| *at);
-        let soon = self
-            .has_work()
+        let wake_times = wake_times.into_iter().filter(|at| *at > now.mono);
+        let timer = self.inspection_timers.first().map(|(at, _)| *at);
+        let immediate_deadline = self
+            .has_pending_work()
             .then_some(now.mono + Duration::from_millis(1));
-        let times = waits.chain(timer).chain(soon);
+        let times = wake_times.chain(timer).chain(immediate_deadline);
         let times = times.chain(self.jobs.values().map(Job::deadline));
-        self.deadline = times.fold(self.topic.deadline(now.mono), Instant::min);
+        self.deadline = times.fold(self.metadata_topic.deadline(now.mono), Instant::min);
     }
 
-    /// Whether the last steps of `advance` left work for its first steps.
-    fn has_work(&self) -> bool {
-        let changes = &self.topic.changes;
-        let is_reached = |(index, barrier_ids): (&usize, &BTreeMap<u64, _>)| {
+    /// Whether the last steps of `run_pending_work` left work for its first steps.
+    fn has_pending_work(&self) -> bool {
+        let changes = &self.metadata_topic.changes;
+        let is_barrier_reached = |(index, barrier_ids): (&usize, &BTreeMap<u64, _>)| {
             let first = barrier_ids.keys().next();
-            first.is_some_and(|barrier_id| *barrier_id <= self.topic.reached(*index))
+            first.is_some_and(|barrier_id| *barrier_id <= self.metadata_topic.reached_barrier(*index))
         };
         changes.is_reset
             || !changes.partitions.is_empty()
-            || !changes.writes.is_empty()
-            || self.loading.iter().any(is_reached)
+            || !changes.write_results.is_empty()
+            || self.loading_partitions.iter().any(is_barrier_reached)
     }
 
     fn apply_changes(&mut self, now: Now, out: &mut Outbox) {
-        let changes = mem::take(&mut self.topic.changes);
+        let changes = mem::take(&mut self.metadata_topic.changes);
         if changes.is_reset {
-            self.reload(now);
+            self.reload_all_partitions(now);
         }
-        for (job, result) in changes.writes {
-            self.on_written(job, result, now);
+        for (job, result) in changes.write_results {
+            self.on_metadata_written(job, result, now);
         }
         for id in changes.partitions {
             self.on_segments_changed(id, now, out);
         }
         self.finish_loading(now, out);
-        self.advance_jobs(now, out);
+        self.poll_jobs(now, out);
     }
 
     fn counts(&self) -> MutexGuard<'_, TieringStats> {
         self.broker.view.counts.tiering.lock()
     }
 
-    fn report(&mut self, now: Instant) {
-        match self.topic.problem(now) {
-            Some(problem) => self.health.failed(TieringActivity::ReadMetadata, &problem, now),
-            None => self.health.succeeded(TieringActivity::ReadMetadata, now),
+    fn report_health(&mut self, now: Instant) {
+        match self.metadata_topic.failure_reason(now) {
+            Some(problem) => self.health.record_failure(TieringActivity::ReadMetadata, &problem, now),
+            None => self.health.record_success(TieringActivity::ReadMetadata, now),
         }
         let slots = self.options.uploads_max + self.options.deletions_max;
         let mut counts = self.counts();
         counts.idle_ratio = slots.saturating_sub(self.jobs.len()) as f64 / slots as f64;
-        let loading = self.loading.values().filter(|_| self.topic.is_in_use());
-        counts.loading = loading.map(BTreeMap::len).sum();
+        let loading = self.loading_partitions.values().filter(|_| self.metadata_topic.is_in_use());
+        counts.loading_partitions = loading.map(BTreeMap::len).sum();
     }
 }

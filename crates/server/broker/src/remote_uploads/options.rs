@@ -30,9 +30,9 @@ pub(crate) fn check(config: &NodeConfig) -> Result<(), String> {
             "remote.log.metadata.manager.class.name is {class}, but only {METADATA_MANAGER_CLASS} is supported"
         ));
     }
-    let prefix = prefix(config);
-    let used = [PARTITIONS_KEY, REPLICATION_KEY, RETENTION_KEY, MIN_ISR_KEY, CONSUME_WAIT_KEY];
-    let is_unused = |key: &str| key.strip_prefix(prefix).is_some_and(|k| !used.contains(&k));
+    let prefix = config_prefix(config);
+    let supported_keys = [PARTITIONS_KEY, REPLICATION_KEY, RETENTION_KEY, MIN_ISR_KEY, CONSUME_WAIT_KEY];
+    let is_unused = |key: &str| key.strip_prefix(prefix).is_some_and(|k| !supported_keys.contains(&k));
     let mut ignored: Vec<&str> = config.originals().keys().map(String::as_str).collect();
     ignored.retain(|key| is_unused(key));
     let listener = config.get(keys::REMOTE_LOG_METADATA_MANAGER_LISTENER_NAME);
@@ -49,7 +49,7 @@ pub(crate) fn check(config: &NodeConfig) -> Result<(), String> {
     TopicOptions::parse(config).map(drop)
 }
 
-fn prefix(config: &NodeConfig) -> &str {
+fn config_prefix(config: &NodeConfig) -> &str {
     config.get(keys::REMOTE_LOG_METADATA_MANAGER_IMPL_PREFIX)
 }
 
@@ -68,8 +68,8 @@ pub(super) struct TopicOptions {
 
 impl TopicOptions {
     pub fn parse(config: &NodeConfig) -> Result<TopicOptions, String> {
-        let number = |name: &str, range: RangeInclusive<i64>| {
-            let key = format!("{}{name}", prefix(config));
+        let parse_number = |name: &str, range: RangeInclusive<i64>| {
+            let key = format!("{}{name}", config_prefix(config));
             let parse = |text: &String| {
                 let (min, max) = (range.start(), range.end());
                 let value = text.trim().parse().ok().filter(|v| range.contains(v));
@@ -77,22 +77,22 @@ impl TopicOptions {
             };
             config.originals().get(&key).map(parse).transpose()
         };
-        let replicas = |name| number(name, 1..=i16::MAX.into()).map(|n| n.map(|n| n as i16));
-        let consume_wait_ms = number(CONSUME_WAIT_KEY, 1..=i32::MAX.into())?.unwrap_or(120_000);
+        let replicas = |name| parse_number(name, 1..=i16::MAX.into()).map(|n| n.map(|n| n as i16));
+        let consume_wait_ms = parse_number(CONSUME_WAIT_KEY, 1..=i32::MAX.into())?.unwrap_or(120_000);
         Ok(TopicOptions {
-            partitions: number(PARTITIONS_KEY, 1..=10_000)?.unwrap_or(50) as usize,
-            retention_ms: number(RETENTION_KEY, -1..=i64::MAX)?.unwrap_or(-1),
+            partitions: parse_number(PARTITIONS_KEY, 1..=10_000)?.unwrap_or(50) as usize,
+            retention_ms: parse_number(RETENTION_KEY, -1..=i64::MAX)?.unwrap_or(-1),
             consume_wait: Duration::from_millis(consume_wait_ms as u64),
-            replication_key: format!("{}{REPLICATION_KEY}", prefix(config)),
+            replication_key: format!("{}{REPLICATION_KEY}", config_prefix(config)),
             replication: replicas(REPLICATION_KEY)?,
             min_isr: replicas(MIN_ISR_KEY)?,
         })
     }
 
     /// The replication factor and `min.insync.replicas` of a new metadata topic.
-    pub fn replicas(&self, config: &NodeConfig, image: &Image) -> (i16, i16) {
+    pub fn replication_and_min_isr(&self, config: &NodeConfig, image: &Image) -> (i16, i16) {
         let default = || match config.get(keys::REMOTE_STORAGE_URL) {
-            Some(_) => planned_brokers(config, image).min(REPLICATION_DEFAULT as usize) as i16,
+            Some(_) => expected_broker_count(config, image).min(REPLICATION_DEFAULT as usize) as i16,
             None => REPLICATION_DEFAULT,
         };
         let replication = self.replication.unwrap_or_else(default);
@@ -103,7 +103,7 @@ impl TopicOptions {
 
 /// The number of brokers that the cluster is meant to have. The registered ones are only a lower bound, because others
 /// may not have started yet.
-fn planned_brokers(config: &NodeConfig, image: &Image) -> usize {
+fn expected_broker_count(config: &NodeConfig, image: &Image) -> usize {
     const OFFSETS_REPLICATION_KEY: BrokerKey<i16> = keys::OFFSETS_TOPIC_REPLICATION_FACTOR;
     let may_grow = config.get(keys::CONTROLLER_QUORUM_AUTO_JOIN_ENABLE);
     let configured = if config.is_set(OFFSETS_REPLICATION_KEY) {
@@ -157,8 +157,8 @@ impl TieringOptions {
             upload_age_ms_max: (upload_age_ms >= 0).then_some(upload_age_ms),
             may_upload: !config.get(keys::REMOTE_STORAGE_READ_ONLY),
             retry: RetryPolicy {
-                first: config.millis(keys::REMOTE_LOG_MANAGER_TASK_RETRY_BACKOFF_MS),
-                longest: config.millis(keys::REMOTE_LOG_MANAGER_TASK_RETRY_BACKOFF_MAX_MS),
+                initial_backoff: config.millis(keys::REMOTE_LOG_MANAGER_TASK_RETRY_BACKOFF_MS),
+                max_backoff: config.millis(keys::REMOTE_LOG_MANAGER_TASK_RETRY_BACKOFF_MAX_MS),
                 jitter: config.get(keys::REMOTE_LOG_MANAGER_TASK_RETRY_JITTER),
             },
         }
@@ -168,8 +168,8 @@ impl TieringOptions {
 /// The bounds of an exponential backoff.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct RetryPolicy {
-    pub first: Duration,
-    pub longest: Duration,
+    pub initial_backoff: Duration,
+    pub max_backoff: Duration,
     pub jitter: f64,
 }
 
@@ -181,10 +181,10 @@ pub(super) struct Backoff {
 }
 
 impl Backoff {
-    pub fn fail(&mut self, retry: RetryPolicy, prng: &mut Prng, now: Instant) {
-        let wait = retry.first.saturating_mul(1 << self.failures.min(20));
-        let spread = prng.below(2001) as f64 / 1000.0 - 1.0;
-        self.until = now + wait.min(retry.longest).mul_f64(1.0 + retry.jitter * spread);
+    pub fn record_failure(&mut self, retry: RetryPolicy, prng: &mut Prng, now: Instant) {
+        let wait = retry.initial_backoff.saturating_mul(1 << self.failures.min(20));
+        let jitter_factor = prng.below(2001) as f64 / 1000.0 - 1.0;
+        self.until = now + wait.min(retry.max_backoff).mul_f64(1.0 + retry.jitter * jitter_factor);
         self.failures = self.failures.saturating_add(1);
     }
 }
@@ -214,7 +214,7 @@ mod tests {
         let replicas = |lines: &[&str]| {
             let config = config(lines);
             let options = TopicOptions::parse(&config).unwrap();
-            options.replicas(&config, &Image::default())
+            options.replication_and_min_isr(&config, &Image::default())
         };
         let one_replica = "offsets.topic.replication.factor=1\n";
         assert_eq!(replicas(&[COMBINED_NODE, ONE_VOTER]), (1, 1));
@@ -222,8 +222,8 @@ mod tests {
         assert_eq!(replicas(&[COMBINED_NODE, THREE_VOTERS, one_replica]), (3, 2));
         assert_eq!(replicas(&[BROKER_NODE, ONE_VOTER]), (3, 2));
         assert_eq!(replicas(&[BROKER_NODE, ONE_VOTER, one_replica]), (1, 1));
-        let two = format!("rlmm.config.{REPLICATION_KEY}=2\n");
-        assert_eq!(replicas(&[COMBINED_NODE, THREE_VOTERS, &two]), (2, 1));
+        let two_replicas = format!("rlmm.config.{REPLICATION_KEY}=2\n");
+        assert_eq!(replicas(&[COMBINED_NODE, THREE_VOTERS, &two_replicas]), (2, 1));
     }
 
     #[test]

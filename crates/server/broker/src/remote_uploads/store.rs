@@ -29,14 +29,14 @@ const MISSING_SEGMENTS_MAX: usize = 8;
 pub(super) struct StoreCheck {
     pub adoption: StoreAdoption,
     /// When the next check starts.
-    pub due: Instant,
+    pub next_check_at: Instant,
     is_running: bool,
     backoff: Backoff,
     /// The identity of the store, and whether it was verified, when the partitions were last inspected.
     last_state: (Identity, bool),
     /// The partition that was sampled last.
-    sampled: Option<TopicIdPartition>,
-    missing: BTreeMap<SegmentId, SegmentMetadata>,
+    last_sampled_partition: Option<TopicIdPartition>,
+    missing_segments: BTreeMap<SegmentId, SegmentMetadata>,
 }
 
 impl StoreCheck {
@@ -48,22 +48,22 @@ impl StoreCheck {
     /// Checks the store at once, because a job has failed.
     pub fn check_now(&mut self) {
         if self.is_available() {
-            self.due = Instant::ZERO;
+            self.next_check_at = Instant::ZERO;
         }
     }
 
     pub fn finish(&mut self, next: Instant) {
-        (self.is_running, self.due) = (false, next);
+        (self.is_running, self.next_check_at) = (false, next);
     }
 }
 
 impl RemoteLogManager {
     /// Whether a partition may delete the local copies of its uploaded segments from `local_start` on.
-    pub(super) fn trusts_uploads(&self, id: TopicIdPartition, local_start: Offset) -> bool {
+    pub(super) fn may_delete_local_copies(&self, id: TopicIdPartition, local_start: Offset) -> bool {
         let gate = self.storage.gate();
         // A read-only cluster cannot adopt a store.
         let is_unmarked = !self.options.may_upload && gate.identity() == Identity::Unknown;
-        let mut missing = self.store.missing.values();
+        let mut missing = self.store_check.missing_segments.values();
         (gate.is_verified() || is_unmarked)
             && !missing.any(|it| it.id.partition == id && it.end_offset >= local_start)
     }
@@ -71,29 +71,29 @@ impl RemoteLogManager {
     pub(super) fn check_store(&mut self, now: Instant, out: &mut Outbox) {
         let gate = self.storage.gate();
         let state = (gate.identity(), gate.is_verified());
-        let earlier = mem::replace(&mut self.store.last_state, state);
-        if earlier.0 != state.0 || (earlier.1 && !state.1 && self.store.is_available()) {
-            self.store.due = now;
+        let previous_state = mem::replace(&mut self.store_check.last_state, state);
+        if previous_state.0 != state.0 || (previous_state.1 && !state.1 && self.store_check.is_available()) {
+            self.store_check.next_check_at = now;
         }
-        if earlier != state {
-            for id in Vec::from_iter(self.tracked.keys().copied()) {
-                self.inspect_by(id, now);
+        if previous_state != state {
+            for id in Vec::from_iter(self.tracked_partitions.keys().copied()) {
+                self.schedule_inspection(id, now);
             }
         }
-        if self.store.is_running || now < self.store.due {
+        if self.store_check.is_running || now < self.store_check.next_check_at {
             return;
         }
         if state.0 != Identity::Unknown {
             self.start_verification(out);
-        } else if let Some(next) = self.start_adoption(now, out) {
-            self.store.due = next;
+        } else if let Some(next) = self.start_store_adoption(now, out) {
+            self.store_check.next_check_at = next;
             return;
         }
-        self.store.is_running = true;
+        self.store_check.is_running = true;
     }
 
     fn start_verification(&mut self, out: &mut Outbox) {
-        let mut samples = Vec::from_iter(self.store.missing.values().cloned());
+        let mut samples = Vec::from_iter(self.store_check.missing_segments.values().cloned());
         samples.extend(self.counts().missing_segment.take());
         samples.extend(self.next_sample());
         let storage = self.storage.clone();
@@ -111,13 +111,13 @@ impl RemoteLogManager {
 
     /// A random finished segment of the next partition that this broker leads.
     fn next_sample(&mut self) -> Option<SegmentMetadata> {
-        let after = self.store.sampled.map_or(Unbounded, Excluded);
-        let order = self.tracked.range((after, Unbounded)).chain(&self.tracked);
+        let after = self.store_check.last_sampled_partition.map_or(Unbounded, Excluded);
+        let round_robin = self.tracked_partitions.range((after, Unbounded)).chain(&self.tracked_partitions);
         let leader_partitions =
-            order.filter(|(_, tracked)| matches!(tracked.mode, TieringMode::Leader(_)));
-        let mut logs = leader_partitions.filter_map(|(id, _)| self.topic.log(*id));
+            round_robin.filter(|(_, tracked)| matches!(tracked.mode, TieringMode::Leader(_)));
+        let mut logs = leader_partitions.filter_map(|(id, _)| self.metadata_topic.log(*id));
         let log = logs.find(|log| !log.is_empty())?;
-        self.store.sampled = Some(log.partition());
+        self.store_check.last_sampled_partition = Some(log.partition());
         let index = self.prng.below(log.len() as u64) as usize;
         let entry = log.entries(Offset::ZERO).nth(index);
         entry
@@ -125,7 +125,7 @@ impl RemoteLogManager {
             .map(|it| log.metadata(it))
     }
 
-    pub(super) fn on_verified(
+    pub(super) fn on_store_verified(
         &mut self,
         result: Result<(), StoreError>,
         segments: Vec<(SegmentMetadata, bool)>,
@@ -134,42 +134,42 @@ impl RemoteLogManager {
         if let Err(error) = result {
             return self.on_store_failure(&error, now);
         }
-        if mem::take(&mut self.store.backoff).failures > 0 {
+        if mem::take(&mut self.store_check.backoff).failures > 0 {
             for activity in [TieringActivity::Upload, TieringActivity::Delete] {
-                self.health.succeeded_for(activity, None, now);
+                self.health.record_partition_success(activity, None, now);
             }
         }
-        self.health.succeeded(TieringActivity::VerifyStore, now);
+        self.health.record_success(TieringActivity::VerifyStore, now);
         // The id may have changed during the check.
         let wait = if self.storage.gate().is_verified() {
             self.options.interval.max(CHECK_INTERVAL_MIN)
         } else {
             Duration::ZERO
         };
-        self.store.finish(now + wait);
-        self.report_missing(segments, now);
+        self.store_check.finish(now + wait);
+        self.report_missing_segments(segments, now);
     }
 
     pub(super) fn on_store_failure(&mut self, error: &StoreError, now: Instant) {
         reached("the store fails its check");
-        self.store
+        self.store_check
             .backoff
-            .fail(self.options.retry, &mut self.prng, now);
-        self.store.finish(self.store.backoff.until);
+            .record_failure(self.options.retry, &mut self.prng, now);
+        self.store_check.finish(self.store_check.backoff.until);
         let error = error.to_string();
-        self.health.failed(TieringActivity::VerifyStore, &error, now);
-        for (activity, pool) in [
-            (TieringActivity::Upload, &self.uploads),
-            (TieringActivity::Delete, &self.deletions),
+        self.health.record_failure(TieringActivity::VerifyStore, &error, now);
+        for (activity, queue) in [
+            (TieringActivity::Upload, &self.upload_queue),
+            (TieringActivity::Delete, &self.deletion_queue),
         ] {
-            if !pool.is_empty() {
-                self.health.failed_for(activity, None, &error, now);
+            if !queue.is_empty() {
+                self.health.record_partition_failure(activity, None, &error, now);
             }
         }
     }
 
-    fn report_missing(&mut self, checked: Vec<(SegmentMetadata, bool)>, now: Instant) {
-        let mut missing = mem::take(&mut self.store.missing);
+    fn report_missing_segments(&mut self, checked: Vec<(SegmentMetadata, bool)>, now: Instant) {
+        let mut missing = mem::take(&mut self.store_check.missing_segments);
         for (segment, exists) in checked {
             if exists {
                 missing.remove(&segment.id);
@@ -177,7 +177,7 @@ impl RemoteLogManager {
                 missing.insert(segment.id.clone(), segment);
             }
         }
-        missing.retain(|_, segment| self.is_needed(segment));
+        missing.retain(|_, segment| self.is_segment_needed(segment));
         match missing.values().next() {
             Some(segment) => {
                 let (id, start, end) = (&segment.id, segment.start_offset, segment.end_offset);
@@ -186,19 +186,19 @@ impl RemoteLogManager {
                     id.topic, id.partition.partition, id.id
                 );
                 self.health
-                    .failed_for(TieringActivity::FindSegments, None, &error, now);
+                    .record_partition_failure(TieringActivity::FindSegments, None, &error, now);
             }
-            None => self.health.succeeded_for(TieringActivity::FindSegments, None, now),
+            None => self.health.record_partition_success(TieringActivity::FindSegments, None, now),
         }
-        self.store.missing = missing;
+        self.store_check.missing_segments = missing;
     }
 
     /// Whether a segment is still finished, and has records of a log on this broker.
-    fn is_needed(&self, segment: &SegmentMetadata) -> bool {
+    fn is_segment_needed(&self, segment: &SegmentMetadata) -> bool {
         let id = segment.id.partition;
-        let log = self.topic.log(id);
+        let log = self.metadata_topic.log(id);
         let entry = log.and_then(|log| log.get(segment.start_offset, segment.id.id));
-        let hosted = self.broker.partitions.hosted_open(id);
+        let hosted = self.broker.partitions.hosted_if_open(id);
         entry.is_some_and(|entry| entry.is_finished())
             && hosted.is_some_and(|it| it.partition.reader().log_start() <= segment.end_offset)
     }

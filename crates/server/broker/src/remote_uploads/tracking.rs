@@ -46,14 +46,14 @@ pub(super) struct TrackedPartition {
     inspect_at: Instant,
     changed_at: Instant,
     /// The segments to delete, with their total size.
-    pub expired: VecDeque<(Offset, Uuid, u32)>,
+    pub expired_segments: VecDeque<(Offset, Uuid, u32)>,
     pub expired_bytes: u64,
     pub upload_backoff: Backoff,
     pub delete_backoff: Backoff,
     /// The segments that existed when this broker found tiering disabled.
-    purged: Option<BTreeSet<Uuid>>,
+    segments_to_purge: Option<BTreeSet<Uuid>>,
     /// How long the last evaluation of retention took.
-    size_time: Duration,
+    size_computation_time: Duration,
 }
 
 impl TrackedPartition {
@@ -61,7 +61,7 @@ impl TrackedPartition {
         matches!(self.mode, TieringMode::Follower | TieringMode::Leader(_))
     }
 
-    pub fn is_current(&self) -> bool {
+    pub fn is_metadata_current(&self) -> bool {
         self.barrier_id.is_none()
     }
 }
@@ -76,15 +76,15 @@ pub(super) struct LeaderView {
 
 impl RemoteLogManager {
     /// Applies the roles and the configuration of these partitions.
-    pub(super) fn track(&mut self, ids: &[TopicIdPartition], now: Now) {
+    pub(super) fn track_partitions(&mut self, ids: &[TopicIdPartition], now: Now) {
         let image = self.broker.view.image();
         let mut cached: Option<(Uuid, Option<TopicSettings>)> = None;
         for id in ids {
             let Some(topic) = image.topics.get(id.topic_id) else {
-                self.track_missing(*id, now);
+                self.track_unknown_topic(*id, now);
                 continue;
             };
-            self.pending.remove(*id, &*self.broker.partitions.dirs.disk);
+            self.pending_deletions.remove(*id, &*self.broker.partitions.dirs.disk);
             if cached
                 .as_ref()
                 .is_none_or(|(topic_id, _)| *topic_id != topic.id)
@@ -124,9 +124,9 @@ impl RemoteLogManager {
     }
 
     /// Handles a partition whose topic is not in the cluster metadata. That alone does not prove a deletion.
-    fn track_missing(&mut self, id: TopicIdPartition, now: Now) {
-        let name = self.topic.log(id).map(|log| log.topic().clone());
-        if self.is_deletion_recorded(id) || self.pending.partitions.contains(&id) {
+    fn track_unknown_topic(&mut self, id: TopicIdPartition, now: Now) {
+        let name = self.metadata_topic.log(id).map(|log| log.topic().clone());
+        if self.is_deletion_recorded(id) || self.pending_deletions.partitions.contains(&id) {
             self.set_mode(id, &name.unwrap_or_default(), TieringMode::Deleted, now);
         } else {
             self.untrack(id, now);
@@ -134,8 +134,8 @@ impl RemoteLogManager {
     }
 
     fn is_deletion_recorded(&self, id: TopicIdPartition) -> bool {
-        self.topic.is_deleted(id)
-            || self.topic.log(id).is_some() && planted(Plant::SweepUnknownTopic)
+        self.metadata_topic.is_deleted(id)
+            || self.metadata_topic.log(id).is_some() && planted(Plant::SweepUnknownTopic)
     }
 
     fn set_mode(
@@ -145,16 +145,16 @@ impl RemoteLogManager {
         mode: TieringMode,
         now: Now,
     ) -> &mut TrackedPartition {
-        if self.tracked.get(&id).is_none_or(|old| old.mode != mode) {
+        if self.tracked_partitions.get(&id).is_none_or(|old| old.mode != mode) {
             // Readers keep the segments across a change of leader.
             if matches!(mode, TieringMode::Follower | TieringMode::Leader(_)) {
                 self.remove_tracked(id, now);
             } else {
                 self.untrack(id, now);
             }
-            let index = self.topic.index_of(id);
-            let barrier_id = self.topic.barrier(index);
-            self.loading.entry(index).or_default().insert(barrier_id, id);
+            let index = self.metadata_topic.shard_index_of(id);
+            let barrier_id = self.metadata_topic.request_barrier(index);
+            self.loading_partitions.entry(index).or_default().insert(barrier_id, id);
             let tracked = TrackedPartition {
                 topic: topic.into(),
                 mode,
@@ -163,23 +163,23 @@ impl RemoteLogManager {
                 barrier_id: Some(barrier_id),
                 inspect_at: Instant::NEVER,
                 changed_at: now.mono,
-                expired: VecDeque::new(),
+                expired_segments: VecDeque::new(),
                 expired_bytes: 0,
                 upload_backoff: Backoff::default(),
                 delete_backoff: Backoff::default(),
-                purged: None,
-                size_time: Duration::ZERO,
+                segments_to_purge: None,
+                size_computation_time: Duration::ZERO,
             };
-            self.tracked.insert(id, tracked);
+            self.tracked_partitions.insert(id, tracked);
         }
-        self.tracked.get_mut(&id).expect("inserted above")
+        self.tracked_partitions.get_mut(&id).expect("inserted above")
     }
 
     fn remove_tracked(&mut self, id: TopicIdPartition, now: Now) -> Option<TrackedPartition> {
-        let tracked = self.tracked.remove(&id)?;
+        let tracked = self.tracked_partitions.remove(&id)?;
         self.health.remove_partition(id, now.mono);
-        self.timers.remove(&(tracked.inspect_at, id));
-        let loading = self.loading.get_mut(&self.topic.index_of(id));
+        self.inspection_timers.remove(&(tracked.inspect_at, id));
+        let loading = self.loading_partitions.get_mut(&self.metadata_topic.shard_index_of(id));
         if let Some((loading, barrier_id)) = loading.zip(tracked.barrier_id) {
             loading.remove(&barrier_id);
         }
@@ -192,34 +192,34 @@ impl RemoteLogManager {
             return;
         };
         self.broker.remote.catalog.withdraw(id);
-        let siblings =
+        let topic_partitions =
             TopicIdPartition::new(id.topic_id, 0)..=TopicIdPartition::new(id.topic_id, i32::MAX);
-        if self.tracked.range(siblings).next().is_none() {
+        if self.tracked_partitions.range(topic_partitions).next().is_none() {
             self.counts().topics.remove(&tracked.topic);
         }
     }
 
     /// Starts again after replayed metadata was discarded or replaced.
-    pub(super) fn reload(&mut self, now: Now) {
+    pub(super) fn reload_all_partitions(&mut self, now: Now) {
         self.cancel_jobs();
         // The number of shards may have changed.
-        self.loading.clear();
-        let mut ids: Vec<TopicIdPartition> = self.tracked.keys().copied().collect();
+        self.loading_partitions.clear();
+        let mut ids: Vec<TopicIdPartition> = self.tracked_partitions.keys().copied().collect();
         for id in &ids {
             self.untrack(*id, now);
-            self.clear_uploaded(*id);
+            self.clear_uploaded_offset(*id);
         }
         ids.extend(
-            self.topic
+            self.metadata_topic
                 .partitions()
                 .filter(|id| self.is_deletion_recorded(*id)),
         );
-        self.track(&ids, now);
+        self.track_partitions(&ids, now);
     }
 
     /// Stops local retention, because the metadata may no longer have the segments that it relied on.
-    fn clear_uploaded(&self, id: TopicIdPartition) -> Option<()> {
-        let hosted = self.broker.partitions.hosted_open(id)?;
+    fn clear_uploaded_offset(&self, id: TopicIdPartition) -> Option<()> {
+        let hosted = self.broker.partitions.hosted_if_open(id)?;
         let _io_guard = self.broker.partitions.begin_io_unless_stalled(&hosted)?;
         hosted.partition.with_log(|log| log.set_uploaded(None))
     }
@@ -227,86 +227,86 @@ impl RemoteLogManager {
     /// Activates the partitions whose tickets are reached.
     pub(super) fn finish_loading(&mut self, now: Now, out: &mut Outbox) {
         let mut loaded = Vec::new();
-        for (index, barrier_ids) in &mut self.loading {
+        for (index, barrier_ids) in &mut self.loading_partitions {
             while let Some(first) = barrier_ids.first_entry()
-                && *first.key() <= self.topic.reached(*index)
+                && *first.key() <= self.metadata_topic.reached_barrier(*index)
             {
                 loaded.push(first.remove());
             }
         }
         for id in loaded {
-            let Some(tracked) = self.tracked.get_mut(&id) else {
+            let Some(tracked) = self.tracked_partitions.get_mut(&id) else {
                 continue;
             };
             tracked.barrier_id = None;
             if tracked.is_tiered() {
                 self.broker.remote.catalog.publish(self.remote_log(id));
-                self.refresh(id, now, out);
+                self.refresh_remote_offsets(id, now, out);
                 self.broker.waiting.wake(id, out);
             }
-            self.inspect_by(id, now.mono);
+            self.schedule_inspection(id, now.mono);
         }
     }
 
     pub(super) fn remote_log(&self, id: TopicIdPartition) -> RemoteLog {
-        self.topic.log(id).cloned().unwrap_or_else(|| {
-            let topic = self.tracked.get(&id).map(|tracked| tracked.topic.clone());
+        self.metadata_topic.log(id).cloned().unwrap_or_else(|| {
+            let topic = self.tracked_partitions.get(&id).map(|tracked| tracked.topic.clone());
             RemoteLog::empty(topic.unwrap_or_default(), id)
         })
     }
 
     pub(super) fn on_segments_changed(&mut self, id: TopicIdPartition, now: Now, out: &mut Outbox) {
-        if !self.tracked.contains_key(&id) && self.is_deletion_recorded(id) {
-            self.track(&[id], now);
+        if !self.tracked_partitions.contains_key(&id) && self.is_deletion_recorded(id) {
+            self.track_partitions(&[id], now);
         }
         let catalog = &self.broker.remote.catalog;
         if catalog.log(id).is_some() {
             catalog.publish(self.remote_log(id));
         }
-        let Some(tracked) = self.tracked.get_mut(&id).filter(|t| t.is_current()) else {
+        let Some(tracked) = self.tracked_partitions.get_mut(&id).filter(|t| t.is_metadata_current()) else {
             return;
         };
         tracked.changed_at = now.mono;
         if tracked.is_tiered() {
-            self.refresh(id, now, out);
-        } else if tracked.expired.is_empty() {
-            self.inspect_by(id, now.mono);
+            self.refresh_remote_offsets(id, now, out);
+        } else if tracked.expired_segments.is_empty() {
+            self.schedule_inspection(id, now.mono);
         }
     }
 
     /// Moves a partition's next inspection forward to `at`.
-    pub(super) fn inspect_by(&mut self, id: TopicIdPartition, at: Instant) {
-        if let Some(tracked) = self.tracked.get_mut(&id)
-            && tracked.is_current()
+    pub(super) fn schedule_inspection(&mut self, id: TopicIdPartition, at: Instant) {
+        if let Some(tracked) = self.tracked_partitions.get_mut(&id)
+            && tracked.is_metadata_current()
             && at < tracked.inspect_at
         {
-            self.timers.remove(&(tracked.inspect_at, id));
-            self.timers.insert((at, id));
+            self.inspection_timers.remove(&(tracked.inspect_at, id));
+            self.inspection_timers.insert((at, id));
             tracked.inspect_at = at;
         }
     }
 
-    pub(super) fn inspect_due(&mut self, now: Now, out: &mut Outbox) {
+    pub(super) fn run_due_inspections(&mut self, now: Now, out: &mut Outbox) {
         for _ in 0..INSPECTIONS_PER_STEP_MAX {
             let Some((at, id)) = self
-                .timers
+                .inspection_timers
                 .first()
                 .copied()
                 .filter(|(at, _)| *at <= now.mono)
             else {
                 return;
             };
-            self.timers.remove(&(at, id));
-            let Some(tracked) = self.tracked.get_mut(&id) else {
+            self.inspection_timers.remove(&(at, id));
+            let Some(tracked) = self.tracked_partitions.get_mut(&id) else {
                 continue;
             };
             tracked.inspect_at = Instant::NEVER;
             let mode = tracked.mode;
-            self.inspect_by(id, now.mono + self.options.interval);
+            self.schedule_inspection(id, now.mono + self.options.interval);
             match mode {
-                TieringMode::Follower => drop(self.refresh(id, now, out)),
+                TieringMode::Follower => drop(self.refresh_remote_offsets(id, now, out)),
                 TieringMode::Leader(_) => self.inspect_leader(id, now, out),
-                TieringMode::Disabled(_) => self.expire_all(id, now),
+                TieringMode::Disabled(_) => self.expire_all_segments(id, now),
                 TieringMode::Deleted => self.inspect_deleted(id, now),
             }
         }
@@ -328,30 +328,30 @@ impl RemoteLogManager {
 
     /// Sets the highest remote offset of a tiered replica. For a leader, also updates the log start and the metrics,
     /// and returns its log.
-    pub(super) fn refresh(
+    pub(super) fn refresh_remote_offsets(
         &mut self,
         id: TopicIdPartition,
         now: Now,
         out: &mut Outbox,
     ) -> Option<LeaderView> {
-        let mode = self.tracked.get(&id).filter(|t| t.is_current())?.mode;
-        if self.is_purge_unrecorded(id) {
+        let mode = self.tracked_partitions.get(&id).filter(|t| t.is_metadata_current())?.mode;
+        if self.has_unrecorded_purge(id) {
             return None;
         }
         let (partitions, remote) = (self.broker.partitions.clone(), self.remote_log(id));
         let hosted = partitions.hosted(id)?;
         let io_guard = partitions.begin_io_unless_stalled(&hosted)?;
         // The lock keeps a truncation from coming between the computation and its use.
-        let (mut local, highest_remote, unknown_below) = hosted.partition.with_log(|log| {
-            let unknown_below = restore_epochs(&hosted, log, &remote);
+        let (mut local, highest_remote, unknown_epochs_below) = hosted.partition.with_log(|log| {
+            let unknown_epochs_below = restore_epochs(&hosted, log, &remote);
             log.cover_with_epochs();
             let local = local_log(&hosted, log);
             let uploaded = plan::uploaded(&remote, &local);
-            let trusted = uploaded.filter(|_| self.trusts_uploads(id, local.local_start));
+            let trusted = uploaded.filter(|_| self.may_delete_local_copies(id, local.local_start));
             log.set_uploaded(trusted.as_ref().map(|proof| proof as _));
-            (local, uploaded.map(|it| it.highest_remote()), unknown_below)
+            (local, uploaded.map(|it| it.highest_remote()), unknown_epochs_below)
         })?;
-        if let Some(offset) = unknown_below {
+        if let Some(offset) = unknown_epochs_below {
             let error = format!(
                 "{}: its leader-epoch-checkpoint was lost, and the remote metadata does not determine the epochs below \
                  offset {offset}. As the leader, this replica neither uploads nor deletes, and cannot read those \
@@ -359,17 +359,17 @@ impl RemoteLogManager {
                 hosted.partition.name
             );
             self.health
-                .failed_for(TieringActivity::Upload, Some(id), &error, now.mono);
+                .record_partition_failure(TieringActivity::Upload, Some(id), &error, now.mono);
             return None;
         }
         let TieringMode::Leader(epoch) = mode else {
             return None;
         };
         self.hosted_as_leader(id, epoch)?;
-        let first = plan::after_deletions(&remote, &local);
+        let first_retained = plan::after_deletions(&remote, &local);
         // A leader that has not yet seen the deletion of its topic must not take that for retention.
-        let has_expired = first.log_start() > local.log_start && !self.topic.is_deleted(id);
-        if has_expired && self.raise_log_start(&hosted, first, out) {
+        let has_expired = first_retained.log_start() > local.log_start && !self.metadata_topic.is_deleted(id);
+        if has_expired && self.raise_log_start(&hosted, first_retained, out) {
             reached("a leader raises the log start to its first remote segment");
             local = hosted.partition.with_log(|log| local_log(&hosted, log))?;
         }
@@ -378,7 +378,7 @@ impl RemoteLogManager {
             .map_err(|fault| partitions.on_fault(fault, out))
             .ok()?;
         drop(io_guard);
-        self.publish_tiers(id, plan::backlog(&segments, &local, highest_remote));
+        self.publish_tier_stats(id, plan::backlog(&segments, &local, highest_remote));
         Some(LeaderView {
             hosted,
             local,
@@ -387,19 +387,19 @@ impl RemoteLogManager {
         })
     }
 
-    fn publish_tiers(&self, id: TopicIdPartition, copy_lag: Backlog) {
-        let (Some(tracked), remote) = (self.tracked.get(&id), self.remote_log(id)) else {
+    fn publish_tier_stats(&self, id: TopicIdPartition, copy_lag: Backlog) {
+        let (Some(tracked), remote) = (self.tracked_partitions.get(&id), self.remote_log(id)) else {
             return;
         };
-        let size = |segments: usize, bytes| Backlog {
+        let backlog = |segments: usize, bytes| Backlog {
             segments: segments as u64,
             bytes,
         };
         let tiers = TierStats {
-            remote: size(remote.len(), remote.size_bytes()),
+            remote: backlog(remote.len(), remote.size_bytes()),
             copy_lag: tracked.copy_lag.map_or(Backlog::default(), |_| copy_lag),
-            delete_lag: size(tracked.expired.len(), tracked.expired_bytes),
-            size_time: tracked.size_time,
+            delete_lag: backlog(tracked.expired_segments.len(), tracked.expired_bytes),
+            size_computation_time: tracked.size_computation_time,
         };
         let mut counts = self.counts();
         counts
@@ -420,17 +420,17 @@ impl RemoteLogManager {
     }
 
     fn inspect_leader(&mut self, id: TopicIdPartition, now: Now, out: &mut Outbox) {
-        let Some(view) = self.refresh(id, now, out) else {
+        let Some(view) = self.refresh_remote_offsets(id, now, out) else {
             return;
         };
-        self.report_unknown(id, &view, now.mono);
+        self.report_missing_offsets(id, &view, now.mono);
         if plan::backlog(&view.segments, &view.local, view.highest_remote).segments == 0 {
             self.health.clear_failure(TieringActivity::Upload, id, now.mono);
         }
-        let tracked = &self.tracked[&id];
+        let tracked = &self.tracked_partitions[&id];
         if tracked.copy_lag.is_some() && self.options.may_upload {
             self.roll_if_old(&view.hosted, now, out);
-            self.uploads.enqueue(id, tracked.upload_backoff);
+            self.upload_queue.enqueue(id, tracked.upload_backoff);
         }
         // While deletion is disabled, expired records stay readable.
         let may_delete = self.storage.gate().may_delete();
@@ -439,20 +439,20 @@ impl RemoteLogManager {
         } else {
             Retention::default()
         };
-        let is_unsent = |segment: &&SegmentSummary| Some(segment.base) > view.highest_remote;
-        let unsent = view.segments.iter().filter(is_unsent);
-        let unsent_bytes = unsent.map(|segment| u64::from(segment.size)).sum();
+        let is_not_uploaded = |segment: &&SegmentSummary| Some(segment.base) > view.highest_remote;
+        let not_uploaded = view.segments.iter().filter(is_not_uploaded);
+        let pending_upload_bytes = not_uploaded.map(|segment| u64::from(segment.size)).sum();
         let remote = self.remote_log(id);
         let started_at = self.storage.runtime().now().mono;
-        let expiry = plan::expire(&remote, &view.local, unsent_bytes, retention, now.wall);
-        if let Some(tracked) = self.tracked.get_mut(&id) {
-            tracked.size_time = self.storage.runtime().now().mono.since(started_at);
+        let expiry = plan::expire(&remote, &view.local, pending_upload_bytes, retention, now.wall);
+        if let Some(tracked) = self.tracked_partitions.get_mut(&id) {
+            tracked.size_computation_time = self.storage.runtime().now().mono.since(started_at);
         }
         if expiry.log_start.log_start() == view.local.log_start
             || self.raise_log_start(&view.hosted, expiry.log_start, out)
         {
-            self.set_expired(id, expiry.segments.into_iter(), now);
-            self.publish_tiers(
+            self.set_expired_segments(id, expiry.segments.into_iter(), now);
+            self.publish_tier_stats(
                 id,
                 plan::backlog(&view.segments, &view.local, view.highest_remote),
             );
@@ -460,19 +460,19 @@ impl RemoteLogManager {
     }
 
     /// Reports offsets of the log that are neither local nor in a known segment. They stay part of the log.
-    fn report_unknown(&mut self, id: TopicIdPartition, view: &LeaderView, now: Instant) {
+    fn report_missing_offsets(&mut self, id: TopicIdPartition, view: &LeaderView, now: Instant) {
         let (local, activity) = (&view.local, TieringActivity::FindSegments);
         let remote_part = local.log_start..local.local_start;
         let unknown = self
             .remote_log(id)
             .first_unknown(&local.epochs, remote_part);
-        let Some(offset) = unknown.filter(|_| self.topic.is_loaded()) else {
-            return self.health.succeeded_for(activity, Some(id), now);
+        let Some(offset) = unknown.filter(|_| self.metadata_topic.is_loaded()) else {
+            return self.health.record_partition_success(activity, Some(id), now);
         };
         let name = &view.hosted.partition.name;
         let error =
             format!("{name}: no recorded segment holds offset {offset}, and retention stops there");
-        self.health.failed_for(activity, Some(id), &error, now);
+        self.health.record_partition_failure(activity, Some(id), &error, now);
     }
 
     /// Closes the active segment if its records have waited for `remote.storage.upload.max.age.ms`.
@@ -489,66 +489,66 @@ impl RemoteLogManager {
         }
     }
 
-    fn set_expired<'a>(
+    fn set_expired_segments<'a>(
         &mut self,
         id: TopicIdPartition,
         entries: impl Iterator<Item = &'a Entry>,
         now: Now,
     ) {
-        let Some(tracked) = self.tracked.get_mut(&id) else {
+        let Some(tracked) = self.tracked_partitions.get_mut(&id) else {
             return;
         };
-        tracked.expired = entries.map(|e| (e.start, e.id, e.size)).collect();
-        tracked.expired_bytes = tracked.expired.iter().map(|e| u64::from(e.2)).sum();
-        if tracked.expired.is_empty() {
+        tracked.expired_segments = entries.map(|e| (e.start, e.id, e.size)).collect();
+        tracked.expired_bytes = tracked.expired_segments.iter().map(|e| u64::from(e.2)).sum();
+        if tracked.expired_segments.is_empty() {
             self.health.clear_failure(TieringActivity::Delete, id, now.mono);
         } else if tracked.delete_backoff.until <= now.mono {
-            self.deletions.enqueue(id, tracked.delete_backoff);
+            self.deletion_queue.enqueue(id, tracked.delete_backoff);
         }
     }
 
-    fn expire_all(&mut self, id: TopicIdPartition, now: Now) {
+    fn expire_all_segments(&mut self, id: TopicIdPartition, now: Now) {
         let remote = self.remote_log(id);
         let mut entries: Vec<&Entry> = remote.entries(Offset::ZERO).collect();
         // A leader that was replaced must not delete the uploads of a successor that has enabled tiering again. Their
         // epochs alone do not show that, because the successor also uploads records of earlier epochs.
-        if let Some(tracked) = self.tracked.get_mut(&id)
+        if let Some(tracked) = self.tracked_partitions.get_mut(&id)
             && let TieringMode::Disabled(epoch) = tracked.mode
         {
-            let all = || entries.iter().map(|entry| entry.id).collect();
-            let purged = tracked.purged.get_or_insert_with(all);
+            let all_ids = || entries.iter().map(|entry| entry.id).collect();
+            let purged = tracked.segments_to_purge.get_or_insert_with(all_ids);
             entries.retain(|entry| entry.last_epoch() <= epoch && purged.contains(&entry.id));
         }
-        self.set_expired(id, entries.into_iter(), now);
+        self.set_expired_segments(id, entries.into_iter(), now);
         if remote.is_empty() {
             self.counts().partitions.remove(&id);
         } else {
-            self.publish_tiers(id, Backlog::default());
+            self.publish_tier_stats(id, Backlog::default());
         }
     }
 
     fn inspect_deleted(&mut self, id: TopicIdPartition, now: Now) {
-        let topic = self.topic.log(id).map(|log| log.topic().clone());
+        let topic = self.metadata_topic.log(id).map(|log| log.topic().clone());
         let is_recorded = self.is_deletion_recorded(id);
         if is_recorded || topic.is_none() {
-            self.pending.remove(id, &*self.broker.partitions.dirs.disk);
+            self.pending_deletions.remove(id, &*self.broker.partitions.dirs.disk);
         }
         let Some(topic) = topic else {
             return self.untrack(id, now);
         };
-        let Some(tracked) = self.tracked.get_mut(&id) else {
+        let Some(tracked) = self.tracked_partitions.get_mut(&id) else {
             return;
         };
         tracked.topic = topic.clone();
-        let idle = now.mono.since(tracked.changed_at);
-        if !self.topic.is_local_leader(id)
-            && idle < self.options.interval.saturating_mul(CLEANUP_TAKEOVER_INTERVALS)
+        let idle_time = now.mono.since(tracked.changed_at);
+        if !self.metadata_topic.is_local_leader(id)
+            && idle_time < self.options.interval.saturating_mul(CLEANUP_TAKEOVER_INTERVALS)
         {
             return;
         }
         if is_recorded {
             reached("the remote segments of a deleted topic are cleaned up");
-            return self.expire_all(id, now);
+            return self.expire_all_segments(id, now);
         }
         let record = MetadataRecord::PartitionDeleted {
             topic,
@@ -558,10 +558,10 @@ impl RemoteLogManager {
         };
         if let Ok(value) = record.encode() {
             let values = self
-                .topic
-                .shards_with(id)
+                .metadata_topic
+                .shards_containing(id)
                 .map(|index| (index, value.clone()));
-            self.topic.write(None, values.collect());
+            self.metadata_topic.write(None, values.collect());
         }
     }
 }

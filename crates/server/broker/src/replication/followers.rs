@@ -31,7 +31,7 @@ struct OutOfSyncReplicas(BTreeMap<TopicIdPartition, Leader>);
 
 impl OutOfSyncReplicas {
     /// Applies a replica's metadata, and returns the update for the catch-up mailbox, if any.
-    fn update(
+    fn apply_assignment(
         &mut self,
         assignment: FollowerAssignment,
     ) -> Option<(TopicIdPartition, Option<Leader>)> {
@@ -45,7 +45,7 @@ impl OutOfSyncReplicas {
     }
 
     /// Handles a replica that caught up in this epoch. Returns `None` if it has a new leader or is already in sync.
-    fn take(&mut self, id: TopicIdPartition, epoch: Epoch) -> Option<Leader> {
+    fn take_caught_up(&mut self, id: TopicIdPartition, epoch: Epoch) -> Option<Leader> {
         self.0.get(&id).filter(|leader| leader.1 == epoch)?;
         self.0.remove(&id)
     }
@@ -67,16 +67,16 @@ impl Followers {
         }
     }
 
-    fn assign(&mut self, all: Vec<FollowerAssignment>, now: Now, out: &mut Outbox) {
-        let for_catch_up: Vec<_> = all
+    fn assign(&mut self, assignments: Vec<FollowerAssignment>, now: Now, out: &mut Outbox) {
+        let catch_up_updates: Vec<_> = assignments
             .iter()
-            .filter_map(|f| self.out_of_sync.update(*f))
+            .filter_map(|f| self.out_of_sync.apply_assignment(*f))
             .collect();
-        if !for_catch_up.is_empty() {
-            out.post(CatchUpEvent::Assigned(for_catch_up));
+        if !catch_up_updates.is_empty() {
+            out.post(CatchUpEvent::Assigned(catch_up_updates));
         }
         let in_sync_leader = |f: FollowerAssignment| (f.id, f.leader.filter(|_| f.in_sync));
-        self.follow_all(all.into_iter().map(in_sync_leader), now, out);
+        self.follow_all(assignments.into_iter().map(in_sync_leader), now, out);
     }
 
     fn on_caught_up(
@@ -87,7 +87,7 @@ impl Followers {
     ) {
         let caught_up = caught_up.into_iter();
         let resumed =
-            caught_up.filter_map(|(id, epoch)| Some((id, Some(self.out_of_sync.take(id, epoch)?))));
+            caught_up.filter_map(|(id, epoch)| Some((id, Some(self.out_of_sync.take_caught_up(id, epoch)?))));
         let resumed: Vec<_> = resumed.collect();
         self.follow_all(resumed, now, out);
     }
@@ -98,7 +98,7 @@ impl Followers {
         now: Now,
         out: &mut Outbox,
     ) {
-        self.fetcher.shortens_wait = !self.out_of_sync.0.is_empty();
+        self.fetcher.uses_short_wait = !self.out_of_sync.0.is_empty();
         self.fetcher.follow_all(all, now, out);
     }
 }
@@ -157,26 +157,26 @@ mod tests {
     #[test]
     fn a_lagging_replica_stays_in_the_catch_up_mailbox_until_it_has_caught_up() {
         let mut out_of_sync = OutOfSyncReplicas::default();
-        assert_eq!(out_of_sync.update(assignment(Some(FIRST_LEADER), true)), None);
+        assert_eq!(out_of_sync.apply_assignment(assignment(Some(FIRST_LEADER), true)), None);
         assert_eq!(
-            out_of_sync.update(assignment(Some(FIRST_LEADER), false)),
+            out_of_sync.apply_assignment(assignment(Some(FIRST_LEADER), false)),
             Some((ID, Some(FIRST_LEADER)))
         );
-        assert_eq!(out_of_sync.take(ID, FIRST_LEADER.1), Some(FIRST_LEADER));
-        assert_eq!(out_of_sync.take(ID, FIRST_LEADER.1), None);
-        assert_eq!(out_of_sync.update(assignment(Some(FIRST_LEADER), true)), None);
+        assert_eq!(out_of_sync.take_caught_up(ID, FIRST_LEADER.1), Some(FIRST_LEADER));
+        assert_eq!(out_of_sync.take_caught_up(ID, FIRST_LEADER.1), None);
+        assert_eq!(out_of_sync.apply_assignment(assignment(Some(FIRST_LEADER), true)), None);
     }
 
     #[test]
     fn a_replica_that_caught_up_with_an_earlier_leader_is_still_behind() {
         let mut out_of_sync = OutOfSyncReplicas::default();
-        out_of_sync.update(assignment(Some(FIRST_LEADER), false));
-        out_of_sync.update(assignment(Some(SECOND_LEADER), false));
-        assert_eq!(out_of_sync.take(ID, FIRST_LEADER.1), None);
+        out_of_sync.apply_assignment(assignment(Some(FIRST_LEADER), false));
+        out_of_sync.apply_assignment(assignment(Some(SECOND_LEADER), false));
+        assert_eq!(out_of_sync.take_caught_up(ID, FIRST_LEADER.1), None);
         assert_eq!(
-            out_of_sync.update(assignment(None, false)),
+            out_of_sync.apply_assignment(assignment(None, false)),
             Some((ID, None))
         );
-        assert_eq!(out_of_sync.take(ID, SECOND_LEADER.1), None);
+        assert_eq!(out_of_sync.take_caught_up(ID, SECOND_LEADER.1), None);
     }
 }

@@ -52,27 +52,27 @@ pub struct InSync {
     in_flight: Option<(Proposals, Instant)>,
     /// The number of the latest request.
     request_number: u64,
-    not_before: Instant,
-    next_sweep: Instant,
+    send_not_before: Instant,
+    next_full_check_at: Instant,
     stopped: bool,
 }
 
 impl InSync {
     pub fn new(broker: Broker, now: Now) -> InSync {
-        let next_sweep = now.mono + broker.view.settings.replica_lag_time_max / 2;
+        let next_full_check_at = now.mono + broker.view.settings.replica_lag_time_max / 2;
         InSync {
             broker,
             queued: BTreeMap::new(),
             follower_waits: BTreeSet::new(),
             in_flight: None,
             request_number: 0,
-            not_before: Instant::ZERO,
-            next_sweep,
+            send_not_before: Instant::ZERO,
+            next_full_check_at,
             stopped: false,
         }
     }
 
-    fn check(&mut self, id: TopicIdPartition, now: Now, out: &mut Outbox) {
+    fn check_isr(&mut self, id: TopicIdPartition, now: Now, out: &mut Outbox) {
         let Some(hosted) = self.broker.partitions.hosted(id) else {
             return;
         };
@@ -80,7 +80,7 @@ impl InSync {
             return; // the next sweep or fetch retries
         }
         let image = self.broker.view.image();
-        let eligible = |broker: BrokerId, epoch: i64| {
+        let is_eligible = |broker: BrokerId, epoch: i64| {
             let registration = image.cluster.broker(broker.0);
             registration.is_some_and(|b| {
                 let is_live = !b.fenced && !b.in_controlled_shutdown;
@@ -88,7 +88,7 @@ impl InSync {
             })
         };
         let lag_max = self.broker.view.settings.replica_lag_time_max;
-        let proposal = hosted.partition.propose_isr(lag_max, eligible, now);
+        let proposal = hosted.partition.propose_isr(lag_max, is_eligible, now);
         if let Some(proposal) = proposal {
             if proposal.isr.len() > proposal.isr_size_before {
                 self.wake_out_of_sync_followers(id, now, out);
@@ -96,7 +96,7 @@ impl InSync {
             self.queued.insert(id, proposal);
             return;
         }
-        let waits = hosted.partition.wait_for_followers(lag_max, eligible, now);
+        let waits = hosted.partition.wait_for_followers(lag_max, is_eligible, now);
         if let Some(until) = waits.until
             && self.follower_waits.insert((until, id))
         {
@@ -124,26 +124,26 @@ impl InSync {
     }
 
     /// Rechecks the partitions whose high watermark has waited long enough.
-    fn expire_waits(&mut self, now: Now, out: &mut Outbox) {
+    fn expire_follower_waits(&mut self, now: Now, out: &mut Outbox) {
         while let Some(&(until, id)) = self.follower_waits.first()
             && until <= now.mono
         {
             self.follower_waits.pop_first();
-            self.check(id, now, out);
+            self.check_isr(id, now, out);
         }
     }
 
     /// Checks all locally led partitions for lagging replicas.
-    fn sweep(&mut self, now: Now, out: &mut Outbox) {
-        self.next_sweep = now.mono + self.broker.view.settings.replica_lag_time_max / 2;
+    fn check_all_partitions(&mut self, now: Now, out: &mut Outbox) {
+        self.next_full_check_at = now.mono + self.broker.view.settings.replica_lag_time_max / 2;
         let may_change = |hosted: &Hosted| hosted.partition.role().isr_may_change;
-        for (id, _) in self.broker.partitions.filter_open(may_change) {
-            self.check(id, now, out);
+        for (id, _) in self.broker.partitions.open_partitions_where(may_change) {
+            self.check_isr(id, now, out);
         }
     }
 
-    fn send(&mut self, now: Now, out: &mut Outbox) {
-        if self.in_flight.is_some() || self.queued.is_empty() || now.mono < self.not_before {
+    fn send_proposals(&mut self, now: Now, out: &mut Outbox) {
+        if self.in_flight.is_some() || self.queued.is_empty() || now.mono < self.send_not_before {
             return;
         }
         let broker = &self.broker;
@@ -157,7 +157,7 @@ impl InSync {
         if proposals.is_empty() {
             return;
         }
-        let request = request(&broker.view, &proposals);
+        let request = alter_partition_request(&broker.view, &proposals);
         self.in_flight = Some((proposals, now.mono + REQUEST_TIMEOUT));
         self.request_number += 1;
         let callback = Arc::new(AlterPartitionCallback(self.request_number));
@@ -234,10 +234,10 @@ impl InSync {
                 IsrResult::Failed(code)
             }
         };
-        let (moved, should_retry) = hosted.partition.on_isr_result(&proposal, &result);
+        let (high_watermark_moved, should_retry) = hosted.partition.on_isr_result(&proposal, &result);
         // Wake waiters even if the high watermark did not move, because a produce may have been waiting for removed
         // replicas.
-        if moved {
+        if high_watermark_moved {
             self.broker.waiting.on_high_watermark_moved(id, hosted, out);
         } else {
             self.broker.waiting.wake(id, out);
@@ -245,12 +245,12 @@ impl InSync {
         if should_retry {
             self.retry(BTreeMap::from([(id, proposal)]), now);
         } else if code.is_none() {
-            self.check(id, now, out);
+            self.check_isr(id, now, out);
         }
     }
 
     fn retry(&mut self, proposals: Proposals, now: Now) {
-        self.not_before = now.mono + RETRY_BACKOFF;
+        self.send_not_before = now.mono + RETRY_BACKOFF;
         for (id, proposal) in proposals {
             // An already queued proposal is based on newer metadata, so it wins. Without any, the leader would wait
             // forever.
@@ -269,7 +269,7 @@ fn error_name(code: i16) -> &'static str {
     ErrorCode::from_code(code).map_or("an unknown error", ErrorCode::name)
 }
 
-fn request(view: &View, proposals: &Proposals) -> AlterPartitionRequest {
+fn alter_partition_request(view: &View, proposals: &Proposals) -> AlterPartitionRequest {
     let (node_id, local_epoch) = (view.node(), view.broker_epoch());
     let member = |(id, epoch): &(BrokerId, i64)| BrokerState {
         broker_id: id.0,
@@ -305,20 +305,20 @@ impl Mailbox for InSync {
 
     fn step(&mut self, event: InSyncEvent, now: Now, out: &mut Outbox) {
         match event {
-            InSyncEvent::CheckIsr(id) => self.check(id, now, out),
+            InSyncEvent::CheckIsr(id) => self.check_isr(id, now, out),
             // A late response to an earlier request would end a proposal that the controller can still commit.
             InSyncEvent::Response(number, _) if number != self.request_number => {}
             InSyncEvent::Response(_, response) => self.on_response(&response, now, out),
             InSyncEvent::Stop => self.stopped = true,
         }
-        self.send(now, out);
+        self.send_proposals(now, out);
     }
 
     fn tick(&mut self, now: Now, out: &mut Outbox) {
-        if now.mono >= self.next_sweep {
-            self.sweep(now, out);
+        if now.mono >= self.next_full_check_at {
+            self.check_all_partitions(now, out);
         }
-        self.expire_waits(now, out);
+        self.expire_follower_waits(now, out);
         if self
             .in_flight
             .as_ref()
@@ -326,20 +326,20 @@ impl Mailbox for InSync {
         {
             self.on_timeout(now);
         }
-        self.send(now, out);
+        self.send_proposals(now, out);
     }
 
     fn deadline(&self) -> Instant {
         let due = match &self.in_flight {
             Some((_, until)) => *until,
             None if self.queued.is_empty() => Instant::NEVER,
-            None => self.not_before,
+            None => self.send_not_before,
         };
         let follower_waits = self
             .follower_waits
             .first()
             .map_or(Instant::NEVER, |(until, _)| *until);
-        due.min(follower_waits).min(self.next_sweep)
+        due.min(follower_waits).min(self.next_full_check_at)
     }
 
     fn is_finished(&self) -> bool {

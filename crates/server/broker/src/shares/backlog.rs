@@ -13,8 +13,8 @@ use milena_protocol::read_share_group_state_response::PartitionResult as StateRe
 use milena_share::{Backlog, RecordCount, SharePartition};
 
 use super::Shares;
-use super::batches::time_at;
-use super::leader::{load_deliveries, readable_to, remote_start_lookup};
+use super::batches::timestamp_at;
+use super::leader::{load_deliveries, readable_end_offset, remote_start_lookup};
 use crate::events::coordinators::Deferred;
 use crate::events::mailbox::Action;
 use crate::events::reply::Outbox;
@@ -61,9 +61,9 @@ impl Shares {
         let share_partition = SharePartition::new(group, id.topic_id, id.partition);
         let leader = self.registry.leaders().get(&share_partition).cloned();
         let loaded = leader.and_then(|leader| {
-            leader.with(|deliveries, rules| {
+            leader.with_deliveries(|deliveries, rules| {
                 deliveries.expire(&rules.deliveries, now);
-                deliveries.backlog(readable_to(&hosted, rules).0, now)
+                deliveries.backlog(readable_end_offset(&hosted, rules).0, now)
             })
         });
         if let Some(backlog) = loaded {
@@ -81,7 +81,7 @@ impl Shares {
                 share_partition: key,
                 hosted,
                 epoch,
-                read,
+                stored_state: read,
                 callback,
             }))),
             Err(code) => callback(Err(code), out),
@@ -96,7 +96,7 @@ fn with_timestamps(hosted: &Hosted, backlog: Backlog) -> BacklogCounts {
         count,
         first_timestamp: count
             .first
-            .and_then(|offset| time_at(&hosted.partition, offset)),
+            .and_then(|offset| timestamp_at(&hosted.partition, offset)),
     })
 }
 
@@ -106,7 +106,7 @@ struct StoredBacklogTask {
     share_partition: SharePartition,
     hosted: Arc<Hosted>,
     epoch: Epoch,
-    read: StateRead,
+    stored_state: StateRead,
     callback: BacklogCallback,
 }
 
@@ -123,28 +123,28 @@ impl Deferred for StoredBacklogTask {
 
     fn execute(self: Box<Self>, now: Now, out: &mut Outbox) {
         let rules = self.shares.rules(&self.share_partition.group);
-        match remote_start_lookup(&self.read, (&self.hosted, self.epoch), &rules, now) {
+        match remote_start_lookup(&self.stored_state, (&self.hosted, self.epoch), &rules, now) {
             Some(search) => {
                 let remote = self.shares.registry.remote.clone();
                 remote.look_up(
                     search,
-                    move |found, now, out| self.count(Some(found), now, out),
+                    move |found, now, out| self.compute_backlog(Some(found), now, out),
                     out,
                 );
             }
-            None => self.count(None, now, out),
+            None => self.compute_backlog(None, now, out),
         }
     }
 }
 
 impl StoredBacklogTask {
-    fn count(self, found: Option<LookupOutcome>, now: Now, out: &mut Outbox) {
+    fn compute_backlog(self, found: Option<LookupOutcome>, now: Now, out: &mut Outbox) {
         let rules = self.shares.rules(&self.share_partition.group);
         let partitions = &self.shares.waiting.partitions;
-        let at = (&*self.hosted, self.epoch);
-        let outcome = load_deliveries(&self.read, found, at, partitions, &rules, now, out);
+        let log = (&*self.hosted, self.epoch);
+        let outcome = load_deliveries(&self.stored_state, found, log, partitions, &rules, now, out);
         let outcome = outcome.map(|deliveries| {
-            let to = readable_to(&self.hosted, &rules).0;
+            let to = readable_end_offset(&self.hosted, &rules).0;
             with_timestamps(&self.hosted, deliveries.backlog(to, now))
         });
         (self.callback)(outcome, out);

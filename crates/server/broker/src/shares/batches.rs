@@ -37,7 +37,7 @@ impl ScannedBatches {
 }
 
 /// Reads batch headers until they cover `records_max` visible records from the offset `from` on.
-pub(super) fn scan(read: &ReadResult, from: i64, records_max: i64) -> io::Result<ScannedBatches> {
+pub(super) fn scan_batches(read: &ReadResult, from: i64, records_max: i64) -> io::Result<ScannedBatches> {
     let mut scanned = ScannedBatches {
         batches: Vec::new(),
         positions: Vec::new(),
@@ -70,7 +70,7 @@ pub(super) fn scan(read: &ReadResult, from: i64, records_max: i64) -> io::Result
             first: header.base_offset().0,
             last: header.last_offset().0,
             bytes,
-            is_hidden: aborted.hides(&header),
+            is_hidden: aborted.is_hidden_batch(&header),
         };
         if !batch.is_hidden {
             records += batch.last - batch.first.max(from) + 1;
@@ -83,7 +83,7 @@ pub(super) fn scan(read: &ReadResult, from: i64, records_max: i64) -> io::Result
 }
 
 /// The timestamp of the first record at or after an offset. Returns `None` if the log starts later.
-pub(super) fn time_at(partition: &Partition, offset: i64) -> Option<Timestamp> {
+pub(super) fn timestamp_at(partition: &Partition, offset: i64) -> Option<Timestamp> {
     let request = PartitionRead {
         offset: Offset(offset),
         bytes_max: 1,
@@ -100,7 +100,7 @@ pub(super) fn time_at(partition: &Partition, offset: i64) -> Option<Timestamp> {
 }
 
 /// The offsets of the records that have a `not-before` header, each with its value in milliseconds since the epoch.
-pub(super) fn not_before(
+pub(super) fn not_before_times(
     slice: &FileSlice,
     scanned: &ScannedBatches,
     from: i64,
@@ -134,7 +134,7 @@ pub(super) fn not_before(
 /// The aborted transactions that have not begun yet, and the producers of those that are open.
 struct AbortedTxnFilter {
     pending: Vec<(i64, Offset)>,
-    producers: BTreeSet<i64>,
+    aborting_producers: BTreeSet<i64>,
 }
 
 impl AbortedTxnFilter {
@@ -143,23 +143,23 @@ impl AbortedTxnFilter {
         pending.sort_by_key(|(_, first)| std::cmp::Reverse(*first));
         AbortedTxnFilter {
             pending,
-            producers: BTreeSet::new(),
+            aborting_producers: BTreeSet::new(),
         }
     }
 
     /// Whether a batch is a marker or belongs to an aborted transaction. Batches must be passed in order.
-    fn hides(&mut self, header: &BatchHeader) -> bool {
+    fn is_hidden_batch(&mut self, header: &BatchHeader) -> bool {
         while let Some((producer, _)) = self
             .pending
             .pop_if(|(_, first)| *first <= header.last_offset())
         {
-            self.producers.insert(producer);
+            self.aborting_producers.insert(producer);
         }
         if header.is_control() {
             // The producer's next batch belongs to another transaction.
-            self.producers.remove(&header.producer_id());
+            self.aborting_producers.remove(&header.producer_id());
             return true;
         }
-        header.is_transactional() && self.producers.contains(&header.producer_id())
+        header.is_transactional() && self.aborting_producers.contains(&header.producer_id())
     }
 }

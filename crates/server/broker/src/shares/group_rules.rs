@@ -41,11 +41,11 @@ impl GroupRulesCache {
 pub(crate) struct GroupRules {
     pub deliveries: DeliveryRules,
     pub isolation: Isolation,
-    pub reset: OffsetReset,
+    pub offset_reset: OffsetReset,
     /// `errors.deadletterqueue.topic.name`, or empty if it is not set.
-    pub dead_letters: String,
+    pub dead_letter_topic: String,
     /// `errors.deadletterqueue.copy.record.enable`.
-    pub copies_records: bool,
+    pub copies_records_to_dlq: bool,
 }
 
 impl GroupRules {
@@ -60,7 +60,7 @@ impl GroupRules {
             settings.or_else(|_| GroupSettings::resolve(config, &configs::Overrides::new()));
         let settings = settings.expect("the broker's own values are good");
         let supports_dead_letters = image.features.level("share.version") >= DLQ_SHARE_VERSION_MIN;
-        let dead_letters = settings
+        let dead_letter_topic = settings
             .get(keys::group::ERRORS_DEADLETTERQUEUE_TOPIC_NAME)
             .to_owned();
         let lock_ms = settings.get(keys::group::SHARE_RECORD_LOCK_DURATION_MS);
@@ -72,7 +72,7 @@ impl GroupRules {
                     .get(keys::group::SHARE_PARTITION_MAX_RECORD_LOCKS)
                     .into(),
                 allows_renew: settings.get(keys::group::SHARE_RENEW_ACKNOWLEDGE_ENABLE),
-                has_dead_letters: supports_dead_letters && !dead_letters.is_empty(),
+                has_dead_letters: supports_dead_letters && !dead_letter_topic.is_empty(),
                 delays: view.release_delays(group),
                 state_bytes_max: state_bytes_max(view.share_state_bytes_max(), group) as i64,
             },
@@ -80,9 +80,9 @@ impl GroupRules {
                 "read_committed" => Isolation::ReadCommitted,
                 _ => Isolation::ReadUncommitted,
             },
-            reset: OffsetReset::parse(settings.get(keys::group::SHARE_AUTO_OFFSET_RESET)),
-            dead_letters,
-            copies_records: settings.get(keys::group::ERRORS_DEADLETTERQUEUE_COPY_RECORD_ENABLE),
+            offset_reset: OffsetReset::parse(settings.get(keys::group::SHARE_AUTO_OFFSET_RESET)),
+            dead_letter_topic,
+            copies_records_to_dlq: settings.get(keys::group::ERRORS_DEADLETTERQUEUE_COPY_RECORD_ENABLE),
         }
     }
 

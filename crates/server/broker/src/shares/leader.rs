@@ -43,7 +43,7 @@ const WARN_INTERVAL: Duration = Duration::from_secs(60);
 const START_LOOKUP_REQUESTER: LookupRequester =
     LookupRequester::Consumer(Isolation::ReadUncommitted);
 
-/// See [`LeaderInner::purge_at`].
+/// See [`LeaderInner::purge_threshold`].
 const PURGE_THRESHOLD_MIN: usize = 64;
 
 /// The lifecycle of a share partition on this broker.
@@ -60,9 +60,9 @@ struct LeaderInner {
     /// Acknowledgements, each with the number of the write that it waits for.
     pending_acks: Vec<(u64, AckResult)>,
     /// Weak, because a fetch holds all of its share partitions, and through them their logs' files.
-    queue: VecDeque<Weak<WaitingFetch>>,
+    fetch_queue: VecDeque<Weak<WaitingFetch>>,
     /// When the queue reaches this length, fetches that are already complete are removed from it.
-    purge_at: usize,
+    purge_threshold: usize,
     /// The number of dead-letter writes in progress.
     dead_letter_writes: usize,
     /// Fires when the next lock or delay expires.
@@ -74,14 +74,14 @@ struct LeaderInner {
     /// A member has arrived since `is_closing` was set, so the stored state is loaded again instead.
     needs_reload: bool,
     /// No warning is logged before this time.
-    quiet_until: Instant,
+    next_warning_at: Instant,
 }
 
 impl LeaderInner {
     fn may_warn(&mut self, now: Now) -> bool {
-        let may_warn = now.mono >= self.quiet_until;
+        let may_warn = now.mono >= self.next_warning_at;
         if may_warn {
-            self.quiet_until = now.mono + WARN_INTERVAL;
+            self.next_warning_at = now.mono + WARN_INTERVAL;
         }
         may_warn
     }
@@ -110,7 +110,7 @@ pub(crate) struct ShareLeader {
     registry: Arc<ShareLeaderRegistry>,
     inner: Mutex<LeaderInner>,
     /// Counts the changes after which a fetch may find records.
-    changes: AtomicU64,
+    change_count: AtomicU64,
 }
 
 /// An event that is handled on a thread that may read the log.
@@ -143,18 +143,18 @@ impl Deferred for LeaderTask {
     fn execute(self: Box<Self>, now: Now, out: &mut Outbox) {
         let leader = &self.leader;
         match self.event {
-            LeaderEvent::Loaded(read) => leader.locate(read, now, out),
+            LeaderEvent::Loaded(read) => leader.resolve_start_offset(read, now, out),
             LeaderEvent::StartOffsetFound(read, found) => leader.on_loaded(Ok(read), Some(found), now, out),
-            LeaderEvent::StateWritten(number, error) => leader.on_written(number, error, now, out),
-            LeaderEvent::DeadLetterWritten(letter) => {
+            LeaderEvent::StateWritten(write_id, error) => leader.on_state_written(write_id, error, now, out),
+            LeaderEvent::DeadLetterWritten(dead_letter) => {
                 leader.inner().dead_letter_writes -= 1;
-                leader.with(|deliveries, _| deliveries.dead_letter_written(&letter));
+                leader.with_deliveries(|deliveries, _| deliveries.dead_letter_written(&dead_letter));
             }
             LeaderEvent::Retry => {}
         }
         leader.close_if_not_leader(now, out);
         leader.apply_changes(now, out);
-        leader.serve(now, out);
+        leader.serve_waiting_fetches(now, out);
     }
 }
 
@@ -202,20 +202,20 @@ impl ShareLeader {
                 phase: LoadState::Loading,
                 state_epoch: 0,
                 pending_acks: Vec::new(),
-                queue: VecDeque::new(),
-                purge_at: PURGE_THRESHOLD_MIN,
+                fetch_queue: VecDeque::new(),
+                purge_threshold: PURGE_THRESHOLD_MIN,
                 dead_letter_writes: 0,
                 timer: None,
                 watch: None,
                 is_closing: false,
                 needs_reload: false,
-                quiet_until: Instant::ZERO,
+                next_warning_at: Instant::ZERO,
             }),
-            changes: AtomicU64::new(0),
+            change_count: AtomicU64::new(0),
         });
         let watch = Arc::new(PartitionWatch(leader.clone()));
         let watch_keys = vec![WatchKey::Partition(leader.id)];
-        let watch = waiting.park_unchecked(watch, None, watch_keys, Instant::NEVER, out);
+        let watch = waiting.park_without_recheck(watch, None, watch_keys, Instant::NEVER, out);
         leader.inner().watch = Some(watch);
         leader.read_state(now, out);
         leader
@@ -249,35 +249,35 @@ impl ShareLeader {
     }
 
     /// A counter by which a fetch detects changes between its attempt and its parking.
-    pub fn changes(&self) -> u64 {
-        self.changes.load(Ordering::SeqCst)
+    pub fn change_count(&self) -> u64 {
+        self.change_count.load(Ordering::SeqCst)
     }
 
     /// Makes fetches that are about to park try again.
     pub fn mark_changed(&self) {
-        self.changes.fetch_add(1, Ordering::SeqCst);
+        self.change_count.fetch_add(1, Ordering::SeqCst);
     }
 
     /// Queues a parked fetch. It may stay in the queue for a while after another partition has completed it.
     pub fn enqueue(&self, fetch: &Arc<WaitingFetch>) {
         let mut inner = self.inner();
-        if inner.queue.len() >= inner.purge_at {
+        if inner.fetch_queue.len() >= inner.purge_threshold {
             let is_parked =
                 |fetch: &Weak<WaitingFetch>| fetch.upgrade().is_some_and(|f| f.is_parked());
-            inner.queue.retain(is_parked);
-            inner.purge_at = PURGE_THRESHOLD_MIN.max(2 * inner.queue.len());
+            inner.fetch_queue.retain(is_parked);
+            inner.purge_threshold = PURGE_THRESHOLD_MIN.max(2 * inner.fetch_queue.len());
         }
-        inner.queue.push_back(Arc::downgrade(fetch));
+        inner.fetch_queue.push_back(Arc::downgrade(fetch));
     }
 
     /// Removes and returns the fetch that has waited longest.
-    pub fn next_waiting(&self) -> Option<Arc<WaitingFetch>> {
+    pub fn pop_waiting_fetch(&self) -> Option<Arc<WaitingFetch>> {
         let mut inner = self.inner();
-        std::iter::from_fn(|| inner.queue.pop_front()).find_map(|fetch| fetch.upgrade())
+        std::iter::from_fn(|| inner.fetch_queue.pop_front()).find_map(|fetch| fetch.upgrade())
     }
 
     pub fn waiting_fetches(&self) -> usize {
-        self.inner().queue.len()
+        self.inner().fetch_queue.len()
     }
 
     /// Schedules a retry of the waiting fetches.
@@ -296,7 +296,7 @@ impl ShareLeader {
 
     /// Runs `work` on the delivery state. Returns `None` while the state is loading and after the share partition has
     /// ended.
-    pub fn with<T>(&self, work: impl FnOnce(&mut Deliveries, &GroupRules) -> T) -> Option<T> {
+    pub fn with_deliveries<T>(&self, work: impl FnOnce(&mut Deliveries, &GroupRules) -> T) -> Option<T> {
         let rules = self.rules();
         match &mut self.inner().phase {
             LoadState::Active(deliveries) => Some(work(deliveries, &rules)),
@@ -362,7 +362,7 @@ impl ShareLeader {
     }
 
     /// Continues with the stored state, after searching remote storage for the start offset if necessary.
-    fn locate(self: &Arc<Self>, read: Result<StateRead, ErrorCode>, now: Now, out: &mut Outbox) {
+    fn resolve_start_offset(self: &Arc<Self>, read: Result<StateRead, ErrorCode>, now: Now, out: &mut Outbox) {
         let search =
             |read| remote_start_lookup(read, (&self.hosted, self.epoch), &self.rules(), now);
         let search = read.as_ref().ok().and_then(search);
@@ -408,7 +408,7 @@ impl ShareLeader {
         self.mark_changed();
     }
 
-    fn on_written(&self, number: u64, error: ErrorCode, now: Now, out: &mut Outbox) {
+    fn on_state_written(&self, write_id: u64, error: ErrorCode, now: Now, out: &mut Outbox) {
         let (cause, error) = (error, client_error(error));
         let rules = self.rules();
         let mut inner = self.inner();
@@ -420,11 +420,11 @@ impl ShareLeader {
         }
         if let LoadState::Active(deliveries) = &mut inner.phase {
             let is_stored = error == ErrorCode::None;
-            deliveries.on_write_complete(number, is_stored, &rules.deliveries, now);
+            deliveries.on_write_complete(write_id, is_stored, &rules.deliveries, now);
         }
         let result = inner
             .pending_acks
-            .extract_if(.., |(write, _)| *write == number);
+            .extract_if(.., |(write, _)| *write == write_id);
         let results: Vec<AckResult> = result.map(|(_, result)| result).collect();
         // New members do not wait for changes that the coordinator may never accept.
         let blocks_reload = inner.needs_reload && error == ErrorCode::UnknownServerError;
@@ -453,8 +453,8 @@ impl ShareLeader {
             result.complete(code, now, out);
         }
         let mut leaders = self.registry.leaders();
-        let is_this = |registered: &Arc<ShareLeader>| std::ptr::eq(&**registered, self);
-        if leaders.get(&self.share_partition).is_some_and(is_this) {
+        let is_self = |registered: &Arc<ShareLeader>| std::ptr::eq(&**registered, self);
+        if leaders.get(&self.share_partition).is_some_and(is_self) {
             leaders.remove(&self.share_partition);
         }
         drop(leaders);
@@ -506,45 +506,45 @@ impl ShareLeader {
         };
         deliveries.expire(&rules.deliveries, now);
         let write = deliveries.next_write(now);
-        let letters = deliveries.take_dead_letters();
+        let dead_letters = deliveries.take_dead_letters();
         if deliveries.take_wakeup() {
             self.mark_changed();
         }
         let is_saved = deliveries.is_saved();
         let due = deliveries.deadline();
         if inner.needs_reload && is_saved {
-            // The group's offsets may have been reset while it had no members. The load finds `letters` again.
+            // The group's offsets may have been reset while it had no members. The load finds `dead_letters` again.
             (inner.phase, inner.is_closing, inner.needs_reload) = (LoadState::Loading, false, false);
             drop(inner);
             return self.read_state(now, out);
         }
-        inner.dead_letter_writes += letters.len();
+        inner.dead_letter_writes += dead_letters.len();
         self.warn_if_paused(&mut inner, &rules, now);
         if inner.is_closing && is_saved && inner.dead_letter_writes == 0 {
             drop(inner);
             return self.close(ErrorCode::NotLeaderOrFollower, now, out);
         }
-        let earlier = inner.timer.take_if(|(expires_at, _)| due < *expires_at);
+        let replaced_timer = inner.timer.take_if(|(expires_at, _)| due < *expires_at);
         if inner.timer.is_none() && due < Instant::NEVER {
             let timer = Arc::new(ExpiryTimer(self.clone()));
             let id = self
                 .waiting
-                .park_unchecked(timer, None, Vec::new(), due, out);
+                .park_without_recheck(timer, None, Vec::new(), due, out);
             inner.timer = Some((due, id));
         }
         drop(inner);
-        if let Some((_, id)) = earlier {
+        if let Some((_, id)) = replaced_timer {
             self.waiting.unpark(id);
         }
         if let Some(write) = write {
-            self.write(write, state_epoch, now, out);
+            self.write_state(write, state_epoch, now, out);
         }
-        for letter in letters {
-            DeadLetterWrite::begin(self, letter, out);
+        for dead_letter in dead_letters {
+            DeadLetterWrite::begin(self, dead_letter, out);
         }
     }
 
-    fn write(self: &Arc<Self>, write: StateWrite, state_epoch: i32, now: Now, out: &mut Outbox) {
+    fn write_state(self: &Arc<Self>, write: StateWrite, state_epoch: i32, now: Now, out: &mut Outbox) {
         let data = WriteState {
             partition: self.share_partition.partition,
             state_epoch,
@@ -571,26 +571,26 @@ impl ShareLeader {
     }
 
     /// Reports that the dead letters were written, or can never be written.
-    pub fn dead_letter_written(self: &Arc<Self>, letter: DeadLetter, out: &mut Outbox) {
-        self.post(LeaderEvent::DeadLetterWritten(letter), out);
+    pub fn dead_letter_written(self: &Arc<Self>, dead_letter: DeadLetter, out: &mut Outbox) {
+        self.post(LeaderEvent::DeadLetterWritten(dead_letter), out);
     }
 
     /// Whether records may be delivered; see [`Deliveries::confirm`]. A silent broker is replaced when its session
     /// expires, so the lease is half a session. A partition without followers has no successor.
-    pub fn is_confirmed(&self, now: Now) -> bool {
+    pub fn is_leadership_confirmed(&self, now: Now) -> bool {
         // Acquisitions are not stored, so they would be lost when the state is unloaded.
         if self.inner().is_closing {
             return false;
         }
         let lease = self.waiting.partitions.view.settings.broker_session_timeout / 2;
         !self.hosted.partition.role().isr_may_change
-            || self.with(|deliveries, _| deliveries.confirm(lease, now)) == Some(true)
+            || self.with_deliveries(|deliveries, _| deliveries.confirm(lease, now)) == Some(true)
     }
 
     /// Fails unless this broker still leads the same log in the same epoch.
     pub fn check_leadership(&self) -> Result<(), ErrorCode> {
         let partitions = &self.waiting.partitions;
-        let hosted = partitions.hosted_open(self.id);
+        let hosted = partitions.hosted_if_open(self.id);
         let hosted = hosted.ok_or_else(|| partitions.view.not_hosted_error(self.id))?;
         let epoch = hosted.partition.leader_view()?.leader_epoch;
         if epoch == self.epoch && Arc::ptr_eq(&hosted, &self.hosted) {
@@ -602,7 +602,7 @@ impl ShareLeader {
 }
 
 /// The offset up to which the group may read.
-pub(super) fn readable_to(hosted: &Hosted, rules: &GroupRules) -> Offset {
+pub(super) fn readable_end_offset(hosted: &Hosted, rules: &GroupRules) -> Offset {
     let offsets = hosted.partition.offsets();
     match rules.isolation {
         Isolation::ReadCommitted => offsets.last_stable,
@@ -617,9 +617,9 @@ pub(super) fn remote_start_lookup(
     rules: &GroupRules,
     now: Now,
 ) -> Option<RemoteLookup> {
-    let search = RemoteLookup::if_needed(
+    let search = RemoteLookup::new_if_needed(
         hosted,
-        start_lookup(rules.reset, now),
+        start_lookup(rules.offset_reset, now),
         START_LOOKUP_REQUESTER,
         epoch.0,
     );
@@ -637,7 +637,7 @@ pub(super) fn load_deliveries(
     out: &mut Outbox,
 ) -> Result<Deliveries, ErrorCode> {
     let start = match read.start_offset {
-        -1 => match first_offset(log, rules.reset, found, now) {
+        -1 => match initial_start_offset(log, rules.offset_reset, found, now) {
             Ok(first) => first,
             Err(ReadFailure::Code(code)) => return Err(code),
             Err(ReadFailure::Fault(fault)) => {
@@ -654,7 +654,7 @@ pub(super) fn load_deliveries(
 }
 
 /// The start offset of a group that has never read the partition.
-fn first_offset(
+fn initial_start_offset(
     (hosted, epoch): (&Hosted, Epoch),
     reset: OffsetReset,
     found: Option<LookupOutcome>,

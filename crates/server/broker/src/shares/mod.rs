@@ -118,24 +118,24 @@ impl Shares {
         now: Now,
         out: &mut Outbox,
     ) {
-        let mut found = Vec::new();
+        let mut targets = Vec::new();
         for partition in acks {
             match self.loaded_leader(&member.group, partition.id) {
-                Ok(leader) => found.push((leader, partition)),
+                Ok(leader) => targets.push((leader, partition)),
                 Err(code) => errors.push((partition.id, code)),
             }
         }
-        if found.is_empty() {
+        if targets.is_empty() {
             return callback(errors, now, out);
         }
-        let ids: Vec<_> = found.iter().map(|(_, partition)| partition.id).collect();
+        let ids: Vec<_> = targets.iter().map(|(_, partition)| partition.id).collect();
         let results = AckResult::for_partitions(&ids, errors, callback);
-        for ((leader, partition), result) in found.iter().zip(results) {
+        for ((leader, partition), result) in targets.iter().zip(results) {
             leader.acknowledge(result, &member.id, &partition.acks, now, out);
         }
-        for (leader, _) in &found {
+        for (leader, _) in &targets {
             leader.apply_changes(now, out);
-            leader.serve(now, out);
+            leader.serve_waiting_fetches(now, out);
         }
     }
 
@@ -153,17 +153,17 @@ impl Shares {
 
     /// Ends a member's session and releases its records. If the group has no other members on this broker, its share
     /// partitions are unloaded, because its offsets may now be reset.
-    pub(crate) fn leave(&self, member: &Member, now: Now, out: &mut Outbox) {
-        let Some(has_others) = self.sessions.end(member) else {
+    pub(crate) fn remove_member(&self, member: &Member, now: Now, out: &mut Outbox) {
+        let Some(has_other_members) = self.sessions.end_session(member) else {
             return;
         };
         for leader in self.group_leaders(&member.group) {
-            leader.with(|deliveries, rules| {
+            leader.with_deliveries(|deliveries, rules| {
                 deliveries.release_all_of(&member.id, &rules.deliveries, now);
             });
             leader.apply_changes(now, out);
-            if has_others {
-                leader.serve(now, out);
+            if has_other_members {
+                leader.serve_waiting_fetches(now, out);
             } else {
                 leader.close_when_saved(now, out);
             }
@@ -176,19 +176,19 @@ impl Shares {
         &self,
         member: &Member,
         connection: ConnectionId,
-        found: &ShareFetchResult,
+        fetch_result: &ShareFetchResult,
         now: Now,
         out: &mut Outbox,
     ) {
-        if found.slices.is_empty() || self.sessions.is_connected(member, connection) {
+        if fetch_result.slices.is_empty() || self.sessions.is_connected(member, connection) {
             return;
         }
         reached("a member hung up while records were found for it");
-        for fetched in &found.slices {
+        for fetched in &fetch_result.slices {
             let Ok(leader) = self.loaded_leader(&member.group, fetched.id) else {
                 continue;
             };
-            leader.with(|deliveries, rules| {
+            leader.with_deliveries(|deliveries, rules| {
                 for range in fetched
                     .acquired
                     .iter()
@@ -198,7 +198,7 @@ impl Shares {
                 }
             });
             leader.apply_changes(now, out);
-            leader.serve(now, out);
+            leader.serve_waiting_fetches(now, out);
         }
     }
 
@@ -229,7 +229,7 @@ impl Deferred for CloseSessionsTask {
 
     fn execute(self: Box<Self>, now: Now, out: &mut Outbox) {
         for member in self.0.sessions.members_of(self.1) {
-            self.0.leave(&member, now, out);
+            self.0.remove_member(&member, now, out);
         }
     }
 }
@@ -237,7 +237,7 @@ impl Deferred for CloseSessionsTask {
 impl Shares {
     /// Handles a closed connection. If it had share sessions, the caller must run the returned task.
     pub fn on_disconnect(self: &Arc<Self>, connection: ConnectionId) -> Option<Action> {
-        let is_used = !self.sessions.members_of(connection).is_empty();
-        is_used.then(|| Action::Deferred(Box::new(CloseSessionsTask(self.clone(), connection))))
+        let has_sessions = !self.sessions.members_of(connection).is_empty();
+        has_sessions.then(|| Action::Deferred(Box::new(CloseSessionsTask(self.clone(), connection))))
     }
 }

@@ -42,14 +42,14 @@ struct SessionTable {
 }
 
 impl SessionTable {
-    fn end(&mut self, member: &Member) -> Option<Session> {
+    fn end_session(&mut self, member: &Member) -> Option<Session> {
         let session = self.sessions.remove(member)?;
         self.by_connection
             .remove(&(session.connection, member.clone()));
         Some(session)
     }
 
-    fn advance(&mut self, member: &Member, epoch: i32) -> Result<&mut Session, ErrorCode> {
+    fn advance_epoch(&mut self, member: &Member, epoch: i32) -> Result<&mut Session, ErrorCode> {
         let session = self.sessions.get_mut(member);
         let session = session.ok_or(ErrorCode::ShareSessionNotFound)?;
         if session.epoch != epoch {
@@ -73,8 +73,8 @@ pub(crate) struct Sessions {
 /// What a fetch changes in its session.
 pub(crate) struct SessionUpdate<'a> {
     pub epoch: i32,
-    pub add: &'a [TopicIdPartition],
-    pub remove: &'a [TopicIdPartition],
+    pub added: &'a [TopicIdPartition],
+    pub forgotten: &'a [TopicIdPartition],
     pub connection: ConnectionId,
 }
 
@@ -82,11 +82,11 @@ impl SessionUpdate<'_> {
     /// The partitions of a session after this change. Fails if additions make them too many, since a client could
     /// otherwise accumulate invented partitions without limit.
     fn apply(&self, before: &[TopicIdPartition]) -> Result<Vec<TopicIdPartition>, ErrorCode> {
-        let remove: BTreeSet<_> = self.remove.iter().collect();
+        let remove: BTreeSet<_> = self.forgotten.iter().collect();
         let retained = before.iter().filter(|id| !remove.contains(id));
         let mut partitions: Vec<TopicIdPartition> = retained.copied().collect();
         let mut seen: BTreeSet<_> = partitions.iter().copied().collect();
-        for id in self.add.iter().filter(|id| seen.insert(**id)) {
+        for id in self.added.iter().filter(|id| seen.insert(**id)) {
             if partitions.len() >= SESSION_PARTITIONS_MAX {
                 return Err(ErrorCode::ShareSessionLimitReached);
             }
@@ -109,7 +109,7 @@ impl Sessions {
     }
 
     /// Updates the session and returns all its partitions, rotated for fairness. A final fetch gets none.
-    pub fn fetch(
+    pub fn apply_fetch(
         &self,
         member: &Member,
         change: &SessionUpdate<'_>,
@@ -119,7 +119,7 @@ impl Sessions {
             FINAL_EPOCH if table.sessions.contains_key(member) => return Ok(Vec::new()),
             FINAL_EPOCH => return Err(ErrorCode::ShareSessionNotFound),
             INITIAL_EPOCH => {
-                table.end(member);
+                table.end_session(member);
                 if table.sessions.len() >= self.sessions_max {
                     return Err(ErrorCode::ShareSessionLimitReached);
                 }
@@ -134,18 +134,18 @@ impl Sessions {
             }
             _ => {}
         }
-        let session = table.advance(member, change.epoch)?;
-        if !change.add.is_empty() || !change.remove.is_empty() {
+        let session = table.advance_epoch(member, change.epoch)?;
+        if !change.added.is_empty() || !change.forgotten.is_empty() {
             session.partitions = change.apply(&session.partitions)?;
         }
-        let before = std::mem::replace(&mut session.connection, change.connection);
+        let previous_connection = std::mem::replace(&mut session.connection, change.connection);
         let mut rotated = session.partitions.clone();
         if !rotated.is_empty() {
             let first = change.epoch.max(0) as usize % rotated.len();
             rotated.rotate_left(first);
         }
-        if before != change.connection {
-            table.by_connection.remove(&(before, member.clone()));
+        if previous_connection != change.connection {
+            table.by_connection.remove(&(previous_connection, member.clone()));
             let entry = (change.connection, member.clone());
             table.by_connection.insert(entry);
         }
@@ -159,7 +159,7 @@ impl Sessions {
             INITIAL_EPOCH => Err(ErrorCode::InvalidShareSessionEpoch),
             FINAL_EPOCH if table.sessions.contains_key(member) => Ok(()),
             FINAL_EPOCH => Err(ErrorCode::ShareSessionNotFound),
-            epoch => table.advance(member, epoch).map(|_| ()),
+            epoch => table.advance_epoch(member, epoch).map(|_| ()),
         }
     }
 
@@ -171,9 +171,9 @@ impl Sessions {
     }
 
     /// Ends a session. Returns whether its group has other sessions here, or `None` if there was no such session.
-    pub fn end(&self, member: &Member) -> Option<bool> {
+    pub fn end_session(&self, member: &Member) -> Option<bool> {
         let mut table = self.table();
-        table.end(member)?;
+        table.end_session(member)?;
         let first = Member {
             group: member.group.clone(),
             id: Str::EMPTY,
@@ -226,11 +226,11 @@ mod tests {
         }
     }
 
-    fn change(epoch: i32, add: &[TopicIdPartition]) -> SessionUpdate<'_> {
+    fn session_update(epoch: i32, add: &[TopicIdPartition]) -> SessionUpdate<'_> {
         SessionUpdate {
             epoch,
-            add,
-            remove: &[],
+            added: add,
+            forgotten: &[],
             connection: CONNECTION,
         }
     }
@@ -241,7 +241,7 @@ mod tests {
         let limit = SESSION_PARTITIONS_MAX;
         let id = |index| TopicIdPartition::new(Uuid::ONE, index as i32);
         let ids: Vec<_> = (0..=limit).map(id).collect();
-        let count = |epoch, add| sessions.fetch(&a, &change(epoch, add)).map(|all| all.len());
+        let count = |epoch, add| sessions.apply_fetch(&a, &session_update(epoch, add)).map(|all| all.len());
         assert_eq!(count(0, &ids[..limit]), Ok(limit));
         assert_eq!(count(1, &ids[..1]), Ok(limit));
         assert_eq!(
@@ -255,15 +255,15 @@ mod tests {
     #[test]
     fn a_session_advances_epoch_by_epoch_and_ends_with_its_connection() {
         let sessions = Sessions::new(2);
-        let [zero, one] = [0, 1].map(|index| TopicIdPartition::new(Uuid::ONE, index));
+        let [partition_0, partition_1] = [0, 1].map(|index| TopicIdPartition::new(Uuid::ONE, index));
         let [a, b, c] = ["a", "b", "c"].map(member);
-        let fetch = |member, epoch, add: &[_]| sessions.fetch(member, &change(epoch, add));
+        let fetch = |member, epoch, add: &[_]| sessions.apply_fetch(member, &session_update(epoch, add));
         assert_eq!(fetch(&a, 1, &[]), Err(ErrorCode::ShareSessionNotFound));
-        assert_eq!(fetch(&a, 0, &[zero]), Ok(vec![zero]));
-        assert_eq!(fetch(&a, 1, &[one]), Ok(vec![one, zero]));
+        assert_eq!(fetch(&a, 0, &[partition_0]), Ok(vec![partition_0]));
+        assert_eq!(fetch(&a, 1, &[partition_1]), Ok(vec![partition_1, partition_0]));
         assert_eq!(fetch(&a, 1, &[]), Err(ErrorCode::InvalidShareSessionEpoch));
         assert_eq!(sessions.acknowledge(&a, 2), Ok(()));
-        assert_eq!(fetch(&a, 3, &[]), Ok(vec![one, zero]));
+        assert_eq!(fetch(&a, 3, &[]), Ok(vec![partition_1, partition_0]));
         assert_eq!(
             sessions.acknowledge(&a, 0),
             Err(ErrorCode::InvalidShareSessionEpoch)
@@ -275,10 +275,10 @@ mod tests {
         assert_eq!(sessions.members_of(CONNECTION), [a.clone(), b.clone()]);
         assert_eq!(fetch(&a, FINAL_EPOCH, &[]), Ok(vec![]));
         assert_eq!(
-            (sessions.end(&a), sessions.end(&b)),
+            (sessions.end_session(&a), sessions.end_session(&b)),
             (Some(true), Some(false))
         );
-        assert_eq!(sessions.end(&b), None);
+        assert_eq!(sessions.end_session(&b), None);
         assert!(sessions.members_of(CONNECTION).is_empty());
     }
 }

@@ -9,9 +9,9 @@ use milena_protocol::Str;
 use milena_replica::{PartitionRead, ReadFailure, ReadResult};
 use milena_share::{AcquireRequest, Acquired, Acquisition};
 
-use super::batches::{not_before, scan};
+use super::batches::{not_before_times, scan_batches};
 use super::group_rules::GroupRules;
-use super::leader::{ShareLeader, readable_to};
+use super::leader::{ShareLeader, readable_end_offset};
 use crate::events::caller::Caller;
 use crate::events::coordinators::Deferred;
 use crate::events::mailbox::Action;
@@ -36,7 +36,7 @@ pub(crate) struct ShareFetchParameters {
     pub records_max: i64,
     pub batch_size: i64,
     /// See [`AcquireRequest::is_strict`].
-    pub is_strict: bool,
+    pub is_record_limit_strict: bool,
     pub min_bytes: usize,
     pub max_bytes: usize,
     pub deadline: Instant,
@@ -76,7 +76,7 @@ pub(crate) struct WaitingFetch {
     errors: Vec<(TopicIdPartition, ErrorCode)>,
     callback: Mutex<Option<FetchCallback>>,
     waiting: Arc<Waiting>,
-    parked: OnceLock<WaiterId>,
+    waiter_id: OnceLock<WaiterId>,
 }
 
 /// Completes a fetch whose deadline has passed.
@@ -129,58 +129,58 @@ impl WaitingFetch {
             errors,
             callback: Mutex::new(Some(callback)),
             waiting,
-            parked: OnceLock::new(),
+            waiter_id: OnceLock::new(),
         })
     }
 
     /// Responds, or parks the fetch.
     pub fn run(self: Arc<Self>, now: Now, out: &mut Outbox) {
-        let before = self.changes();
+        let change_counts = self.change_counts();
         let result = if self.has_min_bytes(now) {
             self.acquire(now, out)
         } else {
-            self.errors_only()
+            self.result_without_records()
         };
-        let has_any = !result.slices.is_empty() || !result.errors.is_empty();
-        if has_any || self.parameters.deadline <= now.mono || self.parameters.records_max <= 0 {
+        let has_result = !result.slices.is_empty() || !result.errors.is_empty();
+        if has_result || self.parameters.deadline <= now.mono || self.parameters.records_max <= 0 {
             return self.reply(result, now, out);
         }
-        self.wait(&before, out);
+        self.park(&change_counts, out);
     }
 
-    fn changes(&self) -> Vec<u64> {
-        self.leaders.iter().map(|leader| leader.changes()).collect()
+    fn change_counts(&self) -> Vec<u64> {
+        self.leaders.iter().map(|leader| leader.change_count()).collect()
     }
 
     /// Parks the fetch. If a partition has changed since the last attempt, a retry is scheduled.
-    fn wait(self: Arc<Self>, before: &[u64], out: &mut Outbox) {
+    fn park(self: Arc<Self>, change_counts: &[u64], out: &mut Outbox) {
         let connection = Some(self.parameters.connection);
         let deadline = Arc::new(FetchDeadline(self.clone()));
-        let id = self.waiting.park_unchecked(
+        let id = self.waiting.park_without_recheck(
             deadline,
             connection,
             Vec::new(),
             self.parameters.deadline,
             out,
         );
-        self.parked.set(id).expect("a fetch is parked once");
-        for (leader, before) in self.leaders.iter().zip(before) {
+        self.waiter_id.set(id).expect("a fetch is parked once");
+        for (leader, change_counts) in self.leaders.iter().zip(change_counts) {
             leader.enqueue(&self);
-            if leader.changes() != *before {
+            if leader.change_count() != *change_counts {
                 leader.schedule_retry(out);
             }
         }
     }
 
     pub fn is_parked(&self) -> bool {
-        self.parked
+        self.waiter_id
             .get()
             .is_some_and(|id| self.waiting.is_parked(*id))
     }
 
     /// Retries a parked fetch, unless it is already complete or its client has disconnected.
     pub fn retry(self: Arc<Self>, now: Now, out: &mut Outbox) {
-        let Some(id) = self.parked.get() else {
+        let Some(id) = self.waiter_id.get() else {
             return;
         };
         if !self.waiting.unpark(*id) {
@@ -211,7 +211,7 @@ impl WaitingFetch {
         }
     }
 
-    fn errors_only(&self) -> ShareFetchResult {
+    fn result_without_records(&self) -> ShareFetchResult {
         let closed = self.leaders.iter();
         let closed = closed.filter_map(|leader| Some((leader.id, leader.closed_error()?)));
         ShareFetchResult {
@@ -227,10 +227,10 @@ impl WaitingFetch {
         }
         let mut bytes = 0;
         for leader in &self.leaders {
-            let Ok(permit) = self.permit(leader) else {
+            let Ok(permit) = self.read_permit(leader) else {
                 return true; // the error is returned at once
             };
-            let next = leader.with(|deliveries, rules| {
+            let next = leader.with_deliveries(|deliveries, rules| {
                 (
                     deliveries.next_fetch_offset(&rules.deliveries, now),
                     rules.read_from(),
@@ -252,7 +252,7 @@ impl WaitingFetch {
         bytes >= self.parameters.min_bytes
     }
 
-    fn permit<'a>(&'a self, leader: &'a ShareLeader) -> Result<ReadPermit<'a>, ErrorCode> {
+    fn read_permit<'a>(&'a self, leader: &'a ShareLeader) -> Result<ReadPermit<'a>, ErrorCode> {
         let topic = &leader.hosted.partition.name.topic;
         ReadPermit::for_share_consumer(
             &self.parameters.caller,
@@ -292,8 +292,8 @@ impl WaitingFetch {
             remote_bytes_max: REMOTE_BYTES_MAX,
             now,
         };
-        let local = |request| permit.read(&leader.hosted.partition, request);
-        let (mut result, remote) = leader.remote().read(read, local, out)?;
+        let read_local = |request| permit.read(&leader.hosted.partition, request);
+        let (mut result, remote) = leader.remote().read(read, read_local, out)?;
         let Some(RemoteRead::Records(batches)) = remote else {
             return Ok((result, None));
         };
@@ -303,14 +303,14 @@ impl WaitingFetch {
 
     /// Acquires the available records.
     fn acquire(&self, now: Now, out: &mut Outbox) -> ShareFetchResult {
-        let mut result = self.errors_only();
+        let mut result = self.result_without_records();
         let (mut records, mut bytes) = (0, 0);
         for leader in &self.leaders {
             let remaining = self.parameters.records_max - records;
             if remaining <= 0 || (bytes > 0 && bytes >= self.parameters.max_bytes) {
                 break;
             }
-            let permit = match self.permit(leader) {
+            let permit = match self.read_permit(leader) {
                 Ok(permit) => permit,
                 Err(code) => {
                     result.errors.push((leader.id, code));
@@ -354,7 +354,7 @@ impl WaitingFetch {
         for _ in 0..EMPTY_READS_MAX {
             let log_start = leader.hosted.partition.reader().log_start().0;
             let rules = leader.rules();
-            let next = leader.with(|deliveries, rules| {
+            let next = leader.with_deliveries(|deliveries, rules| {
                 deliveries.advance_log_start(log_start, now);
                 deliveries.next_fetch_offset(&rules.deliveries, now)
             });
@@ -375,7 +375,7 @@ impl WaitingFetch {
             if read.slice.is_none() {
                 return Ok(None);
             }
-            if !leader.is_confirmed(now) {
+            if !leader.is_leadership_confirmed(now) {
                 leader.apply_changes(now, out);
                 return Ok(None);
             }
@@ -407,19 +407,19 @@ impl WaitingFetch {
         (records_max, scan_max): (i64, i64),
         now: Now,
     ) -> Result<Option<(AcquiredSlice, i64)>, ErrorCode> {
-        let scanned = scan(read, from, scan_max).map_err(|_| ErrorCode::CorruptMessage)?;
+        let scanned = scan_batches(read, from, scan_max).map_err(|_| ErrorCode::CorruptMessage)?;
         let request = AcquireRequest {
             member: &self.parameters.member,
             records_max,
             batch_size: self.parameters.batch_size,
-            is_strict: self.parameters.is_strict,
+            is_strict: self.parameters.is_record_limit_strict,
         };
         let delay_max = rules.deliveries.delays.not_before_max;
         let delayed = match (&read.slice, delay_max.is_zero()) {
-            (Some(slice), false) => not_before(slice, &scanned, from),
+            (Some(slice), false) => not_before_times(slice, &scanned, from),
             _ => Vec::new(),
         };
-        let acquisition = leader.with(|deliveries, _| {
+        let acquisition = leader.with_deliveries(|deliveries, _| {
             for (offset, at) in delayed {
                 let ms = at.saturating_sub(now.wall.0).max(0);
                 let wait = Duration::from_millis(ms as u64).min(delay_max);
@@ -450,26 +450,26 @@ impl WaitingFetch {
 
 impl ShareLeader {
     /// Retries the waiting fetches, oldest first, for as long as there are records for them.
-    pub fn serve(self: &Arc<Self>, now: Now, out: &mut Outbox) {
+    pub fn serve_waiting_fetches(self: &Arc<Self>, now: Now, out: &mut Outbox) {
         let waiting = self.waiting_fetches();
         for _ in 0..waiting {
-            if !self.can_serve(now) {
+            if !self.can_serve_fetch(now) {
                 return;
             }
-            let Some(fetch) = self.next_waiting() else {
+            let Some(fetch) = self.pop_waiting_fetch() else {
                 return;
             };
             fetch.retry(now, out);
         }
     }
 
-    fn can_serve(&self, now: Now) -> bool {
+    fn can_serve_fetch(&self, now: Now) -> bool {
         if self.check_leadership().is_err() || self.closed_error().is_some() {
             return true; // the fetches must get the error
         }
-        let next = self.with(|deliveries, rules| {
+        let next = self.with_deliveries(|deliveries, rules| {
             let next = deliveries.next_fetch_offset(&rules.deliveries, now)?;
-            (next < readable_to(&self.hosted, rules).0).then_some(next)
+            (next < readable_end_offset(&self.hosted, rules).0).then_some(next)
         });
         next.flatten().is_some()
     }

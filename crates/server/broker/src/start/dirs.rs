@@ -21,11 +21,11 @@ pub(super) struct LockedDirs {
     /// The directories of `log.dirs`, in order. A failed one has no real id.
     pub dirs: Vec<(Uuid, LogDir)>,
     /// The metadata log directory, if it is not one of `log.dirs`.
-    pub metadata_only: Option<LogDir>,
+    pub separate_metadata_dir: Option<LogDir>,
     pub cluster_id: String,
-    pub metadata_directory: Uuid,
+    pub metadata_directory_id: Uuid,
     /// −1 after an unclean stop of any directory.
-    pub clean_epoch: i64,
+    pub clean_shutdown_epoch: i64,
 }
 
 /// Locks every log directory, checks that all belong to this node and to one cluster, and loads them. Nothing is
@@ -44,16 +44,16 @@ pub(super) fn lock_dirs(
     }
     let lock = |path: &PathBuf| lock_dir(disk, path, path == &metadata);
     let locked = paths.iter().map(lock).collect::<Result<Vec<_>, _>>()?;
-    let cluster_id = check(config, &**disk, &locked)?;
-    unmounted::check_empty(config, disk, &locked, now)?;
+    let cluster_id = check_dir_identities(config, &**disk, &locked)?;
+    unmounted::check_empty_dirs(config, disk, &locked, now)?;
     let mut result = LockedDirs {
         dirs: Vec::new(),
-        metadata_only: None,
+        separate_metadata_dir: None,
         cluster_id,
-        metadata_directory: Uuid::ZERO,
-        clean_epoch: -1,
+        metadata_directory_id: Uuid::ZERO,
+        clean_shutdown_epoch: -1,
     };
-    let mut clean_epoch = None;
+    let mut clean_shutdown_epoch = None;
     let ids = locked.iter().filter_map(|dir| dir.meta()?.directory_id);
     let mut ids: BTreeSet<Uuid> = ids.collect();
     for (path, mut dir) in paths.iter().zip(locked) {
@@ -64,15 +64,15 @@ pub(super) fn lock_dirs(
         let id = match dir.meta().and_then(|meta| meta.directory_id) {
             Some(id) => id,
             None => {
-                let id = unused_id(&mut ids, prng);
+                let id = unused_directory_id(&mut ids, prng);
                 assign_directory_id(config.node_id(), &mut dir, &result.cluster_id, id, now)?;
                 id
             }
         };
         if path == &metadata {
-            result.metadata_directory = id;
+            result.metadata_directory_id = id;
             if is_metadata_separate {
-                result.metadata_only = Some(dir);
+                result.separate_metadata_dir = Some(dir);
                 continue;
             }
         }
@@ -81,31 +81,31 @@ pub(super) fn lock_dirs(
                 return fail(format!("a log directory can't be read: {fault}"));
             }
             drop(dir);
-            let failed = offline(disk, path, &fault);
+            let failed = offline_dir(disk, path, &fault);
             result.dirs.push((Uuid::DIRECTORY_LOST, failed));
             continue;
         }
         for warning in dir.warnings() {
             tracing::warn!("{warning}");
         }
-        let epoch = epoch_of_clean_stop(&**disk, path, &dir);
-        clean_epoch = Some(clean_epoch.map_or(epoch, |min: i64| min.min(epoch)));
+        let epoch = clean_shutdown_epoch_of(&**disk, path, &dir);
+        clean_shutdown_epoch = Some(clean_shutdown_epoch.map_or(epoch, |min: i64| min.min(epoch)));
         result.dirs.push((id, dir));
     }
-    result.clean_epoch = clean_epoch.unwrap_or(-1);
+    result.clean_shutdown_epoch = clean_shutdown_epoch.unwrap_or(-1);
     Ok(result)
 }
 
 /// A disk failure takes the directory offline, unless it holds the metadata log, which the node needs to start.
 fn lock_dir(disk: &Arc<dyn Disk>, path: &Path, has_metadata: bool) -> Result<LogDir, StartError> {
     match LogDir::lock(disk.clone(), path) {
-        Err(fault) if !has_metadata && is_disk_failure(&fault) => Ok(offline(disk, path, &fault)),
+        Err(fault) if !has_metadata && is_disk_failure(&fault) => Ok(offline_dir(disk, path, &fault)),
         locked => locked.map_err(|fault| StartError(lock_error(path, &fault))),
     }
 }
 
 /// Generates a directory id that is not in `ids`, and adds it.
-fn unused_id(ids: &mut BTreeSet<Uuid>, prng: &mut Prng) -> Uuid {
+fn unused_directory_id(ids: &mut BTreeSet<Uuid>, prng: &mut Prng) -> Uuid {
     let mut random_ids = std::iter::repeat_with(|| Uuid::random(prng));
     random_ids
         .find(|id| ids.insert(*id))
@@ -113,18 +113,18 @@ fn unused_id(ids: &mut BTreeSet<Uuid>, prng: &mut Prng) -> Uuid {
 }
 
 /// The broker epoch from the directory's clean shutdown marker, or −1 after an unclean shutdown.
-fn epoch_of_clean_stop(disk: &dyn Disk, path: &Path, dir: &LogDir) -> i64 {
+fn clean_shutdown_epoch_of(disk: &dyn Disk, path: &Path, dir: &LogDir) -> i64 {
     // The marker of a ZooKeeper-based broker has either −1 or an epoch that does not belong to this cluster.
     let epoch = dir.clean_broker_epoch().filter(|epoch| *epoch >= 0);
-    let old = disk.stat(&path.join(OLD_META));
-    let is_old = old.is_ok_and(|stat| stat.is_some());
-    epoch.unwrap_or(if is_old && dir.was_clean() { 0 } else { -1 })
+    let old_meta = disk.stat(&path.join(OLD_META));
+    let is_zookeeper_dir = old_meta.is_ok_and(|stat| stat.is_some());
+    epoch.unwrap_or(if is_zookeeper_dir && dir.was_clean() { 0 } else { -1 })
 }
 
 /// Checks that the disks belong to this node and are neither duplicated nor swapped. Returns the cluster id.
-fn check(config: &NodeConfig, disk: &dyn Disk, locked: &[LogDir]) -> Result<String, StartError> {
-    let formatted = |dir: &LogDir| dir.meta().and_then(|m| m.cluster_id.clone());
-    let Some(cluster_id) = locked.iter().find_map(formatted) else {
+fn check_dir_identities(config: &NodeConfig, disk: &dyn Disk, locked: &[LogDir]) -> Result<String, StartError> {
+    let cluster_id_of = |dir: &LogDir| dir.meta().and_then(|m| m.cluster_id.clone());
+    let Some(cluster_id) = locked.iter().find_map(cluster_id_of) else {
         return fail(format!(
             "{} is not formatted: run kafka-storage.sh format -t CLUSTER_ID -c CONFIG first, or mount its disk",
             locked[0].path().display()
@@ -143,8 +143,8 @@ fn check(config: &NodeConfig, disk: &dyn Disk, locked: &[LogDir]) -> Result<Stri
             continue;
         };
         check_owner(config.node_id(), dir.path(), meta, &cluster_id)?;
-        let is_old = meta.version == 0 && meta.directory_id.is_none();
-        if is_old && !holds_metadata(disk, config.metadata_log_dir()) {
+        let is_zookeeper_dir = meta.version == 0 && meta.directory_id.is_none();
+        if is_zookeeper_dir && !has_metadata_log(disk, config.metadata_log_dir()) {
             return fail(format!(
                 "{} belongs to a ZooKeeper-based broker. Start with that broker's properties file, or migrate its \
                  cluster with kafka-storage.sh format --from-zookeeper",
@@ -186,7 +186,7 @@ fn check_owner(
     Ok(())
 }
 
-fn holds_metadata(disk: &dyn Disk, path: &Path) -> bool {
+fn has_metadata_log(disk: &dyn Disk, path: &Path) -> bool {
     let files = disk.list(&metadata_partition_dir(path)).unwrap_or_default();
     let mut kinds = files.iter().filter_map(|file| FileKind::parse(&file.name));
     kinds.any(|(kind, _)| kind == FileKind::Log)
@@ -199,10 +199,10 @@ fn check_metadata_location(
     locked: &[LogDir],
 ) -> Result<(), StartError> {
     let expected = config.metadata_log_dir();
-    if holds_metadata(disk, expected) {
+    if has_metadata_log(disk, expected) {
         return Ok(());
     }
-    match locked.iter().find(|dir| holds_metadata(disk, dir.path())) {
+    match locked.iter().find(|dir| has_metadata_log(disk, dir.path())) {
         None => Ok(()),
         Some(dir) => fail(format!(
             "the metadata log is in {}, but is expected in {}: have two disks changed places? If not, set \
@@ -222,7 +222,7 @@ fn is_disk_failure(fault: &Fault) -> bool {
 }
 
 /// As in Kafka, the node starts with the remaining directories.
-fn offline(disk: &Arc<dyn Disk>, path: &Path, fault: &Fault) -> LogDir {
+fn offline_dir(disk: &Arc<dyn Disk>, path: &Path, fault: &Fault) -> LogDir {
     error!("log directory {} is offline: {fault}", path.display());
     LogDir::failed(disk.clone(), path)
 }

@@ -9,7 +9,7 @@ use super::{HostInfo, StartError};
 use crate::view::peer_logins::derive_key;
 
 /// The SASL logins of each listener, in the order of `listeners`. `None` for a listener without SASL.
-pub(super) fn for_listeners(
+pub(super) fn listener_logins(
     config: &NodeConfig,
     host: &HostInfo,
 ) -> Result<Vec<Option<Arc<ServerLogins>>>, StartError> {
@@ -22,7 +22,7 @@ pub(super) fn for_listeners(
             return Ok(None);
         }
         let logins =
-            ServerLogins::new(config, name, derive_key(&host.random, name), &host.kerberos);
+            ServerLogins::new(config, name, derive_key(&host.random_seed, name), &host.kerberos);
         logins
             .map(|logins| Some(Arc::new(logins)))
             .map_err(|error| StartError(error.to_string()))

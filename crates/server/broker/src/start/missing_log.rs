@@ -23,7 +23,7 @@ pub(super) fn check(
         return Ok(());
     }
     let dir = log.dir().display();
-    if names_other_controller(config) {
+    if has_other_controller(config) {
         tracing::warn!(
             "the metadata log in {dir} is missing or empty, so this node depends on another controller that has a copy"
         );
@@ -35,7 +35,7 @@ pub(super) fn check(
     ))
 }
 
-fn names_other_controller(config: &NodeConfig) -> bool {
+fn has_other_controller(config: &NodeConfig) -> bool {
     let local = config.advertised_controller_listeners();
     let is_local = |(host, port): &(String, u16)| {
         local

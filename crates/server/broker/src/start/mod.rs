@@ -95,7 +95,7 @@ pub struct HostInfo {
     /// The number of cores that the process may use.
     pub cores: usize,
     /// Secret random bytes from the operating system, which make authentication unpredictable.
-    pub random: [u8; 32],
+    pub random_seed: [u8; 32],
     /// The system's Kerberos library, for GSSAPI.
     pub kerberos: Arc<dyn Kerberos>,
     /// The object store, if tiered storage is enabled.
@@ -111,24 +111,24 @@ pub fn start(
     now: Now,
     out: &mut Outbox,
 ) -> Result<Parts, StartError> {
-    check_selector(&config)?;
+    check_replica_selector(&config)?;
     crate::remote_uploads::check(&config).map_err(StartError)?;
-    let listener_logins = logins::for_listeners(&config, host)?;
-    let peer_logins = PeerLogins::new(&config, host.random, &host.kerberos);
+    let listener_logins = logins::listener_logins(&config, host)?;
+    let peer_logins = PeerLogins::new(&config, host.random_seed, &host.kerberos);
     let peer_logins = peer_logins.map_err(StartError)?;
     let mut prng = Prng::new(seed);
-    let (reserving, locked) = lock_dirs_with_reserves(&config, disk, &mut prng, now)?;
-    let disk: Arc<dyn Disk> = reserving.clone();
+    let (reserving_disk, locked) = lock_dirs_with_reserves(&config, disk, &mut prng, now)?;
+    let disk: Arc<dyn Disk> = reserving_disk.clone();
     let mut settings = settings(&config, host, &locked.cluster_id, peer_logins);
     for (listener, logins) in settings.listeners.iter_mut().zip(listener_logins) {
         listener.logins = logins;
     }
     let metadata_dir = settings.metadata_dir.clone();
-    let registration = registration(&config, &settings, &locked, &mut prng, locked.clean_epoch);
+    let registration = registration(&config, &settings, &locked, &mut prng, locked.clean_shutdown_epoch);
     let bootstrap = bootstrap_records(&*disk, config.metadata_log_dir())?;
     let controller = controller(&config, &locked.cluster_id, bootstrap, &mut prng);
     let raft = raft_config(&config, &settings, &locked);
-    let dirs = Dirs::new(reserving, locked.dirs, locked.metadata_only);
+    let dirs = Dirs::new(reserving_disk, locked.dirs, locked.separate_metadata_dir);
     if settings
         .listeners
         .iter()
@@ -160,9 +160,9 @@ pub fn start(
     let prepared = Prepared {
         quorum,
         publisher: Publisher::new(broker.clone(), incarnation, prng.fork()),
-        groups: groups(&config, &broker, &mut prng),
-        transactions: transactions(&config, &broker, &mut prng),
-        share_states: share_states(&config, &broker, &mut prng),
+        groups: group_coordinator(&config, &broker, &mut prng),
+        transactions: transaction_coordinator(&config, &broker, &mut prng),
+        share_states: share_coordinator(&config, &broker, &mut prng),
         lifecycle: lifecycle(&config, &broker, registration, &mut prng, now),
     };
     Ok(Parts::new(prepared, Context { broker, prng, now }))
@@ -242,19 +242,19 @@ fn lock_dirs_with_reserves(
     paths.push(config.metadata_log_dir().to_path_buf());
     let size = ReserveSize {
         bytes: config.get(keys::LOG_DIR_RESERVE_BYTES).max(0) as u64,
-        grows: !config.is_set(keys::LOG_DIR_RESERVE_BYTES),
+        grows_with_partitions: !config.is_set(keys::LOG_DIR_RESERVE_BYTES),
     };
-    let reserving = Arc::new(ReservingDisk::new(disk, &paths, size));
-    let disk: Arc<dyn Disk> = reserving.clone();
+    let reserving_disk = Arc::new(ReservingDisk::new(disk, &paths, size));
+    let disk: Arc<dyn Disk> = reserving_disk.clone();
     let locked = lock_dirs(config, &disk, prng, now)?;
     let dirs = locked.dirs.iter().map(|(_, dir)| dir);
     let partitions = dirs.clone().map(|dir| dir.partitions_loaded()).sum();
-    for dir in dirs.chain(&locked.metadata_only) {
+    for dir in dirs.chain(&locked.separate_metadata_dir) {
         if !dir.is_failed() {
-            reserving.allocate_reserve(dir.path(), partitions);
+            reserving_disk.allocate_reserve(dir.path(), partitions);
         }
     }
-    Ok((reserving, locked))
+    Ok((reserving_disk, locked))
 }
 
 fn snapshot_policy(config: &NodeConfig, now: Now) -> SnapshotPolicy {
@@ -271,7 +271,7 @@ fn metadata_retention(config: &NodeConfig) -> Retention {
 }
 
 /// Only Kafka's built-in selectors are supported, because Java classes cannot be loaded.
-fn check_selector(config: &NodeConfig) -> Result<(), StartError> {
+fn check_replica_selector(config: &NodeConfig) -> Result<(), StartError> {
     match config.get(keys::REPLICA_SELECTOR_CLASS) {
         None | Some(RACK_SELECTOR | LEADER_SELECTOR) => Ok(()),
         Some(other) => fail(format!(
@@ -296,7 +296,7 @@ fn settings(
         threads: Threads::new(config, host.cores),
         inter_broker_listener: config.inter_broker_listener().to_owned(),
         peer_logins: Arc::new(peer_logins),
-        forwarding: Arc::new(ForwardingKey::new(derive_key(&host.random, FORWARDING_KEY_PURPOSE))),
+        forwarding_key: Arc::new(ForwardingKey::new(derive_key(&host.random_seed, FORWARDING_KEY_PURPOSE))),
         remote_storage: host.remote_storage.clone(),
         broker_session_timeout: config.millis(keys::BROKER_SESSION_TIMEOUT_MS),
         replica_fetch_backoff: config.millis(keys::REPLICA_FETCH_BACKOFF_MS),
@@ -306,12 +306,12 @@ fn settings(
         replica_fetch_min_bytes: config.get(keys::REPLICA_FETCH_MIN_BYTES),
         replica_fetch_wait_max_ms: config.get(keys::REPLICA_FETCH_WAIT_MAX_MS),
         replica_lag_time_max: config.millis(keys::REPLICA_LAG_TIME_MAX_MS),
-        client_windows: windows(config, CLIENT_WINDOWS),
-        mutation_windows: windows(config, MUTATION_WINDOWS),
-        replication_windows: windows(config, REPLICATION_WINDOWS),
-        moves_windows: windows(config, DIR_MOVE_WINDOWS),
-        concurrent_moves: concurrent_moves(config),
-        reads_by_rack: config.get(keys::REPLICA_SELECTOR_CLASS) == Some(RACK_SELECTOR),
+        client_quota_windows: quota_windows(config, CLIENT_WINDOWS),
+        mutation_windows: quota_windows(config, MUTATION_WINDOWS),
+        replication_windows: quota_windows(config, REPLICATION_WINDOWS),
+        dir_move_windows: quota_windows(config, DIR_MOVE_WINDOWS),
+        concurrent_dir_moves: concurrent_moves(config),
+        is_rack_aware_fetch: config.get(keys::REPLICA_SELECTOR_CLASS) == Some(RACK_SELECTOR),
         fetch_bytes_max: config.get(keys::FETCH_MAX_BYTES).max(0) as usize,
         fetch_sessions_max: config
             .get(keys::MAX_INCREMENTAL_FETCH_SESSION_CACHE_SLOTS)
@@ -368,7 +368,7 @@ const DIR_MOVE_WINDOWS: WindowKeys = [
     keys::ALTER_LOG_DIRS_REPLICATION_QUOTA_WINDOW_SIZE_SECONDS,
 ];
 
-fn windows(config: &NodeConfig, [count, seconds]: WindowKeys) -> Windows {
+fn quota_windows(config: &NodeConfig, [count, seconds]: WindowKeys) -> Windows {
     let (count, seconds) = (config.get(count), config.get(seconds));
     Windows {
         count: count.max(1) as usize,
@@ -390,12 +390,12 @@ fn listeners(config: &NodeConfig, host: &HostInfo) -> Vec<ListenerSettings> {
         .zip(&host.ports)
         .map(|(listener, port)| {
             let endpoint = &listener.endpoint;
-            let mut announced = advertised.iter().chain(&controllers);
-            let announced = announced.find(|e| e.listener == endpoint.listener);
+            let mut advertised_endpoint = advertised.iter().chain(&controllers);
+            let advertised_endpoint = advertised_endpoint.find(|e| e.listener == endpoint.listener);
             // A listener that is not advertised may use the wildcard address in any cluster.
             let advertises_local_address =
-                announced.is_some_and(|announced| announced.host == ANY_ADDRESS);
-            let announced = announced.unwrap_or(endpoint);
+                advertised_endpoint.is_some_and(|advertised_endpoint| advertised_endpoint.host == ANY_ADDRESS);
+            let advertised_endpoint = advertised_endpoint.unwrap_or(endpoint);
             ListenerSettings {
                 name: endpoint.listener.clone(),
                 kind: if listener.controller {
@@ -405,16 +405,16 @@ fn listeners(config: &NodeConfig, host: &HostInfo) -> Vec<ListenerSettings> {
                 },
                 bind_host: endpoint.host.clone(),
                 bind_port: *port,
-                advertised_host: match announced.host.as_str() {
+                advertised_host: match advertised_endpoint.host.as_str() {
                     "" | ANY_ADDRESS => host.host.clone(),
                     host => host.to_owned(),
                 },
                 advertises_local_address,
                 container_network: config.container_network(),
-                advertised_port: if announced.port == 0 {
+                advertised_port: if advertised_endpoint.port == 0 {
                     *port
                 } else {
-                    announced.port
+                    advertised_endpoint.port
                 },
                 security_protocol: endpoint.protocol.id(),
                 logins: None,
@@ -440,8 +440,8 @@ fn registration(
     Registration {
         broker_id: settings.node.0,
         cluster_id: settings.cluster_id.clone(),
-        incarnation: settings.forwarding.incarnation(Uuid::random(prng)),
-        listeners: brokers.map(listener).collect(),
+        incarnation: settings.forwarding_key.incarnation(Uuid::random(prng)),
+        listeners: brokers.map(registration_listener).collect(),
         features: features(),
         rack: config.get(keys::BROKER_RACK).map(str::to_owned),
         log_dirs,
@@ -453,7 +453,7 @@ fn registration(
     }
 }
 
-fn listener(l: &ListenerSettings) -> Listener {
+fn registration_listener(l: &ListenerSettings) -> Listener {
     Listener {
         name: l.name.clone().into(),
         host: l.advertised_host.clone().into(),
@@ -484,7 +484,7 @@ fn lifecycle(
     Lifecycle::new(
         config.is_broker().then_some(registration),
         config.is_controller().then_some(controller),
-        broker.view.published_cell(),
+        broker.view.shared_published_offset(),
         Box::new(move || QuorumProgress::read(&view.counts.quorum)),
         now,
     )
@@ -500,7 +500,7 @@ fn controller_registration(
     ControllerRegistrationState::new(
         config.node_id(),
         Uuid::random(prng),
-        controller_listeners.map(listener).collect(),
+        controller_listeners.map(registration_listener).collect(),
         features(),
     )
 }
@@ -521,7 +521,7 @@ fn raft_config(config: &NodeConfig, settings: &Settings, locked: &LockedDirs) ->
     });
     let mut raft = RaftConfig::new(
         config.node_id(),
-        locked.metadata_directory,
+        locked.metadata_directory_id,
         &locked.cluster_id,
     );
     raft.endpoints = endpoints.collect();
@@ -529,7 +529,7 @@ fn raft_config(config: &NodeConfig, settings: &Settings, locked: &LockedDirs) ->
         raft.listener = first.clone();
     }
     raft.static_voters = static_voters(config.voters(), &raft.listener);
-    raft.bootstrap = bootstrap(config);
+    raft.bootstrap = bootstrap_addresses(config);
     raft.auto_join = config.get(keys::CONTROLLER_QUORUM_AUTO_JOIN_ENABLE);
     raft.auto_join_voters_max = config
         .get(keys::CONTROLLER_QUORUM_AUTO_JOIN_VOTERS_MAX)
@@ -558,12 +558,12 @@ fn append_linger(config: &NodeConfig) -> Duration {
 }
 
 /// The addresses to contact if no leader is known: `controller.quorum.bootstrap.servers` and the static voters.
-fn bootstrap(config: &NodeConfig) -> Vec<(String, u16)> {
-    let others = config.voters().iter();
-    let others = others.filter(|voter| voter.id != config.node_id());
-    let others = others.map(|v| (v.host.clone(), v.port));
+fn bootstrap_addresses(config: &NodeConfig) -> Vec<(String, u16)> {
+    let other_voters = config.voters().iter();
+    let other_voters = other_voters.filter(|voter| voter.id != config.node_id());
+    let other_voters = other_voters.map(|v| (v.host.clone(), v.port));
     let mut servers = config.bootstrap_servers().to_vec();
-    servers.extend(others);
+    servers.extend(other_voters);
     servers
 }
 
@@ -596,7 +596,7 @@ fn controller(
     })
 }
 
-fn groups(config: &NodeConfig, broker: &Broker, prng: &mut Prng) -> Sharded<Groups> {
+fn group_coordinator(config: &NodeConfig, broker: &Broker, prng: &mut Prng) -> Sharded<Groups> {
     let group_config = GroupConfig {
         session_timeout_ms_min: config.get(keys::GROUP_MIN_SESSION_TIMEOUT_MS),
         session_timeout_ms_max: config.get(keys::GROUP_MAX_SESSION_TIMEOUT_MS),
@@ -608,7 +608,7 @@ fn groups(config: &NodeConfig, broker: &Broker, prng: &mut Prng) -> Sharded<Grou
             .get(keys::OFFSETS_RETENTION_CHECK_INTERVAL_MS)
             .max(1) as u64,
         offsets_commit_timeout_ms: config.get(keys::OFFSETS_COMMIT_TIMEOUT_MS).max(1) as u64,
-        consumer: consumer_groups(config),
+        consumer: consumer_group_config(config),
         share: ShareGroupConfig {
             members_max: config.get(keys::GROUP_SHARE_MAX_SIZE),
             ..ShareGroupConfig::default()
@@ -619,9 +619,9 @@ fn groups(config: &NodeConfig, broker: &Broker, prng: &mut Prng) -> Sharded<Grou
         },
         ..GroupConfig::default()
     };
-    let load_bytes = config.get(keys::OFFSETS_LOAD_BUFFER_SIZE).max(1) as u32;
+    let load_buffer_bytes = config.get(keys::OFFSETS_LOAD_BUFFER_SIZE).max(1) as u32;
     let codec = codec(config, keys::OFFSETS_TOPIC_COMPRESSION_CODEC);
-    Groups::sharded(broker, group_config, load_bytes, codec, prng.fork())
+    Groups::sharded(broker, group_config, load_buffer_bytes, codec, prng.fork())
 }
 
 fn codec(config: &NodeConfig, key: BrokerKey<i32>) -> Codec {
@@ -634,7 +634,7 @@ fn codec(config: &NodeConfig, key: BrokerKey<i32>) -> Codec {
     })
 }
 
-fn consumer_groups(config: &NodeConfig) -> ConsumerGroupConfig {
+fn consumer_group_config(config: &NodeConfig) -> ConsumerGroupConfig {
     let assignors = config.consumer_assignors();
     ConsumerGroupConfig {
         members_max: config.get(keys::GROUP_CONSUMER_MAX_SIZE),
@@ -649,7 +649,7 @@ fn consumer_groups(config: &NodeConfig) -> ConsumerGroupConfig {
     }
 }
 
-fn transactions(config: &NodeConfig, broker: &Broker, prng: &mut Prng) -> Transactions {
+fn transaction_coordinator(config: &NodeConfig, broker: &Broker, prng: &mut Prng) -> Transactions {
     let txn = TxnConfig {
         timeout_ms_max: config.get(keys::TRANSACTION_MAX_TIMEOUT_MS),
         id_expiration_ms: i64::from(config.get(keys::TRANSACTIONAL_ID_EXPIRATION_MS)),
@@ -664,7 +664,7 @@ fn transactions(config: &NodeConfig, broker: &Broker, prng: &mut Prng) -> Transa
         ..TxnConfig::default()
     };
     let options = TransactionsOptions {
-        load_bytes: config
+        load_buffer_bytes: config
             .get(keys::TRANSACTION_STATE_LOG_LOAD_BUFFER_SIZE)
             .max(1) as u32,
         verification_backoff: config.millis(keys::ADD_PARTITIONS_TO_TXN_RETRY_BACKOFF_MS),
@@ -674,7 +674,7 @@ fn transactions(config: &NodeConfig, broker: &Broker, prng: &mut Prng) -> Transa
     Transactions::new(broker.clone(), txn, options, prng.fork())
 }
 
-fn share_states(config: &NodeConfig, broker: &Broker, prng: &mut Prng) -> ShareStates {
+fn share_coordinator(config: &NodeConfig, broker: &Broker, prng: &mut Prng) -> ShareStates {
     let share = ShareConfig {
         updates_per_snapshot: config
             .get(keys::SHARE_COORDINATOR_SNAPSHOT_UPDATE_RECORDS_PER_SNAPSHOT),
@@ -683,12 +683,12 @@ fn share_states(config: &NodeConfig, broker: &Broker, prng: &mut Prng) -> ShareS
         cold_snapshot_interval: config
             .millis(keys::SHARE_COORDINATOR_COLD_PARTITION_SNAPSHOT_INTERVAL_MS),
     };
-    let load_bytes = config.get(keys::SHARE_COORDINATOR_LOAD_BUFFER_SIZE).max(1) as u32;
+    let load_buffer_bytes = config.get(keys::SHARE_COORDINATOR_LOAD_BUFFER_SIZE).max(1) as u32;
     let codec = codec(
         config,
         keys::SHARE_COORDINATOR_STATE_TOPIC_COMPRESSION_CODEC,
     );
-    ShareStates::new(broker.clone(), share, load_bytes, codec, prng.fork())
+    ShareStates::new(broker.clone(), share, load_buffer_bytes, codec, prng.fork())
 }
 
 /// The records that an empty metadata log begins with.

@@ -24,7 +24,7 @@ use milena_node_dirs::metadata_log::MetadataLog;
 const READ_BYTES: usize = 8 << 20;
 
 /// Checks the empty directories among the locked ones, before anything is written to them.
-pub(super) fn check_empty(
+pub(super) fn check_empty_dirs(
     config: &NodeConfig,
     disk: &Arc<dyn Disk>,
     locked: &[LogDir],
@@ -34,13 +34,13 @@ pub(super) fn check_empty(
     let Some(empty) = locked.iter().find(|dir| is_empty(dir)) else {
         return Ok(());
     };
-    let image = last_image(config, disk, now)
+    let image = load_local_image(config, disk, now)
         .map_err(|fault| StartError(format!("the metadata log can't be read: {fault}")))?;
     let formatted = locked.iter().filter(|dir| dir.meta().is_some());
     let formatted: Vec<&LogDir> = formatted.collect();
     let reason = match image.cluster.broker(config.node_id().0) {
-        Some(_) => MissingPartitions::find(&image, config, &**disk, &formatted).reason(locked),
-        None if formatted.iter().any(|dir| holds_partitions(dir)) => {
+        Some(_) => MissingPartitions::find(&image, config, &**disk, &formatted).rejection_reason(locked),
+        None if formatted.iter().any(|dir| has_partitions(dir)) => {
             reached("an empty log directory, and no metadata that tells of this node");
             Some("this node's metadata log does not show which partitions it held".to_owned())
         }
@@ -62,7 +62,7 @@ pub(super) fn check_single_broker(
     disk: &Arc<dyn Disk>,
     now: Now,
 ) -> Result<(), StartError> {
-    let image = last_image(config, disk, now)
+    let image = load_local_image(config, disk, now)
         .map_err(|fault| StartError(format!("the metadata log can't be read: {fault}")))?;
     let node_id = config.node_id().0;
     match image.cluster.brokers.keys().find(|id| **id != node_id) {
@@ -80,7 +80,7 @@ struct MissingPartitions {
     count: usize,
     example: Option<TopicPartition>,
     /// The ids of the missing directories.
-    ids: BTreeSet<Uuid>,
+    directory_ids: BTreeSet<Uuid>,
 }
 
 impl MissingPartitions {
@@ -107,7 +107,7 @@ impl MissingPartitions {
                 let has_partition = |dir: &&LogDir| is_dir(disk, &dir.partition_path(&name));
                 if !formatted.iter().any(has_partition) {
                     missing.count += 1;
-                    missing.ids.insert(id);
+                    missing.directory_ids.insert(id);
                     missing.example.get_or_insert(name);
                 }
             }
@@ -116,9 +116,9 @@ impl MissingPartitions {
     }
 
     /// The reason to reject an empty directory, if any. A failed directory may hold the missing partitions.
-    fn reason(self, locked: &[LogDir]) -> Option<String> {
+    fn rejection_reason(self, locked: &[LogDir]) -> Option<String> {
         let failed = locked.iter().filter(|dir| dir.is_failed()).count();
-        let example = self.example.filter(|_| self.ids.len() > failed)?;
+        let example = self.example.filter(|_| self.directory_ids.len() > failed)?;
         reached("an empty log directory where partitions lay");
         Some(format!(
             "{} partitions of this node are in no directory that is available (for example {example})",
@@ -131,7 +131,7 @@ fn is_dir(disk: &dyn Disk, path: &Path) -> bool {
     matches!(disk.stat(path), Ok(Some(stat)) if stat.is_dir)
 }
 
-fn holds_partitions(dir: &LogDir) -> bool {
+fn has_partitions(dir: &LogDir) -> bool {
     dir.partitions().is_ok_and(|found| !found.is_empty())
 }
 
@@ -149,7 +149,7 @@ fn format_command(config: &NodeConfig, locked: &[LogDir]) -> String {
 }
 
 /// Loads the metadata from the local disk. Uncommitted records are included, as the best information available.
-fn last_image(config: &NodeConfig, disk: &Arc<dyn Disk>, now: Now) -> Result<Image, Fault> {
+fn load_local_image(config: &NodeConfig, disk: &Arc<dyn Disk>, now: Now) -> Result<Image, Fault> {
     let options = metadata_log_options(config);
     let (log, _) = MetadataLog::open(disk.clone(), config.metadata_log_dir(), options, now)?;
     let mut loader = Loader::default();

@@ -26,12 +26,12 @@ pub(super) fn authorizer(config: &NodeConfig) -> Option<Arc<StandardAuthorizer>>
 /// Warns if a principal that this node uses toward other nodes is not a super user. Without ACLs it cannot join them,
 /// and their logs show only a generic denial.
 fn warn_if_not_super_user(config: &NodeConfig, authorizer: &StandardAuthorizer) {
-    let between_brokers = config.is_broker().then_some(config.inter_broker_listener());
-    let to_controllers = config.controller_listener_names().first();
+    let inter_broker_listener = config.is_broker().then_some(config.inter_broker_listener());
+    let controller_listener = config.controller_listener_names().first();
     let listeners = [
-        (between_brokers, keys::SASL_MECHANISM_INTER_BROKER_PROTOCOL),
+        (inter_broker_listener, keys::SASL_MECHANISM_INTER_BROKER_PROTOCOL),
         (
-            to_controllers.map(String::as_str),
+            controller_listener.map(String::as_str),
             keys::SASL_MECHANISM_CONTROLLER_PROTOCOL,
         ),
     ];

@@ -55,16 +55,16 @@ impl View {
         let listener = &self.settings.listeners[caller.listener];
         let endpoint = broker.listeners.get(listener.name.as_str())?;
         if broker.id == self.settings.node.0
-            && let Some(changed) = self.layers.load().dynamic_address(&listener.name)
+            && let Some(dynamic_address) = self.layers.load().dynamic_address(&listener.name)
         {
-            return Some((changed.host.into(), changed.port));
+            return Some((dynamic_address.host.into(), dynamic_address.port));
         }
-        let is_neighbor = broker.id == self.settings.node.0
+        let is_in_container_network = broker.id == self.settings.node.0
             && !caller.is_local
             && listener
                 .container_network
                 .is_some_and(|network| network.is_neighbor(caller.host));
-        if is_neighbor || listener.advertises_local_address && self.is_single_broker() {
+        if is_in_container_network || listener.advertises_local_address && self.is_single_broker() {
             return Some((caller.local_address.to_string().into(), listener.bind_port));
         }
         let advertised = (endpoint.host.clone(), endpoint.port);
@@ -81,9 +81,9 @@ impl View {
                 advertised
             });
         }
-        let is_same =
+        let has_same_address =
             advertised.0 == *listener.advertised_host && advertised.1 == listener.advertised_port;
-        Some(if is_local || is_same {
+        Some(if is_local || has_same_address {
             (internal.host.clone(), internal.port)
         } else {
             advertised

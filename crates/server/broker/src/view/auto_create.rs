@@ -27,7 +27,7 @@ pub(crate) fn creation_request(
     let topics = names
         .iter()
         .filter(|name| view.settings.auto_create_topics || topics::is_internal(name));
-    let topics = topics.map(|name| creatable(&view.settings, name));
+    let topics = topics.map(|name| creatable_topic(&view.settings, name));
     creation_request_for(view, topics, now)
 }
 
@@ -37,9 +37,9 @@ pub(crate) fn creation_request_for(
     topics: impl IntoIterator<Item = CreatableTopic>,
     now: Now,
 ) -> Option<CreateTopicsRequest> {
-    view.creations.expire(now);
+    view.topic_creations.expire(now);
     let topics = topics.into_iter();
-    let topics = topics.filter(|topic| view.creations.begin(&topic.name, now));
+    let topics = topics.filter(|topic| view.topic_creations.try_begin(&topic.name, now));
     let topics: Vec<CreatableTopic> = topics.collect();
     (!topics.is_empty()).then(|| CreateTopicsRequest {
         topics,
@@ -49,7 +49,7 @@ pub(crate) fn creation_request_for(
 }
 
 /// Requests an internal topic and reports a failure, because groups and transactions cannot work without it.
-pub(crate) fn create_internal(view: &Arc<View>, name: &'static str, now: Now, out: &mut Outbox) {
+pub(crate) fn create_internal_topic(view: &Arc<View>, name: &'static str, now: Now, out: &mut Outbox) {
     if let Some(request) = creation_request(view, &[name.into()], now) {
         let callback = Arc::new(InternalTopicCallback(view.clone()));
         view.call_controller(request, Some(callback), out);
@@ -73,7 +73,7 @@ impl ControllerCallback for InternalTopicCallback {
         let topics = body.topics.iter();
         for topic in topics.filter(|topic| !success_codes.contains(&topic.error_code)) {
             let reason = error_message(topic);
-            if self.0.creations.record_error(&topic.name, &reason) {
+            if self.0.topic_creations.record_error(&topic.name, &reason) {
                 warn!("{reason}");
             }
         }
@@ -112,43 +112,43 @@ pub(crate) fn with_broker_defaults(settings: &Settings, name: &str) -> Creatable
     }
 }
 
-fn creatable(s: &Settings, name: &Str) -> CreatableTopic {
-    let mut topic = with_broker_defaults(s, name);
+fn creatable_topic(settings: &Settings, name: &Str) -> CreatableTopic {
+    let mut topic = with_broker_defaults(settings, name);
     if name.as_str() == topics::CONSUMER_OFFSETS {
-        topic.num_partitions = s.offsets_topic_partitions;
-        topic.replication_factor = s.offsets_topic_replication;
-        let segment = s.offsets_topic_segment_bytes.to_string();
+        topic.num_partitions = settings.offsets_topic_partitions;
+        topic.replication_factor = settings.offsets_topic_replication;
+        let segment_bytes = settings.offsets_topic_segment_bytes.to_string();
         topic.configs = vec![
             config("cleanup.policy", "compact"),
-            config("segment.bytes", &segment),
+            config("segment.bytes", &segment_bytes),
             config("compression.type", "producer"),
         ];
     }
     if name.as_str() == topics::TRANSACTION_STATE {
-        topic.num_partitions = s.transaction_topic_partitions;
-        topic.replication_factor = s.transaction_topic_replication;
-        let segment = s.transaction_topic_segment_bytes.to_string();
+        topic.num_partitions = settings.transaction_topic_partitions;
+        topic.replication_factor = settings.transaction_topic_replication;
+        let segment_bytes = settings.transaction_topic_segment_bytes.to_string();
         topic.configs = vec![
             config("unclean.leader.election.enable", "false"),
             config("compression.type", "uncompressed"),
             config("cleanup.policy", "compact"),
             config(
                 "min.insync.replicas",
-                &s.transaction_topic_min_isr.to_string(),
+                &settings.transaction_topic_min_isr.to_string(),
             ),
-            config("segment.bytes", &segment),
+            config("segment.bytes", &segment_bytes),
         ];
     }
     if name.as_str() == topics::SHARE_GROUP_STATE {
-        topic.num_partitions = s.share_topic_partitions;
-        topic.replication_factor = s.share_topic_replication;
+        topic.num_partitions = settings.share_topic_partitions;
+        topic.replication_factor = settings.share_topic_replication;
         topic.configs = vec![
             // The coordinator deletes obsolete records itself.
             config("cleanup.policy", "delete"),
             config("retention.ms", "-1"),
             config("compression.type", "producer"),
-            config("min.insync.replicas", &s.share_topic_min_isr.to_string()),
-            config("segment.bytes", &s.share_topic_segment_bytes.to_string()),
+            config("min.insync.replicas", &settings.share_topic_min_isr.to_string()),
+            config("segment.bytes", &settings.share_topic_segment_bytes.to_string()),
         ];
     }
     topic

@@ -21,8 +21,8 @@ pub(crate) type Overrides = BTreeMap<String, String>;
 
 /// The configs that the metadata sets for a resource.
 pub(crate) fn overrides(image: &Image, resource: &ConfigResource) -> Overrides {
-    let set = image.configs.get(resource);
-    set.iter()
+    let configs = image.configs.get(resource);
+    configs.iter()
         .map(|(k, v)| (k.to_string(), v.to_string()))
         .collect()
 }
@@ -41,7 +41,7 @@ pub(crate) fn mirror_mark(image: &Image, topic: &str) -> MirrorMark {
 
 /// Resolves the conflicts of `remote.storage.enable=true` that the controller cannot refuse, because they depend on this
 /// broker's configuration. A topic with remote records stays tiered, or its log start offset would skip them.
-fn limit_tiering(settings: &mut TopicSettings, topic: &str, config: &NodeConfig) {
+fn resolve_tiering_conflicts(settings: &mut TopicSettings, topic: &str, config: &NodeConfig) {
     if !super::topics::may_be_tiered(topic) {
         warn!(
             topic,
@@ -70,7 +70,7 @@ fn limit_tiering(settings: &mut TopicSettings, topic: &str, config: &NodeConfig)
 
 /// Without uploads, retention would raise the log start offset of a tiered log and delete records that were never
 /// uploaded. While deletion is disabled, it deletes only the local copies of uploaded segments instead.
-fn keep_log_start(options: &mut LogOptions) {
+fn preserve_log_start(options: &mut LogOptions) {
     if let Some(tiering) = options.tiering.as_mut().filter(|it| it.is_copy_disabled) {
         *tiering = Tiering {
             local_retention_ms: options.retention_ms,
@@ -100,22 +100,22 @@ impl View {
         for warning in warnings {
             warn!("ignoring a stored broker config: {}", warning.0);
         }
-        let earlier = self.layers.swap(Arc::new(layers));
+        let previous = self.layers.swap(Arc::new(layers));
         let current = self.layers.load();
-        self.logins.renew(earlier.current(), current.current());
+        self.logins.apply_config_change(previous.current(), current.current());
         let peer_logins = &self.settings.peer_logins;
-        peer_logins.renew(earlier.current(), current.current());
+        peer_logins.apply_config_change(previous.current(), current.current());
         let threads = &self.settings.threads;
-        threads.log_changes(earlier.current(), current.current());
+        threads.log_changes(previous.current(), current.current());
     }
 
     /// A share group's current redelivery delays for released records.
     pub fn release_delays(&self, group: &str) -> ReleaseDelays {
         let image = self.image();
-        let all = ConfigResource::default_broker();
+        let cluster_defaults = ConfigResource::default_broker();
         ReleaseDelays::from_config(|key| {
             let key = ExtensionKey::find(Owner::Group, key)?;
-            let value = image.configs.value(&all, &key.stored(group))?;
+            let value = image.configs.value(&cluster_defaults, &key.stored(group))?;
             Some(value.as_str())
         })
     }
@@ -129,8 +129,8 @@ impl View {
     /// The topics with `retention.on.full=true`.
     pub(crate) fn droppable_topics(&self) -> BTreeSet<Uuid> {
         let image = self.image();
-        let all = image.configs.get(&ConfigResource::default_broker());
-        let topics = all.iter().filter_map(|(stored, value)| {
+        let cluster_defaults = image.configs.get(&ConfigResource::default_broker());
+        let topics = cluster_defaults.iter().filter_map(|(stored, value)| {
             let (key, id) = ExtensionKey::parse_stored(stored)?;
             let is_enabled = key.name == RETENTION_ON_FULL && switch(value) == Some(true);
             is_enabled.then(|| id.parse().ok()).flatten()
@@ -150,7 +150,7 @@ impl View {
         }
         settings.mirror = mirror_mark(image, topic);
         if settings.remote_storage_enable {
-            limit_tiering(&mut settings, topic, layers.current());
+            resolve_tiering_conflicts(&mut settings, topic, layers.current());
         }
         settings
     }
@@ -163,7 +163,7 @@ impl View {
         options.may_be_tiered = layers.current().has_remote_storage();
         match LocalRetention::prove(settings, Access::of(layers.current())) {
             Some(proof) => options.retention_permit = Some(RetentionPermit::new(&proof)),
-            None => keep_log_start(&mut options),
+            None => preserve_log_start(&mut options),
         }
         options
     }

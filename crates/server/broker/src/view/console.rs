@@ -9,14 +9,14 @@ use super::View;
 
 impl View {
     /// Verifies the claim of a console against the published broker registrations.
-    pub(crate) fn verify_claim(
+    pub(crate) fn verify_forwarded_client(
         &self,
         claim: &[u8],
         now: Timestamp,
     ) -> Result<ForwardedClient, InvalidClaim> {
         let image = self.image();
-        let registered = |id: BrokerId| Some(image.cluster.broker(id.0)?.incarnation);
-        ForwardedClient::verify(claim, registered, now)
+        let incarnation_of = |id: BrokerId| Some(image.cluster.broker(id.0)?.incarnation);
+        ForwardedClient::verify(claim, incarnation_of, now)
     }
 
     /// See [`milena_auth::LocalBroker::mechanism_for`].
@@ -28,7 +28,7 @@ impl View {
     ) -> Option<&'static str> {
         let mut listeners = self.settings.listeners.iter();
         let index = listeners.position(|settings| settings.name.eq_ignore_ascii_case(listener))?;
-        let logins = self.logins.at(index)?;
+        let logins = self.logins.for_listener(index)?;
         logins.mechanism_for(user, password, &self.image().security)
     }
 
@@ -38,7 +38,7 @@ impl View {
         let brokers = image.cluster.brokers.values();
         let mut others = brokers.filter(|broker| broker.id != self.node().0 && !broker.fenced);
         let internal = &self.settings.inter_broker_listener;
-        others.all(|broker| is_usable(host(broker, listener), host(broker, internal)))
+        others.all(|broker| is_usable_address(host(broker, listener), host(broker, internal)))
     }
 }
 
@@ -49,20 +49,20 @@ fn host<'a>(broker: &'a Broker, listener: &str) -> Option<&'a str> {
 
 /// A loopback address leads to another broker only if that broker runs on this host, which its inter-broker address
 /// shows. Containers often advertise `localhost` for clients outside.
-fn is_usable(host: Option<&str>, inter_broker_host: Option<&str>) -> bool {
+fn is_usable_address(host: Option<&str>, inter_broker_host: Option<&str>) -> bool {
     host.is_some_and(|host| !is_loopback(host) || inter_broker_host.is_none_or(is_loopback))
 }
 
 #[cfg(test)]
 mod tests {
-    use super::is_usable;
+    use super::is_usable_address;
 
     #[test]
     fn a_loopback_address_is_usable_only_on_the_same_host() {
-        assert!(is_usable(Some("kafka2.example.com"), Some("kafka2")));
-        assert!(is_usable(Some("localhost"), Some("127.0.0.1")));
-        assert!(!is_usable(Some("localhost"), Some("kafka2")));
-        assert!(!is_usable(Some("127.0.0.1"), Some("10.0.0.2")));
-        assert!(!is_usable(None, Some("kafka2")));
+        assert!(is_usable_address(Some("kafka2.example.com"), Some("kafka2")));
+        assert!(is_usable_address(Some("localhost"), Some("127.0.0.1")));
+        assert!(!is_usable_address(Some("localhost"), Some("kafka2")));
+        assert!(!is_usable_address(Some("127.0.0.1"), Some("10.0.0.2")));
+        assert!(!is_usable_address(None, Some("kafka2")));
     }
 }

@@ -39,7 +39,7 @@ impl View {
     }
 
     /// The SASL login for connecting to a host in a lane, or `None` if none is required.
-    pub fn login_to(&self, host: &str, channel: PeerChannel, now: Now) -> Option<Box<dyn Login>> {
+    pub fn login_for_peer(&self, host: &str, channel: PeerChannel, now: Now) -> Option<Box<dyn Login>> {
         let logins = &self.settings.peer_logins;
         let logins = if channel.is_to_controller() {
             logins.to_controllers()
@@ -74,7 +74,7 @@ impl View {
     pub fn resolve_peer(&self, peer: &PeerAddress) -> Option<(String, u16)> {
         match peer {
             PeerAddress::Endpoint { host, port } => Some((host.clone(), *port)),
-            PeerAddress::Broker(_) if !self.settings.peer_logins.reaches_brokers => None,
+            PeerAddress::Broker(_) if !self.settings.peer_logins.can_reach_brokers => None,
             PeerAddress::Broker(id) => {
                 let image = self.image();
                 let listeners = &image.cluster.broker(id.0)?.listeners;

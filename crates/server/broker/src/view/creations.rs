@@ -21,19 +21,19 @@ pub(crate) struct PendingCreations {
 
 impl PendingCreations {
     /// Records a creation request. Returns false if one was made recently.
-    pub fn begin(&self, name: &Str, now: Now) -> bool {
-        let mut all = self.requested.lock().expect("no panic while held");
-        if all.len() >= TOPICS_MAX || all.contains_key(name) {
+    pub fn try_begin(&self, name: &Str, now: Now) -> bool {
+        let mut requested = self.requested.lock().expect("no panic while held");
+        if requested.len() >= TOPICS_MAX || requested.contains_key(name) {
             return false;
         }
-        all.insert(name.detached(), now.mono);
+        requested.insert(name.detached(), now.mono);
         true
     }
 
     /// Expires old requests, so that they can be repeated.
     pub fn expire(&self, now: Now) {
-        let mut all = self.requested.lock().expect("no panic while held");
-        all.retain(|_, requested_at| now.mono.since(*requested_at) < RETRY_INTERVAL);
+        let mut requested = self.requested.lock().expect("no panic while held");
+        requested.retain(|_, requested_at| now.mono.since(*requested_at) < RETRY_INTERVAL);
     }
 
     /// Records a creation error, and returns whether it is new.

@@ -23,16 +23,16 @@ impl<T> Default for MetadataDerivedCache<T> {
 impl<T: Clone> MetadataDerivedCache<T> {
     /// Returns the current value, calling `compute` if the metadata has changed.
     pub fn get_or_compute(&self, view: &View, name: &str, compute: impl FnOnce() -> T) -> T {
-        let upto = view.published();
+        let published_offset = view.published_offset();
         let mut cache = self.0.lock().expect("no panic while held");
-        if let Some((_, found)) = cache.get(name).filter(|(offset, _)| *offset == upto) {
+        if let Some((_, found)) = cache.get(name).filter(|(offset, _)| *offset == published_offset) {
             return found.clone();
         }
         if cache.len() >= NAMES_MAX {
             cache.clear();
         }
         let found = compute();
-        cache.insert(Str::copy(name), (upto, found.clone()));
+        cache.insert(Str::copy(name), (published_offset, found.clone()));
         found
     }
 }

@@ -55,6 +55,7 @@ const MOVED_MODULES: &[(&str, &str)] = &[
     ("milena_node::clock", "milena_node::os::clock"),
     ("milena_node::connection", "milena_node::clients::connection"),
     ("milena_node::connection_rates", "milena_node::connections::connection_rates"),
+    ("milena_node::edge", "milena_node::context"),
     ("milena_node::errands", "milena_node::server::auth_refresh"),
     ("milena_node::excess", "milena_node::clients::excess"),
     ("milena_node::handshake", "milena_node::tls::handshake"),
@@ -86,13 +87,13 @@ const MOVED_MODULES: &[(&str, &str)] = &[
 /// Translates the directives of `MILENA_LOG` to the current module paths. A directive for a former path applies to the
 /// current one, and a directive for a crate or folder still covers the modules that have left it.
 pub fn translate_targets(directives: &str) -> String {
-    let directive_list: Vec<(&str, &str)> = directives.split(',').map(split).collect();
+    let directive_list: Vec<(&str, &str)> = directives.split(',').map(split_directive).collect();
     let renamed = directive_list
         .iter()
-        .map(|(target, rest)| rename(target) + rest);
+        .map(|(target, rest)| current_target(target) + rest);
     let inherited = MOVED_MODULES
         .iter()
-        .filter_map(|(old, new)| inherit(&directive_list, old, new));
+        .filter_map(|(old, new)| inherited_directive(&directive_list, old, new));
     // Of two directives for one target the later one applies.
     inherited.chain(renamed).collect::<Vec<_>>().join(",")
 }
@@ -105,36 +106,36 @@ pub(super) fn former_crate(krate: &str) -> Option<&'static str> {
 }
 
 /// Splits a directive into its target and the rest, which has the span and the level.
-fn split(directive: &str) -> (&str, &str) {
+fn split_directive(directive: &str) -> (&str, &str) {
     let directive = directive.trim();
     directive.split_at(directive.find(['=', '[']).unwrap_or(directive.len()))
 }
 
 /// The current path of a target. The longest former path that matches applies.
-fn rename(target: &str) -> String {
+fn current_target(target: &str) -> String {
     let matching = MOVED_MODULES.iter().filter_map(|(old, new)| {
-        let below = target.strip_prefix(old)?;
-        (below.is_empty() || below.starts_with("::")).then_some((new, below))
+        let suffix = target.strip_prefix(old)?;
+        (suffix.is_empty() || suffix.starts_with("::")).then_some((new, suffix))
     });
-    let longest = matching.min_by_key(|(_, below)| below.len());
-    longest.map_or_else(|| target.to_owned(), |(new, below)| format!("{new}{below}"))
+    let longest = matching.min_by_key(|(_, suffix)| suffix.len());
+    longest.map_or_else(|| target.to_owned(), |(new, suffix)| format!("{new}{suffix}"))
 }
 
 /// A directive that gives `new` the level that `old` had, unless the given directives already decide its level. As in
 /// `tracing`, a target matches every path that begins with it, and the longest match applies.
-fn inherit(directive_list: &[(&str, &str)], old: &str, new: &str) -> Option<String> {
-    let plain = || {
+fn inherited_directive(directive_list: &[(&str, &str)], old: &str, new: &str) -> Option<String> {
+    let spanless_directives = || {
         directive_list
             .iter()
             .filter(|(_, rest)| !rest.starts_with('['))
     };
-    let covers_new = |target: &str| new.starts_with(&rename(target));
-    if plain().any(|(target, _)| covers_new(target) && !old.starts_with(target)) {
+    let matches_new_path = |target: &str| new.starts_with(&current_target(target));
+    if spanless_directives().any(|(target, _)| matches_new_path(target) && !old.starts_with(target)) {
         return None;
     }
-    let matching = plain().filter(|(target, _)| old.starts_with(target));
+    let matching = spanless_directives().filter(|(target, _)| old.starts_with(target));
     let (target, level) = matching.max_by_key(|(target, _)| target.len())?;
-    (!covers_new(target)).then(|| format!("{new}{level}"))
+    (!matches_new_path(target)).then(|| format!("{new}{level}"))
 }
 
 #[cfg(test)]
@@ -144,7 +145,7 @@ mod tests {
     /// The level that `tracing` chooses for a module.
     fn level(directives: &str, module: &str) -> Option<String> {
         let translated = translate_targets(directives);
-        let all = translated.split(',').map(split);
+        let all = translated.split(',').map(split_directive);
         let matching = all.filter(|(target, _)| module.starts_with(target));
         let (_, level) = matching.max_by_key(|(target, _)| target.len())?;
         level.strip_prefix('=').map(str::to_owned)

@@ -46,7 +46,7 @@ pub type ApplyDirectives = Box<dyn Fn(&str) + Send + Sync>;
 /// The levels of the process.
 pub struct Loggers {
     /// The directives that the process started with.
-    initial: String,
+    initial_directives: String,
     levels: Mutex<BTreeMap<String, String>>,
     apply: ApplyDirectives,
 }
@@ -54,7 +54,7 @@ pub struct Loggers {
 impl fmt::Debug for Loggers {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Loggers")
-            .field("begun", &self.initial)
+            .field("begun", &self.initial_directives)
             .finish_non_exhaustive()
     }
 }
@@ -63,23 +63,23 @@ impl Loggers {
     /// `initial` are the directives that are in effect now.
     pub fn new(initial: String, apply: ApplyDirectives) -> Loggers {
         Loggers {
-            initial,
+            initial_directives: initial,
             levels: Mutex::default(),
             apply,
         }
     }
 
     /// Every logger and its effective level.
-    pub(crate) fn all(&self) -> BTreeMap<String, String> {
-        let set = self
+    pub(crate) fn effective_levels(&self) -> BTreeMap<String, String> {
+        let overrides = self
             .levels
             .lock()
             .expect("nothing panics with the lock")
             .clone();
-        let initial: BTreeMap<&str, &str> = self.initial.split(',').map(directive).collect();
+        let initial: BTreeMap<&str, &str> = self.initial_directives.split(',').map(parse_directive).collect();
         let level = |name: &str| {
             let initial = initial.get(name).map(|level| level.to_uppercase());
-            set.get(name).cloned().or(initial)
+            overrides.get(name).cloned().or(initial)
         };
         let root = level(ROOT_LOGGER).unwrap_or_else(|| "ERROR".into());
         let others = initial.keys().filter(|name| name.starts_with("milena"));
@@ -101,11 +101,11 @@ impl Loggers {
         resource: &AlterConfigsResource,
         validate_only: bool,
     ) -> Result<(), ApiError> {
-        let known = self.all();
+        let known_loggers = self.effective_levels();
         let mut changes = Vec::new();
         for config in &resource.configs {
             let (name, level) = (config.name.to_string(), config.value.as_deref());
-            changes.push((check(&known, &name, config.config_operation, level)?, name));
+            changes.push((check_level_change(&known_loggers, &name, config.config_operation, level)?, name));
         }
         if validate_only {
             return Ok(());
@@ -123,19 +123,19 @@ impl Loggers {
                 }
             }
         }
-        (self.apply)(&directives(&self.initial, &levels));
+        (self.apply)(&directives(&self.initial_directives, &levels));
         Ok(())
     }
 }
 
 /// `target=level` or a level alone.
-fn directive(text: &str) -> (&str, &str) {
+fn parse_directive(text: &str) -> (&str, &str) {
     text.trim().split_once('=').unwrap_or((ROOT_LOGGER, text.trim()))
 }
 
 /// Validates a change and returns the new level, or `None` for a reset.
-fn check(
-    known: &BTreeMap<String, String>,
+fn check_level_change(
+    known_loggers: &BTreeMap<String, String>,
     name: &str,
     operation: i8,
     level: Option<&str>,
@@ -143,7 +143,7 @@ fn check(
     let invalid_request = |reason: String| Err(ApiError::new(ErrorCode::InvalidRequest, reason));
     let invalid_config = |reason: String| Err(ApiError::new(ErrorCode::InvalidConfig, reason));
     let op = AlterOp::from_id(operation);
-    if matches!(op, Some(AlterOp::Set | AlterOp::Delete)) && !known.contains_key(name) {
+    if matches!(op, Some(AlterOp::Set | AlterOp::Delete)) && !known_loggers.contains_key(name) {
         return invalid_config(format!("Logger {name} does not exist!"));
     }
     match op {
@@ -210,7 +210,7 @@ mod tests {
         let sink = applied.clone();
         let apply = move |text: &str| text.clone_into(&mut sink.lock().unwrap());
         let loggers = Loggers::new("info,milena_node=debug".into(), Box::new(apply));
-        let level = |name: &str| loggers.all()[name].clone();
+        let level = |name: &str| loggers.effective_levels()[name].clone();
         assert_eq!(
             (level(ROOT_LOGGER), level("milena_node")),
             ("INFO".into(), "DEBUG".into())
@@ -244,7 +244,7 @@ mod tests {
     #[test]
     fn a_crate_shows_the_level_of_the_crate_that_it_left() {
         let level = |initial: &str| {
-            Loggers::new(initial.into(), Box::new(|_| {})).all()["milena_zk_migration"].clone()
+            Loggers::new(initial.into(), Box::new(|_| {})).effective_levels()["milena_zk_migration"].clone()
         };
         assert_eq!(level("info"), "INFO");
         assert_eq!(level("info,milena_broker=debug"), "DEBUG");

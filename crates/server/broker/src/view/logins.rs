@@ -21,12 +21,12 @@ impl CurrentLogins {
         CurrentLogins(logins.collect())
     }
 
-    pub fn at(&self, listener: usize) -> Option<Arc<ServerLogins>> {
+    pub fn for_listener(&self, listener: usize) -> Option<Arc<ServerLogins>> {
         Some(self.0[listener].as_ref()?.load_full())
     }
 
     /// The new logins of each listener that a config change affects.
-    fn changed<'a>(
+    fn changed_logins<'a>(
         &'a self,
         before: &'a NodeConfig,
         after: &'a NodeConfig,
@@ -46,8 +46,8 @@ impl CurrentLogins {
     }
 
     /// Applies a config change. A change that would lock everyone out is ignored.
-    pub fn renew(&self, before: &NodeConfig, after: &NodeConfig) {
-        for (logins, renewed) in self.changed(before, after) {
+    pub fn apply_config_change(&self, before: &NodeConfig, after: &NodeConfig) {
+        for (logins, renewed) in self.changed_logins(before, after) {
             match renewed {
                 Ok(renewed) => {
                     let listener = renewed.listener();
@@ -65,8 +65,8 @@ impl View {
     pub(crate) fn check_logins(&self, config: &NodeConfig) -> Result<(), String> {
         let layers = self.layers();
         let current = layers.current();
-        let mut changed = self.logins.changed(current, config);
+        let mut changed = self.logins.changed_logins(current, config);
         changed.try_for_each(|(_, renewed)| renewed.map(drop))?;
-        self.settings.peer_logins.check(current, config)
+        self.settings.peer_logins.check_config_change(current, config)
     }
 }

@@ -51,8 +51,8 @@ pub struct View {
     logins: CurrentLogins,
     image: ArcSwap<Image>,
     layers: ArcSwap<Layers>,
-    /// See [`View::published`].
-    published: Arc<AtomicI64>,
+    /// See [`View::published_offset`].
+    published_offset: Arc<AtomicI64>,
     broker_epoch: AtomicI64,
     active_controller: AtomicI32,
     kraft_version: AtomicI16,
@@ -63,9 +63,9 @@ pub struct View {
     /// The same authorizer, striped by connection, because every request holds a reference to it.
     striped_authorizer: Option<Stripes<StripedArc<dyn Authorizer>>>,
     /// Set if the I/O layer uses certificates.
-    certificates: OnceLock<CheckCertificates>,
+    certificate_check: OnceLock<CheckCertificates>,
     bootstrap_users: OnceLock<Security>,
-    pub(crate) creations: PendingCreations,
+    pub(crate) topic_creations: PendingCreations,
     pub quotas: Quotas,
     /// This node's metrics.
     pub counts: Counts,
@@ -87,14 +87,14 @@ impl View {
             settings,
             image: ArcSwap::default(),
             layers: ArcSwap::from_pointee(Layers::new(config)),
-            published: Arc::new(AtomicI64::new(-1)),
+            published_offset: Arc::new(AtomicI64::new(-1)),
             broker_epoch: AtomicI64::new(-1),
             active_controller: AtomicI32::new(-1),
             kraft_version: AtomicI16::new(0),
             loggers: OnceLock::new(),
-            certificates: OnceLock::new(),
+            certificate_check: OnceLock::new(),
             bootstrap_users: OnceLock::new(),
-            creations: PendingCreations::default(),
+            topic_creations: PendingCreations::default(),
             counts: Counts::default(),
             addresses: Addresses::default(),
         }
@@ -108,7 +108,7 @@ impl View {
 
     /// Installs the check that validates certificate changes before they are stored. Called once by the I/O layer.
     pub fn set_certificate_check(&self, check: CheckCertificates) {
-        let result = self.certificates.set(check);
+        let result = self.certificate_check.set(check);
         assert!(result.is_ok(), "a node gets its certificates once");
     }
 
@@ -121,13 +121,13 @@ impl View {
 
     /// The users that a listener accepts before any metadata is published.
     pub(crate) fn bootstrap_users(&self, listener: usize) -> Option<&Security> {
-        let is_early = self.published() < Offset::ZERO;
-        let applies = is_early && self.listener_kind(listener) == ListenerKind::Controller;
+        let is_before_metadata = self.published_offset() < Offset::ZERO;
+        let applies = is_before_metadata && self.listener_kind(listener) == ListenerKind::Controller;
         self.bootstrap_users.get().filter(|_| applies)
     }
 
     pub(crate) fn check_certificates(&self, config: &NodeConfig) -> Result<(), String> {
-        self.certificates
+        self.certificate_check
             .get()
             .map_or(Ok(()), |check| check(config))
     }
@@ -156,7 +156,7 @@ impl View {
         peer: IpAddr,
         certificate_principal: Option<Principal>,
     ) -> Arc<Session> {
-        Arc::new(match self.logins.at(listener) {
+        Arc::new(match self.logins.for_listener(listener) {
             Some(logins) => Session::with_login(logins, peer),
             None => Session::without_login(certificate_principal.unwrap_or(Principal::ANONYMOUS)),
         })
@@ -183,28 +183,28 @@ impl View {
 
     /// Publishes new metadata. Only the metadata mailbox calls this.
     pub(crate) fn set_image(&self, image: Image) {
-        let upto = image.provenance.offset;
+        let offset = image.provenance.offset;
         if !image.quotas.is_same(&self.image.load().quotas) {
             self.quotas.set(&image.quotas);
         }
         self.publish_acls(&image);
         self.image.store(Arc::new(image));
-        self.set_published(upto);
+        self.set_published_offset(offset);
     }
 
     /// The offset of the last committed record that the image reflects. No-op records can put it ahead of the image's
     /// own offset.
-    pub fn published(&self) -> Offset {
-        Offset(self.published.load(Ordering::Acquire))
+    pub fn published_offset(&self) -> Offset {
+        Offset(self.published_offset.load(Ordering::Acquire))
     }
 
-    pub(crate) fn set_published(&self, offset: Offset) {
-        self.published.fetch_max(offset.0, Ordering::AcqRel);
+    pub(crate) fn set_published_offset(&self, offset: Offset) {
+        self.published_offset.fetch_max(offset.0, Ordering::AcqRel);
     }
 
-    /// [`View::published`], for code that has no view.
-    pub(crate) fn published_cell(&self) -> Arc<AtomicI64> {
-        self.published.clone()
+    /// [`View::published_offset`], for code that has no view.
+    pub(crate) fn shared_published_offset(&self) -> Arc<AtomicI64> {
+        self.published_offset.clone()
     }
 
     pub fn topic_id(&self, name: &str) -> Option<Uuid> {
@@ -228,8 +228,8 @@ impl View {
     /// A broker that clients may send controller requests to: they are forwarded.
     pub(crate) fn any_alive_broker(&self, image: &Image) -> i32 {
         let node_id = self.node().0;
-        let alive = |id: i32| image.cluster.broker(id).is_some_and(|b| !b.fenced);
-        if alive(node_id) {
+        let is_alive = |id: i32| image.cluster.broker(id).is_some_and(|b| !b.fenced);
+        if is_alive(node_id) {
             return node_id;
         }
         let mut others = image.cluster.brokers.values();
@@ -278,7 +278,7 @@ impl View {
     }
 
     /// Whether transactional writes of this kind of client are verified with the coordinator.
-    pub(crate) fn verifies(&self, support: TxnSupport) -> bool {
+    pub(crate) fn verifies_transactions(&self, support: TxnSupport) -> bool {
         support == TxnSupport::AddsPartitionsImplicitly
             || self
                 .layers

@@ -16,14 +16,14 @@ const CONTROLLER_MECHANISM: BrokerKey<String> = keys::SASL_MECHANISM_CONTROLLER_
 
 /// The logins for brokers and controllers. Each is `None` if its listener has no SASL.
 pub struct PeerLogins {
-    random: [u8; 32],
+    random_seed: [u8; 32],
     kerberos: Arc<dyn Kerberos>,
     /// On `inter.broker.listener.name`.
     brokers: ArcSwap<Option<Arc<Logins>>>,
     /// On the first of `controller.listener.names`.
     controllers: ArcSwap<Option<Arc<Logins>>>,
     /// Whether this node has the credentials to reach brokers, or needs none.
-    pub reaches_brokers: bool,
+    pub can_reach_brokers: bool,
 }
 
 impl fmt::Debug for PeerLogins {
@@ -45,18 +45,18 @@ impl PeerLogins {
         random: [u8; 32],
         kerberos: &Arc<dyn Kerberos>,
     ) -> Result<PeerLogins, String> {
-        let make = |listener, key| logins(config, listener, key, &random, kerberos);
-        let brokers = make(config.inter_broker_listener(), INTER_BROKER_MECHANISM);
+        let build = |listener, key| build_logins(config, listener, key, &random, kerberos);
+        let brokers = build(config.inter_broker_listener(), INTER_BROKER_MECHANISM);
         let controllers = config.controller_listener_names().first();
-        let controllers = controllers.map(|name| make(name, CONTROLLER_MECHANISM));
-        let reaches_brokers = config.is_broker() || brokers.is_ok();
-        let brokers = if reaches_brokers { brokers? } else { None };
+        let controllers = controllers.map(|name| build(name, CONTROLLER_MECHANISM));
+        let can_reach_brokers = config.is_broker() || brokers.is_ok();
+        let brokers = if can_reach_brokers { brokers? } else { None };
         Ok(PeerLogins {
-            random,
+            random_seed: random,
             kerberos: kerberos.clone(),
             brokers: ArcSwap::from_pointee(brokers),
             controllers: ArcSwap::from_pointee(controllers.transpose()?.flatten()),
-            reaches_brokers,
+            can_reach_brokers,
         })
     }
 
@@ -69,12 +69,12 @@ impl PeerLogins {
     }
 
     /// The new logins, if a config change affects them.
-    fn changed(
+    fn changed_logins(
         &self,
         before: &NodeConfig,
         after: &NodeConfig,
     ) -> impl Iterator<Item = (&LoginsCell, LoginsResult)> {
-        let brokers = self.reaches_brokers.then(|| after.inter_broker_listener());
+        let brokers = self.can_reach_brokers.then(|| after.inter_broker_listener());
         let controllers = after.controller_listener_names().first();
         let targets = [
             (brokers, INTER_BROKER_MECHANISM, &self.brokers),
@@ -93,20 +93,20 @@ impl PeerLogins {
             cell.load().is_some() && !is_same
         });
         changed.map(|(listener, key, cell)| {
-            let created = logins(after, listener, key, &self.random, &self.kerberos);
+            let created = build_logins(after, listener, key, &self.random_seed, &self.kerberos);
             (cell, created)
         })
     }
 
     /// Whether this node could log in with another configuration.
-    pub fn check(&self, before: &NodeConfig, after: &NodeConfig) -> Result<(), String> {
-        let mut changed = self.changed(before, after);
+    pub fn check_config_change(&self, before: &NodeConfig, after: &NodeConfig) -> Result<(), String> {
+        let mut changed = self.changed_logins(before, after);
         changed.try_for_each(|(_, created)| created.map(drop))
     }
 
     /// Applies a config change. A change that would make authentication impossible is ignored.
-    pub fn renew(&self, before: &NodeConfig, after: &NodeConfig) {
-        for (cell, created) in self.changed(before, after) {
+    pub fn apply_config_change(&self, before: &NodeConfig, after: &NodeConfig) {
+        for (cell, created) in self.changed_logins(before, after) {
             match created {
                 Ok(created) => {
                     info!("new connections to other nodes use the changed login configuration");
@@ -118,7 +118,7 @@ impl PeerLogins {
     }
 }
 
-fn logins(
+fn build_logins(
     config: &NodeConfig,
     listener: &str,
     mechanism_key: BrokerKey<String>,
@@ -131,9 +131,9 @@ fn logins(
         "security.protocol" => protocol.map(|protocol| protocol.name().to_owned()),
         "sasl.mechanism" => Some(mechanism.to_owned()),
         _ => {
-            let specific = listener_key(listener, mechanism, key);
-            let specific = config.originals().get(&specific).cloned();
-            specific.or_else(|| is_shared(key).then(|| config.at_listener(listener, key))?)
+            let listener_value = listener_key(listener, mechanism, key);
+            let listener_value = config.originals().get(&listener_value).cloned();
+            listener_value.or_else(|| is_inheritable_key(key).then(|| config.at_listener(listener, key))?)
         }
     };
     let random = derive_key(random, mechanism_key.name());
@@ -150,7 +150,7 @@ fn logins(
 
 /// Whether an OAuth or Kerberos key may also be set per listener or globally. Brokers have no key for the header
 /// format.
-fn is_shared(key: &str) -> bool {
+fn is_inheritable_key(key: &str) -> bool {
     let is_class = key.starts_with("sasl.login.") && key.ends_with(".class");
     let is_known = ["sasl.oauthbearer.", "sasl.login.", "sasl.kerberos."]
         .iter()

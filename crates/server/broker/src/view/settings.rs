@@ -51,7 +51,7 @@ pub struct Settings {
     pub inter_broker_listener: String,
     pub peer_logins: Arc<PeerLogins>,
     /// Signs the browser addresses that this node's console forwards.
-    pub forwarding: Arc<ForwardingKey>,
+    pub forwarding_key: Arc<ForwardingKey>,
     /// The object store, if tiered storage is enabled.
     pub remote_storage: Option<Arc<RemoteStorage>>,
     /// `broker.session.timeout.ms`.
@@ -71,17 +71,17 @@ pub struct Settings {
     /// `replica.lag.time.max.ms`.
     pub replica_lag_time_max: Duration,
     /// `quota.window.num` and `quota.window.size.seconds`.
-    pub client_windows: Windows,
+    pub client_quota_windows: Windows,
     /// `controller.quota.window.num` and `controller.quota.window.size.seconds`.
     pub mutation_windows: Windows,
     /// `replication.quota.window.num` and `replication.quota.window.size.seconds`.
     pub replication_windows: Windows,
     /// `alter.log.dirs.replication.quota.window.num` and `alter.log.dirs.replication.quota.window.size.seconds`.
-    pub moves_windows: Windows,
+    pub dir_move_windows: Windows,
     /// `num.replica.alter.log.dirs.threads`. The default is one per log directory.
-    pub concurrent_moves: usize,
+    pub concurrent_dir_moves: usize,
     /// Whether `replica.selector.class` is Kafka's rack-aware selector.
-    pub reads_by_rack: bool,
+    pub is_rack_aware_fetch: bool,
     /// `fetch.max.bytes`.
     pub fetch_bytes_max: usize,
     /// `max.incremental.fetch.session.cache.slots`.

@@ -34,31 +34,31 @@ pub struct Threads {
     pub network: usize,
 }
 
-fn explicit(config: &NodeConfig, key: BrokerKey<i32>) -> Option<usize> {
+fn configured_count(config: &NodeConfig, key: BrokerKey<i32>) -> Option<usize> {
     config.is_set(key).then(|| config.get(key).max(1) as usize)
 }
 
 fn fetchers(config: &NodeConfig, cores: usize) -> usize {
-    explicit(config, FETCHERS_KEY).unwrap_or((cores / 4).clamp(1, 8))
+    configured_count(config, FETCHERS_KEY).unwrap_or((cores / 4).clamp(1, 8))
 }
 
-fn cleanings(config: &NodeConfig, cores: usize) -> usize {
+fn concurrent_cleanings(config: &NodeConfig, cores: usize) -> usize {
     let buffers = config.get(keys::LOG_CLEANER_DEDUPE_BUFFER_SIZE) / DEDUPE_BYTES_MIN;
-    explicit(config, CLEANER_THREADS_KEY).unwrap_or((cores / 8).clamp(1, buffers.clamp(1, 4) as usize))
+    configured_count(config, CLEANER_THREADS_KEY).unwrap_or((cores / 8).clamp(1, buffers.clamp(1, 4) as usize))
 }
 
 /// The network threads do the work of both of Apache Kafka's pools. If either key is set, this is their sum.
-fn explicit_network(config: &NodeConfig) -> Option<usize> {
+fn configured_network_threads(config: &NodeConfig) -> Option<usize> {
     let size = |key: BrokerKey<i32>| config.get(key).max(1) as usize;
     (config.is_set(NETWORK_THREADS_KEY) || config.is_set(IO_THREADS_KEY)).then(|| size(NETWORK_THREADS_KEY) + size(IO_THREADS_KEY))
 }
 
-fn network(config: &NodeConfig, cores: usize) -> usize {
-    explicit_network(config).unwrap_or(cores.max(NETWORK_THREADS_MIN))
+fn network_threads(config: &NodeConfig, cores: usize) -> usize {
+    configured_network_threads(config).unwrap_or(cores.max(NETWORK_THREADS_MIN))
 }
 
 /// Limits the number of threads that a key requests, and logs if that changes it.
-fn limited(key: &str, requested: usize, max: usize) -> usize {
+fn cap_threads(key: &str, requested: usize, max: usize) -> usize {
     if requested > max {
         warn!("{key}={requested}: only {max} threads are started");
     }
@@ -69,22 +69,22 @@ impl Threads {
     pub(crate) fn new(config: &NodeConfig, cores: usize) -> Threads {
         let shards = |key: BrokerKey<i32>, requested| {
             if config.is_broker() {
-                limited(key.name(), requested, SHARDS_MAX)
+                cap_threads(key.name(), requested, SHARDS_MAX)
             } else {
                 1
             }
         };
-        let groups = explicit(config, GROUP_THREADS_KEY).unwrap_or((cores / 4).clamp(1, 8));
+        let groups = configured_count(config, GROUP_THREADS_KEY).unwrap_or((cores / 4).clamp(1, 8));
         let network_keys = format!("{NETWORK_THREADS_KEY}+{IO_THREADS_KEY}");
         let threads = Threads {
             cores,
             followers: shards(FETCHERS_KEY, fetchers(config, cores)),
-            cleaners: shards(CLEANER_THREADS_KEY, cleanings(config, cores)),
+            cleaners: shards(CLEANER_THREADS_KEY, concurrent_cleanings(config, cores)),
             groups: shards(GROUP_THREADS_KEY, groups),
-            network: limited(&network_keys, network(config, cores), NETWORK_THREADS_MAX),
+            network: cap_threads(&network_keys, network_threads(config, cores), NETWORK_THREADS_MAX),
         };
         if config.is_broker() {
-            threads.warn_of_network(config);
+            threads.warn_about_network_threads(config);
             if config.get(CLEANER_THREADS_KEY) == 0 {
                 warn!("{CLEANER_THREADS_KEY}=0 disables compaction, so compacted topics grow without limit");
             }
@@ -98,19 +98,19 @@ impl Threads {
     }
 
     /// The number of logs that are cleaned concurrently.
-    pub(crate) fn cleanings(&self, config: &NodeConfig) -> usize {
-        cleanings(config, self.cores)
+    pub(crate) fn concurrent_cleanings(&self, config: &NodeConfig) -> usize {
+        concurrent_cleanings(config, self.cores)
     }
 
     /// The number of threads that may execute requests at the same time. It can grow to twice the initial number.
     pub fn request_threads(&self, config: &NodeConfig) -> usize {
-        network(config, self.cores).min(2 * self.network)
+        network_threads(config, self.cores).min(2 * self.network)
     }
 
     /// Apache Kafka's sample configuration sets both keys, and their sum of 11 is too small for a large machine.
-    fn warn_of_network(&self, config: &NodeConfig) {
+    fn warn_about_network_threads(&self, config: &NodeConfig) {
         let (threads, cores) = (self.request_threads(config), self.cores);
-        if explicit_network(config).is_some() && threads < cores {
+        if configured_network_threads(config).is_some() && threads < cores {
             warn!(
                 "{NETWORK_THREADS_KEY}={} and {IO_THREADS_KEY}={} limit requests to {threads} of {cores} cores: remove both keys to use all \
                  cores",
@@ -125,7 +125,7 @@ impl Threads {
 
     /// Logs the effect of dynamic changes, which do not start or stop mailbox threads.
     pub(crate) fn log_changes(&self, before: &NodeConfig, after: &NodeConfig) {
-        let changed = |key| explicit(before, key) != explicit(after, key);
+        let is_changed = |key| configured_count(before, key) != configured_count(after, key);
         for (key, count, description, threads) in [
             (
                 FETCHERS_KEY,
@@ -135,19 +135,19 @@ impl Threads {
             ),
             (
                 CLEANER_THREADS_KEY,
-                self.cleanings(after),
+                self.concurrent_cleanings(after),
                 "concurrent cleanings",
                 self.cleaners,
             ),
         ] {
-            if changed(key) {
+            if is_changed(key) {
                 info!(
                     "{key} changed: {count} {description} on {threads} threads. To change the number of threads, set the key \
                      in the properties file and restart"
                 );
             }
         }
-        let network_changed = explicit_network(before) != explicit_network(after);
+        let network_changed = configured_network_threads(before) != configured_network_threads(after);
         if network_changed {
             let (count, max) = (self.request_threads(after), 2 * self.network);
             info!(
@@ -155,7 +155,7 @@ impl Threads {
             );
         }
         if network_changed || !listener_keys(before).eq(listener_keys(after)) {
-            self.warn_of_network(after);
+            self.warn_about_network_threads(after);
         }
     }
 }
@@ -227,14 +227,14 @@ mod tests {
         let lower = config("num.replica.fetchers=2\nlog.cleaner.threads=1\nnum.network.threads=6");
         let higher =
             config("num.replica.fetchers=6\nlog.cleaner.threads=4\nnum.network.threads=99");
-        let at = |c| {
+        let counts_for = |c| {
             (
                 threads.fetchers(c),
-                threads.cleanings(c),
+                threads.concurrent_cleanings(c),
                 threads.request_threads(c),
             )
         };
-        assert_eq!(at(&lower), (4, 1, 14));
-        assert_eq!(at(&higher), (6, 4, 32));
+        assert_eq!(counts_for(&lower), (4, 1, 14));
+        assert_eq!(counts_for(&higher), (6, 4, 32));
     }
 }

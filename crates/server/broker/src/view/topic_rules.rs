@@ -14,15 +14,15 @@ use milena_records::{CheckOptions, Codec, Compression, Limits, TimestampType};
 pub struct TopicRules {
     pub check: CheckOptions,
     /// `cleanup.policy` contains `delete`.
-    pub deletes: bool,
+    pub has_delete_policy: bool,
     /// `min.insync.replicas`.
-    pub in_sync_min: i32,
+    pub min_isr: i32,
     /// `retention.bytes`, if it limits anything.
     pub retention_bytes: Option<u64>,
     /// This replica is in `leader.replication.throttled.replicas`.
-    pub throttled_leader: bool,
+    pub is_leader_throttled: bool,
     /// This replica is in `follower.replication.throttled.replicas`.
-    pub throttled_follower: bool,
+    pub is_follower_throttled: bool,
     /// `mirror.source`.
     pub mirror_source: Option<MirrorSource>,
 }
@@ -34,7 +34,7 @@ pub(crate) fn log_options(
     id: TopicIdPartition,
     producer_id_expiration_ms: i64,
 ) -> LogOptions {
-    let limited = |bytes: Option<i64>| bytes.filter(|b| *b >= 0);
+    let as_limit = |bytes: Option<i64>| bytes.filter(|b| *b >= 0);
     LogOptions {
         segment_bytes: settings.segment_size().max(1) as u32,
         segment_ms: settings.segment_ms_max(),
@@ -44,8 +44,8 @@ pub(crate) fn log_options(
         index_interval_bytes: settings.index_interval_bytes.max(0) as u32,
         flush_messages: settings.flush_messages,
         flush_ms: (settings.flush_ms != i64::MAX).then_some(settings.flush_ms as u64),
-        retention_ms: limited(settings.retention_ms),
-        retention_bytes: limited(settings.retention_bytes).map(|bytes| bytes as u64),
+        retention_ms: as_limit(settings.retention_ms),
+        retention_bytes: as_limit(settings.retention_bytes).map(|bytes| bytes as u64),
         log_append_time: settings.message_timestamp_type == ConfiguredTimestamp::LogAppendTime,
         cleanup: Cleanup {
             delete: settings.cleanup_policy.delete,
@@ -64,13 +64,13 @@ pub(crate) fn log_options(
 }
 
 fn tiering(settings: &TopicSettings) -> Tiering {
-    let local = |local: i64, total: Option<i64>| match local {
+    let local_limit = |local_limit: i64, total: Option<i64>| match local_limit {
         -2 => total,
-        _ => Some(local).filter(|limit| *limit >= 0),
+        _ => Some(local_limit).filter(|limit| *limit >= 0),
     };
-    let bytes = local(settings.local_retention_bytes, settings.retention_bytes);
+    let bytes = local_limit(settings.local_retention_bytes, settings.retention_bytes);
     Tiering {
-        local_retention_ms: local(settings.local_retention_ms, settings.retention_ms),
+        local_retention_ms: local_limit(settings.local_retention_ms, settings.retention_ms),
         local_retention_bytes: bytes.map(|bytes| bytes as u64),
         is_copy_disabled: settings.remote_log_copy_disable,
     }
@@ -82,17 +82,17 @@ fn jitter_ms(settings: &TopicSettings, id: TopicIdPartition) -> i64 {
         return 0;
     }
     let (high, low) = id.topic_id.0.split_at(8);
-    let half = |bytes: &[u8]| bytes.iter().fold(0, |n, b| (n << 8) | u64::from(*b));
-    let seed = half(high) ^ half(low) ^ (id.partition as u64).rotate_left(32);
+    let to_u64 = |bytes: &[u8]| bytes.iter().fold(0, |n, b| (n << 8) | u64::from(*b));
+    let seed = to_u64(high) ^ to_u64(low) ^ (id.partition as u64).rotate_left(32);
     Prng::new(seed).below(max as u64) as i64
 }
 
 /// The rules of one partition on this broker.
 pub(crate) fn rules(settings: &TopicSettings, partition: i32, node_id: BrokerId) -> TopicRules {
-    let throttled = |list: &[String]| lists_replica(list, partition, node_id);
+    let throttled = |list: &[String]| is_replica_listed(list, partition, node_id);
     TopicRules {
-        throttled_leader: throttled(&settings.leader_replication_throttled_replicas),
-        throttled_follower: throttled(&settings.follower_replication_throttled_replicas),
+        is_leader_throttled: throttled(&settings.leader_replication_throttled_replicas),
+        is_follower_throttled: throttled(&settings.follower_replication_throttled_replicas),
         check: CheckOptions {
             message_bytes_max: settings.max_message_bytes.max(0) as usize,
             compacted: settings.cleanup_policy.compact,
@@ -110,8 +110,8 @@ pub(crate) fn rules(settings: &TopicSettings, partition: i32, node_id: BrokerId)
             ..CheckOptions::default()
         },
         mirror_source: settings.mirror.source.clone(),
-        deletes: settings.cleanup_policy.delete,
-        in_sync_min: settings.min_insync_replicas,
+        has_delete_policy: settings.cleanup_policy.delete,
+        min_isr: settings.min_insync_replicas,
         retention_bytes: settings
             .retention_bytes
             .and_then(|bytes| u64::try_from(bytes).ok()),
@@ -119,7 +119,7 @@ pub(crate) fn rules(settings: &TopicSettings, partition: i32, node_id: BrokerId)
 }
 
 /// Whether a topic's list of throttled replicas names this one: `partition:broker`, or `*` for all.
-fn lists_replica(list: &[String], partition: i32, broker: BrokerId) -> bool {
+fn is_replica_listed(list: &[String], partition: i32, broker: BrokerId) -> bool {
     // Kafka compares numbers, so `07:1` is the same replica as `7:1`.
     let is_match = |(p, b): (&str, &str)| p.parse() == Ok(partition) && b.parse() == Ok(broker.0);
     list.iter()
@@ -243,18 +243,18 @@ mod tests {
             appended.expect("it is taken").flush_due
         };
         append();
-        let by_number = append();
+        let by_count = append();
         let later = Now::from_millis(1_000, 1_001_000);
-        [by_number, log.is_flush_due_by_time(later.mono)]
+        [by_count, log.is_flush_due_by_time(later.mono)]
     }
 
     #[test]
     fn logs_are_flushed_by_count_and_by_age() {
         assert_eq!(is_flush_due(&[], &[]), [false, false]);
-        let number = [("log.flush.interval.messages", "2")];
-        assert_eq!(is_flush_due(&number, &[]), [true, false]);
+        let by_messages = [("log.flush.interval.messages", "2")];
+        assert_eq!(is_flush_due(&by_messages, &[]), [true, false]);
         let overrides = [("flush.messages", "3")];
-        assert_eq!(is_flush_due(&number, &overrides), [false, false]);
+        assert_eq!(is_flush_due(&by_messages, &overrides), [false, false]);
         let age = [("log.flush.interval.ms", "1000")];
         assert_eq!(is_flush_due(&age, &[]), [false, true]);
         let overrides = [("flush.ms", "1001")];
@@ -264,8 +264,8 @@ mod tests {
     #[test]
     fn a_list_names_partition_and_broker() {
         let list = ["0:1".to_owned(), "1:12".to_owned()];
-        assert!(lists_replica(&list, 0, BrokerId(1)) && !lists_replica(&list, 1, BrokerId(1)));
-        assert!(lists_replica(&["*".to_owned()], 7, BrokerId(3)));
-        assert!(lists_replica(&["007:03".to_owned()], 7, BrokerId(3)));
+        assert!(is_replica_listed(&list, 0, BrokerId(1)) && !is_replica_listed(&list, 1, BrokerId(1)));
+        assert!(is_replica_listed(&["*".to_owned()], 7, BrokerId(3)));
+        assert!(is_replica_listed(&["007:03".to_owned()], 7, BrokerId(3)));
     }
 }

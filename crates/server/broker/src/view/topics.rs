@@ -43,10 +43,10 @@ pub(crate) fn illegal_name_message(name: &str) -> String {
 
 /// Whether Kafka accepts this topic name.
 pub fn is_legal(name: &str) -> bool {
-    let legal = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
+    let is_legal_char = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
     !name.is_empty()
         && name != "."
         && name != ".."
         && name.len() <= NAME_CHARS_MAX
-        && name.chars().all(legal)
+        && name.chars().all(is_legal_char)
 }

@@ -19,20 +19,20 @@ const WAIT_MIN: Duration = Duration::from_millis(1);
 impl Waiting {
     /// Completes the follower's parked fetches, and shortens its next ones.
     pub(crate) fn wake_follower(&self, follower: BrokerId, now: Now, out: &mut Outbox) {
-        let at = self.fetch_now_times.get(follower.0.unsigned_abs().into());
-        at.store(now.mono.0, Ordering::SeqCst);
+        let stored_at = self.fetch_now_times.get(follower.0.unsigned_abs().into());
+        stored_at.store(now.mono.0, Ordering::SeqCst);
         self.notify(WatchKey::Follower(follower), out);
     }
 
     /// When the follower was last expedited. A parked fetch is complete once this has changed.
     pub(crate) fn fetch_now_at(&self, follower: BrokerId) -> Option<Instant> {
-        let at = self.fetch_now_times.get(follower.0.unsigned_abs().into());
-        Some(Instant(at.load(Ordering::SeqCst))).filter(|at| *at != Instant::ZERO)
+        let stored_at = self.fetch_now_times.get(follower.0.unsigned_abs().into());
+        Some(Instant(stored_at.load(Ordering::SeqCst))).filter(|stored_at| *stored_at != Instant::ZERO)
     }
 }
 
 /// How long to wait before checking again whether another broker has applied a change of this time. The wait at most
 /// doubles that broker's own delay.
-pub(crate) fn wait_after(changed_at: Instant, now: Instant) -> Duration {
+pub(crate) fn backoff_since(changed_at: Instant, now: Instant) -> Duration {
     now.since(changed_at).max(WAIT_MIN)
 }

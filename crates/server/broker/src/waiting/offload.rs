@@ -39,11 +39,11 @@ impl Waiting {
                 self.slow_dir(incoming).map(OffloadQueue::Directory)
             }
             ApiKey::Produce => None,
-            api => self.is_large(api, incoming).then_some(OffloadQueue::Large),
+            api => self.has_large_response(api, incoming).then_some(OffloadQueue::Large),
         }
     }
 
-    fn is_large(&self, api: ApiKey, incoming: &IncomingRequest) -> bool {
+    fn has_large_response(&self, api: ApiKey, incoming: &IncomingRequest) -> bool {
         let all_topics_prefix = match (api, incoming.version) {
             (ApiKey::Metadata, 0) => Some(&[0; 4][..]),
             (ApiKey::Metadata, 1..9) | (ApiKey::DescribeLogDirs, ..2) => Some(&[0xff; 4][..]),
@@ -59,7 +59,7 @@ impl Waiting {
             ) => None,
             _ => return false,
         };
-        let requests_all = || all_topics_prefix.is_some_and(|null| incoming.body.starts_with(null));
+        let requests_all = || all_topics_prefix.is_some_and(|prefix| incoming.body.starts_with(prefix));
         incoming.body.len() > INLINE_REQUEST_BYTES_MAX
             || requests_all() && self.partitions.view.image().topics.len() > INLINE_TOPICS_MAX
     }
@@ -71,7 +71,7 @@ impl Waiting {
             let dir = self.partitions.dirs.get(*dir);
             dir.health.is_slow() && !dir.is_offline()
         };
-        let slow_dir_of = |id| Some(self.partitions.hosted_open(id)?.dir()).filter(is_slow);
+        let slow_dir_of = |id| Some(self.partitions.hosted_if_open(id)?.dir()).filter(is_slow);
         let mirrored = request.mirror_data.iter().flat_map(|topic| {
             let indexes = topic.partitions.iter().map(|data| data.index);
             indexes.map(|index| TopicIdPartition::new(topic.topic_id, index))

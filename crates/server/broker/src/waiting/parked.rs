@@ -109,7 +109,7 @@ impl Waiting {
         out: &mut Outbox,
     ) {
         let parked: Arc<dyn Parked> = Arc::new(parked);
-        let id = self.park_unchecked(parked.clone(), connection, watch_keys, deadline, out);
+        let id = self.park_without_recheck(parked.clone(), connection, watch_keys, deadline, out);
         self.try_complete(id, &*parked, false, out);
     }
 
@@ -120,7 +120,7 @@ impl Waiting {
     }
 
     /// Parks a request without rechecking it, which is up to the caller. The returned id is for [`Waiting::unpark`].
-    pub(crate) fn park_unchecked(
+    pub(crate) fn park_without_recheck(
         &self,
         parked: Arc<dyn Parked>,
         connection: Option<ConnectionId>,
@@ -135,14 +135,14 @@ impl Waiting {
         id
     }
 
-    /// Like [`ParkedSlot::unpark`], for a request parked by [`Waiting::park_unchecked`].
+    /// Like [`ParkedSlot::unpark`], for a request parked by [`Waiting::park_without_recheck`].
     pub(crate) fn unpark(&self, id: WaiterId) -> bool {
         self.waiters.take(id)
     }
 
     /// Whether it still waits.
     pub(crate) fn is_parked(&self, id: WaiterId) -> bool {
-        self.waiters.has(id)
+        self.waiters.contains(id)
     }
 
     /// Rechecks the requests that wait on this partition, after an append, a high watermark change or a role change.
@@ -158,7 +158,7 @@ impl Waiting {
 
     /// Rechecks every request that watches this event.
     pub(crate) fn notify(&self, key: WatchKey, out: &mut Outbox) {
-        for (id, parked) in self.waiters.watching(key) {
+        for (id, parked) in self.waiters.watchers_of(key) {
             self.try_complete(id, &*parked, false, out);
         }
     }
@@ -171,9 +171,9 @@ impl Waiting {
     }
 
     /// The currently parked operations, by kind.
-    pub(crate) fn delayed(&self) -> BTreeMap<DelayedOperation, DelayedCounts> {
-        let none = DelayedOperation::ALL.map(|operation| (operation, DelayedCounts::default()));
-        let mut all = BTreeMap::from(none);
+    pub(crate) fn delayed_counts(&self) -> BTreeMap<DelayedOperation, DelayedCounts> {
+        let zero_counts = DelayedOperation::ALL.map(|operation| (operation, DelayedCounts::default()));
+        let mut all = BTreeMap::from(zero_counts);
         self.waiters.for_each(|parked, key_count| {
             if let Some(delayed) = parked
                 .operation()
@@ -188,7 +188,7 @@ impl Waiting {
 
     /// When to call [`Waiting::expire`]. Query it again after each such call and each [`Action::WaiterDeadline`].
     pub fn deadline(&self) -> Option<Instant> {
-        self.waiters.watch()
+        self.waiters.schedule_expiry_check()
     }
 
     /// Handles a closed client connection.
@@ -196,14 +196,14 @@ impl Waiting {
         self.waiters.on_disconnect(connection);
     }
 
-    /// Marks a request of this connection as held elsewhere until [`Waiting::release`].
-    pub(crate) fn hold(&self, connection: ConnectionId) {
-        self.waiters.hold(connection);
+    /// Marks a request of this connection as held elsewhere until [`Waiting::release_connection`].
+    pub(crate) fn hold_connection(&self, connection: ConnectionId) {
+        self.waiters.hold_connection(connection);
     }
 
     /// Called once the held request has been executed, and parked if necessary.
-    pub(crate) fn release(&self, connection: ConnectionId) {
-        self.waiters.release(connection);
+    pub(crate) fn release_connection(&self, connection: ConnectionId) {
+        self.waiters.release_connection(connection);
     }
 
     fn try_complete(&self, id: WaiterId, parked: &dyn Parked, expired: bool, out: &mut Outbox) {

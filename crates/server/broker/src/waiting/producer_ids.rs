@@ -20,19 +20,19 @@ const WAITING_PRODUCERS_MAX: usize = 10_000;
 /// The block in use, and the producers that wait for the next.
 #[derive(Debug, Default)]
 struct ProducerIdBlock {
-    next: i64,
+    next_id: i64,
     end: i64,
     is_requested: bool,
-    waiting: VecDeque<ReplyTo>,
+    waiting_producers: VecDeque<ReplyTo>,
     /// The transaction coordinator waits for the next block.
-    coordinator_waits: bool,
+    is_coordinator_waiting: bool,
 }
 
 impl ProducerIdBlock {
-    fn take(&mut self) -> Option<i64> {
-        let id = self.next;
+    fn take_id(&mut self) -> Option<i64> {
+        let id = self.next_id;
         (id < self.end).then(|| {
-            self.next += 1;
+            self.next_id += 1;
             id
         })
     }
@@ -77,9 +77,9 @@ impl ProducerIds {
     /// block is granted or refused.
     pub(crate) fn ensure_available(self: &Arc<Self>, out: &mut Outbox) -> bool {
         let mut block = self.block();
-        let is_available = block.next < block.end;
+        let is_available = block.next_id < block.end;
         if !is_available {
-            block.coordinator_waits = true;
+            block.is_coordinator_waiting = true;
             self.request_block(&mut block, out);
         }
         is_available
@@ -88,21 +88,21 @@ impl ProducerIds {
     /// Responds with a new id, either now or once the controller grants a block.
     pub(crate) fn respond_with_new_id(self: &Arc<Self>, to: ReplyTo, out: &mut Outbox) {
         let mut block = self.block();
-        if let Some(id) = block.take() {
+        if let Some(id) = block.take_id() {
             return out.reply(to, &success_response(id));
         }
-        if block.waiting.len() >= WAITING_PRODUCERS_MAX {
+        if block.waiting_producers.len() >= WAITING_PRODUCERS_MAX {
             return out.reply(to, &error_response(ErrorCode::CoordinatorLoadInProgress));
         }
-        block.waiting.push_back(to);
+        block.waiting_producers.push_back(to);
         self.request_block(&mut block, out);
     }
 }
 
 /// For the transaction coordinator.
 impl milena_txn::ProducerIds for ProducerIds {
-    fn take(&self) -> Option<i64> {
-        self.block().take()
+    fn next_id(&self) -> Option<i64> {
+        self.block().take_id()
     }
 }
 
@@ -114,24 +114,24 @@ impl ControllerCallback for ProducerIds {
         };
         let mut block = self.block();
         block.is_requested = false;
-        if std::mem::take(&mut block.coordinator_waits) {
+        if std::mem::take(&mut block.is_coordinator_waiting) {
             out.post(TxnEvent::ProducerIdsResponse);
         }
         if response.error_code != 0 {
-            for to in std::mem::take(&mut block.waiting) {
+            for to in std::mem::take(&mut block.waiting_producers) {
                 // The error is retriable, and the broker may be registered by the time the client retries.
                 out.reply(to, &error_response(ErrorCode::CoordinatorLoadInProgress));
             }
             return;
         }
-        block.next = response.producer_id_start;
+        block.next_id = response.producer_id_start;
         block.end = response.producer_id_start + i64::from(response.producer_id_len);
-        while let Some(&to) = block.waiting.front() {
-            let Some(id) = block.take() else {
+        while let Some(&to) = block.waiting_producers.front() {
+            let Some(id) = block.take_id() else {
                 return self.request_block(&mut block, out);
             };
             out.reply(to, &success_response(id));
-            block.waiting.pop_front();
+            block.waiting_producers.pop_front();
         }
     }
 }

@@ -32,44 +32,44 @@ struct WaiterEntry<C, W: ?Sized> {
 }
 
 struct WaiterTable<C, W: ?Sized> {
-    next: u64,
+    next_sequence: u64,
     parked: BTreeMap<WaiterId, WaiterEntry<C, W>>,
     by_deadline: BTreeSet<(Instant, WaiterId)>,
     /// Connections whose request is held elsewhere and may be parked later.
-    held: BTreeSet<ConnectionId>,
+    held_connections: BTreeSet<ConnectionId>,
 }
 
 /// The waiters of some connections.
 struct Stripe<C, W: ?Sized> {
     table: Mutex<WaiterTable<C, W>>,
     /// The table's earliest deadline. It is written under the lock, and read without it.
-    earliest: AtomicU64,
+    earliest_deadline: AtomicU64,
 }
 
 impl<C, W: ?Sized> Default for Stripe<C, W> {
     fn default() -> Stripe<C, W> {
         let table = WaiterTable {
-            next: 0,
+            next_sequence: 0,
             parked: BTreeMap::new(),
             by_deadline: BTreeSet::new(),
-            held: BTreeSet::new(),
+            held_connections: BTreeSet::new(),
         };
         Stripe {
             table: Mutex::new(table),
-            earliest: AtomicU64::new(Instant::NEVER.0),
+            earliest_deadline: AtomicU64::new(Instant::NEVER.0),
         }
     }
 }
 
 impl<C, W: ?Sized> Stripe<C, W> {
-    fn publish_earliest(&self, table: &WaiterTable<C, W>) {
+    fn publish_earliest_deadline(&self, table: &WaiterTable<C, W>) {
         let first = table.by_deadline.first();
         let earliest = first.map_or(Instant::NEVER, |(at, _)| *at);
-        self.earliest.store(earliest.0, Ordering::SeqCst);
+        self.earliest_deadline.store(earliest.0, Ordering::SeqCst);
     }
 
-    fn earliest(&self) -> Instant {
-        Instant(self.earliest.load(Ordering::SeqCst))
+    fn earliest_deadline(&self) -> Instant {
+        Instant(self.earliest_deadline.load(Ordering::SeqCst))
     }
 }
 
@@ -80,7 +80,7 @@ pub struct Waiters<C, W: ?Sized> {
     stripes: Stripes<Stripe<C, W>>,
     watches: Stripes<Mutex<Watches<C, W>>>,
     /// When the expiry thread next runs, unless it is woken.
-    next_check: AtomicU64,
+    next_expiry_check: AtomicU64,
 }
 
 impl<C, W: ?Sized> Default for Waiters<C, W> {
@@ -88,7 +88,7 @@ impl<C, W: ?Sized> Default for Waiters<C, W> {
         Waiters {
             stripes: Stripes::default(),
             watches: Stripes::default(),
-            next_check: AtomicU64::new(Instant::NEVER.0),
+            next_expiry_check: AtomicU64::new(Instant::NEVER.0),
         }
     }
 }
@@ -118,8 +118,8 @@ impl<C: Watchable, W: ?Sized> Waiters<C, W> {
     ) -> (WaiterId, bool) {
         let stripe = self.stripe(connection);
         let mut table = lock(&stripe.table);
-        let id = WaiterId(connection, table.next);
-        table.next += 1;
+        let id = WaiterId(connection, table.next_sequence);
+        table.next_sequence += 1;
         for &key in &watch_keys {
             self.watches(key).insert((key, id), waiter.clone());
         }
@@ -130,15 +130,15 @@ impl<C: Watchable, W: ?Sized> Waiters<C, W> {
             deadline,
         };
         table.parked.insert(id, parked);
-        stripe.publish_earliest(&table);
+        stripe.publish_earliest_deadline(&table);
         // Most deadlines are later, and a load leaves the cache line shared.
-        let must_wake = deadline.0 < self.next_check.load(Ordering::SeqCst)
-            && deadline.0 < self.next_check.fetch_min(deadline.0, Ordering::SeqCst);
+        let must_wake = deadline.0 < self.next_expiry_check.load(Ordering::SeqCst)
+            && deadline.0 < self.next_expiry_check.fetch_min(deadline.0, Ordering::SeqCst);
         (id, must_wake)
     }
 
     /// The waiters that watch this event, to be rechecked outside the lock.
-    pub fn watching(&self, key: C) -> Vec<(WaiterId, Arc<W>)> {
+    pub fn watchers_of(&self, key: C) -> Vec<(WaiterId, Arc<W>)> {
         let watches = self.watches(key);
         let from = watches.range((key, WaiterId(None, 0))..);
         let found = from.take_while(|((watched, _), _)| *watched == key);
@@ -155,14 +155,14 @@ impl<C: Watchable, W: ?Sized> Waiters<C, W> {
             return false;
         };
         table.by_deadline.remove(&(parked.deadline, id));
-        self.stripe(id.0).publish_earliest(table);
+        self.stripe(id.0).publish_earliest_deadline(table);
         for &key in &parked.watch_keys {
             self.watches(key).remove(&(key, id));
         }
         true
     }
 
-    pub fn has(&self, id: WaiterId) -> bool {
+    pub fn contains(&self, id: WaiterId) -> bool {
         lock(&self.stripe(id.0).table).parked.contains_key(&id)
     }
 
@@ -170,15 +170,15 @@ impl<C: Watchable, W: ?Sized> Waiters<C, W> {
         lock(&self.stripe(Some(connection)).table)
     }
 
-    /// Marks a request of this connection as held elsewhere until [`Waiters::release`].
-    pub fn hold(&self, connection: ConnectionId) {
-        self.table(connection).held.insert(connection);
+    /// Marks a request of this connection as held elsewhere until [`Waiters::release_connection`].
+    pub fn hold_connection(&self, connection: ConnectionId) {
+        self.table(connection).held_connections.insert(connection);
     }
 
     /// Called once the held request has been executed, and parked if necessary. If its connection closed meanwhile, its
     /// waiters are removed.
-    pub fn release(&self, connection: ConnectionId) {
-        let is_open = self.table(connection).held.remove(&connection);
+    pub fn release_connection(&self, connection: ConnectionId) {
+        let is_open = self.table(connection).held_connections.remove(&connection);
         if !is_open {
             reached("a connection ended while its produce was held");
             self.on_disconnect(connection);
@@ -188,7 +188,7 @@ impl<C: Watchable, W: ?Sized> Waiters<C, W> {
     /// Removes the waiters of a closed connection, regardless of their deadlines.
     pub fn on_disconnect(&self, connection: ConnectionId) {
         let mut table = self.table(connection);
-        table.held.remove(&connection);
+        table.held_connections.remove(&connection);
         let all = WaiterId(Some(connection), 0)..=WaiterId(Some(connection), u64::MAX);
         let ids: Vec<WaiterId> = table.parked.range(all).map(|(id, _)| *id).collect();
         for id in ids {
@@ -199,7 +199,7 @@ impl<C: Watchable, W: ?Sized> Waiters<C, W> {
     /// The expired waiters, in the order of their deadlines. They remain in the table.
     pub fn expired(&self, now: Instant) -> Vec<(WaiterId, Arc<W>)> {
         let mut all = BTreeMap::new();
-        for stripe in self.stripes.iter().filter(|s| s.earliest() <= now) {
+        for stripe in self.stripes.iter().filter(|s| s.earliest_deadline() <= now) {
             let table = lock(&stripe.table);
             let due = table.by_deadline.iter().take_while(|(at, _)| *at <= now);
             all.extend(due.map(|key| (*key, table.parked[&key.1].waiter.clone())));
@@ -217,14 +217,14 @@ impl<C: Watchable, W: ?Sized> Waiters<C, W> {
     }
 
     /// Returns the earliest deadline, until which the caller sleeps. Only a waiter with an earlier deadline wakes it.
-    pub fn watch(&self) -> Option<Instant> {
+    pub fn schedule_expiry_check(&self) -> Option<Instant> {
         // A waiter that is parked in a stripe after it was read finds no scheduled check, and wakes the caller.
-        self.next_check.store(Instant::NEVER.0, Ordering::SeqCst);
+        self.next_expiry_check.store(Instant::NEVER.0, Ordering::SeqCst);
         let mut next = Instant::NEVER.0;
         for stripe in self.stripes.iter() {
-            next = next.min(stripe.earliest().0);
+            next = next.min(stripe.earliest_deadline().0);
         }
-        self.next_check.fetch_min(next, Ordering::SeqCst);
+        self.next_expiry_check.fetch_min(next, Ordering::SeqCst);
         Some(Instant(next)).filter(|next| *next != Instant::NEVER)
     }
 }
@@ -242,7 +242,7 @@ mod tests {
     fn is_empty<W>(waiters: &Waiters<char, W>) -> bool {
         let is_empty = |stripe: &Stripe<char, W>| {
             let table = lock(&stripe.table);
-            table.parked.is_empty() && table.by_deadline.is_empty() && table.held.is_empty()
+            table.parked.is_empty() && table.by_deadline.is_empty() && table.held_connections.is_empty()
         };
         waiters.stripes.iter().all(is_empty) && waiters.watches.iter().all(|w| lock(w).is_empty())
     }
@@ -259,13 +259,13 @@ mod tests {
                 Instant(100 - n),
             );
         }
-        assert_eq!(waiters.watch(), Some(Instant(1)));
-        assert_eq!(waiters.watching('a').len(), 100);
-        assert!(waiters.watching('A').is_empty(), "it has the same stripe");
+        assert_eq!(waiters.schedule_expiry_check(), Some(Instant(1)));
+        assert_eq!(waiters.watchers_of('a').len(), 100);
+        assert!(waiters.watchers_of('A').is_empty(), "it has the same stripe");
         let expired = waiters.expired(Instant(60));
         assert!(expired.iter().map(|(_, deadline)| **deadline).eq(1..=60));
         assert!(expired.iter().all(|(id, _)| waiters.take(*id)));
-        assert_eq!(waiters.watch(), Some(Instant(61)));
+        assert_eq!(waiters.schedule_expiry_check(), Some(Instant(61)));
     }
 
     #[test]
@@ -274,16 +274,16 @@ mod tests {
         let (a, b) = ('a', 'b');
         let (first, _) = waiters.park(None, Arc::new("first"), vec![a, b], Instant(20));
         let (second, _) = waiters.park(None, Arc::new("second"), vec![b], Instant(10));
-        assert_eq!(waiters.watching(a).len(), 1);
-        assert_eq!(waiters.watching(b).len(), 2);
+        assert_eq!(waiters.watchers_of(a).len(), 1);
+        assert_eq!(waiters.watchers_of(b).len(), 2);
         assert_eq!(waiters.expired(Instant(10))[0].0, second);
         assert!(waiters.take(first));
         assert!(!waiters.take(first));
-        assert!(waiters.watching(a).is_empty());
-        assert_eq!(waiters.watch(), Some(Instant(10)));
+        assert!(waiters.watchers_of(a).is_empty());
+        assert_eq!(waiters.schedule_expiry_check(), Some(Instant(10)));
         assert!(waiters.take(second));
         assert!(is_empty(&waiters));
-        assert_eq!(waiters.watch(), None);
+        assert_eq!(waiters.schedule_expiry_check(), None);
     }
 
     #[test]
@@ -295,19 +295,19 @@ mod tests {
                 .park(connection, Arc::new(()), vec!['a'], Instant(at))
                 .0
         };
-        let late = u64::MAX - 1;
-        park(Some(closed), late);
-        let others = [park(Some(open), late), park(None, late)];
+        let late_deadline = u64::MAX - 1;
+        park(Some(closed), late_deadline);
+        let others = [park(Some(open), late_deadline), park(None, late_deadline)];
         park(Some(closed), 10);
         waiters.on_disconnect(closed);
         let mut remaining: Vec<_> = waiters
-            .watching('a')
+            .watchers_of('a')
             .into_iter()
             .map(|(id, _)| id)
             .collect();
         remaining.reverse();
         assert_eq!(remaining, others);
-        assert_eq!(waiters.watch(), Some(Instant(late)));
+        assert_eq!(waiters.schedule_expiry_check(), Some(Instant(late_deadline)));
         for id in others {
             assert!(waiters.take(id));
         }
@@ -323,12 +323,12 @@ mod tests {
                 .park(Some(connection), Arc::new(()), vec!['a'], Instant(20))
                 .0
         };
-        waiters.hold(closed);
-        waiters.hold(open);
+        waiters.hold_connection(closed);
+        waiters.hold_connection(open);
         waiters.on_disconnect(closed);
         let [dropped, parked] = [closed, open].map(park);
-        waiters.release(closed);
-        waiters.release(open);
+        waiters.release_connection(closed);
+        waiters.release_connection(open);
         assert!(!waiters.take(dropped));
         assert!(waiters.take(parked));
         assert!(is_empty(&waiters));
@@ -338,14 +338,14 @@ mod tests {
     fn only_an_earlier_deadline_wakes_the_expiry_thread() {
         let waiters = Waiters::default();
         let park = |at| waiters.park(None, Arc::new(()), vec!['a'], Instant(at));
-        let (first, wakes) = park(20);
-        assert!(wakes, "no check is scheduled yet");
+        let (first, must_wake) = park(20);
+        assert!(must_wake, "no check is scheduled yet");
         assert!(!park(30).1);
-        assert_eq!(waiters.watch(), Some(Instant(20)));
+        assert_eq!(waiters.schedule_expiry_check(), Some(Instant(20)));
         assert!(waiters.take(first));
         assert!(!park(25).1, "the look at 20 comes in time");
         assert!(park(15).1);
         assert!(!park(15).1, "it was woken for the first of them");
-        assert_eq!(waiters.watch(), Some(Instant(15)));
+        assert_eq!(waiters.schedule_expiry_check(), Some(Instant(15)));
     }
 }

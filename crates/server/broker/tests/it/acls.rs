@@ -43,7 +43,7 @@ fn send<R: Request>(node: &mut TestNode, request: &R) -> R::Response {
     node.request(connection, R::API_KEY.max_version(), request)
 }
 
-fn allow_reading(principal: &str) -> create_acls_request::AclCreation {
+fn read_acl_for(principal: &str) -> create_acls_request::AclCreation {
     create_acls_request::AclCreation {
         resource_type: ResourceType::Topic.code(),
         resource_name: "ord".into(),
@@ -56,7 +56,7 @@ fn allow_reading(principal: &str) -> create_acls_request::AclCreation {
 }
 
 /// The error code that bob receives for the topic.
-fn topic_code(node: &mut TestNode) -> i16 {
+fn metadata_error_code(node: &mut TestNode) -> i16 {
     log_in_as(node, "bob");
     let topic = metadata_request::MetadataRequestTopic {
         name: Some("orders".into()),
@@ -72,19 +72,19 @@ fn topic_code(node: &mut TestNode) -> i16 {
 #[test]
 fn a_topic_without_acls_may_be_open_to_everyone() {
     let mut node = start_with("allow.everyone.if.no.acl.found=true");
-    assert_eq!(topic_code(&mut node), 0);
+    assert_eq!(metadata_error_code(&mut node), 0);
     log_in_as(&mut node, "root");
-    let creations = vec![allow_reading("User:alice")];
+    let creations = vec![read_acl_for("User:alice")];
     send(&mut node, &CreateAclsRequest { creations });
-    assert_eq!(topic_code(&mut node), TopicAuthorizationFailed.code());
+    assert_eq!(metadata_error_code(&mut node), TopicAuthorizationFailed.code());
 }
 
 #[test]
 fn an_acl_grants_access_until_it_is_deleted() {
     let mut node = start();
     let denied = TopicAuthorizationFailed.code();
-    assert_eq!(topic_code(&mut node), denied);
-    let creations = vec![allow_reading("User:bob")];
+    assert_eq!(metadata_error_code(&mut node), denied);
+    let creations = vec![read_acl_for("User:bob")];
     let request = CreateAclsRequest { creations };
     let code = send(&mut node, &request).results[0].error_code;
     assert_eq!(
@@ -94,10 +94,10 @@ fn an_acl_grants_access_until_it_is_deleted() {
     );
     log_in_as(&mut node, "root");
     assert_eq!(send(&mut node, &request).results[0].error_code, 0);
-    assert_eq!(topic_code(&mut node), 0);
+    assert_eq!(metadata_error_code(&mut node), 0);
 
     log_in_as(&mut node, "root");
-    let all = DescribeAclsRequest {
+    let describe_all = DescribeAclsRequest {
         resource_type_filter: ResourceType::Any.code(),
         pattern_type_filter: PatternType::Any.code(),
         operation: AclOperation::Any.code(),
@@ -106,7 +106,7 @@ fn an_acl_grants_access_until_it_is_deleted() {
         principal_filter: None,
         host_filter: None,
     };
-    let found = send(&mut node, &all).resources;
+    let found = send(&mut node, &describe_all).resources;
     assert_eq!((found.len(), &*found[0].acls[0].principal), (1, "User:bob"));
     let filter = delete_acls_request::DeleteAclsFilter {
         resource_type_filter: ResourceType::Topic.code(),
@@ -122,8 +122,8 @@ fn an_acl_grants_access_until_it_is_deleted() {
     };
     let deleted = &send(&mut node, &request).filter_results[0];
     assert_eq!((deleted.error_code, deleted.matching_acls.len()), (0, 1));
-    assert!(send(&mut node, &all).resources.is_empty());
-    assert_eq!(topic_code(&mut node), denied);
+    assert!(send(&mut node, &describe_all).resources.is_empty());
+    assert_eq!(metadata_error_code(&mut node), denied);
 }
 
 /// CVE-2026-112375: a client that may not alter a broker learns nothing from how a value is rejected, and a value from
@@ -171,7 +171,7 @@ fn a_config_is_authorized_before_it_is_validated_and_is_never_resolved() {
 }
 
 /// Sends a request as a broker forwards it for a client.
-fn forwarded<R: Request>(node: &mut TestNode, user: &Principal, request: &R) -> R::Response {
+fn send_forwarded<R: Request>(node: &mut TestNode, user: &Principal, request: &R) -> R::Response {
     let version = R::API_KEY.max_version();
     let header = RequestHeader {
         request_api_key: R::API_KEY.code(),
@@ -179,7 +179,7 @@ fn forwarded<R: Request>(node: &mut TestNode, user: &Principal, request: &R) -> 
         correlation_id: 7,
         client_id: None,
     };
-    let frame = milena_connection::call::encode_with(header, |w| request.encode(w, version));
+    let frame = milena_connection::call::encode_with_body(header, |w| request.encode(w, version));
     let envelope = EnvelopeRequest {
         request_data: frame.expect("it fits").slice(4..),
         request_principal: Some(user.to_bytes().expect("it is short")),
@@ -202,7 +202,7 @@ fn tokens_for_other_users_require_an_acl() {
         max_lifetime_ms: -1,
         ..Default::default()
     };
-    let created = forwarded(&mut node, &alice, &own_token);
+    let created = send_forwarded(&mut node, &alice, &own_token);
     assert_eq!(created.error_code, 0);
     let secret = TokenSecret::new("sesame");
     assert_eq!(
@@ -210,28 +210,28 @@ fn tokens_for_other_users_require_an_acl() {
         secret.hmac(&created.token_id),
         "by the node's key"
     );
-    let for_bob = CreateDelegationTokenRequest {
+    let token_for_bob = CreateDelegationTokenRequest {
         owner_principal_type: Some("User".into()),
         owner_principal_name: Some("bob".into()),
         ..own_token.clone()
     };
-    let denied = forwarded(&mut node, &alice, &for_bob);
+    let denied = send_forwarded(&mut node, &alice, &token_for_bob);
     let code = ErrorCode::DelegationTokenAuthorizationFailed.code();
     assert_eq!((denied.error_code, &*denied.principal_name), (code, "bob"));
     let root = Principal::user("root");
-    assert_eq!(forwarded(&mut node, &root, &for_bob).error_code, 0);
+    assert_eq!(send_forwarded(&mut node, &root, &token_for_bob).error_code, 0);
 
     // A client that authenticated with a token can neither create nor renew tokens.
     let mut by_token = alice.clone();
     by_token.by_token = true;
     let code = ErrorCode::DelegationTokenRequestNotAllowed.code();
-    assert_eq!(forwarded(&mut node, &by_token, &own_token).error_code, code);
+    assert_eq!(send_forwarded(&mut node, &by_token, &own_token).error_code, code);
     let renew = RenewDelegationTokenRequest {
         hmac: created.hmac.clone(),
         renew_period_ms: -1,
     };
-    assert_eq!(forwarded(&mut node, &by_token, &renew).error_code, code);
+    assert_eq!(send_forwarded(&mut node, &by_token, &renew).error_code, code);
     let mismatch = ErrorCode::DelegationTokenOwnerMismatch.code();
-    assert_eq!(forwarded(&mut node, &root, &renew).error_code, mismatch);
-    assert_eq!(forwarded(&mut node, &alice, &renew).error_code, 0);
+    assert_eq!(send_forwarded(&mut node, &root, &renew).error_code, mismatch);
+    assert_eq!(send_forwarded(&mut node, &alice, &renew).error_code, 0);
 }

@@ -21,7 +21,7 @@ use milena_protocol::{
 use milena_records::{BatchBuilder, Codec, NewRecord};
 
 use crate::keys::{
-    OTHER_BROKER, LONG_SESSION_CONFIG, create_at, decode_call, fetch_response_bytes, register_other, sent_calls, set,
+    OTHER_BROKER, LONG_SESSION_CONFIG, create_topic_on, decode_call, fetch_response_bytes, register_other_broker, sent_calls, set_config,
 };
 use crate::test_node::TestNode;
 
@@ -33,7 +33,7 @@ const SESSION_ID: i32 = 77;
 
 fn start(keys: &str) -> TestNode {
     let mut node = TestNode::start(&format!("{LONG_SESSION_CONFIG}num.replica.fetchers=1\n{keys}"));
-    register_other(&mut node, true);
+    register_other_broker(&mut node, true);
     node
 }
 
@@ -55,7 +55,7 @@ fn add_replica(node: &mut TestNode, replicas: [i32; 2]) {
         node.request(connection, 0, &request).responses[0].partitions[0].error_code,
         0
     );
-    node.advance(100);
+    node.advance_ms(100);
 }
 
 fn catch_up_fetches(node: &TestNode) -> Vec<FetchRequest> {
@@ -72,7 +72,7 @@ fn catch_up_fetches(node: &TestNode) -> Vec<FetchRequest> {
 fn a_catch_up_fetch_has_the_configured_limits() {
     let mut node =
         start("replica.fetch.max.bytes=3000000\nreplica.fetch.response.max.bytes=40000000");
-    create_at(&mut node, TOPIC, 1, &[OTHER_BROKER]);
+    create_topic_on(&mut node, TOPIC, 1, &[OTHER_BROKER]);
     add_replica(&mut node, [OTHER_BROKER, 1]);
     let first = &catch_up_fetches(&node)[0];
     assert_eq!(first.topics[0].partitions[0].partition_max_bytes, 3_000_000);
@@ -82,9 +82,9 @@ fn a_catch_up_fetch_has_the_configured_limits() {
 #[test]
 fn a_throttled_catch_up_fetch_fits_into_the_quota() {
     let mut node = start("");
-    create_at(&mut node, TOPIC, 1, &[OTHER_BROKER]);
+    create_topic_on(&mut node, TOPIC, 1, &[OTHER_BROKER]);
     let connection = node.connect();
-    set(
+    set_config(
         &mut node,
         connection,
         2,
@@ -92,7 +92,7 @@ fn a_throttled_catch_up_fetch_fits_into_the_quota() {
         "follower.replication.throttled.replicas",
         "*".into(),
     );
-    set(
+    set_config(
         &mut node,
         connection,
         4,
@@ -126,10 +126,10 @@ fn respond_with_empty_log(call: &PeerCall) -> Result<RawResponse, CallError> {
 #[test]
 fn a_fetcher_without_partitions_closes_its_session() {
     let mut node = start("");
-    node.peers = respond_with_empty_log;
-    create_at(&mut node, TOPIC, 1, &[OTHER_BROKER]);
+    node.peer_responder = respond_with_empty_log;
+    create_topic_on(&mut node, TOPIC, 1, &[OTHER_BROKER]);
     add_replica(&mut node, [OTHER_BROKER, 1]);
-    node.advance(5000);
+    node.advance_ms(5000);
     let fetches = catch_up_fetches(&node).into_iter();
     let fetches: Vec<_> = fetches
         .map(|f| (f.session_id, f.session_epoch, f.topics.len()))
@@ -138,7 +138,7 @@ fn a_fetcher_without_partitions_closes_its_session() {
 }
 
 /// A fetch of these partitions and offsets, whose response holds four batches.
-fn fetch(
+fn fetch_request(
     replica_id: i32,
     (session_id, session_epoch): (i32, i32),
     positions: &[(i32, i64)],
@@ -178,21 +178,21 @@ impl Authorizer for DeniesReplication {
 #[test]
 fn only_an_authorized_follower_evicts_the_session_of_a_consumer() {
     let mut node = start("max.incremental.fetch.session.cache.slots=1");
-    create_at(&mut node, TOPIC, 1, &[1, OTHER_BROKER]);
+    create_topic_on(&mut node, TOPIC, 1, &[1, OTHER_BROKER]);
     let connection = node.connect();
-    let open = |node: &mut TestNode, replica_id| {
-        node.request(connection, FETCH_VERSION, &fetch(replica_id, (0, 0), &[(0, 0)]))
+    let open_session = |node: &mut TestNode, replica_id| {
+        node.request(connection, FETCH_VERSION, &fetch_request(replica_id, (0, 0), &[(0, 0)]))
             .session_id
     };
-    let consumer = open(&mut node, CONSUMER_REPLICA_ID);
+    let consumer = open_session(&mut node, CONSUMER_REPLICA_ID);
     assert_ne!(consumer, 0);
     node.authorizer = Some(Arc::new(DeniesReplication));
-    assert_eq!(open(&mut node, OTHER_BROKER), 0);
+    assert_eq!(open_session(&mut node, OTHER_BROKER), 0);
     node.authorizer = None;
-    assert_ne!(open(&mut node, OTHER_BROKER), 0);
-    let evicted = node.request(connection, FETCH_VERSION, &fetch(CONSUMER_REPLICA_ID, (consumer, 1), &[]));
+    assert_ne!(open_session(&mut node, OTHER_BROKER), 0);
+    let evicted = node.request(connection, FETCH_VERSION, &fetch_request(CONSUMER_REPLICA_ID, (consumer, 1), &[]));
     assert_eq!(evicted.error_code, ErrorCode::FetchSessionIdNotFound.code());
-    assert_eq!(open(&mut node, CONSUMER_REPLICA_ID), 0);
+    assert_eq!(open_session(&mut node, CONSUMER_REPLICA_ID), 0);
 }
 
 /// Counts the reads of partitions, each of which is authorized.
@@ -206,7 +206,7 @@ impl Authorizer for ReadCounter {
     }
 }
 
-fn produce_to_each(node: &mut TestNode, partitions: i32) {
+fn produce_to_each_partition(node: &mut TestNode, partitions: i32) {
     let mut builder = BatchBuilder::new(Codec::NONE);
     let record = NewRecord {
         timestamp: Timestamp(1),
@@ -240,7 +240,7 @@ fn produce_to_each(node: &mut TestNode, partitions: i32) {
 
 /// Fetches two batches of each partition in one session. Returns the partitions in the order of their batches, and the
 /// number of reads.
-fn catch_up(node: &mut TestNode, replica_id: i32, partitions: i32) -> (Vec<i32>, usize) {
+fn fetch_until_caught_up(node: &mut TestNode, replica_id: i32, partitions: i32) -> (Vec<i32>, usize) {
     let counter = Arc::new(ReadCounter::default());
     node.authorizer = Some(counter.clone());
     let (connection, mut session_id, mut order) = (node.connect(), 0, Vec::new());
@@ -250,7 +250,7 @@ fn catch_up(node: &mut TestNode, replica_id: i32, partitions: i32) -> (Vec<i32>,
         let response = node.request(
             connection,
             FETCH_VERSION,
-            &fetch(replica_id, (session_id, epoch), &positions),
+            &fetch_request(replica_id, (session_id, epoch), &positions),
         );
         session_id = response.session_id;
         positions.clear();
@@ -278,10 +278,10 @@ fn catch_up(node: &mut TestNode, replica_id: i32, partitions: i32) -> (Vec<i32>,
 fn lagging_partitions_take_turns_at_a_linear_cost() {
     const PARTITIONS: i32 = 400;
     let mut node = start("");
-    create_at(&mut node, TOPIC, PARTITIONS, &[1, OTHER_BROKER]);
-    produce_to_each(&mut node, PARTITIONS);
-    produce_to_each(&mut node, PARTITIONS);
-    let (order, reads) = catch_up(&mut node, OTHER_BROKER, PARTITIONS);
+    create_topic_on(&mut node, TOPIC, PARTITIONS, &[1, OTHER_BROKER]);
+    produce_to_each_partition(&mut node, PARTITIONS);
+    produce_to_each_partition(&mut node, PARTITIONS);
+    let (order, reads) = fetch_until_caught_up(&mut node, OTHER_BROKER, PARTITIONS);
     assert_eq!(
         order,
         (0..PARTITIONS).chain(0..PARTITIONS).collect::<Vec<_>>()
@@ -293,9 +293,9 @@ fn lagging_partitions_take_turns_at_a_linear_cost() {
 #[test]
 fn a_throttled_follower_gets_its_records_once_the_quota_allows_it() {
     let mut node = start("");
-    create_at(&mut node, TOPIC, 1, &[1]);
+    create_topic_on(&mut node, TOPIC, 1, &[1]);
     let connection = node.connect();
-    set(
+    set_config(
         &mut node,
         connection,
         2,
@@ -303,7 +303,7 @@ fn a_throttled_follower_gets_its_records_once_the_quota_allows_it() {
         "leader.replication.throttled.replicas",
         "*".into(),
     );
-    set(
+    set_config(
         &mut node,
         connection,
         4,
@@ -312,7 +312,7 @@ fn a_throttled_follower_gets_its_records_once_the_quota_allows_it() {
         "10".into(),
     );
     add_replica(&mut node, [1, OTHER_BROKER]);
-    (0..3).for_each(|_| produce_to_each(&mut node, 1));
+    (0..3).for_each(|_| produce_to_each_partition(&mut node, 1));
     let has_records = |response: &FetchResponse| {
         let mut all = response
             .responses
@@ -324,19 +324,19 @@ fn a_throttled_follower_gets_its_records_once_the_quota_allows_it() {
                 .is_some_and(|records| !records.is_empty())
         })
     };
-    let first = node.request(connection, FETCH_VERSION, &fetch(OTHER_BROKER, (0, 0), &[(0, 0)]));
+    let first = node.request(connection, FETCH_VERSION, &fetch_request(OTHER_BROKER, (0, 0), &[(0, 0)]));
     assert!(has_records(&first));
-    let next = |node: &mut TestNode, epoch, positions: &[(i32, i64)]| {
+    let fetch_has_records = |node: &mut TestNode, epoch, positions: &[(i32, i64)]| {
         has_records(&node.request(
             connection,
             FETCH_VERSION,
-            &fetch(OTHER_BROKER, (first.session_id, epoch), positions),
+            &fetch_request(OTHER_BROKER, (first.session_id, epoch), positions),
         ))
     };
-    assert!(!next(&mut node, 1, &[(0, 1)]));
-    node.advance(200);
-    assert!(!next(&mut node, 2, &[]));
-    set(
+    assert!(!fetch_has_records(&mut node, 1, &[(0, 1)]));
+    node.advance_ms(200);
+    assert!(!fetch_has_records(&mut node, 2, &[]));
+    set_config(
         &mut node,
         connection,
         4,
@@ -344,6 +344,6 @@ fn a_throttled_follower_gets_its_records_once_the_quota_allows_it() {
         "leader.replication.throttled.rate",
         "1000000".into(),
     );
-    node.advance(200);
-    assert!(next(&mut node, 3, &[]));
+    node.advance_ms(200);
+    assert!(fetch_has_records(&mut node, 3, &[]));
 }

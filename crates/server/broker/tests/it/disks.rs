@@ -34,7 +34,7 @@ fn format_dirs(disk: &Arc<dyn Disk>, seed: u64) {
 }
 
 /// A node with two directories. The second one holds a partition, as the metadata log in the first one says.
-fn used_disk() -> Arc<dyn Disk> {
+fn disk_with_partition() -> Arc<dyn Disk> {
     let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1));
     format_dirs(&disk, 1);
     let ids = [FIRST_DIR, SECOND_DIR].map(|dir| directory_id(&*disk, Path::new(dir)));
@@ -72,7 +72,7 @@ fn start_on(disk: &Arc<dyn Disk>, log_dirs: &[&str]) -> Result<(), String> {
         ports: vec![9092, 9093],
         host: "n1".to_owned(),
         cores: 1,
-        random: [1; 32],
+        random_seed: [1; 32],
         kerberos: Arc::new(NoKerberos),
         remote_storage: None,
     };
@@ -85,20 +85,20 @@ fn rename(disk: &Arc<dyn Disk>, from: &str, to: &str) {
     disk.rename(Path::new(from), Path::new(to)).unwrap();
 }
 
-fn meta(disk: &Arc<dyn Disk>, dir: &str) -> Option<String> {
+fn read_meta_properties(disk: &Arc<dyn Disk>, dir: &str) -> Option<String> {
     let path = Path::new(dir).join("meta.properties");
     let bytes = read_all(&**disk, &path, 10_000).unwrap()?;
     Some(String::from_utf8(bytes).unwrap())
 }
 
-fn set_meta(disk: &Arc<dyn Disk>, dir: &str, text: &str) {
+fn write_meta_properties(disk: &Arc<dyn Disk>, dir: &str, text: &str) {
     let path = Path::new(dir).join("meta.properties");
     replace(&**disk, &path, text.as_bytes()).unwrap();
 }
 
 #[test]
 fn an_empty_directory_is_rejected_if_it_held_partitions() {
-    let disk = used_disk();
+    let disk = disk_with_partition();
     rename(&disk, SECOND_DIR, SPARE_DIR);
     disk.create_dir_all(Path::new(SECOND_DIR)).unwrap();
     let message = start_on(&disk, &[FIRST_DIR, SECOND_DIR]).unwrap_err();
@@ -107,7 +107,7 @@ fn an_empty_directory_is_rejected_if_it_held_partitions() {
         message.contains("format --ignore-formatted -t"),
         "{message}"
     );
-    assert_eq!(meta(&disk, SECOND_DIR), None, "the mount point is left empty");
+    assert_eq!(read_meta_properties(&disk, SECOND_DIR), None, "the mount point is left empty");
     // The disk is permanently lost, and its replacement is formatted as the error advises.
     format_dirs(&disk, 2);
     assert_eq!(start_on(&disk, &[FIRST_DIR, SECOND_DIR]), Ok(()));
@@ -116,7 +116,7 @@ fn an_empty_directory_is_rejected_if_it_held_partitions() {
 /// Formatting it automatically would lose the controller's votes and committed records.
 #[test]
 fn an_empty_metadata_log_directory_is_rejected_with_the_same_hint() {
-    let disk = used_disk();
+    let disk = disk_with_partition();
     rename(&disk, FIRST_DIR, SPARE_DIR);
     disk.create_dir_all(Path::new(FIRST_DIR)).unwrap();
     let message = start_on(&disk, &[FIRST_DIR, SECOND_DIR]).unwrap_err();
@@ -125,15 +125,15 @@ fn an_empty_metadata_log_directory_is_rejected_with_the_same_hint() {
 
 #[test]
 fn a_newly_added_empty_directory_is_accepted() {
-    let disk = used_disk();
+    let disk = disk_with_partition();
     assert_eq!(start_on(&disk, &[FIRST_DIR, SECOND_DIR, "/data/three"]), Ok(()));
-    assert!(meta(&disk, "/data/three").is_some());
+    assert!(read_meta_properties(&disk, "/data/three").is_some());
 }
 
 /// Without a metadata log that describes the node, the directory's former contents are unknown.
 #[test]
 fn an_empty_directory_next_to_partitions_is_rejected_if_the_metadata_is_lost() {
-    let disk = used_disk();
+    let disk = disk_with_partition();
     let metadata = Path::new(FIRST_DIR).join("__cluster_metadata-0");
     disk.remove_dir_all(&metadata).unwrap();
     let message = start_on(&disk, &[FIRST_DIR, SECOND_DIR, "/data/three"]).unwrap_err();
@@ -146,13 +146,13 @@ fn an_empty_directory_next_to_partitions_is_rejected_if_the_metadata_is_lost() {
     assert!(message.contains("is missing or empty"), "{message}");
     let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(2));
     format_dirs(&disk, 2);
-    let new = start_on(&disk, &[FIRST_DIR, SECOND_DIR, "/data/three"]);
-    assert_eq!(new, Ok(()), "a new node has nothing to miss");
+    let result = start_on(&disk, &[FIRST_DIR, SECOND_DIR, "/data/three"]);
+    assert_eq!(result, Ok(()), "a new node has nothing to miss");
 }
 
 #[test]
 fn swapped_disks_are_rejected() {
-    let disk = used_disk();
+    let disk = disk_with_partition();
     let swap = || {
         rename(&disk, FIRST_DIR, SPARE_DIR);
         rename(&disk, SECOND_DIR, FIRST_DIR);
@@ -170,8 +170,8 @@ fn swapped_disks_are_rejected() {
 
 #[test]
 fn a_copy_of_another_directory_is_rejected() {
-    let disk = used_disk();
-    set_meta(&disk, SECOND_DIR, &meta(&disk, FIRST_DIR).unwrap());
+    let disk = disk_with_partition();
+    write_meta_properties(&disk, SECOND_DIR, &read_meta_properties(&disk, FIRST_DIR).unwrap());
     let message = start_on(&disk, &[FIRST_DIR, SECOND_DIR]).unwrap_err();
     assert!(message.contains("one is a copy of the other"), "{message}");
 }
@@ -179,11 +179,11 @@ fn a_copy_of_another_directory_is_rejected() {
 /// A refused directory may belong to another node. The other directories keep their clean shutdown markers.
 #[test]
 fn a_failed_startup_changes_no_directory() {
-    let disk = used_disk();
+    let disk = disk_with_partition();
     let marker = Path::new(FIRST_DIR).join(".kafka_cleanshutdown");
     replace(&*disk, &marker, b"{\"version\":0,\"brokerEpoch\":9}").unwrap();
-    let original = meta(&disk, SECOND_DIR).unwrap();
-    set_meta(&disk, SECOND_DIR, &original.replace("node.id=1", "node.id=2"));
+    let original = read_meta_properties(&disk, SECOND_DIR).unwrap();
+    write_meta_properties(&disk, SECOND_DIR, &original.replace("node.id=1", "node.id=2"));
     let message = start_on(&disk, &[FIRST_DIR, SECOND_DIR]).unwrap_err();
     assert!(message.contains("belongs to node 2"), "{message}");
     assert!(disk.stat(&marker).unwrap().is_some());
@@ -192,22 +192,22 @@ fn a_failed_startup_changes_no_directory() {
 /// Kafka before 3.7 formatted directories without ids. Kafka 4.4 adds them at its next startup.
 #[test]
 fn a_directory_without_an_id_gets_a_permanent_one() {
-    let disk = used_disk();
-    let old = meta(&disk, SECOND_DIR).unwrap();
-    let old = old.lines().filter(|line| !line.starts_with("directory.id"));
-    let old: String = old.map(|line| format!("{line}\n")).collect();
-    set_meta(&disk, SECOND_DIR, &old);
+    let disk = disk_with_partition();
+    let without_id = read_meta_properties(&disk, SECOND_DIR).unwrap();
+    let without_id = without_id.lines().filter(|line| !line.starts_with("directory.id"));
+    let without_id: String = without_id.map(|line| format!("{line}\n")).collect();
+    write_meta_properties(&disk, SECOND_DIR, &without_id);
     assert_eq!(start_on(&disk, &[FIRST_DIR, SECOND_DIR]), Ok(()));
     let id = directory_id(&*disk, Path::new(SECOND_DIR));
     assert_eq!(start_on(&disk, &[FIRST_DIR, SECOND_DIR]), Ok(()));
     assert_eq!(directory_id(&*disk, Path::new(SECOND_DIR)), id);
 
     // Version 0 of the file comes from ZooKeeper-based clusters, and survives their migration.
-    let first = format!("version=0\nbroker.id=1\ncluster.id={CLUSTER}\n");
-    set_meta(&disk, SECOND_DIR, &first);
+    let version_0 = format!("version=0\nbroker.id=1\ncluster.id={CLUSTER}\n");
+    write_meta_properties(&disk, SECOND_DIR, &version_0);
     assert_eq!(start_on(&disk, &[FIRST_DIR, SECOND_DIR]), Ok(()));
-    assert!(meta(&disk, SECOND_DIR).unwrap().contains("node.id=1"));
-    set_meta(&disk, FIRST_DIR, &first);
+    assert!(read_meta_properties(&disk, SECOND_DIR).unwrap().contains("node.id=1"));
+    write_meta_properties(&disk, FIRST_DIR, &version_0);
     let metadata = Path::new(FIRST_DIR).join("__cluster_metadata-0");
     disk.remove_dir_all(&metadata).unwrap();
     let message = start_on(&disk, &[FIRST_DIR, SECOND_DIR]).unwrap_err();

@@ -16,17 +16,17 @@ const TOPIC_RESOURCE: i8 = 2;
 const RETENTION_ON_FULL: &str = "retention.on.full";
 const FREE_BYTES: u64 = 1024 * 1024;
 
-fn create(node: &mut TestNode, name: &'static str, configs: &[(&str, &str)]) -> i16 {
-    create_wide(node, name, 1, configs)
+fn create_topic(node: &mut TestNode, name: &'static str, configs: &[(&str, &str)]) -> i16 {
+    create_topic_with_partitions(node, name, 1, configs)
 }
 
-fn create_wide(
+fn create_topic_with_partitions(
     node: &mut TestNode,
     name: &'static str,
     partitions: i32,
     configs: &[(&str, &str)],
 ) -> i16 {
-    let small = [
+    let small_segments = [
         ("segment.bytes", "1048576"),
         ("internal.segment.bytes", "40000"),
     ];
@@ -38,7 +38,7 @@ fn create_wide(
         name: name.into(),
         num_partitions: partitions,
         replication_factor: 1,
-        configs: small.iter().chain(configs).map(config).collect(),
+        configs: small_segments.iter().chain(configs).map(config).collect(),
         ..Default::default()
     };
     let request = CreateTopicsRequest {
@@ -47,16 +47,16 @@ fn create_wide(
     };
     let connection = node.connect();
     let response = node.request(connection, 7, &request);
-    node.advance(100);
+    node.advance_ms(100);
     response.topics[0].error_code
 }
 
 /// Writes records of 10,000 bytes, and returns whether all were accepted.
-fn write(node: &mut TestNode, topic: &'static str, records: usize) -> bool {
-    write_to(node, topic, 0, records)
+fn try_produce(node: &mut TestNode, topic: &'static str, records: usize) -> bool {
+    try_produce_to(node, topic, 0, records)
 }
 
-fn write_to(node: &mut TestNode, topic: &'static str, index: i32, records: usize) -> bool {
+fn try_produce_to(node: &mut TestNode, topic: &'static str, index: i32, records: usize) -> bool {
     let connection = node.connect();
     let mut batch = BatchBuilder::new(Codec::NONE);
     let record = NewRecord {
@@ -85,7 +85,7 @@ fn write_to(node: &mut TestNode, topic: &'static str, index: i32, records: usize
     })
 }
 
-fn delete(node: &mut TestNode, topic: &'static str) {
+fn delete_topic(node: &mut TestNode, topic: &'static str) {
     let request = DeleteTopicsRequest {
         topic_names: vec![topic.into()],
         timeout_ms: 1_000,
@@ -96,7 +96,7 @@ fn delete(node: &mut TestNode, topic: &'static str) {
         node.request(connection, 5, &request).responses[0].error_code,
         0
     );
-    node.advance(100);
+    node.advance_ms(100);
 }
 
 /// The log start offset.
@@ -117,7 +117,7 @@ fn log_start(node: &mut TestNode, topic: &'static str) -> i64 {
 }
 
 /// Sets or deletes `retention.on.full`, and returns the error code.
-fn set(node: &mut TestNode, topic: &'static str, value: Option<&str>) -> i16 {
+fn set_retention_on_full(node: &mut TestNode, topic: &'static str, value: Option<&str>) -> i16 {
     let config = incremental_alter_configs_request::AlterableConfig {
         name: RETENTION_ON_FULL.into(),
         config_operation: i8::from(value.is_none()),
@@ -134,7 +134,7 @@ fn set(node: &mut TestNode, topic: &'static str, value: Option<&str>) -> i16 {
     let connection = node.connect();
     let response = node.request(connection, 1, &request);
     assert_eq!(response.responses.len(), 1, "{response:?}");
-    node.advance(100);
+    node.advance_ms(100);
     response.responses[0].error_code
 }
 
@@ -163,12 +163,12 @@ fn nearly_full_node() -> (SimDisk, TestNode) {
         Path::new("/data"),
         "log.dir.reserve.bytes=65536\n",
     );
-    assert_eq!(create(&mut node, "kept", &[]), 0);
+    assert_eq!(create_topic(&mut node, "kept", &[]), 0);
     assert_eq!(
-        create(&mut node, "compacted", &[("cleanup.policy", "compact")]),
+        create_topic(&mut node, "compacted", &[("cleanup.policy", "compact")]),
         0
     );
-    assert_eq!(create(&mut node, "ring", &[(RETENTION_ON_FULL, "true")]), 0);
+    assert_eq!(create_topic(&mut node, "ring", &[(RETENTION_ON_FULL, "true")]), 0);
     let space = disk.space(Path::new("/data")).unwrap();
     sim.set_quota(Some(space.total - space.free + FREE_BYTES));
     (sim, node)
@@ -177,22 +177,22 @@ fn nearly_full_node() -> (SimDisk, TestNode) {
 #[test]
 fn only_a_topic_with_retention_on_full_drops_its_oldest_segments() {
     let (_sim, mut node) = nearly_full_node();
-    assert!(write(&mut node, "kept", 20));
+    assert!(try_produce(&mut node, "kept", 20));
     assert!(
-        write(&mut node, "ring", 500),
+        try_produce(&mut node, "ring", 500),
         "more than five times the room"
     );
     assert!(log_start(&mut node, "ring") > 300);
     assert_eq!(log_start(&mut node, "kept"), 0);
 
-    assert_eq!(set(&mut node, "ring", None), 0);
-    assert!(!write(&mut node, "ring", 500), "it refuses like others now");
-    assert!(!write(&mut node, "kept", 1));
+    assert_eq!(set_retention_on_full(&mut node, "ring", None), 0);
+    assert!(!try_produce(&mut node, "ring", 500), "it refuses like others now");
+    assert!(!try_produce(&mut node, "kept", 1));
     assert_eq!(log_start(&mut node, "kept"), 0);
 }
 
 /// Opens all segments of the topic `ring`. Like a hard link, this keeps their space in use after they are removed.
-fn hold_segments(sim: &SimDisk) -> Vec<Arc<dyn File>> {
+fn open_all_segments(sim: &SimDisk) -> Vec<Arc<dyn File>> {
     let dir = Path::new("/data/ring-0");
     let files = sim.list(dir).unwrap().into_iter();
     let open = |name: String| sim.open(&dir.join(name), OpenMode::Read).unwrap();
@@ -202,64 +202,64 @@ fn hold_segments(sim: &SimDisk) -> Vec<Arc<dyn File>> {
 #[test]
 fn space_that_is_freed_late_costs_no_further_segments() {
     let (sim, mut node) = nearly_full_node();
-    assert!(write(&mut node, "ring", 50));
+    assert!(try_produce(&mut node, "ring", 50));
     assert_eq!(log_start(&mut node, "ring"), 0);
-    let open_segments = hold_segments(&sim);
-    assert!(!write(&mut node, "ring", 100));
+    let open_segments = open_all_segments(&sim);
+    assert!(!try_produce(&mut node, "ring", 100));
     // Records are accepted again from 256 KiB of free space, and a segment has three records.
     let first = log_start(&mut node, "ring");
     assert!((1..=30).contains(&first), "{first}");
     for _ in 0..10 {
-        node.advance(3_000);
-        assert!(!write(&mut node, "ring", 1));
+        node.advance_ms(3_000);
+        assert!(!try_produce(&mut node, "ring", 1));
     }
     assert_eq!(log_start(&mut node, "ring"), first);
     drop(open_segments);
-    assert!(write(&mut node, "ring", 1));
+    assert!(try_produce(&mut node, "ring", 1));
     assert_eq!(log_start(&mut node, "ring"), first);
-    assert!(write(&mut node, "ring", 200));
+    assert!(try_produce(&mut node, "ring", 200));
 }
 
 #[test]
 fn segments_are_dropped_again_after_a_timeout_that_doubles() {
     let (sim, mut node) = nearly_full_node();
-    assert!(write(&mut node, "ring", 85));
-    let _held = hold_segments(&sim);
-    assert!(!write(&mut node, "ring", 100));
-    let drops = [61_000, 61_000, 61_000].map(|millis| {
+    assert!(try_produce(&mut node, "ring", 85));
+    let _open_segments = open_all_segments(&sim);
+    assert!(!try_produce(&mut node, "ring", 100));
+    let dropped_segments = [61_000, 61_000, 61_000].map(|millis| {
         let before = log_start(&mut node, "ring");
-        node.advance(millis);
-        assert!(!write(&mut node, "ring", 1));
+        node.advance_ms(millis);
+        assert!(!try_produce(&mut node, "ring", 1));
         log_start(&mut node, "ring") > before
     });
-    assert_eq!(drops, [true, false, true]);
+    assert_eq!(dropped_segments, [true, false, true]);
 }
 
 /// Each of these partitions needs several blocks for a clean stop, and the reserve has 32.
 const WIDE_TOPIC_PARTITIONS: i32 = 40;
 
-fn with_small_reserve(sim: &SimDisk) -> TestNode {
+fn node_with_small_reserve(sim: &SimDisk) -> TestNode {
     let keys = "log.dir.reserve.bytes=131072\nlog.segment.delete.delay.ms=1000\nlog.retention.check.interval.ms=20000\n";
     TestNode::start_on(Arc::new(sim.clone()), Path::new("/data"), keys)
 }
 
 /// A node whose disk has no free byte, with a record in each partition of the topic `wide`.
-fn full_with_many_partitions(retention_ms: &str) -> (SimDisk, TestNode) {
+fn full_node_with_many_partitions(retention_ms: &str) -> (SimDisk, TestNode) {
     let sim = SimDisk::new(1);
-    let mut node = with_small_reserve(&sim);
+    let mut node = node_with_small_reserve(&sim);
     let retention = [("retention.ms", retention_ms)];
-    assert_eq!(create_wide(&mut node, "wide", WIDE_TOPIC_PARTITIONS, &retention), 0);
-    assert_eq!(create(&mut node, "fill", &[]), 0);
-    assert!((0..WIDE_TOPIC_PARTITIONS).all(|index| write_to(&mut node, "wide", index, 1)));
-    assert!(write(&mut node, "fill", 100));
+    assert_eq!(create_topic_with_partitions(&mut node, "wide", WIDE_TOPIC_PARTITIONS, &retention), 0);
+    assert_eq!(create_topic(&mut node, "fill", &[]), 0);
+    assert!((0..WIDE_TOPIC_PARTITIONS).all(|index| try_produce_to(&mut node, "wide", index, 1)));
+    assert!(try_produce(&mut node, "fill", 100));
     let space = sim.space(Path::new("/data")).unwrap();
     sim.set_quota(Some(space.total - space.free));
-    assert!(!write(&mut node, "fill", 1));
+    assert!(!try_produce(&mut node, "fill", 1));
     (sim, node)
 }
 
 /// The log start offset and the high watermark that all partitions of `wide` have.
-fn offsets_of_wide(node: &TestNode) -> (i64, i64) {
+fn wide_topic_offsets(node: &TestNode) -> (i64, i64) {
     let all = node.parts.broker.partitions.all_open();
     let wide = all
         .iter()
@@ -274,7 +274,7 @@ fn offsets_of_wide(node: &TestNode) -> (i64, i64) {
 
 #[test]
 fn a_node_with_many_partitions_restarts_on_a_full_disk_and_deletes_a_topic() {
-    let (sim, mut node) = full_with_many_partitions("-1");
+    let (sim, mut node) = full_node_with_many_partitions("-1");
     for is_stopped in [true, false, true] {
         if is_stopped {
             node.parts.broker.partitions.close(node.now);
@@ -283,40 +283,40 @@ fn a_node_with_many_partitions_restarts_on_a_full_disk_and_deletes_a_topic() {
         drop(node);
         // A stop makes the records durable, also without the marker.
         sim.power_cut_losing_all();
-        node = with_small_reserve(&sim);
-        assert_eq!(offsets_of_wide(&node), (0, 1));
-        assert!(!write(&mut node, "fill", 1));
+        node = node_with_small_reserve(&sim);
+        assert_eq!(wide_topic_offsets(&node), (0, 1));
+        assert!(!try_produce(&mut node, "fill", 1));
     }
-    delete(&mut node, "fill");
-    node.advance(2_000);
+    delete_topic(&mut node, "fill");
+    node.advance_ms(2_000);
     sim.set_quota(None);
-    assert!(write(&mut node, "wide", 1));
+    assert!(try_produce(&mut node, "wide", 1));
     node.parts.broker.partitions.close(node.now);
     assert!(is_marked_clean(&sim, "/data"));
 }
 
 #[test]
 fn retention_frees_a_full_disk_with_many_partitions() {
-    let (_sim, mut node) = full_with_many_partitions("1000");
-    node.advance(30_000);
-    assert_eq!(offsets_of_wide(&node), (1, 1));
-    delete(&mut node, "fill");
-    node.advance(2_000);
-    assert!(write(&mut node, "wide", 1));
+    let (_sim, mut node) = full_node_with_many_partitions("1000");
+    node.advance_ms(30_000);
+    assert_eq!(wide_topic_offsets(&node), (1, 1));
+    delete_topic(&mut node, "fill");
+    node.advance_ms(2_000);
+    assert!(try_produce(&mut node, "wide", 1));
 }
 
 #[test]
 fn a_log_that_cannot_be_opened_on_a_full_disk_can_be_deleted() {
     let sim = SimDisk::new(1);
-    let mut node = with_small_reserve(&sim);
-    assert_eq!(create(&mut node, "t", &[]), 0);
-    assert!(write(&mut node, "t", 1));
+    let mut node = node_with_small_reserve(&sim);
+    assert_eq!(create_topic(&mut node, "t", &[]), 0);
+    assert!(try_produce(&mut node, "t", 1));
     drop(node);
     sim.kill();
     sim.fail(Op::SetLen, "/data/t-0", ErrorKind::StorageFull, u32::MAX);
-    let mut node = with_small_reserve(&sim);
+    let mut node = node_with_small_reserve(&sim);
     assert!(node.parts.broker.partitions.all_open().is_empty());
-    delete(&mut node, "t");
+    delete_topic(&mut node, "t");
     let names = sim.list(Path::new("/data")).unwrap();
     assert!(!names.iter().any(|entry| entry.name.starts_with("t-0")));
 }
@@ -342,15 +342,15 @@ fn a_coordinator_loads_a_partition_whose_log_could_not_be_opened_at_first() {
     };
     let connection = node.connect();
     node.request(connection, 6, &find);
-    node.advance(3_000);
+    node.advance_ms(3_000);
     assert_ne!(fetch_offsets(&mut node), 0);
     sim.heal();
-    node.advance(3_000);
+    node.advance_ms(3_000);
     assert_eq!(fetch_offsets(&mut node), 0);
 }
 
 /// A node with two log directories. The second one does not hold the metadata log.
-fn with_two_directories(sim: &SimDisk) -> TestNode {
+fn node_with_two_dirs(sim: &SimDisk) -> TestNode {
     let dirs = "log.dirs=/first,/second\n";
     TestNode::start_on(Arc::new(sim.clone()), Path::new("/first"), dirs)
 }
@@ -365,7 +365,7 @@ fn a_sync_without_space_leaves_the_directory_unclean() {
     // The sync of each file still reports its failed writes after a sync of the file system has failed.
     for (op, is_offline) in [(Op::SyncAll, false), (Op::SyncDir, true)] {
         let sim = SimDisk::new(1);
-        let mut node = with_two_directories(&sim);
+        let mut node = node_with_two_dirs(&sim);
         sim.fail(op, "/second", ErrorKind::StorageFull, 1);
         // Many new logs are made durable together, with a sync of the file system.
         let request = CreateTopicsRequest {
@@ -382,7 +382,7 @@ fn a_sync_without_space_leaves_the_directory_unclean() {
             node.request(connection, 7, &request).topics[0].error_code,
             0
         );
-        node.advance(61_000);
+        node.advance_ms(61_000);
         let partitions = &node.parts.broker.partitions;
         assert_eq!(partitions.dirs.get(1).is_offline(), is_offline, "{op:?}");
         partitions.close(node.now);
@@ -394,31 +394,31 @@ fn a_sync_without_space_leaves_the_directory_unclean() {
 fn a_sync_without_space_is_survived_for_a_checkpoint_but_not_for_a_segment() {
     for (file, is_offline) in [("offset-checkpoint.tmp", false), ("0.log", true)] {
         let sim = SimDisk::new(1);
-        let mut node = with_two_directories(&sim);
+        let mut node = node_with_two_dirs(&sim);
         for topic in ["a", "b"] {
-            assert_eq!(create(&mut node, topic, &[]), 0);
+            assert_eq!(create_topic(&mut node, topic, &[]), 0);
         }
-        node.advance(61_000);
+        node.advance_ms(61_000);
         sim.fail(Op::Sync, file, ErrorKind::StorageFull, 1);
-        let is_written = write(&mut node, "a", 10);
-        node.advance(61_000);
+        let is_written = try_produce(&mut node, "a", 10);
+        node.advance_ms(61_000);
         let dirs = node.parts.broker.partitions.dirs.all();
         assert_eq!(
             dirs.iter().any(|dir| dir.is_offline()),
             is_offline,
             "{file}"
         );
-        assert!(is_offline || (is_written && write(&mut node, "a", 1)));
+        assert!(is_offline || (is_written && try_produce(&mut node, "a", 1)));
     }
 }
 
 #[test]
 fn a_sync_that_fails_during_recovery_is_not_repeated() {
     let sim = SimDisk::new(1);
-    let mut node = with_two_directories(&sim);
+    let mut node = node_with_two_dirs(&sim);
     for topic in ["a", "b"] {
-        assert_eq!(create(&mut node, topic, &[]), 0);
-        assert!(write(&mut node, topic, 5));
+        assert_eq!(create_topic(&mut node, topic, &[]), 0);
+        assert!(try_produce(&mut node, topic, 5));
     }
     node.parts.broker.partitions.close(node.now);
     drop(node);
@@ -434,7 +434,7 @@ fn a_sync_that_fails_during_recovery_is_not_repeated() {
     for log in ["/second/a-0", "/second/b-0"] {
         sim.fail(Op::Sync, log, ErrorKind::Other, 1);
     }
-    let node = with_two_directories(&sim);
+    let node = node_with_two_dirs(&sim);
     let partitions = &node.parts.broker.partitions;
     assert!(partitions.dirs.get(1).is_offline());
     partitions.close(node.now);
@@ -446,18 +446,18 @@ fn the_key_is_shown_on_its_topic_and_deleted_with_it() {
     let (_sim, mut node) = nearly_full_node();
     assert_eq!(described_value(&mut node, "ring").as_deref(), Some("true"));
     assert_eq!(described_value(&mut node, "kept"), None);
-    assert_eq!(set(&mut node, "kept", Some("true")), 0);
+    assert_eq!(set_retention_on_full(&mut node, "kept", Some("true")), 0);
     assert_eq!(described_value(&mut node, "kept").as_deref(), Some("true"));
 
     let invalid = ErrorCode::InvalidConfig.code();
-    assert_eq!(set(&mut node, "kept", Some("maybe")), invalid);
-    assert_eq!(set(&mut node, "compacted", Some("true")), invalid);
+    assert_eq!(set_retention_on_full(&mut node, "kept", Some("maybe")), invalid);
+    assert_eq!(set_retention_on_full(&mut node, "compacted", Some("true")), invalid);
     assert_eq!(
-        set(&mut node, "missing", Some("true")),
+        set_retention_on_full(&mut node, "missing", Some("true")),
         ErrorCode::UnknownTopicOrPartition.code()
     );
     assert_eq!(
-        create(
+        create_topic(
             &mut node,
             "c",
             &[(RETENTION_ON_FULL, "true"), ("cleanup.policy", "compact")]
@@ -465,7 +465,7 @@ fn the_key_is_shown_on_its_topic_and_deleted_with_it() {
         invalid
     );
 
-    delete(&mut node, "ring");
-    assert_eq!(create(&mut node, "ring", &[]), 0);
+    delete_topic(&mut node, "ring");
+    assert_eq!(create_topic(&mut node, "ring", &[]), 0);
     assert_eq!(described_value(&mut node, "ring"), None);
 }

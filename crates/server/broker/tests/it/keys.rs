@@ -15,7 +15,7 @@ use milena_connection::call;
 use milena_disk::{Disk, Op, SimDisk};
 use milena_protocol::*;
 
-use crate::memory::{TOPIC, first_batch, init};
+use crate::memory::{TOPIC, first_produce_request, init_producer};
 use crate::replica::CLUSTER;
 use crate::start::NODE;
 use crate::test_node::TestNode;
@@ -31,7 +31,7 @@ pub const OTHER_BROKER: i32 = 2;
 pub const LONG_SESSION_CONFIG: &str = "broker.session.timeout.ms=3600000\n";
 
 /// Registers the other broker. If it does not `serve`, it is in no ISR.
-pub fn register_other(node: &mut TestNode, is_serving: bool) {
+pub fn register_other_broker(node: &mut TestNode, is_serving: bool) {
     let features = milena_metadata::supported_features().into_iter();
     let features = features.map(|(name, range)| broker_registration_request::Feature {
         name: name.into(),
@@ -69,7 +69,7 @@ pub fn register_other(node: &mut TestNode, is_serving: bool) {
 }
 
 /// Creates a topic whose partitions all have these replicas. The first one is the leader.
-pub fn create_at(node: &mut TestNode, name: &'static str, partitions: i32, replicas: &[i32]) {
+pub fn create_topic_on(node: &mut TestNode, name: &'static str, partitions: i32, replicas: &[i32]) {
     let assigned = |partition_index| create_topics_request::CreatableReplicaAssignment {
         partition_index,
         broker_ids: replicas.to_vec(),
@@ -88,11 +88,11 @@ pub fn create_at(node: &mut TestNode, name: &'static str, partitions: i32, repli
     let connection = node.connect();
     let response = node.request(connection, 7, &request);
     assert_eq!(response.topics[0].error_code, 0, "{response:?}");
-    node.advance(100);
+    node.advance_ms(100);
 }
 
 /// Sets one dynamic config of a resource (2 is a topic, 4 a broker, 16 a metrics subscription).
-pub fn set(
+pub fn set_config(
     node: &mut TestNode,
     connection: ConnectionId,
     kind: i8,
@@ -118,7 +118,7 @@ pub fn set(
 }
 
 /// Sends a request, and returns the response and its latency in milliseconds.
-pub fn timed<R: Request>(node: &mut TestNode, version: i16, request: &R) -> (R::Response, u128) {
+pub fn timed_request<R: Request>(node: &mut TestNode, version: i16, request: &R) -> (R::Response, u128) {
     let (connection, sent_at) = (node.connect(), node.now);
     let response = node.request(connection, version, request);
     (response, node.now.mono.since(sent_at.mono).as_millis())
@@ -127,21 +127,21 @@ pub fn timed<R: Request>(node: &mut TestNode, version: i16, request: &R) -> (R::
 /// Decodes a request to another node.
 pub fn decode_call<R: Request>(call: &PeerCall) -> R {
     let version = R::API_KEY.max_version();
-    let frame = call.request.frame(version, 0, None).unwrap();
-    let (_, _, body) = call::request(frame.slice(4..)).unwrap().unwrap();
+    let frame = call.request.encode_frame(version, 0, None).unwrap();
+    let (_, _, body) = call::parse_request(frame.slice(4..)).unwrap().unwrap();
     R::decode(&mut Reader::new(body), version).unwrap()
 }
 
 /// The requests of one API to other nodes, each with its send time and timeout in milliseconds.
 pub fn sent_calls(node: &TestNode, api: ApiKey) -> Vec<(u64, u128, &PeerCall)> {
     let calls = node
-        .calls
+        .peer_calls
         .iter()
         .filter(|(_, call)| call.request.api() == api);
     calls
         .map(|(at, call)| {
-            let time_limit = call.deadline.since(at.mono).as_millis();
-            (at.mono.as_millis(), time_limit, call)
+            let timeout_ms = call.deadline.since(at.mono).as_millis();
+            (at.mono.as_millis(), timeout_ms, call)
         })
         .collect()
 }
@@ -155,15 +155,15 @@ replica.socket.timeout.ms=1234
 num.replica.fetchers=3
 ";
     let mut node = TestNode::start(&format!("{LONG_SESSION_CONFIG}{keys}"));
-    register_other(&mut node, true);
-    create_at(&mut node, TOPIC, 6, &[OTHER_BROKER, 1]);
+    register_other_broker(&mut node, true);
+    create_topic_on(&mut node, TOPIC, 6, &[OTHER_BROKER, 1]);
     let fetches = sent_calls(&node, ApiKey::Fetch);
     let channels: BTreeSet<PeerChannel> = fetches.iter().map(|(_, _, call)| call.channel).collect();
     assert_eq!(channels, (0..3).map(PeerChannel::Fetch).collect());
-    for (_, time_limit, call) in fetches {
+    for (_, timeout_ms, call) in fetches {
         let fetch: FetchRequest = decode_call(call);
         assert_eq!(
-            (fetch.min_bytes, fetch.max_wait_ms, time_limit),
+            (fetch.min_bytes, fetch.max_wait_ms, timeout_ms),
             (7, 70, 1234)
         );
     }
@@ -218,7 +218,7 @@ controller.quorum.election.backoff.max.ms=800
 ";
     let mut node =
         TestNode::start_without_waiting(Arc::new(SimDisk::new(1)), Path::new(DATA_DIR), keys);
-    node.peers = respond_with_snapshot_id;
+    node.peer_responder = respond_with_snapshot_id;
     node.listener = CONTROLLER_LISTENER;
     let connection = node.connect();
     let elected = begin_quorum_epoch_request::PartitionData {
@@ -234,10 +234,10 @@ controller.quorum.election.backoff.max.ms=800
         ..Default::default()
     };
     node.request(connection, 0, &request);
-    node.advance(100);
-    let (_, time_limit, fetch) = sent_calls(&node, ApiKey::Fetch)[0];
+    node.advance_ms(100);
+    let (_, timeout_ms, fetch) = sent_calls(&node, ApiKey::Fetch)[0];
     assert_eq!(
-        (decode_call::<FetchRequest>(fetch).max_bytes, time_limit),
+        (decode_call::<FetchRequest>(fetch).max_bytes, timeout_ms),
         (1111, 1234)
     );
     let attempts = sent_calls(&node, ApiKey::FetchSnapshot);
@@ -264,24 +264,24 @@ controller.quorum.election.backoff.max.ms=800
     node.clear_results();
     let resigned_at = node.now.mono.as_millis();
     node.request(connection, 0, &request);
-    node.advance(500);
+    node.advance_ms(500);
     assert_eq!(sent_calls(&node, ApiKey::Vote)[0].0 - resigned_at, 400);
 }
 
 #[test]
 fn brokers_reach_each_other_by_the_listener_of_their_protocol() {
-    let set = |protocol: &str| {
+    let config_with = |protocol: &str| {
         let line = format!("security.inter.broker.protocol={protocol}\n");
         let text = [NODE, line.as_bytes()].concat();
         NodeConfig::from_properties(&Properties::parse(&text).unwrap())
     };
-    let (config, _) = set("PLAINTEXT").unwrap();
+    let (config, _) = config_with("PLAINTEXT").unwrap();
     assert_eq!(config.inter_broker_listener(), "PLAINTEXT");
-    let error = set("SSL").unwrap_err().to_string();
+    let error = config_with("SSL").unwrap_err().to_string();
     assert!(error.contains("listener SSL is not advertised"), "{error}");
 }
 
-fn commit(node: &mut TestNode) -> (i16, u128) {
+fn commit_offset(node: &mut TestNode) -> (i16, u128) {
     let request = OffsetCommitRequest {
         group_id: "g".into(),
         generation_id_or_member_epoch: -1,
@@ -295,11 +295,11 @@ fn commit(node: &mut TestNode) -> (i16, u128) {
         }],
         ..Default::default()
     };
-    let (response, elapsed_ms) = timed(node, 8, &request);
+    let (response, elapsed_ms) = timed_request(node, 8, &request);
     (response.topics[0].partitions[0].error_code, elapsed_ms)
 }
 
-fn committed(node: &mut TestNode) -> i64 {
+fn committed_offset(node: &mut TestNode) -> i64 {
     let request = OffsetFetchRequest {
         group_id: "g".into(),
         topics: Some(vec![offset_fetch_request::OffsetFetchRequestTopic {
@@ -308,7 +308,7 @@ fn committed(node: &mut TestNode) -> i64 {
         }]),
         ..Default::default()
     };
-    let response = timed(node, 7, &request).0;
+    let response = timed_request(node, 7, &request).0;
     response.topics[0].partitions[0].committed_offset
 }
 
@@ -319,13 +319,13 @@ offsets.retention.minutes=2
 offsets.retention.check.interval.ms=10000
 ";
     let mut node = TestNode::start(keys);
-    create_at(&mut node, TOPIC, 1, &[1]);
-    create_at(&mut node, OFFSETS_TOPIC, 1, &[1]);
-    assert_eq!(commit(&mut node).0, 0);
-    node.advance(119_000);
-    assert_eq!(committed(&mut node), 9);
-    node.advance(12_000);
-    assert_eq!(committed(&mut node), -1);
+    create_topic_on(&mut node, TOPIC, 1, &[1]);
+    create_topic_on(&mut node, OFFSETS_TOPIC, 1, &[1]);
+    assert_eq!(commit_offset(&mut node).0, 0);
+    node.advance_ms(119_000);
+    assert_eq!(committed_offset(&mut node), 9);
+    node.advance_ms(12_000);
+    assert_eq!(committed_offset(&mut node), -1);
 }
 
 #[test]
@@ -335,19 +335,19 @@ offsets.commit.timeout.ms=1500
 request.timeout.ms=2500
 ";
     let mut node = TestNode::start(&format!("{LONG_SESSION_CONFIG}{keys}"));
-    register_other(&mut node, true);
-    create_at(&mut node, TOPIC, 1, &[1]);
+    register_other_broker(&mut node, true);
+    create_topic_on(&mut node, TOPIC, 1, &[1]);
     for topic in [OFFSETS_TOPIC, TRANSACTION_TOPIC] {
-        create_at(&mut node, topic, 1, &[1, OTHER_BROKER]);
+        create_topic_on(&mut node, topic, 1, &[1, OTHER_BROKER]);
     }
     let timeout_code = ErrorCode::CoordinatorNotAvailable.code();
-    assert_eq!(commit(&mut node), (timeout_code, 1500));
+    assert_eq!(commit_offset(&mut node), (timeout_code, 1500));
     let request = InitProducerIdRequest {
         transactional_id: Some("x".into()),
         transaction_timeout_ms: 10_000,
         ..Default::default()
     };
-    let (response, elapsed_ms) = timed(&mut node, 4, &request);
+    let (response, elapsed_ms) = timed_request(&mut node, 4, &request);
     assert_eq!((response.error_code, elapsed_ms), (timeout_code, 2500));
 }
 
@@ -359,13 +359,13 @@ add.partitions.to.txn.retry.backoff.ms=300
 add.partitions.to.txn.retry.backoff.max.ms=700
 ";
     let mut node = TestNode::start(&format!("{LONG_SESSION_CONFIG}{keys}"));
-    register_other(&mut node, true);
-    create_at(&mut node, TOPIC, 1, &[1]);
-    create_at(&mut node, "there", 1, &[OTHER_BROKER]);
-    create_at(&mut node, TRANSACTION_TOPIC, 1, &[1]);
+    register_other_broker(&mut node, true);
+    create_topic_on(&mut node, TOPIC, 1, &[1]);
+    create_topic_on(&mut node, "there", 1, &[OTHER_BROKER]);
+    create_topic_on(&mut node, TRANSACTION_TOPIC, 1, &[1]);
     let connection = node.connect();
     let name = Str::from("x");
-    let (id, epoch) = init(&mut node, connection, Some(name.clone()));
+    let (id, epoch) = init_producer(&mut node, connection, Some(name.clone()));
     let request = AddPartitionsToTxnRequest {
         v3_and_below_transactional_id: name.clone(),
         v3_and_below_producer_id: id,
@@ -386,7 +386,7 @@ add.partitions.to.txn.retry.backoff.max.ms=700
     let ended = node.request(connection, 5, &request);
     assert_eq!(ended.error_code, 0);
     let next = (ended.producer_id, ended.producer_epoch);
-    let (response, elapsed_ms) = timed(&mut node, 12, &first_batch(Some(name), next, b"value"));
+    let (response, elapsed_ms) = timed_request(&mut node, 12, &first_produce_request(Some(name), next, b"value"));
     assert_ne!(response.responses[0].partition_responses[0].error_code, 0);
     assert_eq!(
         elapsed_ms, 900,
@@ -407,15 +407,15 @@ fn log_end_offset(node: &mut TestNode, topic: &'static str) -> i64 {
         }],
         ..Default::default()
     };
-    timed(node, 5, &request).0.topics[0].partitions[0].offset
+    timed_request(node, 5, &request).0.topics[0].partitions[0].offset
 }
 
 /// Each resolution of a regular expression writes a record.
 #[test]
 fn a_regex_subscription_is_refreshed_at_the_configured_interval() {
     let mut node = TestNode::start("group.consumer.regex.refresh.interval.ms=20000\n");
-    create_at(&mut node, TOPIC, 1, &[1]);
-    create_at(&mut node, OFFSETS_TOPIC, 1, &[1]);
+    create_topic_on(&mut node, TOPIC, 1, &[1]);
+    create_topic_on(&mut node, OFFSETS_TOPIC, 1, &[1]);
     let mut epoch = 0;
     let mut heartbeat = |node: &mut TestNode| {
         let is_join = epoch == 0;
@@ -428,18 +428,18 @@ fn a_regex_subscription_is_refreshed_at_the_configured_interval() {
             topic_partitions: is_join.then(Vec::new),
             ..Default::default()
         };
-        let response = timed(node, 1, &request).0;
+        let response = timed_request(node, 1, &request).0;
         assert_eq!(response.error_code, 0, "{response:?}");
         epoch = response.member_epoch;
-        node.advance(1000);
+        node.advance_ms(1000);
         log_end_offset(node, OFFSETS_TOPIC)
     };
     (0..5).for_each(|_| _ = heartbeat(&mut node));
-    let settled = heartbeat(&mut node);
-    node.advance(12_000);
-    assert_eq!(heartbeat(&mut node), settled, "after 18 s");
-    node.advance(3000);
-    assert_eq!(heartbeat(&mut node), settled + 1, "after 22 s");
+    let stable_end = heartbeat(&mut node);
+    node.advance_ms(12_000);
+    assert_eq!(heartbeat(&mut node), stable_end, "after 18 s");
+    node.advance_ms(3000);
+    assert_eq!(heartbeat(&mut node), stable_end + 1, "after 22 s");
 }
 
 /// The rate is averaged over the retained windows, so an oversized fetch counts until its window expires.
@@ -450,12 +450,12 @@ replication.quota.window.num=2
 replication.quota.window.size.seconds=2
 ";
     let mut node = TestNode::start(keys);
-    register_other(&mut node, false);
-    create_at(&mut node, TOPIC, 1, &[1, OTHER_BROKER]);
+    register_other_broker(&mut node, false);
+    create_topic_on(&mut node, TOPIC, 1, &[1, OTHER_BROKER]);
     let connection = node.connect();
     let replicas = "leader.replication.throttled.replicas";
-    set(&mut node, connection, 2, TOPIC, replicas, "*".into());
-    set(
+    set_config(&mut node, connection, 2, TOPIC, replicas, "*".into());
+    set_config(
         &mut node,
         connection,
         4,
@@ -463,8 +463,8 @@ replication.quota.window.size.seconds=2
         "leader.replication.throttled.rate",
         "1000".into(),
     );
-    let producer = init(&mut node, connection, None);
-    let produced = node.request(connection, 9, &first_batch(None, producer, &[0; 5000]));
+    let producer = init_producer(&mut node, connection, None);
+    let produced = node.request(connection, 9, &first_produce_request(None, producer, &[0; 5000]));
     assert_eq!(produced.responses[0].partition_responses[0].error_code, 0);
     let fetched_bytes = |node: &mut TestNode| {
         let request = FetchRequest {
@@ -479,20 +479,20 @@ replication.quota.window.size.seconds=2
             }],
             ..Default::default()
         };
-        let response = timed(node, 11, &request).0;
+        let response = timed_request(node, 11, &request).0;
         match &response.responses[0].partitions[0].records {
             Some(Records::Bytes(bytes)) => bytes.len(),
             _ => 0,
         }
     };
     assert!(fetched_bytes(&mut node) > 5000);
-    node.advance(3900);
+    node.advance_ms(3900);
     assert_eq!(
         fetched_bytes(&mut node),
         0,
         "two windows of two seconds are not over"
     );
-    node.advance(200);
+    node.advance_ms(200);
     assert!(fetched_bytes(&mut node) > 5000);
 }
 
@@ -500,10 +500,10 @@ replication.quota.window.size.seconds=2
 fn logs_are_flushed_if_the_scheduler_interval_is_set() {
     for (key, flushed) in [("", 0), ("log.flush.scheduler.interval.ms=2000\n", 1)] {
         let mut node = TestNode::start(key);
-        create_at(&mut node, TOPIC, 1, &[1]);
+        create_topic_on(&mut node, TOPIC, 1, &[1]);
         let connection = node.connect();
-        let producer = init(&mut node, connection, None);
-        node.request(connection, 9, &first_batch(None, producer, b"value"));
+        let producer = init_producer(&mut node, connection, None);
+        node.request(connection, 9, &first_produce_request(None, producer, b"value"));
         let recovery_point = |node: &TestNode| {
             let open = node.parts.broker.partitions.all_open();
             let (_, hosted) = open
@@ -513,7 +513,7 @@ fn logs_are_flushed_if_the_scheduler_interval_is_set() {
             hosted.partition.reader().recovery_point().0
         };
         assert_eq!(recovery_point(&node), 0);
-        node.advance(4100);
+        node.advance_ms(4100);
         assert_eq!(recovery_point(&node), flushed, "{key}");
     }
 }
@@ -534,11 +534,11 @@ metadata.log.segment.ms=60000
     let connection = node.connect();
     let write = |node: &mut TestNode, i: usize| {
         let value = ["a", "b"][i % 2].repeat(30_000);
-        set(node, connection, 16, "s", "metrics", value);
+        set_config(node, connection, 16, "s", "metrics", value);
     };
     (0..300).for_each(|i| write(&mut node, i));
     assert_eq!(segments(), 2, "9 MB");
-    node.advance(60_000);
+    node.advance_ms(60_000);
     write(&mut node, 300);
     assert_eq!(segments(), 3, "a minute");
 }
@@ -548,7 +548,7 @@ fn a_metadata_snapshot_is_written_after_the_configured_bytes() {
     let disk = SimDisk::new(1);
     let key = "metadata.log.max.record.bytes.between.snapshots=20000\n";
     let mut node = TestNode::start_on(Arc::new(disk.clone()), Path::new(DATA_DIR), key);
-    create_at(&mut node, TOPIC, 1, &[1]);
+    create_topic_on(&mut node, TOPIC, 1, &[1]);
     let snapshots = || {
         let dir = Path::new(DATA_DIR).join("__cluster_metadata-0");
         let names = disk.list(&dir).unwrap().into_iter().map(|file| file.name);
@@ -558,7 +558,7 @@ fn a_metadata_snapshot_is_written_after_the_configured_bytes() {
     };
     assert_eq!(snapshots().len(), 1, "that of the format");
     let connection = node.connect();
-    set(
+    set_config(
         &mut node,
         connection,
         16,
@@ -566,7 +566,7 @@ fn a_metadata_snapshot_is_written_after_the_configured_bytes() {
         "metrics",
         "a".repeat(30_000),
     );
-    node.advance(1000);
+    node.advance_ms(1000);
     let names = snapshots();
     assert_eq!(names.len(), 2, "{names:?}");
     assert!(names[1].ends_with(".checkpoint"), "{names:?}");
@@ -595,7 +595,7 @@ impl Workers for RecordingWorkers {
 #[test]
 fn logs_are_closed_in_parallel_by_the_recovery_threads() {
     let mut node = TestNode::start("num.recovery.threads.per.data.dir=3\n");
-    create_at(&mut node, TOPIC, 5, &[1]);
+    create_topic_on(&mut node, TOPIC, 5, &[1]);
     let workers = Arc::new(RecordingWorkers::default());
     let partitions = &node.parts.broker.partitions;
     partitions.set_workers(workers.clone());
@@ -608,22 +608,22 @@ fn offsets_are_loaded_with_the_configured_buffer_size() {
     const COMMITS: u64 = 20;
     let disk = SimDisk::new(1);
     let mut node = TestNode::start_on(Arc::new(disk.clone()), Path::new(DATA_DIR), "");
-    create_at(&mut node, TOPIC, 1, &[1]);
-    create_at(&mut node, OFFSETS_TOPIC, 1, &[1]);
+    create_topic_on(&mut node, TOPIC, 1, &[1]);
+    create_topic_on(&mut node, OFFSETS_TOPIC, 1, &[1]);
     for _ in 0..COMMITS {
-        assert_eq!(commit(&mut node).0, 0);
+        assert_eq!(commit_offset(&mut node).0, 0);
     }
     drop(node);
-    let [single, together] = [1, 1 << 20].map(|bytes| {
+    let [small_buffer_reads, large_buffer_reads] = [1, 1 << 20].map(|bytes| {
         let disk = disk.fork(1);
         let key = format!("offsets.load.buffer.size={bytes}\n");
         let mut node = TestNode::start_on(Arc::new(disk.clone()), Path::new(DATA_DIR), &key);
-        assert_eq!(committed(&mut node), 9);
+        assert_eq!(committed_offset(&mut node), 9);
         disk.calls(Op::Read)
     });
     assert!(
-        single >= together + COMMITS - 1,
-        "{single} reads, {together}"
+        small_buffer_reads >= large_buffer_reads + COMMITS - 1,
+        "{small_buffer_reads} reads, {large_buffer_reads}"
     );
 }
 

@@ -13,8 +13,8 @@ use milena_protocol::produce_request::{PartitionProduceData, TopicProduceData};
 use milena_protocol::*;
 use milena_records::{BatchBuilder, Codec, ControlType, NewRecord, marker_batch};
 
-use crate::keys::{create_at, register_other};
-use crate::memory::{Producer, TOPIC, begin_transaction, create, create_coordinators};
+use crate::keys::{create_topic_on, register_other_broker};
+use crate::memory::{Producer, TOPIC, begin_transaction, create_topic, create_coordinators};
 use crate::test_node::TestNode;
 
 const BASE_CONFIG: &str = "
@@ -83,12 +83,12 @@ fn commit(node: &mut TestNode, topic: &'static str, committed_offset: i64) {
 }
 
 /// Reads the metrics once a minute for so long.
-fn scrape(node: &mut TestNode, seconds: u64) -> Arc<LagSnapshot> {
+fn scrape_for(node: &mut TestNode, seconds: u64) -> Arc<LagSnapshot> {
     for _ in 0..seconds.div_ceil(60) {
         node.post(LagSamplerEvent::MetricsRequested);
-        node.advance(1_000 * seconds.min(60));
+        node.advance_ms(1_000 * seconds.min(60));
     }
-    node.parts.broker.samples.newest().unwrap()
+    node.parts.broker.lag_samples.newest().unwrap()
 }
 
 /// Offset, lag, and lag in whole seconds, of the group's only partition.
@@ -104,22 +104,22 @@ fn position_of(node: &TestNode, snapshot: &LagSnapshot) -> (i64, Option<i64>, Op
 
 #[test]
 fn lag_is_measured_in_records_and_by_the_brokers_clock() {
-    let mut node = two_records_behind("");
-    node.advance(600_000);
-    assert!(node.parts.broker.samples.newest().is_none(), "no scrape");
+    let mut node = node_with_lag_of_two("");
+    node.advance_ms(600_000);
+    assert!(node.parts.broker.lag_samples.newest().is_none(), "no scrape");
 
     // Records that predate the first survey are dated by their timestamps.
-    let snapshot = scrape(&mut node, 10);
+    let snapshot = scrape_for(&mut node, 10);
     assert_eq!(position_of(&node, &snapshot), (1, Some(2), Some(610)));
     assert_eq!(snapshot.groups[0].members, 0);
 
     commit(&mut node, TOPIC, 3);
-    let snapshot = scrape(&mut node, 10);
+    let snapshot = scrape_for(&mut node, 10);
     assert_eq!(position_of(&node, &snapshot), (3, Some(0), Some(0)));
 
     // Its producer's clock has stopped in 1970.
     produce(&mut node, 1, 1);
-    let snapshot = scrape(&mut node, 120);
+    let snapshot = scrape_for(&mut node, 120);
     let (_, lag, seconds) = position_of(&node, &snapshot);
     assert_eq!(lag, Some(1));
     assert!((115..=125).contains(&seconds.unwrap()), "{seconds:?}");
@@ -138,26 +138,26 @@ fn end_transaction(node: &mut TestNode, (id, producer): (Str, Producer), committ
 
 #[test]
 fn markers_and_aborted_records_are_not_lag() {
-    let mut node = two_records_behind("");
+    let mut node = node_with_lag_of_two("");
     let connection = node.connect();
     // Offset 3 is a record, and offset 4 is its marker.
     let transaction = begin_transaction(&mut node, connection, 1);
     end_transaction(&mut node, transaction, true);
     commit(&mut node, TOPIC, 4);
-    let snapshot = scrape(&mut node, 600);
+    let snapshot = scrape_for(&mut node, 600);
     assert_eq!(position_of(&node, &snapshot), (4, Some(0), Some(0)));
 
     let transaction = begin_transaction(&mut node, connection, 2);
-    let snapshot = scrape(&mut node, 6);
+    let snapshot = scrape_for(&mut node, 6);
     let (_, lag, seconds) = position_of(&node, &snapshot);
     assert!(lag == Some(2) && seconds <= Some(11), "{lag:?} {seconds:?}");
     end_transaction(&mut node, transaction, false);
-    let snapshot = scrape(&mut node, 600);
+    let snapshot = scrape_for(&mut node, 600);
     assert_eq!(position_of(&node, &snapshot), (4, Some(0), Some(0)));
 
     // The time lag is the age of the new record, not that of the first marker.
     produce(&mut node, 1, 1);
-    let snapshot = scrape(&mut node, 60);
+    let snapshot = scrape_for(&mut node, 60);
     let (_, lag, seconds) = position_of(&node, &snapshot);
     assert_eq!(lag, Some(4));
     assert!((55..=65).contains(&seconds.unwrap()), "{seconds:?}");
@@ -165,10 +165,10 @@ fn markers_and_aborted_records_are_not_lag() {
 
 #[test]
 fn an_offset_beyond_the_end_has_no_lag() {
-    let mut node = two_records_behind("");
+    let mut node = node_with_lag_of_two("");
     for (offset, lag) in [(3, Some(0)), (4, None)] {
         commit(&mut node, TOPIC, offset);
-        let snapshot = scrape(&mut node, 10);
+        let snapshot = scrape_for(&mut node, 10);
         assert_eq!(position_of(&node, &snapshot), (offset, lag, lag));
         let is_beyond_end = snapshot
             .group_positions(node.now)
@@ -178,7 +178,7 @@ fn an_offset_beyond_the_end_has_no_lag() {
 }
 
 /// Minutes ago and records of each sample that a client is told.
-fn history(node: &mut TestNode) -> Vec<(i16, i64)> {
+fn lag_history(node: &mut TestNode) -> Vec<(i16, i64)> {
     let request = OffsetFetchRequest {
         groups: vec![offset_fetch_request::OffsetFetchRequestGroup {
             group_id: "g".into(),
@@ -194,10 +194,10 @@ fn history(node: &mut TestNode) -> Vec<(i16, i64)> {
     samples.map(|s| (s.minutes_ago, s.records)).collect()
 }
 
-fn two_records_behind(keys: &str) -> TestNode {
+fn node_with_lag_of_two(keys: &str) -> TestNode {
     let mut node = TestNode::start(&format!("{BASE_CONFIG}{keys}"));
     let connection = node.connect();
-    create(&mut node, connection, TOPIC);
+    create_topic(&mut node, connection, TOPIC);
     create_coordinators(&mut node, connection);
     let now = node.now.wall.0;
     produce(&mut node, 3, now);
@@ -207,29 +207,29 @@ fn two_records_behind(keys: &str) -> TestNode {
 
 #[test]
 fn a_node_with_a_console_keeps_the_lag_of_the_last_hour() {
-    let mut node = two_records_behind("console.listener=localhost:9080\n");
-    node.advance(60 * 60_000);
+    let mut node = node_with_lag_of_two("console.listener=localhost:9080\n");
+    node.advance_ms(60 * 60_000);
     commit(&mut node, TOPIC, 3);
-    node.advance(10 * 60_000);
-    let samples = history(&mut node);
-    for ago in (1..=9).chain(11..=60) {
-        let records = if ago < 10 { 0 } else { 2 };
-        assert!(samples.contains(&(ago, records)), "{ago}: {samples:?}");
+    node.advance_ms(10 * 60_000);
+    let samples = lag_history(&mut node);
+    for minutes_ago in (1..=9).chain(11..=60) {
+        let records = if minutes_ago < 10 { 0 } else { 2 };
+        assert!(samples.contains(&(minutes_ago, records)), "{minutes_ago}: {samples:?}");
     }
     assert_eq!(samples[0].0, 60);
 }
 
 #[test]
 fn a_node_without_a_console_keeps_the_lag_once_it_was_requested() {
-    let mut node = two_records_behind("");
-    node.advance(5 * 60_000);
-    assert_eq!(history(&mut node), []);
-    node.advance(3 * 60_000);
-    assert_eq!(history(&mut node)[..3], [(3, 2), (2, 2), (1, 2)]);
+    let mut node = node_with_lag_of_two("");
+    node.advance_ms(5 * 60_000);
+    assert_eq!(lag_history(&mut node), []);
+    node.advance_ms(3 * 60_000);
+    assert_eq!(lag_history(&mut node)[..3], [(3, 2), (2, 2), (1, 2)]);
 }
 
 /// The other broker's responses about its partition.
-fn remote_leader(call: &PeerCall) -> Result<RawResponse, CallError> {
+fn respond_as_leader(call: &PeerCall) -> Result<RawResponse, CallError> {
     match call.request.api() {
         ApiKey::ListOffsets => {
             let partition = list_offsets_response::ListOffsetsPartitionResponse {
@@ -246,12 +246,12 @@ fn remote_leader(call: &PeerCall) -> Result<RawResponse, CallError> {
                 ..Default::default()
             })
         }
-        ApiKey::Fetch => remote_records(batch(1, REMOTE_TIMESTAMP), 0),
+        ApiKey::Fetch => remote_fetch_response(batch(1, REMOTE_TIMESTAMP), 0),
         _ => Err(CallError::Unknown),
     }
 }
 
-fn remote_records(records: Records, error_code: i16) -> Result<RawResponse, CallError> {
+fn remote_fetch_response(records: Records, error_code: i16) -> Result<RawResponse, CallError> {
     let partition = fetch_response::PartitionData {
         error_code,
         high_watermark: REMOTE_END_OFFSET,
@@ -271,35 +271,35 @@ fn remote_records(records: Records, error_code: i16) -> Result<RawResponse, Call
 }
 
 /// The last offset of the partition is a marker.
-fn remote_marker(call: &PeerCall) -> Result<RawResponse, CallError> {
+fn respond_with_marker(call: &PeerCall) -> Result<RawResponse, CallError> {
     if call.request.api() != ApiKey::Fetch {
-        return remote_leader(call);
+        return respond_as_leader(call);
     }
     let marker = marker_batch(ControlType::Commit, 1, 0, 0, Timestamp(REMOTE_TIMESTAMP));
     let mut bytes = marker.unwrap().to_bytes().to_vec();
     bytes[..8].copy_from_slice(&(REMOTE_END_OFFSET - 1).to_be_bytes());
-    remote_records(Records::Bytes(bytes.into()), 0)
+    remote_fetch_response(Records::Bytes(bytes.into()), 0)
 }
 
 /// Retention has deleted everything, so the log starts at its end.
-fn remote_deleted(call: &PeerCall) -> Result<RawResponse, CallError> {
+fn respond_out_of_range(call: &PeerCall) -> Result<RawResponse, CallError> {
     match call.request.api() {
-        ApiKey::Fetch => remote_records(batch(1, REMOTE_TIMESTAMP), ErrorCode::OffsetOutOfRange.code()),
-        _ => remote_leader(call),
+        ApiKey::Fetch => remote_fetch_response(batch(1, REMOTE_TIMESTAMP), ErrorCode::OffsetOutOfRange.code()),
+        _ => respond_as_leader(call),
     }
 }
 
 #[test]
 fn a_marker_at_a_remote_leader_is_not_lag_even_if_it_was_deleted() {
-    for leader in [remote_marker, remote_deleted] {
+    for leader in [respond_with_marker, respond_out_of_range] {
         let mut node = TestNode::start(BASE_CONFIG);
         let connection = node.connect();
         create_coordinators(&mut node, connection);
-        register_other(&mut node, true);
-        create_at(&mut node, REMOTE_TOPIC, 1, &[2]);
-        node.peers = leader;
+        register_other_broker(&mut node, true);
+        create_topic_on(&mut node, REMOTE_TOPIC, 1, &[2]);
+        node.peer_responder = leader;
         commit(&mut node, REMOTE_TOPIC, REMOTE_END_OFFSET - 1);
-        let snapshot = scrape(&mut node, 12);
+        let snapshot = scrape_for(&mut node, 12);
         assert_eq!(
             position_of(&node, &snapshot),
             (REMOTE_END_OFFSET - 1, Some(0), Some(0))
@@ -322,20 +322,20 @@ fn a_remote_leader_is_queried_while_the_metrics_are_scraped() {
     let mut node = TestNode::start(BASE_CONFIG);
     let connection = node.connect();
     create_coordinators(&mut node, connection);
-    register_other(&mut node, true);
-    create_at(&mut node, REMOTE_TOPIC, 1, &[2]);
-    node.peers = remote_leader;
+    register_other_broker(&mut node, true);
+    create_topic_on(&mut node, REMOTE_TOPIC, 1, &[2]);
+    node.peer_responder = respond_as_leader;
     commit(&mut node, REMOTE_TOPIC, 30);
-    let snapshot = scrape(&mut node, 10);
+    let snapshot = scrape_for(&mut node, 10);
     let age = (node.now.wall.0 - REMOTE_TIMESTAMP) / 1_000;
     let (offset, lag, seconds) = position_of(&node, &snapshot);
     assert_eq!((offset, lag), (30, Some(20)));
     assert!((age..=age + 1).contains(&seconds.unwrap()), "{seconds:?}");
 
-    node.advance(200_000);
-    assert!(node.parts.broker.samples.newest().is_none());
+    node.advance_ms(200_000);
+    assert!(node.parts.broker.lag_samples.newest().is_none());
     node.clear_results();
-    node.advance(200_000);
-    let mut calls = node.calls.iter();
+    node.advance_ms(200_000);
+    let mut calls = node.peer_calls.iter();
     assert!(calls.all(|(_, call)| call.channel != PeerChannel::Survey));
 }

@@ -28,7 +28,7 @@ fn start(partitions: i32) -> TestNode {
         ..Default::default()
     };
     send(&mut node, 6, &find);
-    node.advance(1000);
+    node.advance_ms(1000);
     node
 }
 

@@ -8,8 +8,8 @@ use milena_protocol::{ApiKey, FetchRequest, FetchResponse, Records};
 use milena_records::{BatchBuilder, Codec, NewRecord};
 
 use crate::keys::{
-    OTHER_BROKER, LONG_SESSION_CONFIG, create_at, decode_call, fetch_response_bytes, register_other, sent_calls, set,
-    timed,
+    OTHER_BROKER, LONG_SESSION_CONFIG, create_topic_on, decode_call, fetch_response_bytes, register_other_broker, sent_calls, set_config,
+    timed_request,
 };
 use crate::test_node::TestNode;
 
@@ -19,12 +19,12 @@ const WAIT_MS: i32 = 5000;
 
 fn node_with_peer() -> TestNode {
     let mut node = TestNode::start(&format!("{LONG_SESSION_CONFIG}num.replica.fetchers=1"));
-    register_other(&mut node, true);
+    register_other_broker(&mut node, true);
     node
 }
 
 /// A fetch of the empty partition 0. A consumer has the replica id -1.
-fn long_poll(replica_id: i32) -> FetchRequest {
+fn long_poll_fetch(replica_id: i32) -> FetchRequest {
     FetchRequest {
         replica_id,
         max_wait_ms: WAIT_MS,
@@ -41,30 +41,30 @@ fn long_poll(replica_id: i32) -> FetchRequest {
 #[test]
 fn a_new_leader_completes_the_parked_fetch_of_its_follower_only() {
     let mut node = node_with_peer();
-    create_at(&mut node, TOPIC, 1, &[1, OTHER_BROKER]);
-    node.advance(6000);
+    create_topic_on(&mut node, TOPIC, 1, &[1, OTHER_BROKER]);
+    node.advance_ms(6000);
     let parked = [OTHER_BROKER, -1].map(|replica_id| {
         let connection = node.connect();
         (
             connection,
-            node.send(connection, FETCH_VERSION, &long_poll(replica_id)),
+            node.send(connection, FETCH_VERSION, &long_poll_fetch(replica_id)),
         )
     });
     let completed = |node: &mut TestNode| {
         parked.map(|(connection, sequence)| node.response_bytes(connection, sequence).is_some())
     };
-    create_at(&mut node, "unreplicated", 1, &[1]);
+    create_topic_on(&mut node, "unreplicated", 1, &[1]);
     assert_eq!(completed(&mut node), [false, false]);
-    create_at(&mut node, "replicated", 1, &[1, OTHER_BROKER]);
+    create_topic_on(&mut node, "replicated", 1, &[1, OTHER_BROKER]);
     assert_eq!(completed(&mut node), [true, false]);
 }
 
 #[test]
 fn the_long_polls_of_a_follower_double_after_a_leader_change() {
     let mut node = node_with_peer();
-    create_at(&mut node, TOPIC, 1, &[1, OTHER_BROKER]);
-    let request = long_poll(OTHER_BROKER);
-    let waits = [(); 8].map(|()| timed(&mut node, FETCH_VERSION, &request).1);
+    create_topic_on(&mut node, TOPIC, 1, &[1, OTHER_BROKER]);
+    let request = long_poll_fetch(OTHER_BROKER);
+    let waits = [(); 8].map(|()| timed_request(&mut node, FETCH_VERSION, &request).1);
     assert!(waits[0] < 1000, "{waits:?}");
     for pair in waits.windows(2) {
         assert_eq!(pair[1], (2 * pair[0]).min(WAIT_MS as u128), "{waits:?}");
@@ -74,16 +74,16 @@ fn the_long_polls_of_a_follower_double_after_a_leader_change() {
 #[test]
 fn a_follower_that_joins_the_isr_is_not_left_in_a_long_poll() {
     let mut node = node_with_peer();
-    create_at(&mut node, TOPIC, 1, &[1, OTHER_BROKER]);
+    create_topic_on(&mut node, TOPIC, 1, &[1, OTHER_BROKER]);
     // The follower does not fetch, so it leaves the ISR.
-    node.advance(50_000);
-    let (response, elapsed_ms) = timed(&mut node, FETCH_VERSION, &long_poll(OTHER_BROKER));
+    node.advance_ms(50_000);
+    let (response, elapsed_ms) = timed_request(&mut node, FETCH_VERSION, &long_poll_fetch(OTHER_BROKER));
     assert_eq!(response.responses[0].partitions[0].error_code, 0);
     assert_eq!(elapsed_ms, 0);
 }
 
 /// Responds to a fetch of partition 0 from offset 0, and to no other request.
-fn first_fetch(call: &PeerCall, data: PartitionData) -> Result<RawResponse, CallError> {
+fn respond_to_first_fetch(call: &PeerCall, data: PartitionData) -> Result<RawResponse, CallError> {
     if call.request.api() != ApiKey::Fetch {
         return Err(CallError::Unknown);
     }
@@ -107,21 +107,21 @@ fn respond_not_elected(call: &PeerCall) -> Result<RawResponse, CallError> {
         error_code: ErrorCode::UnknownLeaderEpoch.code(),
         ..Default::default()
     };
-    first_fetch(call, data)
+    respond_to_first_fetch(call, data)
 }
 
 #[test]
 fn the_backoff_doubles_while_a_leader_has_not_applied_its_election() {
     let mut node = node_with_peer();
-    node.peers = respond_not_elected;
-    create_at(&mut node, TOPIC, 1, &[OTHER_BROKER, 1]);
-    node.advance(3400);
+    node.peer_responder = respond_not_elected;
+    create_topic_on(&mut node, TOPIC, 1, &[OTHER_BROKER, 1]);
+    node.advance_ms(3400);
     let fetches = sent_calls(&node, ApiKey::Fetch);
-    let gaps: Vec<u64> = fetches
+    let backoffs_ms: Vec<u64> = fetches
         .windows(2)
         .map(|pair| pair[1].0 - pair[0].0)
         .collect();
-    assert_eq!(gaps, [1, 1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 1000, 1000]);
+    assert_eq!(backoffs_ms, [1, 1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 1000, 1000]);
 }
 
 fn respond_with_large_record(call: &PeerCall) -> Result<RawResponse, CallError> {
@@ -136,21 +136,21 @@ fn respond_with_large_record(call: &PeerCall) -> Result<RawResponse, CallError> 
         records: Some(Records::Bytes(builder.build().to_bytes())),
         ..Default::default()
     };
-    first_fetch(call, data)
+    respond_to_first_fetch(call, data)
 }
 
 /// Partition 0 exceeds the rate. Partition 1 has had no response from its leader, as after a leader change.
 #[test]
 fn an_in_sync_follower_is_not_throttled_before_its_first_response() {
     let mut node = node_with_peer();
-    create_at(&mut node, TOPIC, 2, &[OTHER_BROKER, 1]);
+    create_topic_on(&mut node, TOPIC, 2, &[OTHER_BROKER, 1]);
     let connection = node.connect();
     let replicas = "follower.replication.throttled.replicas";
-    set(&mut node, connection, 2, TOPIC, replicas, "*".into());
+    set_config(&mut node, connection, 2, TOPIC, replicas, "*".into());
     let rate = "follower.replication.throttled.rate";
-    set(&mut node, connection, 4, "1", rate, "10".into());
-    node.peers = respond_with_large_record;
-    node.advance(3000);
+    set_config(&mut node, connection, 4, "1", rate, "10".into());
+    node.peer_responder = respond_with_large_record;
+    node.advance_ms(3000);
     let fetches = sent_calls(&node, ApiKey::Fetch);
     let last: FetchRequest = decode_call(fetches.last().unwrap().2);
     assert!(last.topics[0].partitions.iter().any(|p| p.partition == 1));

@@ -59,19 +59,19 @@ const WAIT_FOREVER_MS: i32 = i32::MAX;
 type Scenario = fn(&mut TestNode, ConnectionId, u64);
 
 const SCENARIOS: &[(&str, Scenario)] = &[
-    ("fetches partitions that are not there", fetch_unknown),
-    ("fetches and leaves its session", fetch_known),
+    ("fetches partitions that are not there", fetch_unknown_partitions),
+    ("fetches and leaves its session", fetch_existing_partition),
     ("waits for records and is gone", fetch_forever),
-    ("joins a classic group and is gone", join),
-    ("joins a consumer group and is gone", heartbeat),
-    ("joins a consumer group and leaves", heartbeat_twice),
+    ("joins a classic group and is gone", join_classic_group),
+    ("joins a consumer group and is gone", join_consumer_group),
+    ("joins a consumer group and leaves", join_and_leave_group),
     ("commits offsets for a group without members", commit),
-    ("ends a transaction", transact),
+    ("ends a transaction", commit_transaction),
     ("leaves a transaction open", leave_transaction_open),
     ("writes to an unknown transaction", produce_in_unknown_txn),
     ("commits offsets in an unknown transaction", commit_in_unknown_txn),
     ("produces with a producer id of its own", produce_idempotent),
-    ("asks for topics that are not there", metadata),
+    ("asks for topics that are not there", request_unknown_topic),
     ("makes a topic and deletes it", create_and_delete_topic),
     ("has a client id of its own, and quotas", use_quota),
 ];
@@ -80,28 +80,28 @@ const SCENARIOS: &[(&str, Scenario)] = &[
 fn client_state_is_freed_when_it_expires() {
     let mut node = TestNode::start(SHORT_EXPIRY_CONFIG);
     let connection = node.connect();
-    create(&mut node, connection, TOPIC);
+    create_topic(&mut node, connection, TOPIC);
     create_coordinators(&mut node, connection);
     for key in ["producer_byte_rate", "consumer_byte_rate"] {
         set_quota(&mut node, &[("client-id", None)], key, Some(1e9));
     }
     // The first visits create permanent state, such as topics and map capacity.
     let mut number = 0;
-    let mut round = |node: &mut TestNode, scenario: Scenario| {
+    let mut run_round = |node: &mut TestNode, scenario: Scenario| {
         for _ in 0..REQUESTS_PER_ROUND {
             number += 1;
             let connection = node.connect();
             scenario(node, connection, number);
             node.disconnect(connection);
         }
-        node.advance(EXPIRY_MS);
+        node.advance_ms(EXPIRY_MS);
         node.clear_results();
     };
     let mut leaks = Vec::new();
     for (description, scenario) in SCENARIOS {
-        round(&mut node, *scenario);
+        run_round(&mut node, *scenario);
         let mut retained =
-            || retained_memory(|| round(&mut node, *scenario)) / REQUESTS_PER_ROUND as i64;
+            || retained_memory(|| run_round(&mut node, *scenario)) / REQUESTS_PER_ROUND as i64;
         // A shared buffer may grow once, but a leak shows in every round.
         let retained = match retained() {
             bytes @ ..=RETAINED_BYTES_MAX => bytes,
@@ -124,7 +124,7 @@ pub fn create_coordinators(node: &mut TestNode, connection: ConnectionId) {
             ..Default::default()
         };
         node.request(connection, 4, &request);
-        node.advance(5000);
+        node.advance_ms(5000);
         assert_eq!(
             node.request(connection, 4, &request).coordinators[0].error_code,
             0
@@ -132,7 +132,7 @@ pub fn create_coordinators(node: &mut TestNode, connection: ConnectionId) {
     }
 }
 
-pub fn create(node: &mut TestNode, connection: ConnectionId, name: &str) {
+pub fn create_topic(node: &mut TestNode, connection: ConnectionId, name: &str) {
     let request = CreateTopicsRequest {
         topics: vec![CreatableTopic {
             name: Str::copy(name),
@@ -163,13 +163,13 @@ fn fetch(partitions: impl Iterator<Item = i32>) -> FetchRequest {
     }
 }
 
-fn fetch_unknown(node: &mut TestNode, connection: ConnectionId, number: u64) {
+fn fetch_unknown_partitions(node: &mut TestNode, connection: ConnectionId, number: u64) {
     let first = number as i32 * 10 + 1;
     let response = node.request(connection, 11, &fetch(first..first + 10));
     assert_eq!(response.responses[0].partitions[0].error_code, 3);
 }
 
-fn fetch_known(node: &mut TestNode, connection: ConnectionId, _: u64) {
+fn fetch_existing_partition(node: &mut TestNode, connection: ConnectionId, _: u64) {
     node.request(connection, 11, &fetch(0..1));
 }
 
@@ -182,7 +182,7 @@ fn fetch_forever(node: &mut TestNode, connection: ConnectionId, _: u64) {
     node.send(connection, 11, &request);
 }
 
-fn join(node: &mut TestNode, connection: ConnectionId, number: u64) {
+fn join_classic_group(node: &mut TestNode, connection: ConnectionId, number: u64) {
     let request = JoinGroupRequest {
         group_id: format!("classic-{number}").into(),
         session_timeout_ms: 10_000,
@@ -202,12 +202,12 @@ fn join(node: &mut TestNode, connection: ConnectionId, number: u64) {
     assert_eq!(node.request(connection, 5, &rejoin).error_code, 0);
 }
 
-fn heartbeat(node: &mut TestNode, connection: ConnectionId, number: u64) {
+fn join_consumer_group(node: &mut TestNode, connection: ConnectionId, number: u64) {
     let joined = send_heartbeat(node, connection, number, 0);
     assert_eq!(joined, 0);
 }
 
-fn heartbeat_twice(node: &mut TestNode, connection: ConnectionId, number: u64) {
+fn join_and_leave_group(node: &mut TestNode, connection: ConnectionId, number: u64) {
     assert_eq!(send_heartbeat(node, connection, number, 0), 0);
     assert_eq!(send_heartbeat(node, connection, number, -1), 0);
 }
@@ -249,7 +249,7 @@ fn commit(node: &mut TestNode, connection: ConnectionId, number: u64) {
 /// A producer's id and epoch.
 pub type Producer = (i64, i16);
 
-pub fn init(node: &mut TestNode, connection: ConnectionId, id: Option<Str>) -> Producer {
+pub fn init_producer(node: &mut TestNode, connection: ConnectionId, id: Option<Str>) -> Producer {
     let request = InitProducerIdRequest {
         transactional_id: id,
         transaction_timeout_ms: 10_000,
@@ -266,12 +266,12 @@ fn produce(
     name: Option<Str>,
     producer: Producer,
 ) -> i16 {
-    let response = node.request(connection, 9, &first_batch(name, producer, b"value"));
+    let response = node.request(connection, 9, &first_produce_request(name, producer, b"value"));
     response.responses[0].partition_responses[0].error_code
 }
 
 /// A producer's first batch, of one record.
-pub fn first_batch(name: Option<Str>, (id, epoch): Producer, value: &[u8]) -> ProduceRequest {
+pub fn first_produce_request(name: Option<Str>, (id, epoch): Producer, value: &[u8]) -> ProduceRequest {
     let builder = BatchBuilder::new(Codec::NONE).producer(id, epoch, 0);
     let mut builder = builder.transactional(name.is_some());
     let record = NewRecord {
@@ -306,7 +306,7 @@ pub fn begin_transaction(
     number: u64,
 ) -> (Str, Producer) {
     let name = Str::from(format!("transactional-{number}"));
-    let producer = init(node, connection, Some(name.clone()));
+    let producer = init_producer(node, connection, Some(name.clone()));
     let request = AddPartitionsToTxnRequest {
         v3_and_below_transactional_id: name.clone(),
         v3_and_below_producer_id: producer.0,
@@ -322,7 +322,7 @@ pub fn begin_transaction(
     (name, producer)
 }
 
-fn transact(node: &mut TestNode, connection: ConnectionId, number: u64) {
+fn commit_transaction(node: &mut TestNode, connection: ConnectionId, number: u64) {
     let (transactional_id, producer) = begin_transaction(node, connection, number);
     let request = EndTxnRequest {
         transactional_id,
@@ -358,7 +358,7 @@ fn commit_in_unknown_txn(node: &mut TestNode, connection: ConnectionId, number: 
 }
 
 pub fn produce_idempotent(node: &mut TestNode, connection: ConnectionId, _: u64) {
-    let producer = init(node, connection, None);
+    let producer = init_producer(node, connection, None);
     assert_eq!(produce(node, connection, None, producer), 0);
 }
 
@@ -369,7 +369,7 @@ fn use_quota(node: &mut TestNode, connection: ConnectionId, number: u64) {
     node.client_id = before;
 }
 
-fn metadata(node: &mut TestNode, connection: ConnectionId, number: u64) {
+fn request_unknown_topic(node: &mut TestNode, connection: ConnectionId, number: u64) {
     let request = MetadataRequest {
         topics: Some(vec![MetadataRequestTopic {
             name: Some(format!("unknown-{number}").into()),
@@ -383,7 +383,7 @@ fn metadata(node: &mut TestNode, connection: ConnectionId, number: u64) {
 
 fn create_and_delete_topic(node: &mut TestNode, connection: ConnectionId, number: u64) {
     let name = format!("short-lived-{number}");
-    create(node, connection, &name);
+    create_topic(node, connection, &name);
     let request = DeleteTopicsRequest {
         topics: vec![DeleteTopicState {
             name: Some(name.into()),

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use milena_broker::monitoring::{SystemStats, metrics};
 use milena_metrics::{Family, Label, Sink};
 
-use crate::memory::{TOPIC, create, produce_idempotent};
+use crate::memory::{TOPIC, create_topic, produce_idempotent};
 use crate::test_node::TestNode;
 
 /// A sink that collects all metrics and rejects what Prometheus would.
@@ -20,9 +20,9 @@ impl Sink for CollectedMetrics {
     fn family(&mut self, family: &Family<'_>) -> bool {
         let name = family.name;
         assert!(self.families.insert(name.to_owned()), "{name} comes twice");
-        let is_plain =
+        let is_name_byte =
             |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'_';
-        assert!(name.bytes().all(is_plain), "{name}");
+        assert!(name.bytes().all(is_name_byte), "{name}");
         assert!(family.help.ends_with('.'), "{name}: {}", family.help);
         name.clone_into(&mut self.family);
         true
@@ -35,7 +35,7 @@ impl Sink for CollectedMetrics {
     }
 }
 
-fn page(node: &TestNode) -> CollectedMetrics {
+fn collect_metrics(node: &TestNode) -> CollectedMetrics {
     let mut page = CollectedMetrics::default();
     metrics::collect(&node.parts.broker, node.now, &mut page);
     page
@@ -46,19 +46,19 @@ fn each_name_is_exported_once_and_totals_never_decrease() {
     let mut node = TestNode::start("offsets.topic.replication.factor=1\n");
     let counts = &node.parts.broker.view.counts;
     counts.machine.set(SystemStats {
-        network_idle: Some(0.0),
+        network_idle_ratio: Some(0.0),
         ..SystemStats::default()
     });
     let client = node.connect();
-    create(&mut node, client, TOPIC);
-    node.advance(1_000);
+    create_topic(&mut node, client, TOPIC);
+    node.advance_ms(1_000);
     produce_idempotent(&mut node, client, 0);
     let messages = |node: &TestNode| {
-        let all = page(node).series;
+        let all = collect_metrics(node).series;
         let name = "kafka_server_brokertopicmetrics_messagesin_total ";
-        let seen = all.range(name.to_owned()..);
-        let seen = seen.take_while(|(series, _)| series.starts_with(name));
-        seen.map(|(series, value)| (series.replace(name, ""), *value))
+        let matching = all.range(name.to_owned()..);
+        let matching = matching.take_while(|(series, _)| series.starts_with(name));
+        matching.map(|(series, value)| (series.replace(name, ""), *value))
             .collect::<Vec<_>>()
     };
     let topic_labels = format!("[(\"topic\", Text({TOPIC:?}))]");

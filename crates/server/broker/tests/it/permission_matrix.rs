@@ -25,7 +25,7 @@ impl Node for TestNode {
     }
 
     fn wait(&mut self) {
-        self.advance(100);
+        self.advance_ms(100);
     }
 }
 

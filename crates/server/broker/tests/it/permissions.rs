@@ -32,7 +32,7 @@ impl Authorizer for DenyAll {
 /// Sends requests and checks their error codes.
 struct DenialChecker {
     node: TestNode,
-    tried: BTreeSet<ApiKey>,
+    tested_apis: BTreeSet<ApiKey>,
 }
 
 impl DenialChecker {
@@ -63,7 +63,7 @@ impl DenialChecker {
         collect_codes(&Json::of(&response, version).unwrap(), &mut found);
         let expected: BTreeSet<i64> = codes.iter().map(|code| code.code().into()).collect();
         assert_eq!(found, expected, "{:?} v{version}: {response:?}", Q::API_KEY);
-        self.tried.insert(Q::API_KEY);
+        self.tested_apis.insert(Q::API_KEY);
     }
 }
 
@@ -85,7 +85,7 @@ fn collect_codes(json: &Json, codes: &mut BTreeSet<i64>) {
     }
 }
 
-fn deny_all_check() -> DenialChecker {
+fn deny_all_checker() -> DenialChecker {
     let mut node = TestNode::start("offsets.topic.replication.factor=1\n");
     let connection = node.connect();
     let topic = create_topics_request::CreatableTopic {
@@ -105,7 +105,7 @@ fn deny_all_check() -> DenialChecker {
     node.authorizer = Some(Arc::new(DenyAll));
     DenialChecker {
         node,
-        tried: BTreeSet::new(),
+        tested_apis: BTreeSet::new(),
     }
 }
 
@@ -118,23 +118,23 @@ macro_rules! request_with {
 
 #[test]
 fn a_client_without_permissions_is_rejected_by_every_api() {
-    let mut check = deny_all_check();
-    records(&mut check);
-    topics(&mut check);
-    groups(&mut check);
-    transactions(&mut check);
-    share_states(&mut check);
-    share_groups(&mut check);
-    streams_groups(&mut check);
-    cluster(&mut check);
-    nodes(&mut check);
+    let mut check = deny_all_checker();
+    check_record_apis(&mut check);
+    check_topic_apis(&mut check);
+    check_group_apis(&mut check);
+    check_transaction_apis(&mut check);
+    check_share_state_apis(&mut check);
+    check_share_group_apis(&mut check);
+    check_streams_group_apis(&mut check);
+    check_cluster_apis(&mut check);
+    check_inter_node_apis(&mut check);
     let kinds = [ListenerKind::Broker, ListenerKind::Controller];
     let served = kinds.into_iter().flat_map(served_apis);
     let served: BTreeSet<ApiKey> = served.map(|(api, ..)| api).collect();
-    assert_eq!(check.tried, served, "every API has its row here");
+    assert_eq!(check.tested_apis, served, "every API has its row here");
 }
 
-fn records(check: &mut DenialChecker) {
+fn check_record_apis(check: &mut DenialChecker) {
     use fetch_request::{FetchPartition, FetchTopic};
     use produce_request::{PartitionProduceData, TopicProduceData};
     let produce = |transactional_id: Option<&'static str>| {
@@ -172,10 +172,10 @@ fn records(check: &mut DenialChecker) {
         FetchRequest::default(),
         &[ClusterAuthorizationFailed],
     );
-    offsets(check);
+    check_offset_apis(check);
 }
 
-fn offsets(check: &mut DenialChecker) {
+fn check_offset_apis(check: &mut DenialChecker) {
     let topic = request_with!(list_offsets_request::ListOffsetsTopic {
         name: TOPIC.into(),
         partitions: vec![Default::default()],
@@ -215,7 +215,7 @@ fn offsets(check: &mut DenialChecker) {
     check.rejects(BROKERS, request, &[TopicAuthorizationFailed]);
 }
 
-fn topics(check: &mut DenialChecker) {
+fn check_topic_apis(check: &mut DenialChecker) {
     let denied = [TopicAuthorizationFailed];
     for name in [TOPIC, "unknown"] {
         let topic = request_with!(metadata_request::MetadataRequestTopic {
@@ -268,11 +268,11 @@ fn topics(check: &mut DenialChecker) {
         topics: vec![topic]
     });
     check.rejects(BROKERS, request, &denied);
-    configs(check);
+    check_config_apis(check);
 }
 
 /// A topic, a broker and a group.
-fn configs(check: &mut DenialChecker) {
+fn check_config_apis(check: &mut DenialChecker) {
     let denied = [
         TopicAuthorizationFailed,
         ClusterAuthorizationFailed,
@@ -311,7 +311,7 @@ fn configs(check: &mut DenialChecker) {
     check.rejects(BROKERS, request, &denied);
 }
 
-fn groups(check: &mut DenialChecker) {
+fn check_group_apis(check: &mut DenialChecker) {
     let denied = [GroupAuthorizationFailed];
     let group = || Str::from("g");
     let request = request_with!(JoinGroupRequest { group_id: group() });
@@ -377,7 +377,7 @@ fn groups(check: &mut DenialChecker) {
     }
 }
 
-fn share_states(check: &mut DenialChecker) {
+fn check_share_state_apis(check: &mut DenialChecker) {
     macro_rules! denied {
         ($($request:ident $module:ident $topic:ident;)*) => {$(
             let topic = request_with!($module::$topic {
@@ -396,7 +396,7 @@ fn share_states(check: &mut DenialChecker) {
     }
 }
 
-fn share_groups(check: &mut DenialChecker) {
+fn check_share_group_apis(check: &mut DenialChecker) {
     let denied = [GroupAuthorizationFailed];
     let group = || Str::from("g");
     let request = request_with!(ShareGroupHeartbeatRequest { group_id: group() });
@@ -431,7 +431,7 @@ fn share_groups(check: &mut DenialChecker) {
     check.rejects(BROKERS, request, &denied);
 }
 
-fn streams_groups(check: &mut DenialChecker) {
+fn check_streams_group_apis(check: &mut DenialChecker) {
     let denied = [GroupAuthorizationFailed];
     let group = || Str::from("g");
     let request = request_with!(StreamsGroupHeartbeatRequest { group_id: group() });
@@ -444,7 +444,7 @@ fn streams_groups(check: &mut DenialChecker) {
     check.rejects(BROKERS, request, &denied);
 }
 
-fn transactions(check: &mut DenialChecker) {
+fn check_transaction_apis(check: &mut DenialChecker) {
     let denied = [TransactionalIdAuthorizationFailed];
     let id = || Str::from("x");
     let request = request_with!(InitProducerIdRequest {
@@ -500,7 +500,7 @@ fn transactions(check: &mut DenialChecker) {
     check.rejects(BROKERS, request, &[ClusterAuthorizationFailed]);
 }
 
-fn cluster(check: &mut DenialChecker) {
+fn check_cluster_apis(check: &mut DenialChecker) {
     let denied = [ClusterAuthorizationFailed];
     macro_rules! rejects {
         ($($request:ident),* $(,)?) => {
@@ -590,7 +590,7 @@ fn apis_without_acls(check: &mut DenialChecker) {
 }
 
 /// The requests that other nodes send to a controller.
-fn nodes(check: &mut DenialChecker) {
+fn check_inter_node_apis(check: &mut DenialChecker) {
     macro_rules! rejects {
         ($($request:ident),* $(,)?) => {
             $(check.rejects(CONTROLLERS, $request::default(), &[ClusterAuthorizationFailed]);)*

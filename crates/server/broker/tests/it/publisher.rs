@@ -13,12 +13,12 @@ use milena_metadata::Provenance;
 use milena_node_dirs::format::{FormatRequest, format};
 use milena_protocol::{MetadataRecord, PartitionRecord, RemoveTopicRecord, TopicRecord};
 
-use crate::keys::{create_at, set};
+use crate::keys::{create_topic_on, set_config};
 use crate::replica::{CLUSTER, at};
 use crate::start::NODE;
 use crate::test_node::TestNode;
 
-fn topic(id: Uuid) -> [MetadataRecord; 2] {
+fn topic_records(id: Uuid) -> [MetadataRecord; 2] {
     let topic = TopicRecord {
         name: "again".into(),
         topic_id: id,
@@ -42,7 +42,7 @@ fn start_on(disk: &Arc<dyn Disk>) -> Parts {
         ports: vec![9092, 9093],
         host: "n1".to_owned(),
         cores: 1,
-        random: [1; 32],
+        random_seed: [1; 32],
         kerberos: Arc::new(NoKerberos),
         remote_storage: None,
     };
@@ -53,24 +53,24 @@ fn start_on(disk: &Arc<dyn Disk>) -> Parts {
 #[test]
 fn a_log_is_deleted_by_a_record_but_only_marked_stray_by_a_snapshot() {
     let topic_id = Uuid::from_parts(1, 1);
-    let last = |offset| Provenance {
+    let provenance_at = |offset| Provenance {
         offset: milena_base::Offset(offset),
         ..Provenance::default()
     };
     let removal = MetadataEvent::Batch {
         records: vec![RemoveTopicRecord { topic_id }.into()],
-        last: last(9),
+        last_record: provenance_at(9),
     };
     let snapshot = MetadataEvent::Snapshot {
         records: Vec::new(),
-        last: last(9),
+        last_record: provenance_at(9),
     };
     for (event, suffix) in [(removal, "-delete"), (snapshot, "-stray")] {
         let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1));
         let mut publisher = Publisher::new(start_on(&disk).broker, None, Prng::new(1));
         let creation = MetadataEvent::Batch {
-            records: topic(topic_id).to_vec(),
-            last: last(1),
+            records: topic_records(topic_id).to_vec(),
+            last_record: provenance_at(1),
         };
         for event in [creation, MetadataEvent::CaughtUp, event] {
             publisher.step(event, at(1), &mut Outbox::default());
@@ -95,21 +95,21 @@ fn a_topic_that_is_recreated_in_one_delta_keeps_its_directory() {
                 offset: milena_base::Offset(offset),
                 ..Provenance::default()
             };
-            let event = MetadataEvent::Batch { records, last };
+            let event = MetadataEvent::Batch { records, last_record: last };
             let mut out = Outbox::default();
             publisher.step(event, at(1), &mut out);
             if offset == 1 {
                 publisher.step(MetadataEvent::CaughtUp, at(1), &mut out);
             }
-            let halts = out
+            let halt = out
                 .actions
                 .iter()
                 .find(|action| matches!(action, Action::Halt(_)));
-            assert!(halts.is_none(), "{halts:?}");
+            assert!(halt.is_none(), "{halt:?}");
         };
-        publish(1, topic(old).to_vec());
+        publish(1, topic_records(old).to_vec());
         let removal = RemoveTopicRecord { topic_id: old };
-        let records = [vec![removal.into()], topic(new).to_vec()].concat();
+        let records = [vec![removal.into()], topic_records(new).to_vec()].concat();
         publish(4, records);
 
         let id = TopicIdPartition::new(new, 0);
@@ -131,16 +131,16 @@ fn a_topic_that_is_recreated_in_one_delta_keeps_its_directory() {
 fn a_config_change_reconfigures_only_the_partitions_that_it_can_affect() {
     let mut node = TestNode::start("");
     for name in ["a", "b"] {
-        create_at(&mut node, name, 2, &[1]);
+        create_topic_on(&mut node, name, 2, &[1]);
     }
     let connection = node.connect();
-    let mut reconfigured = |kind, resource, key, value: &str| {
+    let mut reconfigured_partitions = |kind, resource, key, value: &str| {
         let all = node.parts.broker.partitions.all_open();
         let before: Vec<_> = all
             .into_iter()
             .map(|(_, hosted)| (hosted.rules(), hosted))
             .collect();
-        set(&mut node, connection, kind, resource, key, value.to_owned());
+        set_config(&mut node, connection, kind, resource, key, value.to_owned());
         let changed = before
             .iter()
             .filter(|(rules, hosted)| !Arc::ptr_eq(rules, &hosted.rules()));
@@ -150,14 +150,14 @@ fn a_config_change_reconfigures_only_the_partitions_that_it_can_affect() {
         names.sort();
         names.join(" ")
     };
-    assert_eq!(reconfigured(2, "a", "max.message.bytes", "5000"), "a-0 a-1");
-    assert_eq!(reconfigured(2, "a", "retention.on.full", "true"), "");
+    assert_eq!(reconfigured_partitions(2, "a", "max.message.bytes", "5000"), "a-0 a-1");
+    assert_eq!(reconfigured_partitions(2, "a", "retention.on.full", "true"), "");
     assert_eq!(
-        reconfigured(4, "1", "leader.replication.throttled.rate", "5000"),
+        reconfigured_partitions(4, "1", "leader.replication.throttled.rate", "5000"),
         ""
     );
     assert_eq!(
-        reconfigured(4, "", "message.max.bytes", "6000"),
+        reconfigured_partitions(4, "", "message.max.bytes", "6000"),
         "a-0 a-1 b-0 b-1"
     );
 }

@@ -21,7 +21,7 @@ use crate::replica::{at, request};
 use crate::test_node::TestNode;
 
 /// A lone controller that has just been elected, at 0 ms.
-fn elected(extra: &[(&str, &str)]) -> Quorum {
+fn elected_quorum(extra: &[(&str, &str)]) -> Quorum {
     let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1));
     let request = request(Path::new("/data"), InitialControllers::Standalone);
     format(&disk, &request, &mut Prng::new(7), Timestamp(1)).expect("it is formatted");
@@ -41,7 +41,7 @@ fn elected(extra: &[(&str, &str)]) -> Quorum {
         ports: vec![29193],
         host: "here".into(),
         cores: 1,
-        random: [1; 32],
+        random_seed: [1; 32],
         kerberos: Arc::new(NoKerberos),
         remote_storage: None,
     };
@@ -56,7 +56,7 @@ fn has_committed_all(quorum: &Quorum) -> bool {
 
 #[test]
 fn appends_linger_for_the_configured_time() {
-    let mut quorum = elected(&[("controller.quorum.append.linger.ms", "40")]);
+    let mut quorum = elected_quorum(&[("controller.quorum.append.linger.ms", "40")]);
     assert!(
         !has_committed_all(&quorum),
         "its first records are gathered"
@@ -67,7 +67,7 @@ fn appends_linger_for_the_configured_time() {
     quorum.tick(at(40), &mut Outbox::default());
     assert!(has_committed_all(&quorum));
     // Kafka's default adds no delay.
-    assert!(has_committed_all(&elected(&[])));
+    assert!(has_committed_all(&elected_quorum(&[])));
 }
 
 /// Only later versions include the leader's endpoints, but older releases use the early versions.

@@ -7,7 +7,7 @@ use milena_protocol::create_topics_request::CreatableTopic;
 use milena_protocol::fetch_request::{FetchPartition, FetchTopic};
 use milena_protocol::*;
 
-use crate::memory::{TOPIC, first_batch};
+use crate::memory::{TOPIC, first_produce_request};
 use crate::test_node::TestNode;
 
 const CLIENT_ENTITY: &[(&str, Option<&str>)] = &[("client-id", Some("lone"))];
@@ -21,7 +21,7 @@ pub fn set_quota(
     key: &'static str,
     value: Option<f64>,
 ) {
-    let part = |(kind, name): &(&'static str, Option<&'static str>)| EntityData {
+    let entity_data = |(kind, name): &(&'static str, Option<&'static str>)| EntityData {
         entity_type: (*kind).into(),
         entity_name: name.map(Into::into),
     };
@@ -31,7 +31,7 @@ pub fn set_quota(
         remove: value.is_none(),
     };
     let entry = EntryData {
-        entity: entity.iter().map(part).collect(),
+        entity: entity.iter().map(entity_data).collect(),
         ops: vec![op],
     };
     let request = AlterClientQuotasRequest {
@@ -43,7 +43,7 @@ pub fn set_quota(
     assert_eq!(response.entries[0].error_code, NO_ERROR, "{response:?}");
 }
 
-fn create(node: &mut TestNode, name: &'static str, partitions: i32, version: i16) -> (i16, i32) {
+fn create_topic(node: &mut TestNode, name: &'static str, partitions: i32, version: i16) -> (i16, i32) {
     let topic = CreatableTopic {
         name: name.into(),
         num_partitions: partitions,
@@ -60,7 +60,7 @@ fn create(node: &mut TestNode, name: &'static str, partitions: i32, version: i16
 }
 
 fn produce(node: &mut TestNode, connection: ConnectionId, bytes: usize) -> i32 {
-    let request = first_batch(None, (-1, -1), &vec![0; bytes]);
+    let request = first_produce_request(None, (-1, -1), &vec![0; bytes]);
     let response = node.request(connection, 9, &request);
     assert_eq!(
         response.responses[0].partition_responses[0].error_code,
@@ -101,7 +101,7 @@ fn fetch(
 fn a_producer_is_served_and_then_throttled() {
     let mut node = TestNode::start("");
     let connection = node.connect();
-    create(&mut node, TOPIC, 1, 7);
+    create_topic(&mut node, TOPIC, 1, 7);
     assert_eq!(
         produce(&mut node, connection, 500_000),
         0,
@@ -115,7 +115,7 @@ fn a_producer_is_served_and_then_throttled() {
     );
     let throttle_ms = produce(&mut node, connection, 50_000);
     assert!((4_900..5_100).contains(&throttle_ms), "{throttle_ms} ms");
-    node.advance(1_000);
+    node.advance_ms(1_000);
     set_quota(&mut node, CLIENT_ENTITY, "producer_byte_rate", Some(100_000.0));
     assert_eq!(
         produce(&mut node, connection, 1_000),
@@ -123,7 +123,7 @@ fn a_producer_is_served_and_then_throttled() {
         "the new quota holds"
     );
     set_quota(&mut node, CLIENT_ENTITY, "producer_byte_rate", Some(10_000.0));
-    node.advance(11_000);
+    node.advance_ms(11_000);
     assert_eq!(produce(&mut node, connection, 1_000), 0, "it is long ago");
 }
 
@@ -137,7 +137,7 @@ controller.quota.window.size.seconds=5
 ";
     let mut node = TestNode::start(keys);
     let connection = node.connect();
-    create(&mut node, TOPIC, 1, 7);
+    create_topic(&mut node, TOPIC, 1, 7);
     set_quota(&mut node, CLIENT_ENTITY, "producer_byte_rate", Some(10_000.0));
     assert_eq!(
         produce(&mut node, connection, 39_000),
@@ -145,7 +145,7 @@ controller.quota.window.size.seconds=5
         "all windows but one"
     );
     assert!(produce(&mut node, connection, 2_000) > 0);
-    node.advance(6_000);
+    node.advance_ms(6_000);
     assert_eq!(
         produce(&mut node, connection, 39_000),
         0,
@@ -153,20 +153,20 @@ controller.quota.window.size.seconds=5
     );
     let key = "controller_mutation_rate";
     set_quota(&mut node, CLIENT_ENTITY, key, Some(1.0));
-    assert_eq!(create(&mut node, "all", 20, 7), (NO_ERROR, 0), "all windows");
+    assert_eq!(create_topic(&mut node, "all", 20, 7), (NO_ERROR, 0), "all windows");
     assert_eq!(
-        create(&mut node, "one", 1, 7),
+        create_topic(&mut node, "one", 1, 7),
         (NO_ERROR, 0),
         "it is not below zero"
     );
-    assert_eq!(create(&mut node, "more", 1, 7).0, QUOTA_EXCEEDED);
+    assert_eq!(create_topic(&mut node, "more", 1, 7).0, QUOTA_EXCEEDED);
 }
 
 #[test]
 fn a_throttled_consumer_gets_empty_responses_until_its_quota_recovers() {
     let mut node = TestNode::start("");
     let connection = node.connect();
-    create(&mut node, TOPIC, 1, 7);
+    create_topic(&mut node, TOPIC, 1, 7);
     produce(&mut node, connection, 50_000);
     set_quota(&mut node, CLIENT_ENTITY, "consumer_byte_rate", Some(10_000.0));
     let first = fetch(&mut node, connection, 0, 0);
@@ -194,7 +194,7 @@ fn a_throttled_consumer_gets_empty_responses_until_its_quota_recovers() {
     let throttled = fetch(&mut node, connection, first.session_id, 1);
     assert_eq!(throttled.session_id, first.session_id);
     assert!(throttled.responses.is_empty() && throttled.throttle_time_ms > 0);
-    node.advance(11_000);
+    node.advance_ms(11_000);
     let later = fetch(&mut node, connection, first.session_id, 2);
     assert!(bytes(&later) > 50_000, "{later:?}");
 }
@@ -204,7 +204,7 @@ fn a_throttled_consumer_gets_empty_responses_until_its_quota_recovers() {
 fn a_batch_larger_than_all_windows_is_returned_with_a_throttle_time() {
     let mut node = TestNode::start("");
     let connection = node.connect();
-    create(&mut node, TOPIC, 1, 7);
+    create_topic(&mut node, TOPIC, 1, 7);
     produce(&mut node, connection, 500_000);
     set_quota(&mut node, CLIENT_ENTITY, "consumer_byte_rate", Some(10_000.0));
     let response = fetch(&mut node, connection, 0, 0);
@@ -220,11 +220,11 @@ fn metadata_mutations_are_limited_by_a_token_bucket() {
     let mut node = TestNode::start("");
     let key = "controller_mutation_rate";
     set_quota(&mut node, CLIENT_ENTITY, key, Some(1.0));
-    assert_eq!(create(&mut node, "a", 30, 7), (NO_ERROR, 0), "it may overdraw");
-    let (code, throttle_ms) = create(&mut node, "b", 1, 7);
+    assert_eq!(create_topic(&mut node, "a", 30, 7), (NO_ERROR, 0), "it may overdraw");
+    let (code, throttle_ms) = create_topic(&mut node, "b", 1, 7);
     assert_eq!(code, QUOTA_EXCEEDED);
     assert!((18_000..=19_000).contains(&throttle_ms), "{throttle_ms} ms");
-    let (code, throttle_ms) = create(&mut node, "b", 1, 5);
+    let (code, throttle_ms) = create_topic(&mut node, "b", 1, 5);
     assert_eq!(code, NO_ERROR, "an old client does not know the code");
     assert!((19_000..=20_000).contains(&throttle_ms), "{throttle_ms} ms");
     let connection = node.connect();
@@ -251,8 +251,8 @@ fn metadata_mutations_are_limited_by_a_token_bucket() {
         NO_ERROR
     );
     node.client_id = "lone".into();
-    node.advance(21_000);
-    assert_eq!(create(&mut node, "c", 1, 7), (NO_ERROR, 0));
+    node.advance_ms(21_000);
+    assert_eq!(create_topic(&mut node, "c", 1, 7), (NO_ERROR, 0));
 }
 
 #[test]
@@ -268,10 +268,10 @@ fn the_request_quota_throttles_a_client_for_at_most_a_second() {
     let send = |node: &mut TestNode| node.request(connection, 9, &MetadataRequest::default());
     assert_eq!(send(&mut node).throttle_time_ms, 0);
     // The quota for ten seconds is 100 ms of thread time, as measured by the I/O layer.
-    node.record_busy(std::time::Duration::from_millis(105));
+    node.record_request_time(std::time::Duration::from_millis(105));
     let throttle_ms = send(&mut node).throttle_time_ms;
     assert!((490..=500).contains(&throttle_ms), "{throttle_ms} ms");
-    node.record_busy(std::time::Duration::from_secs(5));
+    node.record_request_time(std::time::Duration::from_secs(5));
     assert_eq!(send(&mut node).throttle_time_ms, 1000);
     // Other nodes are exempt.
     node.listener = 1;

@@ -16,7 +16,7 @@ use milena_protocol::*;
 use milena_records::{BatchBuilder, Codec, NewRecord};
 use milena_testkit::temp_dir;
 
-use crate::keys::{OTHER_BROKER, LONG_SESSION_CONFIG, create_at, register_other, set};
+use crate::keys::{OTHER_BROKER, LONG_SESSION_CONFIG, create_topic_on, register_other_broker, set_config};
 use crate::test_node::TestNode;
 
 const TOPIC: &str = "t";
@@ -28,19 +28,19 @@ fn send<R: Request>(node: &mut TestNode, version: i16, request: &R) -> R::Respon
     node.request(connection, version, request)
 }
 
-fn groups() -> Vec<Str> {
+fn all_group_ids() -> Vec<Str> {
     (0..GROUP_COUNT).map(|n| format!("g{n}").into()).collect()
 }
 
 /// A node on which group `n` has committed offset `n`. The offsets topic does not have the configured 50 partitions.
-fn with_groups(threads: usize, partitions: i32) -> TestNode {
+fn node_with_groups(threads: usize, partitions: i32) -> TestNode {
     let mut node = TestNode::start(&format!(
         "group.coordinator.threads={threads}\ngroup.consumer.assignment.interval.ms=0"
     ));
     assert_eq!(node.parts.groups.shards.len(), threads);
-    create_at(&mut node, "__consumer_offsets", partitions, &[1]);
-    create_at(&mut node, TOPIC, 1, &[1]);
-    for (committed_offset, group_id) in (0..).zip(groups()) {
+    create_topic_on(&mut node, "__consumer_offsets", partitions, &[1]);
+    create_topic_on(&mut node, TOPIC, 1, &[1]);
+    for (committed_offset, group_id) in (0..).zip(all_group_ids()) {
         let partition = OffsetCommitRequestPartition {
             committed_offset,
             ..Default::default()
@@ -62,14 +62,14 @@ fn with_groups(threads: usize, partitions: i32) -> TestNode {
 }
 
 /// The offsets of all groups, from one request.
-fn offsets(node: &mut TestNode) -> Vec<i64> {
+fn committed_offsets(node: &mut TestNode) -> Vec<i64> {
     let all_topics = |group_id| OffsetFetchRequestGroup {
         group_id,
         topics: None,
         ..Default::default()
     };
     let request = OffsetFetchRequest {
-        groups: groups().into_iter().map(all_topics).collect(),
+        groups: all_group_ids().into_iter().map(all_topics).collect(),
         ..Default::default()
     };
     let response = send(node, 8, &request);
@@ -83,11 +83,11 @@ fn requests_for_many_groups_get_the_same_responses_from_several_mailboxes() {
     // With two partitions, some mailboxes have none.
     for partitions in [2, 7] {
         let responses = [1, 4].map(|threads| {
-            let node = &mut with_groups(threads, partitions);
-            assert!(offsets(node).into_iter().eq(0..GROUP_COUNT as i64));
+            let node = &mut node_with_groups(threads, partitions);
+            assert!(committed_offsets(node).into_iter().eq(0..GROUP_COUNT as i64));
             let listed = send(node, 5, &ListGroupsRequest::default());
             assert_eq!(listed.groups.len(), GROUP_COUNT);
-            let mut group_ids = groups();
+            let mut group_ids = all_group_ids();
             group_ids.insert(0, "unknown".into());
             let describe = DescribeGroupsRequest {
                 groups: group_ids.clone(),
@@ -99,7 +99,7 @@ fn requests_for_many_groups_get_the_same_responses_from_several_mailboxes() {
                 groups_names: group_ids,
             };
             let deleted = send(node, 2, &delete);
-            assert!(offsets(node).into_iter().eq(10..GROUP_COUNT as i64));
+            assert!(committed_offsets(node).into_iter().eq(10..GROUP_COUNT as i64));
             format!("{listed:#?} {described:#?} {deleted:#?}")
         });
         assert_eq!(responses[0], responses[1]);
@@ -130,15 +130,15 @@ fn a_misrouted_transactional_commit_is_routed_again_instead_of_handed_off() {
 
 #[test]
 fn lag_sampling_and_topic_deletions_reach_every_mailbox() {
-    let node = &mut with_groups(3, 7);
+    let node = &mut node_with_groups(3, 7);
     let shards = node.parts.groups.shards.iter();
     let leader_counts =
         shards.map(|shard| shard.coordinator().runtime().leader_partitions().count());
     let leader_counts: Vec<usize> = leader_counts.collect();
     assert!(!leader_counts.contains(&0) && leader_counts.iter().sum::<usize>() == 7);
     node.post(LagSamplerEvent::MetricsRequested);
-    node.advance(1000);
-    let snapshot = node.parts.broker.samples.newest().unwrap();
+    node.advance_ms(1000);
+    let snapshot = node.parts.broker.lag_samples.newest().unwrap();
     assert_eq!(snapshot.groups.len(), GROUP_COUNT);
     assert_eq!(snapshot.group_positions(node.now).count(), GROUP_COUNT);
     let delete = DeleteTopicsRequest {
@@ -147,13 +147,13 @@ fn lag_sampling_and_topic_deletions_reach_every_mailbox() {
         ..Default::default()
     };
     assert_eq!(send(node, 5, &delete).responses[0].error_code, 0);
-    create_at(node, TOPIC, 1, &[1]);
-    assert_eq!(offsets(node), [0; 0]);
+    create_topic_on(node, TOPIC, 1, &[1]);
+    assert_eq!(committed_offsets(node), [0; 0]);
 }
 
 #[test]
 fn a_new_topic_is_assigned_to_the_matching_subscriptions_of_every_mailbox() {
-    let node = &mut with_groups(3, 7);
+    let node = &mut node_with_groups(3, 7);
     let join = |group_id| ConsumerGroupHeartbeatRequest {
         group_id,
         member_id: "m".into(),
@@ -162,11 +162,11 @@ fn a_new_topic_is_assigned_to_the_matching_subscriptions_of_every_mailbox() {
         topic_partitions: Some(Vec::new()),
         ..Default::default()
     };
-    let mut members: Vec<_> = groups().into_iter().map(join).collect();
+    let mut members: Vec<_> = all_group_ids().into_iter().map(join).collect();
     let mut assigned = BTreeSet::new();
     for round in 0..10 {
         if round == 2 {
-            create_at(node, "new-topic", 1, &[1]);
+            create_topic_on(node, "new-topic", 1, &[1]);
         }
         for member in &mut members {
             let response = send(node, 1, member);
@@ -179,7 +179,7 @@ fn a_new_topic_is_assigned_to_the_matching_subscriptions_of_every_mailbox() {
                 assigned.insert(member.group_id.clone());
             }
         }
-        node.advance(3000);
+        node.advance_ms(3000);
     }
     assert_eq!(assigned.len(), GROUP_COUNT);
 }
@@ -187,19 +187,19 @@ fn a_new_topic_is_assigned_to_the_matching_subscriptions_of_every_mailbox() {
 #[test]
 fn a_dynamic_number_of_fetchers_is_shared_by_the_threads() {
     let mut node = TestNode::start(&format!("{LONG_SESSION_CONFIG}num.replica.fetchers=2"));
-    register_other(&mut node, true);
-    create_at(&mut node, TOPIC, 12, &[OTHER_BROKER, 1]);
+    register_other_broker(&mut node, true);
+    create_topic_on(&mut node, TOPIC, 12, &[OTHER_BROKER, 1]);
     // Each of the two threads keeps a fetcher.
-    for (set_to, fetchers) in [(4, 4), (3, 3), (2, 2), (1, 2)] {
+    for (configured, fetchers) in [(4, 4), (3, 3), (2, 2), (1, 2)] {
         let connection = node.connect();
         let key = "num.replica.fetchers";
-        set(&mut node, connection, BROKER_RESOURCE, "1", key, set_to.to_string());
-        node.advance(3000);
+        set_config(&mut node, connection, BROKER_RESOURCE, "1", key, configured.to_string());
+        node.advance_ms(3000);
         node.clear_results();
-        node.advance(3000);
-        let channels = node.calls.iter().map(|(_, call)| call.channel);
+        node.advance_ms(3000);
+        let channels = node.peer_calls.iter().map(|(_, call)| call.channel);
         let channels: BTreeSet<_> = channels
-            .filter(|l| matches!(l, PeerChannel::Fetch(_)))
+            .filter(|channel| matches!(channel, PeerChannel::Fetch(_)))
             .collect();
         assert_eq!(channels, (0..fetchers).map(PeerChannel::Fetch).collect());
     }
@@ -242,14 +242,14 @@ fn seconds_to_clean(threads: usize) -> u64 {
     );
     let mut node = TestNode::start_on(Arc::new(OsDisk), dir.path(), &keys);
     assert_eq!(node.parts.cleaner.shards.len(), threads);
-    create_at(&mut node, TOPIC, LOG_COUNT, &[1]);
+    create_topic_on(&mut node, TOPIC, LOG_COUNT, &[1]);
     for _ in 0..2 {
         (0..LOG_COUNT).for_each(|partition| produce(&mut node, partition));
-        node.advance(2);
+        node.advance_ms(2);
     }
     let checkpoint = dir.path().join("cleaner-offset-checkpoint");
     let is_done = |_: &u64| {
-        node.advance(1000);
+        node.advance_ms(1000);
         let text = std::fs::read_to_string(&checkpoint).unwrap_or_default();
         (0..LOG_COUNT).all(|partition| text.contains(&format!("{TOPIC} {partition} 20")))
     };
@@ -258,7 +258,7 @@ fn seconds_to_clean(threads: usize) -> u64 {
 
 #[test]
 fn the_cleaner_threads_share_the_io_rate() {
-    let (one, three) = (seconds_to_clean(1), seconds_to_clean(3));
-    assert!(one >= 12, "120 kB are read at 10 kB/s, in {one} s");
-    assert!(one.abs_diff(three) <= one / 4, "{one} s and {three} s");
+    let (one_thread_secs, three_threads_secs) = (seconds_to_clean(1), seconds_to_clean(3));
+    assert!(one_thread_secs >= 12, "120 kB are read at 10 kB/s, in {one_thread_secs} s");
+    assert!(one_thread_secs.abs_diff(three_threads_secs) <= one_thread_secs / 4, "{one_thread_secs} s and {three_threads_secs} s");
 }

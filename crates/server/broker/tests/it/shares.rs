@@ -139,7 +139,7 @@ fn acquired_ranges(data: &PartitionData) -> AcquiredRanges {
         .collect()
 }
 
-fn create(
+fn create_topic(
     node: &mut TestNode,
     name: &'static str,
     configs: &[(&'static str, &'static str)],
@@ -171,10 +171,10 @@ const RECORD_TIMESTAMP: Timestamp = Timestamp(1_795_440_000_000);
 
 /// Produces one batch with this many records.
 fn produce(node: &mut TestNode, topic: &'static str, records: usize) {
-    produce_with(node, topic, records, ("own", "header"));
+    produce_with_header(node, topic, records, ("own", "header"));
 }
 
-fn produce_with(node: &mut TestNode, topic: &'static str, records: usize, header: (&str, &str)) {
+fn produce_with_header(node: &mut TestNode, topic: &'static str, records: usize, header: (&str, &str)) {
     let mut builder = BatchBuilder::new(Codec::NONE);
     for number in 0..records {
         let value = format!("value {number}");
@@ -216,7 +216,7 @@ fn send(
 }
 
 /// Sets configs of the group, and returns the error code.
-fn configure(node: &mut TestNode, configs: &[(&'static str, &'static str)]) -> i16 {
+fn configure_group(node: &mut TestNode, configs: &[(&'static str, &'static str)]) -> i16 {
     let configs = configs.iter().map(|(name, value)| AlterableConfig {
         name: (*name).into(),
         value: Some((*value).into()),
@@ -236,7 +236,7 @@ fn configure(node: &mut TestNode, configs: &[(&'static str, &'static str)]) -> i
 }
 
 /// Initializes the group's state at the start of the partition.
-fn initialization(topic: Uuid) -> InitializeShareGroupStateRequest {
+fn initialize_state_request(topic: Uuid) -> InitializeShareGroupStateRequest {
     let partition = initialize::PartitionData {
         partition: 0,
         state_epoch: 1,
@@ -253,8 +253,8 @@ fn initialization(topic: Uuid) -> InitializeShareGroupStateRequest {
 
 /// Sets the group's configs and initializes its state at the start of the partition.
 fn init_group(node: &mut TestNode, topic: Uuid, configs: &[(&'static str, &'static str)]) {
-    assert_eq!(configure(node, configs), 0);
-    let (connection, request) = (node.connect(), initialization(topic));
+    assert_eq!(configure_group(node, configs), 0);
+    let (connection, request) = (node.connect(), initialize_state_request(topic));
     for _ in 0..100 {
         let response = node.request(connection, 0, &request);
         if response.results[0].partitions[0].error_code == 0 {
@@ -268,7 +268,7 @@ fn init_group(node: &mut TestNode, topic: Uuid, configs: &[(&'static str, &'stat
             ..Default::default()
         };
         node.request(connection, 6, &find);
-        node.advance(100);
+        node.advance_ms(100);
     }
     panic!("the group's state can't be initialized");
 }
@@ -302,7 +302,7 @@ fn fetch_bytes(node: &mut TestNode, topic: &str) -> Bytes {
 }
 
 /// The records of the first batch.
-fn read(node: &mut TestNode, topic: &str) -> Vec<Record> {
+fn read_first_batch(node: &mut TestNode, topic: &str) -> Vec<Record> {
     let batch = batches(fetch_bytes(node, topic)).next().unwrap().unwrap();
     batch
         .records(Default::default())
@@ -325,7 +325,7 @@ fn start_with(extra: &str) -> TestNode {
 #[test]
 fn share_session_limit_reached_is_returned_after_max_wait() {
     let mut node = start_with("group.share.max.share.sessions=1\ngroup.share.max.size=1");
-    let topic = create(&mut node, "t", &[]);
+    let topic = create_topic(&mut node, "t", &[]);
     init_group(&mut node, topic, &[]);
     let mut a = Member::connect(&mut node, "a", topic);
     assert_eq!(a.fetch(&mut node, &[], 5), []);
@@ -333,12 +333,12 @@ fn share_session_limit_reached_is_returned_after_max_wait() {
     b.wait_ms = 5000;
     let request = b.request(&[], 5);
     let sequence = node.send(b.connection, 1, &request);
-    node.advance(4900);
+    node.advance_ms(4900);
     assert!(
         node.response::<ShareFetchRequest>(b.connection, sequence, 1)
             .is_none()
     );
-    node.advance(200);
+    node.advance_ms(200);
     let response = node
         .response::<ShareFetchRequest>(b.connection, sequence, 1)
         .unwrap();
@@ -348,7 +348,7 @@ fn share_session_limit_reached_is_returned_after_max_wait() {
 #[test]
 fn a_record_is_held_by_one_member_until_it_is_accepted() {
     let mut node = start();
-    let topic = create(&mut node, "t", &[]);
+    let topic = create_topic(&mut node, "t", &[]);
     let configs = [
         ("share.record.lock.duration.ms", "15000"),
         ("share.delivery.count.limit", "10"),
@@ -369,7 +369,7 @@ fn a_record_is_held_by_one_member_until_it_is_accepted() {
     assert_eq!(b.acknowledge(&mut node, 4, 4, ACCEPT), 121, "it is not its");
     assert_eq!(a.acknowledge(&mut node, 4, 5, RELEASE), 0);
     assert_eq!(b.fetch(&mut node, &[], 5), [(4, 5, 2)]);
-    node.advance(16_000);
+    node.advance_ms(16_000);
     assert_eq!(
         b.fetch(&mut node, &[], 100),
         [(4, 5, 3), (6, 9, 2)],
@@ -408,28 +408,28 @@ fn a_record_is_held_by_one_member_until_it_is_accepted() {
 #[test]
 fn the_next_member_waits_until_the_deliveries_of_the_last_one_are_stored() {
     let mut node = start();
-    let topic = create(&mut node, "t", &[]);
+    let topic = create_topic(&mut node, "t", &[]);
     init_group(&mut node, topic, &[]);
     produce(&mut node, "t", 1);
     let [mut a, mut b] = ["a", "b"].map(|id| Member::connect(&mut node, id, topic));
     assert_eq!(a.fetch(&mut node, &[], 5), [(0, 0, 1)]);
-    let Some(Action::Deferred(departure)) = node.parts.broker.shares.on_disconnect(a.connection)
+    let Some(Action::Deferred(disconnect_task)) = node.parts.broker.shares.on_disconnect(a.connection)
     else {
         panic!("the member has no session");
     };
     let mut delayed = Outbox::default();
-    departure.execute(node.now, &mut delayed);
+    disconnect_task.execute(node.now, &mut delayed);
 
     b.wait_ms = 5000;
     let request = b.request(&[], 5);
     let sequence = node.send(b.connection, 1, &request);
-    node.advance(1000);
-    let early = node.response::<ShareFetchRequest>(b.connection, sequence, 1);
-    assert!(early.is_none(), "{early:?}");
+    node.advance_ms(1000);
+    let early_response = node.response::<ShareFetchRequest>(b.connection, sequence, 1);
+    assert!(early_response.is_none(), "{early_response:?}");
     for action in delayed.actions {
         node.post(action);
     }
-    node.advance(1000);
+    node.advance_ms(1000);
     let response = node.response::<ShareFetchRequest>(b.connection, sequence, 1);
     assert_eq!(
         acquired_ranges(&Member::partition_data(&response.unwrap())),
@@ -441,7 +441,7 @@ fn the_next_member_waits_until_the_deliveries_of_the_last_one_are_stored() {
 #[test]
 fn a_member_that_disconnects_while_its_accept_is_stored_acquires_nothing() {
     let mut node = start();
-    let topic = create(&mut node, "t", &[]);
+    let topic = create_topic(&mut node, "t", &[]);
     init_group(&mut node, topic, &[]);
     produce(&mut node, "t", 1);
     let [mut a, mut b] = ["a", "b"].map(|id| Member::connect(&mut node, id, topic));
@@ -487,12 +487,12 @@ fn backlog(node: &mut TestNode, topic: &'static str) -> Vec<(i64, i64)> {
 #[test]
 fn the_backlog_is_reported_with_and_without_members() {
     let mut node = start();
-    let topic = create(&mut node, "t", &[]);
+    let topic = create_topic(&mut node, "t", &[]);
     init_group(&mut node, topic, &[("share.release.delay.ms", "60000")]);
     produce(&mut node, "t", 6);
     produce(&mut node, "t", 4);
-    let none = (0, -1);
-    assert_eq!(backlog(&mut node, "t"), [(10, 0), none, none, none]);
+    let no_records = (0, -1);
+    assert_eq!(backlog(&mut node, "t"), [(10, 0), no_records, no_records, no_records]);
     let mut member = Member::connect(&mut node, "a", topic);
     assert_eq!(member.fetch(&mut node, &[], 5), [(0, 5, 1)]);
     for (offset, ack_type) in [(0, ACCEPT), (1, REJECT), (2, RELEASE), (3, REJECT)] {
@@ -502,13 +502,13 @@ fn the_backlog_is_reported_with_and_without_members() {
     assert_eq!(backlog(&mut node, "t"), in_progress);
     node.disconnect(member.connection);
     // A departed member's records are available immediately. The released one keeps its delay.
-    assert_eq!(backlog(&mut node, "t"), [(6, 4), none, (1, 2), (2, 1)]);
+    assert_eq!(backlog(&mut node, "t"), [(6, 4), no_records, (1, 2), (2, 1)]);
 }
 
 #[test]
 fn a_rejected_record_goes_to_the_dead_letters() {
     let mut node = start();
-    let topic = create(&mut node, "t", &[]);
+    let topic = create_topic(&mut node, "t", &[]);
     let configs = [
         ("errors.deadletterqueue.topic.name", "dlq.t"),
         ("errors.deadletterqueue.copy.record.enable", "true"),
@@ -525,12 +525,12 @@ fn a_rejected_record_goes_to_the_dead_letters() {
         ),
         []
     );
-    node.advance(5000);
+    node.advance_ms(5000);
 
-    let letters = read(&mut node, "dlq.t");
-    assert_eq!(letters.len(), 1);
-    assert_eq!(letters[0].value.as_deref(), Some(&b"value 1"[..]));
-    let headers = letters[0].headers.iter();
+    let dead_letters = read_first_batch(&mut node, "dlq.t");
+    assert_eq!(dead_letters.len(), 1);
+    assert_eq!(dead_letters[0].value.as_deref(), Some(&b"value 1"[..]));
+    let headers = dead_letters[0].headers.iter();
     let headers: Vec<String> = headers
         .map(|h| {
             format!(
@@ -555,7 +555,7 @@ fn a_rejected_record_goes_to_the_dead_letters() {
 #[test]
 fn released_records_are_delayed_without_blocking_others() {
     let mut node = start();
-    let topic = create(&mut node, "t", &[]);
+    let topic = create_topic(&mut node, "t", &[]);
     let configs = [
         ("share.release.delay.ms", "5000"),
         ("share.not.before.max.ms", "8000"),
@@ -565,23 +565,23 @@ fn released_records_are_delayed_without_blocking_others() {
     let mut member = Member::connect(&mut node, "a", topic);
     assert_eq!(member.fetch(&mut node, &[], 5), [(0, 1, 1)]);
     // A record whose header requests a longer delay than is allowed.
-    produce_with(&mut node, "t", 1, ("not-before", &i64::MAX.to_string()));
-    produce_with(&mut node, "t", 1, ("not-before", "soon"));
+    produce_with_header(&mut node, "t", 1, ("not-before", &i64::MAX.to_string()));
+    produce_with_header(&mut node, "t", 1, ("not-before", "soon"));
     let acks = [(0, 0, ACCEPT), (1, 1, RELEASE)];
     assert_eq!(member.fetch(&mut node, &acks, 5), [(3, 3, 1)]);
     assert_eq!(member.fetch(&mut node, &[(3, 3, ACCEPT)], 5), []);
-    node.advance(4_000);
+    node.advance_ms(4_000);
     assert_eq!(member.fetch(&mut node, &[], 5), []);
-    node.advance(1_000);
+    node.advance_ms(1_000);
     assert_eq!(member.fetch(&mut node, &[], 5), [(1, 1, 2)]);
-    node.advance(3_000);
+    node.advance_ms(3_000);
     assert_eq!(member.fetch(&mut node, &[], 5), [(2, 2, 1)]);
 }
 
 #[test]
 fn without_a_persister_a_group_needs_no_stored_state() {
     let mut node = start_with("group.share.persister.class.name=");
-    let topic = create(&mut node, "t", &[]);
+    let topic = create_topic(&mut node, "t", &[]);
     produce(&mut node, "t", 2);
     let mut a = Member::connect(&mut node, "a", topic);
     assert_eq!(a.fetch(&mut node, &[], 5), [], "it begins at the end");

@@ -31,7 +31,7 @@ fn node() -> Parts {
         ports: vec![9092, 9093],
         host: "n1".to_owned(),
         cores: 1,
-        random: [1; 32],
+        random_seed: [1; 32],
         kerberos: Arc::new(NoKerberos),
         remote_storage: None,
     };
@@ -45,13 +45,13 @@ fn an_unresponsive_directory_is_avoided_until_it_responds() {
     let mut watchdog = IoWatchdog::new(broker.partitions.clone());
     let mut check = |millis| watchdog.check(at(millis), &mut Outbox::default());
     check(0);
-    let io_guard = first.health.begin();
+    let io_guard = first.health.begin_io();
     check(250);
     assert!(!first.health.is_slow(), "it may have begun just now");
     check(270);
     assert!(first.health.is_slow() && !first.health.is_stalled());
     for millis in (290..40_000).step_by(20) {
-        drop(other.health.begin());
+        drop(other.health.begin_io());
         check(millis);
     }
     assert!(first.health.is_stalled());
@@ -69,7 +69,7 @@ fn a_process_pause_is_not_attributed_to_a_device() {
     let mut watchdog = IoWatchdog::new(broker.partitions.clone());
     let mut check = |millis| watchdog.check(at(millis), &mut Outbox::default());
     check(0);
-    let _io_guard = first.health.begin();
+    let _io_guard = first.health.begin_io();
     check(20);
     check(60_000);
     assert!(!first.health.is_slow());

@@ -28,7 +28,7 @@ fn host_info() -> HostInfo {
         ports: vec![9092, 9093],
         host: "n1".to_owned(),
         cores: 1,
-        random: [1; 32],
+        random_seed: [1; 32],
         kerberos: Arc::new(NoKerberos),
         remote_storage: None,
     }

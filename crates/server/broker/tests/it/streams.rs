@@ -94,7 +94,7 @@ fn start(extra: &str) -> (TestNode, ConnectionId) {
         ..Default::default()
     };
     node.request(connection, 4, &find);
-    node.advance(2000);
+    node.advance_ms(2000);
     (node, connection)
 }
 
@@ -106,15 +106,15 @@ fn tasks_are_assigned_once_internal_topics_are_created() {
     let joined = heartbeat(&mut node, 0, "in");
     assert_eq!(joined.error_code, 0, "{joined:?}");
     assert_eq!(joined.status.unwrap()[0].status_code, 3);
-    node.advance(2000);
+    node.advance_ms(2000);
     let assigned = heartbeat(&mut node, joined.member_epoch, "in");
-    let all = TaskIds {
+    let all_tasks = TaskIds {
         subtopology_id: "0".into(),
         partitions: vec![0, 1],
     };
     assert_eq!(
         assigned.active_tasks,
-        Some(vec![all]),
+        Some(vec![all_tasks]),
         "{:?}",
         assigned.status
     );
@@ -142,7 +142,7 @@ fn tasks_are_assigned_once_internal_topics_are_created() {
 }
 
 /// Sets a key of the group; the error code.
-fn configure(node: &mut TestNode, key: &'static str, value: &'static str) -> i16 {
+fn configure_group(node: &mut TestNode, key: &'static str, value: &'static str) -> i16 {
     let config = incremental_alter_configs_request::AlterableConfig {
         name: key.into(),
         value: Some(value.into()),
@@ -158,7 +158,7 @@ fn configure(node: &mut TestNode, key: &'static str, value: &'static str) -> i16
     };
     let connection = node.connect();
     let response = node.request(connection, 1, &request);
-    node.advance(100);
+    node.advance_ms(100);
     response.responses[0].error_code
 }
 
@@ -194,7 +194,7 @@ group.streams.max.size=2
     assert!(statuses(&first).contains(&MISSING_CLIENT_TAGS), "{first:?}");
     let second = heartbeat_as(&mut node, "n", 0, "in");
     assert_eq!(heartbeat_as(&mut node, "o", 0, "in").error_code, GROUP_MAX_SIZE_REACHED);
-    node.advance(2000);
+    node.advance_ms(2000);
     // Each stateful task is active on one member and has a standby on the other.
     let (mut standbys, mut epochs) = (0, [first.member_epoch, second.member_epoch]);
     for _ in 0..4 {
@@ -204,7 +204,7 @@ group.streams.max.size=2
             let standby = response.standby_tasks.into_iter().flatten();
             standbys += standby.map(|ids| ids.partitions.len()).sum::<usize>();
         }
-        node.advance(100);
+        node.advance_ms(100);
     }
     assert!(standbys >= 2, "{standbys}");
 
@@ -216,15 +216,15 @@ group.streams.max.size=2
         ("streams.assignor.name", "sticky"),
         ("streams.num.standby.replicas", "0"),
     ] {
-        assert_eq!(configure(&mut node, key, value), 0, "{key}");
+        assert_eq!(configure_group(&mut node, key, value), 0, "{key}");
     }
     let response = heartbeat(&mut node, epochs[0], "in");
-    let numbers = [
+    let intervals = [
         response.heartbeat_interval_ms,
         response.task_offset_interval_ms,
     ];
     assert_eq!(
-        (numbers, response.acceptable_recovery_lag),
+        (intervals, response.acceptable_recovery_lag),
         ([7000, 30_000], 78)
     );
     assert!(!statuses(&response).contains(&MISSING_CLIENT_TAGS), "{response:?}");
@@ -234,17 +234,17 @@ group.streams.max.size=2
 fn a_silent_member_frees_its_slot_after_the_session_timeout() {
     let (mut node, _) = start("group.streams.session.timeout.ms=50000\ngroup.streams.max.size=1\n");
     assert_eq!(heartbeat(&mut node, 0, "in").error_code, 0);
-    node.advance(49_000);
+    node.advance_ms(49_000);
     assert_eq!(heartbeat_as(&mut node, "n", 0, "in").error_code, GROUP_MAX_SIZE_REACHED);
-    node.advance(2000);
+    node.advance_ms(2000);
     assert_eq!(
-        configure(&mut node, "streams.session.timeout.ms", "46000"),
+        configure_group(&mut node, "streams.session.timeout.ms", "46000"),
         0
     );
     assert_eq!(heartbeat_as(&mut node, "n", 0, "in").error_code, 0);
-    node.advance(45_000);
+    node.advance_ms(45_000);
     assert_eq!(heartbeat(&mut node, 0, "in").error_code, GROUP_MAX_SIZE_REACHED);
-    node.advance(2000);
+    node.advance_ms(2000);
     assert_eq!(heartbeat(&mut node, 0, "in").error_code, 0);
 }
 
@@ -255,18 +255,18 @@ fn assignments_are_delayed_as_the_group_configs_specify() {
         ("streams.initial.rebalance.delay.ms", "4000"),
         ("streams.assignment.interval.ms", "9000"),
     ] {
-        assert_eq!(configure(&mut node, key, value), 0, "{key}");
+        assert_eq!(configure_group(&mut node, key, value), 0, "{key}");
     }
     let first = heartbeat(&mut node, 0, "in");
-    node.advance(3000);
+    node.advance_ms(3000);
     let delayed = heartbeat(&mut node, first.member_epoch, "in");
     assert!(statuses(&delayed).contains(&ASSIGNMENT_DELAYED), "{delayed:?}");
-    node.advance(2000);
+    node.advance_ms(2000);
     let assigned = heartbeat(&mut node, delayed.member_epoch, "in");
     assert!(assigned.active_tasks.is_some_and(|tasks| !tasks.is_empty()));
     let second = heartbeat_as(&mut node, "n", 0, "in");
     assert!(statuses(&second).contains(&ASSIGNMENT_DELAYED), "{second:?}");
-    node.advance(9000);
+    node.advance_ms(9000);
     let second = heartbeat_as(&mut node, "n", second.member_epoch, "in");
     assert!(!statuses(&second).contains(&ASSIGNMENT_DELAYED), "{second:?}");
 }
@@ -291,7 +291,7 @@ group.share.min.record.lock.duration.ms=2000
 group.share.max.record.lock.duration.ms=40000
 ",
     );
-    for (key, good, bad) in [
+    for (key, valid, invalid) in [
         (
             "streams.assignment.interval.ms",
             ["10", "2000"],
@@ -326,11 +326,11 @@ group.share.max.record.lock.duration.ms=40000
         ),
     ] {
         assert_eq!(
-            good.map(|value| configure(&mut node, key, value)),
+            valid.map(|value| configure_group(&mut node, key, value)),
             [0; 2],
             "{key}"
         );
-        let rejected = bad.map(|value| configure(&mut node, key, value));
+        let rejected = invalid.map(|value| configure_group(&mut node, key, value));
         assert_eq!(rejected, [INVALID_CONFIG; 2], "{key}");
     }
 }

@@ -35,13 +35,13 @@ pub struct TestNode {
     pub now: Now,
     actions: VecDeque<Action>,
     responses: BTreeMap<(ConnectionId, u64), Frame>,
-    connections: u64,
-    requests: u64,
+    last_connection_id: u64,
+    last_sequence: u64,
     is_serving: bool,
     /// The requests sent to other nodes, with their times.
-    pub calls: Vec<(Now, PeerCall)>,
+    pub peer_calls: Vec<(Now, PeerCall)>,
     /// Produces the responses of other nodes. By default, they are unreachable.
-    pub peers: fn(&PeerCall) -> Result<RawResponse, CallError>,
+    pub peer_responder: fn(&PeerCall) -> Result<RawResponse, CallError>,
     /// The listener of its clients: the first is the broker's, and the second the controller's.
     pub listener: usize,
     pub client_id: Str,
@@ -66,7 +66,7 @@ impl TestNode {
     /// Like `start`, on a disk that may hold data from an earlier run.
     pub fn start_on(disk: Arc<dyn Disk>, dir: &Path, extra: &str) -> TestNode {
         let mut node = TestNode::start_without_waiting(disk, dir, extra);
-        node.advance(RESPONSE_MS_MAX);
+        node.advance_ms(RESPONSE_MS_MAX);
         assert!(node.is_serving, "the broker is not let in");
         node
     }
@@ -87,7 +87,7 @@ impl TestNode {
             ports: vec![9092, 9093],
             host: "n1".to_owned(),
             cores: 1,
-            random: [1; 32],
+            random_seed: [1; 32],
             kerberos: Arc::new(NoKerberos),
             remote_storage: None,
         };
@@ -98,11 +98,11 @@ impl TestNode {
             now: at(0),
             actions: VecDeque::new(),
             responses: BTreeMap::new(),
-            connections: 0,
-            requests: 0,
+            last_connection_id: 0,
+            last_sequence: 0,
             is_serving: false,
-            calls: Vec::new(),
-            peers: |_| Err(CallError::Unknown),
+            peer_calls: Vec::new(),
+            peer_responder: |_| Err(CallError::Unknown),
             listener: 0,
             client_id: "lone".into(),
             local_address: IpAddr::V4(Ipv4Addr::LOCALHOST),
@@ -158,8 +158,8 @@ impl TestNode {
         let (parts, now) = (&self.parts, self.now);
         match effect {
             Action::Call(call) => {
-                out.post(call.complete((self.peers)(&call)).into_action());
-                self.calls.push((now, *call));
+                out.post(call.complete((self.peer_responder)(&call)).into_action());
+                self.peer_calls.push((now, *call));
             }
             Action::Deferred(work) => work.execute(now, out),
             Action::OffloadedReply(reply) => reply.send(out),
@@ -179,7 +179,7 @@ impl TestNode {
     }
 
     /// Advances the clock, running everything that becomes due.
-    pub fn advance(&mut self, millis: u64) {
+    pub fn advance_ms(&mut self, millis: u64) {
         let end = self.now.mono.as_millis() + millis;
         loop {
             let due = self.next_deadline().0.div_ceil(1_000_000);
@@ -223,8 +223,8 @@ impl TestNode {
 
     /// Opens a client connection.
     pub fn connect(&mut self) -> ConnectionId {
-        self.connections += 1;
-        ConnectionId(self.connections)
+        self.last_connection_id += 1;
+        ConnectionId(self.last_connection_id)
     }
 
     pub fn disconnect(&mut self, connection: ConnectionId) {
@@ -239,7 +239,7 @@ impl TestNode {
     pub fn send<R: Request>(&mut self, connection: ConnectionId, version: i16, request: &R) -> u64 {
         let out = self.handle(connection, version, request);
         self.run_outbox(out);
-        self.requests
+        self.last_sequence
     }
 
     /// Sends a request and disconnects before any of its effects run.
@@ -263,7 +263,7 @@ impl TestNode {
     ) -> Outbox {
         let mut writer = Writer::new();
         request.encode(&mut writer, version).unwrap();
-        self.requests += 1;
+        self.last_sequence += 1;
         let body = writer.into_bytes().unwrap();
         let (caller, incoming) = self.build_request(connection, R::API_KEY, version, body);
         let mut out = Outbox::default();
@@ -282,7 +282,7 @@ impl TestNode {
         body: Bytes,
     ) -> (Caller, IncomingRequest) {
         let incoming = IncomingRequest {
-            sequence: self.requests,
+            sequence: self.last_sequence,
             api,
             version,
             correlation_id: 0,
@@ -311,7 +311,7 @@ impl TestNode {
     }
 
     /// Records the processing time of a client request, as the I/O layer would.
-    pub fn record_busy(&mut self, time: Duration) {
+    pub fn record_request_time(&mut self, time: Duration) {
         let connection = self.connect();
         let (caller, incoming) = self.build_request(connection, ApiKey::Metadata, 0, Bytes::new());
         let quotas = &self.parts.broker.view.quotas;
@@ -324,7 +324,7 @@ impl TestNode {
     /// Drops uncollected results.
     pub fn clear_results(&mut self) {
         self.responses.clear();
-        self.calls.clear();
+        self.peer_calls.clear();
     }
 
     /// The response to a request, if it is ready.
@@ -343,7 +343,7 @@ impl TestNode {
         self.responses
             .remove(&(connection, sequence))
             .as_ref()
-            .map(bytes_of)
+            .map(frame_bytes)
     }
 
     /// Sends a request and waits for its response.
@@ -358,14 +358,14 @@ impl TestNode {
             if let Some(response) = self.response::<R>(connection, sequence, version) {
                 return response;
             }
-            self.advance(1);
+            self.advance_ms(1);
         }
         panic!("no answer to {:?}", R::API_KEY);
     }
 }
 
 /// A response without its length prefix.
-fn bytes_of(frame: &Frame) -> Bytes {
+fn frame_bytes(frame: &Frame) -> Bytes {
     let mut bytes = BytesMut::new();
     for part in &frame.parts {
         match part {

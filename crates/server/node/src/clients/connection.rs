@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use milena_broker::mailbox::Outbox;
 use milena_broker::monitoring::RequestKind;
-use milena_broker::requests::{ClientConnection, Reply, serves};
+use milena_broker::requests::{ClientConnection, Reply, is_served_on_listener};
 use milena_broker::settings::ListenerKind;
 use milena_config::keys;
 use milena_connection::{Connection, ExpectedFrame, Frame, IncomingRequest, NextConnectionStep, ProtocolError};
@@ -69,12 +69,12 @@ pub async fn serve(
     let mut task = ConnectionTask {
         is_login_pending: peer.client.session.has_login(),
         connection: Connection::new(node.limits),
-        reservation: memory.reservation(),
-        transmit: SendQueue::default(),
+        memory_reservation: memory.reservation(),
+        send_queue: SendQueue::default(),
         tls,
         outbox: Outbox::default(),
-        times: RequestTimes::default(),
-        was_used: false,
+        request_times: RequestTimes::default(),
+        had_activity: false,
         peer,
         node,
     };
@@ -117,26 +117,26 @@ impl SendBlocker {
 
 struct ConnectionTask {
     connection: Connection,
-    reservation: MemoryReservation,
-    transmit: SendQueue,
+    memory_reservation: MemoryReservation,
+    send_queue: SendQueue,
     /// `None` on a listener without TLS.
     tls: Option<Box<TlsSession>>,
     outbox: Outbox,
     peer: ClientPeer,
     node: Arc<NodeContext>,
-    times: RequestTimes,
+    request_times: RequestTimes,
     /// Whether the client still has to authenticate.
     is_login_pending: bool,
     /// Bytes were received or sent since the connection was last checked for being idle.
-    was_used: bool,
+    had_activity: bool,
 }
 
 /// This also runs after a panic, so that the last request's effects on others, such as responses to parked requests,
 /// are still delivered.
 impl Drop for ConnectionTask {
     fn drop(&mut self) {
-        self.node.deliver(&mut self.outbox);
-        self.node.close(&self.peer.client);
+        self.node.deliver_outbox(&mut self.outbox);
+        self.node.close_connection(&self.peer.client);
     }
 }
 
@@ -147,56 +147,56 @@ impl ConnectionTask {
         replies: &mut UnboundedReceiver<SequencedReply>,
     ) -> io::Result<()> {
         let (mut reader, writer) = stream.split();
-        let mut wait = SendBlocker::Nothing;
+        let mut blocker = SendBlocker::Nothing;
         let idle_timeout = self.idle_timeout();
         let login_timeout = self
             .peer
             .login_deadline
             .map(|deadline| deadline - Instant::now());
-        let mut idle = pin!(sleep(login_timeout.or(idle_timeout).unwrap_or(INFINITE_TIMEOUT)));
+        let mut idle_timer = pin!(sleep(login_timeout.or(idle_timeout).unwrap_or(INFINITE_TIMEOUT)));
         loop {
-            self.execute().await;
+            self.execute_requests().await;
             self.execute_pipelined(&mut reader).await?;
-            if !matches!(wait, SendBlocker::Disk(_)) {
-                wait = self.send(&writer)?;
+            if !matches!(blocker, SendBlocker::Disk(_)) {
+                blocker = self.send_responses(&writer)?;
             }
-            if matches!(wait, SendBlocker::Nothing) {
+            if matches!(blocker, SendBlocker::Nothing) {
                 match self.connection.next_step() {
                     NextConnectionStep::Execute => continue,
                     NextConnectionStep::Close => return Ok(()),
                     NextConnectionStep::Wait => {}
                 }
             }
-            let missing = self.reservation.missing(&self.connection.input);
-            let muted = self.muted_for();
+            let bytes_to_reserve = self.memory_reservation.bytes_to_reserve(&self.connection.input);
+            let mute_time = self.remaining_mute_time();
             tokio::select! {
                 biased;
                 reply = replies.recv() => {
                     let Some(reply) = reply else { return Ok(()) };
                     self.receive_replies(*reply, replies);
                 }
-                ready = wait.ready(&writer) => {
+                ready = blocker.ready(&writer) => {
                     ready?;
-                    wait = SendBlocker::Nothing;
-                    self.was_used = true;
+                    blocker = SendBlocker::Nothing;
+                    self.had_activity = true;
                 }
-                () = self.reservation.acquire(missing), if missing > 0 && self.connection.accepts_input() => {}
-                read = read_some(&mut reader, &mut self.tls, &mut self.connection),
-                    if missing == 0 && self.connection.accepts_input() =>
+                () = self.memory_reservation.acquire(bytes_to_reserve), if bytes_to_reserve > 0 && self.connection.accepts_input() => {}
+                read = read_once(&mut reader, &mut self.tls, &mut self.connection),
+                    if bytes_to_reserve == 0 && self.connection.accepts_input() =>
                 {
                     let count = read?;
-                    self.count_read(count);
+                    self.record_bytes_read(count);
                     if count == 0 {
                         if self.is_controller_listener() {
                             return Ok(()); // the quorum must learn immediately that a node is gone
                         }
-                        self.connection.end_input();
+                        self.connection.close_input();
                     }
                 }
-                () = throttle(muted), if muted.is_some() => {}
-                () = &mut idle => match self.next_check_in(idle_timeout) {
+                () = throttle(mute_time), if mute_time.is_some() => {}
+                () = &mut idle_timer => match self.time_until_next_check(idle_timeout) {
                     Duration::ZERO => return Ok(()),
-                    remaining => idle.as_mut().reset(Instant::now() + remaining),
+                    remaining => idle_timer.as_mut().reset(Instant::now() + remaining),
                 }
             }
         }
@@ -207,30 +207,30 @@ impl ConnectionTask {
     async fn execute_pipelined(&mut self, reader: &mut ReadHalf<'_>) -> io::Result<()> {
         for _ in 0..PIPELINED_READS_MAX {
             let input = &self.connection.input;
-            let is_small = (input.frame_bytes()).is_some_and(|bytes| bytes <= PIPELINED_BYTES_MAX);
-            if !is_small || self.reservation.missing(input) > 0 || !self.connection.accepts_input()
+            let is_small = (input.next_frame_length()).is_some_and(|bytes| bytes <= PIPELINED_BYTES_MAX);
+            if !is_small || self.memory_reservation.bytes_to_reserve(input) > 0 || !self.connection.accepts_input()
             {
                 break;
             }
             let count = tokio::select! {
                 biased;
-                read = read_some(reader, &mut self.tls, &mut self.connection) => read?,
+                read = read_once(reader, &mut self.tls, &mut self.connection) => read?,
                 () = std::future::ready(()) => 0,
             };
             // The next read reports the end of the stream again.
             if count == 0 {
                 break;
             }
-            self.count_read(count);
-            self.execute().await;
+            self.record_bytes_read(count);
+            self.execute_requests().await;
         }
         Ok(())
     }
 
-    fn count_read(&mut self, bytes: usize) {
+    fn record_bytes_read(&mut self, bytes: usize) {
         self.peer.traffic.bytes_in.add(bytes as u64);
-        self.times.on_read();
-        self.was_used = true;
+        self.request_times.on_read();
+        self.had_activity = true;
     }
 
     /// Logs why the connection is closed, at most once a minute because such clients keep reconnecting.
@@ -243,7 +243,7 @@ impl ConnectionTask {
         let is_tls_handshake = matches!(reason, ProtocolError::FrameLength { announced, .. }
             if announced.to_be_bytes().starts_with(&TLS_HANDSHAKE_PREFIX));
         let listener = self.node.broker.view.listener_name(listener);
-        match self.node.client_errors_to_log(peer.ip()) {
+        match self.node.client_error_count_to_log(peer.ip()) {
             None => debug!(%peer, listener, "connection closed: {reason}"),
             Some(count) if is_tls_handshake && self.tls.is_none() => {
                 warn!(%peer, listener, count, "connection closed: it speaks TLS, and this listener does not");
@@ -260,13 +260,13 @@ impl ConnectionTask {
     }
 
     /// The time until the next check of the connection, or zero if it must be closed now.
-    fn next_check_in(&mut self, idle_timeout: Option<Duration>) -> Duration {
+    fn time_until_next_check(&mut self, idle_timeout: Option<Duration>) -> Duration {
         // The deadline applies only to the first login, not to a re-authentication in progress.
         if self.peer.login_deadline.take().is_none() || !self.is_login_pending {
-            return idle_timeout.map_or(INFINITE_TIMEOUT, |idle_timeout| self.until_idle(idle_timeout));
+            return idle_timeout.map_or(INFINITE_TIMEOUT, |idle_timeout| self.remaining_idle_time(idle_timeout));
         }
         let (peer, listener) = (self.peer.address, self.peer.client.listener);
-        if let Some(count) = self.node.client_errors_to_log(peer.ip()) {
+        if let Some(count) = self.node.client_error_count_to_log(peer.ip()) {
             let (listener, seconds) = (
                 self.node.broker.view.listener_name(listener),
                 LOGIN_TIMEOUT.as_secs(),
@@ -278,24 +278,24 @@ impl ConnectionTask {
 
     /// The remaining idle time, or zero if the connection has been idle for `idle_timeout`. Only requests are
     /// timestamped, so other bytes count as having just arrived.
-    fn until_idle(&mut self, idle_timeout: Duration) -> Duration {
-        if std::mem::take(&mut self.was_used) {
+    fn remaining_idle_time(&mut self, idle_timeout: Duration) -> Duration {
+        if std::mem::take(&mut self.had_activity) {
             return idle_timeout;
         }
-        let idle = self
+        let idle_time = self
             .node
             .clock
             .now()
             .mono
             .since(self.peer.traffic.last_request.get());
-        idle_timeout.saturating_sub(idle)
+        idle_timeout.saturating_sub(idle_time)
     }
 
     /// The remaining throttle time, or zero if it has just expired.
-    fn muted_for(&mut self) -> Option<Duration> {
+    fn remaining_mute_time(&mut self) -> Option<Duration> {
         let now = || self.node.clock.now().mono;
         let is_muted = self.connection.is_muted();
-        is_muted.then(|| self.connection.muted_for(now()))
+        is_muted.then(|| self.connection.remaining_mute_time(now()))
     }
 
     fn receive_replies(
@@ -303,7 +303,7 @@ impl ConnectionTask {
         first: (u64, Reply),
         replies: &mut UnboundedReceiver<SequencedReply>,
     ) {
-        self.was_used = true;
+        self.had_activity = true;
         self.set_reply(first);
         while let Ok(reply) = replies.try_recv() {
             self.set_reply(*reply);
@@ -311,13 +311,13 @@ impl ConnectionTask {
     }
 
     fn set_reply(&mut self, (sequence, reply): (u64, Reply)) {
-        self.times.on_response(sequence, &self.node.clock);
+        self.request_times.on_response(sequence, &self.node.clock);
         self.connection.set_reply(sequence, reply);
-        self.count_login();
+        self.record_login_outcome();
     }
 
     /// Records the outcome of authentication once.
-    fn count_login(&mut self) {
+    fn record_login_outcome(&mut self) {
         let (session, traffic) = (&self.peer.client.session, &self.peer.traffic);
         if !self.is_login_pending {
             return;
@@ -340,14 +340,14 @@ impl ConnectionTask {
     }
 
     /// Executes every request that has arrived and may run.
-    async fn execute(&mut self) {
+    async fn execute_requests(&mut self) {
         let Some(first) = self.next_request() else {
             return;
         };
         network_threads::execute(move || {
-            self.execute_one(first);
+            self.execute_request(first);
             while let Some(incoming) = self.next_request() {
-                self.execute_one(incoming);
+                self.execute_request(incoming);
             }
         })
         .await;
@@ -356,20 +356,20 @@ impl ConnectionTask {
     fn next_request(&mut self) -> Option<IncomingRequest> {
         let (node, client) = (&self.node, &self.peer.client);
         let supports = |api, version| {
-            serves(&node.broker.view, client.listener, api, version)
+            is_served_on_listener(&node.broker.view, client.listener, api, version)
                 && client.session.accepts(api, || node.clock.now().mono)
         };
-        self.connection.expect(client.session.expects());
+        self.connection.set_expected_frame(client.session.expects());
         self.connection.next_request(supports)
     }
 
-    fn execute_one(&mut self, incoming: IncomingRequest) {
+    fn execute_request(&mut self, incoming: IncomingRequest) {
         let sequence = incoming.sequence;
         let now = self.node.clock.now();
         self.peer.traffic.last_request.set(now.mono);
         self.peer.traffic.requests.add(1);
         let (counts, id) = (&self.node.broker.view.counts, self.peer.client.connection.0);
-        let is_timed = self.times.begin(&counts.requests, &incoming, id, now.mono);
+        let is_timed = self.request_times.on_request_start(&counts.requests, &incoming, id, now.mono);
         let caller = self.node.broker.caller(&self.peer.client, &incoming, now);
         let connection = &mut self.connection;
         if let Some(queue) = self.node.broker.waiting.offload_queue(&caller, &incoming) {
@@ -378,7 +378,7 @@ impl ConnectionTask {
                 .node
                 .offload(queue, OffloadedWork::Request(Box::new((caller, incoming))));
         }
-        let reply = self.node.handle(&caller, incoming, &mut self.outbox);
+        let reply = self.node.handle_request(&caller, incoming, &mut self.outbox);
         connection.set_reply(sequence, reply);
         self.node
             .deliver_inline(&mut self.outbox, self.peer.client.connection, connection);
@@ -386,9 +386,9 @@ impl ConnectionTask {
             let kind = RequestKind::new(caller.to.api, self.outbox.is_follower_fetch);
             let has_response = connection.has_response(sequence);
             let now = self.node.clock.now().mono;
-            self.times.on_executed(sequence, kind, has_response, now);
+            self.request_times.on_executed(sequence, kind, has_response, now);
         }
-        self.count_login();
+        self.record_login_outcome();
     }
 
     /// Takes and counts the next response to send.
@@ -401,16 +401,16 @@ impl ConnectionTask {
             let id = self.peer.client.connection.0;
             counts.requests.record_response(*api, error_counts, id);
         }
-        let first_unsent = self.connection.first_unsent();
-        self.times
+        let first_unsent = self.connection.first_unsent_sequence();
+        self.request_times
             .on_send_start(first_unsent, frame.throttle_time, &self.node.clock);
         Some(frame)
     }
 
     /// Completes the timings of all responses that have been sent.
     fn record_timings(&mut self) {
-        let first_unsent = self.connection.first_unsent();
-        let completed = self.times.on_sent(first_unsent, &self.node.clock);
+        let first_unsent = self.connection.first_unsent_sequence();
+        let completed = self.request_times.on_sent(first_unsent, &self.node.clock);
         let counts = &self.node.broker.view.counts.requests;
         for (timing, timings) in completed {
             counts.record_timings(timing.kind, &timings);
@@ -421,9 +421,9 @@ impl ConnectionTask {
     }
 
     /// Sends as much as possible without blocking.
-    fn send(&mut self, writer: &WriteHalf<'_>) -> io::Result<SendBlocker> {
+    fn send_responses(&mut self, writer: &WriteHalf<'_>) -> io::Result<SendBlocker> {
         loop {
-            if self.transmit.is_empty() {
+            if self.send_queue.is_empty() {
                 self.record_timings();
                 let Some(frame) = self.next_response() else {
                     // TLS may still have buffered the end of the last response, or its own messages.
@@ -435,23 +435,23 @@ impl ConnectionTask {
                         SendBlocker::Socket
                     });
                 };
-                self.transmit.load(frame);
-                while self.transmit.has_capacity() {
+                self.send_queue.push_frame(frame);
+                while self.send_queue.has_capacity() {
                     let Some(frame) = self.next_response() else {
                         break;
                     };
-                    self.transmit.load(frame);
+                    self.send_queue.push_frame(frame);
                 }
             }
             let sent = match &mut self.tls {
-                None => self.transmit.write(writer)?,
-                Some(tls) => self.transmit.write_encrypted(tls, writer.as_ref())?,
+                None => self.send_queue.write(writer)?,
+                Some(tls) => self.send_queue.write_encrypted(tls, writer.as_ref())?,
             };
             match sent {
                 WriteOutcome::AllSent => {}
                 WriteOutcome::SocketFull => return Ok(SendBlocker::Socket),
                 WriteOutcome::NotCached(slice) => {
-                    let read = network_threads::read_cold(move || slice.read_into_cache());
+                    let read = network_threads::read_uncached(move || slice.read_into_cache());
                     return Ok(SendBlocker::Disk(Box::pin(read)));
                 }
             }
@@ -466,7 +466,7 @@ async fn throttle(time: Option<Duration>) {
 
 /// Reads once. An idle connection has no buffer: one is allocated when the socket is readable, and freed if nothing
 /// arrived.
-async fn read_some(
+async fn read_once(
     reader: &mut ReadHalf<'_>,
     tls: &mut Option<Box<TlsSession>>,
     connection: &mut Connection,

@@ -13,7 +13,7 @@ use crate::context::NodeContext;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(300);
 
-pub async fn watch(node: Arc<NodeContext>) {
+pub async fn close_excess_connections(node: Arc<NodeContext>) {
     loop {
         sleep(CHECK_INTERVAL).await;
         let max_connections = node
@@ -24,13 +24,13 @@ pub async fn watch(node: Arc<NodeContext>) {
             .get(keys::MAX_CONNECTIONS);
         let allowed = max_connections.max(0) as usize;
         // Admission still counts the connections closed last time, until their tasks exit.
-        let open = node.connections.count().saturating_sub(allowed);
-        let excess = node.admission.excess(allowed).min(open);
+        let open_over_limit = node.connections.count().saturating_sub(allowed);
+        let excess = node.admission.excess_connections(allowed).min(open_over_limit);
         let closed = match excess {
             0 => 0,
-            _ => node.connections.close_idlest(excess, |listener| {
+            _ => node.connections.close_longest_idle(excess, |listener| {
                 node.broker.view.listener_kind(listener) == ListenerKind::Broker
-                    && !is_protected(&node, listener)
+                    && !is_protected_listener(&node, listener)
             }),
         };
         if closed > 0 {
@@ -43,7 +43,7 @@ pub async fn watch(node: Arc<NodeContext>) {
 }
 
 /// Whether this is the inter-broker listener and other listeners exist, whose clients must not lock out brokers.
-pub fn is_protected(node: &NodeContext, listener: usize) -> bool {
+pub fn is_protected_listener(node: &NodeContext, listener: usize) -> bool {
     let settings = &node.broker.view.settings;
     let brokers = settings.listeners.iter();
     let brokers = brokers.filter(|listener| listener.kind == ListenerKind::Broker);

@@ -14,9 +14,9 @@ use tokio::time::Instant;
 use tracing::{debug, warn};
 
 use crate::clients::connection::{ClientPeer, serve};
-use crate::clients::excess::is_protected;
+use crate::clients::excess::is_protected_listener;
 use crate::connections::ConnectionHandles;
-use crate::connections::admission::{AdmissionError, Limits, ConnectionPermit, named_hosts};
+use crate::connections::admission::{AdmissionError, Limits, ConnectionPermit, override_host_names};
 use crate::connections::connection_rates::RateLimits;
 use crate::context::NodeContext;
 use crate::os::socket::SocketOptions;
@@ -45,23 +45,23 @@ pub async fn accept(sockets: Sockets, index: usize, node: Arc<NodeContext>) {
     let mut listener = match sockets.into_acceptor() {
         Ok(listener) => listener,
         Err(error) => {
-            return node.post(Action::Halt(format!(
+            return node.dispatch_action(Action::Halt(format!(
                 "failed to set up a listener: {error}"
             )));
         }
     };
     // Host names in max.connections.per.ip.overrides are looked up before the first connection comes.
     node.host_names
-        .look_up(named_hosts(node.broker.view.layers().current()));
+        .resolve_in_background(override_host_names(node.broker.view.layers().current()));
     if node.broker.view.listener_kind(index) == ListenerKind::Broker {
-        node.until_unfenced().await;
+        node.wait_until_unfenced().await;
     }
     loop {
         match listener.accept().await {
             Ok((stream, address)) => {
                 // An IPv4 address may arrive as an IPv4-mapped IPv6 address.
                 let address = SocketAddr::new(address.ip().to_canonical(), address.port());
-                start(stream, address, index, &node).await;
+                start_connection(stream, address, index, &node).await;
             }
             Err(error) => {
                 log_accept_error(&node, &error.to_string());
@@ -71,14 +71,14 @@ pub async fn accept(sockets: Sockets, index: usize, node: Arc<NodeContext>) {
     }
 }
 
-async fn start(stream: TcpStream, address: SocketAddr, listener: usize, node: &Arc<NodeContext>) {
+async fn start_connection(stream: TcpStream, address: SocketAddr, listener: usize, node: &Arc<NodeContext>) {
     let permit = match node.broker.view.listener_kind(listener) {
-        ListenerKind::Controller => admit_to_quorum(address, listener, node).await,
-        ListenerKind::Broker => admit(address, listener, node).await,
+        ListenerKind::Controller => admit_on_controller_listener(address, listener, node).await,
+        ListenerKind::Broker => admit_on_broker_listener(address, listener, node).await,
     };
     let permit = match permit {
         Ok(permit) => permit,
-        Err(AdmissionError::RateLimit(delay)) => return reject_after(delay, stream, address, node),
+        Err(AdmissionError::RateLimit(delay)) => return reject_after_delay(delay, stream, address, node),
         Err(AdmissionError::OpenFileLimit) => {
             return log_accept_error(
                 node,
@@ -125,7 +125,7 @@ async fn accept_tls(
         Err(HandshakeError::Failed(reason)) => reason,
     };
     node.connections.record_failed_handshake(listener);
-    if let Some(count) = node.client_errors_to_log(address.ip()) {
+    if let Some(count) = node.client_error_count_to_log(address.ip()) {
         let listener = node.broker.view.listener_name(listener);
         let reason = reason.escape_debug();
         warn!(peer = %address, listener, count, "connection refused: {reason}");
@@ -173,9 +173,9 @@ async fn serve_accepted(
 
 /// Rejects a connection whose address exceeds its rate. It is closed after a delay, so that the client does not
 /// reconnect immediately.
-fn reject_after(delay: Duration, stream: TcpStream, peer: SocketAddr, node: &NodeContext) {
+fn reject_after_delay(delay: Duration, stream: TcpStream, peer: SocketAddr, node: &NodeContext) {
     debug!(%peer, pause = ?delay, "connection refused: the client's address exceeds its connection creation rate");
-    if let Some(permit) = node.admission.reject() {
+    if let Some(permit) = node.admission.track_rejected() {
         tokio::spawn(async move {
             tokio::time::sleep(delay).await;
             drop((stream, permit));
@@ -184,13 +184,13 @@ fn reject_after(delay: Duration, stream: TcpStream, peer: SocketAddr, node: &Nod
 }
 
 fn log_accept_error(node: &NodeContext, reason: &str) {
-    if let Some(count) = node.accept_errors.count((), node.clock.now().mono) {
+    if let Some(count) = node.accept_error_log_limit.count((), node.clock.now().mono) {
         warn!(count, "connections were refused: {reason}");
     }
 }
 
 /// A controller listener has only its listener-specific limits, so that client limits cannot lock out nodes.
-async fn admit_to_quorum(
+async fn admit_on_controller_listener(
     address: SocketAddr,
     listener: usize,
     node: &NodeContext,
@@ -208,17 +208,17 @@ async fn admit_to_quorum(
     };
     wait_for_rate_limit(address, listener, &rates, node).await?;
     let max = || listener_limit("max.connections").map_or(usize::MAX, |max| max as usize);
-    wait_for_capacity(|| node.admission.admit_to_quorum(listener, max())).await
+    wait_for_capacity(|| node.admission.admit_on_controller_listener(listener, max())).await
 }
 
 /// Waits until the connection is within the limits. As in Kafka, the listener accepts no other connection meanwhile.
-async fn admit(
+async fn admit_on_broker_listener(
     address: SocketAddr,
     listener: usize,
     node: &Arc<NodeContext>,
 ) -> Result<ConnectionPermit, AdmissionError> {
     let name = node.broker.view.listener_name(listener);
-    let is_protected = is_protected(node, listener);
+    let is_protected = is_protected_listener(node, listener);
     let rates = {
         let (view, layers) = (&node.broker.view, node.broker.view.layers());
         let address_quota = view.quotas.connection_rate(address.ip());
@@ -228,7 +228,7 @@ async fn admit(
     let admit = || {
         let layers = node.broker.view.layers();
         let config = layers.current();
-        node.host_names.look_up(named_hosts(config));
+        node.host_names.resolve_in_background(override_host_names(config));
         let limits =
             Limits::from_config(config, &node.host_names, address.ip(), name, is_protected);
         node.admission.admit(address.ip(), listener, &limits)
@@ -242,8 +242,8 @@ async fn wait_for_rate_limit(
     rates: &RateLimits,
     node: &NodeContext,
 ) -> Result<(), AdmissionError> {
-    let (meters, now) = (&node.connection_rates, node.clock.now().mono);
-    let throttle = meters.record(address.ip(), listener, rates, now);
+    let (connection_rates, now) = (&node.connection_rates, node.clock.now().mono);
+    let throttle = connection_rates.record(address.ip(), listener, rates, now);
     match throttle.map_err(AdmissionError::RateLimit)? {
         Duration::ZERO => {}
         delay => tokio::time::sleep(delay).await,
@@ -270,11 +270,11 @@ mod tests {
     use rustix::net::sockopt;
     use tokio::net::TcpListener;
 
-    fn options(extra: &[(&str, &str)]) -> SocketOptions {
-        SocketOptions::from_config(&config(extra))
+    fn options(overrides: &[(&str, &str)]) -> SocketOptions {
+        SocketOptions::from_config(&config(overrides))
     }
 
-    fn config(extra: &[(&str, &str)]) -> NodeConfig {
+    fn config(overrides: &[(&str, &str)]) -> NodeConfig {
         let mut properties = Properties::from_iter([
             ("process.roles", "broker,controller"),
             ("node.id", "1"),
@@ -285,7 +285,7 @@ mod tests {
             ),
             ("controller.quorum.bootstrap.servers", "localhost:9093"),
         ]);
-        for (key, value) in extra {
+        for (key, value) in overrides {
             properties.set(*key, *value);
         }
         NodeConfig::from_properties(&properties).expect("good").0
@@ -341,11 +341,11 @@ mod tests {
     #[test]
     fn fetchers_have_a_separate_receive_buffer_size() {
         let config = config(&[("replica.socket.receive.buffer.bytes", "20000")]);
-        let receive_buffer_size = |lane| {
+        let receive_buffer_size = |channel| {
             run(async {
                 let listener = TcpListener::bind("127.0.0.1:0").await.expect("a listener");
                 let port = listener.local_addr().expect("bound").port();
-                let options = SocketOptions::for_peer(&config, lane);
+                let options = SocketOptions::for_peer(&config, channel);
                 let stream = options.connect("127.0.0.1", port).await.expect("connected");
                 sockopt::socket_recv_buffer_size(&stream).expect("told")
             })

@@ -13,7 +13,7 @@ use crate::os::clock::Clock;
 /// One connection's timed requests, in order.
 #[derive(Default)]
 pub struct RequestTimes {
-    timed: VecDeque<(u64, RequestTimer)>,
+    timers: VecDeque<(u64, RequestTimer)>,
     /// When the first request of the last read started. Later ones count as queued since then.
     arrived_at: Option<Instant>,
 }
@@ -25,7 +25,7 @@ impl RequestTimes {
     }
 
     /// Records the start of a request, and returns whether it is timed.
-    pub fn begin(
+    pub fn on_request_start(
         &mut self,
         counts: &RequestCounts,
         incoming: &IncomingRequest,
@@ -33,7 +33,7 @@ impl RequestTimes {
         now: Instant,
     ) -> bool {
         let arrived_at = *self.arrived_at.get_or_insert(now);
-        let weight = counts.weight_of_next(incoming.api, incoming.version, connection);
+        let weight = counts.next_sample_weight(incoming.api, incoming.version, connection);
         let Some(weight) = weight else {
             return false;
         };
@@ -48,12 +48,12 @@ impl RequestTimes {
             throttled: Duration::ZERO,
             dequeued_at: None,
         };
-        self.timed.push_back((incoming.sequence, timing));
+        self.timers.push_back((incoming.sequence, timing));
         true
     }
 
-    fn find(&mut self, sequence: u64) -> Option<&mut RequestTimer> {
-        let mut timed = self.timed.iter_mut();
+    fn timer_mut(&mut self, sequence: u64) -> Option<&mut RequestTimer> {
+        let mut timed = self.timers.iter_mut();
         timed
             .find(|(timed_sequence, _)| *timed_sequence == sequence)
             .map(|(_, timing)| timing)
@@ -67,7 +67,7 @@ impl RequestTimes {
         has_response: bool,
         now: Instant,
     ) {
-        if let Some(timing) = self.find(sequence) {
+        if let Some(timing) = self.timer_mut(sequence) {
             timing.kind = kind;
             timing.handled_at = Some(now);
             timing.responded_at = has_response.then_some(now);
@@ -76,34 +76,34 @@ impl RequestTimes {
 
     /// Records that a response arrived from another thread.
     pub fn on_response(&mut self, sequence: u64, clock: &Clock) {
-        if let Some(timing) = self.find(sequence) {
+        if let Some(timing) = self.timer_mut(sequence) {
             timing.responded_at = Some(clock.now().mono);
         }
     }
 
-    /// Records that the responses before sequence `before` are being sent. `throttled` is the throttle time of the last
+    /// Records that the responses before sequence `end_sequence` are being sent. `throttle_time` is the throttle time of the last
     /// one.
-    pub fn on_send_start(&mut self, before: u64, throttled: Duration, clock: &Clock) {
+    pub fn on_send_start(&mut self, end_sequence: u64, throttle_time: Duration, clock: &Clock) {
         let mut now = None;
-        for (sequence, timing) in &mut self.timed {
-            if *sequence < before && timing.dequeued_at.is_none() {
+        for (sequence, timing) in &mut self.timers {
+            if *sequence < end_sequence && timing.dequeued_at.is_none() {
                 timing.dequeued_at = Some(*now.get_or_insert_with(|| clock.now().mono));
-                if *sequence + 1 == before {
-                    timing.throttled = throttled;
+                if *sequence + 1 == end_sequence {
+                    timing.throttled = throttle_time;
                 }
             }
         }
     }
 
-    /// Records that the responses before sequence `before` have been sent.
-    pub fn on_sent(&mut self, before: u64, clock: &Clock) -> Vec<(RequestTimer, RequestTimings)> {
-        let is_sent = |(sequence, _): &(u64, RequestTimer)| *sequence < before;
-        if !self.timed.front().is_some_and(is_sent) {
+    /// Records that the responses before sequence `end_sequence` have been sent.
+    pub fn on_sent(&mut self, end_sequence: u64, clock: &Clock) -> Vec<(RequestTimer, RequestTimings)> {
+        let is_sent = |(sequence, _): &(u64, RequestTimer)| *sequence < end_sequence;
+        if !self.timers.front().is_some_and(is_sent) {
             return Vec::new();
         }
         let now = clock.now().mono;
         let mut completed = Vec::new();
-        while let Some((_, timing)) = self.timed.pop_front_if(|timed| is_sent(timed)) {
+        while let Some((_, timing)) = self.timers.pop_front_if(|timed| is_sent(timed)) {
             completed.push((timing, timing.finish(now)));
         }
         completed

@@ -47,7 +47,7 @@ pub struct SendQueue {
     parts: VecDeque<FramePart>,
     bytes: usize,
     /// Bytes of the first part that are known to be in the page cache.
-    cached: usize,
+    cached_bytes: usize,
 }
 
 impl SendQueue {
@@ -60,7 +60,7 @@ impl SendQueue {
         self.bytes < WRITEV_BYTES_MAX && self.parts.len() < WRITEV_PARTS_MAX
     }
 
-    pub fn load(&mut self, frame: Frame) {
+    pub fn push_frame(&mut self, frame: Frame) {
         self.bytes += frame.wire_length();
         self.parts
             .extend(frame.parts.into_iter().filter(|part| !part.is_empty()));
@@ -71,18 +71,18 @@ impl SendQueue {
     /// Fails with `ConnectionAborted`, without sending any of it, if a file slice was truncated after it was selected.
     pub fn write(&mut self, socket: &WriteHalf<'_>) -> io::Result<WriteOutcome> {
         loop {
-            self.read_small()?;
-            if let Some(slice) = self.uncached_front() {
+            self.read_small_slices()?;
+            if let Some(slice) = self.take_uncached_slice() {
                 return Ok(WriteOutcome::NotCached(slice));
             }
             let result = match self.parts.front() {
                 None => return Ok(WriteOutcome::AllSent),
                 Some(FramePart::Bytes(_)) => self.write_bytes(socket),
-                Some(FramePart::Slice(slice)) => send_slice(socket, slice, self.cached),
+                Some(FramePart::Slice(slice)) => send_slice(socket, slice, self.cached_bytes),
             };
             match result {
                 Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
-                Ok(count) => self.advance(count),
+                Ok(count) => self.consume_sent_bytes(count),
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                     return Ok(WriteOutcome::SocketFull);
                 }
@@ -102,7 +102,7 @@ impl SendQueue {
             if !tls.flush(socket)? {
                 return Ok(WriteOutcome::SocketFull);
             }
-            if let Some(slice) = self.uncached_front() {
+            if let Some(slice) = self.take_uncached_slice() {
                 return Ok(WriteOutcome::NotCached(slice));
             }
             let count = match self.parts.front() {
@@ -113,54 +113,54 @@ impl SendQueue {
                     tls.encrypt(&[IoSlice::new(bytes)])?
                 }
                 Some(_) => {
-                    let mut piece = ENCRYPT_BUFFER.take();
-                    piece.resize(ENCRYPT_BYTES_MAX, 0);
-                    let length = self.gather(&mut piece)?;
-                    let count = tls.encrypt(&[IoSlice::new(&piece[..length])])?;
-                    ENCRYPT_BUFFER.set(piece);
+                    let mut buffer = ENCRYPT_BUFFER.take();
+                    buffer.resize(ENCRYPT_BYTES_MAX, 0);
+                    let length = self.copy_next_bytes(&mut buffer)?;
+                    let count = tls.encrypt(&[IoSlice::new(&buffer[..length])])?;
+                    ENCRYPT_BUFFER.set(buffer);
                     count
                 }
             };
             if count == 0 {
                 return Err(io::ErrorKind::WriteZero.into());
             }
-            self.advance(count);
+            self.consume_sent_bytes(count);
         }
     }
 
     /// If the first part is a large file slice whose next bytes are not in the page cache, returns those bytes. They
     /// count as cached afterwards, because the caller has them read.
-    fn uncached_front(&mut self) -> Option<FileSlice> {
+    fn take_uncached_slice(&mut self) -> Option<FileSlice> {
         let Some(FramePart::Slice(slice)) = self.parts.front() else {
             return None;
         };
-        if self.cached > 0 {
+        if self.cached_bytes > 0 {
             return None;
         }
         let head = slice.head(SENDFILE_BYTES_MAX);
-        self.cached = head.length as usize;
+        self.cached_bytes = head.length as usize;
         (head.length >= SENDFILE_BYTES_MIN && !head.is_cached()).then_some(head)
     }
 
-    /// Copies the next bytes into `piece` and returns their number. It stops before a large file slice that is not in
+    /// Copies the next bytes into `buffer` and returns their number. It stops before a large file slice that is not in
     /// the page cache.
-    fn gather(&self, piece: &mut [u8]) -> io::Result<usize> {
+    fn copy_next_bytes(&self, buffer: &mut [u8]) -> io::Result<usize> {
         let mut filled = 0;
         for (index, part) in self.parts.iter().enumerate() {
-            let mut length = part.len().min(piece.len() - filled);
+            let mut length = part.len().min(buffer.len() - filled);
             match part {
-                FramePart::Bytes(bytes) => piece[filled..][..length].copy_from_slice(&bytes[..length]),
+                FramePart::Bytes(bytes) => buffer[filled..][..length].copy_from_slice(&bytes[..length]),
                 FramePart::Slice(slice) => {
                     if index == 0 {
-                        length = length.min(self.cached);
+                        length = length.min(self.cached_bytes);
                     } else if slice.length >= SENDFILE_BYTES_MIN
                         && !slice.head(length as u32).is_cached()
                     {
                         break;
                     }
                     let read =
-                        (slice.file).read_exact_at(&mut piece[filled..][..length], slice.position);
-                    match read.and_then(|()| check_valid(slice)) {
+                        (slice.file).read_exact_at(&mut buffer[filled..][..length], slice.position);
+                    match read.and_then(|()| check_slice_valid(slice)) {
                         Ok(()) => {}
                         Err(error) if index == 0 => return Err(error),
                         // Send the bytes before the slice first, because they may complete an earlier response.
@@ -169,7 +169,7 @@ impl SendQueue {
                 }
             }
             filled += length;
-            if length < part.len() || filled == piece.len() {
+            if length < part.len() || filled == buffer.len() {
                 break;
             }
         }
@@ -177,7 +177,7 @@ impl SendQueue {
     }
 
     /// Reads the small file slices of the next write.
-    fn read_small(&mut self) -> io::Result<()> {
+    fn read_small_slices(&mut self) -> io::Result<()> {
         let mut gathered = 0;
         for (index, part) in self.parts.iter_mut().take(WRITEV_PARTS_MAX).enumerate() {
             if let FramePart::Slice(slice) = part {
@@ -186,7 +186,7 @@ impl SendQueue {
                 }
                 match slice
                     .read()
-                    .and_then(|read| check_valid(slice).map(|()| read))
+                    .and_then(|read| check_slice_valid(slice).map(|()| read))
                 {
                     Ok(bytes) => *part = FramePart::Bytes(bytes.into()),
                     Err(error) if index == 0 => return Err(error),
@@ -203,8 +203,8 @@ impl SendQueue {
     }
 
     fn write_bytes(&self, socket: &WriteHalf<'_>) -> io::Result<usize> {
-        if let (Some(FramePart::Bytes(only)), 1) = (self.parts.front(), self.parts.len()) {
-            return socket.try_write(only);
+        if let (Some(FramePart::Bytes(single_part)), 1) = (self.parts.front(), self.parts.len()) {
+            return socket.try_write(single_part);
         }
         let leading: Vec<&Bytes> = self.leading_bytes().collect();
         let has_more = leading.len() < self.parts.len();
@@ -225,7 +225,7 @@ impl SendQueue {
         })
     }
 
-    fn advance(&mut self, mut count: usize) {
+    fn consume_sent_bytes(&mut self, mut count: usize) {
         self.bytes -= count;
         while count > 0 {
             let part = self
@@ -235,7 +235,7 @@ impl SendQueue {
             let part_length = part.len();
             if count >= part_length {
                 count -= part_length;
-                self.cached = 0;
+                self.cached_bytes = 0;
                 self.parts.pop_front();
                 continue;
             }
@@ -244,7 +244,7 @@ impl SendQueue {
                 FramePart::Slice(slice) => {
                     slice.position += count as u64;
                     slice.length -= count as u32;
-                    self.cached = self.cached.saturating_sub(count);
+                    self.cached_bytes = self.cached_bytes.saturating_sub(count);
                 }
             }
             return;
@@ -252,7 +252,7 @@ impl SendQueue {
     }
 }
 
-fn check_valid(slice: &FileSlice) -> io::Result<()> {
+fn check_slice_valid(slice: &FileSlice) -> io::Result<()> {
     if slice.still_valid() {
         Ok(())
     } else {
@@ -262,7 +262,7 @@ fn check_valid(slice: &FileSlice) -> io::Result<()> {
 
 /// Sends at most `length` bytes of the slice.
 fn send_slice(socket: &WriteHalf<'_>, slice: &FileSlice, length: usize) -> io::Result<usize> {
-    check_valid(slice)?;
+    check_slice_valid(slice)?;
     let Some(fd) = slice.file.fd() else {
         return copy_slice(socket, slice, length);
     };

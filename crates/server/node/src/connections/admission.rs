@@ -34,7 +34,7 @@ impl Limits {
         let total = config.get(keys::MAX_CONNECTIONS).max(0) as usize;
         let listener_value = config.get_at_listener(listener, keys::MAX_CONNECTIONS);
         let per_listener = listener_value.and_then(|text| text.trim().parse().ok());
-        let address_override = overrides(config).find_map(|(host, count)| {
+        let address_override = per_ip_overrides(config).find_map(|(host, count)| {
             let is_match = match host.parse::<IpAddr>() {
                 Ok(ip) => ip == address,
                 Err(_) => names.resolves_to(host, address),
@@ -52,7 +52,7 @@ impl Limits {
 }
 
 /// The hosts and limits in `max.connections.per.ip.overrides`.
-fn overrides(config: &NodeConfig) -> impl Iterator<Item = (&str, &str)> {
+fn per_ip_overrides(config: &NodeConfig) -> impl Iterator<Item = (&str, &str)> {
     let text = config.get(keys::MAX_CONNECTIONS_PER_IP_OVERRIDES);
     let entries = text.split(',');
     entries.filter_map(|entry| {
@@ -62,8 +62,8 @@ fn overrides(config: &NodeConfig) -> impl Iterator<Item = (&str, &str)> {
 }
 
 /// The hosts of `max.connections.per.ip.overrides` that are names, not addresses.
-pub fn named_hosts(config: &NodeConfig) -> Vec<String> {
-    let hosts = overrides(config).map(|(host, _)| host);
+pub fn override_host_names(config: &NodeConfig) -> Vec<String> {
+    let hosts = per_ip_overrides(config).map(|(host, _)| host);
     let named = hosts.filter(|host| host.parse::<IpAddr>().is_err());
     named.map(str::to_owned).collect()
 }
@@ -91,7 +91,7 @@ struct ConnectionCounts {
     per_listener: HashMap<usize, usize>,
     per_address: HashMap<IpAddr, usize>,
     /// Connections on controller listeners.
-    quorum: usize,
+    controller_connections: usize,
     /// Refused connections that are not closed yet.
     rejected: usize,
 }
@@ -116,24 +116,24 @@ impl ConnectionAdmission {
     }
 
     /// The number of connections in excess of `max`.
-    pub fn excess(&self, max: usize) -> usize {
+    pub fn excess_connections(&self, max: usize) -> usize {
         self.counts().total.saturating_sub(max)
     }
 
     /// Whether no file descriptor is left for another connection. Some are reserved for connections between nodes.
-    fn is_out_of_files(&self, counts: &ConnectionCounts, is_between_nodes: bool) -> bool {
-        let reserve = if is_between_nodes {
-            self.files.nodes
+    fn is_out_of_files(&self, counts: &ConnectionCounts, is_inter_node: bool) -> bool {
+        let reserve = if is_inter_node {
+            self.files.inter_node_connections
         } else {
             0
         };
-        counts.total + counts.quorum + counts.rejected
+        counts.total + counts.controller_connections + counts.rejected
             >= self.files.connections.saturating_add(reserve)
     }
 
     /// Admits a connection on a controller listener. Only the file limit and the listener's own limit apply, so clients
     /// cannot lock out other nodes.
-    pub fn admit_to_quorum(&self, listener: usize, max: usize) -> Result<ConnectionPermit, AdmissionError> {
+    pub fn admit_on_controller_listener(&self, listener: usize, max: usize) -> Result<ConnectionPermit, AdmissionError> {
         let mut counts = self.counts();
         if self.is_out_of_files(&counts, true) {
             return Err(AdmissionError::OpenFileLimit);
@@ -143,12 +143,12 @@ impl ConnectionAdmission {
             return Err(AdmissionError::ConnectionLimit);
         }
         *per_listener += 1;
-        counts.quorum += 1;
+        counts.controller_connections += 1;
         Ok(self.new_permit(PermitKind::Quorum(listener)))
     }
 
     /// Counts a refused connection that stays open briefly. Returns `None` if it must be closed now.
-    pub fn reject(&self) -> Option<ConnectionPermit> {
+    pub fn track_rejected(&self) -> Option<ConnectionPermit> {
         let mut counts = self.counts();
         let has_capacity = counts.rejected < REJECTED_CONNECTIONS_MAX && !self.is_out_of_files(&counts, false);
         counts.rejected += usize::from(has_capacity);
@@ -208,7 +208,7 @@ impl Drop for ConnectionPermit {
             PermitKind::Client(address, listener) => (address, listener),
             PermitKind::Quorum(listener) => {
                 *counts.per_listener.entry(listener).or_default() -= 1;
-                return counts.quorum -= 1;
+                return counts.controller_connections -= 1;
             }
             PermitKind::Rejected => return counts.rejected -= 1,
         };
@@ -263,12 +263,12 @@ mod tests {
     #[test]
     fn a_controller_listener_has_a_separate_limit() {
         let admission = ConnectionAdmission::new(OpenFileBudget::from_limit(None));
-        let first = admission.admit_to_quorum(1, 1);
+        let first = admission.admit_on_controller_listener(1, 1);
         assert!(first.is_ok());
-        let rejection = admission.admit_to_quorum(1, 1).err();
+        let rejection = admission.admit_on_controller_listener(1, 1).err();
         assert_eq!(rejection, Some(AdmissionError::ConnectionLimit));
         drop(first);
-        assert!(admission.admit_to_quorum(1, 1).is_ok());
+        assert!(admission.admit_on_controller_listener(1, 1).is_ok());
     }
 
     #[test]
@@ -276,7 +276,7 @@ mod tests {
         let files = OpenFileBudget {
             logs: 0,
             connections: 2,
-            nodes: 1,
+            inter_node_connections: 1,
         };
         let admission = ConnectionAdmission::new(files);
         let localhost = IpAddr::from([127, 0, 0, 1]);
@@ -289,13 +289,13 @@ mod tests {
             admission.admit(localhost, 0, &limits)
         };
         let _first = admit(Some(usize::MAX));
-        let controller = admission.admit_to_quorum(1, usize::MAX);
+        let controller = admission.admit_on_controller_listener(1, usize::MAX);
         assert!(controller.is_ok());
         let rejection = admit(Some(usize::MAX)).err();
         assert_eq!(rejection, Some(AdmissionError::OpenFileLimit));
         let node = admit(None);
         assert!(node.is_ok(), "between nodes there is one more");
-        let rejection = admission.admit_to_quorum(1, usize::MAX).err();
+        let rejection = admission.admit_on_controller_listener(1, usize::MAX).err();
         assert_eq!(rejection, Some(AdmissionError::OpenFileLimit));
         drop((controller, node));
         assert!(admit(Some(usize::MAX)).is_ok(), "there is room again");

@@ -32,13 +32,13 @@ impl RateLimits {
         per_address: Option<f64>,
     ) -> RateLimits {
         const KEY: BrokerKey<i32> = keys::MAX_CONNECTION_CREATION_RATE;
-        let limited = |rate: i32| (rate != i32::MAX).then_some(f64::from(rate));
+        let to_limit = |rate: i32| (rate != i32::MAX).then_some(f64::from(rate));
         let listener_value = config.get_at_listener(listener, KEY);
         RateLimits {
-            total: limited(config.get(KEY)).filter(|_| !is_protected),
+            total: to_limit(config.get(KEY)).filter(|_| !is_protected),
             per_listener: listener_value
                 .and_then(|text| text.trim().parse().ok())
-                .and_then(limited),
+                .and_then(to_limit),
             per_address,
         }
     }
@@ -84,11 +84,11 @@ impl ConnectionRates {
         now: Instant,
     ) -> Result<Duration, Duration> {
         let windows = self.windows;
-        let bounded = |wait: Duration| wait.min(windows.size);
+        let cap_to_window = |wait: Duration| wait.min(windows.size);
         let mut counts = self.counts();
         if let Some(quota) = rates.per_address {
             let rate = counts.per_address.get(&address, now);
-            rate.take(1.0, quota, windows, now).map_err(bounded)?;
+            rate.take(1.0, quota, windows, now).map_err(cap_to_window)?;
         }
         let mut wait = Duration::ZERO;
         if let Some(quota) = rates.total {
@@ -100,7 +100,7 @@ impl ConnectionRates {
             rate.record(1.0, windows, now);
             wait = wait.max(rate.throttle_time(quota, windows, now));
         }
-        Ok(bounded(wait))
+        Ok(cap_to_window(wait))
     }
 }
 
@@ -134,13 +134,13 @@ mod tests {
 
     #[test]
     fn an_address_over_its_rate_does_not_delay_others() {
-        let arrivals = ConnectionRates::new(WINDOWS);
+        let connection_rates = ConnectionRates::new(WINDOWS);
         let rates = RateLimits {
             total: Some(2.0),
             per_listener: None,
             per_address: Some(1.0),
         };
-        let connect = |address| arrivals.record(address, 0, &rates, Instant::ZERO);
+        let connect = |address| connection_rates.record(address, 0, &rates, Instant::ZERO);
         let first = (0..10).map(|_| connect(LOCALHOST));
         assert!({ first }.all(|wait| wait == Ok(Duration::ZERO)));
         assert_eq!(connect(LOCALHOST), Err(WINDOWS.size));

@@ -59,7 +59,7 @@ impl HostNames {
     }
 
     /// Resolves names in the background, unless a lookup is recent or in progress.
-    pub fn look_up(&self, hosts: Vec<String>) {
+    pub fn resolve_in_background(&self, hosts: Vec<String>) {
         let mut cache = self.cache();
         let is_new = |host: &String| !cache.addresses.contains_key(host);
         let is_stale = cache.resolved_at.is_none_or(|at| at.elapsed() > CACHE_TTL);
@@ -96,7 +96,7 @@ mod tests {
     #[test]
     fn a_name_is_known_once_it_was_looked_up() {
         let names = HostNames::default();
-        names.look_up(vec!["localhost".into()]);
+        names.resolve_in_background(vec!["localhost".into()]);
         while !names.resolves_to("localhost", LOCALHOST) {
             std::thread::yield_now();
         }
@@ -111,8 +111,8 @@ mod tests {
                 std::thread::park();
             }
         });
-        names.look_up(vec!["silent".into()]);
-        names.look_up(vec!["silent".into()]);
+        names.resolve_in_background(vec!["silent".into()]);
+        names.resolve_in_background(vec!["silent".into()]);
         assert!(!names.resolves_to("silent", LOCALHOST));
     }
 }

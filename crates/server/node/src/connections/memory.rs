@@ -40,11 +40,11 @@ pub struct MemoryReservation {
 
 impl MemoryReservation {
     /// Frees the memory of an earlier request. Returns how much has to be reserved before more of the current one is read.
-    pub fn missing(&mut self, input: &InputBuffer) -> u32 {
+    pub fn bytes_to_reserve(&mut self, input: &InputBuffer) -> u32 {
         if self.memory.0.is_none() {
             return 0;
         }
-        let bytes = input.frame_bytes().unwrap_or(0) as u32;
+        let bytes = input.next_frame_length().unwrap_or(0) as u32;
         if self
             .permit
             .as_ref()

@@ -56,14 +56,14 @@ struct OpenConnection {
 struct ConnectionTable {
     open: HashMap<ConnectionId, OpenConnection>,
     /// The traffic of closed connections, by listener.
-    closed: HashMap<usize, ListenerTraffic>,
+    closed_traffic: HashMap<usize, ListenerTraffic>,
 }
 
 impl ConnectionTable {
     fn close(&mut self, id: ConnectionId) {
         if let Some(connection) = self.open.remove(&id) {
-            let totals = self.closed.entry(connection.listener).or_default();
-            add(totals, &connection.traffic);
+            let totals = self.closed_traffic.entry(connection.listener).or_default();
+            add_connection_traffic(totals, &connection.traffic);
         }
     }
 }
@@ -94,7 +94,7 @@ impl Connections {
             listener,
             traffic: traffic.clone(),
         };
-        write(self.tables.get(id.0)).open.insert(id, open);
+        write_lock(self.tables.get(id.0)).open.insert(id, open);
         ConnectionHandles {
             id,
             replies,
@@ -104,97 +104,97 @@ impl Connections {
 
     /// Records a failed TLS handshake.
     pub fn record_failed_handshake(&self, listener: usize) {
-        let mut table = write(self.tables.get(0));
-        table.closed.entry(listener).or_default().failed_logins += 1;
+        let mut table = write_lock(self.tables.get(0));
+        table.closed_traffic.entry(listener).or_default().failed_logins += 1;
     }
 
     /// The number of connections that have not been asked to close.
     pub fn count(&self) -> usize {
-        self.tables.iter().map(|table| read(table).open.len()).sum()
+        self.tables.iter().map(|table| read_lock(table).open.len()).sum()
     }
 
     pub fn contains(&self, id: ConnectionId) -> bool {
-        read(self.tables.get(id.0)).open.contains_key(&id)
+        read_lock(self.tables.get(id.0)).open.contains_key(&id)
     }
 
     pub fn close(&self, id: ConnectionId) {
-        write(self.tables.get(id.0)).close(id);
+        write_lock(self.tables.get(id.0)).close(id);
     }
 
     /// Closes up to `count` connections of these listeners, longest idle first.
-    pub fn close_idlest(&self, count: usize, listeners: impl Fn(usize) -> bool) -> usize {
-        let mut idlest = Vec::new();
-        for table in self.tables.iter().map(read) {
+    pub fn close_longest_idle(&self, count: usize, is_eligible_listener: impl Fn(usize) -> bool) -> usize {
+        let mut longest_idle = Vec::new();
+        for table in self.tables.iter().map(read_lock) {
             let open = table.open.iter();
-            let open = open.filter(|(_, open)| listeners(open.listener));
-            idlest.extend(open.map(|(id, open)| (open.traffic.last_request.get(), *id)));
+            let open = open.filter(|(_, open)| is_eligible_listener(open.listener));
+            longest_idle.extend(open.map(|(id, open)| (open.traffic.last_request.get(), *id)));
         }
-        idlest.sort_unstable();
-        idlest.truncate(count);
-        idlest.iter().for_each(|(_, id)| self.close(*id));
-        idlest.len()
+        longest_idle.sort_unstable();
+        longest_idle.truncate(count);
+        longest_idle.iter().for_each(|(_, id)| self.close(*id));
+        longest_idle.len()
     }
 
     /// Drops every connection's sender, which ends its task.
     pub fn close_all(&self) {
         for table in self.tables.iter() {
-            write(table).open.clear();
+            write_lock(table).open.clear();
         }
     }
 
     pub fn send_replies(&self, replies: impl Iterator<Item = (ReplyTo, Reply)>) {
-        for (to, reply) in replies {
-            let table = read(self.tables.get(to.connection.0));
-            if let Some(open) = table.open.get(&to.connection) {
+        for (reply_to, reply) in replies {
+            let table = read_lock(self.tables.get(reply_to.connection.0));
+            if let Some(open) = table.open.get(&reply_to.connection) {
                 // The receiver is gone if the connection has closed meanwhile.
-                let _ = open.replies.send(Box::new((to.sequence, reply)));
+                let _ = open.replies.send(Box::new((reply_to.sequence, reply)));
             }
         }
     }
 
     /// The traffic of each listener, including closed connections.
     pub fn traffic(&self, listeners: usize) -> Vec<ListenerTraffic> {
-        let mut all = vec![ListenerTraffic::default(); listeners];
-        for table in self.tables.iter().map(read) {
-            for (listener, closed) in &table.closed {
-                add_totals(&mut all[*listener], closed);
+        let mut by_listener = vec![ListenerTraffic::default(); listeners];
+        for table in self.tables.iter().map(read_lock) {
+            for (listener, closed) in &table.closed_traffic {
+                add_totals(&mut by_listener[*listener], closed);
             }
             for open in table.open.values() {
-                let totals = &mut all[open.listener];
-                add(totals, &open.traffic);
+                let totals = &mut by_listener[open.listener];
+                add_connection_traffic(totals, &open.traffic);
                 totals.connections += 1;
             }
         }
-        all
+        by_listener
     }
 }
 
-fn read(table: &RwLock<ConnectionTable>) -> RwLockReadGuard<'_, ConnectionTable> {
+fn read_lock(table: &RwLock<ConnectionTable>) -> RwLockReadGuard<'_, ConnectionTable> {
     table.read().expect("no panic while held")
 }
 
-fn write(table: &RwLock<ConnectionTable>) -> RwLockWriteGuard<'_, ConnectionTable> {
+fn write_lock(table: &RwLock<ConnectionTable>) -> RwLockWriteGuard<'_, ConnectionTable> {
     table.write().expect("no panic while held")
 }
 
-fn add_totals(to: &mut ListenerTraffic, closed: &ListenerTraffic) {
-    to.opened += closed.opened;
-    to.bytes_in += closed.bytes_in;
-    to.bytes_out += closed.bytes_out;
-    to.requests += closed.requests;
-    to.responses += closed.responses;
-    to.logins += closed.logins;
-    to.failed_logins += closed.failed_logins;
+fn add_totals(totals: &mut ListenerTraffic, closed: &ListenerTraffic) {
+    totals.connections_opened += closed.connections_opened;
+    totals.bytes_in += closed.bytes_in;
+    totals.bytes_out += closed.bytes_out;
+    totals.requests += closed.requests;
+    totals.responses += closed.responses;
+    totals.logins += closed.logins;
+    totals.failed_logins += closed.failed_logins;
 }
 
-fn add(to: &mut ListenerTraffic, traffic: &Traffic) {
-    to.opened += 1;
-    to.bytes_in += traffic.bytes_in.get();
-    to.bytes_out += traffic.bytes_out.get();
-    to.requests += traffic.requests.get();
-    to.responses += traffic.responses.get();
-    to.logins += traffic.logins.get();
-    to.failed_logins += traffic.failed_logins.get();
+fn add_connection_traffic(totals: &mut ListenerTraffic, traffic: &Traffic) {
+    totals.connections_opened += 1;
+    totals.bytes_in += traffic.bytes_in.get();
+    totals.bytes_out += traffic.bytes_out.get();
+    totals.requests += traffic.requests.get();
+    totals.responses += traffic.responses.get();
+    totals.logins += traffic.logins.get();
+    totals.failed_logins += traffic.failed_logins.get();
 }
 
 #[cfg(test)]
@@ -211,7 +211,7 @@ mod tests {
         let actual = connections.traffic(2);
         let expected = ListenerTraffic {
             connections: 1,
-            opened: 2,
+            connections_opened: 2,
             bytes_in: 15,
             ..ListenerTraffic::default()
         };

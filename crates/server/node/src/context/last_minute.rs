@@ -56,13 +56,13 @@ mod tests {
 
     #[test]
     fn samples_are_kept_for_a_minute() {
-        let last = LastMinuteSamples::default();
+        let samples = LastMinuteSamples::default();
         let baseline_at = |seconds: u64| {
             let sample = UsageSample {
                 at: Instant::from_millis(seconds * 1000),
                 ..UsageSample::default()
             };
-            last.baseline(&sample).at.as_millis() / 1000
+            samples.baseline(&sample).at.as_millis() / 1000
         };
         let baselines = [100, 130, 159, 160, 191, 300, 301].map(baseline_at);
         assert_eq!(baselines, [0, 100, 100, 100, 130, 191, 191]);

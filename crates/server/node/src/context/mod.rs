@@ -54,15 +54,15 @@ pub struct Senders {
     pub mailboxes: Inboxes,
     pub calls: CallSender,
     /// `true` signals a new deadline, and `false` stops the thread.
-    pub waiters: Sender<bool>,
+    pub expiration_wakeups: Sender<bool>,
     /// Notifies `server` that the node is ready or must stop.
     pub node_events: UnboundedSender<NodeEvent>,
 }
 
 impl Senders {
     /// The channel for a lane's calls.
-    pub fn calls_for(&self, lane: PeerChannel) -> &CallSender {
-        match lane {
+    pub fn call_sender_for(&self, channel: PeerChannel) -> &CallSender {
+        match channel {
             PeerChannel::Fetch(fetcher) => self.mailboxes.followers.calls(fetcher),
             PeerChannel::CatchUp(fetcher) => self.mailboxes.catch_up.calls(fetcher),
             _ => &self.calls,
@@ -105,16 +105,16 @@ pub struct NodeContext {
     pub connection_rates: ConnectionRates,
     pub host_names: HostNames,
     /// Rate-limits log lines about failed accepts.
-    pub accept_errors: LogLimit<()>,
+    pub accept_error_log_limit: LogLimit<()>,
     /// Rate-limits log lines about rejected clients to one per minute per address.
-    pub client_errors: LogLimit<IpAddr>,
+    pub client_error_log_limit: LogLimit<IpAddr>,
     pub certificates: Certificates,
     pub request_memory: RequestMemory,
     pub senders: Senders,
     pub offload: OffloadThreads,
     pub connections: Connections,
     /// For the metrics.
-    pub last_minute: LastMinuteSamples,
+    pub usage_samples: LastMinuteSamples,
     pub app_metrics: app_metrics::AppMetrics,
     /// Whether the controller has ever unfenced this broker.
     unfenced: watch::Sender<bool>,
@@ -130,33 +130,33 @@ impl NodeContext {
         Arc::new_cyclic(|weak_self| NodeContext {
             weak_self: weak_self.clone(),
             request_memory: RequestMemory::from_config(broker.view.layers().current()),
-            connection_rates: ConnectionRates::new(broker.view.settings.client_windows),
+            connection_rates: ConnectionRates::new(broker.view.settings.client_quota_windows),
             broker,
             clock,
             limits,
             admission: ConnectionAdmission::new(files),
             host_names: HostNames::default(),
             app_metrics: app_metrics::AppMetrics::default(),
-            accept_errors: LogLimit::new(1, WhenFull::Skip),
-            client_errors: LogLimit::new(LOGGED_ADDRESSES_MAX, WhenFull::Skip),
+            accept_error_log_limit: LogLimit::new(1, WhenFull::Skip),
+            client_error_log_limit: LogLimit::new(LOGGED_ADDRESSES_MAX, WhenFull::Skip),
             certificates,
             senders,
             offload: OffloadThreads::default(),
             connections: Connections::default(),
-            last_minute: LastMinuteSamples::default(),
+            usage_samples: LastMinuteSamples::default(),
             unfenced: watch::Sender::new(false),
         })
     }
 
     /// An owned reference for another thread, or `None` if the edge is being dropped.
-    pub fn shared(&self) -> Option<Arc<NodeContext>> {
+    pub fn to_arc(&self) -> Option<Arc<NodeContext>> {
         self.weak_self.upgrade()
     }
 
     /// Waits until the controller has unfenced this broker. After an unclean shutdown, a broker may still consider
     /// itself the leader of its old partitions until its new registration removes them. A follower that connected
     /// earlier could then replicate from a stale leader.
-    pub async fn until_unfenced(&self) {
+    pub async fn wait_until_unfenced(&self) {
         // This cannot fail, because `self` owns the sender.
         let _ = self
             .unfenced
@@ -175,39 +175,39 @@ impl NodeContext {
         let (view, is_unfenced) = (&self.broker.view, self.is_unfenced());
         self.certificates
             .reload(view.layers().current(), now_seconds, is_unfenced);
-        view.counts.certificates.set(self.certificates.presented());
+        view.counts.certificates.set(self.certificates.presented_certificates());
     }
 
-    pub fn close(&self, client: &ClientConnection) {
+    pub fn close_connection(&self, client: &ClientConnection) {
         let id = client.connection;
         self.connections.close(id);
         self.broker.on_disconnect(id);
-        if let Some(leave) = self.broker.shares.on_disconnect(id) {
-            self.post(leave);
+        if let Some(leave_action) = self.broker.shares.on_disconnect(id) {
+            self.dispatch_action(leave_action);
         }
         if self.broker.view.listener_kind(client.listener) == ListenerKind::Controller {
-            self.post(QuorumEvent::Disconnected(id).into());
+            self.dispatch_action(QuorumEvent::Disconnected(id).into());
         }
     }
 
     /// Stops all requests to other nodes.
-    pub fn stop_peers(&self) {
-        send(self.senders.calls.send(None));
+    pub fn stop_peer_connections(&self) {
+        ignore_send_error(self.senders.calls.send(None));
     }
 
-    pub fn stop_waiters(&self) {
-        send(self.senders.waiters.send(false));
+    pub fn stop_expiration_thread(&self) {
+        ignore_send_error(self.senders.expiration_wakeups.send(false));
     }
 
     /// Drains an outbox.
-    pub fn deliver(&self, out: &mut Outbox) {
+    pub fn deliver_outbox(&self, out: &mut Outbox) {
         self.send_replies(out);
         for action in out.actions.drain(..) {
-            self.post(action);
+            self.dispatch_action(action);
         }
     }
 
-    /// Like [`NodeContext::deliver`], for a connection's own task, which may block on an append. Quick coordinator events and
+    /// Like [`NodeContext::deliver_outbox`], for a connection's own task, which may block on an append. Quick coordinator events and
     /// their effects are executed inline. Responses to `caller`, this task's connection, go directly into `connection`,
     /// because a channel would wake another thread.
     pub fn deliver_inline(
@@ -218,9 +218,9 @@ impl NodeContext {
     ) {
         let mailboxes = &self.senders.mailboxes;
         let mut respond = |out: &mut Outbox| {
-            let is_for_caller = |(to, _): &mut (ReplyTo, Reply)| to.connection == caller;
-            for (to, reply) in out.replies.extract_if(.., is_for_caller) {
-                connection.set_reply(to.sequence, reply);
+            let is_for_caller = |(reply_to, _): &mut (ReplyTo, Reply)| reply_to.connection == caller;
+            for (reply_to, reply) in out.replies.extract_if(.., is_for_caller) {
+                connection.set_reply(reply_to.sequence, reply);
             }
             self.send_replies(out);
         };
@@ -238,27 +238,27 @@ impl NodeContext {
                     action @ milena_broker::each_mailbox!(any_mailbox) => {
                         mailboxes.step_or_send(action, &self.clock, out, &mut respond);
                     }
-                    action => self.post(action),
+                    action => self.dispatch_action(action),
                 }
             }
         }
     }
 
     /// Executes one request, and times it if its client has a request quota.
-    pub fn handle(&self, caller: &Caller, incoming: IncomingRequest, out: &mut Outbox) -> Reply {
+    pub fn handle_request(&self, caller: &Caller, incoming: IncomingRequest, out: &mut Outbox) -> Reply {
         let quotas = &self.broker.view.quotas;
         let Some(quota) = quotas.time_quota(caller, &incoming) else {
-            return self.execute(caller, incoming, out);
+            return self.execute_request(caller, incoming, out);
         };
         let started_at = self.clock.now().mono;
-        let reply = self.execute(caller, incoming, out);
+        let reply = self.execute_request(caller, incoming, out);
         let ended_at = self.clock.now().mono;
         quotas.record_time(&quota, ended_at.since(started_at), ended_at);
         reply
     }
 
     /// Executes one request. If that panics, the connection is closed after the responses to earlier requests.
-    fn execute(&self, caller: &Caller, incoming: IncomingRequest, out: &mut Outbox) -> Reply {
+    fn execute_request(&self, caller: &Caller, incoming: IncomingRequest, out: &mut Outbox) -> Reply {
         let (api, version) = (caller.to.api, caller.version());
         let handle = || milena_broker::requests::handle(&self.broker, caller, incoming, out);
         let reply = catch_unwind(AssertUnwindSafe(handle))
@@ -278,17 +278,17 @@ impl NodeContext {
 
     /// If a rejected client should be logged now, returns the number of rejections since the last line about its
     /// address.
-    pub fn client_errors_to_log(&self, address: IpAddr) -> Option<u64> {
-        self.client_errors.count(address, self.clock.now().mono)
+    pub fn client_error_count_to_log(&self, address: IpAddr) -> Option<u64> {
+        self.client_error_log_limit.count(address, self.clock.now().mono)
     }
 
     /// Delivers a reply to its connection.
-    pub fn send_reply(&self, to: ReplyTo, reply: Reply) {
-        self.connections.send_replies([(to, reply)].into_iter());
+    pub fn send_reply(&self, reply_to: ReplyTo, reply: Reply) {
+        self.connections.send_replies([(reply_to, reply)].into_iter());
     }
 
     /// Sends an event to a mailbox. It is dropped if the mailbox has exited during shutdown.
-    pub fn post(&self, action: Action) {
+    pub fn dispatch_action(&self, action: Action) {
         let senders = &self.senders;
         match action {
             action @ milena_broker::each_mailbox!(any_mailbox) => senders.mailboxes.send(action),
@@ -300,20 +300,20 @@ impl NodeContext {
             Action::OffloadedReply(response) => {
                 self.offload(OffloadQueue::Large, OffloadedWork::OffloadedReply(response))
             }
-            Action::Call(call) => send(senders.calls_for(call.channel).send(Some(*call))),
-            Action::Remote(task) => self.run_remote(task),
-            Action::WaiterDeadline => send(senders.waiters.send(true)),
+            Action::Call(call) => ignore_send_error(senders.call_sender_for(call.channel).send(Some(*call))),
+            Action::Remote(task) => self.run_remote_storage_task(task),
+            Action::WaiterDeadline => ignore_send_error(senders.expiration_wakeups.send(true)),
             Action::BrokerEpoch(epoch) => self.broker.view.set_broker_epoch(epoch),
             Action::Unfenced => {
                 // The first client must see the stores from the dynamic configs, not those from the properties file.
                 self.refresh_certificates();
                 self.unfenced.send_replace(true);
-                send(senders.node_events.send(NodeEvent::Ready));
+                ignore_send_error(senders.node_events.send(NodeEvent::Ready));
             }
-            Action::ShutdownApproved => send(senders.node_events.send(NodeEvent::ShutdownApproved)),
+            Action::ShutdownApproved => ignore_send_error(senders.node_events.send(NodeEvent::ShutdownApproved)),
             Action::Halt(reason) => {
                 tracing::error!("the node stops: {reason}");
-                send(senders.node_events.send(NodeEvent::Halt));
+                ignore_send_error(senders.node_events.send(NodeEvent::Halt));
             }
         }
     }
@@ -321,7 +321,7 @@ impl NodeContext {
 
 impl NodeContext {
     /// Runs a task on the threads of remote storage, and then executes its result.
-    fn run_remote(&self, RemoteTask(task): RemoteTask) {
+    fn run_remote_storage_task(&self, RemoteTask(task): RemoteTask) {
         let Some(storage) = &self.broker.remote.storage else {
             return; // without remote storage, the broker creates no tasks
         };
@@ -329,7 +329,7 @@ impl NodeContext {
         storage.runtime().spawn(Box::pin(async move {
             let action = task.await;
             if let Some(node) = node.upgrade() {
-                node.post(action);
+                node.dispatch_action(action);
             }
         }));
     }
@@ -341,7 +341,7 @@ impl NodeContext {
         queue.work.push_back(work);
         if !queue.has_thread {
             // If the thread cannot be started now, `watch` retries.
-            queue.has_thread = self.start_thread(queue_id);
+            queue.has_thread = self.start_offload_thread(queue_id);
         }
         self.offload.has_work.notify_all();
     }
@@ -354,13 +354,13 @@ impl NodeContext {
                 OffloadQueue::Large | OffloadQueue::Logins => false,
             };
             if !queue.work.is_empty() && (is_offline || !queue.has_thread) {
-                queue.has_thread |= self.start_thread(*queue_id);
+                queue.has_thread |= self.start_offload_thread(*queue_id);
             }
         }
     }
 
-    fn start_thread(&self, queue_id: OffloadQueue) -> bool {
-        let Some(node) = self.shared() else {
+    fn start_offload_thread(&self, queue_id: OffloadQueue) -> bool {
+        let Some(node) = self.to_arc() else {
             return false; // the node is stopping
         };
         let work = move || {
@@ -368,7 +368,7 @@ impl NodeContext {
                 thread::lower_priority();
             }
             let mut out = Outbox::default();
-            while let Some(work) = node.offload.next(queue_id) {
+            while let Some(work) = node.offload.next_work(queue_id) {
                 node.run_offloaded(work, &mut out);
             }
         };
@@ -379,7 +379,7 @@ impl NodeContext {
         match work {
             OffloadedWork::Request(request) => {
                 let (caller, incoming) = *request;
-                let reply = self.handle(&caller, incoming, out);
+                let reply = self.handle_request(&caller, incoming, out);
                 self.send_reply(caller.to, reply);
                 if !self.connections.contains(caller.to.connection) {
                     // The connection closed before the request was parked.
@@ -389,51 +389,51 @@ impl NodeContext {
             OffloadedWork::Deferred(work) => work.execute(self.clock.now(), out),
             OffloadedWork::OffloadedReply(response) => response.send(out),
         }
-        self.deliver(out);
+        self.deliver_outbox(out);
     }
 }
 
 impl PeerContext for NodeContext {
     fn on_response(&self, response: PeerResponse) {
-        self.post(response.into_action());
+        self.dispatch_action(response.into_action());
     }
 
     fn resolve(&self, peer: &PeerAddress) -> Option<(String, u16)> {
         self.broker.view.resolve_peer(peer)
     }
 
-    fn client_id(&self, lane: PeerChannel) -> String {
-        lane.client_id(self.broker.view.node())
+    fn client_id(&self, channel: PeerChannel) -> String {
+        channel.client_id(self.broker.view.node())
     }
 
-    fn socket_options(&self, lane: PeerChannel) -> SocketOptions {
-        SocketOptions::for_peer(self.broker.view.layers().current(), lane)
+    fn socket_options(&self, channel: PeerChannel) -> SocketOptions {
+        SocketOptions::for_peer(self.broker.view.layers().current(), channel)
     }
 
-    fn tls(&self, lane: PeerChannel) -> Option<Arc<ClientTls>> {
-        self.certificates.for_peer(lane)
+    fn tls(&self, channel: PeerChannel) -> Option<Arc<ClientTls>> {
+        self.certificates.for_peer(channel)
     }
 
-    fn login(&self, host: &str, lane: PeerChannel) -> Option<Box<dyn Login>> {
-        self.broker.view.login_to(host, lane, self.clock.now())
+    fn login(&self, host: &str, channel: PeerChannel) -> Option<Box<dyn Login>> {
+        self.broker.view.login_for_peer(host, channel, self.clock.now())
     }
 
     fn clock(&self) -> Clock {
         self.clock
     }
 
-    fn record(&self, lane: PeerChannel, event: LinkEvent) {
-        if lane != PeerChannel::Quorum {
+    fn record_link_event(&self, channel: PeerChannel, event: LinkEvent) {
+        if channel != PeerChannel::Quorum {
             return;
         }
         let counts = self.broker.view.counts.quorum_channel();
         match event {
             LinkEvent::Opened => {
-                counts.connected.increment();
+                counts.connections_opened.increment();
                 counts.connections.add(1);
             }
             LinkEvent::Closed => {
-                counts.closed.increment();
+                counts.connections_closed.increment();
                 counts.connections.add(-1);
             }
             LinkEvent::Request => counts.requests.increment(),
@@ -445,6 +445,6 @@ impl PeerContext for NodeContext {
 }
 
 /// Ignores a send error. It means that the mailbox has exited because the node is stopping.
-fn send<E>(result: Result<(), E>) {
+fn ignore_send_error<E>(result: Result<(), E>) {
     let _ = result;
 }

@@ -37,21 +37,21 @@ impl OffloadThreads {
     }
 
     /// The number of queued requests.
-    pub fn queued(&self) -> usize {
+    pub fn queued_count(&self) -> usize {
         self.queues().values().map(|queue| queue.work.len()).sum()
     }
 
     /// The next work item, or `None` if the thread should exit.
-    pub(super) fn next(&self, queue_id: OffloadQueue) -> Option<OffloadedWork> {
+    pub(super) fn next_work(&self, queue_id: OffloadQueue) -> Option<OffloadedWork> {
         let is_empty = |queues: &mut BTreeMap<OffloadQueue, WorkQueue>| {
             queues
                 .get(&queue_id)
                 .is_none_or(|queue| queue.work.is_empty())
         };
-        let waited = self
+        let wait_result = self
             .has_work
             .wait_timeout_while(self.queues(), IDLE_THREAD_TIMEOUT, is_empty);
-        let (mut queues, _) = waited.expect("no panic while held");
+        let (mut queues, _) = wait_result.expect("no panic while held");
         let queue = queues.get_mut(&queue_id)?;
         let next = queue.work.pop_front();
         queue.has_thread = next.is_some();

@@ -22,7 +22,7 @@ pub struct SharedMailbox<M: Mailbox> {
     /// Events in arrival order. A transaction's marker must not overtake the offsets committed in it.
     events: Mutex<VecDeque<M::Event>>,
     /// Wakes the dedicated thread, which then checks the queue and the deadline.
-    thread: Sender<()>,
+    thread_waker: Sender<()>,
 }
 
 struct LockedMailbox<M> {
@@ -32,7 +32,7 @@ struct LockedMailbox<M> {
 }
 
 impl<M: Mailbox> SharedMailbox<M> {
-    pub fn new(mailbox: M, thread: Sender<()>) -> SharedMailbox<M> {
+    pub fn new(mailbox: M, thread_waker: Sender<()>) -> SharedMailbox<M> {
         let locked = LockedMailbox {
             mailbox,
             sleeps_until: Instant::NEVER,
@@ -40,7 +40,7 @@ impl<M: Mailbox> SharedMailbox<M> {
         SharedMailbox {
             locked: Mutex::new(locked),
             events: Mutex::default(),
-            thread,
+            thread_waker,
         }
     }
 
@@ -104,7 +104,7 @@ impl<M: Mailbox> SharedMailbox<M> {
 
     fn wake_thread(&self) {
         // The thread is gone if the node is stopping.
-        let _ = self.thread.send(());
+        let _ = self.thread_waker.send(());
     }
 
     /// Whether the queue is empty.
@@ -173,7 +173,7 @@ mod tests {
         }
     }
 
-    fn shared() -> (SharedMailbox<Recorder>, Receiver<()>, Clock, Outbox) {
+    fn new_fixture() -> (SharedMailbox<Recorder>, Receiver<()>, Clock, Outbox) {
         let (thread, wakeups) = channel();
         let shared = SharedMailbox::new(Recorder::default(), thread);
         (shared, wakeups, Clock::start(), Outbox::default())
@@ -181,7 +181,7 @@ mod tests {
 
     #[test]
     fn a_quick_event_does_not_overtake_a_slow_one() {
-        let (shared, wakeups, clock, mut out) = shared();
+        let (shared, wakeups, clock, mut out) = new_fixture();
         shared.step_or_send(7, &clock, &mut out, |_| ());
         assert_eq!(shared.lock().mailbox.0, [7]);
         assert_eq!(wakeups.try_recv(), Ok(()), "the deadline is nearer now");
@@ -198,7 +198,7 @@ mod tests {
     #[test]
     fn events_of_two_threads_are_each_stepped_once_and_in_order() {
         const EVENTS_PER_THREAD: u64 = 20_000;
-        let (shared, wakeups, clock, _) = shared();
+        let (shared, wakeups, clock, _) = new_fixture();
         let send_all = |first: u64| {
             let mut out = Outbox::default();
             for n in 0..EVENTS_PER_THREAD {
@@ -227,7 +227,7 @@ mod tests {
 
     #[test]
     fn a_panic_on_a_network_thread_reaches_the_dedicated_thread() {
-        let (shared, wakeups, clock, mut out) = shared();
+        let (shared, wakeups, clock, mut out) = new_fixture();
         let step = AssertUnwindSafe(|| shared.step_or_send(13, &clock, &mut out, |_| ()));
         assert!(catch_unwind(step).is_err());
         assert_eq!(wakeups.try_recv(), Ok(()));

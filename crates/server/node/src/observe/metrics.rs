@@ -50,10 +50,10 @@ pub fn start(node: &Arc<NodeContext>) -> Option<Server> {
 fn start_at(listener: &str, config: &NodeConfig, node: &Arc<NodeContext>) -> Result<Server, String> {
     let address: Address = listener.parse()?;
     let mut options = Options::named("metrics");
-    options.hosts = hosts(&address, node);
+    options.hosts = allowed_hosts(&address, node);
     if address.tls {
-        let certificates = node.clone();
-        let current_tls = move || certificates.certificates.for_metrics();
+        let tls_node = node.clone();
+        let current_tls = move || tls_node.certificates.for_metrics();
         current_tls().ok_or("there is no certificate that can be used")?;
         options.tls = Some(Arc::new(move || {
             current_tls().expect("one that was there once stays")
@@ -64,8 +64,8 @@ fn start_at(listener: &str, config: &NodeConfig, node: &Arc<NodeContext>) -> Res
     let password = password.filter(|password| !password.is_empty());
     // A web page can reach a loopback port through DNS rebinding. Other listeners are open to the network or need a
     // password, and are scraped under names that this node cannot know.
-    let bound = socket.local_addr().map_err(|error| error.to_string())?;
-    options.checks_host = if bound.ip().to_canonical().is_loopback() && password.is_none() {
+    let bound_address = socket.local_addr().map_err(|error| error.to_string())?;
+    options.checks_host = if bound_address.ip().to_canonical().is_loopback() && password.is_none() {
         |path| path == "/metrics"
     } else {
         |_| false
@@ -87,7 +87,7 @@ fn start_at(listener: &str, config: &NodeConfig, node: &Arc<NodeContext>) -> Res
 }
 
 /// This machine's host names, in addition to its addresses.
-fn hosts(address: &Address, node: &NodeContext) -> Vec<String> {
+fn allowed_hosts(address: &Address, node: &NodeContext) -> Vec<String> {
     let listeners = node.broker.view.settings.listeners.iter();
     let advertised = listeners.map(|listener| listener.advertised_host.clone());
     advertised
@@ -118,12 +118,12 @@ impl MetricsHandler {
                     Response::text(503, "not ready")
                 }
             }
-            "/metrics" => self.metrics(&request).await,
+            "/metrics" => self.render_metrics(&request).await,
             _ => Response::text(404, "The pages are /metrics, /live and /ready."),
         }
     }
 
-    async fn metrics(&self, request: &Request) -> Response {
+    async fn render_metrics(&self, request: &Request) -> Response {
         let login = self.login.as_ref();
         if let Some(Err(rejection)) = login.map(|login| login.check(request, "metrics")) {
             return rejection;
@@ -136,7 +136,7 @@ impl MetricsHandler {
                 "mbean[] must have the form domain:key=value,key=value; * and ? are wildcards.",
             );
         };
-        let only = request.query().all("name[]").map(str::to_owned).collect();
+        let included_names = request.query().all("name[]").map(str::to_owned).collect();
         let Ok(permit) = timeout(RENDER_WAIT_MAX, self.render_permit.clone().acquire_owned()).await
         else {
             return Response::text(503, "Another scrape is in progress.");
@@ -152,9 +152,9 @@ impl MetricsHandler {
             thread::lower_priority();
             let export = |sink: &mut dyn Sink| {
                 if hides_names {
-                    export_metrics(&node, only, &mut AnonymousSink(sink));
+                    export_metrics(&node, included_names, &mut AnonymousSink(sink));
                 } else {
-                    export_metrics(&node, only, sink);
+                    export_metrics(&node, included_names, sink);
                 }
             };
             if !beans.is_empty() {
@@ -170,12 +170,12 @@ impl MetricsHandler {
     }
 }
 
-/// Exports all metrics except those in `metrics.exclude`. If `only` is not empty, it exports just those.
-pub fn export_metrics(node: &NodeContext, only: Vec<String>, sink: &mut dyn Sink) {
-    node.broker.view.counts.machine.set(machine_stats(node));
+/// Exports all metrics except those in `metrics.exclude`. If `included_names` is not empty, it exports just those.
+pub fn export_metrics(node: &NodeContext, included_names: Vec<String>, sink: &mut dyn Sink) {
+    node.broker.view.counts.machine.set(system_stats(node));
     let layers = node.broker.view.layers();
     let filter = FamilyFilter {
-        only,
+        only: included_names,
         except: layers.current().get(keys::METRICS_EXCLUDE).to_vec(),
     };
     if metrics::needs_lag_sample(|name| filter.includes(name)) {
@@ -192,35 +192,35 @@ pub fn export_metrics(node: &NodeContext, only: Vec<String>, sink: &mut dyn Sink
 /// Starts group surveys for the next few minutes. Only the first caller waits for the result, and only briefly.
 fn sample_group_lag(node: &NodeContext) {
     let deadline = node.clock.now().mono + LAG_SAMPLE_WAIT_MAX;
-    node.post(LagSamplerEvent::MetricsRequested.into());
-    while node.broker.samples.newest().is_none() && node.clock.now().mono < deadline {
+    node.dispatch_action(LagSamplerEvent::MetricsRequested.into());
+    while node.broker.lag_samples.newest().is_none() && node.clock.now().mono < deadline {
         std::thread::sleep(LAG_SAMPLE_POLL_INTERVAL);
     }
 }
 
-fn machine_stats(node: &NodeContext) -> SystemStats {
+fn system_stats(node: &NodeContext) -> SystemStats {
     let (view, now) = (&node.broker.view, node.clock.now());
     let cpu_time = platform::threads_cpu_time(NETWORK_THREADS);
     let current = UsageSample {
         at: now.mono,
         cpu_time: cpu_time.unwrap_or_default(),
-        busy_time: view.counts.requests.busy(),
+        busy_time: view.counts.requests.busy_time(),
         listeners: node.connections.traffic(view.settings.listeners.len()),
     };
-    let baseline = node.last_minute.baseline(&current);
-    let time = current.at.since(baseline.at);
-    let idle = |busy: fn(&UsageSample) -> Duration| {
+    let baseline = node.usage_samples.baseline(&current);
+    let elapsed = current.at.since(baseline.at);
+    let idle_ratio_of = |busy: fn(&UsageSample) -> Duration| {
         let busy = busy(&current).saturating_sub(busy(&baseline));
-        idle_ratio(busy, time, view.request_threads())
+        idle_ratio(busy, elapsed, view.request_threads())
     };
     let mut started = now.wall;
     started.0 -= now.mono.as_millis() as i64;
     SystemStats {
-        network_idle: cpu_time.map(|_| idle(|sample| sample.cpu_time)),
-        handlers_idle: idle(|sample| sample.busy_time),
-        listeners_baseline: (time, baseline.listeners),
+        network_idle_ratio: cpu_time.map(|_| idle_ratio_of(|sample| sample.cpu_time)),
+        handler_idle_ratio: idle_ratio_of(|sample| sample.busy_time),
+        listeners_baseline: (elapsed, baseline.listeners),
         listeners: current.listeners,
-        requests_queued: node.offload.queued(),
+        requests_queued: node.offload.queued_count(),
         request_memory: node.request_memory.usage(),
         process: platform::process(started),
     }

@@ -28,7 +28,7 @@ impl Clock {
     }
 
     /// How long from now until `at`; zero if it has passed.
-    pub fn until(&self, at: Instant) -> Duration {
+    pub fn duration_until(&self, at: Instant) -> Duration {
         at.since(self.now().mono)
     }
 }
@@ -37,6 +37,6 @@ impl Clock {
 pub async fn sleep_until(clock: Clock, at: Instant) {
     match at {
         Instant::NEVER => std::future::pending().await,
-        at => tokio::time::sleep(clock.until(at)).await,
+        at => tokio::time::sleep(clock.duration_until(at)).await,
     }
 }

@@ -18,7 +18,7 @@ pub fn name() -> String {
 }
 
 /// The name for listeners that advertise no host. A name server is asked only if there is such a listener.
-pub fn advertised(config: &NodeConfig) -> String {
+pub fn advertised_name(config: &NodeConfig) -> String {
     let brokers = config.advertised_broker_listeners();
     let controllers = config.advertised_controller_listeners();
     if brokers
@@ -26,18 +26,18 @@ pub fn advertised(config: &NodeConfig) -> String {
         .chain(&controllers)
         .any(|endpoint| endpoint.host.is_empty())
     {
-        full_name()
+        fully_qualified_name()
     } else {
         name()
     }
 }
 
 /// The fully qualified name, since machines in other domains cannot resolve the short one.
-pub fn full_name() -> String {
+pub fn fully_qualified_name() -> String {
     static FULLY_QUALIFIED_NAME: OnceLock<String> = OnceLock::new();
     let look_up = || {
         let short = name();
-        let Some(canonical) = canonical(short.clone()) else {
+        let Some(canonical) = canonical_name(short.clone()) else {
             warn!(
                 "this machine's name {short} does not resolve, so clients and other nodes may be unable to connect: \
                  set a host in advertised.listeners"
@@ -54,7 +54,7 @@ pub fn full_name() -> String {
     FULLY_QUALIFIED_NAME.get_or_init(look_up).clone()
 }
 
-fn canonical(name: String) -> Option<String> {
+fn canonical_name(name: String) -> Option<String> {
     let look_up = move || {
         let hints = AddrInfoHints {
             flags: libc::AI_CANONNAME,

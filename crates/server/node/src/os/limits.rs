@@ -6,7 +6,7 @@ use tracing::warn;
 use super::platform;
 
 /// Raises the open file limit to the hard limit, as the JVM does. Returns `None` if it is unlimited.
-pub fn raise_open_files() -> Option<u64> {
+pub fn raise_open_file_limit() -> Option<u64> {
     let limit = getrlimit(Resource::Nofile);
     let raised = Rlimit {
         current: platform::open_files_max(limit),
@@ -29,7 +29,7 @@ pub struct OpenFileBudget {
     /// Client connections.
     pub connections: usize,
     /// Additional connections for other nodes. The same number again is left for everything else.
-    pub nodes: usize,
+    pub inter_node_connections: usize,
 }
 
 impl OpenFileBudget {
@@ -37,13 +37,13 @@ impl OpenFileBudget {
     const RESERVE_MAX: usize = 1024;
 
     pub fn from_limit(limit: Option<u64>) -> OpenFileBudget {
-        let all = limit.map_or(usize::MAX, |limit| limit.try_into().unwrap_or(usize::MAX));
-        let reserve = (all / 8).clamp(OpenFileBudget::RESERVE_MIN, OpenFileBudget::RESERVE_MAX);
-        let rest = all.saturating_sub(reserve);
+        let total = limit.map_or(usize::MAX, |limit| limit.try_into().unwrap_or(usize::MAX));
+        let reserve = (total / 8).clamp(OpenFileBudget::RESERVE_MIN, OpenFileBudget::RESERVE_MAX);
+        let rest = total.saturating_sub(reserve);
         OpenFileBudget {
             logs: rest / 4,
             connections: rest - rest / 4,
-            nodes: reserve / 2,
+            inter_node_connections: reserve / 2,
         }
     }
 }
@@ -55,11 +55,11 @@ pub fn cores() -> usize {
 
 /// A random seed from the operating system.
 pub fn seed() -> std::io::Result<u64> {
-    random().map(u64::from_le_bytes)
+    random_bytes().map(u64::from_le_bytes)
 }
 
 /// Random bytes from the operating system.
-pub fn random<const N: usize>() -> std::io::Result<[u8; N]> {
+pub fn random_bytes<const N: usize>() -> std::io::Result<[u8; N]> {
     let mut bytes = [0; N];
     getrandom::fill(&mut bytes).map_err(std::io::Error::other)?;
     Ok(bytes)
@@ -73,13 +73,13 @@ mod tests {
     fn file_budgets_stay_within_the_limit() {
         for limit in [64, 100, 300, 1024, 20_000, 1 << 20, u64::MAX] {
             let files = OpenFileBudget::from_limit(Some(limit));
-            let allocated = files.logs.checked_add(files.connections + 2 * files.nodes);
+            let allocated = files.logs.checked_add(files.connections + 2 * files.inter_node_connections);
             assert!(
-                allocated.is_some_and(|all| all as u64 <= limit),
+                allocated.is_some_and(|total| total as u64 <= limit),
                 "{files:?}"
             );
         }
         let small = OpenFileBudget::from_limit(Some(300));
-        assert_eq!((small.logs, small.connections, small.nodes), (59, 177, 32));
+        assert_eq!((small.logs, small.connections, small.inter_node_connections), (59, 177, 32));
     }
 }

@@ -29,19 +29,19 @@ pub struct SocketOptions {
 
 impl SocketOptions {
     pub fn from_config(config: &NodeConfig) -> SocketOptions {
-        let changed = |key: BrokerKey<i32>| (!config.has_default(key)).then(|| config.get(key));
-        let bytes = |key| changed(key).and_then(|value| usize::try_from(value).ok());
+        let non_default_value = |key: BrokerKey<i32>| (!config.has_default(key)).then(|| config.get(key));
+        let bytes = |key| non_default_value(key).and_then(|value| usize::try_from(value).ok());
         SocketOptions {
-            backlog: changed(keys::SOCKET_LISTEN_BACKLOG_SIZE),
+            backlog: non_default_value(keys::SOCKET_LISTEN_BACKLOG_SIZE),
             send_bytes: bytes(keys::SOCKET_SEND_BUFFER_BYTES),
             receive_bytes: bytes(keys::SOCKET_RECEIVE_BUFFER_BYTES),
         }
     }
 
     /// The options of an outgoing connection. Fetchers use `replica.socket.receive.buffer.bytes`.
-    pub fn for_peer(config: &NodeConfig, lane: PeerChannel) -> SocketOptions {
+    pub fn for_peer(config: &NodeConfig, channel: PeerChannel) -> SocketOptions {
         let key = keys::REPLICA_SOCKET_RECEIVE_BUFFER_BYTES;
-        let is_set = matches!(lane, PeerChannel::Fetch(_) | PeerChannel::CatchUp(_))
+        let is_set = matches!(channel, PeerChannel::Fetch(_) | PeerChannel::CatchUp(_))
             && !config.has_default(key);
         let bytes = is_set.then(|| usize::try_from(config.get(key)).ok());
         SocketOptions {

@@ -17,20 +17,20 @@ pub trait PeerContext: Send + Sync + 'static {
     /// Host and port of a peer.
     fn resolve(&self, peer: &PeerAddress) -> Option<(String, u16)>;
 
-    fn client_id(&self, lane: PeerChannel) -> String;
+    fn client_id(&self, channel: PeerChannel) -> String;
 
-    fn socket_options(&self, lane: PeerChannel) -> SocketOptions;
+    fn socket_options(&self, channel: PeerChannel) -> SocketOptions;
 
     /// The TLS configuration for this lane, or `None` without TLS.
-    fn tls(&self, lane: PeerChannel) -> Option<Arc<ClientTls>>;
+    fn tls(&self, channel: PeerChannel) -> Option<Arc<ClientTls>>;
 
     /// The SASL login for that host, or `None` if none is needed.
-    fn login(&self, host: &str, lane: PeerChannel) -> Option<Box<dyn Login>>;
+    fn login(&self, host: &str, channel: PeerChannel) -> Option<Box<dyn Login>>;
 
     fn clock(&self) -> Clock;
 
     /// Records a connection event in this lane's metrics.
-    fn record(&self, _lane: PeerChannel, _event: LinkEvent) {}
+    fn record_link_event(&self, _channel: PeerChannel, _event: LinkEvent) {}
 }
 
 /// The connection events that metrics count.

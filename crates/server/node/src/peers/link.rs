@@ -21,13 +21,13 @@ use super::context::{CallSender, LinkEvent, PeerContext, LinkTarget};
 use crate::os::clock::{Clock, sleep_until};
 use crate::os::thread::try_spawn;
 use crate::tls::TlsSession;
-use crate::tls::handshake::reason;
+use crate::tls::handshake::describe_handshake_error;
 
 /// Serves the calls to a peer until the connection is idle. Calls that arrive while it is closing go back to the
-/// dispatcher through `returned`.
+/// dispatcher through `requeued_calls`.
 pub async fn serve(
     context: Arc<dyn PeerContext>,
-    returned: CallSender,
+    requeued_calls: CallSender,
     target: LinkTarget,
     mut calls: UnboundedReceiver<PeerCall>,
 ) {
@@ -36,8 +36,8 @@ pub async fn serve(
         clock: context.clock(),
         link: Link::new(options, None),
         socket: Socket::None,
-        login: None,
-        is_logged: false,
+        pending_login_step: None,
+        has_logged_status: false,
         is_open: false,
         context,
         target,
@@ -46,7 +46,7 @@ pub async fn serve(
     calls.close();
     while let Ok(call) = calls.try_recv() {
         // The dispatcher is gone if the node is stopping.
-        returned.send(Some(call)).ok();
+        requeued_calls.send(Some(call)).ok();
     }
 }
 
@@ -57,9 +57,9 @@ struct LinkTask {
     link: Link<ReturnAddress>,
     socket: Socket,
     /// The result of a blocking login step that runs on a separate thread.
-    login: Option<oneshot::Receiver<Result<LoginStep, String>>>,
+    pending_login_step: Option<oneshot::Receiver<Result<LoginStep, String>>>,
     /// Whether this peer's current reachability has been logged.
-    is_logged: bool,
+    has_logged_status: bool,
     /// Whether it is counted as open.
     is_open: bool,
 }
@@ -72,12 +72,12 @@ impl LinkTask {
 
     async fn serve(&mut self, calls: &mut UnboundedReceiver<PeerCall>) {
         while self.run_actions() {
-            self.count_bytes();
+            self.record_transferred_bytes();
             let deadline = self.link.deadline();
             tokio::select! {
                 call = calls.recv() => match call {
                     Some(call) => {
-                        self.context.record(self.target.2, LinkEvent::Request);
+                        self.context.record_link_event(self.target.2, LinkEvent::Request);
                         self.link.call(call.into_call(), self.clock.now().mono);
                     }
                     None => return,
@@ -85,8 +85,8 @@ impl LinkTask {
                 transferred = self.socket.transfer(&mut self.link, self.clock) => if let Err(error) = transferred {
                     self.on_error(&error);
                 },
-                step = login_result(&mut self.login) => {
-                    self.login = None;
+                step = login_result(&mut self.pending_login_step) => {
+                    self.pending_login_step = None;
                     self.link.resume_login(step, self.clock.now().mono);
                 }
                 () = sleep_until(self.clock, deadline) => {}
@@ -100,13 +100,13 @@ impl LinkTask {
             match action {
                 Action::Connect => self.connect(),
                 Action::Opened(_) => {
-                    (self.is_logged, self.is_open) = (true, true);
-                    self.context.record(self.target.2, LinkEvent::Opened);
+                    (self.has_logged_status, self.is_open) = (true, true);
+                    self.context.record_link_event(self.target.2, LinkEvent::Opened);
                 }
-                Action::RunLoginStep(work) => self.log_in(work),
+                Action::RunLoginStep(work) => self.spawn_login_step(work),
                 Action::Response(requester, result) => {
                     if result.is_ok() {
-                        self.context.record(self.target.2, LinkEvent::Response);
+                        self.context.record_link_event(self.target.2, LinkEvent::Response);
                     }
                     self.context.on_response(requester.into_response(result));
                 }
@@ -121,11 +121,11 @@ impl LinkTask {
     }
 
     fn connect(&mut self) {
-        let (host, port, lane) = self.target.clone();
-        let options = self.context.socket_options(lane);
-        let tls = self.context.tls(lane);
+        let (host, port, channel) = self.target.clone();
+        let options = self.context.socket_options(channel);
+        let tls = self.context.tls(channel);
         // Certificates and logins may have changed since the last connection.
-        self.link.set_login(self.context.login(&host, lane));
+        self.link.set_login(self.context.login(&host, channel));
         self.socket = Socket::Opening(Box::pin(async move {
             let stream = options.connect(&host, port).await?;
             let Some(tls) = tls else {
@@ -134,35 +134,35 @@ impl LinkTask {
             let name = ClientTls::server_name(&host).map_err(io::Error::other)?;
             let tls_stream = TlsConnector::from(tls.config()).connect(name, stream).await;
             let tls_stream =
-                tls_stream.map_err(|error| io::Error::new(error.kind(), reason(&error)))?;
+                tls_stream.map_err(|error| io::Error::new(error.kind(), describe_handshake_error(&error)))?;
             let (stream, session) = tls_stream.into_inner();
             Ok((stream, Some(Box::new(TlsSession::new(session.into())))))
         }));
     }
 
-    fn log_in(&mut self, work: BlockingLoginWork) {
+    fn spawn_login_step(&mut self, work: BlockingLoginWork) {
         let (sender, receiver) = oneshot::channel();
-        self.login = Some(receiver);
+        self.pending_login_step = Some(receiver);
         // If the thread cannot be started, the receiver gets an error.
         let _ = try_spawn("login", move || drop(sender.send(work.run())));
     }
 
     fn disconnect(&mut self) {
-        self.count_bytes();
-        (self.socket, self.login) = (Socket::None, None);
+        self.record_transferred_bytes();
+        (self.socket, self.pending_login_step) = (Socket::None, None);
         if std::mem::take(&mut self.is_open) {
-            self.context.record(self.target.2, LinkEvent::Closed);
+            self.context.record_link_event(self.target.2, LinkEvent::Closed);
         }
     }
 
-    fn count_bytes(&mut self) {
+    fn record_transferred_bytes(&mut self) {
         if let Socket::Open(open) = &mut self.socket {
             let transferred = std::mem::take(&mut open.transferred);
             for event in [
                 LinkEvent::Received(transferred.0),
                 LinkEvent::Sent(transferred.1),
             ] {
-                self.context.record(self.target.2, event);
+                self.context.record_link_event(self.target.2, event);
             }
         }
     }
@@ -174,13 +174,13 @@ impl LinkTask {
             io::ErrorKind::ConnectionRefused => CallError::Refused,
             _ => CallError::Unreachable,
         };
-        self.link.disconnected(reason, self.clock.now().mono);
+        self.link.on_disconnected(reason, self.clock.now().mono);
     }
 
     fn log_disconnect(&mut self, reason: &dyn std::fmt::Display) {
-        let (host, port, lane) = &self.target;
-        let peer = format_args!("{host}:{port} ({lane:?})");
-        if std::mem::replace(&mut self.is_logged, true) {
+        let (host, port, channel) = &self.target;
+        let peer = format_args!("{host}:{port} ({channel:?})");
+        if std::mem::replace(&mut self.has_logged_status, true) {
             debug!(peer, "connection ended: {reason}")
         } else {
             info!(peer, "failed to connect: {reason}")
@@ -232,7 +232,7 @@ impl Socket {
                     unsent,
                     transferred: (0, 0),
                 });
-                link.connected(clock.now().mono);
+                link.on_connected(clock.now().mono);
                 Ok(())
             }
             Socket::Open(open) => open.transfer(link, clock).await,
@@ -246,28 +246,28 @@ impl OpenSocket {
         let (tls, unsent) = (&mut self.tls, &mut self.unsent);
         let (received, sent) = (&mut self.transferred.0, &mut self.transferred.1);
         loop {
-            let is_full = match tls {
-                None => write_some(writer.as_ref(), unsent, link, sent)?,
-                Some(tls) => encrypt_some(tls, writer.as_ref(), unsent, link, sent)?,
+            let is_socket_full = match tls {
+                None => write_until_full(writer.as_ref(), unsent, link, sent)?,
+                Some(tls) => write_encrypted_until_full(tls, writer.as_ref(), unsent, link, sent)?,
             };
             tokio::select! {
-                read = read_some(&mut reader, tls, link) => {
+                read = read_once(&mut reader, tls, link) => {
                     let read = read?;
                     *received += read;
                     if read == 0 {
                         let reason = "the peer closed the connection";
                         return Err(io::Error::new(io::ErrorKind::UnexpectedEof, reason));
                     }
-                    link.received(clock.now().mono);
+                    link.on_bytes_received(clock.now().mono);
                     return Ok(());
                 }
-                ready = writer.writable(), if is_full => ready?,
+                ready = writer.writable(), if is_socket_full => ready?,
             }
         }
     }
 }
 
-async fn read_some(
+async fn read_once(
     reader: &mut ReadHalf<'_>,
     tls: &mut Option<Box<TlsSession>>,
     link: &mut Link<ReturnAddress>,
@@ -279,14 +279,14 @@ async fn read_some(
 }
 
 /// Writes as much as the socket accepts. Returns true if bytes remain.
-fn write_some(
+fn write_until_full(
     socket: &TcpStream,
     unsent: &mut Bytes,
     link: &mut Link<ReturnAddress>,
     sent: &mut usize,
 ) -> io::Result<bool> {
     loop {
-        if !take_unsent(unsent, link) {
+        if !refill_unsent(unsent, link) {
             return Ok(false);
         }
         match socket.try_write(unsent) {
@@ -301,8 +301,8 @@ fn write_some(
     }
 }
 
-/// Like [`write_some`], through TLS.
-fn encrypt_some(
+/// Like [`write_until_full`], through TLS.
+fn write_encrypted_until_full(
     tls: &mut TlsSession,
     socket: &TcpStream,
     unsent: &mut Bytes,
@@ -313,7 +313,7 @@ fn encrypt_some(
         if !tls.flush(socket)? {
             return Ok(true);
         }
-        if !take_unsent(unsent, link) {
+        if !refill_unsent(unsent, link) {
             return Ok(false);
         }
         let count = tls.encrypt(&[IoSlice::new(unsent)])?;
@@ -323,7 +323,7 @@ fn encrypt_some(
 }
 
 /// Whether there is something to write.
-fn take_unsent(unsent: &mut Bytes, link: &mut Link<ReturnAddress>) -> bool {
+fn refill_unsent(unsent: &mut Bytes, link: &mut Link<ReturnAddress>) -> bool {
     if unsent.is_empty() {
         *unsent = link.poll_transmit().unwrap_or_default();
     }

@@ -19,7 +19,7 @@ pub use context::{CallSender, LinkEvent, PeerContext};
 pub async fn dispatch(
     context: Arc<dyn PeerContext>,
     mut calls: UnboundedReceiver<Option<PeerCall>>,
-    returned: CallSender,
+    requeued_calls: CallSender,
 ) {
     let mut links: HashMap<LinkTarget, UnboundedSender<PeerCall>> = HashMap::new();
     while let Some(Some(call)) = calls.recv().await {
@@ -32,12 +32,12 @@ pub async fn dispatch(
             Entry::Occupied(mut entry) => {
                 if let Err(unsent) = entry.get().send(call) {
                     let target = entry.key().clone();
-                    entry.insert(open(&context, &returned, target, unsent.0));
+                    entry.insert(spawn_link_task(&context, &requeued_calls, target, unsent.0));
                 }
             }
             Entry::Vacant(entry) => {
                 let target = entry.key().clone();
-                entry.insert(open(&context, &returned, target, call));
+                entry.insert(spawn_link_task(&context, &requeued_calls, target, call));
             }
         }
         if links.len() > LINK_CLEANUP_THRESHOLD {
@@ -49,9 +49,9 @@ pub async fn dispatch(
 /// Beyond this many connections, closed ones are removed from the list.
 const LINK_CLEANUP_THRESHOLD: usize = 256;
 
-fn open(
+fn spawn_link_task(
     context: &Arc<dyn PeerContext>,
-    returned: &CallSender,
+    requeued_calls: &CallSender,
     target: LinkTarget,
     first: PeerCall,
 ) -> UnboundedSender<PeerCall> {
@@ -60,7 +60,7 @@ fn open(
     sender.send(first).ok();
     tokio::spawn(link::serve(
         context.clone(),
-        returned.clone(),
+        requeued_calls.clone(),
         target,
         calls,
     ));
@@ -107,19 +107,19 @@ mod tests {
             }
         }
 
-        fn client_id(&self, _lane: PeerChannel) -> String {
+        fn client_id(&self, _channel: PeerChannel) -> String {
             "raft-client-7".into()
         }
 
-        fn socket_options(&self, _lane: PeerChannel) -> SocketOptions {
+        fn socket_options(&self, _channel: PeerChannel) -> SocketOptions {
             SocketOptions::default()
         }
 
-        fn tls(&self, _lane: PeerChannel) -> Option<Arc<ClientTls>> {
+        fn tls(&self, _channel: PeerChannel) -> Option<Arc<ClientTls>> {
             None
         }
 
-        fn login(&self, _host: &str, _lane: PeerChannel) -> Option<Box<dyn Login>> {
+        fn login(&self, _host: &str, _channel: PeerChannel) -> Option<Box<dyn Login>> {
             None
         }
 
@@ -144,10 +144,10 @@ mod tests {
                 clock,
                 responses: sender,
             });
-            let none: Vec<std::future::Ready<()>> = Vec::new();
+            let no_tasks: Vec<std::future::Ready<()>> = Vec::new();
             let thread = crate::os::thread::spawn_runtime(
                 "peers",
-                none,
+                no_tasks,
                 dispatch(context, receiver, calls.clone()),
             );
             TestDispatcher {
@@ -158,10 +158,10 @@ mod tests {
             }
         }
 
-        fn vote(&self, to: PeerAddress, call_id: u64, timeout: Duration) {
+        fn send_vote(&self, to: PeerAddress, call_id: u64, timeout: Duration) {
             let deadline = self.clock.now().mono + timeout;
-            let (lane, request) = (PeerChannel::Quorum, VoteRequest::default());
-            let call = PeerCall::new(to, lane, request, deadline, Requester::QUORUM, call_id);
+            let (channel, request) = (PeerChannel::Quorum, VoteRequest::default());
+            let call = PeerCall::new(to, channel, request, deadline, Requester::QUORUM, call_id);
             self.calls.send(Some(call)).unwrap();
         }
 
@@ -186,7 +186,7 @@ mod tests {
     }
 
     /// Reads a request's API, version and correlation id. Returns `None` if the connection closed.
-    fn request(stream: &mut TcpStream) -> Option<(ApiKey, i16, i32)> {
+    fn read_request_header(stream: &mut TcpStream) -> Option<(ApiKey, i16, i32)> {
         let mut length = [0; 4];
         stream.read_exact(&mut length).ok()?;
         let mut frame = vec![0; u32::from_be_bytes(length) as usize];
@@ -200,8 +200,8 @@ mod tests {
         ))
     }
 
-    fn send<M: milena_protocol::Message>(stream: &mut TcpStream, to: (ApiKey, i16, i32), body: &M) {
-        let frame = Frame::response(to.0, to.1, to.2, body, Vec::new()).unwrap();
+    fn send<M: milena_protocol::Message>(stream: &mut TcpStream, header: (ApiKey, i16, i32), body: &M) {
+        let frame = Frame::response(header.0, header.1, header.2, body, Vec::new()).unwrap();
         for part in frame.parts {
             let milena_connection::FramePart::Bytes(bytes) = part else {
                 panic!("bytes only");
@@ -213,7 +213,7 @@ mod tests {
     /// Accepts a connection and advertises only Vote, up to version 1.
     fn accept_and_negotiate(listener: &TcpListener) -> TcpStream {
         let (mut stream, _) = listener.accept().unwrap();
-        let header = request(&mut stream).unwrap();
+        let header = read_request_header(&mut stream).unwrap();
         assert_eq!(header.0, ApiKey::ApiVersions);
         let vote = ApiVersion {
             api_key: ApiKey::Vote.code(),
@@ -233,11 +233,11 @@ mod tests {
         let channel = TestDispatcher::start();
         let (listener, to) = listen();
         for call_id in [11, 12] {
-            channel.vote(to.clone(), call_id, TIMEOUT);
+            channel.send_vote(to.clone(), call_id, TIMEOUT);
         }
         let mut stream = accept_and_negotiate(&listener);
         // Both are in flight before the first response.
-        let header = [(); 2].map(|()| request(&mut stream).unwrap());
+        let header = [(); 2].map(|()| read_request_header(&mut stream).unwrap());
         assert_eq!(header.map(|r| r.1), [1, 1], "the highest common version");
         for (index, header) in header.into_iter().enumerate() {
             let body = VoteResponse {
@@ -255,7 +255,7 @@ mod tests {
     #[test]
     fn a_call_that_cannot_be_sent_returns_the_reason() {
         let channel = TestDispatcher::start();
-        channel.vote(PeerAddress::Broker(milena_base::BrokerId(9)), 1, TIMEOUT);
+        channel.send_vote(PeerAddress::Broker(milena_base::BrokerId(9)), 1, TIMEOUT);
         assert_eq!(channel.next_response(), (1, Err(CallError::Unknown)));
         let (listener, to) = listen();
         let deadline = channel.clock.now().mono + TIMEOUT;
@@ -284,33 +284,33 @@ mod tests {
             panic!("an address");
         };
         drop(listener);
-        channel.vote(to.clone(), 1, TIMEOUT);
+        channel.send_vote(to.clone(), 1, TIMEOUT);
         assert_eq!(channel.next_response(), (1, Err(CallError::Refused)));
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).unwrap();
-        channel.vote(to.clone(), 2, TIMEOUT);
+        channel.send_vote(to.clone(), 2, TIMEOUT);
         let mut stream = accept_and_negotiate(&listener);
-        let header = self::request(&mut stream).unwrap();
+        let header = self::read_request_header(&mut stream).unwrap();
         send(&mut stream, header, &VoteResponse::default());
         assert!(channel.next_response().1.is_ok());
         // When the peer closes the connection, the in-flight call fails and the next one reconnects.
-        channel.vote(to.clone(), 3, TIMEOUT);
-        assert!(self::request(&mut stream).is_some());
+        channel.send_vote(to.clone(), 3, TIMEOUT);
+        assert!(self::read_request_header(&mut stream).is_some());
         drop(stream);
         assert_eq!(channel.next_response(), (3, Err(CallError::Unreachable)));
-        channel.vote(to, 4, TIMEOUT);
+        channel.send_vote(to, 4, TIMEOUT);
         let mut stream = accept_and_negotiate(&listener);
-        assert!(self::request(&mut stream).is_some());
+        assert!(self::read_request_header(&mut stream).is_some());
     }
 
     #[test]
     fn a_timeout_fails_the_call_and_closes_the_connection() {
         let channel = TestDispatcher::start();
         let (listener, to) = listen();
-        channel.vote(to.clone(), 1, Duration::from_millis(300));
+        channel.send_vote(to.clone(), 1, Duration::from_millis(300));
         let mut stream = accept_and_negotiate(&listener);
-        channel.vote(to, 2, TIMEOUT);
+        channel.send_vote(to, 2, TIMEOUT);
         assert_eq!(channel.next_response(), (1, Err(CallError::TimedOut)));
         assert_eq!(channel.next_response(), (2, Err(CallError::Unreachable)));
-        while request(&mut stream).is_some() {}
+        while read_request_header(&mut stream).is_some() {}
     }
 }

@@ -6,7 +6,7 @@ use tokio::time::sleep;
 
 use crate::context::NodeContext;
 
-pub async fn watch(node: Arc<NodeContext>) {
+pub async fn poll_refreshers(node: Arc<NodeContext>) {
     loop {
         // A config change may add refreshers.
         for refresher in &node.broker.view.refreshers() {

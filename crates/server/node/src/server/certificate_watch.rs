@@ -15,13 +15,13 @@ pub fn install_validator(node: &Arc<NodeContext>) {
         .view
         .set_certificate_check(Box::new(move |config| {
             let node = weak_node.upgrade();
-            let checked = node.map_or(Ok(()), |node| node.certificates.check(config));
+            let checked = node.map_or(Ok(()), |node| node.certificates.validate_change(config));
             checked.map_err(|error| error.to_string())
         }));
 }
 
 /// Polls settings and files until the node stops.
-pub async fn watch(node: Arc<NodeContext>) {
+pub async fn poll_certificates(node: Arc<NodeContext>) {
     if node.certificates.is_empty() {
         return;
     }

@@ -54,7 +54,7 @@ pub struct ReadyNode {
     /// Host and port of each listener, in the order of `listeners`.
     pub addresses: Vec<(String, u16)>,
     /// The name and bound host and port of each listener, in the same order.
-    pub bound: Vec<(String, String, u16)>,
+    pub bound_listeners: Vec<(String, String, u16)>,
     /// The startup duration.
     pub startup_time: Duration,
     /// For the console.
@@ -76,34 +76,34 @@ pub fn run(
     run_with(config, Properties::default(), None, ready, stop, loggers)
 }
 
-/// As [`run`], for a node that has found its cluster through ZooKeeper or that uses config providers. `unresolved`
+/// As [`run`], for a node that has found its cluster through ZooKeeper or that uses config providers. `unresolved_properties`
 /// holds the properties before the providers were applied, so that the TLS settings can follow their files.
 pub fn run_with(
     config: NodeConfig,
-    unresolved: Properties,
+    unresolved_properties: Properties,
     membership: Option<zookeeper::Membership>,
     ready: impl FnOnce(&ReadyNode) + Send + 'static,
     stop: Option<tokio::sync::oneshot::Receiver<()>>,
     loggers: Loggers,
 ) -> Result<(), ServerError> {
     let clock = Clock::start();
-    let files = OpenFileBudget::from_limit(limits::raise_open_files());
+    let files = OpenFileBudget::from_limit(limits::raise_open_file_limit());
     milena_disk::set_open_files_max(files.logs);
-    let certificates = Certificates::read(&config, unresolved)?;
+    let certificates = Certificates::read(&config, unresolved_properties)?;
     let remote = remote_storage::open(&config, clock)?;
     let listeners = bind(&config, membership.as_ref())?;
-    let bound = HostInfo {
-        ports: listeners.iter().map(port).collect(),
-        host: crate::os::host::advertised(&config),
+    let host_info = HostInfo {
+        ports: listeners.iter().map(bound_port).collect(),
+        host: crate::os::host::advertised_name(&config),
         cores: limits::cores(),
-        random: limits::random().map_err(ServerError::Random)?,
+        random_seed: limits::random_bytes().map_err(ServerError::Random)?,
         kerberos: milena_kerberos::system(),
         remote_storage: remote.as_ref().map(|remote| remote.storage.clone()),
     };
     let seed = limits::seed().map_err(ServerError::Random)?;
     let mut out = Outbox::default();
     let disk = Arc::new(OsDisk);
-    let parts = start(config.clone(), &bound, disk, seed, clock.now(), &mut out)?;
+    let parts = start(config.clone(), &host_info, disk, seed, clock.now(), &mut out)?;
     for refresher in parts.broker.view.refreshers() {
         milena_http_client::refresh::check(&*refresher)?;
     }
@@ -129,7 +129,7 @@ pub fn run_with(
         .transpose()
         .map_err(ServerError::Threads)?;
     if let Some(remote) = &remote {
-        remote_storage::watch(remote, &node.context);
+        remote_storage::start_background_tasks(remote, &node.context);
     }
     let metrics = metrics::start(&node.context);
     node.serve(listeners, ready, stop)?;
@@ -140,7 +140,7 @@ pub fn run_with(
     Ok(())
 }
 
-fn port(listener: &Sockets) -> u16 {
+fn bound_port(listener: &Sockets) -> u16 {
     listener.local_addr().map_or(0, |address| address.port())
 }
 
@@ -149,18 +149,18 @@ fn bind(
     membership: Option<&zookeeper::Membership>,
 ) -> Result<Vec<Sockets>, ServerError> {
     let options = SocketOptions::from_config(config);
-    let bind = |l: &milena_config::Listener| {
-        let endpoint = &l.endpoint;
+    let bind = |listener_config: &milena_config::Listener| {
+        let endpoint = &listener_config.endpoint;
         listener::bind(&endpoint.host, endpoint.port, options).map_err(|error| {
             let (host, port) = (&endpoint.host, endpoint.port);
             let is_in_use = error.kind() == std::io::ErrorKind::AddrInUse;
-            let remedy = membership.filter(|_| is_in_use).map(|it| it.remedy(port));
+            let advice = membership.filter(|_| is_in_use).map(|it| it.port_conflict_advice(port));
             ServerError::Bind {
                 listener: endpoint.listener.clone(),
                 host: host.clone(),
                 port,
                 source: error,
-                remedy: remedy.unwrap_or_default(),
+                remedy: advice.unwrap_or_default(),
             }
         })
     };
@@ -171,12 +171,12 @@ struct Node {
     context: Arc<NodeContext>,
     node_events: UnboundedReceiver<NodeEvent>,
     mailboxes: RunningMailboxes,
-    waiters: JoinHandle<()>,
+    expiration_thread: JoinHandle<()>,
     last_mailboxes: RunningMailboxes,
     /// The receiver of calls to other nodes, until their thread is started.
     calls: Option<UnboundedReceiver<Option<PeerCall>>>,
     /// Receives calls that were returned because their connection was closing.
-    returned_calls: CallSender,
+    requeued_calls: CallSender,
     /// `controlled.shutdown.enable`.
     controlled_shutdown: bool,
 }
@@ -196,24 +196,24 @@ impl Node {
         parts: Parts,
         out: &mut Outbox,
     ) -> Result<Node, ServerError> {
-        let (waiters, waiter_wakeups) = channel();
+        let (waiters, expiration_wakeups) = channel();
         let (node_events, event_receiver) = unbounded_channel();
         let (calls, call_receiver) = unbounded_channel();
         let (broker, mailboxes, stages) = mailbox_threads::prepare(parts);
         let senders = Senders {
             mailboxes,
             calls,
-            waiters,
+            expiration_wakeups: waiters,
             node_events,
         };
         let context = NodeContext::new(broker, process, limits(config), senders);
-        context.deliver(out);
+        context.deliver_outbox(out);
         let mailboxes = stages.first.start(&context).map_err(ServerError::Threads)?;
         Ok(Node {
-            returned_calls: context.senders.calls.clone(),
+            requeued_calls: context.senders.calls.clone(),
             node_events: event_receiver,
             mailboxes,
-            waiters: threads::waiters(context.clone(), waiter_wakeups),
+            expiration_thread: threads::spawn_expiration_thread(context.clone(), expiration_wakeups),
             last_mailboxes: stages.last.start(&context).map_err(ServerError::Threads)?,
             calls: Some(call_receiver),
             controlled_shutdown: config.get(keys::CONTROLLED_SHUTDOWN_ENABLE),
@@ -230,25 +230,25 @@ impl Node {
         let thread_count = self.context.broker.view.settings.threads.network;
         let network =
             NetworkRuntime::start(NETWORK_THREADS, thread_count).map_err(ServerError::Threads)?;
-        threads::watch(
+        threads::spawn_watchdog(
             self.context.clone(),
             network.threads.clone(),
             network.runtime.handle().clone(),
         );
-        network.spawn(certificate_watch::watch(self.context.clone()));
-        network.spawn(otlp::watch(self.context.clone()));
-        network.spawn(auth_refresh::watch(self.context.clone()));
-        network.spawn(excess::watch(self.context.clone()));
-        let peers = self.start_peers(&network, listeners)?;
+        network.spawn(certificate_watch::poll_certificates(self.context.clone()));
+        network.spawn(otlp::export_periodically(self.context.clone()));
+        network.spawn(auth_refresh::poll_refreshers(self.context.clone()));
+        network.spawn(excess::close_excess_connections(self.context.clone()));
+        let peers = self.start_listeners_and_peers(&network, listeners)?;
         let halted = network
             .runtime
             .block_on(self.serve_until_stopped(ready, stop))?;
         let stopping = ShutdownProgress::begin("connections to close");
-        self.context.broker.partitions.begin_stop();
+        self.context.broker.partitions.begin_shutdown();
         self.context.connections.close_all();
         network.stop(Duration::from_secs(1));
         if halted {
-            self.context.stop_peers();
+            self.context.stop_peer_connections();
             // In-memory state may be corrupt, so nothing more is written to disk.
             return Err(ServerError::Halted);
         }
@@ -258,7 +258,7 @@ impl Node {
 
     /// Starts the listeners and the requests to other nodes. As in Kafka, clients wait in the listen backlog until this
     /// broker is unfenced. Controller listeners and outgoing requests run on a thread that never blocks on a disk.
-    fn start_peers(
+    fn start_listeners_and_peers(
         &mut self,
         network: &NetworkRuntime,
         listeners: Vec<Sockets>,
@@ -272,7 +272,7 @@ impl Node {
             }
         }
         let calls = self.calls.take().expect("a node serves once");
-        let dispatch = peers::dispatch(self.context.clone(), calls, self.returned_calls.clone());
+        let dispatch = peers::dispatch(self.context.clone(), calls, self.requeued_calls.clone());
         thread::spawn_runtime("peers", controllers, dispatch).map_err(ServerError::Threads)
     }
 
@@ -288,12 +288,12 @@ impl Node {
             tokio::select! {
                 reason = &mut stop_requested => {
                     info!("stopping: {reason}");
-                    return Ok(self.shut_down_controlled().await);
+                    return Ok(self.run_controlled_shutdown().await);
                 }
                 event = self.node_events.recv() => match event {
                     Some(NodeEvent::Ready) => {
                         if let Some(ready) = ready.take() {
-                            ready(&self.ready());
+                            ready(&self.ready_info());
                         }
                     }
                     Some(NodeEvent::ShutdownApproved) => return Ok(false),
@@ -303,22 +303,22 @@ impl Node {
         }
     }
 
-    fn ready(&self) -> ReadyNode {
+    fn ready_info(&self) -> ReadyNode {
         let listeners = &self.context.broker.view.settings.listeners;
         let addresses = listeners.iter();
         ReadyNode {
             addresses: addresses
-                .map(|l| {
-                    if l.advertises_local_address {
-                        ("localhost".to_owned(), l.bind_port)
+                .map(|listener| {
+                    if listener.advertises_local_address {
+                        ("localhost".to_owned(), listener.bind_port)
                     } else {
-                        (l.advertised_host.clone(), l.advertised_port)
+                        (listener.advertised_host.clone(), listener.advertised_port)
                     }
                 })
                 .collect(),
-            bound: listeners
+            bound_listeners: listeners
                 .iter()
-                .map(|l| (l.name.clone(), l.bind_host.clone(), l.bind_port))
+                .map(|listener| (listener.name.clone(), listener.bind_host.clone(), listener.bind_port))
                 .collect(),
             startup_time: Duration::from_nanos(self.context.clock.now().mono.0),
             broker: Arc::new(InProcessBroker(self.context.clone())),
@@ -328,14 +328,14 @@ impl Node {
     }
 
     /// Requests a controlled shutdown. Returns true if the node had to halt meanwhile.
-    async fn shut_down_controlled(&mut self) -> bool {
+    async fn run_controlled_shutdown(&mut self) -> bool {
         if !self.controlled_shutdown {
             return false;
         }
         let _progress = ShutdownProgress::begin(
             "the controller to move this broker's partition leaderships to other brokers",
         );
-        self.context.post(LifecycleEvent::Stop.into());
+        self.context.dispatch_action(LifecycleEvent::Stop.into());
         let outcome = tokio::time::timeout(CONTROLLED_SHUTDOWN_TIMEOUT, async {
             loop {
                 match self.node_events.recv().await {
@@ -353,17 +353,17 @@ impl Node {
 
     /// Stops the mailboxes in order and writes the clean shutdown markers.
     fn close(self, peers: JoinHandle<()>, stopping: &ShutdownProgress) {
-        stopping.wait_for("requests and replication in progress to finish");
+        stopping.set_stage("requests and replication in progress to finish");
         self.mailboxes.stop(&self.context);
-        stopping.wait_for("all logs to be flushed to disk");
+        stopping.set_stage("all logs to be flushed to disk");
         let partitions = &self.context.broker.partitions;
         partitions.close(self.context.clock.now());
-        stopping.wait_for("another controller to take over the quorum");
+        stopping.set_stage("another controller to take over the quorum");
         self.last_mailboxes.stop(&self.context);
-        self.context.stop_peers();
+        self.context.stop_peer_connections();
         drop(peers.join());
-        self.context.stop_waiters();
-        drop(self.waiters.join());
+        self.context.stop_expiration_thread();
+        drop(self.expiration_thread.join());
         info!("stopped");
     }
 }
@@ -380,12 +380,12 @@ fn stop_signal(
             "told so"
         }));
     }
-    let mut term = signal(SignalKind::terminate()).map_err(ServerError::Signals)?;
-    let mut int = signal(SignalKind::interrupt()).map_err(ServerError::Signals)?;
+    let mut sigterm = signal(SignalKind::terminate()).map_err(ServerError::Signals)?;
+    let mut sigint = signal(SignalKind::interrupt()).map_err(ServerError::Signals)?;
     Ok(Box::pin(async move {
         tokio::select! {
-            _ = term.recv() => "SIGTERM",
-            _ = int.recv() => "SIGINT",
+            _ = sigterm.recv() => "SIGTERM",
+            _ = sigint.recv() => "SIGINT",
         }
     }))
 }

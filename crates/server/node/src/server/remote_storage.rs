@@ -43,16 +43,16 @@ pub fn open(config: &NodeConfig, clock: Clock) -> Result<Option<Opened>, ServerE
     Ok(Some(opened))
 }
 
-pub fn watch(remote: &Opened, node: &Arc<NodeContext>) {
+pub fn start_background_tasks(remote: &Opened, node: &Arc<NodeContext>) {
     let (storage, location) = (&remote.storage, remote.location.clone());
     let runtime = storage.runtime();
     let backup_node = node.clone();
-    start_backups(&node.broker, move |action| backup_node.post(action));
-    runtime.spawn(Box::pin(maintain(storage.clone(), node.clone())));
-    runtime.spawn(Box::pin(probe(storage.clone(), node.clone(), location)));
+    start_backups(&node.broker, move |action| backup_node.dispatch_action(action));
+    runtime.spawn(Box::pin(run_maintenance(storage.clone(), node.clone())));
+    runtime.spawn(Box::pin(probe_periodically(storage.clone(), node.clone(), location)));
 }
 
-async fn maintain(storage: Arc<RemoteStorage>, node: Arc<NodeContext>) {
+async fn run_maintenance(storage: Arc<RemoteStorage>, node: Arc<NodeContext>) {
     loop {
         let limits = ReadLimits::of(node.broker.view.layers().current());
         storage.maintain(limits);
@@ -60,9 +60,9 @@ async fn maintain(storage: Arc<RemoteStorage>, node: Arc<NodeContext>) {
     }
 }
 
-async fn probe(storage: Arc<RemoteStorage>, node: Arc<NodeContext>, location: String) {
+async fn probe_periodically(storage: Arc<RemoteStorage>, node: Arc<NodeContext>, location: String) {
     // Only then is it known whether the cluster is read-only.
-    node.until_unfenced().await;
+    node.wait_until_unfenced().await;
     storage
         .gate()
         .configure(node.broker.view.layers().current());

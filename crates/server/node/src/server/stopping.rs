@@ -13,11 +13,11 @@ const LOG_INTERVAL: Duration = Duration::from_secs(2);
 pub struct ShutdownProgress(Option<Sender<&'static str>>);
 
 impl ShutdownProgress {
-    /// `first` describes the first stage.
-    pub fn begin(first: &'static str) -> ShutdownProgress {
+    /// `first_stage` describes the first stage.
+    pub fn begin(first_stage: &'static str) -> ShutdownProgress {
         let (sender, stages) = channel();
         let log_progress = move || {
-            let mut stage = first;
+            let mut stage = first_stage;
             loop {
                 match stages.recv_timeout(LOG_INTERVAL) {
                     Ok(next) => stage = next,
@@ -31,7 +31,7 @@ impl ShutdownProgress {
         ShutdownProgress(spawned.is_ok().then_some(sender))
     }
 
-    pub fn wait_for(&self, stage: &'static str) {
+    pub fn set_stage(&self, stage: &'static str) {
         if let Some(sender) = &self.0 {
             // The thread ends when the sender is dropped.
             let _ = sender.send(stage);

@@ -22,7 +22,7 @@ type ThreadStarter = Box<dyn FnOnce(Arc<NodeContext>) -> io::Result<JoinHandle<(
 /// Threads that are not started yet.
 #[derive(Default)]
 pub struct MailboxThreads {
-    starts: Vec<ThreadStarter>,
+    starters: Vec<ThreadStarter>,
     /// The posts that finish the mailboxes.
     stops: Vec<Action>,
 }
@@ -39,8 +39,8 @@ impl MailboxThreads {
             return sender; // its feature is disabled
         }
         let name = name.to_owned();
-        let start = move |node| Ok(threads::mailbox(name, node, events, mailbox));
-        self.starts.push(Box::new(start));
+        let start = move |node| Ok(threads::spawn_mailbox_thread(name, node, events, mailbox));
+        self.starters.push(Box::new(start));
         sender
     }
 
@@ -49,7 +49,7 @@ impl MailboxThreads {
         &mut self,
         name: &str,
         mailbox: M,
-        find: impl Fn(&Senders) -> &SharedMailbox<M> + Send + 'static,
+        find_mailbox: impl Fn(&Senders) -> &SharedMailbox<M> + Send + 'static,
     ) -> SharedMailbox<M>
     where
         M: Mailbox + Send + 'static,
@@ -57,8 +57,8 @@ impl MailboxThreads {
     {
         let (thread, wakeups) = channel();
         let name = name.to_owned();
-        let start = move |node| Ok(threads::shared_mailbox(name, node, wakeups, find));
-        self.starts.push(Box::new(start));
+        let start = move |node| Ok(threads::spawn_shared_mailbox_thread(name, node, wakeups, find_mailbox));
+        self.starters.push(Box::new(start));
         SharedMailbox::new(mailbox, thread)
     }
 
@@ -70,10 +70,10 @@ impl MailboxThreads {
     {
         let (sender, events) = unbounded_channel();
         let (calls, call_receiver) = unbounded_channel();
-        let (returned, name) = (calls.clone(), name.to_owned());
-        self.starts.push(Box::new(move |node| {
-            let dispatch = peers::dispatch(node.clone(), call_receiver, returned);
-            let task = threads::mailbox_task(name.clone(), node, events, mailbox);
+        let (requeued_calls, name) = (calls.clone(), name.to_owned());
+        self.starters.push(Box::new(move |node| {
+            let dispatch = peers::dispatch(node.clone(), call_receiver, requeued_calls);
+            let task = threads::run_mailbox_task(name.clone(), node, events, mailbox);
             let main = async move {
                 if is_low_priority {
                     thread::lower_priority();
@@ -89,7 +89,7 @@ impl MailboxThreads {
     }
 
     pub fn start(self, node: &Arc<NodeContext>) -> io::Result<RunningMailboxes> {
-        let starts = self.starts.into_iter();
+        let starts = self.starters.into_iter();
         let threads: io::Result<_> = starts.map(|start| start(node.clone())).collect();
         Ok(RunningMailboxes {
             threads: threads?,
@@ -131,7 +131,7 @@ impl RunningMailboxes {
     /// Tells all of them to stop, and waits for their threads.
     pub fn stop(self, node: &NodeContext) {
         for action in self.stops {
-            node.post(action);
+            node.dispatch_action(action);
         }
         for thread in self.threads {
             drop(thread.join());

@@ -28,12 +28,12 @@ use crate::threads::network_threads::NetworkThreads;
 pub const NETWORK_THREADS: &str = "network";
 /// A request takes microseconds, so one that is still executing at the next check is blocking its thread.
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
-/// After this many idle checks, the `watch` thread sleeps until a request starts, or for [`IDLE_SLEEP_MAX`].
+/// After this many idle checks, the `spawn_watchdog` thread sleeps until a request starts, or for [`IDLE_SLEEP_MAX`].
 const IDLE_CHECKS_MAX: u32 = 5;
 const IDLE_SLEEP_MAX: Duration = Duration::from_secs(1);
 
 /// Runs a mailbox on a thread until its senders are gone, or it is finished.
-pub fn mailbox<M>(
+pub fn spawn_mailbox_thread<M>(
     name: String,
     node: Arc<NodeContext>,
     events: Receiver<M::Event>,
@@ -54,7 +54,7 @@ where
 }
 
 /// Runs the dedicated thread of a mailbox that network threads may also step.
-pub fn shared_mailbox<M>(
+pub fn spawn_shared_mailbox_thread<M>(
     name: String,
     node: Arc<NodeContext>,
     wakeups: Receiver<()>,
@@ -74,14 +74,14 @@ where
                     return;
                 }
                 let finished = shared.step(&node.clock, &mut out);
-                node.deliver(&mut out);
+                node.deliver_outbox(&mut out);
                 if finished {
                     return;
                 }
             }
         }));
         if result.is_err() {
-            node.post(Action::Halt(format!(
+            node.dispatch_action(Action::Halt(format!(
                 "the {name} thread broke an invariant"
             )));
         }
@@ -89,7 +89,7 @@ where
 }
 
 /// Runs a mailbox as a task.
-pub async fn mailbox_task<M: Mailbox>(
+pub async fn run_mailbox_task<M: Mailbox>(
     name: String,
     node: Arc<NodeContext>,
     mut events: UnboundedReceiver<M::Event>,
@@ -126,7 +126,7 @@ fn step_mailbox<M: Mailbox>(
             Some(event) => mailbox.step(event, now, out),
             None => mailbox.tick(now, out),
         }
-        node.deliver(out);
+        node.deliver_outbox(out);
         if let Some(counts) = node.broker.view.counts.mailbox(name) {
             let end = node.clock.now().mono;
             counts.record_event(end.since(now.mono), end);
@@ -134,7 +134,7 @@ fn step_mailbox<M: Mailbox>(
         !mailbox.is_finished()
     }));
     result.unwrap_or_else(|_| {
-        node.post(Action::Halt(format!(
+        node.dispatch_action(Action::Halt(format!(
             "the {name} thread broke an invariant"
         )));
         false
@@ -146,7 +146,7 @@ fn next_event<E>(node: &NodeContext, events: &Receiver<E>, deadline: Instant) ->
     if deadline == Instant::NEVER {
         return events.recv().ok().map(Some);
     }
-    match events.recv_timeout(node.clock.until(deadline)) {
+    match events.recv_timeout(node.clock.duration_until(deadline)) {
         Ok(event) => Some(Some(event)),
         Err(RecvTimeoutError::Timeout) => Some(None),
         Err(RecvTimeoutError::Disconnected) => None,
@@ -160,8 +160,8 @@ impl Workers for LogThreads {
     fn run(&self, parallelism: usize, count: usize, job: &(dyn Fn(usize) + Sync)) {
         let next = AtomicUsize::new(0);
         let work = || {
-            let take = || Some(next.fetch_add(1, Ordering::Relaxed)).filter(|index| *index < count);
-            while let Some(index) = take() {
+            let next_index = || Some(next.fetch_add(1, Ordering::Relaxed)).filter(|index| *index < count);
+            while let Some(index) = next_index() {
                 job(index);
             }
         };
@@ -179,14 +179,14 @@ impl Workers for LogThreads {
 }
 
 /// Monitors the network threads and the log directories, checking frequently while requests are executing.
-pub fn watch(node: Arc<NodeContext>, network: Arc<NetworkThreads>, runtime: Handle) -> JoinHandle<()> {
+pub fn spawn_watchdog(node: Arc<NodeContext>, network: Arc<NetworkThreads>, runtime: Handle) -> JoinHandle<()> {
     spawn("watch", move || {
-        let mut dir_latency = IoWatchdog::new(node.broker.partitions.clone());
+        let mut io_watchdog = IoWatchdog::new(node.broker.partitions.clone());
         let mut out = Outbox::default();
         let mut idle_checks = 0;
         loop {
             let is_idle = idle_checks >= IDLE_CHECKS_MAX;
-            if !network.pause(
+            if !network.sleep_between_checks(
                 if is_idle {
                     IDLE_SLEEP_MAX
                 } else {
@@ -197,22 +197,22 @@ pub fn watch(node: Arc<NodeContext>, network: Arc<NetworkThreads>, runtime: Hand
                 return;
             }
             // Mark slow directories first, so that the requests that are unblocked next avoid them.
-            let has_pending_io = dir_latency.check(node.clock.now(), &mut out);
+            let has_pending_io = io_watchdog.check(node.clock.now(), &mut out);
             network.set_limit(node.broker.view.request_threads());
-            let is_busy = network.check(&runtime).is_busy;
+            let is_busy = network.check_blocked_threads(&runtime).is_busy;
             idle_checks = if is_busy || has_pending_io {
                 0
             } else {
                 idle_checks + 1
             };
-            node.deliver(&mut out);
+            node.deliver_outbox(&mut out);
             node.replace_stuck_threads();
         }
     })
 }
 
 /// Completes expired parked requests. The thread is woken only for a deadline earlier than its next one.
-pub fn waiters(node: Arc<NodeContext>, wakeups: Receiver<bool>) -> JoinHandle<()> {
+pub fn spawn_expiration_thread(node: Arc<NodeContext>, wakeups: Receiver<bool>) -> JoinHandle<()> {
     spawn("waiters", move || {
         let mut out = Outbox::default();
         loop {
@@ -224,7 +224,7 @@ pub fn waiters(node: Arc<NodeContext>, wakeups: Receiver<bool>) -> JoinHandle<()
                 return;
             }
             node.broker.waiting.expire(node.clock.now(), &mut out);
-            node.deliver(&mut out);
+            node.deliver_outbox(&mut out);
         }
     })
 }

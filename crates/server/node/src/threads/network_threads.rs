@@ -37,7 +37,7 @@ thread_local! {
 pub struct NetworkRuntime {
     pub runtime: Runtime,
     pub threads: Arc<NetworkThreads>,
-    _watch_guard: WatchdogStopGuard,
+    _watchdog_guard: WatchdogStopGuard,
 }
 
 struct WatchdogStopGuard(Arc<NetworkThreads>);
@@ -45,21 +45,21 @@ struct WatchdogStopGuard(Arc<NetworkThreads>);
 impl Drop for WatchdogStopGuard {
     fn drop(&mut self) {
         self.0.state().has_stopped = true;
-        self.0.watch_wakeup.notify_all();
+        self.0.watchdog_wakeup.notify_all();
     }
 }
 
 impl NetworkRuntime {
     /// Starts a runtime that executes the requests of `concurrency` connections at a time.
     pub fn start(name: &str, concurrency: usize) -> io::Result<NetworkRuntime> {
-        let spare = concurrency.max(SPARE_THREADS_MIN);
+        let spare_threads = concurrency.max(SPARE_THREADS_MIN);
         let threads = Arc::new(NetworkThreads {
             concurrency,
-            spare,
+            spare_threads,
             permits: Semaphore::new(concurrency),
-            revoked: AtomicUsize::new(0),
-            on_workers: AtomicUsize::new(0),
-            cold_reads: Arc::new(Semaphore::new(spare)),
+            revoked_permits: AtomicUsize::new(0),
+            busy_workers: AtomicUsize::new(0),
+            uncached_read_permits: Arc::new(Semaphore::new(spare_threads)),
             tasks: RespawnableTasks::default(),
             state: Mutex::new(WatchdogState {
                 threads: Vec::new(),
@@ -67,25 +67,25 @@ impl NetworkRuntime {
                 permits: concurrency,
                 has_stopped: false,
             }),
-            is_watch_asleep: AtomicBool::new(false),
-            watch_wakeup: Condvar::new(),
+            is_watchdog_asleep: AtomicBool::new(false),
+            watchdog_wakeup: Condvar::new(),
         });
         let watched = threads.clone();
         let runtime = Builder::new_multi_thread()
             .worker_threads(concurrency + 1)
             // For blocked requests, cold reads of responses, handlers that wait for a device, and a raised limit.
-            .max_blocking_threads(3 * spare + concurrency)
+            .max_blocking_threads(3 * spare_threads + concurrency)
             .thread_name(name)
             .thread_stack_size(STACK_BYTES)
             .on_thread_start(move || {
-                watched.add_this_thread();
+                watched.register_current_thread();
                 milena_disk::set_blocking_hook(wait_for_device);
             })
             .enable_all()
             .build()?;
         Ok(NetworkRuntime {
             runtime,
-            _watch_guard: WatchdogStopGuard(threads.clone()),
+            _watchdog_guard: WatchdogStopGuard(threads.clone()),
             threads,
         })
     }
@@ -100,39 +100,39 @@ impl NetworkRuntime {
     }
 }
 
-fn current() -> Option<Arc<NetworkThreads>> {
+fn current_network_threads() -> Option<Arc<NetworkThreads>> {
     THREAD_ACTIVITY.with(|cell| cell.get().map(|cell| cell.threads.clone()))
 }
 
 /// Spawns a task on the current runtime. On a network thread, it is one that can be spawned again.
 pub fn spawn(task: impl Future<Output = ()> + Send + 'static) {
-    match current() {
+    match current_network_threads() {
         Some(threads) => threads.tasks.spawn(&Handle::current(), task),
         None => drop(tokio::spawn(task)),
     }
 }
 
-/// Runs `requests`, which may block the thread. On a network thread, this waits for a permit first.
-pub async fn execute(requests: impl FnOnce()) {
-    let exhausted = THREAD_ACTIVITY.with(|cell| {
+/// Runs `run_requests`, which may block the thread. On a network thread, this waits for a permit first.
+pub async fn execute(run_requests: impl FnOnce()) {
+    let without_permit = THREAD_ACTIVITY.with(|cell| {
         let threads = &cell.get()?.threads;
         let acquired = threads.permits.try_acquire().map(|permit| permit.forget());
         acquired.is_err().then(|| threads.clone())
     });
-    if let Some(threads) = exhausted {
+    if let Some(threads) = without_permit {
         let permit = threads.permits.acquire().await;
         permit.expect("the semaphore is never closed").forget();
     }
     THREAD_ACTIVITY.with(|cell| match cell.get() {
-        Some(activity) => activity.run(requests),
-        None => requests(),
+        Some(activity) => activity.run(run_requests),
+        None => run_requests(),
     });
 }
 
 /// Runs `read`, which waits for a device, on another thread.
-pub async fn read_cold(read: impl FnOnce() + Send + 'static) -> io::Result<()> {
-    let permit = match current() {
-        Some(threads) => threads.cold_reads.clone().acquire_owned().await.ok(),
+pub async fn read_uncached(read: impl FnOnce() + Send + 'static) -> io::Result<()> {
+    let permit = match current_network_threads() {
+        Some(threads) => threads.uncached_read_permits.clone().acquire_owned().await.ok(),
         None => None,
     };
     let reading = spawn_blocking(move || {
@@ -149,16 +149,16 @@ fn wait_for_device(wait: &mut dyn FnMut()) {
             return block_in_place(wait);
         };
         activity.return_permit();
-        activity.step();
+        activity.toggle_busy();
         block_in_place(wait);
-        activity.step();
+        activity.toggle_busy();
     });
 }
 
 /// Whether a network thread executes requests.
 struct ThreadActivity {
     /// Grows by one when an execution begins and when it ends, so it is odd while the thread is busy.
-    count: AtomicU64,
+    transition_count: AtomicU64,
     threads: Arc<NetworkThreads>,
 }
 
@@ -171,11 +171,11 @@ struct ExecutionGuard<'a> {
 impl Drop for ExecutionGuard<'_> {
     fn drop(&mut self) {
         if self.is_on_worker {
-            let on_workers = &self.activity.threads.on_workers;
-            on_workers.fetch_sub(1, Ordering::Release);
+            let busy_workers = &self.activity.threads.busy_workers;
+            busy_workers.fetch_sub(1, Ordering::Release);
         }
         if self.activity.is_busy() {
-            self.activity.step();
+            self.activity.toggle_busy();
         }
         self.activity.return_permit();
     }
@@ -183,27 +183,27 @@ impl Drop for ExecutionGuard<'_> {
 
 impl ThreadActivity {
     /// The caller has taken a permit, which this returns.
-    fn run(&self, requests: impl FnOnce()) {
+    fn run(&self, run_requests: impl FnOnce()) {
         let threads = &self.threads;
         HAS_PERMIT.set(true);
-        self.step();
+        self.toggle_busy();
         let increment = |count| (count < threads.concurrency).then_some(count + 1);
-        let counted =
-            (threads.on_workers).fetch_update(Ordering::AcqRel, Ordering::Acquire, increment);
+        let reserved_worker =
+            (threads.busy_workers).fetch_update(Ordering::AcqRel, Ordering::Acquire, increment);
         let execution = ExecutionGuard {
             activity: self,
-            is_on_worker: counted.is_ok(),
+            is_on_worker: reserved_worker.is_ok(),
         };
         if execution.is_on_worker {
-            requests();
+            run_requests();
         } else {
-            block_in_place(requests);
+            block_in_place(run_requests);
         }
     }
 
     fn return_permit(&self) {
         let decrement = |count: usize| count.checked_sub(1);
-        let revoked = &self.threads.revoked;
+        let revoked = &self.threads.revoked_permits;
         if HAS_PERMIT.replace(false)
             && (revoked.fetch_update(Ordering::AcqRel, Ordering::Acquire, decrement)).is_err()
         {
@@ -212,16 +212,16 @@ impl ThreadActivity {
     }
 
     /// Only the thread itself calls this.
-    fn step(&self) {
-        let next = self.count.load(Ordering::Relaxed) + 1;
-        self.count.store(next, Ordering::Relaxed);
-        if self.threads.is_watch_asleep.load(Ordering::Relaxed) {
-            self.threads.wake_watch();
+    fn toggle_busy(&self) {
+        let next = self.transition_count.load(Ordering::Relaxed) + 1;
+        self.transition_count.store(next, Ordering::Relaxed);
+        if self.threads.is_watchdog_asleep.load(Ordering::Relaxed) {
+            self.threads.wake_watchdog();
         }
     }
 
     fn is_busy(&self) -> bool {
-        self.count.load(Ordering::Relaxed) % 2 == 1
+        self.transition_count.load(Ordering::Relaxed) % 2 == 1
     }
 }
 
@@ -245,18 +245,18 @@ struct WatchdogState {
 pub struct NetworkThreads {
     concurrency: usize,
     /// At most this many permits are added.
-    spare: usize,
+    spare_threads: usize,
     permits: Semaphore,
     /// Added permits that are no longer needed, but still in use. They are not returned to the semaphore.
-    revoked: AtomicUsize,
+    revoked_permits: AtomicUsize,
     /// Number of workers that execute requests outside of `block_in_place`; at most `concurrency`.
-    on_workers: AtomicUsize,
-    cold_reads: Arc<Semaphore>,
+    busy_workers: AtomicUsize,
+    uncached_read_permits: Arc<Semaphore>,
     tasks: RespawnableTasks,
     state: Mutex<WatchdogState>,
     /// The thread `watch` sleeps until a request begins.
-    is_watch_asleep: AtomicBool,
-    watch_wakeup: Condvar,
+    is_watchdog_asleep: AtomicBool,
+    watchdog_wakeup: Condvar,
 }
 
 /// The state of the network threads.
@@ -273,9 +273,9 @@ impl NetworkThreads {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn add_this_thread(self: &Arc<NetworkThreads>) {
+    fn register_current_thread(self: &Arc<NetworkThreads>) {
         let activity = Arc::new(ThreadActivity {
-            count: AtomicU64::new(0),
+            transition_count: AtomicU64::new(0),
             threads: self.clone(),
         });
         self.state().threads.push(WatchedThread {
@@ -286,21 +286,21 @@ impl NetworkThreads {
         THREAD_ACTIVITY.with(|cell| _ = cell.set(activity));
     }
 
-    /// Sets the number of permits, which the next [`NetworkThreads::check`] applies. Requests beyond the number of
+    /// Sets the number of permits, which the next [`NetworkThreads::check_blocked_threads`] applies. Requests beyond the number of
     /// workers run in [`block_in_place`].
     pub fn set_limit(&self, limit: usize) {
         self.state().limit = limit;
     }
 
     /// Finds the blocked threads, and lets other threads do their work. Call this from outside of the runtime.
-    pub fn check(&self, runtime: &Handle) -> ThreadStatus {
+    pub fn check_blocked_threads(&self, runtime: &Handle) -> ThreadStatus {
         let (mut status, mut needs_respawn) = (ThreadStatus::default(), false);
         let mut state = self.state();
         state.threads.retain_mut(|watched| {
             let Some(activity) = watched.activity.upgrade() else {
                 return false;
             };
-            let count = activity.count.load(Ordering::Relaxed);
+            let count = activity.transition_count.load(Ordering::Relaxed);
             let (is_busy, has_progressed) = (count % 2 == 1, count != watched.last_count);
             watched.last_count = count;
             status.is_busy |= is_busy || has_progressed;
@@ -313,14 +313,14 @@ impl NetworkThreads {
             }
             true
         });
-        let needed = state.limit + status.blocked.min(self.spare);
+        let needed = state.limit + status.blocked.min(self.spare_threads);
         let before = std::mem::replace(&mut state.permits, needed);
         drop(state);
         if needed > before {
             self.permits.add_permits(needed - before);
         } else if needed < before {
             let in_use = before - needed - self.permits.forget_permits(before - needed);
-            self.revoked.fetch_add(in_use, Ordering::AcqRel);
+            self.revoked_permits.fetch_add(in_use, Ordering::AcqRel);
         }
         if status.blocked > 0 {
             // The blocked worker may have been the one that polled the sockets. A new task wakes an idle one.
@@ -332,26 +332,26 @@ impl NetworkThreads {
         status
     }
 
-    /// Sleeps between two checks. With `until_request`, it also wakes when a thread starts a request. Returns `false`
+    /// Sleeps between two checks. With `wakes_on_request`, it also wakes when a thread starts a request. Returns `false`
     /// if the node is stopping.
-    pub fn pause(&self, duration: Duration, until_request: bool) -> bool {
+    pub fn sleep_between_checks(&self, duration: Duration, wakes_on_request: bool) -> bool {
         let state = self.state();
-        self.is_watch_asleep.store(until_request, Ordering::Relaxed);
+        self.is_watchdog_asleep.store(wakes_on_request, Ordering::Relaxed);
         let keeps_sleeping = |state: &mut WatchdogState| {
-            !state.has_stopped && (!until_request || self.is_watch_asleep.load(Ordering::Relaxed))
+            !state.has_stopped && (!wakes_on_request || self.is_watchdog_asleep.load(Ordering::Relaxed))
         };
         let woken = self
-            .watch_wakeup
+            .watchdog_wakeup
             .wait_timeout_while(state, duration, keeps_sleeping);
         let (state, _) = woken.unwrap_or_else(PoisonError::into_inner);
-        self.is_watch_asleep.store(false, Ordering::Relaxed);
+        self.is_watchdog_asleep.store(false, Ordering::Relaxed);
         !state.has_stopped
     }
 
-    fn wake_watch(&self) {
+    fn wake_watchdog(&self) {
         let _state = self.state();
-        self.is_watch_asleep.store(false, Ordering::Relaxed);
-        self.watch_wakeup.notify_all();
+        self.is_watchdog_asleep.store(false, Ordering::Relaxed);
+        self.watchdog_wakeup.notify_all();
     }
 }
 
@@ -378,7 +378,7 @@ mod tests {
         mut condition: impl FnMut(ThreadStatus) -> bool,
     ) {
         let deadline = Instant::now() + TEST_TIMEOUT;
-        while !condition(network.threads.check(network.runtime.handle())) {
+        while !condition(network.threads.check_blocked_threads(network.runtime.handle())) {
             assert!(Instant::now() < deadline, "timed out: {description}");
             std::thread::sleep(Duration::from_millis(1));
         }
@@ -401,7 +401,7 @@ mod tests {
 
     fn permits(network: &NetworkRuntime) -> usize {
         let threads = &network.threads;
-        let revoked = threads.revoked.load(Ordering::Acquire);
+        let revoked = threads.revoked_permits.load(Ordering::Acquire);
         threads.permits.available_permits().saturating_sub(revoked)
     }
 
@@ -430,7 +430,7 @@ mod tests {
         let network = network();
         for limit in [2 * CONCURRENCY, 1, CONCURRENCY] {
             network.threads.set_limit(limit);
-            network.threads.check(network.runtime.handle());
+            network.threads.check_blocked_threads(network.runtime.handle());
             assert_eq!(permits(&network), limit);
         }
     }
@@ -439,7 +439,7 @@ mod tests {
     fn a_task_that_a_blocked_thread_has_woken_runs() {
         let network = network();
         let ((waiting, is_waiting), (done, is_done)) = (channel(), channel());
-        let ((wake, woken), (_holds, released)) = (oneshot::channel(), channel::<()>());
+        let ((wake, woken), (_blocker, released)) = (oneshot::channel(), channel::<()>());
         network.spawn(async move {
             waiting.send(()).expect("the test waits");
             let _ = woken.await;
@@ -471,15 +471,15 @@ mod tests {
                 .recv_timeout(TEST_TIMEOUT)
                 .expect("a permit is free");
         }
-        network.threads.check(network.runtime.handle());
+        network.threads.check_blocked_threads(network.runtime.handle());
         assert_eq!(
-            network.threads.check(network.runtime.handle()),
+            network.threads.check_blocked_threads(network.runtime.handle()),
             ThreadStatus::default()
         );
         drop(blockers);
         watch_until(&network, "all workers are free", |status| {
-            let on_workers = network.threads.on_workers.load(Ordering::Acquire);
-            !status.is_busy && on_workers == 0 && permits(&network) == CONCURRENCY
+            let busy_workers = network.threads.busy_workers.load(Ordering::Acquire);
+            !status.is_busy && busy_workers == 0 && permits(&network) == CONCURRENCY
         });
     }
 

@@ -88,8 +88,8 @@ impl TaskEntry {
             }
             Poll::Ready(())
         }));
-        if let Some(earlier) = state.task.replace(task.abort_handle()) {
-            earlier.abort();
+        if let Some(previous_task) = state.task.replace(task.abort_handle()) {
+            previous_task.abort();
         }
     }
 }
@@ -110,7 +110,7 @@ mod tests {
     #[test]
     fn a_future_keeps_its_state_and_leaves_nothing_behind() {
         let runtime = Builder::new_current_thread().build().expect("a runtime");
-        let settle = || {
+        let run_until_idle = || {
             for _ in 0..10 {
                 runtime.block_on(tokio::task::yield_now());
             }
@@ -121,13 +121,13 @@ mod tests {
             let _ = reply.send(received.await);
         });
         for _ in 0..3 {
-            settle();
+            run_until_idle();
             tasks.respawn_all(runtime.handle());
         }
-        settle();
+        run_until_idle();
         assert_eq!(runtime.metrics().num_alive_tasks(), 1);
         send.send(7).expect("the future is alive");
-        settle();
+        run_until_idle();
         assert_eq!(replied.try_recv(), Ok(Ok(7)));
         assert_eq!(runtime.metrics().num_alive_tasks(), 0);
         assert!(lock(&tasks.table).is_empty());

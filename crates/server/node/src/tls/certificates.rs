@@ -24,17 +24,17 @@ const DAY_SECONDS: i64 = 24 * 60 * 60;
 const EXPIRY_WARNING_DAYS: [i64; 4] = [0, 1, 7, 30];
 
 /// Warns if a listener requests client certificates and trusts every public CA.
-fn warn_of_public_trust(config: &NodeConfig, references: &ProviderReferences, name: &str) {
+fn warn_if_trusting_public_cas(config: &NodeConfig, references: &ProviderReferences, name: &str) {
     let listener = ListenerTlsSettings {
         config,
         references,
         name,
     };
     let requests_certificates = listener
-        .key("ssl.client.auth")
+        .value_of("ssl.client.auth")
         .is_some_and(|auth| auth != "none");
     let trust = ["ssl.truststore.location", "ssl.truststore.certificates"];
-    if requests_certificates && trust.iter().all(|key| listener.key(key).is_none()) {
+    if requests_certificates && trust.iter().all(|key| listener.value_of(key).is_none()) {
         warn!(
             listener = name,
             "ssl.truststore.location is not set: every client with a certificate from a public CA is accepted"
@@ -93,12 +93,12 @@ struct ReloadableTls<T> {
 
 struct ReloadState {
     /// What the current configuration was built from.
-    applied: TlsSnapshot,
+    applied_snapshot: TlsSnapshot,
     stores: Stores,
     /// A newer snapshot that could not be applied completely, and the number of polls that have seen it.
-    failed: Option<(TlsSnapshot, u64)>,
+    failed_snapshot: Option<(TlsSnapshot, u64)>,
     /// The [`EXPIRY_WARNING_DAYS`] that were logged, each with the subject and expiry time of its certificate.
-    warned: BTreeSet<(i64, String, i64)>,
+    logged_warnings: BTreeSet<(i64, String, i64)>,
 }
 
 /// A configuration that can replace the current one.
@@ -112,38 +112,38 @@ struct TlsUpdate<T> {
 struct ReloadFailure<T> {
     reason: TlsConfigError,
     /// A configuration with one new store and one current store, if that is usable.
-    partial: Option<Box<TlsUpdate<T>>>,
+    partial_update: Option<Box<TlsUpdate<T>>>,
 }
 
 impl ReloadState {
     /// Builds the configuration for `snapshot`, reading only what has changed. Until the node serves clients, the rules
     /// for replacing stores do not apply: the properties file may name stores that were replaced long ago.
-    fn prepare<T: TlsConfig>(
+    fn prepare_update<T: TlsConfig>(
         &self,
         listener: &ListenerTlsSettings<'_>,
         snapshot: &TlsSnapshot,
         is_serving: bool,
     ) -> Result<TlsUpdate<T>, ReloadFailure<T>> {
-        let (applied, current) = (&self.applied, &self.stores);
-        let has_new_key = snapshot.key_store != applied.key_store;
+        let (applied, current) = (&self.applied_snapshot, &self.stores);
+        let has_new_key_store = snapshot.key_store != applied.key_store;
         // A change of `ssl.client.auth` may put a trust store to use that was unreadable when it was last loaded.
-        let has_new_trust =
-            snapshot.trust_store != applied.trust_store || snapshot.other != applied.other;
-        let key = if has_new_key {
+        let has_new_trust_store =
+            snapshot.trust_store != applied.trust_store || snapshot.non_store_settings != applied.non_store_settings;
+        let key = if has_new_key_store {
             snapshot.load_key_store(current)
         } else {
             Ok(current.clone())
         };
-        let trust = if has_new_trust {
+        let trust = if has_new_trust_store {
             snapshot.load_trust_store(current)
         } else {
             Ok(current.clone())
         };
-        let update = |stores: Result<Stores, TlsConfigError>,
+        let build_update = |stores: Result<Stores, TlsConfigError>,
                       snapshot: TlsSnapshot|
          -> Result<TlsUpdate<T>, TlsConfigError> {
             let stores = stores?;
-            let tls = T::build(&|key| listener.key(key), &stores)?;
+            let tls = T::build(&|key| listener.value_of(key), &stores)?;
             if is_serving {
                 self.check_replacement(listener, &stores, T::REQUIRES_SAME_NAMES)?;
             }
@@ -156,18 +156,18 @@ impl ReloadState {
         let merged = key
             .clone()
             .and_then(|key| Ok(key.with_trust_store_of(trust.as_ref().map_err(Clone::clone)?)));
-        update(merged, snapshot.clone()).map_err(|reason| {
+        build_update(merged, snapshot.clone()).map_err(|reason| {
             // One bad store must not hold back the other: removing a compromised CA cannot wait for a key store.
-            let (mut old_key, mut old_trust) = (snapshot.clone(), snapshot.clone());
-            old_key.key_store = applied.key_store.clone();
-            old_trust.trust_store = applied.trust_store.clone();
+            let (mut with_old_key_store, mut with_old_trust_store) = (snapshot.clone(), snapshot.clone());
+            with_old_key_store.key_store = applied.key_store.clone();
+            with_old_trust_store.trust_store = applied.trust_store.clone();
             let fallbacks =
-                (has_new_key && has_new_trust).then_some([(trust, old_key), (key, old_trust)]);
+                (has_new_key_store && has_new_trust_store).then_some([(trust, with_old_key_store), (key, with_old_trust_store)]);
             let mut fallbacks = fallbacks.into_iter().flatten();
-            let partial = fallbacks.find_map(|(stores, snapshot)| update(stores, snapshot).ok());
+            let partial = fallbacks.find_map(|(stores, snapshot)| build_update(stores, snapshot).ok());
             ReloadFailure {
                 reason,
-                partial: partial.map(Box::new),
+                partial_update: partial.map(Box::new),
             }
         })
     }
@@ -176,14 +176,14 @@ impl ReloadState {
         &self,
         listener: &ListenerTlsSettings<'_>,
         new: &Stores,
-        keeps_names: bool,
+        requires_same_names: bool,
     ) -> Result<(), Error> {
-        if keeps_names {
-            new.check_names(&self.stores, &|key| listener.key(key))?;
+        if requires_same_names {
+            new.check_names(&self.stores, &|key| listener.value_of(key))?;
         }
         new.check_dates(&self.stores, UnixTime::now())?;
-        if listener.is_between_nodes() {
-            new.check_between_nodes(&self.stores, &|key| listener.key(key), UnixTime::now())?;
+        if listener.is_inter_node() {
+            new.check_between_nodes(&self.stores, &|key| listener.value_of(key), UnixTime::now())?;
         }
         Ok(())
     }
@@ -203,7 +203,7 @@ impl<T: TlsConfig> ReloadableTls<T> {
         let applied = listener.snapshot();
         let load = || -> Result<(T, Stores), TlsConfigError> {
             let stores = applied.load_trust_store(&applied.load_key_store(&Stores::default())?)?;
-            Ok((T::build(&|key| listener.key(key), &stores)?, stores))
+            Ok((T::build(&|key| listener.value_of(key), &stores)?, stores))
         };
         let (tls, stores) = load().map_err(|source| ListenerTlsError {
             listener: name.to_owned(),
@@ -223,10 +223,10 @@ impl<T: TlsConfig> ReloadableTls<T> {
             references: references.clone(),
             active: ArcSwap::from_pointee(tls),
             state: Mutex::new(ReloadState {
-                applied,
+                applied_snapshot: applied,
                 stores,
-                failed: None,
-                warned: BTreeSet::new(),
+                failed_snapshot: None,
+                logged_warnings: BTreeSet::new(),
             }),
         })
     }
@@ -247,27 +247,27 @@ impl<T: TlsConfig> ReloadableTls<T> {
         !self
             .settings(config)
             .snapshot()
-            .has_settings_of(&self.state().applied)
+            .has_same_settings(&self.state().applied_snapshot)
     }
 
     /// Checks a dynamic configuration change before it is stored.
-    fn check(&self, config: &NodeConfig) -> Result<(), TlsConfigError> {
+    fn validate_change(&self, config: &NodeConfig) -> Result<(), TlsConfigError> {
         let listener = self.settings(config);
         let snapshot = listener.snapshot();
         let mut state = self.state();
-        if snapshot == state.applied {
+        if snapshot == state.applied_snapshot {
             return Ok(());
         }
-        let Err(ReloadFailure { reason, partial }) = state.prepare::<T>(&listener, &snapshot, true)
+        let Err(ReloadFailure { reason, partial_update: partial }) = state.prepare_update::<T>(&listener, &snapshot, true)
         else {
             // Setting a location to its current value requests a reload, so the next poll must not be skipped.
-            state.failed = None;
+            state.failed_snapshot = None;
             return Ok(());
         };
         // A bad file is no reason to reject a change that concerns only the other store.
         let covers_change =
-            partial.is_some_and(|partial| partial.snapshot.has_settings_of(&snapshot));
-        if covers_change && !snapshot.has_settings_of(&state.applied) {
+            partial.is_some_and(|partial| partial.snapshot.has_same_settings(&snapshot));
+        if covers_change && !snapshot.has_same_settings(&state.applied_snapshot) {
             Ok(())
         } else {
             Err(reason)
@@ -280,17 +280,17 @@ impl<T: TlsConfig> ReloadableTls<T> {
         let snapshot = listener.snapshot();
         let mut state = self.state();
         let failed = state
-            .failed
+            .failed_snapshot
             .take()
             .filter(|(failed, _)| *failed == snapshot);
-        if snapshot == state.applied {
+        if snapshot == state.applied_snapshot {
             return;
         }
         let polls = failed.map_or(0, |(_, polls)| polls) + 1;
         if polls <= POLLS_BEFORE_WARNING || polls.is_multiple_of(POLLS_BETWEEN_RETRIES) {
-            match state.prepare(&listener, &snapshot, is_serving) {
+            match state.prepare_update(&listener, &snapshot, is_serving) {
                 Ok(update) => return self.apply(update, &mut state, should_log),
-                Err(ReloadFailure { reason, partial }) => {
+                Err(ReloadFailure { reason, partial_update: partial }) => {
                     if let Some(update) = partial {
                         self.apply(*update, &mut state, should_log);
                     }
@@ -304,34 +304,34 @@ impl<T: TlsConfig> ReloadableTls<T> {
                 }
             }
         }
-        state.failed = Some((snapshot, polls));
+        state.failed_snapshot = Some((snapshot, polls));
     }
 
     fn apply(&self, update: TlsUpdate<T>, state: &mut ReloadState, should_log: bool) {
         let listener = &self.listener;
-        let has_new_key = update.snapshot.key_store != state.applied.key_store;
-        let has_new_trust = update.stores.authorities() != state.stores.authorities();
+        let has_new_key_store = update.snapshot.key_store != state.applied_snapshot.key_store;
+        let has_new_trust_store = update.stores.authorities() != state.stores.authorities();
         let leaf = update.tls.certificates().first().cloned();
         self.active.store(Arc::new(update.tls));
-        (state.applied, state.stores) = (update.snapshot, update.stores);
-        if let Some(leaf) = leaf.filter(|_| should_log && has_new_key) {
+        (state.applied_snapshot, state.stores) = (update.snapshot, update.stores);
+        if let Some(leaf) = leaf.filter(|_| should_log && has_new_key_store) {
             let (subject, expiry_date) = (leaf.subject.escape_debug(), &leaf.end_date);
             info!(
                 listener,
                 "new certificate of {subject}, valid until {expiry_date}"
             );
         }
-        if should_log && has_new_trust {
+        if should_log && has_new_trust_store {
             let count = state.stores.authorities().len();
             info!(listener, "new trust store with {count} certificates");
         }
     }
 
     /// Warns about certificates that expire soon. Expired CAs are ignored, because trust stores often keep them.
-    fn warn(&self, now_seconds: i64) {
+    fn warn_of_expiry(&self, now_seconds: i64) {
         let tls = self.active.load();
         let mut state = self.state();
-        let ReloadState { stores, warned, .. } = &mut *state;
+        let ReloadState { stores, logged_warnings: warned, .. } = &mut *state;
         let authorities = stores
             .authorities()
             .iter()
@@ -343,10 +343,10 @@ impl<T: TlsConfig> ReloadableTls<T> {
                 end_date: expiry_date,
                 ..
             } = certificate;
-            let due = warning(expires_at - now_seconds);
-            let due = due.filter(|days| warned.insert((*days, subject.clone(), *expires_at)));
+            let due_days = due_warning_days(expires_at - now_seconds);
+            let due_days = due_days.filter(|days| warned.insert((*days, subject.clone(), *expires_at)));
             let (listener, subject) = (&self.listener, subject.escape_debug());
-            match due {
+            match due_days {
                 None => {}
                 Some(0) => warn!(
                     listener,
@@ -362,7 +362,7 @@ impl<T: TlsConfig> ReloadableTls<T> {
 }
 
 /// The warning that is due for a certificate that expires in this many seconds.
-fn warning(seconds: i64) -> Option<i64> {
+fn due_warning_days(seconds: i64) -> Option<i64> {
     EXPIRY_WARNING_DAYS
         .into_iter()
         .find(|days| seconds <= days * DAY_SECONDS)
@@ -373,8 +373,8 @@ pub struct Certificates {
     /// In the order of `listeners`; `None` for a listener without TLS.
     listeners: Vec<Option<ReloadableTls<ServerTls>>>,
     /// For connections to other nodes; `None` if they do not use TLS.
-    to_brokers: Option<ReloadableTls<ClientTls>>,
-    to_controllers: Option<ReloadableTls<ClientTls>>,
+    broker_client_tls: Option<ReloadableTls<ClientTls>>,
+    controller_client_tls: Option<ReloadableTls<ClientTls>>,
     /// For `metrics.listener`, if it begins with `https://`.
     metrics: Option<ReloadableTls<ServerTls>>,
     references: Arc<ProviderReferences>,
@@ -397,12 +397,12 @@ fn for_metrics(
 }
 
 impl Certificates {
-    /// Loads the stores at startup. `unresolved` holds the properties before config providers were applied.
+    /// Loads the stores at startup. `unresolved_properties` holds the properties before config providers were applied.
     pub fn read(
         config: &NodeConfig,
-        unresolved: Properties,
+        unresolved_properties: Properties,
     ) -> Result<Certificates, ListenerTlsError> {
-        let references = &Arc::new(ProviderReferences::new(unresolved, config));
+        let references = &Arc::new(ProviderReferences::new(unresolved_properties, config));
         let has_tls = |name: &str| {
             let protocol = config.security_protocols().get(name);
             matches!(
@@ -413,7 +413,7 @@ impl Certificates {
         let listeners = config.listeners().iter().map(|listener| {
             let name = listener.endpoint.listener.as_str();
             if has_tls(name) {
-                warn_of_public_trust(config, references, name);
+                warn_if_trusting_public_cas(config, references, name);
             }
             has_tls(name)
                 .then(|| ReloadableTls::new(config, references, name))
@@ -426,14 +426,14 @@ impl Certificates {
         };
         let controllers = config.controller_listener_names().first();
         // A controller sends no requests to brokers: its configuration may lack the keys of their listener.
-        let to_brokers = match client_tls(config.inter_broker_listener()) {
+        let broker_client_tls = match client_tls(config.inter_broker_listener()) {
             Err(_) if !config.is_broker() => None,
             loaded => loaded?,
         };
         Ok(Certificates {
             listeners: listeners.collect::<Result<_, ListenerTlsError>>()?,
-            to_brokers,
-            to_controllers: controllers.map_or(Ok(None), |name| client_tls(name))?,
+            broker_client_tls,
+            controller_client_tls: controllers.map_or(Ok(None), |name| client_tls(name))?,
             metrics: for_metrics(config, references),
             references: references.clone(),
         })
@@ -452,8 +452,8 @@ impl Certificates {
             name,
         };
         listener
-            .key(key)
-            .map(|value| listener.refresh(key, value))
+            .value_of(key)
+            .map(|value| listener.resolve_current(key, value))
             .transpose()
     }
 
@@ -467,57 +467,57 @@ impl Certificates {
         Some(self.metrics.as_ref()?.active.load_full())
     }
 
-    fn servers(&self) -> impl Iterator<Item = &ReloadableTls<ServerTls>> {
+    fn server_configs(&self) -> impl Iterator<Item = &ReloadableTls<ServerTls>> {
         self.listeners.iter().flatten().chain(&self.metrics)
     }
 
     /// For a connection to another node; `None` without TLS.
-    pub fn for_peer(&self, lane: PeerChannel) -> Option<Arc<ClientTls>> {
-        let tls = if lane.is_to_controller() {
-            &self.to_controllers
+    pub fn for_peer(&self, channel: PeerChannel) -> Option<Arc<ClientTls>> {
+        let tls = if channel.is_to_controller() {
+            &self.controller_client_tls
         } else {
-            &self.to_brokers
+            &self.broker_client_tls
         };
         Some(tls.as_ref()?.active.load_full())
     }
 
     pub fn is_empty(&self) -> bool {
-        self.servers().next().is_none()
-            && self.to_brokers.is_none()
-            && self.to_controllers.is_none()
+        self.server_configs().next().is_none()
+            && self.broker_client_tls.is_none()
+            && self.controller_client_tls.is_none()
     }
 
     /// Checks a dynamic configuration change for the listeners that it affects. A change that sets the current values
     /// again affects none: it requests a reload, so all files are checked.
-    pub fn check(&self, config: &NodeConfig) -> Result<(), TlsConfigError> {
-        let clients = || self.to_brokers.iter().chain(&self.to_controllers);
-        let is_reload = !self.servers().any(|tls| tls.is_affected_by(config))
+    pub fn validate_change(&self, config: &NodeConfig) -> Result<(), TlsConfigError> {
+        let clients = || self.broker_client_tls.iter().chain(&self.controller_client_tls);
+        let is_reload = !self.server_configs().any(|tls| tls.is_affected_by(config))
             && !clients().any(|tls| tls.is_affected_by(config));
         let mut servers = self
-            .servers()
+            .server_configs()
             .filter(|tls| is_reload || tls.is_affected_by(config));
-        servers.try_for_each(|tls| tls.check(config))?;
+        servers.try_for_each(|tls| tls.validate_change(config))?;
         let mut clients = clients().filter(|tls| is_reload || tls.is_affected_by(config));
-        clients.try_for_each(|tls| tls.check(config))
+        clients.try_for_each(|tls| tls.validate_change(config))
     }
 
     pub fn reload(&self, config: &NodeConfig, now_seconds: i64, is_serving: bool) {
-        for tls in self.servers() {
+        for tls in self.server_configs() {
             tls.reload(config, true, is_serving);
-            tls.warn(now_seconds);
+            tls.warn_of_expiry(now_seconds);
         }
-        for tls in self.to_brokers.iter().chain(&self.to_controllers) {
+        for tls in self.broker_client_tls.iter().chain(&self.controller_client_tls) {
             // If this node has a listener with this name, that listener has already logged the change.
             let should_log = !self.has_listener(&tls.listener);
             tls.reload(config, should_log, is_serving);
             if should_log {
-                tls.warn(now_seconds);
+                tls.warn_of_expiry(now_seconds);
             }
         }
     }
 
     /// The certificates that listeners present, for the expiry metrics.
-    pub fn presented(&self) -> Vec<ListenerCertificate> {
+    pub fn presented_certificates(&self) -> Vec<ListenerCertificate> {
         let presented = |tls: &ReloadableTls<ServerTls>| {
             let describe = |certificate: &Certificate| ListenerCertificate {
                 listener: tls.listener.clone(),
@@ -594,7 +594,7 @@ mod tests {
             assert!(current.is_affected_by(&config));
             IS_FAILING.store(false, Ordering::Relaxed);
             if is_requested {
-                assert_eq!(current.check(&config), Ok(()));
+                assert_eq!(current.validate_change(&config), Ok(()));
             }
             poll(&config, if is_requested { 1 } else { POLLS_BETWEEN_RETRIES });
             assert!(!current.is_affected_by(&config));
@@ -603,7 +603,7 @@ mod tests {
 
     #[test]
     fn four_warnings_precede_the_expiry_of_a_certificate() {
-        let days = |days: i64| warning(days * DAY_SECONDS + 1);
+        let days = |days: i64| due_warning_days(days * DAY_SECONDS + 1);
         assert_eq!(
             [40, 30, 29, 7, 6, 1, 0, -5].map(days),
             [

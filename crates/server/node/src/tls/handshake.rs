@@ -68,16 +68,16 @@ async fn handshake(stream: TcpStream, tls: &ServerTls, has_sasl: bool) -> Result
         Ok(1..) => {}
         _ => return Err((None, HandshakeError::Closed)),
     }
-    let failed = |error: &io::Error| HandshakeError::Failed(reason(error));
-    let mut hello = LazyConfigAcceptor::new(Acceptor::default(), stream);
-    let started = match (&mut hello).await {
+    let to_handshake_error = |error: &io::Error| HandshakeError::Failed(describe_handshake_error(error));
+    let mut acceptor = LazyConfigAcceptor::new(Acceptor::default(), stream);
+    let started = match (&mut acceptor).await {
         Ok(started) => started,
-        Err(error) => return Err((hello.take_io(), failed(&error))),
+        Err(error) => return Err((acceptor.take_io(), to_handshake_error(&error))),
     };
     let config = tls.config_for(started.client_hello().named_groups());
     let result = started.into_stream(config).into_fallible().await;
     let (stream, session) = result
-        .map_err(|(error, stream)| (Some(stream), failed(&error)))?
+        .map_err(|(error, stream)| (Some(stream), to_handshake_error(&error)))?
         .into_inner();
     let name = certificate_name(&session, tls, has_sasl);
     let mut tls = Box::new(TlsSession::new(session.into()));
@@ -103,7 +103,7 @@ fn certificate_name(
     // Each resumed session issues a new ticket, so without this check a certificate would never expire.
     if session.handshake_kind() == Some(HandshakeKind::Resumed) && !chain.is_empty() {
         let checked = tls.check_client(chain, UnixTime::now());
-        checked.map_err(|error| reason(&io::Error::other(error)))?;
+        checked.map_err(|error| describe_handshake_error(&io::Error::other(error)))?;
     }
     if has_sasl {
         Ok(None)
@@ -113,7 +113,7 @@ fn certificate_name(
 }
 
 /// Describes a handshake failure for the log.
-pub fn reason(error: &io::Error) -> String {
+pub fn describe_handshake_error(error: &io::Error) -> String {
     let inner = error.get_ref().and_then(|inner| inner.downcast_ref());
     let Some(inner) = inner else {
         return match error.kind() {

@@ -55,11 +55,11 @@ impl TlsSession {
         assert!(before < buffer.capacity(), "there is no room to read into");
         loop {
             let is_open = self.read_plaintext(buffer)?;
-            let (count, spare) = (buffer.len() - before, buffer.capacity() - buffer.len());
-            if !is_open || spare == 0 || count >= DECRYPT_BYTES_MAX {
+            let (count, spare_capacity) = (buffer.len() - before, buffer.capacity() - buffer.len());
+            if !is_open || spare_capacity == 0 || count >= DECRYPT_BYTES_MAX {
                 return Poll::Ready(Ok(count));
             }
-            if self.received.is_empty() && self.poll_receive(socket, context, spare)?.is_pending() {
+            if self.received.is_empty() && self.poll_receive(socket, context, spare_capacity)?.is_pending() {
                 self.received = BytesMut::new();
                 return if count > 0 {
                     Poll::Ready(Ok(count))
@@ -102,9 +102,9 @@ impl TlsSession {
             let mut reader = self.session.reader();
             let count = match reader.fill_buf() {
                 Ok([]) => return Ok(false),
-                Ok(plain) => {
-                    let count = plain.len().min(buffer.capacity() - buffer.len());
-                    buffer.extend_from_slice(&plain[..count]);
+                Ok(plaintext) => {
+                    let count = plaintext.len().min(buffer.capacity() - buffer.len());
+                    buffer.extend_from_slice(&plaintext[..count]);
                     count
                 }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,

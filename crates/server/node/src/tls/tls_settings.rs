@@ -30,21 +30,21 @@ pub fn read(path: &Path) -> io::Result<Vec<u8>> {
 pub struct ProviderReferences {
     unresolved: Properties,
     /// The values at startup. A value that differs was set dynamically, and dynamic values are never resolved.
-    initial: BTreeMap<String, String>,
+    startup_values: BTreeMap<String, String>,
 }
 
 impl ProviderReferences {
     pub fn new(unresolved: Properties, config: &NodeConfig) -> ProviderReferences {
         ProviderReferences {
             unresolved,
-            initial: config.originals().clone(),
+            startup_values: config.originals().clone(),
         }
     }
 
     /// Returns the current contents of the setting `name`, whose configured value is `value`.
-    fn refresh(&self, name: &str, value: String) -> Result<String, TlsConfigError> {
+    fn resolve_current(&self, name: &str, value: String) -> Result<String, TlsConfigError> {
         let reference = self.unresolved.get(name).filter(|text| text.contains("${"));
-        let is_static = self.initial.get(name).map(|text| text.trim()) == Some(value.trim());
+        let is_static = self.startup_values.get(name).map(|text| text.trim()) == Some(value.trim());
         let Some(reference) = reference.filter(|_| is_static) else {
             return Ok(value);
         };
@@ -70,21 +70,21 @@ pub struct ListenerTlsSettings<'a> {
 }
 
 impl ListenerTlsSettings<'_> {
-    fn prefixed(&self, key: &str) -> String {
+    fn prefixed_key(&self, key: &str) -> String {
         format!("listener.name.{}.{key}", self.name.to_lowercase())
     }
 
-    pub fn key(&self, key: &str) -> Option<String> {
+    pub fn value_of(&self, key: &str) -> Option<String> {
         let has_sasl =
             self.config.security_protocols().get(self.name) == Some(&SecurityProtocol::SaslSsl);
         if key == "ssl.client.auth" && has_sasl {
             // As in Kafka, a SASL listener requests certificates only if the setting has the listener's prefix.
-            return self.config.originals().get(&self.prefixed(key)).cloned();
+            return self.config.originals().get(&self.prefixed_key(key)).cloned();
         }
         self.config.at_listener(self.name, key)
     }
 
-    pub fn is_between_nodes(&self) -> bool {
+    pub fn is_inter_node(&self) -> bool {
         let mut controllers = self.config.controller_listener_names().iter();
         self.name == self.config.inter_broker_listener()
             || controllers.any(|name| name == self.name)
@@ -97,27 +97,27 @@ impl ListenerTlsSettings<'_> {
         TlsSnapshot {
             key_store: self.store_snapshot(&key_store_keys, "ssl.keystore.location"),
             trust_store: self.store_snapshot(&trust_keys, "ssl.truststore.location"),
-            other: self.values(&NON_STORE_KEYS),
+            non_store_settings: self.values(&NON_STORE_KEYS),
         }
     }
 
     fn values(&self, keys: &[&'static str]) -> SettingValues {
         keys.iter()
-            .filter_map(|key| Some((*key, self.key(key)?)))
+            .filter_map(|key| Some((*key, self.value_of(key)?)))
             .collect()
     }
 
     /// Returns the current contents of `key`, whose configured value is `value`.
-    pub fn refresh(&self, key: &str, value: String) -> Result<String, TlsConfigError> {
-        let prefixed = self.prefixed(key);
+    pub fn resolve_current(&self, key: &str, value: String) -> Result<String, TlsConfigError> {
+        let prefixed = self.prefixed_key(key);
         let is_prefixed = self.config.originals().contains_key(&prefixed);
         let name = if is_prefixed { &prefixed } else { key };
-        self.references.refresh(name, value)
+        self.references.resolve_current(name, value)
     }
 
     fn store_snapshot(&self, keys: &[&'static str], location: &str) -> StoreSnapshot {
         let configured = self.values(keys);
-        let refresh = |(key, value): (&'static str, String)| Ok((key, self.refresh(key, value)?));
+        let refresh = |(key, value): (&'static str, String)| Ok((key, self.resolve_current(key, value)?));
         let current: Result<SettingValues, TlsConfigError> =
             configured.clone().into_iter().map(refresh).collect();
         let path = current
@@ -129,7 +129,7 @@ impl ListenerTlsSettings<'_> {
             configured,
             current,
             // Unlike the modification time, the change time also reflects `chmod` and `chown`.
-            file: file.map(|file| (file.ino(), file.len(), file.ctime(), file.ctime_nsec())),
+            file_identity: file.map(|file| (file.ino(), file.len(), file.ctime(), file.ctime_nsec())),
         }
     }
 }
@@ -141,7 +141,7 @@ type SettingValues = BTreeMap<&'static str, String>;
 pub struct TlsSnapshot {
     pub key_store: StoreSnapshot,
     pub trust_store: StoreSnapshot,
-    pub other: SettingValues,
+    pub non_store_settings: SettingValues,
 }
 
 #[derive(Clone, PartialEq)]
@@ -149,15 +149,15 @@ pub struct StoreSnapshot {
     configured: SettingValues,
     /// The same values after references were resolved again.
     current: Result<SettingValues, TlsConfigError>,
-    file: Option<(u64, u64, i64, i64)>,
+    file_identity: Option<(u64, u64, i64, i64)>,
 }
 
 impl TlsSnapshot {
     /// Whether the settings are the same, regardless of the files that they refer to.
-    pub fn has_settings_of(&self, other: &TlsSnapshot) -> bool {
+    pub fn has_same_settings(&self, other: &TlsSnapshot) -> bool {
         self.key_store.configured == other.key_store.configured
             && self.trust_store.configured == other.trust_store.configured
-            && self.other == other.other
+            && self.non_store_settings == other.non_store_settings
     }
 
     /// Returns `stores` with the key store of this snapshot.

@@ -45,10 +45,10 @@ pub struct Client {
 }
 
 impl Client {
-    pub fn new(address: Address, start: &ZooKeeperStart, clock: Clock, seed: u64) -> Client {
-        let first = seed as usize % address.servers.len();
-        let mut session = Session::new(address, start.session_timeout, first);
-        let security = Security::read(start);
+    pub fn new(address: Address, startup: &ZooKeeperStart, clock: Clock, seed: u64) -> Client {
+        let first_server = seed as usize % address.servers.len();
+        let mut session = Session::new(address, startup.session_timeout, first_server);
+        let security = Security::read(startup);
         if let Ok(security) = &security {
             if security.has_login() {
                 session.enable_sasl();
@@ -62,7 +62,7 @@ impl Client {
             socket: None,
             security,
             clock,
-            request_timeout: start.session_timeout,
+            request_timeout: startup.session_timeout,
             in_flight: 0..0,
             responses: BTreeMap::new(),
             has_changed: false,
@@ -77,21 +77,21 @@ impl Client {
         self.clock.now().mono
     }
 
-    /// Waits for a connection until `timeout` has passed or each server has been tried `tries` times.
-    pub fn connect(&mut self, timeout: Duration, tries: usize) -> Result<(), ConnectError> {
+    /// Waits for a connection until `timeout` has passed or each server has been tried `attempts_per_server` times.
+    pub fn connect(&mut self, timeout: Duration, attempts_per_server: usize) -> Result<(), ConnectError> {
         if let Err(reason) = &self.security {
             return Err(ConnectError::InvalidSecurity(reason.clone()));
         }
-        let until = self.now() + timeout;
-        let failures_max = tries.saturating_mul(self.session.address().servers.len());
+        let deadline = self.now() + timeout;
+        let failures_max = attempts_per_server.saturating_mul(self.session.address().servers.len());
         while !self.session.is_open() {
-            if self.now() >= until || self.failures >= failures_max {
+            if self.now() >= deadline || self.failures >= failures_max {
                 return Err(ConnectError::Failed {
                     address: self.address().clone(),
                     reason: self.last_error.clone(),
                 });
             }
-            self.step(until);
+            self.step(deadline);
         }
         Ok(())
     }
@@ -113,7 +113,7 @@ impl Client {
     }
 
     /// Adds this ZooKeeper's address to an error, whose message refers to ZooKeeper only as "it" or "there".
-    pub fn with_address(&self, error: MembershipError) -> AccessError {
+    pub fn error_with_address(&self, error: MembershipError) -> AccessError {
         AccessError::Membership {
             address: self.address().clone(),
             source: Box::new(error),
@@ -127,8 +127,8 @@ impl Client {
 
     /// Keeps the session alive and processes received data.
     pub fn poll(&mut self) {
-        let until = self.now() + POLL_TIMEOUT;
-        self.step(until);
+        let deadline = self.now() + POLL_TIMEOUT;
+        self.step(deadline);
     }
 
     /// Ends the session.
@@ -138,7 +138,7 @@ impl Client {
     }
 
     /// Executes the session's effects, then waits for data once.
-    fn step(&mut self, until: Instant) {
+    fn step(&mut self, deadline: Instant) {
         let was_open = self.session.is_open();
         while let Some(action) = self.session.poll(self.now()) {
             self.run_action(action);
@@ -149,8 +149,8 @@ impl Client {
         if !self.in_flight.is_empty() && self.has_all_responses() {
             return;
         }
-        let until = until.min(self.session.deadline());
-        let wait = self.clock.until(until).max(SOCKET_TIMEOUT_MIN);
+        let deadline = deadline.min(self.session.deadline());
+        let wait = self.clock.duration_until(deadline).max(SOCKET_TIMEOUT_MIN);
         let Some(socket) = &mut self.socket else {
             return std::thread::sleep(wait);
         };
@@ -188,9 +188,9 @@ impl Client {
             self.session.call(self.in_flight.end, request, now);
             self.in_flight.end += 1;
         }
-        let until = now + self.request_timeout;
-        while !self.has_all_responses() && self.now() < until {
-            self.step(until);
+        let deadline = now + self.request_timeout;
+        while !self.has_all_responses() && self.now() < deadline {
+            self.step(deadline);
         }
         for call_id in self.in_flight.clone() {
             responses.push(self.responses.remove(&call_id).unwrap_or_else(|| {
@@ -267,7 +267,7 @@ impl Client {
         let mut last_error = ErrorKind::NotFound.into();
         let mut addresses = (host, port).to_socket_addrs()?;
         while let Some(address) = addresses.next() {
-            let remaining = self.clock.until(self.session.deadline()).max(SOCKET_TIMEOUT_MIN);
+            let remaining = self.clock.duration_until(self.session.deadline()).max(SOCKET_TIMEOUT_MIN);
             // Split the timeout, so that an unresponsive address leaves time for the others.
             let timeout = remaining / (addresses.len() as u32 + 1);
             match TcpStream::connect_timeout(&address, timeout.max(SOCKET_TIMEOUT_MIN)) {
@@ -275,7 +275,7 @@ impl Client {
                     socket.set_nodelay(true)?;
                     socket.set_write_timeout(Some(remaining))?;
                     socket.set_read_timeout(Some(remaining))?;
-                    return security.secure(host, socket);
+                    return security.wrap_in_tls(host, socket);
                 }
                 Err(error) => last_error = error,
             }

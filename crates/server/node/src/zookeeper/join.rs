@@ -39,13 +39,13 @@ fn exit_on_signals() -> std::io::Result<Sender<()>> {
             signal(SignalKind::terminate()),
             signal(SignalKind::interrupt()),
         );
-        let (Ok(mut term), Ok(mut int)) = signals else {
+        let (Ok(mut sigterm), Ok(mut sigint)) = signals else {
             return;
         };
         tokio::select! {
             _ = dropped => return,
-            _ = term.recv() => {}
-            _ = int.recv() => {}
+            _ = sigterm.recv() => {}
+            _ = sigint.recv() => {}
         }
         info!("stopped before joining a cluster");
         std::process::exit(0);
@@ -54,7 +54,7 @@ fn exit_on_signals() -> std::io::Result<Sender<()>> {
     Ok(sender)
 }
 
-pub(super) fn address(start: &ZooKeeperStart) -> Result<Address, AccessError> {
+pub(super) fn parse_connect_string(start: &ZooKeeperStart) -> Result<Address, AccessError> {
     let connect = &start.connect;
     Address::parse(connect).map_err(|reason| AccessError::InvalidAddress {
         connect: connect.clone(),
@@ -64,7 +64,7 @@ pub(super) fn address(start: &ZooKeeperStart) -> Result<Address, AccessError> {
 
 /// Makes a node with `zookeeper.connect` a member of a cluster, and returns its configuration and ZooKeeper session.
 pub fn join_cluster(start: ZooKeeperStart) -> Result<(NodeConfig, Membership), AccessError> {
-    let address = address(&start)?;
+    let address = parse_connect_string(&start)?;
     let seed = limits::seed().map_err(AccessError::Random)?;
     let signal_guard = exit_on_signals().map_err(AccessError::Threads)?;
     let (clock, mut prng) = (Clock::start(), Prng::new(seed));
@@ -111,8 +111,8 @@ impl ClusterJoiner {
         let member = self.storage.member()?.expect("it was one before");
         let reason = match connected.map(|()| self.register(&member)) {
             Ok(Ok(controllers)) => return Ok((member, controllers)),
-            Ok(Err(error)) if error.is_fatal() => return Err(self.client.with_address(error)),
-            Ok(Err(error)) => self.client.with_address(error).to_string(),
+            Ok(Err(error)) if error.is_fatal() => return Err(self.client.error_with_address(error)),
+            Ok(Err(error)) => self.client.error_with_address(error).to_string(),
             Err(error) => error.to_string(),
         };
         warn!("cannot reach ZooKeeper: {reason}. The node starts from the metadata on its disk");
@@ -138,8 +138,8 @@ impl ClusterJoiner {
                     info!(cluster, node, "this node joined the cluster");
                     return Ok(joined);
                 }
-                Err(error) if error.is_fatal() => return Err(self.client.with_address(error)),
-                Err(error) => self.client.with_address(error),
+                Err(error) if error.is_fatal() => return Err(self.client.error_with_address(error)),
+                Err(error) => self.client.error_with_address(error),
             };
             if self.clock.now().mono.since(started_at) > JOIN_TIMEOUT {
                 return Err(error);
@@ -161,19 +161,19 @@ impl ClusterJoiner {
         }
         let now = self.clock.now();
         // A node that was merely restarted returns before its session would have expired.
-        let replaces_departed = now.mono.since(started_at) > self.start.session_timeout;
+        let may_replace_departed_node = now.mono.since(started_at) > self.start.session_timeout;
         let joined =
             self.storage
-                .enter(&mut self.client, replaces_departed, &mut self.prng, now)?;
+                .enter(&mut self.client, may_replace_departed_node, &mut self.prng, now)?;
         if let Some(takeover) = self.storage.migrated.take() {
             let seconds = self.clock.now().mono.since(now.mono).as_secs_f64();
-            let left_out = if takeover.omitted.is_empty() {
+            let omitted_note = if takeover.omitted.is_empty() {
                 String::new()
             } else {
                 format!("; not migrated: {}", takeover.omitted)
             };
             info!(
-                "taken over in {seconds:.1} s: {}{left_out}. ZooKeeper is no longer required, but is kept up to date",
+                "taken over in {seconds:.1} s: {}{omitted_note}. ZooKeeper is no longer required, but is kept up to date",
                 takeover.counts()
             );
         }
@@ -183,8 +183,8 @@ impl ClusterJoiner {
     /// A ZooKeeper that has just started may be empty because it lost its data. If this node founded a cluster there
     /// before the existing nodes reconnect, all of them would stop.
     fn wait_for_restore(&mut self, connected_at: Instant) -> Result<(), MembershipError> {
-        let is_early = self.clock.now().mono.since(connected_at) < RESTORE_TIMEOUT;
-        if is_early && self.client.was_unreachable && self.client.get(nodes::CLUSTER)?.is_none() {
+        let is_within_restore_window = self.clock.now().mono.since(connected_at) < RESTORE_TIMEOUT;
+        if is_within_restore_window && self.client.was_unreachable && self.client.get(nodes::CLUSTER)?.is_none() {
             let reason = "it has just become reachable and has no cluster, but existing nodes may still register one";
             return Err(MembershipError::Retriable(reason.into()));
         }
@@ -198,8 +198,8 @@ impl ClusterJoiner {
         let local_address = local_address
             .filter(|address| !address.is_loopback())
             .or_else(host_address);
-        let certified = self.start.certified_host(host::full_name);
-        certified
+        let certificate_host = self.start.certified_host(host::fully_qualified_name);
+        certificate_host
             .or_else(|| self.start.bind_host())
             .unwrap_or_else(|| {
                 local_address.map_or("127.0.0.1".to_owned(), |address| {
@@ -224,10 +224,10 @@ pub(super) fn controller_port(start: &ZooKeeperStart, stored: Option<u16>) -> u1
     let host = start.bind_host().unwrap_or_else(|| "0.0.0.0".to_owned());
     let preferred = start.controller_ports();
     let candidates = stored.iter().chain(&preferred).chain(&[0]);
-    let free = { candidates }.find_map(|port| {
+    let free_address = { candidates }.find_map(|port| {
         let listener = Sockets::bind(&host, *port).ok()?;
         listener.local_addr().ok()
     });
     let first = stored.or(preferred.first().copied()).unwrap_or_default();
-    free.map_or(first, |address| address.port())
+    free_address.map_or(first, |address| address.port())
 }

@@ -41,13 +41,13 @@ pub struct Membership {
 
 impl Membership {
     /// Advice for a port that is already in use.
-    pub(crate) fn remedy(&self, port: u16) -> String {
+    pub(crate) fn port_conflict_advice(&self, port: u16) -> String {
         let running = &self.member.running;
         let mut controllers = self.controllers.iter();
-        let other = controllers.find(|(id, (host, other_port))| {
+        let conflicting = controllers.find(|(id, (host, other_port))| {
             **id != self.member.node && *host == running.host && *other_port == port
         });
-        match other {
+        match conflicting {
             Some((id, _)) => format!(
                 ". The controller of broker {id} uses this port: set another zookeeper.controller.port in that \
                  broker's properties file, and restart that broker"
@@ -87,14 +87,14 @@ pub(crate) fn start_registration(
         mut client, member, ..
     } = membership;
     client.request_timeout = REQUEST_TIMEOUT;
-    let mut register = Registration::new(Box::new(LocalNode(node.broker.clone())), member);
+    let mut registration = Registration::new(Box::new(LocalNode(node.broker.clone())), member);
     let work = move || {
         let mut is_reachable = true;
         loop {
-            let result = register.sync(&mut client, node.clock.now());
+            let result = registration.sync(&mut client, node.clock.now());
             if let Err(MembershipError::Rejected(reason)) = &result {
                 let address = client.address();
-                node.post(Action::Halt(format!("ZooKeeper at {address}: {reason}")));
+                node.dispatch_action(Action::Halt(format!("ZooKeeper at {address}: {reason}")));
                 return;
             }
             log_reachability(&client, &result, &mut is_reachable);
@@ -110,7 +110,7 @@ pub(crate) fn start_registration(
         }
         if is_reachable {
             // A failure is harmless, because a later node detects the state itself.
-            let _ = register.leave(&mut client);
+            let _ = registration.leave(&mut client);
         }
         client.close();
         drop(exit_guard);

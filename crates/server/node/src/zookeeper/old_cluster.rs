@@ -15,7 +15,7 @@ use milena_zk_migration::{
 
 use super::SYNC_INTERVAL;
 use super::client::Client;
-use super::join::{address, controller_port, join_cluster};
+use super::join::{parse_connect_string, controller_port, join_cluster};
 use crate::os::clock::Clock;
 use crate::os::limits;
 
@@ -32,7 +32,7 @@ struct ZooKeeperCluster {
 pub fn find_old_cluster(start: ZooKeeperStart) -> Result<Box<dyn OldCluster>, AccessError> {
     let seed = limits::seed().map_err(AccessError::Random)?;
     let (clock, mut prng) = (Clock::start(), Prng::new(seed));
-    let mut client = Client::new(address(&start)?, &start, clock, prng.next_u64());
+    let mut client = Client::new(parse_connect_string(&start)?, &start, clock, prng.next_u64());
     let connected = client.connect(start.connection_timeout, usize::MAX);
     connected.map_err(AccessError::Unreachable)?;
     Ok(Box::new(ZooKeeperCluster {
@@ -58,7 +58,7 @@ impl OldCluster for ZooKeeperCluster {
 
     fn count_brokers(mut self: Box<Self>) -> Result<usize, AccessError> {
         let brokers =
-            running_brokers(&mut self.client).map_err(|code| self.client.with_address(code.into()));
+            running_brokers(&mut self.client).map_err(|code| self.client.error_with_address(code.into()));
         self.client.close();
         Ok(brokers?.len())
     }
@@ -78,7 +78,7 @@ impl OldCluster for ZooKeeperCluster {
                     running,
                 })
             });
-        preview.map_err(|error| self.client.with_address(error))
+        preview.map_err(|error| self.client.error_with_address(error))
     }
 
     fn format(
@@ -89,7 +89,7 @@ impl OldCluster for ZooKeeperCluster {
         let now = self.clock.now();
         let (tree, prng) = (&mut self.client, &mut self.prng);
         let formatted = format_manually(tree, &self.disk, request, options, prng, now);
-        let formatted = formatted.map_err(|error| self.client.with_address(error))?;
+        let formatted = formatted.map_err(|error| self.client.error_with_address(error))?;
         self.client.close();
         Ok(formatted)
     }
@@ -101,7 +101,7 @@ impl OldCluster for ZooKeeperCluster {
         report: &dyn Fn(&str),
     ) -> Result<(), AccessError> {
         let id = cluster_id(&mut self.client, &*self.disk, request);
-        let id = id.map_err(|error| self.client.with_address(error))?;
+        let id = id.map_err(|error| self.client.error_with_address(error))?;
         let started_at = self.clock.now().mono;
         let mut is_reported = false;
         loop {
@@ -116,7 +116,7 @@ impl OldCluster for ZooKeeperCluster {
                     std::thread::sleep(SYNC_INTERVAL);
                     self.client.poll();
                 }
-                result => return result.map_err(|error| self.client.with_address(error)),
+                result => return result.map_err(|error| self.client.error_with_address(error)),
             }
         }
     }
@@ -127,7 +127,7 @@ impl OldCluster for ZooKeeperCluster {
         is_last: bool,
     ) -> Result<Vec<i32>, AccessError> {
         let remaining = record_rollback(&mut self.client, node, is_last);
-        let remaining = remaining.map_err(|error| self.client.with_address(error))?;
+        let remaining = remaining.map_err(|error| self.client.error_with_address(error))?;
         self.client.close();
         Ok(remaining)
     }

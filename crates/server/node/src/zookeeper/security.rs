@@ -15,7 +15,7 @@ use milena_zk_migration::ZooKeeperStart;
 use tokio_rustls::rustls::{ClientConnection, StreamOwned};
 
 use crate::os::limits;
-use crate::tls::handshake::reason;
+use crate::tls::handshake::describe_handshake_error;
 
 const OPTIONS_VARIABLE: &str = "KAFKA_OPTS";
 /// The section of the JAAS file, unless `zookeeper.sasl.clientconfig` names another.
@@ -37,8 +37,8 @@ impl Security {
         let options = milena_http_client::system_properties();
         let keys = start.guard.clone().or(&options.zookeeper);
         let security = Security {
-            tls: tls(&keys, &options)?,
-            logins: logins(&keys, &options)?,
+            tls: read_tls(&keys, &options)?,
+            logins: read_logins(&keys, &options)?,
             sets_acls: keys.sets_acls(),
             login: None,
         };
@@ -59,17 +59,17 @@ impl Security {
     }
 
     /// Performs the TLS handshake if TLS is enabled. The socket's timeouts must already be set.
-    pub fn secure(&self, host: &str, socket: TcpStream) -> Result<Socket> {
+    pub fn wrap_in_tls(&self, host: &str, socket: TcpStream) -> Result<Socket> {
         let Some(tls) = &self.tls else {
             return Ok(Socket::Plain(socket));
         };
-        let other = std::io::Error::other::<String>;
+        let to_io_error = std::io::Error::other::<String>;
         let name = ClientTls::server_name(host).map_err(std::io::Error::other)?;
         let session = ClientConnection::new(tls.config(), name).map_err(std::io::Error::other)?;
         let mut stream = StreamOwned::new(session, socket);
         while stream.conn.is_handshaking() {
             let result = stream.conn.complete_io(&mut stream.sock);
-            result.map_err(|error| other(format!("no TLS: {}", reason(&error))))?;
+            result.map_err(|error| to_io_error(format!("no TLS: {}", describe_handshake_error(&error))))?;
         }
         Ok(Socket::Tls(Box::new(stream)))
     }
@@ -98,7 +98,7 @@ impl Security {
     }
 }
 
-fn tls(
+fn read_tls(
     keys: &ZooKeeperSecurity,
     options: &SystemProperties,
 ) -> std::result::Result<Option<ClientTls>, String> {
@@ -111,14 +111,14 @@ fn tls(
         .map_err(|reason| format!("zookeeper.{reason}"))
 }
 
-fn logins(
+fn read_logins(
     keys: &ZooKeeperSecurity,
     options: &SystemProperties,
 ) -> std::result::Result<Option<ZooKeeperLogins>, String> {
-    let is_off = keys
+    let is_sasl_disabled = keys
         .get("sasl.client")
         .is_some_and(|value| value.eq_ignore_ascii_case("false"));
-    let Some(path) = options.login_config.as_ref().filter(|_| !is_off) else {
+    let Some(path) = options.login_config.as_ref().filter(|_| !is_sasl_disabled) else {
         return Ok(None);
     };
     let with_path = |reason: String| format!("{}: {reason}", path.display());
@@ -132,7 +132,7 @@ fn logins(
     };
     let service = keys.get("sasl.client.username").unwrap_or(DEFAULT_SERVICE_NAME);
     let random =
-        limits::random().map_err(|error| format!("cannot generate random bytes: {error}"))?;
+        limits::random_bytes().map_err(|error| format!("cannot generate random bytes: {error}"))?;
     let logins = ZooKeeperLogins::new(line, service, random, &milena_kerberos::system());
     logins
         .map(Some)

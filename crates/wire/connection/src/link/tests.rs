@@ -11,7 +11,7 @@ use crate::{Frame, LoginStep, BlockingLoginWork, FramePart};
 
 const SECOND: Duration = Duration::from_secs(1);
 
-fn at(second: u64) -> Instant {
+fn at_second(second: u64) -> Instant {
     Instant::ZERO + SECOND * second as u32
 }
 
@@ -26,17 +26,17 @@ fn options() -> LinkOptions {
     }
 }
 
-fn heartbeat(number: u32, deadline: Instant) -> Call<u32> {
+fn heartbeat_call(call_id: u32, deadline: Instant) -> Call<u32> {
     Call {
         request: Box::new(HeartbeatRequest::default()),
         version_max: i16::MAX,
         deadline,
-        waiter: Some(number),
+        waiter: Some(call_id),
     }
 }
 
 /// An ApiVersions response with one version per API.
-fn versions(apis: &[(ApiKey, i16)]) -> ApiVersionsResponse {
+fn api_versions_response(apis: &[(ApiKey, i16)]) -> ApiVersionsResponse {
     let api = |(api, version): &(ApiKey, i16)| ApiVersion {
         api_key: api.code(),
         min_version: *version,
@@ -55,11 +55,11 @@ impl Harness {
     /// A connected link whose peer supports these versions.
     fn open(apis: &[(ApiKey, i16)]) -> Harness {
         let mut harness = Harness(Link::new(options(), None));
-        harness.0.connected(at(0));
+        harness.0.on_connected(at_second(0));
         let header = harness.next_header();
         assert_eq!(header.request_api_key, ApiKey::ApiVersions.code());
-        harness.respond(&header, &versions(apis), at(0));
-        assert_eq!(harness.poll_actions(at(0)), ["opened"]);
+        harness.respond(&header, &api_versions_response(apis), at_second(0));
+        assert_eq!(harness.poll_actions(at_second(0)), ["opened"]);
         harness
     }
 
@@ -70,26 +70,26 @@ impl Harness {
 
     fn next_request(&mut self) -> Option<(RequestHeader, Bytes)> {
         let frame = self.0.poll_transmit()?;
-        let request = call::request(frame.slice(4..)).expect("a header");
+        let request = call::parse_request(frame.slice(4..)).expect("a header");
         request.map(|(_, header, body)| (header, body))
     }
 
     fn respond<M: Message>(&mut self, header: &RequestHeader, body: &M, now: Instant) {
-        let bytes = frame(header, body);
+        let bytes = response_bytes(header, body);
         self.0.buffer().extend_from_slice(&bytes);
-        self.0.received(now);
+        self.0.on_bytes_received(now);
     }
 
     /// All pending actions of the link, as text.
     fn poll_actions(&mut self, now: Instant) -> Vec<String> {
         let mut events = Vec::new();
         while let Some(action) = self.0.poll(now) {
-            events.push(self.describe(action, now));
+            events.push(self.describe_action(action, now));
         }
         events
     }
 
-    fn describe(&mut self, action: Action<u32>, now: Instant) -> String {
+    fn describe_action(&mut self, action: Action<u32>, now: Instant) -> String {
         match action {
             Action::Connect => "connect".to_owned(),
             Action::Opened(_) => "opened".to_owned(),
@@ -97,14 +97,14 @@ impl Harness {
                 self.0.resume_login(work.run(), now);
                 "ran an external login step".to_owned()
             }
-            Action::Response(number, Ok(_)) => format!("{number} answered"),
-            Action::Response(number, Err(reason)) => format!("{number} {reason:?}"),
+            Action::Response(call_id, Ok(_)) => format!("{call_id} answered"),
+            Action::Response(call_id, Err(reason)) => format!("{call_id} {reason:?}"),
             Action::Close(reason) => format!("close: {reason}"),
         }
     }
 }
 
-fn frame<M: Message>(header: &RequestHeader, body: &M) -> Vec<u8> {
+fn response_bytes<M: Message>(header: &RequestHeader, body: &M) -> Vec<u8> {
     let api = ApiKey::from_code(header.request_api_key).expect("it was asked");
     let (version, id) = (header.request_api_version, header.correlation_id);
     let frame = Frame::response(api, version, id, body, Vec::new()).expect("it has a form");
@@ -118,26 +118,26 @@ fn frame<M: Message>(header: &RequestHeader, body: &M) -> Vec<u8> {
 #[test]
 fn a_call_connects_negotiates_versions_and_gets_its_response() {
     let mut harness = Harness(Link::new(options(), None));
-    assert_eq!(harness.poll_actions(at(0)), [""; 0]);
-    harness.0.call(heartbeat(1, at(30)), at(0));
-    assert_eq!(harness.poll_actions(at(0)), ["connect"]);
-    harness.0.connected(at(0));
+    assert_eq!(harness.poll_actions(at_second(0)), [""; 0]);
+    harness.0.call(heartbeat_call(1, at_second(30)), at_second(0));
+    assert_eq!(harness.poll_actions(at_second(0)), ["connect"]);
+    harness.0.on_connected(at_second(0));
     let header = harness.next_header();
     assert!(
         harness.next_request().is_none(),
         "no call before the versions"
     );
-    harness.respond(&header, &versions(&[(ApiKey::Heartbeat, 3)]), at(0));
+    harness.respond(&header, &api_versions_response(&[(ApiKey::Heartbeat, 3)]), at_second(0));
     let header = harness.next_header();
     assert_eq!(header.request_api_version, 3, "the highest common version");
-    harness.respond(&header, &HeartbeatResponse::default(), at(0));
-    assert_eq!(harness.poll_actions(at(0)), ["opened", "1 answered"]);
+    harness.respond(&header, &HeartbeatResponse::default(), at_second(0));
+    assert_eq!(harness.poll_actions(at_second(0)), ["opened", "1 answered"]);
 }
 
 #[test]
 fn api_versions_is_retried_in_the_version_of_an_older_peer() {
     let mut harness = Harness(Link::new(options(), None));
-    harness.0.connected(at(0));
+    harness.0.on_connected(at_second(0));
     let mut header = harness.next_header();
     assert_eq!(header.request_api_version, 4);
     header.request_api_version = 0; // The version of such a response.
@@ -150,93 +150,93 @@ fn api_versions_is_retried_in_the_version_of_an_older_peer() {
         }],
         ..ApiVersionsResponse::default()
     };
-    harness.respond(&header, &unsupported, at(0));
+    harness.respond(&header, &unsupported, at_second(0));
     let header = harness.next_header();
     assert_eq!(header.request_api_version, 2);
-    harness.respond(&header, &versions(&[(ApiKey::Heartbeat, 1)]), at(0));
-    assert_eq!(harness.poll_actions(at(0)), ["opened"]);
+    harness.respond(&header, &api_versions_response(&[(ApiKey::Heartbeat, 1)]), at_second(0));
+    assert_eq!(harness.poll_actions(at_second(0)), ["opened"]);
 }
 
 #[test]
 fn an_out_of_order_response_closes_the_connection() {
     let mut harness = Harness::open(&[(ApiKey::Heartbeat, 4)]);
-    harness.0.call(heartbeat(1, at(30)), at(0));
-    harness.0.call(heartbeat(2, at(30)), at(0));
+    harness.0.call(heartbeat_call(1, at_second(30)), at_second(0));
+    harness.0.call(heartbeat_call(2, at_second(30)), at_second(0));
     let (_first, second) = (harness.next_header(), harness.next_header());
-    harness.respond(&second, &HeartbeatResponse::default(), at(1));
+    harness.respond(&second, &HeartbeatResponse::default(), at_second(1));
     let events = [
         "close: it sent correlation id 2, but 1 was expected",
         "1 Unreachable",
         "2 Unreachable",
     ];
-    assert_eq!(harness.poll_actions(at(1)), events);
+    assert_eq!(harness.poll_actions(at_second(1)), events);
 }
 
 #[test]
 fn a_request_timeout_closes_the_connection() {
     let mut harness = Harness::open(&[(ApiKey::Heartbeat, 4)]);
-    harness.0.call(heartbeat(1, at(5)), at(0));
-    harness.0.call(heartbeat(2, at(30)), at(0));
-    assert_eq!(harness.0.deadline(), at(5));
-    assert_eq!(harness.poll_actions(at(4)), [""; 0]);
+    harness.0.call(heartbeat_call(1, at_second(5)), at_second(0));
+    harness.0.call(heartbeat_call(2, at_second(30)), at_second(0));
+    assert_eq!(harness.0.deadline(), at_second(5));
+    assert_eq!(harness.poll_actions(at_second(4)), [""; 0]);
     let events = [
         "close: it did not respond in time",
         "1 TimedOut",
         "2 Unreachable",
     ];
-    assert_eq!(harness.poll_actions(at(5)), events);
+    assert_eq!(harness.poll_actions(at_second(5)), events);
 }
 
 #[test]
 fn an_unsent_call_times_out_without_closing_the_connection() {
     let mut harness = Harness(Link::new(options(), None));
-    harness.0.call(heartbeat(1, at(7)), at(5));
-    harness.0.call(heartbeat(2, at(9)), at(5));
-    assert_eq!(harness.poll_actions(at(6)), ["connect"]);
-    assert_eq!(harness.poll_actions(at(7)), ["1 TimedOut"]);
-    assert_eq!(harness.0.deadline(), at(9));
+    harness.0.call(heartbeat_call(1, at_second(7)), at_second(5));
+    harness.0.call(heartbeat_call(2, at_second(9)), at_second(5));
+    assert_eq!(harness.poll_actions(at_second(6)), ["connect"]);
+    assert_eq!(harness.poll_actions(at_second(7)), ["1 TimedOut"]);
+    assert_eq!(harness.0.deadline(), at_second(9));
 }
 
 #[test]
 fn a_full_queue_rejects_calls() {
     let mut harness = Harness::open(&[(ApiKey::Heartbeat, 4)]);
-    for number in 1..=4 {
-        harness.0.call(heartbeat(number, at(30)), at(0));
+    for call_id in 1..=4 {
+        harness.0.call(heartbeat_call(call_id, at_second(30)), at_second(0));
     }
-    assert_eq!(harness.poll_actions(at(0)), ["4 Overloaded"]);
+    assert_eq!(harness.poll_actions(at_second(0)), ["4 Overloaded"]);
     let header = harness.next_header();
-    harness.respond(&header, &HeartbeatResponse::default(), at(0));
-    harness.0.call(heartbeat(5, at(30)), at(0));
-    assert_eq!(harness.poll_actions(at(0)), ["1 answered"]);
+    harness.respond(&header, &HeartbeatResponse::default(), at_second(0));
+    harness.0.call(heartbeat_call(5, at_second(30)), at_second(0));
+    assert_eq!(harness.poll_actions(at_second(0)), ["1 answered"]);
 }
 
 #[test]
 fn a_produce_without_a_response_can_be_between_two_calls() {
     let mut harness = Harness::open(&[(ApiKey::Heartbeat, 4), (ApiKey::Produce, 9)]);
-    harness.0.call(heartbeat(1, at(30)), at(0));
+    harness.0.call(heartbeat_call(1, at_second(30)), at_second(0));
     let produce = ProduceRequest::default();
-    let sent = harness.0.send(&produce, i16::MAX, at(30), None, at(0));
+    let sent = harness.0.send(&produce, i16::MAX, at_second(30), None, at_second(0));
     assert_eq!(sent.ok(), Some(9));
-    harness.0.call(heartbeat(2, at(30)), at(0));
+    harness.0.call(heartbeat_call(2, at_second(30)), at_second(0));
     let header = [(); 3].map(|()| harness.next_header());
     for header in [&header[0], &header[2]] {
-        harness.respond(header, &HeartbeatResponse::default(), at(0));
+        harness.respond(header, &HeartbeatResponse::default(), at_second(0));
     }
-    assert_eq!(harness.poll_actions(at(0)), ["1 answered", "2 answered"]);
+    assert_eq!(harness.poll_actions(at_second(0)), ["1 answered", "2 answered"]);
 }
 
 #[test]
 fn frames_may_arrive_in_any_fragments() {
     let mut harness = Harness::open(&[(ApiKey::Heartbeat, 4)]);
-    harness.0.call(heartbeat(1, at(30)), at(0));
-    harness.0.call(heartbeat(2, at(30)), at(0));
+    harness.0.call(heartbeat_call(1, at_second(30)), at_second(0));
+    harness.0.call(heartbeat_call(2, at_second(30)), at_second(0));
     let header = [harness.next_header(), harness.next_header()];
-    let bytes = header.map(|header| frame(&header, &HeartbeatResponse::default()));
+    let bytes = header.map(|header| response_bytes(&header, &HeartbeatResponse::default()));
     let mut events = Vec::new();
     for byte in bytes.concat() {
         harness.0.buffer().extend_from_slice(&[byte]);
-        harness.0.received(at(0));
-        events.extend(harness.poll_actions(at(0)));
+        harness.0.on_bytes_received(at_second(0));
+        events.extend(harness.poll_actions(at_second(0)));
     }
     assert_eq!(events, ["1 answered", "2 answered"]);
 }
@@ -244,10 +244,10 @@ fn frames_may_arrive_in_any_fragments() {
 #[test]
 fn an_unsupported_request_is_not_sent() {
     let mut harness = Harness::open(&[(ApiKey::Metadata, 12)]);
-    harness.0.call(heartbeat(1, at(30)), at(0));
-    assert_eq!(harness.poll_actions(at(0)), ["1 UnsupportedVersion"]);
+    harness.0.call(heartbeat_call(1, at_second(30)), at_second(0));
+    assert_eq!(harness.poll_actions(at_second(0)), ["1 UnsupportedVersion"]);
     let metadata = MetadataRequest::default();
-    let sent = harness.0.send(&metadata, 11, at(30), Some(2), at(0));
+    let sent = harness.0.send(&metadata, 11, at_second(30), Some(2), at_second(0));
     assert!(
         matches!(sent, Err(SendError::Unsupported)),
         "12 is too high"
@@ -259,50 +259,50 @@ fn an_unsupported_request_is_not_sent() {
 fn the_backoff_doubles_until_a_connection_is_open() {
     let mut harness = Harness(Link::new(options(), None));
     let mut now = 0;
-    for pause in [1, 2, 4, 4] {
-        harness.0.call(heartbeat(1, at(100)), at(now));
-        assert_eq!(harness.poll_actions(at(now)), ["connect"]);
-        harness.0.disconnected(CallError::Refused, at(now));
-        assert_eq!(harness.poll_actions(at(now)), ["1 Refused"]);
-        harness.0.call(heartbeat(2, at(now)), at(now));
+    for backoff_seconds in [1, 2, 4, 4] {
+        harness.0.call(heartbeat_call(1, at_second(100)), at_second(now));
+        assert_eq!(harness.poll_actions(at_second(now)), ["connect"]);
+        harness.0.on_disconnected(CallError::Refused, at_second(now));
+        assert_eq!(harness.poll_actions(at_second(now)), ["1 Refused"]);
+        harness.0.call(heartbeat_call(2, at_second(now)), at_second(now));
         assert_eq!(
-            harness.poll_actions(at(now)),
+            harness.poll_actions(at_second(now)),
             ["2 TimedOut"],
             "it waits for the pause"
         );
-        now += pause;
+        now += backoff_seconds;
     }
-    harness.0.call(heartbeat(3, at(100)), at(now));
-    assert_eq!(harness.poll_actions(at(now)), ["connect"]);
-    harness.0.connected(at(now));
+    harness.0.call(heartbeat_call(3, at_second(100)), at_second(now));
+    assert_eq!(harness.poll_actions(at_second(now)), ["connect"]);
+    harness.0.on_connected(at_second(now));
     let header = harness.next_header();
-    harness.respond(&header, &versions(&[]), at(now));
-    harness.0.disconnected(CallError::Unreachable, at(now));
-    harness.poll_actions(at(now));
-    harness.0.call(heartbeat(4, at(100)), at(now));
-    assert_eq!(harness.0.deadline(), at(now + 1));
+    harness.respond(&header, &api_versions_response(&[]), at_second(now));
+    harness.0.on_disconnected(CallError::Unreachable, at_second(now));
+    harness.poll_actions(at_second(now));
+    harness.0.call(heartbeat_call(4, at_second(100)), at_second(now));
+    assert_eq!(harness.0.deadline(), at_second(now + 1));
 }
 
 #[test]
 fn an_idle_connection_is_closed() {
     let mut harness = Harness::open(&[(ApiKey::Heartbeat, 4)]);
-    harness.0.call(heartbeat(1, at(300)), at(5));
+    harness.0.call(heartbeat_call(1, at_second(300)), at_second(5));
     let header = harness.next_header();
     assert_eq!(
-        harness.poll_actions(at(200)),
+        harness.poll_actions(at_second(200)),
         [""; 0],
         "an answer is awaited"
     );
-    harness.respond(&header, &HeartbeatResponse::default(), at(200));
-    assert_eq!(harness.poll_actions(at(259)), ["1 answered"]);
+    harness.respond(&header, &HeartbeatResponse::default(), at_second(200));
+    assert_eq!(harness.poll_actions(at_second(259)), ["1 answered"]);
     assert_eq!(
-        harness.poll_actions(at(260)),
+        harness.poll_actions(at_second(260)),
         ["close: the connection was idle for too long"]
     );
     assert_eq!(harness.0.deadline(), Instant::NEVER);
-    harness.0.call(heartbeat(2, at(300)), at(260));
+    harness.0.call(heartbeat_call(2, at_second(300)), at_second(260));
     assert_eq!(
-        harness.poll_actions(at(260)),
+        harness.poll_actions(at_second(260)),
         ["connect"],
         "without a pause"
     );
@@ -349,11 +349,11 @@ impl Harness {
 
     fn with_login() -> Harness {
         let mut harness = Harness(Link::new(options(), Some(Box::new(ToyMechanism))));
-        harness.0.call(heartbeat(1, at(30)), at(0));
-        harness.0.connected(at(0));
+        harness.0.call(heartbeat_call(1, at_second(30)), at_second(0));
+        harness.0.on_connected(at_second(0));
         let header = harness.next_header();
         let apis = [(ApiKey::Heartbeat, 4), (ApiKey::SaslAuthenticate, 2)];
-        harness.respond(&header, &versions(&apis), at(0));
+        harness.respond(&header, &api_versions_response(&apis), at_second(0));
         harness
     }
 }
@@ -361,26 +361,26 @@ impl Harness {
 #[test]
 fn authentication_precedes_the_first_call_and_repeats_before_expiry() {
     let mut harness = Harness::with_login();
-    assert_eq!(harness.poll_actions(at(0)), [""; 0]);
-    harness.accept_login(at(0));
-    assert_eq!(harness.poll_actions(at(0)), ["opened"]);
+    assert_eq!(harness.poll_actions(at_second(0)), [""; 0]);
+    harness.accept_login(at_second(0));
+    assert_eq!(harness.poll_actions(at_second(0)), ["opened"]);
     let first = harness.next_header();
     assert_eq!(first.request_api_key, ApiKey::Heartbeat.code());
-    harness.respond(&first, &HeartbeatResponse::default(), at(40));
+    harness.respond(&first, &HeartbeatResponse::default(), at_second(40));
     // One call is in flight and another is queued when re-authentication becomes due.
-    harness.0.call(heartbeat(2, at(99)), at(84));
+    harness.0.call(heartbeat_call(2, at_second(99)), at_second(84));
     let second = harness.next_header();
-    assert_eq!(harness.poll_actions(at(84)), ["1 answered"]);
-    assert_eq!(harness.0.deadline(), at(85));
-    assert_eq!(harness.poll_actions(at(85)), [""; 0]);
-    harness.0.call(heartbeat(3, at(99)), at(85));
-    harness.respond(&second, &HeartbeatResponse::default(), at(85));
-    harness.accept_login(at(85));
+    assert_eq!(harness.poll_actions(at_second(84)), ["1 answered"]);
+    assert_eq!(harness.0.deadline(), at_second(85));
+    assert_eq!(harness.poll_actions(at_second(85)), [""; 0]);
+    harness.0.call(heartbeat_call(3, at_second(99)), at_second(85));
+    harness.respond(&second, &HeartbeatResponse::default(), at_second(85));
+    harness.accept_login(at_second(85));
     let third = harness.next_header();
     assert_eq!(third.request_api_key, ApiKey::Heartbeat.code());
-    harness.respond(&third, &HeartbeatResponse::default(), at(85));
+    harness.respond(&third, &HeartbeatResponse::default(), at_second(85));
     assert_eq!(
-        harness.poll_actions(at(85)),
+        harness.poll_actions(at_second(85)),
         ["2 answered", "opened", "3 answered"]
     );
 }
@@ -393,12 +393,12 @@ fn a_rejected_login_closes_the_connection_with_its_reason() {
         error_code: ErrorCode::UnsupportedSaslMechanism.code(),
         mechanisms: vec!["PLAIN".into(), "SCRAM-SHA-512".into()],
     };
-    harness.respond(&header, &rejection, at(0));
+    harness.respond(&header, &rejection, at_second(0));
     let events = [
         "close: it does not support the SASL mechanism COLOUR; enabled mechanisms: PLAIN, SCRAM-SHA-512",
         "1 Unreachable",
     ];
-    assert_eq!(harness.poll_actions(at(0)), events);
+    assert_eq!(harness.poll_actions(at_second(0)), events);
 }
 
 /// A mechanism whose first message is produced externally.
@@ -421,12 +421,12 @@ impl Login for BlockingMechanism {
 fn a_login_that_waits_for_external_work_times_out() {
     let start_login = || {
         let mut harness = Harness(Link::new(options(), Some(Box::new(BlockingMechanism))));
-        harness.0.connected(at(0));
+        harness.0.on_connected(at_second(0));
         let header = harness.next_header();
         let apis = [(ApiKey::SaslAuthenticate, 2)];
-        harness.respond(&header, &versions(&apis), at(0));
+        harness.respond(&header, &api_versions_response(&apis), at_second(0));
         let header = harness.next_header();
-        harness.respond(&header, &SaslHandshakeResponse::default(), at(0));
+        harness.respond(&header, &SaslHandshakeResponse::default(), at_second(0));
         harness
     };
     let mut harness = start_login();
@@ -434,14 +434,14 @@ fn a_login_that_waits_for_external_work_times_out() {
         harness.next_request().is_none(),
         "the ticket is not there yet"
     );
-    assert_eq!(harness.poll_actions(at(0)), ["ran an external login step"]);
+    assert_eq!(harness.poll_actions(at_second(0)), ["ran an external login step"]);
     let (header, body) = harness.next_request().expect("the ticket");
     assert!(body.ends_with(b"ticket\0"));
-    harness.respond(&header, &SaslAuthenticateResponse::default(), at(0));
-    assert_eq!(harness.poll_actions(at(0)), ["opened"]);
+    harness.respond(&header, &SaslAuthenticateResponse::default(), at_second(0));
+    assert_eq!(harness.poll_actions(at_second(0)), ["opened"]);
 
     let mut harness = start_login();
-    let Some(Action::RunLoginStep(work)) = harness.0.poll(at(0)) else {
+    let Some(Action::RunLoginStep(work)) = harness.0.poll(at_second(0)) else {
         panic!("there is something to wait for");
     };
     let end = harness.0.deadline();

@@ -139,7 +139,7 @@ impl Driver {
     pub fn topic_changed(&mut self, name: &str) {
         let changed = TopicsChanged {
             names: [Str::copy(name)].into(),
-            created: true,
+            has_new_topics: true,
         };
         self.coordinator.notify_all(&changed, self.now());
         self.execute_effects();

@@ -23,7 +23,7 @@ pub const PAGE: Page = Page {
 
 async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     let name = ctx.params[0].clone();
-    let topic = queries::topic(&mut ctx.client, &name).await?;
+    let topic = queries::topic_metadata(&mut ctx.client, &name).await?;
     let mut filter = RecordFilter::from_page(&ctx)?;
     let part = ctx.field("part").to_owned();
     if !part.is_empty() {
@@ -33,14 +33,14 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
                 PageError::bad_request(format!("{offset:?} is not a valid offset."))
             })?);
     }
-    let from = filter.start.clone();
-    let decodes = part.is_empty() && matches!(ctx.field("as"), "" | "json");
+    let start_position = filter.start.clone();
+    let decodes_schemas = part.is_empty() && matches!(ctx.field("as"), "" | "json");
     let search = RecordSearch::begin(ctx.client, ctx.session, &topic, filter).await?;
-    let mut search = search.decoding(decodes);
+    let mut search = search.with_schema_decoding(decodes_schemas);
     if !part.is_empty() {
-        return download_part(&mut search, &name, &part, &from).await;
+        return download_key_or_value(&mut search, &name, &part, &start_position).await;
     }
-    if from == StartPosition::Live {
+    if start_position == StartPosition::Live {
         return Err(PageError::bad_request("A live view cannot be downloaded."));
     }
     let lines = Body::from_task(|chunks| async move {
@@ -49,8 +49,8 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
             .await
             .map_err(|error| io::Error::other(error.message))?
         {
-            let outcome = search.outcome(&record).await;
-            chunks.send(line(&record, outcome)).await?;
+            let outcome = search.transaction_outcome(&record).await;
+            chunks.send(json_line(&record, outcome)).await?;
         }
         Ok(())
     });
@@ -62,17 +62,17 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
 }
 
 /// The key or value of the record at an offset.
-async fn download_part(
+async fn download_key_or_value(
     search: &mut RecordSearch,
     topic: &str,
     part: &str,
-    from: &StartPosition,
+    start_position: &StartPosition,
 ) -> Result<PageResponse, PageError> {
-    let deleted = || PageError::not_found("This record no longer exists.");
-    let record = search.next().await?.map_err(|_| deleted())?;
+    let deleted_error = || PageError::not_found("This record no longer exists.");
+    let record = search.next().await?.map_err(|_| deleted_error())?;
     // If it was deleted, the search finds a later one.
-    if *from != StartPosition::Offset(record.offset) {
-        return Err(deleted());
+    if *start_position != StartPosition::Offset(record.offset) {
+        return Err(deleted_error());
     }
     if record.omitted_bytes.is_some() {
         return Err(PageError::bad_request(
@@ -97,7 +97,7 @@ fn as_attachment(response: Response, file: &str) -> Response {
     )
 }
 
-fn line(record: &ConsumerRecord, outcome: Option<TransactionOutcome>) -> String {
+fn json_line(record: &ConsumerRecord, outcome: Option<TransactionOutcome>) -> String {
     if let Some(bytes) = record.omitted_bytes {
         let (partition, offset) = (record.partition, record.offset);
         let fields = json!({ "partition": partition, "offset": offset, "omitted_bytes": bytes });

@@ -63,7 +63,7 @@ impl RecordFilter {
     }
 
     /// The partition and offset for the console consumer, if the start can be expressed that way.
-    pub fn single_start(&self) -> (String, String) {
+    pub fn start_arguments(&self) -> (String, String) {
         let Some(partition) = self.partition else {
             return Default::default();
         };
@@ -85,19 +85,19 @@ fn parse_start(from: &str, at: &str, now: i64) -> Result<StartPosition, PageErro
     Ok(match from {
         "oldest" => StartPosition::Oldest,
         "live" => StartPosition::Live,
-        "offset" if at.contains(':') => StartPosition::Offsets(offsets(at)?),
+        "offset" if at.contains(':') => StartPosition::Offsets(parse_partition_offsets(at)?),
         "offset" => StartPosition::Offset(
             at.parse()
                 .map_err(|_| PageError::bad_request(format!("{at:?} is not a valid offset.")))?,
         ),
-        "time" => StartPosition::Time(time(at, now)?),
-        _ if at.contains(':') => StartPosition::Newest(offsets(at)?),
+        "time" => StartPosition::Time(parse_time(at, now)?),
+        _ if at.contains(':') => StartPosition::Newest(parse_partition_offsets(at)?),
         _ => StartPosition::Newest(Vec::new()),
     })
 }
 
 /// `0:17,1:25`: partitions with their offsets.
-fn offsets(text: &str) -> Result<Vec<(i32, i64)>, PageError> {
+fn parse_partition_offsets(text: &str) -> Result<Vec<(i32, i64)>, PageError> {
     let pair = |pair: &str| {
         let (partition, offset) = pair.split_once(':')?;
         Some((partition.parse().ok()?, offset.parse().ok()?))
@@ -109,13 +109,13 @@ fn offsets(text: &str) -> Result<Vec<(i32, i64)>, PageError> {
 }
 
 /// Parses `15m`, `2026-12-24 18:00:05` or a timestamp into milliseconds since 1970.
-pub fn time(text: &str, now: i64) -> Result<i64, PageError> {
-    read_time(text, now).ok_or_else(|| {
+pub fn parse_time(text: &str, now: i64) -> Result<i64, PageError> {
+    try_parse_time(text, now).ok_or_else(|| {
         PageError::bad_request(format!("{text:?} is not a valid time. Enter an age such as 15m, 2h or 3d, or a UTC date such as 2026-12-24 18:00."))
     })
 }
 
-fn read_time(text: &str, now: i64) -> Option<i64> {
+fn try_parse_time(text: &str, now: i64) -> Option<i64> {
     if let Ok(millis) = text.parse() {
         return Some(millis);
     }
@@ -125,7 +125,7 @@ fn read_time(text: &str, now: i64) -> Option<i64> {
             return now.checked_sub(number.checked_mul(ms)?);
         }
     }
-    let (date, clock) = text
+    let (date, time_of_day) = text
         .trim_end_matches('Z')
         .split_once([' ', 'T'])
         .unwrap_or((text, "0:0"));
@@ -137,9 +137,9 @@ fn read_time(text: &str, now: i64) -> Option<i64> {
     let [year, month, day] = numbers(date, '-')?[..] else {
         return None;
     };
-    let clock = numbers(clock.split('.').next()?, ':')?;
-    let (hour, minute) = (*clock.first()?, *clock.get(1)?);
-    let second = clock.get(2).copied().unwrap_or(0);
+    let time_of_day = numbers(time_of_day.split('.').next()?, ':')?;
+    let (hour, minute) = (*time_of_day.first()?, *time_of_day.get(1)?);
+    let second = time_of_day.get(2).copied().unwrap_or(0);
     let is_valid = (1970..=9999).contains(&year)
         && (0..24).contains(&hour)
         && (0..60).contains(&minute)
@@ -164,7 +164,7 @@ mod tests {
             ("2000-02-29T00:00:05.123Z", 951_782_405_000),
             ("1970-01-02", DAY_MS),
         ] {
-            assert_eq!(read_time(text, now), Some(millis), "{text}");
+            assert_eq!(try_parse_time(text, now), Some(millis), "{text}");
         }
         for invalid in [
             "",
@@ -174,7 +174,7 @@ mod tests {
             "9999999999999999999d",
             "1-2",
         ] {
-            assert_eq!(read_time(invalid, now), None, "{invalid}");
+            assert_eq!(try_parse_time(invalid, now), None, "{invalid}");
         }
     }
 

@@ -19,7 +19,7 @@ use milena_web::{ChunkSender, Pairs, path};
 use super::topic::tabs;
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
-use crate::parts::{bytes, choice, count, error_banner, field, pluralize, search as search_form};
+use crate::parts::{format_bytes, dropdown, format_count, error_banner, field, pluralize, search_form};
 use crate::queries;
 use crate::schemas;
 use filter::{RecordFilter, START_POSITIONS};
@@ -42,26 +42,26 @@ const TABLE_END: &str = "</tbody></table></div>";
 
 async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     let name = ctx.params[0].clone();
-    let topic = queries::topic(&mut ctx.client, &name).await?;
+    let topic = queries::topic_metadata(&mut ctx.client, &name).await?;
     let filter = RecordFilter::from_page(&ctx)?;
     let format = Format::from_name(ctx.field("as"));
-    let decodes = matches!(format, Format::Auto | Format::Json);
-    let registry = if decodes {
+    let decodes_schemas = matches!(format, Format::Auto | Format::Json);
+    let registry = if decodes_schemas {
         schemas::url(&ctx.session)
     } else {
         ""
     };
     let (fields, line) = (
-        fields(&ctx, &name, &topic),
-        line(&ctx, &name, &filter, registry),
+        filter_form(&ctx, &name, &topic),
+        consumer_command(&ctx, &name, &filter, registry),
     );
     let (query, title) = (ctx.query.clone(), name.clone());
     let search = RecordSearch::begin(ctx.client, ctx.session, &topic, filter).await?;
-    let search = search.decoding(decodes);
+    let search = search.with_schema_decoding(decodes_schemas);
     let head = html! {
         (tabs(&name, TAB))
         div.filters { (fields) }
-        div.toolbar.slim { (line) (download(&search, &name, &query)) }
+        div.toolbar.slim { (line) (download_link(&search, &name, &query)) }
     };
     let stream =
         move |chunks: ChunkSender| -> std::pin::Pin<Box<dyn Future<Output = io::Result<()>>>> {
@@ -84,22 +84,22 @@ async fn stream_results(
     let result = loop {
         match search.next().await {
             Ok(Ok(record)) => {
-                let row = render::row(topic, &record, search.outcome(&record).await, format);
+                let row = render::row(topic, &record, search.transaction_outcome(&record).await, format);
                 chunks.send(row.into_string()).await?
             }
-            Ok(Err(end)) => break Ok(end),
+            Ok(Err(stop_reason)) => break Ok(stop_reason),
             Err(error) => break Err(error),
         }
     };
     chunks.send(TABLE_END).await?;
     let footer = match result {
-        Ok(end) => summary(&search, end, topic, query),
+        Ok(stop_reason) => search_summary(&search, stop_reason, topic, query),
         Err(error) => error_banner(&error),
     };
     chunks.send(footer.into_string()).await
 }
 
-fn fields(ctx: &PageContext, name: &str, topic: &MetadataResponseTopic) -> Markup {
+fn filter_form(ctx: &PageContext, name: &str, topic: &MetadataResponseTopic) -> Markup {
     let mut numbers: Vec<i32> = topic.partitions.iter().map(|p| p.partition_index).collect();
     numbers.sort_unstable();
     let numbers: Vec<String> = numbers.iter().map(i32::to_string).collect();
@@ -111,19 +111,19 @@ fn fields(ctx: &PageContext, name: &str, topic: &MetadataResponseTopic) -> Marku
     );
     let page = path(&["topics", name, TAB]);
     let fields = html! {
-        (choice("Start at", "from", &START_POSITIONS, ctx.field("from")))
+        (dropdown("Start at", "from", &START_POSITIONS, ctx.field("from")))
         (field("Offset or time", "at", ctx.field("at"), "17, 15m, 2026-12-24 18:00"))
-        (choice("Partition", "partition", &partitions, ctx.field("partition")))
+        (dropdown("Partition", "partition", &partitions, ctx.field("partition")))
         (field("Key contains", "key", ctx.field("key"), ""))
         (field("Value contains", "value", ctx.field("value"), ""))
         (field("Header contains", "header", ctx.field("header"), "name: value"))
-        (choice("Format", "as", &FORMATS, ctx.field("as")))
+        (dropdown("Format", "as", &FORMATS, ctx.field("as")))
     };
     search_form(&page, "Show", fields)
 }
 
-fn line(ctx: &PageContext, topic: &str, filter: &RecordFilter, registry: &str) -> Markup {
-    let (partition, offset) = filter.single_start();
+fn consumer_command(ctx: &PageContext, topic: &str, filter: &RecordFilter, registry: &str) -> Markup {
+    let (partition, offset) = filter.start_arguments();
     let beginning = if filter.is_from_the_beginning() {
         "yes"
     } else {
@@ -143,7 +143,7 @@ fn line(ctx: &PageContext, topic: &str, filter: &RecordFilter, registry: &str) -
 }
 
 /// The query with another start position.
-fn starting_at(query: &Pairs, (from, at): (&str, String)) -> Pairs {
+fn with_start_position(query: &Pairs, (from, at): (&str, String)) -> Pairs {
     let mut query = query.clone();
     query
         .0
@@ -155,13 +155,13 @@ fn starting_at(query: &Pairs, (from, at): (&str, String)) -> Pairs {
 }
 
 /// The link names the start offsets, so that records that arrive later do not displace those on the page.
-fn download(search: &RecordSearch, topic: &str, query: &Pairs) -> Markup {
+fn download_link(search: &RecordSearch, topic: &str, query: &Pairs) -> Markup {
     let Some(start) = search.continuation() else {
         return html! { span.badge.good { "live" } };
     };
-    let pinned = starting_at(query, start).encode();
-    let query = if pinned.len() <= LINK_BYTES_MAX {
-        pinned
+    let pinned_query = with_start_position(query, start).encode();
+    let query = if pinned_query.len() <= LINK_BYTES_MAX {
+        pinned_query
     } else {
         query.encode()
     };
@@ -170,21 +170,21 @@ fn download(search: &RecordSearch, topic: &str, query: &Pairs) -> Markup {
 }
 
 /// The progress of the search, and a link that continues it.
-fn summary(search: &RecordSearch, end: StopReason, topic: &str, query: &Pairs) -> Markup {
+fn search_summary(search: &RecordSearch, stop_reason: StopReason, topic: &str, query: &Pairs) -> Markup {
     let scanned = &search.scanned;
     let page = path(&["topics", topic, TAB]);
     let continuation = search.continuation();
     let continuation =
-        continuation.map(|start| format!("{page}?{}", starting_at(query, start).encode()));
+        continuation.map(|start| format!("{page}?{}", with_start_position(query, start).encode()));
     html! {
         p role="status" {
-            (pluralize(scanned.found, "record")) " found in " (count(scanned.records as i64)) " scanned (" (bytes(scanned.bytes as i64)) "). "
-            @match end {
+            (pluralize(scanned.matches, "record")) " found in " (format_count(scanned.records as i64)) " scanned (" (format_bytes(scanned.bytes as i64)) "). "
+            @match stop_reason {
                 StopReason::Exhausted => "There are no more records.",
                 StopReason::PageFull => "There may be more records.",
                 StopReason::ScanLimit => "The search reached its limit.",
             }
-            @if let (Some(continuation), StopReason::PageFull | StopReason::ScanLimit) = (continuation, end) { " " a.button href=(continuation) { "Continue" } }
+            @if let (Some(continuation), StopReason::PageFull | StopReason::ScanLimit) = (continuation, stop_reason) { " " a.button href=(continuation) { "Continue" } }
         }
     }
 }

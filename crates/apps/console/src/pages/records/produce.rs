@@ -12,7 +12,7 @@ use milena_web::path;
 use super::super::topic::tabs;
 use crate::page::{Page, PageContext, PageResponse, new_client};
 use crate::page_error::PageError;
-use crate::parts::{Button, error_banner, field, form, hidden, long_field, switch};
+use crate::parts::{Button, error_banner, field, form, hidden_field, multiline_field, checkbox};
 use crate::queries;
 use crate::schemas;
 
@@ -33,38 +33,38 @@ const COMMAND_TEMPLATE: &str = "--topic {topic}[?value-subject  --schema-registr
 
 async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     let name = ctx.params[0].clone();
-    queries::topic(&mut ctx.client, &name).await?;
+    queries::topic_metadata(&mut ctx.client, &name).await?;
     if ctx.form.is_none() {
-        return PageResponse::page(name.clone(), page(&ctx, &name, html! {}).await);
+        return PageResponse::page(name.clone(), produce_form(&ctx, &name, html! {}).await);
     }
     match produce(&ctx, &name).await {
         Err(error) => {
-            let body = page(&ctx, &name, error_banner(&error)).await;
+            let body = produce_form(&ctx, &name, error_banner(&error)).await;
             Ok(PageResponse::Rejected(error.status, name, body))
         }
-        done => done,
+        result => result,
     }
 }
 
-async fn page(ctx: &PageContext, topic: &str, message: Markup) -> Markup {
+async fn produce_form(ctx: &PageContext, topic: &str, message: Markup) -> Markup {
     let registry = schemas::url(&ctx.session);
     let (key_subject, value_subject) = (
-        subject(ctx, topic, "key").await,
-        subject(ctx, topic, "value").await,
+        schema_subject(ctx, topic, "key").await,
+        schema_subject(ctx, topic, "value").await,
     );
     let value = ctx.text_area("value");
     let fields = html! {
-        (hidden("topic", topic))
+        (hidden_field("topic", topic))
         (field("Key", "key", ctx.field("key"), "none"))
         (field("Headers", "headers", ctx.field("headers"), "source:console,try:1"))
-        (long_field("Value", "value", &value, ""))
+        (multiline_field("Value", "value", &value, ""))
         @if !registry.is_empty() {
-            (hidden("registry", registry))
+            (hidden_field("registry", registry))
             (field("Subject of the key's schema", "key-subject", &key_subject, "none: the key is text"))
             (field("Subject of the value's schema", "value-subject", &value_subject, "none: the value is text"))
             (field("Protobuf message of the value", "value-message", ctx.field("value-message"), "the first one"))
         }
-        (switch("Null value (a tombstone)", "null", !ctx.field("null").is_empty()))
+        (checkbox("Null value (a tombstone)", "null", !ctx.field("null").is_empty()))
     };
     let mut values = vec![
         ("topic", topic),
@@ -85,7 +85,7 @@ async fn page(ctx: &PageContext, topic: &str, message: Markup) -> Markup {
 }
 
 /// The subject whose latest schema encodes the key or the value. A new form has the topic's own subject, if it exists.
-async fn subject(ctx: &PageContext, topic: &str, part: &str) -> String {
+async fn schema_subject(ctx: &PageContext, topic: &str, part: &str) -> String {
     let (None, Some(registry)) = (&ctx.form, schemas::resolver(&ctx.session)) else {
         return ctx.field(&format!("{part}-subject")).to_owned();
     };
@@ -110,7 +110,7 @@ async fn produce(ctx: &PageContext, topic: &str) -> Result<PageResponse, PageErr
         topic: Str::copy(topic),
         key: encode("key", Some(ctx.field("key")).filter(|key| !key.is_empty())).await?,
         value: encode("value", ctx.field("null").is_empty().then_some(&value)).await?,
-        headers: headers(ctx.field("headers"))?,
+        headers: parse_headers(ctx.field("headers"))?,
         ..Record::default()
     };
     let properties = BTreeMap::from([
@@ -138,7 +138,7 @@ async fn produce(ctx: &PageContext, topic: &str) -> Result<PageResponse, PageErr
 }
 
 /// `name:value,name:value`.
-fn headers(text: &str) -> Result<Vec<(Str, Option<Bytes>)>, PageError> {
+fn parse_headers(text: &str) -> Result<Vec<(Str, Option<Bytes>)>, PageError> {
     let header = |pair: &str| {
         let (name, value) = pair.split_once(':')?;
         Some((

@@ -71,13 +71,13 @@ impl RangeReader {
     }
 
     pub fn is_at_end(&self) -> bool {
-        let reached = |(partition, end): (&TopicPartition, &i64)| {
+        let has_reached_end = |(partition, end): (&TopicPartition, &i64)| {
             self.consumer
                 .position(partition)
                 .is_some_and(|position| position >= *end)
         };
         self.end_offsets
             .as_ref()
-            .is_some_and(|end_offsets| end_offsets.iter().all(reached))
+            .is_some_and(|end_offsets| end_offsets.iter().all(has_reached_end))
     }
 }

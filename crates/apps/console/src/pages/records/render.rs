@@ -8,7 +8,7 @@ use milena_web::{Pairs, path};
 
 use super::transactions::TransactionOutcome;
 use super::unescape::unescaped;
-use crate::parts::{bytes, pluralize, time};
+use crate::parts::{format_bytes, pluralize, time_element};
 
 pub const FORMATS: [(&str, &str); 4] = [
     ("", "auto"),
@@ -55,23 +55,23 @@ pub fn row(
         tr.aborted[outcome == Some(TransactionOutcome::Aborted)] {
             td.number { (record.partition) }
             td.number { (record.offset) }
-            td { (time(record.timestamp)) }
+            td { (time_element(record.timestamp)) }
             @if let Some(bytes) = record.omitted_bytes {
                 td colspan="2" { "The record has " (bytes) " bytes after decompression, which is too large for the console." }
             } @else {
                 td { (preview(key, format)) }
                 td { details {
                     summary {
-                        (outcome.map(badge).unwrap_or_default())
+                        (outcome.map(outcome_badge).unwrap_or_default())
                         @if !record.headers.is_empty() { span.badge { (pluralize(record.headers.len(), "header")) } " " }
                         (preview(value, format))
                     }
                     dl {
-                        @if key.is_some() { dt { "Key" } dd { (part(topic, record, "key", key, format)) } }
-                        dt { "Value" } dd { (part(topic, record, "value", value, format)) }
+                        @if key.is_some() { dt { "Key" } dd { (key_or_value_block(topic, record, "key", key, format)) } }
+                        dt { "Value" } dd { (key_or_value_block(topic, record, "value", value, format)) }
                         @for header in &record.headers {
                             dt { code { (header.name()) } }
-                            dd { (header.value.as_deref().map_or_else(null, |value| block(value, Format::Auto))) }
+                            dd { (header.value.as_deref().map_or_else(null_marker, |value| content_block(value, Format::Auto))) }
                         }
                         @if let Some(outcome) = outcome { dt { "Transaction" } dd { (outcome.name()) } }
                     }
@@ -81,7 +81,7 @@ pub fn row(
     }
 }
 
-fn badge(outcome: TransactionOutcome) -> Markup {
+fn outcome_badge(outcome: TransactionOutcome) -> Markup {
     html! {
         @match outcome {
             TransactionOutcome::Committed => {},
@@ -92,14 +92,14 @@ fn badge(outcome: TransactionOutcome) -> Markup {
     }
 }
 
-fn null() -> Markup {
+fn null_marker() -> Markup {
     html! { span.soft { "null" } }
 }
 
 /// The beginning of a key or value. The style sheet keeps it on one line.
 fn preview(content: Option<&[u8]>, format: Format) -> Markup {
     let Some(content) = content else {
-        return null();
+        return null_marker();
     };
     if is_hex(content, format) {
         let start = content.iter().take(PREVIEW_HEX_BYTES_MAX);
@@ -107,16 +107,16 @@ fn preview(content: Option<&[u8]>, format: Format) -> Markup {
         return html! { code.soft { (bytes.join(" ")) @if content.len() > PREVIEW_HEX_BYTES_MAX { " …" } } };
     }
     let start = String::from_utf8_lossy(&content[..content.len().min(PREVIEW_BYTES_MAX)]);
-    html! { code { (readable(&start, format)) @if content.len() > PREVIEW_BYTES_MAX { " …" } } }
+    html! { code { (unescape_if_json(&start, format)) @if content.len() > PREVIEW_BYTES_MAX { " …" } } }
 }
 
 /// The lines of a hex dump must not wrap.
-fn block(content: &[u8], format: Format) -> Markup {
-    html! { pre.hex[is_hex(content, format)] { (text(content, format)) } }
+fn content_block(content: &[u8], format: Format) -> Markup {
+    html! { pre.hex[is_hex(content, format)] { (format_content(content, format)) } }
 }
 
 /// A key or value, with a download link if it is truncated.
-fn part(
+fn key_or_value_block(
     topic: &str,
     record: &ConsumerRecord,
     name: &str,
@@ -124,7 +124,7 @@ fn part(
     format: Format,
 ) -> Markup {
     let Some(content) = content else {
-        return null();
+        return null_marker();
     };
     let is_truncated = content.len()
         > if is_hex(content, format) {
@@ -133,32 +133,32 @@ fn part(
             TEXT_BYTES_MAX
         };
     html! {
-        (block(content, format))
+        (content_block(content, format))
         @if is_truncated {
             @let query = Pairs(vec![
                 ("partition".into(), record.partition.to_string()),
                 ("offset".into(), record.offset.to_string()),
                 ("part".into(), name.into()),
             ]);
-            a href={ (path(&["topics", topic, "records.jsonl"])) "?" (query.encode()) } download { "Download " (bytes(content.len() as i64)) }
+            a href={ (path(&["topics", topic, "records.jsonl"])) "?" (query.encode()) } download { "Download " (format_bytes(content.len() as i64)) }
         }
     }
 }
 
 /// Formats bytes for display, and truncates long content.
-fn text(content: &[u8], format: Format) -> String {
+fn format_content(content: &[u8], format: Format) -> String {
     if is_hex(content, format) {
-        return hex(content);
+        return hex_dump(content);
     }
     let plain = || String::from_utf8_lossy(&content[..content.len().min(TEXT_BYTES_MAX)]).into_owned();
     let json = (format != Format::Text)
-        .then(|| indented(content))
+        .then(|| pretty_json(content))
         .flatten();
-    readable(&json.unwrap_or_else(plain), format)
+    unescape_if_json(&json.unwrap_or_else(plain), format)
 }
 
 /// Unescapes text that starts like JSON, which may be truncated. The format `text` shows it as it is stored.
-fn readable(text: &str, format: Format) -> String {
+fn unescape_if_json(text: &str, format: Format) -> String {
     if format != Format::Text && text.trim_start().starts_with(['{', '[', '"']) {
         unescaped(text)
     } else {
@@ -185,11 +185,11 @@ fn is_text(content: &[u8], is_truncated: bool) -> bool {
 }
 
 /// Pretty-prints a JSON object or array. Only whitespace changes, so numbers keep their precision.
-fn indented(content: &[u8]) -> Option<String> {
-    indented_within(content, TEXT_BYTES_MAX)
+fn pretty_json(content: &[u8]) -> Option<String> {
+    pretty_json_within(content, TEXT_BYTES_MAX)
 }
 
-pub fn indented_within(content: &[u8], bytes_max: usize) -> Option<String> {
+pub fn pretty_json_within(content: &[u8], bytes_max: usize) -> Option<String> {
     if content.len() > bytes_max || !matches!(content.trim_ascii_start().first(), Some(b'{' | b'['))
     {
         return None;
@@ -197,7 +197,7 @@ pub fn indented_within(content: &[u8], bytes_max: usize) -> Option<String> {
     serde_json::from_slice::<serde_json::Value>(content).ok()?;
     let (mut text, mut depth, mut is_quoted, mut is_escaped) =
         (String::new(), 0_usize, false, false);
-    let line = |text: &mut String, depth: usize| {
+    let start_new_line = |text: &mut String, depth: usize| {
         text.push('\n');
         text.extend(std::iter::repeat_n("  ", depth));
     };
@@ -215,19 +215,19 @@ pub fn indented_within(content: &[u8], bytes_max: usize) -> Option<String> {
                 while characters.next_if(|next| next.is_whitespace()).is_some() {}
                 if characters.peek().is_some_and(|next| !"}]".contains(*next)) {
                     depth += 1;
-                    line(&mut text, depth);
+                    start_new_line(&mut text, depth);
                 } else {
                     text.extend(characters.next());
                 }
             }
             '}' | ']' => {
                 depth = depth.saturating_sub(1);
-                line(&mut text, depth);
+                start_new_line(&mut text, depth);
                 text.push(character);
             }
             ',' => {
                 text.push(character);
-                line(&mut text, depth);
+                start_new_line(&mut text, depth);
             }
             ':' => text += ": ",
             space if space.is_whitespace() => {}
@@ -241,7 +241,7 @@ pub fn indented_within(content: &[u8], bytes_max: usize) -> Option<String> {
 }
 
 /// The format of `hexdump -C`.
-fn hex(content: &[u8]) -> String {
+fn hex_dump(content: &[u8]) -> String {
     let mut text = String::new();
     for (index, line) in content[..content.len().min(HEX_BYTES_MAX)].chunks(16).enumerate() {
         let bytes: Vec<String> = line.iter().map(|byte| format!("{byte:02x}")).collect();
@@ -269,18 +269,18 @@ mod tests {
 
     #[test]
     fn the_format_is_detected_from_the_content() {
-        let any = |content: &[u8]| text(content, Format::Auto);
-        assert_eq!(any(b"a\tb"), "a\tb");
+        let auto_format = |content: &[u8]| format_content(content, Format::Auto);
+        assert_eq!(auto_format(b"a\tb"), "a\tb");
         let json = br#"{"a" : [1.10,{ },[ ]] , "b\"{,":12345678901234567890123}"#;
         let lines = "{\n  \"a\": [\n    1.10,\n    {},\n    []\n  ],\n  \"b\\\"{,\": 12345678901234567890123\n}";
-        assert_eq!(any(json), lines);
-        assert_eq!(text(json, Format::Text).as_bytes(), json);
-        assert_eq!(any(b"{no json}"), "{no json}");
+        assert_eq!(auto_format(json), lines);
+        assert_eq!(format_content(json, Format::Text).as_bytes(), json);
+        assert_eq!(auto_format(b"{no json}"), "{no json}");
         assert_eq!(
-            any(b"\0A"),
+            auto_format(b"\0A"),
             format!("00000000  00 41{}  |.A|\n", " ".repeat(42))
         );
         let long = "é".repeat(TEXT_BYTES_MAX);
-        assert!(any(&[b"a", long.as_bytes()].concat()).starts_with("aé"));
+        assert!(auto_format(&[b"a", long.as_bytes()].concat()).starts_with("aé"));
     }
 }

@@ -46,7 +46,7 @@ pub enum StopReason {
 pub struct ScanStats {
     pub records: usize,
     pub bytes: usize,
-    pub found: usize,
+    pub matches: usize,
 }
 
 pub struct RecordSearch {
@@ -67,14 +67,14 @@ enum Direction {
     Backwards {
         window: i64,
         /// The matches in the last window, newest first.
-        ready: BTreeMap<TopicPartition, VecDeque<ConsumerRecord>>,
+        pending_matches: BTreeMap<TopicPartition, VecDeque<ConsumerRecord>>,
         /// The end offsets of the next window.
         window_ends: BTreeMap<TopicPartition, i64>,
     },
 }
 
 /// The start offset of each partition.
-async fn starts(
+async fn resolve_start_offsets(
     client: &mut Client,
     from: &StartPosition,
     start_offsets: &BTreeMap<TopicPartition, i64>,
@@ -90,10 +90,10 @@ async fn starts(
     };
     Ok(match from {
         StartPosition::Newest(before) => {
-            let high = |(p, end): (&TopicPartition, &i64)| {
+            let backward_start = |(p, end): (&TopicPartition, &i64)| {
                 clamp((p, end), offset_of(before, p).unwrap_or(*end))
             };
-            end_offsets.iter().map(high).collect()
+            end_offsets.iter().map(backward_start).collect()
         }
         StartPosition::Oldest => start_offsets.clone(),
         StartPosition::Offset(offset) => end_offsets
@@ -139,12 +139,12 @@ impl RecordSearch {
         }
         let start_offsets = offsets(&mut client, &partitions, OffsetSpec::Beginning).await?;
         let end_offsets = offsets(&mut client, &partitions, OffsetSpec::End).await?;
-        let positions = starts(&mut client, &filter.start, &start_offsets, &end_offsets).await?;
+        let positions = resolve_start_offsets(&mut client, &filter.start, &start_offsets, &end_offsets).await?;
         let is_live = filter.start == StartPosition::Live;
         let direction = match filter.start {
             StartPosition::Newest(_) => Direction::Backwards {
                 window: INITIAL_WINDOW_RECORDS,
-                ready: BTreeMap::new(),
+                pending_matches: BTreeMap::new(),
                 window_ends: positions.clone(),
             },
             _ => {
@@ -166,14 +166,14 @@ impl RecordSearch {
     }
 
     /// Searches and returns records that have a schema as JSON, if `is_enabled` and the node has a registry.
-    pub fn decoding(mut self, is_enabled: bool) -> RecordSearch {
+    pub fn with_schema_decoding(mut self, is_enabled: bool) -> RecordSearch {
         self.schemas = schemas::resolver(&self.session).filter(|_| is_enabled);
         self
     }
 
     /// The next matching record, or the reason why the search ended.
     pub async fn next(&mut self) -> Result<Result<ConsumerRecord, StopReason>, PageError> {
-        if self.scanned.found >= RECORDS_PER_PAGE && self.filter.start != StartPosition::Live {
+        if self.scanned.matches >= RECORDS_PER_PAGE && self.filter.start != StartPosition::Live {
             return Ok(Err(StopReason::PageFull));
         }
         let found = match &self.direction {
@@ -185,7 +185,7 @@ impl RecordSearch {
             return Ok(Err(StopReason::ScanLimit));
         }
         if let Ok(record) = &found {
-            self.scanned.found += 1;
+            self.scanned.matches += 1;
             let (key, is_backwards) = (
                 (record.topic.clone(), record.partition),
                 matches!(self.direction, Direction::Backwards { .. }),
@@ -203,7 +203,7 @@ impl RecordSearch {
     }
 
     /// The outcome of a record's transaction, if it has one.
-    pub async fn outcome(&mut self, record: &ConsumerRecord) -> Option<TransactionOutcome> {
+    pub async fn transaction_outcome(&mut self, record: &ConsumerRecord) -> Option<TransactionOutcome> {
         self.transactions.outcome(record).await
     }
 
@@ -239,7 +239,7 @@ impl RecordSearch {
                 self.decode(record).await;
             }
             match next {
-                Some(record) if self.scan(&record).await => return Ok(Ok(record)),
+                Some(record) if self.count_and_match(&record).await => return Ok(Ok(record)),
                 Some(record) => {
                     let key = (record.topic, record.partition);
                     self.positions.insert(key, record.offset + 1);
@@ -253,27 +253,27 @@ impl RecordSearch {
     async fn next_backwards(&mut self) -> Result<Result<ConsumerRecord, StopReason>, PageError> {
         loop {
             let Direction::Backwards {
-                ready, window_ends, ..
+                pending_matches: ready, window_ends, ..
             } = &mut self.direction
             else {
                 return Ok(Err(StopReason::Exhausted));
             };
-            let time = |(_, found): &(&TopicPartition, &mut VecDeque<ConsumerRecord>)| {
+            let newest_timestamp = |(_, found): &(&TopicPartition, &mut VecDeque<ConsumerRecord>)| {
                 found.front().map(|record| record.timestamp)
             };
             let newest = ready
                 .iter_mut()
                 .filter(|(_, found)| !found.is_empty())
-                .max_by_key(time);
+                .max_by_key(newest_timestamp);
             if let Some(record) = newest.and_then(|(_, found)| found.pop_front()) {
                 return Ok(Ok(record));
             }
             // A continued search starts before the records that were read.
             self.positions.clone_from(window_ends);
-            if window_ends.iter().all(|(partition, high)| {
+            if window_ends.iter().all(|(partition, window_end)| {
                 self.start_offsets
                     .get(partition)
-                    .is_none_or(|begin| high <= begin)
+                    .is_none_or(|begin| window_end <= begin)
             }) {
                 return Ok(Err(StopReason::Exhausted));
             }
@@ -301,20 +301,20 @@ impl RecordSearch {
                 .copied()
                 .unwrap_or_default()
         };
-        let low = |(partition, high): (&TopicPartition, &i64)| {
+        let window_start = |(partition, window_end): (&TopicPartition, &i64)| {
             (
                 partition.clone(),
-                (high - window).max(begin(partition)).min(*high),
+                (window_end - window).max(begin(partition)).min(*window_end),
             )
         };
-        let window_starts: BTreeMap<TopicPartition, i64> = end_offsets.iter().map(low).collect();
+        let window_starts: BTreeMap<TopicPartition, i64> = end_offsets.iter().map(window_start).collect();
         let mut reader = RangeReader::new(&self.session, &window_starts, Some(end_offsets))?;
         let mut found: BTreeMap<TopicPartition, VecDeque<ConsumerRecord>> = BTreeMap::new();
         while !self.is_over_limit()
             && let Some(mut record) = reader.next(self.deadline).await?
         {
             self.decode(&mut record).await;
-            if self.scan(&record).await {
+            if self.count_and_match(&record).await {
                 let key = (record.topic.clone(), record.partition);
                 let newest = found.entry(key).or_default();
                 newest.push_front(record);
@@ -328,7 +328,7 @@ impl RecordSearch {
         }
         if let Direction::Backwards {
             window,
-            ready,
+            pending_matches: ready,
             window_ends,
         } = &mut self.direction
         {
@@ -344,7 +344,7 @@ impl RecordSearch {
     }
 
     /// Counts a record, and returns whether it matches.
-    async fn scan(&mut self, record: &ConsumerRecord) -> bool {
+    async fn count_and_match(&mut self, record: &ConsumerRecord) -> bool {
         let (key, value) = (record.key.as_deref(), record.value.as_deref());
         let headers = record.headers.iter();
         let headers =
@@ -355,7 +355,7 @@ impl RecordSearch {
         if self.scanned.records.is_multiple_of(YIELD_INTERVAL) {
             tokio::task::yield_now().await;
         }
-        let in_headers = || {
+        let matches_headers = || {
             let mut headers = record.headers.iter();
             headers.any(|header| {
                 let value = header.value.as_deref().unwrap_or_default();
@@ -367,7 +367,7 @@ impl RecordSearch {
         };
         contains_text(key.unwrap_or_default(), &self.filter.key)
             && contains_text(value.unwrap_or_default(), &self.filter.value)
-            && (self.filter.header.is_empty() || in_headers())
+            && (self.filter.header.is_empty() || matches_headers())
     }
 }
 

@@ -34,7 +34,7 @@ impl TransactionOutcome {
 pub struct TransactionLookup {
     client: Client,
     /// The offsets and the outcome of the last batch that was looked up in each partition.
-    last: BTreeMap<i32, (RangeInclusive<i64>, TransactionOutcome)>,
+    last_batches: BTreeMap<i32, (RangeInclusive<i64>, TransactionOutcome)>,
 }
 
 impl TransactionLookup {
@@ -42,14 +42,14 @@ impl TransactionLookup {
     pub fn new(client: Client) -> TransactionLookup {
         TransactionLookup {
             client,
-            last: BTreeMap::new(),
+            last_batches: BTreeMap::new(),
         }
     }
 
     /// `None` if the record is not part of a transaction.
     pub async fn outcome(&mut self, record: &ConsumerRecord) -> Option<TransactionOutcome> {
         let producer = record.transactional_producer?;
-        let last = self.last.get(&record.partition);
+        let last = self.last_batches.get(&record.partition);
         if let Some((_, outcome)) = last.filter(|(offsets, _)| offsets.contains(&record.offset)) {
             return Some(*outcome);
         }
@@ -83,7 +83,7 @@ impl TransactionLookup {
             TransactionOutcome::Committed
         };
         let offsets = header.base_offset().0..=header.last_offset().0;
-        self.last.insert(record.partition, (offsets, outcome));
+        self.last_batches.insert(record.partition, (offsets, outcome));
         Some(outcome)
     }
 }

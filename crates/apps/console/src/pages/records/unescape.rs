@@ -3,9 +3,9 @@
 /// ASCII and characters that are invisible or reorder text stay escaped, so the result is equivalent JSON.
 pub fn unescaped(json: &str) -> String {
     let (mut text, mut rest) = (String::with_capacity(json.len()), json);
-    while let Some(at) = rest.find('\\') {
-        text += &rest[..at];
-        rest = &rest[at..];
+    while let Some(position) = rest.find('\\') {
+        text += &rest[..position];
+        rest = &rest[position..];
         let length = match escaped_character(rest).filter(|(it, _)| is_visible(*it)) {
             Some((character, length)) => {
                 text.push(character);
@@ -25,21 +25,21 @@ pub fn unescaped(json: &str) -> String {
 /// The character at the start of the text, and the length of its one or two escapes.
 fn escaped_character(text: &str) -> Option<(char, usize)> {
     const ESCAPE_LENGTH: usize = 6;
-    let unit = |index: usize| {
+    let code_unit = |index: usize| {
         let digits = text
             .get(index * ESCAPE_LENGTH..(index + 1) * ESCAPE_LENGTH)?
             .strip_prefix("\\u")?;
         u16::from_str_radix(digits, 16).ok()
     };
-    let character = char::decode_utf16([unit(0)?].into_iter().chain(unit(1)))
+    let character = char::decode_utf16([code_unit(0)?].into_iter().chain(code_unit(1)))
         .next()?
         .ok()?;
     Some((character, character.len_utf16() * ESCAPE_LENGTH))
 }
 
 fn is_visible(character: char) -> bool {
-    let is_format = matches!(character, '\u{200b}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{feff}');
-    !(character.is_ascii() || character.is_control() || is_format)
+    let is_format_control = matches!(character, '\u{200b}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{feff}');
+    !(character.is_ascii() || character.is_control() || is_format_control)
 }
 
 #[cfg(test)]

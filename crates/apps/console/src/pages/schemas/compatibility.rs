@@ -7,7 +7,7 @@ use milena_schemas::json::Json;
 use super::JSON_HEADER;
 use crate::page::{PageContext, PageResponse};
 use crate::page_error::PageError;
-use crate::parts::{Button, choice, form};
+use crate::parts::{Button, dropdown, form};
 use crate::schemas::RegistryApi;
 
 const LEVELS: [&str; 7] = [
@@ -29,14 +29,14 @@ fn config_path(subject: Option<&str>) -> String {
 }
 
 /// The level in effect, which a subject may inherit.
-pub async fn level(api: &RegistryApi, subject: Option<&str>) -> Result<String, PageError> {
+pub async fn fetch_level(api: &RegistryApi, subject: Option<&str>) -> Result<String, PageError> {
     let config = api
         .get(&format!("{}?defaultToGlobal=true", config_path(subject)))
         .await?;
     Ok(config.text(LEVEL_KEY).unwrap_or_default().to_owned())
 }
 
-/// The form that the page at `path` passes to [`change`].
+/// The form that the page at `path` passes to [`set_level`].
 pub fn level_form(
     ctx: &PageContext,
     api: &RegistryApi,
@@ -46,12 +46,12 @@ pub fn level_form(
 ) -> Markup {
     let options = LEVELS.map(|level| (level, level));
     let arguments = format!(r#"-X PUT {JSON_HEADER} -d '{{"compatibility": "{level}"}}'"#);
-    let line = api.curl(&arguments, &config_path(subject));
-    let fields = choice("Compatibility level", "level", &options, level);
+    let line = api.curl_command(&arguments, &config_path(subject));
+    let fields = dropdown("Compatibility level", "level", &options, level);
     form(ctx, path, Button::Normal("Set level"), fields, line)
 }
 
-pub async fn change(
+pub async fn set_level(
     ctx: &PageContext,
     api: &RegistryApi,
     subject: Option<&str>,

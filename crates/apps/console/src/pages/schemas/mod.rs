@@ -8,24 +8,24 @@ use milena_registry::resolver::subject_path;
 use milena_schemas::json::Json;
 use milena_web::path;
 
-use super::records::render::indented_within;
+use super::records::render::pretty_json_within;
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
 use crate::parts::{
-    self, ROWS_PER_PAGE, choice, field, left, pagination, pluralize, right, search, table, tiles,
+    self, ROWS_PER_PAGE, dropdown, field, text_column, pagination, pluralize, number_column, search_form, table, tiles,
 };
 use crate::schemas::RegistryApi;
 
 pub const LIST_PAGE: Page = Page {
     path: "/schemas",
     name: Some("Schemas"),
-    show: |ctx| Box::pin(list(ctx)),
+    show: |ctx| Box::pin(show_list(ctx)),
 };
 
 pub const SUBJECT_PAGE: Page = Page {
     path: "/schemas/{}",
     name: None,
-    show: |ctx| Box::pin(subject(ctx)),
+    show: |ctx| Box::pin(show_subject(ctx)),
 };
 
 /// Larger schemas are shown as they are stored.
@@ -40,10 +40,10 @@ fn tabs(subject: &str, active: &str) -> Markup {
     parts::tabs("This subject", &["schemas", subject], &TABS, active)
 }
 
-async fn list(ctx: PageContext) -> Result<PageResponse, PageError> {
-    let api = RegistryApi::required(&ctx.session)?;
+async fn show_list(ctx: PageContext) -> Result<PageResponse, PageError> {
+    let api = RegistryApi::for_session(&ctx.session)?;
     if ctx.form.is_some() {
-        return compatibility::change(&ctx, &api, None, LIST_PAGE.path).await;
+        return compatibility::set_level(&ctx, &api, None, LIST_PAGE.path).await;
     }
     let all = api.get("/subjects").await?;
     let filter = ctx.field("name").to_lowercase();
@@ -54,24 +54,24 @@ async fn list(ctx: PageContext) -> Result<PageResponse, PageError> {
     let start = ctx.field("from").parse().unwrap_or(0);
     let mut rows = Vec::new();
     for name in names.iter().skip(start).take(ROWS_PER_PAGE) {
-        rows.push(row(&api, name).await);
+        rows.push(subject_row(&api, name).await);
     }
     let columns = [
-        left("Subject"),
-        left("Type"),
-        right("Latest version"),
-        right("Id"),
-        left("Compatibility"),
+        text_column("Subject"),
+        text_column("Type"),
+        number_column("Latest version"),
+        number_column("Id"),
+        text_column("Compatibility"),
     ];
     let body = html! {
         div.toolbar {
-            (search(LIST_PAGE.path, "Search", field("Subject contains", "name", ctx.field("name"), "")))
+            (search_form(LIST_PAGE.path, "Search", field("Subject contains", "name", ctx.field("name"), "")))
             span.soft { (pluralize(names.len(), "subject")) }
             a.button href=(register::NEW_SUBJECT_PAGE.path) { "Register a schema" }
         }
         (table(&columns, rows))
         (pagination(&ctx.query, LIST_PAGE.path, start, names.len()))
-        @if let Ok(level) = compatibility::level(&api, None).await {
+        @if let Ok(level) = compatibility::fetch_level(&api, None).await {
             h2 { "Default compatibility" }
             p.soft { "This level applies to subjects that have none of their own." }
             (compatibility::level_form(&ctx, &api, None, &level, LIST_PAGE.path))
@@ -80,49 +80,49 @@ async fn list(ctx: PageContext) -> Result<PageResponse, PageError> {
     PageResponse::page("Schemas", body)
 }
 
-async fn row(api: &RegistryApi, subject: &str) -> Vec<Markup> {
-    let latest = version(api, subject, "").await.ok();
+async fn subject_row(api: &RegistryApi, subject: &str) -> Vec<Markup> {
+    let latest = fetch_version(api, subject, "").await.ok();
     let cell = |text: Option<String>| html! { (text.unwrap_or("–".into())) };
     vec![
         html! { a href=(path(&["schemas", subject])) { (subject) } },
-        cell(latest.as_ref().map(|it| format(it).to_owned())),
-        cell(latest.as_ref().map(|it| member(it, "version"))),
-        cell(latest.as_ref().map(|it| member(it, "id"))),
-        cell(compatibility::level(api, Some(subject)).await.ok()),
+        cell(latest.as_ref().map(|it| schema_type(it).to_owned())),
+        cell(latest.as_ref().map(|it| json_field(it, "version"))),
+        cell(latest.as_ref().map(|it| json_field(it, "id"))),
+        cell(compatibility::fetch_level(api, Some(subject)).await.ok()),
     ]
 }
 
-async fn subject(ctx: PageContext) -> Result<PageResponse, PageError> {
-    let (api, name) = (RegistryApi::required(&ctx.session)?, &ctx.params[0]);
+async fn show_subject(ctx: PageContext) -> Result<PageResponse, PageError> {
+    let (api, name) = (RegistryApi::for_session(&ctx.session)?, &ctx.params[0]);
     let page = path(&["schemas", name]);
     if ctx.form.is_some() {
-        return compatibility::change(&ctx, &api, Some(name), &page).await;
+        return compatibility::set_level(&ctx, &api, Some(name), &page).await;
     }
-    let numbers = api.get(&format!("{}/versions", subject_path(name))).await?;
-    let numbers: Vec<String> = numbers.items().iter().rev().map(Json::to_string).collect();
-    let options: Vec<(&str, &str)> = numbers.iter().map(|it| (&**it, &**it)).collect();
-    let selected = version(&api, name, ctx.field("version")).await?;
-    let level = compatibility::level(&api, Some(name)).await?;
+    let version_numbers = api.get(&format!("{}/versions", subject_path(name))).await?;
+    let version_numbers: Vec<String> = version_numbers.items().iter().rev().map(Json::to_string).collect();
+    let options: Vec<(&str, &str)> = version_numbers.iter().map(|it| (&**it, &**it)).collect();
+    let selected = fetch_version(&api, name, ctx.field("version")).await?;
+    let level = compatibility::fetch_level(&api, Some(name)).await?;
     let text = match ctx.field("against") {
-        "" => html! { (lines(&selected)) },
-        other => difference(
-            &lines(&version(&api, name, other).await?),
-            &lines(&selected),
+        "" => html! { (schema_with_references(&selected)) },
+        other => render_diff(
+            &schema_with_references(&fetch_version(&api, name, other).await?),
+            &schema_with_references(&selected),
         ),
     };
     let fields = html! {
-        (choice("Version", "version", &options, &member(&selected, "version")))
-        (choice("Compare with", "against", &[&[("", "none")], &options[..]].concat(), ctx.field("against")))
+        (dropdown("Version", "version", &options, &json_field(&selected, "version")))
+        (dropdown("Compare with", "against", &[&[("", "none")], &options[..]].concat(), ctx.field("against")))
     };
     let body = html! {
         (tabs(name, ""))
         (tiles(&[
-            ("Type", html! { (format(&selected)) }),
-            ("Version", html! { (member(&selected, "version")) }),
-            ("Id", html! { (member(&selected, "id")) }),
+            ("Type", html! { (schema_type(&selected)) }),
+            ("Version", html! { (json_field(&selected, "version")) }),
+            ("Id", html! { (json_field(&selected, "id")) }),
             ("Compatibility", html! { (level) }),
         ]))
-        (search(&page, "Show", fields))
+        (search_form(&page, "Show", fields))
         pre.schema { (text) }
         h2 { "Compatibility" }
         (compatibility::level_form(&ctx, &api, Some(name), &level, &page))
@@ -131,7 +131,7 @@ async fn subject(ctx: PageContext) -> Result<PageResponse, PageError> {
 }
 
 /// The latest version if `number` is empty.
-async fn version(api: &RegistryApi, subject: &str, number: &str) -> Result<Json, PageError> {
+async fn fetch_version(api: &RegistryApi, subject: &str, number: &str) -> Result<Json, PageError> {
     let number = if number.is_empty() {
         Ok(-1)
     } else {
@@ -142,21 +142,21 @@ async fn version(api: &RegistryApi, subject: &str, number: &str) -> Result<Json,
         .await
 }
 
-fn member(object: &Json, key: &str) -> String {
+fn json_field(object: &Json, key: &str) -> String {
     object.get(key).map(Json::to_string).unwrap_or_default()
 }
 
-fn format(version: &Json) -> &str {
+fn schema_type(version: &Json) -> &str {
     version.text("schemaType").unwrap_or("AVRO")
 }
 
 fn schema_text(version: &Json) -> String {
     let schema = version.text("schema").unwrap_or_default();
-    indented_within(schema.as_bytes(), INDENTED_BYTES_MAX).unwrap_or_else(|| schema.into())
+    pretty_json_within(schema.as_bytes(), INDENTED_BYTES_MAX).unwrap_or_else(|| schema.into())
 }
 
 /// The references and the text of a version.
-fn lines(version: &Json) -> String {
+fn schema_with_references(version: &Json) -> String {
     let references = version
         .get("references")
         .map(Json::items)
@@ -168,10 +168,10 @@ fn lines(version: &Json) -> String {
     text + &schema_text(version)
 }
 
-fn difference(old: &str, new: &str) -> Markup {
+fn render_diff(old: &str, new: &str) -> Markup {
     let (old, new): (Vec<_>, Vec<_>) = (old.lines().collect(), new.lines().collect());
     html! {
-        @for (mark, line) in edits(&old, &new) {
+        @for (mark, line) in diff_lines(&old, &new) {
             @match mark {
                 '-' => del { "- " (line) },
                 '+' => ins { "+ " (line) },
@@ -183,26 +183,26 @@ fn difference(old: &str, new: &str) -> Markup {
 }
 
 /// Marks each line as kept (a space), removed or added, by the longest common subsequence.
-fn edits<'a>(old: &[&'a str], new: &[&'a str]) -> Vec<(char, &'a str)> {
-    let head = old.iter().zip(new).take_while(|(a, b)| a == b).count();
-    let from_end = old[head..].iter().rev().zip(new[head..].iter().rev());
-    let tail = from_end.take_while(|(a, b)| a == b).count();
-    let (a, b) = (&old[head..old.len() - tail], &new[head..new.len() - tail]);
-    let mut edits: Vec<_> = old[..head].iter().map(|it| (' ', *it)).collect();
+fn diff_lines<'a>(old: &[&'a str], new: &[&'a str]) -> Vec<(char, &'a str)> {
+    let common_prefix = old.iter().zip(new).take_while(|(a, b)| a == b).count();
+    let from_end = old[common_prefix..].iter().rev().zip(new[common_prefix..].iter().rev());
+    let common_suffix = from_end.take_while(|(a, b)| a == b).count();
+    let (a, b) = (&old[common_prefix..old.len() - common_suffix], &new[common_prefix..new.len() - common_suffix]);
+    let mut edits: Vec<_> = old[..common_prefix].iter().map(|it| (' ', *it)).collect();
     let (mut i, mut j) = (0, 0);
     if a.len().saturating_mul(b.len()) <= DIFF_LINE_PAIRS_MAX {
-        let mut common = vec![vec![0u32; b.len() + 1]; a.len() + 1];
+        let mut lcs_lengths = vec![vec![0u32; b.len() + 1]; a.len() + 1];
         for (x, y) in (0..a.len())
             .rev()
             .flat_map(|x| (0..b.len()).rev().map(move |y| (x, y)))
         {
-            let matched = common[x + 1][y + 1] + u32::from(a[x] == b[y]);
-            common[x][y] = matched.max(common[x + 1][y]).max(common[x][y + 1]);
+            let matched = lcs_lengths[x + 1][y + 1] + u32::from(a[x] == b[y]);
+            lcs_lengths[x][y] = matched.max(lcs_lengths[x + 1][y]).max(lcs_lengths[x][y + 1]);
         }
         while i < a.len() && j < b.len() {
             let edit = if a[i] == b[j] {
                 (' ', a[i])
-            } else if common[i + 1][j] >= common[i][j + 1] {
+            } else if lcs_lengths[i + 1][j] >= lcs_lengths[i][j + 1] {
                 ('-', a[i])
             } else {
                 ('+', b[j])
@@ -216,7 +216,7 @@ fn edits<'a>(old: &[&'a str], new: &[&'a str]) -> Vec<(char, &'a str)> {
     }
     edits.extend(a[i..].iter().map(|it| ('-', *it)));
     edits.extend(b[j..].iter().map(|it| ('+', *it)));
-    edits.extend(old[old.len() - tail..].iter().map(|it| (' ', *it)));
+    edits.extend(old[old.len() - common_suffix..].iter().map(|it| (' ', *it)));
     edits
 }
 
@@ -224,7 +224,7 @@ fn edits<'a>(old: &[&'a str], new: &[&'a str]) -> Vec<(char, &'a str)> {
 mod tests {
     #[test]
     fn only_changed_lines_are_marked() {
-        let edits = super::edits(&["a", "b", "c", "d", "e"], &["a", "c", "x", "e"]);
+        let edits = super::diff_lines(&["a", "b", "c", "d", "e"], &["a", "c", "x", "e"]);
         let text: String = edits
             .iter()
             .map(|(mark, line)| format!("{mark}{line}"))

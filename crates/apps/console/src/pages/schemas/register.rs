@@ -5,10 +5,10 @@ use milena_registry::resolver::subject_path;
 use milena_schemas::json::Json;
 use milena_web::path;
 
-use super::{JSON_HEADER, format, schema_text, tabs, version};
+use super::{JSON_HEADER, schema_type, schema_text, tabs, fetch_version};
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
-use crate::parts::{Button, choice, error_banner, field, form, long_field, second_button};
+use crate::parts::{Button, dropdown, error_banner, field, form, multiline_field, secondary_button};
 use crate::schemas::RegistryApi;
 
 pub const TAB: &str = "new-version";
@@ -41,7 +41,7 @@ struct SchemaDraft {
 }
 
 impl SchemaDraft {
-    fn submitted(ctx: &PageContext) -> SchemaDraft {
+    fn from_form(ctx: &PageContext) -> SchemaDraft {
         let subject = ctx
             .params
             .first()
@@ -54,11 +54,11 @@ impl SchemaDraft {
         }
     }
 
-    async fn latest(api: &RegistryApi, subject: &str) -> Result<SchemaDraft, PageError> {
-        let latest = version(api, subject, "").await?;
+    async fn from_latest_version(api: &RegistryApi, subject: &str) -> Result<SchemaDraft, PageError> {
+        let latest = fetch_version(api, subject, "").await?;
         Ok(SchemaDraft {
             subject: subject.to_owned(),
-            format: format(&latest).to_owned(),
+            format: schema_type(&latest).to_owned(),
             schema: schema_text(&latest),
             references: latest
                 .present("references")
@@ -67,7 +67,7 @@ impl SchemaDraft {
         })
     }
 
-    fn request(&self) -> Result<Json, PageError> {
+    fn to_request(&self) -> Result<Json, PageError> {
         if self.subject.is_empty() || self.schema.trim().is_empty() {
             return Err(PageError::bad_request(
                 "A subject and a schema are required.",
@@ -94,10 +94,10 @@ impl SchemaDraft {
 }
 
 async fn show(ctx: PageContext) -> Result<PageResponse, PageError> {
-    let api = RegistryApi::required(&ctx.session)?;
+    let api = RegistryApi::for_session(&ctx.session)?;
     let draft = match ctx.params.first() {
-        Some(subject) if ctx.form.is_none() => SchemaDraft::latest(&api, subject).await?,
-        _ => SchemaDraft::submitted(&ctx),
+        Some(subject) if ctx.form.is_none() => SchemaDraft::from_latest_version(&api, subject).await?,
+        _ => SchemaDraft::from_form(&ctx),
     };
     let result = match (&ctx.form, ctx.field("test")) {
         (None, _) => Ok(html! {}),
@@ -105,14 +105,14 @@ async fn show(ctx: PageContext) -> Result<PageResponse, PageError> {
             Ok(notice) => return ctx.redirect(notice, &path(&["schemas", &draft.subject])),
             Err(error) => Err(error),
         },
-        (Some(_), _) => test(&api, &draft).await,
+        (Some(_), _) => test_compatibility(&api, &draft).await,
     };
     let title = ctx.params.first().map_or("New schema", String::as_str);
     let body = |message: Markup| {
         html! {
             @if let Some(subject) = ctx.params.first() { (tabs(subject, TAB)) }
             (message)
-            (editor(&ctx, &api, &draft))
+            (editor_form(&ctx, &api, &draft))
         }
     };
     match result {
@@ -125,21 +125,21 @@ async fn show(ctx: PageContext) -> Result<PageResponse, PageError> {
     }
 }
 
-fn editor(ctx: &PageContext, api: &RegistryApi, draft: &SchemaDraft) -> Markup {
+fn editor_form(ctx: &PageContext, api: &RegistryApi, draft: &SchemaDraft) -> Markup {
     let (action, subject) = match ctx.params.first() {
         Some(subject) => (path(&["schemas", subject, TAB]), subject.as_str()),
         None => (NEW_SUBJECT_PAGE.path.to_owned(), "SUBJECT"),
     };
     let fields = html! {
         @if ctx.params.is_empty() { (field("Subject", "subject", &draft.subject, "orders-value")) }
-        (choice("Type", "type", &FORMATS, &draft.format))
+        (dropdown("Type", "type", &FORMATS, &draft.format))
         div.wide { (field("References", "references", &draft.references, REFERENCES_HINT)) }
-        div.tall { (long_field("Schema", "schema", &draft.schema, "")) }
+        div.tall { (multiline_field("Schema", "schema", &draft.schema, "")) }
         // The first button is the one that the Enter key presses.
-        (second_button("test", "Test compatibility"))
+        (secondary_button("test", "Test compatibility"))
     };
     let target = format!("{}/versions", subject_path(subject));
-    let line = api.curl(&format!("{JSON_HEADER} -d @request.json"), &target);
+    let line = api.curl_command(&format!("{JSON_HEADER} -d @request.json"), &target);
     form(ctx, &action, Button::Normal("Register"), fields, line)
 }
 
@@ -147,8 +147,8 @@ async fn register(api: &RegistryApi, draft: &SchemaDraft) -> Result<String, Page
     let target = format!("{}/versions", subject_path(&draft.subject));
     let versions = async || api.get(&target).await.ok();
     let before = versions().await;
-    let registered = api.send("POST", &target, Some(draft.request()?)).await?;
-    let id = super::member(&registered, "id");
+    let registered = api.send("POST", &target, Some(draft.to_request()?)).await?;
+    let id = super::json_field(&registered, "id");
     Ok(if before.is_some() && before == versions().await {
         format!("The subject already has this schema, with id {id}.")
     } else {
@@ -157,12 +157,12 @@ async fn register(api: &RegistryApi, draft: &SchemaDraft) -> Result<String, Page
 }
 
 /// Checks against the versions that the subject's level requires, as a registration does.
-async fn test(api: &RegistryApi, draft: &SchemaDraft) -> Result<Markup, PageError> {
+async fn test_compatibility(api: &RegistryApi, draft: &SchemaDraft) -> Result<Markup, PageError> {
     let target = format!(
         "/compatibility{}/versions?verbose=true",
         subject_path(&draft.subject)
     );
-    let verdict = api.send("POST", &target, Some(draft.request()?)).await?;
+    let verdict = api.send("POST", &target, Some(draft.to_request()?)).await?;
     let messages = verdict.get("messages").map(Json::items).unwrap_or_default();
     Ok(html! {
         @if verdict.get("is_compatible") == Some(&true.into()) {
@@ -170,14 +170,14 @@ async fn test(api: &RegistryApi, draft: &SchemaDraft) -> Result<Markup, PageErro
         } @else {
             div."trouble" role="alert" {
                 b { "The schema is not compatible." }
-                ul { @for message in messages.iter().filter_map(Json::as_str).filter_map(readable) { li { (message) } } }
+                ul { @for message in messages.iter().filter_map(Json::as_str).filter_map(extract_reason) { li { (message) } } }
             }
         }
     })
 }
 
 /// Extracts the sentence from a message in Confluent's format, and omits the messages that only repeat the request.
-fn readable(message: &str) -> Option<String> {
+fn extract_reason(message: &str) -> Option<String> {
     if message.starts_with("{oldSchema:") || message.starts_with("{validateFields:") {
         return None;
     }

@@ -43,8 +43,8 @@ impl Regex {
         let bytes = text.as_bytes();
         let mut current = StateSet::new(self.0.len());
         let mut next = StateSet::new(self.0.len());
-        self.enter(&mut current, 0, bytes, 0);
-        for (at, &byte) in bytes.iter().enumerate() {
+        self.add_with_closure(&mut current, 0, bytes, 0);
+        for (position, &byte) in bytes.iter().enumerate() {
             next.clear();
             for i in 0..current.list.len() {
                 let state = current.list[i];
@@ -52,7 +52,7 @@ impl Regex {
                     && byte < 128
                     && mask >> byte & 1 == 1
                 {
-                    self.enter(&mut next, state + 1, bytes, at + 1);
+                    self.add_with_closure(&mut next, state + 1, bytes, position + 1);
                 }
             }
             std::mem::swap(&mut current, &mut next);
@@ -61,7 +61,7 @@ impl Regex {
     }
 
     /// Adds a state and its epsilon closure.
-    fn enter(&self, active: &mut StateSet, state: usize, text: &[u8], at: usize) {
+    fn add_with_closure(&self, active: &mut StateSet, state: usize, text: &[u8], position: usize) {
         let mut stack = vec![state];
         while let Some(state) = stack.pop() {
             if !active.add(state) {
@@ -70,9 +70,9 @@ impl Regex {
             match self.0[state] {
                 NfaState::CharClass(_) | NfaState::Match => {}
                 NfaState::Fork(first, other) => stack.extend([other, first]),
-                NfaState::Begin if at == 0 => stack.push(state + 1),
-                NfaState::End if at == text.len() => stack.push(state + 1),
-                NfaState::WordBoundary(required) if is_word_boundary(text, at) == required => {
+                NfaState::Begin if position == 0 => stack.push(state + 1),
+                NfaState::End if position == text.len() => stack.push(state + 1),
+                NfaState::WordBoundary(required) if is_word_boundary(text, position) == required => {
                     stack.push(state + 1)
                 }
                 NfaState::Begin | NfaState::End | NfaState::WordBoundary(_) => {}
@@ -81,40 +81,40 @@ impl Regex {
     }
 }
 
-fn is_word_boundary(text: &[u8], at: usize) -> bool {
-    let word = |byte: Option<&u8>| byte.is_some_and(|b| b.is_ascii_alphanumeric() || *b == b'_');
-    word(at.checked_sub(1).and_then(|at| text.get(at))) != word(text.get(at))
+fn is_word_boundary(text: &[u8], position: usize) -> bool {
+    let is_word_byte = |byte: Option<&u8>| byte.is_some_and(|b| b.is_ascii_alphanumeric() || *b == b'_');
+    is_word_byte(position.checked_sub(1).and_then(|position| text.get(position))) != is_word_byte(text.get(position))
 }
 
 /// A set of states in insertion order.
 struct StateSet {
     list: Vec<usize>,
-    present: Vec<bool>,
+    is_member: Vec<bool>,
 }
 
 impl StateSet {
     fn new(len: usize) -> StateSet {
         StateSet {
             list: Vec::new(),
-            present: vec![false; len],
+            is_member: vec![false; len],
         }
     }
 
     fn add(&mut self, state: usize) -> bool {
-        let new = !std::mem::replace(&mut self.present[state], true);
-        if new {
+        let is_new = !std::mem::replace(&mut self.is_member[state], true);
+        if is_new {
             self.list.push(state);
         }
-        new
+        is_new
     }
 
     fn contains(&self, state: usize) -> bool {
-        self.present[state]
+        self.is_member[state]
     }
 
     fn clear(&mut self) {
         for state in self.list.drain(..) {
-            self.present[state] = false;
+            self.is_member[state] = false;
         }
     }
 }

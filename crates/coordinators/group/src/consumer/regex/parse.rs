@@ -28,9 +28,9 @@ pub(super) fn parse(text: &str) -> Result<Node, RegexError> {
         depth: 0,
         case_insensitive: false,
         dot_all: false,
-        names: BTreeSet::new(),
+        capture_names: BTreeSet::new(),
     };
-    let node = parser.alternation()?;
+    let node = parser.parse_alternation()?;
     match parser.rest.next() {
         None => Ok(node),
         Some(_) => Err(RegexError::UnexpectedParenthesis),
@@ -44,7 +44,7 @@ struct Parser<'a> {
     case_insensitive: bool,
     /// Flag `s`.
     dot_all: bool,
-    names: BTreeSet<String>,
+    capture_names: BTreeSet<String>,
 }
 
 impl Parser<'_> {
@@ -53,23 +53,23 @@ impl Parser<'_> {
     }
 
     /// Consumes the text if it comes next.
-    fn eat_all(&mut self, expected: &str) -> bool {
-        let mut ahead = self.rest.clone();
-        let matched = expected.chars().all(|c| ahead.next() == Some(c));
+    fn eat_str(&mut self, expected: &str) -> bool {
+        let mut lookahead = self.rest.clone();
+        let matched = expected.chars().all(|c| lookahead.next() == Some(c));
         if matched {
-            self.rest = ahead;
+            self.rest = lookahead;
         }
         matched
     }
 
     /// Parses alternatives up to the required closing parenthesis, which also ends the scope of flags.
-    fn alternation(&mut self) -> Result<Node, RegexError> {
+    fn parse_alternation(&mut self) -> Result<Node, RegexError> {
         if self.depth > DEPTH_MAX {
             return Err(RegexError::TooDeep);
         }
-        let mut branches = vec![self.sequence()?];
+        let mut branches = vec![self.parse_sequence()?];
         while self.eat('|') {
-            branches.push(self.sequence()?);
+            branches.push(self.parse_sequence()?);
         }
         Ok(match branches.len() {
             1 => branches.remove(0),
@@ -77,14 +77,14 @@ impl Parser<'_> {
         })
     }
 
-    fn sequence(&mut self) -> Result<Node, RegexError> {
+    fn parse_sequence(&mut self) -> Result<Node, RegexError> {
         let mut nodes: Vec<Node> = Vec::new();
         let mut may_repeat = false;
         while let Some(&c) = self.rest.peek() {
             if matches!(c, '|' | ')') {
                 break;
             }
-            if let Some((min, max)) = self.repetition()? {
+            if let Some((min, max)) = self.parse_repetition()? {
                 if !may_repeat {
                     return Err(RegexError::MissingRepeatArgument);
                 }
@@ -92,101 +92,101 @@ impl Parser<'_> {
                 if matches!(self.rest.peek(), Some('*' | '+' | '?')) {
                     return Err(RegexError::NestedRepeat);
                 }
-                let mut ahead = self.rest.clone();
-                let nested = self.repetition()?.is_some();
+                let mut lookahead = self.rest.clone();
+                let nested = self.parse_repetition()?.is_some();
                 if nested {
                     return Err(RegexError::NestedRepeat);
                 }
-                std::mem::swap(&mut self.rest, &mut ahead);
+                std::mem::swap(&mut self.rest, &mut lookahead);
                 let last = nodes.pop().ok_or(RegexError::MissingRepeatArgument)?;
                 nodes.push(Node::Repeat(Box::new(last), min, max));
                 may_repeat = false;
                 continue;
             }
             let before = nodes.len();
-            self.atom(&mut nodes)?;
+            self.parse_atom(&mut nodes)?;
             may_repeat = nodes.len() > before;
         }
         Ok(Node::Sequence(nodes))
     }
 
     /// Parses a repetition operator, if one is next. Braces that hold no count are literal text.
-    fn repetition(&mut self) -> Result<Option<(u32, Option<u32>)>, RegexError> {
-        let simple = match self.rest.peek() {
+    fn parse_repetition(&mut self) -> Result<Option<(u32, Option<u32>)>, RegexError> {
+        let bounds = match self.rest.peek() {
             Some('*') => (0, None),
             Some('+') => (1, None),
             Some('?') => (0, Some(1)),
-            Some('{') => return self.counted(),
+            Some('{') => return self.parse_counted_repetition(),
             _ => return Ok(None),
         };
         self.rest.next();
-        Ok(Some(simple))
+        Ok(Some(bounds))
     }
 
-    fn counted(&mut self) -> Result<Option<(u32, Option<u32>)>, RegexError> {
-        let mut ahead = self.rest.clone();
-        ahead.next();
-        let Some(min) = number(&mut ahead) else {
+    fn parse_counted_repetition(&mut self) -> Result<Option<(u32, Option<u32>)>, RegexError> {
+        let mut lookahead = self.rest.clone();
+        lookahead.next();
+        let Some(min) = parse_number(&mut lookahead) else {
             return Ok(None);
         };
         let mut max = Some(min);
-        if ahead.next_if_eq(&',').is_some() {
-            max = match ahead.peek() {
+        if lookahead.next_if_eq(&',').is_some() {
+            max = match lookahead.peek() {
                 Some('}') => None,
-                _ => match number(&mut ahead) {
+                _ => match parse_number(&mut lookahead) {
                     Some(max) => Some(max),
                     None => return Ok(None),
                 },
             };
         }
-        if ahead.next() != Some('}') {
+        if lookahead.next() != Some('}') {
             return Ok(None);
         }
         if min > REPEAT_MAX || max.is_some_and(|max| max > REPEAT_MAX || max < min) {
             return Err(RegexError::InvalidRepeatCount);
         }
-        self.rest = ahead;
+        self.rest = lookahead;
         Ok(Some((min, max)))
     }
 
     /// Parses one repeatable atom. A flags group yields none.
-    fn atom(&mut self, nodes: &mut Vec<Node>) -> Result<(), RegexError> {
+    fn parse_atom(&mut self, nodes: &mut Vec<Node>) -> Result<(), RegexError> {
         let Some(c) = self.rest.next() else {
             return Ok(());
         };
         let node = match c {
-            '(' => return self.group(nodes),
-            '[' => Node::CharClass(self.class()?),
+            '(' => return self.parse_group(nodes),
+            '[' => Node::CharClass(self.parse_class()?),
             '^' => Node::Begin,
             '$' => Node::End,
-            '.' => Node::CharClass(if self.dot_all { u128::MAX } else { !bit('\n') }),
-            '\\' => return self.escape(nodes),
-            c => Node::CharClass(self.literal(c)),
+            '.' => Node::CharClass(if self.dot_all { u128::MAX } else { !char_bit('\n') }),
+            '\\' => return self.parse_escape(nodes),
+            c => Node::CharClass(self.literal_mask(c)),
         };
         nodes.push(node);
         Ok(())
     }
 
-    fn literal(&self, c: char) -> u128 {
+    fn literal_mask(&self, c: char) -> u128 {
         if self.case_insensitive {
-            folded(bit(c) | beyond_ascii(c))
+            case_folded(char_bit(c) | non_ascii_fold_mask(c))
         } else {
-            bit(c)
+            char_bit(c)
         }
     }
 
-    fn group(&mut self, nodes: &mut Vec<Node>) -> Result<(), RegexError> {
+    fn parse_group(&mut self, nodes: &mut Vec<Node>) -> Result<(), RegexError> {
         let flags = (self.case_insensitive, self.dot_all);
         if self.eat('?') {
-            if self.eat_all("P<") || self.eat('<') {
-                self.name()?;
-            } else if self.flags()? {
+            if self.eat_str("P<") || self.eat('<') {
+                self.parse_capture_name()?;
+            } else if self.parse_flags()? {
                 // Flags apply until the enclosing group ends.
                 return Ok(());
             }
         }
         self.depth += 1;
-        let node = self.alternation()?;
+        let node = self.parse_alternation()?;
         self.depth -= 1;
         if !self.eat(')') {
             return Err(RegexError::MissingParenthesis);
@@ -196,7 +196,7 @@ impl Parser<'_> {
         Ok(())
     }
 
-    fn name(&mut self) -> Result<(), RegexError> {
+    fn parse_capture_name(&mut self) -> Result<(), RegexError> {
         let mut name = String::new();
         loop {
             match self.rest.next() {
@@ -208,7 +208,7 @@ impl Parser<'_> {
         if name.is_empty() {
             return Err(RegexError::InvalidNamedCapture);
         }
-        if self.names.insert(name) {
+        if self.capture_names.insert(name) {
             Ok(())
         } else {
             Err(RegexError::DuplicateCaptureName)
@@ -216,26 +216,26 @@ impl Parser<'_> {
     }
 
     /// Parses flags. Returns whether they form a group of their own, as in `(?i)`.
-    fn flags(&mut self) -> Result<bool, RegexError> {
-        let (mut on, mut any) = (true, false);
+    fn parse_flags(&mut self) -> Result<bool, RegexError> {
+        let (mut enable, mut has_flag) = (true, false);
         loop {
             match self.rest.next() {
-                Some('i') => self.case_insensitive = on,
-                Some('s') => self.dot_all = on,
+                Some('i') => self.case_insensitive = enable,
+                Some('s') => self.dot_all = enable,
                 // Names have a single line, and captures are not used.
                 Some('m' | 'U') => {}
-                Some('-') if on => {
-                    (on, any) = (false, false);
+                Some('-') if enable => {
+                    (enable, has_flag) = (false, false);
                     continue;
                 }
-                Some(c @ (':' | ')')) if on || any => return Ok(c == ')'),
+                Some(c @ (':' | ')')) if enable || has_flag => return Ok(c == ')'),
                 _ => return Err(RegexError::UnsupportedPerlSyntax),
             }
-            any = true;
+            has_flag = true;
         }
     }
 
-    fn escape(&mut self, nodes: &mut Vec<Node>) -> Result<(), RegexError> {
+    fn parse_escape(&mut self, nodes: &mut Vec<Node>) -> Result<(), RegexError> {
         let Some(&c) = self.rest.peek() else {
             return Err(RegexError::TrailingBackslash);
         };
@@ -246,20 +246,20 @@ impl Parser<'_> {
             'B' => Node::WordBoundary(false),
             'Q' => {
                 self.rest.next();
-                while !self.eat_all("\\E") {
+                while !self.eat_str("\\E") {
                     let Some(c) = self.rest.next() else {
                         break;
                     };
-                    nodes.push(Node::CharClass(self.literal(c)));
+                    nodes.push(Node::CharClass(self.literal_mask(c)));
                 }
                 return Ok(());
             }
             _ => {
-                nodes.push(Node::CharClass(match self.class_escape()? {
+                nodes.push(Node::CharClass(match self.parse_class_escape()? {
                     Some(mask) => mask,
                     None => {
-                        let c = self.char_escape()?;
-                        self.literal(c)
+                        let c = self.parse_char_escape()?;
+                        self.literal_mask(c)
                     }
                 }));
                 return Ok(());
@@ -271,11 +271,11 @@ impl Parser<'_> {
     }
 
     /// Parses `\d` and similar classes, and `\p{…}`. The backslash has been consumed.
-    fn class_escape(&mut self) -> Result<Option<u128>, RegexError> {
+    fn parse_class_escape(&mut self) -> Result<Option<u128>, RegexError> {
         let Some(&c) = self.rest.peek() else {
             return Ok(None);
         };
-        if let Some(mask) = perl(c) {
+        if let Some(mask) = perl_class_mask(c) {
             self.rest.next();
             return Ok(Some(mask));
         }
@@ -299,9 +299,9 @@ impl Parser<'_> {
             Some(rest) => (c == 'p', rest),
             None => (c == 'P', name.as_str()),
         };
-        let mask = unicode(name).ok_or(RegexError::InvalidClassRange)?;
+        let mask = unicode_class_mask(name).ok_or(RegexError::InvalidClassRange)?;
         let mask = if self.case_insensitive {
-            folded(mask)
+            case_folded(mask)
         } else {
             mask
         };
@@ -309,7 +309,7 @@ impl Parser<'_> {
     }
 
     /// Parses an escaped character. The backslash has been consumed.
-    fn char_escape(&mut self) -> Result<char, RegexError> {
+    fn parse_char_escape(&mut self) -> Result<char, RegexError> {
         let c = self.rest.next().ok_or(RegexError::TrailingBackslash)?;
         Ok(match c {
             '1'..='7' if !matches!(self.rest.peek(), Some('0'..='7')) => {
@@ -326,7 +326,7 @@ impl Parser<'_> {
                 }
                 char::from_u32(code).ok_or(RegexError::InvalidEscape)?
             }
-            'x' => self.hexadecimal().ok_or(RegexError::InvalidEscape)?,
+            'x' => self.parse_hex_escape().ok_or(RegexError::InvalidEscape)?,
             'a' => '\x07',
             'f' => '\x0c',
             'n' => '\n',
@@ -338,7 +338,7 @@ impl Parser<'_> {
         })
     }
 
-    fn hexadecimal(&mut self) -> Option<char> {
+    fn parse_hex_escape(&mut self) -> Option<char> {
         if !self.eat('{') {
             let high = self.rest.next()?.to_digit(16)?;
             let low = self.rest.next()?.to_digit(16)?;
@@ -358,7 +358,7 @@ impl Parser<'_> {
     }
 
     /// Parses a bracketed class. The opening bracket has been consumed.
-    fn class(&mut self) -> Result<u128, RegexError> {
+    fn parse_class(&mut self) -> Result<u128, RegexError> {
         let negated = self.eat('^');
         let mut mask = 0;
         let mut first = true;
@@ -371,68 +371,68 @@ impl Parser<'_> {
                 break;
             }
             first = false;
-            mask |= self.class_item()?;
+            mask |= self.parse_class_item()?;
         }
         // Topic names contain no newlines.
         Ok(if negated { !mask } else { mask })
     }
 
-    fn class_item(&mut self) -> Result<u128, RegexError> {
-        if let Some(mask) = self.posix()? {
+    fn parse_class_item(&mut self) -> Result<u128, RegexError> {
+        if let Some(mask) = self.parse_posix_class()? {
             return Ok(mask);
         }
         if self.rest.peek() == Some(&'\\') {
             let before = self.rest.clone();
             self.rest.next();
-            if let Some(mask) = self.class_escape()? {
+            if let Some(mask) = self.parse_class_escape()? {
                 return Ok(mask);
             }
             self.rest = before;
         }
-        let low = self.class_char()?;
+        let low = self.parse_class_char()?;
         let mut high = low;
-        let mut ahead = self.rest.clone();
-        if ahead.next() == Some('-') && !matches!(ahead.peek(), None | Some(']')) {
-            self.rest = ahead;
-            high = self.class_char()?;
+        let mut lookahead = self.rest.clone();
+        if lookahead.next() == Some('-') && !matches!(lookahead.peek(), None | Some(']')) {
+            self.rest = lookahead;
+            high = self.parse_class_char()?;
         }
         if high < low {
             return Err(RegexError::InvalidClassRange);
         }
-        let mask = (low..=high.min('\x7f')).map(bit).fold(0, |a, b| a | b);
+        let mask = (low..=high.min('\x7f')).map(char_bit).fold(0, |a, b| a | b);
         Ok(if self.case_insensitive {
-            let kelvin = (low..=high).contains(&'\u{212a}').then_some(bit('k'));
-            let long_s = (low..=high).contains(&'\u{17f}').then_some(bit('s'));
-            folded(mask | kelvin.unwrap_or(0) | long_s.unwrap_or(0))
+            let kelvin_sign_mask = (low..=high).contains(&'\u{212a}').then_some(char_bit('k'));
+            let long_s_mask = (low..=high).contains(&'\u{17f}').then_some(char_bit('s'));
+            case_folded(mask | kelvin_sign_mask.unwrap_or(0) | long_s_mask.unwrap_or(0))
         } else {
             mask
         })
     }
 
-    fn class_char(&mut self) -> Result<char, RegexError> {
+    fn parse_class_char(&mut self) -> Result<char, RegexError> {
         match self.rest.next() {
             None => Err(RegexError::MissingBracket),
-            Some('\\') => self.char_escape(),
+            Some('\\') => self.parse_char_escape(),
             Some(c) => Ok(c),
         }
     }
 
     /// Parses a POSIX class such as `[:alpha:]`.
-    fn posix(&mut self) -> Result<Option<u128>, RegexError> {
-        let mut ahead = self.rest.clone();
-        if ahead.next() != Some('[') || ahead.next() != Some(':') {
+    fn parse_posix_class(&mut self) -> Result<Option<u128>, RegexError> {
+        let mut lookahead = self.rest.clone();
+        if lookahead.next() != Some('[') || lookahead.next() != Some(':') {
             return Ok(None);
         }
         let mut name = String::new();
         loop {
-            match ahead.next() {
-                Some(':') if ahead.peek() == Some(&']') => break,
+            match lookahead.next() {
+                Some(':') if lookahead.peek() == Some(&']') => break,
                 Some(c) => name.push(c),
                 None => return Ok(None),
             }
         }
-        ahead.next();
-        self.rest = ahead;
+        lookahead.next();
+        self.rest = lookahead;
         let (negated, name) = match name.strip_prefix('^') {
             Some(rest) => (true, rest),
             None => (false, name.as_str()),
@@ -443,7 +443,7 @@ impl Parser<'_> {
 }
 
 /// Parses digits without a sign or leading zeros.
-fn number(chars: &mut Peekable<Chars<'_>>) -> Option<u32> {
+fn parse_number(chars: &mut Peekable<Chars<'_>>) -> Option<u32> {
     let first = chars.next_if(char::is_ascii_digit)?;
     let mut number = first.to_digit(10)?;
     if first == '0' && chars.peek().is_some_and(char::is_ascii_digit) {
@@ -457,31 +457,31 @@ fn number(chars: &mut Peekable<Chars<'_>>) -> Option<u32> {
     Some(number)
 }
 
-fn bit(c: char) -> u128 {
+fn char_bit(c: char) -> u128 {
     if c.is_ascii() { 1 << (c as u32) } else { 0 }
 }
 
 /// The two non-ASCII characters that case-fold to ASCII.
-fn beyond_ascii(c: char) -> u128 {
+fn non_ascii_fold_mask(c: char) -> u128 {
     match c {
-        '\u{212a}' => bit('k'),
-        '\u{17f}' => bit('s'),
+        '\u{212a}' => char_bit('k'),
+        '\u{17f}' => char_bit('s'),
         _ => 0,
     }
 }
 
 fn mask_of(predicate: impl Fn(&char) -> bool) -> u128 {
     let all = (0..128u8).map(char::from);
-    all.filter(predicate).map(bit).fold(0, |a, b| a | b)
+    all.filter(predicate).map(char_bit).fold(0, |a, b| a | b)
 }
 
-fn folded(mask: u128) -> u128 {
+fn case_folded(mask: u128) -> u128 {
     let lower = mask_of(char::is_ascii_lowercase);
     let upper = mask_of(char::is_ascii_uppercase);
     mask | (mask & upper) << 32 | (mask & lower) >> 32
 }
 
-fn perl(c: char) -> Option<u128> {
+fn perl_class_mask(c: char) -> Option<u128> {
     let space = |c: &char| matches!(c, '\t' | '\n' | '\x0c' | '\r' | ' ');
     let word = |c: &char| c.is_ascii_alphanumeric() || *c == '_';
     Some(match c {
@@ -500,7 +500,7 @@ fn posix_mask(name: &str) -> Option<u128> {
         "alnum" => mask_of(char::is_ascii_alphanumeric),
         "alpha" => mask_of(char::is_ascii_alphabetic),
         "ascii" => u128::MAX,
-        "blank" => bit(' ') | bit('\t'),
+        "blank" => char_bit(' ') | char_bit('\t'),
         "cntrl" => mask_of(char::is_ascii_control),
         "digit" => mask_of(char::is_ascii_digit),
         "graph" => mask_of(char::is_ascii_graphic),
@@ -516,8 +516,8 @@ fn posix_mask(name: &str) -> Option<u128> {
 }
 
 /// The ASCII part of a general category or script.
-fn unicode(name: &str) -> Option<u128> {
-    let mask_of_chars = |text: &str| text.chars().map(bit).fold(0, |a, b| a | b);
+fn unicode_class_mask(name: &str) -> Option<u128> {
+    let mask_of_chars = |text: &str| text.chars().map(char_bit).fold(0, |a, b| a | b);
     Some(match name {
         "Any" => u128::MAX,
         "L" | "Latin" => mask_of(char::is_ascii_alphabetic),
@@ -525,16 +525,16 @@ fn unicode(name: &str) -> Option<u128> {
         "Ll" => mask_of(char::is_ascii_lowercase),
         "N" | "Nd" => mask_of(char::is_ascii_digit),
         "P" => mask_of_chars("!\"#%&'()*,-./:;?@[\\]_{}"),
-        "Pc" => bit('_'),
-        "Pd" => bit('-'),
+        "Pc" => char_bit('_'),
+        "Pd" => char_bit('-'),
         "Ps" => mask_of_chars("([{"),
         "Pe" => mask_of_chars(")]}"),
         "Po" => mask_of_chars("!\"#%&'*,./:;?@\\"),
         "S" => mask_of_chars("$+<=>^`|~"),
         "Sm" => mask_of_chars("+<=>|~"),
-        "Sc" => bit('$'),
+        "Sc" => char_bit('$'),
         "Sk" => mask_of_chars("^`"),
-        "Z" | "Zs" => bit(' '),
+        "Z" | "Zs" => char_bit(' '),
         "C" | "Cc" => mask_of(char::is_ascii_control),
         "Common" => !mask_of(char::is_ascii_alphabetic),
         "Cf" | "Co" | "Cs" | "Lm" | "Lo" | "Lt" | "M" | "Mc" | "Me" | "Mn" | "Nl" | "No" | "Pf"

@@ -7,7 +7,7 @@ use milena_metadata::{ConfigResource, Image};
 use milena_protocol::alter_configs_request as legacy;
 use milena_protocol::incremental_alter_configs_request::AlterConfigsResource;
 
-use super::invalid;
+use super::invalid_config;
 use crate::view::configs::mirror_mark;
 
 /// The key and the topic's name, if the stored key belongs to the mark of an existing topic.
@@ -31,7 +31,7 @@ pub(super) fn check_stored(image: &Image, resource: &AlterConfigsResource) -> Re
             let is_set = AlterOp::from_id(config.config_operation) == Some(AlterOp::Set);
             let checked = mirror_mark(image, topic)
                 .check_change(key, config.value.as_deref().filter(|_| is_set));
-            checked.map_err(|reason| invalid(format!("{key} {reason}")))?;
+            checked.map_err(|reason| invalid_config(format!("{key} {reason}")))?;
         }
     }
     Ok(())

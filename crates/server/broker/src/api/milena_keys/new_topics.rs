@@ -17,7 +17,7 @@ use milena_protocol::{
 };
 use tracing::warn;
 
-use super::{check_topic, invalid};
+use super::{check_topic, invalid_config};
 use crate::api::{Broker, Caller, Operation, Outbox, Resource, ResponseFilters, controller_call};
 use crate::events::controller_call::ControllerCallback;
 use crate::view::View;
@@ -50,7 +50,7 @@ pub(in crate::api) fn extract_from_new_topics(
         if milena_configs.is_empty() {
             return true;
         }
-        match check(&broker.view, caller, topic, &milena_configs) {
+        match check_milena_configs(&broker.view, caller, topic, &milena_configs) {
             Ok(()) => {
                 extracted.insert(topic.name.clone(), milena_configs);
                 true
@@ -72,14 +72,14 @@ pub(in crate::api) fn extract_from_new_topics(
     }
     if !extracted.is_empty() && !request.validate_only {
         let (view, caller) = (broker.view.clone(), caller.clone());
-        filters.add_with(move |response: &mut CreateTopicsResponse, out| {
-            store(&view, &caller, response, extracted, out);
+        filters.add_with_outbox(move |response: &mut CreateTopicsResponse, out| {
+            store_milena_configs(&view, &caller, response, extracted, out);
         });
     }
     filters
 }
 
-fn check(
+fn check_milena_configs(
     view: &View,
     caller: &Caller,
     topic: &CreatableTopic,
@@ -88,30 +88,30 @@ fn check(
     let name = &milena_configs[0].name;
     if caller.version() < TOPIC_ID_VERSION_MIN {
         let reason = format!("{name} can only be set after the topic is created");
-        return Err(invalid(reason));
+        return Err(invalid_config(reason));
     }
     let authorized = caller.authorize(Operation::AlterConfigs, Resource::Cluster);
     authorized.map_err(|code| {
         let reason = format!("{name} requires the ALTER_CONFIGS permission on the cluster");
         ApiError::new(code, reason)
     })?;
-    let others = topic.configs.iter();
-    let overrides: Overrides = others
+    let other_configs = topic.configs.iter();
+    let overrides: Overrides = other_configs
         .filter_map(|config| Some((config.name.to_string(), config.value.as_ref()?.to_string())))
         .collect();
     for config in milena_configs {
         let key =
             ExtensionKey::find(Owner::Topic, &config.name).expect("the key is Milena-specific");
         let value = config.value.as_deref();
-        let value = value.ok_or_else(|| invalid(format!("{} has no value", key.name)))?;
-        key.check(value).map_err(|reason| invalid(reason.0))?;
+        let value = value.ok_or_else(|| invalid_config(format!("{} has no value", key.name)))?;
+        key.check(value).map_err(|reason| invalid_config(reason.0))?;
         check_topic(view, &topic.name, &overrides, key, Some(value))?;
     }
     Ok(())
 }
 
 /// Stores the keys of the topics that were created.
-fn store(
+fn store_milena_configs(
     view: &View,
     caller: &Caller,
     response: &CreateTopicsResponse,

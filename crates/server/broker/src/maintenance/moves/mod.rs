@@ -8,7 +8,7 @@ mod recovery;
 mod request;
 mod unconfirmed;
 
-pub(crate) use request::response_for_each;
+pub(crate) use request::response_per_replica;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -46,7 +46,7 @@ struct ReplicaMove {
     future: Arc<FutureReplica>,
     /// A sequence number. Earlier moves run first.
     sequence: u64,
-    next: Instant,
+    next_step_at: Instant,
     /// When the new directory was last reported to the controller.
     reported_at: Option<Instant>,
 }
@@ -71,7 +71,7 @@ pub struct Moves {
     next_sequence: u64,
     /// The time until which copying is throttled.
     throttled_until: Instant,
-    unconfirmed: UnconfirmedAssignments,
+    unconfirmed_assignments: UnconfirmedAssignments,
     stopped: bool,
 }
 
@@ -83,46 +83,46 @@ impl Moves {
             moves: BTreeMap::new(),
             next_sequence: 0,
             throttled_until: Instant::ZERO,
-            unconfirmed: UnconfirmedAssignments::default(),
+            unconfirmed_assignments: UnconfirmedAssignments::default(),
             stopped: false,
         }
     }
 
     /// Starts a move and pauses compaction. A copy that has a record but misses its later tombstone would resurrect the
     /// record.
-    fn begin(&mut self, id: TopicIdPartition, hosted: Arc<Hosted>, dir: usize, log: Log) {
+    fn start_move(&mut self, id: TopicIdPartition, hosted: Arc<Hosted>, dir: usize, log: Log) {
         let future = Arc::new(FutureReplica::new(dir, log));
-        hosted.set_future(Some(future.clone()));
+        hosted.set_future_replica(Some(future.clone()));
         // The log cleaner looks for the copy under this lock.
         hosted.partition.with_log(|_| ());
-        let moving = ReplicaMove {
+        let dir_move = ReplicaMove {
             hosted,
             future,
             sequence: self.next_sequence,
-            next: Instant::ZERO,
+            next_step_at: Instant::ZERO,
             reported_at: None,
         };
         self.next_sequence += 1;
-        self.moves.insert(id, moving);
+        self.moves.insert(id, dir_move);
     }
 
-    fn advance(&mut self, id: TopicIdPartition, now: Now, out: &mut Outbox) {
-        let Some(mut moving) = self.moves.remove(&id) else {
+    fn run_move_step(&mut self, id: TopicIdPartition, now: Now, out: &mut Outbox) {
+        let Some(mut dir_move) = self.moves.remove(&id) else {
             return;
         };
-        match self.step_move(id, &mut moving, now, out) {
+        match self.step_move(id, &mut dir_move, now, out) {
             StepResult::ContinueAt(next) => {
-                moving.next = next;
-                self.moves.insert(id, moving);
+                dir_move.next_step_at = next;
+                self.moves.insert(id, dir_move);
             }
             StepResult::Done => {}
-            StepResult::Cancelled => self.cancel(id, moving, now, out),
+            StepResult::Cancelled => self.cancel_move(id, dir_move, now, out),
             StepResult::Interrupted => {
                 // A clean shutdown closes an abandoned copy, and the next startup resumes it.
-                if !self.partitions.dirs.get(moving.hosted.dir()).is_offline() {
-                    moving.hosted.set_future(None);
+                if !self.partitions.dirs.get(dir_move.hosted.dir()).is_offline() {
+                    dir_move.hosted.set_future_replica(None);
                 }
-                self.revert_assignment(id, &moving);
+                self.revert_assignment(id, &dir_move);
             }
         }
     }
@@ -134,7 +134,7 @@ impl Moves {
         let current_dir = |id| {
             let hosted = partitions.hosted(id)?;
             let is_reportable =
-                hosted.future().is_none() && !partitions.dirs.get(hosted.dir()).is_offline();
+                hosted.future_replica().is_none() && !partitions.dirs.get(hosted.dir()).is_offline();
             is_reportable.then(|| hosted.dir())
         };
         let supports_assignment = image.metadata_version().supports_directory_assignment();
@@ -145,7 +145,7 @@ impl Moves {
             !supports_assignment
                 || current_dir(id).is_none_or(|dir| assigned == Some(partitions.dirs.get(dir).id))
         };
-        for id in self.unconfirmed.due(now.mono, is_confirmed) {
+        for id in self.unconfirmed_assignments.take_due(now.mono, is_confirmed) {
             if let Some(dir) = current_dir(id) {
                 partitions.report_directory(id, dir, out);
             }
@@ -155,51 +155,51 @@ impl Moves {
     fn step_move(
         &mut self,
         id: TopicIdPartition,
-        moving: &mut ReplicaMove,
+        dir_move: &mut ReplicaMove,
         now: Now,
         out: &mut Outbox,
     ) -> StepResult {
         let partitions = self.partitions.clone();
         let current = partitions.hosted(id);
-        if !current.is_some_and(|hosted| Arc::ptr_eq(&hosted, &moving.hosted)) {
+        if !current.is_some_and(|hosted| Arc::ptr_eq(&hosted, &dir_move.hosted)) {
             return StepResult::Cancelled;
         }
-        let offline = |dir| partitions.dirs.get(dir).is_offline();
-        if offline(moving.hosted.dir()) || offline(moving.future.dir) {
+        let is_offline = |dir| partitions.dirs.get(dir).is_offline();
+        if is_offline(dir_move.hosted.dir()) || is_offline(dir_move.future.dir) {
             return StepResult::Interrupted;
         }
-        if self.throttled_until <= now.mono && partitions.throttles.moves.is_exceeded(now) {
+        if self.throttled_until <= now.mono && partitions.throttles.dir_moves.is_exceeded(now) {
             self.throttled_until = now.mono + THROTTLED_BACKOFF;
         }
         if self.throttled_until > now.mono {
             return StepResult::ContinueAt(self.throttled_until);
         }
-        let reader = moving.hosted.partition.reader();
-        let mut log = moving.future.lock();
+        let reader = dir_move.hosted.partition.reader();
+        let mut log = dir_move.future.lock();
         let Some(copy) = log.as_mut() else {
             return StepResult::Interrupted;
         };
         let recovery_point = copy.recovery_point();
         let copied = copy_some(&reader, copy, COPY_STEP_BYTES, now);
-        let is_lowered = copy.recovery_point() < recovery_point;
+        let is_recovery_point_lowered = copy.recovery_point() < recovery_point;
         drop((reader, log));
-        if is_lowered {
-            partitions.write_lowered(&LoweredRecoveryPoints::in_dir(moving.future.dir), out);
+        if is_recovery_point_lowered {
+            partitions.write_lowered_recovery_points(&LoweredRecoveryPoints::in_dir(dir_move.future.dir), out);
         }
         match copied {
             Ok(bytes) => {
-                partitions.throttles.moves.record(bytes as usize, now);
+                partitions.throttles.dir_moves.record(bytes as usize, now);
                 if bytes < CAUGHT_UP_BYTES {
-                    self.on_caught_up(id, moving, now, out)
+                    self.on_caught_up(id, dir_move, now, out)
                 } else {
                     StepResult::ContinueAt(now.mono)
                 }
             }
-            Err(error) => self.on_error(moving, error, now, out),
+            Err(error) => self.on_error(dir_move, error, now, out),
         }
     }
 
-    fn on_error(&self, moving: &ReplicaMove, error: CopyError, now: Now, out: &mut Outbox) -> StepResult {
+    fn on_error(&self, dir_move: &ReplicaMove, error: CopyError, now: Now, out: &mut Outbox) -> StepResult {
         let retry_at = now.mono + self.partitions.view.settings.replica_fetch_backoff;
         match error {
             CopyError::Behind => {
@@ -208,7 +208,7 @@ impl Moves {
             }
             CopyError::LogRemoved => StepResult::Cancelled,
             CopyError::Unreadable(error) => {
-                let name = &moving.hosted.partition.name;
+                let name = &dir_move.hosted.partition.name;
                 warn!(partition = %name, "failed to copy the log to another directory: {error}");
                 StepResult::Cancelled
             }
@@ -229,35 +229,35 @@ impl Moves {
     fn on_caught_up(
         &mut self,
         id: TopicIdPartition,
-        moving: &mut ReplicaMove,
+        dir_move: &mut ReplicaMove,
         now: Now,
         out: &mut Outbox,
     ) -> StepResult {
         let partitions = self.partitions.clone();
         let image = partitions.view.image();
-        let target = partitions.dirs.get(moving.future.dir).id;
+        let target = partitions.dirs.get(dir_move.future.dir).id;
         let assigned = image.topics.partition(id.topic_id, id.partition);
-        let recorded = assigned.and_then(|p| p.directory(partitions.view.node().0));
+        let recorded_dir = assigned.and_then(|p| p.directory(partitions.view.node().0));
         let is_untracked = !image.metadata_version().supports_directory_assignment();
-        if is_untracked || recorded == Some(target) {
-            return self.replace(moving, now, out);
+        if is_untracked || recorded_dir == Some(target) {
+            return self.swap_logs(dir_move, now, out);
         }
-        if moving
+        if dir_move
             .reported_at
             .is_none_or(|reported_at| now.mono.since(reported_at) >= REPORT_INTERVAL)
         {
-            moving.reported_at = Some(now.mono);
-            partitions.report_directory(id, moving.future.dir, out);
+            dir_move.reported_at = Some(now.mono);
+            partitions.report_directory(id, dir_move.future.dir, out);
         }
         StepResult::ContinueAt(now.mono + partitions.view.settings.replica_fetch_backoff)
     }
 
     /// Swaps the logs. The old directory is renamed for deletion first, so a crash never leaves two current logs. If it
     /// leaves none, the copy is used, because the metadata names its directory.
-    fn replace(&mut self, moving: &ReplicaMove, now: Now, out: &mut Outbox) -> StepResult {
+    fn swap_logs(&mut self, dir_move: &ReplicaMove, now: Now, out: &mut Outbox) -> StepResult {
         let partitions = self.partitions.clone();
         let dirs = &partitions.dirs;
-        let ReplicaMove { hosted, future, .. } = moving;
+        let ReplicaMove { hosted, future, .. } = dir_move;
         let name = &hosted.partition.name;
         let (from, to) = (hosted.dir(), future.dir);
         let deleted_path = self.deletion_path(from, name);
@@ -282,38 +282,38 @@ impl Moves {
         drop(log);
         let old = match replaced {
             Ok(old) => old,
-            Err(error) => return self.on_error(moving, error, now, out),
+            Err(error) => return self.on_error(dir_move, error, now, out),
         };
-        hosted.set_future(None);
+        hosted.set_future_replica(None);
         let dir = dirs.get(to).log_dir.path().display();
         info!(partition = %name, "moved to {dir}");
-        self.remove_later(from, deleted_path, &old, now, out);
+        self.schedule_dir_removal(from, deleted_path, &old, now, out);
         StepResult::Done
     }
 
     fn deletion_path(&mut self, dir: usize, name: &TopicPartition) -> PathBuf {
-        let unique = Uuid::random(&mut self.prng);
-        let name = directory_as(name, DirectoryKind::Deleted, unique);
+        let unique_id = Uuid::random(&mut self.prng);
+        let name = directory_as(name, DirectoryKind::Deleted, unique_id);
         self.partitions.dirs.get(dir).log_dir.path().join(name)
     }
 
     /// Cancels a move and deletes the future replica.
-    fn cancel(&mut self, id: TopicIdPartition, moving: ReplicaMove, now: Now, out: &mut Outbox) {
-        moving.hosted.set_future(None);
-        self.revert_assignment(id, &moving);
-        let dir = moving.future.dir;
-        let Some(mut copy) = moving.future.take_log() else {
+    fn cancel_move(&mut self, id: TopicIdPartition, dir_move: ReplicaMove, now: Now, out: &mut Outbox) {
+        dir_move.hosted.set_future_replica(None);
+        self.revert_assignment(id, &dir_move);
+        let dir = dir_move.future.dir;
+        let Some(mut copy) = dir_move.future.take_log() else {
             return;
         };
-        let deleted_path = self.deletion_path(dir, &moving.hosted.partition.name);
+        let deleted_path = self.deletion_path(dir, &dir_move.hosted.partition.name);
         match copy.rename_dir(&deleted_path) {
-            Ok(()) => self.remove_later(dir, deleted_path, &copy, now, out),
+            Ok(()) => self.schedule_dir_removal(dir, deleted_path, &copy, now, out),
             Err(fault) => self.partitions.on_fault(fault, out),
         }
     }
 
     /// Removes the log from the checkpoints and schedules its files for deletion.
-    fn remove_later(&self, dir: usize, path: PathBuf, log: &Log, now: Now, out: &mut Outbox) {
+    fn schedule_dir_removal(&self, dir: usize, path: PathBuf, log: &Log, now: Now, out: &mut Outbox) {
         self.partitions
             .dirs
             .get(dir)
@@ -323,14 +323,14 @@ impl Moves {
         out.post(HousekeepingTask::RemoveDir {
             dir,
             path,
-            due: now.mono + log.options().file_delete_delay,
+            due_at: now.mono + log.options().file_delete_delay,
         });
     }
 
     /// Reverts the directory assignment that was reported to the controller.
-    fn revert_assignment(&mut self, id: TopicIdPartition, moving: &ReplicaMove) {
-        if moving.reported_at.is_some() {
-            self.unconfirmed.add(id);
+    fn revert_assignment(&mut self, id: TopicIdPartition, dir_move: &ReplicaMove) {
+        if dir_move.reported_at.is_some() {
+            self.unconfirmed_assignments.add(id);
         }
     }
 }
@@ -342,39 +342,39 @@ impl Mailbox for Moves {
         match event {
             MovesEvent::Request(request) => self.on_request(&request.0, request.1, now, out),
             MovesEvent::FutureReplicaFound { name, dir, path } => {
-                self.on_future_found(&name, dir, path, now, out)
+                self.on_future_replica_found(&name, dir, path, now, out)
             }
             MovesEvent::RecheckMoves => {
                 let all = self.moves.values_mut();
-                all.for_each(|moving| moving.next = moving.next.min(now.mono));
+                all.for_each(|dir_move| dir_move.next_step_at = dir_move.next_step_at.min(now.mono));
             }
-            MovesEvent::ReportDirectory(id) => self.unconfirmed.add(id),
+            MovesEvent::ReportDirectory(id) => self.unconfirmed_assignments.add(id),
             MovesEvent::Stop => self.stopped = true,
         }
     }
 
     /// Runs one step of the active move that has waited longest.
     fn tick(&mut self, now: Now, out: &mut Outbox) {
-        if self.unconfirmed.deadline() <= now.mono {
+        if self.unconfirmed_assignments.deadline() <= now.mono {
             self.report_directories(now, out);
         }
-        let due = self.moves.iter().filter(|(_, m)| m.next <= now.mono);
-        let mut due: Vec<_> = due.map(|(id, m)| (m.sequence, m.next, *id)).collect();
-        let concurrency = self.partitions.view.settings.concurrent_moves;
+        let due = self.moves.iter().filter(|(_, m)| m.next_step_at <= now.mono);
+        let mut due: Vec<_> = due.map(|(id, m)| (m.sequence, m.next_step_at, *id)).collect();
+        let concurrency = self.partitions.view.settings.concurrent_dir_moves;
         if due.len() > concurrency {
             due.select_nth_unstable(concurrency);
             due.truncate(concurrency);
         }
         if let Some((_, _, id)) = due.into_iter().min_by_key(|(_, next, _)| *next) {
-            self.advance(id, now, out);
+            self.run_move_step(id, now, out);
         }
     }
 
     fn deadline(&self) -> Instant {
-        let next = self.moves.values().map(|moving| moving.next);
+        let next = self.moves.values().map(|dir_move| dir_move.next_step_at);
         next.min()
             .unwrap_or(Instant::NEVER)
-            .min(self.unconfirmed.deadline())
+            .min(self.unconfirmed_assignments.deadline())
     }
 
     fn is_finished(&self) -> bool {

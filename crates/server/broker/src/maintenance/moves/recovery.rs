@@ -18,7 +18,7 @@ use crate::partitions::recovery_points::LoweredRecoveryPoints;
 impl Moves {
     /// Resumes a move whose replica is in another local directory. A redundant copy is deleted, and the copy of an
     /// unknown topic is set aside.
-    pub(super) fn on_future_found(
+    pub(super) fn on_future_replica_found(
         &mut self,
         name: &TopicPartition,
         dir: usize,
@@ -43,7 +43,7 @@ impl Moves {
                 log_start: Offset::ZERO,
             }
         };
-        let mut log = match self.open(id, &hosted, &path, hints, now) {
+        let mut log = match self.open_future_log(id, &hosted, &path, hints, now) {
             Ok(log) => log,
             Err(CopyError::Fault(fault)) => return partitions.on_fault(fault, out),
             Err(_) => return, // the partition was removed meanwhile; the next startup checks again
@@ -52,7 +52,7 @@ impl Moves {
         if !is_same_topic {
             return self.mark_stray(name, dir, log, out);
         }
-        if hosted.dir() != dir && hosted.future().is_none() {
+        if hosted.dir() != dir && hosted.future_replica().is_none() {
             // The log may have been compacted while its copy was offline. The copy could then resurrect a record whose
             // tombstone is gone.
             let is_cleaned = hosted.is_compacted() || hosted.cleaned_to().is_some();
@@ -62,14 +62,14 @@ impl Moves {
             info!(partition = %name, from = log.log_end().0, "resuming the move to another directory");
             reached("a copy to another directory goes on after a start");
             partitions.dirs.get(dir).log_dir.log_opened(name);
-            self.begin(id, hosted, dir, log);
-            return partitions.write_lowered(&LoweredRecoveryPoints::in_dir(dir), out);
+            self.start_move(id, hosted, dir, log);
+            return partitions.write_lowered_recovery_points(&LoweredRecoveryPoints::in_dir(dir), out);
         }
         reached("a copy to another directory is found that nobody waits for");
         warn!(partition = %name, "deleting an orphaned future replica: {}", path.display());
         let deleted_path = self.deletion_path(dir, name);
         match log.rename_dir(&deleted_path) {
-            Ok(()) => self.remove_later(dir, deleted_path, &log, now, out),
+            Ok(()) => self.schedule_dir_removal(dir, deleted_path, &log, now, out),
             Err(fault) => partitions.on_fault(fault, out),
         }
     }
@@ -97,7 +97,7 @@ impl Moves {
     }
 
     /// Opens or creates a future replica's log.
-    pub(super) fn open(
+    pub(super) fn open_future_log(
         &self,
         id: TopicIdPartition,
         hosted: &Arc<Hosted>,

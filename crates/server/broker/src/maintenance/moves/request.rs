@@ -22,7 +22,7 @@ use crate::partitions::hosted::Hosted;
 const DIR_NAME_BYTES_MAX: usize = 255;
 
 /// Builds a response with an error code for each replica.
-pub(crate) fn response_for_each(
+pub(crate) fn response_per_replica(
     request: AlterReplicaLogDirsRequest,
     mut code: impl FnMut(&TopicPartition, &str) -> ErrorCode,
 ) -> AlterReplicaLogDirsResponse {
@@ -64,14 +64,14 @@ impl Moves {
         now: Now,
         out: &mut Outbox,
     ) {
-        let response = response_for_each(request, |name, path| {
-            let moved = self.move_to(name, path, now, out);
+        let response = response_per_replica(request, |name, path| {
+            let moved = self.move_replica(name, path, now, out);
             moved.err().unwrap_or(ErrorCode::None)
         });
         out.reply(caller.to, &response);
     }
 
-    fn move_to(
+    fn move_replica(
         &mut self,
         name: &TopicPartition,
         path: &str,
@@ -83,21 +83,21 @@ impl Moves {
         if future_name.len() > DIR_NAME_BYTES_MAX {
             return Err(ErrorCode::InvalidTopicException);
         }
-        let to = partitions
+        let target_dir = partitions
             .dirs
-            .at_path(path)
+            .index_of_path(path)
             .ok_or(ErrorCode::LogDirNotFound)?;
-        if partitions.dirs.get(to).is_offline() {
+        if partitions.dirs.get(target_dir).is_offline() {
             return Err(ErrorCode::KafkaStorageError);
         }
-        if partitions.dirs.get(to).is_cordoned() {
+        if partitions.dirs.get(target_dir).is_cordoned() {
             return Err(ErrorCode::InvalidReplicaAssignment);
         }
         let topic = partitions.view.topic_id(&name.topic);
         let id = topic.map(|topic| TopicIdPartition::new(topic, name.partition));
         let hosted = id.and_then(|id| Some((id, partitions.hosted(id)?)));
         let Some((id, hosted)) = hosted else {
-            partitions.dirs.prefer(name.clone(), topic, to);
+            partitions.dirs.set_preferred_dir(name.clone(), topic, target_dir);
             return Err(match id.map(|id| partitions.view.not_hosted_error(id)) {
                 Some(ErrorCode::NotLeaderOrFollower) => ErrorCode::ReplicaNotAvailable,
                 _ => ErrorCode::UnknownTopicOrPartition,
@@ -106,23 +106,23 @@ impl Moves {
         if partitions.dirs.get(hosted.dir()).is_offline() {
             return Err(ErrorCode::KafkaStorageError);
         }
-        match hosted.future() {
-            Some(future) if future.dir == to => return Ok(()),
+        match hosted.future_replica() {
+            Some(future) if future.dir == target_dir => return Ok(()),
             Some(_) => {
                 if let Some(moving) = self.moves.remove(&id) {
                     info!(partition = %name, "cancelled the move to another directory");
-                    self.cancel(id, moving, now, out);
+                    self.cancel_move(id, moving, now, out);
                 }
             }
             None => {}
         }
-        if hosted.dir() == to {
+        if hosted.dir() == target_dir {
             return Ok(());
         }
         if partitions.dirs.all().iter().any(|dir| dir.is_offline()) {
             return Err(ErrorCode::KafkaStorageError); // one of them may hold a copy already
         }
-        let created = self.create_future(id, &hosted, to, now);
+        let created = self.create_future_log(id, &hosted, target_dir, now);
         let log = created.map_err(|error| match error {
             CopyError::Fault(fault) => {
                 warn!(partition = %name, "cannot move the log to {path}: {fault}");
@@ -132,23 +132,23 @@ impl Moves {
             _ => ErrorCode::ReplicaNotAvailable,
         })?;
         info!(partition = %name, "moving to {path}");
-        self.begin(id, hosted, to, log);
+        self.start_move(id, hosted, target_dir, log);
         Ok(())
     }
 
-    fn create_future(
+    fn create_future_log(
         &mut self,
         id: TopicIdPartition,
         hosted: &Arc<Hosted>,
-        to: usize,
+        target_dir: usize,
         now: Now,
     ) -> Result<Log, CopyError> {
         let name = &hosted.partition.name;
-        let unique = Uuid::random(&mut self.prng);
-        let dir = directory_as(name, DirectoryKind::Future, unique);
-        let log_dir = &self.partitions.dirs.get(to).log_dir;
+        let unique_id = Uuid::random(&mut self.prng);
+        let dir = directory_as(name, DirectoryKind::Future, unique_id);
+        let log_dir = &self.partitions.dirs.get(target_dir).log_dir;
         log_dir.remove_stale_lines(name)?;
         let path = log_dir.path().join(dir);
-        self.open(id, hosted, &path, OpenHints::NEW, now)
+        self.open_future_log(id, hosted, &path, OpenHints::NEW, now)
     }
 }

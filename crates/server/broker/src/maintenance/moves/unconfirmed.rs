@@ -20,19 +20,19 @@ impl UnconfirmedAssignments {
     }
 
     /// Returns the assignments that are due. `is_confirmed` returns true for those that are confirmed or obsolete.
-    pub fn due(
+    pub fn take_due(
         &mut self,
         now: Instant,
         is_confirmed: impl Fn(TopicIdPartition) -> bool,
     ) -> Vec<TopicIdPartition> {
         let mut due = Vec::new();
-        self.0.retain(|id, next| {
-            let is_due = *next <= now;
-            if is_due && *next != Instant::ZERO && is_confirmed(*id) {
+        self.0.retain(|id, resend_at| {
+            let is_due = *resend_at <= now;
+            if is_due && *resend_at != Instant::ZERO && is_confirmed(*id) {
                 return false;
             }
             if is_due {
-                *next = now + RESEND_INTERVAL;
+                *resend_at = now + RESEND_INTERVAL;
                 due.push(*id);
             }
             true
@@ -54,15 +54,15 @@ mod tests {
     fn a_directory_is_reported_until_it_is_confirmed() {
         let id = TopicIdPartition::new(Uuid::from_parts(1, 1), 0);
         let (mut unconfirmed, start) = (UnconfirmedAssignments::default(), Instant::ZERO + RESEND_INTERVAL);
-        let later = |times| start + RESEND_INTERVAL * times;
+        let after_intervals = |times| start + RESEND_INTERVAL * times;
         assert_eq!(unconfirmed.deadline(), Instant::NEVER);
         unconfirmed.add(id);
         // The first report is always sent, because the metadata may be about to change.
-        assert_eq!(unconfirmed.due(start, |_| true), [id]);
-        assert_eq!(unconfirmed.due(start, |_| false), []);
-        assert_eq!(unconfirmed.deadline(), later(1));
-        assert_eq!(unconfirmed.due(later(1), |_| false), [id]);
-        assert_eq!(unconfirmed.due(later(2), |_| true), []);
+        assert_eq!(unconfirmed.take_due(start, |_| true), [id]);
+        assert_eq!(unconfirmed.take_due(start, |_| false), []);
+        assert_eq!(unconfirmed.deadline(), after_intervals(1));
+        assert_eq!(unconfirmed.take_due(after_intervals(1), |_| false), [id]);
+        assert_eq!(unconfirmed.take_due(after_intervals(2), |_| true), []);
         assert_eq!(unconfirmed.deadline(), Instant::NEVER);
     }
 }

@@ -84,25 +84,25 @@ impl Publisher {
             return;
         };
         let partitions = self.broker.partitions.clone();
-        let settings = |log: &mut UnopenedLog| log.settings = self.settings(image, &topic.name);
-        if partitions.unopened.with(id, settings).is_some() {
+        let update_settings = |log: &mut UnopenedLog| log.settings = self.cached_topic_settings(image, &topic.name);
+        if partitions.unopened.with_log_entry(id, update_settings).is_some() {
             return;
         }
-        match partitions.hosted_open(id) {
-            Some(hosted) if partitions.is_stalled(&hosted) => self.retries.defer(id, now),
-            Some(hosted) => self.configure(image, id, &hosted, out),
+        match partitions.hosted_if_open(id) {
+            Some(hosted) if partitions.is_stalled(&hosted) => self.retries.defer_role_change(id, now),
+            Some(hosted) => self.apply_topic_settings(image, id, &hosted, out),
             None => {}
         }
     }
 
-    pub(super) fn configure(
+    pub(super) fn apply_topic_settings(
         &mut self,
         image: &Image,
         id: TopicIdPartition,
         hosted: &Hosted,
         out: &mut Outbox,
     ) {
-        let settings = self.settings(image, &hosted.partition.name.topic);
+        let settings = self.cached_topic_settings(image, &hosted.partition.name.topic);
         if hosted
             .partition
             .set_min_insync(settings.min_insync_replicas)

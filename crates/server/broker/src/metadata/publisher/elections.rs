@@ -18,7 +18,7 @@ impl Publisher {
                 continue;
             }
             if old.elr.contains(&new.leader) {
-                view.counts.elections.eligible.increment()
+                view.counts.elections.from_elr.increment()
             } else {
                 view.counts.elections.unclean.increment()
             }

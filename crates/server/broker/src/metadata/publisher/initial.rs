@@ -29,9 +29,9 @@ impl Publisher {
             // check, and could let a later incarnation of this broker into the ISR (KAFKA-14617).
             self.broker.view.set_broker_epoch(registration.epoch);
         }
-        let all = Delta::between(&Image::default(), self.loader.image());
-        self.publish(&all, now, out);
-        self.retire_strays(out);
+        let full_delta = Delta::between(&Image::default(), self.loader.image());
+        self.publish(&full_delta, now, out);
+        self.retire_stray_dirs(out);
         let offset = self.loader.image().provenance.offset.0;
         info!(offset, "metadata caught up");
     }

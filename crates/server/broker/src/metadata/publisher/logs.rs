@@ -28,16 +28,16 @@ impl Publisher {
         out: &mut Outbox,
     ) {
         let dirs = &self.broker.partitions.dirs;
-        let actual = dirs.get(hosted.dir()).id;
-        let recorded = assigned.directory(self.node_id().0);
-        if hosted.future().is_some() {
+        let actual_dir = dirs.get(hosted.dir()).id;
+        let recorded_dir = assigned.directory(self.node_id().0);
+        if hosted.future_replica().is_some() {
             out.post(MovesEvent::RecheckMoves);
-        } else if recorded.is_some_and(|id| id != actual && dirs.index_of(id).is_some()) {
+        } else if recorded_dir.is_some_and(|id| id != actual_dir && dirs.index_of(id).is_some()) {
             out.post(MovesEvent::ReportDirectory(id));
         }
     }
 
-    pub(super) fn open(
+    pub(super) fn open_partition(
         &mut self,
         image: &Image,
         id: TopicIdPartition,
@@ -47,18 +47,18 @@ impl Publisher {
         out: &mut Outbox,
     ) -> Option<Arc<Hosted>> {
         let assigned_dir = assigned.directory(self.node_id().0).unwrap_or(Uuid::ZERO);
-        let settings = self.settings(image, &name.topic);
+        let settings = self.cached_topic_settings(image, &name.topic);
         let options = self.broker.view.log_options(&settings, id);
-        let sizes = &mut self.dir_sizes;
-        let placed = self
+        let sizes = &mut self.partitions_per_dir;
+        let chosen_dir = self
             .broker
             .partitions
             .choose_dir(name, id.topic_id, assigned_dir, sizes);
-        let opened = placed.and_then(|index| match index {
-            Some(index) => Ok(Some((index, self.open_log(index, id, name, options, now)?))),
+        let opened = chosen_dir.and_then(|dir_index| match dir_index {
+            Some(dir_index) => Ok(Some((dir_index, self.open_log(dir_index, id, name, options, now)?))),
             None => Ok(None), // as it was when the directory failed
         });
-        let (index, opened) = match opened {
+        let (dir_index, opened) = match opened {
             Ok(opened) => opened?,
             Err(fault) => {
                 if fault.is_transient() {
@@ -83,13 +83,13 @@ impl Publisher {
         let hosted = Arc::new(
             self.broker
                 .partitions
-                .new_hosted(id, name, index, opened, &settings),
+                .new_hosted(id, name, dir_index, opened, &settings),
         );
-        self.broker.partitions.host(id, hosted.clone());
-        if let Some(size) = self.dir_sizes.get_mut(index) {
+        self.broker.partitions.add_hosted(id, hosted.clone());
+        if let Some(size) = self.partitions_per_dir.get_mut(dir_index) {
             *size += 1;
         }
-        if assigned_dir != self.broker.partitions.dirs.get(index).id {
+        if assigned_dir != self.broker.partitions.dirs.get(dir_index).id {
             out.post(MovesEvent::ReportDirectory(id));
         }
         Some(hosted)
@@ -98,7 +98,7 @@ impl Publisher {
     /// Opens or creates a partition's log. Leftovers of another topic with the same name are set aside.
     fn open_log(
         &mut self,
-        index: usize,
+        dir_index: usize,
         id: TopicIdPartition,
         name: &TopicPartition,
         options: LogOptions,
@@ -106,8 +106,8 @@ impl Publisher {
     ) -> Result<OpenLog, Fault> {
         let dirs = &self.broker.partitions.dirs;
         let mut opened = match self.preloaded.remove(&id) {
-            Some((preloaded_dir, opened)) if preloaded_dir == index => opened?,
-            _ => dirs.open(index, name, options.clone(), now)?,
+            Some((preloaded_dir, opened)) if preloaded_dir == dir_index => opened?,
+            _ => dirs.open(dir_index, name, options.clone(), now)?,
         };
         match opened.log.assign_topic_id(id.topic_id) {
             Ok(()) => return Ok(opened),
@@ -117,10 +117,10 @@ impl Publisher {
             }
         }
         drop(opened);
-        let unique = Uuid::random(&mut self.prng);
-        let stray = dirs.retire(index, name, DirectoryKind::Stray, unique)?;
-        self.strays.push(stray);
-        let mut opened = dirs.open(index, name, options, now)?;
+        let unique_id = Uuid::random(&mut self.prng);
+        let stray = dirs.retire_partition_dir(dir_index, name, DirectoryKind::Stray, unique_id)?;
+        self.stray_dirs.push(stray);
+        let mut opened = dirs.open(dir_index, name, options, now)?;
         let assigned = opened.log.assign_topic_id(id.topic_id);
         let path = opened.log.dir();
         assigned.map_err(|error| Fault::new(&path, std::io::Error::other(error.to_string())))?;
@@ -128,9 +128,9 @@ impl Publisher {
     }
 
     /// Renames directories of partitions that the metadata does not place here.
-    pub(super) fn retire_strays(&mut self, out: &mut Outbox) {
+    pub(super) fn retire_stray_dirs(&mut self, out: &mut Outbox) {
         let broker = self.broker.clone();
-        for (index, dir) in broker.partitions.dirs.all().iter().enumerate() {
+        for (dir_index, dir) in broker.partitions.dirs.all().iter().enumerate() {
             let found = match dir.log_dir.partitions() {
                 Ok(found) => found,
                 Err(fault) => {
@@ -140,15 +140,15 @@ impl Publisher {
             };
             for entry in found {
                 match entry.kind {
-                    DirectoryKind::Current => self.retire_if_stray(index, &entry.partition, out),
+                    DirectoryKind::Current => self.retire_if_stray(dir_index, &entry.partition, out),
                     DirectoryKind::Deleted => out.post(HousekeepingTask::RemoveDir {
-                        dir: index,
+                        dir: dir_index,
                         path: entry.path,
-                        due: milena_base::Instant::ZERO,
+                        due_at: milena_base::Instant::ZERO,
                     }),
                     DirectoryKind::Future => out.post(MovesEvent::FutureReplicaFound {
                         name: entry.partition,
-                        dir: index,
+                        dir: dir_index,
                         path: entry.path,
                     }),
                     DirectoryKind::Stray => {}
@@ -157,7 +157,7 @@ impl Publisher {
         }
     }
 
-    fn retire_if_stray(&mut self, index: usize, name: &TopicPartition, out: &mut Outbox) {
+    fn retire_if_stray(&mut self, dir_index: usize, name: &TopicPartition, out: &mut Outbox) {
         let image = self.loader.image();
         let existing = image.topics.named(&name.topic);
         let assigned = existing.and_then(|topic| topic.partitions.get(&name.partition));
@@ -166,20 +166,20 @@ impl Publisher {
             // A crash of Apache Kafka can leave two copies. The one that the metadata names is in use.
             if id
                 .and_then(|id| self.broker.partitions.dir_index(id))
-                .is_none_or(|dir| dir == index)
+                .is_none_or(|dir| dir == dir_index)
             {
                 return;
             }
         }
         reached("a directory that no topic claims is set aside");
-        let unique = Uuid::random(&mut self.prng);
+        let unique_id = Uuid::random(&mut self.prng);
         let retired = self
             .broker
             .partitions
             .dirs
-            .retire(index, name, DirectoryKind::Stray, unique);
+            .retire_partition_dir(dir_index, name, DirectoryKind::Stray, unique_id);
         match retired {
-            Ok(stray) => self.strays.push(stray),
+            Ok(stray) => self.stray_dirs.push(stray),
             Err(fault) => self.broker.partitions.on_fault(fault, out),
         }
     }
@@ -188,8 +188,8 @@ impl Publisher {
     ///
     /// A broker cannot distinguish a deletion that it missed from metadata that the controllers have lost, not even by
     /// its own metadata log, which may have been truncated before a restart. So the warning never advises removal.
-    pub(super) fn warn_of_strays(&mut self) {
-        let strays = std::mem::take(&mut self.strays);
+    pub(super) fn log_stray_dirs(&mut self) {
+        let strays = std::mem::take(&mut self.stray_dirs);
         if strays.is_empty() {
             return;
         }

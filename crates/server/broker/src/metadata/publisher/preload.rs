@@ -8,7 +8,7 @@ use milena_log::Fault;
 use milena_metadata::{Delta, Image};
 use tracing::info;
 
-use super::{Publisher, assignment};
+use super::{Publisher, to_assignment};
 use crate::partitions::dirs::OpenLog;
 use crate::partitions::unopened::UnopenedLog;
 
@@ -35,16 +35,16 @@ impl Publisher {
             let index = assigned.directory(self.node_id().0);
             let index = index.and_then(|id| broker.partitions.dirs.index_of(id));
             if let Some(index) =
-                index.filter(|index| broker.partitions.dirs.must_contain(*index, &name))
+                index.filter(|index| broker.partitions.dirs.is_only_possible_dir(*index, &name))
             {
-                let settings = self.settings(delta.image(), &name.topic);
+                let settings = self.cached_topic_settings(delta.image(), &name.topic);
                 if assigned.replicas.len() == 1 {
                     let unopened = UnopenedLog {
                         name,
                         dir: index,
                         settings,
-                        assignment: assignment(assigned),
-                        since: now,
+                        assignment: to_assignment(assigned),
+                        registered_at: now,
                     };
                     broker.partitions.unopened.insert(id, unopened);
                 } else {
@@ -55,7 +55,7 @@ impl Publisher {
         if to_open.len() < 2 {
             return;
         }
-        let was_clean = broker.partitions.dirs.were_clean();
+        let was_clean = broker.partitions.dirs.had_clean_shutdown();
         info!(logs = to_open.len(), was_clean, "opening logs");
         let opened = broker
             .partitions
@@ -73,7 +73,7 @@ impl Publisher {
     }
 
     /// Returns a topic's settings. The last result is cached because a topic's partitions are consecutive.
-    pub(super) fn settings(&mut self, image: &Image, topic: &str) -> Arc<TopicSettings> {
+    pub(super) fn cached_topic_settings(&mut self, image: &Image, topic: &str) -> Arc<TopicSettings> {
         match &self.cached_topic {
             Some((name, settings)) if name == topic => settings.clone(),
             _ => {

@@ -29,11 +29,11 @@ impl PendingRetries {
         self.retry_at = now.mono + RETRY_BACKOFF;
     }
 
-    pub(super) fn contains(&self, id: TopicIdPartition) -> bool {
+    pub(super) fn has_failed_open(&self, id: TopicIdPartition) -> bool {
         self.failed_opens.contains(&id)
     }
 
-    pub(super) fn defer(&mut self, id: TopicIdPartition, now: Now) {
+    pub(super) fn defer_role_change(&mut self, id: TopicIdPartition, now: Now) {
         self.deferred.insert(id);
         self.retry_at = now.mono + RETRY_BACKOFF;
     }
@@ -49,7 +49,7 @@ impl PendingRetries {
 
 impl Publisher {
     /// Removes a replica whose log could not be opened. On a full disk, its deletion is the way to free space.
-    pub(super) fn retire_unopened(
+    pub(super) fn retire_unopened_log(
         &mut self,
         id: TopicIdPartition,
         name: &TopicPartition,
@@ -61,14 +61,14 @@ impl Publisher {
         let Some(dir) = partitions.find_on_disk(id, name) else {
             return;
         };
-        let unique = Uuid::random(&mut self.prng);
-        match partitions.dirs.retire(dir, name, kind, unique) {
-            Ok(path) if kind == DirectoryKind::Stray => self.strays.push(path),
+        let unique_id = Uuid::random(&mut self.prng);
+        match partitions.dirs.retire_partition_dir(dir, name, kind, unique_id) {
+            Ok(path) if kind == DirectoryKind::Stray => self.stray_dirs.push(path),
             // It has no readers to wait for.
             Ok(path) => out.post(HousekeepingTask::RemoveDir {
                 dir,
                 path,
-                due: now.mono,
+                due_at: now.mono,
             }),
             Err(fault) => partitions.on_fault(fault, out),
         }
@@ -90,19 +90,19 @@ impl Publisher {
             let local = assigned.filter(|assigned| self.is_assigned_here(assigned));
             let (Some(topic), Some(assigned)) = (topic, local) else {
                 if let Some(hosted) = hosted {
-                    self.unassign(id, &hosted.partition.name, now, out);
+                    self.unassign_replica(id, &hosted.partition.name, now, out);
                 }
                 continue;
             };
             match &hosted {
                 Some(_) if !deferred.contains(&id) => continue,
                 Some(hosted) if !self.broker.partitions.is_stalled(hosted) => {
-                    self.configure(&image, id, hosted, out);
+                    self.apply_topic_settings(&image, id, hosted, out);
                 }
                 _ => {}
             }
             let name = TopicPartition::new(topic.name.as_str(), id.partition);
-            self.assign(&image, id, &name, assigned, now, out);
+            self.assign_replica(&image, id, &name, assigned, now, out);
             let was_missing = hosted.is_none();
             let hosted = self.broker.partitions.hosted(id);
             if hosted.is_some_and(|hosted| !self.broker.partitions.is_stalled(&hosted)) {
@@ -118,7 +118,7 @@ impl Publisher {
                 });
             }
         }
-        self.dir_sizes.clear();
+        self.partitions_per_dir.clear();
         self.notify_role_changes(applied.into_iter(), now, out);
     }
 }

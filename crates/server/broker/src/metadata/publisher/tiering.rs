@@ -32,11 +32,11 @@ impl Publisher {
                 overrides.keys().any(|key| key.starts_with("remote."))
             };
             let remote = topics.iter().filter(|topic| is_remote(topic));
-            changed.extend(remote.flat_map(|topic| partitions(topic)));
+            changed.extend(remote.flat_map(|topic| partition_ids(topic)));
         }
         let reconfigured = configs().filter(|resource| resource.kind == ConfigResource::TOPIC);
         let reconfigured = reconfigured.filter_map(|resource| topics.named(&resource.name));
-        changed.extend(reconfigured.flat_map(|topic| partitions(topic)));
+        changed.extend(reconfigured.flat_map(|topic| partition_ids(topic)));
         if !changed.is_empty() || !changes.configs.is_empty() || !self.published_once {
             out.post(TieringEvent::Published(changed));
         }
@@ -44,19 +44,19 @@ impl Publisher {
 
     /// Reports the topics that a batch of records deleted, also before the first image is published. A topic that is
     /// merely missing from a snapshot is never reported, because the controllers may have lost it.
-    pub(super) fn report_recorded_deletions(&self, deltas: &[Delta], out: &mut Outbox) {
+    pub(super) fn report_deleted_topics(&self, deltas: &[Delta], out: &mut Outbox) {
         if self.broker.remote.storage.is_none() {
             return;
         }
         let topics = deltas.iter().flat_map(Delta::deleted_topics);
-        let deleted: Vec<_> = topics.flat_map(|topic| partitions(topic)).collect();
+        let deleted: Vec<_> = topics.flat_map(|topic| partition_ids(topic)).collect();
         if !deleted.is_empty() {
             out.post(TieringEvent::TopicsDeleted(deleted));
         }
     }
 }
 
-fn partitions(topic: &Topic) -> impl Iterator<Item = TopicIdPartition> + '_ {
+fn partition_ids(topic: &Topic) -> impl Iterator<Item = TopicIdPartition> + '_ {
     let indexes = topic.partitions.keys();
     indexes.map(|index| TopicIdPartition::new(topic.id, *index))
 }

@@ -36,7 +36,7 @@ impl Quorum {
         if decision.raises_kraft_version {
             let mut effects = Vec::new();
             self.raft.become_dynamic(now, &mut effects)?;
-            self.execute(effects, now, out)?;
+            self.execute_effects(effects, now, out)?;
             self.controller.set_kraft_version(self.raft.kraft_version());
         }
         let changes = self.describe_changes(&decision, call.as_deref());
@@ -50,7 +50,7 @@ impl Quorum {
             .chunks(records_max.min(decision.records.len().max(1)))
         {
             if let Err(failure) = self.append_records(records, decision.atomic, now, out)? {
-                self.abandon(failure, call, now, out);
+                self.abandon_decision(failure, call, now, out);
                 return Ok(());
             }
         }
@@ -60,7 +60,7 @@ impl Quorum {
         if let (Some(call), Some(response)) = (call, decision.response) {
             let parked = ParkedResponse { call, response };
             self.parked.entry(end_offset).or_default().push(parked);
-            self.release_committed(out);
+            self.send_committed_responses(out);
         }
         Ok(())
     }
@@ -102,14 +102,14 @@ impl Quorum {
         now: Now,
         out: &mut Outbox,
     ) -> Result<Result<(), AppendFailure>, Fault> {
-        let Some(epoch) = self.active else {
+        let Some(epoch) = self.active_epoch else {
             return Ok(Err(AppendFailure::NotActive));
         };
         let mut effects = Vec::new();
         match self.raft.append(epoch, values, now, &mut effects) {
             Ok(appended) => {
-                for (at, (record, _)) in records.iter().enumerate() {
-                    let offset = appended.first + at as i64;
+                for (index, (record, _)) in records.iter().enumerate() {
+                    let offset = appended.first + index as i64;
                     let replayed = self.controller.replay(record, offset);
                     replayed.map_err(|reason| Fault::corrupt(reason.to_string()))?;
                 }
@@ -123,13 +123,13 @@ impl Quorum {
                 self.raft.step(Event::Resign(epoch), now, &mut effects)?;
             }
         }
-        self.execute(effects, now, out)?;
-        Ok(self.active.map(drop).ok_or(AppendFailure::NotActive))
+        self.execute_effects(effects, now, out)?;
+        Ok(self.active_epoch.map(drop).ok_or(AppendFailure::NotActive))
     }
 
     /// Abandons a decision whose records were not appended. None of them was replayed, so the controller's state is
     /// unchanged.
-    fn abandon(
+    fn abandon_decision(
         &mut self,
         failure: AppendFailure,
         call: Option<Box<ControllerCall>>,
@@ -181,9 +181,9 @@ impl Quorum {
 
     /// Resumes after the disk was full. The controller assumes that its failed writes, such as expiring a broker's
     /// session, took effect, so it re-examines everything as at the start of its epoch.
-    pub(super) fn resume(&mut self, now: Now, out: &mut Outbox) -> Result<(), Fault> {
+    pub(super) fn resume_after_disk_full(&mut self, now: Now, out: &mut Outbox) -> Result<(), Fault> {
         self.resume_at = None;
-        match self.active {
+        match self.active_epoch {
             Some(epoch) => {
                 let image = self.controller.image().clone();
                 self.begin_epoch(epoch, image, now, out)

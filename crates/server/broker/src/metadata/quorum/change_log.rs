@@ -17,22 +17,22 @@ impl Quorum {
         let mut lines = self.controller.log_lines(&decision.records);
         if let Some(client) = call.and_then(|call| call.client.as_ref()) {
             let principal = client.caller.description();
-            let add = |line: &mut LogLine| line.text.push_str(&format!(" ({principal})"));
-            lines.iter_mut().for_each(add);
+            let append_principal = |line: &mut LogLine| line.text.push_str(&format!(" ({principal})"));
+            lines.iter_mut().for_each(append_principal);
         }
         lines
     }
 
-    /// Queues the lines until everything below `until` is committed.
-    pub(super) fn log_when_committed(&mut self, lines: Vec<LogLine>, until: Offset) {
+    /// Queues the lines until everything below `end_offset` is committed.
+    pub(super) fn log_when_committed(&mut self, lines: Vec<LogLine>, end_offset: Offset) {
         self.pending_log_lines
-            .extend(lines.into_iter().map(|line| (until, line)));
+            .extend(lines.into_iter().map(|line| (end_offset, line)));
     }
 
-    pub(super) fn log_committed(&mut self, committed: Offset) {
+    pub(super) fn log_committed_changes(&mut self, committed: Offset) {
         while let Some((_, line)) = self
             .pending_log_lines
-            .pop_front_if(|(until, _)| *until <= committed)
+            .pop_front_if(|(end_offset, _)| *end_offset <= committed)
         {
             if line.is_warning {
                 warn!("{}", line.text)

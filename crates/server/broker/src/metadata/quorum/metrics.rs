@@ -13,7 +13,7 @@ const TIMED_BATCHES_MAX: usize = 1000;
 #[derive(Debug, Default)]
 pub(super) struct MetricsState {
     /// The log end offset at the last update.
-    end: Option<Offset>,
+    last_log_end: Option<Offset>,
     /// The end offsets and times of the batches that this replica appended as leader.
     uncommitted: VecDeque<(Offset, Instant)>,
     /// When the current election started on this node.
@@ -25,8 +25,8 @@ impl Quorum {
     pub(super) fn update_peer_metrics(&mut self, now: Now) {
         let counts = &self.broker.view.counts.quorum;
         counts.observers.set(self.raft.observers(now) as i64);
-        let contacts = self.active.map(|_| self.controller.contacts().collect());
-        *counts.heartbeats.lock().expect("no panic while held") = contacts.unwrap_or_default();
+        let last_heartbeats = self.active_epoch.map(|_| self.controller.contacts().collect());
+        *counts.heartbeats.lock().expect("no panic while held") = last_heartbeats.unwrap_or_default();
     }
 
     pub(super) fn update_metrics(&mut self, now: Now) {
@@ -39,7 +39,7 @@ impl Quorum {
         counts
             .leader
             .set(current.leader.map_or(-1, |id| id.0.into()));
-        counts.vote.set(raft.vote().map_or(-1, |id| id.0.into()));
+        counts.voted_for.set(raft.vote().map_or(-1, |id| id.0.into()));
         counts.epoch.set(current.epoch.0.into());
         counts
             .high_watermark
@@ -48,30 +48,30 @@ impl Quorum {
         counts.log_end_epoch.set(raft.log().last_epoch().0.into());
         counts.voters.set(raft.voters().len() as i64);
         counts
-            .changes_voters
+            .uncommitted_voter_change
             .set(raft.has_uncommitted_voters().into());
         let is_leader = role == "leader";
-        let grown = self.metrics.end.map_or(0, |before| end.0 - before.0);
-        self.metrics.end = Some(end);
-        if grown > 0 {
+        let new_records = self.metrics.last_log_end.map_or(0, |before| end.0 - before.0);
+        self.metrics.last_log_end = Some(end);
+        if new_records > 0 {
             let records = if is_leader {
-                &counts.appended
+                &counts.appended_records
             } else {
-                &counts.fetched
+                &counts.fetched_records
             };
-            records.record(grown as f64, now.mono);
+            records.record(new_records as f64, now.mono);
         }
-        let millis = |since: Instant| now.mono.since(since).as_secs_f64() * 1_000.0;
+        let elapsed_ms = |since: Instant| now.mono.since(since).as_secs_f64() * 1_000.0;
         let uncommitted = &mut self.metrics.uncommitted;
         if !is_leader {
             uncommitted.clear();
-        } else if grown > 0 && uncommitted.len() < TIMED_BATCHES_MAX {
+        } else if new_records > 0 && uncommitted.len() < TIMED_BATCHES_MAX {
             uncommitted.push_back((end, now.mono));
         }
         while let Some((end, since)) = uncommitted.front()
             && high_watermark.is_some_and(|hw| hw >= *end)
         {
-            counts.commits.record(millis(*since), now.mono);
+            counts.commit_latency.record(elapsed_ms(*since), now.mono);
             uncommitted.pop_front();
         }
         match role {
@@ -86,7 +86,7 @@ impl Quorum {
                     .filter(|_| is_leader);
                 started_at
                     .into_iter()
-                    .for_each(|since| counts.elections.record(millis(since), now.mono));
+                    .for_each(|since| counts.election_latency.record(elapsed_ms(since), now.mono));
             }
         }
     }

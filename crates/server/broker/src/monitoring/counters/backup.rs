@@ -9,13 +9,13 @@ use milena_base::Timestamp;
 pub(crate) struct BackupState {
     pub interval: Duration,
     /// The time of the last complete backup. Without one, the time since which one is expected.
-    pub complete_at: Timestamp,
+    pub last_completed_at: Timestamp,
     pub second_writer: Option<String>,
 }
 
 impl BackupState {
     pub fn age_ms(&self, now: Timestamp) -> i64 {
-        now.0.saturating_sub(self.complete_at.0).max(0)
+        now.0.saturating_sub(self.last_completed_at.0).max(0)
     }
 }
 

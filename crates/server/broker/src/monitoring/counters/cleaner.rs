@@ -11,7 +11,7 @@ use milena_metrics::Gauge;
 pub(crate) struct CleanerCounts {
     /// The percentage of uncleaned bytes in the dirtiest log.
     pub dirtiest_percent: Gauge,
-    pub last_seconds: Gauge,
+    pub last_clean_seconds: Gauge,
     /// The percentage of bytes that the last cleaning retained.
     pub last_retained_percent: Gauge,
     report: Mutex<CleanerReport>,
@@ -36,7 +36,7 @@ impl CleanerCounts {
     }
 
     pub fn record_cleaning(&self, elapsed: Duration, bytes_read: u64, bytes_retained: u64) {
-        self.last_seconds.set(elapsed.as_secs() as i64);
+        self.last_clean_seconds.set(elapsed.as_secs() as i64);
         let percent = 100 * bytes_retained / bytes_read.max(1);
         self.last_retained_percent.set(percent as i64);
     }

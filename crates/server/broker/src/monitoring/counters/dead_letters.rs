@@ -13,14 +13,14 @@ pub(crate) struct DeadLetterCounts(Mutex<BTreeMap<Str, u64>>);
 
 impl DeadLetterCounts {
     pub fn record_lost(&self, group: &Str, records: u64) {
-        let mut all = self.0.lock().expect("no panic while held");
-        let has_capacity = all.len() < GROUPS_MAX || all.contains_key(group);
+        let mut by_group = self.0.lock().expect("no panic while held");
+        let has_capacity = by_group.len() < GROUPS_MAX || by_group.contains_key(group);
         let name = if has_capacity {
             group.detached()
         } else {
             Str::EMPTY
         };
-        *all.entry(name).or_default() += records;
+        *by_group.entry(name).or_default() += records;
     }
 
     pub fn all(&self) -> BTreeMap<Str, u64> {

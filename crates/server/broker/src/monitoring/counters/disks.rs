@@ -17,8 +17,8 @@ pub(crate) struct DiskCounts(Mutex<BTreeMap<usize, VecDeque<(Instant, u64)>>>);
 
 impl DiskCounts {
     pub fn record(&self, dir: usize, free_bytes: u64, now: Instant) {
-        let mut all = self.0.lock().expect("no panic while held");
-        let samples = all.entry(dir).or_default();
+        let mut by_dir = self.0.lock().expect("no panic while held");
+        let samples = by_dir.entry(dir).or_default();
         while samples.front().is_some_and(|(at, _)| now.since(*at) > DAY) {
             samples.pop_front();
         }
@@ -28,16 +28,16 @@ impl DiskCounts {
     /// Days until the directory is full at the rate of the last day; infinite if it is not filling. Returns `None` until
     /// the directory has been observed for six hours.
     pub fn days_until_full(&self, dir: usize) -> Option<f64> {
-        let all = self.0.lock().expect("no panic while held");
-        let samples = all.get(&dir)?;
-        let ((first_at, before), (now, free)) = (samples.front()?, samples.back()?);
+        let by_dir = self.0.lock().expect("no panic while held");
+        let samples = by_dir.get(&dir)?;
+        let ((first_at, first_free), (now, free)) = (samples.front()?, samples.back()?);
         let days = now.since(*first_at).as_secs_f64() / DAY.as_secs_f64();
         if now.since(*first_at) < OBSERVATION_PERIOD_MIN {
             return None;
         }
-        match before.saturating_sub(*free) {
+        match first_free.saturating_sub(*free) {
             0 => Some(f64::INFINITY),
-            filled => Some(*free as f64 * days / filled as f64),
+            filled_bytes => Some(*free as f64 * days / filled_bytes as f64),
         }
     }
 }

@@ -7,5 +7,5 @@ pub(crate) struct ElectionCounts {
     /// The new leader was not in sync, so records may be lost.
     pub unclean: Counter,
     /// The new leader was not in sync, but was an eligible leader replica (KIP-966).
-    pub eligible: Counter,
+    pub from_elr: Counter,
 }

@@ -18,9 +18,9 @@ pub struct SystemStats {
     /// `queued.max.request.bytes`, and how much of it is free; `None` without a limit.
     pub request_memory: Option<(usize, usize)>,
     /// The fraction of the last minute in which the network threads were idle, if their CPU time is known.
-    pub network_idle: Option<f64>,
+    pub network_idle_ratio: Option<f64>,
     /// The fraction of the last minute in which they were not handling requests.
-    pub handlers_idle: f64,
+    pub handler_idle_ratio: f64,
     pub process: ProcessStats,
 }
 
@@ -28,7 +28,7 @@ pub struct SystemStats {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ListenerTraffic {
     pub connections: u64,
-    pub opened: u64,
+    pub connections_opened: u64,
     pub bytes_in: u64,
     pub bytes_out: u64,
     pub requests: u64,
@@ -40,7 +40,7 @@ pub struct ListenerTraffic {
 /// Process statistics from the operating system. A field is `None` if it is unavailable.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct ProcessStats {
-    pub started: Timestamp,
+    pub started_at: Timestamp,
     pub cpu_seconds: Option<f64>,
     pub threads: Option<u64>,
     pub open_files: Option<u64>,
@@ -57,8 +57,8 @@ pub struct ProcessStats {
 pub struct SystemCounts(Mutex<Option<Arc<SystemStats>>>);
 
 impl SystemCounts {
-    pub fn set(&self, machine: SystemStats) {
-        *self.0.lock().expect("no panic while held") = Some(Arc::new(machine));
+    pub fn set(&self, stats: SystemStats) {
+        *self.0.lock().expect("no panic while held") = Some(Arc::new(stats));
     }
 
     pub(crate) fn get(&self) -> Option<Arc<SystemStats>> {

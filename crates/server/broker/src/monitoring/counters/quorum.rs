@@ -24,7 +24,7 @@ pub(crate) struct QuorumCounts {
     /// An index into [`ROLES`].
     pub role: Gauge,
     pub leader: Gauge,
-    pub vote: Gauge,
+    pub voted_for: Gauge,
     pub epoch: Gauge,
     pub high_watermark: Gauge,
     pub log_end: Gauge,
@@ -32,17 +32,17 @@ pub(crate) struct QuorumCounts {
     pub voters: Gauge,
     /// These two are set only on the leader.
     pub observers: Gauge,
-    pub changes_voters: Gauge,
+    pub uncommitted_voter_change: Gauge,
     /// Records that this replica appended as leader, and those that it copied.
-    pub appended: WindowedStat,
-    pub fetched: WindowedStat,
+    pub appended_records: WindowedStat,
+    pub fetched_records: WindowedStat,
     /// Commit latency, and the latency of elections that this node started and won, in milliseconds.
-    pub commits: WindowedStat,
-    pub elections: WindowedStat,
+    pub commit_latency: WindowedStat,
+    pub election_latency: WindowedStat,
     /// When the last committed record was written, in milliseconds since 1970.
     pub committed_at: Gauge,
     /// How often this node has learned of a new active controller.
-    pub controllers: Counter,
+    pub controller_changes: Counter,
     pub snapshots_loaded: Counter,
     /// The size of the last snapshot that this node wrote, and its time in milliseconds since startup.
     pub snapshot_bytes: Gauge,
@@ -56,8 +56,8 @@ pub(crate) struct QuorumCounts {
 #[derive(Debug, Default)]
 pub struct ChannelCounts {
     pub connections: Gauge,
-    pub connected: Counter,
-    pub closed: Counter,
+    pub connections_opened: Counter,
+    pub connections_closed: Counter,
     pub requests: Counter,
     pub responses: Counter,
     pub bytes_in: Counter,

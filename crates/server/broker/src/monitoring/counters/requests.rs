@@ -64,7 +64,7 @@ pub struct RequestTimings {
     pub throttled: Duration,
     /// Time spent queued behind earlier responses.
     pub response_queued: Duration,
-    pub sent: Duration,
+    pub send_time: Duration,
 }
 
 #[repr(align(128))]
@@ -84,7 +84,7 @@ pub(crate) struct TimingHistograms {
     pub remote: Histogram,
     pub throttled: Histogram,
     pub response_queued: Histogram,
-    pub sent: Histogram,
+    pub send_time: Histogram,
     pub total: Histogram,
 }
 
@@ -100,14 +100,14 @@ pub(crate) struct RequestKindCounts {
 pub struct RequestCounts {
     kinds: [OnceLock<Box<RequestKindCounts>>; REQUEST_KINDS_MAX],
     /// Nanoseconds spent handling client requests, extrapolated from the timed ones.
-    busy: Counter,
+    busy_nanos: Counter,
 }
 
 impl Default for RequestCounts {
     fn default() -> RequestCounts {
         RequestCounts {
             kinds: [const { OnceLock::new() }; REQUEST_KINDS_MAX],
-            busy: Counter::new(),
+            busy_nanos: Counter::new(),
         }
     }
 }
@@ -127,24 +127,24 @@ impl RequestCounts {
 
     /// If the next request of this API and connection is to be timed, returns the number of requests that it
     /// represents.
-    pub fn weight_of_next(&self, api: ApiKey, version: i16, connection: u64) -> Option<u64> {
+    pub fn next_sample_weight(&self, api: ApiKey, version: i16, connection: u64) -> Option<u64> {
         let count = |index: usize| {
             let kind = self.kinds[index].get();
-            kind.map_or(0, |kind| kind.version(version, connection).get())
+            kind.map_or(0, |kind| kind.version_counter(version, connection).get())
         };
-        let before = match api {
+        let seen_requests = match api {
             ApiKey::Fetch => count(CONSUMER_FETCH_INDEX) + count(FOLLOWER_FETCH_INDEX),
             api => count(api.code() as usize),
         };
-        match before {
+        match seen_requests {
             ..ALWAYS_TIMED_REQUESTS => Some(1),
-            _ => before.is_multiple_of(TIMING_SAMPLE_PERIOD).then_some(TIMING_SAMPLE_PERIOD),
+            _ => seen_requests.is_multiple_of(TIMING_SAMPLE_PERIOD).then_some(TIMING_SAMPLE_PERIOD),
         }
     }
 
     pub fn record_request(&self, kind: RequestKind, version: i16, connection: u64) {
         self.kind(kind.index())
-            .version(version, connection)
+            .version_counter(version, connection)
             .increment();
     }
 
@@ -175,12 +175,12 @@ impl RequestCounts {
 
     /// Records the busy time of a network thread, scaled by `weight` to cover untimed requests.
     pub fn record_busy(&self, local: Duration, weight: u64) {
-        self.busy.add(local.as_nanos() as u64 * weight);
+        self.busy_nanos.add(local.as_nanos() as u64 * weight);
     }
 
     /// The total busy time of all network threads since startup.
-    pub fn busy(&self) -> Duration {
-        Duration::from_nanos(self.busy.get())
+    pub fn busy_time(&self) -> Duration {
+        Duration::from_nanos(self.busy_nanos.get())
     }
 
     /// The request kinds seen so far, by their Kafka names.
@@ -197,7 +197,7 @@ impl RequestCounts {
     }
 
     /// Request counts by version. The Fetch total includes both consumer and follower fetches.
-    pub(crate) fn versions(&self, name: &str, kind: &RequestKindCounts) -> Vec<(i32, u64)> {
+    pub(crate) fn counts_by_version(&self, name: &str, kind: &RequestKindCounts) -> Vec<(i32, u64)> {
         let fetches = [CONSUMER_FETCH_INDEX, FOLLOWER_FETCH_INDEX];
         let parts: Vec<&RequestKindCounts> = if name == ApiKey::Fetch.name() {
             fetches
@@ -222,7 +222,7 @@ impl RequestKindCounts {
         &self.stripes[connection as usize % STRIPE_COUNT]
     }
 
-    fn version(&self, version: i16, connection: u64) -> &Counter {
+    fn version_counter(&self, version: i16, connection: u64) -> &Counter {
         &self.stripe(connection).versions[version_index(version)]
     }
 
@@ -242,22 +242,22 @@ impl RequestKindCounts {
 
 impl TimingHistograms {
     fn record(&self, timings: &RequestTimings) {
-        let micros = |histogram: &Histogram, time: Duration| {
+        let record_micros = |histogram: &Histogram, time: Duration| {
             histogram.record(time.as_micros() as u64);
         };
         self.body_bytes.record(timings.body_bytes as u64);
-        micros(&self.queued, timings.queued);
-        micros(&self.local, timings.local);
-        micros(&self.remote, timings.remote);
-        micros(&self.throttled, timings.throttled);
-        micros(&self.response_queued, timings.response_queued);
-        micros(&self.sent, timings.sent);
+        record_micros(&self.queued, timings.queued);
+        record_micros(&self.local, timings.local);
+        record_micros(&self.remote, timings.remote);
+        record_micros(&self.throttled, timings.throttled);
+        record_micros(&self.response_queued, timings.response_queued);
+        record_micros(&self.send_time, timings.send_time);
         let stages = [timings.queued, timings.local, timings.remote];
         let total: Duration = stages
             .iter()
-            .chain([&timings.response_queued, &timings.sent])
+            .chain([&timings.response_queued, &timings.send_time])
             .sum();
-        micros(&self.total, total);
+        record_micros(&self.total, total);
     }
 }
 
@@ -265,7 +265,7 @@ impl TimingHistograms {
 #[derive(Clone, Copy, Debug)]
 pub struct RequestTimer {
     pub kind: RequestKind,
-    /// See [`RequestCounts::weight_of_next`].
+    /// See [`RequestCounts::next_sample_weight`].
     pub weight: u64,
     pub body_bytes: usize,
     pub arrived_at: Instant,
@@ -292,7 +292,7 @@ impl RequestTimer {
             remote: responded_at.since(handled_at),
             throttled: self.throttled,
             response_queued: dequeued_at.since(responded_at),
-            sent: now.since(dequeued_at),
+            send_time: now.since(dequeued_at),
         }
     }
 }
@@ -318,7 +318,7 @@ mod tests {
         let all = counts.all();
         let actual: Vec<_> = all
             .iter()
-            .map(|(name, kind)| (*name, counts.versions(name, kind)))
+            .map(|(name, kind)| (*name, counts.counts_by_version(name, kind)))
             .collect();
         let expected = [
             ("Fetch", vec![(17, 3), (18, 1)]),
@@ -335,7 +335,7 @@ mod tests {
         let counts = RequestCounts::default();
         let requests = 10_000;
         let weights = (0..requests).filter_map(|_| {
-            let weight = counts.weight_of_next(ApiKey::Heartbeat, 4, 1);
+            let weight = counts.next_sample_weight(ApiKey::Heartbeat, 4, 1);
             counts.record_request(RequestKind::Api(ApiKey::Heartbeat), 4, 1);
             weight
         });

@@ -11,8 +11,8 @@ pub(crate) const ACK_TYPES: [&str; 4] = ["Accept", "Release", "Reject", "Renew"]
 pub(crate) struct ShareCounts(pub [Counter; ACK_TYPES.len()]);
 
 impl ShareCounts {
-    pub fn record(&self, all: &[Acknowledgement<'_>]) {
-        for ack in all {
+    pub fn record(&self, acks: &[Acknowledgement<'_>]) {
+        for ack in acks {
             // One type for all records, or one for each.
             let records = match ack.types {
                 [_] => (ack.last + 1 - ack.first).max(0) as u64,

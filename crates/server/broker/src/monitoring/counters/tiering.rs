@@ -21,7 +21,7 @@ pub(crate) struct TierStats {
     pub copy_lag: Backlog,
     pub delete_lag: Backlog,
     /// How long the last evaluation of retention took.
-    pub size_time: Duration,
+    pub size_computation_time: Duration,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -92,23 +92,23 @@ pub(crate) struct TieringStats {
     pub topics: BTreeMap<Arc<str>, TieringTraffic>,
     pub health: TieringHealth,
     /// The hosted tiered partitions whose metadata is not loaded or not current.
-    pub loading: usize,
+    pub loading_partitions: usize,
     /// The share of upload and deletion slots that are free.
     pub idle_ratio: f64,
     /// The last segment that a read did not find in the store.
     pub missing_segment: Option<SegmentMetadata>,
-    throttled: ThrottleStats,
+    throttle_stats: ThrottleStats,
 }
 
 impl TieringStats {
-    pub fn count(&mut self, topic: &Arc<str>, add: impl Fn(&mut TieringTraffic)) {
+    pub fn record_traffic(&mut self, topic: &Arc<str>, add: impl Fn(&mut TieringTraffic)) {
         add(&mut self.total);
         add(self.topics.entry(topic.clone()).or_default());
     }
 
-    pub fn throttled(&self, now: Instant) -> ThrottleStats {
-        if now.since(self.throttled.since) < THROTTLE_WINDOW {
-            return self.throttled;
+    pub fn recent_throttle_stats(&self, now: Instant) -> ThrottleStats {
+        if now.since(self.throttle_stats.since) < THROTTLE_WINDOW {
+            return self.throttle_stats;
         }
         ThrottleStats {
             since: now,
@@ -117,10 +117,10 @@ impl TieringStats {
     }
 
     pub fn record_throttle(&mut self, wait: Duration, now: Instant) {
-        self.throttled = self.throttled(now);
-        self.throttled.count += 1;
-        self.throttled.total += wait;
-        self.throttled.longest = self.throttled.longest.max(wait);
+        self.throttle_stats = self.recent_throttle_stats(now);
+        self.throttle_stats.count += 1;
+        self.throttle_stats.total += wait;
+        self.throttle_stats.longest = self.throttle_stats.longest.max(wait);
     }
 }
 

@@ -49,8 +49,8 @@ pub struct Traffic {
     pub failed_remote_fetches: Counter,
     pub remote_bytes: Counter,
     /// Attempts to start a follower from remote storage, including failed ones.
-    pub remote_starts: Counter,
-    pub failed_remote_starts: Counter,
+    pub aux_state_builds: Counter,
+    pub failed_aux_state_builds: Counter,
 }
 
 /// One of the counters of [`Traffic`].
@@ -70,8 +70,8 @@ const ALL_COUNTERS: [CounterSelector; 15] = [
     |t| &t.remote_fetches,
     |t| &t.failed_remote_fetches,
     |t| &t.remote_bytes,
-    |t| &t.remote_starts,
-    |t| &t.failed_remote_starts,
+    |t| &t.aux_state_builds,
+    |t| &t.failed_aux_state_builds,
 ];
 
 impl Traffic {
@@ -106,7 +106,7 @@ impl Traffic {
 pub(crate) struct TopicTraffic {
     name: Arc<str>,
     stripes: [Traffic; STRIPE_COUNT],
-    shared: Arc<TopicRegistry>,
+    registry: Arc<TopicRegistry>,
 }
 
 /// State shared by all topics.
@@ -114,7 +114,7 @@ pub(crate) struct TopicTraffic {
 struct TopicRegistry {
     hosted: Mutex<BTreeMap<Arc<str>, Weak<TopicTraffic>>>,
     /// The totals of topics that are no longer hosted here.
-    removed: Traffic,
+    removed_totals: Traffic,
 }
 
 impl TopicTraffic {
@@ -130,9 +130,9 @@ impl TopicTraffic {
 impl Drop for TopicTraffic {
     fn drop(&mut self) {
         for field in ALL_COUNTERS {
-            field(&self.shared.removed).add(self.sum(field));
+            field(&self.registry.removed_totals).add(self.sum(field));
         }
-        let mut hosted = self.shared.hosted.lock().expect("no panic while held");
+        let mut hosted = self.registry.hosted.lock().expect("no panic while held");
         // A new topic may have reused the name.
         let is_dropped = |topic: &Weak<TopicTraffic>| topic.strong_count() == 0;
         if hosted.get(&self.name).is_some_and(is_dropped) {
@@ -165,20 +165,20 @@ impl fmt::Debug for PartitionTraffic {
 /// Traffic by topic and in total. A topic is removed with its last local partition, but stays in the totals.
 #[derive(Debug, Default)]
 pub struct TopicCounts {
-    shared: Arc<TopicRegistry>,
-    reported: Traffic,
+    registry: Arc<TopicRegistry>,
+    reported_totals: Traffic,
 }
 
 impl TopicCounts {
     /// Returns the counters for a partition to use while it is hosted here.
     pub fn for_partition(&self, topic: &str, partition: i32) -> PartitionTraffic {
-        let mut hosted = self.shared.hosted.lock().expect("no panic while held");
+        let mut hosted = self.registry.hosted.lock().expect("no panic while held");
         let existing = hosted.get(topic).and_then(Weak::upgrade);
         let topic = existing.unwrap_or_else(|| {
             let new = Arc::new(TopicTraffic {
                 name: topic.into(),
                 stripes: Default::default(),
-                shared: self.shared.clone(),
+                registry: self.registry.clone(),
             });
             hosted.insert(new.name.clone(), Arc::downgrade(&new));
             new
@@ -191,14 +191,14 @@ impl TopicCounts {
 
     /// Every topic with a partition here, by name.
     pub(crate) fn all(&self) -> Vec<Arc<TopicTraffic>> {
-        let hosted = self.shared.hosted.lock().expect("no panic while held");
+        let hosted = self.registry.hosted.lock().expect("no panic while held");
         hosted.values().filter_map(Weak::upgrade).collect()
     }
 
     /// The sum over these topics and those that are no longer hosted here.
     pub(crate) fn total(&self, field: CounterSelector, topics: &[Arc<TopicTraffic>]) -> u64 {
         let hosted: u64 = topics.iter().map(|topic| topic.sum(field)).sum();
-        field(&self.reported).raise(hosted + field(&self.shared.removed).get())
+        field(&self.reported_totals).raise(hosted + field(&self.registry.removed_totals).get())
     }
 }
 

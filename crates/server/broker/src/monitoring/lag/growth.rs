@@ -5,12 +5,12 @@ const SAMPLES_MAX: usize = 32;
 /// An append time is precise enough if it is known to ten seconds, or to a tenth of the record's age.
 const EXACT_TOLERANCE_MS: i64 = 10_000;
 
-/// An interval, in milliseconds since the Unix epoch, during which the end offset was `end`.
+/// An interval, in milliseconds since the Unix epoch, during which the end offset was `end_offset`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Sample {
-    end: i64,
-    from: i64,
-    until: i64,
+    end_offset: i64,
+    from_ms: i64,
+    until_ms: i64,
 }
 
 /// A partition's end offset samples. Both the offsets and the times increase.
@@ -26,86 +26,86 @@ pub(crate) struct AppendTime {
 
 impl EndOffsetHistory {
     /// The most recently observed end offset.
-    pub fn end(&self) -> Option<i64> {
-        self.0.last().map(|sample| sample.end)
+    pub fn end_offset(&self) -> Option<i64> {
+        self.0.last().map(|sample| sample.end_offset)
     }
 
     /// Whether the end offset was observed at or after this time.
     pub(crate) fn is_observed_since(&self, time: i64) -> bool {
-        self.0.last().is_some_and(|sample| sample.until >= time)
+        self.0.last().is_some_and(|sample| sample.until_ms >= time)
     }
 
     /// Records the end offset at this time.
     pub(crate) fn record(&mut self, end: i64, now: i64) {
-        if self.end().is_some_and(|last| last > end) {
+        if self.end_offset().is_some_and(|last| last > end) {
             // It was truncated, or is a new topic of the same name.
             self.0.clear();
         }
         match self.0.last_mut() {
-            Some(last) if last.end == end => last.until = last.until.max(now),
+            Some(last) if last.end_offset == end => last.until_ms = last.until_ms.max(now),
             _ => self.0.push(Sample {
-                end,
-                from: now,
-                until: now,
+                end_offset: end,
+                from_ms: now,
+                until_ms: now,
             }),
         }
-        self.thin_out();
+        self.downsample();
     }
 
     /// Records the timestamp of the record at `offset`, clamped by the observed end offsets.
     pub(crate) fn record_timestamp(&mut self, offset: i64, timestamp: i64) {
-        let next = self.0.partition_point(|sample| sample.end <= offset);
+        let next = self.0.partition_point(|sample| sample.end_offset <= offset);
         let Some(after) = self.0.get(next).copied() else {
             return;
         };
         let before = next.checked_sub(1).map(|before| self.0[before]);
-        let at = timestamp.min(after.from);
-        let at = before.map_or(at, |before| at.max(before.until));
+        let at = timestamp.min(after.from_ms);
+        let at = before.map_or(at, |before| at.max(before.until_ms));
         let sample = |end| Sample {
-            end,
-            from: at,
-            until: at,
+            end_offset: end,
+            from_ms: at,
+            until_ms: at,
         };
-        if after.end == offset + 1 {
-            self.0[next].from = at;
+        if after.end_offset == offset + 1 {
+            self.0[next].from_ms = at;
         } else {
             self.0.insert(next, sample(offset + 1));
         }
         match before {
-            Some(before) if before.end == offset => self.0[next - 1].until = at,
+            Some(before) if before.end_offset == offset => self.0[next - 1].until_ms = at,
             _ => self.0.insert(next, sample(offset)),
         }
-        self.thin_out();
+        self.downsample();
     }
 
     /// Drops the samples that only cover records before `offset`.
     pub(crate) fn drop_before(&mut self, offset: i64) {
-        let later = self.0.partition_point(|sample| sample.end <= offset);
+        let later = self.0.partition_point(|sample| sample.end_offset <= offset);
         self.0.drain(..later.saturating_sub(1));
     }
 
     /// When the record at `offset` was appended, or `None` if it does not exist yet.
     pub(crate) fn append_time(&self, offset: i64, now: i64) -> Option<AppendTime> {
-        let next = self.0.partition_point(|sample| sample.end <= offset);
+        let next = self.0.partition_point(|sample| sample.end_offset <= offset);
         let after = self.0.get(next)?;
         let Some(before) = next.checked_sub(1).map(|before| self.0[before]) else {
             // The record predates the first sample.
             return Some(AppendTime {
-                at: after.from,
+                at: after.from_ms,
                 is_exact: false,
             });
         };
         // Assume that records arrived evenly between two samples.
-        let (records, span) = (after.end - before.end, after.from - before.until);
-        let position = (offset - before.end) as f64 + 0.5;
-        let at = before.until + (span as f64 * position / records as f64) as i64;
+        let (records, span) = (after.end_offset - before.end_offset, after.from_ms - before.until_ms);
+        let position = (offset - before.end_offset) as f64 + 0.5;
+        let at = before.until_ms + (span as f64 * position / records as f64) as i64;
         Some(AppendTime {
             at,
             is_exact: span <= EXACT_TOLERANCE_MS.max((now - at) / 10),
         })
     }
 
-    fn thin_out(&mut self) {
+    fn downsample(&mut self) {
         if self.0.len() <= SAMPLES_MAX {
             return;
         }
@@ -121,23 +121,23 @@ impl EndOffsetHistory {
 mod tests {
     use super::*;
 
-    fn at(growth: &EndOffsetHistory, offset: i64, now: i64) -> (i64, bool) {
-        let appended = growth.append_time(offset, now).unwrap();
+    fn append_time_of(end_history: &EndOffsetHistory, offset: i64, now: i64) -> (i64, bool) {
+        let appended = end_history.append_time(offset, now).unwrap();
         (appended.at, appended.is_exact)
     }
 
     #[test]
     fn an_append_time_is_interpolated_between_two_samples() {
-        let mut growth = EndOffsetHistory::default();
-        growth.record(10, 1_000);
-        growth.record(10, 6_000);
-        growth.record(20, 11_000);
-        assert_eq!(growth.end(), Some(20));
-        assert_eq!(growth.append_time(20, 11_000), None, "it is not there yet");
-        assert_eq!(at(&growth, 10, 11_000), (6_250, true));
-        assert_eq!(at(&growth, 19, 11_000), (10_750, true));
+        let mut end_history = EndOffsetHistory::default();
+        end_history.record(10, 1_000);
+        end_history.record(10, 6_000);
+        end_history.record(20, 11_000);
+        assert_eq!(end_history.end_offset(), Some(20));
+        assert_eq!(end_history.append_time(20, 11_000), None, "it is not there yet");
+        assert_eq!(append_time_of(&end_history, 10, 11_000), (6_250, true));
+        assert_eq!(append_time_of(&end_history, 19, 11_000), (10_750, true));
         assert_eq!(
-            at(&growth, 9, 11_000),
+            append_time_of(&end_history, 9, 11_000),
             (1_000, false),
             "it was there before the first look"
         );
@@ -145,40 +145,40 @@ mod tests {
 
     #[test]
     fn a_timestamp_is_clamped_by_the_samples() {
-        let mut growth = EndOffsetHistory::default();
-        growth.record(10, 100_000);
-        growth.record_timestamp(4, 50_000);
-        assert_eq!(at(&growth, 4, 100_000), (50_000, true));
+        let mut end_history = EndOffsetHistory::default();
+        end_history.record(10, 100_000);
+        end_history.record_timestamp(4, 50_000);
+        assert_eq!(append_time_of(&end_history, 4, 100_000), (50_000, true));
         // A producer whose clock is ahead.
-        growth.record_timestamp(9, 900_000);
-        assert_eq!(at(&growth, 9, 100_000), (100_000, true));
+        end_history.record_timestamp(9, 900_000);
+        assert_eq!(append_time_of(&end_history, 9, 100_000), (100_000, true));
         // A producer whose clock is behind. The record cannot be older than an earlier one.
-        growth.record_timestamp(6, 1);
-        assert_eq!(at(&growth, 6, 100_000), (50_000, true));
-        assert_eq!(growth.end(), Some(10));
+        end_history.record_timestamp(6, 1);
+        assert_eq!(append_time_of(&end_history, 6, 100_000), (50_000, true));
+        assert_eq!(end_history.end_offset(), Some(10));
         assert!(
-            growth
+            end_history
                 .0
-                .is_sorted_by_key(|sample| (sample.end, sample.from))
+                .is_sorted_by_key(|sample| (sample.end_offset, sample.from_ms))
         );
     }
 
     #[test]
     fn samples_are_bounded_and_stay_accurate_to_a_tenth() {
-        let mut growth = EndOffsetHistory::default();
+        let mut end_history = EndOffsetHistory::default();
         for second in 0..100_000 {
-            growth.record(second * 7, second * 1_000);
-            assert!(growth.0.len() <= SAMPLES_MAX);
+            end_history.record(second * 7, second * 1_000);
+            assert!(end_history.0.len() <= SAMPLES_MAX);
         }
         let now = 100_000_000;
         for offset in [699_900, 690_000, 600_000] {
-            let (found, _) = at(&growth, offset, now);
+            let (found, _) = append_time_of(&end_history, offset, now);
             let error = (found - offset / 7 * 1_000).abs();
             assert!(error <= 2_000, "{offset}: {error} ms");
         }
-        growth.drop_before(699_000);
-        assert!(growth.0[0].end <= 699_000 && growth.0[1].end > 699_000);
-        growth.record(3, now);
-        assert_eq!(growth.0.len(), 1, "the partition was truncated");
+        end_history.drop_before(699_000);
+        assert!(end_history.0[0].end_offset <= 699_000 && end_history.0[1].end_offset > 699_000);
+        end_history.record(3, now);
+        assert_eq!(end_history.0.len(), 1, "the partition was truncated");
     }
 }

@@ -33,7 +33,7 @@ fn minute_of(at: Instant) -> u32 {
 impl LagHistory {
     /// Returns the history extended by a survey, or `None` if it already has one for this minute. A topic with an
     /// unknown end offset gets no sample, because its sum would be too low.
-    pub fn with<'a>(
+    pub fn with_sample<'a>(
         &self,
         positions: impl Iterator<Item = GroupPosition<'a>>,
         now: Instant,
@@ -47,22 +47,22 @@ impl LagHistory {
         while samples.len() < HISTORIES_MAX
             && let Some(first) = positions.next()
         {
-            let is_same =
+            let is_same_group_and_topic =
                 |next: &GroupPosition<'_>| (next.group, next.topic) == (first.group, first.topic);
             let (mut records, mut seconds) = (first.lag, first.lag_seconds.unwrap_or(0.0));
-            while let Some(position) = positions.next_if(is_same) {
+            while let Some(position) = positions.next_if(is_same_group_and_topic) {
                 records = records.zip(position.lag).map(|(a, b)| a.saturating_add(b));
                 seconds = seconds.max(position.lag_seconds.unwrap_or(0.0));
             }
             let key = (first.group.to_owned(), first.topic.to_owned());
-            let before = self.samples.get(&key).into_iter().flatten().copied();
-            let before = before.filter(|sample| minute - sample.minute <= HISTORY_MINUTES);
+            let earlier_samples = self.samples.get(&key).into_iter().flatten().copied();
+            let earlier_samples = earlier_samples.filter(|sample| minute - sample.minute <= HISTORY_MINUTES);
             let sample = records.map(|records| Sample {
                 minute,
                 seconds: seconds as i32,
                 records,
             });
-            samples.insert(key, before.chain(sample).collect());
+            samples.insert(key, earlier_samples.chain(sample).collect());
         }
         Some(LagHistory {
             samples,
@@ -73,9 +73,9 @@ impl LagHistory {
     pub fn samples_for(&self, group: &str, topic: &str, now: Instant) -> Vec<LagSample> {
         let samples = self.samples.get(&(group.to_owned(), topic.to_owned()));
         let recent = samples.into_iter().flatten().filter_map(|sample| {
-            let ago = minute_of(now).saturating_sub(sample.minute);
-            (ago <= HISTORY_MINUTES).then_some(LagSample {
-                minutes_ago: ago as i16,
+            let minutes_ago = minute_of(now).saturating_sub(sample.minute);
+            (minutes_ago <= HISTORY_MINUTES).then_some(LagSample {
+                minutes_ago: minutes_ago as i16,
                 records: sample.records,
                 seconds: sample.seconds,
             })
@@ -111,8 +111,8 @@ mod tests {
         let history = LagHistory::default();
         let positions = [("a", Some(2)), ("a", Some(3)), ("b", Some(1)), ("b", None)];
         let positions = positions.map(|(topic, lag)| position(topic, lag));
-        let history = history.with(positions.into_iter(), at(1)).unwrap();
-        assert!(history.with(positions.into_iter(), at(1)).is_none());
+        let history = history.with_sample(positions.into_iter(), at(1)).unwrap();
+        assert!(history.with_sample(positions.into_iter(), at(1)).is_none());
         let sample = LagSample {
             minutes_ago: 4,
             records: 5,
@@ -120,7 +120,7 @@ mod tests {
         };
         assert_eq!(history.samples_for("g", "a", at(5)), [sample]);
         assert_eq!(history.samples_for("g", "b", at(5)), []);
-        let history = history.with(std::iter::empty(), at(2)).unwrap();
+        let history = history.with_sample(std::iter::empty(), at(2)).unwrap();
         assert_eq!(
             history.samples_for("g", "a", at(5)),
             [],

@@ -48,12 +48,12 @@ impl LoadHistory {
     /// Adds a sample for the interval since the previous reading.
     pub fn record(&mut self, reading: CounterReading, now: Instant) {
         if let Some((previous_at, before)) = self.previous.take() {
-            self.add(&before, &reading, now.since(previous_at), now);
+            self.add_sample(&before, &reading, now.since(previous_at), now);
         }
         self.previous = Some((now, reading));
     }
 
-    fn add(&mut self, before: &CounterReading, after: &CounterReading, elapsed: Duration, now: Instant) {
+    fn add_sample(&mut self, before: &CounterReading, after: &CounterReading, elapsed: Duration, now: Instant) {
         let seconds = elapsed.as_secs_f32().max(0.001);
         let rates = |from: &ByteTotals, to: &ByteTotals| {
             [0, 1].map(|index| to[index].saturating_sub(from[index]) as f32 / seconds)
@@ -97,12 +97,12 @@ impl LoadHistory {
 
     /// The samples of the whole broker, oldest first.
     pub fn broker_samples(&self, now: Instant) -> Vec<LoadSample> {
-        let describe = |sample: &Sample| LoadSample {
+        let to_load_sample = |sample: &Sample| LoadSample {
             produce_p99_micros: sample.produce_p99_micros,
             under_replicated_partitions: sample.under_replicated,
             ..throughput(sample, sample.rates, now)
         };
-        self.samples.iter().map(describe).collect()
+        self.samples.iter().map(to_load_sample).collect()
     }
 
     /// The throughput of one topic, oldest first. Intervals in which it is unknown are omitted.
@@ -114,12 +114,12 @@ impl LoadHistory {
             .flatten()
             .copied()
             .collect();
-        let describe = |sample: &Sample| {
-            let idle = (!sample.omits_topics).then_some([0.0; 2]);
-            let rates = stored.get(&sample.sequence).copied().or(idle)?;
+        let to_load_sample = |sample: &Sample| {
+            let idle_rates = (!sample.omits_topics).then_some([0.0; 2]);
+            let rates = stored.get(&sample.sequence).copied().or(idle_rates)?;
             Some(throughput(sample, rates, now))
         };
-        self.samples.iter().filter_map(describe).collect()
+        self.samples.iter().filter_map(to_load_sample).collect()
     }
 }
 

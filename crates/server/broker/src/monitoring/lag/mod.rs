@@ -43,12 +43,12 @@ impl LagSamples {
 
     pub(crate) fn add_to_history(&self, snapshot: &LagSnapshot, now: Now) {
         let group_positions = snapshot.committed_positions(now);
-        if let Some(extended) = self.history.load().with(group_positions, now.mono) {
+        if let Some(extended) = self.history.load().with_sample(group_positions, now.mono) {
             self.history.store(Arc::new(extended));
         }
     }
 
-    pub(crate) fn load(&self) -> MutexGuard<'_, LoadHistory> {
+    pub(crate) fn load_history(&self) -> MutexGuard<'_, LoadHistory> {
         self.load.lock().expect("no panic while held")
     }
 
@@ -77,13 +77,13 @@ pub struct LagSnapshot {
     pub groups: Vec<GroupSummary>,
     /// One table for each partition of `__consumer_offsets` that is led here.
     pub offsets: Vec<OffsetTable>,
-    pub shares: Vec<SharePosition>,
+    pub share_positions: Vec<SharePosition>,
     /// The partitions that these groups read.
     pub partitions: BTreeMap<TopicPartition, EndOffsetHistory>,
     /// The start time of the oldest open transaction.
     pub oldest_txn_start: Option<Timestamp>,
     /// When the offsets were read, in milliseconds since 1970.
-    pub(crate) started_ms: i64,
+    pub(crate) started_at_ms: i64,
     pub(crate) next_records: BTreeMap<PartitionOffset, NextRecordSearch>,
 }
 
@@ -108,24 +108,24 @@ impl LagSnapshot {
     pub(crate) fn positions(&self) -> impl Iterator<Item = PartitionOffset> {
         let committed = self.offsets.iter().flat_map(OffsetTable::iter);
         let committed = committed.map(|(key, it)| ((key.topic.clone(), key.partition), it.offset));
-        let shares = self.shares.iter();
+        let shares = self.share_positions.iter();
         committed.chain(shares.map(|share| (share.partition.clone(), share.offset)))
     }
 
-    /// Continues the search for the next record of a position. `advance` returns the timestamp of that record.
-    pub(crate) fn search(
+    /// Continues the search for the next record of a position. `search_step` returns the timestamp of that record.
+    pub(crate) fn continue_record_search(
         &mut self,
         position: &PartitionOffset,
-        advance: impl FnOnce(&mut NextRecordSearch) -> Option<i64>,
+        search_step: impl FnOnce(&mut NextRecordSearch) -> Option<i64>,
     ) {
         if let Some(next) = self.next_records.get_mut(position)
-            && let Some(timestamp) = advance(next)
-            && let Some(growth) = self.partitions.get_mut(&position.0)
-            && growth
-                .append_time(next.offset, self.started_ms)
+            && let Some(timestamp) = search_step(next)
+            && let Some(end_history) = self.partitions.get_mut(&position.0)
+            && end_history
+                .append_time(next.offset, self.started_at_ms)
                 .is_some_and(|appended| !appended.is_exact)
         {
-            growth.record_timestamp(next.offset, timestamp);
+            end_history.record_timestamp(next.offset, timestamp);
         }
     }
 
@@ -133,19 +133,19 @@ impl LagSnapshot {
         let committed = self.offsets.iter().flat_map(OffsetTable::iter);
         committed.map(move |(key, committed)| {
             let position = ((key.topic.clone(), key.partition), committed.offset);
-            let growth = self.partitions.get(&position.0);
-            let distance = growth
-                .and_then(EndOffsetHistory::end)
+            let end_history = self.partitions.get(&position.0);
+            let offsets_behind = end_history
+                .and_then(EndOffsetHistory::end_offset)
                 .map(|end| end.saturating_sub(committed.offset));
             // An end offset from an earlier survey proves nothing about a later commit.
-            let is_current = growth.is_some_and(|it| it.is_observed_since(self.started_ms));
-            let (lag, lag_seconds) = self.lag(&position, distance.filter(|it| *it >= 0), now);
+            let is_current = end_history.is_some_and(|it| it.is_observed_since(self.started_at_ms));
+            let (lag, lag_seconds) = self.lag(&position, offsets_behind.filter(|it| *it >= 0), now);
             GroupPosition {
                 group: &key.group,
                 topic: &key.topic,
                 partition: key.partition,
                 offset: committed.offset,
-                is_beyond_end: is_current && distance.is_some_and(|it| it < 0),
+                is_beyond_end: is_current && offsets_behind.is_some_and(|it| it < 0),
                 lag,
                 lag_seconds,
             }
@@ -154,7 +154,7 @@ impl LagSnapshot {
 
     /// The positions of all groups. Those of one group and topic are consecutive.
     pub fn group_positions(&self, now: Now) -> impl Iterator<Item = GroupPosition<'_>> {
-        let shares = self.shares.iter().map(move |share| {
+        let shares = self.share_positions.iter().map(move |share| {
             let position = (share.partition.clone(), share.offset);
             let (lag, lag_seconds) = self.lag(&position, share.lag, now);
             GroupPosition {
@@ -170,24 +170,24 @@ impl LagSnapshot {
         self.committed_positions(now).chain(shares)
     }
 
-    /// The lag in records and in seconds of a position that is `distance` offsets behind the end.
+    /// The lag in records and in seconds of a position that is `offsets_behind` offsets behind the end.
     fn lag(
         &self,
         position: &PartitionOffset,
-        distance: Option<i64>,
+        offsets_behind: Option<i64>,
         now: Now,
     ) -> (Option<i64>, Option<f64>) {
-        let Some(distance) = distance else {
+        let Some(offsets_behind) = offsets_behind else {
             return (None, None);
         };
-        let growth = self.partitions.get(&position.0);
+        let end_history = self.partitions.get(&position.0);
         let next = self.next_records.get(position).map(|next| next.offset);
-        let end = growth.and_then(EndOffsetHistory::end);
-        if distance == 0 || next.zip(end).is_some_and(|(next, end)| next >= end) {
+        let end = end_history.and_then(EndOffsetHistory::end_offset);
+        if offsets_behind == 0 || next.zip(end).is_some_and(|(next, end)| next >= end) {
             return (Some(0), Some(0.0));
         }
-        let appended = growth.and_then(|it| it.append_time(next.unwrap_or(position.1), now.wall.0));
+        let appended = end_history.and_then(|it| it.append_time(next.unwrap_or(position.1), now.wall.0));
         let seconds = appended.map(|it| (now.wall.0 - it.at).max(0) as f64 / 1000.0);
-        (Some(distance), seconds)
+        (Some(offsets_behind), seconds)
     }
 }

@@ -37,7 +37,7 @@ pub(crate) struct SearchRead<'a> {
 }
 
 impl NextRecordSearch {
-    pub fn at(offset: i64) -> NextRecordSearch {
+    pub fn starting_at(offset: i64) -> NextRecordSearch {
         NextRecordSearch {
             offset,
             is_found: false,
@@ -53,14 +53,14 @@ impl NextRecordSearch {
     }
 
     /// Skips the batches without records. Returns the timestamp of the next record, if the read reaches one.
-    pub fn advance(&mut self, mut read: SearchRead<'_>) -> Option<i64> {
+    pub fn skip_to_next_record(&mut self, mut read: SearchRead<'_>) -> Option<i64> {
         let is_committed = self.lookup == SearchStep::Committed;
         self.lookup = SearchStep::Committed;
         for header in headers(read.batches) {
             if has_records(&header, &mut read.aborted) {
                 self.offset = self.offset.max(header.base_offset().0);
                 self.is_found |= is_committed || !header.is_transactional();
-                return timestamp(&header);
+                return first_timestamp(&header);
             }
             self.offset = self.offset.max(header.next_offset().0);
         }
@@ -81,23 +81,23 @@ fn headers(mut bytes: &[u8]) -> impl Iterator<Item = BatchHeader> {
 
 /// A marker removes the transaction that it ends from `aborted`.
 fn has_records(header: &BatchHeader, aborted: &mut Vec<(i64, i64)>) -> bool {
-    let contains = |(producer, first): &(i64, i64)| {
+    let covers_batch = |(producer, first): &(i64, i64)| {
         *producer == header.producer_id() && *first <= header.base_offset().0
     };
     if header.is_control() {
-        aborted.retain(|transaction| !contains(transaction));
+        aborted.retain(|transaction| !covers_batch(transaction));
         return false;
     }
     // Compaction keeps the last batch of a producer even if it is empty.
     let is_empty = !header.is_old() && header.count() == 0;
-    !(is_empty || header.is_transactional() && aborted.iter().any(contains))
+    !(is_empty || header.is_transactional() && aborted.iter().any(covers_batch))
 }
 
-fn timestamp(header: &BatchHeader) -> Option<i64> {
+fn first_timestamp(header: &BatchHeader) -> Option<i64> {
     // Compaction replaces the base timestamp with the delete horizon.
-    let is_last = header.delete_horizon().is_some();
+    let has_delete_horizon = header.delete_horizon().is_some();
     let timestamp = match header.timestamp_type() {
-        TimestampType::CreateTime if !is_last => header.base_timestamp(),
+        TimestampType::CreateTime if !has_delete_horizon => header.base_timestamp(),
         _ => header.max_timestamp(),
     };
     (timestamp.0 >= 0).then_some(timestamp.0)

@@ -51,8 +51,8 @@ impl LeaderQueries {
         now: Now,
         out: &mut Outbox,
     ) {
-        let request = list_offsets(partitions, LATEST);
-        self.call(leader, request, LeaderQuery::EndOffsets, now, out);
+        let request = list_offsets_request(partitions, LATEST);
+        self.send_query(leader, request, LeaderQuery::EndOffsets, now, out);
     }
 
     /// A request names a partition only once. Later surveys request its other positions.
@@ -64,27 +64,27 @@ impl LeaderQueries {
         now: Now,
         out: &mut Outbox,
     ) {
-        let (mut chosen, mut starts) = (BTreeMap::new(), BTreeMap::new());
+        let (mut group_offsets, mut fetch_offsets) = (BTreeMap::new(), BTreeMap::new());
         for position in positions {
-            if chosen.len() < LOOKUPS_MAX
-                && !chosen.contains_key(&position.0)
+            if group_offsets.len() < LOOKUPS_MAX
+                && !group_offsets.contains_key(&position.0)
                 && let Some(next) = snapshot.next_records.get_mut(&position)
             {
                 next.attempts = next.attempts.saturating_add(1);
-                starts.insert(position.0.clone(), next.offset);
-                chosen.insert(position.0, position.1);
+                fetch_offsets.insert(position.0.clone(), next.offset);
+                group_offsets.insert(position.0, position.1);
             }
         }
-        let call = LeaderQuery::Lookups(lookup, chosen);
+        let call = LeaderQuery::Lookups(lookup, group_offsets);
         if lookup == SearchStep::LogStart {
-            let request = list_offsets(starts.into_keys().collect(), EARLIEST);
-            self.call(leader, request, call, now, out);
+            let request = list_offsets_request(fetch_offsets.into_keys().collect(), EARLIEST);
+            self.send_query(leader, request, call, now, out);
         } else {
-            self.call(leader, fetch(starts, lookup), call, now, out);
+            self.send_query(leader, fetch_request(fetch_offsets, lookup), call, now, out);
         }
     }
 
-    fn call(
+    fn send_query(
         &mut self,
         leader: BrokerId,
         request: impl Request,
@@ -118,24 +118,24 @@ impl LeaderQueries {
         match self.in_flight.remove(&response.call_id) {
             None => {}
             Some(LeaderQuery::EndOffsets) => {
-                for (name, end) in offsets(response) {
-                    let growth = snapshot.partitions.entry(name).or_default();
-                    growth.record(end, now.wall.0);
+                for (name, end) in decode_offsets(response) {
+                    let end_history = snapshot.partitions.entry(name).or_default();
+                    end_history.record(end, now.wall.0);
                 }
             }
-            Some(LeaderQuery::Lookups(SearchStep::LogStart, chosen)) => {
-                for (name, log_start) in offsets(response) {
-                    let position = chosen.get(&name).map(|offset| (name, *offset));
+            Some(LeaderQuery::Lookups(SearchStep::LogStart, group_offsets)) => {
+                for (name, log_start) in decode_offsets(response) {
+                    let position = group_offsets.get(&name).map(|offset| (name, *offset));
                     if let Some(next) = position.and_then(|it| snapshot.next_records.get_mut(&it)) {
                         next.skip_to(log_start);
                         next.lookup = SearchStep::Committed;
                     }
                 }
             }
-            Some(LeaderQuery::Lookups(_, chosen)) => {
+            Some(LeaderQuery::Lookups(_, group_offsets)) => {
                 for (name, data) in fetched_partitions(response) {
-                    if let Some(offset) = chosen.get(&name) {
-                        snapshot.search(&(name, *offset), |next| advance(next, data));
+                    if let Some(offset) = group_offsets.get(&name) {
+                        snapshot.continue_record_search(&(name, *offset), |next| apply_fetched_data(next, data));
                     }
                 }
             }
@@ -143,8 +143,8 @@ impl LeaderQueries {
     }
 }
 
-fn list_offsets(partitions: Vec<TopicPartition>, timestamp: i64) -> ListOffsetsRequest {
-    let topics = by_topic(partitions, |(topic, partition)| {
+fn list_offsets_request(partitions: Vec<TopicPartition>, timestamp: i64) -> ListOffsetsRequest {
+    let topics = group_by_topic(partitions, |(topic, partition)| {
         let partition = ListOffsetsPartition {
             partition_index: partition,
             timestamp,
@@ -155,8 +155,8 @@ fn list_offsets(partitions: Vec<TopicPartition>, timestamp: i64) -> ListOffsetsR
     ListOffsetsRequest::for_consumer(topics)
 }
 
-fn fetch(starts: BTreeMap<TopicPartition, i64>, lookup: SearchStep) -> FetchRequest {
-    let topics = by_topic(starts, |((topic, partition), fetch_offset)| {
+fn fetch_request(fetch_offsets: BTreeMap<TopicPartition, i64>, lookup: SearchStep) -> FetchRequest {
+    let topics = group_by_topic(fetch_offsets, |((topic, partition), fetch_offset)| {
         let partition = FetchPartition {
             partition,
             current_leader_epoch: -1,
@@ -183,7 +183,7 @@ fn fetch(starts: BTreeMap<TopicPartition, i64>, lookup: SearchStep) -> FetchRequ
     }
 }
 
-fn offsets(response: PeerResponse) -> Vec<(TopicPartition, i64)> {
+fn decode_offsets(response: PeerResponse) -> Vec<(TopicPartition, i64)> {
     let mut offsets = Vec::new();
     for topic in response
         .decode::<ListOffsetsRequest>()
@@ -210,7 +210,7 @@ fn fetched_partitions(response: PeerResponse) -> Vec<(TopicPartition, PartitionD
     fetched
 }
 
-fn advance(next: &mut NextRecordSearch, data: PartitionData) -> Option<i64> {
+fn apply_fetched_data(next: &mut NextRecordSearch, data: PartitionData) -> Option<i64> {
     if data.error_code == ErrorCode::OffsetOutOfRange.code() {
         next.lookup = SearchStep::LogStart;
     }
@@ -218,7 +218,7 @@ fn advance(next: &mut NextRecordSearch, data: PartitionData) -> Option<i64> {
         return None;
     }
     let aborted = data.aborted_transactions.iter().flatten();
-    next.advance(SearchRead {
+    next.skip_to_next_record(SearchRead {
         batches: match &data.records {
             Some(Records::Bytes(bytes)) => bytes,
             _ => &[],
@@ -232,7 +232,7 @@ fn advance(next: &mut NextRecordSearch, data: PartitionData) -> Option<i64> {
 }
 
 /// Groups consecutive partitions of the same topic.
-fn by_topic<A, P>(
+fn group_by_topic<A, P>(
     items: impl IntoIterator<Item = A>,
     split: impl Fn(A) -> (Str, P),
 ) -> Vec<(Str, Vec<P>)> {

@@ -10,13 +10,13 @@ use crate::monitoring::lag::load::CounterReading;
 
 const BYTE_COUNTERS: [CounterSelector; 2] = [|traffic| &traffic.bytes_in, |traffic| &traffic.bytes_out];
 
-pub(super) fn read(broker: &Broker, now: Instant) -> CounterReading {
+pub(super) fn read_counters(broker: &Broker, now: Instant) -> CounterReading {
     let (counts, image) = (&broker.view.counts, broker.view.image());
     let topics = counts.topics.all();
     let totals = topics
         .iter()
         .map(|topic| (topic, BYTE_COUNTERS.map(|field| topic.sum(field))));
-    let used = totals.filter(|(_, totals)| *totals != [0; 2]);
+    let active_topics = totals.filter(|(_, totals)| *totals != [0; 2]);
     let partitions = image
         .topics
         .by_name()
@@ -24,7 +24,7 @@ pub(super) fn read(broker: &Broker, now: Instant) -> CounterReading {
     let leader_partitions = partitions.filter(|partition| partition.leader == broker.view.node().0);
     let mut reading = CounterReading {
         broker: BYTE_COUNTERS.map(|field| counts.topics.total(field, &topics)),
-        topics: used
+        topics: active_topics
             .map(|(topic, totals)| (topic.name().to_owned(), totals))
             .collect(),
         under_replicated: leader_partitions

@@ -43,15 +43,15 @@ const SHARE_SAMPLE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The mailbox that surveys the coordinators.
 pub struct LagSampler {
     broker: Broker,
-    metrics_until: Instant,
-    history_until: Instant,
+    sample_metrics_until: Instant,
+    sample_history_until: Instant,
     /// The previous survey, which records how the partitions have grown.
-    last: Option<Arc<LagSnapshot>>,
+    last_snapshot: Option<Arc<LagSnapshot>>,
     /// When the next survey starts. `NEVER` if there is no demand for one.
-    next: Instant,
-    next_shares: Instant,
-    next_load_sample: Instant,
-    shares: Vec<SharePosition>,
+    next_sample_at: Instant,
+    next_share_sample_at: Instant,
+    next_load_sample_at: Instant,
+    share_positions: Vec<SharePosition>,
     oldest_txn_start: Option<Timestamp>,
     /// The groups of a survey that is waiting for the share coordinators, and its deadline.
     awaiting_shares: Option<(Instant, Box<SampledGroups>)>,
@@ -73,7 +73,7 @@ impl LagSampler {
     pub(crate) fn new(broker: Broker) -> LagSampler {
         let layers = broker.view.layers();
         let console = layers.current().get(keys::CONSOLE_LISTENER);
-        let (history_until, next) = if console.is_some_and(|at| !at.trim().is_empty()) {
+        let (sample_history_until, next_sample_at) = if console.is_some_and(|at| !at.trim().is_empty()) {
             (Instant::NEVER, Instant::ZERO + LAG_SAMPLE_INTERVAL)
         } else {
             (Instant::ZERO, Instant::NEVER)
@@ -81,13 +81,13 @@ impl LagSampler {
         drop(layers);
         LagSampler {
             broker,
-            metrics_until: Instant::ZERO,
-            history_until,
-            last: None,
-            next,
-            next_shares: Instant::ZERO,
-            next_load_sample: next,
-            shares: Vec::new(),
+            sample_metrics_until: Instant::ZERO,
+            sample_history_until,
+            last_snapshot: None,
+            next_sample_at,
+            next_share_sample_at: Instant::ZERO,
+            next_load_sample_at: next_sample_at,
+            share_positions: Vec::new(),
             oldest_txn_start: None,
             awaiting_shares: None,
             in_progress: None,
@@ -97,70 +97,70 @@ impl LagSampler {
     }
 
     fn on_metrics_requested(&mut self, now: Now) {
-        if now.mono >= self.metrics_until {
-            self.next = now.mono;
+        if now.mono >= self.sample_metrics_until {
+            self.next_sample_at = now.mono;
         }
-        self.metrics_until = now.mono + SCRAPE_IDLE_TIMEOUT;
+        self.sample_metrics_until = now.mono + SCRAPE_IDLE_TIMEOUT;
     }
 
     fn on_history_requested(&mut self, now: Now) {
-        self.history_until = self.history_until.max(now.mono + HISTORY_IDLE_TIMEOUT);
-        if self.next == Instant::NEVER {
-            self.next = now.mono;
+        self.sample_history_until = self.sample_history_until.max(now.mono + HISTORY_IDLE_TIMEOUT);
+        if self.next_sample_at == Instant::NEVER {
+            self.next_sample_at = now.mono;
         }
-        if self.next_load_sample == Instant::NEVER {
+        if self.next_load_sample_at == Instant::NEVER {
             self.sample_load(now);
         }
     }
 
     fn sample_load(&mut self, now: Now) {
-        if now.mono < self.history_until {
-            let reading = load::read(&self.broker, now.mono);
-            self.broker.samples.load().record(reading, now.mono);
-            self.next_load_sample = now.mono + SAMPLE_INTERVAL;
+        if now.mono < self.sample_history_until {
+            let reading = load::read_counters(&self.broker, now.mono);
+            self.broker.lag_samples.load_history().record(reading, now.mono);
+            self.next_load_sample_at = now.mono + SAMPLE_INTERVAL;
         } else {
-            *self.broker.samples.load() = LoadHistory::default();
-            self.next_load_sample = Instant::NEVER;
+            *self.broker.lag_samples.load_history() = LoadHistory::default();
+            self.next_load_sample_at = Instant::NEVER;
         }
     }
 
     /// Drops data that was not requested recently, and starts a survey for the rest.
     fn start_sampling(&mut self, now: Now, out: &mut Outbox) {
-        let for_metrics = now.mono < self.metrics_until;
+        let for_metrics = now.mono < self.sample_metrics_until;
         if !for_metrics {
-            self.shares.clear();
-            self.broker.samples.set(None);
+            self.share_positions.clear();
+            self.broker.lag_samples.set(None);
         }
-        self.next = match (for_metrics, now.mono < self.history_until) {
+        self.next_sample_at = match (for_metrics, now.mono < self.sample_history_until) {
             (true, _) => now.mono + LAG_SAMPLE_INTERVAL,
             (false, true) => now.mono + HISTORY_INTERVAL,
             (false, false) => {
-                (self.next, self.last) = (Instant::NEVER, None);
-                return self.broker.samples.clear_history();
+                (self.next_sample_at, self.last_snapshot) = (Instant::NEVER, None);
+                return self.broker.lag_samples.clear_history();
             }
         };
         if self.awaiting_shares.is_some() || self.in_progress.is_some() {
             return;
         }
-        let shares = for_metrics && now.mono >= self.next_shares;
-        if shares {
-            self.next_shares = now.mono + SHARE_SAMPLE_INTERVAL;
+        let include_shares = for_metrics && now.mono >= self.next_share_sample_at;
+        if include_shares {
+            self.next_share_sample_at = now.mono + SHARE_SAMPLE_INTERVAL;
         }
         out.post(TxnEvent::SampleTransactions);
         out.post(GroupsEvent::SampleLag {
-            include_shares: shares,
+            include_shares,
             mailbox: 0,
             sampled: Box::default(),
         });
     }
 
-    fn update_shares(&mut self, response: &DescribeShareGroupOffsetsResponse) {
-        self.shares.clear();
+    fn update_share_positions(&mut self, response: &DescribeShareGroupOffsetsResponse) {
+        self.share_positions.clear();
         for group in &response.groups {
             for topic in &group.topics {
                 let valid = topic.partitions.iter();
                 let valid = valid.filter(|p| p.error_code == 0 && p.start_offset >= 0);
-                self.shares.extend(valid.map(|partition| SharePosition {
+                self.share_positions.extend(valid.map(|partition| SharePosition {
                     group: group.group_id.clone(),
                     partition: (topic.topic_name.clone(), partition.partition_index),
                     offset: partition.start_offset,
@@ -170,39 +170,39 @@ impl LagSampler {
         }
     }
 
-    fn begin(&mut self, sampled: SampledGroups, now: Now, out: &mut Outbox) {
+    fn begin_snapshot(&mut self, sampled: SampledGroups, now: Now, out: &mut Outbox) {
         let offset_count = sampled.offsets.iter().map(OffsetTable::len).sum::<usize>();
-        self.next += Duration::from_secs((offset_count / OFFSETS_PER_SECOND) as u64);
+        self.next_sample_at += Duration::from_secs((offset_count / OFFSETS_PER_SECOND) as u64);
         // Without share groups no request is sent, so no response would replace the previous results.
         if !sampled.groups.iter().any(|group| group.kind == "share") {
-            self.shares.clear();
+            self.share_positions.clear();
         }
-        let shares = self.shares.clone();
+        let shares = self.share_positions.clone();
         let mut snapshot = LagSnapshot {
             groups: sampled.groups,
             offsets: sampled.offsets,
-            shares,
+            share_positions: shares,
             partitions: BTreeMap::new(),
             oldest_txn_start: self.oldest_txn_start,
-            started_ms: now.wall.0,
+            started_at_ms: now.wall.0,
             next_records: BTreeMap::new(),
         };
-        let previous = self.last.take();
+        let previous = self.last_snapshot.take();
         let image = self.broker.view.image();
         let mut by_leader: BTreeMap<BrokerId, Vec<TopicPartition>> = BTreeMap::new();
         for (name, min_offset) in min_offsets(&snapshot) {
             let Some((id, leader)) = leader_of(&image, &name) else {
                 continue;
             };
-            let previous_growth = previous.as_ref().and_then(|b| b.partitions.get(&name));
-            let mut growth = previous_growth.cloned().unwrap_or_default();
-            growth.drop_before(min_offset);
+            let previous_history = previous.as_ref().and_then(|b| b.partitions.get(&name));
+            let mut end_history = previous_history.cloned().unwrap_or_default();
+            end_history.drop_before(min_offset);
             match leader == self.broker.view.node() {
-                true => self.record_local_end(id, &mut growth, now),
+                true => self.record_local_end(id, &mut end_history, now),
                 false if leader.0 >= 0 => by_leader.entry(leader).or_default().push(name.clone()),
                 false => {}
             }
-            snapshot.partitions.insert(name, growth);
+            snapshot.partitions.insert(name, end_history);
         }
         for (leader, partitions) in by_leader {
             self.calls.request_end_offsets(leader, partitions, now, out);
@@ -212,29 +212,29 @@ impl LagSampler {
             previous,
             has_end_offsets: false,
         });
-        self.advance(now, out);
+        self.continue_snapshot(now, out);
     }
 
-    fn record_local_end(&self, id: TopicIdPartition, growth: &mut EndOffsetHistory, now: Now) {
+    fn record_local_end(&self, id: TopicIdPartition, end_history: &mut EndOffsetHistory, now: Now) {
         if let Some(hosted) = self.broker.partitions.hosted(id) {
-            growth.record(hosted.partition.high_watermark().0, now.wall.0);
+            end_history.record(hosted.partition.high_watermark().0, now.wall.0);
         }
     }
 
     /// Advances the survey while it has no pending requests.
-    fn advance(&mut self, now: Now, out: &mut Outbox) {
+    fn continue_snapshot(&mut self, now: Now, out: &mut Outbox) {
         while self.calls.is_empty()
             && let Some(mut in_progress) = self.in_progress.take()
         {
             if in_progress.has_end_offsets {
-                return self.finish(Arc::new(in_progress.snapshot), now);
+                return self.publish_snapshot(Arc::new(in_progress.snapshot), now);
             }
             in_progress.has_end_offsets = true;
             if let Some(previous) = in_progress.previous.take() {
                 in_progress.snapshot.next_records =
-                    next_records::carry_over(&in_progress.snapshot, &previous);
+                    next_records::carry_over_searches(&in_progress.snapshot, &previous);
             }
-            next_records::look_up(
+            next_records::look_up_next_records(
                 &self.broker,
                 &mut in_progress.snapshot,
                 &mut self.calls,
@@ -245,15 +245,15 @@ impl LagSampler {
         }
     }
 
-    fn finish(&mut self, snapshot: Arc<LagSnapshot>, now: Now) {
-        if self.next == Instant::NEVER {
+    fn publish_snapshot(&mut self, snapshot: Arc<LagSnapshot>, now: Now) {
+        if self.next_sample_at == Instant::NEVER {
             return;
         }
-        self.broker.samples.add_to_history(&snapshot, now);
+        self.broker.lag_samples.add_to_history(&snapshot, now);
         // Clear the result when scraping stops, so that a later scrape does not see stale values.
-        let is_scraped = now.mono < self.metrics_until;
-        self.broker.samples.set(is_scraped.then(|| snapshot.clone()));
-        self.last = Some(snapshot);
+        let is_scraped = now.mono < self.sample_metrics_until;
+        self.broker.lag_samples.set(is_scraped.then(|| snapshot.clone()));
+        self.last_snapshot = Some(snapshot);
     }
 
     fn on_response(&mut self, response: PeerResponse, now: Now, out: &mut Outbox) {
@@ -261,7 +261,7 @@ impl LagSampler {
             self.calls
                 .on_response(response, &mut in_progress.snapshot, now);
         }
-        self.advance(now, out);
+        self.continue_snapshot(now, out);
     }
 }
 
@@ -302,14 +302,14 @@ impl Mailbox for LagSampler {
         match event {
             LagSamplerEvent::MetricsRequested => self.on_metrics_requested(now),
             LagSamplerEvent::HistoryRequested => self.on_history_requested(now),
-            LagSamplerEvent::Groups(sampled) if sampled.awaits_shares => {
+            LagSamplerEvent::Groups(sampled) if sampled.awaits_share_offsets => {
                 self.awaiting_shares = Some((now.mono + SHARE_SAMPLE_TIMEOUT, sampled));
             }
-            LagSamplerEvent::Groups(sampled) => self.begin(*sampled, now, out),
+            LagSamplerEvent::Groups(sampled) => self.begin_snapshot(*sampled, now, out),
             LagSamplerEvent::ShareOffsets(response) => {
-                self.update_shares(&response);
+                self.update_share_positions(&response);
                 if let Some((_, sampled)) = self.awaiting_shares.take() {
-                    self.begin(*sampled, now, out);
+                    self.begin_snapshot(*sampled, now, out);
                 }
             }
             LagSamplerEvent::Transactions(shards) => self.oldest_txn_start = oldest_txn_start(&shards),
@@ -323,12 +323,12 @@ impl Mailbox for LagSampler {
             .awaiting_shares
             .take_if(|(until, _)| *until <= now.mono)
         {
-            self.begin(*sampled, now, out);
+            self.begin_snapshot(*sampled, now, out);
         }
-        if self.next_load_sample <= now.mono {
+        if self.next_load_sample_at <= now.mono {
             self.sample_load(now);
         }
-        if self.next <= now.mono {
+        if self.next_sample_at <= now.mono {
             self.start_sampling(now, out);
         }
     }
@@ -338,7 +338,7 @@ impl Mailbox for LagSampler {
             .awaiting_shares
             .as_ref()
             .map_or(Instant::NEVER, |shares_deadline| shares_deadline.0);
-        self.next.min(shares_deadline).min(self.next_load_sample)
+        self.next_sample_at.min(shares_deadline).min(self.next_load_sample_at)
     }
 
     fn is_finished(&self) -> bool {

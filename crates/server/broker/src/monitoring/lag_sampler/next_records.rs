@@ -24,8 +24,8 @@ const SEARCH_READ_BYTES: u32 = 4096;
 const READS_PER_LOOKUP_MAX: usize = 32;
 
 /// Copies the searches of the offsets at which a group still is, unless their partition was truncated.
-pub(super) fn carry_over(snapshot: &LagSnapshot, previous: &LagSnapshot) -> BTreeMap<PartitionOffset, NextRecordSearch> {
-    let end = |snapshot: &LagSnapshot, name: &TopicPartition| snapshot.partitions.get(name)?.end();
+pub(super) fn carry_over_searches(snapshot: &LagSnapshot, previous: &LagSnapshot) -> BTreeMap<PartitionOffset, NextRecordSearch> {
+    let end = |snapshot: &LagSnapshot, name: &TopicPartition| snapshot.partitions.get(name)?.end_offset();
     let retained = snapshot.positions().filter_map(|position| {
         let next = *previous.next_records.get(&position)?;
         (end(snapshot, &position.0) >= end(previous, &position.0)).then_some((position, next))
@@ -39,13 +39,13 @@ fn due_lookups(snapshot: &mut LagSnapshot, now: Now) -> Vec<(PartitionOffset, Ne
     let mut due = BTreeMap::new();
     for position in snapshot.positions() {
         let previous = snapshot.next_records.get(&position).copied();
-        let next = previous.unwrap_or(NextRecordSearch::at(position.1));
-        let Some(growth) = snapshot.partitions.get(&position.0) else {
+        let next = previous.unwrap_or(NextRecordSearch::starting_at(position.1));
+        let Some(end_history) = snapshot.partitions.get(&position.0) else {
             continue;
         };
-        if let Some(appended) = growth.append_time(next.offset, now.wall.0) {
+        if let Some(appended) = end_history.append_time(next.offset, now.wall.0) {
             // Reading at every offset of every busy group would be expensive, and they move on anyway.
-            let is_idle = previous.is_some() || growth.end() == Some(next.offset + 1);
+            let is_idle = previous.is_some() || end_history.end_offset() == Some(next.offset + 1);
             if !appended.is_exact || is_idle && !next.is_found {
                 due.insert(position.clone(), next);
             }
@@ -61,7 +61,7 @@ fn due_lookups(snapshot: &mut LagSnapshot, now: Now) -> Vec<(PartitionOffset, Ne
 }
 
 /// Looks up the groups' next records and their timestamps.
-pub(super) fn look_up(
+pub(super) fn look_up_next_records(
     broker: &Broker,
     snapshot: &mut LagSnapshot,
     calls: &mut LeaderQueries,
@@ -83,7 +83,7 @@ pub(super) fn look_up(
     }
     for (id, position) in local.into_iter().take(LOCAL_LOOKUPS_MAX) {
         if let Some(hosted) = broker.partitions.hosted(id) {
-            snapshot.search(&position, |next| search(broker, &hosted, next, now, out));
+            snapshot.continue_record_search(&position, |next| search_local_log(broker, &hosted, next, now, out));
         }
     }
     for ((leader, lookup), positions) in remote {
@@ -92,7 +92,7 @@ pub(super) fn look_up(
 }
 
 /// Returns the timestamp of the next record. A remote record is found by a later survey, once it is downloaded.
-fn search(
+fn search_local_log(
     broker: &Broker,
     hosted: &Arc<Hosted>,
     next: &mut NextRecordSearch,
@@ -129,7 +129,7 @@ fn search(
         let bytes = slice.map(|slice| slice.head(SEARCH_READ_BYTES).read());
         let bytes = bytes.transpose().ok()?.unwrap_or_default();
         let aborted = result.aborted.into_iter().flatten();
-        let timestamp = next.advance(SearchRead {
+        let timestamp = next.skip_to_next_record(SearchRead {
             batches: &bytes,
             aborted: aborted
                 .map(|(producer, first)| (producer, first.0))

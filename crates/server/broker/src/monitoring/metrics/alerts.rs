@@ -40,7 +40,7 @@ pub(super) fn collect(broker: &Broker, sink: &mut dyn Sink) {
                 .days_until_full(index)
                 .filter(|_| !dir.is_offline())
             {
-                let path = super::log_dirs::quoted(dir);
+                let path = super::log_dirs::quoted_path(dir);
                 sink.series(&[("logDirectory", Label::Text(&path))], days);
             }
         }

@@ -111,7 +111,7 @@ static REMOTE_FAMILIES: [(Family<'static>, CounterSelector); 5] = [
             "BuildRemoteLogAuxStateRequests",
             "Attempts to start a follower from remote storage."
         ),
-        |traffic| &traffic.remote_starts,
+        |traffic| &traffic.aux_state_builds,
     ),
     (
         meter!(
@@ -119,7 +119,7 @@ static REMOTE_FAMILIES: [(Family<'static>, CounterSelector); 5] = [
             "BuildRemoteLogAuxStateErrors",
             "Attempts to start a follower from remote storage that failed."
         ),
-        |traffic| &traffic.failed_remote_starts,
+        |traffic| &traffic.failed_aux_state_builds,
     ),
 ];
 

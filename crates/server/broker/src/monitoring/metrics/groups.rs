@@ -57,12 +57,12 @@ static OLDEST_OPEN_TRANSACTION: Family = Family::without_bean(
 );
 
 /// As in Kafka, these count only classic groups.
-static GROUPS: Family = classic(
+static GROUPS: Family = classic_gauge(
     "kafka_coordinator_group_groupmetadatamanager_numgroups",
     "kafka.coordinator.group:type=GroupMetadataManager,name=NumGroups",
     "Classic groups.",
 );
-static OFFSETS: Family = classic(
+static OFFSETS: Family = classic_gauge(
     "kafka_coordinator_group_groupmetadatamanager_numoffsets",
     "kafka.coordinator.group:type=GroupMetadataManager,name=NumOffsets",
     "Offsets that groups of all kinds have committed.",
@@ -70,7 +70,7 @@ static OFFSETS: Family = classic(
 static GROUPS_BY_STATE: [(&str, Family); 5] = [
     (
         "PreparingRebalance",
-        classic(
+        classic_gauge(
             "kafka_coordinator_group_groupmetadatamanager_numgroupspreparingrebalance",
             "kafka.coordinator.group:type=GroupMetadataManager,name=NumGroupsPreparingRebalance",
             "Classic groups whose members are joining.",
@@ -78,7 +78,7 @@ static GROUPS_BY_STATE: [(&str, Family); 5] = [
     ),
     (
         "CompletingRebalance",
-        classic(
+        classic_gauge(
             "kafka_coordinator_group_groupmetadatamanager_numgroupscompletingrebalance",
             "kafka.coordinator.group:type=GroupMetadataManager,name=NumGroupsCompletingRebalance",
             "Classic groups whose members wait for their assignment.",
@@ -86,7 +86,7 @@ static GROUPS_BY_STATE: [(&str, Family); 5] = [
     ),
     (
         "Stable",
-        classic(
+        classic_gauge(
             "kafka_coordinator_group_groupmetadatamanager_numgroupsstable",
             "kafka.coordinator.group:type=GroupMetadataManager,name=NumGroupsStable",
             "Classic groups whose members have their assignment.",
@@ -94,7 +94,7 @@ static GROUPS_BY_STATE: [(&str, Family); 5] = [
     ),
     (
         "Dead",
-        classic(
+        classic_gauge(
             "kafka_coordinator_group_groupmetadatamanager_numgroupsdead",
             "kafka.coordinator.group:type=GroupMetadataManager,name=NumGroupsDead",
             "Classic groups that are being deleted.",
@@ -102,7 +102,7 @@ static GROUPS_BY_STATE: [(&str, Family); 5] = [
     ),
     (
         "Empty",
-        classic(
+        classic_gauge(
             "kafka_coordinator_group_groupmetadatamanager_numgroupsempty",
             "kafka.coordinator.group:type=GroupMetadataManager,name=NumGroupsEmpty",
             "Classic groups without members.",
@@ -118,7 +118,7 @@ static GROUPS_BY_TYPE: Family = Family::attribute(
 );
 const GROUP_TYPES: [&str; 4] = ["classic", "consumer", "share", "streams"];
 
-const fn classic(name: &'static str, bean: &'static str, help: &'static str) -> Family<'static> {
+const fn classic_gauge(name: &'static str, bean: &'static str, help: &'static str) -> Family<'static> {
     Family::gauge(name, bean, help)
 }
 
@@ -133,17 +133,17 @@ pub fn needs_lag_sample(is_requested: impl Fn(&str) -> bool) -> bool {
         &LAG_SUM,
         &OFFSETS_BEYOND_END,
     ];
-    let others = [&LAG_SECONDS, &OLDEST_OPEN_TRANSACTION, &GROUPS, &OFFSETS, &GROUPS_BY_TYPE];
+    let other_families = [&LAG_SECONDS, &OLDEST_OPEN_TRANSACTION, &GROUPS, &OFFSETS, &GROUPS_BY_TYPE];
     let by_state = GROUPS_BY_STATE.iter().map(|(_, family)| family);
-    let mut all = group_families.into_iter().chain(others).chain(by_state);
+    let mut all = group_families.into_iter().chain(other_families).chain(by_state);
     all.any(|family| is_requested(family.name))
 }
 
 pub(super) fn collect(broker: &Broker, now: Now, sink: &mut dyn Sink) {
-    let Some(snapshot) = broker.samples.newest() else {
+    let Some(snapshot) = broker.lag_samples.newest() else {
         return;
     };
-    coordinator(&snapshot, sink);
+    collect_group_counts(&snapshot, sink);
     if sink.family(&MEMBERS) {
         for group in &snapshot.groups {
             let labels = [("consumergroup", Label::Text(&group.id))];
@@ -171,14 +171,14 @@ pub(super) fn collect(broker: &Broker, now: Now, sink: &mut dyn Sink) {
         |position| position.lag_seconds,
         sink,
     );
-    beyond_end(&snapshot, now, sink);
-    let open = snapshot
+    collect_offsets_beyond_end(&snapshot, now, sink);
+    let oldest_open_ms = snapshot
         .oldest_txn_start
         .map_or(0, |since| (now.wall.0 - since.0).max(0));
-    sink.single(&OLDEST_OPEN_TRANSACTION, open as f64 / 1_000.0);
+    sink.single(&OLDEST_OPEN_TRANSACTION, oldest_open_ms as f64 / 1_000.0);
 }
 
-fn beyond_end(snapshot: &LagSnapshot, now: Now, sink: &mut dyn Sink) {
+fn collect_offsets_beyond_end(snapshot: &LagSnapshot, now: Now, sink: &mut dyn Sink) {
     if !sink.family(&OFFSETS_BEYOND_END) {
         return;
     }
@@ -195,7 +195,7 @@ fn groups_of_kind<'a>(snapshot: &'a LagSnapshot, kind: &'a str) -> impl Iterator
     snapshot.groups.iter().filter(move |group| group.kind == kind)
 }
 
-fn coordinator(snapshot: &LagSnapshot, sink: &mut dyn Sink) {
+fn collect_group_counts(snapshot: &LagSnapshot, sink: &mut dyn Sink) {
     sink.single(&GROUPS, groups_of_kind(snapshot, "classic").count() as f64);
     let offsets: usize = snapshot.offsets.iter().map(|table| table.len()).sum();
     sink.single(&OFFSETS, offsets as f64);

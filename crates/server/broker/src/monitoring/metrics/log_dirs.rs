@@ -55,13 +55,13 @@ static RECOPY_PERCENT: Family<'static> = Family::gauge(
 type DirPredicate = fn(&Dir) -> bool;
 
 /// The `logDirectory` label. The path is quoted, as in Kafka's MBeans.
-pub(super) fn quoted(dir: &Dir) -> String {
+pub(super) fn quoted_path(dir: &Dir) -> String {
     format!("\"{}\"", dir.log_dir.path().display())
 }
 
 pub(super) fn collect(broker: &Broker, now: Instant, sink: &mut dyn Sink) {
     let dirs = broker.partitions.dirs.all();
-    let paths: Vec<String> = dirs.iter().map(quoted).collect();
+    let paths: Vec<String> = dirs.iter().map(quoted_path).collect();
     let states: [(_, _, DirPredicate); 2] = [
         (&OFFLINE_COUNT, &DIR_OFFLINE, Dir::is_offline),
         (&CORDONED_COUNT, &DIR_CORDONED, Dir::is_cordoned),
@@ -91,6 +91,6 @@ pub(super) fn collect(broker: &Broker, now: Instant, sink: &mut dyn Sink) {
         now.since(report.scanned_at).as_millis() as f64,
     );
     sink.single(&MAX_DIRTY_PERCENT, cleaner.dirtiest_percent.get() as f64);
-    sink.single(&MAX_CLEAN_TIME, cleaner.last_seconds.get() as f64);
+    sink.single(&MAX_CLEAN_TIME, cleaner.last_clean_seconds.get() as f64);
     sink.single(&RECOPY_PERCENT, cleaner.last_retained_percent.get() as f64);
 }

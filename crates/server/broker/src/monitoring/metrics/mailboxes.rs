@@ -39,10 +39,10 @@ static METADATA_IDLE: Family = Family::gauge(
 
 pub(super) fn collect(broker: &Broker, now: Instant, sink: &mut dyn Sink) {
     let counts = &broker.view.counts;
-    QUORUM_TIMES.report(sink, &counts.quorum_mailbox.events, now);
+    QUORUM_TIMES.report(sink, &counts.quorum_mailbox.event_time_micros, now);
     for family in &QUORUM_IDLE {
-        sink.single(family, counts.quorum_mailbox.idle(now));
+        sink.single(family, counts.quorum_mailbox.idle_ratio(now));
     }
-    METADATA_TIMES.report(sink, &counts.metadata_mailbox.events, now);
-    sink.single(&METADATA_IDLE, counts.metadata_mailbox.idle(now));
+    METADATA_TIMES.report(sink, &counts.metadata_mailbox.event_time_micros, now);
+    sink.single(&METADATA_IDLE, counts.metadata_mailbox.idle_ratio(now));
 }

@@ -67,13 +67,13 @@ static RATE_METRICS: [RateMetric; 8] = [
         "connection_creation",
         "connection-creation",
         "Connections that were opened",
-        |traffic| traffic.opened
+        |traffic| traffic.connections_opened
     ),
     counted!(
         "connection_close",
         "connection-close",
         "Connections that were closed",
-        |traffic| traffic.opened - traffic.connections
+        |traffic| traffic.connections_opened - traffic.connections
     ),
     counted!(
         "incoming_byte",
@@ -157,7 +157,7 @@ static MEMORY_USED: Family<'static> = Family::gauge(
     "Bytes of queued.max.request.bytes that are in use.",
 );
 
-fn listeners(broker: &Broker, stats: &SystemStats, sink: &mut dyn Sink) {
+fn collect_listeners(broker: &Broker, stats: &SystemStats, sink: &mut dyn Sink) {
     let names = broker.view.settings.listeners.iter();
     let mut emit = |family, value: &dyn Fn(usize) -> f64| {
         if sink.family(family) {
@@ -172,28 +172,28 @@ fn listeners(broker: &Broker, stats: &SystemStats, sink: &mut dyn Sink) {
     };
     let current = &stats.listeners;
     emit(&CONNECTIONS, &|index| current[index].connections as f64);
-    let (time, before) = &stats.listeners_baseline;
+    let (baseline_age, before) = &stats.listeners_baseline;
     for metric in &RATE_METRICS {
         let value = |index: usize| (metric.value)(&current[index]);
         emit(&metric.total, &|index| value(index) as f64);
         emit(&metric.rate, &|index| {
             let before = before.get(index).map_or(0, metric.value);
             let increase = value(index).saturating_sub(before) as f64;
-            increase / time.as_secs_f64().max(1.0)
+            increase / baseline_age.as_secs_f64().max(1.0)
         });
     }
 }
 
 pub(super) fn collect(broker: &Broker, stats: &SystemStats, sink: &mut dyn Sink) {
-    listeners(broker, stats, sink);
-    if let Some(idle) = stats.network_idle {
+    collect_listeners(broker, stats, sink);
+    if let Some(idle) = stats.network_idle_ratio {
         sink.single(&NETWORK_IDLE, idle);
         if sink.family(&PROCESSOR_IDLE) {
             sink.series(&[("networkProcessor", Label::Number(0))], idle);
         }
     }
-    sink.single(&HANDLERS_IDLE, stats.handlers_idle);
-    sink.single(&BROKER_HANDLERS_IDLE, stats.handlers_idle);
+    sink.single(&HANDLERS_IDLE, stats.handler_idle_ratio);
+    sink.single(&BROKER_HANDLERS_IDLE, stats.handler_idle_ratio);
     sink.single(&REQUESTS_QUEUED, stats.requests_queued as f64);
     let (limit, free) = stats.request_memory.unwrap_or((0, i64::MAX as usize));
     sink.single(&MEMORY_AVAILABLE, free as f64);

@@ -29,7 +29,7 @@ static FAMILIES: [(Family<'static>, ReplicaGetter); 11] = [
             "kafka.cluster:type=Partition,name=InSyncReplicasCount",
             "In-sync replicas of a partition, reported by its leader.",
         ),
-        |replica| leader_value(replica, |leader| leader.in_sync),
+        |replica| leader_value(replica, |leader| leader.isr_size),
     ),
     (
         Family::gauge(
@@ -37,7 +37,7 @@ static FAMILIES: [(Family<'static>, ReplicaGetter); 11] = [
             "kafka.cluster:type=Partition,name=UnderMinIsr",
             "1 at the leader of a partition with fewer replicas in sync than min.insync.replicas.",
         ),
-        |replica| leader_value(replica, |leader| leader.is_under_min().into()),
+        |replica| leader_value(replica, |leader| leader.is_under_min_isr().into()),
     ),
     (
         Family::gauge(
@@ -45,7 +45,7 @@ static FAMILIES: [(Family<'static>, ReplicaGetter); 11] = [
             "kafka.cluster:type=Partition,name=AtMinIsr",
             "1 at the leader of a partition with exactly min.insync.replicas in sync.",
         ),
-        |replica| leader_value(replica, |leader| leader.is_at_min().into()),
+        |replica| leader_value(replica, |leader| leader.is_at_min_isr().into()),
     ),
     (
         Family::gauge(

@@ -17,7 +17,7 @@ static FAMILIES: [(Family<'static>, ProcessGetter); 9] = [
             "process_start_time_seconds",
             "When the node started, in seconds since 1970.",
         ),
-        |process| Some(process.started.0 as f64 / 1000.0),
+        |process| Some(process.started_at.0 as f64 / 1000.0),
     ),
     (
         Family::without_bean(
@@ -93,12 +93,12 @@ pub(super) fn collect(process: &ProcessStats, sink: &mut dyn Sink) {
             sink.single(family, value);
         }
     }
-    if let (Some(all), Some(anonymous)) = (process.resident_bytes, process.anonymous_bytes)
+    if let (Some(resident), Some(anonymous)) = (process.resident_bytes, process.anonymous_bytes)
         && sink.family(&MEMORY_USED)
     {
         let areas = [
             ("heap", anonymous),
-            ("nonheap", all.saturating_sub(anonymous)),
+            ("nonheap", resident.saturating_sub(anonymous)),
         ];
         for (area, bytes) in areas {
             sink.series(&[("area", Label::Text(area))], bytes as f64);

@@ -23,7 +23,7 @@ const fn gauge(
     Family::attribute(Kind::Gauge, name, bean, attribute, help)
 }
 
-const fn total(name: &'static str, attribute: &'static str, help: &'static str) -> Family<'static> {
+const fn channel_counter(name: &'static str, attribute: &'static str, help: &'static str) -> Family<'static> {
     Family::attribute(Kind::Counter, name, RAFT_CHANNEL_MBEAN, attribute, help)
 }
 
@@ -51,7 +51,7 @@ static REPLICA_GAUGES: [QuorumGauge; 7] = [
             "current-vote",
             "The node that this node voted for, or -1.",
         ),
-        |counts| counts.vote.get(),
+        |counts| counts.voted_for.get(),
     ),
     (
         gauge(
@@ -117,7 +117,7 @@ static LEADER_GAUGES: [QuorumGauge; 2] = [
             "uncommitted-voter-change",
             "1 while a change of the voters is not committed.",
         ),
-        |counts| counts.changes_voters.get(),
+        |counts| counts.uncommitted_voter_change.get(),
     ),
 ];
 static APPEND_RATE: Family = gauge(
@@ -168,23 +168,23 @@ static CONNECTIONS: Family = gauge(
 );
 static CHANNEL_COUNTERS: [QuorumCounter; 6] = [
     (
-        total(
+        channel_counter(
             "kafka_server_raftchannelmetrics_connection_creation_total",
             "connection-creation-total",
             "Connections that this node opened to other quorum nodes.",
         ),
-        |counts| counts.channel.connected.get(),
+        |counts| counts.channel.connections_opened.get(),
     ),
     (
-        total(
+        channel_counter(
             "kafka_server_raftchannelmetrics_connection_close_total",
             "connection-close-total",
             "Connections to other quorum nodes that were closed.",
         ),
-        |counts| counts.channel.closed.get(),
+        |counts| counts.channel.connections_closed.get(),
     ),
     (
-        total(
+        channel_counter(
             "kafka_server_raftchannelmetrics_request_total",
             "request-total",
             "Requests sent to other quorum nodes.",
@@ -192,7 +192,7 @@ static CHANNEL_COUNTERS: [QuorumCounter; 6] = [
         |counts| counts.channel.requests.get(),
     ),
     (
-        total(
+        channel_counter(
             "kafka_server_raftchannelmetrics_response_total",
             "response-total",
             "Responses received from other quorum nodes.",
@@ -200,7 +200,7 @@ static CHANNEL_COUNTERS: [QuorumCounter; 6] = [
         |counts| counts.channel.responses.get(),
     ),
     (
-        total(
+        channel_counter(
             "kafka_server_raftchannelmetrics_incoming_byte_total",
             "incoming-byte-total",
             "Bytes received from other quorum nodes.",
@@ -208,7 +208,7 @@ static CHANNEL_COUNTERS: [QuorumCounter; 6] = [
         |counts| counts.channel.bytes_in.get(),
     ),
     (
-        total(
+        channel_counter(
             "kafka_server_raftchannelmetrics_outgoing_byte_total",
             "outgoing-byte-total",
             "Bytes sent to other quorum nodes.",
@@ -281,9 +281,9 @@ pub(super) fn collect(broker: &Broker, now: Now, sink: &mut dyn Sink) {
             sink.single(family, value(counts) as f64);
         }
     }
-    sink.single(&APPEND_RATE, counts.appended.per_second(now.mono));
-    sink.single(&FETCH_RATE, counts.fetched.per_second(now.mono));
-    for ([average, max], recent) in [(&COMMIT_LATENCY, &counts.commits), (&ELECTION_LATENCY, &counts.elections)] {
+    sink.single(&APPEND_RATE, counts.appended_records.per_second(now.mono));
+    sink.single(&FETCH_RATE, counts.fetched_records.per_second(now.mono));
+    for ([average, max], recent) in [(&COMMIT_LATENCY, &counts.commit_latency), (&ELECTION_LATENCY, &counts.election_latency)] {
         if let (Some(mean), Some(peak)) = (recent.average(now.mono), recent.max(now.mono)) {
             sink.single(average, mean);
             sink.single(max, peak);
@@ -293,13 +293,13 @@ pub(super) fn collect(broker: &Broker, now: Now, sink: &mut dyn Sink) {
     for (family, value) in &CHANNEL_COUNTERS {
         sink.single(family, value(counts) as f64);
     }
-    metadata(broker, now, sink);
+    collect_metadata(broker, now, sink);
 }
 
-fn metadata(broker: &Broker, now: Now, sink: &mut dyn Sink) {
+fn collect_metadata(broker: &Broker, now: Now, sink: &mut dyn Sink) {
     let (view, counts) = (&broker.view, &broker.view.counts.quorum);
     let committed_at = counts.committed_at.get();
-    sink.single(&APPLIED_OFFSET, view.published().0 as f64);
+    sink.single(&APPLIED_OFFSET, view.published_offset().0 as f64);
     sink.single(&APPLIED_TIMESTAMP, committed_at as f64);
     sink.single(&APPLIED_LAG, (now.wall.0 - committed_at).max(0) as f64);
     let features = &view.image().features;
@@ -308,8 +308,8 @@ fn metadata(broker: &Broker, now: Now, sink: &mut dyn Sink) {
     sink.single(&CURRENT_CONTROLLER_ID, view.active_controller().into());
     sink.single(&SNAPSHOTS_LOADED, counts.snapshots_loaded.get() as f64);
     if sink.family(&FINALIZED_LEVEL) {
-        let others = FEATURES.iter().filter(|f| f.name != "kraft.version");
-        let names = others.map(|feature| feature.name);
+        let other_features = FEATURES.iter().filter(|f| f.name != "kraft.version");
+        let names = other_features.map(|feature| feature.name);
         for name in std::iter::once("metadata.version").chain(names) {
             let label = camel_case(name);
             let labels = [("featureName", Label::Text(&label))];

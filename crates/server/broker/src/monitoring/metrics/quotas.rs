@@ -18,7 +18,7 @@ static REQUEST_TIME: Family<'static> = Family::without_bean(
 );
 
 pub(super) fn collect(broker: &Broker, now: Instant, sink: &mut dyn Sink) {
-    let used = broker.view.quotas.usage(now);
+    let usage = broker.view.quotas.usage(now);
     for (family, kinds) in [
         (&BYTE_RATE, &[QuotaKind::ProduceBytes, QuotaKind::FetchBytes][..]),
         (&REQUEST_TIME, &[QuotaKind::RequestTime]),
@@ -26,7 +26,7 @@ pub(super) fn collect(broker: &Broker, now: Instant, sink: &mut dyn Sink) {
         if !sink.family(family) {
             continue;
         }
-        for (kind, entity, rate) in used.iter().filter(|(kind, ..)| kinds.contains(kind)) {
+        for (kind, entity, rate) in usage.iter().filter(|(kind, ..)| kinds.contains(kind)) {
             let resource = match kind {
                 QuotaKind::ProduceBytes => "Produce",
                 QuotaKind::FetchBytes => "Fetch",

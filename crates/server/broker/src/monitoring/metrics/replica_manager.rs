@@ -59,7 +59,7 @@ static LEADER_GAUGES: [(Family<'static>, LeaderPredicate); 5] = [
             "UnderMinIsrPartitionCount",
             "Partitions that this broker leads, with fewer replicas in sync than min.insync.replicas."
         ),
-        LeaderState::is_under_min,
+        LeaderState::is_under_min_isr,
     ),
     (
         gauge!(
@@ -67,7 +67,7 @@ static LEADER_GAUGES: [(Family<'static>, LeaderPredicate); 5] = [
             "AtMinIsrPartitionCount",
             "Partitions that this broker leads, with exactly min.insync.replicas in sync."
         ),
-        LeaderState::is_at_min,
+        LeaderState::is_at_min_isr,
     ),
     (
         gauge!(

@@ -16,35 +16,35 @@ pub(super) struct Replica {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct LeaderState {
-    pub in_sync: usize,
+    pub isr_size: usize,
     /// Excludes replicas that a reassignment is adding.
     pub replicas: usize,
     pub is_under_replicated: bool,
     pub is_reassigning: bool,
     /// `min.insync.replicas`, or all replicas if they are fewer.
-    pub in_sync_min: usize,
+    pub min_isr: usize,
 }
 
 impl LeaderState {
-    fn new(assigned: &Assigned, in_sync_min: i32) -> LeaderState {
+    fn new(assigned: &Assigned, min_isr: i32) -> LeaderState {
         let is_not_adding = |id: &&i32| !assigned.adding_replicas.contains(id);
-        let missing = |id: &i32| !assigned.isr.contains(id);
+        let is_out_of_sync = |id: &i32| !assigned.isr.contains(id);
         LeaderState {
-            in_sync: assigned.isr.len(),
+            isr_size: assigned.isr.len(),
             replicas: assigned.replicas.iter().filter(is_not_adding).count(),
-            is_under_replicated: assigned.replicas.iter().filter(is_not_adding).any(missing),
+            is_under_replicated: assigned.replicas.iter().filter(is_not_adding).any(is_out_of_sync),
             is_reassigning: !assigned.adding_replicas.is_empty()
                 || !assigned.removing_replicas.is_empty(),
-            in_sync_min: (in_sync_min.max(0) as usize).min(assigned.replicas.len()),
+            min_isr: (min_isr.max(0) as usize).min(assigned.replicas.len()),
         }
     }
 
-    pub fn is_under_min(&self) -> bool {
-        self.in_sync < self.in_sync_min
+    pub fn is_under_min_isr(&self) -> bool {
+        self.isr_size < self.min_isr
     }
 
-    pub fn is_at_min(&self) -> bool {
-        self.in_sync == self.in_sync_min
+    pub fn is_at_min_isr(&self) -> bool {
+        self.isr_size == self.min_isr
     }
 }
 
@@ -57,7 +57,7 @@ pub(super) fn snapshot(broker: &Broker) -> Vec<Replica> {
         let as_leader = assigned.filter(|assigned| assigned.leader == node_id);
         Replica {
             leader: as_leader
-                .map(|assigned| LeaderState::new(assigned, hosted.rules().in_sync_min)),
+                .map(|assigned| LeaderState::new(assigned, hosted.rules().min_isr)),
             hosted,
         }
     })

@@ -81,7 +81,7 @@ static DISTRIBUTIONS: [(Distribution, HistogramGetter); 8] = [
             1_000,
             "Milliseconds spent sending a response."
         ),
-        |times| &times.sent,
+        |times| &times.send_time,
     ),
     (
         distribution!(
@@ -99,7 +99,7 @@ pub(super) fn collect(broker: &Broker, now: Instant, sink: &mut dyn Sink) {
     let all = counts.all();
     let versions: Vec<_> = all
         .iter()
-        .map(|(name, kind)| (*name, counts.versions(name, kind)))
+        .map(|(name, kind)| (*name, counts.counts_by_version(name, kind)))
         .collect();
     if sink.family(&REQUESTS) {
         for (name, versions) in &versions {

@@ -15,13 +15,13 @@ static BROKER_STATE: Family<'static> = Family::gauge(
 /// must have the cluster metadata.
 pub fn is_ready(broker: &Broker) -> bool {
     if !broker.view.layers().current().is_broker() {
-        return broker.view.published() >= Offset::ZERO;
+        return broker.view.published_offset() >= Offset::ZERO;
     }
-    state(broker) == 3 && !broker.partitions.unopened.has_any() && !broker.partitions.is_stopping()
+    broker_state(broker) == 3 && !broker.partitions.unopened.has_any() && !broker.partitions.is_stopping()
 }
 
 /// The value of Kafka's `BrokerState`.
-fn state(broker: &Broker) -> i32 {
+fn broker_state(broker: &Broker) -> i32 {
     let image = broker.view.image();
     let registration = image.cluster.broker(broker.view.node().0);
     match registration.filter(|registration| {
@@ -35,6 +35,6 @@ fn state(broker: &Broker) -> i32 {
 
 pub(super) fn collect(broker: &Broker, sink: &mut dyn Sink) {
     if broker.view.layers().current().is_broker() {
-        sink.single(&BROKER_STATE, state(broker).into());
+        sink.single(&BROKER_STATE, broker_state(broker).into());
     }
 }

@@ -62,7 +62,7 @@ static GAUGES: [MetricWithGetter<TierStats>; 7] = [
             "kafka.server:type=BrokerTopicMetrics,name=RemoteCopyLagBytes",
             "Bytes of closed segments that are not uploaded yet.",
         ),
-        |tiers| tiers.copy_lag.bytes,
+        |tier_stats| tier_stats.copy_lag.bytes,
     ),
     (
         Family::gauge(
@@ -70,7 +70,7 @@ static GAUGES: [MetricWithGetter<TierStats>; 7] = [
             "kafka.server:type=BrokerTopicMetrics,name=RemoteCopyLagSegments",
             "Closed segments that are not uploaded yet.",
         ),
-        |tiers| tiers.copy_lag.segments,
+        |tier_stats| tier_stats.copy_lag.segments,
     ),
     (
         Family::gauge(
@@ -78,7 +78,7 @@ static GAUGES: [MetricWithGetter<TierStats>; 7] = [
             "kafka.server:type=BrokerTopicMetrics,name=RemoteDeleteLagBytes",
             "Bytes of remote segments that await deletion.",
         ),
-        |tiers| tiers.delete_lag.bytes,
+        |tier_stats| tier_stats.delete_lag.bytes,
     ),
     (
         Family::gauge(
@@ -86,7 +86,7 @@ static GAUGES: [MetricWithGetter<TierStats>; 7] = [
             "kafka.server:type=BrokerTopicMetrics,name=RemoteDeleteLagSegments",
             "Remote segments that await deletion.",
         ),
-        |tiers| tiers.delete_lag.segments,
+        |tier_stats| tier_stats.delete_lag.segments,
     ),
     (
         Family::gauge(
@@ -94,7 +94,7 @@ static GAUGES: [MetricWithGetter<TierStats>; 7] = [
             "kafka.server:type=BrokerTopicMetrics,name=RemoteLogSizeBytes",
             "Bytes in remote storage, before the store's compression.",
         ),
-        |tiers| tiers.remote.bytes,
+        |tier_stats| tier_stats.remote.bytes,
     ),
     (
         Family::gauge(
@@ -102,7 +102,7 @@ static GAUGES: [MetricWithGetter<TierStats>; 7] = [
             "kafka.server:type=BrokerTopicMetrics,name=RemoteLogMetadataCount",
             "Remote segments in any state.",
         ),
-        |tiers| tiers.remote.segments,
+        |tier_stats| tier_stats.remote.segments,
     ),
     (
         Family::gauge(
@@ -110,7 +110,7 @@ static GAUGES: [MetricWithGetter<TierStats>; 7] = [
             "kafka.server:type=BrokerTopicMetrics,name=RemoteLogSizeComputationTime",
             "Milliseconds that the last computation of the remote size and its retention took.",
         ),
-        |tiers| tiers.size_time.as_millis() as u64,
+        |tier_stats| tier_stats.size_computation_time.as_millis() as u64,
     ),
 ];
 
@@ -197,21 +197,21 @@ pub(super) fn collect(broker: &Broker, now: Instant, sink: &mut dyn Sink) {
     let state = broker.view.counts.tiering.lock();
     let (total, topics) = (state.total, state.topics.clone());
     let partitions: Vec<(Arc<str>, TierStats)> = state.partitions.values().cloned().collect();
-    let (health, throttled) = (state.health.clone(), state.throttled(now));
-    let (loading, idle_ratio) = (state.loading, state.idle_ratio);
+    let (health, throttled) = (state.health.clone(), state.recent_throttle_stats(now));
+    let (loading, idle_ratio) = (state.loading_partitions, state.idle_ratio);
     drop(state);
     for (family, value) in &METERS {
         let topics = topics
             .iter()
             .map(|(name, traffic)| (&**name, value(traffic)));
-        by_topic(sink, family, value(&total), topics);
+        emit_by_topic(sink, family, value(&total), topics);
     }
     for (family, value) in &GAUGES {
         let mut sums: BTreeMap<&str, u64> = BTreeMap::new();
-        for (name, tiers) in &partitions {
-            *sums.entry(name).or_default() += value(tiers);
+        for (name, tier_stats) in &partitions {
+            *sums.entry(name).or_default() += value(tier_stats);
         }
-        by_topic(sink, family, sums.values().sum(), sums.into_iter());
+        emit_by_topic(sink, family, sums.values().sum(), sums.into_iter());
     }
     sink.single(&TASKS_IDLE_RATIO, idle_ratio);
     let average = throttled.total / throttled.count.max(1);
@@ -238,7 +238,7 @@ fn collect_store(health: &StoreHealth, sink: &mut dyn Sink) {
     }
 }
 
-fn by_topic<'a>(
+fn emit_by_topic<'a>(
     sink: &mut dyn Sink,
     family: &Family<'_>,
     total: u64,

@@ -100,7 +100,7 @@ pub(super) fn collect(broker: &Broker, sink: &mut dyn Sink) {
     if is_lowest_broker {
         sink.single(&BROKERS, 1.0 + serving.count() as f64);
     }
-    broker_info(broker, &image, sink);
+    collect_broker_info(broker, &image, sink);
     if sink.family(&PARTITIONS) {
         for topic in image.topics.by_name() {
             let mut leaders = topic.partitions.values().map(|p| p.leader);
@@ -130,7 +130,7 @@ pub(super) fn collect(broker: &Broker, sink: &mut dyn Sink) {
     }
 }
 
-fn broker_info(broker: &Broker, image: &Image, sink: &mut dyn Sink) {
+fn collect_broker_info(broker: &Broker, image: &Image, sink: &mut dyn Sink) {
     let node_id = broker.view.node().0;
     let is_serving = image.cluster.broker(node_id).is_some_and(|b| !b.fenced);
     let mut listeners = broker.view.settings.listeners.iter();

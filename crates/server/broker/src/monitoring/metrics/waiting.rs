@@ -41,7 +41,7 @@ static SESSIONS_EVICTED: Family<'static> = Family::meter(
     "Fetch sessions that were closed to make room for others.",
 );
 
-fn name(operation: DelayedOperation) -> Label<'static> {
+fn operation_label(operation: DelayedOperation) -> Label<'static> {
     Label::Text(match operation {
         DelayedOperation::Produce => "Produce",
         DelayedOperation::Fetch => "Fetch",
@@ -50,11 +50,11 @@ fn name(operation: DelayedOperation) -> Label<'static> {
 }
 
 pub(super) fn collect(broker: &Broker, sink: &mut dyn Sink) {
-    let delayed = broker.waiting.delayed();
+    let delayed = broker.waiting.delayed_counts();
     let mut emit = |family, value: fn(&DelayedCounts) -> usize| {
         if sink.family(family) {
             for (operation, delayed) in &delayed {
-                let labels = [("delayedOperation", name(*operation))];
+                let labels = [("delayedOperation", operation_label(*operation))];
                 sink.series(&labels, value(delayed) as f64);
             }
         }

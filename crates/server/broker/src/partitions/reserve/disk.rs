@@ -50,8 +50,8 @@ impl ReservingDisk {
         if dir == reserve.dir {
             return WritePurpose::Maintenance;
         }
-        let file = name(path);
-        let replaces = || {
+        let file = file_name(path);
+        let replaces_existing = || {
             let replaced = file.strip_suffix(".tmp").map(|name| dir.join(name));
             replaced.is_some_and(|path| matches!(self.disk.stat(&path), Ok(Some(_))))
         };
@@ -59,12 +59,12 @@ impl ReservingDisk {
             WritePurpose::Metadata if file.ends_with(".part") => WritePurpose::Records,
             WritePurpose::Metadata => WritePurpose::Metadata,
             WritePurpose::Partition if is_segment(path) => WritePurpose::Records,
-            _ if reserve.is_full() && replaces() => WritePurpose::Maintenance,
+            _ if reserve.is_full() && replaces_existing() => WritePurpose::Maintenance,
             purpose => purpose,
         }
     }
 
-    fn open_in(
+    fn open_with_reserve(
         &self,
         reserve: &DiskReserve,
         purpose: WritePurpose,
@@ -77,7 +77,7 @@ impl ReservingDisk {
         }
         // Retention needs an empty segment before it can delete the last one.
         let purpose = purpose.min(WritePurpose::Partition);
-        match reserve.create(purpose, open) {
+        match reserve.create_or_release(purpose, open) {
             // An existing file needs no inode.
             Err(error) if is_full(&error) && mode == OpenMode::Create => {
                 self.disk.open(path, OpenMode::ReadWrite).map_err(|_| error)
@@ -87,18 +87,18 @@ impl ReservingDisk {
     }
 }
 
-fn name(path: &Path) -> &str {
+fn file_name(path: &Path) -> &str {
     let name = path.file_name().and_then(|name| name.to_str());
     name.unwrap_or_default()
 }
 
 fn is_segment(path: &Path) -> bool {
-    name(path).contains(".log")
+    file_name(path).contains(".log")
 }
 
 /// The use of a partition's directory.
 fn dir_purpose(dir: &Path) -> WritePurpose {
-    match name(dir).rsplit_once('-').unwrap_or_default().0 {
+    match file_name(dir).rsplit_once('-').unwrap_or_default().0 {
         METADATA_TOPIC => WritePurpose::Metadata,
         milena_tiered::catalog::TOPIC => WritePurpose::Coordination,
         topic if topics::is_internal(topic) => WritePurpose::Coordination,
@@ -113,13 +113,13 @@ impl Disk for ReservingDisk {
             return self.disk.open(path, mode);
         };
         let purpose = self.file_purpose(reserve, path);
-        let is_small =
+        let is_auxiliary_file =
             matches!(purpose, WritePurpose::Partition | WritePurpose::Coordination) && !is_segment(path);
         Ok(Arc::new(ReservingFile {
-            file: self.open_in(reserve, purpose, path, mode)?,
+            file: self.open_with_reserve(reserve, purpose, path, mode)?,
             reserve: reserve.clone(),
             purpose,
-            len_max: is_small.then(AtomicU64::default),
+            largest_len: is_auxiliary_file.then(AtomicU64::default),
             stripe: path
                 .as_os_str()
                 .as_encoded_bytes()
@@ -154,8 +154,8 @@ impl Disk for ReservingDisk {
             return create();
         };
         let purpose = dir_purpose(path);
-        let admitted = reserve.admit(purpose, BLOCK_BYTES);
-        admitted.and_then(|()| reserve.create(purpose, create))
+        let allowed = reserve.check_write_allowed(purpose, BLOCK_BYTES);
+        allowed.and_then(|()| reserve.create_or_release(purpose, create))
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
@@ -205,7 +205,7 @@ struct ReservingFile {
     reserve: Arc<DiskReserve>,
     purpose: WritePurpose,
     /// For an index or a snapshot, the largest length from which it was truncated.
-    len_max: Option<AtomicU64>,
+    largest_len: Option<AtomicU64>,
     /// Selects the counter of its writes.
     stripe: u64,
 }
@@ -214,11 +214,11 @@ impl ReservingFile {
     /// Whether a write up to `end` needs no more blocks than the file has had. Recovery truncates indexes and writes
     /// them again, and a log cannot be opened without its transaction index.
     fn is_rewrite(&self, end: u64) -> io::Result<bool> {
-        let Some(len_max) = self.len_max.as_ref().filter(|_| self.reserve.is_full()) else {
+        let Some(largest_len) = self.largest_len.as_ref().filter(|_| self.reserve.is_full()) else {
             return Ok(false);
         };
-        let len_max = len_max.load(Ordering::Acquire).max(self.file.len()?);
-        Ok(end <= len_max.next_multiple_of(BLOCK_BYTES))
+        let largest_len = largest_len.load(Ordering::Acquire).max(self.file.len()?);
+        Ok(end <= largest_len.next_multiple_of(BLOCK_BYTES))
     }
 }
 
@@ -240,13 +240,13 @@ impl File for ReservingFile {
         if self.is_rewrite(position + len)? {
             return self.reserve.write_or_release(WritePurpose::Maintenance, write);
         }
-        self.reserve.admit(self.purpose, len)?;
+        self.reserve.check_write_allowed(self.purpose, len)?;
         self.reserve.write_or_release(self.purpose, write)
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        if let Some(len_max) = &self.len_max {
-            len_max.fetch_max(self.file.len()?, Ordering::AcqRel);
+        if let Some(largest_len) = &self.largest_len {
+            largest_len.fetch_max(self.file.len()?, Ordering::AcqRel);
         }
         let purpose = self.purpose.min(WritePurpose::Maintenance);
         self.reserve
@@ -291,7 +291,7 @@ mod tests {
     const QUOTA: u64 = 2 * 1024 * 1024;
 
     fn reserving_disk(sim: &SimDisk, bytes: u64) -> ReservingDisk {
-        let size = ReserveSize { bytes, grows: true };
+        let size = ReserveSize { bytes, grows_with_partitions: true };
         ReservingDisk::new(Arc::new(sim.clone()), &["/data".into()], size)
     }
 
@@ -311,11 +311,11 @@ mod tests {
     }
 
     /// Writes records until the disk is full, and returns the number of bytes.
-    fn fill(records: &dyn File) -> u64 {
-        let piece = [7; 4096];
+    fn fill_disk(records: &dyn File) -> u64 {
+        let chunk = [7; 4096];
         let mut end = 0;
-        while records.write_all_at(&[&piece], end).is_ok() {
-            end += piece.len() as u64;
+        while records.write_all_at(&[&chunk], end).is_ok() {
+            end += chunk.len() as u64;
         }
         end
     }
@@ -326,7 +326,7 @@ mod tests {
         assert!(is_reserve_intact(&sim));
         let path = Path::new("/data/t-0/00000000000000000000.log");
         let records = disk.open(path, OpenMode::Create).unwrap();
-        let end = fill(&*records);
+        let end = fill_disk(&*records);
         assert!(
             end > 0 && is_reserve_intact(&sim),
             "records get none of the reserve"
@@ -350,7 +350,7 @@ mod tests {
     fn a_full_disk_accepts_the_record_of_an_upload() {
         let (_sim, disk) = disks();
         let path = Path::new("/data/t-0/00000000000000000000.log");
-        fill(&*disk.open(path, OpenMode::Create).unwrap());
+        fill_disk(&*disk.open(path, OpenMode::Create).unwrap());
         let path = Path::new("/data/__remote_log_metadata-7/00000000000000000000.log");
         disk.create_dir_all(path.parent().unwrap()).unwrap();
         let metadata = disk.open(path, OpenMode::Create).unwrap();
@@ -361,14 +361,14 @@ mod tests {
     fn startup_on_a_full_disk_uses_the_existing_reserve() {
         let (sim, disk) = disks();
         let path = Path::new("/data/t-0/00000000000000000000.log");
-        fill(&*disk.open(path, OpenMode::Create).unwrap());
+        fill_disk(&*disk.open(path, OpenMode::Create).unwrap());
         assert_eq!(sim.space(path).unwrap().free, 0);
         let disk = reserving_disk(&sim, RESERVE);
         milena_disk::replace(&disk, Path::new("/data/meta.properties"), &[1; 8192]).unwrap();
     }
 
     /// Writes a block to each of many files, and returns how many were written.
-    fn write_many(disk: &ReservingDisk, dir: &str) -> usize {
+    fn write_many_files(disk: &ReservingDisk, dir: &str) -> usize {
         let dir = Path::new("/data").join(dir);
         disk.disk.create_dir_all(&dir).unwrap();
         let write = |index: &usize| {
@@ -382,13 +382,13 @@ mod tests {
     #[test]
     fn a_write_leaves_the_reserve_of_more_important_purposes() {
         let (_sim, disk) = disks();
-        fill(
+        fill_disk(
             &*disk
                 .open(Path::new("/data/t-0/0.log"), OpenMode::Create)
                 .unwrap(),
         );
         let dirs = ["t-1", "__consumer_offsets-0", "", "__cluster_metadata-0"];
-        assert_eq!(dirs.map(|dir| write_many(&disk, dir)), [4, 6, 2, 4]);
+        assert_eq!(dirs.map(|dir| write_many_files(&disk, dir)), [4, 6, 2, 4]);
     }
 
     #[test]
@@ -397,8 +397,8 @@ mod tests {
         let open = |path: &str| disk.open(Path::new(path), OpenMode::Create).unwrap();
         let index = open("/data/t-0/0.txnindex");
         index.write_all_at(&[&[1; 5000]], 0).unwrap();
-        fill(&*open("/data/t-0/0.log"));
-        write_many(&disk, "t-1");
+        fill_disk(&*open("/data/t-0/0.log"));
+        write_many_files(&disk, "t-1");
         index.set_len(0).unwrap();
         assert!(
             open("/data/t-0/0.index")
@@ -411,7 +411,7 @@ mod tests {
     #[test]
     fn spare_inodes_are_released_for_the_metadata_log_and_restored_before_a_partition_gets_one() {
         let (sim, disk) = disks();
-        let spares = || {
+        let spare_file_count = || {
             let files = sim.list(Path::new("/data")).unwrap().into_iter();
             files.filter(|file| file.name.starts_with('.')).count()
         };
@@ -419,15 +419,15 @@ mod tests {
         sim.create_dir_all(Path::new("/data/__cluster_metadata-0"))
             .unwrap();
         create("/data/t-0/0.index").unwrap();
-        let all = spares();
+        let all = spare_file_count();
         sim.fail(Op::Open, "quorum-state", ErrorKind::StorageFull, 1);
         create("/data/__cluster_metadata-0/quorum-state.tmp").unwrap();
-        assert_eq!(spares(), all - 1);
+        assert_eq!(spare_file_count(), all - 1);
         sim.fail(Op::Open, ".full-disk", ErrorKind::StorageFull, 2);
         assert!(is_full(&create("/data/t-0/1.index").unwrap_err()));
         create("/data/t-0/0.index").unwrap();
         create("/data/t-0/1.index").unwrap();
-        assert_eq!(spares(), all);
+        assert_eq!(spare_file_count(), all);
     }
 
     #[test]
@@ -449,6 +449,6 @@ mod tests {
         disk.allocate_reserve(Path::new("/data"), 0);
         assert!(!is_reserve_intact(&sim));
         let records = disk.open(Path::new("/data/t-0/0.log"), OpenMode::Create);
-        fill(&*records.unwrap());
+        fill_disk(&*records.unwrap());
     }
 }

@@ -61,7 +61,7 @@ impl MetadataTopic {
         };
         let mut positions = Vec::new();
         for query in queries {
-            let result = self.read(*query, out);
+            let result = self.read_shard(*query, out);
             self.on_fetched(*query, result, now.mono);
             let reader = &self.readers[query.index];
             if reader.retry_at <= now.mono {
@@ -75,7 +75,7 @@ impl MetadataTopic {
         waiting.park(HighWatermarkWatch(positions), None, watch_keys, deadline, out);
     }
 
-    fn read(&self, query: ShardQuery, out: &mut Outbox) -> Result<Bytes, ErrorCode> {
+    fn read_shard(&self, query: ShardQuery, out: &mut Outbox) -> Result<Bytes, ErrorCode> {
         let hosted = self.hosted(query.index)?;
         hosted.partition.leader_for(query.epoch.0)?;
         let offsets = hosted.partition.offsets();
@@ -104,7 +104,7 @@ impl MetadataTopic {
     }
 
     pub fn on_readable(&mut self) {
-        self.fetching.remove(&self.broker.view.node());
+        self.leaders_being_fetched.remove(&self.broker.view.node());
     }
 }
 
@@ -113,11 +113,11 @@ struct HighWatermarkWatch(Vec<(TopicIdPartition, Offset)>);
 
 impl Parked for HighWatermarkWatch {
     fn try_complete(&self, slot: &ParkedSlot<'_>, out: &mut Outbox) {
-        let has_more = |(id, offset): &(TopicIdPartition, Offset)| {
-            let hosted = slot.waiting.partitions.hosted_open(*id);
+        let has_new_records = |(id, offset): &(TopicIdPartition, Offset)| {
+            let hosted = slot.waiting.partitions.hosted_if_open(*id);
             hosted.is_some_and(|hosted| hosted.partition.high_watermark() > *offset)
         };
-        if (slot.expired || self.0.iter().any(has_more)) && slot.unpark() {
+        if (slot.expired || self.0.iter().any(has_new_records)) && slot.unpark() {
             out.post(TieringEvent::MetadataTopicReadable);
         }
     }

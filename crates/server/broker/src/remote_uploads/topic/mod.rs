@@ -4,7 +4,7 @@
 //! and any broker can clean up after a deleted topic. A shard that this broker leads is accessed directly (`local`),
 //! and the others through Kafka's client APIs (`peers`).
 //!
-//! To learn that its copy is current, the mailbox takes a ticket ([`MetadataTopic::barrier`]). The ticket is reached
+//! To learn that its copy is current, the mailbox takes a ticket ([`MetadataTopic::request_barrier`]). The ticket is reached
 //! once the replay passes an end offset that the leader reported after the ticket was taken. A fetch cannot provide
 //! that offset, because a new leader's high watermark may lag behind committed records (KIP-207).
 
@@ -44,7 +44,7 @@ pub(super) struct ReplayChanges {
     /// Whether a shard lost its state, and replays from the beginning.
     pub is_reset: bool,
     /// The results of writes, with their jobs.
-    pub writes: Vec<(Option<u64>, Result<(), ErrorCode>)>,
+    pub write_results: Vec<(Option<u64>, Result<(), ErrorCode>)>,
 }
 
 /// A shard and the progress of its replay.
@@ -55,16 +55,16 @@ struct ShardReader {
     /// Whether the current leader is known to have the last batch that was replayed.
     is_verified: bool,
     /// Whether a fetch was out of range, so that the log start offset must be looked up.
-    needs_start: bool,
+    needs_log_start: bool,
     is_looking_up: bool,
     /// The latest ticket that was taken, and the latest that was reached.
     last_barrier_id: u64,
-    reached: u64,
+    reached_barrier_id: u64,
     /// A ticket and the offset at which it is reached.
-    target: Option<(u64, Offset)>,
+    barrier_target: Option<(u64, Offset)>,
     retry_at: Instant,
     failure: Option<(Instant, ErrorCode)>,
-    outgoing: VecDeque<(Option<u64>, Vec<Bytes>)>,
+    pending_writes: VecDeque<(Option<u64>, Vec<Bytes>)>,
     is_writing: bool,
 }
 
@@ -76,23 +76,23 @@ impl ShardReader {
     }
 
     fn needs_lookup(&self) -> bool {
-        let needs_end = self.target.is_none() && self.reached < self.last_barrier_id;
-        !self.is_looking_up && (self.needs_start || needs_end)
+        let needs_end = self.barrier_target.is_none() && self.reached_barrier_id < self.last_barrier_id;
+        !self.is_looking_up && (self.needs_log_start || needs_end)
     }
 
-    fn fail(&mut self, code: ErrorCode, now: Instant) {
+    fn record_failure(&mut self, code: ErrorCode, now: Instant) {
         self.failure = Some((self.failure.map_or(now, |(since, _)| since), code));
         self.retry_at = now + RETRY_BACKOFF;
     }
 
-    fn check_target(&mut self) {
+    fn check_barrier(&mut self) {
         let position = self.shard.position;
         let is_trusted = self.is_verified || position.last_crc.is_none();
         if let Some((barrier_id, _)) = self
-            .target
+            .barrier_target
             .take_if(|(_, end)| is_trusted && position.next >= *end)
         {
-            self.reached = barrier_id;
+            self.reached_barrier_id = barrier_id;
         }
     }
 }
@@ -115,12 +115,12 @@ pub(super) struct MetadataTopic {
     id: Option<Uuid>,
     readers: Vec<ShardReader>,
     /// The combined logs of the partitions that have records outside their own shard.
-    scattered: BTreeMap<TopicIdPartition, RemoteLog>,
+    cross_shard_logs: BTreeMap<TopicIdPartition, RemoteLog>,
     calls: BTreeMap<u64, peers::PendingRequest>,
     last_call_id: u64,
     /// The leaders with an outstanding fetch.
-    fetching: BTreeSet<BrokerId>,
-    opening: opening::TopicState,
+    leaders_being_fetched: BTreeSet<BrokerId>,
+    topic_state: opening::TopicState,
     pub changes: ReplayChanges,
 }
 
@@ -131,11 +131,11 @@ impl MetadataTopic {
             id: None,
             readers: (0..options.partitions).map(|_| ShardReader::default()).collect(),
             options,
-            scattered: BTreeMap::new(),
+            cross_shard_logs: BTreeMap::new(),
             calls: BTreeMap::new(),
             last_call_id: 0,
-            fetching: BTreeSet::new(),
-            opening: opening::TopicState::default(),
+            leaders_being_fetched: BTreeSet::new(),
+            topic_state: opening::TopicState::default(),
             changes: ReplayChanges::default(),
         }
     }
@@ -146,10 +146,10 @@ impl MetadataTopic {
 
     /// Whether the topic exists or is being created.
     pub fn is_in_use(&self) -> bool {
-        self.is_open() || self.opening.missing.is_some()
+        self.is_open() || self.topic_state.unusable_since.is_some()
     }
 
-    pub fn index_of(&self, partition: TopicIdPartition) -> usize {
+    pub fn shard_index_of(&self, partition: TopicIdPartition) -> usize {
         partition_for(partition, self.readers.len())
     }
 
@@ -161,54 +161,54 @@ impl MetadataTopic {
 
     /// Whether this broker leads the shard of a partition.
     pub fn is_local_leader(&self, partition: TopicIdPartition) -> bool {
-        let leader = self.readers[self.index_of(partition)].leader;
+        let leader = self.readers[self.shard_index_of(partition)].leader;
         leader.is_some_and(|(leader, _)| leader == self.broker.view.node())
     }
 
     /// Takes a ticket that is reached once all records that are committed now have been replayed.
-    pub fn barrier(&mut self, index: usize) -> u64 {
+    pub fn request_barrier(&mut self, index: usize) -> u64 {
         self.readers[index].last_barrier_id += 1;
         self.readers[index].last_barrier_id
     }
 
-    pub fn reached(&self, index: usize) -> u64 {
-        self.readers[index].reached
+    pub fn reached_barrier(&self, index: usize) -> u64 {
+        self.readers[index].reached_barrier_id
     }
 
     /// Whether every shard has been replayed up to its end once.
     pub fn is_loaded(&self) -> bool {
-        self.is_open() && self.readers.iter().all(|reader| reader.reached > 0)
+        self.is_open() && self.readers.iter().all(|reader| reader.reached_barrier_id > 0)
     }
 
-    /// Queues records, each for its shard. The results appear in [`ReplayChanges::writes`]. A failed write may still apply.
+    /// Queues records, each for its shard. The results appear in [`ReplayChanges::write_results`]. A failed write may still apply.
     pub fn write(&mut self, job: Option<u64>, values: Vec<(usize, Bytes)>) {
         for values in values.chunk_by(|a, b| a.0 == b.0) {
-            let outgoing = &mut self.readers[values[0].0].outgoing;
-            outgoing.push_back((job, values.iter().map(|it| it.1.clone()).collect()));
+            let pending_writes = &mut self.readers[values[0].0].pending_writes;
+            pending_writes.push_back((job, values.iter().map(|it| it.1.clone()).collect()));
         }
     }
 
     /// The reason why the topic has been unreadable for a while, if it has.
-    pub fn problem(&self, now: Instant) -> Option<String> {
+    pub fn failure_reason(&self, now: Instant) -> Option<String> {
         if !self.is_open() {
-            return self.opening.problem(now);
+            return self.topic_state.failure_reason(now);
         }
         self.readers.iter().enumerate().find_map(|(index, reader)| {
             let (since, code) = reader.failure?;
             (now.since(since) >= FAILURE_GRACE_PERIOD)
-                .then(|| format!("partition {index}: {}", explain(code)))
+                .then(|| format!("partition {index}: {}", describe_error(code)))
         })
     }
 
-    /// The next time at which [`MetadataTopic::send`] has work to do without an event.
+    /// The next time at which [`MetadataTopic::send_due_requests`] has work to do without an event.
     pub fn deadline(&self, now: Instant) -> Instant {
         let retries = self.readers.iter().map(|reader| reader.retry_at);
-        let times = retries.chain([self.opening.retry_at]);
+        let times = retries.chain([self.topic_state.retry_at]);
         times.filter(|at| *at > now).min().unwrap_or(Instant::NEVER)
     }
 
     /// Sends all writes, lookups and fetches that are due.
-    pub fn send(&mut self, now: Now, out: &mut Outbox) {
+    pub fn send_due_requests(&mut self, now: Now, out: &mut Outbox) {
         let mut lookups: BTreeMap<BrokerId, Vec<ShardQuery>> = BTreeMap::new();
         let mut fetches = lookups.clone();
         for index in 0..self.readers.len() {
@@ -218,7 +218,7 @@ impl MetadataTopic {
                 continue;
             }
             let Some((leader, epoch)) = reader.leader else {
-                reader.fail(ErrorCode::LeaderNotAvailable, now.mono);
+                reader.record_failure(ErrorCode::LeaderNotAvailable, now.mono);
                 continue;
             };
             let query = |offset, barrier_id| ShardQuery {
@@ -229,27 +229,27 @@ impl MetadataTopic {
             };
             if reader.needs_lookup() {
                 reader.is_looking_up = true;
-                let barrier_id = (!reader.needs_start).then_some(reader.last_barrier_id);
+                let barrier_id = (!reader.needs_log_start).then_some(reader.last_barrier_id);
                 let query = query(reader.shard.position.next, barrier_id);
                 lookups.entry(leader).or_default().push(query);
             }
-            if !reader.needs_start && !self.fetching.contains(&leader) {
+            if !reader.needs_log_start && !self.leaders_being_fetched.contains(&leader) {
                 let query = query(reader.fetch_offset(), None);
                 fetches.entry(leader).or_default().push(query);
             }
         }
         let node_id = self.broker.view.node();
-        self.fetching.extend(fetches.keys());
+        self.leaders_being_fetched.extend(fetches.keys());
         self.fetch_local(&fetches.remove(&node_id).unwrap_or_default(), now, out);
         for query in lookups.remove(&node_id).unwrap_or_default() {
             let result = self.look_up_local(query);
             self.on_lookup(query, result, now.mono);
         }
         for (leader, queries) in lookups {
-            self.look_up_at(leader, queries, now, out);
+            self.send_list_offsets(leader, queries, now, out);
         }
         for (leader, queries) in fetches {
-            self.fetch_from(leader, queries, now, out);
+            self.send_fetch(leader, queries, now, out);
         }
     }
 
@@ -260,7 +260,7 @@ impl MetadataTopic {
                 Some((leader, _)) if leader == self.broker.view.node() => {
                     self.append_local(index, batch, now, out)
                 }
-                Some((leader, _)) => return self.produce_to(leader, index, jobs, &batch, now, out),
+                Some((leader, _)) => return self.send_produce(leader, index, jobs, &batch, now, out),
             };
             self.on_written(index, jobs, result);
         }
@@ -269,7 +269,7 @@ impl MetadataTopic {
     fn on_written(&mut self, index: usize, jobs: Vec<Option<u64>>, result: Result<(), ErrorCode>) {
         self.readers[index].is_writing = false;
         let results = jobs.into_iter().map(|job| (job, result));
-        self.changes.writes.extend(results);
+        self.changes.write_results.extend(results);
     }
 
     fn on_lookup(&mut self, query: ShardQuery, result: Result<Offset, ErrorCode>, now: Instant) {
@@ -279,15 +279,15 @@ impl MetadataTopic {
             return;
         }
         match (result, query.barrier_id) {
-            (Err(code), _) => reader.fail(code, now),
-            (Ok(end), Some(_)) if end < query.offset => self.reset(query.index, Offset::ZERO),
-            (Ok(end), Some(barrier_id)) => reader.target = Some((barrier_id, end)),
+            (Err(code), _) => reader.record_failure(code, now),
+            (Ok(end), Some(_)) if end < query.offset => self.reset_shard(query.index, Offset::ZERO),
+            (Ok(end), Some(barrier_id)) => reader.barrier_target = Some((barrier_id, end)),
             (Ok(start), None) if start == reader.shard.position.next => {
-                (reader.needs_start, reader.is_verified) = (false, true);
+                (reader.needs_log_start, reader.is_verified) = (false, true);
             }
-            (Ok(start), None) => self.reset(query.index, start),
+            (Ok(start), None) => self.reset_shard(query.index, start),
         }
-        self.readers[query.index].check_target();
+        self.readers[query.index].check_barrier();
     }
 
     fn on_fetched(&mut self, query: ShardQuery, result: Result<Bytes, ErrorCode>, now: Instant) {
@@ -300,14 +300,14 @@ impl MetadataTopic {
         let reader = &mut self.readers[query.index];
         match result {
             // A fetch can succeed while the lookup keeps failing.
-            Ok(()) if reader.target.is_none() && reader.reached < reader.last_barrier_id => {}
+            Ok(()) if reader.barrier_target.is_none() && reader.reached_barrier_id < reader.last_barrier_id => {}
             Ok(()) => reader.failure = None,
             Err(code) => {
-                reader.needs_start = code == ErrorCode::OffsetOutOfRange;
-                reader.fail(code, now);
+                reader.needs_log_start = code == ErrorCode::OffsetOutOfRange;
+                reader.record_failure(code, now);
             }
         }
-        reader.check_target();
+        reader.check_barrier();
     }
 
     fn replay(&mut self, index: usize, bytes: Bytes) -> Result<(), ErrorCode> {
@@ -319,14 +319,14 @@ impl MetadataTopic {
         {
             let found = (first.header().next_offset(), Some(first.header().crc()));
             if last_crc.is_some() && found != (next, last_crc) {
-                self.reset(index, Offset::ZERO);
+                self.reset_shard(index, Offset::ZERO);
                 return Ok(());
             }
             reader.is_verified = true;
         }
         let result =
             batches(bytes).try_for_each(|batch| reader.shard.replay(&batch?, &mut replayed));
-        self.opening.unsaved_records += replayed.records;
+        self.topic_state.unsaved_records += replayed.records;
         for partition in replayed.changed {
             self.merge_logs(index, partition);
             self.changes.partitions.insert(partition);
@@ -342,7 +342,7 @@ impl MetadataTopic {
     }
 
     /// Forgets a shard whose log has another history than the one that was replayed, and starts again at `start`.
-    fn reset(&mut self, index: usize, start: Offset) {
+    fn reset_shard(&mut self, index: usize, start: Offset) {
         let reader = &mut self.readers[index];
         if reader.shard.position.last_crc.is_some() {
             warn!(
@@ -354,20 +354,20 @@ impl MetadataTopic {
         }
         reader.shard = Shard::default();
         reader.shard.position.next = start;
-        (reader.needs_start, reader.target) = (false, None);
+        (reader.needs_log_start, reader.barrier_target) = (false, None);
         self.merge_all_logs();
     }
 }
 
 /// Takes queued records for one request. A shard has one request in flight, which keeps its records in order.
 fn next_batch(reader: &mut ShardReader, now: Now) -> Option<(Vec<Option<u64>>, ValidBatch)> {
-    if reader.is_writing || reader.outgoing.is_empty() {
+    if reader.is_writing || reader.pending_writes.is_empty() {
         return None;
     }
     reader.is_writing = true;
     let (mut jobs, mut builder) = (Vec::new(), BatchBuilder::new(Compression::None));
     while builder.written_bytes() < BATCH_BYTES_MAX
-        && let Some((job, values)) = reader.outgoing.pop_front()
+        && let Some((job, values)) = reader.pending_writes.pop_front()
     {
         jobs.push(job);
         for value in &values {
@@ -383,7 +383,7 @@ fn next_batch(reader: &mut ShardReader, now: Now) -> Option<(Vec<Option<u64>>, V
 }
 
 /// An error of the metadata topic, with its remedy if there is one.
-pub(super) fn explain(code: ErrorCode) -> String {
+pub(super) fn describe_error(code: ErrorCode) -> String {
     match code {
         ErrorCode::TopicAuthorizationFailed => format!(
             "{} (the brokers' principal needs READ and WRITE on the topic)",

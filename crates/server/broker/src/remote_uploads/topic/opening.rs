@@ -27,13 +27,13 @@ pub(super) struct TopicState {
     pub unsaved_records: usize,
     save_at: Instant,
     /// Since when the topic is needed but not usable, and why.
-    pub missing: Option<(Instant, String)>,
+    pub unusable_since: Option<(Instant, String)>,
     rejection: Arc<LastRejection>,
 }
 
 impl TopicState {
-    pub fn problem(&self, now: Instant) -> Option<String> {
-        let (since, reason) = self.missing.as_ref()?;
+    pub fn failure_reason(&self, now: Instant) -> Option<String> {
+        let (since, reason) = self.unusable_since.as_ref()?;
         (now.since(*since) >= FAILURE_GRACE_PERIOD).then(|| reason.clone())
     }
 }
@@ -66,7 +66,7 @@ impl MetadataTopic {
             let assigned = assigned.filter(|assigned| assigned.has_leader());
             let leader = assigned.map(|a| (BrokerId(a.leader), Epoch(a.leader_epoch)));
             if reader.leader != leader {
-                (reader.leader, reader.is_verified, reader.target) = (leader, false, None);
+                (reader.leader, reader.is_verified, reader.barrier_target) = (leader, false, None);
                 reader.retry_at = Instant::ZERO;
             }
         }
@@ -84,9 +84,9 @@ impl MetadataTopic {
         self.readers.resize_with(count.max(1), ShardReader::default);
         self.calls.clear();
         let node_id = self.broker.view.node();
-        self.fetching.retain(|leader| *leader == node_id);
-        self.opening = TopicState::default();
-        let mut shards = id.and_then(|id| self.load(id)).into_iter().flatten();
+        self.leaders_being_fetched.retain(|leader| *leader == node_id);
+        self.topic_state = TopicState::default();
+        let mut shards = id.and_then(|id| self.load_snapshot(id)).into_iter().flatten();
         self.readers.fill_with(|| ShardReader {
             shard: shards.next().unwrap_or_default(),
             // This ticket shows when the shard is loaded.
@@ -97,25 +97,25 @@ impl MetadataTopic {
     }
 
     /// Requests the topic if it does not exist and `is_needed` returns true.
-    pub fn create(&mut self, is_needed: impl FnOnce() -> bool, now: Now, out: &mut Outbox) {
-        if self.is_open() || self.opening.retry_at > now.mono {
+    pub fn create_if_needed(&mut self, is_needed: impl FnOnce() -> bool, now: Now, out: &mut Outbox) {
+        if self.is_open() || self.topic_state.retry_at > now.mono {
             return;
         }
         if !is_needed() {
-            self.opening.missing = None;
+            self.topic_state.unusable_since = None;
             return;
         }
-        self.opening.retry_at = now.mono + CREATE_RETRY_INTERVAL;
+        self.topic_state.retry_at = now.mono + CREATE_RETRY_INTERVAL;
         let reason = self.request_creation(now, out);
-        let since = self.opening.missing.as_ref().map_or(now.mono, |m| m.0);
-        self.opening.missing = Some((since, reason));
+        let since = self.topic_state.unusable_since.as_ref().map_or(now.mono, |m| m.0);
+        self.topic_state.unusable_since = Some((since, reason));
     }
 
     /// Returns the reason to report if the topic stays unusable.
     fn request_creation(&self, now: Now, out: &mut Outbox) -> String {
         let (view, options) = (&self.broker.view, &self.options);
         let image = view.image();
-        let (replication, min_isr) = options.replicas(view.layers().current(), &image);
+        let (replication, min_isr) = options.replication_and_min_isr(view.layers().current(), &image);
         let brokers = image.cluster.brokers.values();
         let active = brokers.filter(|broker| broker.is_active()).count();
         if active < replication as usize {
@@ -146,10 +146,10 @@ impl MetadataTopic {
             ..CreatableTopic::default()
         };
         if let Some(request) = creation_request_for(view, [topic], now) {
-            view.call_controller(request, Some(self.opening.rejection.clone()), out);
+            view.call_controller(request, Some(self.topic_state.rejection.clone()), out);
         }
         let rejection = self
-            .opening
+            .topic_state
             .rejection
             .0
             .lock()
@@ -158,7 +158,7 @@ impl MetadataTopic {
         format!("the controller has not created it: {rejection}")
     }
 
-    fn snapshot(&self, topic_id: Uuid) -> (PathBuf, Origin<'_>) {
+    fn snapshot_location(&self, topic_id: Uuid) -> (PathBuf, Origin<'_>) {
         let view = &self.broker.view;
         let path = view
             .layers()
@@ -173,38 +173,38 @@ impl MetadataTopic {
         (path, origin)
     }
 
-    fn load(&self, topic_id: Uuid) -> Option<Vec<Shard>> {
-        let (path, origin) = self.snapshot(topic_id);
+    fn load_snapshot(&self, topic_id: Uuid) -> Option<Vec<Shard>> {
+        let (path, origin) = self.snapshot_location(topic_id);
         let result = snapshot::read(&*self.broker.partitions.dirs.disk, &path, origin);
-        let ignore = |error| {
+        let log_unusable = |error| {
             warn!(
                 "Replaying {TOPIC}, because {} is unusable: {error}.",
                 path.display()
             )
         };
-        let shards = result.map_err(ignore).ok()??;
+        let shards = result.map_err(log_unusable).ok()??;
         let logs = shards.iter().flat_map(Shard::logs);
         let segments: usize = logs.map(|log| log.len()).sum();
         info!(segments, "Loaded the snapshot of {TOPIC}.");
         Some(shards)
     }
 
-    pub fn save_if_due(&mut self, now: Instant) {
-        if self.opening.unsaved_records >= UNSAVED_RECORDS_MAX && now >= self.opening.save_at {
-            self.opening.save_at = now + SAVE_INTERVAL_MIN;
-            self.save();
+    pub fn save_snapshot_if_due(&mut self, now: Instant) {
+        if self.topic_state.unsaved_records >= UNSAVED_RECORDS_MAX && now >= self.topic_state.save_at {
+            self.topic_state.save_at = now + SAVE_INTERVAL_MIN;
+            self.save_snapshot();
         }
     }
 
     /// Writes the snapshot, unless it is current.
-    pub fn save(&mut self) {
-        let Some(topic_id) = self.id.filter(|_| self.opening.unsaved_records > 0) else {
+    pub fn save_snapshot(&mut self) {
+        let Some(topic_id) = self.id.filter(|_| self.topic_state.unsaved_records > 0) else {
             return;
         };
-        let (path, origin) = self.snapshot(topic_id);
+        let (path, origin) = self.snapshot_location(topic_id);
         let shards = self.readers.iter().map(|reader| &reader.shard);
         match snapshot::write(&*self.broker.partitions.dirs.disk, &path, origin, shards) {
-            Ok(()) => self.opening.unsaved_records = 0,
+            Ok(()) => self.topic_state.unsaved_records = 0,
             Err(error) => warn!("Cannot write the snapshot of {TOPIC}: {error}"),
         }
     }

@@ -31,7 +31,7 @@ pub(super) enum PendingRequest {
 }
 
 impl MetadataTopic {
-    pub(super) fn produce_to(
+    pub(super) fn send_produce(
         &mut self,
         leader: BrokerId,
         index: usize,
@@ -53,10 +53,10 @@ impl MetadataTopic {
             }],
             ..ProduceRequest::default()
         };
-        self.call(leader, request, PendingRequest::Produce(index, jobs), now, out);
+        self.send_request(leader, request, PendingRequest::Produce(index, jobs), now, out);
     }
 
-    pub(super) fn look_up_at(
+    pub(super) fn send_list_offsets(
         &mut self,
         leader: BrokerId,
         queries: Vec<ShardQuery>,
@@ -70,10 +70,10 @@ impl MetadataTopic {
         };
         let partitions = queries.iter().map(partition).collect();
         let request = ListOffsetsRequest::for_consumer([(TOPIC.into(), partitions)]);
-        self.call(leader, request, PendingRequest::Lookup(queries), now, out);
+        self.send_request(leader, request, PendingRequest::Lookup(queries), now, out);
     }
 
-    pub(super) fn fetch_from(
+    pub(super) fn send_fetch(
         &mut self,
         leader: BrokerId,
         queries: Vec<ShardQuery>,
@@ -98,10 +98,10 @@ impl MetadataTopic {
             }],
             ..FetchRequest::default()
         };
-        self.call(leader, request, PendingRequest::Fetch(leader, queries), now, out);
+        self.send_request(leader, request, PendingRequest::Fetch(leader, queries), now, out);
     }
 
-    fn call(
+    fn send_request(
         &mut self,
         leader: BrokerId,
         request: impl Request,
@@ -134,7 +134,7 @@ impl MetadataTopic {
                     .unwrap_or_default()
                     .responses;
                 let first = topics.iter().flat_map(|t| &t.partition_responses).next();
-                let result = checked(first, |partition| partition.error_code);
+                let result = check_error_code(first, |partition| partition.error_code);
                 self.on_written(index, jobs, result.map(drop));
             }
             Some(PendingRequest::Lookup(queries)) => {
@@ -143,8 +143,8 @@ impl MetadataTopic {
                     .unwrap_or_default()
                     .topics;
                 for query in queries {
-                    let parts = topics.iter().flat_map(|topic| &topic.partitions);
-                    let result = part_for(&query, parts, |p| (p.partition_index, p.error_code));
+                    let partitions = topics.iter().flat_map(|topic| &topic.partitions);
+                    let result = partition_result(&query, partitions, |p| (p.partition_index, p.error_code));
                     let offset = result.and_then(|partition| match partition.offset {
                         ..0 => Err(ErrorCode::OffsetNotAvailable),
                         offset => Ok(Offset(offset)),
@@ -153,14 +153,14 @@ impl MetadataTopic {
                 }
             }
             Some(PendingRequest::Fetch(leader, queries)) => {
-                self.fetching.remove(&leader);
+                self.leaders_being_fetched.remove(&leader);
                 let topics = response
                     .decode::<FetchRequest>()
                     .unwrap_or_default()
                     .responses;
                 for query in queries {
-                    let parts = topics.iter().flat_map(|topic| &topic.partitions);
-                    let result = part_for(&query, parts, |p| (p.partition_index, p.error_code));
+                    let partitions = topics.iter().flat_map(|topic| &topic.partitions);
+                    let result = partition_result(&query, partitions, |p| (p.partition_index, p.error_code));
                     let records = result.map(|found| {
                         let bytes = found.records.as_ref().and_then(Records::as_bytes);
                         bytes.cloned().unwrap_or_default()
@@ -174,17 +174,17 @@ impl MetadataTopic {
 }
 
 /// The part of a response for the query's partition, or its error.
-fn part_for<'a, T>(
+fn partition_result<'a, T>(
     query: &ShardQuery,
-    mut parts: impl Iterator<Item = &'a T>,
+    mut partitions: impl Iterator<Item = &'a T>,
     index_and_code: impl Fn(&T) -> (i32, i16),
 ) -> Result<&'a T, ErrorCode> {
-    let found = parts.find(|&part| index_and_code(part).0 == query.index as i32);
-    checked(found, |part| index_and_code(part).1)
+    let found = partitions.find(|&part| index_and_code(part).0 == query.index as i32);
+    check_error_code(found, |part| index_and_code(part).1)
 }
 
 /// A partition's part of a response, or its error. The part is missing if the request failed.
-fn checked<T>(part: Option<&T>, code: impl Fn(&T) -> i16) -> Result<&T, ErrorCode> {
+fn check_error_code<T>(part: Option<&T>, code: impl Fn(&T) -> i16) -> Result<&T, ErrorCode> {
     let part = part.ok_or(ErrorCode::NetworkException)?;
     match ErrorCode::from_code(code(part)) {
         Some(ErrorCode::None) => Ok(part),

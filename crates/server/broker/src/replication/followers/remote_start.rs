@@ -24,14 +24,14 @@ use milena_protocol::{ListOffsetsRequest, OffsetForLeaderEpochRequest, Str};
 use milena_replica::fetcher::{ActionOutcome, FetchPosition, Fetcher};
 use tracing::info;
 
-use super::responses::to_outcome;
+use super::responses::to_action_outcome;
 use crate::broker::Broker;
 use crate::events::peers::PeerResponse;
 use crate::events::reply::Outbox;
 use crate::partitions::hosted::Hosted;
 use crate::remote_reads::pieces::RemoteReadError;
 use crate::remote_reads::spawn::spawn;
-use crate::remote_reads::state::state_after;
+use crate::remote_reads::state::download_state_after;
 use crate::view::View;
 
 /// The maximum number of concurrent downloads of one fetcher.
@@ -76,7 +76,7 @@ pub(super) struct RemoteStarts {
 }
 
 /// Whether this follower skips all uploaded records (KIP-1023).
-pub(super) fn skips_uploaded(view: &View, hosted: &Hosted) -> bool {
+pub(super) fn skips_uploaded_records(view: &View, hosted: &Hosted) -> bool {
     let log = hosted.partition.reader();
     log.is_tiered()
         && log.log_end() == log.log_start()
@@ -92,13 +92,13 @@ impl RemoteStarts {
     }
 
     /// Performs the steps that need no response from the leader.
-    pub fn advance(&mut self, broker: &Broker, fetcher: &mut Fetcher, now: Now, out: &mut Outbox) {
+    pub fn run_local_steps(&mut self, broker: &Broker, fetcher: &mut Fetcher, now: Now, out: &mut Outbox) {
         for (id, position) in fetcher.take_suspended() {
             let Some(hosted) = broker.partitions.hosted(id) else {
                 fetcher.on_action_done(id, position.leader_epoch, ActionOutcome::Retry, now.mono);
                 continue;
             };
-            let timestamp = if skips_uploaded(&broker.view, &hosted) {
+            let timestamp = if skips_uploaded_records(&broker.view, &hosted) {
                 EARLIEST_PENDING_UPLOAD
             } else {
                 EARLIEST_LOCAL
@@ -118,7 +118,7 @@ impl RemoteStarts {
             if !fetcher.is_suspended(*id, start.position) {
                 return false;
             }
-            let outcome = start.outcome(broker, now, out);
+            let outcome = start.try_finish(broker, now, out);
             if let Some(outcome) = outcome {
                 fetcher.on_action_done(*id, start.position.leader_epoch, outcome, now.mono);
             }
@@ -198,7 +198,7 @@ impl RemoteStarts {
         })
     }
 
-    pub fn awaits(&self, call_id: u64) -> bool {
+    pub fn is_awaiting(&self, call_id: u64) -> bool {
         self.in_flight
             .is_some_and(|(in_flight_call_id, _)| in_flight_call_id == call_id)
     }
@@ -206,7 +206,7 @@ impl RemoteStarts {
     /// Applies the response to the request in flight.
     pub fn on_response(&mut self, response: PeerResponse) {
         let mut found = BTreeMap::new();
-        let mut add = |topic: &Str, partition, code, offset: i64, epoch: i32| {
+        let mut add_result = |topic: &Str, partition, code, offset: i64, epoch: i32| {
             if code == ErrorCode::None.code() && offset >= 0 && epoch >= 0 {
                 found.insert((topic.clone(), partition), (Offset(offset), Epoch(epoch)));
             }
@@ -214,7 +214,7 @@ impl RemoteStarts {
         if self
             .in_flight
             .take()
-            .is_some_and(|(_, is_offsets)| is_offsets)
+            .is_some_and(|(_, is_list_offsets)| is_list_offsets)
         {
             for topic in response
                 .decode::<ListOffsetsRequest>()
@@ -222,7 +222,7 @@ impl RemoteStarts {
                 .topics
             {
                 for p in &topic.partitions {
-                    add(
+                    add_result(
                         &topic.name,
                         p.partition_index,
                         p.error_code,
@@ -238,7 +238,7 @@ impl RemoteStarts {
                 .topics
             {
                 for p in &topic.partitions {
-                    add(
+                    add_result(
                         &topic.topic,
                         p.partition,
                         p.error_code,
@@ -271,10 +271,10 @@ fn next_step(step: &RemoteStartStep, log_end: Offset, found: Option<(Offset, Epo
             RemoteStartStep::FindSegment(offset - 1, epoch)
         }
         (RemoteStartStep::QueryOffset(_), Some((offset, epoch))) => RemoteStartStep::QueryEpoch(offset, epoch),
-        (RemoteStartStep::QueryEpoch(offset, epoch), Some((earlier_end, earlier))) => RemoteStartStep::FindSegment(
+        (RemoteStartStep::QueryEpoch(offset, epoch), Some((earlier_end, earlier_epoch))) => RemoteStartStep::FindSegment(
             *offset - 1,
             if earlier_end >= *offset {
-                earlier
+                earlier_epoch
             } else {
                 *epoch
             },
@@ -289,8 +289,8 @@ impl RemoteStart {
     }
 
     fn download(&mut self, broker: &Broker, offset: Offset, epoch: Epoch, out: &mut Outbox) {
-        self.hosted.traffic.remote_starts.increment();
-        let work = state_after(
+        self.hosted.traffic.aux_state_builds.increment();
+        let work = download_state_after(
             broker.remote.clone(),
             self.hosted.partition.id,
             epoch,
@@ -307,7 +307,7 @@ impl RemoteStart {
     }
 
     /// Installs a finished download. Returns the outcome for the fetcher, or `None` while the start is in progress.
-    fn outcome(&self, broker: &Broker, now: Now, out: &mut Outbox) -> Option<ActionOutcome> {
+    fn try_finish(&self, broker: &Broker, now: Now, out: &mut Outbox) -> Option<ActionOutcome> {
         let hosted = &*self.hosted;
         let state = match &self.step {
             RemoteStartStep::Retry => return Some(ActionOutcome::Retry),
@@ -317,8 +317,8 @@ impl RemoteStart {
         let state = match state {
             Ok(state) => state,
             Err(error) => {
-                hosted.traffic.failed_remote_starts.increment();
-                broker.remote_reads.report(
+                hosted.traffic.failed_aux_state_builds.increment();
+                broker.remote_reads.log_failure(
                     hosted,
                     "start the follower from remote storage",
                     error,
@@ -338,7 +338,7 @@ impl RemoteStart {
         if result.is_ok() {
             info!(partition = %hosted.partition.name, local_start = state.end.0, "started the follower from remote storage");
         }
-        Some(to_outcome(
+        Some(to_action_outcome(
             &broker.partitions,
             hosted,
             result.map(|()| 1),
@@ -351,7 +351,7 @@ impl RemoteStart {
 mod tests {
     use super::*;
 
-    fn after(step: RemoteStartStep, found: Option<(i64, i32)>) -> RemoteStartStep {
+    fn step_after(step: RemoteStartStep, found: Option<(i64, i32)>) -> RemoteStartStep {
         next_step(
             &step,
             Offset(10),
@@ -361,35 +361,35 @@ mod tests {
 
     #[test]
     fn the_record_before_the_local_start_may_have_an_earlier_epoch() {
-        let epoch_step = || after(RemoteStartStep::QueryOffset(EARLIEST_LOCAL), Some((100, 5)));
+        let epoch_step = || step_after(RemoteStartStep::QueryOffset(EARLIEST_LOCAL), Some((100, 5)));
         assert!(matches!(
-            after(epoch_step(), Some((100, 3))),
+            step_after(epoch_step(), Some((100, 3))),
             RemoteStartStep::FindSegment(Offset(99), Epoch(3))
         ));
         assert!(matches!(
-            after(epoch_step(), Some((99, 3))),
+            step_after(epoch_step(), Some((99, 3))),
             RemoteStartStep::FindSegment(Offset(99), Epoch(5))
         ));
-        assert!(matches!(after(epoch_step(), None), RemoteStartStep::Retry));
+        assert!(matches!(step_after(epoch_step(), None), RemoteStartStep::Retry));
     }
 
     #[test]
     fn an_unknown_pending_upload_falls_back_to_the_local_start() {
         let pending = || RemoteStartStep::QueryOffset(EARLIEST_PENDING_UPLOAD);
         assert!(matches!(
-            after(pending(), None),
+            step_after(pending(), None),
             RemoteStartStep::QueryOffset(EARLIEST_LOCAL)
         ));
         assert!(matches!(
-            after(pending(), Some((10, 0))),
+            step_after(pending(), Some((10, 0))),
             RemoteStartStep::QueryOffset(EARLIEST_LOCAL)
         ));
         assert!(matches!(
-            after(RemoteStartStep::QueryOffset(EARLIEST_LOCAL), Some((10, 0))),
+            step_after(RemoteStartStep::QueryOffset(EARLIEST_LOCAL), Some((10, 0))),
             RemoteStartStep::Retry
         ));
         assert!(matches!(
-            after(pending(), Some((11, 0))),
+            step_after(pending(), Some((11, 0))),
             RemoteStartStep::FindSegment(Offset(10), Epoch(0))
         ));
     }

@@ -10,7 +10,7 @@ use milena_replica::fetcher::{Fetcher, LeaderOffset, LogState, NextRequest};
 
 use super::remote_start::{RemoteStarts, RemoteStartRequest};
 use super::requests::{fetch_request, offsets_request};
-use super::responses::{on_fetched, on_offsets};
+use super::responses::{on_fetched, on_list_offsets};
 use super::retry::EarlyRetry;
 use super::shards::fetcher_of;
 use crate::broker::Broker;
@@ -44,7 +44,7 @@ struct FetcherSlot {
     fetcher: Fetcher,
     /// The in-flight request and its tag.
     in_flight: Option<(u64, RequestInFlight)>,
-    starts: RemoteStarts,
+    remote_starts: RemoteStarts,
     retry: EarlyRetry,
 }
 
@@ -54,12 +54,12 @@ pub(super) struct ReplicaFetcher {
     broker: Broker,
     role: FetcherRole,
     /// Whether the fetch wait time is shortened.
-    pub shortens_wait: bool,
+    pub uses_short_wait: bool,
     owner: Owner,
     /// The number of fetchers for each leader, in all shards together.
-    fetchers: u16,
+    fetchers_per_leader: u16,
     slots: BTreeMap<FetcherId, FetcherSlot>,
-    followed: BTreeMap<TopicIdPartition, Leader>,
+    followed_partitions: BTreeMap<TopicIdPartition, Leader>,
     call_ids: CallIds,
 }
 
@@ -67,11 +67,11 @@ impl ReplicaFetcher {
     pub fn new(broker: Broker, role: FetcherRole, owner: Owner) -> ReplicaFetcher {
         ReplicaFetcher {
             role,
-            shortens_wait: role == FetcherRole::CatchUp,
-            fetchers: fetcher_count(&broker.view),
+            uses_short_wait: role == FetcherRole::CatchUp,
+            fetchers_per_leader: fetcher_count(&broker.view),
             broker,
             slots: BTreeMap::new(),
-            followed: BTreeMap::new(),
+            followed_partitions: BTreeMap::new(),
             owner,
             call_ids: CallIds::new(owner),
         }
@@ -80,13 +80,13 @@ impl ReplicaFetcher {
     /// Sets the leader to fetch each partition from. `None` stops fetching it.
     pub fn follow_all(
         &mut self,
-        all: impl IntoIterator<Item = (TopicIdPartition, Option<Leader>)>,
+        leaders_by_partition: impl IntoIterator<Item = (TopicIdPartition, Option<Leader>)>,
         now: Now,
         out: &mut Outbox,
     ) {
         let mut affected = BTreeSet::new();
-        for (id, leader) in all {
-            let before = self.followed.get(&id).copied();
+        for (id, leader) in leaders_by_partition {
+            let before = self.followed_partitions.get(&id).copied();
             self.follow(id, leader, now);
             let leaders = before.into_iter().chain(leader);
             affected.extend(leaders.map(|leader| self.fetcher_id(id, leader)));
@@ -98,8 +98,8 @@ impl ReplicaFetcher {
 
     fn follow(&mut self, id: TopicIdPartition, leader: Option<Leader>, now: Now) {
         let before = match leader {
-            Some(leader) => self.followed.insert(id, leader),
-            None => self.followed.remove(&id),
+            Some(leader) => self.followed_partitions.insert(id, leader),
+            None => self.followed_partitions.remove(&id),
         };
         let is_new = before != leader;
         let before = before.map(|leader| self.fetcher_id(id, leader));
@@ -114,7 +114,7 @@ impl ReplicaFetcher {
             let slot = self.slots.entry(fetcher_id).or_insert_with(|| FetcherSlot {
                 fetcher: Fetcher::new(backoff),
                 in_flight: None,
-                starts: RemoteStarts::default(),
+                remote_starts: RemoteStarts::default(),
                 retry: EarlyRetry::new(backoff),
             });
             slot.fetcher.follow(id, epoch);
@@ -126,16 +126,16 @@ impl ReplicaFetcher {
 
     /// Partitions of one topic go to different fetchers.
     fn fetcher_id(&self, id: TopicIdPartition, leader: Leader) -> FetcherId {
-        (leader.0, fetcher_of(id, self.owner, self.fetchers))
+        (leader.0, fetcher_of(id, self.owner, self.fetchers_per_leader))
     }
 
     /// Redistributes the partitions if the configured number of fetchers has changed.
     pub fn reconfigure(&mut self, now: Now, out: &mut Outbox) {
         let fetchers = fetcher_count(&self.broker.view);
-        if fetchers != self.fetchers {
-            let followed = self.followed.clone();
+        if fetchers != self.fetchers_per_leader {
+            let followed = self.followed_partitions.clone();
             followed.keys().for_each(|id| self.follow(*id, None, now));
-            self.fetchers = fetchers;
+            self.fetchers_per_leader = fetchers;
             for (id, leader) in followed {
                 self.follow(id, Some(leader), now);
             }
@@ -152,7 +152,7 @@ impl ReplicaFetcher {
     }
 
     /// The lane of a fetcher's requests, and the mailbox that receives the responses.
-    fn route(&self, fetcher_id: FetcherId) -> (PeerChannel, Requester) {
+    fn channel_and_requester(&self, fetcher_id: FetcherId) -> (PeerChannel, Requester) {
         match self.role {
             FetcherRole::InSync => (PeerChannel::Fetch(fetcher_id.1), Requester::FOLLOWERS),
             FetcherRole::CatchUp => (PeerChannel::CatchUp(fetcher_id.1), Requester::CATCH_UP),
@@ -160,14 +160,14 @@ impl ReplicaFetcher {
     }
 
     /// Advances the partitions that start from remote storage.
-    fn advance_remote_starts(&mut self, fetcher_id: FetcherId, now: Now, out: &mut Outbox) {
-        let (channel, requester) = self.route(fetcher_id);
+    fn drive_remote_starts(&mut self, fetcher_id: FetcherId, now: Now, out: &mut Outbox) {
+        let (channel, requester) = self.channel_and_requester(fetcher_id);
         let Some(slot) = self.slots.get_mut(&fetcher_id) else {
             return;
         };
         let (broker, call_id) = (&self.broker, self.call_ids.next_call_id());
-        slot.starts.advance(broker, &mut slot.fetcher, now, out);
-        let Some(request) = slot.starts.next_request(&broker.view, call_id) else {
+        slot.remote_starts.run_local_steps(broker, &mut slot.fetcher, now, out);
+        let Some(request) = slot.remote_starts.next_request(&broker.view, call_id) else {
             return;
         };
         let to = PeerAddress::Broker(fetcher_id.0);
@@ -183,14 +183,14 @@ impl ReplicaFetcher {
     }
 
     fn send_request(&mut self, fetcher_id: FetcherId, now: Now, out: &mut Outbox) {
-        self.advance_remote_starts(fetcher_id, now, out);
-        let (channel, requester) = self.route(fetcher_id);
+        self.drive_remote_starts(fetcher_id, now, out);
+        let (channel, requester) = self.channel_and_requester(fetcher_id);
         let fetchers = self.slots.len() * self.owner.count;
         let Some(slot) = self.slots.get_mut(&fetcher_id) else {
             return;
         };
         if slot.in_flight.is_none() && slot.fetcher.is_empty() {
-            return self.close(fetcher_id, now, out);
+            return self.close_fetcher(fetcher_id, now, out);
         }
         let (broker, role) = (&self.broker, self.role);
         let Some(next) = slot
@@ -207,13 +207,13 @@ impl ReplicaFetcher {
                 slot.in_flight = Some((call_id, RequestInFlight::Fetch));
                 let mut request = fetch_request(&broker.view, &next);
                 request.max_wait_ms = request.max_wait_ms.min(slot.retry.wait_ms_max(now.mono));
-                if self.shortens_wait {
+                if self.uses_short_wait {
                     request.max_wait_ms = request.max_wait_ms.min(SHORT_FETCH_WAIT_MS);
                 }
                 if role == FetcherRole::CatchUp && slot.fetcher.is_under_quota() {
                     // All fetchers may have a request in flight, and a response counts only once it has arrived.
                     let quota_share =
-                        broker.partitions.throttles.follower_allowance(now) / fetchers;
+                        broker.partitions.throttles.follower_allowed_bytes(now) / fetchers;
                     let quota_share = i32::try_from(quota_share.max(1)).unwrap_or(i32::MAX);
                     request.max_bytes = request.max_bytes.min(quota_share);
                 }
@@ -233,15 +233,15 @@ impl ReplicaFetcher {
 
     /// Removes an idle fetcher and closes its session, which would otherwise occupy the leader's cache. The response is
     /// ignored, because the session expires if the request is lost.
-    fn close(&mut self, fetcher_id: FetcherId, now: Now, out: &mut Outbox) {
+    fn close_fetcher(&mut self, fetcher_id: FetcherId, now: Now, out: &mut Outbox) {
         let slot = self.slots.remove(&fetcher_id);
-        let Some(last) = slot.and_then(|slot| slot.fetcher.close()) else {
+        let Some(final_fetch) = slot.and_then(|slot| slot.fetcher.close()) else {
             return;
         };
-        let (view, (channel, requester)) = (&self.broker.view, self.route(fetcher_id));
+        let (view, (channel, requester)) = (&self.broker.view, self.channel_and_requester(fetcher_id));
         let request = FetchRequest {
             max_wait_ms: 0,
-            ..fetch_request(view, &last)
+            ..fetch_request(view, &final_fetch)
         };
         let (to, call_id) = (PeerAddress::Broker(fetcher_id.0), self.call_ids.next_call_id());
         let deadline = now.mono + view.settings.replica_socket_timeout;
@@ -262,9 +262,9 @@ impl ReplicaFetcher {
         if let Some((&fetcher_id, slot)) = self
             .slots
             .iter_mut()
-            .find(|(_, slot)| slot.starts.awaits(response.call_id))
+            .find(|(_, slot)| slot.remote_starts.is_awaiting(response.call_id))
         {
-            slot.starts.on_response(response);
+            slot.remote_starts.on_response(response);
             self.send_request(fetcher_id, now, out);
             return Vec::new();
         }
@@ -299,7 +299,7 @@ impl ReplicaFetcher {
             }
             RequestInFlight::Offsets(in_flight) => {
                 let response = response.decode::<ListOffsetsRequest>();
-                on_offsets(
+                on_list_offsets(
                     &self.broker,
                     &mut slot.fetcher,
                     &in_flight,
@@ -320,7 +320,7 @@ impl ReplicaFetcher {
         let slots = self
             .slots
             .values()
-            .map(|slot| slot.fetcher.deadline().min(slot.starts.deadline()));
+            .map(|slot| slot.fetcher.deadline().min(slot.remote_starts.deadline()));
         slots.min().unwrap_or(Instant::NEVER)
     }
 }
@@ -343,7 +343,7 @@ fn log_state(
         log_end: reader.log_end(),
         log_start: reader.log_start(),
         last_epoch: reader.latest_epoch(),
-        has_quota: is_lagging && hosted.rules().throttled_follower,
+        has_quota: is_lagging && hosted.rules().is_follower_throttled,
         throttled: is_lagging && partitions.throttles.is_follower_throttled(&hosted, now),
     })
 }

@@ -14,7 +14,7 @@ use milena_replica::fetcher::{
 use milena_replica::{AppendFailure, Divergence, Truncation};
 use tracing::{info, warn};
 
-use super::remote_start::skips_uploaded;
+use super::remote_start::skips_uploaded_records;
 use super::retry::EarlyRetry;
 use crate::broker::Broker;
 use crate::events::maintenance::HousekeepingTask;
@@ -45,40 +45,40 @@ pub(super) fn on_fetched(
     }
     let session_id = response.session_id;
     fetcher.on_fetch_done(RequestOutcome::Responded { session_id }, now.mono);
-    let mut lowered = LoweredRecoveryPoints::default();
+    let mut lowered_points = LoweredRecoveryPoints::default();
     for topic in response.responses {
         for data in topic.partitions {
             let id = TopicIdPartition::new(topic.topic_id, data.partition_index);
             let early_retry = retry.on_error(error_code(data.error_code), now.mono);
-            let outcome = on_partition(broker, fetcher, id, data, now, out, &mut lowered);
-            if let Some(due) = early_retry {
-                fetcher.shorten_pause(id, due);
+            let outcome = on_partition_data(broker, fetcher, id, data, now, out, &mut lowered_points);
+            if let Some(retry_at) = early_retry {
+                fetcher.shorten_pause(id, retry_at);
             }
             if let Some((leader_epoch, ActionOutcome::Done { lag: ..=0 })) = outcome {
                 on_caught_up(id, leader_epoch);
             }
         }
     }
-    broker.partitions.write_lowered(&lowered, out);
+    broker.partitions.write_lowered_recovery_points(&lowered_points, out);
 }
 
 fn error_code(code: i16) -> ErrorCode {
     ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError)
 }
 
-fn on_partition(
+fn on_partition_data(
     broker: &Broker,
     fetcher: &mut Fetcher,
     id: TopicIdPartition,
     data: PartitionData,
     now: Now,
     out: &mut Outbox,
-    lowered: &mut LoweredRecoveryPoints,
+    lowered_points: &mut LoweredRecoveryPoints,
 ) -> Option<(Epoch, ActionOutcome)> {
-    let diverges = data.diverging_epoch.end_offset >= 0;
+    let has_divergence = data.diverging_epoch.end_offset >= 0;
     let result = PartitionResult {
         error: error_code(data.error_code),
-        divergence: diverges.then_some(Divergence {
+        divergence: has_divergence.then_some(Divergence {
             epoch: Epoch(data.diverging_epoch.epoch),
             end_offset: Offset(data.diverging_epoch.end_offset),
         }),
@@ -114,7 +114,7 @@ fn on_partition(
             divergence,
         } => {
             let partition = &hosted.partition;
-            let result = lowered.track(&hosted, || {
+            let result = lowered_points.track_truncation(&hosted, || {
                 partition.truncate_to_divergence(position, divergence, now)
             });
             let reason = "truncated to the offset where the leader's log diverges";
@@ -122,7 +122,7 @@ fn on_partition(
         }
         FollowerAction::TruncateToHighWatermark { position } => {
             let partition = &hosted.partition;
-            let result = lowered.track(&hosted, || {
+            let result = lowered_points.track_truncation(&hosted, || {
                 partition.truncate_to_high_watermark(position, now)
             });
             let reason = "fetching old-format records above the high watermark again";
@@ -150,7 +150,7 @@ fn on_truncated(
         let (name, removed) = (&hosted.partition.name, position.offset.0 - end.0);
         info!(partition = %name, end = end.0, removed, epoch = leader_epoch.0, "{reason}");
     }
-    let outcome = to_outcome(&broker.partitions, hosted, result.map(|_| 1), out);
+    let outcome = to_action_outcome(&broker.partitions, hosted, result.map(|_| 1), out);
     (leader_epoch, outcome)
 }
 
@@ -215,12 +215,12 @@ impl FetchedPartition<'_> {
             self.hosted.set_lag(lag);
             lag
         });
-        to_outcome(&self.broker.partitions, self.hosted, lag, out)
+        to_action_outcome(&self.broker.partitions, self.hosted, lag, out)
     }
 }
 
 /// Updates the fetcher after a rejected append or a disk failure.
-pub(super) fn to_outcome(
+pub(super) fn to_action_outcome(
     partitions: &Partitions,
     hosted: &Hosted,
     result: Result<i64, AppendFailure>,
@@ -252,7 +252,7 @@ pub(super) fn to_outcome(
 }
 
 /// Handles a ListOffsets response for partitions whose fetch offset is out of range.
-pub(super) fn on_offsets(
+pub(super) fn on_list_offsets(
     broker: &Broker,
     fetcher: &mut Fetcher,
     requested: &[(TopicIdPartition, Epoch, LeaderOffset)],
@@ -264,7 +264,7 @@ pub(super) fn on_offsets(
     let Ok(response) = result else {
         return;
     };
-    let mut lowered = LoweredRecoveryPoints::default();
+    let mut lowered_points = LoweredRecoveryPoints::default();
     let mut offsets = BTreeMap::new();
     for topic in &response.topics {
         for data in &topic.partitions {
@@ -283,8 +283,8 @@ pub(super) fn on_offsets(
         let missing = Err(ErrorCode::UnknownTopicOrPartition);
         let result = offsets.get(&key).copied().unwrap_or(missing);
         let action = fetcher.on_leader_offset(*id, (*epoch, *kind), result, now.mono);
-        let result = lowered.track(&hosted, || {
-            restart(&broker.partitions, &hosted, action, now, out)
+        let result = lowered_points.track_truncation(&hosted, || {
+            handle_out_of_range(&broker.partitions, &hosted, action, now, out)
         });
         if let Some(outcome) = result {
             fetcher.on_action_done(*id, *epoch, outcome, now.mono);
@@ -295,7 +295,7 @@ pub(super) fn on_offsets(
                     ActionOutcome::Done { .. }
                 )
             );
-            if has_restarted && skips_uploaded(&broker.view, &hosted) {
+            if has_restarted && skips_uploaded_records(&broker.view, &hosted) {
                 fetcher.suspend(
                     *id,
                     FetchPosition::from_log(&hosted.partition.reader(), *epoch),
@@ -303,10 +303,10 @@ pub(super) fn on_offsets(
             }
         }
     }
-    broker.partitions.write_lowered(&lowered, out);
+    broker.partitions.write_lowered_recovery_points(&lowered_points, out);
 }
 
-fn restart(
+fn handle_out_of_range(
     partitions: &Partitions,
     hosted: &Hosted,
     action: OutOfRangeAction,
@@ -333,5 +333,5 @@ fn restart(
             result
         }
     };
-    Some(to_outcome(partitions, hosted, result.map(|()| 1), out))
+    Some(to_action_outcome(partitions, hosted, result.map(|()| 1), out))
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use milena_base::{ErrorCode, Instant};
 
-use crate::waiting::follower_wakeups::wait_after;
+use crate::waiting::follower_wakeups::backoff_since;
 
 /// The early retries of one fetcher.
 pub(super) struct EarlyRetry {
@@ -17,7 +17,7 @@ pub(super) struct EarlyRetry {
     /// When the fetcher last got a partition or a new leader epoch.
     pub changed_at: Instant,
     /// The end of the latest shortened backoff.
-    due: Instant,
+    retry_at: Instant,
 }
 
 impl EarlyRetry {
@@ -25,33 +25,33 @@ impl EarlyRetry {
         EarlyRetry {
             backoff,
             changed_at: Instant::ZERO,
-            due: Instant::ZERO,
+            retry_at: Instant::ZERO,
         }
     }
 
     /// If the error calls for a shorter backoff, returns its end.
     pub fn on_error(&mut self, error: ErrorCode, now: Instant) -> Option<Instant> {
-        let leader_is_late = matches!(
+        let is_leader_behind = matches!(
             error,
             ErrorCode::UnknownLeaderEpoch
                 | ErrorCode::NotLeaderOrFollower
                 | ErrorCode::UnknownTopicId
                 | ErrorCode::UnknownTopicOrPartition
         );
-        let wait = wait_after(self.changed_at, now);
-        if !leader_is_late || wait >= self.backoff {
+        let wait = backoff_since(self.changed_at, now);
+        if !is_leader_behind || wait >= self.backoff {
             return None;
         }
-        self.due = now + wait;
-        Some(self.due)
+        self.retry_at = now + wait;
+        Some(self.retry_at)
     }
 
     /// The maximum wait of a fetch, so that a long poll for the other partitions does not delay the retry.
     pub fn wait_ms_max(&self, now: Instant) -> i32 {
-        if self.due <= now {
+        if self.retry_at <= now {
             return i32::MAX;
         }
-        let remaining_ms = self.due.since(now).as_nanos().div_ceil(1_000_000);
+        let remaining_ms = self.retry_at.since(now).as_nanos().div_ceil(1_000_000);
         i32::try_from(remaining_ms).unwrap_or(i32::MAX)
     }
 }

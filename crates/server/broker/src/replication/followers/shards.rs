@@ -7,7 +7,7 @@ use milena_coordinator::Owner;
 use super::{CatchUp, Followers};
 use crate::broker::Broker;
 use crate::events::replication::{CatchUpEvent, FollowersEvent};
-use crate::events::shards::{DeliverFn, Sharded, broadcast, shard_of_call_id, split, topic_hash};
+use crate::events::shards::{DeliverFn, Sharded, broadcast, shard_of_call_id, split_by_shard, topic_hash};
 
 impl Followers {
     pub fn sharded(broker: &Broker) -> Sharded<Followers> {
@@ -27,8 +27,8 @@ impl CatchUp {
 fn route(event: FollowersEvent, count: usize, deliver: DeliverFn<'_, FollowersEvent>) {
     use FollowersEvent::{Assigned, CaughtUp, Reconfigured, Response, Stop};
     match event {
-        Assigned(all) => split(all, |assignment| assignment.id, Assigned, count, deliver),
-        CaughtUp(all) => split(all, |(id, _)| *id, CaughtUp, count, deliver),
+        Assigned(all) => split_by_shard(all, |assignment| assignment.id, Assigned, count, deliver),
+        CaughtUp(all) => split_by_shard(all, |(id, _)| *id, CaughtUp, count, deliver),
         Response(response) => deliver(shard_of_call_id(response.call_id, count), Response(response)),
         Reconfigured => broadcast(count, deliver, || Reconfigured),
         Stop => broadcast(count, deliver, || Stop),
@@ -38,7 +38,7 @@ fn route(event: FollowersEvent, count: usize, deliver: DeliverFn<'_, FollowersEv
 fn route_catch_up(event: CatchUpEvent, count: usize, deliver: DeliverFn<'_, CatchUpEvent>) {
     use CatchUpEvent::{Assigned, Reconfigured, Response, Stop};
     match event {
-        Assigned(all) => split(all, |(id, _)| *id, Assigned, count, deliver),
+        Assigned(all) => split_by_shard(all, |(id, _)| *id, Assigned, count, deliver),
         Response(response) => deliver(shard_of_call_id(response.call_id, count), Response(response)),
         Reconfigured => broadcast(count, deliver, || Reconfigured),
         Stop => broadcast(count, deliver, || Stop),

@@ -21,7 +21,7 @@ use crate::events::mailbox::Action;
 use crate::events::reply::Outbox;
 use crate::events::share_state::call_broker;
 use crate::waiting::parked::{Parked, ParkedSlot, WatchKey};
-use records::{BatchOptions, DeadLetterBatch, pack};
+use records::{BatchOptions, DeadLetterBatch, build_dead_letter_batch};
 use target::{DeadLetterTarget, TargetError};
 
 /// The backoff between attempts, as in Kafka.
@@ -39,9 +39,9 @@ pub(super) struct DeadLetterWrite {
     leader: Arc<ShareLeader>,
     letter: DeadLetter,
     /// The first offset whose dead letter is not written yet.
-    next: i64,
+    next_offset: i64,
     /// The last offset of the current attempt.
-    last_sent: i64,
+    last_sent_offset: i64,
     records_max: i64,
     copies_record: bool,
     backoff: Duration,
@@ -69,24 +69,24 @@ impl Deferred for DeadLetterWrite {
             return; // the next leader finds them
         }
         match self.outcome.take() {
-            None => self.attempt(now, out),
+            None => self.attempt_write(now, out),
             Some(ErrorCode::None) => {
-                self.next = self.last_sent + 1;
+                self.next_offset = self.last_sent_offset + 1;
                 self.backoff = BACKOFF_MIN;
                 // One oversized record must not cost the following ones their contents.
                 self.copies_record = true;
                 self.records_max = (2 * self.records_max).min(BATCH_RECORDS_MAX);
-                if self.next > self.letter.last {
+                if self.next_offset > self.letter.last {
                     self.leader.dead_letter_written(self.letter.clone(), out);
                 } else {
-                    self.attempt(now, out);
+                    self.attempt_write(now, out);
                 }
             }
             Some(ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge) => {
-                self.retry_smaller(now, out);
+                self.retry_with_smaller_batch(now, out);
             }
             Some(code @ (ErrorCode::InvalidRecord | ErrorCode::InvalidTopicException)) => {
-                self.give_up(code.name(), out);
+                self.drop_dead_letters(code.name(), out);
             }
             Some(_) => self.retry_later(now, out),
         }
@@ -97,8 +97,8 @@ impl DeadLetterWrite {
     pub fn begin(leader: &Arc<ShareLeader>, letter: DeadLetter, out: &mut Outbox) {
         let write = DeadLetterWrite {
             leader: leader.clone(),
-            next: letter.first,
-            last_sent: letter.first - 1,
+            next_offset: letter.first,
+            last_sent_offset: letter.first - 1,
             letter,
             records_max: BATCH_RECORDS_MAX,
             copies_record: true,
@@ -108,47 +108,47 @@ impl DeadLetterWrite {
         out.actions.push(Action::Deferred(Box::new(write)));
     }
 
-    fn attempt(mut self: Box<Self>, now: Now, out: &mut Outbox) {
+    fn attempt_write(mut self: Box<Self>, now: Now, out: &mut Outbox) {
         let rules = self.leader.rules();
         let view = &self.leader.waiting.partitions.view;
         let partition = self.leader.share_partition.partition;
-        let target = match DeadLetterTarget::resolve(view, &rules.dead_letters, partition, now, out) {
+        let target = match DeadLetterTarget::resolve(view, &rules.dead_letter_topic, partition, now, out) {
             Ok(target) => target,
-            Err(TargetError::Permanent(reason)) => return self.give_up(&reason, out),
+            Err(TargetError::Permanent(reason)) => return self.drop_dead_letters(&reason, out),
             Err(TargetError::Retriable) => return self.retry_later(now, out),
         };
         let options = BatchOptions {
-            copies_record: self.copies_record && rules.copies_records,
+            copies_record: self.copies_record && rules.copies_records_to_dlq,
             records_max: self.records_max,
             bytes_max: target.bytes_max,
         };
-        let packed = match pack(&self.leader, &self.letter, self.next, &options, now, out) {
-            Ok(packed) => packed,
+        let dlq_batch = match build_dead_letter_batch(&self.leader, &self.letter, self.next_offset, &options, now, out) {
+            Ok(dlq_batch) => dlq_batch,
             Err(code) => {
-                warn!(partition = %self.leader.hosted.partition.name, offset = self.next,
+                warn!(partition = %self.leader.hosted.partition.name, offset = self.next_offset,
                     "Cannot read a record for its dead letter, and will retry: {}.", code.name());
                 return self.retry_later(now, out);
             }
         };
-        self.last_sent = packed.last;
+        self.last_sent_offset = dlq_batch.last_offset;
         if target.leader == view.node() {
-            self.append(&target, packed, now, out);
+            self.append_locally(&target, dlq_batch, now, out);
         } else {
-            self.send(&target, packed, now, out);
+            self.send_to_leader(&target, dlq_batch, now, out);
         }
     }
 
-    fn append(
+    fn append_locally(
         self: Box<Self>,
         target: &DeadLetterTarget,
-        packed: DeadLetterBatch,
+        dlq_batch: DeadLetterBatch,
         now: Now,
         out: &mut Outbox,
     ) {
         let waiting = self.leader.waiting.clone();
         let appended = waiting.partitions.find(target.id).and_then(|hosted| {
             let bytes_max = hosted.rules().check.message_bytes_max;
-            if packed.batch.len() > bytes_max {
+            if dlq_batch.batch.len() > bytes_max {
                 return Err(ErrorCode::MessageTooLarge);
             }
             if hosted.is_compacted() {
@@ -158,14 +158,14 @@ impl DeadLetterWrite {
             let io_guard = waiting.partitions.begin_io(&hosted);
             let appended = hosted
                 .partition
-                .append_as_leader(packed.batch, true, origin, now);
+                .append_as_leader(dlq_batch.batch, true, origin, now);
             drop(io_guard);
             let appended = waiting.on_appended(&hosted, appended, out);
             let appended = appended.map_err(|(code, _)| code)?;
             Ok((appended.leader_epoch, appended.end))
         });
         match appended {
-            Err(code) => self.resume(code, out),
+            Err(code) => self.resume_with(code, out),
             Ok((epoch, required_offset)) => {
                 let deadline = now.mono + REPLICATION_TIMEOUT;
                 let replicating = AwaitingReplication {
@@ -180,8 +180,8 @@ impl DeadLetterWrite {
         }
     }
 
-    fn send(self: Box<Self>, target: &DeadLetterTarget, packed: DeadLetterBatch, now: Now, out: &mut Outbox) {
-        let records = Records::Bytes(packed.batch.to_bytes());
+    fn send_to_leader(self: Box<Self>, target: &DeadLetterTarget, dlq_batch: DeadLetterBatch, now: Now, out: &mut Outbox) {
+        let records = Records::Bytes(dlq_batch.batch.to_bytes());
         let request = ProduceRequest {
             acks: -1,
             timeout_ms: REPLICATION_TIMEOUT.as_millis() as i32,
@@ -206,7 +206,7 @@ impl DeadLetterWrite {
                 let code = code.and_then(ErrorCode::from_code);
                 code.unwrap_or(ErrorCode::UnknownServerError)
             });
-            self.resume(code, out);
+            self.resume_with(code, out);
         };
         call_broker(
             target.leader,
@@ -218,23 +218,23 @@ impl DeadLetterWrite {
         );
     }
 
-    fn resume(mut self: Box<Self>, outcome: ErrorCode, out: &mut Outbox) {
+    fn resume_with(mut self: Box<Self>, outcome: ErrorCode, out: &mut Outbox) {
         self.outcome = Some(outcome);
         out.actions.push(Action::Deferred(self));
     }
 
     /// Retries with a single record, and then without the record's contents.
-    fn retry_smaller(mut self: Box<Self>, now: Now, out: &mut Outbox) {
-        if self.last_sent > self.next {
+    fn retry_with_smaller_batch(mut self: Box<Self>, now: Now, out: &mut Outbox) {
+        if self.last_sent_offset > self.next_offset {
             self.records_max = 1;
-        } else if self.copies_record && self.leader.rules().copies_records {
-            warn!(group = %self.leader.share_partition.group, partition = %self.leader.hosted.partition.name, offset = self.next,
+        } else if self.copies_record && self.leader.rules().copies_records_to_dlq {
+            warn!(group = %self.leader.share_partition.group, partition = %self.leader.hosted.partition.name, offset = self.next_offset,
                 "The record exceeds max.message.bytes of the dead-letter topic, so its dead letter has only headers.");
             (self.records_max, self.copies_record) = (1, false);
         } else {
-            return self.give_up("a dead letter is too large even without the record", out);
+            return self.drop_dead_letters("a dead letter is too large even without the record", out);
         }
-        self.attempt(now, out);
+        self.attempt_write(now, out);
     }
 
     fn retry_later(self: Box<Self>, now: Now, out: &mut Outbox) {
@@ -242,16 +242,16 @@ impl DeadLetterWrite {
         let mut write = self;
         write.backoff = (2 * backoff).min(BACKOFF_MAX);
         let retry = Arc::new(DelayedRetry(Mutex::new(Some(write))));
-        waiting.park_unchecked(retry, None, Vec::new(), now.mono + backoff, out);
+        waiting.park_without_recheck(retry, None, Vec::new(), now.mono + backoff, out);
     }
 
     /// Logs the offsets, so that an operator can still find the records in their own topic.
-    fn give_up(&self, reason: &str, out: &mut Outbox) {
+    fn drop_dead_letters(&self, reason: &str, out: &mut Outbox) {
         let (share_partition, name) = (
             &self.leader.share_partition,
             &self.leader.hosted.partition.name,
         );
-        let (first, last) = (self.next, self.letter.last);
+        let (first, last) = (self.next_offset, self.letter.last);
         let counts = &self.leader.waiting.partitions.view.counts;
         let records = (last + 1 - first).max(0) as u64;
         counts
@@ -296,7 +296,7 @@ impl Parked for AwaitingReplication {
         if slot.unpark() {
             let write = self.write.lock().expect("no panic while held").take();
             if let Some(write) = write {
-                write.resume(outcome, out);
+                write.resume_with(outcome, out);
             }
         }
     }

@@ -30,7 +30,7 @@ const RECORD_OVERHEAD_BYTES: usize = 64;
 pub(super) struct DeadLetterBatch {
     pub batch: ValidBatch,
     /// The offset of the last original.
-    pub last: i64,
+    pub last_offset: i64,
 }
 
 /// The options and limits for one batch.
@@ -41,29 +41,29 @@ pub(super) struct BatchOptions {
 }
 
 /// Packs as many dead letters from `first` on as fit, and at least one. Fails if the originals cannot be read now.
-pub(super) fn pack(
+pub(super) fn build_dead_letter_batch(
     leader: &ShareLeader,
-    letter: &DeadLetter,
+    dead_letter: &DeadLetter,
     first: i64,
     options: &BatchOptions,
     now: Now,
     out: &mut Outbox,
 ) -> Result<DeadLetterBatch, ErrorCode> {
-    let last = letter.last.min(first + options.records_max - 1);
+    let last = dead_letter.last.min(first + options.records_max - 1);
     let mut originals = OriginalRecords {
         records: BTreeMap::new(),
-        last,
+        last_offset: last,
         bytes: 0,
     };
     if options.copies_record {
         originals.read(leader, first, options.bytes_max, now, out)?;
     }
     let mut builder = BatchBuilder::new(Codec::NONE);
-    let (mut bytes, mut packed) = (0, first - 1);
-    for offset in first..=originals.last {
+    let (mut bytes, mut last_added) = (0, first - 1);
+    for offset in first..=originals.last_offset {
         let original = originals.records.get(&offset);
-        let error_headers = error_headers(leader, letter, offset);
-        let size = size(original, &error_headers);
+        let error_headers = error_headers(leader, dead_letter, offset);
+        let size = estimated_size(original, &error_headers);
         if bytes > 0 && bytes + size > options.bytes_max {
             break;
         }
@@ -88,15 +88,15 @@ pub(super) fn pack(
         if builder.append(record).is_err() {
             break; // beyond 2 GiB
         }
-        (bytes, packed) = (bytes + size, offset);
+        (bytes, last_added) = (bytes + size, offset);
     }
     Ok(DeadLetterBatch {
         batch: builder.build(),
-        last: packed.max(first),
+        last_offset: last_added.max(first),
     })
 }
 
-fn size(original: Option<&Record>, error_headers: &[(&str, String)]) -> usize {
+fn estimated_size(original: Option<&Record>, error_headers: &[(&str, String)]) -> usize {
     let error_headers = error_headers
         .iter()
         .map(|(key, value)| key.len() + value.len() + 4);
@@ -106,10 +106,10 @@ fn size(original: Option<&Record>, error_headers: &[(&str, String)]) -> usize {
 
 fn error_headers<'a>(
     leader: &ShareLeader,
-    letter: &DeadLetter,
+    dead_letter: &DeadLetter,
     offset: i64,
 ) -> Vec<(&'a str, String)> {
-    let reason = if letter.is_rejected {
+    let reason = if dead_letter.is_rejected {
         "Offset rejected by client."
     } else {
         "Offset delivery count exceeded the threshold."
@@ -119,7 +119,7 @@ fn error_headers<'a>(
         (PARTITION_HEADER, leader.share_partition.partition.to_string()),
         (OFFSET_HEADER, offset.to_string()),
         (GROUP_HEADER, leader.share_partition.group.to_string()),
-        (DELIVERY_COUNT_HEADER, letter.deliveries.to_string()),
+        (DELIVERY_COUNT_HEADER, dead_letter.deliveries.to_string()),
         (MESSAGE_HEADER, reason.to_owned()),
     ]
 }
@@ -129,12 +129,12 @@ struct OriginalRecords {
     records: BTreeMap<i64, Record>,
     /// The last offset that is covered. If a record up to here is missing, it is no longer in the log, corrupt or huge,
     /// and its dead letter has only headers, as in Kafka.
-    last: i64,
+    last_offset: i64,
     bytes: usize,
 }
 
 impl OriginalRecords {
-    /// Reads one piece of the log from `first` on, and lowers `last` to the end of what was read.
+    /// Reads one piece of the log from `first` on, and lowers `last_offset` to the end of what was read.
     fn read(
         &mut self,
         leader: &ShareLeader,
@@ -146,7 +146,7 @@ impl OriginalRecords {
         let partition = &leader.hosted.partition;
         let offsets = partition.offsets();
         let from = first.max(offsets.log_start.0);
-        if from > self.last || from >= offsets.log_end.0 {
+        if from > self.last_offset || from >= offsets.log_end.0 {
             return Ok(());
         }
         let request = PartitionRead {
@@ -179,46 +179,46 @@ impl OriginalRecords {
         };
         let Some(slice) = slice else {
             // Either compaction removed the records, or the high watermark of a new leader has not reached them yet.
-            self.last = self.last.min(offsets.high_watermark.0 - 1);
-            return if self.last >= first {
+            self.last_offset = self.last_offset.min(offsets.high_watermark.0 - 1);
+            return if self.last_offset >= first {
                 Ok(())
             } else {
                 Err(ErrorCode::OffsetNotAvailable)
             };
         };
         let bytes = slice.read().map_err(|_| ErrorCode::KafkaStorageError)?;
-        let mut covered = None;
+        let mut last_read_offset = None;
         for batch in batches(bytes.into()).map_while(Result::ok) {
-            if !self.add(&batch, first, bytes_max) {
+            if !self.add_batch(&batch, first, bytes_max) {
                 warn!(partition = %partition.name, offset = batch.header().base_offset().0,
                     "A record batch is corrupt, so its dead letters may have only headers.");
             }
-            covered = Some(batch.header().last_offset().0);
-            if covered >= Some(self.last) {
+            last_read_offset = Some(batch.header().last_offset().0);
+            if last_read_offset >= Some(self.last_offset) {
                 break;
             }
         }
-        let covered = covered.filter(|covered| *covered >= first);
-        self.last = self.last.min(covered.ok_or(ErrorCode::CorruptMessage)?);
+        let last_read_offset = last_read_offset.filter(|last_read_offset| *last_read_offset >= first);
+        self.last_offset = self.last_offset.min(last_read_offset.ok_or(ErrorCode::CorruptMessage)?);
         Ok(())
     }
 
     /// Adds the records of a batch until there are enough for `bytes_max`. Returns false if the batch is corrupt.
-    fn add(&mut self, batch: &Batch, first: i64, bytes_max: usize) -> bool {
+    fn add_batch(&mut self, batch: &Batch, first: i64, bytes_max: usize) -> bool {
         let mut scan = batch.scan(Limits::default());
         while let Some(read) = scan.next_within(bytes_max + HEADERS_BYTES_MAX) {
-            let Ok((outline, record)) = read else {
+            let Ok((summary, record)) = read else {
                 return false;
             };
-            let offset = outline.offset.0;
-            if offset > self.last {
+            let offset = summary.offset.0;
+            if offset > self.last_offset {
                 break;
             }
             if offset >= first {
                 let Some(record) = record else {
                     warn!(
                         offset,
-                        bytes = outline.size,
+                        bytes = summary.size,
                         "The record exceeds max.message.bytes of the dead-letter topic, so its dead letter has only headers."
                     );
                     continue;
@@ -226,7 +226,7 @@ impl OriginalRecords {
                 self.bytes += record.size as usize;
                 self.records.insert(offset, record);
                 if self.bytes >= bytes_max {
-                    self.last = offset;
+                    self.last_offset = offset;
                 }
             }
         }

@@ -51,7 +51,7 @@ impl DeadLetterTarget {
                     format!("topic {name} does not exist, and automatic creation is disabled");
                 return Err(TargetError::Permanent(reason));
             }
-            create(view, name, now, out);
+            create_dead_letter_topic(view, name, now, out);
             return Err(TargetError::Retriable);
         };
         let settings = view.topic_settings(&image, name);
@@ -73,7 +73,7 @@ impl DeadLetterTarget {
     }
 }
 
-fn create(view: &View, name: &str, now: Now, out: &mut Outbox) {
+fn create_dead_letter_topic(view: &View, name: &str, now: Now, out: &mut Outbox) {
     let config = |name: &'static str, value: &'static str| CreatableTopicConfig {
         name: name.into(),
         value: Some(value.into()),

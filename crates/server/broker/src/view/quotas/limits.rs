@@ -121,11 +121,11 @@ impl QuotaLimits {
     }
 
     /// A bit for each kind that has any quota.
-    pub fn kinds(&self) -> u8 {
-        let set = QUOTA_KEYS
+    pub fn active_kinds(&self) -> u8 {
+        let active = QUOTA_KEYS
             .iter()
             .filter(|(kind, _)| !self.clients[*kind as usize].is_empty());
-        set.fold(0, |bits, (kind, _)| bits | kind.bit())
+        active.fold(0, |bits, (kind, _)| bits | kind.bit())
     }
 
     pub fn find(&self, kind: QuotaKind, user: &str, client_id: &str) -> Option<ClientQuota> {
@@ -134,9 +134,9 @@ impl QuotaLimits {
         PRECEDENCE_LEVELS.iter().find_map(|level| {
             let names = [level[0](&client[0]), level[1](&client[1])];
             let quota = *quotas.get(&names)?;
-            let [user, client_id] = [0, 1].map(|at| {
-                let is_present = names[at] != EntityName::Absent;
-                is_present.then(|| client[at].clone())
+            let [user, client_id] = [0, 1].map(|index| {
+                let is_present = names[index] != EntityName::Absent;
+                is_present.then(|| client[index].clone())
             });
             let scope = QuotaScope { user, client_id };
             Some(ClientQuota { scope, quota })
@@ -204,7 +204,7 @@ mod tests {
         assert_eq!(find("v", "c").scope, find("v", "d").scope);
         assert_ne!(find("u", "d").scope, find("u", "e").scope);
         assert_eq!(all.find(QuotaKind::FetchBytes, "u", "c"), None);
-        assert_eq!(all.kinds(), QuotaKind::ProduceBytes.bit());
+        assert_eq!(all.active_kinds(), QuotaKind::ProduceBytes.bit());
         let clients = limits(&[
             (&[("client-id", "e")], KEY, 7.0),
             (&[("client-id", "")], KEY, 8.0),

@@ -52,7 +52,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 /// Rounds to whole milliseconds, as in responses.
-fn millis(wait: Duration) -> i32 {
+fn round_to_millis(wait: Duration) -> i32 {
     let rounded = wait.saturating_add(Duration::from_micros(500)).as_millis();
     i32::try_from(rounded).unwrap_or(i32::MAX)
 }
@@ -60,43 +60,43 @@ fn millis(wait: Duration) -> i32 {
 /// The quota state of a node. Shared by all threads.
 pub struct Quotas {
     /// A bit for each [`QuotaKind`] that has any quota. Without quotas, a request costs only this one load.
-    kinds: AtomicU8,
+    active_kinds: AtomicU8,
     limits: ArcSwap<QuotaLimits>,
     windows: Windows,
     mutation_windows: Windows,
-    produced: PerClient<Rate>,
-    fetched: PerClient<Rate>,
-    time: PerClient<Rate>,
-    mutations: PerClient<Bucket>,
+    produce_rates: PerClient<Rate>,
+    fetch_rates: PerClient<Rate>,
+    request_time_rates: PerClient<Rate>,
+    mutation_buckets: PerClient<Bucket>,
 }
 
 impl Quotas {
     pub(super) fn new(settings: &Settings) -> Quotas {
-        let windows = settings.client_windows;
+        let windows = settings.client_quota_windows;
         let rates = || Mutex::new(ExpiringMap::new(windows.total(), CLIENTS_MAX));
         Quotas {
-            kinds: AtomicU8::new(0),
+            active_kinds: AtomicU8::new(0),
             limits: ArcSwap::default(),
             windows,
             mutation_windows: settings.mutation_windows,
-            produced: rates(),
-            fetched: rates(),
-            time: rates(),
-            mutations: Mutex::new(ExpiringMap::new(BUCKET_EXPIRY, CLIENTS_MAX)),
+            produce_rates: rates(),
+            fetch_rates: rates(),
+            request_time_rates: rates(),
+            mutation_buckets: Mutex::new(ExpiringMap::new(BUCKET_EXPIRY, CLIENTS_MAX)),
         }
     }
 
     /// Applies the quotas from the metadata. Recorded usage is kept.
     pub(super) fn set(&self, quotas: &milena_metadata::Quotas) {
         let limits = QuotaLimits::new(quotas);
-        let kinds = limits.kinds();
+        let kinds = limits.active_kinds();
         self.limits.store(limits.into());
-        self.kinds.store(kinds, Ordering::Release);
+        self.active_kinds.store(kinds, Ordering::Release);
     }
 
     /// The quota of this kind that applies to a client, if any.
     pub(crate) fn find(&self, kind: QuotaKind, caller: &Caller) -> Option<ClientQuota> {
-        if self.kinds.load(Ordering::Relaxed) & kind.bit() == 0 {
+        if self.active_kinds.load(Ordering::Relaxed) & kind.bit() == 0 {
             return None;
         }
         let client_id = caller.client_id.as_deref().unwrap_or_default();
@@ -106,26 +106,26 @@ impl Quotas {
 
     /// The throttle time of this request in milliseconds. Also records the bytes of a produce request.
     pub(crate) fn throttle_time_ms(&self, caller: &Caller, incoming: &IncomingRequest) -> i32 {
-        if self.kinds.load(Ordering::Relaxed) == 0 {
+        if self.active_kinds.load(Ordering::Relaxed) == 0 {
             return 0;
         }
         let (windows, now) = (self.windows, caller.now.mono);
         let is_produce = incoming.api == ApiKey::Produce;
         let produced = is_produce.then(|| self.find(QuotaKind::ProduceBytes, caller));
-        let bytes_wait = produced.flatten().map(|limit| {
-            let mut clients = lock(&self.produced);
+        let byte_throttle = produced.flatten().map(|limit| {
+            let mut clients = lock(&self.produce_rates);
             let rate = clients.get(&limit.scope, now);
             rate.record(incoming.body.len() as f64, windows, now);
             rate.throttle_time(limit.quota, windows, now)
         });
-        let time_wait = self.time_quota(caller, incoming).map(|limit| {
-            let mut clients = lock(&self.time);
+        let time_throttle = self.time_quota(caller, incoming).map(|limit| {
+            let mut clients = lock(&self.request_time_rates);
             let wait = clients
                 .get(&limit.scope, now)
                 .throttle_time(limit.quota, windows, now);
             wait.min(windows.size)
         });
-        millis(bytes_wait.max(time_wait).unwrap_or_default())
+        round_to_millis(byte_throttle.max(time_throttle).unwrap_or_default())
     }
 
     /// The request time quota, if the I/O layer must time this request. See [`Quotas::record_time`].
@@ -137,7 +137,7 @@ impl Quotas {
     /// Records the duration of a timed request.
     pub fn record_time(&self, limit: &ClientQuota, time: Duration, now: Instant) {
         let percent = time.as_secs_f64() * 100.0;
-        let mut clients = lock(&self.time);
+        let mut clients = lock(&self.request_time_rates);
         clients
             .get(&limit.scope, now)
             .record(percent, self.windows, now);
@@ -156,26 +156,26 @@ impl Quotas {
         bytes: usize,
         now: Instant,
     ) -> Result<i32, i32> {
-        let mut clients = lock(&self.fetched);
+        let mut clients = lock(&self.fetch_rates);
         let rate = clients.get(&limit.scope, now);
         let result = rate.take(bytes as f64, limit.quota, self.windows, now);
         let wait = result.map(|()| rate.throttle_time(limit.quota, self.windows, now));
-        wait.map(millis).map_err(|wait| millis(wait).max(1))
+        wait.map(round_to_millis).map_err(|wait| round_to_millis(wait).max(1))
     }
 
     /// The number of partitions that a controller request may create or delete, if its client has a mutation quota.
-    pub(crate) fn allowance(&self, call: &ControllerCall, now: Instant) -> Option<Allowance> {
+    pub(crate) fn mutation_allowance(&self, call: &ControllerCall, now: Instant) -> Option<Allowance> {
         let caller = &call.client.as_ref()?.caller;
         // The first version that supports THROTTLING_QUOTA_EXCEEDED.
-        let strict_from = match call.request.api() {
+        let strict_version_min = match call.request.api() {
             ApiKey::CreateTopics => 6,
             ApiKey::DeleteTopics => 5,
             ApiKey::CreatePartitions => 3,
             _ => return None,
         };
         let limit = self.find(QuotaKind::Mutations, caller)?;
-        let bucket = *lock(&self.mutations).get(&limit.scope, now);
-        let is_strict = caller.version() >= strict_from;
+        let bucket = *lock(&self.mutation_buckets).get(&limit.scope, now);
+        let is_strict = caller.version() >= strict_version_min;
         let windows = self.mutation_windows;
         Some(Allowance::new(bucket, limit.quota, windows, is_strict, now))
     }
@@ -190,17 +190,17 @@ impl Quotas {
         let client = call.client.as_ref();
         let limit = client.and_then(|client| self.find(QuotaKind::Mutations, &client.caller));
         if let Some(limit) = limit {
-            *lock(&self.mutations).get(&limit.scope, now) = remaining.into_bucket();
+            *lock(&self.mutation_buckets).get(&limit.scope, now) = remaining.into_bucket();
         }
-        call.throttle(millis(remaining.throttle_time()));
+        call.throttle(round_to_millis(remaining.throttle_time()));
     }
 
     /// The current average usage of clients with a quota, in bytes per second or percent of a thread.
     pub(crate) fn usage(&self, now: Instant) -> Vec<(QuotaKind, QuotaScope, f64)> {
         let kinds = [
-            (QuotaKind::ProduceBytes, &self.produced),
-            (QuotaKind::FetchBytes, &self.fetched),
-            (QuotaKind::RequestTime, &self.time),
+            (QuotaKind::ProduceBytes, &self.produce_rates),
+            (QuotaKind::FetchBytes, &self.fetch_rates),
+            (QuotaKind::RequestTime, &self.request_time_rates),
         ];
         let mut all = Vec::new();
         for (kind, clients) in kinds {
@@ -213,10 +213,10 @@ impl Quotas {
 
     /// Expires inactive clients.
     pub(crate) fn expire(&self, now: Instant) {
-        for rates in [&self.produced, &self.fetched, &self.time] {
+        for rates in [&self.produce_rates, &self.fetch_rates, &self.request_time_rates] {
             lock(rates).evict(now);
         }
-        lock(&self.mutations).evict(now);
+        lock(&self.mutation_buckets).evict(now);
     }
 
     /// `connection_creation_rate` of an address, if there is any.

@@ -58,7 +58,7 @@ type SharedSession = Arc<Mutex<Session>>;
 pub struct FetchContext {
     session: Option<(i32, SharedSession)>,
     /// All requested partitions for a full fetch, or `None` for an incremental one.
-    full: Option<Vec<RequestedPartition>>,
+    full_fetch_partitions: Option<Vec<RequestedPartition>>,
 }
 
 impl FetchContext {
@@ -68,7 +68,7 @@ impl FetchContext {
     }
 
     pub fn is_empty(&self) -> bool {
-        match (&self.full, &self.session) {
+        match (&self.full_fetch_partitions, &self.session) {
             (Some(full), _) => full.is_empty(),
             (None, Some((_, session))) => lock(session).len() == 0,
             (None, None) => true,
@@ -89,36 +89,36 @@ impl FetchContext {
 
     /// The partitions of a full fetch.
     pub fn requested(&self) -> &[RequestedPartition] {
-        self.full.as_deref().unwrap_or_default()
+        self.full_fetch_partitions.as_deref().unwrap_or_default()
     }
 
     /// The next partitions to read, or `None` at the end. If the response is full, the backlog is skipped.
-    pub fn page(&self, cursor: &mut PageCursor, is_full: bool) -> Option<Vec<RequestedPartition>> {
+    pub fn next_page(&self, cursor: &mut PageCursor, is_full: bool) -> Option<Vec<RequestedPartition>> {
         if std::mem::replace(&mut cursor.is_finished, true) {
             return None;
         }
-        match (&self.full, &self.session) {
-            (None, Some((_, session))) => Some(lock(session).page(cursor, is_full)),
+        match (&self.full_fetch_partitions, &self.session) {
+            (None, Some((_, session))) => Some(lock(session).next_page(cursor, is_full)),
             (full, _) => full.clone(),
         }
     }
 
     /// Records the results of a read. Partitions at rest are not read again until they change.
-    pub fn record_reads(&self, all: &[PartitionResult]) {
+    pub fn record_reads(&self, results: &[PartitionResult]) {
         if let Some((_, session)) = &self.session {
             let mut session = lock(session);
-            all.iter().for_each(|result| session.record_read(result));
+            results.iter().for_each(|result| session.record_read(result));
         }
     }
 
     /// Drops unchanged partitions from an incremental response, and remembers what is sent.
-    pub fn record_sent(&self, all: &mut Vec<PartitionResult>) {
+    pub fn record_sent(&self, results: &mut Vec<PartitionResult>) {
         let Some((_, session)) = &self.session else {
             return;
         };
         let mut session = lock(session);
-        let incremental = self.full.is_none();
-        all.retain(|result| {
+        let incremental = self.full_fetch_partitions.is_none();
+        results.retain(|result| {
             session.record_sent(&result.requested.key, &result.data) || !incremental
         });
     }
@@ -147,7 +147,7 @@ struct WatchTable {
     by_partition: BTreeMap<TopicIdPartition, Vec<SessionWatch>>,
     count: usize,
     /// The number of watches that triggers the next sweep of stale ones.
-    sweep_at: usize,
+    sweep_threshold: usize,
 }
 
 impl WatchTable {
@@ -167,13 +167,13 @@ impl WatchTable {
         watches
     }
 
-    fn sweep(&mut self) {
+    fn remove_stale_watches(&mut self) {
         self.by_partition.retain(|_, watches| {
             watches.retain(SessionWatch::is_live);
             !watches.is_empty()
         });
         self.count = self.by_partition.values().map(Vec::len).sum();
-        self.sweep_at = (2 * self.count).max(SWEEP_THRESHOLD_MIN);
+        self.sweep_threshold = (2 * self.count).max(SWEEP_THRESHOLD_MIN);
     }
 }
 
@@ -189,7 +189,7 @@ pub struct SessionStats {
 pub struct FetchSessions {
     table: Mutex<SessionCache>,
     lookup: Arc<SessionIndex>,
-    watched: Stripes<Mutex<WatchTable>>,
+    watch_tables: Stripes<Mutex<WatchTable>>,
     full_scan_interval: Duration,
 }
 
@@ -203,7 +203,7 @@ impl FetchSessions {
         FetchSessions {
             table: Mutex::new(table),
             lookup,
-            watched: Stripes::default(),
+            watch_tables: Stripes::default(),
             full_scan_interval,
         }
     }
@@ -213,21 +213,21 @@ impl FetchSessions {
     pub fn watch<'a>(
         &self,
         context: &FetchContext,
-        all: impl Iterator<Item = (&'a RequestedPartition, TopicIdPartition)>,
+        partitions: impl Iterator<Item = (&'a RequestedPartition, TopicIdPartition)>,
     ) {
         let Some((session_id, session)) = &context.session else {
             return;
         };
-        for (requested, id) in all {
+        for (requested, id) in partitions {
             let watch = SessionWatch {
                 session_id: *session_id,
                 session: Arc::downgrade(session),
                 key: Arc::downgrade(&requested.key),
             };
-            let mut watched = lock(self.watched.get(stripe_key(id)));
-            watched.add(id, watch);
-            if watched.count > watched.sweep_at {
-                watched.sweep();
+            let mut watch_table = lock(self.watch_tables.get(stripe_key(id)));
+            watch_table.add(id, watch);
+            if watch_table.count > watch_table.sweep_threshold {
+                watch_table.remove_stale_watches();
             }
         }
     }
@@ -238,18 +238,18 @@ impl FetchSessions {
 
     /// Marks a partition as ready in the sessions that watch it, and returns their ids.
     pub fn mark_changed(&self, id: TopicIdPartition) -> Vec<i32> {
-        let watches = lock(self.watched.get(stripe_key(id))).take(id);
-        let alive = watches.iter().filter_map(|watch| {
+        let watches = lock(self.watch_tables.get(stripe_key(id))).take(id);
+        let session_ids = watches.iter().filter_map(|watch| {
             let (session, key) = (watch.session.upgrade()?, watch.key.upgrade()?);
             lock(&*session).mark_changed(&key);
             Some(watch.session_id)
         });
-        alive.collect()
+        session_ids.collect()
     }
 
     /// The session id for an empty response. A session that this fetch would have opened is closed.
-    pub fn empty_response_id(&self, context: &FetchContext) -> i32 {
-        let is_new = context.full.is_some();
+    pub fn session_id_for_empty_response(&self, context: &FetchContext) -> i32 {
+        let is_new = context.full_fetch_partitions.is_some();
         if is_new && let Some((id, _)) = &context.session {
             lock(&self.table).close(*id);
         }
@@ -259,7 +259,7 @@ impl FetchSessions {
     /// Closes idle sessions. A fetcher that returns will open a new one.
     pub fn expire(&self, now: Instant) {
         lock(&self.table).expire(now);
-        self.watched.iter().for_each(|stripe| lock(stripe).sweep());
+        self.watch_tables.iter().for_each(|stripe| lock(stripe).remove_stale_watches());
     }
 
     /// Resolves a fetch request against its session.
@@ -270,64 +270,64 @@ impl FetchSessions {
         owner: SessionOwner<'_>,
         now: Instant,
     ) -> Result<FetchContext, ErrorCode> {
-        let (by_id, principal) = (version >= 13, owner.principal);
+        let (uses_topic_ids, principal) = (version >= 13, owner.principal);
         if request.session_epoch == EPOCH_FINAL || version < 7 {
             if request.session_id != 0 {
                 lock(&self.table).close_if_owner(request.session_id, principal);
             }
-            return Ok(sessionless(requested_partitions(request, by_id)));
+            return Ok(sessionless(requested_partitions(request, uses_topic_ids)));
         }
         if request.session_epoch == EPOCH_INITIAL {
-            return Ok(self.start(request, by_id, owner, now));
+            return Ok(self.create_session(request, uses_topic_ids, owner, now));
         }
-        self.resume(request, by_id, principal, now)
+        self.resume_session(request, uses_topic_ids, principal, now)
     }
 
-    fn start(
+    fn create_session(
         &self,
         request: &FetchRequest,
-        by_id: bool,
+        uses_topic_ids: bool,
         owner: SessionOwner<'_>,
         now: Instant,
     ) -> FetchContext {
-        let requested = requested_partitions(request, by_id);
-        let mut session = Session::new(by_id, now, now + self.full_scan_interval);
+        let requested = requested_partitions(request, uses_topic_ids);
+        let mut session = Session::new(uses_topic_ids, now, now + self.full_scan_interval);
         for partition in &requested {
             session.upsert(partition.key.clone(), partition.parameters);
         }
         let partitions = session.len();
         let session = Arc::new(Mutex::new(session));
-        let open = OwnedSession {
+        let owned = OwnedSession {
             owner: owner.principal.clone(),
             session: session.clone(),
         };
         let mut table = lock(&self.table);
         table.close_if_owner(request.session_id, owner.principal);
-        let Some(id) = table.open(open, owner.is_follower, partitions, now) else {
+        let Some(id) = table.open(owned, owner.is_follower, partitions, now) else {
             return sessionless(requested);
         };
         FetchContext {
             session: Some((id, session)),
-            full: Some(requested),
+            full_fetch_partitions: Some(requested),
         }
     }
 
-    fn resume(
+    fn resume_session(
         &self,
         request: &FetchRequest,
-        by_id: bool,
+        uses_topic_ids: bool,
         principal: &Principal,
         now: Instant,
     ) -> Result<FetchContext, ErrorCode> {
         let id = request.session_id;
         let found = self.lookup.find(id, principal);
         let shared = found.ok_or(ErrorCode::FetchSessionIdNotFound)?;
-        let used = {
+        let updated_size = {
             let mut session = lock(&shared);
             if session.epoch != request.session_epoch {
                 return Err(ErrorCode::InvalidFetchSessionEpoch);
             }
-            if session.by_id != by_id {
+            if session.uses_topic_ids != uses_topic_ids {
                 return Err(ErrorCode::FetchSessionTopicIdError);
             }
             session.epoch = if session.epoch == i32::MAX {
@@ -336,10 +336,10 @@ impl FetchSessions {
                 session.epoch + 1
             };
             let len_before = session.len();
-            for requested in requested_partitions(request, by_id) {
+            for requested in requested_partitions(request, uses_topic_ids) {
                 session.upsert(requested.key, requested.parameters);
             }
-            for key in forgotten_partitions(request, by_id) {
+            for key in forgotten_partitions(request, uses_topic_ids) {
                 session.remove(&key);
             }
             session.on_request(now);
@@ -348,18 +348,18 @@ impl FetchSessions {
                 session.mark_all_changed();
             }
             let is_due =
-                session.len() != len_before || now.since(session.used_at) >= LAST_USE_UPDATE_INTERVAL;
+                session.len() != len_before || now.since(session.last_used_at) >= LAST_USE_UPDATE_INTERVAL;
             if is_due {
-                session.used_at = now;
+                session.last_used_at = now;
             }
             is_due.then(|| session.len())
         };
-        if let Some(partitions) = used {
+        if let Some(partitions) = updated_size {
             lock(&self.table).record_use(id, partitions, now)?;
         }
         Ok(FetchContext {
             session: Some((id, shared)),
-            full: None,
+            full_fetch_partitions: None,
         })
     }
 }
@@ -367,7 +367,7 @@ impl FetchSessions {
 fn sessionless(requested: Vec<RequestedPartition>) -> FetchContext {
     FetchContext {
         session: None,
-        full: Some(requested),
+        full_fetch_partitions: Some(requested),
     }
 }
 

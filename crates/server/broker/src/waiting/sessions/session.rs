@@ -70,7 +70,7 @@ pub struct RequestedPartition {
     pub key: Arc<FetchKey>,
     pub parameters: FetchParameters,
     /// Its change count before the read.
-    changes: u64,
+    change_count: u64,
 }
 
 /// What the authorization of a session's fetches depends on. If it changes, the next fetch checks the partitions at
@@ -168,16 +168,16 @@ struct CachedPartition {
     position: u64,
     next_read: NextRead,
     parameters: FetchParameters,
-    sent: SentOffsets,
-    changes: u64,
+    sent_offsets: SentOffsets,
+    change_count: u64,
 }
 
 pub(super) struct Session {
     pub epoch: i32,
-    pub used_at: Instant,
+    pub last_used_at: Instant,
     /// When a fetch next reads all partitions.
     pub full_scan_at: Instant,
-    pub by_id: bool,
+    pub uses_topic_ids: bool,
     /// The authorization inputs of the last fetch, or `None` without an authorizer.
     pub auth_state: Option<FetchAuthState>,
     partitions: BTreeMap<Arc<FetchKey>, CachedPartition>,
@@ -188,12 +188,12 @@ pub(super) struct Session {
 }
 
 impl Session {
-    pub fn new(by_id: bool, now: Instant, full_scan_at: Instant) -> Session {
+    pub fn new(uses_topic_ids: bool, now: Instant, full_scan_at: Instant) -> Session {
         Session {
             epoch: EPOCH_INITIAL + 1,
-            used_at: now,
+            last_used_at: now,
             full_scan_at,
-            by_id,
+            uses_topic_ids,
             auth_state: None,
             partitions: BTreeMap::new(),
             queues: ReadQueues::default(),
@@ -212,8 +212,8 @@ impl Session {
             position: self.next_position,
             next_read: NextRead::OnChange,
             parameters,
-            sent: NOTHING_SENT,
-            changes: 0,
+            sent_offsets: NOTHING_SENT,
+            change_count: 0,
         };
         self.next_position += 1;
         self.queues.set_next_read(&mut entry, NextRead::Always);
@@ -228,7 +228,7 @@ impl Session {
 
     pub fn mark_changed(&mut self, key: &FetchKey) {
         if let Some(entry) = self.partitions.get_mut(key) {
-            entry.changes += 1;
+            entry.change_count += 1;
             self.queues.set_next_read(entry, NextRead::Always);
         }
     }
@@ -261,15 +261,15 @@ impl Session {
     }
 
     /// The next ready partitions in the read order, merged with the backlog unless the response is full.
-    pub fn page(&self, cursor: &mut PageCursor, is_full: bool) -> Vec<RequestedPartition> {
-        let first = |queue, count| {
+    pub fn next_page(&self, cursor: &mut PageCursor, is_full: bool) -> Vec<RequestedPartition> {
+        let first_in_queue = |queue, count| {
             self.queues
                 .get(queue)
                 .range(cursor.next_position..)
                 .take(count)
         };
-        let backlog = first(NextRead::Backlog, if is_full { 0 } else { PAGE_PARTITIONS });
-        let mut page: Vec<_> = first(NextRead::Always, PAGE_PARTITIONS)
+        let backlog = first_in_queue(NextRead::Backlog, if is_full { 0 } else { PAGE_PARTITIONS });
+        let mut page: Vec<_> = first_in_queue(NextRead::Always, PAGE_PARTITIONS)
             .chain(backlog)
             .collect();
         page.sort_by_key(|(position, _)| **position);
@@ -283,18 +283,18 @@ impl Session {
             RequestedPartition {
                 key: key.clone(),
                 parameters: entry.parameters,
-                changes: entry.changes,
+                change_count: entry.change_count,
             }
         });
         partitions.collect()
     }
 
     pub fn record_read(&mut self, result: &PartitionResult) {
-        let RequestedPartition { key, changes, .. } = &result.requested;
+        let RequestedPartition { key, change_count, .. } = &result.requested;
         let Some(entry) = self.partitions.get_mut(key) else {
             return;
         };
-        if entry.changes == *changes && !entry.sent.differs_from(&result.data) {
+        if entry.change_count == *change_count && !entry.sent_offsets.differs_from(&result.data) {
             self.queues.set_next_read(entry, result.next_read);
         } else {
             self.queues.set_next_read(entry, NextRead::Always);
@@ -306,8 +306,8 @@ impl Session {
         let Some(entry) = self.partitions.get_mut(key) else {
             return true;
         };
-        let is_changed = entry.sent.differs_from(data);
-        entry.sent = SentOffsets {
+        let is_changed = entry.sent_offsets.differs_from(data);
+        entry.sent_offsets = SentOffsets {
             high_watermark: match data.error_code {
                 0 => data.high_watermark,
                 _ => -1, // so that recovery from the error counts as a change
@@ -325,9 +325,9 @@ impl Session {
 }
 
 /// Makes the keys of a topic's partitions. They share one copy of its name.
-fn keys(by_id: bool, topic_id: Uuid, topic: &Str) -> impl Fn(i32) -> FetchKey + use<> {
+fn key_factory(uses_topic_ids: bool, topic_id: Uuid, topic: &Str) -> impl Fn(i32) -> FetchKey + use<> {
     // Detached: a session outlives the request's buffer.
-    let (topic_id, topic) = if by_id {
+    let (topic_id, topic) = if uses_topic_ids {
         (topic_id, Str::default())
     } else {
         (Uuid::ZERO, topic.detached())
@@ -339,10 +339,10 @@ fn keys(by_id: bool, topic_id: Uuid, topic: &Str) -> impl Fn(i32) -> FetchKey + 
     }
 }
 
-pub(super) fn requested_partitions(request: &FetchRequest, by_id: bool) -> Vec<RequestedPartition> {
+pub(super) fn requested_partitions(request: &FetchRequest, uses_topic_ids: bool) -> Vec<RequestedPartition> {
     let mut all = Vec::new();
     for topic in &request.topics {
-        let key = keys(by_id, topic.topic_id, &topic.topic);
+        let key = key_factory(uses_topic_ids, topic.topic_id, &topic.topic);
         for partition in &topic.partitions {
             let parameters = FetchParameters {
                 offset: partition.fetch_offset,
@@ -354,21 +354,21 @@ pub(super) fn requested_partitions(request: &FetchRequest, by_id: bool) -> Vec<R
             all.push(RequestedPartition {
                 key: Arc::new(key(partition.partition)),
                 parameters,
-                changes: 0,
+                change_count: 0,
             });
         }
     }
     all
 }
 
-pub(super) fn forgotten_partitions(request: &FetchRequest, by_id: bool) -> Vec<FetchKey> {
+pub(super) fn forgotten_partitions(request: &FetchRequest, uses_topic_ids: bool) -> Vec<FetchKey> {
     let topics = request.forgotten_topics_data.iter();
     topics
         .flat_map(|topic| {
             let partitions = topic.partitions.iter();
             partitions
                 .copied()
-                .map(keys(by_id, topic.topic_id, &topic.topic))
+                .map(key_factory(uses_topic_ids, topic.topic_id, &topic.topic))
         })
         .collect()
 }

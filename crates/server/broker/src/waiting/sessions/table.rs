@@ -64,9 +64,9 @@ pub(super) struct SessionCache {
     lookup: Arc<SessionIndex>,
     sessions_max: usize,
     sessions: BTreeMap<i32, SessionUsage>,
-    by_use: BTreeSet<(Instant, i32)>,
+    by_last_use: BTreeSet<(Instant, i32)>,
     /// The sessions of consumers, by their number of partitions.
-    consumers: BTreeSet<(usize, i32)>,
+    consumer_sessions: BTreeSet<(usize, i32)>,
     /// The partitions of all sessions together.
     partitions: usize,
     /// The number of evicted sessions.
@@ -80,8 +80,8 @@ impl SessionCache {
             lookup,
             sessions_max,
             sessions: BTreeMap::new(),
-            by_use: BTreeSet::new(),
-            consumers: BTreeSet::new(),
+            by_last_use: BTreeSet::new(),
+            consumer_sessions: BTreeSet::new(),
             partitions: 0,
             evicted: 0,
             prng,
@@ -99,7 +99,7 @@ impl SessionCache {
     /// Adds a session and returns its id, or `None` if it is empty or does not fit.
     pub fn open(
         &mut self,
-        open: OwnedSession,
+        owned: OwnedSession,
         is_follower: bool,
         partitions: usize,
         now: Instant,
@@ -109,12 +109,12 @@ impl SessionCache {
             used_at: now,
             is_follower,
         };
-        if partitions == 0 || !self.evict_for(usage) {
+        if partitions == 0 || !self.evict_until_fits(usage) {
             return None;
         }
-        let id = self.fresh_id();
+        let id = self.unused_session_id();
         self.insert(id, usage);
-        self.lookup.stripe(id).insert(id, open);
+        self.lookup.stripe(id).insert(id, owned);
         Some(id)
     }
 
@@ -134,7 +134,7 @@ impl SessionCache {
             used_at: now,
             ..before
         };
-        if !self.evict_for(usage) {
+        if !self.evict_until_fits(usage) {
             self.lookup.stripe(id).remove(&id);
             return Err(ErrorCode::FetchSessionIdNotFound);
         }
@@ -154,33 +154,33 @@ impl SessionCache {
     }
 
     pub fn expire(&mut self, now: Instant) {
-        while let Some(id) = self.idle_for(EXPIRED_AFTER, now) {
+        while let Some(id) = self.oldest_idle_session(EXPIRED_AFTER, now) {
             self.close(id);
         }
     }
 
     /// The least recently used session, if it has been idle for this long.
-    fn idle_for(&self, time: Duration, now: Instant) -> Option<i32> {
-        let (used_at, id) = self.by_use.first()?;
+    fn oldest_idle_session(&self, time: Duration, now: Instant) -> Option<i32> {
+        let (used_at, id) = self.by_last_use.first()?;
         (now.since(*used_at) >= time).then_some(*id)
     }
 
     /// Evicts sessions until one with this usage fits, and returns whether it does.
-    fn evict_for(&mut self, usage: SessionUsage) -> bool {
+    fn evict_until_fits(&mut self, usage: SessionUsage) -> bool {
         if usage.partitions > CACHED_PARTITIONS_MAX {
             return false;
         }
         loop {
             // The smallest session loses the least without its slot, and the largest frees the most partitions.
             let consumer = if self.partitions + usage.partitions > CACHED_PARTITIONS_MAX {
-                self.consumers.last()
+                self.consumer_sessions.last()
             } else if self.sessions.len() >= self.sessions_max {
-                self.consumers.first()
+                self.consumer_sessions.first()
             } else {
                 return true;
             };
             let consumer = consumer.filter(|_| usage.is_follower).map(|(_, id)| *id);
-            let Some(id) = self.idle_for(EVICTABLE_AFTER, usage.used_at).or(consumer) else {
+            let Some(id) = self.oldest_idle_session(EVICTABLE_AFTER, usage.used_at).or(consumer) else {
                 return false;
             };
             self.evicted += 1;
@@ -191,21 +191,21 @@ impl SessionCache {
     fn insert(&mut self, id: i32, usage: SessionUsage) {
         self.sessions.insert(id, usage);
         self.partitions += usage.partitions;
-        self.by_use.insert((usage.used_at, id));
+        self.by_last_use.insert((usage.used_at, id));
         if !usage.is_follower {
-            self.consumers.insert((usage.partitions, id));
+            self.consumer_sessions.insert((usage.partitions, id));
         }
     }
 
     fn remove(&mut self, id: i32) -> Option<SessionUsage> {
         let usage = self.sessions.remove(&id)?;
         self.partitions -= usage.partitions;
-        self.by_use.remove(&(usage.used_at, id));
-        self.consumers.remove(&(usage.partitions, id));
+        self.by_last_use.remove(&(usage.used_at, id));
+        self.consumer_sessions.remove(&(usage.partitions, id));
         Some(usage)
     }
 
-    fn fresh_id(&mut self) -> i32 {
+    fn unused_session_id(&mut self) -> i32 {
         loop {
             let id = (self.prng.next_u64() & 0x7fff_ffff) as i32;
             if id != 0 && !self.sessions.contains_key(&id) {
@@ -223,11 +223,11 @@ mod tests {
     const NOW: Instant = Instant::ZERO;
 
     fn open(table: &mut SessionCache, is_follower: bool, partitions: usize) -> Option<i32> {
-        let open = OwnedSession {
+        let owned = OwnedSession {
             owner: Arc::new(Principal::ANONYMOUS),
             session: Arc::new(Mutex::new(Session::new(true, NOW, NOW))),
         };
-        table.open(open, is_follower, partitions, NOW)
+        table.open(owned, is_follower, partitions, NOW)
     }
 
     fn exists(table: &SessionCache, id: i32) -> bool {

@@ -36,7 +36,7 @@ fn owner() -> SessionOwner<'static> {
 }
 
 fn first_page(context: &FetchContext) -> Vec<RequestedPartition> {
-    context.page(&mut PageCursor::default(), false).unwrap()
+    context.next_page(&mut PageCursor::default(), false).unwrap()
 }
 
 fn sessions() -> FetchSessions {
@@ -44,13 +44,13 @@ fn sessions() -> FetchSessions {
 }
 
 /// Simulates reading the fetch's partitions, finding this high watermark and no records.
-fn read(
+fn simulate_read(
     sessions: &FetchSessions,
     context: &FetchContext,
     high_watermark: i64,
 ) -> Vec<PartitionResult> {
     let requested = first_page(context);
-    let ids = requested.iter().map(|s| (s, id(s.key.partition)));
+    let ids = requested.iter().map(|requested| (requested, id(requested.key.partition)));
     sessions.watch(context, ids);
     let results = requested.into_iter().map(|requested| PartitionResult {
         requested,
@@ -69,7 +69,7 @@ fn read(
 /// The partitions in the response.
 fn sent_partitions(context: &FetchContext, mut results: Vec<PartitionResult>) -> Vec<i32> {
     context.record_sent(&mut results);
-    results.iter().map(|l| l.requested.key.partition).collect()
+    results.iter().map(|result| result.requested.key.partition).collect()
 }
 
 #[test]
@@ -79,7 +79,7 @@ fn a_session_returns_only_what_changed() {
     let first = first.unwrap();
     let session = first.session_id();
     assert_ne!(session, 0);
-    assert_eq!(sent_partitions(&first, read(&sessions, &first, 5)), [0, 1]);
+    assert_eq!(sent_partitions(&first, simulate_read(&sessions, &first, 5)), [0, 1]);
 
     let mut next = request(session, 1, &[]);
     next.forgotten_topics_data = vec![ForgottenTopic {
@@ -88,11 +88,11 @@ fn a_session_returns_only_what_changed() {
         ..ForgottenTopic::default()
     }];
     let second = sessions.open(&next, 13, owner(), Instant(1)).unwrap();
-    assert_eq!(read(&sessions, &second, 5).len(), 1, "1 was forgotten");
+    assert_eq!(simulate_read(&sessions, &second, 5).len(), 1, "1 was forgotten");
     sessions.mark_changed(id(0));
-    assert!(sent_partitions(&second, read(&sessions, &second, 5)).is_empty());
+    assert!(sent_partitions(&second, simulate_read(&sessions, &second, 5)).is_empty());
     sessions.mark_changed(id(0));
-    assert_eq!(sent_partitions(&second, read(&sessions, &second, 6)), [0]);
+    assert_eq!(sent_partitions(&second, simulate_read(&sessions, &second, 6)), [0]);
 
     let repeated = sessions.open(&request(session, 1, &[]), 13, owner(), Instant(1));
     assert_eq!(repeated.err(), Some(ErrorCode::InvalidFetchSessionEpoch));
@@ -108,19 +108,19 @@ fn a_fetch_reads_changed_partitions_and_periodically_all() {
     let first = sessions.open(&request(0, 0, &[0, 1, 2]), 13, owner(), Instant(0));
     let first = first.unwrap();
     let session = first.session_id();
-    sent_partitions(&first, read(&sessions, &first, 5));
-    let next = |epoch, listed: &[i32], at| {
+    sent_partitions(&first, simulate_read(&sessions, &first, 5));
+    let next_fetch = |epoch, listed: &[i32], at| {
         let request = request(session, epoch, listed);
         sessions.open(&request, 13, owner(), at).unwrap()
     };
     let read_partitions = |context: &FetchContext| {
-        let results = read(&sessions, context, 5);
-        let partitions = results.iter().map(|l| l.requested.key.partition);
+        let results = simulate_read(&sessions, context, 5);
+        let partitions = results.iter().map(|result| result.requested.key.partition);
         partitions.collect::<Vec<_>>()
     };
     // The response was complete, so the next read finds the partitions at rest.
-    assert_eq!(read_partitions(&next(1, &[], Instant(1))), [0, 1, 2]);
-    let idle = next(2, &[], Instant(2));
+    assert_eq!(read_partitions(&next_fetch(1, &[], Instant(1))), [0, 1, 2]);
+    let idle = next_fetch(2, &[], Instant(2));
     assert!(read_partitions(&idle).is_empty());
     assert_eq!(sessions.mark_changed(id(1)), [session]);
     assert!(
@@ -131,7 +131,7 @@ fn a_fetch_reads_changed_partitions_and_periodically_all() {
     // A partition that changes during a read is read again.
     sessions.mark_changed(id(1));
     let before = first_page(&idle);
-    sessions.watch(&idle, before.iter().map(|s| (s, id(1))));
+    sessions.watch(&idle, before.iter().map(|requested| (requested, id(1))));
     sessions.mark_changed(id(1));
     let data = PartitionData {
         high_watermark: 5,
@@ -146,10 +146,10 @@ fn a_fetch_reads_changed_partitions_and_periodically_all() {
     idle.record_reads(&results.collect::<Vec<_>>());
     assert_eq!(read_partitions(&idle), [1]);
     // Partitions that the fetcher lists again are read, and so are all of them periodically.
-    assert_eq!(read_partitions(&next(3, &[2], Instant(3))), [2]);
+    assert_eq!(read_partitions(&next_fetch(3, &[2], Instant(3))), [2]);
     let later = Instant::from_millis(5001);
-    assert_eq!(read_partitions(&next(4, &[], later)), [0, 1, 2]);
-    assert!(read_partitions(&next(5, &[], later)).is_empty());
+    assert_eq!(read_partitions(&next_fetch(4, &[], later)), [0, 1, 2]);
+    assert!(read_partitions(&next_fetch(5, &[], later)).is_empty());
 }
 
 #[test]

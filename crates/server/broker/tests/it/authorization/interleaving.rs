@@ -49,15 +49,15 @@ struct RandomRun {
     node: AclTestNode,
     prng: Prng,
     acls: BTreeSet<(&'static str, Acl)>,
-    sent: Vec<PendingRequest>,
+    pending_requests: Vec<PendingRequest>,
     /// The next epoch of each session.
     epochs: BTreeMap<Session, i32>,
     /// The fetch sessions, with the version that each uses. The newest is last.
     fetch_sessions: Vec<(i32, i16)>,
     /// The topics that each principal has named in each session.
-    named: BTreeSet<(&'static str, Session, usize)>,
+    named_topics: BTreeSet<(&'static str, Session, usize)>,
     /// The APIs whose responses had records, and whether the request was parked.
-    delivered: BTreeSet<(ApiKey, bool)>,
+    apis_with_records: BTreeSet<(ApiKey, bool)>,
 }
 
 #[test]
@@ -68,17 +68,17 @@ fn no_response_has_forbidden_records_or_names() {
             node: AclTestNode::start(),
             prng: Prng::new(seed),
             acls: BTreeSet::new(),
-            sent: Vec::new(),
+            pending_requests: Vec::new(),
             epochs: BTreeMap::new(),
             fetch_sessions: Vec::new(),
-            named: BTreeSet::new(),
-            delivered: BTreeSet::new(),
+            named_topics: BTreeSet::new(),
+            apis_with_records: BTreeSet::new(),
         };
         for _ in 0..STEPS {
             run.step();
             run.check_responses();
         }
-        delivered.append(&mut run.delivered);
+        delivered.append(&mut run.apis_with_records);
     });
     for api in [ApiKey::Fetch, ApiKey::ShareFetch] {
         assert!(
@@ -97,13 +97,13 @@ impl RandomRun {
             5..8 => {
                 _ = self
                     .node
-                    .request("root", 9, &produce(topic, BatchBuilder::new(Codec::NONE)))
+                    .request("root", 9, &produce_request_for(topic, BatchBuilder::new(Codec::NONE)))
             }
             8 => self.produce(user, topic),
             9..14 => self.fetch(user, topic),
             14..17 => self.share_fetch(user, topic),
             17 => self.describe(user),
-            _ => self.node.inner.advance(self.prng.below(300)),
+            _ => self.node.inner.advance_ms(self.prng.below(300)),
         }
     }
 
@@ -133,7 +133,7 @@ impl RandomRun {
         self.send(
             user,
             9,
-            &produce(topic, BatchBuilder::new(Codec::NONE)),
+            &produce_request_for(topic, BatchBuilder::new(Codec::NONE)),
             None,
             &[topic],
         );
@@ -156,7 +156,7 @@ impl RandomRun {
                 *self.prng.pick(&[FETCH_BY_NAME_VERSION, 13]),
             ),
         };
-        let mut request = self.node.fetch((id, epoch), topics);
+        let mut request = self.node.fetch_request((id, epoch), topics);
         if self.prng.chance(1, 3) {
             request.max_wait_ms = 0;
         }
@@ -196,7 +196,7 @@ impl RandomRun {
             max_records: 100,
             batch_size: 100,
             topics: vec![share_fetch_request::FetchTopic {
-                topic_id: self.node.ids[topic],
+                topic_id: self.node.topic_ids[topic],
                 partitions: vec![Default::default()],
             }],
             ..Default::default()
@@ -210,7 +210,7 @@ impl RandomRun {
             ..Default::default()
         };
         self.send(user, 12, &metadata, None, &[]);
-        self.send(user, 1, &share_offsets_twice(), None, &[]);
+        self.send(user, 1, &describe_group_twice_request(), None, &[]);
         let group = ShareGroupDescribeRequest {
             group_ids: vec![GROUP.into()],
             ..Default::default()
@@ -228,13 +228,13 @@ impl RandomRun {
     ) {
         if let Some(session) = session {
             *self.epochs.entry(session).or_default() += 1;
-            self.named
+            self.named_topics
                 .extend(topics.iter().map(|&topic| (user, session, topic)));
         }
         let node = &mut self.node.inner;
         node.principal = Some(Principal::user(user));
         let connection = node.connect();
-        self.sent.push(PendingRequest {
+        self.pending_requests.push(PendingRequest {
             user,
             api: R::API_KEY,
             version,
@@ -247,49 +247,49 @@ impl RandomRun {
     }
 
     fn check_responses(&mut self) {
-        for mut sent in std::mem::take(&mut self.sent) {
+        for mut pending in std::mem::take(&mut self.pending_requests) {
             let Some(bytes) = self
                 .node
                 .inner
-                .response_bytes(sent.connection, sent.sequence)
+                .response_bytes(pending.connection, pending.sequence)
             else {
-                sent.was_parked = true;
-                self.sent.push(sent);
+                pending.was_parked = true;
+                self.pending_requests.push(pending);
                 continue;
             };
-            (0..TOPICS.len()).for_each(|topic| self.check(&sent, &bytes, topic));
-            if sent.api == ApiKey::Fetch {
-                let response = call::decode::<FetchRequest>(bytes, sent.version).unwrap();
-                self.track_fetch_session(&sent, &response);
+            (0..TOPICS.len()).for_each(|topic| self.check_response(&pending, &bytes, topic));
+            if pending.api == ApiKey::Fetch {
+                let response = call::decode::<FetchRequest>(bytes, pending.version).unwrap();
+                self.track_fetch_session(&pending, &response);
             }
         }
     }
 
-    fn check(&mut self, sent: &PendingRequest, response: &[u8], topic: usize) {
+    fn check_response(&mut self, pending: &PendingRequest, response: &[u8], topic: usize) {
         let contains = |part: &[u8]| response.windows(part.len()).any(|window| window == part);
-        let has = |acl| self.acls.contains(&(sent.user, acl));
-        if contains(TOPICS[topic].as_bytes()) || contains(&self.node.ids[topic].0) {
-            let in_session = |session| self.named.contains(&(sent.user, session, topic));
-            let has_named = sent.topics.contains(&topic) || sent.session.is_some_and(in_session);
-            let may_describe = has(Acl::Read(topic)) || has(Acl::Write(topic));
+        let has_acl = |acl| self.acls.contains(&(pending.user, acl));
+        if contains(TOPICS[topic].as_bytes()) || contains(&self.node.topic_ids[topic].0) {
+            let in_session = |session| self.named_topics.contains(&(pending.user, session, topic));
+            let has_named = pending.topics.contains(&topic) || pending.session.is_some_and(in_session);
+            let may_describe = has_acl(Acl::Read(topic)) || has_acl(Acl::Write(topic));
             assert!(
                 has_named || may_describe,
-                "the name of topic {topic} in the response to {sent:?}"
+                "the name of topic {topic} in the response to {pending:?}"
             );
         }
-        if contains(secret(topic).as_bytes()) {
+        if contains(secret_value(topic).as_bytes()) {
             let may_read =
-                has(Acl::Read(topic)) && (sent.api == ApiKey::Fetch || has(Acl::ReadGroup));
+                has_acl(Acl::Read(topic)) && (pending.api == ApiKey::Fetch || has_acl(Acl::ReadGroup));
             assert!(
                 may_read,
-                "records of topic {topic} in the response to {sent:?}"
+                "records of topic {topic} in the response to {pending:?}"
             );
-            self.delivered.insert((sent.api, sent.was_parked));
+            self.apis_with_records.insert((pending.api, pending.was_parked));
         }
     }
 
-    fn track_fetch_session(&mut self, sent: &PendingRequest, response: &FetchResponse) {
-        match sent.session {
+    fn track_fetch_session(&mut self, pending: &PendingRequest, response: &FetchResponse) {
+        match pending.session {
             // A rejected request does not advance the epoch.
             Some(session) if response.error_code != 0 => {
                 *self.epochs.entry(session).or_default() -= 1
@@ -297,10 +297,10 @@ impl RandomRun {
             None if response.session_id != 0 => {
                 let session = Session::Fetch(response.session_id);
                 self.fetch_sessions
-                    .push((response.session_id, sent.version));
+                    .push((response.session_id, pending.version));
                 self.epochs.insert(session, 1);
-                self.named
-                    .extend(sent.topics.iter().map(|&topic| (sent.user, session, topic)));
+                self.named_topics
+                    .extend(pending.topics.iter().map(|&topic| (pending.user, session, topic)));
             }
             _ => {}
         }

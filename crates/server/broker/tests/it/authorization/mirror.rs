@@ -26,7 +26,7 @@ impl AclTestNode {
             validate_only: false,
         };
         let response = self.request("root", 1, &request);
-        self.inner.advance(100);
+        self.inner.advance_ms(100);
         response.responses[0].error_code
     }
 
@@ -64,7 +64,7 @@ impl AclTestNode {
             acks: -1,
             timeout_ms: 1000,
             mirror_data: vec![MirrorTopicData {
-                topic_id: self.ids[0],
+                topic_id: self.topic_ids[0],
                 source: source.into(),
                 partitions: vec![data],
             }],
@@ -78,7 +78,7 @@ impl AclTestNode {
     }
 
     fn produce_code(&mut self) -> i16 {
-        let response = self.request("root", 3, &produce(0, BatchBuilder::new(Codec::NONE)));
+        let response = self.request("root", 3, &produce_request_for(0, BatchBuilder::new(Codec::NONE)));
         response.responses[0].partition_responses[0].error_code
     }
 }
@@ -153,7 +153,7 @@ fn mirrored_batches_keep_their_offsets_whatever_the_limits_of_the_topic() {
     );
     let (mut next, mut found) = (0, Vec::new());
     for _ in 0..3 {
-        let mut request = node.fetch((0, -1), &[0]);
+        let mut request = node.fetch_request((0, -1), &[0]);
         request.topics[0].partitions[0].fetch_offset = next;
         let response = node.request("root", FETCH_BY_NAME_VERSION, &request);
         let Some(Records::Bytes(records)) = response.responses[0].partitions[0].records.clone()
@@ -211,7 +211,7 @@ fn the_cluster_wide_config_cannot_remove_a_mark() {
     };
     assert_eq!(node.request("root", 2, &replace).responses[0].error_code, 0);
     let configs = vec![incremental_alter_configs_request::AlterableConfig {
-        name: format!("mirror.source:{}", node.ids[0]).into(),
+        name: format!("mirror.source:{}", node.topic_ids[0]).into(),
         config_operation: 1,
         value: None,
     }];
@@ -228,6 +228,6 @@ fn the_cluster_wide_config_cannot_remove_a_mark() {
         node.request("root", 1, &delete).responses[0].error_code,
         InvalidConfig.code()
     );
-    node.inner.advance(100);
+    node.inner.advance_ms(100);
     assert_eq!(node.mirror("root", SOURCE, 0, &[0]).error_code, 0);
 }

@@ -33,14 +33,14 @@ const FETCH_BY_NAME_VERSION: i16 = 12;
 /// A broker with an authorizer, the topics, and a share group that subscribes to them.
 struct AclTestNode {
     inner: TestNode,
-    ids: Vec<Uuid>,
+    topic_ids: Vec<Uuid>,
 }
 
 impl AclTestNode {
     fn start() -> AclTestNode {
         let mut node = AclTestNode {
             inner: TestNode::start(PROPERTIES),
-            ids: Vec::new(),
+            topic_ids: Vec::new(),
         };
         let topics = TOPICS.map(|name| create_topics_request::CreatableTopic {
             name: name.into(),
@@ -53,8 +53,8 @@ impl AclTestNode {
             ..Default::default()
         };
         let created = node.request("root", 7, &request).topics;
-        node.ids = created.iter().map(|topic| topic.topic_id).collect();
-        let share_key = format!("{GROUP}:{}:0", node.ids[0]);
+        node.topic_ids = created.iter().map(|topic| topic.topic_id).collect();
+        let share_key = format!("{GROUP}:{}:0", node.topic_ids[0]);
         for (key_type, key) in [(0, GROUP), (1, GROUP), (2, &share_key)] {
             let request = FindCoordinatorRequest {
                 key_type,
@@ -63,7 +63,7 @@ impl AclTestNode {
             };
             node.request("root", 6, &request);
         }
-        node.inner.advance(1000);
+        node.inner.advance_ms(1000);
         let join = ShareGroupHeartbeatRequest {
             group_id: GROUP.into(),
             member_id: "root".into(),
@@ -71,7 +71,7 @@ impl AclTestNode {
             ..Default::default()
         };
         assert_eq!(node.request("root", 1, &join).error_code, 0);
-        node.inner.advance(1000);
+        node.inner.advance_ms(1000);
         node
     }
 
@@ -121,16 +121,16 @@ impl AclTestNode {
     }
 
     fn log_end(&self, topic: usize) -> i64 {
-        let id = TopicIdPartition::new(self.ids[topic], 0);
+        let id = TopicIdPartition::new(self.topic_ids[topic], 0);
         let hosted = self.inner.parts.broker.partitions.hosted(id).unwrap();
         hosted.partition.reader().log_end().0
     }
 
     /// A fetch that starts at the end of each topic, and waits for up to a second.
-    fn fetch(&self, (session_id, session_epoch): (i32, i32), topics: &[usize]) -> FetchRequest {
+    fn fetch_request(&self, (session_id, session_epoch): (i32, i32), topics: &[usize]) -> FetchRequest {
         let topics = topics.iter().map(|&topic| fetch_request::FetchTopic {
             topic: TOPICS[topic].into(),
-            topic_id: self.ids[topic],
+            topic_id: self.topic_ids[topic],
             partitions: vec![fetch_request::FetchPartition {
                 fetch_offset: self.log_end(topic),
                 partition_max_bytes: 1 << 20,
@@ -150,12 +150,12 @@ impl AclTestNode {
 }
 
 /// The value of every record of a topic. It does not contain the topic's name.
-fn secret(topic: usize) -> String {
+fn secret_value(topic: usize) -> String {
     format!("secret number {topic}")
 }
 
-fn produce(topic: usize, mut batch: BatchBuilder) -> ProduceRequest {
-    let value = secret(topic);
+fn produce_request_for(topic: usize, mut batch: BatchBuilder) -> ProduceRequest {
+    let value = secret_value(topic);
     let record = NewRecord {
         timestamp: Timestamp(1_795_440_000_000),
         key: None,
@@ -189,13 +189,13 @@ fn a_parked_fetch_does_not_read_a_topic_that_another_fetch_added_to_its_session(
         true,
     );
     let session = node
-        .request("bob", FETCH_BY_NAME_VERSION, &node.fetch((0, 0), &[0]))
+        .request("bob", FETCH_BY_NAME_VERSION, &node.fetch_request((0, 0), &[0]))
         .session_id;
-    let (connection, request) = (node.inner.connect(), node.fetch((session, 1), &[]));
+    let (connection, request) = (node.inner.connect(), node.fetch_request((session, 1), &[]));
     let parked = node.inner.send(connection, FETCH_BY_NAME_VERSION, &request);
-    node.request("bob", FETCH_BY_NAME_VERSION, &node.fetch((session, 2), &[1]));
-    node.request("root", 9, &produce(1, BatchBuilder::new(Codec::NONE)));
-    node.inner.advance(1000);
+    node.request("bob", FETCH_BY_NAME_VERSION, &node.fetch_request((session, 2), &[1]));
+    node.request("root", 9, &produce_request_for(1, BatchBuilder::new(Codec::NONE)));
+    node.inner.advance_ms(1000);
     let response = node
         .inner
         .response::<FetchRequest>(connection, parked, FETCH_BY_NAME_VERSION);
@@ -208,18 +208,18 @@ fn a_parked_fetch_does_not_read_a_topic_that_another_fetch_added_to_its_session(
 fn another_principal_can_neither_use_nor_close_a_fetch_session() {
     let mut node = AclTestNode::start();
     let session = node
-        .request("root", FETCH_BY_NAME_VERSION, &node.fetch((0, 0), &[0]))
+        .request("root", FETCH_BY_NAME_VERSION, &node.fetch_request((0, 0), &[0]))
         .session_id;
-    let response = node.request("bob", FETCH_BY_NAME_VERSION, &node.fetch((session, 1), &[]));
+    let response = node.request("bob", FETCH_BY_NAME_VERSION, &node.fetch_request((session, 1), &[]));
     assert_eq!(response.error_code, FetchSessionIdNotFound.code());
     for closing_epoch in [-1, 0] {
         node.request(
             "bob",
             FETCH_BY_NAME_VERSION,
-            &node.fetch((session, closing_epoch), &[]),
+            &node.fetch_request((session, closing_epoch), &[]),
         );
     }
-    let response = node.request("root", FETCH_BY_NAME_VERSION, &node.fetch((session, 1), &[]));
+    let response = node.request("root", FETCH_BY_NAME_VERSION, &node.fetch_request((session, 1), &[]));
     assert_eq!((response.error_code, response.session_id), (0, session));
 }
 
@@ -252,7 +252,7 @@ fn a_produce_is_authorized_again_after_its_transaction_was_verified() {
         ..Default::default()
     };
     let attempts = (0..100).map(|_| {
-        node.inner.advance(100);
+        node.inner.advance_ms(100);
         node.request("root", 4, &init)
     });
     let producer = { attempts }
@@ -264,7 +264,7 @@ fn a_produce_is_authorized_again_after_its_transaction_was_verified() {
             .transactional(true);
         let request = ProduceRequest {
             transactional_id: Some("txn".into()),
-            ..produce(0, batch)
+            ..produce_request_for(0, batch)
         };
         let code =
             node.request("root", 12, &request).responses[0].partition_responses[0].error_code;
@@ -291,14 +291,14 @@ fn naming_a_share_group_twice_does_not_reveal_its_topics() {
         (ResourceType::Topic, TOPICS[0]),
         true,
     );
-    let response = node.request("bob", 1, &share_offsets_twice());
+    let response = node.request("bob", 1, &describe_group_twice_request());
     let topics = response.groups.iter().flat_map(|group| &group.topics);
     let names: Vec<&str> = topics.map(|topic| &*topic.topic_name).collect();
     assert_eq!(names, [TOPICS[0]]);
 }
 
 /// Names the group twice: for all of its topics, and for none.
-fn share_offsets_twice() -> DescribeShareGroupOffsetsRequest {
+fn describe_group_twice_request() -> DescribeShareGroupOffsetsRequest {
     let group =
         |topics| describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup {
             group_id: GROUP.into(),

@@ -84,7 +84,7 @@ impl<N: Node> PermissionTable<'_, N> {
     }
 
     /// Retries until `find` returns a value.
-    pub fn until<T>(&mut self, mut find: impl FnMut(&mut Self) -> Option<T>) -> T {
+    pub fn retry_until<T>(&mut self, mut find: impl FnMut(&mut Self) -> Option<T>) -> T {
         for _ in 0..600 {
             match find(self) {
                 Some(found) => return found,
@@ -103,15 +103,15 @@ impl<N: Node> PermissionTable<'_, N> {
         self.probe_on(Listener::Controllers, label, version, request, |_| ());
     }
 
-    /// Like `probe`, running `before` ahead of each request.
-    pub fn probe_after<R: Request>(
+    /// Like `probe`, running `setup` ahead of each request.
+    pub fn probe_with_setup<R: Request>(
         &mut self,
         label: &str,
         version: i16,
         request: &R,
-        before: impl Fn(&mut Self),
+        setup: impl Fn(&mut Self),
     ) {
-        self.probe_on(Listener::Brokers, label, version, request, before);
+        self.probe_on(Listener::Brokers, label, version, request, setup);
     }
 
     fn probe_on<R: Request>(
@@ -120,16 +120,16 @@ impl<N: Node> PermissionTable<'_, N> {
         label: &str,
         version: i16,
         request: &R,
-        before: impl Fn(&mut Self),
+        setup: impl Fn(&mut Self),
     ) {
         self.probe_each::<R>(label, version, |table, name, _| {
-            before(table);
+            setup(table);
             table.node.request_as(name, listener, version, request)
         });
     }
 
     /// Sends a different request as each user, built from the user's number.
-    pub fn probe_numbered<R: Request>(
+    pub fn probe_per_user<R: Request>(
         &mut self,
         label: &str,
         version: i16,
@@ -190,14 +190,14 @@ impl<N: Node> PermissionTable<'_, N> {
         outcomes: &BTreeMap<TestUser, String>,
         label: &str,
         user: TestUser,
-        variant: fn(Grant) -> TestUser,
+        user_for_grant: fn(Grant) -> TestUser,
     ) {
         let baseline = &outcomes[&user];
         let _ = writeln!(self.text, "{label}: {baseline}");
         for permission in users::GRANTS {
-            let other = &outcomes[&variant(*permission)];
+            let other = &outcomes[&user_for_grant(*permission)];
             if other != baseline {
-                let _ = writeln!(self.text, "  {}: {other}", variant(*permission).label());
+                let _ = writeln!(self.text, "  {}: {other}", user_for_grant(*permission).label());
             }
         }
     }
@@ -206,7 +206,7 @@ impl<N: Node> PermissionTable<'_, N> {
 /// Summarizes a response: its rejections, its entry counts, and its authorized operations.
 fn summarize(response: &Json) -> String {
     let mut found = Vec::new();
-    collect(response, "", &mut found);
+    collect_findings(response, "", &mut found);
     found.dedup();
     if found.is_empty() {
         "allowed".into()
@@ -215,9 +215,9 @@ fn summarize(response: &Json) -> String {
     }
 }
 
-fn collect(json: &Json, path: &str, found: &mut Vec<String>) {
+fn collect_findings(json: &Json, path: &str, found: &mut Vec<String>) {
     match json {
-        Json::Array(items) => items.iter().for_each(|item| collect(item, path, found)),
+        Json::Array(items) => items.iter().for_each(|item| collect_findings(item, path, found)),
         Json::Object(members) => {
             for (name, value) in members {
                 let path = format!("{path}{}{name}", if path.is_empty() { "" } else { "." });
@@ -230,9 +230,9 @@ fn collect(json: &Json, path: &str, found: &mut Vec<String>) {
                     }
                     Json::Array(items) if FILTERED_LIST_FIELDS.contains(&&**name) && !items.is_empty() => {
                         found.push(format!("{} {name}", items.len()));
-                        collect(value, &path, found);
+                        collect_findings(value, &path, found);
                     }
-                    other => collect(other, &path, found),
+                    other => collect_findings(other, &path, found),
                 }
             }
         }
@@ -276,7 +276,7 @@ fn normalize(json: &Json) -> Json {
     let code = members
         .iter()
         .find_map(|(name, value)| authorization_error(name, value));
-    let is_usual = |text: &str| {
+    let is_default_message = |text: &str| {
         code.and_then(authorization_message) == Some(text) || text.starts_with("Request Request(")
     };
     let members = members.iter().map(|(name, value)| {
@@ -284,7 +284,7 @@ fn normalize(json: &Json) -> Json {
             ("topicId", Json::Text(id)) if **id != Uuid::ZERO.to_string() => {
                 Json::Text("an id".into())
             }
-            ("errorMessage", Json::Text(text)) if is_usual(text) => Json::Null,
+            ("errorMessage", Json::Text(text)) if is_default_message(text) => Json::Null,
             _ => normalize(value),
         };
         (name.clone(), value)

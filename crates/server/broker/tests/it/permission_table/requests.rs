@@ -29,20 +29,20 @@ const PARTITION: i32 = 99;
 
 pub fn probe_all<N: Node>(table: &mut PermissionTable<'_, N>) {
     prepare(table);
-    records(table);
-    topics(table);
-    configs(table);
-    groups(table);
-    transactions(table);
-    cluster(table);
+    probe_produce(table);
+    probe_topics(table);
+    probe_configs(table);
+    probe_classic_groups(table);
+    probe_transactions(table);
+    probe_cluster(table);
     security::probe_all(table);
-    nodes(table);
+    probe_inter_node(table);
     shares::probe_all(table);
     by_id::probe_all(table);
     at_controllers::probe_all(table);
-    by_request::tokens(table);
+    by_request::probe_tokens(table);
     in_use::probe_all(table);
-    by_request::auto_creation(table);
+    by_request::probe_auto_creation(table);
 }
 
 fn create_topic<N: Node>(table: &mut PermissionTable<'_, N>, name: &'static str) {
@@ -85,14 +85,14 @@ fn prepare<N: Node>(table: &mut PermissionTable<'_, N>) {
         generation_id_or_member_epoch: -1,
         topics: vec![topic],
     });
-    let start = request_with!(InitProducerIdRequest {
+    let init_producer = request_with!(InitProducerIdRequest {
         transactional_id: Some(TRANSACTIONAL_ID.into()),
         transaction_timeout_ms: 60_000,
         producer_id: -1,
         producer_epoch: -1,
     });
     // Both coordinators are created on first lookup.
-    table.until(|table| {
+    table.retry_until(|table| {
         for (key_type, key) in [(0, GROUP), (1, TRANSACTIONAL_ID)] {
             let find = request_with!(FindCoordinatorRequest {
                 key_type: key_type,
@@ -101,7 +101,7 @@ fn prepare<N: Node>(table: &mut PermissionTable<'_, N>) {
             table.as_root(4, &find);
         }
         let committed = table.as_root(9, &commit).topics[0].partitions[0].error_code;
-        (committed == 0 && table.as_root(4, &start).error_code == 0).then_some(())
+        (committed == 0 && table.as_root(4, &init_producer).error_code == 0).then_some(())
     });
 }
 
@@ -121,7 +121,7 @@ fn batch(transactional: bool) -> Records {
     Records::Bytes(builder.build().to_bytes())
 }
 
-fn records<N: Node>(table: &mut PermissionTable<'_, N>) {
+fn probe_produce<N: Node>(table: &mut PermissionTable<'_, N>) {
     for transaction in [None, Some(TRANSACTIONAL_ID)] {
         let partition = produce_request::PartitionProduceData {
             index: PARTITION,
@@ -140,10 +140,10 @@ fn records<N: Node>(table: &mut PermissionTable<'_, N>) {
         let label = transaction.map_or("", |_| ", transactional");
         table.probe(label, 9, &request);
     }
-    reads(table);
+    probe_reads(table);
 }
 
-fn reads<N: Node>(table: &mut PermissionTable<'_, N>) {
+fn probe_reads<N: Node>(table: &mut PermissionTable<'_, N>) {
     for (label, topic, replica_id) in [
         ("", TOPIC, -1),
         (", no such topic", "t-none", -1),
@@ -194,10 +194,10 @@ fn reads<N: Node>(table: &mut PermissionTable<'_, N>) {
             topics: vec![topic]
         }),
     );
-    deletes(table);
+    probe_record_admin(table);
 }
 
-fn deletes<N: Node>(table: &mut PermissionTable<'_, N>) {
+fn probe_record_admin<N: Node>(table: &mut PermissionTable<'_, N>) {
     let partition = request_with!(delete_records_request::DeleteRecordsPartition {
         partition_index: PARTITION,
     });
@@ -226,7 +226,7 @@ fn deletes<N: Node>(table: &mut PermissionTable<'_, N>) {
     );
 }
 
-fn topics<N: Node>(table: &mut PermissionTable<'_, N>) {
+fn probe_topics<N: Node>(table: &mut PermissionTable<'_, N>) {
     let request = request_with!(MetadataRequest {
         topics: Some(Vec::new()),
         include_cluster_authorized_operations: true,
@@ -237,24 +237,24 @@ fn topics<N: Node>(table: &mut PermissionTable<'_, N>) {
         (", no such topic", Some("t-none")),
         (", all", None),
     ] {
-        let named = |name: &'static str| {
+        let topic_list = |name: &'static str| {
             vec![request_with!(metadata_request::MetadataRequestTopic {
                 name: Some(name.into())
             })]
         };
         let request = request_with!(MetadataRequest {
-            topics: name.map(named),
+            topics: name.map(topic_list),
             allow_auto_topic_creation: false,
             include_topic_authorized_operations: name == Some(TOPIC),
         });
         table.probe(label, 12, &request);
-        let named = |name: &'static str| {
+        let topic_list = |name: &'static str| {
             vec![request_with!(
                 describe_topic_partitions_request::TopicRequest { name: name.into() }
             )]
         };
         let request = request_with!(DescribeTopicPartitionsRequest {
-            topics: name.map(named).unwrap_or_default(),
+            topics: name.map(topic_list).unwrap_or_default(),
             response_partition_limit: 100,
         });
         table.probe(label, 0, &request);
@@ -278,7 +278,7 @@ fn topics<N: Node>(table: &mut PermissionTable<'_, N>) {
             topics: vec![topic],
             timeout_ms: 1000
         });
-        table.probe_after(label, 6, &request, |table| create_topic(table, "t-doomed"));
+        table.probe_with_setup(label, 6, &request, |table| create_topic(table, "t-doomed"));
     }
     let topic = request_with!(create_partitions_request::CreatePartitionsTopic {
         name: TOPIC.into(),
@@ -292,7 +292,7 @@ fn topics<N: Node>(table: &mut PermissionTable<'_, N>) {
     table.probe("", 3, &request);
 }
 
-fn configs<N: Node>(table: &mut PermissionTable<'_, N>) {
+fn probe_configs<N: Node>(table: &mut PermissionTable<'_, N>) {
     for (label, kind, name) in [
         (", topic", 2, TOPIC),
         (", broker", 4, "1"),
@@ -339,7 +339,7 @@ fn configs<N: Node>(table: &mut PermissionTable<'_, N>) {
     table.probe("", 1, &ListConfigResourcesRequest::default());
 }
 
-fn groups<N: Node>(table: &mut PermissionTable<'_, N>) {
+fn probe_classic_groups<N: Node>(table: &mut PermissionTable<'_, N>) {
     let member = || Str::from("no-member");
     let protocol = request_with!(join_group_request::JoinGroupRequestProtocol {
         name: "range".into()
@@ -371,7 +371,7 @@ fn groups<N: Node>(table: &mut PermissionTable<'_, N>) {
             member_id: member()
         }),
     );
-    let leaver = request_with!(leave_group_request::MemberIdentity {
+    let leaving_member = request_with!(leave_group_request::MemberIdentity {
         member_id: member()
     });
     table.probe(
@@ -379,13 +379,13 @@ fn groups<N: Node>(table: &mut PermissionTable<'_, N>) {
         5,
         &request_with!(LeaveGroupRequest {
             group_id: GROUP.into(),
-            members: vec![leaver]
+            members: vec![leaving_member]
         }),
     );
-    newer_groups(table);
+    probe_consumer_groups(table);
 }
 
-fn newer_groups<N: Node>(table: &mut PermissionTable<'_, N>) {
+fn probe_consumer_groups<N: Node>(table: &mut PermissionTable<'_, N>) {
     for (label, topic) in [("", None), (", to a topic", Some(TOPIC))] {
         let request = request_with!(ConsumerGroupHeartbeatRequest {
             group_id: "g-new".into(),
@@ -415,7 +415,7 @@ fn newer_groups<N: Node>(table: &mut PermissionTable<'_, N>) {
             groups_names: vec!["g-none".into()]
         }),
     );
-    offsets(table);
+    probe_offsets(table);
     for (label, key_type, key) in [
         (", group", 0, GROUP),
         (", transaction", 1, TRANSACTIONAL_ID),
@@ -429,7 +429,7 @@ fn newer_groups<N: Node>(table: &mut PermissionTable<'_, N>) {
     }
 }
 
-fn offsets<N: Node>(table: &mut PermissionTable<'_, N>) {
+fn probe_offsets<N: Node>(table: &mut PermissionTable<'_, N>) {
     let partition = request_with!(offset_commit_request::OffsetCommitRequestPartition {
         partition_index: PARTITION,
     });
@@ -477,7 +477,7 @@ fn offsets<N: Node>(table: &mut PermissionTable<'_, N>) {
     );
 }
 
-fn transactions<N: Node>(table: &mut PermissionTable<'_, N>) {
+fn probe_transactions<N: Node>(table: &mut PermissionTable<'_, N>) {
     for (label, id) in [("", None), (", transactional", Some(TRANSACTIONAL_ID))] {
         let request = request_with!(InitProducerIdRequest {
             transactional_id: id.map(Str::from),
@@ -525,10 +525,10 @@ fn transactions<N: Node>(table: &mut PermissionTable<'_, N>) {
         producer_id: 123_456,
     });
     table.probe("", 3, &request);
-    transaction_completion(table);
+    probe_txn_completion(table);
 }
 
-fn transaction_completion<N: Node>(table: &mut PermissionTable<'_, N>) {
+fn probe_txn_completion<N: Node>(table: &mut PermissionTable<'_, N>) {
     let partition = request_with!(txn_offset_commit_request::TxnOffsetCommitRequestPartition {
         partition_index: PARTITION,
     });
@@ -568,7 +568,7 @@ fn transaction_completion<N: Node>(table: &mut PermissionTable<'_, N>) {
     table.probe("", 1, &ListTransactionsRequest::default());
 }
 
-fn cluster<N: Node>(table: &mut PermissionTable<'_, N>) {
+fn probe_cluster<N: Node>(table: &mut PermissionTable<'_, N>) {
     let request = request_with!(DescribeClusterRequest {
         endpoint_type: 1,
         include_cluster_authorized_operations: true,
@@ -619,10 +619,10 @@ fn cluster<N: Node>(table: &mut PermissionTable<'_, N>) {
         2,
         &request_with!(AlterReplicaLogDirsRequest { dirs: vec![dir] }),
     );
-    cluster_membership(table);
+    probe_cluster_membership(table);
 }
 
-fn cluster_membership<N: Node>(table: &mut PermissionTable<'_, N>) {
+fn probe_cluster_membership<N: Node>(table: &mut PermissionTable<'_, N>) {
     let partition = request_with!(describe_quorum_request::PartitionData { partition_index: 0 });
     let topic = request_with!(describe_quorum_request::TopicData {
         topic_name: "__cluster_metadata".into(),
@@ -671,7 +671,7 @@ fn cluster_membership<N: Node>(table: &mut PermissionTable<'_, N>) {
 }
 
 /// The requests that other nodes send to a controller. Any cluster id in them is wrong.
-fn nodes<N: Node>(table: &mut PermissionTable<'_, N>) {
+fn probe_inter_node<N: Node>(table: &mut PermissionTable<'_, N>) {
     let wrong_cluster = || Some(Str::from("no-such-cluster"));
     let request = request_with!(VoteRequest {
         cluster_id: wrong_cluster()

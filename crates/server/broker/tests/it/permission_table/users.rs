@@ -91,8 +91,8 @@ impl TestUser {
 
 pub fn all_users() -> impl Iterator<Item = TestUser> {
     let grants = || GRANTS.iter().copied();
-    let single = [TestUser::NoGrants, TestUser::AllGrants].into_iter();
-    single
+    let baseline_users = [TestUser::NoGrants, TestUser::AllGrants].into_iter();
+    baseline_users
         .chain(grants().map(TestUser::Only))
         .chain(grants().map(TestUser::AllBut))
 }

@@ -7,20 +7,20 @@ use milena_base::ErrorCode;
 use milena_disk::{Op, SimDisk};
 
 use super::*;
-use crate::keys::{OTHER_BROKER, LONG_SESSION_CONFIG, create_at, register_other, timed};
+use crate::keys::{OTHER_BROKER, LONG_SESSION_CONFIG, create_topic_on, register_other_broker, timed_request};
 
 const STATE_TOPIC: &str = "__share_group_state";
 const RENEW: i8 = 4;
 
 /// A group with these configs on the topic `t`, and its member.
-fn member(node: &mut TestNode, configs: &[(&'static str, &'static str)]) -> Member {
-    let topic = create(node, "t", &[]);
+fn connect_member(node: &mut TestNode, configs: &[(&'static str, &'static str)]) -> Member {
+    let topic = create_topic(node, "t", &[]);
     init_group(node, topic, configs);
     Member::connect(node, "a", topic)
 }
 
 /// Accepts this many records one by one.
-fn accept(node: &mut TestNode, member: &mut Member, count: i64) {
+fn accept_records(node: &mut TestNode, member: &mut Member, count: i64) {
     produce(node, "t", count as usize);
     assert_eq!(member.fetch(node, &[], 100), [(0, count - 1, 1)]);
     for offset in 0..count {
@@ -29,15 +29,15 @@ fn accept(node: &mut TestNode, member: &mut Member, count: i64) {
 }
 
 /// Rejects a record and waits for its dead letter to be written.
-fn reject_one(node: &mut TestNode, member: &mut Member) {
+fn reject_one_record(node: &mut TestNode, member: &mut Member) {
     produce(node, "t", 1);
     assert_eq!(member.fetch(node, &[], 5), [(0, 0, 1)]);
     assert_eq!(member.acknowledge(node, 0, 0, REJECT), 0);
-    node.advance(5000);
+    node.advance_ms(5000);
 }
 
 /// The records of the coordinator's topic: `S` for a snapshot, `u` for an update.
-fn stored(node: &mut TestNode) -> String {
+fn stored_record_kinds(node: &mut TestNode) -> String {
     let kind = |record: Record| match record.key.expect("a key")[1] {
         0 => 'S',
         _ => 'u',
@@ -57,13 +57,13 @@ fn broker_configs_limit_record_locks_and_their_duration() {
         "group.share.partition.max.record.locks=100\n\
          group.share.record.lock.duration.ms=20000",
     );
-    let mut member = member(&mut node, &[]);
+    let mut member = connect_member(&mut node, &[]);
     produce(&mut node, "t", 100);
     produce(&mut node, "t", 1);
     assert_eq!(member.fetch(&mut node, &[], 100), [(0, 99, 1)]);
-    node.advance(19_000);
+    node.advance_ms(19_000);
     assert_eq!(member.fetch(&mut node, &[], 100), []);
-    node.advance(2000);
+    node.advance_ms(2000);
     assert_eq!(member.fetch(&mut node, &[], 100), [(0, 99, 2)]);
 }
 
@@ -71,7 +71,7 @@ fn broker_configs_limit_record_locks_and_their_duration() {
 fn a_group_may_forbid_to_renew_locks() {
     for (value, is_renewed) in [("true", true), ("false", false)] {
         let mut node = start();
-        let mut member = member(&mut node, &[("share.renew.acknowledge.enable", value)]);
+        let mut member = connect_member(&mut node, &[("share.renew.acknowledge.enable", value)]);
         produce(&mut node, "t", 1);
         assert_eq!(member.fetch(&mut node, &[], 5), [(0, 0, 1)]);
         let mut request = member.request(&[(0, 0, RENEW)], 0);
@@ -86,7 +86,7 @@ fn a_group_may_forbid_to_renew_locks() {
 fn read_committed_hides_open_transactions() {
     for (level, expected) in [("read_uncommitted", 1), ("read_committed", 0)] {
         let mut node = start_with("transaction.partition.verification.enable=false");
-        let mut member = member(&mut node, &[("share.isolation.level", level)]);
+        let mut member = connect_member(&mut node, &[("share.isolation.level", level)]);
         let builder = BatchBuilder::new(Codec::NONE);
         let mut builder = builder.producer(7, 0, 0).transactional(true);
         let record = NewRecord {
@@ -101,21 +101,21 @@ fn read_committed_hides_open_transactions() {
 
 #[test]
 fn dead_letters_go_only_to_topics_that_enable_them() {
-    for (name, is_open, letters) in [
+    for (name, is_enabled, expected_count) in [
         ("dead.t", "true", 1),
         ("dead.t", "false", 0),
         ("dlq.t", "true", 0),
     ] {
         let mut node = start_with("errors.deadletterqueue.topic.name.prefix=dead.");
-        create(
+        create_topic(
             &mut node,
             name,
-            &[("errors.deadletterqueue.group.enable", is_open)],
+            &[("errors.deadletterqueue.group.enable", is_enabled)],
         );
-        let mut member = member(&mut node, &[("errors.deadletterqueue.topic.name", name)]);
-        reject_one(&mut node, &mut member);
+        let mut member = connect_member(&mut node, &[("errors.deadletterqueue.topic.name", name)]);
+        reject_one_record(&mut node, &mut member);
         let written = batches(fetch_bytes(&mut node, name)).count();
-        assert_eq!(written, letters, "{name} {is_open}");
+        assert_eq!(written, expected_count, "{name} {is_enabled}");
     }
 }
 
@@ -124,8 +124,8 @@ fn a_dead_letter_topic_is_auto_created_only_if_enabled() {
     for is_allowed in [true, false] {
         let key = format!("errors.deadletterqueue.auto.create.topics.enable={is_allowed}");
         let mut node = start_with(&key);
-        let mut member = member(&mut node, &[("errors.deadletterqueue.topic.name", "dlq.t")]);
-        reject_one(&mut node, &mut member);
+        let mut member = connect_member(&mut node, &[("errors.deadletterqueue.topic.name", "dlq.t")]);
+        reject_one_record(&mut node, &mut member);
         let topic_id = node.parts.broker.view.topic_id("dlq.t");
         assert_eq!(topic_id.is_some(), is_allowed);
     }
@@ -137,7 +137,7 @@ fn a_groups_assignment_interval_lies_between_the_brokers_bounds() {
         "group.share.min.assignment.interval.ms=500\n\
          group.share.max.assignment.interval.ms=2000",
     );
-    let is_accepted = |value| configure(&mut node, &[("share.assignment.interval.ms", value)]) == 0;
+    let is_accepted = |value| configure_group(&mut node, &[("share.assignment.interval.ms", value)]) == 0;
     let accepted = ["499", "500", "2000", "2001"].map(is_accepted);
     assert_eq!(accepted, [false, true, true, false]);
 }
@@ -148,12 +148,12 @@ fn snapshots_are_written_by_update_count_and_for_cold_partitions() {
         "share.coordinator.snapshot.update.records.per.snapshot=3\n\
          share.coordinator.cold.partition.snapshot.interval.ms=20000",
     );
-    let mut member = member(&mut node, &[]);
-    accept(&mut node, &mut member, 9);
-    let before = stored(&mut node);
+    let mut member = connect_member(&mut node, &[]);
+    accept_records(&mut node, &mut member, 9);
+    let before = stored_record_kinds(&mut node);
     assert!(before.contains("SuuuSuuuS"), "{before}");
-    node.advance(41_000);
-    assert_eq!(stored(&mut node), before + "S");
+    node.advance_ms(41_000);
+    assert_eq!(stored_record_kinds(&mut node), before + "S");
 }
 
 #[test]
@@ -162,15 +162,15 @@ fn the_state_topic_is_pruned_at_the_configured_interval() {
         "share.coordinator.snapshot.update.records.per.snapshot=3\n\
          share.coordinator.state.topic.prune.interval.ms=20000",
     );
-    let mut member = member(&mut node, &[]);
-    accept(&mut node, &mut member, 9);
+    let mut member = connect_member(&mut node, &[]);
+    accept_records(&mut node, &mut member, 9);
     let fetch_error = |node: &mut TestNode| {
         let request = fetch_request_for(node, STATE_TOPIC);
         let connection = node.connect();
         node.request(connection, 13, &request).responses[0].partitions[0].error_code
     };
     assert_eq!(fetch_error(&mut node), 0);
-    node.advance(21_000);
+    node.advance_ms(21_000);
     assert_eq!(fetch_error(&mut node), ErrorCode::OffsetOutOfRange.code());
 }
 
@@ -180,7 +180,7 @@ fn the_state_topic_uses_the_configured_codec_and_segment_size() {
         "share.coordinator.state.topic.compression.codec=3\n\
          share.coordinator.state.topic.segment.bytes=2000000",
     );
-    member(&mut node, &[]);
+    connect_member(&mut node, &[]);
     // The codec is in the lowest bits of a batch's attributes.
     assert_eq!(fetch_bytes(&mut node, STATE_TOPIC)[22] & 7, 3);
     let image = node.parts.broker.view.image();
@@ -192,11 +192,11 @@ fn the_state_topic_uses_the_configured_codec_and_segment_size() {
 #[test]
 fn a_state_write_times_out_as_configured() {
     let mut node = start_with(&format!("{LONG_SESSION_CONFIG}share.coordinator.write.timeout.ms=1500"));
-    register_other(&mut node, true);
-    create_at(&mut node, "t", 1, &[1]);
-    create_at(&mut node, STATE_TOPIC, 1, &[1, OTHER_BROKER]);
+    register_other_broker(&mut node, true);
+    create_topic_on(&mut node, "t", 1, &[1]);
+    create_topic_on(&mut node, STATE_TOPIC, 1, &[1, OTHER_BROKER]);
     let topic = node.parts.broker.view.topic_id("t").expect("it is there");
-    let (response, elapsed_ms) = timed(&mut node, 0, &initialization(topic));
+    let (response, elapsed_ms) = timed_request(&mut node, 0, &initialize_state_request(topic));
     let timeout_code = ErrorCode::CoordinatorNotAvailable.code();
     assert_eq!(
         (response.results[0].partitions[0].error_code, elapsed_ms),
@@ -213,10 +213,10 @@ fn state_is_loaded_with_the_configured_buffer_size() {
     };
     let disk = SimDisk::new(1);
     let mut node = start_on(&disk, "");
-    let mut member = member(&mut node, &[]);
-    accept(&mut node, &mut member, UPDATE_COUNT);
+    let mut member = connect_member(&mut node, &[]);
+    accept_records(&mut node, &mut member, UPDATE_COUNT);
     drop(node);
-    let [single, together] = [1, 1 << 20].map(|bytes| {
+    let [small_buffer_reads, large_buffer_reads] = [1, 1 << 20].map(|bytes| {
         let disk = disk.fork(1);
         start_on(
             &disk,
@@ -225,7 +225,7 @@ fn state_is_loaded_with_the_configured_buffer_size() {
         disk.calls(Op::Read)
     });
     assert!(
-        single >= together + UPDATE_COUNT as u64 - 1,
-        "{single} reads, {together}"
+        small_buffer_reads >= large_buffer_reads + UPDATE_COUNT as u64 - 1,
+        "{small_buffer_reads} reads, {large_buffer_reads}"
     );
 }

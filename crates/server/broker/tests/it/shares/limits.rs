@@ -25,9 +25,9 @@ fn produce_values(node: &mut TestNode, sizes: &[usize]) {
 /// Rejects all records of these batches at once, and returns the size of each dead letter's value.
 fn dead_letter_sizes(message_bytes_max: &'static str, sizes: &[&[usize]]) -> Vec<Option<usize>> {
     let mut node = start();
-    let topic = create(&mut node, "t", &[]);
+    let topic = create_topic(&mut node, "t", &[]);
     let enable = ("errors.deadletterqueue.group.enable", "true");
-    create(
+    create_topic(
         &mut node,
         "dlq.t",
         &[enable, ("max.message.bytes", message_bytes_max)],
@@ -44,7 +44,7 @@ fn dead_letter_sizes(message_bytes_max: &'static str, sizes: &[&[usize]]) -> Vec
     let fetches = sizes.iter().flat_map(|_| member.fetch(&mut node, &[], 100));
     let (_, last, _) = fetches.last().unwrap();
     assert_eq!(member.acknowledge(&mut node, 0, last, REJECT), 0);
-    node.advance(5000);
+    node.advance_ms(5000);
 
     let (connection, mut request) = (node.connect(), fetch_request_for(&node, "dlq.t"));
     request.max_bytes = 8 << 20;
@@ -78,7 +78,7 @@ fn only_the_record_that_is_too_large_for_a_dead_letter_loses_its_value() {
 #[test]
 fn a_released_record_returns_although_no_worker_stays_for_the_whole_delay() {
     let mut node = start();
-    let topic = create(&mut node, "t", &[]);
+    let topic = create_topic(&mut node, "t", &[]);
     init_group(&mut node, topic, &[("share.release.delay.ms", "10000")]);
     produce(&mut node, "t", 1);
     let mut first = Member::connect(&mut node, "a", topic);
@@ -86,7 +86,7 @@ fn a_released_record_returns_although_no_worker_stays_for_the_whole_delay() {
     assert_eq!(first.acknowledge(&mut node, 0, 0, RELEASE), 0);
     node.disconnect(first.connection);
     for expected in [vec![], vec![], vec![(0, 0, 2)]] {
-        node.advance(4000);
+        node.advance_ms(4000);
         let mut member = Member::connect(&mut node, "b", topic);
         assert_eq!(member.fetch(&mut node, &[], 5), expected);
         node.disconnect(member.connection);
@@ -96,9 +96,9 @@ fn a_released_record_returns_although_no_worker_stays_for_the_whole_delay() {
 #[test]
 fn one_fetch_of_a_single_record_gets_past_many_delayed_ones() {
     let mut node = start();
-    let topic = create(&mut node, "t", &[]);
+    let topic = create_topic(&mut node, "t", &[]);
     init_group(&mut node, topic, &[("share.not.before.max.ms", "86400000")]);
-    (0..60).for_each(|_| produce_with(&mut node, "t", 1000, FAR_FUTURE_HEADER));
+    (0..60).for_each(|_| produce_with_header(&mut node, "t", 1000, FAR_FUTURE_HEADER));
     produce(&mut node, "t", 1);
     let mut member = Member::connect(&mut node, "a", topic);
     assert_eq!(member.fetch(&mut node, &[], 1), [(60_000, 60_000, 1)]);
@@ -109,10 +109,10 @@ fn delivery_pauses_at_the_message_limit_of_the_state_topic_and_resumes() {
     let mut node = start_with(
         "message.max.bytes=1000\nshare.coordinator.snapshot.update.records.per.snapshot=3",
     );
-    let topic = create(&mut node, "t", &[]);
+    let topic = create_topic(&mut node, "t", &[]);
     init_group(&mut node, topic, &[("share.not.before.max.ms", "20000")]);
     for _ in 0..50 {
-        produce_with(&mut node, "t", 1, FAR_FUTURE_HEADER);
+        produce_with_header(&mut node, "t", 1, FAR_FUTURE_HEADER);
         produce(&mut node, "t", 1);
     }
     let mut member = Member::connect(&mut node, "a", topic);
@@ -131,7 +131,7 @@ fn delivery_pauses_at_the_message_limit_of_the_state_topic_and_resumes() {
                 .map(|(first, last, _)| last - first + 1)
                 .sum::<i64>();
         }
-        node.advance(21_000);
+        node.advance_ms(21_000);
         accepted
     };
     let before_pause = accept_all(&mut node);
@@ -145,7 +145,7 @@ fn delivery_pauses_at_the_message_limit_of_the_state_topic_and_resumes() {
 #[test]
 fn a_deleted_topic_is_closed_although_a_worker_holds_a_record() {
     let mut node = start();
-    let (topic, other) = (create(&mut node, "t", &[]), create(&mut node, "u", &[]));
+    let (topic, other) = (create_topic(&mut node, "t", &[]), create_topic(&mut node, "u", &[]));
     init_group(&mut node, topic, &[]);
     init_group(&mut node, other, &[]);
     // The fetch waits for both topics, so it stays in the other one's queue after it is answered.
@@ -180,7 +180,7 @@ fn a_deleted_topic_is_closed_although_a_worker_holds_a_record() {
         node.request(connection, 5, &request).responses[0].error_code,
         0
     );
-    node.advance(1000);
+    node.advance_ms(1000);
     assert_eq!(log.strong_count(), 0);
 }
 
@@ -189,8 +189,8 @@ fn a_deleted_topic_is_closed_although_a_worker_holds_a_record() {
 fn requests_with_very_many_topics_and_partitions_get_one_result_for_each() {
     const ELEMENT_COUNT: i32 = 50_000;
     let mut node = start();
-    let unknown = |number: i32| Uuid((1000 + number as u128).to_be_bytes());
-    let topics = (0..ELEMENT_COUNT).map(|number| (unknown(number), 0..if number == 0 { ELEMENT_COUNT } else { 1 }));
+    let unknown_topic_id = |number: i32| Uuid((1000 + number as u128).to_be_bytes());
+    let topics = (0..ELEMENT_COUNT).map(|number| (unknown_topic_id(number), 0..if number == 0 { ELEMENT_COUNT } else { 1 }));
     let mut member = Member::connect(&mut node, "a", Uuid::ONE);
     let mut request = member.request(&[], 5);
     let fetched = topics

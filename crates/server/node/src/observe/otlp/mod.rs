@@ -24,9 +24,9 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 const CONTENT_TYPE: &str = "application/x-protobuf";
 
 /// Pushes periodically until the node stops.
-pub async fn watch(node: Arc<NodeContext>) {
-    let node = node.broker.view.node().0.to_string();
-    let settings = match Settings::read(&|name| std::env::var(name).ok(), &node) {
+pub async fn export_periodically(node: Arc<NodeContext>) {
+    let node_id = node.broker.view.node().0.to_string();
+    let settings = match Settings::read(&|name| std::env::var(name).ok(), &node_id) {
         Ok(Some(settings)) => Arc::new(settings),
         Ok(None) => return,
         Err(reason) => return warn!("the OTLP export is disabled: {reason}"),
@@ -37,23 +37,23 @@ pub async fn watch(node: Arc<NodeContext>) {
         ..Options::default()
     });
     let started = node.clock.now().wall;
-    let failures = LogLimit::new(1, WhenFull::Log);
-    let mut due = Instant::now();
+    let failure_log_limit = LogLimit::new(1, WhenFull::Log);
+    let mut next_push_at = Instant::now();
     loop {
-        due = (due + settings.interval).max(Instant::now());
-        sleep_until(due).await;
-        let (task_node, target) = (node.clone(), settings.clone());
-        let push = spawn_blocking(move || collect(&task_node, &target, started)).await;
+        next_push_at = (next_push_at + settings.interval).max(Instant::now());
+        sleep_until(next_push_at).await;
+        let (task_node, task_settings) = (node.clone(), settings.clone());
+        let pending_bodies = spawn_blocking(move || collect_request_bodies(&task_node, &task_settings, started)).await;
         // A panic has already been logged, and the next collection may succeed.
-        let mut push = push.unwrap_or_default();
-        let next = due + settings.interval;
-        while let Err(reason) = send(&client, &mut push, &settings).await {
-            if let Some(count) = failures.count((), node.clock.now().mono) {
-                let target = settings.url.authority();
-                warn!(count, "metrics can't be sent to {target}: {reason}");
+        let mut pending_bodies = pending_bodies.unwrap_or_default();
+        let following_push_at = next_push_at + settings.interval;
+        while let Err(reason) = send(&client, &mut pending_bodies, &settings).await {
+            if let Some(count) = failure_log_limit.count((), node.clock.now().mono) {
+                let task_settings = settings.url.authority();
+                warn!(count, "metrics can't be sent to {task_settings}: {reason}");
             }
             // The next push supersedes this one.
-            if push.is_empty() || Instant::now() + RETRY_INTERVAL >= next {
+            if pending_bodies.is_empty() || Instant::now() + RETRY_INTERVAL >= following_push_at {
                 break;
             }
             sleep(RETRY_INTERVAL).await;
@@ -64,7 +64,7 @@ pub async fn watch(node: Arc<NodeContext>) {
 /// The request bodies of one push, in order.
 type RequestBodies = VecDeque<Bytes>;
 
-fn collect(node: &NodeContext, settings: &Settings, started: Timestamp) -> RequestBodies {
+fn collect_request_bodies(node: &NodeContext, settings: &Settings, started: Timestamp) -> RequestBodies {
     let now = node.clock.now();
     let mut export = Export::new(&settings.resource, started, now.wall);
     export_metrics(node, Vec::new(), &mut export);
@@ -78,8 +78,8 @@ fn collect(node: &NodeContext, settings: &Settings, started: Timestamp) -> Reque
 }
 
 /// Sends the remaining requests of a push, dropping those that the collector accepts or permanently rejects.
-async fn send(client: &Client, push: &mut RequestBodies, settings: &Settings) -> Result<(), String> {
-    while let Some(body) = push.front() {
+async fn send(client: &Client, pending_bodies: &mut RequestBodies, settings: &Settings) -> Result<(), String> {
+    while let Some(body) = pending_bodies.front() {
         let mut request = Request::new(Method::POST, settings.url.clone())
             .header("Content-Type", CONTENT_TYPE)
             .body(body.clone())
@@ -95,10 +95,10 @@ async fn send(client: &Client, push: &mut RequestBodies, settings: &Settings) ->
         // Only the status matters. Reading the body lets the next request reuse the connection.
         let _ = response.bytes().await;
         match status {
-            200..300 => drop(push.pop_front()),
+            200..300 => drop(pending_bodies.pop_front()),
             429 | 502..=504 => return Err(format!("it responded with status {status}")),
             _ => {
-                push.clear();
+                pending_bodies.clear();
                 return Err(format!("it rejected them with status {status}"));
             }
         }

@@ -27,23 +27,23 @@ pub struct Settings {
 type EnvLookup<'a> = &'a dyn Fn(&str) -> Option<String>;
 
 impl Settings {
-    /// Returns `None` if there is no endpoint or exporting is disabled. `node` identifies this node.
-    pub fn read(variable: EnvLookup<'_>, node: &str) -> Result<Option<Settings>, String> {
-        let variable = |name: &str| variable(name).filter(|value| !value.trim().is_empty());
+    /// Returns `None` if there is no endpoint or exporting is disabled. `node_id` identifies this node.
+    pub fn read(env_var: EnvLookup<'_>, node_id: &str) -> Result<Option<Settings>, String> {
+        let env_var = |name: &str| env_var(name).filter(|value| !value.trim().is_empty());
         // A metrics-specific variable takes precedence over the general one.
         let metrics_variable = |name: &str| {
-            let specific = variable(&format!("OTEL_EXPORTER_OTLP_METRICS_{name}"));
-            specific.or_else(|| variable(&format!("OTEL_EXPORTER_OTLP_{name}")))
+            let specific = env_var(&format!("OTEL_EXPORTER_OTLP_METRICS_{name}"));
+            specific.or_else(|| env_var(&format!("OTEL_EXPORTER_OTLP_{name}")))
         };
         let equals = |name: &str, expected: &str| {
-            variable(name).is_some_and(|value| value.trim().eq_ignore_ascii_case(expected))
+            env_var(name).is_some_and(|value| value.trim().eq_ignore_ascii_case(expected))
         };
         if equals("OTEL_SDK_DISABLED", "true") || equals("OTEL_METRICS_EXPORTER", "none") {
             return Ok(None);
         }
-        let specific = variable("OTEL_EXPORTER_OTLP_METRICS_ENDPOINT");
+        let specific = env_var("OTEL_EXPORTER_OTLP_METRICS_ENDPOINT");
         let general =
-            || variable("OTEL_EXPORTER_OTLP_ENDPOINT").map(|base| with_metrics_path(&base));
+            || env_var("OTEL_EXPORTER_OTLP_ENDPOINT").map(|base| with_metrics_path(&base));
         let Some(endpoint) = specific.or_else(general) else {
             return Ok(None);
         };
@@ -62,7 +62,7 @@ impl Settings {
                 .map_err(|_| format!("{name}={text} is not a number of milliseconds")),
         };
         let interval = "OTEL_METRIC_EXPORT_INTERVAL";
-        let interval = millis(interval, variable(interval), DEFAULT_INTERVAL_MS)?;
+        let interval = millis(interval, env_var(interval), DEFAULT_INTERVAL_MS)?;
         let timeout = millis(
             "OTEL_EXPORTER_OTLP_TIMEOUT",
             metrics_variable("TIMEOUT"),
@@ -74,7 +74,7 @@ impl Settings {
             headers: parse_headers(&headers)?,
             interval: Duration::from_millis(interval.max(INTERVAL_MS_MIN)),
             timeout: Duration::from_millis(timeout.max(1)),
-            resource: resource(&variable, node)?,
+            resource: resource(&env_var, node_id)?,
         }))
     }
 }
@@ -97,7 +97,7 @@ fn tls(certificate: Option<String>) -> Tls {
 
 /// Parses comma-separated `name=value` pairs with percent-encoded values. Errors do not quote the input, which may be a
 /// secret.
-fn pairs(name: &str, text: &str) -> Result<Vec<(String, String)>, String> {
+fn parse_pairs(name: &str, text: &str) -> Result<Vec<(String, String)>, String> {
     let pairs = text.split(',').filter(|pair| !pair.trim().is_empty());
     let pairs = pairs.map(|pair| {
         let (key, value) = pair.split_once('=')?;
@@ -110,12 +110,12 @@ fn pairs(name: &str, text: &str) -> Result<Vec<(String, String)>, String> {
 fn parse_headers(headers: &str) -> Result<Vec<(String, Secret)>, String> {
     const VARIABLE_NAME: &str = "OTEL_EXPORTER_OTLP_HEADERS";
     let mut parsed = Vec::new();
-    for (name, value) in pairs(VARIABLE_NAME, headers)? {
-        let is_name = !name.is_empty()
+    for (name, value) in parse_pairs(VARIABLE_NAME, headers)? {
+        let is_valid_name = !name.is_empty()
             && name
                 .bytes()
                 .all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
-        if !is_name || value.contains(|c: char| c.is_control()) {
+        if !is_valid_name || value.contains(|c: char| c.is_control()) {
             return Err(format!("{VARIABLE_NAME} has an invalid header name or value"));
         }
         parsed.push((name, value.into()));
@@ -123,16 +123,16 @@ fn parse_headers(headers: &str) -> Result<Vec<(String, Secret)>, String> {
     Ok(parsed)
 }
 
-fn resource(variable: EnvLookup<'_>, node: &str) -> Result<Resource, String> {
+fn resource(env_var: EnvLookup<'_>, node_id: &str) -> Result<Resource, String> {
     const VARIABLE_NAME: &str = "OTEL_RESOURCE_ATTRIBUTES";
-    let mut attributes = pairs(VARIABLE_NAME, &variable(VARIABLE_NAME).unwrap_or_default())?;
-    if let Some(name) = variable("OTEL_SERVICE_NAME") {
+    let mut attributes = parse_pairs(VARIABLE_NAME, &env_var(VARIABLE_NAME).unwrap_or_default())?;
+    if let Some(name) = env_var("OTEL_SERVICE_NAME") {
         attributes.retain(|(key, _)| key != "service.name");
         attributes.push(("service.name".into(), name));
     }
     let defaults = [
         ("service.name", "milena"),
-        ("service.instance.id", node),
+        ("service.instance.id", node_id),
         ("service.version", env!("CARGO_PKG_VERSION")),
     ];
     for (key, value) in defaults {

@@ -54,7 +54,7 @@ pub fn process(started: Timestamp) -> ProcessStats {
     let kilobytes = |key| field(&status, key).map(|kilobytes| kilobytes * 1024);
     let files = fs::read_dir("/proc/self/fd").ok();
     ProcessStats {
-        started,
+        started_at: started,
         cpu_seconds: cpu_time(Path::new("/proc/self")).map(|time| time.as_secs_f64()),
         threads: field(&status, "Threads:"),
         // Exclude the descriptor of the directory itself.

@@ -56,7 +56,7 @@ pub fn open_files_max(limit: Rlimit) -> Option<u64> {
 pub fn process(started: Timestamp) -> ProcessStats {
     let files = fs::read_dir("/dev/fd").ok();
     ProcessStats {
-        started,
+        started_at: started,
         cpu_seconds: cpu_seconds(),
         // Exclude the descriptor of the directory itself.
         open_files: files.map(|files| files.count().saturating_sub(1) as u64),

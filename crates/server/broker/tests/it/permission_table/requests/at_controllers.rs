@@ -6,7 +6,7 @@ use super::super::{Node, PermissionTable};
 use super::TOPIC;
 
 pub fn probe_all<N: Node>(table: &mut PermissionTable<'_, N>) {
-    topics(table);
+    probe_topics(table);
     let resource = request_with!(describe_configs_request::DescribeConfigsResource {
         resource_type: 4,
         resource_name: "1".into(),
@@ -46,10 +46,10 @@ pub fn probe_all<N: Node>(table: &mut PermissionTable<'_, N>) {
         voter_id: 99
     });
     table.probe_controllers("", 0, &request);
-    others(table);
+    probe_controller_only_apis(table);
 }
 
-fn others<N: Node>(table: &mut PermissionTable<'_, N>) {
+fn probe_controller_only_apis<N: Node>(table: &mut PermissionTable<'_, N>) {
     let request = request_with!(ControllerRegistrationRequest { controller_id: 99 });
     table.probe_controllers("", 0, &request);
     let request = request_with!(UnregisterControllerRequest { controller_id: 99 });
@@ -57,7 +57,7 @@ fn others<N: Node>(table: &mut PermissionTable<'_, N>) {
     table.probe_controllers("", 0, &EnvelopeRequest::default());
 }
 
-fn topics<N: Node>(table: &mut PermissionTable<'_, N>) {
+fn probe_topics<N: Node>(table: &mut PermissionTable<'_, N>) {
     let topic = request_with!(create_topics_request::CreatableTopic {
         name: "t-new".into(),
         num_partitions: 1,

@@ -12,24 +12,24 @@ pub fn probe_all<N: Node>(table: &mut PermissionTable<'_, N>) {
         (", by id", super::topic_id(table, TOPIC)),
         (", by an unknown id", unknown),
     ] {
-        records(table, label, id);
-        offsets(table, label, id);
+        probe_records(table, label, id);
+        probe_offsets(table, label, id);
         let topic = request_with!(metadata_request::MetadataRequestTopic { topic_id: id });
         let request = request_with!(MetadataRequest {
             topics: Some(vec![topic])
         });
         table.probe(label, 12, &request);
     }
-    table.probe(", by an unknown id", 6, &deletion(unknown));
+    table.probe(", by an unknown id", 6, &delete_request(unknown));
     // A broker may still have the topic that the previous user deleted.
     let mut deleted_id = Uuid::ZERO;
     table.probe_each::<DeleteTopicsRequest>(", by id", 6, |table, name, _| {
         create_topic(table, "t-doomed");
-        let id = table.until(|table| {
+        let id = table.retry_until(|table| {
             Some(super::topic_id(table, "t-doomed"))
                 .filter(|id| *id != Uuid::ZERO && *id != deleted_id)
         });
-        let response = table.as_user(name, 6, &deletion(id));
+        let response = table.as_user(name, 6, &delete_request(id));
         if response.responses[0].error_code == 0 {
             deleted_id = id;
         }
@@ -37,7 +37,7 @@ pub fn probe_all<N: Node>(table: &mut PermissionTable<'_, N>) {
     });
 }
 
-fn deletion(id: Uuid) -> DeleteTopicsRequest {
+fn delete_request(id: Uuid) -> DeleteTopicsRequest {
     let topic = request_with!(delete_topics_request::DeleteTopicState { topic_id: id });
     request_with!(DeleteTopicsRequest {
         topics: vec![topic],
@@ -45,7 +45,7 @@ fn deletion(id: Uuid) -> DeleteTopicsRequest {
     })
 }
 
-fn records<N: Node>(table: &mut PermissionTable<'_, N>, label: &str, id: Uuid) {
+fn probe_records<N: Node>(table: &mut PermissionTable<'_, N>, label: &str, id: Uuid) {
     let partition = produce_request::PartitionProduceData {
         index: PARTITION,
         records: Some(batch(false)),
@@ -75,7 +75,7 @@ fn records<N: Node>(table: &mut PermissionTable<'_, N>, label: &str, id: Uuid) {
     table.probe(label, 17, &request);
 }
 
-fn offsets<N: Node>(table: &mut PermissionTable<'_, N>, label: &str, id: Uuid) {
+fn probe_offsets<N: Node>(table: &mut PermissionTable<'_, N>, label: &str, id: Uuid) {
     let partition = request_with!(offset_commit_request::OffsetCommitRequestPartition {
         partition_index: PARTITION,
     });

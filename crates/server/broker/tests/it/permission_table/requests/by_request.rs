@@ -5,16 +5,16 @@ use milena_protocol::*;
 use super::super::{Node, PermissionTable};
 
 /// Requests about a token that `root` created on behalf of `other`.
-pub fn tokens<N: Node>(table: &mut PermissionTable<'_, N>) {
-    let for_other = request_with!(CreateDelegationTokenRequest {
+pub fn probe_tokens<N: Node>(table: &mut PermissionTable<'_, N>) {
+    let create_for_other = request_with!(CreateDelegationTokenRequest {
         owner_principal_type: Some("User".into()),
         owner_principal_name: Some("other".into()),
         max_lifetime_ms: -1,
     });
-    let hmac = table.as_root(3, &for_other).hmac;
-    let all = request_with!(DescribeDelegationTokenRequest { owners: None });
-    table.until(|table| table.as_root(3, &all).tokens.pop());
-    table.probe("", 3, &all);
+    let hmac = table.as_root(3, &create_for_other).hmac;
+    let describe_all = request_with!(DescribeDelegationTokenRequest { owners: None });
+    table.retry_until(|table| table.as_root(3, &describe_all).tokens.pop());
+    table.probe("", 3, &describe_all);
     let renewal = request_with!(RenewDelegationTokenRequest {
         hmac: hmac.clone(),
         renew_period_ms: -1,
@@ -25,14 +25,14 @@ pub fn tokens<N: Node>(table: &mut PermissionTable<'_, N>) {
         expiry_time_period_ms: 3_600_000,
     });
     table.probe("", 2, &expiry);
-    table.probe(", for another user", 3, &for_other);
+    table.probe(", for another user", 3, &create_for_other);
     // The broker has all of them once it has a later one.
-    let last = table.as_root(3, &for_other).token_id;
-    table.until(|table| {
-        let mut tokens = table.as_root(3, &all).tokens.into_iter();
-        tokens.find(|token| token.token_id == last)
+    let last_token_id = table.as_root(3, &create_for_other).token_id;
+    table.retry_until(|table| {
+        let mut tokens = table.as_root(3, &describe_all).tokens.into_iter();
+        tokens.find(|token| token.token_id == last_token_id)
     });
-    table.probe(", after those for another user", 3, &all);
+    table.probe(", after those for another user", 3, &describe_all);
     let own_token = request_with!(CreateDelegationTokenRequest {
         max_lifetime_ms: -1
     });
@@ -40,8 +40,8 @@ pub fn tokens<N: Node>(table: &mut PermissionTable<'_, N>) {
 }
 
 /// Each user requests a different new topic.
-pub fn auto_creation<N: Node>(table: &mut PermissionTable<'_, N>) {
-    table.probe_numbered(", with auto-creation", 12, |number| {
+pub fn probe_auto_creation<N: Node>(table: &mut PermissionTable<'_, N>) {
+    table.probe_per_user(", with auto-creation", 12, |number| {
         let topic = request_with!(metadata_request::MetadataRequestTopic {
             name: Some(Str::from(format!("t-auto-{number}")))
         });

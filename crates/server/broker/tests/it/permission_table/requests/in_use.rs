@@ -10,23 +10,23 @@ use super::{TOPIC, TRANSACTIONAL_ID};
 const MEMBER_ID: &str = "AAAAAAAAAAAAAAAAAAAAAg";
 
 pub fn probe_all<N: Node>(table: &mut PermissionTable<'_, N>) {
-    transaction(table);
-    consumer_group(table);
-    share_group(table);
-    streams_group(table);
-    regular_expressions(table);
-    fetch_sessions(table);
+    probe_open_transaction(table);
+    probe_consumer_group(table);
+    probe_share_group(table);
+    probe_streams_group(table);
+    probe_regex_subscriptions(table);
+    probe_fetch_sessions(table);
 }
 
-fn transaction<N: Node>(table: &mut PermissionTable<'_, N>) {
-    let start = request_with!(InitProducerIdRequest {
+fn probe_open_transaction<N: Node>(table: &mut PermissionTable<'_, N>) {
+    let init_producer = request_with!(InitProducerIdRequest {
         transactional_id: Some(TRANSACTIONAL_ID.into()),
         transaction_timeout_ms: 600_000,
         producer_id: -1,
         producer_epoch: -1,
     });
-    let producer = table.as_root(4, &start);
-    let add = |topic: &'static str| {
+    let producer = table.as_root(4, &init_producer);
+    let add_partition = |topic: &'static str| {
         let topic = request_with!(add_partitions_to_txn_request::AddPartitionsToTxnTopic {
             name: topic.into(),
             partitions: vec![0],
@@ -38,7 +38,7 @@ fn transaction<N: Node>(table: &mut PermissionTable<'_, N>) {
             v3_and_below_topics: vec![topic],
         })
     };
-    table.as_root(3, &add(TOPIC));
+    table.as_root(3, &add_partition(TOPIC));
     let request = request_with!(DescribeTransactionsRequest {
         transactional_ids: vec![TRANSACTIONAL_ID.into()]
     });
@@ -46,7 +46,7 @@ fn transaction<N: Node>(table: &mut PermissionTable<'_, N>) {
     table.probe_each::<AddPartitionsToTxnRequest>(
         ", an internal topic, by root",
         3,
-        |table, _, _| table.as_root(3, &add("__consumer_offsets")),
+        |table, _, _| table.as_root(3, &add_partition("__consumer_offsets")),
     );
 }
 
@@ -59,11 +59,11 @@ fn join_heartbeat(group: Str) -> ConsumerGroupHeartbeatRequest {
     })
 }
 
-fn consumer_group<N: Node>(table: &mut PermissionTable<'_, N>) {
+fn probe_consumer_group<N: Node>(table: &mut PermissionTable<'_, N>) {
     let group = || Str::from("g-consumers");
     let mut heartbeat = join_heartbeat(group());
     heartbeat.subscribed_topic_names = Some(vec![TOPIC.into()]);
-    table.until(|table| {
+    table.retry_until(|table| {
         let response = table.as_root(1, &heartbeat);
         heartbeat.member_epoch = response.member_epoch;
         response.assignment?.topic_partitions.pop()
@@ -78,14 +78,14 @@ fn consumer_group<N: Node>(table: &mut PermissionTable<'_, N>) {
     table.probe(", of the consumer protocol", 6, &request);
 }
 
-fn share_group<N: Node>(table: &mut PermissionTable<'_, N>) {
+fn probe_share_group<N: Node>(table: &mut PermissionTable<'_, N>) {
     let group = || Str::from("g-queue");
     let mut heartbeat = request_with!(ShareGroupHeartbeatRequest {
         group_id: group(),
         member_id: MEMBER_ID.into(),
         subscribed_topic_names: Some(vec![TOPIC.into()]),
     });
-    table.until(|table| {
+    table.retry_until(|table| {
         let response = table.as_root(1, &heartbeat);
         heartbeat.member_epoch = response.member_epoch;
         response.assignment?.topic_partitions.pop()
@@ -94,24 +94,24 @@ fn share_group<N: Node>(table: &mut PermissionTable<'_, N>) {
         group_ids: vec![group()]
     });
     table.probe(", with a member", 1, &request);
-    let all = request_with!(
+    let all_topics = request_with!(
         describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup {
             group_id: group(),
             topics: None,
         }
     );
-    let request = request_with!(DescribeShareGroupOffsetsRequest { groups: vec![all] });
+    let request = request_with!(DescribeShareGroupOffsetsRequest { groups: vec![all_topics] });
     table.probe(", all of a group with a member", 0, &request);
 }
 
-fn streams_group<N: Node>(table: &mut PermissionTable<'_, N>) {
+fn probe_streams_group<N: Node>(table: &mut PermissionTable<'_, N>) {
     let group = || Str::from("g-streams");
-    let part = request_with!(streams_group_heartbeat_request::Subtopology {
+    let subtopology = request_with!(streams_group_heartbeat_request::Subtopology {
         subtopology_id: "0".into(),
         source_topics: vec![TOPIC.into()],
     });
     let topology = request_with!(streams_group_heartbeat_request::Topology {
-        subtopologies: vec![part]
+        subtopologies: vec![subtopology]
     });
     let heartbeat = request_with!(StreamsGroupHeartbeatRequest {
         group_id: group(),
@@ -137,7 +137,7 @@ fn streams_group<N: Node>(table: &mut PermissionTable<'_, N>) {
 
 /// Each user subscribes by regular expression in a separate group. The assignment is recorded once the expression is
 /// resolved.
-fn regular_expressions<N: Node>(table: &mut PermissionTable<'_, N>) {
+fn probe_regex_subscriptions<N: Node>(table: &mut PermissionTable<'_, N>) {
     let label = ", by a regular expression";
     table.probe_each::<ConsumerGroupHeartbeatRequest>(label, 1, |table, name, number| {
         let group = Str::from(format!("g-regex-{number}"));
@@ -161,7 +161,7 @@ fn regular_expressions<N: Node>(table: &mut PermissionTable<'_, N>) {
 }
 
 /// Each user catches up with a topic in a session, and then all users are denied read access to it.
-fn fetch_sessions<N: Node>(table: &mut PermissionTable<'_, N>) {
+fn probe_fetch_sessions<N: Node>(table: &mut PermissionTable<'_, N>) {
     const REVOKED_TOPIC: &str = "t-revoked";
     super::create_topic(table, REVOKED_TOPIC);
     let partition = request_with!(fetch_request::FetchPartition {
@@ -171,16 +171,16 @@ fn fetch_sessions<N: Node>(table: &mut PermissionTable<'_, N>) {
         topic: REVOKED_TOPIC.into(),
         partitions: vec![partition],
     });
-    let opening = request_with!(FetchRequest {
+    let opening_fetch = request_with!(FetchRequest {
         replica_id: -1,
         session_epoch: 0,
         topics: vec![topic],
     });
     let code = |response: FetchResponse| response.responses[0].partitions[0].error_code;
-    let mut sessionless = opening.clone();
+    let mut sessionless = opening_fetch.clone();
     sessionless.session_epoch = -1;
-    table.until(|table| (code(table.as_user("everybody", 11, &sessionless)) == 0).then_some(()));
-    let next = |session_id, session_epoch| {
+    table.retry_until(|table| (code(table.as_user("everybody", 11, &sessionless)) == 0).then_some(()));
+    let incremental_fetch = |session_id, session_epoch| {
         request_with!(FetchRequest {
             replica_id: -1,
             session_id: session_id,
@@ -189,11 +189,11 @@ fn fetch_sessions<N: Node>(table: &mut PermissionTable<'_, N>) {
     };
     let mut sessions = Vec::new();
     for name in super::super::user_names() {
-        let id = table.as_user(&name, 11, &opening).session_id;
-        table.as_user(&name, 11, &next(id, 1));
+        let id = table.as_user(&name, 11, &opening_fetch).session_id;
+        table.as_user(&name, 11, &incremental_fetch(id, 1));
         sessions.push(id);
     }
-    let denial = create_acls_request::AclCreation {
+    let deny_acl = create_acls_request::AclCreation {
         resource_type: ResourceType::Topic.code(),
         resource_name: REVOKED_TOPIC.into(),
         resource_pattern_type: PatternType::Literal.code(),
@@ -202,14 +202,14 @@ fn fetch_sessions<N: Node>(table: &mut PermissionTable<'_, N>) {
         operation: AclOperation::Read.code(),
         permission_type: Permission::Deny.code(),
     };
-    let creations = vec![denial];
+    let creations = vec![deny_acl];
     table.as_root(3, &CreateAclsRequest { creations });
     let denied = ErrorCode::TopicAuthorizationFailed.code();
-    table.until(|table| {
+    table.retry_until(|table| {
         (code(table.as_user("everybody", 11, &sessionless)) == denied).then_some(())
     });
     let label = ", in a session from before a denial";
     table.probe_each::<FetchRequest>(label, 11, |table, name, number| {
-        table.as_user(name, 11, &next(sessions[number], 2))
+        table.as_user(name, 11, &incremental_fetch(sessions[number], 2))
     });
 }

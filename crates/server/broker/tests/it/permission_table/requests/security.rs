@@ -42,19 +42,19 @@ pub fn probe_all<N: Node>(table: &mut PermissionTable<'_, N>) {
             deletions: vec![deletion]
         }),
     );
-    acls(table);
+    probe_acls(table);
 }
 
-fn acls<N: Node>(table: &mut PermissionTable<'_, N>) {
-    let any = 1;
+fn probe_acls<N: Node>(table: &mut PermissionTable<'_, N>) {
+    let match_any = 1;
     let request = request_with!(DescribeAclsRequest {
         resource_type_filter: 2,
         resource_name_filter: Some("none".into()),
-        pattern_type_filter: any,
+        pattern_type_filter: match_any,
         principal_filter: None,
         host_filter: None,
-        operation: any,
-        permission_type: any,
+        operation: match_any,
+        permission_type: match_any,
     });
     table.probe("", 3, &request);
     let creation = create_acls_request::AclCreation {
@@ -76,11 +76,11 @@ fn acls<N: Node>(table: &mut PermissionTable<'_, N>) {
     let filter = delete_acls_request::DeleteAclsFilter {
         resource_type_filter: 2,
         resource_name_filter: Some("none".into()),
-        pattern_type_filter: any,
+        pattern_type_filter: match_any,
         principal_filter: None,
         host_filter: None,
-        operation: any,
-        permission_type: any,
+        operation: match_any,
+        permission_type: match_any,
     };
     table.probe(
         "",

@@ -9,7 +9,7 @@ use super::{PARTITION, TOPIC};
 const GROUP: &str = "g-shares";
 
 pub fn probe_all<N: Node>(table: &mut PermissionTable<'_, N>) {
-    members(table);
+    probe_heartbeats(table);
     let ids = || vec![Str::from(GROUP)];
     table.probe(
         "",
@@ -19,12 +19,12 @@ pub fn probe_all<N: Node>(table: &mut PermissionTable<'_, N>) {
     let request = request_with!(StreamsGroupDescribeRequest { group_ids: ids() });
     table.probe("", 0, &request);
     let id = super::topic_id(table, TOPIC);
-    fetches(table, id);
-    offsets(table);
-    states(table, id);
+    probe_fetches(table, id);
+    probe_offsets(table);
+    probe_state_apis(table, id);
 }
 
-fn members<N: Node>(table: &mut PermissionTable<'_, N>) {
+fn probe_heartbeats<N: Node>(table: &mut PermissionTable<'_, N>) {
     for (label, topic) in [("", None), (", to a topic", Some(TOPIC))] {
         let request = request_with!(ShareGroupHeartbeatRequest {
             group_id: GROUP.into(),
@@ -34,12 +34,12 @@ fn members<N: Node>(table: &mut PermissionTable<'_, N>) {
         });
         table.probe(label, 1, &request);
         let topology = topic.map(|topic| {
-            let part = request_with!(streams_group_heartbeat_request::Subtopology {
+            let subtopology = request_with!(streams_group_heartbeat_request::Subtopology {
                 subtopology_id: "0".into(),
                 source_topics: vec![topic.into()],
             });
             request_with!(streams_group_heartbeat_request::Topology {
-                subtopologies: vec![part]
+                subtopologies: vec![subtopology]
             })
         });
         let request = request_with!(StreamsGroupHeartbeatRequest {
@@ -52,8 +52,8 @@ fn members<N: Node>(table: &mut PermissionTable<'_, N>) {
     }
 }
 
-fn fetches<N: Node>(table: &mut PermissionTable<'_, N>, id: Uuid) {
-    table.probe_numbered("", 1, |number| {
+fn probe_fetches<N: Node>(table: &mut PermissionTable<'_, N>, id: Uuid) {
+    table.probe_per_user("", 1, |number| {
         let partition = request_with!(share_fetch_request::FetchPartition {
             partition_index: PARTITION
         });
@@ -77,7 +77,7 @@ fn fetches<N: Node>(table: &mut PermissionTable<'_, N>, id: Uuid) {
     table.probe("", 1, &request);
 }
 
-fn offsets<N: Node>(table: &mut PermissionTable<'_, N>) {
+fn probe_offsets<N: Node>(table: &mut PermissionTable<'_, N>) {
     let topic = request_with!(
         describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestTopic {
             topic_name: TOPIC.into(),
@@ -142,7 +142,7 @@ macro_rules! state {
     };
 }
 
-fn states<N: Node>(table: &mut PermissionTable<'_, N>, id: Uuid) {
+fn probe_state_apis<N: Node>(table: &mut PermissionTable<'_, N>, id: Uuid) {
     state!(
         table,
         id,
