@@ -258,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn a_frame_above_the_trusted_size_is_copied_only_a_few_times() {
+    fn a_frame_above_the_preallocated_size_is_copied_only_a_few_times() {
         let mut input = InputBuffer::new(100 << 20);
         input.buffer().put_i32(70 << 20);
         let (piece, mut capacities) = (vec![0; 1 << 20], Vec::new());

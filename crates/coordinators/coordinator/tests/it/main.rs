@@ -251,7 +251,7 @@ fn non_atomic_records_are_split_into_batches() {
 }
 
 #[test]
-fn the_follow_up_action_runs_before_the_next_request() {
+fn the_post_write_action_runs_before_the_next_request() {
     let mut harness = Harness::with_loaded_shard();
     let (put_id, _) = harness.dispatch(ToyOperation::PutThenAdd("a", 1));
     harness.report_appended(0);
@@ -282,7 +282,7 @@ fn the_follow_up_action_runs_before_the_next_request() {
 }
 
 #[test]
-fn follow_up_actions_run_in_order_and_before_queued_requests() {
+fn post_write_actions_run_in_order_and_before_queued_requests() {
     let mut harness = Harness::with_loaded_shard();
     for (offset, key) in [(0, "a"), (1, "b")] {
         harness.dispatch(ToyOperation::PutThenAdd(key, 1));
