@@ -78,8 +78,8 @@ async fn start_connection(stream: TcpStream, address: SocketAddr, listener: usiz
     };
     let permit = match permit {
         Ok(permit) => permit,
-        Err(AdmissionError::RateLimit(delay)) => return reject_after_delay(delay, stream, address, node),
-        Err(AdmissionError::OpenFileLimit) => {
+        Err(AdmissionError::RateExceeded(delay)) => return reject_after_delay(delay, stream, address, node),
+        Err(AdmissionError::TooManyOpenFiles) => {
             return log_accept_error(
                 node,
                 "the process has reached its limit of open files (ulimit -n)",
@@ -244,7 +244,7 @@ async fn wait_for_rate_limit(
 ) -> Result<(), AdmissionError> {
     let (connection_rates, now) = (&node.connection_rates, node.clock.now().mono);
     let throttle = connection_rates.record(address.ip(), listener, rates, now);
-    match throttle.map_err(AdmissionError::RateLimit)? {
+    match throttle.map_err(AdmissionError::RateExceeded)? {
         Duration::ZERO => {}
         delay => tokio::time::sleep(delay).await,
     }
@@ -256,7 +256,7 @@ async fn wait_for_capacity(
 ) -> Result<ConnectionPermit, AdmissionError> {
     loop {
         match admit() {
-            Err(AdmissionError::ConnectionLimit) => tokio::time::sleep(ACCEPT_BACKOFF).await,
+            Err(AdmissionError::TooManyConnections) => tokio::time::sleep(ACCEPT_BACKOFF).await,
             admitted => return admitted,
         }
     }

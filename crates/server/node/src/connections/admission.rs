@@ -75,13 +75,13 @@ const REJECTED_CONNECTIONS_MAX: usize = 1000;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AdmissionError {
     /// `max.connections.per.ip` is reached: the connection is closed.
-    PerIpLimit,
+    TooManyFromIp,
     /// `max.connections` is reached: the connection waits until another one closes.
-    ConnectionLimit,
+    TooManyConnections,
     /// The process has no file descriptors left: the connection is closed.
-    OpenFileLimit,
+    TooManyOpenFiles,
     /// The address exceeds its connection rate: the connection is closed after this delay.
-    RateLimit(Duration),
+    RateExceeded(Duration),
 }
 
 #[derive(Default)]
@@ -136,11 +136,11 @@ impl ConnectionAdmission {
     pub fn admit_on_controller_listener(&self, listener: usize, max: usize) -> Result<ConnectionPermit, AdmissionError> {
         let mut counts = self.counts();
         if self.is_out_of_files(&counts, true) {
-            return Err(AdmissionError::OpenFileLimit);
+            return Err(AdmissionError::TooManyOpenFiles);
         }
         let per_listener = counts.per_listener.entry(listener).or_default();
         if *per_listener >= max {
-            return Err(AdmissionError::ConnectionLimit);
+            return Err(AdmissionError::TooManyConnections);
         }
         *per_listener += 1;
         counts.controller_connections += 1;
@@ -170,15 +170,15 @@ impl ConnectionAdmission {
         let mut counts = self.counts();
         let per_address = counts.per_address.get(&address).copied().unwrap_or(0);
         if per_address >= limits.per_address {
-            return Err(AdmissionError::PerIpLimit);
+            return Err(AdmissionError::TooManyFromIp);
         }
         if self.is_out_of_files(&counts, limits.total.is_none()) {
-            return Err(AdmissionError::OpenFileLimit);
+            return Err(AdmissionError::TooManyOpenFiles);
         }
         let per_listener = counts.per_listener.get(&listener).copied().unwrap_or(0);
         let is_full = limits.total.is_some_and(|total| counts.total >= total);
         if is_full || per_listener >= limits.per_listener {
-            return Err(AdmissionError::ConnectionLimit);
+            return Err(AdmissionError::TooManyConnections);
         }
         counts.total += 1;
         counts.per_listener.insert(listener, per_listener + 1);
@@ -241,15 +241,15 @@ mod tests {
         let first = admission.admit(client, 0, &limits(Some(3)));
         let second = admission.admit(client, 0, &limits(Some(3)));
         let rejection = |address, total| admission.admit(address, 0, &limits(total)).err();
-        assert_eq!(rejection(client, Some(3)), Some(AdmissionError::PerIpLimit));
+        assert_eq!(rejection(client, Some(3)), Some(AdmissionError::TooManyFromIp));
         let third = admission.admit(other, 0, &limits(Some(3)));
-        assert_eq!(rejection(other, Some(3)), Some(AdmissionError::ConnectionLimit));
+        assert_eq!(rejection(other, Some(3)), Some(AdmissionError::TooManyConnections));
         assert_eq!(rejection(other, None), None, "a protected listener");
         let fourth = admission.admit(other, 0, &limits(None));
         let last = IpAddr::from([127, 0, 0, 3]);
         assert_eq!(
             rejection(last, None),
-            Some(AdmissionError::ConnectionLimit),
+            Some(AdmissionError::TooManyConnections),
             "a listener"
         );
         assert!(admission.admit(last, 1, &limits(None)).is_ok(), "another");
@@ -266,7 +266,7 @@ mod tests {
         let first = admission.admit_on_controller_listener(1, 1);
         assert!(first.is_ok());
         let rejection = admission.admit_on_controller_listener(1, 1).err();
-        assert_eq!(rejection, Some(AdmissionError::ConnectionLimit));
+        assert_eq!(rejection, Some(AdmissionError::TooManyConnections));
         drop(first);
         assert!(admission.admit_on_controller_listener(1, 1).is_ok());
     }
@@ -292,11 +292,11 @@ mod tests {
         let controller = admission.admit_on_controller_listener(1, usize::MAX);
         assert!(controller.is_ok());
         let rejection = admit(Some(usize::MAX)).err();
-        assert_eq!(rejection, Some(AdmissionError::OpenFileLimit));
+        assert_eq!(rejection, Some(AdmissionError::TooManyOpenFiles));
         let node = admit(None);
         assert!(node.is_ok(), "between nodes there is one more");
         let rejection = admission.admit_on_controller_listener(1, usize::MAX).err();
-        assert_eq!(rejection, Some(AdmissionError::OpenFileLimit));
+        assert_eq!(rejection, Some(AdmissionError::TooManyOpenFiles));
         drop((controller, node));
         assert!(admit(Some(usize::MAX)).is_ok(), "there is room again");
     }
