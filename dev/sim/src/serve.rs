@@ -7,7 +7,9 @@ use milena_base::Instant;
 use milena_broker::mailbox::QuorumEvent;
 use milena_broker::requests::{ClientConnection, ConnectionId, Reply, ReplyTo};
 use milena_broker::settings::ListenerKind;
-use milena_connection::{Connection, Frame, IncomingRequest, Limits, NextConnectionStep, FramePart};
+use milena_connection::{
+    Connection, Frame, FramePart, IncomingRequest, Limits, NextConnectionStep,
+};
 use milena_protocol::ApiKey;
 
 use crate::net::{ConnId, Host, Initiator, Packet};
@@ -160,8 +162,12 @@ impl World {
             };
             let now = self.nodes[server].clock(self.now).mono;
             let serves = |api, version| {
-                milena_broker::requests::is_served_on_listener(&live.broker.view, client.listener, api, version)
-                    && client.session.accepts(api, || now)
+                milena_broker::requests::is_served_on_listener(
+                    &live.broker.view,
+                    client.listener,
+                    api,
+                    version,
+                ) && client.session.accepts(api, || now)
             };
             end.set_expected_frame(client.session.expects());
             let Some(incoming) = end.next_request(serves) else {
@@ -175,7 +181,12 @@ impl World {
     }
 
     /// Returns false if this closed the connection or ended the node.
-    fn execute(&mut self, client: &ClientConnection, server: usize, incoming: IncomingRequest) -> bool {
+    fn execute(
+        &mut self,
+        client: &ClientConnection,
+        server: usize,
+        incoming: IncomingRequest,
+    ) -> bool {
         let sequence = incoming.sequence;
         let reply = self.on_node(server, |live, now, out| {
             let caller = live.broker.caller(client, &incoming, now);
@@ -204,7 +215,9 @@ impl World {
                     }
                     NextConnectionStep::Wait => {}
                     NextConnectionStep::Execute => self.serve(id),
-                    NextConnectionStep::Close => self.close_server_end(id, &reason.unwrap_or_default()),
+                    NextConnectionStep::Close => {
+                        self.close_server_end(id, &reason.unwrap_or_default())
+                    }
                 };
             };
             match bytes_of(&frame) {

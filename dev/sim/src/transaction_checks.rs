@@ -37,7 +37,10 @@ pub fn check_matches_log(node: &Node) -> Check {
         if !is_leader || is_behind || coordinator.epoch(index) != Some(role.leader_epoch) {
             continue;
         }
-        let (shard, _) = coordinator.runtime().loaded_shard(index).expect("it is active");
+        let (shard, _) = coordinator
+            .runtime()
+            .loaded_shard(index)
+            .expect("it is active");
         let in_memory = shard.transactions().iter();
         let in_memory: Transactions = in_memory
             .map(|(id, t)| (id.clone(), as_logged(t)))

@@ -13,7 +13,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use milena_base::{ErrorCode, Instant};
 use milena_connection::{
-    Action, CallError, Closed, Link, LinkOptions, BlockingLoginWork, RawResponse, SendError, PeerVersions, call,
+    Action, BlockingLoginWork, CallError, Closed, Link, LinkOptions, PeerVersions, RawResponse,
+    SendError, call,
 };
 use milena_protocol::{ApiKey, ApiVersionsRequest, ApiVersionsResponse, Request};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -109,7 +110,9 @@ impl Shared {
     fn close_with(&self, reason: Error) {
         let mut state = self.lock();
         self.close(&mut state, reason);
-        state.link.on_disconnected(CallError::Unreachable, self.now());
+        state
+            .link
+            .on_disconnected(CallError::Unreachable, self.now());
         self.run_actions(&mut state);
     }
 

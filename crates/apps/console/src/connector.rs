@@ -281,8 +281,10 @@ fn candidate_listeners<'a>(
         .unwrap_or_default()
         .trim();
     if !configured_name.is_empty() {
-        let found = broker_listeners.find(|listeners| listeners.name.eq_ignore_ascii_case(configured_name));
-        let missing = || format!("{LOGIN_LISTENER}={configured_name} is not a broker listener of this node");
+        let found =
+            broker_listeners.find(|listeners| listeners.name.eq_ignore_ascii_case(configured_name));
+        let missing =
+            || format!("{LOGIN_LISTENER}={configured_name} is not a broker listener of this node");
         return Ok(vec![found.ok_or_else(missing)?]);
     }
     let has_sasl = |listeners: &&NodeListener| protocol(config, listeners).has_sasl();

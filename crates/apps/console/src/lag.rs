@@ -153,7 +153,8 @@ impl LagLookup {
             };
             (position, search)
         };
-        let mut searches: BTreeMap<PartitionOffset, NextRecordSearch> = positions.into_iter().map(start).collect();
+        let mut searches: BTreeMap<PartitionOffset, NextRecordSearch> =
+            positions.into_iter().map(start).collect();
         let (mut bytes, mut has_progressed) = (0, true);
         while bytes < SEARCH_BYTES_MAX && std::mem::take(&mut has_progressed) {
             for is_read_committed in [true, false] {
@@ -161,7 +162,8 @@ impl LagLookup {
                 let matching = searches
                     .iter()
                     .filter(|it| it.1.is_read_committed == is_read_committed);
-                let round_positions: CommittedOffsets = matching.map(|(position, _)| position.clone()).collect();
+                let round_positions: CommittedOffsets =
+                    matching.map(|(position, _)| position.clone()).collect();
                 let offset = |(p, committed): (&TopicPartition, &i64)| {
                     (p.clone(), searches[&(p.clone(), *committed)].offset)
                 };
@@ -175,7 +177,8 @@ impl LagLookup {
                     };
                     bytes += peek::batches(&data).len();
                     let before = (search.offset, search.is_read_committed);
-                    let next = search.scan_fetched(&position.0, &data, self.end_offsets[&position.0]);
+                    let next =
+                        search.scan_fetched(&position.0, &data, self.end_offsets[&position.0]);
                     has_progressed |=
                         next.is_some() || before != (search.offset, search.is_read_committed);
                     match next {

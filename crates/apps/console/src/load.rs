@@ -64,11 +64,16 @@ impl LoadHistory {
         let point = |seconds_ago: i32| {
             // Brokers sample at different moments. A sample covers the interval that ends at it.
             let values = self.0.values().flatten().filter_map(|samples| {
-                let older_count = samples.partition_point(|sample| sample.seconds_ago >= seconds_ago);
+                let older_count =
+                    samples.partition_point(|sample| sample.seconds_ago >= seconds_ago);
                 let sample = samples[..older_count].last()?;
-                (sample.seconds_ago < seconds_ago + 2 * SAMPLE_INTERVAL_SECONDS).then(|| value(sample))
+                (sample.seconds_ago < seconds_ago + 2 * SAMPLE_INTERVAL_SECONDS)
+                    .then(|| value(sample))
             });
-            Some((seconds_ago, values.filter(|value| *value >= 0).reduce(combine)?))
+            Some((
+                seconds_ago,
+                values.filter(|value| *value >= 0).reduce(combine)?,
+            ))
         };
         (0..HOUR_SECONDS)
             .step_by(SAMPLE_INTERVAL_SECONDS as usize)

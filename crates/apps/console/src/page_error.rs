@@ -51,7 +51,8 @@ impl From<Error> for PageError {
         };
         let last_error = match &error {
             Error::TimedOut {
-                last: Some(last_error), ..
+                last: Some(last_error),
+                ..
             } => format!(" The last error was: {last_error}"),
             _ => String::new(),
         };

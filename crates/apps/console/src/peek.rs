@@ -52,7 +52,11 @@ pub async fn fetch(
             topics,
             ..Default::default()
         };
-        fetched.extend(fetch_from_leader(client, leader, &request).await.unwrap_or_default());
+        fetched.extend(
+            fetch_from_leader(client, leader, &request)
+                .await
+                .unwrap_or_default(),
+        );
     }
     fetched
 }

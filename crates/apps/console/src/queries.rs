@@ -155,9 +155,14 @@ async fn look_up_rates(
     let earlier_offsets = earlier_offsets.unwrap_or_default();
     let rate = |(partition, end): (&TopicPartition, &i64)| {
         // There is no offset if all records are older.
-        let start = earlier_offsets.get(partition).filter(|offset| **offset >= 0);
+        let start = earlier_offsets
+            .get(partition)
+            .filter(|offset| **offset >= 0);
         let records = start.map_or(0, |start| end - start);
-        (partition.clone(), records as f64 / RATE_WINDOW_SECONDS as f64)
+        (
+            partition.clone(),
+            records as f64 / RATE_WINDOW_SECONDS as f64,
+        )
     };
     end_offsets
         .iter()
@@ -210,7 +215,10 @@ pub async fn wait_until_visible(mut is_visible: impl AsyncFnMut() -> bool) {
 }
 
 /// A topic's metadata. It retries briefly, because a new topic may not have reached every broker yet.
-pub async fn topic_metadata(client: &mut Client, name: &str) -> Result<MetadataResponseTopic, PageError> {
+pub async fn topic_metadata(
+    client: &mut Client,
+    name: &str,
+) -> Result<MetadataResponseTopic, PageError> {
     let names = [Str::copy(name)];
     for _ in 0..METADATA_ATTEMPTS {
         let mut topics = client

@@ -65,7 +65,11 @@ impl Session {
     }
 
     /// Returns the session for one request. A browser's address can change while it is logged in.
-    pub fn with_forwarding(&self, forwarding: Forwarding, schemas: Option<SchemaSource>) -> Arc<Session> {
+    pub fn with_forwarding(
+        &self,
+        forwarding: Forwarding,
+        schemas: Option<SchemaSource>,
+    ) -> Arc<Session> {
         let mut session = self.clone();
         session.config.forwarding = Some(forwarding);
         session.schemas = schemas;
@@ -164,14 +168,16 @@ impl Sessions {
     }
 
     pub fn close_session(&self, id: &str) {
-        self.unexpired_sessions().retain(|open| !open.id.matches(id));
+        self.unexpired_sessions()
+            .retain(|open| !open.id.matches(id));
     }
 
     /// The sessions that have not expired.
     fn unexpired_sessions(&self) -> MutexGuard<'_, Vec<OpenSession>> {
         let mut open = lock(&self.open);
         open.retain(|open| {
-            open.last_used_at.elapsed() < IDLE_TIMEOUT && open.created_at.elapsed() < SESSION_AGE_MAX
+            open.last_used_at.elapsed() < IDLE_TIMEOUT
+                && open.created_at.elapsed() < SESSION_AGE_MAX
         });
         open
     }

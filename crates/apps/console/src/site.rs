@@ -47,7 +47,9 @@ impl Site {
         let anonymous = if connector.requires_login() || sessions.requires_token() {
             None
         } else {
-            let config = connector.anonymous_config().map_err(|error| error.to_string())?;
+            let config = connector
+                .anonymous_config()
+                .map_err(|error| error.to_string())?;
             let session = Session::new(None, config, false);
             Some(session.map_err(|error| error.to_string())?)
         };
@@ -86,7 +88,9 @@ impl Site {
             Err(error) => return self.error_page(None, &error),
         };
         let session = self.find_session(&request).map(|session| {
-            let forwarding = self.connector.forwarding_for(browser_ip, session.user.as_deref());
+            let forwarding = self
+                .connector
+                .forwarding_for(browser_ip, session.user.as_deref());
             session.with_forwarding(forwarding, self.schemas.clone())
         });
         match (request.path(), session) {
@@ -127,9 +131,8 @@ impl Site {
         location: &str,
     ) -> Response {
         match self.sessions.open_session(session) {
-            Ok(id) => {
-                Response::see_other(location).with("set-cookie", &self.set_cookie_value(request, &id, ""))
-            }
+            Ok(id) => Response::see_other(location)
+                .with("set-cookie", &self.set_cookie_value(request, &id, "")),
             Err(error) => Response::text(500, format!("cannot generate random bytes: {error}")),
         }
     }

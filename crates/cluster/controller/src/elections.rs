@@ -7,8 +7,8 @@ use milena_protocol::{ElectLeadersRequest, ElectLeadersResponse, PartitionChange
 
 use crate::Controller;
 use crate::decision::{Decision, RecordList};
-use crate::partition_change::{ChangeEnv, ElectionKind, PartitionChangeBuilder};
 use crate::error_text::{error_fields, with_default_text};
+use crate::partition_change::{ChangeEnv, ElectionKind, PartitionChangeBuilder};
 
 /// The maximum number of leader changes per timer run.
 pub(crate) const ELECTIONS_PER_TICK_MAX: usize = 1000;

@@ -19,8 +19,8 @@ use milena_protocol::{
 
 use crate::Controller;
 use crate::decision::{Decision, RecordList};
-use crate::partition_change::ElectionKind;
 use crate::error_text::error_fields;
+use crate::partition_change::ElectionKind;
 
 /// The replicas and the ISR after a reassignment, if it is complete. All added replicas have to be in sync. If fewer
 /// replicas are added than removed, all remaining ones have to be in sync, too.

@@ -23,8 +23,8 @@ use milena_protocol::{
     UpdateFeaturesRequest, UpdateFeaturesResponse, Writer,
 };
 
-use crate::error_text::default_text;
 use crate::error_responses;
+use crate::error_text::default_text;
 
 macro_rules! requests {
     ($($variant:ident $request:ident $response:ident,)*) => {

@@ -104,7 +104,11 @@ impl<R, A> Write<R, A> {
 
     /// Responds once the records are committed.
     #[must_use]
-    pub fn respond<T: Send + 'static>(mut self, reply_handle: ReplyHandle<T>, response: T) -> Write<R, A> {
+    pub fn respond<T: Send + 'static>(
+        mut self,
+        reply_handle: ReplyHandle<T>,
+        response: T,
+    ) -> Write<R, A> {
         self.response = Some((reply_handle.id, Box::new(response)));
         self
     }

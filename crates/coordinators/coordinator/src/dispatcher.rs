@@ -7,7 +7,7 @@ use milena_base::{Epoch, ErrorCode, Instant, Now, Prng};
 
 use crate::context::ShardOutput;
 use crate::event::{Effect, Event, LargeResponse};
-use crate::handoff::{HandoffMessage, Handoff};
+use crate::handoff::{Handoff, HandoffMessage};
 use crate::operation::{OperationOutcome, Response, ShardOperation, final_result};
 use crate::partitioning::{Owner, owner_of, partition_for};
 use crate::runtime::Runtime;
@@ -81,7 +81,9 @@ impl<S: Shard, To> Dispatcher<S, To> {
     pub fn candidate_shards(&self) -> Vec<i32> {
         let Owner { index, count } = self.owner;
         let foreign_shards = (0..self.partitions).filter(|shard| owner_of(*shard, count) != index);
-        let mut shards: Vec<i32> = foreign_shards.chain(self.runtime.leader_partitions()).collect();
+        let mut shards: Vec<i32> = foreign_shards
+            .chain(self.runtime.leader_partitions())
+            .collect();
         shards.sort_unstable();
         shards
     }
@@ -121,12 +123,18 @@ impl<S: Shard, To> Dispatcher<S, To> {
     /// Responds without involving a shard.
     pub fn respond(&mut self, reply_to: To, response: impl Response) {
         let response = Box::new(response);
-        self.effects.push_back(Effect::Respond { reply_to, response });
+        self.effects
+            .push_back(Effect::Respond { reply_to, response });
     }
 
     /// Routes an operation to one shard and responds with its result.
-    pub fn dispatch<Q: ShardOperation<S>>(&mut self, reply_to: To, shard: i32, operation: Q, now: Now)
-    where
+    pub fn dispatch<Q: ShardOperation<S>>(
+        &mut self,
+        reply_to: To,
+        shard: i32,
+        operation: Q,
+        now: Now,
+    ) where
         Q::Output: Response,
     {
         let convert = |outcome| final_result::<S, Q>(outcome) as Box<dyn Response>;
@@ -223,7 +231,8 @@ impl<S: Shard, To> Dispatcher<S, To> {
             let effect = Effect::TransactionEnded { reply_to, error };
             return self.effects.push_back(effect);
         }
-        self.response_routes.insert(reply_id, ResponseRoute::Marker(reply_to));
+        self.response_routes
+            .insert(reply_id, ResponseRoute::Marker(reply_to));
         let outputs = &mut self.outputs;
         self.runtime
             .with_slot(shard, now, outputs, |slot, context| {
@@ -360,7 +369,11 @@ impl<S: Shard, To> Dispatcher<S, To> {
         self.outputs = outputs;
     }
 
-    fn complete_operation(&mut self, reply_id: u64, outcome: OperationOutcome) -> Option<Effect<S::Task, To>> {
+    fn complete_operation(
+        &mut self,
+        reply_id: u64,
+        outcome: OperationOutcome,
+    ) -> Option<Effect<S::Task, To>> {
         let (reply_to, response) = match self.response_routes.remove(&reply_id)? {
             ResponseRoute::Single(reply_to, convert) => (reply_to, convert(outcome)),
             ResponseRoute::Part(response_id, index) => {

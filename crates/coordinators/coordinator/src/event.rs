@@ -60,10 +60,16 @@ pub enum Effect<K, To> {
     /// Read the whole log of the partition. Report [`Event::Records`] for each part, and [`Event::Loaded`] at the end.
     Load { shard: i32, epoch: Epoch },
     /// Send the response to a request.
-    Respond { reply_to: To, response: Box<dyn Response> },
+    Respond {
+        reply_to: To,
+        response: Box<dyn Response>,
+    },
     /// Build and send the response to a request. This can be slow and does not need the coordinator, so another thread
     /// should do it.
-    LargeResponse { reply_to: To, response: LargeResponse },
+    LargeResponse {
+        reply_to: To,
+        response: LargeResponse,
+    },
     /// The result of [`crate::Dispatcher::end_transaction`]; NONE if the marker is committed.
     TransactionEnded { reply_to: To, error: ErrorCode },
     /// A task of the shard itself, such as the markers of a transaction.

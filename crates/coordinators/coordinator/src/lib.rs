@@ -42,7 +42,8 @@ pub use fake_logs::FakeLogs;
 pub use handoff::Handoff;
 pub use load::{PREFIX_BYTES, read_batches};
 pub use operation::{
-    Request, RequestContext, Response, ShardOperation, ReplyHandle, TopicAuthorizer, client_error_for_append,
+    ReplyHandle, Request, RequestContext, Response, ShardOperation, TopicAuthorizer,
+    client_error_for_append,
 };
 pub use partitioning::{Owner, owner_of, partition_for};
 pub use runtime::{Options, Runtime};

@@ -110,7 +110,11 @@ impl<S: Shard> Runtime<S> {
 
     /// Checks that a shard can serve requests. Errors: `NOT_COORDINATOR`, `COORDINATOR_LOAD_IN_PROGRESS`.
     pub fn check_available(&self, shard: i32) -> Result<(), ErrorCode> {
-        match self.shards.get(&shard).map(|partition| &partition.load_state) {
+        match self
+            .shards
+            .get(&shard)
+            .map(|partition| &partition.load_state)
+        {
             Some(LoadState::Active(_)) => Ok(()),
             Some(LoadState::Loading(_)) => Err(ErrorCode::CoordinatorLoadInProgress),
             Some(LoadState::Failed) | None => Err(ErrorCode::NotCoordinator),

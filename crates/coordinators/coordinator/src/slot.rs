@@ -20,9 +20,9 @@ use std::collections::VecDeque;
 
 use milena_base::{Epoch, ErrorCode, Instant, Now, Offset, Prng, reached};
 
-use crate::context::{ShardOutput, PendingResponse, ShardContext, ShardContextOf, WriteOf};
+use crate::context::{PendingResponse, ShardContext, ShardContextOf, ShardOutput, WriteOf};
 use crate::event::{Batch, LoadedRecord, LogEnd, Payload};
-use crate::operation::{QueuedOperation, ShardOperation, ReplyHandle};
+use crate::operation::{QueuedOperation, ReplyHandle, ShardOperation};
 use crate::runtime::Options;
 use crate::shard::{KeyValue, Marker, Producer, Shard};
 use crate::timers::Timers;
@@ -201,7 +201,8 @@ impl<S: Shard> Slot<S> {
         operation: Q,
         context: &mut RuntimeContextOf<'_, S>,
     ) -> Option<Batch> {
-        if self.appending.is_some() || !self.post_write_actions.is_empty() || !self.queue.is_empty() {
+        if self.appending.is_some() || !self.post_write_actions.is_empty() || !self.queue.is_empty()
+        {
             self.queue
                 .push_back(QueuedWork::Operation(reply_id, Box::new(operation)));
             return self.process_queue(context);
@@ -220,7 +221,8 @@ impl<S: Shard> Slot<S> {
         reply_id: u64,
         context: &mut RuntimeContextOf<'_, S>,
     ) -> Option<Batch> {
-        self.queue.push_back(QueuedWork::EndTransaction(marker, reply_id));
+        self.queue
+            .push_back(QueuedWork::EndTransaction(marker, reply_id));
         self.process_queue(context)
     }
 
@@ -234,7 +236,12 @@ impl<S: Shard> Slot<S> {
             let parked = self.parked.pop_front().expect("it was looked at");
             reached("a coordinator's records are not committed in time");
             let timed_out = Err(ErrorCode::RequestTimedOut);
-            self.complete_write(parked.response, parked.post_write_action, timed_out, context);
+            self.complete_write(
+                parked.response,
+                parked.post_write_action,
+                timed_out,
+                context,
+            );
         }
         self.process_queue(context)
     }
@@ -259,7 +266,12 @@ impl<S: Shard> Slot<S> {
         match result {
             Err(error) => {
                 reached("a coordinator's records can't be appended");
-                self.complete_write(appending.response, appending.post_write_action, Err(error), context);
+                self.complete_write(
+                    appending.response,
+                    appending.post_write_action,
+                    Err(error),
+                    context,
+                );
                 self.process_queue(context)
             }
             Ok(base_offset) => {
@@ -282,12 +294,16 @@ impl<S: Shard> Slot<S> {
         let parked = self.parked.drain(..).filter_map(|p| p.response);
         let pending = self.appending.take().and_then(|a| a.response);
         let to_failure = |pending| ShardOutput::Response(pending, Err(error));
-        context.outputs.extend(parked.chain(pending).map(to_failure));
+        context
+            .outputs
+            .extend(parked.chain(pending).map(to_failure));
         for work in self.queue.drain(..) {
             match work {
                 QueuedWork::Operation(reply_id, operation) => {
                     let rejection = (reply_id, operation.reject_boxed(error));
-                    context.outputs.push(ShardOutput::Response(rejection, Ok(())));
+                    context
+                        .outputs
+                        .push(ShardOutput::Response(rejection, Ok(())));
                 }
                 QueuedWork::Write(write) => context.outputs.extend(write.response.map(to_failure)),
                 QueuedWork::EndTransaction(_, reply_id) => {
@@ -435,7 +451,9 @@ impl<S: Shard> Slot<S> {
         };
         self.written_offset = match kind {
             BatchKind::Marker(_) => base_offset + 1,
-            BatchKind::Plain { .. } | BatchKind::Transactional(_) => base_offset + batch.len() as i64,
+            BatchKind::Plain { .. } | BatchKind::Transactional(_) => {
+                base_offset + batch.len() as i64
+            }
         };
         let is_committed = self.written_offset <= self.high_watermark;
         if !is_committed && self.committed_state.is_none() {
@@ -447,7 +465,8 @@ impl<S: Shard> Slot<S> {
         }
         if !matches!(kind, BatchKind::Plain { replay: false }) {
             for (i, record) in batch.into_iter().enumerate() {
-                self.shard.replay(base_offset + i as i64, producer_id, record);
+                self.shard
+                    .replay(base_offset + i as i64, producer_id, record);
             }
         }
         if !is_committed {

@@ -46,7 +46,13 @@ impl<K: Ord + Clone> Timers<K> {
             self.queue.remove(&timer.queued_key);
         }
         self.queue.insert(due, name.clone());
-        self.by_name.insert(name, Timer { due_key: due, queued_key: due });
+        self.by_name.insert(
+            name,
+            Timer {
+                due_key: due,
+                queued_key: due,
+            },
+        );
     }
 
     pub(crate) fn cancel(&mut self, name: &K) {

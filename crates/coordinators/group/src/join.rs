@@ -1,7 +1,7 @@
 //! The parts of the classic protocol that several group types share: a JoinGroup with its context, and error responses.
 
 use milena_base::ErrorCode;
-use milena_coordinator::{RequestContext, ReplyHandle};
+use milena_coordinator::{ReplyHandle, RequestContext};
 use milena_protocol::{JoinGroupRequest, JoinGroupResponse, Str, SyncGroupResponse};
 
 use crate::config::GroupConfig;

@@ -140,7 +140,10 @@ pub(crate) fn fenced_epoch_error<T>(
 }
 
 /// The instance id is unknown or belongs to another member.
-pub(crate) fn instance_mismatch_error<T>(instance_id: &str, owner: Option<&Str>) -> Result<T, ApiError> {
+pub(crate) fn instance_mismatch_error<T>(
+    instance_id: &str,
+    owner: Option<&Str>,
+) -> Result<T, ApiError> {
     let Some(owner) = owner else {
         let reason = format!("Instance id {instance_id} is unknown.");
         return reject(ErrorCode::UnknownMemberId, reason);

@@ -4,7 +4,9 @@
 use std::collections::BTreeSet;
 
 use milena_base::{ErrorCode, Now, TopicPartition};
-use milena_coordinator::{Dispatcher, Producer, Request, RequestContext, ShardOperation, ReplyHandle};
+use milena_coordinator::{
+    Dispatcher, Producer, ReplyHandle, Request, RequestContext, ShardOperation,
+};
 use milena_protocol::add_partitions_to_txn_request::{
     AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
 };

@@ -1,7 +1,7 @@
 //! DescribeTransactions (KIP-664).
 
 use milena_base::{ErrorCode, Now};
-use milena_coordinator::{Dispatcher, Request, RequestContext, ShardOperation, ReplyHandle};
+use milena_coordinator::{Dispatcher, ReplyHandle, Request, RequestContext, ShardOperation};
 use milena_protocol::describe_transactions_response::{TopicData, TransactionState as Described};
 use milena_protocol::{DescribeTransactionsRequest, DescribeTransactionsResponse, Failable, Str};
 

@@ -17,7 +17,8 @@ impl TxnShard {
         client_version: i16,
         now_ms: i64,
     ) -> Result<Transaction, ErrorCode> {
-        let needs_new_producer_id = client_version >= EPOCH_BUMP_MIN_VERSION && transaction.is_epoch_exhausted();
+        let needs_new_producer_id =
+            client_version >= EPOCH_BUMP_MIN_VERSION && transaction.is_epoch_exhausted();
         let next_id = if needs_new_producer_id {
             reached("a transaction ends with the last epoch of its producer id");
             Some(self.next_producer_id()?)
@@ -33,7 +34,9 @@ impl TxnShard {
         if version >= EPOCH_BUMP_MIN_VERSION {
             return self.prepare_end(transaction, false, version, now_ms);
         }
-        Ok(transaction.with_fencing_epoch().to_prepared(false, 0, None, now_ms))
+        Ok(transaction
+            .with_fencing_epoch()
+            .to_prepared(false, 0, None, now_ms))
     }
 
     /// Aborts the open transaction of the previous producer. The new producer has to retry.
@@ -48,8 +51,8 @@ impl TxnShard {
             Ok(updated) => {
                 reached("a producer that starts aborts what the one before left open");
                 let response = Err(ErrorCode::ConcurrentTransactions);
-                let write =
-                    Write::new(vec![self.state_record(id.clone(), updated)]).respond(reply_handle, response);
+                let write = Write::new(vec![self.state_record(id.clone(), updated)])
+                    .respond(reply_handle, response);
                 Some(write.with_post_write_action(PostWriteAction::Prepared(vec![id])))
             }
             Err(error) => {

@@ -1,7 +1,9 @@
 //! EndTxn: a producer commits or aborts its transaction. v2: PRODUCER_FENCED. v5: the response has the producer's next epoch (KIP-890).
 
 use milena_base::{ErrorCode, Now, Plant, planted, reached};
-use milena_coordinator::{Dispatcher, Producer, Request, RequestContext, ShardOperation, ReplyHandle};
+use milena_coordinator::{
+    Dispatcher, Producer, ReplyHandle, Request, RequestContext, ShardOperation,
+};
 use milena_protocol::{EndTxnRequest, EndTxnResponse, ErrorResponse, Str};
 
 use crate::init_producer_id::producer_of;
@@ -34,7 +36,9 @@ impl Request<TxnShard> for EndTxnRequest {
                 epoch: self.producer_epoch,
             },
             committed: self.committed,
-            client_version: if version >= EPOCH_BUMP_REQUEST_MIN_VERSION && !planted(Plant::Kafka17754) {
+            client_version: if version >= EPOCH_BUMP_REQUEST_MIN_VERSION
+                && !planted(Plant::Kafka17754)
+            {
                 EPOCH_BUMP_MIN_VERSION
             } else {
                 0
@@ -82,7 +86,9 @@ impl ShardOperation<TxnShard> for EndTxn {
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         match self.transition(shard, context.now.wall.0) {
-            Ok((producer, None)) => Some(Write::new(Vec::new()).respond(reply_handle, Ok(producer))),
+            Ok((producer, None)) => {
+                Some(Write::new(Vec::new()).respond(reply_handle, Ok(producer)))
+            }
             Ok((producer, Some(next))) => {
                 let record = shard.state_record(self.id.clone(), next);
                 let write = Write::new(vec![record]).respond(reply_handle, Ok(producer));

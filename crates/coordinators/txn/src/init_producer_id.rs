@@ -2,7 +2,9 @@
 //! v6: two-phase commit.
 
 use milena_base::{ErrorCode, Now};
-use milena_coordinator::{Dispatcher, Producer, Request, RequestContext, ShardOperation, ReplyHandle};
+use milena_coordinator::{
+    Dispatcher, Producer, ReplyHandle, Request, RequestContext, ShardOperation,
+};
 use milena_protocol::{InitProducerIdRequest, InitProducerIdResponse, Str};
 
 use crate::config::TxnConfig;
@@ -115,7 +117,9 @@ impl ShardOperation<TxnShard> for InitProducer {
                     Err(error) => Err(error),
                 }
             }
-            Some(transaction) => shard.init_existing(&transaction, timeout_ms, expected_producer, now_ms),
+            Some(transaction) => {
+                shard.init_existing(&transaction, timeout_ms, expected_producer, now_ms)
+            }
             None => shard.init_new(timeout_ms, expected_producer, now_ms),
         };
         match result {
@@ -169,7 +173,10 @@ impl TxnShard {
     }
 }
 
-fn validate_init(transaction: &Transaction, expected_producer: Option<Producer>) -> Result<(), ErrorCode> {
+fn validate_init(
+    transaction: &Transaction,
+    expected_producer: Option<Producer>,
+) -> Result<(), ErrorCode> {
     if transaction.state.is_prepared() {
         return Err(ErrorCode::ConcurrentTransactions);
     }

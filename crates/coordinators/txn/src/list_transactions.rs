@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use milena_base::{ErrorCode, Now};
-use milena_coordinator::{Dispatcher, Request, RequestContext, ShardOperation, ReplyHandle};
+use milena_coordinator::{Dispatcher, ReplyHandle, Request, RequestContext, ShardOperation};
 use milena_protocol::list_transactions_response::TransactionState as Listed;
 use milena_protocol::{ErrorResponse, ListTransactionsRequest, ListTransactionsResponse, Str};
 use regex_lite::Regex;
@@ -32,7 +32,12 @@ impl Request<TxnShard> for ListTransactionsRequest {
             .leader_partitions()
             .map(|shard| (shard, list.clone()));
         let operations = operations.collect();
-        dispatcher.dispatch_each(reply_to, operations, |parts| build_response(parts, unknown_states), now);
+        dispatcher.dispatch_each(
+            reply_to,
+            operations,
+            |parts| build_response(parts, unknown_states),
+            now,
+        );
     }
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use milena_base::{ErrorCode, TopicPartition, reached};
-use milena_coordinator::{Marker, Producer, ShardOperation, ReplyHandle};
+use milena_coordinator::{Marker, Producer, ReplyHandle, ShardOperation};
 use milena_protocol::Str;
 
 use crate::init_producer_id::producer_of;

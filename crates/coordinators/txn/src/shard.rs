@@ -278,7 +278,8 @@ impl Shard for TxnShard {
             reached("a coordinator finds a transaction that was decided before it was elected");
         }
         // There are no records to write: this waits until the loaded ones are committed.
-        (!ids.is_empty()).then(|| Write::new(Vec::new()).with_post_write_action(PostWriteAction::Prepared(ids)))
+        (!ids.is_empty())
+            .then(|| Write::new(Vec::new()).with_post_write_action(PostWriteAction::Prepared(ids)))
     }
 
     fn on_unloaded(&mut self, _: &mut ShardContext<'_>) {}

@@ -65,7 +65,12 @@ impl Broker {
     }
 
     /// The client that sent a request over a connection.
-    pub fn caller(&self, client: &ClientConnection, incoming: &IncomingRequest, now: Now) -> Caller {
+    pub fn caller(
+        &self,
+        client: &ClientConnection,
+        incoming: &IncomingRequest,
+        now: Now,
+    ) -> Caller {
         let mut caller = Caller::new(client, incoming, now);
         caller.authorizer = self.view.authorizer(client.connection);
         caller

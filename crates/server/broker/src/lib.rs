@@ -36,6 +36,7 @@ pub mod mailbox {
     pub use crate::coordinators::share_state::ShareStates;
     pub use crate::coordinators::transactions::Transactions;
     pub use crate::events::coordinators::{CoordinatorEvent, GroupsKind, MarkerCallback, TxnKind};
+    pub use crate::events::lag_sampler::LagSamplerEvent;
     pub use crate::events::mailbox::{Action, Mailbox};
     pub use crate::events::maintenance::{CleanerEvent, HousekeepingTask, MovesEvent};
     pub use crate::events::metadata::{
@@ -47,7 +48,6 @@ pub mod mailbox {
     pub use crate::events::reply::Outbox;
     pub use crate::events::shards::{HasShards, Router, Sharded};
     pub use crate::events::share_state::ShareStateKind;
-    pub use crate::events::lag_sampler::LagSamplerEvent;
     pub use crate::events::tiering::TieringEvent;
     pub use crate::maintenance::cleaner::Cleaner;
     pub use crate::maintenance::housekeeping::Housekeeper;
@@ -65,7 +65,7 @@ pub mod mailbox {
 /// Requests to other nodes and to the active controller. The caller of this crate owns the connections.
 pub mod peers {
     pub use crate::events::controller_call::{
-        RequestingClient, ControllerCall, ControllerCallback, QuorumRequest, RequiredAcls,
+        ControllerCall, ControllerCallback, QuorumRequest, RequestingClient, RequiredAcls,
     };
     pub use crate::events::peers::{
         CallError, PeerAddress, PeerCall, PeerChannel, PeerRequest, PeerResponse, RawResponse,
@@ -76,7 +76,7 @@ pub mod peers {
 /// The request path: [`handle`](requests::handle), the caller and the reply, and the state that is kept between
 /// requests.
 pub mod requests {
-    pub use crate::api::{handle, served_apis, is_served_on_listener};
+    pub use crate::api::{handle, is_served_on_listener, served_apis};
     pub use crate::events::caller::{
         Authorizer, Caller, ClientConnection, ClientRequest, Operation, Resource, ResponseFilters,
     };

@@ -65,7 +65,8 @@ impl Telemetry {
 
 fn subscription_configs(image: &Image) -> ConfigsBySubscription {
     let configs = image.configs.iter();
-    let subscriptions = configs.filter(|(resource, _)| resource.kind == ConfigResource::CLIENT_METRICS);
+    let subscriptions =
+        configs.filter(|(resource, _)| resource.kind == ConfigResource::CLIENT_METRICS);
     let entries = subscriptions.map(|(resource, values)| {
         let values = values.iter();
         let values = values.map(|(key, value)| (key.to_string(), value.to_string()));

@@ -198,7 +198,8 @@ impl Connection {
     /// What to do after the last frame of [`Connection::poll_transmit`].
     pub fn next_step(&self) -> NextConnectionStep {
         let has_frame = self.input.has_frame();
-        let may_have_more_requests = self.close_reason.is_none() && (!self.is_input_closed || has_frame);
+        let may_have_more_requests =
+            self.close_reason.is_none() && (!self.is_input_closed || has_frame);
         match self.response_slots.is_empty() && !may_have_more_requests {
             true => NextConnectionStep::Close,
             false if self.accepts_requests() && has_frame => NextConnectionStep::Execute,
@@ -215,7 +216,10 @@ impl Connection {
     ///
     /// `supports` returns whether this listener supports an API version. If the bytes are not a valid request, the
     /// connection is closed after the responses to earlier requests ([`Connection::close_reason`]).
-    pub fn next_request(&mut self, supports: impl Fn(ApiKey, i16) -> bool) -> Option<IncomingRequest> {
+    pub fn next_request(
+        &mut self,
+        supports: impl Fn(ApiKey, i16) -> bool,
+    ) -> Option<IncomingRequest> {
         if !self.accepts_requests() {
             return None;
         }
@@ -230,7 +234,8 @@ impl Connection {
                 let is_pipelined =
                     matches!(incoming.as_ref()?.api, ApiKey::Produce | ApiKey::Fetch);
                 self.blocking_requests += usize::from(!is_pipelined);
-                self.response_slots.push_back(ResponseSlot::Waiting { is_pipelined });
+                self.response_slots
+                    .push_back(ResponseSlot::Waiting { is_pipelined });
                 incoming
             }
             Err(reason) => {
@@ -282,7 +287,10 @@ impl Connection {
         let index = sequence
             .checked_sub(self.first_sequence)
             .expect("an answer for a request that was answered") as usize;
-        let slot = self.response_slots.get_mut(index).expect("an answer for no request");
+        let slot = self
+            .response_slots
+            .get_mut(index)
+            .expect("an answer for no request");
         let ResponseSlot::Waiting { is_pipelined } = *slot else {
             panic!("a second answer for request {sequence}");
         };

@@ -15,10 +15,12 @@ mod login;
 mod request;
 mod versions;
 
-pub use connection::{Connection, ExpectedFrame, IncomingRequest, Limits, NextConnectionStep, Reply};
+pub use connection::{
+    Connection, ExpectedFrame, IncomingRequest, Limits, NextConnectionStep, Reply,
+};
 pub use frame::{Frame, FramePart};
 pub use input::{InputBuffer, ProtocolError, READ_AHEAD_BYTES};
 pub use link::{Action, Call, Closed, Link, LinkOptions, SendError};
-pub use login::{Login, LoginStep, BlockingLoginWork};
+pub use login::{BlockingLoginWork, Login, LoginStep};
 pub use request::{CallError, PeerRequest, RawResponse};
 pub use versions::PeerVersions;

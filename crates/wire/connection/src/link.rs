@@ -37,10 +37,10 @@ use milena_protocol::{
     SaslHandshakeRequest, Str,
 };
 
-use crate::login::{SaslStep, SaslSession};
+use crate::login::{SaslSession, SaslStep};
 use crate::{
-    CallError, InputBuffer, Login, LoginStep, BlockingLoginWork, PeerRequest, READ_AHEAD_BYTES, RawResponse,
-    PeerVersions, call,
+    BlockingLoginWork, CallError, InputBuffer, Login, LoginStep, PeerRequest, PeerVersions,
+    READ_AHEAD_BYTES, RawResponse, call,
 };
 
 #[cfg(test)]
@@ -307,7 +307,11 @@ impl<W> Link<W> {
 
     /// Resumes authentication with the result of [`Action::RunLoginStep`].
     pub fn resume_login(&mut self, step: Result<LoginStep, String>, now: Instant) {
-        if !self.session.as_ref().is_some_and(SaslSession::is_waiting_for_work) {
+        if !self
+            .session
+            .as_ref()
+            .is_some_and(SaslSession::is_waiting_for_work)
+        {
             return;
         }
         let result = self.continue_login(|session| Ok(session.apply_login_step(step?)), now);
@@ -390,7 +394,11 @@ impl<W> Link<W> {
             }
             LinkState::Connecting { until } if *until <= now => self.close(Closed::TimedOut, now),
             LinkState::Open(_) if self.session.as_ref().is_some_and(|s| s.deadline() <= now) => {
-                if self.session.as_ref().is_some_and(SaslSession::is_waiting_for_work) {
+                if self
+                    .session
+                    .as_ref()
+                    .is_some_and(SaslSession::is_waiting_for_work)
+                {
                     self.close(Closed::TimedOut, now)
                 } else {
                     self.start_login(now)
@@ -442,7 +450,11 @@ impl<W> Link<W> {
         self.actions
             .extend(in_flight.chain(queued).filter_map(|(waiter, deadline)| {
                 let is_expired = deadline <= now;
-                let reason = if is_expired { CallError::TimedOut } else { reason };
+                let reason = if is_expired {
+                    CallError::TimedOut
+                } else {
+                    reason
+                };
                 Some(Action::Response(waiter?, Err(reason)))
             }));
         self.transmitted_count = 0;
@@ -496,7 +508,8 @@ impl<W> Link<W> {
         deadline: Instant,
     ) -> Result<&mut EncodedCall<W>, EncodeError> {
         let correlation_id = self.next_correlation_id;
-        let frame = request.encode_frame(version, correlation_id, self.options.client_id.clone())?;
+        let frame =
+            request.encode_frame(version, correlation_id, self.options.client_id.clone())?;
         self.next_correlation_id = correlation_id.wrapping_add(1) & i32::MAX;
         let encoded = EncodedCall {
             correlation_id,
@@ -515,7 +528,11 @@ impl<W> Link<W> {
         let Some(actual) = call::correlation_id(&frame) else {
             return unexpected("it sent a frame without a correlation id".into());
         };
-        match self.in_flight.front().filter(|_| self.transmitted_count > 0) {
+        match self
+            .in_flight
+            .front()
+            .filter(|_| self.transmitted_count > 0)
+        {
             Some(first) if first.correlation_id == actual => {}
             Some(first) => {
                 let expected = first.correlation_id;
@@ -610,7 +627,12 @@ impl<W> Link<W> {
     fn start_login(&mut self, now: Instant) {
         if let Some(session) = &mut self.session {
             let request = session.begin_handshake();
-            self.send_setup_request(&request, SASL_HANDSHAKE_VERSION, ResponseRecipient::Handshake, now);
+            self.send_setup_request(
+                &request,
+                SASL_HANDSHAKE_VERSION,
+                ResponseRecipient::Handshake,
+                now,
+            );
         }
     }
 

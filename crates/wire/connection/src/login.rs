@@ -38,7 +38,9 @@ pub enum LoginStep {
 pub struct BlockingLoginWork(Box<dyn FnOnce() -> Result<LoginStep, String> + Send>);
 
 impl BlockingLoginWork {
-    pub fn new(work: impl FnOnce() -> Result<LoginStep, String> + Send + 'static) -> BlockingLoginWork {
+    pub fn new(
+        work: impl FnOnce() -> Result<LoginStep, String> + Send + 'static,
+    ) -> BlockingLoginWork {
         BlockingLoginWork(Box::new(work))
     }
 

@@ -5,7 +5,8 @@ use std::time::Duration;
 use bytes::{BufMut, Bytes};
 use milena_base::Instant;
 use milena_connection::{
-    Connection, Frame, IncomingRequest, Limits, NextConnectionStep, FramePart, ProtocolError, Reply, call,
+    Connection, Frame, FramePart, IncomingRequest, Limits, NextConnectionStep, ProtocolError,
+    Reply, call,
 };
 use milena_protocol::{
     ApiKey, ApiVersionsRequest, FetchRequest, HeartbeatRequest, HeartbeatResponse, MetadataRequest,
@@ -140,8 +141,9 @@ fn a_throttled_client_gets_responses_but_is_not_read() {
         send(&mut connection, &FetchRequest::default(), 12, id);
     }
     let [first, second] = [(); 2].map(|()| next_request(&mut connection).unwrap());
-    let response =
-        |throttle_time| Some(heartbeat_frame(1).with_throttle_time(Duration::from_millis(throttle_time)));
+    let response = |throttle_time| {
+        Some(heartbeat_frame(1).with_throttle_time(Duration::from_millis(throttle_time)))
+    };
     connection.complete(first.sequence, response(300));
     assert!(
         next_sent_bytes(&mut connection).is_some(),
@@ -149,11 +151,19 @@ fn a_throttled_client_gets_responses_but_is_not_read() {
     );
     assert!(connection.is_muted() && !connection.accepts_input());
     assert!(next_request(&mut connection).is_none());
-    let mut remaining = |at| connection.remaining_mute_time(Instant::from_millis(at)).as_millis();
+    let mut remaining = |at| {
+        connection
+            .remaining_mute_time(Instant::from_millis(at))
+            .as_millis()
+    };
     assert_eq!([remaining(1000), remaining(1200)], [300, 100]);
     // An in-flight response has a shorter throttle time; the longer one applies.
     connection.complete(second.sequence, response(50));
-    let mut remaining = |at| connection.remaining_mute_time(Instant::from_millis(at)).as_millis();
+    let mut remaining = |at| {
+        connection
+            .remaining_mute_time(Instant::from_millis(at))
+            .as_millis()
+    };
     assert_eq!([remaining(1200), remaining(1300)], [100, 0]);
     let third = next_request(&mut connection).unwrap();
     connection.set_reply(third.sequence, Reply::NoResponse(Duration::from_secs(1)));
@@ -260,7 +270,10 @@ fn requests_received_before_a_half_close_get_responses() {
         assert!(!connection.accepts_input());
         let incoming = next_request(&mut connection).unwrap();
         assert_eq!(incoming.correlation_id, correlation_id);
-        connection.set_reply(incoming.sequence, Reply::Now(heartbeat_frame(correlation_id)));
+        connection.set_reply(
+            incoming.sequence,
+            Reply::Now(heartbeat_frame(correlation_id)),
+        );
         assert_ne!(connection.next_step(), NextConnectionStep::Close);
         assert!(next_sent_bytes(&mut connection).is_some());
     }

@@ -20,7 +20,8 @@ use milena_protocol::{
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
 use crate::parts::{
-    Button, ROWS_PER_PAGE, dropdown, field, form, hidden_field, text_column, pagination, pluralize, search_form, table,
+    Button, ROWS_PER_PAGE, dropdown, field, form, hidden_field, pagination, pluralize, search_form,
+    table, text_column,
 };
 use crate::queries;
 
@@ -141,7 +142,9 @@ fn resource_type_options() -> Vec<(&'static str, &'static str)> {
 }
 
 fn operation_options() -> Vec<(&'static str, &'static str)> {
-    let named = OPERATIONS.iter().map(|operation| operation_name(*operation));
+    let named = OPERATIONS
+        .iter()
+        .map(|operation| operation_name(*operation));
     named.map(|name| (name, name)).collect()
 }
 
@@ -212,7 +215,10 @@ fn check_access(ctx: &PageContext, acls: &[AccessControlEntryRecord]) -> Result<
     })
 }
 
-fn acls_table<'a>(ctx: &PageContext, acls: impl Iterator<Item = &'a AccessControlEntryRecord>) -> Markup {
+fn acls_table<'a>(
+    ctx: &PageContext,
+    acls: impl Iterator<Item = &'a AccessControlEntryRecord>,
+) -> Markup {
     let row = |acl: &AccessControlEntryRecord| {
         let kind = ResourceType::from_code(acl.resource_type).map_or("", ResourceType::name);
         let operation = AclOperation::from_code(acl.operation).map_or("", AclOperation::name);
@@ -370,7 +376,9 @@ async fn remove_acl(ctx: &mut PageContext) -> Result<PageResponse, PageError> {
     }
     let client = &mut ctx.client;
     queries::wait_until_visible(async || {
-        describe_acls(client).await.is_ok_and(|all| all.len() < before)
+        describe_acls(client)
+            .await
+            .is_ok_and(|all| all.len() < before)
     })
     .await;
     ctx.redirect("The ACL was removed.", PAGE.path)

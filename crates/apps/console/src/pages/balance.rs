@@ -11,7 +11,10 @@ use tokio::task::spawn_blocking;
 
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
-use crate::parts::{ROWS_PER_PAGE, format_bytes, dropdown, format_duration, text_column, pluralize, number_column, search_form, table};
+use crate::parts::{
+    ROWS_PER_PAGE, dropdown, format_bytes, format_duration, number_column, pluralize, search_form,
+    table, text_column,
+};
 
 pub const PAGE: Page = Page {
     path: "/balance",
@@ -147,7 +150,10 @@ fn plan_section(proposal: &Proposal) -> Markup {
             html! { (id.0) },
             format_change(before.replicas.to_string(), after.replicas.to_string()),
             format_change(before.leaders.to_string(), after.leaders.to_string()),
-            format_change(format_bytes(before.bytes as i64), format_bytes(after.bytes as i64)),
+            format_change(
+                format_bytes(before.bytes as i64),
+                format_bytes(after.bytes as i64),
+            ),
         ]
     };
     let columns = [

@@ -10,13 +10,13 @@ use milena_protocol::describe_configs_response::DescribeConfigsResourceResult as
 use milena_web::path;
 
 use super::brokers::{self, broker_state, disk_usage_cell};
-use super::topic_configuration::{DEFAULT_CONFIG_SOURCE, source_label, display_value};
+use super::topic_configuration::{DEFAULT_CONFIG_SOURCE, display_value, source_label};
 use crate::load::LoadHistory;
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
 use crate::parts::{
-    ROWS_PER_PAGE, format_bytes, format_count, text_column, pagination, pluralize, produce_latency_chart, number_column, table, throughput_chart,
-    tiles,
+    ROWS_PER_PAGE, format_bytes, format_count, number_column, pagination, pluralize,
+    produce_latency_chart, table, text_column, throughput_chart, tiles,
 };
 
 pub const PAGE: Page = Page {
@@ -148,7 +148,10 @@ fn configs_table<'a>(configs: impl Iterator<Item = &'a Config>) -> Markup {
     }
 }
 
-fn partitions_table<'a>(broker: &Broker, hosted: impl Iterator<Item = &'a HostedPartition<'a>>) -> Markup {
+fn partitions_table<'a>(
+    broker: &Broker,
+    hosted: impl Iterator<Item = &'a HostedPartition<'a>>,
+) -> Markup {
     let mut stored = BTreeMap::new();
     for dir in broker.log_dirs.iter().flatten() {
         for replica in dir.replicas.iter().filter(|replica| !replica.is_future) {

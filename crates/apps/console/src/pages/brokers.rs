@@ -10,7 +10,9 @@ use milena_admin::snapshot::{Broker, LogDir};
 use crate::load::{LoadHistory, SAMPLE_INTERVAL_SECONDS};
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
-use crate::parts::{format_byte_rate, format_bytes, format_count, format_latency, text_column, number_column, table};
+use crate::parts::{
+    format_byte_rate, format_bytes, format_count, format_latency, number_column, table, text_column,
+};
 
 pub const PAGE: Page = Page {
     path: "/brokers",

@@ -16,7 +16,8 @@ use crate::load::{LoadHistory, SAMPLE_INTERVAL_SECONDS};
 use crate::page::{Page, PageContext, PageResponse, new_client};
 use crate::page_error::PageError;
 use crate::parts::{
-    Series, format_bytes, format_count, text_column, produce_latency_chart, number_column, table, throughput_chart, tiles, timeline,
+    Series, format_bytes, format_count, number_column, produce_latency_chart, table, text_column,
+    throughput_chart, tiles, timeline,
 };
 
 pub const PAGE: Page = Page {
@@ -109,7 +110,9 @@ async fn fetch_largest_lags(client: &mut Client) -> Result<LargestLags, Error> {
     let mut lags = LargestLags {
         largest: Vec::new(),
         omitted_groups: all.len().saturating_sub(known.len()),
-        warnings: totals().filter_map(|(id, lag)| lag.beyond_end_warning(id)).collect(),
+        warnings: totals()
+            .filter_map(|(id, lag)| lag.beyond_end_warning(id))
+            .collect(),
     };
     for (id, lag) in known.into_iter().take(GROUPS_SHOWN) {
         let history = groups::lag_history(client, &id).await.unwrap_or_default();
@@ -140,7 +143,11 @@ fn findings_section(report: &Report) -> Markup {
     }
 }
 
-fn details_section(snapshot: &Snapshot, load: &LoadHistory, lags: &Result<LargestLags, Error>) -> Markup {
+fn details_section(
+    snapshot: &Snapshot,
+    load: &LoadHistory,
+    lags: &Result<LargestLags, Error>,
+) -> Markup {
     html! {
         (totals_tiles(snapshot))
         (charts_section(load, lags))
@@ -182,7 +189,10 @@ fn totals_tiles(snapshot: &Snapshot) -> Markup {
             format!("{online} of {}", snapshot.brokers.len()),
         ),
         ("Topics", format_count(snapshot.topics.len() as i64)),
-        ("Partitions", format_count(snapshot.partitions().count() as i64)),
+        (
+            "Partitions",
+            format_count(snapshot.partitions().count() as i64),
+        ),
         (
             "Under-replicated",
             if_known(
@@ -247,7 +257,11 @@ fn controllers_table(quorum: &Quorum) -> Markup {
         ]
     };
     table(
-        &[text_column("Controller"), text_column("State"), number_column("Lag")],
+        &[
+            text_column("Controller"),
+            text_column("State"),
+            number_column("Lag"),
+        ],
         quorum.voters.iter().map(row),
     )
 }

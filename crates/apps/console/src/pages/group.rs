@@ -9,12 +9,12 @@ use milena_client::{Client, Error};
 use milena_web::path;
 
 use super::brokers;
-use crate::lag::{LagLookup, CommittedOffsets};
+use crate::lag::{CommittedOffsets, LagLookup};
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
 use crate::parts::{
-    self, Button, check_confirmed, confirm_field, format_count, format_duration, form, hidden_field, last_hour_chart, text_column,
-    pluralize, number_column, table,
+    self, Button, check_confirmed, confirm_field, form, format_count, format_duration,
+    hidden_field, last_hour_chart, number_column, pluralize, table, text_column,
 };
 
 pub const PAGE: Page = Page {

@@ -13,7 +13,8 @@ use super::records::filter::parse_time;
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
 use crate::parts::{
-    Button, dropdown, format_count, field, form, hidden_field, text_column, pluralize, number_column, search_form, table,
+    Button, dropdown, field, form, format_count, hidden_field, number_column, pluralize,
+    search_form, table, text_column,
 };
 use crate::queries::{self, OffsetSpec};
 
@@ -80,7 +81,8 @@ async fn plan_reset(
     let start_offsets = queries::offsets(client, &partitions, OffsetSpec::Beginning).await?;
     let end_offsets = queries::offsets(client, &partitions, OffsetSpec::End).await?;
     let number = || -> Result<i64, PageError> {
-        reset_value.parse()
+        reset_value
+            .parse()
             .map_err(|_| PageError::bad_request(format!("{reset_value:?} is not a number.")))
     };
     let targets = match target {
@@ -208,7 +210,11 @@ fn preview_section(ctx: &PageContext, group: &str, plan: &ResetPlan) -> Markup {
     }
 }
 
-async fn apply_reset(ctx: &mut PageContext, group: &str, plan: &ResetPlan) -> Result<PageResponse, PageError> {
+async fn apply_reset(
+    ctx: &mut PageContext,
+    group: &str,
+    plan: &ResetPlan,
+) -> Result<PageResponse, PageError> {
     // For a group with members, the broker would return an unhelpful error code.
     if let Ok(described) = groups::describe(&mut ctx.client, group).await
         && !described.members.is_empty()

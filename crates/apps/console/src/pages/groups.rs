@@ -8,10 +8,13 @@ use milena_client::groups::{self, GroupListing};
 use milena_protocol::Str;
 use milena_web::path;
 
-use crate::lag::{LagLookup, CommittedOffsets};
+use crate::lag::{CommittedOffsets, LagLookup};
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
-use crate::parts::{ROWS_PER_PAGE, format_count, field, text_column, pagination, pluralize, number_column, search_form, table};
+use crate::parts::{
+    ROWS_PER_PAGE, field, format_count, number_column, pagination, pluralize, search_form, table,
+    text_column,
+};
 
 pub const PAGE: Page = Page {
     path: "/groups",
@@ -45,7 +48,10 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
 }
 
 /// The committed offsets by group id. Groups whose offsets cannot be read are omitted.
-pub async fn fetch_committed_offsets(client: &mut Client, all: &[GroupListing]) -> BTreeMap<String, CommittedOffsets> {
+pub async fn fetch_committed_offsets(
+    client: &mut Client,
+    all: &[GroupListing],
+) -> BTreeMap<String, CommittedOffsets> {
     let mut offsets = BTreeMap::new();
     for chunk in all.chunks(GROUPS_PER_REQUEST) {
         let ids = chunk.iter().map(|group| Str::copy(&group.id)).collect();
@@ -58,7 +64,11 @@ pub async fn fetch_committed_offsets(client: &mut Client, all: &[GroupListing]) 
     offsets
 }
 
-fn groups_table(shown: &[GroupListing], offsets: &BTreeMap<String, CommittedOffsets>, lags: &LagLookup) -> Markup {
+fn groups_table(
+    shown: &[GroupListing],
+    offsets: &BTreeMap<String, CommittedOffsets>,
+    lags: &LagLookup,
+) -> Markup {
     let row = |group: &GroupListing| {
         let committed = offsets.get(&group.id);
         let lag = committed

@@ -79,7 +79,10 @@ async fn create_topic(ctx: &mut PageContext) -> Result<PageResponse, PageError> 
 }
 
 /// An empty field yields −1, which selects the broker's default.
-fn number_or_default<N: std::str::FromStr + From<i8>>(ctx: &PageContext, name: &str) -> Result<N, PageError> {
+fn number_or_default<N: std::str::FromStr + From<i8>>(
+    ctx: &PageContext,
+    name: &str,
+) -> Result<N, PageError> {
     match ctx.field(name) {
         "" => Ok(N::from(-1)),
         text => text.parse().map_err(|_| {

@@ -8,7 +8,7 @@ use milena_web::path;
 use crate::lag::backlog;
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
-use crate::parts::{format_count, format_duration, text_column, number_column, table};
+use crate::parts::{format_count, format_duration, number_column, table, text_column};
 
 pub const PAGE: Page = Page {
     path: "/queues/{}",

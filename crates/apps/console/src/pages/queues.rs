@@ -8,7 +8,10 @@ use milena_web::path;
 use crate::lag::backlog;
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
-use crate::parts::{ROWS_PER_PAGE, format_count, field, text_column, pagination, pluralize, number_column, search_form, table};
+use crate::parts::{
+    ROWS_PER_PAGE, field, format_count, number_column, pagination, pluralize, search_form, table,
+    text_column,
+};
 
 pub const PAGE: Page = Page {
     path: "/queues",

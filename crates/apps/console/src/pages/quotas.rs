@@ -7,7 +7,9 @@ use milena_protocol::describe_client_quotas_response::EntryData;
 
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
-use crate::parts::{Button, dropdown, format_count, field, form, text_column, pluralize, number_column, table};
+use crate::parts::{
+    Button, dropdown, field, form, format_count, number_column, pluralize, table, text_column,
+};
 use crate::queries;
 
 pub const PAGE: Page = Page {
@@ -121,7 +123,16 @@ async fn set_quota(ctx: &mut PageContext) -> Result<PageResponse, PageError> {
     }
     let entity: Vec<(&'static str, &str)> = entered_entities
         .iter()
-        .map(|(kind, name)| (*kind, if name == DEFAULT_ENTITY { "" } else { name.as_str() }))
+        .map(|(kind, name)| {
+            (
+                *kind,
+                if name == DEFAULT_ENTITY {
+                    ""
+                } else {
+                    name.as_str()
+                },
+            )
+        })
         .collect();
     let (key, value) = (ctx.field("key").to_owned(), ctx.field("value").to_owned());
     let before = describe_quotas(&mut ctx.client).await?;
@@ -140,6 +151,8 @@ async fn set_quota(ctx: &mut PageContext) -> Result<PageResponse, PageError> {
 
 /// Waits until the quotas have changed, or until a timeout, because the same value may have been set again.
 async fn wait_for_change(client: &mut Client, before: &[EntryData]) {
-    queries::wait_until_visible(async || describe_quotas(client).await.is_ok_and(|all| all != before))
-        .await;
+    queries::wait_until_visible(async || {
+        describe_quotas(client).await.is_ok_and(|all| all != before)
+    })
+    .await;
 }

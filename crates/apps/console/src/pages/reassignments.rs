@@ -11,7 +11,10 @@ use tokio::time::sleep;
 
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
-use crate::parts::{Button, format_bytes, format_duration, form, hidden_field, text_column, pluralize, number_column, table};
+use crate::parts::{
+    Button, form, format_bytes, format_duration, hidden_field, number_column, pluralize, table,
+    text_column,
+};
 use crate::queries::{self, LogDirsByBroker};
 
 pub const PAGE: Page = Page {
@@ -41,7 +44,10 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
         CopyProgress::new()
     } else {
         sleep(MEASURE_INTERVAL).await;
-        copy_progress(&queries::describe_log_dirs(&mut ctx.client, None).await, &moves)
+        copy_progress(
+            &queries::describe_log_dirs(&mut ctx.client, None).await,
+            &moves,
+        )
     };
     let line = ctx
         .commands
@@ -145,8 +151,7 @@ fn reassignments_table(ctx: &PageContext, moves: &Reassignments) -> Markup {
     };
     let row = |(key, reassignment): (&milena_base::TopicPartition, &Reassignment)| {
         let (topic, partition) = (&key.topic, key.partition);
-        let fields =
-            html! { (hidden_field("topic", topic)) (hidden_field("partition", &partition.to_string())) };
+        let fields = html! { (hidden_field("topic", topic)) (hidden_field("partition", &partition.to_string())) };
         vec![
             html! { (topic) },
             html! { (partition) },

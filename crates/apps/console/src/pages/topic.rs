@@ -15,7 +15,10 @@ use super::{brokers, mirror_marks, topic_groups};
 use crate::load::{LoadHistory, SAMPLE_INTERVAL_SECONDS};
 use crate::page::{Page, PageContext, PageResponse, new_client};
 use crate::page_error::PageError;
-use crate::parts::{self, Button, format_bytes, format_count, field, form, hidden_field, text_column, number_column, table, tiles};
+use crate::parts::{
+    self, Button, field, form, format_bytes, format_count, hidden_field, number_column, table,
+    text_column, tiles,
+};
 use crate::queries::{self, OffsetSpec, PartitionSize};
 
 pub const PAGE: Page = Page {
@@ -133,9 +136,15 @@ fn summary_tiles(topic: &MetadataResponseTopic, details: &PartitionDetails) -> M
         details.end_offsets.values().sum::<i64>() - details.start_offsets.values().sum::<i64>();
     let rate = details.rates.values().copied().reduce(|a, b| a + b);
     tiles(&[
-        ("Partitions", html! { (format_count(partitions.len() as i64)) }),
+        (
+            "Partitions",
+            html! { (format_count(partitions.len() as i64)) },
+        ),
         ("Replication factor", html! { (replicas.unwrap_or(0)) }),
-        ("Size", html! { (details.bytes.map_or("–".into(), format_bytes)) }),
+        (
+            "Size",
+            html! { (details.bytes.map_or("–".into(), format_bytes)) },
+        ),
         // Markers and compacted records have offsets too.
         (
             "Records (at most)",

@@ -11,7 +11,7 @@ use milena_web::{Pairs, path};
 use super::topic::tabs;
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
-use crate::parts::{Button, field, form, hidden_field, text_column, table};
+use crate::parts::{Button, field, form, hidden_field, table, text_column};
 
 const TAB: &str = "configuration";
 pub const PAGE: Page = Page {
@@ -158,7 +158,11 @@ async fn alter_config(ctx: &mut PageContext, topic: &str) -> Result<PageResponse
             resource_name: Str::copy(topic),
             configs: vec![AlterableConfig {
                 name: Str::copy(&key),
-                config_operation: if is_reset { DELETE_OPERATION } else { SET_OPERATION },
+                config_operation: if is_reset {
+                    DELETE_OPERATION
+                } else {
+                    SET_OPERATION
+                },
                 value: (!is_reset).then(|| Str::copy(&value)),
             }],
         }],

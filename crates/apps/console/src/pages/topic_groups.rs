@@ -9,8 +9,8 @@ use milena_web::path;
 use tokio::time::timeout;
 
 use super::groups::fetch_committed_offsets;
-use crate::lag::{Lag, LagLookup, CommittedOffsets, backlog};
-use crate::parts::{format_count, text_column, pluralize, number_column, table};
+use crate::lag::{CommittedOffsets, Lag, LagLookup, backlog};
+use crate::parts::{format_count, number_column, pluralize, table, text_column};
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// The number of groups whose offsets are fetched.
@@ -52,7 +52,11 @@ async fn find_consuming_groups(client: &mut Client, topic: &str) -> Result<Consu
     let all = groups::list_all(client).await?;
     let (share_groups, consumer_groups): (Vec<_>, Vec<_>) =
         all.into_iter().partition(|it| it.group_type == "Share");
-    let mut offsets = fetch_committed_offsets(client, &consumer_groups[..consumer_groups.len().min(GROUPS_MAX)]).await;
+    let mut offsets = fetch_committed_offsets(
+        client,
+        &consumer_groups[..consumer_groups.len().min(GROUPS_MAX)],
+    )
+    .await;
     let mut readers = ConsumingGroups {
         unchecked: consumer_groups.len().saturating_sub(offsets.len()),
         ..ConsumingGroups::default()
@@ -60,7 +64,9 @@ async fn find_consuming_groups(client: &mut Client, topic: &str) -> Result<Consu
     let has_not_committed = |group: &&GroupListing| {
         group.state != "Empty"
             && group.protocol == "consumer"
-            && offsets.get(&group.id).is_some_and(CommittedOffsets::is_empty)
+            && offsets
+                .get(&group.id)
+                .is_some_and(CommittedOffsets::is_empty)
     };
     let separate_lookups: Vec<GroupListing> = consumer_groups
         .iter()

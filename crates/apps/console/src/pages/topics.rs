@@ -12,8 +12,8 @@ use super::mirror_marks::{self, Mirrors};
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
 use crate::parts::{
-    ROWS_PER_PAGE, format_bytes, dropdown, format_count, field, text_column, pagination, pluralize, number_column, search_form, checkbox,
-    table,
+    ROWS_PER_PAGE, checkbox, dropdown, field, format_bytes, format_count, number_column,
+    pagination, pluralize, search_form, table, text_column,
 };
 use crate::queries::{self, PartitionSize};
 
@@ -93,7 +93,10 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     )
 }
 
-fn to_topic_row(topic: &MetadataResponseTopic, sizes: &BTreeMap<(&str, i32), PartitionSize>) -> TopicRow {
+fn to_topic_row(
+    topic: &MetadataResponseTopic,
+    sizes: &BTreeMap<(&str, i32), PartitionSize>,
+) -> TopicRow {
     let name = topic.name.clone().unwrap_or_default();
     let partitions = &topic.partitions;
     let size = |index| {
@@ -214,7 +217,10 @@ mod tests {
             ..Default::default()
         };
         topics_table(
-            &[to_topic_row(&topic, &queries::partition_sizes(&directories))],
+            &[to_topic_row(
+                &topic,
+                &queries::partition_sizes(&directories),
+            )],
             &BTreeMap::new(),
             &Mirrors::new(),
         )

@@ -9,7 +9,8 @@ use milena_web::Pairs;
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
 use crate::parts::{
-    Button, check_confirmed, dropdown, confirm_field, field, form, hidden_field, text_column, pluralize, table,
+    Button, check_confirmed, confirm_field, dropdown, field, form, hidden_field, pluralize, table,
+    text_column,
 };
 
 pub const PAGE: Page = Page {
@@ -70,7 +71,10 @@ fn users_table(all: &[Credentials]) -> Markup {
             html! { (mechanism_names(credentials)) },
         ]
     };
-    table(&[text_column("User"), text_column("Mechanisms")], all.iter().map(row))
+    table(
+        &[text_column("User"), text_column("Mechanisms")],
+        all.iter().map(row),
+    )
 }
 
 fn password_form(ctx: &PageContext, user: &str) -> Markup {

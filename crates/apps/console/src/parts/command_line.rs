@@ -38,7 +38,11 @@ impl CommandLines {
                 value.to_owned()
             }
         };
-        format!("{} {}", self.command_prefix(tool), fill_template(template, &value))
+        format!(
+            "{} {}",
+            self.command_prefix(tool),
+            fill_template(template, &value)
+        )
     }
 
     /// Returns a command line as markup. Inside a form, it is updated from the fields with the same names.
@@ -99,7 +103,10 @@ fn evaluate_optional_part<'a>(part: &'a str, value: &dyn Fn(&str) -> String) -> 
         Some((condition, rest)) if condition.starts_with('!') => {
             (value(&condition[1..]).is_empty(), rest)
         }
-        _ => (placeholder_names(part).all(|name| !value(name).is_empty()), part),
+        _ => (
+            placeholder_names(part).all(|name| !value(name).is_empty()),
+            part,
+        ),
     };
     if is_included { rest } else { "" }
 }
@@ -143,7 +150,10 @@ mod tests {
         assert_eq!(text("{a*} {b*}", &[("a", "x,y"), ("b", "z")]), "'[x,y]' z");
         let conditional_template = "a[?key  -k] [?key {key}:][!key none]";
         assert_eq!(
-            (text(conditional_template, &[]), text(conditional_template, &[("key", "b")])),
+            (
+                text(conditional_template, &[]),
+                text(conditional_template, &[("key", "b")])
+            ),
             ("a none".into(), "a -k b:".into())
         );
         let with_login = CommandLines::new("h:9092", true).text("kafka-topics", "--list", &[]);

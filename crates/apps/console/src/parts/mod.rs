@@ -10,15 +10,19 @@ mod tabs;
 mod tiles;
 mod timeline;
 
-pub use amounts::{format_bytes, format_count, format_duration, pluralize, time_element, format_utc};
+pub use amounts::{
+    format_bytes, format_count, format_duration, format_utc, pluralize, time_element,
+};
 pub use chart::last_hour_chart;
 pub use command_line::{CommandLines, shell_quoted};
 pub use form::{
-    Button, check_confirmed, dropdown, confirm_field, field, form, hidden_field, multiline_field, search_form,
-    secondary_button, checkbox,
+    Button, check_confirmed, checkbox, confirm_field, dropdown, field, form, hidden_field,
+    multiline_field, search_form, secondary_button,
 };
 pub use frame::{Layout, error_banner};
-pub use table::{ROWS_PER_PAGE, text_column, pagination, number_column, table};
+pub use table::{ROWS_PER_PAGE, number_column, pagination, table, text_column};
 pub use tabs::tabs;
 pub use tiles::tiles;
-pub use timeline::{Series, format_byte_rate, format_latency, produce_latency_chart, throughput_chart, timeline};
+pub use timeline::{
+    Series, format_byte_rate, format_latency, produce_latency_chart, throughput_chart, timeline,
+};

@@ -38,7 +38,11 @@ fn a_configured_token_is_required_on_loopback_and_never_shown() {
         200
     );
     let public_console = node.try_start_console("0.0.0.0:0").expect("it starts");
-    assert!(!public_console.url.contains("vault"), "{}", public_console.url);
+    assert!(
+        !public_console.url.contains("vault"),
+        "{}",
+        public_console.url
+    );
 }
 
 #[test]
@@ -52,7 +56,8 @@ fn a_proxy_may_pass_on_or_rewrite_the_host() {
         assert!(response.header("set-cookie").contains("; Secure"));
     }
     assert_eq!(log_in("other.example.com", PROXY_HEADERS).status, 421);
-    let cross_origin_headers = "Origin: https://other.example.com\r\nX-Forwarded-Host: other.example.com\r\n";
+    let cross_origin_headers =
+        "Origin: https://other.example.com\r\nX-Forwarded-Host: other.example.com\r\n";
     assert_eq!(log_in("ui.example.com", cross_origin_headers).status, 403);
 }
 

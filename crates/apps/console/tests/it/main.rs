@@ -38,7 +38,10 @@ fn start_sasl_node_with(extra: &[(&str, &str)]) -> Node {
         ("inter.broker.listener.name", "CLIENTS"),
         ("sasl.enabled.mechanisms", "SCRAM-SHA-256,PLAIN"),
         ("sasl.mechanism.inter.broker.protocol", "PLAIN"),
-        ("listener.name.clients.plain.sasl.jaas.config", USERS_JAAS_CONFIG),
+        (
+            "listener.name.clients.plain.sasl.jaas.config",
+            USERS_JAAS_CONFIG,
+        ),
         (
             "listener.name.clients.scram-sha-256.sasl.jaas.config",
             "org.apache.kafka.common.security.scram.ScramLoginModule required;",
@@ -54,7 +57,10 @@ fn start_sasl_node_with(extra: &[(&str, &str)]) -> Node {
 
 /// Browsers that are logged in at a node from [`start_sasl_node`].
 fn admin_and_alice(node: &Node) -> (Browser, Browser) {
-    let (admin, alice) = (Browser::new(&node.console_url()), Browser::new(&node.console_url()));
+    let (admin, alice) = (
+        Browser::new(&node.console_url()),
+        Browser::new(&node.console_url()),
+    );
     admin.submit("/login", &[("user", "node"), ("password", "node-pw")]);
     alice.submit("/login", &[("user", "alice"), ("password", "a\"lice\\pw")]);
     (admin, alice)
@@ -191,7 +197,9 @@ fn records_are_text_and_never_markup() {
             && searched.contains(&format!("{escaped} 42<")),
         "{searched}"
     );
-    assert!(records_page("from=offset&at=58&value=nothing").contains("0 records found in 2 scanned"));
+    assert!(
+        records_page("from=offset&at=58&value=nothing").contains("0 records found in 2 scanned")
+    );
     assert!(records_page("from=time&at=1h&key=K").contains("50 records found in 50"));
 
     let file = browser.get("/topics/t/records.jsonl?value=+59");

@@ -63,7 +63,12 @@ fn schemas_are_tested_registered_and_configured_under_the_users_acls() {
     assert!(test_compatibility(string_schema).contains("The schema is not compatible."));
     let denied = alice.submit_with_token(NEW_VERSION_PATH, &[long_schema]);
     assert!(denied.status == 403 && denied.text.contains("&quot;long&quot;</textarea>"));
-    assert_eq!(admin.submit_with_token(NEW_VERSION_PATH, &[string_schema]).status, 409);
+    assert_eq!(
+        admin
+            .submit_with_token(NEW_VERSION_PATH, &[string_schema])
+            .status,
+        409
+    );
 
     allow_alice(&admin, "WRITE", "orders");
     assert!(

@@ -146,7 +146,9 @@ fn only_records_count_as_lag_and_aborted_ones_are_marked() {
         "{rows:?}"
     );
     produce_in_transaction(&node, "later", true);
-    let file = browser.get(&link_target(&page.text, "Download").unwrap()).text;
+    let file = browser
+        .get(&link_target(&page.text, "Download").unwrap())
+        .text;
     let summary = |line: &str| {
         let record: serde_json::Value = serde_json::from_str(line).unwrap();
         format!("{} {}", record["value"], record["transaction"])

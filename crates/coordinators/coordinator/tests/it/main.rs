@@ -67,11 +67,20 @@ impl Harness {
     fn take_effects(&mut self) -> Vec<TestEffect> {
         let effects = std::iter::from_fn(|| self.dispatcher.poll());
         let converted = effects.map(|effect| match effect {
-            Effect::Respond { reply_to: to, response } => response_effect(to, response),
-            Effect::LargeResponse { reply_to: to, response } => response_effect(to, response.build()),
+            Effect::Respond {
+                reply_to: to,
+                response,
+            } => response_effect(to, response),
+            Effect::LargeResponse {
+                reply_to: to,
+                response,
+            } => response_effect(to, response.build()),
             Effect::Append { epoch, batch, .. } => TestEffect::Append(epoch, batch),
             Effect::Load { epoch, .. } => TestEffect::Load(epoch),
-            Effect::TransactionEnded { reply_to: to, error } => TestEffect::TransactionEnded(to, error),
+            Effect::TransactionEnded {
+                reply_to: to,
+                error,
+            } => TestEffect::TransactionEnded(to, error),
             Effect::Task(never) => match never {},
         });
         converted.collect()
@@ -152,7 +161,10 @@ fn an_append_that_commits_immediately_is_visible_immediately() {
     harness.report_appended(3);
     let (get_id, effects) = harness.dispatch(ToyOperation::Get("a"));
     assert_eq!(effects, [reply(get_id, ToyResponse::Value(Some(3)))]);
-    assert_eq!(harness.report_high_watermark(4), [reply(put_id, ToyResponse::Done)]);
+    assert_eq!(
+        harness.report_high_watermark(4),
+        [reply(put_id, ToyResponse::Done)]
+    );
     let (get_id, effects) = harness.dispatch(ToyOperation::Get("a"));
     assert_eq!(effects, [reply(get_id, ToyResponse::Value(Some(9)))]);
 }
@@ -191,12 +203,18 @@ fn requests_are_queued_during_an_append() {
     assert_eq!(effects, []);
     // The second request sees the first one's write.
     assert_eq!(harness.report_appended(0), [append_effect(1, &[("a", 6)])]);
-    assert_eq!(harness.report_high_watermark(1), [reply(first, ToyResponse::Done)]);
+    assert_eq!(
+        harness.report_high_watermark(1),
+        [reply(first, ToyResponse::Done)]
+    );
     assert_eq!(
         harness.report_appended(1),
         [reply(get_id, ToyResponse::Value(Some(1)))]
     );
-    assert_eq!(harness.report_high_watermark(2), [reply(second, ToyResponse::Done)]);
+    assert_eq!(
+        harness.report_high_watermark(2),
+        [reply(second, ToyResponse::Done)]
+    );
 }
 
 #[test]
@@ -241,13 +259,19 @@ fn non_atomic_records_are_split_into_batches() {
     let (atomic, effects) = harness.dispatch(ToyOperation::PutAll(pairs.to_vec(), false));
     assert_eq!(effects, [append_effect(1, &pairs)]);
     harness.report_appended(0);
-    assert_eq!(harness.report_high_watermark(3), [reply(atomic, ToyResponse::Done)]);
+    assert_eq!(
+        harness.report_high_watermark(3),
+        [reply(atomic, ToyResponse::Done)]
+    );
     let (non_atomic, effects) = harness.dispatch(ToyOperation::PutAll(pairs.to_vec(), true));
     assert_eq!(effects, [append_effect(1, &pairs[..1])]);
     assert_eq!(harness.report_appended(3), [append_effect(1, &pairs[1..])]);
     assert_eq!(harness.report_high_watermark(4), []);
     assert_eq!(harness.report_appended(4), []);
-    assert_eq!(harness.report_high_watermark(6), [reply(non_atomic, ToyResponse::Done)]);
+    assert_eq!(
+        harness.report_high_watermark(6),
+        [reply(non_atomic, ToyResponse::Done)]
+    );
 }
 
 #[test]
@@ -276,7 +300,13 @@ fn the_post_write_action_runs_before_the_next_request() {
     });
     assert_eq!(effects.len(), 1);
     assert_eq!(
-        harness.dispatcher.runtime().loaded_shard(SHARD).unwrap().0.failures,
+        harness
+            .dispatcher
+            .runtime()
+            .loaded_shard(SHARD)
+            .unwrap()
+            .0
+            .failures,
         [ErrorCode::KafkaStorageError]
     );
 }
@@ -320,7 +350,10 @@ fn responses_time_out_and_timers_fire() {
     harness.now_ms = 7000;
     harness.dispatch(ToyOperation::Put("b", 1));
     assert_eq!(harness.step(Event::Tick), []);
-    assert_eq!(harness.report_appended(1), [append_effect(1, &[("alarm", 1)])]);
+    assert_eq!(
+        harness.report_appended(1),
+        [append_effect(1, &[("alarm", 1)])]
+    );
     assert_eq!(harness.report_appended(2), []);
     // The timed-out record is still committed.
     harness.report_high_watermark(3);
@@ -460,7 +493,9 @@ fn a_response_combines_several_shards_in_request_order() {
         (SHARD, ToyOperation::Get("a")),
         (SHARD + 1, ToyOperation::Get("a")),
     ];
-    harness.dispatcher.dispatch_each(7, operations, combine, now);
+    harness
+        .dispatcher
+        .dispatch_each(7, operations, combine, now);
     assert_eq!(harness.take_effects(), [append_effect(1, &[("a", 1)])]);
     assert_eq!(harness.report_appended(0), []);
     let combined = ToyResponse::Value(Some(100 - 1));

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use milena_base::{ErrorCode, Offset};
 use milena_coordinator::{
-    KeyValue, Options, Response, Shard, ShardContextOf, ShardOperation, ReplyHandle, Write, WriteOf,
+    KeyValue, Options, ReplyHandle, Response, Shard, ShardContextOf, ShardOperation, Write, WriteOf,
 };
 use milena_protocol::{EncodeError, Writer};
 

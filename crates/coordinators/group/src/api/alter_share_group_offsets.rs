@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use milena_base::{ApiError, ErrorCode, Now, TopicIdPartition, Uuid};
-use milena_coordinator::{Request, RequestContext, ReplyHandle};
+use milena_coordinator::{ReplyHandle, Request, RequestContext};
 use milena_protocol::alter_share_group_offsets_request::AlterShareGroupOffsetsRequestTopic;
 use milena_protocol::alter_share_group_offsets_response::{
     AlterShareGroupOffsetsResponsePartition, AlterShareGroupOffsetsResponseTopic,
@@ -20,7 +20,7 @@ use super::share_offsets::{self, OffsetChangeRequest};
 use crate::context::StateOperation;
 use crate::kind::GroupKind;
 use crate::record::PartitionsWithTopicNames;
-use crate::shard::{PostWriteAction, GroupShard, Write};
+use crate::shard::{GroupShard, PostWriteAction, Write};
 use crate::share::{StateCallback, with_initializing};
 use crate::topics::Topics;
 

@@ -23,7 +23,8 @@ impl Request<GroupShard> for ConsumerGroupDescribeRequest {
         now: Now,
     ) {
         if !dispatcher.shared().topics.consumer_groups_enabled() {
-            return dispatcher.respond(reply_to, self.error_response(ErrorCode::UnsupportedVersion));
+            return dispatcher
+                .respond(reply_to, self.error_response(ErrorCode::UnsupportedVersion));
         }
         let describe = |id: Str| {
             let find = |shard: &GroupShard, committed: &CommittedState, id: &Str| {
@@ -31,7 +32,14 @@ impl Request<GroupShard> for ConsumerGroupDescribeRequest {
                 Some(shard.consumer_manager.describe(group))
             };
             let kind = "consumer";
-            (dispatcher.shard_of(&id), DescribeGroup { id, kind, find_group: find })
+            (
+                dispatcher.shard_of(&id),
+                DescribeGroup {
+                    id,
+                    kind,
+                    find_group: find,
+                },
+            )
         };
         let operations = self.group_ids.into_iter().map(describe).collect();
         let compose = |groups| ConsumerGroupDescribeResponse {

@@ -2,7 +2,7 @@
 //! expressions and client-generated member ids.
 
 use milena_base::{ApiError, ErrorCode, Now};
-use milena_coordinator::{Request, RequestContext, ShardOperation, ReplyHandle};
+use milena_coordinator::{ReplyHandle, Request, RequestContext, ShardOperation};
 use milena_protocol::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, ErrorResponse, Str,
 };
@@ -12,7 +12,7 @@ use crate::assignor::Assignor;
 use crate::consumer::heartbeat::JOIN_EPOCH;
 use crate::consumer::{LEAVE_EPOCH, LEAVE_STATIC_EPOCH};
 use crate::context::ShardContext;
-use crate::shard::{PostWriteAction, GroupShard, Write};
+use crate::shard::{GroupShard, PostWriteAction, Write};
 
 impl Request<GroupShard> for ConsumerGroupHeartbeatRequest {
     fn routing_id(&self) -> Option<&str> {
@@ -28,7 +28,8 @@ impl Request<GroupShard> for ConsumerGroupHeartbeatRequest {
     ) {
         let shared = dispatcher.shared();
         if !shared.topics.consumer_groups_enabled() {
-            return dispatcher.respond(reply_to, self.error_response(ErrorCode::UnsupportedVersion));
+            return dispatcher
+                .respond(reply_to, self.error_response(ErrorCode::UnsupportedVersion));
         }
         let assignors = &shared.config.consumer.assignors;
         if let Err((code, reason)) = validate(&self, context.api_version, assignors) {
@@ -92,7 +93,8 @@ impl Heartbeat {
         let is_joining = request.member_epoch == JOIN_EPOCH;
         let mut change = shard.get_or_create_consumer_group(&request.group_id, is_joining)?;
         let manager = &mut shard.consumer_manager;
-        let (old_member, new_member) = manager.heartbeat(&mut change, &self.context, request, context)?;
+        let (old_member, new_member) =
+            manager.heartbeat(&mut change, &self.context, request, context)?;
         if change.is_upgrade {
             shard.on_upgrade_started(&change.group, context);
         }
@@ -100,7 +102,10 @@ impl Heartbeat {
         manager.schedule_member_session(&change.group, &new_member, context);
         let response = manager.heartbeat_response(request, &old_member, &new_member);
         let write = manager.build_write(change, &self.context);
-        Ok((write.map_post_write_action(PostWriteAction::Consumer), response))
+        Ok((
+            write.map_post_write_action(PostWriteAction::Consumer),
+            response,
+        ))
     }
 }
 

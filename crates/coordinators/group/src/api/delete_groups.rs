@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use milena_base::{ErrorCode, Now};
-use milena_coordinator::{Request, RequestContext, ShardOperation, ReplyHandle};
+use milena_coordinator::{ReplyHandle, Request, RequestContext, ShardOperation};
 use milena_protocol::delete_groups_response::DeletableGroupResult;
 use milena_protocol::{DeleteGroupsRequest, DeleteGroupsResponse, Str};
 

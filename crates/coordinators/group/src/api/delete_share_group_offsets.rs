@@ -1,7 +1,7 @@
 //! DeleteShareGroupOffsets: deletes the offsets of an empty share group for the given topics.
 
 use milena_base::{ApiError, ErrorCode, Now, TopicIdPartition};
-use milena_coordinator::{Request, RequestContext, ReplyHandle};
+use milena_coordinator::{ReplyHandle, Request, RequestContext};
 use milena_protocol::delete_share_group_offsets_response::DeleteShareGroupOffsetsResponseTopic;
 use milena_protocol::{
     DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse, ErrorResponse, Str,
@@ -12,7 +12,7 @@ use super::share_offsets::{self, OffsetChangeRequest};
 use crate::context::StateOperation;
 use crate::kind::GroupKind;
 use crate::record::ShareTopics;
-use crate::shard::{PostWriteAction, GroupShard, Write};
+use crate::shard::{GroupShard, PostWriteAction, Write};
 use crate::share::StateCallback;
 
 impl Request<GroupShard> for DeleteShareGroupOffsetsRequest {

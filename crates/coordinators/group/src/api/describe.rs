@@ -1,7 +1,7 @@
 //! Code shared by the describe APIs of all group types: the lookup, and the error for a missing group.
 
 use milena_base::ErrorCode;
-use milena_coordinator::{ShardOperation, ReplyHandle};
+use milena_coordinator::{ReplyHandle, ShardOperation};
 use milena_protocol::{
     Failable, Str, consumer_group_describe_response as consumer,
     share_group_describe_response as share, streams_group_describe_response as streams,
@@ -50,7 +50,11 @@ where
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         let committed = context.committed_state(shard);
-        let DescribeGroup { id, kind, find_group } = self;
+        let DescribeGroup {
+            id,
+            kind,
+            find_group,
+        } = self;
         let described = match find_group(shard, &committed, &id) {
             Some(group) => group,
             None if id.is_empty() => D::missing(id, ErrorCode::InvalidGroupId, None),

@@ -1,7 +1,7 @@
 //! DescribeGroups: groups of the classic protocol. v6: GROUP_ID_NOT_FOUND.
 
 use milena_base::{ErrorCode, Now};
-use milena_coordinator::{Request, RequestContext, ShardOperation, ReplyHandle};
+use milena_coordinator::{ReplyHandle, Request, RequestContext, ShardOperation};
 use milena_protocol::describe_groups_response::DescribedGroup;
 use milena_protocol::{DescribeGroupsRequest, DescribeGroupsResponse, Failable, Str};
 

@@ -1,7 +1,7 @@
 //! DescribeShareGroupOffsets: returns the start offsets of share groups. v1: lag.
 
 use milena_base::{ErrorCode, Now};
-use milena_coordinator::{Request, RequestContext, ShardOperation, ReplyHandle};
+use milena_coordinator::{ReplyHandle, Request, RequestContext, ShardOperation};
 use milena_protocol::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
 use milena_protocol::describe_share_group_offsets_response::{
     DescribeShareGroupOffsetsResponseGroup, DescribeShareGroupOffsetsResponsePartition,
@@ -29,7 +29,8 @@ impl Request<GroupShard> for DescribeShareGroupOffsetsRequest {
         now: Now,
     ) {
         if !dispatcher.shared().topics.share_groups_enabled() {
-            return dispatcher.respond(reply_to, self.error_response(ErrorCode::UnsupportedVersion));
+            return dispatcher
+                .respond(reply_to, self.error_response(ErrorCode::UnsupportedVersion));
         }
         let describe = |group| {
             let describe = DescribeShareOffsets(group);

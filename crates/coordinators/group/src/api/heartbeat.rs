@@ -1,7 +1,7 @@
 //! Heartbeat: keeps the session of a classic protocol member alive. v3: group instance id.
 
 use milena_base::{ErrorCode, Now};
-use milena_coordinator::{Request, RequestContext, ShardOperation, ReplyHandle};
+use milena_coordinator::{ReplyHandle, Request, RequestContext, ShardOperation};
 use milena_protocol::{ErrorResponse, HeartbeatRequest, HeartbeatResponse};
 
 use super::GroupCoordinator;

@@ -2,7 +2,7 @@
 //! protocol type. v8: reason. v9: the response can make the leader skip the assignment.
 
 use milena_base::{ErrorCode, Now};
-use milena_coordinator::{Request, RequestContext, ShardOperation, ReplyHandle};
+use milena_coordinator::{ReplyHandle, Request, RequestContext, ShardOperation};
 use milena_protocol::{JoinGroupRequest, JoinGroupResponse, Str};
 
 use super::GroupCoordinator;
@@ -10,7 +10,7 @@ use crate::classic::ClassicGroup;
 use crate::config::GroupConfig;
 use crate::context::ShardContext;
 use crate::join::{JoinAttempt, join_error};
-use crate::shard::{PostWriteAction, Group, GroupShard, Write};
+use crate::shard::{Group, GroupShard, PostWriteAction, Write};
 
 /// First version whose protocol name may be null.
 const NULL_PROTOCOL_NAME_MIN_VERSION: i16 = 7;
@@ -144,5 +144,9 @@ fn create_and_join(
         reply_handle: attempt.reply_handle,
         replaced,
     };
-    Some(Write::new(records).without_replay().with_post_write_action(post_write_action))
+    Some(
+        Write::new(records)
+            .without_replay()
+            .with_post_write_action(post_write_action),
+    )
 }

@@ -1,7 +1,7 @@
 //! LeaveGroup: members leave, or an administrator removes static ones. v3: several members, by instance id too. v5: reasons.
 
 use milena_base::{ErrorCode, Now};
-use milena_coordinator::{Request, RequestContext, ShardOperation, ReplyHandle};
+use milena_coordinator::{ReplyHandle, Request, RequestContext, ShardOperation};
 use milena_protocol::leave_group_request::MemberIdentity;
 use milena_protocol::leave_group_response::MemberResponse;
 use milena_protocol::{ErrorResponse, LeaveGroupRequest, LeaveGroupResponse};

@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use milena_base::{ErrorCode, Now};
-use milena_coordinator::{Request, RequestContext, ShardOperation, ReplyHandle};
+use milena_coordinator::{ReplyHandle, Request, RequestContext, ShardOperation};
 use milena_protocol::list_groups_response::ListedGroup;
 use milena_protocol::{ListGroupsRequest, ListGroupsResponse, Str};
 

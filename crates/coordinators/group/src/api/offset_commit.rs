@@ -2,7 +2,7 @@
 //! GROUP_ID_NOT_FOUND for an unknown group. v10: topic ids.
 
 use milena_base::{ErrorCode, Now};
-use milena_coordinator::{Producer, Request, RequestContext, ShardOperation, ReplyHandle};
+use milena_coordinator::{Producer, ReplyHandle, Request, RequestContext, ShardOperation};
 use milena_protocol::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
@@ -54,7 +54,13 @@ impl Request<GroupShard> for OffsetCommitRequest {
         if rejected.is_empty() {
             return dispatcher.dispatch(reply_to, shard, commit, now);
         }
-        dispatcher.dispatch_and_map(reply_to, shard, commit, |response| merge_rejected(rejected, response), now);
+        dispatcher.dispatch_and_map(
+            reply_to,
+            shard,
+            commit,
+            |response| merge_rejected(rejected, response),
+            now,
+        );
     }
 }
 

@@ -21,7 +21,8 @@ impl Request<GroupShard> for ShareGroupDescribeRequest {
         now: Now,
     ) {
         if !dispatcher.shared().topics.share_groups_enabled() {
-            return dispatcher.respond(reply_to, self.error_response(ErrorCode::UnsupportedVersion));
+            return dispatcher
+                .respond(reply_to, self.error_response(ErrorCode::UnsupportedVersion));
         }
         let describe = |id: Str| {
             let find = |shard: &GroupShard, committed: &CommittedState, id: &Str| {
@@ -29,7 +30,14 @@ impl Request<GroupShard> for ShareGroupDescribeRequest {
                 Some(group.describe(&*shard.topics))
             };
             let kind = "share";
-            (dispatcher.shard_of(&id), DescribeGroup { id, kind, find_group: find })
+            (
+                dispatcher.shard_of(&id),
+                DescribeGroup {
+                    id,
+                    kind,
+                    find_group: find,
+                },
+            )
         };
         let operations = self.group_ids.into_iter().map(describe).collect();
         let compose = |groups| ShareGroupDescribeResponse {

@@ -2,7 +2,7 @@
 //! id.
 
 use milena_base::{ApiError, ErrorCode, Now};
-use milena_coordinator::{Request, RequestContext, ShardOperation, ReplyHandle};
+use milena_coordinator::{ReplyHandle, Request, RequestContext, ShardOperation};
 use milena_protocol::{
     ErrorResponse, ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse, Str,
 };
@@ -10,7 +10,7 @@ use milena_protocol::{
 use super::GroupCoordinator;
 use crate::context::ShardContext;
 use crate::kind::reject;
-use crate::shard::{PostWriteAction, GroupShard, Write};
+use crate::shard::{GroupShard, PostWriteAction, Write};
 use crate::share::{JOIN_EPOCH, LEAVE_EPOCH};
 
 /// The length of a UUID in Java's string form.
@@ -29,7 +29,8 @@ impl Request<GroupShard> for ShareGroupHeartbeatRequest {
         now: Now,
     ) {
         if !dispatcher.shared().topics.share_groups_enabled() {
-            return dispatcher.respond(reply_to, self.error_response(ErrorCode::UnsupportedVersion));
+            return dispatcher
+                .respond(reply_to, self.error_response(ErrorCode::UnsupportedVersion));
         }
         if let Some(reason) = validation_error(&self) {
             let response = error_response(ErrorCode::InvalidRequest, Some(reason.into()));
@@ -110,7 +111,10 @@ impl Heartbeat {
         let group = shard.get_or_create_share_group(&self.request.group_id, is_joining)?;
         let share = &mut shard.share_manager;
         let (write, response) = share.heartbeat(&group, &self.context, &self.request, context)?;
-        Ok((write.map_post_write_action(PostWriteAction::Share), response))
+        Ok((
+            write.map_post_write_action(PostWriteAction::Share),
+            response,
+        ))
     }
 
     fn leave(
@@ -131,6 +135,9 @@ impl Heartbeat {
             member_epoch: self.request.member_epoch,
             ..Default::default()
         };
-        Ok((write.map_post_write_action(PostWriteAction::Share), response))
+        Ok((
+            write.map_post_write_action(PostWriteAction::Share),
+            response,
+        ))
     }
 }

@@ -1,7 +1,7 @@
 //! Code shared by the requests that change the offsets of a share group.
 
 use milena_base::{ApiError, ErrorCode, Now};
-use milena_coordinator::{Response, ShardOperation, ReplyHandle};
+use milena_coordinator::{ReplyHandle, Response, ShardOperation};
 use milena_protocol::{ErrorResponse, Failable};
 
 use super::GroupCoordinator;
@@ -22,8 +22,12 @@ pub(super) trait OffsetChangeRequest: ErrorResponse + 'static {
     fn rejection_response(&self, rejection: ApiError) -> Self::Response;
 }
 
-pub(super) fn dispatch<R, To>(request: R, dispatcher: &mut GroupCoordinator<To>, reply_to: To, now: Now)
-where
+pub(super) fn dispatch<R, To>(
+    request: R,
+    dispatcher: &mut GroupCoordinator<To>,
+    reply_to: To,
+    now: Now,
+) where
     R: OffsetChangeRequest,
     R::Response: Failable + Response,
 {

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use milena_base::{ErrorCode, TopicIdPartition};
-use milena_coordinator::{ShardOperation, ReplyHandle};
+use milena_coordinator::{ReplyHandle, ShardOperation};
 
 use crate::context::{ShardContext, StateTaskId};
-use crate::shard::{PostWriteAction, GroupShard, Write};
+use crate::shard::{GroupShard, PostWriteAction, Write};
 use crate::share::{ShareProgress, StateResults};
 
 /// The results of a [`crate::StateTask`], for all its partitions.

@@ -23,7 +23,8 @@ impl Request<GroupShard> for StreamsGroupDescribeRequest {
         now: Now,
     ) {
         if !dispatcher.shared().topics.streams_groups_enabled() {
-            return dispatcher.respond(reply_to, self.error_response(ErrorCode::UnsupportedVersion));
+            return dispatcher
+                .respond(reply_to, self.error_response(ErrorCode::UnsupportedVersion));
         }
         let with_description = self.include_topology_description;
         let describe = |id: Str| {
@@ -32,7 +33,14 @@ impl Request<GroupShard> for StreamsGroupDescribeRequest {
                 Some(shard.streams_manager.describe(group, with_description))
             };
             let kind = "streams";
-            (dispatcher.shard_of(&id), DescribeGroup { id, kind, find_group: find })
+            (
+                dispatcher.shard_of(&id),
+                DescribeGroup {
+                    id,
+                    kind,
+                    find_group: find,
+                },
+            )
         };
         let operations = self.group_ids.into_iter().map(describe).collect();
         let compose = |groups| StreamsGroupDescribeResponse {

@@ -2,7 +2,7 @@
 //! response can request a topology description and reports missing client tags.
 
 use milena_base::{ApiError, ErrorCode, Now};
-use milena_coordinator::{Request, RequestContext, ShardOperation, ReplyHandle};
+use milena_coordinator::{ReplyHandle, Request, RequestContext, ShardOperation};
 use milena_protocol::streams_group_heartbeat_request::TaskIds;
 use milena_protocol::{ErrorResponse, Str, StreamsGroupHeartbeatRequest};
 
@@ -30,8 +30,10 @@ impl Request<GroupShard> for StreamsGroupHeartbeatRequest {
         }
         if let Some(reason) = validation_error(&self) {
             let code = ErrorCode::InvalidRequest;
-            return dispatcher
-                .respond(reply_to, StreamsHeartbeatResult::error(code, Some(reason.into())));
+            return dispatcher.respond(
+                reply_to,
+                StreamsHeartbeatResult::error(code, Some(reason.into())),
+            );
         }
         let shard = dispatcher.shard_of(&self.group_id);
         let operation = Heartbeat {
@@ -81,7 +83,9 @@ fn task_lists(request: &StreamsGroupHeartbeatRequest) -> [&Option<Vec<TaskIds>>;
 }
 
 fn tasks_error(request: &StreamsGroupHeartbeatRequest) -> Option<&'static str> {
-    let present = task_lists(request).into_iter().filter(|tasks| tasks.is_some());
+    let present = task_lists(request)
+        .into_iter()
+        .filter(|tasks| tasks.is_some());
     match present.count() {
         0 | 3 => None,
         _ => Some("If one task-type is non-null, all must be non-null."),

@@ -2,7 +2,7 @@
 //! requested it.
 
 use milena_base::{ApiError, ErrorCode, Now};
-use milena_coordinator::{Request, RequestContext, ShardOperation, ReplyHandle};
+use milena_coordinator::{ReplyHandle, Request, RequestContext, ShardOperation};
 use milena_protocol::{
     ErrorResponse, Str, StreamsGroupTopologyDescriptionUpdateRequest,
     StreamsGroupTopologyDescriptionUpdateResponse,
@@ -27,7 +27,8 @@ impl Request<GroupShard> for StreamsGroupTopologyDescriptionUpdateRequest {
         now: Now,
     ) {
         if !dispatcher.shared().topics.streams_groups_enabled() {
-            return dispatcher.respond(reply_to, self.error_response(ErrorCode::UnsupportedVersion));
+            return dispatcher
+                .respond(reply_to, self.error_response(ErrorCode::UnsupportedVersion));
         }
         let is_empty = |text: &Str| text.trim().is_empty();
         let invalid = match &self {

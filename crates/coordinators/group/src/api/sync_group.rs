@@ -2,7 +2,7 @@
 //! v5: protocol type and name, checked by both sides.
 
 use milena_base::{ErrorCode, Now};
-use milena_coordinator::{Request, RequestContext, ShardOperation, ReplyHandle};
+use milena_coordinator::{ReplyHandle, Request, RequestContext, ShardOperation};
 use milena_protocol::{ErrorResponse, SyncGroupRequest, SyncGroupResponse};
 
 use super::GroupCoordinator;
@@ -55,7 +55,10 @@ impl ShardOperation<GroupShard> for SyncGroupRequest {
             return Some(Write::new(Vec::new()).respond(reply_handle, response));
         }
         if shard.classic_group_mut(&self.group_id).is_none() {
-            context.reply(reply_handle, self.error_response(ErrorCode::UnknownMemberId));
+            context.reply(
+                reply_handle,
+                self.error_response(ErrorCode::UnknownMemberId),
+            );
             return None;
         }
         let id = self.group_id.detached();

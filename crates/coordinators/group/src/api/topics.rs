@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use milena_base::ErrorCode;
-use milena_coordinator::{ShardOperation, ReplyHandle};
+use milena_coordinator::{ReplyHandle, ShardOperation};
 use milena_protocol::Str;
 
 use crate::context::ShardContext;

@@ -48,7 +48,8 @@ impl Request<GroupShard> for TxnOffsetCommitRequest {
             epoch: self.producer_epoch,
         };
         let (mut request, version) = to_offset_commit(self, context.api_version);
-        let rejected = remove_unknown_partitions(&mut request, version, &*dispatcher.shared().topics);
+        let rejected =
+            remove_unknown_partitions(&mut request, version, &*dispatcher.shared().topics);
         let to_response =
             move |result| to_txn_response(merge_rejected(rejected, result), context.api_version);
         if request.topics.is_empty() {

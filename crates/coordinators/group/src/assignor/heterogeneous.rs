@@ -113,13 +113,17 @@ impl<'a> HeterogeneousBuilder<'a> {
     }
 
     fn assign_unowned_partitions(&mut self) {
-        let unowned = |(id, topic): (&Uuid, &TopicOwnership)| topic.owners.contains(&None).then_some(*id);
+        let unowned =
+            |(id, topic): (&Uuid, &TopicOwnership)| topic.owners.contains(&None).then_some(*id);
         let topics_with_unowned: Vec<Uuid> = self.topics.iter().filter_map(unowned).collect();
         for id in self.sort_by_partitions_per_subscriber(topics_with_unowned.into_iter()) {
             let topic = &self.topics[&id];
             let mut loads = SubscribersByLoad::new(&topic.subscribers, &self.assignment_sizes);
             let unowned = topic.owners.iter().enumerate();
-            let unowned: Vec<usize> = unowned.filter(|(_, owner)| owner.is_none()).map(|(p, _)| p).collect();
+            let unowned: Vec<usize> = unowned
+                .filter(|(_, owner)| owner.is_none())
+                .map(|(p, _)| p)
+                .collect();
             for partition in unowned {
                 let member = loads.next_least_loaded(&self.assignment_sizes);
                 self.assign_partition(id, partition, member);
@@ -163,7 +167,8 @@ impl<'a> HeterogeneousBuilder<'a> {
         }
         let mut moved = 0;
         while !loads.is_balanced() {
-            let Some(partition) = loads.take_from_most_loaded(&mut owned, &self.assignment_sizes) else {
+            let Some(partition) = loads.take_from_most_loaded(&mut owned, &self.assignment_sizes)
+            else {
                 break;
             };
             let least_loaded = loads.next_least_loaded(&self.assignment_sizes);
@@ -259,7 +264,9 @@ impl SubscribersByLoad {
             } else {
                 self.most_loaded_size -= 1;
             }
-            while self.most_loaded_start > 0 && self.size_at(self.most_loaded_start - 1, sizes) == self.most_loaded_size {
+            while self.most_loaded_start > 0
+                && self.size_at(self.most_loaded_start - 1, sizes) == self.most_loaded_size
+            {
                 self.most_loaded_start -= 1;
             }
             self.next_most_loaded_index = self.most_loaded_end as i64 - 1;

@@ -32,7 +32,10 @@ pub(super) fn assign(group: &GroupSpec<'_>) -> Vec<Arc<Partitions>> {
     // If the group is homogeneous, Kafka uses only the first member's subscription.
     let first = order.first().filter(|_| group.is_homogeneous).copied();
     let subscribed_topics = |index| &*group.members[first.unwrap_or(index)].topics;
-    let mut topics = topic_ranges(group, order.iter().flat_map(|&index| subscribed_topics(index)));
+    let mut topics = topic_ranges(
+        group,
+        order.iter().flat_map(|&index| subscribed_topics(index)),
+    );
     let mut targets = vec![Arc::default(); group.members.len()];
     for index in order {
         let mut target = Partitions::new();
@@ -72,7 +75,8 @@ impl TopicRanges {
     fn next_range(&mut self) -> Option<std::ops::Range<i32>> {
         let extra = i32::from(self.extra_partitions > 0);
         self.extra_partitions -= extra;
-        let range = self.next_partition..(self.next_partition + self.quota + extra).min(self.partitions);
+        let range =
+            self.next_partition..(self.next_partition + self.quota + extra).min(self.partitions);
         self.next_partition = range.end;
         Some(range).filter(|range| !range.is_empty())
     }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use milena_base::Uuid;
 
-use crate::assignor::java::{self, JavaHashMap, JavaHashKey};
+use crate::assignor::java::{self, JavaHashKey, JavaHashMap};
 use crate::assignor::{MemberSpec, Partitions, partitions_in_order};
 
 /// The only valid value of `group.share.assignors`.
@@ -50,10 +50,15 @@ fn assign_homogeneous(
         return vec![Partitions::new(); members.len()];
     }
     let subscribed: BTreeSet<Uuid> = topics.iter().copied().collect();
-    let topic_partitions = |&id: &Uuid| (group.assignable_partitions)(id).into_iter().map(move |p| (id, p));
+    let topic_partitions = |&id: &Uuid| {
+        (group.assignable_partitions)(id)
+            .into_iter()
+            .map(move |p| (id, p))
+    };
     let partitions: Vec<(Uuid, i32)> = topics.iter().flat_map(topic_partitions).collect();
     let all_members: Vec<usize> = (0..members.len()).collect();
-    let mut builder = AssignmentBuilder::new(members.len(), &all_members, partitions.len(), |key| key);
+    let mut builder =
+        AssignmentBuilder::new(members.len(), &all_members, partitions.len(), |key| key);
     for (member, spec) in members.iter().enumerate() {
         let mut target = Partitions::clone(&spec.target);
         target.retain(|id, _| subscribed.contains(id));
@@ -160,7 +165,9 @@ impl<K: JavaHashKey, N: Fn(K) -> (Uuid, i32)> AssignmentBuilder<K, N> {
 
     fn build(mut self, subscribers: &[usize], partitions: Vec<K>) -> Vec<Partitions> {
         for member in self.assigned.keys().copied().collect::<Vec<_>>() {
-            let excess = self.assigned_count(member).saturating_sub(self.quotas[member]);
+            let excess = self
+                .assigned_count(member)
+                .saturating_sub(self.quotas[member]);
             for partition in self.assigned[&member].keys().into_iter().take(excess) {
                 self.revoke(member, partition);
             }
@@ -182,7 +189,8 @@ impl<K: JavaHashKey, N: Fn(K) -> (Uuid, i32)> AssignmentBuilder<K, N> {
     /// Assigns partitions that lack members to members that lack partitions, round-robin.
     fn fill_to_quota(&mut self, subscribers: &[usize]) {
         let is_under_quota = |member: &usize| self.assigned_count(*member) < self.quotas[*member];
-        let mut under_quota: Vec<usize> = subscribers.iter().copied().filter(is_under_quota).collect();
+        let mut under_quota: Vec<usize> =
+            subscribers.iter().copied().filter(is_under_quota).collect();
         under_quota.sort_unstable();
         let (mut next, mut assigned_any) = (0, false);
         for partition in self.owners.keys() {
@@ -205,7 +213,10 @@ impl<K: JavaHashKey, N: Fn(K) -> (Uuid, i32)> AssignmentBuilder<K, N> {
                     continue;
                 }
                 let (id, partition_index) = (self.to_partition)(partition);
-                self.targets[member].entry(id).or_default().insert(partition_index);
+                self.targets[member]
+                    .entry(id)
+                    .or_default()
+                    .insert(partition_index);
                 self.assigned.entry(member).or_default().entry(partition);
                 missing -= 1;
                 assigned_any = true;

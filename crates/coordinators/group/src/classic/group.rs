@@ -316,7 +316,11 @@ impl ClassicGroup {
     }
 
     fn is_supported_by_all(&self, protocol: &Str) -> bool {
-        self.protocol_support_counts.get(protocol).copied().unwrap_or(0) == self.members.len()
+        self.protocol_support_counts
+            .get(protocol)
+            .copied()
+            .unwrap_or(0)
+            == self.members.len()
     }
 
     /// Selects the protocol with the most votes among those that all members support. The leader's preference breaks
@@ -332,8 +336,9 @@ impl ClassicGroup {
             .leader
             .as_ref()
             .and_then(|leader| self.members.get(leader));
-        let preferred =
-            leader.and_then(|leader| leader.preferred_protocol(|name| votes.get(name) == Some(max_votes)));
+        let preferred = leader.and_then(|leader| {
+            leader.preferred_protocol(|name| votes.get(name) == Some(max_votes))
+        });
         let first = votes.iter().find(|(_, count)| *count == max_votes);
         preferred.or(first.map(|(name, _)| *name)).cloned()
     }
@@ -341,7 +346,10 @@ impl ClassicGroup {
     fn update_protocol_counts(&mut self, protocols: &[Protocol], increment: bool) {
         let names: BTreeSet<&Str> = protocols.iter().map(|protocol| &protocol.name).collect();
         for name in names {
-            let count = self.protocol_support_counts.entry(name.clone()).or_default();
+            let count = self
+                .protocol_support_counts
+                .entry(name.clone())
+                .or_default();
             if increment {
                 *count += 1;
             } else {

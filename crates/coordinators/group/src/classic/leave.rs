@@ -52,7 +52,9 @@ impl ClassicGroup {
             ClassicState::Stable | ClassicState::CompletingRebalance if has_any_member_left => {
                 self.rebalance_or_complete_join(config, context)
             }
-            ClassicState::PreparingRebalance if has_any_member_left => self.maybe_complete_join(context),
+            ClassicState::PreparingRebalance if has_any_member_left => {
+                self.maybe_complete_join(context)
+            }
             _ => None,
         };
         let response = LeaveGroupResponse {

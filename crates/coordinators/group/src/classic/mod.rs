@@ -68,7 +68,9 @@ impl ClassicGroup {
                     context,
                 );
             }
-            PostWriteAction::StaticMemberReplaced(replacement) => self.on_static_member_replaced(*replacement, result, context),
+            PostWriteAction::StaticMemberReplaced(replacement) => {
+                self.on_static_member_replaced(*replacement, result, context)
+            }
             PostWriteAction::BecameEmpty => {
                 if let Err(error) = result {
                     tracing::warn!(group = %self.id, %error, "failed to write the empty generation; the group may be reloaded with its old members, whose \

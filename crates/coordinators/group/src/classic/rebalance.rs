@@ -113,7 +113,8 @@ impl ClassicGroup {
         context.cancel(&Timer::Join(self.id.clone()));
         self.initial_delay = None;
         let absent_members = self.members.values();
-        let absent_members = absent_members.filter(|m| m.awaiting_join.is_none() && m.instance_id.is_none());
+        let absent_members =
+            absent_members.filter(|m| m.awaiting_join.is_none() && m.instance_id.is_none());
         let absent_members: Vec<Str> = absent_members.map(|member| member.id.clone()).collect();
         for member_id in &absent_members {
             self.remove_member(member_id);

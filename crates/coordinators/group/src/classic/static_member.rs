@@ -51,7 +51,8 @@ impl ClassicGroup {
         match self.state {
             ClassicState::Stable if self.select_protocol() == self.protocol_name => {
                 let record = self.to_record(|member| member.assignment.clone());
-                let post_write_action = PostWriteAction::StaticMemberReplaced(Box::new(replacement));
+                let post_write_action =
+                    PostWriteAction::StaticMemberReplaced(Box::new(replacement));
                 Some(
                     Write::new(vec![record])
                         .without_replay()
@@ -118,7 +119,8 @@ impl ClassicGroup {
         }
         match result {
             Ok(()) => {
-                let build_response = |group: &ClassicGroup| group.replacement_response(&replacement);
+                let build_response =
+                    |group: &ClassicGroup| group.replacement_response(&replacement);
                 self.respond_to_join(&replacement.new_member, context, build_response);
             }
             Err(error) => self.undo_static_replacement(replacement, error, context),
@@ -166,7 +168,11 @@ impl ClassicGroup {
             self.respond_to_join(&replacement.new_member, context, build_response);
         }
         self.fence_old_member(&replacement.new_member, context);
-        self.replace_member_id(&replacement.instance_id, &replacement.new_member, &replacement.old_member);
+        self.replace_member_id(
+            &replacement.instance_id,
+            &replacement.new_member,
+            &replacement.old_member,
+        );
         self.set_client(&replacement.old_member, replacement.old_client);
         self.update_member(
             &replacement.old_member,
@@ -178,7 +184,11 @@ impl ClassicGroup {
     }
 
     /// Completes the parked requests of all members.
-    pub(crate) fn reject_parked_requests(&mut self, error: ErrorCode, context: &mut ShardContext<'_>) {
+    pub(crate) fn reject_parked_requests(
+        &mut self,
+        error: ErrorCode,
+        context: &mut ShardContext<'_>,
+    ) {
         for member_id in self.member_ids().cloned().collect::<Vec<_>>() {
             let response = join_error(member_id.clone(), error);
             self.respond_to_join(&member_id, context, |_| response);

@@ -77,7 +77,10 @@ impl ConsumerGroups {
             schedule_session(group, member, timeout_ms, context);
             if member.state == MemberState::UnrevokedPartitions {
                 let timer = Timer::Rebalance(group.id.clone(), member.id.clone());
-                context.schedule(timer, deadline_after_ms(context.now, member.rebalance_timeout_ms));
+                context.schedule(
+                    timer,
+                    deadline_after_ms(context.now, member.rebalance_timeout_ms),
+                );
             }
         }
     }

@@ -148,7 +148,11 @@ impl ConsumerGroup {
     }
 
     /// The target of a member, or of the static member that it replaces.
-    pub(crate) fn target_assignment_of(&self, member_id: &Str, instance_id: Option<&Str>) -> Arc<Partitions> {
+    pub(crate) fn target_assignment_of(
+        &self,
+        member_id: &Str,
+        instance_id: Option<&Str>,
+    ) -> Arc<Partitions> {
         let id = match instance_id {
             None => Some(member_id),
             Some(instance_id) => self.static_members.get(instance_id),
@@ -182,7 +186,9 @@ impl ConsumerGroup {
 
     /// The members in Kafka's iteration order, which determines which member keeps a partition.
     pub(crate) fn members_in_order(&self) -> impl Iterator<Item = &Arc<ConsumerMember>> {
-        self.member_order.iter().filter_map(|id| self.members.get(id))
+        self.member_order
+            .iter()
+            .filter_map(|id| self.members.get(id))
     }
 
     /// The assignor that most members request. Ties go to the first in Kafka's iteration order.
@@ -215,7 +221,9 @@ impl ConsumerGroup {
 
     fn assignors_in_order(&self) -> Vec<(Str, usize)> {
         let mut table = java::TimelineHashMapOrder::default();
-        self.assignor_counts.keys().for_each(|name| table.insert(name));
+        self.assignor_counts
+            .keys()
+            .for_each(|name| table.insert(name));
         let with_counts = table
             .iter()
             .map(|name| (name.clone(), self.assignor_counts.get(name)));
@@ -286,14 +294,20 @@ impl ConsumerGroup {
         for member in members {
             update_name_subscribers(&mut topics, &member.topics, false);
         }
-        for resolved in regexes.iter().filter_map(|regex| self.resolved_regexes.get(regex)) {
+        for resolved in regexes
+            .iter()
+            .filter_map(|regex| self.resolved_regexes.get(regex))
+        {
             update_regex_subscribers(&mut topics, &resolved.topics, false);
         }
         topics
     }
 
     /// The regular expressions that become unused when these members leave.
-    pub(crate) fn regexes_unused_after_removing(&self, members: &[Arc<ConsumerMember>]) -> BTreeSet<Str> {
+    pub(crate) fn regexes_unused_after_removing(
+        &self,
+        members: &[Arc<ConsumerMember>],
+    ) -> BTreeSet<Str> {
         let mut counts: BTreeMap<&Str, usize> = BTreeMap::new();
         for regex in members
             .iter()
@@ -301,7 +315,8 @@ impl ConsumerGroup {
         {
             *counts.entry(regex).or_default() += 1;
         }
-        let is_unused = |(regex, count): &(&Str, usize)| self.regex_counts.get(*regex) == Some(count);
+        let is_unused =
+            |(regex, count): &(&Str, usize)| self.regex_counts.get(*regex) == Some(count);
         let unused = counts.into_iter().filter(is_unused);
         unused.map(|(regex, _)| regex.clone()).collect()
     }
@@ -320,12 +335,16 @@ impl ConsumerGroup {
                 self.has_partition_metadata = value.is_some();
             }
             ConsumerRecord::Member(id, Some(value)) => {
-                let member = self.existing_or_new_member(&id).with_metadata_record(*value);
+                let member = self
+                    .existing_or_new_member(&id)
+                    .with_metadata_record(*value);
                 self.put_member(member);
             }
             ConsumerRecord::Member(id, None) => self.remove_member(&id),
             ConsumerRecord::CurrentAssignment(id, Some(value)) => {
-                let member = self.existing_or_new_member(&id).with_assignment_record(*value);
+                let member = self
+                    .existing_or_new_member(&id)
+                    .with_assignment_record(*value);
                 self.put_member(member);
             }
             ConsumerRecord::CurrentAssignment(id, None) => {
@@ -376,7 +395,11 @@ impl ConsumerGroup {
 
     /// Members usually subscribe to the same topics, so equal sets share one allocation.
     fn intern_topics(&self, member: &mut ConsumerMember, old: Option<&ConsumerMember>) {
-        let first_member = self.members.values().next().map(|first_member| &first_member.topics);
+        let first_member = self
+            .members
+            .values()
+            .next()
+            .map(|first_member| &first_member.topics);
         let known = old.map(|old| &old.topics).into_iter().chain(first_member);
         if let Some(same) = known.into_iter().find(|topics| **topics == member.topics) {
             member.topics = same.clone();
@@ -458,7 +481,10 @@ impl ConsumerGroup {
             partitions.is_some_and(|partitions| partitions.contains(partition))
         };
         for (topic, partitions) in old.iter() {
-            for partition in partitions.iter().filter(|p| !contains_partition(&new, topic, p)) {
+            for partition in partitions
+                .iter()
+                .filter(|p| !contains_partition(&new, topic, p))
+            {
                 let key = (*topic, *partition);
                 if self.target_owners.get(&key) == Some(&id) {
                     self.target_owners.remove(&key);
@@ -466,7 +492,10 @@ impl ConsumerGroup {
             }
         }
         for (topic, partitions) in &new {
-            for partition in partitions.iter().filter(|p| !contains_partition(&old, topic, p)) {
+            for partition in partitions
+                .iter()
+                .filter(|p| !contains_partition(&old, topic, p))
+            {
                 self.target_owners.insert((*topic, *partition), id.clone());
             }
         }
@@ -503,7 +532,10 @@ impl ConsumerGroup {
         assert!(ordered.into_iter().eq(self.members.keys()));
         assert_eq!(self.member_order.iter().count(), self.members.len());
         assert_eq!(rebuilt.classic_member_count, self.classic_member_count);
-        assert_eq!(rebuilt.classic_protocol_counts, self.classic_protocol_counts);
+        assert_eq!(
+            rebuilt.classic_protocol_counts,
+            self.classic_protocol_counts
+        );
         assert_eq!(rebuilt.partition_epochs, self.partition_epochs);
         let mut owners: BTreeMap<(Uuid, i32), &Str> = BTreeMap::new();
         for member in self.members.values() {
@@ -553,7 +585,11 @@ fn update_count(counts: &mut CountsByName, name: Option<&Str>, increment: bool) 
     };
 }
 
-pub(crate) fn update_name_subscribers(topics: &mut Subscriptions, names: &BTreeSet<Str>, increment: bool) {
+pub(crate) fn update_name_subscribers(
+    topics: &mut Subscriptions,
+    names: &BTreeSet<Str>,
+    increment: bool,
+) {
     for name in names {
         update_subscribers(topics, name, |subscribers| {
             subscribers.names = if increment {
@@ -565,7 +601,11 @@ pub(crate) fn update_name_subscribers(topics: &mut Subscriptions, names: &BTreeS
     }
 }
 
-pub(crate) fn update_regex_subscribers(topics: &mut Subscriptions, names: &BTreeSet<Str>, increment: bool) {
+pub(crate) fn update_regex_subscribers(
+    topics: &mut Subscriptions,
+    names: &BTreeSet<Str>,
+    increment: bool,
+) {
     for name in names {
         update_subscribers(topics, name, |subscribers| {
             subscribers.regexes = if increment {

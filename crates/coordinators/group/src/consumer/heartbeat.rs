@@ -17,7 +17,8 @@ use crate::consumer::{ConsumerGroups, PostWriteAction, ResolveRegexes, Write};
 use crate::context::{ShardContext, Timer, deadline_after_ms, is_assignment_due};
 pub(crate) use crate::kind::JOIN_EPOCH;
 use crate::kind::{
-    check_group_size, fenced_epoch_error, instance_in_use_error, instance_mismatch_error, unknown_member_error,
+    check_group_size, fenced_epoch_error, instance_in_use_error, instance_mismatch_error,
+    unknown_member_error,
 };
 use crate::record::{ConsumerRecord, GroupRecord};
 
@@ -67,7 +68,9 @@ impl ConsumerGroups {
         let reported_partitions = request.topic_partitions.as_deref();
         let old = match instance_id {
             None => resolve_dynamic_member(&change.group, &member_id, is_joining)?,
-            Some(instance_id) => resolve_static_member(change, &member_id, instance_id, is_joining, false)?,
+            Some(instance_id) => {
+                resolve_static_member(change, &member_id, instance_id, is_joining, false)?
+            }
         };
         check_epoch(&old, request.member_epoch, reported_partitions)?;
         let new = updated_member(&old, request_context, request);
@@ -108,8 +111,9 @@ impl ConsumerGroups {
     ) -> ConsumerGroupHeartbeatResponse {
         let has_subscription =
             request.subscribed_topic_names.is_some() || request.subscribed_topic_regex.is_some();
-        let is_full_request =
-            request.rebalance_timeout_ms != -1 && has_subscription && request.topic_partitions.is_some();
+        let is_full_request = request.rebalance_timeout_ms != -1
+            && has_subscription
+            && request.topic_partitions.is_some();
         let send_assignment =
             request.member_epoch == JOIN_EPOCH || is_full_request || old.assigned != new.assigned;
         ConsumerGroupHeartbeatResponse {
@@ -181,7 +185,13 @@ impl ConsumerGroups {
             partitions: &partitions,
             subscription_changed: epoch_update.subscription_changed,
         };
-        self.reconcile(change, &member_change.new, &target, member_change.reported_partitions, context)
+        self.reconcile(
+            change,
+            &member_change.new,
+            &target,
+            member_change.reported_partitions,
+            context,
+        )
     }
 
     fn preferred_assignor_changed(
@@ -256,7 +266,11 @@ impl ConsumerGroups {
             topics: &*self.topics,
             epoch,
             is_homogeneous: epoch_update.homogeneous.unwrap_or_else(|| {
-                is_homogeneous(&group.regex_counts, &group.subscriptions, group.members.len())
+                is_homogeneous(
+                    &group.regex_counts,
+                    &group.subscriptions,
+                    group.members.len(),
+                )
             }),
             assignor: preferred.unwrap_or_else(|| self.default_assignor()),
             now: context.now,
@@ -266,7 +280,11 @@ impl ConsumerGroups {
     }
 
     /// Whether `consumer.assignment.interval.ms` allows a new target assignment now.
-    pub(crate) fn is_assignment_due(&self, group: &ConsumerGroup, context: &ShardContext<'_>) -> bool {
+    pub(crate) fn is_assignment_due(
+        &self,
+        group: &ConsumerGroup,
+        context: &ShardContext<'_>,
+    ) -> bool {
         let interval_ms = self.settings_of(&group.id).assignment_interval_ms;
         is_assignment_due(group.assignment_timestamp, interval_ms, context.now)
     }
@@ -298,7 +316,10 @@ impl ConsumerGroups {
         if !next.uses_classic_protocol() {
             let timer = Timer::Rebalance(group.id.clone(), next.id.clone());
             if next.state == MemberState::UnrevokedPartitions {
-                context.schedule(timer, deadline_after_ms(context.now, next.rebalance_timeout_ms))
+                context.schedule(
+                    timer,
+                    deadline_after_ms(context.now, next.rebalance_timeout_ms),
+                )
             } else {
                 context.cancel(&timer)
             }
@@ -428,7 +449,8 @@ fn check_epoch(
     epoch: i32,
     reported_partitions: Option<&ReportedPartitions>,
 ) -> Result<(), ApiError> {
-    let missed_response = epoch == member.previous_epoch && is_subset(reported_partitions, &member.assigned);
+    let missed_response =
+        epoch == member.previous_epoch && is_subset(reported_partitions, &member.assigned);
     if epoch == JOIN_EPOCH || epoch == member.epoch {
         return Ok(());
     }

@@ -130,7 +130,10 @@ impl ConsumerMember {
         }
     }
 
-    pub(crate) fn with_metadata_record(self, value: ConsumerGroupMemberMetadataValue) -> ConsumerMember {
+    pub(crate) fn with_metadata_record(
+        self,
+        value: ConsumerGroupMemberMetadataValue,
+    ) -> ConsumerMember {
         ConsumerMember {
             instance_id: value.instance_id,
             rack_id: value.rack_id,
@@ -151,7 +154,9 @@ impl ConsumerMember {
             previous_member_epoch: self.previous_epoch,
             state: self.state.code(),
             assigned_partitions: assignment::to_record_partitions(&self.assigned),
-            partitions_pending_revocation: assignment::to_record_partitions(&self.pending_revocation),
+            partitions_pending_revocation: assignment::to_record_partitions(
+                &self.pending_revocation,
+            ),
         }
     }
 

@@ -34,7 +34,9 @@ impl Reconciler<'_> {
         }
         let is_waiting = match member.state {
             MemberState::Stable => member.epoch == self.target_epoch,
-            MemberState::UnrevokedPartitions => overlaps(self.reported_partitions, &member.pending_revocation),
+            MemberState::UnrevokedPartitions => {
+                overlaps(self.reported_partitions, &member.pending_revocation)
+            }
             MemberState::UnreleasedPartitions => false,
             MemberState::Unknown => {
                 return if self.reported_partitions.is_some_and(<[_]>::is_empty) {
@@ -149,7 +151,8 @@ impl Reconciler<'_> {
                     continue;
                 }
                 let has_owner = self.group.partition_epoch(topic, partition).is_some();
-                let is_owned_by_member = pending.is_some_and(|pending| pending.contains_key(&partition));
+                let is_owned_by_member =
+                    pending.is_some_and(|pending| pending.contains_key(&partition));
                 if has_owner && !is_owned_by_member {
                     has_unreleased = true;
                 } else {

@@ -58,7 +58,8 @@ impl ConsumerGroups {
             }
         }
         if must_resolve || !group.regex_counts.is_empty() {
-            change.regexes_to_resolve = self.regexes_due_for_resolution(&group, old, new, must_resolve, now);
+            change.regexes_to_resolve =
+                self.regexes_due_for_resolution(&group, old, new, must_resolve, now);
         }
         Ok(update)
     }
@@ -75,7 +76,9 @@ impl ConsumerGroups {
             return None;
         }
         let any_resolved = group.resolved_regexes.values().next();
-        let age = any_resolved.map_or(i64::MAX, |any_resolved| now.ms_after(any_resolved.timestamp));
+        let age = any_resolved.map_or(i64::MAX, |any_resolved| {
+            now.ms_after(any_resolved.timestamp)
+        });
         if age <= REFRESH_INTERVAL_MS_MIN {
             return None;
         }
@@ -83,7 +86,8 @@ impl ConsumerGroups {
         let interval = i64::from(self.config.consumer.regex_refresh_interval_ms);
         let is_due = must_resolve
             || regexes.len() != group.resolved_regexes.len()
-            || any_resolved.map_or(0, |any_resolved| any_resolved.version) < self.cache.last_new_topic_version
+            || any_resolved.map_or(0, |any_resolved| any_resolved.version)
+                < self.cache.last_new_topic_version
             || age > interval;
         if !is_due || regexes.is_empty() {
             return None;
@@ -121,7 +125,11 @@ impl ConsumerGroups {
                 version,
                 timestamp: context.now.wall.0,
             };
-            let old = group.resolved_regexes.get(regex).cloned().unwrap_or_default();
+            let old = group
+                .resolved_regexes
+                .get(regex)
+                .cloned()
+                .unwrap_or_default();
             if old.topics != new.topics {
                 needs_epoch_bump = true;
                 update_regex_subscribers(&mut subscriptions, &old.topics, false);

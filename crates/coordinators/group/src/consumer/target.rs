@@ -13,12 +13,17 @@ use crate::record::{ConsumerRecord, GroupRecord};
 use crate::topics::{TopicIdResolver, Topics};
 
 /// Whether all members have the same subscription, either only by names or only by one regular expression.
-pub(crate) fn is_homogeneous(regexes: &CountsByName, topics: &Subscriptions, members: usize) -> bool {
+pub(crate) fn is_homogeneous(
+    regexes: &CountsByName,
+    topics: &Subscriptions,
+    members: usize,
+) -> bool {
     match regexes.values().next() {
         None => topics.values().all(|topic| topic.names == members),
         Some(&regex_subscribers) => {
             let only_by_regex = |regexes, names| regexes == 1 && names == 0;
-            regex_subscribers == members && topics.values().all(|t| only_by_regex(t.regexes, t.names))
+            regex_subscribers == members
+                && topics.values().all(|t| only_by_regex(t.regexes, t.names))
         }
     }
 }
@@ -115,7 +120,10 @@ impl TargetAssignmentBuilder<'_> {
             all.push(member);
         }
         let target = group.targets.get(previous.unwrap_or(&member.id));
-        MembersAfterChange { in_order: all, previous_target: target }
+        MembersAfterChange {
+            in_order: all,
+            previous_target: target,
+        }
     }
 
     fn old_target<'a>(

@@ -73,7 +73,11 @@ impl View {
         }
     }
 
-    fn fetch_all_topics(&self, group: &Str, metadata: &dyn Topics) -> Vec<OffsetFetchResponseTopics> {
+    fn fetch_all_topics(
+        &self,
+        group: &Str,
+        metadata: &dyn Topics,
+    ) -> Vec<OffsetFetchResponseTopics> {
         let mut topics: Vec<OffsetFetchResponseTopics> = Vec::new();
         let table = self.table.iter();
         for (key, offset) in table.flat_map(|table| table.group_offsets(group)) {

@@ -176,7 +176,8 @@ impl Offsets {
             return;
         }
         for (key, offset) in offsets {
-            let is_newer = |existing: &CommittedOffset| existing.record_offset >= offset.record_offset;
+            let is_newer =
+                |existing: &CommittedOffset| existing.record_offset >= offset.record_offset;
             if self.table.get(&key).is_some_and(is_newer) {
                 reached("an offset was committed since by somebody without a transaction")
             } else {

@@ -197,7 +197,9 @@ impl ConsumerRecord {
     }
 }
 
-fn copy_member_metadata(value: ConsumerGroupMemberMetadataValue) -> ConsumerGroupMemberMetadataValue {
+fn copy_member_metadata(
+    value: ConsumerGroupMemberMetadataValue,
+) -> ConsumerGroupMemberMetadataValue {
     let copy_text = |text: Option<Str>| text.map(|text| text.detached());
     let topics = value.subscribed_topic_names.iter().map(Str::detached);
     ConsumerGroupMemberMetadataValue {

@@ -72,7 +72,11 @@ impl SeenVersions {
     pub(crate) fn compatible_versions(self, offset_retention_ms: i64) -> ValueVersions {
         let is_since_2_1 = self.offset_version.max(self.group_version) > OLDEST_VALUE_VERSION;
         ValueVersions {
-            offset_version: if is_since_2_1 { 3 } else { OLDEST_VALUE_VERSION },
+            offset_version: if is_since_2_1 {
+                3
+            } else {
+                OLDEST_VALUE_VERSION
+            },
             group_version: if is_since_2_1 {
                 self.group_version.clamp(2, 3)
             } else {
@@ -120,7 +124,9 @@ mod tests {
             });
         }
         records().map(|record| {
-            let written = record.encode_with_versions(seen.compatible_versions(500)).expect("it is written");
+            let written = record
+                .encode_with_versions(seen.compatible_versions(500))
+                .expect("it is written");
             let value = written.value.expect("there is one");
             i16::from_be_bytes([value[0], value[1]])
         })

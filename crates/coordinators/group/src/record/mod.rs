@@ -116,12 +116,17 @@ impl GroupRecord {
         self.encode_with_versions(ValueVersions::CURRENT)
     }
 
-    pub(crate) fn encode_with_versions(&self, versions: ValueVersions) -> Result<KeyValue, EncodeError> {
+    pub(crate) fn encode_with_versions(
+        &self,
+        versions: ValueVersions,
+    ) -> Result<KeyValue, EncodeError> {
         let (key, value) = match self {
             GroupRecord::Offset { key, value } => {
                 let expiry_version = OFFSET_COMMIT_VERSION_WITH_EXPIRY;
                 let encode = |value: &OffsetCommitValue| match value.expire_timestamp {
-                    -1 if versions.offset_version > expiry_version => encode_versioned(value, versions.offset_version),
+                    -1 if versions.offset_version > expiry_version => {
+                        encode_versioned(value, versions.offset_version)
+                    }
                     _ => {
                         let mut value = value.clone();
                         value.expire_timestamp = versions.expire_timestamp(&value);
@@ -193,7 +198,10 @@ fn encode_value<M: Message>(value: Option<&M>) -> Option<Result<Bytes, EncodeErr
 }
 
 /// Partitions in the form that records and responses use.
-pub(crate) fn to_topic_list<T>(assignment: &Partitions, topic: impl Fn(Uuid, Vec<i32>) -> T) -> Vec<T> {
+pub(crate) fn to_topic_list<T>(
+    assignment: &Partitions,
+    topic: impl Fn(Uuid, Vec<i32>) -> T,
+) -> Vec<T> {
     let topics = assignment.iter();
     let topics = topics.map(|(id, partitions)| topic(*id, partitions.iter().copied().collect()));
     topics.collect()

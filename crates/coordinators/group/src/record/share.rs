@@ -122,8 +122,8 @@ impl ShareGroupRecord {
                 (&key.group_id, record)
             }
             Key::ShareGroupMemberMetadata(key) => {
-                let value =
-                    take!(value, ShareGroupMemberMetadata).map(|v| Box::new(copy_member_metadata(v)));
+                let value = take!(value, ShareGroupMemberMetadata)
+                    .map(|v| Box::new(copy_member_metadata(v)));
                 let record = ShareGroupRecord::Member(key.member_id.detached(), value);
                 (&key.group_id, record)
             }
@@ -140,7 +140,8 @@ impl ShareGroupRecord {
                 (&key.group_id, record)
             }
             Key::ShareGroupCurrentMemberAssignment(key) => {
-                let value = take!(value, ShareGroupCurrentMemberAssignment).map(from_assignment_value);
+                let value =
+                    take!(value, ShareGroupCurrentMemberAssignment).map(from_assignment_value);
                 let record = ShareGroupRecord::CurrentAssignment(key.member_id.detached(), value);
                 (&key.group_id, record)
             }
@@ -200,7 +201,9 @@ fn from_assignment_value(value: ShareGroupCurrentMemberAssignmentValue) -> Share
     }
 }
 
-fn to_state_partition_metadata(share_topics: &ShareTopics) -> ShareGroupStatePartitionMetadataValue {
+fn to_state_partition_metadata(
+    share_topics: &ShareTopics,
+) -> ShareGroupStatePartitionMetadataValue {
     let to_infos = |topics: &PartitionsWithTopicNames| {
         let topics = topics.iter();
         let topics = topics.map(|(id, (name, partitions))| states::TopicPartitionsInfo {

@@ -117,7 +117,8 @@ impl StreamsRecord {
             }
             Key::StreamsGroupTargetAssignmentMember(key) => {
                 let value = take!(value, StreamsGroupTargetAssignmentMember).map(from_target_value);
-                let record = StreamsRecord::TargetAssignment(key.member_id.detached(), value.map(Arc::new));
+                let record =
+                    StreamsRecord::TargetAssignment(key.member_id.detached(), value.map(Arc::new));
                 (&key.group_id, record)
             }
             Key::StreamsGroupCurrentMemberAssignment(key) => {
@@ -254,7 +255,9 @@ fn copy_group_metadata(mut value: StreamsGroupMetadataValue) -> StreamsGroupMeta
     value
 }
 
-fn copy_member_metadata(mut value: StreamsGroupMemberMetadataValue) -> StreamsGroupMemberMetadataValue {
+fn copy_member_metadata(
+    mut value: StreamsGroupMemberMetadataValue,
+) -> StreamsGroupMemberMetadataValue {
     for tag in &mut value.client_tags {
         (tag.key, tag.value) = (tag.key.detached(), tag.value.detached());
     }

@@ -46,7 +46,9 @@ pub(crate) fn group_by_subtopology<'a, T>(
         }
     }
     let lists = lists.into_iter();
-    lists.map(|(id, partitions)| make_entry(id, partitions)).collect()
+    lists
+        .map(|(id, partitions)| make_entry(id, partitions))
+        .collect()
 }
 
 /// The inverse conversion. The ids are copied out of the read buffer.

@@ -21,13 +21,13 @@ use crate::config::MigrationPolicy;
 use crate::consumer::embedded::{self, Subscription};
 use crate::consumer::group::ConsumerGroup;
 use crate::consumer::heartbeat::{
-    PendingGroupChange, MemberChange, MemberTarget, resolve_dynamic_member, resolve_static_member,
+    MemberChange, MemberTarget, PendingGroupChange, resolve_dynamic_member, resolve_static_member,
 };
 use crate::consumer::member::{ConsumerMember, MemberState};
 use crate::context::{ShardContext, Timer, deadline_after_ms};
 use crate::join::{CONSUMER_PROTOCOL_TYPE, JoinAttempt, MEMBER_ID_REQUIRED_MIN_VERSION};
 use crate::shard::migrate::Downgrade;
-use crate::shard::{PostWriteAction, GroupShard, Write};
+use crate::shard::{GroupShard, PostWriteAction, Write};
 
 impl GroupShard {
     pub(crate) fn classic_join(
@@ -71,7 +71,9 @@ impl GroupShard {
             return Err((Str::EMPTY, ErrorCode::InconsistentGroupProtocol));
         }
         let has_member_or_instance_id = instance_id.is_some() || !is_new;
-        if !has_member_or_instance_id && attempt.context.api_version >= MEMBER_ID_REQUIRED_MIN_VERSION {
+        if !has_member_or_instance_id
+            && attempt.context.api_version >= MEMBER_ID_REQUIRED_MIN_VERSION
+        {
             return Err((member_id, ErrorCode::MemberIdRequired));
         }
         let old = match instance_id {
@@ -143,7 +145,10 @@ impl GroupShard {
         self.consumer_manager
             .schedule_member_session(&group, &new, context);
         let sync_timer = Timer::ClassicSync(group.id.clone(), new.id.clone());
-        context.schedule(sync_timer, deadline_after_ms(context.now, attempt.rebalance_timeout_ms()));
+        context.schedule(
+            sync_timer,
+            deadline_after_ms(context.now, attempt.rebalance_timeout_ms()),
+        );
         let write = self.consumer_manager.build_write(change, attempt.context);
         let write = write.map_post_write_action(PostWriteAction::Consumer);
         Ok(write.respond(attempt.reply_handle, join_response(&new)))
@@ -269,7 +274,12 @@ impl GroupShard {
 /// Whether a member with these protocols is compatible with the other classic members.
 fn supports_protocols(group: &ConsumerGroup, request: &JoinGroupRequest) -> bool {
     let supported_by_all = |name: &Str| {
-        group.classic_protocol_counts.get(name).copied().unwrap_or(0) == group.classic_member_count
+        group
+            .classic_protocol_counts
+            .get(name)
+            .copied()
+            .unwrap_or(0)
+            == group.classic_member_count
     };
     request.protocol_type == CONSUMER_PROTOCOL_TYPE
         && request
@@ -325,7 +335,11 @@ fn join_response(member: &ConsumerMember) -> JoinGroupResponse {
 }
 
 fn first_protocol(member: &ConsumerMember) -> Option<&ClassicProtocol> {
-    member.classic_metadata.as_ref()?.supported_protocols.first()
+    member
+        .classic_metadata
+        .as_ref()?
+        .supported_protocols
+        .first()
 }
 
 fn classic_member<'a>(
@@ -377,9 +391,16 @@ fn has_unreleased_partitions(group: &ConsumerGroup, member: &ConsumerMember) -> 
 }
 
 /// A member that must rejoin has the rebalance timeout to do so.
-fn schedule_join_timeout(group: &ConsumerGroup, member: &ConsumerMember, context: &mut ShardContext<'_>) {
+fn schedule_join_timeout(
+    group: &ConsumerGroup,
+    member: &ConsumerMember,
+    context: &mut ShardContext<'_>,
+) {
     let timer = Timer::ClassicJoin(group.id.clone(), member.id.clone());
     if context.deadline(&timer).is_none() {
-        context.schedule(timer, deadline_after_ms(context.now, member.rebalance_timeout_ms));
+        context.schedule(
+            timer,
+            deadline_after_ms(context.now, member.rebalance_timeout_ms),
+        );
     }
 }

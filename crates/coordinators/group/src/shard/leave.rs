@@ -13,7 +13,7 @@ use crate::consumer::{ConsumerGroup, ConsumerMember, LEAVE_STATIC_EPOCH, MemberS
 use crate::context::ShardContext;
 use crate::record::ConsumerRecord;
 use crate::shard::migrate::Downgrade;
-use crate::shard::{PostWriteAction, GroupShard, Write};
+use crate::shard::{GroupShard, PostWriteAction, Write};
 
 impl GroupShard {
     pub(crate) fn leave_consumer_group(
@@ -36,8 +36,10 @@ impl GroupShard {
             request.instance_id.is_some() && request.member_epoch == LEAVE_STATIC_EPOCH;
         if is_temporary {
             let departed = after_static_leave(member);
-            let record =
-                ConsumerRecord::CurrentAssignment(departed.id.clone(), Some(Box::new(departed.to_assignment_record())));
+            let record = ConsumerRecord::CurrentAssignment(
+                departed.id.clone(),
+                Some(Box::new(departed.to_assignment_record())),
+            );
             change.records.push(group.record(record));
             return Ok((Write::new(change.records), response));
         }
@@ -70,7 +72,9 @@ impl GroupShard {
                 Err(error) => tracing::warn!(group = %group.id, "why" = error.message),
             }
         }
-        let write = self.consumer_manager.fence_members(group, &members, context);
+        let write = self
+            .consumer_manager
+            .fence_members(group, &members, context);
         write.map_post_write_action(PostWriteAction::Consumer)
     }
 
@@ -97,7 +101,8 @@ impl GroupShard {
     ) -> Option<Write> {
         let group = self.consumer_group(group_id)?;
         let member = group.member(member_id)?;
-        let has_unrevoked_partitions = member.state == MemberState::UnrevokedPartitions && member.epoch >= 0;
+        let has_unrevoked_partitions =
+            member.state == MemberState::UnrevokedPartitions && member.epoch >= 0;
         if has_unrevoked_partitions {
             reached("a member does not give back its partitions in time");
             self.on_member_timeout(

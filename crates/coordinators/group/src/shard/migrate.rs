@@ -23,7 +23,7 @@ use crate::consumer::member::ConsumerMember;
 use crate::consumer::reject;
 use crate::context::{ShardContext, Timer};
 use crate::record::{ConsumerRecord, GroupRecord};
-use crate::shard::{PostWriteAction, Group, GroupShard, Write};
+use crate::shard::{Group, GroupShard, PostWriteAction, Write};
 use crate::topics::Topics;
 
 /// The planned change to a consumer group.
@@ -78,7 +78,10 @@ impl GroupShard {
 
     /// # Errors
     /// Returns `GROUP_ID_NOT_FOUND` if the group cannot be upgraded.
-    pub(crate) fn upgrade(&mut self, classic: &ClassicGroup) -> Result<PendingGroupChange, ApiError> {
+    pub(crate) fn upgrade(
+        &mut self,
+        classic: &ClassicGroup,
+    ) -> Result<PendingGroupChange, ApiError> {
         let cannot_upgrade = |reason: &str| {
             let reason = format!(
                 "Cannot upgrade classic group {} to consumer group because {reason}.",
@@ -225,7 +228,10 @@ impl GroupShard {
         tracing::info!(group = %group.id, "converting a consumer group to a classic group");
         let leaving = plan.leaving.first();
         let renamed = plan.joining.zip(leaving);
-        group.push_tombstones(renamed.map(|(new_member, old)| (&old.id, &new_member.id)), &mut records);
+        group.push_tombstones(
+            renamed.map(|(new_member, old)| (&old.id, &new_member.id)),
+            &mut records,
+        );
         records.push(classic.to_record(|member| member.assignment.clone()));
         for member in group.members() {
             cancel_member_timers(&group.id, &member.id, context);
@@ -291,7 +297,9 @@ fn to_consumer_members(
     let mut seen: BTreeSet<(Uuid, i32)> = BTreeSet::new();
     let mut members = Vec::with_capacity(classic.members.len());
     for member in classic.members.values() {
-        let metadata = member.metadata(&protocol).ok_or(EmbeddedProtocolError::Malformed)?;
+        let metadata = member
+            .metadata(&protocol)
+            .ok_or(EmbeddedProtocolError::Malformed)?;
         let subscription = Subscription::read(metadata, topics)?;
         let assigned = embedded::read_assignment(&member.assignment, topics)?;
         let partitions = assigned
@@ -371,7 +379,8 @@ fn to_classic_group(
     for member_id in classic.member_ids().cloned().collect::<Vec<_>>() {
         let joining = downgrade.joining.filter(|joining| joining.id == member_id);
         let replaced = joining.and(downgrade.leaving.first());
-        let target = group.target_assignment_of(replaced.map_or(&member_id, |replaced| &replaced.id), None);
+        let target =
+            group.target_assignment_of(replaced.map_or(&member_id, |replaced| &replaced.id), None);
         classic.set_member_assignment(&member_id, |subscription| {
             embedded::write_assignment(embedded::target_by_topic(&target), subscription, topics)
         })?;
@@ -380,7 +389,10 @@ fn to_classic_group(
 }
 
 fn to_classic_member(member: &ConsumerMember) -> Result<Member, EmbeddedProtocolError> {
-    let classic = member.classic_metadata.as_ref().ok_or(EmbeddedProtocolError::Malformed)?;
+    let classic = member
+        .classic_metadata
+        .as_ref()
+        .ok_or(EmbeddedProtocolError::Malformed)?;
     let protocols = classic.supported_protocols.iter().map(|protocol| Protocol {
         name: protocol.name.clone(),
         metadata: protocol.metadata.clone(),

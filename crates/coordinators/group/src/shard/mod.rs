@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use imbl::{OrdMap, OrdSet};
 use milena_base::{ErrorCode, Offset, reached};
-use milena_coordinator::{KeyValue, Options, Shard, ReplyHandle, client_error_for_append};
+use milena_coordinator::{KeyValue, Options, ReplyHandle, Shard, client_error_for_append};
 use milena_protocol::{GroupMetadataValue, JoinGroupResponse, Str};
 
 use crate::classic::{self, ClassicGroup};
@@ -223,7 +223,9 @@ impl GroupShard {
     ) -> Option<Write> {
         let config = self.config.clone();
         let write = decide(self.classic_group_mut(&id)?, &config)?;
-        Some(write.map_post_write_action(|post_write_action| PostWriteAction::Classic(id, post_write_action)))
+        Some(write.map_post_write_action(|post_write_action| {
+            PostWriteAction::Classic(id, post_write_action)
+        }))
     }
 
     /// Writes tombstones for expired offsets, and deletes empty groups that have no offsets left.
@@ -423,9 +425,12 @@ impl Shard for GroupShard {
             Timer::ExpireOffsets => {
                 self.schedule_expiry(context);
                 let groups = &self.groups;
-                self.consumer_manager.retain_cached(|id| groups.contains_key(id));
-                self.share_manager.retain_cached(|id| groups.contains_key(id));
-                self.streams_manager.retain_cached(|id| groups.contains_key(id));
+                self.consumer_manager
+                    .retain_cached(|id| groups.contains_key(id));
+                self.share_manager
+                    .retain_cached(|id| groups.contains_key(id));
+                self.streams_manager
+                    .retain_cached(|id| groups.contains_key(id));
                 Some(self.expire_offsets_and_groups(context.now.wall.0))
             }
         }
@@ -447,14 +452,17 @@ impl Shard for GroupShard {
                 self.on_create_failed(&group, reply_handle, replaced, error, context);
                 None
             }
-            PostWriteAction::Classic(id, post_write_action) => self.with_classic_group(id, |group, config| {
-                group.on_write_complete(post_write_action, result, config, context)
-            }),
-            PostWriteAction::Consumer(consumer::PostWriteAction::ResolveRegexes(resolve_request)) => {
+            PostWriteAction::Classic(id, post_write_action) => self
+                .with_classic_group(id, |group, config| {
+                    group.on_write_complete(post_write_action, result, config, context)
+                }),
+            PostWriteAction::Consumer(consumer::PostWriteAction::ResolveRegexes(
+                resolve_request,
+            )) => {
                 let group = self.consumer_group(&resolve_request.group);
-                let write = self
-                    .consumer_manager
-                    .resolve_regexes(&resolve_request, group, result, context);
+                let write =
+                    self.consumer_manager
+                        .resolve_regexes(&resolve_request, group, result, context);
                 Some(write?.map_post_write_action(PostWriteAction::Consumer))
             }
             PostWriteAction::Share(post_write_action) => {

@@ -10,7 +10,7 @@ use milena_protocol::delete_groups_response::DeletableGroupResult;
 use crate::context::{ShardContext, StateOperation};
 use crate::kind::{GroupKind, reject};
 use crate::record::{GroupRecord, ShareTopics};
-use crate::shard::{PostWriteAction, GroupShard, Write};
+use crate::shard::{GroupShard, PostWriteAction, Write};
 use crate::share::{ShareGroup, StateCallback, partition_ids};
 use crate::topics::DeletedTopic;
 

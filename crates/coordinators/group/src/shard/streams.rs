@@ -41,7 +41,9 @@ impl GroupShard {
             None if is_joining => Ok(new_group(Vec::new())),
             Some(Group::Classic(group)) if is_joining && group.is_empty() => {
                 tracing::info!(group = %id, "converting an empty classic group to a streams group");
-                Ok(new_group(vec![GroupRecord::classic_tombstone(&id.detached())]))
+                Ok(new_group(vec![GroupRecord::classic_tombstone(
+                    &id.detached(),
+                )]))
             }
             None => reject(
                 ErrorCode::GroupIdNotFound,

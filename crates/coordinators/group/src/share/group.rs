@@ -65,7 +65,9 @@ impl ShareGroup {
 
     /// The members in Kafka's order.
     pub(crate) fn members_in_order(&self) -> impl Iterator<Item = &Arc<ShareMember>> {
-        self.member_order.iter().filter_map(|id| self.members.get(id))
+        self.member_order
+            .iter()
+            .filter_map(|id| self.members.get(id))
     }
 
     pub fn is_empty(&self) -> bool {
@@ -158,7 +160,9 @@ impl ShareGroup {
                 self.metadata_hash = value.metadata_hash;
             }
             ShareGroupRecord::Member(id, Some(value)) => {
-                let member = self.existing_or_new_member(&id).with_metadata_record(*value);
+                let member = self
+                    .existing_or_new_member(&id)
+                    .with_metadata_record(*value);
                 self.put_member(member);
             }
             ShareGroupRecord::Member(id, None) => self.remove_member(&id),

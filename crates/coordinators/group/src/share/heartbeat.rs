@@ -44,7 +44,11 @@ impl ShareGroups {
         let settings = self.settings_of(&group.id);
         let assignment_interval_ms = settings.assignment_interval_ms;
         let should_assign = group.assignment_epoch < epoch
-            && is_assignment_due(group.assignment_timestamp, assignment_interval_ms, context.now);
+            && is_assignment_due(
+                group.assignment_timestamp,
+                assignment_interval_ms,
+                context.now,
+            );
         let (target_epoch, target) = if should_assign {
             let changed = (&new, &subscriptions);
             let topics = &*self.topics;
@@ -59,7 +63,10 @@ impl ShareGroups {
             self.apply_target(group, &mut new, target_epoch, target, &mut records);
         }
         let timer = Timer::Session(group.id.clone(), new.id.clone());
-        context.schedule(timer, deadline_after_ms(context.now, settings.session_timeout_ms));
+        context.schedule(
+            timer,
+            deadline_after_ms(context.now, settings.session_timeout_ms),
+        );
         let send_assignment = request.member_epoch == JOIN_EPOCH
             || request.subscribed_topic_names.is_some()
             || old.assigned.partitions != new.assigned.partitions;
@@ -132,7 +139,8 @@ impl ShareGroups {
         now: Now,
         records: &mut Vec<GroupRecord>,
     ) -> (i32, Subscriptions) {
-        let needs_assignment = group.assignment_epoch >= group.epoch && group.has_unassigned_partitions();
+        let needs_assignment =
+            group.assignment_epoch >= group.epoch && group.has_unassigned_partitions();
         let needs_epoch_bump = old.topics != new.topics || needs_assignment;
         if !needs_epoch_bump && !self.metadata.is_stale(&group.id, group.epoch, now) {
             return (group.epoch, group.subscriptions.clone());

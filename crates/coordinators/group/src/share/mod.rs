@@ -14,10 +14,10 @@ mod target;
 
 pub use group::ShareGroup;
 pub use member::ShareMember;
-pub use state_requests::{PostWriteAction, ShareProgress};
 pub(crate) use state_requests::{
     PendingStateRequest, StateCallback, StateResults, partition_ids, with_initializing,
 };
+pub use state_requests::{PostWriteAction, ShareProgress};
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

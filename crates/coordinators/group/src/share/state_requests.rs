@@ -102,7 +102,11 @@ impl ShareGroups {
         self.request_after_commit(&group.id, records, partitions, StateCallback::Initialized)
     }
 
-    fn uninitialized_partitions(&self, group: &ShareGroup, subscriptions: &Subscriptions) -> PartitionsWithTopicNames {
+    fn uninitialized_partitions(
+        &self,
+        group: &ShareGroup,
+        subscriptions: &Subscriptions,
+    ) -> PartitionsWithTopicNames {
         let mut missing = PartitionsWithTopicNames::new();
         let in_flight = self.in_flight_partitions(&group.id);
         for name in subscriptions.keys() {
@@ -180,7 +184,9 @@ impl ShareGroups {
     ) {
         if let Err(error) = result {
             if let Some(pending) = self.pending_requests.remove(&request_id) {
-                pending.callback.fail(client_error_for_append(error), context);
+                pending
+                    .callback
+                    .fail(client_error_for_append(error), context);
             }
             return;
         }
@@ -191,7 +197,10 @@ impl ShareGroups {
         pending.epoch = Some(epoch);
         context.submit_task(StateTask {
             shard: self.shard,
-            id: StateTaskId { epoch, number: request_id },
+            id: StateTaskId {
+                epoch,
+                number: request_id,
+            },
             group: pending.group.clone(),
             partitions: pending.partitions.clone(),
         });
@@ -248,9 +257,12 @@ impl ShareGroups {
                 let record = group.topics_record(with_initialized(group, results, false));
                 Some(Write::new(vec![record]).respond(reply_handle, response))
             }
-            StateCallback::OffsetsDeleted(reply_handle, response) => {
-                Some(complete_delete_offsets(group, results, response, reply_handle))
-            }
+            StateCallback::OffsetsDeleted(reply_handle, response) => Some(complete_delete_offsets(
+                group,
+                results,
+                response,
+                reply_handle,
+            )),
             StateCallback::GroupDeleted(reply_handle, _) => {
                 Some(complete_delete_group(group, results, reply_handle))
             }
@@ -335,7 +347,10 @@ pub(crate) fn partition_ids(
 }
 
 /// Records that these partitions are being initialized.
-pub(crate) fn with_initializing(topics: &ShareTopics, new: PartitionsWithTopicNames) -> ShareTopics {
+pub(crate) fn with_initializing(
+    topics: &ShareTopics,
+    new: PartitionsWithTopicNames,
+) -> ShareTopics {
     let mut topics = topics.clone();
     for (id, (name, partitions)) in new {
         topics.deleting.remove(&id);

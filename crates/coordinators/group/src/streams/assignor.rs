@@ -153,7 +153,13 @@ impl StickyAssignor {
             }
             processes[index].members.push(member_index);
             process_of.push(index);
-            active_owner.extend(member.tasks.active.keys().map(|task| (task.clone(), member_index)));
+            active_owner.extend(
+                member
+                    .tasks
+                    .active
+                    .keys()
+                    .map(|task| (task.clone(), member_index)),
+            );
         }
         let sum = |count: &dyn Fn(&SubtopologySpec) -> usize| subtopologies.iter().map(count).sum();
         let tasks = |s: &SubtopologySpec| usize::try_from(s.tasks).unwrap_or(0);
@@ -223,14 +229,16 @@ impl StickyAssignor {
         tasks.sort_by(|(a, x), (b, y)| x.cmp(y).then(a.cmp(b)));
         tasks.retain(|task| {
             let member = self.active_owner.get(task).copied();
-            let member = member.filter(|member| self.task_counts[*member] < self.active_quota.per_member);
+            let member =
+                member.filter(|member| self.task_counts[*member] < self.active_quota.per_member);
             member
                 .inspect(|member| self.assign_task(*member, task.clone(), true))
                 .is_none()
         });
         tasks.retain(|task| {
             let member = self.best_member_with_state(task, false);
-            let member = member.filter(|member| self.task_counts[*member] < self.active_quota.per_member);
+            let member =
+                member.filter(|member| self.task_counts[*member] < self.active_quota.per_member);
             member
                 .inspect(|member| self.assign_task(*member, task.clone(), true))
                 .is_none()
@@ -261,7 +269,8 @@ impl StickyAssignor {
         for (task, needed) in rest {
             for assigned in 0..needed {
                 let mut processes_by_load = self.processes_by_load.iter().map(|load| load.process);
-                let process_without_task = processes_by_load.find(|process_index| !self.processes[*process_index].tasks.contains(&task));
+                let process_without_task = processes_by_load
+                    .find(|process_index| !self.processes[*process_index].tasks.contains(&task));
                 let Some(process) = process_without_task else {
                     shortfall += needed - assigned;
                     break;
@@ -303,7 +312,8 @@ impl StickyAssignor {
             }
             let load = |member: usize| self.process_load(self.process_of[member]);
             let is_better = best.is_none_or(|best| {
-                load(member).is_less_loaded_than(&load(best)) && self.task_counts[member] < self.task_counts[best]
+                load(member).is_less_loaded_than(&load(best))
+                    && self.task_counts[member] < self.task_counts[best]
             });
             if is_better {
                 best = Some(member);
@@ -331,7 +341,9 @@ fn rank_members_with_state(members: &[StreamsMemberSpec<'_>]) -> BTreeMap<Task, 
                 .push((false, offset, member_index));
         }
         let reported_offsets = member.offsets.iter();
-        for (task, offset) in reported_offsets.filter(|(task, _)| !member.tasks.standby.contains(*task)) {
+        for (task, offset) in
+            reported_offsets.filter(|(task, _)| !member.tasks.standby.contains(*task))
+        {
             found
                 .entry(task.clone())
                 .or_default()
@@ -339,8 +351,16 @@ fn rank_members_with_state(members: &[StreamsMemberSpec<'_>]) -> BTreeMap<Task, 
         }
     }
     let ranked = found.into_iter().map(|(task, mut candidates)| {
-        candidates.sort_by_key(|(is_leftover_state, offset, member_index)| (*is_leftover_state, Reverse(*offset), *member_index));
-        (task, candidates.into_iter().map(|(_, _, member_index)| member_index).collect())
+        candidates.sort_by_key(|(is_leftover_state, offset, member_index)| {
+            (*is_leftover_state, Reverse(*offset), *member_index)
+        });
+        (
+            task,
+            candidates
+                .into_iter()
+                .map(|(_, _, member_index)| member_index)
+                .collect(),
+        )
     });
     ranked.collect()
 }

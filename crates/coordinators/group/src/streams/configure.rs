@@ -110,8 +110,15 @@ impl<'a> TopologyConfigurer<'a> {
         configured.partitions = resolved.map(|(name, n)| (Str::clone(name), *n)).collect();
         configured.missing_topics = self.missing_topics()?;
         if !configured.missing_topics.is_empty() {
-            let names: Vec<Str> = configured.missing_topics.iter().map(|t| t.name.clone()).collect();
-            let reason = format!("Internal topics are missing: {}", summarize_topics(names.iter()));
+            let names: Vec<Str> = configured
+                .missing_topics
+                .iter()
+                .map(|t| t.name.clone())
+                .collect();
+            let reason = format!(
+                "Internal topics are missing: {}",
+                summarize_topics(names.iter())
+            );
             configured.status = Some(StatusCode::MissingInternalTopics.with_detail(reason));
         }
         Ok(())
@@ -125,7 +132,9 @@ impl<'a> TopologyConfigurer<'a> {
 
     fn max_source_partitions(&self, subtopology: &Subtopology) -> Option<i32> {
         let sources = source_topics_of(subtopology);
-        sources.filter_map(|topic| self.partition_count(topic)).max()
+        sources
+            .filter_map(|topic| self.partition_count(topic))
+            .max()
     }
 
     fn check_source_topics(&self) -> Result<(), ConfigureError> {
@@ -190,7 +199,8 @@ impl<'a> TopologyConfigurer<'a> {
     fn enforce_copartition_groups(&mut self) -> Result<(), ConfigureError> {
         let internal = self.subtopologies.iter();
         let internal = internal.flat_map(|s| &s.repartition_source_topics);
-        let declared_counts: BTreeMap<&Str, i32> = internal.map(|t| (&t.name, t.partitions)).collect();
+        let declared_counts: BTreeMap<&Str, i32> =
+            internal.map(|t| (&t.name, t.partitions)).collect();
         for subtopology in self.subtopologies {
             for group in &subtopology.copartition_groups {
                 let topics = copartitioned_topics(subtopology, group).unwrap_or_default();
@@ -226,7 +236,9 @@ impl<'a> TopologyConfigurer<'a> {
                 "Number of partitions [{n}] of repartition topic [{topic}] doesn't match number of partitions [{partitions}] of the source topic."
             ));
         }
-        let internal = topics.iter().filter(|topic| declared_counts.contains_key(*topic));
+        let internal = topics
+            .iter()
+            .filter(|topic| declared_counts.contains_key(*topic));
         self.resolved_counts
             .extend(internal.map(|topic| (*topic, partitions)));
         Ok(())

@@ -85,7 +85,8 @@ impl StreamsGroups {
             code: ErrorCode::StreamsTopologyDescriptionUpdateFailed,
             message: Some("The topology description is too large to be kept.".to_owned()),
         };
-        let description = encode_versioned(&description_only, VERSION).map_err(|_| too_large_error())?;
+        let description =
+            encode_versioned(&description_only, VERSION).map_err(|_| too_large_error())?;
         let record = RecordedTopology {
             description: Some(description),
             ..topology.record.clone()

@@ -12,10 +12,12 @@ use milena_protocol::{
 use crate::context::{ShardContext, Timer, deadline_after_ms};
 use crate::record::StreamsRecord;
 use crate::streams::group::StreamsGroup;
-use crate::streams::heartbeat::{StreamsHeartbeatResult, resolve_dynamic_member, validate_static_member};
+use crate::streams::heartbeat::{
+    StreamsHeartbeatResult, resolve_dynamic_member, validate_static_member,
+};
 use crate::streams::member::{MemberState, StreamsMember};
 use crate::streams::soft_state::StreamsGroups;
-use crate::streams::{PendingGroupChange, LEAVE_STATIC_EPOCH, Write};
+use crate::streams::{LEAVE_STATIC_EPOCH, PendingGroupChange, Write};
 
 impl StreamsGroups {
     pub(crate) fn leave(

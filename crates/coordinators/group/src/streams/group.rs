@@ -102,11 +102,13 @@ impl StreamsGroup {
     }
 
     pub(crate) fn has_standby(&self, task: &Task, process: &Str) -> bool {
-        self.standby_task_owners.contains(&(task.clone(), process.clone()))
+        self.standby_task_owners
+            .contains(&(task.clone(), process.clone()))
     }
 
     pub(crate) fn has_warmup(&self, task: &Task, process: &Str) -> bool {
-        self.warmup_task_owners.contains(&(task.clone(), process.clone()))
+        self.warmup_task_owners
+            .contains(&(task.clone(), process.clone()))
     }
 
     // Records.
@@ -127,7 +129,9 @@ impl StreamsGroup {
                 self.topology = value.map(|value| Arc::new(Topology::new(value)));
             }
             StreamsRecord::Member(id, Some(value)) => {
-                let member = self.existing_or_new_member(&id).with_metadata_record(*value);
+                let member = self
+                    .existing_or_new_member(&id)
+                    .with_metadata_record(*value);
                 self.put_member(member);
             }
             StreamsRecord::Member(id, None) => {
@@ -136,7 +140,9 @@ impl StreamsGroup {
                 }
             }
             StreamsRecord::CurrentAssignment(id, Some(value)) => {
-                let member = self.existing_or_new_member(&id).with_assignment_record(value);
+                let member = self
+                    .existing_or_new_member(&id)
+                    .with_assignment_record(value);
                 self.put_member(member);
             }
             StreamsRecord::CurrentAssignment(id, None) => {
@@ -185,13 +191,16 @@ impl StreamsGroup {
 
     fn claim_tasks(&mut self, tasks: &MemberTasks, process: &Str) {
         for task in tasks.active.keys() {
-            self.active_task_owners.insert(task.clone(), process.clone());
+            self.active_task_owners
+                .insert(task.clone(), process.clone());
         }
         for task in &tasks.standby {
-            self.standby_task_owners.insert((task.clone(), process.clone()));
+            self.standby_task_owners
+                .insert((task.clone(), process.clone()));
         }
         for task in &tasks.warmup {
-            self.warmup_task_owners.insert((task.clone(), process.clone()));
+            self.warmup_task_owners
+                .insert((task.clone(), process.clone()));
         }
     }
 
@@ -203,10 +212,12 @@ impl StreamsGroup {
             }
         }
         for task in &tasks.standby {
-            self.standby_task_owners.remove(&(task.clone(), process.clone()));
+            self.standby_task_owners
+                .remove(&(task.clone(), process.clone()));
         }
         for task in &tasks.warmup {
-            self.warmup_task_owners.remove(&(task.clone(), process.clone()));
+            self.warmup_task_owners
+                .remove(&(task.clone(), process.clone()));
         }
     }
 }

@@ -17,7 +17,8 @@ use milena_protocol::{
 use crate::config::StreamsGroupSettings;
 use crate::context::{ShardContext, Timer, deadline_after_ms, is_assignment_due};
 use crate::kind::{
-    check_group_size, fenced_epoch_error, instance_in_use_error, instance_mismatch_error, reject, unknown_member_error,
+    check_group_size, fenced_epoch_error, instance_in_use_error, instance_mismatch_error, reject,
+    unknown_member_error,
 };
 use crate::record::{StreamsRecord, TargetTasks, Task, group_by_subtopology};
 use crate::streams::configure::{ConfiguredTopology, configure};
@@ -28,7 +29,7 @@ use crate::streams::soft_state::StreamsGroups;
 use crate::streams::status::StatusCode;
 use crate::streams::target::TargetAssignmentBuilder;
 use crate::streams::topology::{Topology, from_request};
-use crate::streams::{PendingGroupChange, JOIN_EPOCH, LEAVE_STATIC_EPOCH, Write};
+use crate::streams::{JOIN_EPOCH, LEAVE_STATIC_EPOCH, PendingGroupChange, Write};
 
 /// A heartbeat response, with the internal topics to create on behalf of the client.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -117,7 +118,13 @@ impl StreamsGroups {
         let configured = self.configured_topology(&state);
         state.check_tasks(&configured)?;
         self.store_task_offsets(&state, &configured)?;
-        let epoch = self.update_epoch(&mut state, &topology, &configured, needs_epoch_bump, context);
+        let epoch = self.update_epoch(
+            &mut state,
+            &topology,
+            &configured,
+            needs_epoch_bump,
+            context,
+        );
         let (target_epoch, target) = self.update_target(&mut state, &configured, epoch, context);
         state.reconcile(target_epoch, &target, context)?;
         let timer = Timer::Session(state.change.group.id.clone(), state.new_member.id.clone());
@@ -196,7 +203,10 @@ impl StreamsGroups {
             (reported_end_offsets, &mut soft_state.end_offsets),
         ] {
             if let Some(reported) = reported {
-                stored.insert(state.new_member.id.clone(), parse_offsets(reported, configured)?);
+                stored.insert(
+                    state.new_member.id.clone(),
+                    parse_offsets(reported, configured)?,
+                );
             }
         }
         Ok(())
@@ -395,7 +405,8 @@ impl HeartbeatState<'_> {
         let value = Some(Box::new(self.new_member.to_metadata_record()));
         let record = StreamsRecord::Member(self.new_member.id.clone(), value);
         self.change.records.push(self.change.group.record(record));
-        self.request.instance_id.is_none() || !self.old_member.has_same_assignment_inputs(&self.new_member)
+        self.request.instance_id.is_none()
+            || !self.old_member.has_same_assignment_inputs(&self.new_member)
     }
 
     /// The first member provides the topology. An older one is ignored, and a newer one is rejected.
@@ -410,7 +421,9 @@ impl HeartbeatState<'_> {
             (Some(existing), Some(provided)) if existing.epoch() > provided.epoch => {
                 existing.clone()
             }
-            (Some(existing), Some(provided)) if existing.is_equivalent_to(&provided) => existing.clone(),
+            (Some(existing), Some(provided)) if existing.is_equivalent_to(&provided) => {
+                existing.clone()
+            }
             (Some(_), Some(_)) => {
                 let reason = "Topology updates are not supported yet.";
                 return reject(ErrorCode::InvalidRequest, reason);
@@ -470,11 +483,15 @@ impl HeartbeatState<'_> {
         if next == self.new_member {
             return Ok(());
         }
-        let record = StreamsRecord::CurrentAssignment(next.id.clone(), Some(next.to_assignment_record()));
+        let record =
+            StreamsRecord::CurrentAssignment(next.id.clone(), Some(next.to_assignment_record()));
         self.change.records.push(group.record(record));
         let timer = Timer::Rebalance(group.id.clone(), next.id.clone());
         if next.state == MemberState::UnrevokedTasks {
-            context.schedule(timer, deadline_after_ms(context.now, next.rebalance_timeout_ms));
+            context.schedule(
+                timer,
+                deadline_after_ms(context.now, next.rebalance_timeout_ms),
+            );
         } else {
             context.cancel(&timer);
         }
@@ -569,7 +586,10 @@ fn resolve_static_member(
 ) -> Result<(StreamsMember, Option<Str>), ApiError> {
     let group = change.group.clone();
     if !is_joining {
-        return Ok((validate_static_member(&group, member_id, instance_id)?, None));
+        return Ok((
+            validate_static_member(&group, member_id, instance_id)?,
+            None,
+        ));
     }
     let Some(existing) = group.static_member(instance_id) else {
         return Ok((resolve_dynamic_member(&group, member_id, true)?, None));

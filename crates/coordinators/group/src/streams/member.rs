@@ -169,7 +169,10 @@ impl StreamsMember {
         }
     }
 
-    pub(crate) fn with_metadata_record(self, value: StreamsGroupMemberMetadataValue) -> StreamsMember {
+    pub(crate) fn with_metadata_record(
+        self,
+        value: StreamsGroupMemberMetadataValue,
+    ) -> StreamsMember {
         let tags = value.client_tags.into_iter().map(|t| (t.key, t.value));
         StreamsMember {
             instance_id: value.instance_id,

@@ -26,7 +26,7 @@ mod status;
 mod target;
 mod topology;
 
-pub use assignor::{SubtopologySpec, StreamsMemberSpec, assign};
+pub use assignor::{StreamsMemberSpec, SubtopologySpec, assign};
 pub use group::StreamsGroup;
 pub use heartbeat::StreamsHeartbeatResult;
 pub use member::StreamsMember;

@@ -115,7 +115,10 @@ impl Reconciler<'_> {
             // The member has completed the revocation from its last epoch.
             MemberState::UnrevokedTasks => self.next_assignment(member, member.epoch + 1),
             MemberState::Unknown => {
-                if self.reported_tasks.is_some_and(|reported| reported.is_empty()) {
+                if self
+                    .reported_tasks
+                    .is_some_and(|reported| reported.is_empty())
+                {
                     self.next_assignment(member, self.target_epoch)
                 } else {
                     return Err(ErrorCode::FencedMemberEpoch);
@@ -165,7 +168,8 @@ impl Reconciler<'_> {
             role.retained
                 .extend(owned_tasks.iter().filter(is_deferred).cloned());
         }
-        let has_unreleased = active.has_unreleased || standby.has_unreleased || warmup.has_unreleased;
+        let has_unreleased =
+            active.has_unreleased || standby.has_unreleased || warmup.has_unreleased;
         if !must_revoke {
             for role in [&mut active, &mut standby, &mut warmup] {
                 role.retained.append(&mut role.assignable);
@@ -201,7 +205,9 @@ impl Reconciler<'_> {
             |task: &Task| group.has_warmup(task, process) && !assigned.warmup.contains(task);
         let active: Tasks = assigned.active.keys().cloned().collect();
         let active = TaskDiff::between(&active, &self.target.active, |task| {
-            group.active_process(task).is_some() || is_standby_elsewhere(task) || is_warmup_elsewhere(task)
+            group.active_process(task).is_some()
+                || is_standby_elsewhere(task)
+                || is_warmup_elsewhere(task)
         });
         let standby = TaskDiff::between(&assigned.standby, &self.target.standby, |task| {
             is_active_in_process(task) && !assigned.active.contains_key(task)
@@ -209,7 +215,9 @@ impl Reconciler<'_> {
                 || is_warmup_elsewhere(task)
         });
         let warmup = TaskDiff::between(&assigned.warmup, &self.target.warmup, |task| {
-            is_active_in_process(task) || is_standby_elsewhere(task) || group.has_warmup(task, process)
+            is_active_in_process(task)
+                || is_standby_elsewhere(task)
+                || group.has_warmup(task, process)
         });
         (active, standby, warmup)
     }

@@ -7,7 +7,7 @@ use milena_base::Now;
 use milena_protocol::{Str, StreamsGroupTargetAssignmentMetadataValue};
 
 use crate::record::{GroupRecord, StreamsRecord, TargetTasks, Task};
-use crate::streams::assignor::{SubtopologySpec, StreamsMemberSpec, assign};
+use crate::streams::assignor::{StreamsMemberSpec, SubtopologySpec, assign};
 use crate::streams::configure::ConfiguredTopology;
 use crate::streams::group::StreamsGroup;
 use crate::streams::member::StreamsMember;
@@ -50,7 +50,8 @@ impl TargetAssignmentBuilder<'_> {
                 Some(previous_target) if **previous_target == target => previous_target.clone(),
                 _ => {
                     let target = Arc::new(target);
-                    let record = StreamsRecord::TargetAssignment(member.id.clone(), Some(target.clone()));
+                    let record =
+                        StreamsRecord::TargetAssignment(member.id.clone(), Some(target.clone()));
                     records.push(self.group.record(record));
                     target
                 }
@@ -86,6 +87,10 @@ impl TargetAssignmentBuilder<'_> {
             is_stateful: subtopology.is_stateful,
         });
         let subtopologies: Vec<SubtopologySpec> = subtopologies.collect();
-        assign(&specs.collect::<Vec<_>>(), &subtopologies, self.standby_count)
+        assign(
+            &specs.collect::<Vec<_>>(),
+            &subtopologies,
+            self.standby_count,
+        )
     }
 }

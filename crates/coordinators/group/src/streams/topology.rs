@@ -72,7 +72,9 @@ pub(crate) fn copartitioned_topics<'a>(
     let external = group.source_topics.iter();
     let external = external.map(|index| subtopology.source_topics.get(to_usize(index)?));
     let internal = group.repartition_source_topics.iter().map(|index| {
-        let topic = subtopology.repartition_source_topics.get(to_usize(index)?)?;
+        let topic = subtopology
+            .repartition_source_topics
+            .get(to_usize(index)?)?;
         Some(&topic.name)
     });
     external.chain(internal).collect()

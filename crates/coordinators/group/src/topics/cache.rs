@@ -31,7 +31,8 @@ impl MetadataCache {
 
     pub(crate) fn mark_refreshed(&mut self, group_id: &Str, epoch: i32, now: Now) {
         let deadline = now.mono + Duration::from_millis(REFRESH_INTERVAL_MS);
-        self.last_refreshes.insert(group_id.clone(), (epoch, deadline));
+        self.last_refreshes
+            .insert(group_id.clone(), (epoch, deadline));
     }
 
     pub(crate) fn remove(&mut self, group_id: &Str) {

@@ -285,9 +285,11 @@ impl Fuzzer<'_> {
             2 => {
                 let topics = self.random_list(|fuzzer| AlterShareGroupOffsetsRequestTopic {
                     topic_name: names(fuzzer),
-                    partitions: fuzzer.random_list(|fuzzer| AlterShareGroupOffsetsRequestPartition {
-                        partition_index: fuzzer.random_number(),
-                        start_offset: fuzzer.random_number().into(),
+                    partitions: fuzzer.random_list(|fuzzer| {
+                        AlterShareGroupOffsetsRequestPartition {
+                            partition_index: fuzzer.random_number(),
+                            start_offset: fuzzer.random_number().into(),
+                        }
                     }),
                 });
                 AlterShareGroupOffsetsRequest { group_id, topics }.into()
@@ -347,9 +349,18 @@ impl Fuzzer<'_> {
                 instance_id: self.random_optional_text(),
                 rebalance_timeout_ms: self.random_number(),
                 topology: is_joining.then(|| self.random_topology()),
-                active_tasks: self.prng.chance(3, 4).then(|| self.random_tasks(is_joining)),
-                standby_tasks: self.prng.chance(3, 4).then(|| self.random_tasks(is_joining)),
-                warmup_tasks: self.prng.chance(3, 4).then(|| self.random_tasks(is_joining)),
+                active_tasks: self
+                    .prng
+                    .chance(3, 4)
+                    .then(|| self.random_tasks(is_joining)),
+                standby_tasks: self
+                    .prng
+                    .chance(3, 4)
+                    .then(|| self.random_tasks(is_joining)),
+                warmup_tasks: self
+                    .prng
+                    .chance(3, 4)
+                    .then(|| self.random_tasks(is_joining)),
                 process_id: self.random_optional_text(),
                 ..Default::default()
             }
@@ -384,7 +395,11 @@ impl Fuzzer<'_> {
         };
         let info = |fuzzer: &mut Self| streams::TopicInfo {
             name: topic(fuzzer),
-            partitions: if fuzzer.prng.chance(3, 4) { 0 } else { fuzzer.random_number() },
+            partitions: if fuzzer.prng.chance(3, 4) {
+                0
+            } else {
+                fuzzer.random_number()
+            },
             ..Default::default()
         };
         streams::Topology {

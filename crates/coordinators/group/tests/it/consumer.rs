@@ -33,7 +33,11 @@ pub fn heartbeat_request(
 ) -> GroupRequest {
     let epoch: i32 = command.get("epoch");
     let is_joining = epoch == 0 && !command.find("bare").unwrap_or(false);
-    let text = |key: &str| command.find::<String>(key).map(|text| Str::from(unquoted(&text)));
+    let text = |key: &str| {
+        command
+            .find::<String>(key)
+            .map(|text| Str::from(unquoted(&text)))
+    };
     let topics: Option<String> = command.find("topics");
     let topics = topics.map(|topics| {
         let names = topics.split(',').filter(|name| *name != "none");
@@ -46,9 +50,11 @@ pub fn heartbeat_request(
         member_epoch: epoch,
         instance_id: instance.map(|id| Str::from(unquoted(&id))),
         rack_id: text("rack"),
-        rebalance_timeout_ms: command
-            .find("rebalance")
-            .unwrap_or(if is_joining { 30_000 } else { -1 }),
+        rebalance_timeout_ms: command.find("rebalance").unwrap_or(if is_joining {
+            30_000
+        } else {
+            -1
+        }),
         subscribed_topic_names: topics,
         subscribed_topic_regex: text("regex"),
         server_assignor: text("assignor"),
@@ -129,7 +135,8 @@ pub fn parse_assignment(text: &str) -> Bytes {
 
 /// The inverse of `assignment`.
 pub fn assignment_text(assignment: &Bytes) -> Option<String> {
-    let has_consumer_format = assignment.first() == Some(&0) && assignment.get(1).is_some_and(|v| *v < 4);
+    let has_consumer_format =
+        assignment.first() == Some(&0) && assignment.get(1).is_some_and(|v| *v < 4);
     let (read, _) = has_consumer_format
         .then(|| decode_versioned::<ConsumerProtocolAssignment>(assignment).ok())
         .flatten()?;
@@ -156,7 +163,10 @@ fn format_partitions<'a>(topics: impl Iterator<Item = (Uuid, &'a Vec<i32>)>) -> 
 pub fn format_heartbeat(names: &mut MemberNames, r: &ConsumerGroupHeartbeatResponse) -> String {
     if r.error_code != 0 {
         let reason = r.error_message.as_deref().unwrap_or("null");
-        return format!("ConsumerGroupHeartbeat {} {reason:?}", error_name(r.error_code));
+        return format!(
+            "ConsumerGroupHeartbeat {} {reason:?}",
+            error_name(r.error_code)
+        );
     }
     let member = r.member_id.as_deref().unwrap_or("null");
     let mut line = format!(

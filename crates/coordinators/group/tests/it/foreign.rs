@@ -37,7 +37,9 @@ fn a_log_written_by_apache_kafka_is_served() {
     milena_testkit::check("foreign/kafka-4.4.0.txt", {
         let mut world = World::new(GroupConfig::default(), 1, 1);
         for record in segment_records() {
-            world.logs.append_committed(0, record.producer_id, record.payload);
+            world
+                .logs
+                .append_committed(0, record.producer_id, record.payload);
         }
         let mut runner = TranscriptRunner::with_world(world);
         move |line| runner.run_line(line)
@@ -79,7 +81,9 @@ fn appended_batches_load_again() {
     let data: Vec<_> = data.collect();
     let batch = build_batch(&data, Codec::of(Compression::None), Timestamp(5)).unwrap();
     for record in read_all(batch.to_bytes()) {
-        world.logs.append_committed(0, record.producer_id, record.payload);
+        world
+            .logs
+            .append_committed(0, record.producer_id, record.payload);
     }
     world.elect(0);
     let (shard, committed) = world.coordinator.runtime().loaded_shard(0).unwrap();

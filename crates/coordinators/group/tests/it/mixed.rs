@@ -72,7 +72,10 @@ fn members_of_both_protocols_share_a_group() {
         requests += group.world.now_ms / ROUND_MS;
     });
     println!("{migration_count} changes of kind in {requests} rounds");
-    assert!(migration_count > 60, "groups change their kind: {migration_count}");
+    assert!(
+        migration_count > 60,
+        "groups change their kind: {migration_count}"
+    );
 }
 
 impl MixedGroup {
@@ -101,7 +104,11 @@ impl MixedGroup {
         match self.prng.below(8) {
             0..=1 if self.clients.len() < 7 => self.add_client(),
             2 => self.leave(),
-            3 => _ = self.random_client().map(|client_id| self.kill_client(client_id)),
+            3 => {
+                _ = self
+                    .random_client()
+                    .map(|client_id| self.kill_client(client_id))
+            }
             _ => {}
         }
     }
@@ -210,7 +217,10 @@ impl MixedGroup {
                 self.world.request(4, "c", request)
             }
         };
-        self.clients.get_mut(&client_id).expect("it is there").next_step = NextStep::Wait;
+        self.clients
+            .get_mut(&client_id)
+            .expect("it is there")
+            .next_step = NextStep::Wait;
         self.in_flight.insert(request_id, client_id);
         self.handle_outputs(outputs);
     }
@@ -241,7 +251,12 @@ impl MixedGroup {
     }
 
     fn check_invariants(&mut self) {
-        let (shard, _) = self.world.coordinator.runtime().loaded_shard(0).expect("it is led");
+        let (shard, _) = self
+            .world
+            .coordinator
+            .runtime()
+            .loaded_shard(0)
+            .expect("it is led");
         let kind = shard.groups().next().map(|(_, group)| match group {
             Group::Consumer(group) => {
                 group.check_invariants();

@@ -180,7 +180,9 @@ impl RandomScenario {
         let outputs = self.world.resign(0);
         self.is_leader = false;
         self.handle_outputs(outputs);
-        assert!(self.client_by_request.is_empty() && self.commits.is_empty() && self.fetches.is_empty());
+        assert!(
+            self.client_by_request.is_empty() && self.commits.is_empty() && self.fetches.is_empty()
+        );
         if self.prng.chance(1, 2) {
             // Uncommitted records are lost with the old leader.
             self.world.logs.truncate_uncommitted(0);
@@ -207,7 +209,8 @@ impl RandomScenario {
         client.phase = Phase::NotJoined;
         client.member_id = Str::EMPTY;
         client.heartbeat = None;
-        self.client_by_request.retain(|_, owner| *owner != client_index);
+        self.client_by_request
+            .retain(|_, owner| *owner != client_index);
         self.untracked_requests.clear();
     }
 
@@ -319,7 +322,8 @@ impl RandomScenario {
         client.phase = Phase::NotJoined;
         client.member_id = Str::EMPTY;
         client.heartbeat = None;
-        self.client_by_request.retain(|_, owner| *owner != client_index);
+        self.client_by_request
+            .retain(|_, owner| *owner != client_index);
         let (request_id, outputs) = self.world.request(5, "c", request);
         self.untracked_requests.insert(request_id);
         self.handle_outputs(outputs);
@@ -491,13 +495,20 @@ impl RandomScenario {
         let value = group.topics[0].partitions[0].committed_offset.max(0);
         let in_flight = self.commits.values().any(|sent| *sent == value);
         assert!(
-            value == self.offset_model.acknowledged || self.offset_model.unknown_outcomes.contains(&value) || in_flight,
+            value == self.offset_model.acknowledged
+                || self.offset_model.unknown_outcomes.contains(&value)
+                || in_flight,
             "read {value}, which is not {:?}",
             self.offset_model
         );
     }
 
-    fn on_member_response(&mut self, client_index: usize, request_id: RequestId, response: GroupResponse) {
+    fn on_member_response(
+        &mut self,
+        client_index: usize,
+        request_id: RequestId,
+        response: GroupResponse,
+    ) {
         match response {
             GroupResponse::JoinGroup(response) => self.on_join(client_index, response),
             GroupResponse::SyncGroup(response) => self.on_sync(client_index, &response),
@@ -580,7 +591,8 @@ impl RandomScenario {
         if *phase == Phase::NotJoined {
             // Its other requests belong to its previous incarnation.
             client.heartbeat = None;
-            self.client_by_request.retain(|_, owner| *owner != client_index);
+            self.client_by_request
+                .retain(|_, owner| *owner != client_index);
         }
     }
 
@@ -638,7 +650,11 @@ impl RandomScenario {
         self.fetch();
         let outputs = self.world.resign(0);
         self.handle_outputs(outputs);
-        assert!(self.client_by_request.is_empty(), "unanswered: {:?}", self.client_by_request);
+        assert!(
+            self.client_by_request.is_empty(),
+            "unanswered: {:?}",
+            self.client_by_request
+        );
         assert!(self.commits.is_empty() && self.fetches.is_empty());
     }
 

@@ -111,7 +111,9 @@ impl MemberNames {
                     .map(|m| {
                         let name = self.name(&m.member_id);
                         match &m.group_instance_id {
-                            Some(instance) => format!("{name}({instance})={}", format_bytes(&m.metadata)),
+                            Some(instance) => {
+                                format!("{name}({instance})={}", format_bytes(&m.metadata))
+                            }
                             None => format!("{name}={}", format_bytes(&m.metadata)),
                         }
                     })
@@ -146,7 +148,11 @@ impl MemberNames {
                 for m in &r.members {
                     let name = self.name(&m.member_id);
                     let instance = m.group_instance_id.as_deref().unwrap_or("null");
-                    let _ = write!(line, " [{name} instance={instance} {}]", error_name(m.error_code));
+                    let _ = write!(
+                        line,
+                        " [{name} instance={instance} {}]",
+                        error_name(m.error_code)
+                    );
                 }
                 line
             }
@@ -169,7 +175,10 @@ impl MemberNames {
                     let partitions = t.partitions.iter();
                     partitions.map(|p| (&t.name, (p.partition_index, p.error_code)))
                 });
-                with_errors(&format!("OffsetDelete {}", error_name(r.error_code)), errors)
+                with_errors(
+                    &format!("OffsetDelete {}", error_name(r.error_code)),
+                    errors,
+                )
             }
             GroupResponse::OffsetFetch(r) => format_fetch(r),
             GroupResponse::ListGroups(r) => format_list(r),

@@ -77,7 +77,8 @@ pub fn kafka_record(kind: &str, command: &Command) -> KeyValue {
 }
 
 fn offset_record(group: Str, command: &Command) -> VersionedRecord {
-    let (topic, partition): (String, i32) = (command.get("topic"), command.find("partition").unwrap_or(0));
+    let (topic, partition): (String, i32) =
+        (command.get("topic"), command.find("partition").unwrap_or(0));
     let topic_id = Uuid::from_parts(0, command.find("id").unwrap_or(0));
     let key = OffsetCommitKey {
         group,
@@ -107,7 +108,10 @@ fn classic_record(group: Str, command: &Command) -> VersionedRecord {
         protocol: members.first().map(|_| "range".into()),
         leader: members.first().map(|member| member.member_id.clone()),
         members,
-        protocol_type: command.find("type").unwrap_or("consumer".to_string()).into(),
+        protocol_type: command
+            .find("type")
+            .unwrap_or("consumer".to_string())
+            .into(),
         generation: command.find("generation").unwrap_or(1),
         current_state_timestamp: command.find("since").unwrap_or(-1),
     };

@@ -52,7 +52,9 @@ impl TranscriptRunner {
                 world.elect(0)
             }
             "tick" => world.advance_clock(command.millis(&command.word::<String>(0))),
-            "topic" => world.topic_changed(&command.word::<String>(0), command.word(1), command.word(2)),
+            "topic" => {
+                world.topic_changed(&command.word::<String>(0), command.word(1), command.word(2))
+            }
             "topic_deleted" => world.topic_deleted(&command.word::<String>(0)),
             "store" => match self.task.take() {
                 Some(task) => world.deliver_results(task_results(&command, &task)),
@@ -134,7 +136,13 @@ fn task_results(command: &Command, task: &StateTask) -> StateTaskResults {
 
 fn parse_request(command: &Command) -> GroupRequest {
     let group_id: Str = command.find::<String>("group").unwrap_or("g".into()).into();
-    let names = |key| -> Vec<Str> { command.list::<String>(key).into_iter().map(Str::from).collect() };
+    let names = |key| -> Vec<Str> {
+        command
+            .list::<String>(key)
+            .into_iter()
+            .map(Str::from)
+            .collect()
+    };
     match command.name() {
         "beat" | "leave" => {
             let is_leaving = command.name() == "leave";

@@ -62,7 +62,9 @@ impl TranscriptRunner {
                 Vec::new()
             }
             "tick" => world.advance_clock(command.millis(&command.word::<String>(0))),
-            "topic" => world.topic_changed(&command.word::<String>(0), command.word(1), command.word(2)),
+            "topic" => {
+                world.topic_changed(&command.word::<String>(0), command.word(1), command.word(2))
+            }
             "topic_deleted" => world.topic_deleted(&command.word::<String>(0)),
             _ => {
                 let (version, request) = parse_request(&command, &self.epochs);
@@ -117,7 +119,12 @@ impl TranscriptRunner {
 fn parse_request(command: &Command, epochs: &BTreeMap<Str, i32>) -> (i16, GroupRequest) {
     let group_id: Str = command.find::<String>("group").unwrap_or("g".into()).into();
     let request = match command.name() {
-        "beat" | "leave" => return (command.find("v").unwrap_or(1), heartbeat(command, group_id, epochs)),
+        "beat" | "leave" => {
+            return (
+                command.find("v").unwrap_or(1),
+                heartbeat(command, group_id, epochs),
+            );
+        }
         "describe" => StreamsGroupDescribeRequest {
             group_ids: vec![group_id],
             include_authorized_operations: false,
@@ -192,11 +199,13 @@ fn heartbeat(command: &Command, group_id: Str, epochs: &BTreeMap<Str, i32>) -> G
     let is_leaving = command.name() == "leave";
     let member_id: Str = command.word::<String>(0).into();
     let topology: Option<String> = command.find("topology");
-    let epoch = command.find("epoch").unwrap_or(match epochs.get(&member_id) {
-        _ if is_leaving => -1,
-        Some(epoch) if topology.is_none() => *epoch,
-        _ => 0,
-    });
+    let epoch = command
+        .find("epoch")
+        .unwrap_or(match epochs.get(&member_id) {
+            _ if is_leaving => -1,
+            Some(epoch) if topology.is_none() => *epoch,
+            _ => 0,
+        });
     let text = |key: &str| command.find::<String>(key).map(Str::from);
     let tags = |tags: String| {
         let tags = tags.split(',').map(|tag| tag.split_once(':').unwrap());
@@ -206,7 +215,8 @@ fn heartbeat(command: &Command, group_id: Str, epochs: &BTreeMap<Str, i32>) -> G
         };
         tags.map(tag).collect()
     };
-    let [active, standby, warmup] = ["active", "standby", "warmup"].map(|key| parse_tasks(command, key));
+    let [active, standby, warmup] =
+        ["active", "standby", "warmup"].map(|key| parse_tasks(command, key));
     let reports_tasks = epoch == 0 || active.is_some() || standby.is_some() || warmup.is_some();
     let if_reported = |tasks: Option<Vec<_>>| reports_tasks.then(|| tasks.unwrap_or_default());
     StreamsGroupHeartbeatRequest {
@@ -274,7 +284,9 @@ fn parse_subtopology(text: &str) -> heartbeat_request::Subtopology {
                     .push(heartbeat_request::CopartitionGroup {
                         source_topics: all_indexes(subtopology.source_topics.len()),
                         source_topic_regex: Vec::new(),
-                        repartition_source_topics: all_indexes(subtopology.repartition_source_topics.len()),
+                        repartition_source_topics: all_indexes(
+                            subtopology.repartition_source_topics.len(),
+                        ),
                     });
             }
             _ => subtopology.source_topics.push(Str::copy(topic)),
@@ -383,8 +395,9 @@ fn current_line(v: &current::StreamsGroupCurrentMemberAssignmentValue) -> String
         let items = lists.iter().flat_map(|list| {
             let epochs = list.assignment_epochs.clone().unwrap_or_default();
             let partitions = list.partitions.iter().enumerate();
-            let label =
-                move |(index, p): (usize, &i32)| format!("{}-{p}@{}", list.subtopology_id, epochs[index]);
+            let label = move |(index, p): (usize, &i32)| {
+                format!("{}-{p}@{}", list.subtopology_id, epochs[index])
+            };
             partitions.map(label).collect::<Vec<_>>()
         });
         items.collect::<Vec<_>>().join(" ")
@@ -418,7 +431,9 @@ pub fn format_response(response: &GroupResponse) -> Option<String> {
         GroupResponse::StreamsGroupDescribe(r) => describe_lines(&r.groups[0]),
         GroupResponse::StreamsGroupTopologyDescriptionUpdate(r) => {
             let reason = r.error_message.as_deref().unwrap_or("");
-            format!("{} {reason}", error_name(r.error_code)).trim_end().into()
+            format!("{} {reason}", error_name(r.error_code))
+                .trim_end()
+                .into()
         }
         _ => return None,
     })

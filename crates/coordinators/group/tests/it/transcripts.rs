@@ -88,7 +88,10 @@ fn txn_commit(
         generation_id_or_member_epoch: generation.unwrap_or(-1),
         member_id,
         group_instance_id: instance,
-        topics: parse_commits(command).into_iter().map(to_txn_topic).collect(),
+        topics: parse_commits(command)
+            .into_iter()
+            .map(to_txn_topic)
+            .collect(),
     }
     .into()
 }
@@ -225,7 +228,10 @@ impl TranscriptRunner {
         let lines = outputs.into_iter().map(|output| match output {
             Output::Appended(record) => format!("write {}", self.names.format_record(&record)),
             Output::AppendedInTransaction(producer, record) => {
-                format!("write within {producer} {}", self.names.format_record(&record))
+                format!(
+                    "write within {producer} {}",
+                    self.names.format_record(&record)
+                )
             }
             Output::Marker(producer, committed) => {
                 format!(
@@ -240,7 +246,11 @@ impl TranscriptRunner {
                 format!("[{}] TransactionEnded {error}", request_id.0)
             }
             Output::Reply(request_id, response) => {
-                format!("[{}] {}", request_id.0, self.names.format_response(&response))
+                format!(
+                    "[{}] {}",
+                    request_id.0,
+                    self.names.format_response(&response)
+                )
             }
         });
         lines.collect::<Vec<_>>().join("\n")
@@ -317,7 +327,10 @@ impl TranscriptRunner {
                     rebalance_timeout_ms: command.find("rebalance").unwrap_or(60_000),
                     member_id,
                     group_instance_id: instance,
-                    protocol_type: command.find("type").unwrap_or("consumer".to_string()).into(),
+                    protocol_type: command
+                        .find("type")
+                        .unwrap_or("consumer".to_string())
+                        .into(),
                     protocols: parse_protocols(command),
                     reason: None,
                 }
@@ -358,7 +371,10 @@ impl TranscriptRunner {
                 }
                 .into(),
             ),
-            "txn_commit" => (5, txn_commit(command, generation, group, member_id, instance)),
+            "txn_commit" => (
+                5,
+                txn_commit(command, generation, group, member_id, instance),
+            ),
             "beat" => (
                 1,
                 consumer::heartbeat_request(command, group, member_id, instance),
@@ -381,8 +397,18 @@ impl TranscriptRunner {
             generation_id,
             member_id,
             group_instance_id,
-            protocol_type: Some(command.find("type").unwrap_or("consumer".to_string()).into()),
-            protocol_name: Some(command.find("protocol").unwrap_or("range".to_string()).into()),
+            protocol_type: Some(
+                command
+                    .find("type")
+                    .unwrap_or("consumer".to_string())
+                    .into(),
+            ),
+            protocol_name: Some(
+                command
+                    .find("protocol")
+                    .unwrap_or("range".to_string())
+                    .into(),
+            ),
             assignments: self.assignments(command),
         }
         .into()
@@ -502,26 +528,28 @@ fn parse_topic_id(topic: &str) -> Option<Uuid> {
 /// `commit t-0:5` or `commit t-0:5:metadata`; `#7-0:5` names the topic by id.
 fn parse_commits(command: &Command) -> Vec<OffsetCommitRequestTopic> {
     let epoch = command.find("epoch").unwrap_or(-1);
-    let commits = parse_partitions(command).into_iter().map(|(topic, partition, rest)| {
-        let (offset, metadata) = match rest.split_once(':') {
-            Some((offset, metadata)) => (offset, Some(metadata)),
-            None => (rest.as_str(), None),
-        };
-        OffsetCommitRequestTopic {
-            name: if parse_topic_id(&topic).is_some() {
-                Str::EMPTY
-            } else {
-                Str::copy(&topic)
-            },
-            topic_id: parse_topic_id(&topic).unwrap_or(Uuid::ZERO),
-            partitions: vec![OffsetCommitRequestPartition {
-                partition_index: partition,
-                committed_offset: offset.parse().expect("an offset"),
-                committed_leader_epoch: epoch,
-                committed_metadata: metadata.map(Str::copy),
-            }],
-        }
-    });
+    let commits = parse_partitions(command)
+        .into_iter()
+        .map(|(topic, partition, rest)| {
+            let (offset, metadata) = match rest.split_once(':') {
+                Some((offset, metadata)) => (offset, Some(metadata)),
+                None => (rest.as_str(), None),
+            };
+            OffsetCommitRequestTopic {
+                name: if parse_topic_id(&topic).is_some() {
+                    Str::EMPTY
+                } else {
+                    Str::copy(&topic)
+                },
+                topic_id: parse_topic_id(&topic).unwrap_or(Uuid::ZERO),
+                partitions: vec![OffsetCommitRequestPartition {
+                    partition_index: partition,
+                    committed_offset: offset.parse().expect("an offset"),
+                    committed_leader_epoch: epoch,
+                    committed_metadata: metadata.map(Str::copy),
+                }],
+            }
+        });
     commits.collect()
 }
 
@@ -587,5 +615,9 @@ fn positional_args(command: &Command) -> Vec<Str> {
 }
 
 fn string_list(command: &Command, key: &str) -> Vec<Str> {
-    command.list::<String>(key).into_iter().map(Str::from).collect()
+    command
+        .list::<String>(key)
+        .into_iter()
+        .map(Str::from)
+        .collect()
 }

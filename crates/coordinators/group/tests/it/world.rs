@@ -257,7 +257,10 @@ impl World {
 
     fn notify_topics_changed(&mut self, name: &str, created: bool) -> Vec<Output> {
         let names = [Str::copy(name)].into();
-        let changed = TopicsChanged { names, has_new_topics: created };
+        let changed = TopicsChanged {
+            names,
+            has_new_topics: created,
+        };
         self.coordinator.notify_all(&changed, self.now());
         self.run_effects()
     }
@@ -306,13 +309,20 @@ impl World {
         let to_payloads = |records: Vec<KeyValue>| records.into_iter().map(Payload::Data).collect();
         for effect in effects {
             match effect {
-                Effect::Respond { reply_to: to, response } => {
-                    outputs.push(Output::Reply(to, response.into()))
-                }
-                Effect::LargeResponse { reply_to: to, response } => {
+                Effect::Respond {
+                    reply_to: to,
+                    response,
+                } => outputs.push(Output::Reply(to, response.into())),
+                Effect::LargeResponse {
+                    reply_to: to,
+                    response,
+                } => {
                     outputs.push(Output::Reply(to, response.build().into()));
                 }
-                Effect::TransactionEnded { reply_to: to, error } => {
+                Effect::TransactionEnded {
+                    reply_to: to,
+                    error,
+                } => {
                     outputs.push(Output::TransactionEnded(to, error));
                 }
                 Effect::Load { shard, .. } => outputs.push(Output::Loading(shard)),
@@ -357,7 +367,8 @@ impl World {
         self.last_request_id += 1;
         let request_id = RequestId(self.last_request_id);
         let now = self.now();
-        self.coordinator.end_transaction(request_id, shard, marker, now);
+        self.coordinator
+            .end_transaction(request_id, shard, marker, now);
         (request_id, self.run_effects())
     }
 }

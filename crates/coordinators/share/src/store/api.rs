@@ -3,7 +3,7 @@
 use std::fmt;
 
 use milena_base::{ErrorCode, Now, Uuid};
-use milena_coordinator::{Dispatcher, ShardOperation, ReplyHandle};
+use milena_coordinator::{Dispatcher, ReplyHandle, ShardOperation};
 use milena_protocol::{Failable, Request, Str};
 
 use super::record::ShareRecord;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use imbl::OrdMap;
 use milena_base::{ErrorCode, Offset, Plant, Uuid, planted, reached};
-use milena_coordinator::{KeyValue, Options, Shard, ShardOperation, ReplyHandle};
+use milena_coordinator::{KeyValue, Options, ReplyHandle, Shard, ShardOperation};
 use tracing::warn;
 
 use super::record::{ShareRecord, Snapshot, Update};
@@ -224,7 +224,8 @@ impl Shard for ShareShard {
             Timer::Prune => {
                 let before = self.oldest_needed_offset();
                 // The empty write waits until those snapshots are committed.
-                (before > self.pruned).then(|| Write::new(Vec::new()).with_post_write_action(before))
+                (before > self.pruned)
+                    .then(|| Write::new(Vec::new()).with_post_write_action(before))
             }
         }
     }

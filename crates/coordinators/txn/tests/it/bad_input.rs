@@ -163,7 +163,12 @@ impl RandomScenario {
         }
     }
 
-    fn random_add_partitions(&mut self, id: Str, producer_id: i64, producer_epoch: i16) -> (i16, TxnRequest) {
+    fn random_add_partitions(
+        &mut self,
+        id: Str,
+        producer_id: i64,
+        producer_epoch: i16,
+    ) -> (i16, TxnRequest) {
         let topics = self.random_topics();
         if self.prng.chance(1, 3) {
             let request = AddPartitionsToTxnRequest {
@@ -302,7 +307,10 @@ impl RandomScenario {
             transaction.state,
             State::Ongoing | State::PrepareCommit | State::PrepareAbort
         );
-        assert!(is_open || transaction.partitions.is_empty(), "{transaction:?}");
+        assert!(
+            is_open || transaction.partitions.is_empty(),
+            "{transaction:?}"
+        );
     }
 
     fn check_markers(&mut self, markers: &Markers) {

@@ -123,7 +123,10 @@ impl TranscriptRunner {
 }
 
 fn parse_request(command: &Command) -> (i16, TxnRequest) {
-    let id: Str = command.find::<String>("id").unwrap_or("x".to_string()).into();
+    let id: Str = command
+        .find::<String>("id")
+        .unwrap_or("x".to_string())
+        .into();
     let (producer_id, producer_epoch) = parse_producer(command);
     match command.name() {
         "init" => {
@@ -308,7 +311,9 @@ fn response_text(response: &TxnResponse) -> String {
             format!("InitProducerId p={}:{}", r.producer_id, r.producer_epoch)
         }
         TxnResponse::AddOffsetsToTxn(r) => format!("AddOffsetsToTxn {}", error_name(r.error_code)),
-        TxnResponse::EndTxn(r) if r.error_code != 0 => format!("EndTxn {}", error_name(r.error_code)),
+        TxnResponse::EndTxn(r) if r.error_code != 0 => {
+            format!("EndTxn {}", error_name(r.error_code))
+        }
         TxnResponse::EndTxn(r) => format!("EndTxn p={}:{}", r.producer_id, r.producer_epoch),
         TxnResponse::AddPartitionsToTxn(r) => {
             let mut text = "AddPartitionsToTxn".to_string();

@@ -208,7 +208,10 @@ impl World {
                     self.pending_markers.push(markers.clone());
                     outputs.push(Output::Markers(markers));
                 }
-                Effect::Respond { reply_to: to, response } => {
+                Effect::Respond {
+                    reply_to: to,
+                    response,
+                } => {
                     outputs.push(Output::Reply(to, Box::new(response.into())));
                 }
                 Effect::LargeResponse { .. } => unreachable!("it asks for none"),

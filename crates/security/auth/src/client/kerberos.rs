@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use milena_base::Instant;
-use milena_connection::{Login, LoginStep, BlockingLoginWork};
+use milena_connection::{BlockingLoginWork, Login, LoginStep};
 
 use crate::kerberos::{Context, Identity, Kerberos, KerberosError, LAYERS, has_no_layer};
 

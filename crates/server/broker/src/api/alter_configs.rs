@@ -4,7 +4,9 @@ use milena_protocol::alter_configs_request::AlterConfigsResource;
 use milena_protocol::alter_configs_response::AlterConfigsResourceResponse;
 use milena_protocol::{AlterConfigsRequest, Str};
 
-use super::config_changes::{AlterConfigsApi, LocalResult, alter_resource_configs, check_replacement, common_parts};
+use super::config_changes::{
+    AlterConfigsApi, LocalResult, alter_resource_configs, check_replacement, common_parts,
+};
 use super::{Api, Broker, Caller, Outbox, Reply, ServedOn, milena_keys};
 use crate::view::View;
 use crate::view::settings::ListenerKind;

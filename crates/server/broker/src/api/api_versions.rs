@@ -117,7 +117,9 @@ fn has_valid_software(request: &ApiVersionsRequest) -> bool {
     let is_valid = |text: &str| {
         let is_inner_char = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '.';
         let is_boundary_char = |c: Option<char>| c.is_some_and(|c| c.is_ascii_alphanumeric());
-        is_boundary_char(text.chars().next()) && is_boundary_char(text.chars().last()) && text.chars().all(is_inner_char)
+        is_boundary_char(text.chars().next())
+            && is_boundary_char(text.chars().last())
+            && text.chars().all(is_inner_char)
     };
     is_valid(&request.client_software_name) && is_valid(&request.client_software_version)
 }

@@ -285,7 +285,8 @@ fn check_security(
     changes: &ConfigChanges,
 ) -> Result<(), ApiError> {
     let is_default = *target == ConfigResource::default_broker();
-    let changes_key_containing = |pattern: &str| changes.iter().any(|(key, _)| key.contains(pattern));
+    let changes_key_containing =
+        |pattern: &str| changes.iter().any(|(key, _)| key.contains(pattern));
     if is_default || !(changes_key_containing(".ssl.") || changes_key_containing("sasl.")) {
         return Ok(());
     }

@@ -42,7 +42,11 @@ pub(super) fn handle(
         .map_err(|code| ApiError::new(code, authorization_message(code).unwrap_or_default()));
     let response = match authorized.and_then(|()| parse_filter(&request.components)) {
         Ok(filter) => DescribeClientQuotasResponse {
-            entries: Some(matching_quotas(&broker.view.image(), &filter, request.strict)),
+            entries: Some(matching_quotas(
+                &broker.view.image(),
+                &filter,
+                request.strict,
+            )),
             ..DescribeClientQuotasResponse::default()
         },
         Err(ApiError { code, message }) => DescribeClientQuotasResponse {
@@ -97,7 +101,11 @@ fn parse_filter(components: &[ComponentData]) -> Result<BTreeMap<&str, NameMatch
     Ok(filter)
 }
 
-fn matching_quotas(image: &Image, filter: &BTreeMap<&str, NameMatch>, strict: bool) -> Vec<EntryData> {
+fn matching_quotas(
+    image: &Image,
+    filter: &BTreeMap<&str, NameMatch>,
+    strict: bool,
+) -> Vec<EntryData> {
     let is_match = |entity: &QuotaEntity| {
         let all_match = filter.iter().all(|(kind, name_match)| {
             let component = entity

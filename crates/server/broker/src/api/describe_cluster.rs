@@ -96,10 +96,16 @@ fn load_history(
 ) -> Result<Vec<LoadSample>, ErrorCode> {
     if topic.is_empty() {
         caller.authorize(Operation::Describe, Resource::Cluster)?;
-        Ok(broker.lag_samples.load_history().broker_samples(caller.now.mono))
+        Ok(broker
+            .lag_samples
+            .load_history()
+            .broker_samples(caller.now.mono))
     } else {
         caller.authorize(Operation::Describe, Resource::Topic(topic))?;
-        Ok(broker.lag_samples.load_history().topic_samples(topic, caller.now.mono))
+        Ok(broker
+            .lag_samples
+            .load_history()
+            .topic_samples(topic, caller.now.mono))
     }
 }
 

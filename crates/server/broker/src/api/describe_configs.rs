@@ -86,7 +86,11 @@ fn describe_resource(
             }
             let overrides = overrides(&image, &ConfigResource::topic(name));
             let mut entries = layers.describe_topic(&overrides);
-            entries.extend(milena_keys::milena_config_entries(&image, Owner::Topic, name));
+            entries.extend(milena_keys::milena_config_entries(
+                &image,
+                Owner::Topic,
+                name,
+            ));
             Ok(entries)
         }
         ConfigResource::BROKER if name.is_empty() => Ok(layers.describe_broker_defaults()),
@@ -112,7 +116,11 @@ fn describe_resource(
             }
             let overrides = overrides(&image, &ConfigResource::group(name));
             let mut entries = layers.describe_group(&overrides).map_err(invalid)?;
-            entries.extend(milena_keys::milena_config_entries(&image, Owner::Group, name));
+            entries.extend(milena_keys::milena_config_entries(
+                &image,
+                Owner::Group,
+                name,
+            ));
             Ok(entries)
         }
         ConfigResource::CLIENT_METRICS => {

@@ -117,7 +117,9 @@ impl Page<'_> {
                 ErrorCode::InvalidTopicException
             };
             self.topics.push(TopicRow {
-                topic_authorized_operations: self.caller.authorized_operations(Resource::Topic(name)),
+                topic_authorized_operations: self
+                    .caller
+                    .authorized_operations(Resource::Topic(name)),
                 ..error_topic(name, code)
             });
             return true;
@@ -150,7 +152,9 @@ impl Page<'_> {
             topic_id: topic.id,
             is_internal: topics::is_internal(&topic.name),
             partitions,
-            topic_authorized_operations: self.caller.authorized_operations(Resource::Topic(&topic.name)),
+            topic_authorized_operations: self
+                .caller
+                .authorized_operations(Resource::Topic(&topic.name)),
         });
     }
 

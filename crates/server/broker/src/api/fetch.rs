@@ -36,7 +36,7 @@ use crate::waiting::Waiting;
 use crate::waiting::follower_wakeups::backoff_since;
 use crate::waiting::parked::{DelayedOperation, Parked, ParkedSlot, WatchKey};
 use crate::waiting::sessions::{
-    PageCursor, FetchAuthState, FetchContext, FetchKey, FetchParameters, NextRead, PartitionResult,
+    FetchAuthState, FetchContext, FetchKey, FetchParameters, NextRead, PageCursor, PartitionResult,
     RequestedPartition, SessionOwner,
 };
 
@@ -167,7 +167,11 @@ impl FetchClient {
         }
     }
 
-    fn read_permit<'a>(&self, caller: &'a Caller, topic: &'a str) -> Result<ReadPermit<'a>, ErrorCode> {
+    fn read_permit<'a>(
+        &self,
+        caller: &'a Caller,
+        topic: &'a str,
+    ) -> Result<ReadPermit<'a>, ErrorCode> {
         let permit = match self {
             FetchClient::Follower(..) => ReadPermit::for_follower(caller),
             FetchClient::Consumer { .. } => ReadPermit::for_consumer(caller, topic),
@@ -228,7 +232,9 @@ impl Parked for Fetch {
                 let wait_counts = &slot.waiting.partitions.view.counts.waits;
                 match self.client {
                     _ if attempt.waits_for_remote => wait_counts.expired_remote_fetches.increment(),
-                    FetchClient::Consumer { .. } => wait_counts.expired_consumer_fetches.increment(),
+                    FetchClient::Consumer { .. } => {
+                        wait_counts.expired_consumer_fetches.increment()
+                    }
                     FetchClient::Follower(..) => wait_counts.expired_follower_fetches.increment(),
                 }
             }
@@ -395,7 +401,9 @@ impl Fetch {
     /// Consumers accept an empty response only when throttled, because a session must start with a full response.
     fn empty_response(&self, waiting: &Waiting, to: ReplyTo) -> Reply {
         let response = FetchResponse {
-            session_id: waiting.sessions.session_id_for_empty_response(&self.context),
+            session_id: waiting
+                .sessions
+                .session_id_for_empty_response(&self.context),
             ..FetchResponse::default()
         };
         to.respond(&response, Vec::new())
@@ -475,7 +483,11 @@ enum PartitionReadOutcome {
 }
 
 impl PartitionReader<'_> {
-    fn read(&self, found: &HostedPartition<'_>, out: &mut Outbox) -> Result<PartitionReadOutcome, ErrorCode> {
+    fn read(
+        &self,
+        found: &HostedPartition<'_>,
+        out: &mut Outbox,
+    ) -> Result<PartitionReadOutcome, ErrorCode> {
         let (id, hosted) = (found.id, &*found.hosted);
         if matches!(self.pass, ReadPass::First) {
             hosted.traffic.fetches.increment();
@@ -490,9 +502,9 @@ impl PartitionReader<'_> {
                     broker_epoch: *epoch,
                 };
                 match self.read_for_follower(found, &follower_fetch, out) {
-                    Err(ReadFailure::Code(ErrorCode::OffsetMovedToTieredStorage)) => {
-                        Ok(PartitionReadOutcome::MovedToRemote(hosted.partition.offsets().log_start))
-                    }
+                    Err(ReadFailure::Code(ErrorCode::OffsetMovedToTieredStorage)) => Ok(
+                        PartitionReadOutcome::MovedToRemote(hosted.partition.offsets().log_start),
+                    ),
                     read => read.map(|(result, next)| PartitionReadOutcome::Local(result, next)),
                 }
             }
@@ -509,7 +521,10 @@ impl PartitionReader<'_> {
                     hosted
                         .partition
                         .leader_for(self.parameters.current_leader_epoch)?;
-                    return Ok(PartitionReadOutcome::PreferredReplica(replica, hosted.partition.offsets()));
+                    return Ok(PartitionReadOutcome::PreferredReplica(
+                        replica,
+                        hosted.partition.offsets(),
+                    ));
                 }
                 self.read_for_consumer(found, *from, out)
             }
@@ -591,14 +606,19 @@ impl PartitionReader<'_> {
             (read.bytes_max, read.at_least_one) = (0, false);
             return Ok((permit.read(partition, read)?, NextRead::Always));
         }
-        let allowed_bytes = throttles.leader_allowed_bytes(hosted, follower_fetch.follower, self.fetch.caller.now);
+        let allowed_bytes =
+            throttles.leader_allowed_bytes(hosted, follower_fetch.follower, self.fetch.caller.now);
         read.bytes_max = allowed_bytes.min(read.bytes_max as usize) as u32;
         read.at_least_one &= allowed_bytes > 0;
         let result = match self.pass {
             ReadPass::Retry => permit.read(partition, read)?,
             ReadPass::First => {
-                let (result, update) =
-                    permit.read_for_replication(partition, read, follower_fetch, self.fetch.caller.now)?;
+                let (result, update) = permit.read_for_replication(
+                    partition,
+                    read,
+                    follower_fetch,
+                    self.fetch.caller.now,
+                )?;
                 if update.high_watermark_moved {
                     self.waiting.on_high_watermark_moved(id, hosted, out);
                 }
@@ -615,7 +635,9 @@ impl PartitionReader<'_> {
         throttles.record_read(hosted, bytes, self.fetch.caller.now);
         let next = match self.next_read(&result) {
             // An out-of-sync follower may become eligible for the ISR without a change of the partition.
-            NextRead::OnChange if !partition.is_in_sync(follower_fetch.follower) => NextRead::NextRequest,
+            NextRead::OnChange if !partition.is_in_sync(follower_fetch.follower) => {
+                NextRead::NextRequest
+            }
             NextRead::Always | NextRead::Backlog if allowed_bytes == 0 => NextRead::AfterThrottle,
             next => next,
         };
@@ -651,7 +673,12 @@ fn preferred_replica(
 
 impl ReadAttempt {
     /// Returns the preferred read replica without any records.
-    fn redirect_to_replica(&mut self, partition: i32, replica: BrokerId, offsets: Offsets) -> PartitionData {
+    fn redirect_to_replica(
+        &mut self,
+        partition: i32,
+        replica: BrokerId,
+        offsets: Offsets,
+    ) -> PartitionData {
         self.must_respond = true;
         PartitionData {
             partition_index: partition,

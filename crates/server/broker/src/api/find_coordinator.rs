@@ -120,7 +120,9 @@ fn build_response(
 fn authorize(caller: &Caller, key_type: i8, key: &Str) -> Result<(), ErrorCode> {
     match key_type {
         GROUP_KEY_TYPE => caller.authorize(Operation::Describe, Resource::Group(key)),
-        TRANSACTION_KEY_TYPE => caller.authorize(Operation::Describe, Resource::TransactionalId(key)),
+        TRANSACTION_KEY_TYPE => {
+            caller.authorize(Operation::Describe, Resource::TransactionalId(key))
+        }
         SHARE_KEY_TYPE => caller.authorize(Operation::ClusterAction, Resource::Cluster),
         _ => Ok(()),
     }
@@ -128,7 +130,9 @@ fn authorize(caller: &Caller, key_type: i8, key: &Str) -> Result<(), ErrorCode> 
 
 fn find_coordinator(view: &View, caller: &Caller, key_type: i8, key: Str) -> Coordinator {
     let located = authorize(caller, key_type, &key).and_then(|()| match internal_topic(key_type) {
-        Some(topic_name) if is_valid_key(caller, key_type, &key) => locate_coordinator(view, caller, topic_name, &key),
+        Some(topic_name) if is_valid_key(caller, key_type, &key) => {
+            locate_coordinator(view, caller, topic_name, &key)
+        }
         _ => Err(ErrorCode::InvalidRequest),
     });
     match located {
@@ -167,7 +171,8 @@ fn is_valid_key(caller: &Caller, key_type: i8, key: &str) -> bool {
 }
 
 fn error_message(view: &View, key_type: i8, code: ErrorCode) -> Str {
-    let topic_name = internal_topic(key_type).filter(|_| code == ErrorCode::CoordinatorNotAvailable);
+    let topic_name =
+        internal_topic(key_type).filter(|_| code == ErrorCode::CoordinatorNotAvailable);
     let creation_error = topic_name.and_then(|topic_name| view.topic_creations.error(topic_name));
     match code {
         _ if creation_error.is_some() => creation_error.unwrap_or_default().into(),

@@ -8,7 +8,7 @@ use milena_protocol::{IncrementalAlterConfigsRequest, Str};
 use milena_tiered::storage::MARKER_ID;
 
 use super::config_changes::{
-    AlterConfigsApi, LocalResult, alter_resource_configs, alter_loggers, check_incremental,
+    AlterConfigsApi, LocalResult, alter_loggers, alter_resource_configs, check_incremental,
     check_incremental_entries, common_parts,
 };
 use super::{Api, Broker, Caller, Outbox, Reply, ServedOn, milena_keys};
@@ -26,7 +26,8 @@ pub(super) fn handle(
     mut request: IncrementalAlterConfigsRequest,
     out: &mut Outbox,
 ) -> Reply {
-    let final_filters = milena_keys::redirect_to_cluster_defaults(&broker.view, caller, &mut request);
+    let final_filters =
+        milena_keys::redirect_to_cluster_defaults(&broker.view, caller, &mut request);
     alter_resource_configs(broker, caller, request, final_filters, out)
 }
 

@@ -36,15 +36,20 @@ pub(super) fn handle(
         (_, true) => SUPPORTED_RESOURCE_TYPES.into(),
         (_, false) => request.resource_types.iter().copied().collect(),
     };
-    if requested.iter().any(|kind| !SUPPORTED_RESOURCE_TYPES.contains(kind)) {
+    if requested
+        .iter()
+        .any(|kind| !SUPPORTED_RESOURCE_TYPES.contains(kind))
+    {
         return caller.reject(&request, ErrorCode::UnsupportedVersion);
     }
     let image = broker.view.image();
     let rows = requested.into_iter().flat_map(|kind| {
-        resource_names(&image, kind).into_iter().map(move |name| Row {
-            resource_name: name,
-            resource_type: kind,
-        })
+        resource_names(&image, kind)
+            .into_iter()
+            .map(move |name| Row {
+                resource_name: name,
+                resource_type: kind,
+            })
     });
     caller.respond(&ListConfigResourcesResponse {
         config_resources: rows.collect(),

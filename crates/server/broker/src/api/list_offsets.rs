@@ -169,13 +169,16 @@ fn park(
         state: Mutex::new((response, searches.len())),
     });
     let connection = Some(caller.to.connection);
-    let id = broker
-        .waiting
-        .park_without_recheck(delayed.clone(), connection, Vec::new(), deadline, out);
+    let id =
+        broker
+            .waiting
+            .park_without_recheck(delayed.clone(), connection, Vec::new(), deadline, out);
     for (position, search) in searches {
         let (delayed, waiting) = (delayed.clone(), broker.waiting.clone());
         let callback = move |outcome: LookupOutcome, _: Now, out: &mut Outbox| {
-            if delayed.add_search_result(position, outcome, &waiting.partitions, out) && waiting.unpark(id) {
+            if delayed.add_search_result(position, outcome, &waiting.partitions, out)
+                && waiting.unpark(id)
+            {
                 delayed.respond(out);
             }
         };

@@ -156,7 +156,9 @@ fn invalid_config(reason: String) -> ApiError {
 fn check_config_change(key: &ExtensionKey, config: &AlterableConfig) -> Result<(), ApiError> {
     match (AlterOp::from_id(config.config_operation), &config.value) {
         (Some(AlterOp::Delete), _) => Ok(()),
-        (Some(AlterOp::Set), Some(value)) => key.check(value).map_err(|reason| invalid_config(reason.0)),
+        (Some(AlterOp::Set), Some(value)) => {
+            key.check(value).map_err(|reason| invalid_config(reason.0))
+        }
         _ => Err(invalid_config(format!(
             "{} can only be set or deleted.",
             config.name
@@ -245,11 +247,14 @@ fn deleted_topic_cleanup(image: &Image) -> Vec<AlterableConfig> {
         }
         _ => false,
     };
-    let deletions = defaults.keys().filter(is_deleted).map(|stored| AlterableConfig {
-        name: stored.clone(),
-        config_operation: AlterOp::Delete as i8,
-        value: None,
-    });
+    let deletions = defaults
+        .keys()
+        .filter(is_deleted)
+        .map(|stored| AlterableConfig {
+            name: stored.clone(),
+            config_operation: AlterOp::Delete as i8,
+            value: None,
+        });
     deletions.collect()
 }
 

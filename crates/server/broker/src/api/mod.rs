@@ -258,7 +258,12 @@ fn run<Q: Message>(
 }
 
 /// Executes one request.
-pub fn handle(broker: &Broker, caller: &Caller, incoming: IncomingRequest, out: &mut Outbox) -> Reply {
+pub fn handle(
+    broker: &Broker,
+    caller: &Caller,
+    incoming: IncomingRequest,
+    out: &mut Outbox,
+) -> Reply {
     if incoming.unsupported_version {
         return api_versions::respond_unsupported_version(caller);
     }

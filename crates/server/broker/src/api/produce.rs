@@ -26,7 +26,7 @@ use super::{Api, Broker, Caller, Operation, Outbox, Reply, Resource, ServedOn};
 use crate::events::coordinators::{Deferred, TxnEvent};
 use crate::events::mailbox::Action;
 use crate::events::verification::{
-    VerificationWaiter, TxnSupport, VerificationRequest, VerificationResults,
+    TxnSupport, VerificationRequest, VerificationResults, VerificationWaiter,
 };
 use crate::partitions::hosted::Hosted;
 use crate::partitions::permit::WritePermit;
@@ -242,7 +242,12 @@ impl From<PartitionError> for PartitionOutcome {
 }
 
 impl<'a> ProduceHandler<'a> {
-    fn respond_or_park(self, response: ProduceResponse, timeout: Duration, out: &mut Outbox) -> Reply {
+    fn respond_or_park(
+        self,
+        response: ProduceResponse,
+        timeout: Duration,
+        out: &mut Outbox,
+    ) -> Reply {
         if self.acks == 0 {
             return if self.has_failed {
                 Reply::Close("a produce with acks=0 failed".into())
@@ -301,7 +306,9 @@ impl<'a> ProduceHandler<'a> {
                 verification_results: VerificationResults::new(),
             }),
         };
-        self.broker.waiting.hold_connection(self.caller.to.connection);
+        self.broker
+            .waiting
+            .hold_connection(self.caller.to.connection);
         out.post(TxnEvent::Verify(Box::new(verification)));
         Reply::ParkedBlocking
     }
@@ -409,9 +416,9 @@ impl<'a> ProduceHandler<'a> {
             Ok((batch, VerificationPlan::Coordinator(guard))) => {
                 PartitionOutcome::AwaitsVerification(hosted, id, batch, guard)
             }
-            Ok((batch, VerificationPlan::Resolved(txn_check))) => {
-                PartitionOutcome::Done(self.append_batch(permit, &hosted, position, batch, txn_check, out))
-            }
+            Ok((batch, VerificationPlan::Resolved(txn_check))) => PartitionOutcome::Done(
+                self.append_batch(permit, &hosted, position, batch, txn_check, out),
+            ),
         }
     }
 
@@ -457,7 +464,9 @@ impl<'a> ProduceHandler<'a> {
             return Err(ErrorCode::InvalidProducerIdMapping.into());
         }
         match hosted.partition.begin_verification(id, epoch)? {
-            Verification::NotNeeded => Ok(VerificationPlan::Resolved(TransactionCheck::AlreadyOpen)),
+            Verification::NotNeeded => {
+                Ok(VerificationPlan::Resolved(TransactionCheck::AlreadyOpen))
+            }
             // With acks=0 a rejection could not be reported. No real client does this.
             Verification::Required(_) if self.acks == 0 => Err(ErrorCode::InvalidTxnState.into()),
             Verification::Required(guard) => Ok(VerificationPlan::Coordinator(guard)),

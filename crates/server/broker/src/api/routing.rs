@@ -13,7 +13,9 @@ use milena_share::ShareShard;
 use super::is_quick;
 use crate::broker::Broker;
 use crate::events::caller::{Caller, ClientRequest, Operation, Resource, ResponseFilters};
-use crate::events::controller_call::{RequestingClient, ControllerCall, QuorumRequest, RequiredAcls};
+use crate::events::controller_call::{
+    ControllerCall, QuorumRequest, RequestingClient, RequiredAcls,
+};
 use crate::events::coordinators::{CoordinatorEvent, CoordinatorKind};
 use crate::events::mailbox::Action;
 use crate::events::reply::{Outbox, Reply};
@@ -193,7 +195,13 @@ pub(super) fn remove_unauthorized<Q: ErrorResponse, I, A: Send + Sync + 'static>
 ) {
     let error_response = |request: Q, code| request.error_response(code);
     remove_unauthorized_with(
-        caller, request, entries, results, error_response, authorize, filters,
+        caller,
+        request,
+        entries,
+        results,
+        error_response,
+        authorize,
+        filters,
     );
 }
 
@@ -214,7 +222,13 @@ pub(super) fn remove_unauthorized_for_controller<Q, I, A: Send + Sync + 'static>
         Q::Response::try_from(errors).unwrap_or_default()
     };
     remove_unauthorized_with(
-        caller, request, entries, results, error_response, authorize, filters,
+        caller,
+        request,
+        entries,
+        results,
+        error_response,
+        authorize,
+        filters,
     );
 }
 

@@ -189,7 +189,9 @@ pub(super) fn validate_batches<'a>(
     let (mut acks, mut errors) = (Vec::new(), Vec::new());
     for (id, batches) in ack_batches {
         let authorized = authorize_partition(caller, broker, id);
-        match authorized.and_then(|()| check_ack_batches(&batches, caller.version() >= 2 && is_renew)) {
+        match authorized
+            .and_then(|()| check_ack_batches(&batches, caller.version() >= 2 && is_renew))
+        {
             Err(code) => errors.push((id, code)),
             Ok(()) if batches.is_empty() => {}
             Ok(()) => {
@@ -199,7 +201,10 @@ pub(super) fn validate_batches<'a>(
                     types: batch.types,
                 });
                 let ack_batches = ack_batches.collect();
-                acks.push(PartitionAcks { id, acks: ack_batches });
+                acks.push(PartitionAcks {
+                    id,
+                    acks: ack_batches,
+                });
             }
         }
     }

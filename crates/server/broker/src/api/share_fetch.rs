@@ -19,7 +19,7 @@ use super::share_acknowledge::{
 use super::{Api, Broker, Caller, Outbox, Reply, ServedOn};
 use crate::events::reply::ReplyTo;
 use crate::shares::ack_result::PartitionErrors;
-use crate::shares::sessions::{SessionUpdate, FINAL_EPOCH, INITIAL_EPOCH, Member};
+use crate::shares::sessions::{FINAL_EPOCH, INITIAL_EPOCH, Member, SessionUpdate};
 use crate::shares::waiting_fetch::{ShareFetchParameters, ShareFetchResult};
 use crate::view::quotas::{ClientQuota, QuotaKind};
 
@@ -88,7 +88,8 @@ pub(super) fn handle(
     });
     let (acks, errors) = validate_batches(caller, broker, batches.collect(), request.is_renew_ack);
     let member = fetch.member.clone();
-    let callback = Box::new(move |results, now, out: &mut Outbox| fetch.fetch_records(results, now, out));
+    let callback =
+        Box::new(move |results, now, out: &mut Outbox| fetch.fetch_records(results, now, out));
     let shares = &broker.shares;
     shares.acknowledge(&member, acks, errors, callback, caller.now, out);
     Reply::Parked
@@ -256,11 +257,11 @@ impl Responder {
     fn send(self, fetch_result: ShareFetchResult, now: Now, out: &mut Outbox) {
         let mut to = self.to;
         if let Some(quota) = &self.quota {
-            let throttle = self
-                .broker
-                .view
-                .quotas
-                .record_fetch(quota, fetch_result.bytes(), now.mono);
+            let throttle =
+                self.broker
+                    .view
+                    .quotas
+                    .record_fetch(quota, fetch_result.bytes(), now.mono);
             let (Ok(ms) | Err(ms)) = throttle;
             to.throttle_time_ms = to.throttle_time_ms.max(ms);
         }

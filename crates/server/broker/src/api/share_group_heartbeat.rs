@@ -30,7 +30,12 @@ pub(super) fn handle(
     if let Err(code) = topics.try_for_each(|topic| caller.authorize_describe(topic)) {
         return caller.reject(&request, code);
     }
-    warn_if_disabled(broker, &DISABLED_WARNING, "a share group", &request.group_id);
+    warn_if_disabled(
+        broker,
+        &DISABLED_WARNING,
+        "a share group",
+        &request.group_id,
+    );
     to_coordinator(
         Action::Groups,
         caller,

@@ -52,7 +52,12 @@ pub(super) fn handle(
             ..request.error_response(code)
         });
     }
-    warn_if_disabled(broker, &DISABLED_WARNING, "a streams group", &request.group_id);
+    warn_if_disabled(
+        broker,
+        &DISABLED_WARNING,
+        "a streams group",
+        &request.group_id,
+    );
     let mut filters = ResponseFilters::default();
     let (view, client) = (broker.view.clone(), caller.clone());
     filters.add_with_outbox(move |heartbeat: &mut StreamsHeartbeatResult, out| {

@@ -14,7 +14,7 @@ use super::{authorize_topic, remove_unauthorized};
 use crate::events::caller::ClientRequest;
 use crate::events::coordinators::{GroupsEvent, TxnEvent};
 use crate::events::verification::{
-    VerificationWaiter, TxnSupport, VerificationRequest, VerificationResults,
+    TxnSupport, VerificationRequest, VerificationResults, VerificationWaiter,
 };
 use crate::view::topics;
 

@@ -147,13 +147,15 @@ impl ResponseCollector {
             error_code: error.code(),
         };
         let topics = &mut response.markers[marker_index].topics;
-        let position = topic_indexes.entry((marker_index, topic.clone())).or_insert_with(|| {
-            topics.push(WritableTxnMarkerTopicResult {
-                name: topic.clone(),
-                partitions: Vec::new(),
+        let position = topic_indexes
+            .entry((marker_index, topic.clone()))
+            .or_insert_with(|| {
+                topics.push(WritableTxnMarkerTopicResult {
+                    name: topic.clone(),
+                    partitions: Vec::new(),
+                });
+                topics.len() - 1
             });
-            topics.len() - 1
-        });
         topics[*position].partitions.push(result);
         *outstanding -= 1;
         if *outstanding == 0 {

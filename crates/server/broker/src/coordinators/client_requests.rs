@@ -6,7 +6,7 @@ use milena_base::Now;
 use milena_coordinator::{Request, RequestContext, TopicAuthorizer};
 
 use crate::events::caller::{ClientRequest, ResponseFilters};
-use crate::events::coordinators::{CoordinatorRequest, DispatcherOf, CoordinatorKind, RespondTo};
+use crate::events::coordinators::{CoordinatorKind, CoordinatorRequest, DispatcherOf, RespondTo};
 
 impl<K: CoordinatorKind, R: Request<K::Shard>> CoordinatorRequest<K> for ClientRequest<R> {
     fn dispatch(self: Box<Self>, dispatcher: &mut DispatcherOf<K>, now: Now) {

@@ -55,10 +55,16 @@ impl OffsetsPartitionCount {
                         Event::KindSpecific(GroupsEvent::TopicDeleted { id, name })
                     });
                 }
-                GroupsEvent::TopicsChanged { names, has_new_topics: created } => {
+                GroupsEvent::TopicsChanged {
+                    names,
+                    has_new_topics: created,
+                } => {
                     return broadcast(count, deliver, || {
                         let (names, created) = (names.clone(), *created);
-                        Event::KindSpecific(GroupsEvent::TopicsChanged { names, has_new_topics: created })
+                        Event::KindSpecific(GroupsEvent::TopicsChanged {
+                            names,
+                            has_new_topics: created,
+                        })
                     });
                 }
             },

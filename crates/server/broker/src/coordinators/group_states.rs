@@ -51,7 +51,11 @@ pub(crate) struct ShareStateRequests {
 }
 
 impl ShareStateRequests {
-    pub(crate) fn new(broker: Broker, owner: Owner, initialize_timeout: Duration) -> ShareStateRequests {
+    pub(crate) fn new(
+        broker: Broker,
+        owner: Owner,
+        initialize_timeout: Duration,
+    ) -> ShareStateRequests {
         ShareStateRequests {
             broker,
             initialize_timeout,
@@ -233,7 +237,8 @@ impl ShareStateRequests {
         &mut self,
         response: PeerResponse,
     ) -> Option<(i32, StateTaskResults)> {
-        let (collector_id, partition, summary) = self.end_offset_lookups.remove(&response.call_id)?;
+        let (collector_id, partition, summary) =
+            self.end_offset_lookups.remove(&response.call_id)?;
         let response = response.decode::<ListOffsetsRequest>().ok();
         let found = response.and_then(|response| {
             let topic = response.topics.into_iter().next()?;

@@ -26,9 +26,9 @@ use crate::coordinators::mailbox::{Coordinator, CoordinatorHooks, EffectOf};
 use crate::events::coordinators::{
     self, DispatcherOf, GroupsEvent, GroupsKind, GroupsRequester, RespondTo,
 };
+use crate::events::lag_sampler::{LagSamplerEvent, SampledGroups};
 use crate::events::reply::{Outbox, ReplyTo};
 use crate::events::shards::{Sharded, shard_prng};
-use crate::events::lag_sampler::{SampledGroups, LagSamplerEvent};
 use crate::view::group_cache::MetadataDerivedCache;
 use crate::view::{View, configs, topics};
 use crate::waiting::Waiting;
@@ -120,9 +120,10 @@ impl Topics for ImageTopics {
     }
 
     fn streams_settings(&self, group_id: &str) -> Option<StreamsGroupSettings> {
-        self.streams_settings_cache.get_or_compute(&self.view, group_id, || {
-            self.resolve_streams_settings(group_id)
-        })
+        self.streams_settings_cache
+            .get_or_compute(&self.view, group_id, || {
+                self.resolve_streams_settings(group_id)
+            })
     }
 }
 
@@ -195,7 +196,11 @@ impl ImageTopics {
     }
 
     /// Read on every call, because group and broker configs can change.
-    fn timing_settings(&self, timing: &TimingKeys, group_id: &str) -> Option<ConsumerGroupSettings> {
+    fn timing_settings(
+        &self,
+        timing: &TimingKeys,
+        group_id: &str,
+    ) -> Option<ConsumerGroupSettings> {
         let overrides = self
             .view
             .image()
@@ -269,7 +274,11 @@ impl Groups {
                 partition_count: partitions.clone(),
                 txn_checks: BTreeMap::new(),
                 waiting: broker.waiting.clone(),
-                share_state_requests: ShareStateRequests::new(broker.clone(), owner, initialize_timeout),
+                share_state_requests: ShareStateRequests::new(
+                    broker.clone(),
+                    owner,
+                    initialize_timeout,
+                ),
             };
             let dispatcher = dispatcher.with_owner(owner);
             Groups::with_hooks(hooks, broker.clone(), dispatcher, load_buffer_bytes, codec)
@@ -347,10 +356,13 @@ impl CoordinatorHooks for GroupHooks {
                 partition,
                 result,
             } => {
-                if let Some((shard, results)) =
-                    self.share_state_requests
-                        .on_state_result(collector_id, partition, result, now, out)
-                {
+                if let Some((shard, results)) = self.share_state_requests.on_state_result(
+                    collector_id,
+                    partition,
+                    result,
+                    now,
+                    out,
+                ) {
                     dispatcher.notify(shard, results, now);
                 }
             }
@@ -365,9 +377,18 @@ impl CoordinatorHooks for GroupHooks {
                 ..
             } => self.sample_groups(sampled, include_shares, dispatcher, now, out),
             GroupsEvent::Handoff(handoff) => dispatcher.handle_handoff(handoff, now),
-            GroupsEvent::TopicsChanged { names, has_new_topics: created } => {
+            GroupsEvent::TopicsChanged {
+                names,
+                has_new_topics: created,
+            } => {
                 let names = names.into();
-                dispatcher.notify_all(&TopicsChanged { names, has_new_topics: created }, now);
+                dispatcher.notify_all(
+                    &TopicsChanged {
+                        names,
+                        has_new_topics: created,
+                    },
+                    now,
+                );
                 // This follows the elections, so that a waiting client finds an active coordinator.
                 self.waiting.notify(WatchKey::InternalTopic, out);
             }

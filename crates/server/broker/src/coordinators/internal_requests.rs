@@ -58,9 +58,17 @@ impl<Q: InternalRequest> InternalRequests<Q> {
         let request = internal.request();
         if let Some(coordinator) = self.remote_coordinator(internal.id()) {
             self.last_call_id += 1;
-            self.in_flight.insert(self.last_call_id, (internal, retry_deadline));
+            self.in_flight
+                .insert(self.last_call_id, (internal, retry_deadline));
             let (to, deadline) = (PeerAddress::Broker(coordinator), now.mono + REQUEST_TIMEOUT);
-            let call = PeerCall::new(to, Q::CHANNEL, request, deadline, Q::REQUESTER, self.last_call_id);
+            let call = PeerCall::new(
+                to,
+                Q::CHANNEL,
+                request,
+                deadline,
+                Q::REQUESTER,
+                self.last_call_id,
+            );
             return out.call(call);
         }
         let context = RequestContext::internal(Q::VERSION);

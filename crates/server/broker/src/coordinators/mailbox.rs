@@ -9,13 +9,15 @@ use milena_replica::TransactionCheck;
 use crate::broker::Broker;
 use crate::coordinators::coordinator_log::CoordinatorLog;
 use crate::events::coordinators::{
-    self, CoordinatorEvent, DispatcherOf, CoordinatorKind, OffloadedReply, LogEvent, RespondTo,
+    self, CoordinatorEvent, CoordinatorKind, DispatcherOf, LogEvent, OffloadedReply, RespondTo,
 };
 use crate::events::mailbox::{Action, Mailbox};
 use crate::events::reply::Outbox;
 
-pub(crate) type EffectOf<K> =
-    Effect<<<K as CoordinatorKind>::Shard as Shard>::Task, RespondTo<<K as CoordinatorKind>::Requester>>;
+pub(crate) type EffectOf<K> = Effect<
+    <<K as CoordinatorKind>::Shard as Shard>::Task,
+    RespondTo<<K as CoordinatorKind>::Requester>,
+>;
 
 /// The behavior specific to one kind of coordinator.
 pub trait CoordinatorHooks: Sized {
@@ -157,20 +159,27 @@ impl<D: CoordinatorHooks> Coordinator<D> {
                     let deliver = |event| dispatcher.step(event, now);
                     self.log.load(D::CONTENT_DESCRIPTION, shard, epoch, deliver);
                 }
-                Effect::Respond { reply_to: to, response } => match to {
+                Effect::Respond {
+                    reply_to: to,
+                    response,
+                } => match to {
                     RespondTo::Client(to, filters) => {
                         coordinators::respond(to, filters, response, out)
                     }
                     RespondTo::Other(requester) => hooks.on_response(requester, response, now, out),
                 },
-                Effect::LargeResponse { reply_to: to, response } => match to {
+                Effect::LargeResponse {
+                    reply_to: to,
+                    response,
+                } => match to {
                     RespondTo::Client(to, filters) => {
                         let offloaded = OffloadedReply {
                             to,
                             filters,
                             response,
                         };
-                        out.actions.push(Action::OffloadedReply(Box::new(offloaded)));
+                        out.actions
+                            .push(Action::OffloadedReply(Box::new(offloaded)));
                     }
                     RespondTo::Other(requester) => {
                         hooks.on_response(requester, response.build(), now, out)

@@ -34,11 +34,17 @@ impl MarkerCalls {
     ) {
         let request = markers_request(marker, &partitions);
         self.last_call_id += 1;
-        self.in_flight.insert(self.last_call_id, (task_id, partitions));
+        self.in_flight
+            .insert(self.last_call_id, (task_id, partitions));
         let (to, channel) = (PeerAddress::Broker(leader), PeerChannel::Markers);
         let (deadline, requester) = (now + REQUEST_TIMEOUT, Requester::MARKERS);
         out.call(PeerCall::new(
-            to, channel, request, deadline, requester, self.last_call_id,
+            to,
+            channel,
+            request,
+            deadline,
+            requester,
+            self.last_call_id,
         ));
     }
 

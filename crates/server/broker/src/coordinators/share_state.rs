@@ -144,7 +144,13 @@ impl ShareStateHooks {
         (leader >= 0).then_some(BrokerId(leader))
     }
 
-    fn on_call_response(&mut self, call_id: u64, response: StateResponse, now: Now, out: &mut Outbox) {
+    fn on_call_response(
+        &mut self,
+        call_id: u64,
+        response: StateResponse,
+        now: Now,
+        out: &mut Outbox,
+    ) {
         let Some((call, retry_deadline)) = self.in_flight.remove(&call_id) else {
             return;
         };
@@ -218,7 +224,13 @@ impl CoordinatorHooks for ShareStateHooks {
         }
     }
 
-    fn on_response(&mut self, call_id: u64, response: Box<dyn Response>, now: Now, out: &mut Outbox) {
+    fn on_response(
+        &mut self,
+        call_id: u64,
+        response: Box<dyn Response>,
+        now: Now,
+        out: &mut Outbox,
+    ) {
         self.on_call_response(call_id, StateResponse::Local(response), now, out);
     }
 

@@ -17,9 +17,9 @@ use crate::coordinators::mailbox::{Coordinator, CoordinatorHooks, EffectOf};
 use crate::coordinators::marker_calls::MarkerCalls;
 use crate::coordinators::markers::{MarkerTaskCallback, WriteMarker};
 use crate::events::coordinators::{CoordinatorRequest, DispatcherOf, TxnEvent, TxnKind};
+use crate::events::lag_sampler::LagSamplerEvent;
 use crate::events::mailbox::Action;
 use crate::events::reply::Outbox;
-use crate::events::lag_sampler::LagSamplerEvent;
 use crate::events::verification::VerificationRequest;
 use crate::view::{View, topics};
 
@@ -139,7 +139,8 @@ impl TxnHooks {
             task.markers.shard == markers.shard
                 && task.markers.transactional_id == markers.transactional_id
         };
-        self.marker_tasks.retain(|_, task| !is_same_transaction(task));
+        self.marker_tasks
+            .retain(|_, task| !is_same_transaction(task));
         let task_id = self.next_task_id;
         self.next_task_id += 1;
         let task = MarkerWrite {
@@ -243,7 +244,12 @@ impl TxnHooks {
 
     fn retry_markers(&mut self, dispatcher: &mut TxnDispatcher, now: Now, out: &mut Outbox) {
         let due = |(_, task): &(&u64, &MarkerWrite)| task.retry_at <= now.mono;
-        let due: Vec<u64> = self.marker_tasks.iter().filter(due).map(|(n, _)| *n).collect();
+        let due: Vec<u64> = self
+            .marker_tasks
+            .iter()
+            .filter(due)
+            .map(|(n, _)| *n)
+            .collect();
         for task_id in due {
             self.send_markers(task_id, now, out);
             self.finish_if_done(task_id, dispatcher, now);
@@ -292,7 +298,9 @@ impl CoordinatorHooks for TxnHooks {
             }
             TxnEvent::SampleTransactions => {
                 let runtime = dispatcher.runtime();
-                let shards = runtime.active_shards().filter_map(|shard| runtime.loaded_shard(shard));
+                let shards = runtime
+                    .active_shards()
+                    .filter_map(|shard| runtime.loaded_shard(shard));
                 let transactions = shards.map(|(_, committed)| committed).collect();
                 out.post(LagSamplerEvent::Transactions(transactions));
             }
@@ -330,7 +338,9 @@ impl CoordinatorHooks for TxnHooks {
     fn on_leadership_change(&mut self, shard: i32, dispatcher: &TxnDispatcher, out: &mut Outbox) {
         match dispatcher.epoch(shard) {
             Some(_) => _ = self.has_producer_ids(out),
-            None => self.marker_tasks.retain(|_, task| task.markers.shard != shard),
+            None => self
+                .marker_tasks
+                .retain(|_, task| task.markers.shard != shard),
         }
     }
 

@@ -159,7 +159,8 @@ impl ControllerCall {
         } else if let Some(client) = self.client {
             client.filters.apply(response.body(), out);
             let to = client.caller.to;
-            let response = to.with_throttle_time(&response, ControllerResponse::set_throttle_time_ms);
+            let response =
+                to.with_throttle_time(&response, ControllerResponse::set_throttle_time_ms);
             let reply = to.respond_with(|w| response.encode(w, to.version));
             out.replies.push((to, reply));
         }

@@ -12,9 +12,9 @@ use milena_replica::TransactionCheck;
 use milena_txn::TxnShard;
 
 use super::caller::{ClientRequest, ResponseFilters};
+use super::lag_sampler::SampledGroups;
 use super::peers::{PeerChannel, PeerResponse, Requester};
 use super::reply::{Outbox, ReplyTo};
-use super::lag_sampler::SampledGroups;
 use super::verification::VerificationRequest;
 
 /// The types that distinguish one kind of coordinator's events.
@@ -27,7 +27,8 @@ pub trait CoordinatorKind: fmt::Debug + 'static {
 }
 
 /// The coordinator of a kind.
-pub type DispatcherOf<K> = Dispatcher<<K as CoordinatorKind>::Shard, RespondTo<<K as CoordinatorKind>::Requester>>;
+pub type DispatcherOf<K> =
+    Dispatcher<<K as CoordinatorKind>::Shard, RespondTo<<K as CoordinatorKind>::Requester>>;
 
 /// The destination of a coordinator's response.
 #[derive(Debug)]

@@ -4,12 +4,12 @@
 use milena_base::{Instant, Now};
 
 use super::coordinators::{CoordinatorEvent, Deferred, GroupsEvent, OffloadedReply, TxnEvent};
+use super::lag_sampler::LagSamplerEvent;
 use super::metadata::{QuorumEvent, ToControllerEvent};
 use super::peers::{PeerCall, Requester};
 use super::replication::{CatchUpEvent, FollowersEvent};
 use super::reply::Outbox;
 use super::share_state::ShareStateEvent;
-use super::lag_sampler::LagSamplerEvent;
 use super::task::RemoteTask;
 use super::tiering::TieringEvent;
 
@@ -120,8 +120,9 @@ impl Requester {
     pub const SHARE_END_OFFSETS: Requester = Requester::new("ShareEnds", |response| {
         GroupsEvent::EndOffsetResult(response).into()
     });
-    pub const LAG_SAMPLER: Requester =
-        Requester::new("Survey", |response| LagSamplerEvent::Response(response).into());
+    pub const LAG_SAMPLER: Requester = Requester::new("Survey", |response| {
+        LagSamplerEvent::Response(response).into()
+    });
     pub const TIERING: Requester = Requester::new("Tiering", |response| {
         TieringEvent::Response(response).into()
     });

@@ -4,6 +4,7 @@
 pub(crate) mod caller;
 pub(crate) mod controller_call;
 pub(crate) mod coordinators;
+pub(crate) mod lag_sampler;
 pub(crate) mod mailbox;
 pub(crate) mod maintenance;
 pub(crate) mod metadata;
@@ -12,7 +13,6 @@ pub(crate) mod replication;
 pub(crate) mod reply;
 pub(crate) mod shards;
 pub(crate) mod share_state;
-pub(crate) mod lag_sampler;
 pub(crate) mod task;
 pub(crate) mod tiering;
 pub(crate) mod verification;

@@ -47,7 +47,11 @@ impl ReplyTo {
     }
 
     /// Sets the throttle time of a response. `ReplyTo::respond_dyn` is the only other place that does.
-    pub fn with_throttle_time<B: Clone>(self, body: &B, set_throttle_time: fn(&mut B, i32)) -> Cow<'_, B> {
+    pub fn with_throttle_time<B: Clone>(
+        self,
+        body: &B,
+        set_throttle_time: fn(&mut B, i32),
+    ) -> Cow<'_, B> {
         let mut body = Cow::Borrowed(body);
         if self.throttle_time_ms > 0 {
             set_throttle_time(body.to_mut(), self.throttle_time_ms);
@@ -82,7 +86,8 @@ impl ReplyTo {
         &self,
         encode: impl FnOnce(&mut Writer) -> Result<(), EncodeError>,
     ) -> Reply {
-        let frame = Frame::response_with_encoder(self.api, self.version, self.correlation_id, encode);
+        let frame =
+            Frame::response_with_encoder(self.api, self.version, self.correlation_id, encode);
         match (frame, self.envelope) {
             (Ok(frame), Some(envelope)) => envelope.wrap(&frame),
             (Ok(frame), None) => Reply::Now(frame.with_throttle_time(self.mute_duration())),

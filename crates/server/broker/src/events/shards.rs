@@ -58,7 +58,10 @@ impl<M: Mailbox> Sharded<M> {
         let route = Arc::new(route);
         Sharded {
             shards: owners.map(shard).collect(),
-            router: Router { shard_count: count, route },
+            router: Router {
+                shard_count: count,
+                route,
+            },
         }
     }
 }

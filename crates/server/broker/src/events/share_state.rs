@@ -9,7 +9,7 @@ use milena_coordinator::{RequestContext, Response};
 use milena_protocol::Request;
 use milena_share::{SharePartition, ShareShard, StateRequest};
 
-use super::coordinators::{DispatcherOf, CoordinatorKind, RespondTo};
+use super::coordinators::{CoordinatorKind, DispatcherOf, RespondTo};
 use super::peers::{CallError, PeerAddress, PeerCall, PeerChannel, PeerResponse, Requester};
 use super::reply::Outbox;
 

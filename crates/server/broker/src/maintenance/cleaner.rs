@@ -86,7 +86,13 @@ impl Cleaner {
         Sharded::new(broker.view.settings.threads.cleaners, shard, route)
     }
 
-    fn new(broker: Broker, owner: Owner, shared: Arc<SharedState>, prng: Prng, now: Now) -> Cleaner {
+    fn new(
+        broker: Broker,
+        owner: Owner,
+        shared: Arc<SharedState>,
+        prng: Prng,
+        now: Now,
+    ) -> Cleaner {
         let layers = broker.view.layers();
         let is_enabled = layers.current().get(keys::LOG_CLEANER_ENABLE)
             && layers.current().get(keys::LOG_CLEANER_THREADS) > 0;
@@ -110,7 +116,9 @@ impl Cleaner {
 
     fn jobs_max(&self) -> usize {
         let view = &self.broker.view;
-        view.settings.threads.concurrent_cleanings(view.layers().current())
+        view.settings
+            .threads
+            .concurrent_cleanings(view.layers().current())
     }
 
     /// Starts as many cleanings as allowed, dirtiest logs first.
@@ -126,7 +134,8 @@ impl Cleaner {
         }
         let shared = self.shared.clone();
         let _scan_guard = lock(&shared.scan_lock);
-        let capacity = shard_capacity.min(jobs_max.saturating_sub(lock(&shared.claimed_logs).len()));
+        let capacity =
+            shard_capacity.min(jobs_max.saturating_sub(lock(&shared.claimed_logs).len()));
         if capacity == 0 {
             return;
         }
@@ -155,10 +164,16 @@ impl Cleaner {
         let mut stale_dirs = BTreeSet::new();
         let mut max_dirty_ratio = 0.0;
         self.broker.partitions.open_all_logs();
-        let is_hosted = |id: &TopicIdPartition| self.broker.partitions.hosted_if_open(*id).is_some();
+        let is_hosted =
+            |id: &TopicIdPartition| self.broker.partitions.hosted_if_open(*id).is_some();
         lock(&self.shared.uncleanable).retain(is_hosted);
-        for (id, hosted) in self.broker.partitions.open_partitions_where(Hosted::is_compacted) {
-            let is_busy = lock(&self.shared.claimed_logs).contains_key(&id) || hosted.future_replica().is_some();
+        for (id, hosted) in self
+            .broker
+            .partitions
+            .open_partitions_where(Hosted::is_compacted)
+        {
+            let is_busy = lock(&self.shared.claimed_logs).contains_key(&id)
+                || hosted.future_replica().is_some();
             let dir = self.broker.partitions.dirs.get(hosted.dir());
             let is_unavailable = dir.is_offline() || dir.health.is_stalled();
             if is_busy || is_unavailable || lock(&self.shared.uncleanable).contains(&id) {
@@ -204,7 +219,13 @@ impl Cleaner {
     }
 
     /// Flushes segments that a crash left unflushed, since those are not cleaned. Usually there are none.
-    fn flush_closed_segments(&self, id: TopicIdPartition, hosted: &Hosted, now: Now, out: &mut Outbox) {
+    fn flush_closed_segments(
+        &self,
+        id: TopicIdPartition,
+        hosted: &Hosted,
+        now: Now,
+        out: &mut Outbox,
+    ) {
         let flushed = match hosted.partition.with_log(Log::start_flush_of_closed) {
             Some(Ok(Some(flush))) => hosted.partition.make_durable(&flush, now),
             Some(Err(fault)) => Err(AppendFailure::Fault(fault)),
@@ -217,7 +238,13 @@ impl Cleaner {
         }
     }
 
-    fn start_cleaning(&mut self, candidate: Candidate, jobs_max: usize, now: Now, out: &mut Outbox) {
+    fn start_cleaning(
+        &mut self,
+        candidate: Candidate,
+        jobs_max: usize,
+        now: Now,
+        out: &mut Outbox,
+    ) {
         let Candidate {
             id,
             hosted,
@@ -306,17 +333,21 @@ impl Cleaner {
     /// This shard's fraction of the broker's I/O rate, which is its fraction of the cleanings in progress.
     fn io_rate_fraction(&self) -> f64 {
         let claimed_logs = lock(&self.shared.claimed_logs);
-        let local = claimed_logs.values().filter(|shard| **shard == self.owner.index);
+        let local = claimed_logs
+            .values()
+            .filter(|shard| **shard == self.owner.index);
         local.count().max(1) as f64 / claimed_logs.len().max(1) as f64
     }
 
     fn swap_segments(&mut self, mut job: CleaningJob, now: Now, out: &mut Outbox) {
         let cleaning = &mut job.cleaning;
         let hosted = &job.hosted;
-        let swapped = hosted.partition.with_log(|log| match hosted.future_replica() {
-            None => log.replace_segments(cleaning, now),
-            Some(_) => Ok(false), // it is copied as it is
-        });
+        let swapped = hosted
+            .partition
+            .with_log(|log| match hosted.future_replica() {
+                None => log.replace_segments(cleaning, now),
+                Some(_) => Ok(false), // it is copied as it is
+            });
         match swapped {
             Some(Ok(true)) => self.jobs.push_back(job),
             Some(Ok(false)) | None => self.abandon_cleaning(job, CleanError::LogChanged, out),
@@ -324,7 +355,13 @@ impl Cleaner {
         }
     }
 
-    fn finish_cleaning(&mut self, job: CleaningJob, cleaned_to: Offset, now: Now, out: &mut Outbox) {
+    fn finish_cleaning(
+        &mut self,
+        job: CleaningJob,
+        cleaned_to: Offset,
+        now: Now,
+        out: &mut Outbox,
+    ) {
         let name = job.hosted.partition.name.clone();
         let stats = job.cleaning.stats();
         info!(

@@ -136,7 +136,10 @@ impl Housekeeper {
             broker.partitions.unopened.remove(id);
         }
         if !self.new_logs.is_empty() {
-            self.schedule.write_topic_ids_at = self.schedule.write_topic_ids_at.min(now.mono + TOPIC_ID_WRITE_DELAY);
+            self.schedule.write_topic_ids_at = self
+                .schedule
+                .write_topic_ids_at
+                .min(now.mono + TOPIC_ID_WRITE_DELAY);
         }
         info!(logs, "all logs are open");
     }
@@ -176,7 +179,9 @@ impl Housekeeper {
             let work = hosted
                 .partition
                 .with_log(|log| due_deletions_and_flush(log, is_full, now));
-            let Some((due_files, flush)) = work else { continue };
+            let Some((due_files, flush)) = work else {
+                continue;
+            };
             for path in due_files {
                 // A directory that is missing had the name of one that was deleted later, and was removed with it.
                 if let Err(error) = remove_files(&*self.broker.partitions.dirs.disk, &[path]) {
@@ -328,7 +333,10 @@ impl Housekeeper {
                 // Partitions were added or removed.
                 _ => {
                     last_offsets.truncate(index);
-                    last_offsets.push((*id, [0, 1, 2, 3].map(|kind| checkpoint_offset(hosted, kind))));
+                    last_offsets.push((
+                        *id,
+                        [0, 1, 2, 3].map(|kind| checkpoint_offset(hosted, kind)),
+                    ));
                     *stale = [true; 4];
                 }
             }
@@ -425,10 +433,17 @@ impl Mailbox for Housekeeper {
             // Shutdown syncs all pending data together.
             HousekeepingTask::Flush { .. } if self.broker.partitions.is_stopping() => {}
             HousekeepingTask::Flush { partition, flush } => self.flush(partition, &flush, now, out),
-            HousekeepingTask::RemoveDir { dir, path, due_at: due } => {
+            HousekeepingTask::RemoveDir {
+                dir,
+                path,
+                due_at: due,
+            } => {
                 self.pending_dir_removals.insert((due, path), dir);
                 self.dirs_with_renames.insert(dir);
-                self.schedule.sync_renames_at = self.schedule.sync_renames_at.min(now.mono + RENAME_SYNC_DELAY);
+                self.schedule.sync_renames_at = self
+                    .schedule
+                    .sync_renames_at
+                    .min(now.mono + RENAME_SYNC_DELAY);
             }
             HousekeepingTask::Checkpoint => self.checkpoint(out, checkpoints::write_checkpoints),
             HousekeepingTask::Snapshot { builder, image } => {
@@ -442,12 +457,17 @@ impl Mailbox for Housekeeper {
             }
             HousekeepingTask::NewLogs(ids) => {
                 self.new_logs.extend(ids);
-                self.schedule.write_topic_ids_at = self.schedule.write_topic_ids_at.min(now.mono + TOPIC_ID_WRITE_DELAY);
+                self.schedule.write_topic_ids_at = self
+                    .schedule
+                    .write_topic_ids_at
+                    .min(now.mono + TOPIC_ID_WRITE_DELAY);
             }
             HousekeepingTask::LogsLoaded => {
                 // As in Kafka, the first check runs soon after startup.
                 let settings = &self.broker.view.settings;
-                let delay = settings.retention_check_interval.min(settings.initial_task_delay);
+                let delay = settings
+                    .retention_check_interval
+                    .min(settings.initial_task_delay);
                 self.schedule.retention_at = now.mono + delay;
                 self.schedule.open_lazy_logs_at = now.mono + LAZY_LOG_OPEN_DELAY;
             }
@@ -494,7 +514,10 @@ impl Mailbox for Housekeeper {
             ),
         ];
         self.write_checkpoints(checkpoints, out);
-        if take_if_due(&mut self.schedule.expire_producers_at, s.producer_expiry_interval) {
+        if take_if_due(
+            &mut self.schedule.expire_producers_at,
+            s.producer_expiry_interval,
+        ) {
             self.expire_producers(now);
             self.broker.waiting.sessions.expire(now.mono);
             self.broker.view.topic_creations.expire(now);

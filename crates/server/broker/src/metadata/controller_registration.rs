@@ -78,7 +78,8 @@ impl ControllerRegistrationState {
         if self.registered || std::mem::replace(&mut self.in_flight, true) {
             return;
         }
-        let call = ControllerCall::internal(self.request.clone(), Some(Arc::new(LifecycleCallback)));
+        let call =
+            ControllerCall::internal(self.request.clone(), Some(Arc::new(LifecycleCallback)));
         out.post(ToControllerEvent::Call(Box::new(call)));
     }
 

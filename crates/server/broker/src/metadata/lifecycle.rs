@@ -19,7 +19,7 @@ use crate::events::mailbox::{Action, Mailbox};
 use crate::events::metadata::{LifecycleEvent, ToControllerEvent};
 use crate::events::reply::Outbox;
 use crate::metadata::controller_registration::{ControllerRegistrationState, LifecycleCallback};
-use crate::metadata::progress::{QuorumProgress, ProgressReader};
+use crate::metadata::progress::{ProgressReader, QuorumProgress};
 use milena_controller::ControllerRequest;
 
 /// The backoff after a rejected controller registration.
@@ -643,7 +643,8 @@ mod tests {
 
     #[test]
     fn a_broker_that_lost_records_after_a_clean_shutdown_registers_as_unclean() {
-        let (mut out, now, new_incarnation) = (Outbox::default(), Now::default(), Uuid::from_parts(1, 2));
+        let (mut out, now, new_incarnation) =
+            (Outbox::default(), Now::default(), Uuid::from_parts(1, 2));
         for is_reported_first in [true, false] {
             let mut lifecycle = lifecycle();
             lifecycle

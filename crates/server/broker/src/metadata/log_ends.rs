@@ -98,10 +98,15 @@ impl EpochSearch {
 
     /// `response` is the last epoch up to the probed one and its end offset, or `None` if the probed epoch is later
     /// than all epochs of the log.
-    fn on_probe_response(mut self, response: Option<(i32, i64)>) -> ControlFlow<LogEnd, EpochSearch> {
+    fn on_probe_response(
+        mut self,
+        response: Option<(i32, i64)>,
+    ) -> ControlFlow<LogEnd, EpochSearch> {
         let is_emptied = self.start_offset >= self.end_offset;
         match response {
-            Some((_, end)) if end < self.end_offset || is_emptied => self.lower_epoch = self.probe_epoch,
+            Some((_, end)) if end < self.end_offset || is_emptied => {
+                self.lower_epoch = self.probe_epoch
+            }
             _ => {
                 self.upper_epoch = self.probe_epoch;
                 self.found_epoch = response.map(|(epoch, _)| epoch);
@@ -185,7 +190,8 @@ impl LogEndQueries {
         };
         if handled.is_ok() && !pending.end_offsets.is_empty() {
             pending.step = QueryStep::StartOffsets;
-            let request = list_offsets_request(pending.partitions_in(&pending.end_offsets), EARLIEST);
+            let request =
+                list_offsets_request(pending.partitions_in(&pending.end_offsets), EARLIEST);
             self.send(pending, request, i16::MAX, now, out);
         } else if handled.is_ok() && !pending.searches.is_empty() {
             pending.step = QueryStep::Epochs;
@@ -279,7 +285,10 @@ impl PendingQuery {
         let start_offsets = self.decode_offsets(response)?;
         let end_offsets = std::mem::take(&mut self.end_offsets);
         for queried in &self.query.partitions {
-            if let Some((start, end)) = start_offsets.get(&queried.id).zip(end_offsets.get(&queried.id)) {
+            if let Some((start, end)) = start_offsets
+                .get(&queried.id)
+                .zip(end_offsets.get(&queried.id))
+            {
                 let start = if planted(Plant::EmptiedLogLoses) {
                     0
                 } else {
@@ -513,9 +522,15 @@ mod tests {
                 let call = sent_call(&mut out);
                 let pending = &log_ends.pending[&call.call_id];
                 let response = match pending.step {
-                    QueryStep::EndOffsets => respond(&call, &offsets_response(&logs, |log| log.end), 9),
-                    QueryStep::StartOffsets => respond(&call, &offsets_response(&logs, |log| log.start), 9),
-                    QueryStep::Epochs => respond(&call, &epoch_response(&logs, pending), FETCH_VERSION),
+                    QueryStep::EndOffsets => {
+                        respond(&call, &offsets_response(&logs, |log| log.end), 9)
+                    }
+                    QueryStep::StartOffsets => {
+                        respond(&call, &offsets_response(&logs, |log| log.start), 9)
+                    }
+                    QueryStep::Epochs => {
+                        respond(&call, &epoch_response(&logs, pending), FETCH_VERSION)
+                    }
                 };
                 log_ends.on_response(response, now, &mut out).unwrap()
             });
@@ -536,7 +551,11 @@ mod tests {
             end: 7,
         }];
         log_ends.start(query(&logs), now, &mut out);
-        let end_offsets = respond(&sent_call(&mut out), &offsets_response(&logs, |log| log.end), 9);
+        let end_offsets = respond(
+            &sent_call(&mut out),
+            &offsets_response(&logs, |log| log.end),
+            9,
+        );
         assert_eq!(
             log_ends.on_response(end_offsets, now, &mut out).unwrap(),
             None

@@ -135,7 +135,9 @@ impl Probes {
         match response.result {
             Ok(_) => (state.is_reachable, state.disconnected_at) = (true, None),
             // The previous probe's connection died with the process. A new connection is more conclusive.
-            Err(CallError::Unreachable) if disconnected_at.is_some_and(|at| now.mono < at + PROBE_TIMEOUT) => {
+            Err(CallError::Unreachable)
+                if disconnected_at.is_some_and(|at| now.mono < at + PROBE_TIMEOUT) =>
+            {
                 self.send(broker, now, out);
             }
             Err(_) => {}
@@ -228,14 +230,24 @@ mod tests {
         heartbeat(&mut probes, 7, at(1), &mut out);
         let refused = sent_call(&mut out).complete(Err(CallError::Refused));
         let result = probes.on_response(&refused, at(2), &mut out).unwrap();
-        assert_eq!((result.connection_refused, result.disconnected_at), (true, None));
+        assert_eq!(
+            (result.connection_refused, result.disconnected_at),
+            (true, None)
+        );
         probes.on_disconnect(ConnectionId(7), at(3), &mut out);
         let refused = sent_call(&mut out).complete(Err(CallError::Refused));
         let result = probes.on_response(&refused, at(4), &mut out).unwrap();
-        assert_eq!(result.disconnected_at, None, "it was never reachable from here");
+        assert_eq!(
+            result.disconnected_at, None,
+            "it was never reachable from here"
+        );
 
         heartbeat(&mut probes, 8, at(5), &mut out);
-        probes.on_response(&sent_call(&mut out).complete(ok_response()), at(6), &mut out);
+        probes.on_response(
+            &sent_call(&mut out).complete(ok_response()),
+            at(6),
+            &mut out,
+        );
         probes.on_disconnect(ConnectionId(8), at(7), &mut out);
         let probe = sent_call(&mut out);
         heartbeat(&mut probes, 9, at(8), &mut out);

@@ -31,6 +31,7 @@ impl QuorumProgress {
     /// Whether the broker should keep trying. The metadata of a healthy cluster grows all the time, so that does not
     /// apply to a broker whose registration is being rejected. A new controller may decide differently.
     pub(super) fn has_advanced_since(self, earlier: QuorumProgress, is_rejected: bool) -> bool {
-        self.epoch != earlier.epoch || !is_rejected && self.metadata_positions != earlier.metadata_positions
+        self.epoch != earlier.epoch
+            || !is_rejected && self.metadata_positions != earlier.metadata_positions
     }
 }

@@ -356,7 +356,9 @@ impl Publisher {
             let hosted = self.broker.partitions.hosted(id);
             let is_dir_online =
                 hosted.is_some_and(|h| !self.broker.partitions.dirs.get(h.dir()).is_offline());
-            let local = change.new.filter(|p| is_dir_online && self.is_assigned_here(p));
+            let local = change
+                .new
+                .filter(|p| is_dir_online && self.is_assigned_here(p));
             let leader = local.filter(|p| p.has_leader() && p.leader != self.node_id().0);
             let leader = leader.map(|p| (BrokerId(p.leader), Epoch(p.leader_epoch)));
             let in_sync = local.is_some_and(|p| p.isr.contains(&self.node_id().0));
@@ -451,11 +453,17 @@ impl Mailbox for Publisher {
 
     fn step(&mut self, event: MetadataEvent, now: Now, out: &mut Outbox) {
         let loaded = match event {
-            MetadataEvent::Batch { records, last_record: last } => self
+            MetadataEvent::Batch {
+                records,
+                last_record: last,
+            } => self
                 .loader
                 .load_batch(&records, last)
                 .inspect(|deltas| self.report_deleted_topics(deltas, out)),
-            MetadataEvent::Snapshot { records, last_record: last } => self
+            MetadataEvent::Snapshot {
+                records,
+                last_record: last,
+            } => self
                 .loader
                 .load_snapshot(records, last)
                 .inspect(|delta| self.track_missing_from_snapshot(delta))

@@ -159,7 +159,12 @@ impl Quorum {
         }
     }
 
-    fn execute_effects(&mut self, effects: Vec<Effect>, now: Now, out: &mut Outbox) -> Result<(), Fault> {
+    fn execute_effects(
+        &mut self,
+        effects: Vec<Effect>,
+        now: Now,
+        out: &mut Outbox,
+    ) -> Result<(), Fault> {
         for effect in effects {
             match effect {
                 Effect::Persist(bytes) => self.persist_quorum_state(&bytes)?,
@@ -234,9 +239,15 @@ impl Quorum {
         let id = leader.leader.map_or(-1, |id| id.0);
         self.broker.view.set_active_controller(id);
         if id >= 0 {
-            self.broker.view.counts.quorum.controller_changes.increment();
+            self.broker
+                .view
+                .counts
+                .quorum
+                .controller_changes
+                .increment();
         }
-        let is_still_active = self.active_epoch == Some(leader.epoch) && leader.leader == Some(node_id);
+        let is_still_active =
+            self.active_epoch == Some(leader.epoch) && leader.leader == Some(node_id);
         if self.active_epoch.is_some() && !is_still_active {
             self.step_down(leader.leader.map(|id| id.0), out);
         }
@@ -386,7 +397,10 @@ impl Quorum {
             self.broker.view.set_published_offset(last.offset);
             return Ok(());
         }
-        out.post(MetadataEvent::Batch { records, last_record: last });
+        out.post(MetadataEvent::Batch {
+            records,
+            last_record: last,
+        });
         if needs_snapshot {
             self.snapshot_in_progress = true;
             out.post(MetadataEvent::SnapshotDue);
@@ -411,7 +425,10 @@ impl Quorum {
         self.next_offset = id.offset;
         info!(offset = id.offset.0, "loaded a metadata snapshot");
         self.broker.view.counts.quorum.snapshots_loaded.increment();
-        out.post(MetadataEvent::Snapshot { records, last_record: last });
+        out.post(MetadataEvent::Snapshot {
+            records,
+            last_record: last,
+        });
         Ok(())
     }
 
@@ -423,11 +440,13 @@ impl Quorum {
         self.in_transaction = committed.in_transaction();
         self.controller.set_kraft_version(self.raft.kraft_version());
         self.begin_epoch(epoch, image, now, out)?;
-        out.post(ToControllerEvent::ActiveControllerChanged(Some(ActiveController {
-            node: self.broker.view.node(),
-            host: String::new(),
-            port: 0,
-        })));
+        out.post(ToControllerEvent::ActiveControllerChanged(Some(
+            ActiveController {
+                node: self.broker.view.node(),
+                host: String::new(),
+                port: 0,
+            },
+        )));
         Ok(())
     }
 

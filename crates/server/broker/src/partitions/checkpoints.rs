@@ -56,7 +56,10 @@ pub(crate) fn write_cleaner_offsets(dir: &LogDir, rows: &[CheckpointRow]) -> Res
 }
 
 /// The rows of one directory's checkpoints, for these partitions.
-pub(crate) fn checkpoint_rows(all: Vec<(TopicIdPartition, Arc<Hosted>)>, dir: usize) -> Vec<CheckpointRow> {
+pub(crate) fn checkpoint_rows(
+    all: Vec<(TopicIdPartition, Arc<Hosted>)>,
+    dir: usize,
+) -> Vec<CheckpointRow> {
     let mut rows = Vec::new();
     for (_, hosted) in all {
         if hosted.dir() == dir {

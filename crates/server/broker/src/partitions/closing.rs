@@ -150,7 +150,10 @@ impl Partitions {
         logs: Vec<ClosingLog>,
         now: Now,
     ) -> Result<Vec<CheckpointRow>, Fault> {
-        let dirty_segments: usize = logs.iter().map(|closing| closing.log.dirty_segments()).sum();
+        let dirty_segments: usize = logs
+            .iter()
+            .map(|closing| closing.log.dirty_segments())
+            .sum();
         if dirty_segments <= INDIVIDUAL_SYNCS_MAX || !dir.can_sync_file_system() {
             let closed = self.parallel_map(logs, |closing| closing.close(now));
             return closed.into_iter().collect();

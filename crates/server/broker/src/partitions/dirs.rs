@@ -193,7 +193,12 @@ impl Dirs {
 
     /// Remembers the directory in which to create a future replica. The number of entries is bounded because a client
     /// may name any partition.
-    pub(crate) fn set_preferred_dir(&self, partition: TopicPartition, topic: Option<Uuid>, index: usize) {
+    pub(crate) fn set_preferred_dir(
+        &self,
+        partition: TopicPartition,
+        topic: Option<Uuid>,
+        index: usize,
+    ) {
         let mut preferred = self.preferred_dirs.lock().expect("no panic while held");
         if preferred.len() < PREFERRED_DIRS_MAX || preferred.contains_key(&partition) {
             preferred.insert(partition, (topic, index));
@@ -335,7 +340,9 @@ impl Partitions {
             reached("a replica lies in a directory that has failed");
             return Ok(None); // a new log would duplicate the one in a directory that may come back
         }
-        Ok(preferred.or(assigned).or_else(|| self.least_loaded_dir(partition_counts)))
+        Ok(preferred
+            .or(assigned)
+            .or_else(|| self.least_loaded_dir(partition_counts)))
     }
 
     /// The online directory with the fewest partitions. A cordoned one is chosen only if there is no other.

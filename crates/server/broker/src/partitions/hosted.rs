@@ -64,7 +64,10 @@ impl Hosted {
 
     /// Whether this directory holds the partition or its future replica.
     pub(crate) fn is_in_dir(&self, dir: usize) -> bool {
-        let has_future_in_dir = || self.future_replica().is_some_and(|future| future.dir == dir);
+        let has_future_in_dir = || {
+            self.future_replica()
+                .is_some_and(|future| future.dir == dir)
+        };
         !self.is_removed.load(Ordering::Acquire) && (self.dir() == dir || has_future_in_dir())
     }
 

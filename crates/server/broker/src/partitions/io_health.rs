@@ -137,7 +137,9 @@ impl IoWatchdog {
             self.update_stage(index, now, out);
         }
         let is_any_slow = partitions.dirs.all().iter().any(|dir| dir.health.is_slow());
-        partitions.has_slow_dir.store(is_any_slow, Ordering::Release);
+        partitions
+            .has_slow_dir
+            .store(is_any_slow, Ordering::Release);
         self.states.iter().any(|state| !state.was_idle)
     }
 

@@ -56,7 +56,8 @@ impl ReclaimedSpace {
         // Indexes, metadata and internal topics use some of the space without being counted.
         if 2 * freed_bytes >= self.bytes {
             self.bytes = 0;
-        } else if now.since(self.since) >= RECLAIM_TIMEOUT_MIN * 2u32.saturating_pow(self.timeouts) {
+        } else if now.since(self.since) >= RECLAIM_TIMEOUT_MIN * 2u32.saturating_pow(self.timeouts)
+        {
             self.bytes = 0;
             self.timeouts += 1;
         }
@@ -69,7 +70,9 @@ impl ReclaimedSpace {
 
     /// Syncs the file system, once, if the space is late. Returns whether the space has appeared.
     fn sync_if_overdue(&mut self, dir: &Dir, now: Instant) -> Result<bool, Fault> {
-        if now.since(self.since) < RECLAIM_SYNC_DELAY || std::mem::replace(&mut self.is_synced, true) {
+        if now.since(self.since) < RECLAIM_SYNC_DELAY
+            || std::mem::replace(&mut self.is_synced, true)
+        {
             return Ok(false);
         }
         if dir.log_dir.can_sync_file_system() {
@@ -160,7 +163,8 @@ impl Partitions {
     ) -> Result<Option<u64>, Fault> {
         let mut candidates = self.open_partitions_where(|hosted| hosted.dir() == index);
         candidates.retain(|(id, hosted)| {
-            droppable_topics.contains(&id.topic_id) && !topics::is_internal(&hosted.partition.name.topic)
+            droppable_topics.contains(&id.topic_id)
+                && !topics::is_internal(&hosted.partition.name.topic)
         });
         // First remove segments that are already deleted and are waiting for `file.delete.delay.ms`.
         if let Some(bytes) = candidates

@@ -20,7 +20,11 @@ impl LoweredRecoveryPoints {
     }
 
     /// Runs a truncation.
-    pub(crate) fn track_truncation<T>(&mut self, hosted: &Hosted, truncate: impl FnOnce() -> T) -> T {
+    pub(crate) fn track_truncation<T>(
+        &mut self,
+        hosted: &Hosted,
+        truncate: impl FnOnce() -> T,
+    ) -> T {
         let before = hosted.partition.reader().recovery_point();
         let result = truncate();
         if hosted.partition.reader().recovery_point() < before {
@@ -32,7 +36,11 @@ impl LoweredRecoveryPoints {
 
 impl Partitions {
     /// Writes the recovery points of these directories, once for all partitions that were truncated.
-    pub(crate) fn write_lowered_recovery_points(&self, lowered: &LoweredRecoveryPoints, out: &mut Outbox) {
+    pub(crate) fn write_lowered_recovery_points(
+        &self,
+        lowered: &LoweredRecoveryPoints,
+        out: &mut Outbox,
+    ) {
         if lowered.0.is_empty() || planted(Plant::OldRecoveryPoint) {
             return;
         }

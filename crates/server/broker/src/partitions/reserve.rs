@@ -144,7 +144,8 @@ impl DiskReserve {
         self.set_bytes(bytes);
         if bytes == 0 {
             let _ = self.disk.remove_file(&self.path());
-            (0..SPARE_INODE_FILES).for_each(|index| _ = self.disk.remove_file(&self.spare_file_path(index)));
+            (0..SPARE_INODE_FILES)
+                .for_each(|index| _ = self.disk.remove_file(&self.spare_file_path(index)));
             return;
         }
         if !self.restore(FREE_BYTES_MIN) {
@@ -163,7 +164,8 @@ impl DiskReserve {
             self.set_bytes(bytes);
         }
         let has_free_space = !self.is_full() || self.has_free_space();
-        if has_free_space && bytes > before && self.free_bytes() >= bytes - before + FREE_BYTES_MIN {
+        if has_free_space && bytes > before && self.free_bytes() >= bytes - before + FREE_BYTES_MIN
+        {
             self.set_bytes(bytes);
             if !self.restore(0) {
                 self.set_bytes(before);
@@ -232,7 +234,9 @@ impl DiskReserve {
         if len <= min_reserve {
             return false;
         }
-        let new_len = len.saturating_sub(self.release_step_bytes()).max(min_reserve);
+        let new_len = len
+            .saturating_sub(self.release_step_bytes())
+            .max(min_reserve);
         let truncated = self.truncate_to(new_len);
         *cached_len = Some(if truncated.is_ok() { new_len } else { 0 });
         truncated.is_ok()
@@ -265,8 +269,10 @@ impl DiskReserve {
             WritePurpose::Maintenance => SPARE_INODE_FILES / 2,
             _ => return false,
         };
-        let is_released = (0..count).any(|index| self.disk.remove_file(&self.spare_file_path(index)).is_ok());
-        self.has_missing_spare_files.fetch_or(is_released, Ordering::AcqRel);
+        let is_released =
+            (0..count).any(|index| self.disk.remove_file(&self.spare_file_path(index)).is_ok());
+        self.has_missing_spare_files
+            .fetch_or(is_released, Ordering::AcqRel);
         is_released
     }
 
@@ -274,7 +280,10 @@ impl DiskReserve {
         if !self.has_missing_spare_files.swap(false, Ordering::AcqRel) {
             return Ok(());
         }
-        let create = |index| self.disk.open(&self.spare_file_path(index), OpenMode::Create);
+        let create = |index| {
+            self.disk
+                .open(&self.spare_file_path(index), OpenMode::Create)
+        };
         let restored = (0..SPARE_INODE_FILES)
             .rev()
             .try_for_each(|index| create(index).map(drop));
@@ -282,7 +291,11 @@ impl DiskReserve {
     }
 
     /// Creates a file or directory. Partitions get a new inode only while all spare ones exist.
-    fn create_or_release<T>(&self, purpose: WritePurpose, create: impl Fn() -> io::Result<T>) -> io::Result<T> {
+    fn create_or_release<T>(
+        &self,
+        purpose: WritePurpose,
+        create: impl Fn() -> io::Result<T>,
+    ) -> io::Result<T> {
         if !matches!(purpose, WritePurpose::Metadata | WritePurpose::Maintenance) {
             let restored = self.restore_spare_files();
             if let Some(error) = restored.err().filter(is_full) {
@@ -345,7 +358,12 @@ impl DiskReserve {
         }
         let result = write();
         match &result {
-            Ok(()) => _ = self.written_bytes.get(stripe).fetch_add(len, Ordering::Relaxed),
+            Ok(()) => {
+                _ = self
+                    .written_bytes
+                    .get(stripe)
+                    .fetch_add(len, Ordering::Relaxed)
+            }
             Err(reason) if is_full(reason) => {
                 self.largest_failed_write.fetch_max(len, Ordering::AcqRel);
                 self.mark_full(reason);

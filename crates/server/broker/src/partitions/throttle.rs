@@ -119,7 +119,12 @@ impl Throttles {
     }
 
     /// The bytes that a follower may now read from a locally led partition. It is 0 while the follower is throttled.
-    pub(crate) fn leader_allowed_bytes(&self, hosted: &Hosted, follower: BrokerId, now: Now) -> usize {
+    pub(crate) fn leader_allowed_bytes(
+        &self,
+        hosted: &Hosted,
+        follower: BrokerId,
+        now: Now,
+    ) -> usize {
         if hosted.rules().is_leader_throttled && !hosted.partition.is_in_sync(follower) {
             self.leader.allowed_bytes(now)
         } else {

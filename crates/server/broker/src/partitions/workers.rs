@@ -37,8 +37,13 @@ impl Partitions {
             .get(keys::NUM_RECOVERY_THREADS_PER_DATA_DIR)
             .max(1) as usize;
         let parallelism = per_dir * self.dirs.all().len();
-        workers.run(parallelism, slots.len(), &|index| slots[index].process(&work));
-        slots.into_iter().filter_map(WorkSlot::into_result).collect()
+        workers.run(parallelism, slots.len(), &|index| {
+            slots[index].process(&work)
+        });
+        slots
+            .into_iter()
+            .filter_map(WorkSlot::into_result)
+            .collect()
     }
 }
 
@@ -70,7 +75,10 @@ mod tests {
         for index in [2, 0, 3, 1] {
             slots[index].process(|item| item * 10);
         }
-        let results: Vec<i32> = slots.into_iter().filter_map(WorkSlot::into_result).collect();
+        let results: Vec<i32> = slots
+            .into_iter()
+            .filter_map(WorkSlot::into_result)
+            .collect();
         assert_eq!(results, [0, 10, 20, 30]);
     }
 }

@@ -90,11 +90,17 @@ impl Downloads {
     pub fn finish(&mut self, key: ReadKey, result: DownloadResult, now: Instant) {
         self.pending.remove(&key);
         self.remove(key);
-        let finished = FinishedDownload { result, finished_at: now };
+        let finished = FinishedDownload {
+            result,
+            finished_at: now,
+        };
         while self.bytes + finished.bytes() > RETAINED_BYTES_MAX
             || self.finished.len() >= RETAINED_RESULTS_MAX
         {
-            let oldest = self.finished.iter().min_by_key(|(_, finished)| finished.finished_at);
+            let oldest = self
+                .finished
+                .iter()
+                .min_by_key(|(_, finished)| finished.finished_at);
             let Some(oldest) = oldest.map(|(key, _)| *key) else {
                 break;
             };
@@ -105,8 +111,9 @@ impl Downloads {
     }
 
     pub fn evict_unclaimed(&mut self, now: Instant) {
-        let is_old =
-            |_: &ReadKey, finished: &mut FinishedDownload| now.since(finished.finished_at) >= UNCLAIMED_RESULT_TIMEOUT;
+        let is_old = |_: &ReadKey, finished: &mut FinishedDownload| {
+            now.since(finished.finished_at) >= UNCLAIMED_RESULT_TIMEOUT
+        };
         for (_, finished) in self.finished.extract_if(.., is_old) {
             self.bytes -= finished.bytes();
         }

@@ -77,9 +77,13 @@ impl RemoteReads {
             let local_start = log.local_start();
             let remote = match request.lookup {
                 Lookup::Timestamp(time) => {
-                    self.find_by_timestamp(partition.id, &log, time, local_start).await?
+                    self.find_by_timestamp(partition.id, &log, time, local_start)
+                        .await?
                 }
-                _ => self.find_max_timestamp(partition.id, &log, local_start).await?,
+                _ => {
+                    self.find_max_timestamp(partition.id, &log, local_start)
+                        .await?
+                }
             };
             let outcome = partition.look_up_with(
                 request.lookup,
@@ -131,9 +135,12 @@ impl RemoteReads {
         }
         // A failure of the local search is reported when the caller repeats it.
         let local = log.max_timestamp().ok().flatten();
-        if max_timestamp == Timestamp::NONE || local.is_some_and(|local| local.timestamp > max_timestamp) {
+        if max_timestamp == Timestamp::NONE
+            || local.is_some_and(|local| local.timestamp > max_timestamp)
+        {
             return Ok(None);
         }
-        self.find_by_timestamp(id, log, max_timestamp, local_start).await
+        self.find_by_timestamp(id, log, max_timestamp, local_start)
+            .await
     }
 }

@@ -206,8 +206,9 @@ impl RemoteReads {
         );
         let to_failed_read =
             |error: RemoteReadError| RemoteRead::Failed(self.record_failure(hosted, &error, now));
-        let SegmentRange { segment, end } =
-            self.segment_range(id, &log, range.offset).map_err(to_failed_read)?;
+        let SegmentRange { segment, end } = self
+            .segment_range(id, &log, range.offset)
+            .map_err(to_failed_read)?;
         let key = ReadKey {
             partition: id,
             offset: range.offset,
@@ -248,9 +249,12 @@ impl RemoteReads {
         let is_new = self.downloads().try_begin(key);
         if is_new {
             let (reads, hosted, dir) = (self.clone(), hosted.clone(), hosted.dir());
-            let work = self.clone().download_batches(key, log, segment, next_segment, range, cached);
-            let callback =
-                move |result, now, out: &mut Outbox| reads.finish_download(key, &hosted, result, now, out);
+            let work =
+                self.clone()
+                    .download_batches(key, log, segment, next_segment, range, cached);
+            let callback = move |result, now, out: &mut Outbox| {
+                reads.finish_download(key, &hosted, result, now, out)
+            };
             spawn(dir, work, callback, out);
         }
         Err(RemoteRead::Pending)
@@ -269,7 +273,10 @@ impl RemoteReads {
         let records = match cached {
             Some(records) => records,
             None => {
-                let read = self.storage()?.read(&segment, next_segment.as_ref(), range).await;
+                let read = self
+                    .storage()?
+                    .read(&segment, next_segment.as_ref(), range)
+                    .await;
                 if let Err(RemoteError::Store(StoreError::NotFound(_))) = read {
                     self.view.counts.tiering.lock().missing_segment = Some(segment);
                 }
@@ -281,7 +288,9 @@ impl RemoteReads {
             && key.is_read_committed
             && is_transactional(&records.batches)
         {
-            aborted = self.aborted_transactions(key.partition, &log, range.offset, to).await?;
+            aborted = self
+                .aborted_transactions(key.partition, &log, range.offset, to)
+                .await?;
         }
         Ok(Download {
             batches: records.batches,
@@ -353,7 +362,13 @@ impl RemoteReads {
     }
 
     /// Logs a failure, unless another one was logged recently.
-    pub(crate) fn log_failure(&self, hosted: &Hosted, action: &str, error: &RemoteReadError, now: Now) {
+    pub(crate) fn log_failure(
+        &self,
+        hosted: &Hosted,
+        action: &str,
+        error: &RemoteReadError,
+        now: Now,
+    ) {
         let mut next_warning_at = self.next_warning_at.lock().expect("no panic while held");
         if !error.is_expected() && now.mono >= *next_warning_at {
             *next_warning_at = now.mono + WARN_INTERVAL;
@@ -432,8 +447,14 @@ mod tests {
         builder.append(NewRecord::default()).expect("it fits");
         let batch = builder.build().to_bytes();
         let (three_batches, size) = (Bytes::from(batch.repeat(3)), batch.len());
-        assert_eq!(whole_batches(&three_batches, 3 * size, false).len(), 3 * size);
-        assert_eq!(whole_batches(&three_batches, 3 * size - 1, true).len(), 2 * size);
+        assert_eq!(
+            whole_batches(&three_batches, 3 * size, false).len(),
+            3 * size
+        );
+        assert_eq!(
+            whole_batches(&three_batches, 3 * size - 1, true).len(),
+            2 * size
+        );
         assert_eq!(whole_batches(&three_batches, 1, true).len(), size);
         assert_eq!(whole_batches(&three_batches, 1, false).len(), 0);
     }

@@ -58,11 +58,17 @@ impl ControllerCallback for LastRejection {
 
 impl RemoteLogManager {
     /// Starts an attempt if the cluster is about to write to its store. Returns the time of the next one otherwise.
-    pub(super) fn start_store_adoption(&mut self, now: Instant, out: &mut Outbox) -> Option<Instant> {
+    pub(super) fn start_store_adoption(
+        &mut self,
+        now: Instant,
+        out: &mut Outbox,
+    ) -> Option<Instant> {
         let layers = self.broker.view.layers();
         let config = layers.current();
         let has_backups = config.get(keys::REMOTE_STORAGE_BACKUP_INTERVAL_MS) >= 0;
-        if Access::of(config) == Access::ReadOnly || (self.tracked_partitions.is_empty() && !has_backups) {
+        if Access::of(config) == Access::ReadOnly
+            || (self.tracked_partitions.is_empty() && !has_backups)
+        {
             self.store_check.adoption.needed_since = None;
             return Some(Instant::ZERO);
         }
@@ -78,7 +84,10 @@ impl RemoteLogManager {
             return Some(start_at);
         }
         let samples = self.sample_recorded_segments();
-        if samples.is_empty() && image.topics.id(TOPIC).is_some() && !self.metadata_topic.is_loaded() {
+        if samples.is_empty()
+            && image.topics.id(TOPIC).is_some()
+            && !self.metadata_topic.is_loaded()
+        {
             return Some(Instant::ZERO);
         }
         let storage = self.storage.clone();
@@ -124,7 +133,8 @@ impl RemoteLogManager {
             let error = format!(
                 "the controller has not recorded {MARKER_ID} ({reason}); run milena adopt-store"
             );
-            self.health.record_failure(TieringActivity::VerifyStore, &error, now);
+            self.health
+                .record_failure(TieringActivity::VerifyStore, &error, now);
         } else {
             info!(marker = %id, "Adopting the remote store.");
         }
@@ -134,7 +144,10 @@ impl RemoteLogManager {
     }
 }
 
-async fn write_store_marker(storage: &RemoteStorage, recorded: &[SegmentMetadata]) -> Result<Uuid, StoreError> {
+async fn write_store_marker(
+    storage: &RemoteStorage,
+    recorded: &[SegmentMetadata],
+) -> Result<Uuid, StoreError> {
     for segment in recorded {
         if storage.has_objects(segment).await? {
             return storage.mark().await;

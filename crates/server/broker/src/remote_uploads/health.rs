@@ -7,7 +7,7 @@ use std::time::Duration;
 use milena_base::{Instant, TopicIdPartition};
 use tracing::{info, warn};
 
-use crate::monitoring::counters::tiering::{TieringActivity, Outage};
+use crate::monitoring::counters::tiering::{Outage, TieringActivity};
 use crate::view::View;
 
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
@@ -75,20 +75,32 @@ impl HealthReporter {
 
     /// Ends the failures of a partition that this broker no longer works on.
     pub fn remove_partition(&mut self, partition: TopicIdPartition, now: Instant) {
-        for activity in [TieringActivity::Upload, TieringActivity::Delete, TieringActivity::FindSegments] {
+        for activity in [
+            TieringActivity::Upload,
+            TieringActivity::Delete,
+            TieringActivity::FindSegments,
+        ] {
             self.clear_failure(activity, partition, now);
         }
     }
 
     /// Ends the failure of an activity that the partition no longer needs.
-    pub fn clear_failure(&mut self, activity: TieringActivity, partition: TopicIdPartition, now: Instant) {
+    pub fn clear_failure(
+        &mut self,
+        activity: TieringActivity,
+        partition: TopicIdPartition,
+        now: Instant,
+    ) {
         if self.failing.contains(&(activity, Some(partition))) {
             self.record_partition_success(activity, Some(partition), now);
         }
     }
 
     pub fn record_failure(&mut self, activity: TieringActivity, error: &str, now: Instant) {
-        let message = format!("Tiered storage cannot {}: {error}", describe_activity(activity));
+        let message = format!(
+            "Tiered storage cannot {}: {error}",
+            describe_activity(activity)
+        );
         let mut counts = self.view.counts.tiering.lock();
         let since = counts.health.outage(activity, now).map_or(now, |o| o.since);
         let outage = Outage {

@@ -128,12 +128,14 @@ impl RemoteLogManager {
         while self.storage.gate().may_delete()
             && let Some(may_retry) = self.check_free_slot(false, self.options.deletions_max)
         {
-            let may_delete_abandoned = !self.abandoned_uploads.is_empty() && now.mono >= self.abandoned_upload_backoff.until;
+            let may_delete_abandoned = !self.abandoned_uploads.is_empty()
+                && now.mono >= self.abandoned_upload_backoff.until;
             if !(may_delete_abandoned && self.prng.chance(1, 2))
                 && let Some(id) = self.deletion_queue.dequeue(may_retry, &mut self.prng)
             {
                 self.start_deletion(id, now);
-            } else if may_delete_abandoned && let Some(segment) = self.abandoned_uploads.pop_front() {
+            } else if may_delete_abandoned && let Some(segment) = self.abandoned_uploads.pop_front()
+            {
                 self.add_job(JobKind::DeleteAbandoned, vec![segment], None, now);
             } else {
                 break;
@@ -186,7 +188,10 @@ impl RemoteLogManager {
         if is_busy || tracked.upload_backoff.until > now.mono || !self.options.may_upload {
             return None;
         }
-        let (topic, view) = (tracked.topic.clone(), self.refresh_remote_offsets(id, now, out)?);
+        let (topic, view) = (
+            tracked.topic.clone(),
+            self.refresh_remote_offsets(id, now, out)?,
+        );
         let upload = plan::next_upload(
             &view.segments,
             &view.local,
@@ -284,11 +289,16 @@ impl RemoteLogManager {
 
     /// Whether the reason for a job still holds.
     fn may_continue(&self, job: &Job) -> bool {
-        let mode = self.tracked_partitions.get(&job.partition).map(|tracked| tracked.mode);
+        let mode = self
+            .tracked_partitions
+            .get(&job.partition)
+            .map(|tracked| tracked.mode);
         let is_leader = |epoch| self.hosted_as_leader(job.partition, epoch).is_some();
         match job.kind {
             JobKind::Upload(epoch) => {
-                self.options.may_upload && mode == Some(TieringMode::Leader(epoch)) && is_leader(epoch)
+                self.options.may_upload
+                    && mode == Some(TieringMode::Leader(epoch))
+                    && is_leader(epoch)
             }
             JobKind::Expire(reason) => self.storage.gate().may_delete() && mode == Some(reason),
             JobKind::DeleteAbandoned => self.storage.gate().may_delete(),
@@ -342,7 +352,8 @@ impl RemoteLogManager {
                 self.on_metadata_recorded(job_id, state, now, out);
             } else if now.mono >= deadline {
                 let error = "a record was not read back within remote.log.metadata.consume.wait.ms";
-                self.health.record_failure(TieringActivity::WriteMetadata, error, now.mono);
+                self.health
+                    .record_failure(TieringActivity::WriteMetadata, error, now.mono);
                 self.abort_job(job_id, now);
             } else if now.mono >= write_at {
                 self.write_records(job_id, state, now);
@@ -385,7 +396,12 @@ impl RemoteLogManager {
         }
     }
 
-    pub(super) fn on_metadata_written(&mut self, job: Option<u64>, result: Result<(), ErrorCode>, now: Now) {
+    pub(super) fn on_metadata_written(
+        &mut self,
+        job: Option<u64>,
+        result: Result<(), ErrorCode>,
+        now: Now,
+    ) {
         let Err(code) = result else {
             if let Some(job_id) = job {
                 // A record that was appended locally is lost if the shard's leader changes before it is committed.
@@ -393,8 +409,11 @@ impl RemoteLogManager {
             }
             return;
         };
-        self.health
-            .record_failure(TieringActivity::WriteMetadata, &describe_error(code), now.mono);
+        self.health.record_failure(
+            TieringActivity::WriteMetadata,
+            &describe_error(code),
+            now.mono,
+        );
         let phase = job.and_then(|job_id| Some((job_id, self.jobs.get(&job_id)?.phase)));
         match phase {
             // Only a finished upload is worth holding a slot for.
@@ -412,8 +431,15 @@ impl RemoteLogManager {
         }
     }
 
-    fn on_metadata_recorded(&mut self, job_id: u64, state: SegmentState, now: Now, out: &mut Outbox) {
-        self.health.record_success(TieringActivity::WriteMetadata, now.mono);
+    fn on_metadata_recorded(
+        &mut self,
+        job_id: u64,
+        state: SegmentState,
+        now: Now,
+        out: &mut Outbox,
+    ) {
+        self.health
+            .record_success(TieringActivity::WriteMetadata, now.mono);
         let mut job = self.jobs.remove(&job_id).expect("the job is running");
         match (state, job.files.take()) {
             (CopyStarted, Some(files)) if self.may_continue(&job) => {
@@ -437,7 +463,11 @@ impl RemoteLogManager {
         let storage = self.storage.clone();
         Action::Remote(RemoteTask(Box::pin(async move {
             let result = storage.upload(&segment, files).await;
-            TieringEvent::Uploaded { job_id: job, result }.into()
+            TieringEvent::Uploaded {
+                job_id: job,
+                result,
+            }
+            .into()
         })))
     }
 
@@ -455,7 +485,12 @@ impl RemoteLogManager {
                 }
                 count += usize::from(error.is_none());
             }
-            TieringEvent::Deleted { job_id: job, count, error }.into()
+            TieringEvent::Deleted {
+                job_id: job,
+                count,
+                error,
+            }
+            .into()
         })))
     }
 
@@ -494,8 +529,11 @@ impl RemoteLogManager {
                 "{custom_bytes} bytes of custom metadata exceed remote.log.metadata.custom.metadata.max.bytes"
             ),
             Ok(_) => {
-                self.health
-                    .record_partition_success(TieringActivity::Upload, Some(job.partition), now.mono);
+                self.health.record_partition_success(
+                    TieringActivity::Upload,
+                    Some(job.partition),
+                    now.mono,
+                );
                 job.phase = self.writing_metadata_phase(CopyFinished, now);
                 self.jobs.insert(job_id, job);
                 return;
@@ -503,8 +541,12 @@ impl RemoteLogManager {
         };
         let id = &job.segments[0].id;
         let error = format!("{}-{}: {error}", id.topic, id.partition.partition);
-        self.health
-            .record_partition_failure(TieringActivity::Upload, Some(job.partition), &error, now.mono);
+        self.health.record_partition_failure(
+            TieringActivity::Upload,
+            Some(job.partition),
+            &error,
+            now.mono,
+        );
         let counts = &self.broker.view.counts.tiering;
         counts
             .lock()
@@ -523,7 +565,8 @@ impl RemoteLogManager {
                 .lock()
                 .record_traffic(&segment.id.topic, |traffic| traffic.copy_bytes += bytes);
             tracked.upload_backoff = Backoff::default();
-            self.upload_queue.enqueue(job.partition, tracked.upload_backoff);
+            self.upload_queue
+                .enqueue(job.partition, tracked.upload_backoff);
         }
     }
 
@@ -545,20 +588,32 @@ impl RemoteLogManager {
         if let Some(error) = error {
             self.store_check.check_now();
             let error = format!("{topic}-{}: {error}", job.partition.partition);
-            self.health
-                .record_partition_failure(TieringActivity::Delete, Some(job.partition), &error, now.mono);
+            self.health.record_partition_failure(
+                TieringActivity::Delete,
+                Some(job.partition),
+                &error,
+                now.mono,
+            );
         } else if count > 0 {
-            self.health
-                .record_partition_success(TieringActivity::Delete, Some(job.partition), now.mono);
+            self.health.record_partition_success(
+                TieringActivity::Delete,
+                Some(job.partition),
+                now.mono,
+            );
         }
         let remaining = job.segments.split_off(count);
         if !remaining.is_empty() {
             self.retry_later(&job, now);
         }
         // The partition's leader repeats a deletion that has a record.
-        if job.kind == JobKind::DeleteAbandoned && remaining.iter().any(|it| self.state_of(it).is_none()) {
-            self.abandoned_upload_backoff
-                .record_failure(self.options.retry, &mut self.prng, now.mono);
+        if job.kind == JobKind::DeleteAbandoned
+            && remaining.iter().any(|it| self.state_of(it).is_none())
+        {
+            self.abandoned_upload_backoff.record_failure(
+                self.options.retry,
+                &mut self.prng,
+                now.mono,
+            );
             self.abandon_uploads(remaining);
         } else if self.abandoned_uploads.is_empty() {
             self.abandoned_upload_backoff = Backoff::default();

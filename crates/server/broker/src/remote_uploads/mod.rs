@@ -58,10 +58,19 @@ impl Mailbox for Tiering {
         match event {
             TieringEvent::Published(changed) => manager.on_published(&changed, now),
             TieringEvent::TopicsDeleted(deleted) => manager.on_topics_deleted(&deleted, now),
-            TieringEvent::Response(response) => manager.metadata_topic.on_response(response, now.mono),
+            TieringEvent::Response(response) => {
+                manager.metadata_topic.on_response(response, now.mono)
+            }
             TieringEvent::MetadataTopicReadable => manager.metadata_topic.on_readable(),
-            TieringEvent::Uploaded { job_id: job, result } => manager.on_uploaded(job, result, now),
-            TieringEvent::Deleted { job_id: job, count, error } => {
+            TieringEvent::Uploaded {
+                job_id: job,
+                result,
+            } => manager.on_uploaded(job, result, now),
+            TieringEvent::Deleted {
+                job_id: job,
+                count,
+                error,
+            } => {
                 manager.on_deleted(job, count, error, now);
             }
             TieringEvent::StoreVerified { result, segments } => {
@@ -124,7 +133,9 @@ impl RemoteLogManager {
         let layers = broker.view.layers();
         let config = layers.current();
         let topic_options = TopicOptions::parse(config).expect("checked at startup");
-        let path = config.metadata_log_dir().join(deleted::CHECKPOINT_FILE_NAME);
+        let path = config
+            .metadata_log_dir()
+            .join(deleted::CHECKPOINT_FILE_NAME);
         RemoteLogManager {
             storage,
             store_check: StoreCheck::default(),
@@ -159,7 +170,8 @@ impl RemoteLogManager {
             self.reload_all_partitions(now);
         }
         if !mem::replace(&mut self.is_started, true) {
-            self.pending_deletions.load(&*self.broker.partitions.dirs.disk);
+            self.pending_deletions
+                .load(&*self.broker.partitions.dirs.disk);
             let deleted = Vec::from_iter(mem::take(&mut self.pending_deletions.partitions));
             self.on_topics_deleted(&deleted, now);
         }
@@ -176,7 +188,8 @@ impl RemoteLogManager {
             self.pending_deletions.partitions.extend(deleted);
         }
         if self.is_started {
-            self.pending_deletions.save(&*self.broker.partitions.dirs.disk);
+            self.pending_deletions
+                .save(&*self.broker.partitions.dirs.disk);
             self.track_partitions(deleted, now);
         }
     }
@@ -187,7 +200,11 @@ impl RemoteLogManager {
         if !self.is_started || self.broker.partitions.is_stopping() {
             return;
         }
-        let is_needed = || self.tracked_partitions.values().any(TrackedPartition::is_tiered);
+        let is_needed = || {
+            self.tracked_partitions
+                .values()
+                .any(TrackedPartition::is_tiered)
+        };
         self.metadata_topic.create_if_needed(is_needed, now, out);
         // The first call reads local records, and the second one sends the writes that follow from them.
         self.metadata_topic.send_due_requests(now, out);
@@ -219,7 +236,9 @@ impl RemoteLogManager {
         let changes = &self.metadata_topic.changes;
         let is_barrier_reached = |(index, barrier_ids): (&usize, &BTreeMap<u64, _>)| {
             let first = barrier_ids.keys().next();
-            first.is_some_and(|barrier_id| *barrier_id <= self.metadata_topic.reached_barrier(*index))
+            first.is_some_and(|barrier_id| {
+                *barrier_id <= self.metadata_topic.reached_barrier(*index)
+            })
         };
         changes.is_reset
             || !changes.partitions.is_empty()
@@ -248,13 +267,21 @@ impl RemoteLogManager {
 
     fn report_health(&mut self, now: Instant) {
         match self.metadata_topic.failure_reason(now) {
-            Some(problem) => self.health.record_failure(TieringActivity::ReadMetadata, &problem, now),
-            None => self.health.record_success(TieringActivity::ReadMetadata, now),
+            Some(problem) => {
+                self.health
+                    .record_failure(TieringActivity::ReadMetadata, &problem, now)
+            }
+            None => self
+                .health
+                .record_success(TieringActivity::ReadMetadata, now),
         }
         let slots = self.options.uploads_max + self.options.deletions_max;
         let mut counts = self.counts();
         counts.idle_ratio = slots.saturating_sub(self.jobs.len()) as f64 / slots as f64;
-        let loading = self.loading_partitions.values().filter(|_| self.metadata_topic.is_in_use());
+        let loading = self
+            .loading_partitions
+            .values()
+            .filter(|_| self.metadata_topic.is_in_use());
         counts.loading_partitions = loading.map(BTreeMap::len).sum();
     }
 }

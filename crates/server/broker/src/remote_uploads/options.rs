@@ -31,8 +31,17 @@ pub(crate) fn check(config: &NodeConfig) -> Result<(), String> {
         ));
     }
     let prefix = config_prefix(config);
-    let supported_keys = [PARTITIONS_KEY, REPLICATION_KEY, RETENTION_KEY, MIN_ISR_KEY, CONSUME_WAIT_KEY];
-    let is_unused = |key: &str| key.strip_prefix(prefix).is_some_and(|k| !supported_keys.contains(&k));
+    let supported_keys = [
+        PARTITIONS_KEY,
+        REPLICATION_KEY,
+        RETENTION_KEY,
+        MIN_ISR_KEY,
+        CONSUME_WAIT_KEY,
+    ];
+    let is_unused = |key: &str| {
+        key.strip_prefix(prefix)
+            .is_some_and(|k| !supported_keys.contains(&k))
+    };
     let mut ignored: Vec<&str> = config.originals().keys().map(String::as_str).collect();
     ignored.retain(|key| is_unused(key));
     let listener = config.get(keys::REMOTE_LOG_METADATA_MANAGER_LISTENER_NAME);
@@ -78,7 +87,8 @@ impl TopicOptions {
             config.originals().get(&key).map(parse).transpose()
         };
         let replicas = |name| parse_number(name, 1..=i16::MAX.into()).map(|n| n.map(|n| n as i16));
-        let consume_wait_ms = parse_number(CONSUME_WAIT_KEY, 1..=i32::MAX.into())?.unwrap_or(120_000);
+        let consume_wait_ms =
+            parse_number(CONSUME_WAIT_KEY, 1..=i32::MAX.into())?.unwrap_or(120_000);
         Ok(TopicOptions {
             partitions: parse_number(PARTITIONS_KEY, 1..=10_000)?.unwrap_or(50) as usize,
             retention_ms: parse_number(RETENTION_KEY, -1..=i64::MAX)?.unwrap_or(-1),
@@ -92,7 +102,9 @@ impl TopicOptions {
     /// The replication factor and `min.insync.replicas` of a new metadata topic.
     pub fn replication_and_min_isr(&self, config: &NodeConfig, image: &Image) -> (i16, i16) {
         let default = || match config.get(keys::REMOTE_STORAGE_URL) {
-            Some(_) => expected_broker_count(config, image).min(REPLICATION_DEFAULT as usize) as i16,
+            Some(_) => {
+                expected_broker_count(config, image).min(REPLICATION_DEFAULT as usize) as i16
+            }
             None => REPLICATION_DEFAULT,
         };
         let replication = self.replication.unwrap_or_else(default);
@@ -182,9 +194,14 @@ pub(super) struct Backoff {
 
 impl Backoff {
     pub fn record_failure(&mut self, retry: RetryPolicy, prng: &mut Prng, now: Instant) {
-        let wait = retry.initial_backoff.saturating_mul(1 << self.failures.min(20));
+        let wait = retry
+            .initial_backoff
+            .saturating_mul(1 << self.failures.min(20));
         let jitter_factor = prng.below(2001) as f64 / 1000.0 - 1.0;
-        self.until = now + wait.min(retry.max_backoff).mul_f64(1.0 + retry.jitter * jitter_factor);
+        self.until = now
+            + wait
+                .min(retry.max_backoff)
+                .mul_f64(1.0 + retry.jitter * jitter_factor);
         self.failures = self.failures.saturating_add(1);
     }
 }
@@ -219,11 +236,17 @@ mod tests {
         let one_replica = "offsets.topic.replication.factor=1\n";
         assert_eq!(replicas(&[COMBINED_NODE, ONE_VOTER]), (1, 1));
         assert_eq!(replicas(&[COMBINED_NODE, THREE_VOTERS]), (3, 2));
-        assert_eq!(replicas(&[COMBINED_NODE, THREE_VOTERS, one_replica]), (3, 2));
+        assert_eq!(
+            replicas(&[COMBINED_NODE, THREE_VOTERS, one_replica]),
+            (3, 2)
+        );
         assert_eq!(replicas(&[BROKER_NODE, ONE_VOTER]), (3, 2));
         assert_eq!(replicas(&[BROKER_NODE, ONE_VOTER, one_replica]), (1, 1));
         let two_replicas = format!("rlmm.config.{REPLICATION_KEY}=2\n");
-        assert_eq!(replicas(&[COMBINED_NODE, THREE_VOTERS, &two_replicas]), (2, 1));
+        assert_eq!(
+            replicas(&[COMBINED_NODE, THREE_VOTERS, &two_replicas]),
+            (2, 1)
+        );
     }
 
     #[test]

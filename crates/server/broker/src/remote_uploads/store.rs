@@ -59,7 +59,11 @@ impl StoreCheck {
 
 impl RemoteLogManager {
     /// Whether a partition may delete the local copies of its uploaded segments from `local_start` on.
-    pub(super) fn may_delete_local_copies(&self, id: TopicIdPartition, local_start: Offset) -> bool {
+    pub(super) fn may_delete_local_copies(
+        &self,
+        id: TopicIdPartition,
+        local_start: Offset,
+    ) -> bool {
         let gate = self.storage.gate();
         // A read-only cluster cannot adopt a store.
         let is_unmarked = !self.options.may_upload && gate.identity() == Identity::Unknown;
@@ -72,7 +76,9 @@ impl RemoteLogManager {
         let gate = self.storage.gate();
         let state = (gate.identity(), gate.is_verified());
         let previous_state = mem::replace(&mut self.store_check.last_state, state);
-        if previous_state.0 != state.0 || (previous_state.1 && !state.1 && self.store_check.is_available()) {
+        if previous_state.0 != state.0
+            || (previous_state.1 && !state.1 && self.store_check.is_available())
+        {
             self.store_check.next_check_at = now;
         }
         if previous_state != state {
@@ -111,8 +117,14 @@ impl RemoteLogManager {
 
     /// A random finished segment of the next partition that this broker leads.
     fn next_sample(&mut self) -> Option<SegmentMetadata> {
-        let after = self.store_check.last_sampled_partition.map_or(Unbounded, Excluded);
-        let round_robin = self.tracked_partitions.range((after, Unbounded)).chain(&self.tracked_partitions);
+        let after = self
+            .store_check
+            .last_sampled_partition
+            .map_or(Unbounded, Excluded);
+        let round_robin = self
+            .tracked_partitions
+            .range((after, Unbounded))
+            .chain(&self.tracked_partitions);
         let leader_partitions =
             round_robin.filter(|(_, tracked)| matches!(tracked.mode, TieringMode::Leader(_)));
         let mut logs = leader_partitions.filter_map(|(id, _)| self.metadata_topic.log(*id));
@@ -139,7 +151,8 @@ impl RemoteLogManager {
                 self.health.record_partition_success(activity, None, now);
             }
         }
-        self.health.record_success(TieringActivity::VerifyStore, now);
+        self.health
+            .record_success(TieringActivity::VerifyStore, now);
         // The id may have changed during the check.
         let wait = if self.storage.gate().is_verified() {
             self.options.interval.max(CHECK_INTERVAL_MIN)
@@ -157,13 +170,15 @@ impl RemoteLogManager {
             .record_failure(self.options.retry, &mut self.prng, now);
         self.store_check.finish(self.store_check.backoff.until);
         let error = error.to_string();
-        self.health.record_failure(TieringActivity::VerifyStore, &error, now);
+        self.health
+            .record_failure(TieringActivity::VerifyStore, &error, now);
         for (activity, queue) in [
             (TieringActivity::Upload, &self.upload_queue),
             (TieringActivity::Delete, &self.deletion_queue),
         ] {
             if !queue.is_empty() {
-                self.health.record_partition_failure(activity, None, &error, now);
+                self.health
+                    .record_partition_failure(activity, None, &error, now);
             }
         }
     }
@@ -185,10 +200,16 @@ impl RemoteLogManager {
                     "{}-{}: objects of the segment {} with offsets {start} to {end} are missing from the store",
                     id.topic, id.partition.partition, id.id
                 );
-                self.health
-                    .record_partition_failure(TieringActivity::FindSegments, None, &error, now);
+                self.health.record_partition_failure(
+                    TieringActivity::FindSegments,
+                    None,
+                    &error,
+                    now,
+                );
             }
-            None => self.health.record_partition_success(TieringActivity::FindSegments, None, now),
+            None => self
+                .health
+                .record_partition_success(TieringActivity::FindSegments, None, now),
         }
         self.store_check.missing_segments = missing;
     }

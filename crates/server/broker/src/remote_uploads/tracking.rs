@@ -16,7 +16,7 @@ use tracing::info;
 use super::RemoteLogManager;
 use super::options::Backoff;
 use crate::events::reply::Outbox;
-use crate::monitoring::counters::tiering::{TieringActivity, TierStats};
+use crate::monitoring::counters::tiering::{TierStats, TieringActivity};
 use crate::partitions::hosted::Hosted;
 
 /// The number of partitions that are inspected before the next event is handled.
@@ -84,7 +84,8 @@ impl RemoteLogManager {
                 self.track_unknown_topic(*id, now);
                 continue;
             };
-            self.pending_deletions.remove(*id, &*self.broker.partitions.dirs.disk);
+            self.pending_deletions
+                .remove(*id, &*self.broker.partitions.dirs.disk);
             if cached
                 .as_ref()
                 .is_none_or(|(topic_id, _)| *topic_id != topic.id)
@@ -145,7 +146,11 @@ impl RemoteLogManager {
         mode: TieringMode,
         now: Now,
     ) -> &mut TrackedPartition {
-        if self.tracked_partitions.get(&id).is_none_or(|old| old.mode != mode) {
+        if self
+            .tracked_partitions
+            .get(&id)
+            .is_none_or(|old| old.mode != mode)
+        {
             // Readers keep the segments across a change of leader.
             if matches!(mode, TieringMode::Follower | TieringMode::Leader(_)) {
                 self.remove_tracked(id, now);
@@ -154,7 +159,10 @@ impl RemoteLogManager {
             }
             let index = self.metadata_topic.shard_index_of(id);
             let barrier_id = self.metadata_topic.request_barrier(index);
-            self.loading_partitions.entry(index).or_default().insert(barrier_id, id);
+            self.loading_partitions
+                .entry(index)
+                .or_default()
+                .insert(barrier_id, id);
             let tracked = TrackedPartition {
                 topic: topic.into(),
                 mode,
@@ -172,14 +180,18 @@ impl RemoteLogManager {
             };
             self.tracked_partitions.insert(id, tracked);
         }
-        self.tracked_partitions.get_mut(&id).expect("inserted above")
+        self.tracked_partitions
+            .get_mut(&id)
+            .expect("inserted above")
     }
 
     fn remove_tracked(&mut self, id: TopicIdPartition, now: Now) -> Option<TrackedPartition> {
         let tracked = self.tracked_partitions.remove(&id)?;
         self.health.remove_partition(id, now.mono);
         self.inspection_timers.remove(&(tracked.inspect_at, id));
-        let loading = self.loading_partitions.get_mut(&self.metadata_topic.shard_index_of(id));
+        let loading = self
+            .loading_partitions
+            .get_mut(&self.metadata_topic.shard_index_of(id));
         if let Some((loading, barrier_id)) = loading.zip(tracked.barrier_id) {
             loading.remove(&barrier_id);
         }
@@ -194,7 +206,12 @@ impl RemoteLogManager {
         self.broker.remote.catalog.withdraw(id);
         let topic_partitions =
             TopicIdPartition::new(id.topic_id, 0)..=TopicIdPartition::new(id.topic_id, i32::MAX);
-        if self.tracked_partitions.range(topic_partitions).next().is_none() {
+        if self
+            .tracked_partitions
+            .range(topic_partitions)
+            .next()
+            .is_none()
+        {
             self.counts().topics.remove(&tracked.topic);
         }
     }
@@ -250,7 +267,10 @@ impl RemoteLogManager {
 
     pub(super) fn remote_log(&self, id: TopicIdPartition) -> RemoteLog {
         self.metadata_topic.log(id).cloned().unwrap_or_else(|| {
-            let topic = self.tracked_partitions.get(&id).map(|tracked| tracked.topic.clone());
+            let topic = self
+                .tracked_partitions
+                .get(&id)
+                .map(|tracked| tracked.topic.clone());
             RemoteLog::empty(topic.unwrap_or_default(), id)
         })
     }
@@ -263,7 +283,11 @@ impl RemoteLogManager {
         if catalog.log(id).is_some() {
             catalog.publish(self.remote_log(id));
         }
-        let Some(tracked) = self.tracked_partitions.get_mut(&id).filter(|t| t.is_metadata_current()) else {
+        let Some(tracked) = self
+            .tracked_partitions
+            .get_mut(&id)
+            .filter(|t| t.is_metadata_current())
+        else {
             return;
         };
         tracked.changed_at = now.mono;
@@ -334,7 +358,11 @@ impl RemoteLogManager {
         now: Now,
         out: &mut Outbox,
     ) -> Option<LeaderView> {
-        let mode = self.tracked_partitions.get(&id).filter(|t| t.is_metadata_current())?.mode;
+        let mode = self
+            .tracked_partitions
+            .get(&id)
+            .filter(|t| t.is_metadata_current())?
+            .mode;
         if self.has_unrecorded_purge(id) {
             return None;
         }
@@ -342,15 +370,21 @@ impl RemoteLogManager {
         let hosted = partitions.hosted(id)?;
         let io_guard = partitions.begin_io_unless_stalled(&hosted)?;
         // The lock keeps a truncation from coming between the computation and its use.
-        let (mut local, highest_remote, unknown_epochs_below) = hosted.partition.with_log(|log| {
-            let unknown_epochs_below = restore_epochs(&hosted, log, &remote);
-            log.cover_with_epochs();
-            let local = local_log(&hosted, log);
-            let uploaded = plan::uploaded(&remote, &local);
-            let trusted = uploaded.filter(|_| self.may_delete_local_copies(id, local.local_start));
-            log.set_uploaded(trusted.as_ref().map(|proof| proof as _));
-            (local, uploaded.map(|it| it.highest_remote()), unknown_epochs_below)
-        })?;
+        let (mut local, highest_remote, unknown_epochs_below) =
+            hosted.partition.with_log(|log| {
+                let unknown_epochs_below = restore_epochs(&hosted, log, &remote);
+                log.cover_with_epochs();
+                let local = local_log(&hosted, log);
+                let uploaded = plan::uploaded(&remote, &local);
+                let trusted =
+                    uploaded.filter(|_| self.may_delete_local_copies(id, local.local_start));
+                log.set_uploaded(trusted.as_ref().map(|proof| proof as _));
+                (
+                    local,
+                    uploaded.map(|it| it.highest_remote()),
+                    unknown_epochs_below,
+                )
+            })?;
         if let Some(offset) = unknown_epochs_below {
             let error = format!(
                 "{}: its leader-epoch-checkpoint was lost, and the remote metadata does not determine the epochs below \
@@ -358,8 +392,12 @@ impl RemoteLogManager {
                  records. Stop the broker and copy that file from another replica, or delete the records",
                 hosted.partition.name
             );
-            self.health
-                .record_partition_failure(TieringActivity::Upload, Some(id), &error, now.mono);
+            self.health.record_partition_failure(
+                TieringActivity::Upload,
+                Some(id),
+                &error,
+                now.mono,
+            );
             return None;
         }
         let TieringMode::Leader(epoch) = mode else {
@@ -368,7 +406,8 @@ impl RemoteLogManager {
         self.hosted_as_leader(id, epoch)?;
         let first_retained = plan::after_deletions(&remote, &local);
         // A leader that has not yet seen the deletion of its topic must not take that for retention.
-        let has_expired = first_retained.log_start() > local.log_start && !self.metadata_topic.is_deleted(id);
+        let has_expired =
+            first_retained.log_start() > local.log_start && !self.metadata_topic.is_deleted(id);
         if has_expired && self.raise_log_start(&hosted, first_retained, out) {
             reached("a leader raises the log start to its first remote segment");
             local = hosted.partition.with_log(|log| local_log(&hosted, log))?;
@@ -388,7 +427,8 @@ impl RemoteLogManager {
     }
 
     fn publish_tier_stats(&self, id: TopicIdPartition, copy_lag: Backlog) {
-        let (Some(tracked), remote) = (self.tracked_partitions.get(&id), self.remote_log(id)) else {
+        let (Some(tracked), remote) = (self.tracked_partitions.get(&id), self.remote_log(id))
+        else {
             return;
         };
         let backlog = |segments: usize, bytes| Backlog {
@@ -425,7 +465,8 @@ impl RemoteLogManager {
         };
         self.report_missing_offsets(id, &view, now.mono);
         if plan::backlog(&view.segments, &view.local, view.highest_remote).segments == 0 {
-            self.health.clear_failure(TieringActivity::Upload, id, now.mono);
+            self.health
+                .clear_failure(TieringActivity::Upload, id, now.mono);
         }
         let tracked = &self.tracked_partitions[&id];
         if tracked.copy_lag.is_some() && self.options.may_upload {
@@ -444,7 +485,13 @@ impl RemoteLogManager {
         let pending_upload_bytes = not_uploaded.map(|segment| u64::from(segment.size)).sum();
         let remote = self.remote_log(id);
         let started_at = self.storage.runtime().now().mono;
-        let expiry = plan::expire(&remote, &view.local, pending_upload_bytes, retention, now.wall);
+        let expiry = plan::expire(
+            &remote,
+            &view.local,
+            pending_upload_bytes,
+            retention,
+            now.wall,
+        );
         if let Some(tracked) = self.tracked_partitions.get_mut(&id) {
             tracked.size_computation_time = self.storage.runtime().now().mono.since(started_at);
         }
@@ -467,12 +514,15 @@ impl RemoteLogManager {
             .remote_log(id)
             .first_unknown(&local.epochs, remote_part);
         let Some(offset) = unknown.filter(|_| self.metadata_topic.is_loaded()) else {
-            return self.health.record_partition_success(activity, Some(id), now);
+            return self
+                .health
+                .record_partition_success(activity, Some(id), now);
         };
         let name = &view.hosted.partition.name;
         let error =
             format!("{name}: no recorded segment holds offset {offset}, and retention stops there");
-        self.health.record_partition_failure(activity, Some(id), &error, now);
+        self.health
+            .record_partition_failure(activity, Some(id), &error, now);
     }
 
     /// Closes the active segment if its records have waited for `remote.storage.upload.max.age.ms`.
@@ -499,9 +549,14 @@ impl RemoteLogManager {
             return;
         };
         tracked.expired_segments = entries.map(|e| (e.start, e.id, e.size)).collect();
-        tracked.expired_bytes = tracked.expired_segments.iter().map(|e| u64::from(e.2)).sum();
+        tracked.expired_bytes = tracked
+            .expired_segments
+            .iter()
+            .map(|e| u64::from(e.2))
+            .sum();
         if tracked.expired_segments.is_empty() {
-            self.health.clear_failure(TieringActivity::Delete, id, now.mono);
+            self.health
+                .clear_failure(TieringActivity::Delete, id, now.mono);
         } else if tracked.delete_backoff.until <= now.mono {
             self.deletion_queue.enqueue(id, tracked.delete_backoff);
         }
@@ -531,7 +586,8 @@ impl RemoteLogManager {
         let topic = self.metadata_topic.log(id).map(|log| log.topic().clone());
         let is_recorded = self.is_deletion_recorded(id);
         if is_recorded || topic.is_none() {
-            self.pending_deletions.remove(id, &*self.broker.partitions.dirs.disk);
+            self.pending_deletions
+                .remove(id, &*self.broker.partitions.dirs.disk);
         }
         let Some(topic) = topic else {
             return self.untrack(id, now);
@@ -542,7 +598,11 @@ impl RemoteLogManager {
         tracked.topic = topic.clone();
         let idle_time = now.mono.since(tracked.changed_at);
         if !self.metadata_topic.is_local_leader(id)
-            && idle_time < self.options.interval.saturating_mul(CLEANUP_TAKEOVER_INTERVALS)
+            && idle_time
+                < self
+                    .options
+                    .interval
+                    .saturating_mul(CLEANUP_TAKEOVER_INTERVALS)
         {
             return;
         }

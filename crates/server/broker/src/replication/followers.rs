@@ -23,7 +23,7 @@ use crate::events::mailbox::Mailbox;
 use crate::events::replication::{CatchUpEvent, FollowerAssignment, FollowersEvent, Leader};
 use crate::events::reply::Outbox;
 pub use catch_up::CatchUp;
-use replica_fetcher::{ReplicaFetcher, FetcherRole};
+use replica_fetcher::{FetcherRole, ReplicaFetcher};
 
 /// The replicas delegated to the catch-up mailbox.
 #[derive(Default)]
@@ -86,8 +86,9 @@ impl Followers {
         out: &mut Outbox,
     ) {
         let caught_up = caught_up.into_iter();
-        let resumed =
-            caught_up.filter_map(|(id, epoch)| Some((id, Some(self.out_of_sync.take_caught_up(id, epoch)?))));
+        let resumed = caught_up.filter_map(|(id, epoch)| {
+            Some((id, Some(self.out_of_sync.take_caught_up(id, epoch)?)))
+        });
         let resumed: Vec<_> = resumed.collect();
         self.follow_all(resumed, now, out);
     }
@@ -157,14 +158,23 @@ mod tests {
     #[test]
     fn a_lagging_replica_stays_in_the_catch_up_mailbox_until_it_has_caught_up() {
         let mut out_of_sync = OutOfSyncReplicas::default();
-        assert_eq!(out_of_sync.apply_assignment(assignment(Some(FIRST_LEADER), true)), None);
+        assert_eq!(
+            out_of_sync.apply_assignment(assignment(Some(FIRST_LEADER), true)),
+            None
+        );
         assert_eq!(
             out_of_sync.apply_assignment(assignment(Some(FIRST_LEADER), false)),
             Some((ID, Some(FIRST_LEADER)))
         );
-        assert_eq!(out_of_sync.take_caught_up(ID, FIRST_LEADER.1), Some(FIRST_LEADER));
+        assert_eq!(
+            out_of_sync.take_caught_up(ID, FIRST_LEADER.1),
+            Some(FIRST_LEADER)
+        );
         assert_eq!(out_of_sync.take_caught_up(ID, FIRST_LEADER.1), None);
-        assert_eq!(out_of_sync.apply_assignment(assignment(Some(FIRST_LEADER), true)), None);
+        assert_eq!(
+            out_of_sync.apply_assignment(assignment(Some(FIRST_LEADER), true)),
+            None
+        );
     }
 
     #[test]

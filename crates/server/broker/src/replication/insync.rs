@@ -96,7 +96,9 @@ impl InSync {
             self.queued.insert(id, proposal);
             return;
         }
-        let waits = hosted.partition.wait_for_followers(lag_max, is_eligible, now);
+        let waits = hosted
+            .partition
+            .wait_for_followers(lag_max, is_eligible, now);
         if let Some(until) = waits.until
             && self.follower_waits.insert((until, id))
         {
@@ -118,7 +120,9 @@ impl InSync {
         };
         for replica in &assigned.replicas {
             if !assigned.isr.contains(replica) {
-                self.broker.waiting.wake_follower(BrokerId(*replica), now, out);
+                self.broker
+                    .waiting
+                    .wake_follower(BrokerId(*replica), now, out);
             }
         }
     }
@@ -234,7 +238,8 @@ impl InSync {
                 IsrResult::Failed(code)
             }
         };
-        let (high_watermark_moved, should_retry) = hosted.partition.on_isr_result(&proposal, &result);
+        let (high_watermark_moved, should_retry) =
+            hosted.partition.on_isr_result(&proposal, &result);
         // Wake waiters even if the high watermark did not move, because a produce may have been waiting for removed
         // replicas.
         if high_watermark_moved {

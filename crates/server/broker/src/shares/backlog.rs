@@ -76,14 +76,16 @@ impl Shares {
         let deadline = now.mono + COORDINATOR_TIMEOUT;
         let (shares, key) = (self.clone(), share_partition.clone());
         let callback = move |read: Result<StateRead, ErrorCode>, out: &mut Outbox| match read {
-            Ok(read) => out.actions.push(Action::Deferred(Box::new(StoredBacklogTask {
-                shares,
-                share_partition: key,
-                hosted,
-                epoch,
-                stored_state: read,
-                callback,
-            }))),
+            Ok(read) => out
+                .actions
+                .push(Action::Deferred(Box::new(StoredBacklogTask {
+                    shares,
+                    share_partition: key,
+                    hosted,
+                    epoch,
+                    stored_state: read,
+                    callback,
+                }))),
             Err(code) => callback(Err(code), out),
         };
         request_state::<ReadShareGroupStateRequest>(share_partition, data, deadline, callback, out);

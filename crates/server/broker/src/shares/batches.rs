@@ -37,7 +37,11 @@ impl ScannedBatches {
 }
 
 /// Reads batch headers until they cover `records_max` visible records from the offset `from` on.
-pub(super) fn scan_batches(read: &ReadResult, from: i64, records_max: i64) -> io::Result<ScannedBatches> {
+pub(super) fn scan_batches(
+    read: &ReadResult,
+    from: i64,
+    records_max: i64,
+) -> io::Result<ScannedBatches> {
     let mut scanned = ScannedBatches {
         batches: Vec::new(),
         positions: Vec::new(),

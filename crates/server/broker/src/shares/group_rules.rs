@@ -82,7 +82,8 @@ impl GroupRules {
             },
             offset_reset: OffsetReset::parse(settings.get(keys::group::SHARE_AUTO_OFFSET_RESET)),
             dead_letter_topic,
-            copies_records_to_dlq: settings.get(keys::group::ERRORS_DEADLETTERQUEUE_COPY_RECORD_ENABLE),
+            copies_records_to_dlq: settings
+                .get(keys::group::ERRORS_DEADLETTERQUEUE_COPY_RECORD_ENABLE),
         }
     }
 

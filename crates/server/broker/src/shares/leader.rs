@@ -144,11 +144,16 @@ impl Deferred for LeaderTask {
         let leader = &self.leader;
         match self.event {
             LeaderEvent::Loaded(read) => leader.resolve_start_offset(read, now, out),
-            LeaderEvent::StartOffsetFound(read, found) => leader.on_loaded(Ok(read), Some(found), now, out),
-            LeaderEvent::StateWritten(write_id, error) => leader.on_state_written(write_id, error, now, out),
+            LeaderEvent::StartOffsetFound(read, found) => {
+                leader.on_loaded(Ok(read), Some(found), now, out)
+            }
+            LeaderEvent::StateWritten(write_id, error) => {
+                leader.on_state_written(write_id, error, now, out)
+            }
             LeaderEvent::DeadLetterWritten(dead_letter) => {
                 leader.inner().dead_letter_writes -= 1;
-                leader.with_deliveries(|deliveries, _| deliveries.dead_letter_written(&dead_letter));
+                leader
+                    .with_deliveries(|deliveries, _| deliveries.dead_letter_written(&dead_letter));
             }
             LeaderEvent::Retry => {}
         }
@@ -296,7 +301,10 @@ impl ShareLeader {
 
     /// Runs `work` on the delivery state. Returns `None` while the state is loading and after the share partition has
     /// ended.
-    pub fn with_deliveries<T>(&self, work: impl FnOnce(&mut Deliveries, &GroupRules) -> T) -> Option<T> {
+    pub fn with_deliveries<T>(
+        &self,
+        work: impl FnOnce(&mut Deliveries, &GroupRules) -> T,
+    ) -> Option<T> {
         let rules = self.rules();
         match &mut self.inner().phase {
             LoadState::Active(deliveries) => Some(work(deliveries, &rules)),
@@ -362,7 +370,12 @@ impl ShareLeader {
     }
 
     /// Continues with the stored state, after searching remote storage for the start offset if necessary.
-    fn resolve_start_offset(self: &Arc<Self>, read: Result<StateRead, ErrorCode>, now: Now, out: &mut Outbox) {
+    fn resolve_start_offset(
+        self: &Arc<Self>,
+        read: Result<StateRead, ErrorCode>,
+        now: Now,
+        out: &mut Outbox,
+    ) {
         let search =
             |read| remote_start_lookup(read, (&self.hosted, self.epoch), &self.rules(), now);
         let search = read.as_ref().ok().and_then(search);
@@ -514,7 +527,8 @@ impl ShareLeader {
         let due = deliveries.deadline();
         if inner.needs_reload && is_saved {
             // The group's offsets may have been reset while it had no members. The load finds `dead_letters` again.
-            (inner.phase, inner.is_closing, inner.needs_reload) = (LoadState::Loading, false, false);
+            (inner.phase, inner.is_closing, inner.needs_reload) =
+                (LoadState::Loading, false, false);
             drop(inner);
             return self.read_state(now, out);
         }
@@ -544,7 +558,13 @@ impl ShareLeader {
         }
     }
 
-    fn write_state(self: &Arc<Self>, write: StateWrite, state_epoch: i32, now: Now, out: &mut Outbox) {
+    fn write_state(
+        self: &Arc<Self>,
+        write: StateWrite,
+        state_epoch: i32,
+        now: Now,
+        out: &mut Outbox,
+    ) {
         let data = WriteState {
             partition: self.share_partition.partition,
             state_epoch,

@@ -25,7 +25,7 @@ use crate::remote_reads::reads::RemoteReads;
 use crate::waiting::Waiting;
 use ack_result::{AckCallback, AckResult, PartitionErrors};
 use group_rules::{GroupRules, GroupRulesCache};
-use leader::{ShareLeaderRegistry, ShareLeader};
+use leader::{ShareLeader, ShareLeaderRegistry};
 use sessions::{Member, Sessions};
 use waiting_fetch::{FetchCallback, ShareFetchParameters, ShareFetchResult, WaitingFetch};
 
@@ -238,6 +238,7 @@ impl Shares {
     /// Handles a closed connection. If it had share sessions, the caller must run the returned task.
     pub fn on_disconnect(self: &Arc<Self>, connection: ConnectionId) -> Option<Action> {
         let has_sessions = !self.sessions.members_of(connection).is_empty();
-        has_sessions.then(|| Action::Deferred(Box::new(CloseSessionsTask(self.clone(), connection))))
+        has_sessions
+            .then(|| Action::Deferred(Box::new(CloseSessionsTask(self.clone(), connection))))
     }
 }

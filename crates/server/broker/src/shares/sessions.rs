@@ -145,7 +145,9 @@ impl Sessions {
             rotated.rotate_left(first);
         }
         if previous_connection != change.connection {
-            table.by_connection.remove(&(previous_connection, member.clone()));
+            table
+                .by_connection
+                .remove(&(previous_connection, member.clone()));
             let entry = (change.connection, member.clone());
             table.by_connection.insert(entry);
         }
@@ -241,7 +243,11 @@ mod tests {
         let limit = SESSION_PARTITIONS_MAX;
         let id = |index| TopicIdPartition::new(Uuid::ONE, index as i32);
         let ids: Vec<_> = (0..=limit).map(id).collect();
-        let count = |epoch, add| sessions.apply_fetch(&a, &session_update(epoch, add)).map(|all| all.len());
+        let count = |epoch, add| {
+            sessions
+                .apply_fetch(&a, &session_update(epoch, add))
+                .map(|all| all.len())
+        };
         assert_eq!(count(0, &ids[..limit]), Ok(limit));
         assert_eq!(count(1, &ids[..1]), Ok(limit));
         assert_eq!(
@@ -255,12 +261,17 @@ mod tests {
     #[test]
     fn a_session_advances_epoch_by_epoch_and_ends_with_its_connection() {
         let sessions = Sessions::new(2);
-        let [partition_0, partition_1] = [0, 1].map(|index| TopicIdPartition::new(Uuid::ONE, index));
+        let [partition_0, partition_1] =
+            [0, 1].map(|index| TopicIdPartition::new(Uuid::ONE, index));
         let [a, b, c] = ["a", "b", "c"].map(member);
-        let fetch = |member, epoch, add: &[_]| sessions.apply_fetch(member, &session_update(epoch, add));
+        let fetch =
+            |member, epoch, add: &[_]| sessions.apply_fetch(member, &session_update(epoch, add));
         assert_eq!(fetch(&a, 1, &[]), Err(ErrorCode::ShareSessionNotFound));
         assert_eq!(fetch(&a, 0, &[partition_0]), Ok(vec![partition_0]));
-        assert_eq!(fetch(&a, 1, &[partition_1]), Ok(vec![partition_1, partition_0]));
+        assert_eq!(
+            fetch(&a, 1, &[partition_1]),
+            Ok(vec![partition_1, partition_0])
+        );
         assert_eq!(fetch(&a, 1, &[]), Err(ErrorCode::InvalidShareSessionEpoch));
         assert_eq!(sessions.acknowledge(&a, 2), Ok(()));
         assert_eq!(fetch(&a, 3, &[]), Ok(vec![partition_1, partition_0]));

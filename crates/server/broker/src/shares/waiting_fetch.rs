@@ -149,7 +149,10 @@ impl WaitingFetch {
     }
 
     fn change_counts(&self) -> Vec<u64> {
-        self.leaders.iter().map(|leader| leader.change_count()).collect()
+        self.leaders
+            .iter()
+            .map(|leader| leader.change_count())
+            .collect()
     }
 
     /// Parks the fetch. If a partition has changed since the last attempt, a retry is scheduled.

@@ -99,7 +99,9 @@ pub(super) fn lock_dirs(
 /// A disk failure takes the directory offline, unless it holds the metadata log, which the node needs to start.
 fn lock_dir(disk: &Arc<dyn Disk>, path: &Path, has_metadata: bool) -> Result<LogDir, StartError> {
     match LogDir::lock(disk.clone(), path) {
-        Err(fault) if !has_metadata && is_disk_failure(&fault) => Ok(offline_dir(disk, path, &fault)),
+        Err(fault) if !has_metadata && is_disk_failure(&fault) => {
+            Ok(offline_dir(disk, path, &fault))
+        }
         locked => locked.map_err(|fault| StartError(lock_error(path, &fault))),
     }
 }
@@ -118,11 +120,19 @@ fn clean_shutdown_epoch_of(disk: &dyn Disk, path: &Path, dir: &LogDir) -> i64 {
     let epoch = dir.clean_broker_epoch().filter(|epoch| *epoch >= 0);
     let old_meta = disk.stat(&path.join(OLD_META));
     let is_zookeeper_dir = old_meta.is_ok_and(|stat| stat.is_some());
-    epoch.unwrap_or(if is_zookeeper_dir && dir.was_clean() { 0 } else { -1 })
+    epoch.unwrap_or(if is_zookeeper_dir && dir.was_clean() {
+        0
+    } else {
+        -1
+    })
 }
 
 /// Checks that the disks belong to this node and are neither duplicated nor swapped. Returns the cluster id.
-fn check_dir_identities(config: &NodeConfig, disk: &dyn Disk, locked: &[LogDir]) -> Result<String, StartError> {
+fn check_dir_identities(
+    config: &NodeConfig,
+    disk: &dyn Disk,
+    locked: &[LogDir],
+) -> Result<String, StartError> {
     let cluster_id_of = |dir: &LogDir| dir.meta().and_then(|m| m.cluster_id.clone());
     let Some(cluster_id) = locked.iter().find_map(cluster_id_of) else {
         return fail(format!(

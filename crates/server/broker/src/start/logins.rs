@@ -21,8 +21,12 @@ pub(super) fn listener_logins(
         if !config.uses_sasl(name) {
             return Ok(None);
         }
-        let logins =
-            ServerLogins::new(config, name, derive_key(&host.random_seed, name), &host.kerberos);
+        let logins = ServerLogins::new(
+            config,
+            name,
+            derive_key(&host.random_seed, name),
+            &host.kerberos,
+        );
         logins
             .map(|logins| Some(Arc::new(logins)))
             .map_err(|error| StartError(error.to_string()))

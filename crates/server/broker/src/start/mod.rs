@@ -124,7 +124,13 @@ pub fn start(
         listener.logins = logins;
     }
     let metadata_dir = settings.metadata_dir.clone();
-    let registration = registration(&config, &settings, &locked, &mut prng, locked.clean_shutdown_epoch);
+    let registration = registration(
+        &config,
+        &settings,
+        &locked,
+        &mut prng,
+        locked.clean_shutdown_epoch,
+    );
     let bootstrap = bootstrap_records(&*disk, config.metadata_log_dir())?;
     let controller = controller(&config, &locked.cluster_id, bootstrap, &mut prng);
     let raft = raft_config(&config, &settings, &locked);
@@ -296,7 +302,10 @@ fn settings(
         threads: Threads::new(config, host.cores),
         inter_broker_listener: config.inter_broker_listener().to_owned(),
         peer_logins: Arc::new(peer_logins),
-        forwarding_key: Arc::new(ForwardingKey::new(derive_key(&host.random_seed, FORWARDING_KEY_PURPOSE))),
+        forwarding_key: Arc::new(ForwardingKey::new(derive_key(
+            &host.random_seed,
+            FORWARDING_KEY_PURPOSE,
+        ))),
         remote_storage: host.remote_storage.clone(),
         broker_session_timeout: config.millis(keys::BROKER_SESSION_TIMEOUT_MS),
         replica_fetch_backoff: config.millis(keys::REPLICA_FETCH_BACKOFF_MS),
@@ -393,8 +402,8 @@ fn listeners(config: &NodeConfig, host: &HostInfo) -> Vec<ListenerSettings> {
             let mut advertised_endpoint = advertised.iter().chain(&controllers);
             let advertised_endpoint = advertised_endpoint.find(|e| e.listener == endpoint.listener);
             // A listener that is not advertised may use the wildcard address in any cluster.
-            let advertises_local_address =
-                advertised_endpoint.is_some_and(|advertised_endpoint| advertised_endpoint.host == ANY_ADDRESS);
+            let advertises_local_address = advertised_endpoint
+                .is_some_and(|advertised_endpoint| advertised_endpoint.host == ANY_ADDRESS);
             let advertised_endpoint = advertised_endpoint.unwrap_or(endpoint);
             ListenerSettings {
                 name: endpoint.listener.clone(),

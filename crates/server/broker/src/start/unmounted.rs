@@ -39,7 +39,9 @@ pub(super) fn check_empty_dirs(
     let formatted = locked.iter().filter(|dir| dir.meta().is_some());
     let formatted: Vec<&LogDir> = formatted.collect();
     let reason = match image.cluster.broker(config.node_id().0) {
-        Some(_) => MissingPartitions::find(&image, config, &**disk, &formatted).rejection_reason(locked),
+        Some(_) => {
+            MissingPartitions::find(&image, config, &**disk, &formatted).rejection_reason(locked)
+        }
         None if formatted.iter().any(|dir| has_partitions(dir)) => {
             reached("an empty log directory, and no metadata that tells of this node");
             Some("this node's metadata log does not show which partitions it held".to_owned())

@@ -29,7 +29,10 @@ fn warn_if_not_super_user(config: &NodeConfig, authorizer: &StandardAuthorizer) 
     let inter_broker_listener = config.is_broker().then_some(config.inter_broker_listener());
     let controller_listener = config.controller_listener_names().first();
     let listeners = [
-        (inter_broker_listener, keys::SASL_MECHANISM_INTER_BROKER_PROTOCOL),
+        (
+            inter_broker_listener,
+            keys::SASL_MECHANISM_INTER_BROKER_PROTOCOL,
+        ),
         (
             controller_listener.map(String::as_str),
             keys::SASL_MECHANISM_CONTROLLER_PROTOCOL,

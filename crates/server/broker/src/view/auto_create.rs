@@ -49,7 +49,12 @@ pub(crate) fn creation_request_for(
 }
 
 /// Requests an internal topic and reports a failure, because groups and transactions cannot work without it.
-pub(crate) fn create_internal_topic(view: &Arc<View>, name: &'static str, now: Now, out: &mut Outbox) {
+pub(crate) fn create_internal_topic(
+    view: &Arc<View>,
+    name: &'static str,
+    now: Now,
+    out: &mut Outbox,
+) {
     if let Some(request) = creation_request(view, &[name.into()], now) {
         let callback = Arc::new(InternalTopicCallback(view.clone()));
         view.call_controller(request, Some(callback), out);
@@ -147,8 +152,14 @@ fn creatable_topic(settings: &Settings, name: &Str) -> CreatableTopic {
             config("cleanup.policy", "delete"),
             config("retention.ms", "-1"),
             config("compression.type", "producer"),
-            config("min.insync.replicas", &settings.share_topic_min_isr.to_string()),
-            config("segment.bytes", &settings.share_topic_segment_bytes.to_string()),
+            config(
+                "min.insync.replicas",
+                &settings.share_topic_min_isr.to_string(),
+            ),
+            config(
+                "segment.bytes",
+                &settings.share_topic_segment_bytes.to_string(),
+            ),
         ];
     }
     topic

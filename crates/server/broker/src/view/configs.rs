@@ -22,7 +22,8 @@ pub(crate) type Overrides = BTreeMap<String, String>;
 /// The configs that the metadata sets for a resource.
 pub(crate) fn overrides(image: &Image, resource: &ConfigResource) -> Overrides {
     let configs = image.configs.get(resource);
-    configs.iter()
+    configs
+        .iter()
         .map(|(k, v)| (k.to_string(), v.to_string()))
         .collect()
 }
@@ -102,7 +103,8 @@ impl View {
         }
         let previous = self.layers.swap(Arc::new(layers));
         let current = self.layers.load();
-        self.logins.apply_config_change(previous.current(), current.current());
+        self.logins
+            .apply_config_change(previous.current(), current.current());
         let peer_logins = &self.settings.peer_logins;
         peer_logins.apply_config_change(previous.current(), current.current());
         let threads = &self.settings.threads;

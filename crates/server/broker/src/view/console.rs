@@ -59,7 +59,10 @@ mod tests {
 
     #[test]
     fn a_loopback_address_is_usable_only_on_the_same_host() {
-        assert!(is_usable_address(Some("kafka2.example.com"), Some("kafka2")));
+        assert!(is_usable_address(
+            Some("kafka2.example.com"),
+            Some("kafka2")
+        ));
         assert!(is_usable_address(Some("localhost"), Some("127.0.0.1")));
         assert!(!is_usable_address(Some("localhost"), Some("kafka2")));
         assert!(!is_usable_address(Some("127.0.0.1"), Some("10.0.0.2")));

@@ -39,7 +39,12 @@ impl View {
     }
 
     /// The SASL login for connecting to a host in a lane, or `None` if none is required.
-    pub fn login_for_peer(&self, host: &str, channel: PeerChannel, now: Now) -> Option<Box<dyn Login>> {
+    pub fn login_for_peer(
+        &self,
+        host: &str,
+        channel: PeerChannel,
+        now: Now,
+    ) -> Option<Box<dyn Login>> {
         let logins = &self.settings.peer_logins;
         let logins = if channel.is_to_controller() {
             logins.to_controllers()

@@ -25,7 +25,10 @@ impl<T: Clone> MetadataDerivedCache<T> {
     pub fn get_or_compute(&self, view: &View, name: &str, compute: impl FnOnce() -> T) -> T {
         let published_offset = view.published_offset();
         let mut cache = self.0.lock().expect("no panic while held");
-        if let Some((_, found)) = cache.get(name).filter(|(offset, _)| *offset == published_offset) {
+        if let Some((_, found)) = cache
+            .get(name)
+            .filter(|(offset, _)| *offset == published_offset)
+        {
             return found.clone();
         }
         if cache.len() >= NAMES_MAX {

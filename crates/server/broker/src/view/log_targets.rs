@@ -101,7 +101,9 @@ pub fn translate_targets(directives: &str) -> String {
 /// The crate from which the code of `krate` was moved, if any.
 pub(super) fn former_crate(krate: &str) -> Option<&'static str> {
     let crate_of = |path: &'static str| path.split("::").next();
-    let (old, _) = MOVED_MODULES.iter().find(|(_, new)| crate_of(new) == Some(krate))?;
+    let (old, _) = MOVED_MODULES
+        .iter()
+        .find(|(_, new)| crate_of(new) == Some(krate))?;
     crate_of(old).filter(|old| *old != krate)
 }
 
@@ -118,7 +120,10 @@ fn current_target(target: &str) -> String {
         (suffix.is_empty() || suffix.starts_with("::")).then_some((new, suffix))
     });
     let longest = matching.min_by_key(|(_, suffix)| suffix.len());
-    longest.map_or_else(|| target.to_owned(), |(new, suffix)| format!("{new}{suffix}"))
+    longest.map_or_else(
+        || target.to_owned(),
+        |(new, suffix)| format!("{new}{suffix}"),
+    )
 }
 
 /// A directive that gives `new` the level that `old` had, unless the given directives already decide its level. As in
@@ -130,7 +135,8 @@ fn inherited_directive(directive_list: &[(&str, &str)], old: &str, new: &str) ->
             .filter(|(_, rest)| !rest.starts_with('['))
     };
     let matches_new_path = |target: &str| new.starts_with(&current_target(target));
-    if spanless_directives().any(|(target, _)| matches_new_path(target) && !old.starts_with(target)) {
+    if spanless_directives().any(|(target, _)| matches_new_path(target) && !old.starts_with(target))
+    {
         return None;
     }
     let matching = spanless_directives().filter(|(target, _)| old.starts_with(target));

@@ -76,7 +76,11 @@ impl Loggers {
             .lock()
             .expect("nothing panics with the lock")
             .clone();
-        let initial: BTreeMap<&str, &str> = self.initial_directives.split(',').map(parse_directive).collect();
+        let initial: BTreeMap<&str, &str> = self
+            .initial_directives
+            .split(',')
+            .map(parse_directive)
+            .collect();
         let level = |name: &str| {
             let initial = initial.get(name).map(|level| level.to_uppercase());
             overrides.get(name).cloned().or(initial)
@@ -105,7 +109,10 @@ impl Loggers {
         let mut changes = Vec::new();
         for config in &resource.configs {
             let (name, level) = (config.name.to_string(), config.value.as_deref());
-            changes.push((check_level_change(&known_loggers, &name, config.config_operation, level)?, name));
+            changes.push((
+                check_level_change(&known_loggers, &name, config.config_operation, level)?,
+                name,
+            ));
         }
         if validate_only {
             return Ok(());
@@ -130,7 +137,9 @@ impl Loggers {
 
 /// `target=level` or a level alone.
 fn parse_directive(text: &str) -> (&str, &str) {
-    text.trim().split_once('=').unwrap_or((ROOT_LOGGER, text.trim()))
+    text.trim()
+        .split_once('=')
+        .unwrap_or((ROOT_LOGGER, text.trim()))
 }
 
 /// Validates a change and returns the new level, or `None` for a reset.
@@ -244,7 +253,8 @@ mod tests {
     #[test]
     fn a_crate_shows_the_level_of_the_crate_that_it_left() {
         let level = |initial: &str| {
-            Loggers::new(initial.into(), Box::new(|_| {})).effective_levels()["milena_zk_migration"].clone()
+            Loggers::new(initial.into(), Box::new(|_| {})).effective_levels()["milena_zk_migration"]
+                .clone()
         };
         assert_eq!(level("info"), "INFO");
         assert_eq!(level("info,milena_broker=debug"), "DEBUG");
@@ -272,7 +282,12 @@ mod tests {
             code == config && reason.starts_with("Cannot set the log level of root to LOUD"),
             "{reason}"
         );
-        for (name, operation) in [(ROOT_LOGGER, 1), (ROOT_LOGGER, 2), (ROOT_LOGGER, 3), (ROOT_LOGGER, 9)] {
+        for (name, operation) in [
+            (ROOT_LOGGER, 1),
+            (ROOT_LOGGER, 2),
+            (ROOT_LOGGER, 3),
+            (ROOT_LOGGER, 9),
+        ] {
             assert_eq!(error_of(name, operation, None).0, ErrorCode::InvalidRequest);
         }
     }

@@ -67,6 +67,8 @@ impl View {
         let current = layers.current();
         let mut changed = self.logins.changed_logins(current, config);
         changed.try_for_each(|(_, renewed)| renewed.map(drop))?;
-        self.settings.peer_logins.check_config_change(current, config)
+        self.settings
+            .peer_logins
+            .check_config_change(current, config)
     }
 }

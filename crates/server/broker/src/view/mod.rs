@@ -122,7 +122,8 @@ impl View {
     /// The users that a listener accepts before any metadata is published.
     pub(crate) fn bootstrap_users(&self, listener: usize) -> Option<&Security> {
         let is_before_metadata = self.published_offset() < Offset::ZERO;
-        let applies = is_before_metadata && self.listener_kind(listener) == ListenerKind::Controller;
+        let applies =
+            is_before_metadata && self.listener_kind(listener) == ListenerKind::Controller;
         self.bootstrap_users.get().filter(|_| applies)
     }
 

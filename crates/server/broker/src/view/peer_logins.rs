@@ -74,7 +74,9 @@ impl PeerLogins {
         before: &NodeConfig,
         after: &NodeConfig,
     ) -> impl Iterator<Item = (&LoginsCell, LoginsResult)> {
-        let brokers = self.can_reach_brokers.then(|| after.inter_broker_listener());
+        let brokers = self
+            .can_reach_brokers
+            .then(|| after.inter_broker_listener());
         let controllers = after.controller_listener_names().first();
         let targets = [
             (brokers, INTER_BROKER_MECHANISM, &self.brokers),
@@ -99,7 +101,11 @@ impl PeerLogins {
     }
 
     /// Whether this node could log in with another configuration.
-    pub fn check_config_change(&self, before: &NodeConfig, after: &NodeConfig) -> Result<(), String> {
+    pub fn check_config_change(
+        &self,
+        before: &NodeConfig,
+        after: &NodeConfig,
+    ) -> Result<(), String> {
         let mut changed = self.changed_logins(before, after);
         changed.try_for_each(|(_, created)| created.map(drop))
     }
@@ -133,7 +139,8 @@ fn build_logins(
         _ => {
             let listener_value = listener_key(listener, mechanism, key);
             let listener_value = config.originals().get(&listener_value).cloned();
-            listener_value.or_else(|| is_inheritable_key(key).then(|| config.at_listener(listener, key))?)
+            listener_value
+                .or_else(|| is_inheritable_key(key).then(|| config.at_listener(listener, key))?)
         }
     };
     let random = derive_key(random, mechanism_key.name());

@@ -44,13 +44,15 @@ fn fetchers(config: &NodeConfig, cores: usize) -> usize {
 
 fn concurrent_cleanings(config: &NodeConfig, cores: usize) -> usize {
     let buffers = config.get(keys::LOG_CLEANER_DEDUPE_BUFFER_SIZE) / DEDUPE_BYTES_MIN;
-    configured_count(config, CLEANER_THREADS_KEY).unwrap_or((cores / 8).clamp(1, buffers.clamp(1, 4) as usize))
+    configured_count(config, CLEANER_THREADS_KEY)
+        .unwrap_or((cores / 8).clamp(1, buffers.clamp(1, 4) as usize))
 }
 
 /// The network threads do the work of both of Apache Kafka's pools. If either key is set, this is their sum.
 fn configured_network_threads(config: &NodeConfig) -> Option<usize> {
     let size = |key: BrokerKey<i32>| config.get(key).max(1) as usize;
-    (config.is_set(NETWORK_THREADS_KEY) || config.is_set(IO_THREADS_KEY)).then(|| size(NETWORK_THREADS_KEY) + size(IO_THREADS_KEY))
+    (config.is_set(NETWORK_THREADS_KEY) || config.is_set(IO_THREADS_KEY))
+        .then(|| size(NETWORK_THREADS_KEY) + size(IO_THREADS_KEY))
 }
 
 fn network_threads(config: &NodeConfig, cores: usize) -> usize {
@@ -81,12 +83,18 @@ impl Threads {
             followers: shards(FETCHERS_KEY, fetchers(config, cores)),
             cleaners: shards(CLEANER_THREADS_KEY, concurrent_cleanings(config, cores)),
             groups: shards(GROUP_THREADS_KEY, groups),
-            network: cap_threads(&network_keys, network_threads(config, cores), NETWORK_THREADS_MAX),
+            network: cap_threads(
+                &network_keys,
+                network_threads(config, cores),
+                NETWORK_THREADS_MAX,
+            ),
         };
         if config.is_broker() {
             threads.warn_about_network_threads(config);
             if config.get(CLEANER_THREADS_KEY) == 0 {
-                warn!("{CLEANER_THREADS_KEY}=0 disables compaction, so compacted topics grow without limit");
+                warn!(
+                    "{CLEANER_THREADS_KEY}=0 disables compaction, so compacted topics grow without limit"
+                );
             }
         }
         threads
@@ -147,7 +155,8 @@ impl Threads {
                 );
             }
         }
-        let network_changed = configured_network_threads(before) != configured_network_threads(after);
+        let network_changed =
+            configured_network_threads(before) != configured_network_threads(after);
         if network_changed {
             let (count, max) = (self.request_threads(after), 2 * self.network);
             info!(
@@ -163,7 +172,9 @@ impl Threads {
 /// The keys that set the network threads of one listener.
 fn listener_keys(config: &NodeConfig) -> impl Iterator<Item = &String> {
     let keys = config.originals().keys();
-    keys.filter(|key| key.starts_with("listener.name.") && key.ends_with(NETWORK_THREADS_KEY.name()))
+    keys.filter(|key| {
+        key.starts_with("listener.name.") && key.ends_with(NETWORK_THREADS_KEY.name())
+    })
 }
 
 #[cfg(test)]

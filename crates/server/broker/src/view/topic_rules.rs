@@ -264,7 +264,9 @@ mod tests {
     #[test]
     fn a_list_names_partition_and_broker() {
         let list = ["0:1".to_owned(), "1:12".to_owned()];
-        assert!(is_replica_listed(&list, 0, BrokerId(1)) && !is_replica_listed(&list, 1, BrokerId(1)));
+        assert!(
+            is_replica_listed(&list, 0, BrokerId(1)) && !is_replica_listed(&list, 1, BrokerId(1))
+        );
         assert!(is_replica_listed(&["*".to_owned()], 7, BrokerId(3)));
         assert!(is_replica_listed(&["007:03".to_owned()], 7, BrokerId(3)));
     }

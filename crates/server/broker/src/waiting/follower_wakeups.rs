@@ -27,7 +27,8 @@ impl Waiting {
     /// When the follower was last expedited. A parked fetch is complete once this has changed.
     pub(crate) fn fetch_now_at(&self, follower: BrokerId) -> Option<Instant> {
         let stored_at = self.fetch_now_times.get(follower.0.unsigned_abs().into());
-        Some(Instant(stored_at.load(Ordering::SeqCst))).filter(|stored_at| *stored_at != Instant::ZERO)
+        Some(Instant(stored_at.load(Ordering::SeqCst)))
+            .filter(|stored_at| *stored_at != Instant::ZERO)
     }
 }
 

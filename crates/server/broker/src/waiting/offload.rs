@@ -27,7 +27,11 @@ pub enum OffloadQueue {
 
 impl Waiting {
     /// The queue for a request, or `None` to handle it inline. The inline case is nearly free.
-    pub fn offload_queue(&self, caller: &Caller, incoming: &IncomingRequest) -> Option<OffloadQueue> {
+    pub fn offload_queue(
+        &self,
+        caller: &Caller,
+        incoming: &IncomingRequest,
+    ) -> Option<OffloadQueue> {
         match incoming.api {
             ApiKey::SaslAuthenticate => {
                 let session = caller.session.as_ref();
@@ -39,7 +43,9 @@ impl Waiting {
                 self.slow_dir(incoming).map(OffloadQueue::Directory)
             }
             ApiKey::Produce => None,
-            api => self.has_large_response(api, incoming).then_some(OffloadQueue::Large),
+            api => self
+                .has_large_response(api, incoming)
+                .then_some(OffloadQueue::Large),
         }
     }
 
@@ -59,7 +65,8 @@ impl Waiting {
             ) => None,
             _ => return false,
         };
-        let requests_all = || all_topics_prefix.is_some_and(|prefix| incoming.body.starts_with(prefix));
+        let requests_all =
+            || all_topics_prefix.is_some_and(|prefix| incoming.body.starts_with(prefix));
         incoming.body.len() > INLINE_REQUEST_BYTES_MAX
             || requests_all() && self.partitions.view.image().topics.len() > INLINE_TOPICS_MAX
     }

@@ -172,7 +172,8 @@ impl Waiting {
 
     /// The currently parked operations, by kind.
     pub(crate) fn delayed_counts(&self) -> BTreeMap<DelayedOperation, DelayedCounts> {
-        let zero_counts = DelayedOperation::ALL.map(|operation| (operation, DelayedCounts::default()));
+        let zero_counts =
+            DelayedOperation::ALL.map(|operation| (operation, DelayedCounts::default()));
         let mut all = BTreeMap::from(zero_counts);
         self.waiters.for_each(|parked, key_count| {
             if let Some(delayed) = parked

@@ -133,7 +133,10 @@ impl<C: Watchable, W: ?Sized> Waiters<C, W> {
         stripe.publish_earliest_deadline(&table);
         // Most deadlines are later, and a load leaves the cache line shared.
         let must_wake = deadline.0 < self.next_expiry_check.load(Ordering::SeqCst)
-            && deadline.0 < self.next_expiry_check.fetch_min(deadline.0, Ordering::SeqCst);
+            && deadline.0
+                < self
+                    .next_expiry_check
+                    .fetch_min(deadline.0, Ordering::SeqCst);
         (id, must_wake)
     }
 
@@ -219,7 +222,8 @@ impl<C: Watchable, W: ?Sized> Waiters<C, W> {
     /// Returns the earliest deadline, until which the caller sleeps. Only a waiter with an earlier deadline wakes it.
     pub fn schedule_expiry_check(&self) -> Option<Instant> {
         // A waiter that is parked in a stripe after it was read finds no scheduled check, and wakes the caller.
-        self.next_expiry_check.store(Instant::NEVER.0, Ordering::SeqCst);
+        self.next_expiry_check
+            .store(Instant::NEVER.0, Ordering::SeqCst);
         let mut next = Instant::NEVER.0;
         for stripe in self.stripes.iter() {
             next = next.min(stripe.earliest_deadline().0);
@@ -242,7 +246,9 @@ mod tests {
     fn is_empty<W>(waiters: &Waiters<char, W>) -> bool {
         let is_empty = |stripe: &Stripe<char, W>| {
             let table = lock(&stripe.table);
-            table.parked.is_empty() && table.by_deadline.is_empty() && table.held_connections.is_empty()
+            table.parked.is_empty()
+                && table.by_deadline.is_empty()
+                && table.held_connections.is_empty()
         };
         waiters.stripes.iter().all(is_empty) && waiters.watches.iter().all(|w| lock(w).is_empty())
     }
@@ -261,7 +267,10 @@ mod tests {
         }
         assert_eq!(waiters.schedule_expiry_check(), Some(Instant(1)));
         assert_eq!(waiters.watchers_of('a').len(), 100);
-        assert!(waiters.watchers_of('A').is_empty(), "it has the same stripe");
+        assert!(
+            waiters.watchers_of('A').is_empty(),
+            "it has the same stripe"
+        );
         let expired = waiters.expired(Instant(60));
         assert!(expired.iter().map(|(_, deadline)| **deadline).eq(1..=60));
         assert!(expired.iter().all(|(id, _)| waiters.take(*id)));
@@ -307,7 +316,10 @@ mod tests {
             .collect();
         remaining.reverse();
         assert_eq!(remaining, others);
-        assert_eq!(waiters.schedule_expiry_check(), Some(Instant(late_deadline)));
+        assert_eq!(
+            waiters.schedule_expiry_check(),
+            Some(Instant(late_deadline))
+        );
         for id in others {
             assert!(waiters.take(id));
         }

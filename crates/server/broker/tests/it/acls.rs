@@ -76,7 +76,10 @@ fn a_topic_without_acls_may_be_open_to_everyone() {
     log_in_as(&mut node, "root");
     let creations = vec![read_acl_for("User:alice")];
     send(&mut node, &CreateAclsRequest { creations });
-    assert_eq!(metadata_error_code(&mut node), TopicAuthorizationFailed.code());
+    assert_eq!(
+        metadata_error_code(&mut node),
+        TopicAuthorizationFailed.code()
+    );
 }
 
 #[test]
@@ -219,19 +222,31 @@ fn tokens_for_other_users_require_an_acl() {
     let code = ErrorCode::DelegationTokenAuthorizationFailed.code();
     assert_eq!((denied.error_code, &*denied.principal_name), (code, "bob"));
     let root = Principal::user("root");
-    assert_eq!(send_forwarded(&mut node, &root, &token_for_bob).error_code, 0);
+    assert_eq!(
+        send_forwarded(&mut node, &root, &token_for_bob).error_code,
+        0
+    );
 
     // A client that authenticated with a token can neither create nor renew tokens.
     let mut by_token = alice.clone();
     by_token.by_token = true;
     let code = ErrorCode::DelegationTokenRequestNotAllowed.code();
-    assert_eq!(send_forwarded(&mut node, &by_token, &own_token).error_code, code);
+    assert_eq!(
+        send_forwarded(&mut node, &by_token, &own_token).error_code,
+        code
+    );
     let renew = RenewDelegationTokenRequest {
         hmac: created.hmac.clone(),
         renew_period_ms: -1,
     };
-    assert_eq!(send_forwarded(&mut node, &by_token, &renew).error_code, code);
+    assert_eq!(
+        send_forwarded(&mut node, &by_token, &renew).error_code,
+        code
+    );
     let mismatch = ErrorCode::DelegationTokenOwnerMismatch.code();
-    assert_eq!(send_forwarded(&mut node, &root, &renew).error_code, mismatch);
+    assert_eq!(
+        send_forwarded(&mut node, &root, &renew).error_code,
+        mismatch
+    );
     assert_eq!(send_forwarded(&mut node, &alice, &renew).error_code, 0);
 }

@@ -29,7 +29,10 @@ fn advertised_addresses(node: &mut TestNode, local_address: &str) -> Vec<String>
 #[test]
 fn a_single_node_advertises_the_address_that_the_client_connected_to() {
     let mut node = TestNode::start(WILDCARD_LISTENER);
-    assert_eq!(advertised_addresses(&mut node, "10.1.2.3"), ["10.1.2.3:9092"; 2]);
+    assert_eq!(
+        advertised_addresses(&mut node, "10.1.2.3"),
+        ["10.1.2.3:9092"; 2]
+    );
     assert_eq!(advertised_addresses(&mut node, "::1"), ["::1:9092"; 2]);
     let connection = node.connect();
     let request = FindCoordinatorRequest {

@@ -21,7 +21,8 @@ use milena_protocol::{
 use milena_records::{BatchBuilder, Codec, NewRecord};
 
 use crate::keys::{
-    OTHER_BROKER, LONG_SESSION_CONFIG, create_topic_on, decode_call, fetch_response_bytes, register_other_broker, sent_calls, set_config,
+    LONG_SESSION_CONFIG, OTHER_BROKER, create_topic_on, decode_call, fetch_response_bytes,
+    register_other_broker, sent_calls, set_config,
 };
 use crate::test_node::TestNode;
 
@@ -32,7 +33,9 @@ const VALUE_BYTES: usize = 1000;
 const SESSION_ID: i32 = 77;
 
 fn start(keys: &str) -> TestNode {
-    let mut node = TestNode::start(&format!("{LONG_SESSION_CONFIG}num.replica.fetchers=1\n{keys}"));
+    let mut node = TestNode::start(&format!(
+        "{LONG_SESSION_CONFIG}num.replica.fetchers=1\n{keys}"
+    ));
     register_other_broker(&mut node, true);
     node
 }
@@ -181,8 +184,12 @@ fn only_an_authorized_follower_evicts_the_session_of_a_consumer() {
     create_topic_on(&mut node, TOPIC, 1, &[1, OTHER_BROKER]);
     let connection = node.connect();
     let open_session = |node: &mut TestNode, replica_id| {
-        node.request(connection, FETCH_VERSION, &fetch_request(replica_id, (0, 0), &[(0, 0)]))
-            .session_id
+        node.request(
+            connection,
+            FETCH_VERSION,
+            &fetch_request(replica_id, (0, 0), &[(0, 0)]),
+        )
+        .session_id
     };
     let consumer = open_session(&mut node, CONSUMER_REPLICA_ID);
     assert_ne!(consumer, 0);
@@ -190,7 +197,11 @@ fn only_an_authorized_follower_evicts_the_session_of_a_consumer() {
     assert_eq!(open_session(&mut node, OTHER_BROKER), 0);
     node.authorizer = None;
     assert_ne!(open_session(&mut node, OTHER_BROKER), 0);
-    let evicted = node.request(connection, FETCH_VERSION, &fetch_request(CONSUMER_REPLICA_ID, (consumer, 1), &[]));
+    let evicted = node.request(
+        connection,
+        FETCH_VERSION,
+        &fetch_request(CONSUMER_REPLICA_ID, (consumer, 1), &[]),
+    );
     assert_eq!(evicted.error_code, ErrorCode::FetchSessionIdNotFound.code());
     assert_eq!(open_session(&mut node, CONSUMER_REPLICA_ID), 0);
 }
@@ -240,7 +251,11 @@ fn produce_to_each_partition(node: &mut TestNode, partitions: i32) {
 
 /// Fetches two batches of each partition in one session. Returns the partitions in the order of their batches, and the
 /// number of reads.
-fn fetch_until_caught_up(node: &mut TestNode, replica_id: i32, partitions: i32) -> (Vec<i32>, usize) {
+fn fetch_until_caught_up(
+    node: &mut TestNode,
+    replica_id: i32,
+    partitions: i32,
+) -> (Vec<i32>, usize) {
     let counter = Arc::new(ReadCounter::default());
     node.authorizer = Some(counter.clone());
     let (connection, mut session_id, mut order) = (node.connect(), 0, Vec::new());
@@ -324,7 +339,11 @@ fn a_throttled_follower_gets_its_records_once_the_quota_allows_it() {
                 .is_some_and(|records| !records.is_empty())
         })
     };
-    let first = node.request(connection, FETCH_VERSION, &fetch_request(OTHER_BROKER, (0, 0), &[(0, 0)]));
+    let first = node.request(
+        connection,
+        FETCH_VERSION,
+        &fetch_request(OTHER_BROKER, (0, 0), &[(0, 0)]),
+    );
     assert!(has_records(&first));
     let fetch_has_records = |node: &mut TestNode, epoch, positions: &[(i32, i64)]| {
         has_records(&node.request(

@@ -62,7 +62,8 @@ fn disk_with_partition() -> Arc<dyn Disk> {
     let values = records.map(|(record, version)| record.encode(version).unwrap());
     let mut replica = Replica::open(&disk, Path::new("/data"), 1 << 20, at(0)).unwrap();
     replica.append(&values, at(1)).unwrap();
-    disk.create_dir_all(&Path::new(SECOND_DIR).join("t-0")).unwrap();
+    disk.create_dir_all(&Path::new(SECOND_DIR).join("t-0"))
+        .unwrap();
     disk
 }
 
@@ -107,7 +108,11 @@ fn an_empty_directory_is_rejected_if_it_held_partitions() {
         message.contains("format --ignore-formatted -t"),
         "{message}"
     );
-    assert_eq!(read_meta_properties(&disk, SECOND_DIR), None, "the mount point is left empty");
+    assert_eq!(
+        read_meta_properties(&disk, SECOND_DIR),
+        None,
+        "the mount point is left empty"
+    );
     // The disk is permanently lost, and its replacement is formatted as the error advises.
     format_dirs(&disk, 2);
     assert_eq!(start_on(&disk, &[FIRST_DIR, SECOND_DIR]), Ok(()));
@@ -126,7 +131,10 @@ fn an_empty_metadata_log_directory_is_rejected_with_the_same_hint() {
 #[test]
 fn a_newly_added_empty_directory_is_accepted() {
     let disk = disk_with_partition();
-    assert_eq!(start_on(&disk, &[FIRST_DIR, SECOND_DIR, "/data/three"]), Ok(()));
+    assert_eq!(
+        start_on(&disk, &[FIRST_DIR, SECOND_DIR, "/data/three"]),
+        Ok(())
+    );
     assert!(read_meta_properties(&disk, "/data/three").is_some());
 }
 
@@ -141,7 +149,8 @@ fn an_empty_directory_next_to_partitions_is_rejected_if_the_metadata_is_lost() {
         message.contains("does not show which partitions"),
         "{message}"
     );
-    disk.remove_dir_all(&Path::new(SECOND_DIR).join("t-0")).unwrap();
+    disk.remove_dir_all(&Path::new(SECOND_DIR).join("t-0"))
+        .unwrap();
     let message = start_on(&disk, &[FIRST_DIR, SECOND_DIR, "/data/three"]).unwrap_err();
     assert!(message.contains("is missing or empty"), "{message}");
     let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(2));
@@ -171,7 +180,11 @@ fn swapped_disks_are_rejected() {
 #[test]
 fn a_copy_of_another_directory_is_rejected() {
     let disk = disk_with_partition();
-    write_meta_properties(&disk, SECOND_DIR, &read_meta_properties(&disk, FIRST_DIR).unwrap());
+    write_meta_properties(
+        &disk,
+        SECOND_DIR,
+        &read_meta_properties(&disk, FIRST_DIR).unwrap(),
+    );
     let message = start_on(&disk, &[FIRST_DIR, SECOND_DIR]).unwrap_err();
     assert!(message.contains("one is a copy of the other"), "{message}");
 }
@@ -183,7 +196,11 @@ fn a_failed_startup_changes_no_directory() {
     let marker = Path::new(FIRST_DIR).join(".kafka_cleanshutdown");
     replace(&*disk, &marker, b"{\"version\":0,\"brokerEpoch\":9}").unwrap();
     let original = read_meta_properties(&disk, SECOND_DIR).unwrap();
-    write_meta_properties(&disk, SECOND_DIR, &original.replace("node.id=1", "node.id=2"));
+    write_meta_properties(
+        &disk,
+        SECOND_DIR,
+        &original.replace("node.id=1", "node.id=2"),
+    );
     let message = start_on(&disk, &[FIRST_DIR, SECOND_DIR]).unwrap_err();
     assert!(message.contains("belongs to node 2"), "{message}");
     assert!(disk.stat(&marker).unwrap().is_some());
@@ -194,7 +211,9 @@ fn a_failed_startup_changes_no_directory() {
 fn a_directory_without_an_id_gets_a_permanent_one() {
     let disk = disk_with_partition();
     let without_id = read_meta_properties(&disk, SECOND_DIR).unwrap();
-    let without_id = without_id.lines().filter(|line| !line.starts_with("directory.id"));
+    let without_id = without_id
+        .lines()
+        .filter(|line| !line.starts_with("directory.id"));
     let without_id: String = without_id.map(|line| format!("{line}\n")).collect();
     write_meta_properties(&disk, SECOND_DIR, &without_id);
     assert_eq!(start_on(&disk, &[FIRST_DIR, SECOND_DIR]), Ok(()));
@@ -206,7 +225,11 @@ fn a_directory_without_an_id_gets_a_permanent_one() {
     let version_0 = format!("version=0\nbroker.id=1\ncluster.id={CLUSTER}\n");
     write_meta_properties(&disk, SECOND_DIR, &version_0);
     assert_eq!(start_on(&disk, &[FIRST_DIR, SECOND_DIR]), Ok(()));
-    assert!(read_meta_properties(&disk, SECOND_DIR).unwrap().contains("node.id=1"));
+    assert!(
+        read_meta_properties(&disk, SECOND_DIR)
+            .unwrap()
+            .contains("node.id=1")
+    );
     write_meta_properties(&disk, FIRST_DIR, &version_0);
     let metadata = Path::new(FIRST_DIR).join("__cluster_metadata-0");
     disk.remove_dir_all(&metadata).unwrap();

@@ -168,7 +168,10 @@ fn nearly_full_node() -> (SimDisk, TestNode) {
         create_topic(&mut node, "compacted", &[("cleanup.policy", "compact")]),
         0
     );
-    assert_eq!(create_topic(&mut node, "ring", &[(RETENTION_ON_FULL, "true")]), 0);
+    assert_eq!(
+        create_topic(&mut node, "ring", &[(RETENTION_ON_FULL, "true")]),
+        0
+    );
     let space = disk.space(Path::new("/data")).unwrap();
     sim.set_quota(Some(space.total - space.free + FREE_BYTES));
     (sim, node)
@@ -186,7 +189,10 @@ fn only_a_topic_with_retention_on_full_drops_its_oldest_segments() {
     assert_eq!(log_start(&mut node, "kept"), 0);
 
     assert_eq!(set_retention_on_full(&mut node, "ring", None), 0);
-    assert!(!try_produce(&mut node, "ring", 500), "it refuses like others now");
+    assert!(
+        !try_produce(&mut node, "ring", 500),
+        "it refuses like others now"
+    );
     assert!(!try_produce(&mut node, "kept", 1));
     assert_eq!(log_start(&mut node, "kept"), 0);
 }
@@ -248,7 +254,10 @@ fn full_node_with_many_partitions(retention_ms: &str) -> (SimDisk, TestNode) {
     let sim = SimDisk::new(1);
     let mut node = node_with_small_reserve(&sim);
     let retention = [("retention.ms", retention_ms)];
-    assert_eq!(create_topic_with_partitions(&mut node, "wide", WIDE_TOPIC_PARTITIONS, &retention), 0);
+    assert_eq!(
+        create_topic_with_partitions(&mut node, "wide", WIDE_TOPIC_PARTITIONS, &retention),
+        0
+    );
     assert_eq!(create_topic(&mut node, "fill", &[]), 0);
     assert!((0..WIDE_TOPIC_PARTITIONS).all(|index| try_produce_to(&mut node, "wide", index, 1)));
     assert!(try_produce(&mut node, "fill", 100));
@@ -450,8 +459,14 @@ fn the_key_is_shown_on_its_topic_and_deleted_with_it() {
     assert_eq!(described_value(&mut node, "kept").as_deref(), Some("true"));
 
     let invalid = ErrorCode::InvalidConfig.code();
-    assert_eq!(set_retention_on_full(&mut node, "kept", Some("maybe")), invalid);
-    assert_eq!(set_retention_on_full(&mut node, "compacted", Some("true")), invalid);
+    assert_eq!(
+        set_retention_on_full(&mut node, "kept", Some("maybe")),
+        invalid
+    );
+    assert_eq!(
+        set_retention_on_full(&mut node, "compacted", Some("true")),
+        invalid
+    );
     assert_eq!(
         set_retention_on_full(&mut node, "missing", Some("true")),
         ErrorCode::UnknownTopicOrPartition.code()

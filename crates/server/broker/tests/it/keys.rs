@@ -118,7 +118,11 @@ pub fn set_config(
 }
 
 /// Sends a request, and returns the response and its latency in milliseconds.
-pub fn timed_request<R: Request>(node: &mut TestNode, version: i16, request: &R) -> (R::Response, u128) {
+pub fn timed_request<R: Request>(
+    node: &mut TestNode,
+    version: i16,
+    request: &R,
+) -> (R::Response, u128) {
     let (connection, sent_at) = (node.connect(), node.now);
     let response = node.request(connection, version, request);
     (response, node.now.mono.since(sent_at.mono).as_millis())
@@ -386,7 +390,11 @@ add.partitions.to.txn.retry.backoff.max.ms=700
     let ended = node.request(connection, 5, &request);
     assert_eq!(ended.error_code, 0);
     let next = (ended.producer_id, ended.producer_epoch);
-    let (response, elapsed_ms) = timed_request(&mut node, 12, &first_produce_request(Some(name), next, b"value"));
+    let (response, elapsed_ms) = timed_request(
+        &mut node,
+        12,
+        &first_produce_request(Some(name), next, b"value"),
+    );
     assert_ne!(response.responses[0].partition_responses[0].error_code, 0);
     assert_eq!(
         elapsed_ms, 900,
@@ -464,7 +472,11 @@ replication.quota.window.size.seconds=2
         "1000".into(),
     );
     let producer = init_producer(&mut node, connection, None);
-    let produced = node.request(connection, 9, &first_produce_request(None, producer, &[0; 5000]));
+    let produced = node.request(
+        connection,
+        9,
+        &first_produce_request(None, producer, &[0; 5000]),
+    );
     assert_eq!(produced.responses[0].partition_responses[0].error_code, 0);
     let fetched_bytes = |node: &mut TestNode| {
         let request = FetchRequest {
@@ -503,7 +515,11 @@ fn logs_are_flushed_if_the_scheduler_interval_is_set() {
         create_topic_on(&mut node, TOPIC, 1, &[1]);
         let connection = node.connect();
         let producer = init_producer(&mut node, connection, None);
-        node.request(connection, 9, &first_produce_request(None, producer, b"value"));
+        node.request(
+            connection,
+            9,
+            &first_produce_request(None, producer, b"value"),
+        );
         let recovery_point = |node: &TestNode| {
             let open = node.parts.broker.partitions.all_open();
             let (_, hosted) = open

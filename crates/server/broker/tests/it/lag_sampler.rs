@@ -14,7 +14,7 @@ use milena_protocol::*;
 use milena_records::{BatchBuilder, Codec, ControlType, NewRecord, marker_batch};
 
 use crate::keys::{create_topic_on, register_other_broker};
-use crate::memory::{Producer, TOPIC, begin_transaction, create_topic, create_coordinators};
+use crate::memory::{Producer, TOPIC, begin_transaction, create_coordinators, create_topic};
 use crate::test_node::TestNode;
 
 const BASE_CONFIG: &str = "
@@ -106,7 +106,10 @@ fn position_of(node: &TestNode, snapshot: &LagSnapshot) -> (i64, Option<i64>, Op
 fn lag_is_measured_in_records_and_by_the_brokers_clock() {
     let mut node = node_with_lag_of_two("");
     node.advance_ms(600_000);
-    assert!(node.parts.broker.lag_samples.newest().is_none(), "no scrape");
+    assert!(
+        node.parts.broker.lag_samples.newest().is_none(),
+        "no scrape"
+    );
 
     // Records that predate the first survey are dated by their timestamps.
     let snapshot = scrape_for(&mut node, 10);
@@ -214,7 +217,10 @@ fn a_node_with_a_console_keeps_the_lag_of_the_last_hour() {
     let samples = lag_history(&mut node);
     for minutes_ago in (1..=9).chain(11..=60) {
         let records = if minutes_ago < 10 { 0 } else { 2 };
-        assert!(samples.contains(&(minutes_ago, records)), "{minutes_ago}: {samples:?}");
+        assert!(
+            samples.contains(&(minutes_ago, records)),
+            "{minutes_ago}: {samples:?}"
+        );
     }
     assert_eq!(samples[0].0, 60);
 }
@@ -284,7 +290,10 @@ fn respond_with_marker(call: &PeerCall) -> Result<RawResponse, CallError> {
 /// Retention has deleted everything, so the log starts at its end.
 fn respond_out_of_range(call: &PeerCall) -> Result<RawResponse, CallError> {
     match call.request.api() {
-        ApiKey::Fetch => remote_fetch_response(batch(1, REMOTE_TIMESTAMP), ErrorCode::OffsetOutOfRange.code()),
+        ApiKey::Fetch => remote_fetch_response(
+            batch(1, REMOTE_TIMESTAMP),
+            ErrorCode::OffsetOutOfRange.code(),
+        ),
         _ => respond_as_leader(call),
     }
 }

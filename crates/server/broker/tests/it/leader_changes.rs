@@ -8,8 +8,8 @@ use milena_protocol::{ApiKey, FetchRequest, FetchResponse, Records};
 use milena_records::{BatchBuilder, Codec, NewRecord};
 
 use crate::keys::{
-    OTHER_BROKER, LONG_SESSION_CONFIG, create_topic_on, decode_call, fetch_response_bytes, register_other_broker, sent_calls, set_config,
-    timed_request,
+    LONG_SESSION_CONFIG, OTHER_BROKER, create_topic_on, decode_call, fetch_response_bytes,
+    register_other_broker, sent_calls, set_config, timed_request,
 };
 use crate::test_node::TestNode;
 
@@ -77,7 +77,8 @@ fn a_follower_that_joins_the_isr_is_not_left_in_a_long_poll() {
     create_topic_on(&mut node, TOPIC, 1, &[1, OTHER_BROKER]);
     // The follower does not fetch, so it leaves the ISR.
     node.advance_ms(50_000);
-    let (response, elapsed_ms) = timed_request(&mut node, FETCH_VERSION, &long_poll_fetch(OTHER_BROKER));
+    let (response, elapsed_ms) =
+        timed_request(&mut node, FETCH_VERSION, &long_poll_fetch(OTHER_BROKER));
     assert_eq!(response.responses[0].partitions[0].error_code, 0);
     assert_eq!(elapsed_ms, 0);
 }
@@ -121,7 +122,10 @@ fn the_backoff_doubles_while_a_leader_has_not_applied_its_election() {
         .windows(2)
         .map(|pair| pair[1].0 - pair[0].0)
         .collect();
-    assert_eq!(backoffs_ms, [1, 1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 1000, 1000]);
+    assert_eq!(
+        backoffs_ms,
+        [1, 1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 1000, 1000]
+    );
 }
 
 fn respond_with_large_record(call: &PeerCall) -> Result<RawResponse, CallError> {

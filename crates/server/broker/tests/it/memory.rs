@@ -59,7 +59,10 @@ const WAIT_FOREVER_MS: i32 = i32::MAX;
 type Scenario = fn(&mut TestNode, ConnectionId, u64);
 
 const SCENARIOS: &[(&str, Scenario)] = &[
-    ("fetches partitions that are not there", fetch_unknown_partitions),
+    (
+        "fetches partitions that are not there",
+        fetch_unknown_partitions,
+    ),
     ("fetches and leaves its session", fetch_existing_partition),
     ("waits for records and is gone", fetch_forever),
     ("joins a classic group and is gone", join_classic_group),
@@ -69,7 +72,10 @@ const SCENARIOS: &[(&str, Scenario)] = &[
     ("ends a transaction", commit_transaction),
     ("leaves a transaction open", leave_transaction_open),
     ("writes to an unknown transaction", produce_in_unknown_txn),
-    ("commits offsets in an unknown transaction", commit_in_unknown_txn),
+    (
+        "commits offsets in an unknown transaction",
+        commit_in_unknown_txn,
+    ),
     ("produces with a producer id of its own", produce_idempotent),
     ("asks for topics that are not there", request_unknown_topic),
     ("makes a topic and deletes it", create_and_delete_topic),
@@ -266,12 +272,20 @@ fn produce(
     name: Option<Str>,
     producer: Producer,
 ) -> i16 {
-    let response = node.request(connection, 9, &first_produce_request(name, producer, b"value"));
+    let response = node.request(
+        connection,
+        9,
+        &first_produce_request(name, producer, b"value"),
+    );
     response.responses[0].partition_responses[0].error_code
 }
 
 /// A producer's first batch, of one record.
-pub fn first_produce_request(name: Option<Str>, (id, epoch): Producer, value: &[u8]) -> ProduceRequest {
+pub fn first_produce_request(
+    name: Option<Str>,
+    (id, epoch): Producer,
+    value: &[u8],
+) -> ProduceRequest {
     let builder = BatchBuilder::new(Codec::NONE).producer(id, epoch, 0);
     let mut builder = builder.transactional(name.is_some());
     let record = NewRecord {

@@ -58,7 +58,8 @@ fn each_name_is_exported_once_and_totals_never_decrease() {
         let name = "kafka_server_brokertopicmetrics_messagesin_total ";
         let matching = all.range(name.to_owned()..);
         let matching = matching.take_while(|(series, _)| series.starts_with(name));
-        matching.map(|(series, value)| (series.replace(name, ""), *value))
+        matching
+            .map(|(series, value)| (series.replace(name, ""), *value))
             .collect::<Vec<_>>()
     };
     let topic_labels = format!("[(\"topic\", Text({TOPIC:?}))]");

@@ -95,7 +95,10 @@ fn a_topic_that_is_recreated_in_one_delta_keeps_its_directory() {
                 offset: milena_base::Offset(offset),
                 ..Provenance::default()
             };
-            let event = MetadataEvent::Batch { records, last_record: last };
+            let event = MetadataEvent::Batch {
+                records,
+                last_record: last,
+            };
             let mut out = Outbox::default();
             publisher.step(event, at(1), &mut out);
             if offset == 1 {
@@ -150,8 +153,14 @@ fn a_config_change_reconfigures_only_the_partitions_that_it_can_affect() {
         names.sort();
         names.join(" ")
     };
-    assert_eq!(reconfigured_partitions(2, "a", "max.message.bytes", "5000"), "a-0 a-1");
-    assert_eq!(reconfigured_partitions(2, "a", "retention.on.full", "true"), "");
+    assert_eq!(
+        reconfigured_partitions(2, "a", "max.message.bytes", "5000"),
+        "a-0 a-1"
+    );
+    assert_eq!(
+        reconfigured_partitions(2, "a", "retention.on.full", "true"),
+        ""
+    );
     assert_eq!(
         reconfigured_partitions(4, "1", "leader.replication.throttled.rate", "5000"),
         ""

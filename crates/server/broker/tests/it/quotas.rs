@@ -43,7 +43,12 @@ pub fn set_quota(
     assert_eq!(response.entries[0].error_code, NO_ERROR, "{response:?}");
 }
 
-fn create_topic(node: &mut TestNode, name: &'static str, partitions: i32, version: i16) -> (i16, i32) {
+fn create_topic(
+    node: &mut TestNode,
+    name: &'static str,
+    partitions: i32,
+    version: i16,
+) -> (i16, i32) {
     let topic = CreatableTopic {
         name: name.into(),
         num_partitions: partitions,
@@ -107,7 +112,12 @@ fn a_producer_is_served_and_then_throttled() {
         0,
         "there is no quota"
     );
-    set_quota(&mut node, CLIENT_ENTITY, "producer_byte_rate", Some(10_000.0));
+    set_quota(
+        &mut node,
+        CLIENT_ENTITY,
+        "producer_byte_rate",
+        Some(10_000.0),
+    );
     assert_eq!(
         produce(&mut node, connection, 99_000),
         0,
@@ -116,13 +126,23 @@ fn a_producer_is_served_and_then_throttled() {
     let throttle_ms = produce(&mut node, connection, 50_000);
     assert!((4_900..5_100).contains(&throttle_ms), "{throttle_ms} ms");
     node.advance_ms(1_000);
-    set_quota(&mut node, CLIENT_ENTITY, "producer_byte_rate", Some(100_000.0));
+    set_quota(
+        &mut node,
+        CLIENT_ENTITY,
+        "producer_byte_rate",
+        Some(100_000.0),
+    );
     assert_eq!(
         produce(&mut node, connection, 1_000),
         0,
         "the new quota holds"
     );
-    set_quota(&mut node, CLIENT_ENTITY, "producer_byte_rate", Some(10_000.0));
+    set_quota(
+        &mut node,
+        CLIENT_ENTITY,
+        "producer_byte_rate",
+        Some(10_000.0),
+    );
     node.advance_ms(11_000);
     assert_eq!(produce(&mut node, connection, 1_000), 0, "it is long ago");
 }
@@ -138,7 +158,12 @@ controller.quota.window.size.seconds=5
     let mut node = TestNode::start(keys);
     let connection = node.connect();
     create_topic(&mut node, TOPIC, 1, 7);
-    set_quota(&mut node, CLIENT_ENTITY, "producer_byte_rate", Some(10_000.0));
+    set_quota(
+        &mut node,
+        CLIENT_ENTITY,
+        "producer_byte_rate",
+        Some(10_000.0),
+    );
     assert_eq!(
         produce(&mut node, connection, 39_000),
         0,
@@ -153,7 +178,11 @@ controller.quota.window.size.seconds=5
     );
     let key = "controller_mutation_rate";
     set_quota(&mut node, CLIENT_ENTITY, key, Some(1.0));
-    assert_eq!(create_topic(&mut node, "all", 20, 7), (NO_ERROR, 0), "all windows");
+    assert_eq!(
+        create_topic(&mut node, "all", 20, 7),
+        (NO_ERROR, 0),
+        "all windows"
+    );
     assert_eq!(
         create_topic(&mut node, "one", 1, 7),
         (NO_ERROR, 0),
@@ -168,7 +197,12 @@ fn a_throttled_consumer_gets_empty_responses_until_its_quota_recovers() {
     let connection = node.connect();
     create_topic(&mut node, TOPIC, 1, 7);
     produce(&mut node, connection, 50_000);
-    set_quota(&mut node, CLIENT_ENTITY, "consumer_byte_rate", Some(10_000.0));
+    set_quota(
+        &mut node,
+        CLIENT_ENTITY,
+        "consumer_byte_rate",
+        Some(10_000.0),
+    );
     let first = fetch(&mut node, connection, 0, 0);
     let bytes = |response: &FetchResponse| {
         let partitions = response
@@ -206,7 +240,12 @@ fn a_batch_larger_than_all_windows_is_returned_with_a_throttle_time() {
     let connection = node.connect();
     create_topic(&mut node, TOPIC, 1, 7);
     produce(&mut node, connection, 500_000);
-    set_quota(&mut node, CLIENT_ENTITY, "consumer_byte_rate", Some(10_000.0));
+    set_quota(
+        &mut node,
+        CLIENT_ENTITY,
+        "consumer_byte_rate",
+        Some(10_000.0),
+    );
     let response = fetch(&mut node, connection, 0, 0);
     assert_eq!(response.responses.len(), 1);
     assert!(
@@ -220,7 +259,11 @@ fn metadata_mutations_are_limited_by_a_token_bucket() {
     let mut node = TestNode::start("");
     let key = "controller_mutation_rate";
     set_quota(&mut node, CLIENT_ENTITY, key, Some(1.0));
-    assert_eq!(create_topic(&mut node, "a", 30, 7), (NO_ERROR, 0), "it may overdraw");
+    assert_eq!(
+        create_topic(&mut node, "a", 30, 7),
+        (NO_ERROR, 0),
+        "it may overdraw"
+    );
     let (code, throttle_ms) = create_topic(&mut node, "b", 1, 7);
     assert_eq!(code, QUOTA_EXCEEDED);
     assert!((18_000..=19_000).contains(&throttle_ms), "{throttle_ms} ms");

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use milena_base::Timestamp;
-use milena_broker::mailbox::{Action, CoordinatorEvent, Mailbox, Outbox, LagSamplerEvent};
+use milena_broker::mailbox::{Action, CoordinatorEvent, LagSamplerEvent, Mailbox, Outbox};
 use milena_broker::peers::PeerChannel;
 use milena_disk::OsDisk;
 use milena_protocol::offset_commit_request::{
@@ -16,7 +16,9 @@ use milena_protocol::*;
 use milena_records::{BatchBuilder, Codec, NewRecord};
 use milena_testkit::temp_dir;
 
-use crate::keys::{OTHER_BROKER, LONG_SESSION_CONFIG, create_topic_on, register_other_broker, set_config};
+use crate::keys::{
+    LONG_SESSION_CONFIG, OTHER_BROKER, create_topic_on, register_other_broker, set_config,
+};
 use crate::test_node::TestNode;
 
 const TOPIC: &str = "t";
@@ -84,7 +86,11 @@ fn requests_for_many_groups_get_the_same_responses_from_several_mailboxes() {
     for partitions in [2, 7] {
         let responses = [1, 4].map(|threads| {
             let node = &mut node_with_groups(threads, partitions);
-            assert!(committed_offsets(node).into_iter().eq(0..GROUP_COUNT as i64));
+            assert!(
+                committed_offsets(node)
+                    .into_iter()
+                    .eq(0..GROUP_COUNT as i64)
+            );
             let listed = send(node, 5, &ListGroupsRequest::default());
             assert_eq!(listed.groups.len(), GROUP_COUNT);
             let mut group_ids = all_group_ids();
@@ -99,7 +105,11 @@ fn requests_for_many_groups_get_the_same_responses_from_several_mailboxes() {
                 groups_names: group_ids,
             };
             let deleted = send(node, 2, &delete);
-            assert!(committed_offsets(node).into_iter().eq(10..GROUP_COUNT as i64));
+            assert!(
+                committed_offsets(node)
+                    .into_iter()
+                    .eq(10..GROUP_COUNT as i64)
+            );
             format!("{listed:#?} {described:#?} {deleted:#?}")
         });
         assert_eq!(responses[0], responses[1]);
@@ -193,7 +203,14 @@ fn a_dynamic_number_of_fetchers_is_shared_by_the_threads() {
     for (configured, fetchers) in [(4, 4), (3, 3), (2, 2), (1, 2)] {
         let connection = node.connect();
         let key = "num.replica.fetchers";
-        set_config(&mut node, connection, BROKER_RESOURCE, "1", key, configured.to_string());
+        set_config(
+            &mut node,
+            connection,
+            BROKER_RESOURCE,
+            "1",
+            key,
+            configured.to_string(),
+        );
         node.advance_ms(3000);
         node.clear_results();
         node.advance_ms(3000);
@@ -259,6 +276,12 @@ fn seconds_to_clean(threads: usize) -> u64 {
 #[test]
 fn the_cleaner_threads_share_the_io_rate() {
     let (one_thread_secs, three_threads_secs) = (seconds_to_clean(1), seconds_to_clean(3));
-    assert!(one_thread_secs >= 12, "120 kB are read at 10 kB/s, in {one_thread_secs} s");
-    assert!(one_thread_secs.abs_diff(three_threads_secs) <= one_thread_secs / 4, "{one_thread_secs} s and {three_threads_secs} s");
+    assert!(
+        one_thread_secs >= 12,
+        "120 kB are read at 10 kB/s, in {one_thread_secs} s"
+    );
+    assert!(
+        one_thread_secs.abs_diff(three_threads_secs) <= one_thread_secs / 4,
+        "{one_thread_secs} s and {three_threads_secs} s"
+    );
 }

@@ -174,7 +174,12 @@ fn produce(node: &mut TestNode, topic: &'static str, records: usize) {
     produce_with_header(node, topic, records, ("own", "header"));
 }
 
-fn produce_with_header(node: &mut TestNode, topic: &'static str, records: usize, header: (&str, &str)) {
+fn produce_with_header(
+    node: &mut TestNode,
+    topic: &'static str,
+    records: usize,
+    header: (&str, &str),
+) {
     let mut builder = BatchBuilder::new(Codec::NONE);
     for number in 0..records {
         let value = format!("value {number}");
@@ -413,7 +418,8 @@ fn the_next_member_waits_until_the_deliveries_of_the_last_one_are_stored() {
     produce(&mut node, "t", 1);
     let [mut a, mut b] = ["a", "b"].map(|id| Member::connect(&mut node, id, topic));
     assert_eq!(a.fetch(&mut node, &[], 5), [(0, 0, 1)]);
-    let Some(Action::Deferred(disconnect_task)) = node.parts.broker.shares.on_disconnect(a.connection)
+    let Some(Action::Deferred(disconnect_task)) =
+        node.parts.broker.shares.on_disconnect(a.connection)
     else {
         panic!("the member has no session");
     };
@@ -492,7 +498,10 @@ fn the_backlog_is_reported_with_and_without_members() {
     produce(&mut node, "t", 6);
     produce(&mut node, "t", 4);
     let no_records = (0, -1);
-    assert_eq!(backlog(&mut node, "t"), [(10, 0), no_records, no_records, no_records]);
+    assert_eq!(
+        backlog(&mut node, "t"),
+        [(10, 0), no_records, no_records, no_records]
+    );
     let mut member = Member::connect(&mut node, "a", topic);
     assert_eq!(member.fetch(&mut node, &[], 5), [(0, 5, 1)]);
     for (offset, ack_type) in [(0, ACCEPT), (1, REJECT), (2, RELEASE), (3, REJECT)] {
@@ -502,7 +511,10 @@ fn the_backlog_is_reported_with_and_without_members() {
     assert_eq!(backlog(&mut node, "t"), in_progress);
     node.disconnect(member.connection);
     // A departed member's records are available immediately. The released one keeps its delay.
-    assert_eq!(backlog(&mut node, "t"), [(6, 4), no_records, (1, 2), (2, 1)]);
+    assert_eq!(
+        backlog(&mut node, "t"),
+        [(6, 4), no_records, (1, 2), (2, 1)]
+    );
 }
 
 #[test]

@@ -193,7 +193,10 @@ group.streams.max.size=2
     );
     assert!(statuses(&first).contains(&MISSING_CLIENT_TAGS), "{first:?}");
     let second = heartbeat_as(&mut node, "n", 0, "in");
-    assert_eq!(heartbeat_as(&mut node, "o", 0, "in").error_code, GROUP_MAX_SIZE_REACHED);
+    assert_eq!(
+        heartbeat_as(&mut node, "o", 0, "in").error_code,
+        GROUP_MAX_SIZE_REACHED
+    );
     node.advance_ms(2000);
     // Each stateful task is active on one member and has a standby on the other.
     let (mut standbys, mut epochs) = (0, [first.member_epoch, second.member_epoch]);
@@ -227,7 +230,10 @@ group.streams.max.size=2
         (intervals, response.acceptable_recovery_lag),
         ([7000, 30_000], 78)
     );
-    assert!(!statuses(&response).contains(&MISSING_CLIENT_TAGS), "{response:?}");
+    assert!(
+        !statuses(&response).contains(&MISSING_CLIENT_TAGS),
+        "{response:?}"
+    );
 }
 
 #[test]
@@ -235,7 +241,10 @@ fn a_silent_member_frees_its_slot_after_the_session_timeout() {
     let (mut node, _) = start("group.streams.session.timeout.ms=50000\ngroup.streams.max.size=1\n");
     assert_eq!(heartbeat(&mut node, 0, "in").error_code, 0);
     node.advance_ms(49_000);
-    assert_eq!(heartbeat_as(&mut node, "n", 0, "in").error_code, GROUP_MAX_SIZE_REACHED);
+    assert_eq!(
+        heartbeat_as(&mut node, "n", 0, "in").error_code,
+        GROUP_MAX_SIZE_REACHED
+    );
     node.advance_ms(2000);
     assert_eq!(
         configure_group(&mut node, "streams.session.timeout.ms", "46000"),
@@ -243,7 +252,10 @@ fn a_silent_member_frees_its_slot_after_the_session_timeout() {
     );
     assert_eq!(heartbeat_as(&mut node, "n", 0, "in").error_code, 0);
     node.advance_ms(45_000);
-    assert_eq!(heartbeat(&mut node, 0, "in").error_code, GROUP_MAX_SIZE_REACHED);
+    assert_eq!(
+        heartbeat(&mut node, 0, "in").error_code,
+        GROUP_MAX_SIZE_REACHED
+    );
     node.advance_ms(2000);
     assert_eq!(heartbeat(&mut node, 0, "in").error_code, 0);
 }
@@ -260,15 +272,24 @@ fn assignments_are_delayed_as_the_group_configs_specify() {
     let first = heartbeat(&mut node, 0, "in");
     node.advance_ms(3000);
     let delayed = heartbeat(&mut node, first.member_epoch, "in");
-    assert!(statuses(&delayed).contains(&ASSIGNMENT_DELAYED), "{delayed:?}");
+    assert!(
+        statuses(&delayed).contains(&ASSIGNMENT_DELAYED),
+        "{delayed:?}"
+    );
     node.advance_ms(2000);
     let assigned = heartbeat(&mut node, delayed.member_epoch, "in");
     assert!(assigned.active_tasks.is_some_and(|tasks| !tasks.is_empty()));
     let second = heartbeat_as(&mut node, "n", 0, "in");
-    assert!(statuses(&second).contains(&ASSIGNMENT_DELAYED), "{second:?}");
+    assert!(
+        statuses(&second).contains(&ASSIGNMENT_DELAYED),
+        "{second:?}"
+    );
     node.advance_ms(9000);
     let second = heartbeat_as(&mut node, "n", second.member_epoch, "in");
-    assert!(!statuses(&second).contains(&ASSIGNMENT_DELAYED), "{second:?}");
+    assert!(
+        !statuses(&second).contains(&ASSIGNMENT_DELAYED),
+        "{second:?}"
+    );
 }
 
 #[test]

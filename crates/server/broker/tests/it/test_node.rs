@@ -17,7 +17,7 @@ use milena_broker::requests::{
 };
 use milena_broker::start::{HostInfo, Parts, start};
 use milena_config::{NodeConfig, Properties};
-use milena_connection::{Frame, IncomingRequest, FramePart, call};
+use milena_connection::{Frame, FramePart, IncomingRequest, call};
 use milena_disk::{Disk, OsDisk};
 use milena_node_dirs::format::{FormatRequest, format};
 use milena_protocol::{ApiKey, Request, Str, Writer};

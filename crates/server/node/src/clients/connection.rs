@@ -14,7 +14,9 @@ use milena_broker::monitoring::RequestKind;
 use milena_broker::requests::{ClientConnection, Reply, is_served_on_listener};
 use milena_broker::settings::ListenerKind;
 use milena_config::keys;
-use milena_connection::{Connection, ExpectedFrame, Frame, IncomingRequest, NextConnectionStep, ProtocolError};
+use milena_connection::{
+    Connection, ExpectedFrame, Frame, IncomingRequest, NextConnectionStep, ProtocolError,
+};
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 use tokio::net::tcp::{ReadHalf, WriteHalf};
@@ -24,7 +26,7 @@ use tracing::{debug, warn};
 
 use crate::clients::request_times::RequestTimes;
 use crate::clients::transmit::{SendQueue, WriteOutcome};
-use crate::connections::memory::{RequestMemory, MemoryReservation};
+use crate::connections::memory::{MemoryReservation, RequestMemory};
 use crate::connections::{SequencedReply, Traffic};
 use crate::context::NodeContext;
 use crate::context::offload::OffloadedWork;
@@ -153,7 +155,9 @@ impl ConnectionTask {
             .peer
             .login_deadline
             .map(|deadline| deadline - Instant::now());
-        let mut idle_timer = pin!(sleep(login_timeout.or(idle_timeout).unwrap_or(INFINITE_TIMEOUT)));
+        let mut idle_timer = pin!(sleep(
+            login_timeout.or(idle_timeout).unwrap_or(INFINITE_TIMEOUT)
+        ));
         loop {
             self.execute_requests().await;
             self.execute_pipelined(&mut reader).await?;
@@ -167,7 +171,9 @@ impl ConnectionTask {
                     NextConnectionStep::Wait => {}
                 }
             }
-            let bytes_to_reserve = self.memory_reservation.bytes_to_reserve(&self.connection.input);
+            let bytes_to_reserve = self
+                .memory_reservation
+                .bytes_to_reserve(&self.connection.input);
             let mute_time = self.remaining_mute_time();
             tokio::select! {
                 biased;
@@ -207,8 +213,11 @@ impl ConnectionTask {
     async fn execute_pipelined(&mut self, reader: &mut ReadHalf<'_>) -> io::Result<()> {
         for _ in 0..PIPELINED_READS_MAX {
             let input = &self.connection.input;
-            let is_small = (input.next_frame_length()).is_some_and(|bytes| bytes <= PIPELINED_BYTES_MAX);
-            if !is_small || self.memory_reservation.bytes_to_reserve(input) > 0 || !self.connection.accepts_input()
+            let is_small =
+                (input.next_frame_length()).is_some_and(|bytes| bytes <= PIPELINED_BYTES_MAX);
+            if !is_small
+                || self.memory_reservation.bytes_to_reserve(input) > 0
+                || !self.connection.accepts_input()
             {
                 break;
             }
@@ -263,7 +272,9 @@ impl ConnectionTask {
     fn time_until_next_check(&mut self, idle_timeout: Option<Duration>) -> Duration {
         // The deadline applies only to the first login, not to a re-authentication in progress.
         if self.peer.login_deadline.take().is_none() || !self.is_login_pending {
-            return idle_timeout.map_or(INFINITE_TIMEOUT, |idle_timeout| self.remaining_idle_time(idle_timeout));
+            return idle_timeout.map_or(INFINITE_TIMEOUT, |idle_timeout| {
+                self.remaining_idle_time(idle_timeout)
+            });
         }
         let (peer, listener) = (self.peer.address, self.peer.client.listener);
         if let Some(count) = self.node.client_error_count_to_log(peer.ip()) {
@@ -369,7 +380,9 @@ impl ConnectionTask {
         self.peer.traffic.last_request.set(now.mono);
         self.peer.traffic.requests.add(1);
         let (counts, id) = (&self.node.broker.view.counts, self.peer.client.connection.0);
-        let is_timed = self.request_times.on_request_start(&counts.requests, &incoming, id, now.mono);
+        let is_timed =
+            self.request_times
+                .on_request_start(&counts.requests, &incoming, id, now.mono);
         let caller = self.node.broker.caller(&self.peer.client, &incoming, now);
         let connection = &mut self.connection;
         if let Some(queue) = self.node.broker.waiting.offload_queue(&caller, &incoming) {
@@ -378,7 +391,9 @@ impl ConnectionTask {
                 .node
                 .offload(queue, OffloadedWork::Request(Box::new((caller, incoming))));
         }
-        let reply = self.node.handle_request(&caller, incoming, &mut self.outbox);
+        let reply = self
+            .node
+            .handle_request(&caller, incoming, &mut self.outbox);
         connection.set_reply(sequence, reply);
         self.node
             .deliver_inline(&mut self.outbox, self.peer.client.connection, connection);
@@ -386,7 +401,8 @@ impl ConnectionTask {
             let kind = RequestKind::new(caller.to.api, self.outbox.is_follower_fetch);
             let has_response = connection.has_response(sequence);
             let now = self.node.clock.now().mono;
-            self.request_times.on_executed(sequence, kind, has_response, now);
+            self.request_times
+                .on_executed(sequence, kind, has_response, now);
         }
         self.record_login_outcome();
     }

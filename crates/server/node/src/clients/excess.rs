@@ -25,7 +25,10 @@ pub async fn close_excess_connections(node: Arc<NodeContext>) {
         let allowed = max_connections.max(0) as usize;
         // Admission still counts the connections closed last time, until their tasks exit.
         let open_over_limit = node.connections.count().saturating_sub(allowed);
-        let excess = node.admission.excess_connections(allowed).min(open_over_limit);
+        let excess = node
+            .admission
+            .excess_connections(allowed)
+            .min(open_over_limit);
         let closed = match excess {
             0 => 0,
             _ => node.connections.close_longest_idle(excess, |listener| {

@@ -16,7 +16,9 @@ use tracing::{debug, warn};
 use crate::clients::connection::{ClientPeer, serve};
 use crate::clients::excess::is_protected_listener;
 use crate::connections::ConnectionHandles;
-use crate::connections::admission::{AdmissionError, Limits, ConnectionPermit, override_host_names};
+use crate::connections::admission::{
+    AdmissionError, ConnectionPermit, Limits, override_host_names,
+};
 use crate::connections::connection_rates::RateLimits;
 use crate::context::NodeContext;
 use crate::os::socket::SocketOptions;
@@ -71,14 +73,21 @@ pub async fn accept(sockets: Sockets, index: usize, node: Arc<NodeContext>) {
     }
 }
 
-async fn start_connection(stream: TcpStream, address: SocketAddr, listener: usize, node: &Arc<NodeContext>) {
+async fn start_connection(
+    stream: TcpStream,
+    address: SocketAddr,
+    listener: usize,
+    node: &Arc<NodeContext>,
+) {
     let permit = match node.broker.view.listener_kind(listener) {
         ListenerKind::Controller => admit_on_controller_listener(address, listener, node).await,
         ListenerKind::Broker => admit_on_broker_listener(address, listener, node).await,
     };
     let permit = match permit {
         Ok(permit) => permit,
-        Err(AdmissionError::RateExceeded(delay)) => return reject_after_delay(delay, stream, address, node),
+        Err(AdmissionError::RateExceeded(delay)) => {
+            return reject_after_delay(delay, stream, address, node);
+        }
         Err(AdmissionError::TooManyOpenFiles) => {
             return log_accept_error(
                 node,
@@ -228,7 +237,8 @@ async fn admit_on_broker_listener(
     let admit = || {
         let layers = node.broker.view.layers();
         let config = layers.current();
-        node.host_names.resolve_in_background(override_host_names(config));
+        node.host_names
+            .resolve_in_background(override_host_names(config));
         let limits =
             Limits::from_config(config, &node.host_names, address.ip(), name, is_protected);
         node.admission.admit(address.ip(), listener, &limits)

@@ -96,7 +96,11 @@ impl RequestTimes {
     }
 
     /// Records that the responses before sequence `end_sequence` have been sent.
-    pub fn on_sent(&mut self, end_sequence: u64, clock: &Clock) -> Vec<(RequestTimer, RequestTimings)> {
+    pub fn on_sent(
+        &mut self,
+        end_sequence: u64,
+        clock: &Clock,
+    ) -> Vec<(RequestTimer, RequestTimings)> {
         let is_sent = |(sequence, _): &(u64, RequestTimer)| *sequence < end_sequence;
         if !self.timers.front().is_some_and(is_sent) {
             return Vec::new();

@@ -149,7 +149,9 @@ impl SendQueue {
         for (index, part) in self.parts.iter().enumerate() {
             let mut length = part.len().min(buffer.len() - filled);
             match part {
-                FramePart::Bytes(bytes) => buffer[filled..][..length].copy_from_slice(&bytes[..length]),
+                FramePart::Bytes(bytes) => {
+                    buffer[filled..][..length].copy_from_slice(&bytes[..length])
+                }
                 FramePart::Slice(slice) => {
                     if index == 0 {
                         length = length.min(self.cached_bytes);

@@ -133,7 +133,11 @@ impl ConnectionAdmission {
 
     /// Admits a connection on a controller listener. Only the file limit and the listener's own limit apply, so clients
     /// cannot lock out other nodes.
-    pub fn admit_on_controller_listener(&self, listener: usize, max: usize) -> Result<ConnectionPermit, AdmissionError> {
+    pub fn admit_on_controller_listener(
+        &self,
+        listener: usize,
+        max: usize,
+    ) -> Result<ConnectionPermit, AdmissionError> {
         let mut counts = self.counts();
         if self.is_out_of_files(&counts, true) {
             return Err(AdmissionError::TooManyOpenFiles);
@@ -150,7 +154,8 @@ impl ConnectionAdmission {
     /// Counts a refused connection that stays open briefly. Returns `None` if it must be closed now.
     pub fn track_rejected(&self) -> Option<ConnectionPermit> {
         let mut counts = self.counts();
-        let has_capacity = counts.rejected < REJECTED_CONNECTIONS_MAX && !self.is_out_of_files(&counts, false);
+        let has_capacity =
+            counts.rejected < REJECTED_CONNECTIONS_MAX && !self.is_out_of_files(&counts, false);
         counts.rejected += usize::from(has_capacity);
         has_capacity.then(|| self.new_permit(PermitKind::Rejected))
     }
@@ -241,9 +246,15 @@ mod tests {
         let first = admission.admit(client, 0, &limits(Some(3)));
         let second = admission.admit(client, 0, &limits(Some(3)));
         let rejection = |address, total| admission.admit(address, 0, &limits(total)).err();
-        assert_eq!(rejection(client, Some(3)), Some(AdmissionError::TooManyFromIp));
+        assert_eq!(
+            rejection(client, Some(3)),
+            Some(AdmissionError::TooManyFromIp)
+        );
         let third = admission.admit(other, 0, &limits(Some(3)));
-        assert_eq!(rejection(other, Some(3)), Some(AdmissionError::TooManyConnections));
+        assert_eq!(
+            rejection(other, Some(3)),
+            Some(AdmissionError::TooManyConnections)
+        );
         assert_eq!(rejection(other, None), None, "a protected listener");
         let fourth = admission.admit(other, 0, &limits(None));
         let last = IpAddr::from([127, 0, 0, 3]);

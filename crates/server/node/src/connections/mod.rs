@@ -105,12 +105,19 @@ impl Connections {
     /// Records a failed TLS handshake.
     pub fn record_failed_handshake(&self, listener: usize) {
         let mut table = write_lock(self.tables.get(0));
-        table.closed_traffic.entry(listener).or_default().failed_logins += 1;
+        table
+            .closed_traffic
+            .entry(listener)
+            .or_default()
+            .failed_logins += 1;
     }
 
     /// The number of connections that have not been asked to close.
     pub fn count(&self) -> usize {
-        self.tables.iter().map(|table| read_lock(table).open.len()).sum()
+        self.tables
+            .iter()
+            .map(|table| read_lock(table).open.len())
+            .sum()
     }
 
     pub fn contains(&self, id: ConnectionId) -> bool {
@@ -122,7 +129,11 @@ impl Connections {
     }
 
     /// Closes up to `count` connections of these listeners, longest idle first.
-    pub fn close_longest_idle(&self, count: usize, is_eligible_listener: impl Fn(usize) -> bool) -> usize {
+    pub fn close_longest_idle(
+        &self,
+        count: usize,
+        is_eligible_listener: impl Fn(usize) -> bool,
+    ) -> usize {
         let mut longest_idle = Vec::new();
         for table in self.tables.iter().map(read_lock) {
             let open = table.open.iter();

@@ -121,7 +121,12 @@ pub struct NodeContext {
 }
 
 impl NodeContext {
-    pub fn new(broker: Broker, process: ProcessResources, limits: Limits, senders: Senders) -> Arc<NodeContext> {
+    pub fn new(
+        broker: Broker,
+        process: ProcessResources,
+        limits: Limits,
+        senders: Senders,
+    ) -> Arc<NodeContext> {
         let ProcessResources {
             clock,
             files,
@@ -175,7 +180,9 @@ impl NodeContext {
         let (view, is_unfenced) = (&self.broker.view, self.is_unfenced());
         self.certificates
             .reload(view.layers().current(), now_seconds, is_unfenced);
-        view.counts.certificates.set(self.certificates.presented_certificates());
+        view.counts
+            .certificates
+            .set(self.certificates.presented_certificates());
     }
 
     pub fn close_connection(&self, client: &ClientConnection) {
@@ -218,7 +225,8 @@ impl NodeContext {
     ) {
         let mailboxes = &self.senders.mailboxes;
         let mut respond = |out: &mut Outbox| {
-            let is_for_caller = |(reply_to, _): &mut (ReplyTo, Reply)| reply_to.connection == caller;
+            let is_for_caller =
+                |(reply_to, _): &mut (ReplyTo, Reply)| reply_to.connection == caller;
             for (reply_to, reply) in out.replies.extract_if(.., is_for_caller) {
                 connection.set_reply(reply_to.sequence, reply);
             }
@@ -230,7 +238,8 @@ impl NodeContext {
             for action in std::mem::take(&mut out.actions) {
                 match action {
                     Action::Deferred(work)
-                        if appends < INLINE_APPENDS_MAX && !self.broker.partitions.would_block(&*work) =>
+                        if appends < INLINE_APPENDS_MAX
+                            && !self.broker.partitions.would_block(&*work) =>
                     {
                         appends += 1;
                         work.execute(self.clock.now(), out);
@@ -245,7 +254,12 @@ impl NodeContext {
     }
 
     /// Executes one request, and times it if its client has a request quota.
-    pub fn handle_request(&self, caller: &Caller, incoming: IncomingRequest, out: &mut Outbox) -> Reply {
+    pub fn handle_request(
+        &self,
+        caller: &Caller,
+        incoming: IncomingRequest,
+        out: &mut Outbox,
+    ) -> Reply {
         let quotas = &self.broker.view.quotas;
         let Some(quota) = quotas.time_quota(caller, &incoming) else {
             return self.execute_request(caller, incoming, out);
@@ -258,7 +272,12 @@ impl NodeContext {
     }
 
     /// Executes one request. If that panics, the connection is closed after the responses to earlier requests.
-    fn execute_request(&self, caller: &Caller, incoming: IncomingRequest, out: &mut Outbox) -> Reply {
+    fn execute_request(
+        &self,
+        caller: &Caller,
+        incoming: IncomingRequest,
+        out: &mut Outbox,
+    ) -> Reply {
         let (api, version) = (caller.to.api, caller.version());
         let handle = || milena_broker::requests::handle(&self.broker, caller, incoming, out);
         let reply = catch_unwind(AssertUnwindSafe(handle))
@@ -279,12 +298,14 @@ impl NodeContext {
     /// If a rejected client should be logged now, returns the number of rejections since the last line about its
     /// address.
     pub fn client_error_count_to_log(&self, address: IpAddr) -> Option<u64> {
-        self.client_error_log_limit.count(address, self.clock.now().mono)
+        self.client_error_log_limit
+            .count(address, self.clock.now().mono)
     }
 
     /// Delivers a reply to its connection.
     pub fn send_reply(&self, reply_to: ReplyTo, reply: Reply) {
-        self.connections.send_replies([(reply_to, reply)].into_iter());
+        self.connections
+            .send_replies([(reply_to, reply)].into_iter());
     }
 
     /// Sends an event to a mailbox. It is dropped if the mailbox has exited during shutdown.
@@ -300,7 +321,9 @@ impl NodeContext {
             Action::OffloadedReply(response) => {
                 self.offload(OffloadQueue::Large, OffloadedWork::OffloadedReply(response))
             }
-            Action::Call(call) => ignore_send_error(senders.call_sender_for(call.channel).send(Some(*call))),
+            Action::Call(call) => {
+                ignore_send_error(senders.call_sender_for(call.channel).send(Some(*call)))
+            }
             Action::Remote(task) => self.run_remote_storage_task(task),
             Action::WaiterDeadline => ignore_send_error(senders.expiration_wakeups.send(true)),
             Action::BrokerEpoch(epoch) => self.broker.view.set_broker_epoch(epoch),
@@ -310,7 +333,9 @@ impl NodeContext {
                 self.unfenced.send_replace(true);
                 ignore_send_error(senders.node_events.send(NodeEvent::Ready));
             }
-            Action::ShutdownApproved => ignore_send_error(senders.node_events.send(NodeEvent::ShutdownApproved)),
+            Action::ShutdownApproved => {
+                ignore_send_error(senders.node_events.send(NodeEvent::ShutdownApproved))
+            }
             Action::Halt(reason) => {
                 tracing::error!("the node stops: {reason}");
                 ignore_send_error(senders.node_events.send(NodeEvent::Halt));
@@ -415,7 +440,9 @@ impl PeerContext for NodeContext {
     }
 
     fn login(&self, host: &str, channel: PeerChannel) -> Option<Box<dyn Login>> {
-        self.broker.view.login_for_peer(host, channel, self.clock.now())
+        self.broker
+            .view
+            .login_for_peer(host, channel, self.clock.now())
     }
 
     fn clock(&self) -> Clock {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Condvar, Mutex, MutexGuard};
 use std::time::Duration;
 
-use milena_broker::requests::{Caller, Deferred, OffloadedReply, OffloadQueue};
+use milena_broker::requests::{Caller, Deferred, OffloadQueue, OffloadedReply};
 use milena_connection::IncomingRequest;
 
 /// An idle thread exits after this time.
@@ -48,9 +48,9 @@ impl OffloadThreads {
                 .get(&queue_id)
                 .is_none_or(|queue| queue.work.is_empty())
         };
-        let wait_result = self
-            .has_work
-            .wait_timeout_while(self.queues(), IDLE_THREAD_TIMEOUT, is_empty);
+        let wait_result =
+            self.has_work
+                .wait_timeout_while(self.queues(), IDLE_THREAD_TIMEOUT, is_empty);
         let (mut queues, _) = wait_result.expect("no panic while held");
         let queue = queues.get_mut(&queue_id)?;
         let next = queue.work.pop_front();

@@ -47,7 +47,11 @@ pub fn start(node: &Arc<NodeContext>) -> Option<Server> {
     }
 }
 
-fn start_at(listener: &str, config: &NodeConfig, node: &Arc<NodeContext>) -> Result<Server, String> {
+fn start_at(
+    listener: &str,
+    config: &NodeConfig,
+    node: &Arc<NodeContext>,
+) -> Result<Server, String> {
     let address: Address = listener.parse()?;
     let mut options = Options::named("metrics");
     options.hosts = allowed_hosts(&address, node);

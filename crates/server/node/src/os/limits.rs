@@ -73,13 +73,18 @@ mod tests {
     fn file_budgets_stay_within_the_limit() {
         for limit in [64, 100, 300, 1024, 20_000, 1 << 20, u64::MAX] {
             let files = OpenFileBudget::from_limit(Some(limit));
-            let allocated = files.logs.checked_add(files.connections + 2 * files.inter_node_connections);
+            let allocated = files
+                .logs
+                .checked_add(files.connections + 2 * files.inter_node_connections);
             assert!(
                 allocated.is_some_and(|total| total as u64 <= limit),
                 "{files:?}"
             );
         }
         let small = OpenFileBudget::from_limit(Some(300));
-        assert_eq!((small.logs, small.connections, small.inter_node_connections), (59, 177, 32));
+        assert_eq!(
+            (small.logs, small.connections, small.inter_node_connections),
+            (59, 177, 32)
+        );
     }
 }

@@ -29,7 +29,8 @@ pub struct SocketOptions {
 
 impl SocketOptions {
     pub fn from_config(config: &NodeConfig) -> SocketOptions {
-        let non_default_value = |key: BrokerKey<i32>| (!config.has_default(key)).then(|| config.get(key));
+        let non_default_value =
+            |key: BrokerKey<i32>| (!config.has_default(key)).then(|| config.get(key));
         let bytes = |key| non_default_value(key).and_then(|value| usize::try_from(value).ok());
         SocketOptions {
             backlog: non_default_value(keys::SOCKET_LISTEN_BACKLOG_SIZE),

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
 use milena_broker::peers::{CallError, PeerCall, ReturnAddress};
-use milena_connection::{Action, Closed, Link, LoginStep, BlockingLoginWork};
+use milena_connection::{Action, BlockingLoginWork, Closed, Link, LoginStep};
 use milena_tls::ClientTls;
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
@@ -17,7 +17,7 @@ use tokio::sync::oneshot;
 use tokio_rustls::TlsConnector;
 use tracing::{debug, info};
 
-use super::context::{CallSender, LinkEvent, PeerContext, LinkTarget};
+use super::context::{CallSender, LinkEvent, LinkTarget, PeerContext};
 use crate::os::clock::{Clock, sleep_until};
 use crate::os::thread::try_spawn;
 use crate::tls::TlsSession;
@@ -101,12 +101,14 @@ impl LinkTask {
                 Action::Connect => self.connect(),
                 Action::Opened(_) => {
                     (self.has_logged_status, self.is_open) = (true, true);
-                    self.context.record_link_event(self.target.2, LinkEvent::Opened);
+                    self.context
+                        .record_link_event(self.target.2, LinkEvent::Opened);
                 }
                 Action::RunLoginStep(work) => self.spawn_login_step(work),
                 Action::Response(requester, result) => {
                     if result.is_ok() {
-                        self.context.record_link_event(self.target.2, LinkEvent::Response);
+                        self.context
+                            .record_link_event(self.target.2, LinkEvent::Response);
                     }
                     self.context.on_response(requester.into_response(result));
                 }
@@ -133,8 +135,8 @@ impl LinkTask {
             };
             let name = ClientTls::server_name(&host).map_err(io::Error::other)?;
             let tls_stream = TlsConnector::from(tls.config()).connect(name, stream).await;
-            let tls_stream =
-                tls_stream.map_err(|error| io::Error::new(error.kind(), describe_handshake_error(&error)))?;
+            let tls_stream = tls_stream
+                .map_err(|error| io::Error::new(error.kind(), describe_handshake_error(&error)))?;
             let (stream, session) = tls_stream.into_inner();
             Ok((stream, Some(Box::new(TlsSession::new(session.into())))))
         }));
@@ -151,7 +153,8 @@ impl LinkTask {
         self.record_transferred_bytes();
         (self.socket, self.pending_login_step) = (Socket::None, None);
         if std::mem::take(&mut self.is_open) {
-            self.context.record_link_event(self.target.2, LinkEvent::Closed);
+            self.context
+                .record_link_event(self.target.2, LinkEvent::Closed);
         }
     }
 

@@ -200,7 +200,11 @@ mod tests {
         ))
     }
 
-    fn send<M: milena_protocol::Message>(stream: &mut TcpStream, header: (ApiKey, i16, i32), body: &M) {
+    fn send<M: milena_protocol::Message>(
+        stream: &mut TcpStream,
+        header: (ApiKey, i16, i32),
+        body: &M,
+    ) {
         let frame = Frame::response(header.0, header.1, header.2, body, Vec::new()).unwrap();
         for part in frame.parts {
             let milena_connection::FramePart::Bytes(bytes) = part else {
@@ -248,7 +252,10 @@ mod tests {
         }
         for (call_id, code) in [(11, 0), (12, 1)] {
             let (actual_call_id, response) = channel.next_response();
-            assert_eq!((actual_call_id, response.unwrap().error_code), (call_id, code));
+            assert_eq!(
+                (actual_call_id, response.unwrap().error_code),
+                (call_id, code)
+            );
         }
     }
 

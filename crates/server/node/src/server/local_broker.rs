@@ -19,7 +19,9 @@ impl fmt::Debug for InProcessBroker {
 impl LocalBroker for InProcessBroker {
     fn sign_claim(&self, client: &ForwardedClient) -> Bytes {
         let (settings, now) = (&self.0.broker.view.settings, self.0.clock.now());
-        settings.forwarding_key.sign(settings.node, client, now.wall)
+        settings
+            .forwarding_key
+            .sign(settings.node, client, now.wall)
     }
 
     fn mechanism_for(&self, listener: &str, user: &str, password: &str) -> Option<&'static str> {

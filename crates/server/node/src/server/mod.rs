@@ -103,7 +103,14 @@ pub fn run_with(
     let seed = limits::seed().map_err(ServerError::Random)?;
     let mut out = Outbox::default();
     let disk = Arc::new(OsDisk);
-    let parts = start(config.clone(), &host_info, disk, seed, clock.now(), &mut out)?;
+    let parts = start(
+        config.clone(),
+        &host_info,
+        disk,
+        seed,
+        clock.now(),
+        &mut out,
+    )?;
     for refresher in parts.broker.view.refreshers() {
         milena_http_client::refresh::check(&*refresher)?;
     }
@@ -154,7 +161,9 @@ fn bind(
         listener::bind(&endpoint.host, endpoint.port, options).map_err(|error| {
             let (host, port) = (&endpoint.host, endpoint.port);
             let is_in_use = error.kind() == std::io::ErrorKind::AddrInUse;
-            let advice = membership.filter(|_| is_in_use).map(|it| it.port_conflict_advice(port));
+            let advice = membership
+                .filter(|_| is_in_use)
+                .map(|it| it.port_conflict_advice(port));
             ServerError::Bind {
                 listener: endpoint.listener.clone(),
                 host: host.clone(),
@@ -213,7 +222,10 @@ impl Node {
             requeued_calls: context.senders.calls.clone(),
             node_events: event_receiver,
             mailboxes,
-            expiration_thread: threads::spawn_expiration_thread(context.clone(), expiration_wakeups),
+            expiration_thread: threads::spawn_expiration_thread(
+                context.clone(),
+                expiration_wakeups,
+            ),
             last_mailboxes: stages.last.start(&context).map_err(ServerError::Threads)?,
             calls: Some(call_receiver),
             controlled_shutdown: config.get(keys::CONTROLLED_SHUTDOWN_ENABLE),
@@ -318,7 +330,13 @@ impl Node {
                 .collect(),
             bound_listeners: listeners
                 .iter()
-                .map(|listener| (listener.name.clone(), listener.bind_host.clone(), listener.bind_port))
+                .map(|listener| {
+                    (
+                        listener.name.clone(),
+                        listener.bind_host.clone(),
+                        listener.bind_port,
+                    )
+                })
                 .collect(),
             startup_time: Duration::from_nanos(self.context.clock.now().mono.0),
             broker: Arc::new(InProcessBroker(self.context.clone())),

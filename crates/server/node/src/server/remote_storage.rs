@@ -47,9 +47,15 @@ pub fn start_background_tasks(remote: &Opened, node: &Arc<NodeContext>) {
     let (storage, location) = (&remote.storage, remote.location.clone());
     let runtime = storage.runtime();
     let backup_node = node.clone();
-    start_backups(&node.broker, move |action| backup_node.dispatch_action(action));
+    start_backups(&node.broker, move |action| {
+        backup_node.dispatch_action(action)
+    });
     runtime.spawn(Box::pin(run_maintenance(storage.clone(), node.clone())));
-    runtime.spawn(Box::pin(probe_periodically(storage.clone(), node.clone(), location)));
+    runtime.spawn(Box::pin(probe_periodically(
+        storage.clone(),
+        node.clone(),
+        location,
+    )));
 }
 
 async fn run_maintenance(storage: Arc<RemoteStorage>, node: Arc<NodeContext>) {

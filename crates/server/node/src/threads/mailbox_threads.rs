@@ -57,7 +57,14 @@ impl MailboxThreads {
     {
         let (thread, wakeups) = channel();
         let name = name.to_owned();
-        let start = move |node| Ok(threads::spawn_shared_mailbox_thread(name, node, wakeups, find_mailbox));
+        let start = move |node| {
+            Ok(threads::spawn_shared_mailbox_thread(
+                name,
+                node,
+                wakeups,
+                find_mailbox,
+            ))
+        };
         self.starters.push(Box::new(start));
         SharedMailbox::new(mailbox, thread)
     }

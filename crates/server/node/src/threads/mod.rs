@@ -160,7 +160,8 @@ impl Workers for LogThreads {
     fn run(&self, parallelism: usize, count: usize, job: &(dyn Fn(usize) + Sync)) {
         let next = AtomicUsize::new(0);
         let work = || {
-            let next_index = || Some(next.fetch_add(1, Ordering::Relaxed)).filter(|index| *index < count);
+            let next_index =
+                || Some(next.fetch_add(1, Ordering::Relaxed)).filter(|index| *index < count);
             while let Some(index) = next_index() {
                 job(index);
             }
@@ -179,7 +180,11 @@ impl Workers for LogThreads {
 }
 
 /// Monitors the network threads and the log directories, checking frequently while requests are executing.
-pub fn spawn_watchdog(node: Arc<NodeContext>, network: Arc<NetworkThreads>, runtime: Handle) -> JoinHandle<()> {
+pub fn spawn_watchdog(
+    node: Arc<NodeContext>,
+    network: Arc<NetworkThreads>,
+    runtime: Handle,
+) -> JoinHandle<()> {
     spawn("watch", move || {
         let mut io_watchdog = IoWatchdog::new(node.broker.partitions.clone());
         let mut out = Outbox::default();

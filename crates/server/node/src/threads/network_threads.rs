@@ -132,7 +132,12 @@ pub async fn execute(run_requests: impl FnOnce()) {
 /// Runs `read`, which waits for a device, on another thread.
 pub async fn read_uncached(read: impl FnOnce() + Send + 'static) -> io::Result<()> {
     let permit = match current_network_threads() {
-        Some(threads) => threads.uncached_read_permits.clone().acquire_owned().await.ok(),
+        Some(threads) => threads
+            .uncached_read_permits
+            .clone()
+            .acquire_owned()
+            .await
+            .ok(),
         None => None,
     };
     let reading = spawn_blocking(move || {
@@ -336,9 +341,11 @@ impl NetworkThreads {
     /// if the node is stopping.
     pub fn sleep_between_checks(&self, duration: Duration, wakes_on_request: bool) -> bool {
         let state = self.state();
-        self.is_watchdog_asleep.store(wakes_on_request, Ordering::Relaxed);
+        self.is_watchdog_asleep
+            .store(wakes_on_request, Ordering::Relaxed);
         let keeps_sleeping = |state: &mut WatchdogState| {
-            !state.has_stopped && (!wakes_on_request || self.is_watchdog_asleep.load(Ordering::Relaxed))
+            !state.has_stopped
+                && (!wakes_on_request || self.is_watchdog_asleep.load(Ordering::Relaxed))
         };
         let woken = self
             .watchdog_wakeup
@@ -378,7 +385,11 @@ mod tests {
         mut condition: impl FnMut(ThreadStatus) -> bool,
     ) {
         let deadline = Instant::now() + TEST_TIMEOUT;
-        while !condition(network.threads.check_blocked_threads(network.runtime.handle())) {
+        while !condition(
+            network
+                .threads
+                .check_blocked_threads(network.runtime.handle()),
+        ) {
             assert!(Instant::now() < deadline, "timed out: {description}");
             std::thread::sleep(Duration::from_millis(1));
         }
@@ -430,7 +441,9 @@ mod tests {
         let network = network();
         for limit in [2 * CONCURRENCY, 1, CONCURRENCY] {
             network.threads.set_limit(limit);
-            network.threads.check_blocked_threads(network.runtime.handle());
+            network
+                .threads
+                .check_blocked_threads(network.runtime.handle());
             assert_eq!(permits(&network), limit);
         }
     }
@@ -471,9 +484,13 @@ mod tests {
                 .recv_timeout(TEST_TIMEOUT)
                 .expect("a permit is free");
         }
-        network.threads.check_blocked_threads(network.runtime.handle());
+        network
+            .threads
+            .check_blocked_threads(network.runtime.handle());
         assert_eq!(
-            network.threads.check_blocked_threads(network.runtime.handle()),
+            network
+                .threads
+                .check_blocked_threads(network.runtime.handle()),
             ThreadStatus::default()
         );
         drop(blockers);

@@ -127,8 +127,8 @@ impl ReloadState {
         let (applied, current) = (&self.applied_snapshot, &self.stores);
         let has_new_key_store = snapshot.key_store != applied.key_store;
         // A change of `ssl.client.auth` may put a trust store to use that was unreadable when it was last loaded.
-        let has_new_trust_store =
-            snapshot.trust_store != applied.trust_store || snapshot.non_store_settings != applied.non_store_settings;
+        let has_new_trust_store = snapshot.trust_store != applied.trust_store
+            || snapshot.non_store_settings != applied.non_store_settings;
         let key = if has_new_key_store {
             snapshot.load_key_store(current)
         } else {
@@ -140,7 +140,7 @@ impl ReloadState {
             Ok(current.clone())
         };
         let build_update = |stores: Result<Stores, TlsConfigError>,
-                      snapshot: TlsSnapshot|
+                            snapshot: TlsSnapshot|
          -> Result<TlsUpdate<T>, TlsConfigError> {
             let stores = stores?;
             let tls = T::build(&|key| listener.value_of(key), &stores)?;
@@ -158,13 +158,15 @@ impl ReloadState {
             .and_then(|key| Ok(key.with_trust_store_of(trust.as_ref().map_err(Clone::clone)?)));
         build_update(merged, snapshot.clone()).map_err(|reason| {
             // One bad store must not hold back the other: removing a compromised CA cannot wait for a key store.
-            let (mut with_old_key_store, mut with_old_trust_store) = (snapshot.clone(), snapshot.clone());
+            let (mut with_old_key_store, mut with_old_trust_store) =
+                (snapshot.clone(), snapshot.clone());
             with_old_key_store.key_store = applied.key_store.clone();
             with_old_trust_store.trust_store = applied.trust_store.clone();
-            let fallbacks =
-                (has_new_key_store && has_new_trust_store).then_some([(trust, with_old_key_store), (key, with_old_trust_store)]);
+            let fallbacks = (has_new_key_store && has_new_trust_store)
+                .then_some([(trust, with_old_key_store), (key, with_old_trust_store)]);
             let mut fallbacks = fallbacks.into_iter().flatten();
-            let partial = fallbacks.find_map(|(stores, snapshot)| build_update(stores, snapshot).ok());
+            let partial =
+                fallbacks.find_map(|(stores, snapshot)| build_update(stores, snapshot).ok());
             ReloadFailure {
                 reason,
                 partial_update: partial.map(Box::new),
@@ -258,7 +260,10 @@ impl<T: TlsConfig> ReloadableTls<T> {
         if snapshot == state.applied_snapshot {
             return Ok(());
         }
-        let Err(ReloadFailure { reason, partial_update: partial }) = state.prepare_update::<T>(&listener, &snapshot, true)
+        let Err(ReloadFailure {
+            reason,
+            partial_update: partial,
+        }) = state.prepare_update::<T>(&listener, &snapshot, true)
         else {
             // Setting a location to its current value requests a reload, so the next poll must not be skipped.
             state.failed_snapshot = None;
@@ -290,7 +295,10 @@ impl<T: TlsConfig> ReloadableTls<T> {
         if polls <= POLLS_BEFORE_WARNING || polls.is_multiple_of(POLLS_BETWEEN_RETRIES) {
             match state.prepare_update(&listener, &snapshot, is_serving) {
                 Ok(update) => return self.apply(update, &mut state, should_log),
-                Err(ReloadFailure { reason, partial_update: partial }) => {
+                Err(ReloadFailure {
+                    reason,
+                    partial_update: partial,
+                }) => {
                     if let Some(update) = partial {
                         self.apply(*update, &mut state, should_log);
                     }
@@ -331,7 +339,11 @@ impl<T: TlsConfig> ReloadableTls<T> {
     fn warn_of_expiry(&self, now_seconds: i64) {
         let tls = self.active.load();
         let mut state = self.state();
-        let ReloadState { stores, logged_warnings: warned, .. } = &mut *state;
+        let ReloadState {
+            stores,
+            logged_warnings: warned,
+            ..
+        } = &mut *state;
         let authorities = stores
             .authorities()
             .iter()
@@ -344,7 +356,8 @@ impl<T: TlsConfig> ReloadableTls<T> {
                 ..
             } = certificate;
             let due_days = due_warning_days(expires_at - now_seconds);
-            let due_days = due_days.filter(|days| warned.insert((*days, subject.clone(), *expires_at)));
+            let due_days =
+                due_days.filter(|days| warned.insert((*days, subject.clone(), *expires_at)));
             let (listener, subject) = (&self.listener, subject.escape_debug());
             match due_days {
                 None => {}
@@ -490,7 +503,11 @@ impl Certificates {
     /// Checks a dynamic configuration change for the listeners that it affects. A change that sets the current values
     /// again affects none: it requests a reload, so all files are checked.
     pub fn validate_change(&self, config: &NodeConfig) -> Result<(), TlsConfigError> {
-        let clients = || self.broker_client_tls.iter().chain(&self.controller_client_tls);
+        let clients = || {
+            self.broker_client_tls
+                .iter()
+                .chain(&self.controller_client_tls)
+        };
         let is_reload = !self.server_configs().any(|tls| tls.is_affected_by(config))
             && !clients().any(|tls| tls.is_affected_by(config));
         let mut servers = self
@@ -506,7 +523,11 @@ impl Certificates {
             tls.reload(config, true, is_serving);
             tls.warn_of_expiry(now_seconds);
         }
-        for tls in self.broker_client_tls.iter().chain(&self.controller_client_tls) {
+        for tls in self
+            .broker_client_tls
+            .iter()
+            .chain(&self.controller_client_tls)
+        {
             // If this node has a listener with this name, that listener has already logged the change.
             let should_log = !self.has_listener(&tls.listener);
             tls.reload(config, should_log, is_serving);
@@ -584,7 +605,8 @@ mod tests {
     fn a_failed_reload_is_retried_periodically_and_on_request() {
         let initial = config("none");
         let references = Arc::new(ProviderReferences::new(Properties::default(), &initial));
-        let current = ReloadableTls::<FlakyTlsConfig>::new(&initial, &references, "SSL").expect("it builds");
+        let current =
+            ReloadableTls::<FlakyTlsConfig>::new(&initial, &references, "SSL").expect("it builds");
         let poll = |config: &NodeConfig, count| {
             (0..count).for_each(|_| current.reload(config, false, true))
         };
@@ -596,7 +618,14 @@ mod tests {
             if is_requested {
                 assert_eq!(current.validate_change(&config), Ok(()));
             }
-            poll(&config, if is_requested { 1 } else { POLLS_BETWEEN_RETRIES });
+            poll(
+                &config,
+                if is_requested {
+                    1
+                } else {
+                    POLLS_BETWEEN_RETRIES
+                },
+            );
             assert!(!current.is_affected_by(&config));
         }
     }

@@ -62,13 +62,18 @@ pub async fn accept(
 
 type HandshakeFailure = (Option<TcpStream>, HandshakeError);
 
-async fn handshake(stream: TcpStream, tls: &ServerTls, has_sasl: bool) -> Result<AcceptedConnection, HandshakeFailure> {
+async fn handshake(
+    stream: TcpStream,
+    tls: &ServerTls,
+    has_sasl: bool,
+) -> Result<AcceptedConnection, HandshakeFailure> {
     // A client that sends nothing costs no memory for a handshake.
     match stream.peek(&mut [0]).await {
         Ok(1..) => {}
         _ => return Err((None, HandshakeError::Closed)),
     }
-    let to_handshake_error = |error: &io::Error| HandshakeError::Failed(describe_handshake_error(error));
+    let to_handshake_error =
+        |error: &io::Error| HandshakeError::Failed(describe_handshake_error(error));
     let mut acceptor = LazyConfigAcceptor::new(Acceptor::default(), stream);
     let started = match (&mut acceptor).await {
         Ok(started) => started,

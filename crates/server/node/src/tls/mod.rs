@@ -59,7 +59,11 @@ impl TlsSession {
             if !is_open || spare_capacity == 0 || count >= DECRYPT_BYTES_MAX {
                 return Poll::Ready(Ok(count));
             }
-            if self.received.is_empty() && self.poll_receive(socket, context, spare_capacity)?.is_pending() {
+            if self.received.is_empty()
+                && self
+                    .poll_receive(socket, context, spare_capacity)?
+                    .is_pending()
+            {
                 self.received = BytesMut::new();
                 return if count > 0 {
                     Poll::Ready(Ok(count))

@@ -79,7 +79,11 @@ impl ListenerTlsSettings<'_> {
             self.config.security_protocols().get(self.name) == Some(&SecurityProtocol::SaslSsl);
         if key == "ssl.client.auth" && has_sasl {
             // As in Kafka, a SASL listener requests certificates only if the setting has the listener's prefix.
-            return self.config.originals().get(&self.prefixed_key(key)).cloned();
+            return self
+                .config
+                .originals()
+                .get(&self.prefixed_key(key))
+                .cloned();
         }
         self.config.at_listener(self.name, key)
     }
@@ -117,7 +121,8 @@ impl ListenerTlsSettings<'_> {
 
     fn store_snapshot(&self, keys: &[&'static str], location: &str) -> StoreSnapshot {
         let configured = self.values(keys);
-        let refresh = |(key, value): (&'static str, String)| Ok((key, self.resolve_current(key, value)?));
+        let refresh =
+            |(key, value): (&'static str, String)| Ok((key, self.resolve_current(key, value)?));
         let current: Result<SettingValues, TlsConfigError> =
             configured.clone().into_iter().map(refresh).collect();
         let path = current
@@ -129,7 +134,8 @@ impl ListenerTlsSettings<'_> {
             configured,
             current,
             // Unlike the modification time, the change time also reflects `chmod` and `chown`.
-            file_identity: file.map(|file| (file.ino(), file.len(), file.ctime(), file.ctime_nsec())),
+            file_identity: file
+                .map(|file| (file.ino(), file.len(), file.ctime(), file.ctime_nsec())),
         }
     }
 }

@@ -78,7 +78,11 @@ impl Client {
     }
 
     /// Waits for a connection until `timeout` has passed or each server has been tried `attempts_per_server` times.
-    pub fn connect(&mut self, timeout: Duration, attempts_per_server: usize) -> Result<(), ConnectError> {
+    pub fn connect(
+        &mut self,
+        timeout: Duration,
+        attempts_per_server: usize,
+    ) -> Result<(), ConnectError> {
         if let Err(reason) = &self.security {
             return Err(ConnectError::InvalidSecurity(reason.clone()));
         }
@@ -267,7 +271,10 @@ impl Client {
         let mut last_error = ErrorKind::NotFound.into();
         let mut addresses = (host, port).to_socket_addrs()?;
         while let Some(address) = addresses.next() {
-            let remaining = self.clock.duration_until(self.session.deadline()).max(SOCKET_TIMEOUT_MIN);
+            let remaining = self
+                .clock
+                .duration_until(self.session.deadline())
+                .max(SOCKET_TIMEOUT_MIN);
             // Split the timeout, so that an unresponsive address leaves time for the others.
             let timeout = remaining / (addresses.len() as u32 + 1);
             match TcpStream::connect_timeout(&address, timeout.max(SOCKET_TIMEOUT_MIN)) {

@@ -111,7 +111,9 @@ impl ClusterJoiner {
         let member = self.storage.member()?.expect("it was one before");
         let reason = match connected.map(|()| self.register(&member)) {
             Ok(Ok(controllers)) => return Ok((member, controllers)),
-            Ok(Err(error)) if error.is_fatal() => return Err(self.client.error_with_address(error)),
+            Ok(Err(error)) if error.is_fatal() => {
+                return Err(self.client.error_with_address(error));
+            }
             Ok(Err(error)) => self.client.error_with_address(error).to_string(),
             Err(error) => error.to_string(),
         };
@@ -138,7 +140,9 @@ impl ClusterJoiner {
                     info!(cluster, node, "this node joined the cluster");
                     return Ok(joined);
                 }
-                Err(error) if error.is_fatal() => return Err(self.client.error_with_address(error)),
+                Err(error) if error.is_fatal() => {
+                    return Err(self.client.error_with_address(error));
+                }
                 Err(error) => self.client.error_with_address(error),
             };
             if self.clock.now().mono.since(started_at) > JOIN_TIMEOUT {
@@ -162,9 +166,12 @@ impl ClusterJoiner {
         let now = self.clock.now();
         // A node that was merely restarted returns before its session would have expired.
         let may_replace_departed_node = now.mono.since(started_at) > self.start.session_timeout;
-        let joined =
-            self.storage
-                .enter(&mut self.client, may_replace_departed_node, &mut self.prng, now)?;
+        let joined = self.storage.enter(
+            &mut self.client,
+            may_replace_departed_node,
+            &mut self.prng,
+            now,
+        )?;
         if let Some(takeover) = self.storage.migrated.take() {
             let seconds = self.clock.now().mono.since(now.mono).as_secs_f64();
             let omitted_note = if takeover.omitted.is_empty() {
@@ -184,7 +191,10 @@ impl ClusterJoiner {
     /// before the existing nodes reconnect, all of them would stop.
     fn wait_for_restore(&mut self, connected_at: Instant) -> Result<(), MembershipError> {
         let is_within_restore_window = self.clock.now().mono.since(connected_at) < RESTORE_TIMEOUT;
-        if is_within_restore_window && self.client.was_unreachable && self.client.get(nodes::CLUSTER)?.is_none() {
+        if is_within_restore_window
+            && self.client.was_unreachable
+            && self.client.get(nodes::CLUSTER)?.is_none()
+        {
             let reason = "it has just become reachable and has no cluster, but existing nodes may still register one";
             return Err(MembershipError::Retriable(reason.into()));
         }

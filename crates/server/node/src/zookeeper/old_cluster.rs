@@ -15,7 +15,7 @@ use milena_zk_migration::{
 
 use super::SYNC_INTERVAL;
 use super::client::Client;
-use super::join::{parse_connect_string, controller_port, join_cluster};
+use super::join::{controller_port, join_cluster, parse_connect_string};
 use crate::os::clock::Clock;
 use crate::os::limits;
 
@@ -32,7 +32,12 @@ struct ZooKeeperCluster {
 pub fn find_old_cluster(start: ZooKeeperStart) -> Result<Box<dyn OldCluster>, AccessError> {
     let seed = limits::seed().map_err(AccessError::Random)?;
     let (clock, mut prng) = (Clock::start(), Prng::new(seed));
-    let mut client = Client::new(parse_connect_string(&start)?, &start, clock, prng.next_u64());
+    let mut client = Client::new(
+        parse_connect_string(&start)?,
+        &start,
+        clock,
+        prng.next_u64(),
+    );
     let connected = client.connect(start.connection_timeout, usize::MAX);
     connected.map_err(AccessError::Unreachable)?;
     Ok(Box::new(ZooKeeperCluster {
@@ -57,8 +62,8 @@ impl OldCluster for ZooKeeperCluster {
     }
 
     fn count_brokers(mut self: Box<Self>) -> Result<usize, AccessError> {
-        let brokers =
-            running_brokers(&mut self.client).map_err(|code| self.client.error_with_address(code.into()));
+        let brokers = running_brokers(&mut self.client)
+            .map_err(|code| self.client.error_with_address(code.into()));
         self.client.close();
         Ok(brokers?.len())
     }

@@ -69,7 +69,9 @@ impl Security {
         let mut stream = StreamOwned::new(session, socket);
         while stream.conn.is_handshaking() {
             let result = stream.conn.complete_io(&mut stream.sock);
-            result.map_err(|error| to_io_error(format!("no TLS: {}", describe_handshake_error(&error))))?;
+            result.map_err(|error| {
+                to_io_error(format!("no TLS: {}", describe_handshake_error(&error)))
+            })?;
         }
         Ok(Socket::Tls(Box::new(stream)))
     }
@@ -124,13 +126,17 @@ fn read_logins(
     let with_path = |reason: String| format!("{}: {reason}", path.display());
     let text = std::fs::read_to_string(path).map_err(|error| with_path(error.to_string()))?;
     let file = JaasFile::parse(&text).map_err(|error| with_path(error.to_string()))?;
-    let section = keys.get("sasl.clientconfig").unwrap_or(DEFAULT_JAAS_SECTION);
+    let section = keys
+        .get("sasl.clientconfig")
+        .unwrap_or(DEFAULT_JAAS_SECTION);
     // Java treats a section without a login module, such as `Client {};`, as missing.
     let has_module = |line: &&str| milena_auth::jaas::parse_line(line).is_ok();
     let Some(line) = file.section(section).filter(has_module) else {
         return Ok(None);
     };
-    let service = keys.get("sasl.client.username").unwrap_or(DEFAULT_SERVICE_NAME);
+    let service = keys
+        .get("sasl.client.username")
+        .unwrap_or(DEFAULT_SERVICE_NAME);
     let random =
         limits::random_bytes().map_err(|error| format!("cannot generate random bytes: {error}"))?;
     let logins = ZooKeeperLogins::new(line, service, random, &milena_kerberos::system());

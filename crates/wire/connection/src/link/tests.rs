@@ -7,7 +7,7 @@ use milena_protocol::{
 };
 
 use super::*;
-use crate::{Frame, LoginStep, BlockingLoginWork, FramePart};
+use crate::{BlockingLoginWork, Frame, FramePart, LoginStep};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -119,7 +119,9 @@ fn response_bytes<M: Message>(header: &RequestHeader, body: &M) -> Vec<u8> {
 fn a_call_connects_negotiates_versions_and_gets_its_response() {
     let mut harness = Harness(Link::new(options(), None));
     assert_eq!(harness.poll_actions(at_second(0)), [""; 0]);
-    harness.0.call(heartbeat_call(1, at_second(30)), at_second(0));
+    harness
+        .0
+        .call(heartbeat_call(1, at_second(30)), at_second(0));
     assert_eq!(harness.poll_actions(at_second(0)), ["connect"]);
     harness.0.on_connected(at_second(0));
     let header = harness.next_header();
@@ -127,7 +129,11 @@ fn a_call_connects_negotiates_versions_and_gets_its_response() {
         harness.next_request().is_none(),
         "no call before the versions"
     );
-    harness.respond(&header, &api_versions_response(&[(ApiKey::Heartbeat, 3)]), at_second(0));
+    harness.respond(
+        &header,
+        &api_versions_response(&[(ApiKey::Heartbeat, 3)]),
+        at_second(0),
+    );
     let header = harness.next_header();
     assert_eq!(header.request_api_version, 3, "the highest common version");
     harness.respond(&header, &HeartbeatResponse::default(), at_second(0));
@@ -153,15 +159,23 @@ fn api_versions_is_retried_in_the_version_of_an_older_peer() {
     harness.respond(&header, &unsupported, at_second(0));
     let header = harness.next_header();
     assert_eq!(header.request_api_version, 2);
-    harness.respond(&header, &api_versions_response(&[(ApiKey::Heartbeat, 1)]), at_second(0));
+    harness.respond(
+        &header,
+        &api_versions_response(&[(ApiKey::Heartbeat, 1)]),
+        at_second(0),
+    );
     assert_eq!(harness.poll_actions(at_second(0)), ["opened"]);
 }
 
 #[test]
 fn an_out_of_order_response_closes_the_connection() {
     let mut harness = Harness::open(&[(ApiKey::Heartbeat, 4)]);
-    harness.0.call(heartbeat_call(1, at_second(30)), at_second(0));
-    harness.0.call(heartbeat_call(2, at_second(30)), at_second(0));
+    harness
+        .0
+        .call(heartbeat_call(1, at_second(30)), at_second(0));
+    harness
+        .0
+        .call(heartbeat_call(2, at_second(30)), at_second(0));
     let (_first, second) = (harness.next_header(), harness.next_header());
     harness.respond(&second, &HeartbeatResponse::default(), at_second(1));
     let events = [
@@ -175,8 +189,12 @@ fn an_out_of_order_response_closes_the_connection() {
 #[test]
 fn a_request_timeout_closes_the_connection() {
     let mut harness = Harness::open(&[(ApiKey::Heartbeat, 4)]);
-    harness.0.call(heartbeat_call(1, at_second(5)), at_second(0));
-    harness.0.call(heartbeat_call(2, at_second(30)), at_second(0));
+    harness
+        .0
+        .call(heartbeat_call(1, at_second(5)), at_second(0));
+    harness
+        .0
+        .call(heartbeat_call(2, at_second(30)), at_second(0));
     assert_eq!(harness.0.deadline(), at_second(5));
     assert_eq!(harness.poll_actions(at_second(4)), [""; 0]);
     let events = [
@@ -190,8 +208,12 @@ fn a_request_timeout_closes_the_connection() {
 #[test]
 fn an_unsent_call_times_out_without_closing_the_connection() {
     let mut harness = Harness(Link::new(options(), None));
-    harness.0.call(heartbeat_call(1, at_second(7)), at_second(5));
-    harness.0.call(heartbeat_call(2, at_second(9)), at_second(5));
+    harness
+        .0
+        .call(heartbeat_call(1, at_second(7)), at_second(5));
+    harness
+        .0
+        .call(heartbeat_call(2, at_second(9)), at_second(5));
     assert_eq!(harness.poll_actions(at_second(6)), ["connect"]);
     assert_eq!(harness.poll_actions(at_second(7)), ["1 TimedOut"]);
     assert_eq!(harness.0.deadline(), at_second(9));
@@ -201,35 +223,52 @@ fn an_unsent_call_times_out_without_closing_the_connection() {
 fn a_full_queue_rejects_calls() {
     let mut harness = Harness::open(&[(ApiKey::Heartbeat, 4)]);
     for call_id in 1..=4 {
-        harness.0.call(heartbeat_call(call_id, at_second(30)), at_second(0));
+        harness
+            .0
+            .call(heartbeat_call(call_id, at_second(30)), at_second(0));
     }
     assert_eq!(harness.poll_actions(at_second(0)), ["4 Overloaded"]);
     let header = harness.next_header();
     harness.respond(&header, &HeartbeatResponse::default(), at_second(0));
-    harness.0.call(heartbeat_call(5, at_second(30)), at_second(0));
+    harness
+        .0
+        .call(heartbeat_call(5, at_second(30)), at_second(0));
     assert_eq!(harness.poll_actions(at_second(0)), ["1 answered"]);
 }
 
 #[test]
 fn a_produce_without_a_response_can_be_between_two_calls() {
     let mut harness = Harness::open(&[(ApiKey::Heartbeat, 4), (ApiKey::Produce, 9)]);
-    harness.0.call(heartbeat_call(1, at_second(30)), at_second(0));
+    harness
+        .0
+        .call(heartbeat_call(1, at_second(30)), at_second(0));
     let produce = ProduceRequest::default();
-    let sent = harness.0.send(&produce, i16::MAX, at_second(30), None, at_second(0));
+    let sent = harness
+        .0
+        .send(&produce, i16::MAX, at_second(30), None, at_second(0));
     assert_eq!(sent.ok(), Some(9));
-    harness.0.call(heartbeat_call(2, at_second(30)), at_second(0));
+    harness
+        .0
+        .call(heartbeat_call(2, at_second(30)), at_second(0));
     let header = [(); 3].map(|()| harness.next_header());
     for header in [&header[0], &header[2]] {
         harness.respond(header, &HeartbeatResponse::default(), at_second(0));
     }
-    assert_eq!(harness.poll_actions(at_second(0)), ["1 answered", "2 answered"]);
+    assert_eq!(
+        harness.poll_actions(at_second(0)),
+        ["1 answered", "2 answered"]
+    );
 }
 
 #[test]
 fn frames_may_arrive_in_any_fragments() {
     let mut harness = Harness::open(&[(ApiKey::Heartbeat, 4)]);
-    harness.0.call(heartbeat_call(1, at_second(30)), at_second(0));
-    harness.0.call(heartbeat_call(2, at_second(30)), at_second(0));
+    harness
+        .0
+        .call(heartbeat_call(1, at_second(30)), at_second(0));
+    harness
+        .0
+        .call(heartbeat_call(2, at_second(30)), at_second(0));
     let header = [harness.next_header(), harness.next_header()];
     let bytes = header.map(|header| response_bytes(&header, &HeartbeatResponse::default()));
     let mut events = Vec::new();
@@ -244,10 +283,14 @@ fn frames_may_arrive_in_any_fragments() {
 #[test]
 fn an_unsupported_request_is_not_sent() {
     let mut harness = Harness::open(&[(ApiKey::Metadata, 12)]);
-    harness.0.call(heartbeat_call(1, at_second(30)), at_second(0));
+    harness
+        .0
+        .call(heartbeat_call(1, at_second(30)), at_second(0));
     assert_eq!(harness.poll_actions(at_second(0)), ["1 UnsupportedVersion"]);
     let metadata = MetadataRequest::default();
-    let sent = harness.0.send(&metadata, 11, at_second(30), Some(2), at_second(0));
+    let sent = harness
+        .0
+        .send(&metadata, 11, at_second(30), Some(2), at_second(0));
     assert!(
         matches!(sent, Err(SendError::Unsupported)),
         "12 is too high"
@@ -260,11 +303,17 @@ fn the_backoff_doubles_until_a_connection_is_open() {
     let mut harness = Harness(Link::new(options(), None));
     let mut now = 0;
     for backoff_seconds in [1, 2, 4, 4] {
-        harness.0.call(heartbeat_call(1, at_second(100)), at_second(now));
+        harness
+            .0
+            .call(heartbeat_call(1, at_second(100)), at_second(now));
         assert_eq!(harness.poll_actions(at_second(now)), ["connect"]);
-        harness.0.on_disconnected(CallError::Refused, at_second(now));
+        harness
+            .0
+            .on_disconnected(CallError::Refused, at_second(now));
         assert_eq!(harness.poll_actions(at_second(now)), ["1 Refused"]);
-        harness.0.call(heartbeat_call(2, at_second(now)), at_second(now));
+        harness
+            .0
+            .call(heartbeat_call(2, at_second(now)), at_second(now));
         assert_eq!(
             harness.poll_actions(at_second(now)),
             ["2 TimedOut"],
@@ -272,21 +321,29 @@ fn the_backoff_doubles_until_a_connection_is_open() {
         );
         now += backoff_seconds;
     }
-    harness.0.call(heartbeat_call(3, at_second(100)), at_second(now));
+    harness
+        .0
+        .call(heartbeat_call(3, at_second(100)), at_second(now));
     assert_eq!(harness.poll_actions(at_second(now)), ["connect"]);
     harness.0.on_connected(at_second(now));
     let header = harness.next_header();
     harness.respond(&header, &api_versions_response(&[]), at_second(now));
-    harness.0.on_disconnected(CallError::Unreachable, at_second(now));
+    harness
+        .0
+        .on_disconnected(CallError::Unreachable, at_second(now));
     harness.poll_actions(at_second(now));
-    harness.0.call(heartbeat_call(4, at_second(100)), at_second(now));
+    harness
+        .0
+        .call(heartbeat_call(4, at_second(100)), at_second(now));
     assert_eq!(harness.0.deadline(), at_second(now + 1));
 }
 
 #[test]
 fn an_idle_connection_is_closed() {
     let mut harness = Harness::open(&[(ApiKey::Heartbeat, 4)]);
-    harness.0.call(heartbeat_call(1, at_second(300)), at_second(5));
+    harness
+        .0
+        .call(heartbeat_call(1, at_second(300)), at_second(5));
     let header = harness.next_header();
     assert_eq!(
         harness.poll_actions(at_second(200)),
@@ -300,7 +357,9 @@ fn an_idle_connection_is_closed() {
         ["close: the connection was idle for too long"]
     );
     assert_eq!(harness.0.deadline(), Instant::NEVER);
-    harness.0.call(heartbeat_call(2, at_second(300)), at_second(260));
+    harness
+        .0
+        .call(heartbeat_call(2, at_second(300)), at_second(260));
     assert_eq!(
         harness.poll_actions(at_second(260)),
         ["connect"],
@@ -349,7 +408,9 @@ impl Harness {
 
     fn with_login() -> Harness {
         let mut harness = Harness(Link::new(options(), Some(Box::new(ToyMechanism))));
-        harness.0.call(heartbeat_call(1, at_second(30)), at_second(0));
+        harness
+            .0
+            .call(heartbeat_call(1, at_second(30)), at_second(0));
         harness.0.on_connected(at_second(0));
         let header = harness.next_header();
         let apis = [(ApiKey::Heartbeat, 4), (ApiKey::SaslAuthenticate, 2)];
@@ -368,12 +429,16 @@ fn authentication_precedes_the_first_call_and_repeats_before_expiry() {
     assert_eq!(first.request_api_key, ApiKey::Heartbeat.code());
     harness.respond(&first, &HeartbeatResponse::default(), at_second(40));
     // One call is in flight and another is queued when re-authentication becomes due.
-    harness.0.call(heartbeat_call(2, at_second(99)), at_second(84));
+    harness
+        .0
+        .call(heartbeat_call(2, at_second(99)), at_second(84));
     let second = harness.next_header();
     assert_eq!(harness.poll_actions(at_second(84)), ["1 answered"]);
     assert_eq!(harness.0.deadline(), at_second(85));
     assert_eq!(harness.poll_actions(at_second(85)), [""; 0]);
-    harness.0.call(heartbeat_call(3, at_second(99)), at_second(85));
+    harness
+        .0
+        .call(heartbeat_call(3, at_second(99)), at_second(85));
     harness.respond(&second, &HeartbeatResponse::default(), at_second(85));
     harness.accept_login(at_second(85));
     let third = harness.next_header();
@@ -411,7 +476,9 @@ impl Login for BlockingMechanism {
 
     fn step(&mut self, challenge: Option<&[u8]>, _: Instant) -> Result<LoginStep, String> {
         Ok(match challenge {
-            None => LoginStep::Wait(BlockingLoginWork::new(|| Ok(LoginStep::Send("ticket".into())))),
+            None => LoginStep::Wait(BlockingLoginWork::new(|| {
+                Ok(LoginStep::Send("ticket".into()))
+            })),
             Some(_) => LoginStep::Done,
         })
     }
@@ -434,7 +501,10 @@ fn a_login_that_waits_for_external_work_times_out() {
         harness.next_request().is_none(),
         "the ticket is not there yet"
     );
-    assert_eq!(harness.poll_actions(at_second(0)), ["ran an external login step"]);
+    assert_eq!(
+        harness.poll_actions(at_second(0)),
+        ["ran an external login step"]
+    );
     let (header, body) = harness.next_request().expect("the ticket");
     assert!(body.ends_with(b"ticket\0"));
     harness.respond(&header, &SaslAuthenticateResponse::default(), at_second(0));

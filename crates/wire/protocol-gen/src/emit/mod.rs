@@ -5,9 +5,9 @@
 //! follow.
 
 mod codec;
+mod error_responses;
 mod expr;
 mod families;
-mod error_responses;
 mod tables;
 mod types;
 

@@ -19,7 +19,9 @@ use milena_web::{ChunkSender, Pairs, path};
 use super::topic::tabs;
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
-use crate::parts::{format_bytes, dropdown, format_count, error_banner, field, pluralize, search_form};
+use crate::parts::{
+    dropdown, error_banner, field, format_bytes, format_count, pluralize, search_form,
+};
 use crate::queries;
 use crate::schemas;
 use filter::{RecordFilter, START_POSITIONS};
@@ -84,7 +86,12 @@ async fn stream_results(
     let result = loop {
         match search.next().await {
             Ok(Ok(record)) => {
-                let row = render::row(topic, &record, search.transaction_outcome(&record).await, format);
+                let row = render::row(
+                    topic,
+                    &record,
+                    search.transaction_outcome(&record).await,
+                    format,
+                );
                 chunks.send(row.into_string()).await?
             }
             Ok(Err(stop_reason)) => break Ok(stop_reason),
@@ -122,7 +129,12 @@ fn filter_form(ctx: &PageContext, name: &str, topic: &MetadataResponseTopic) -> 
     search_form(&page, "Show", fields)
 }
 
-fn consumer_command(ctx: &PageContext, topic: &str, filter: &RecordFilter, registry: &str) -> Markup {
+fn consumer_command(
+    ctx: &PageContext,
+    topic: &str,
+    filter: &RecordFilter,
+    registry: &str,
+) -> Markup {
     let (partition, offset) = filter.start_arguments();
     let beginning = if filter.is_from_the_beginning() {
         "yes"
@@ -170,7 +182,12 @@ fn download_link(search: &RecordSearch, topic: &str, query: &Pairs) -> Markup {
 }
 
 /// The progress of the search, and a link that continues it.
-fn search_summary(search: &RecordSearch, stop_reason: StopReason, topic: &str, query: &Pairs) -> Markup {
+fn search_summary(
+    search: &RecordSearch,
+    stop_reason: StopReason,
+    topic: &str,
+    query: &Pairs,
+) -> Markup {
     let scanned = &search.scanned;
     let page = path(&["topics", topic, TAB]);
     let continuation = search.continuation();

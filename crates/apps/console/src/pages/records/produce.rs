@@ -12,7 +12,7 @@ use milena_web::path;
 use super::super::topic::tabs;
 use crate::page::{Page, PageContext, PageResponse, new_client};
 use crate::page_error::PageError;
-use crate::parts::{Button, error_banner, field, form, hidden_field, multiline_field, checkbox};
+use crate::parts::{Button, checkbox, error_banner, field, form, hidden_field, multiline_field};
 use crate::queries;
 use crate::schemas;
 

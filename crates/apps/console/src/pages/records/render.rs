@@ -150,7 +150,8 @@ fn format_content(content: &[u8], format: Format) -> String {
     if is_hex(content, format) {
         return hex_dump(content);
     }
-    let plain = || String::from_utf8_lossy(&content[..content.len().min(TEXT_BYTES_MAX)]).into_owned();
+    let plain =
+        || String::from_utf8_lossy(&content[..content.len().min(TEXT_BYTES_MAX)]).into_owned();
     let json = (format != Format::Text)
         .then(|| pretty_json(content))
         .flatten();
@@ -243,7 +244,10 @@ pub fn pretty_json_within(content: &[u8], bytes_max: usize) -> Option<String> {
 /// The format of `hexdump -C`.
 fn hex_dump(content: &[u8]) -> String {
     let mut text = String::new();
-    for (index, line) in content[..content.len().min(HEX_BYTES_MAX)].chunks(16).enumerate() {
+    for (index, line) in content[..content.len().min(HEX_BYTES_MAX)]
+        .chunks(16)
+        .enumerate()
+    {
         let bytes: Vec<String> = line.iter().map(|byte| format!("{byte:02x}")).collect();
         let plain = line.iter().map(|byte| {
             if (32..127).contains(byte) {

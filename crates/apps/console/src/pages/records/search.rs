@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use super::filter::{RecordFilter, StartPosition};
 use super::reader::RangeReader;
-use super::transactions::{TransactionOutcome, TransactionLookup};
+use super::transactions::{TransactionLookup, TransactionOutcome};
 use super::unescape::unescaped;
 use crate::page_error::PageError;
 use crate::queries::{OffsetSpec, offsets};
@@ -139,7 +139,8 @@ impl RecordSearch {
         }
         let start_offsets = offsets(&mut client, &partitions, OffsetSpec::Beginning).await?;
         let end_offsets = offsets(&mut client, &partitions, OffsetSpec::End).await?;
-        let positions = resolve_start_offsets(&mut client, &filter.start, &start_offsets, &end_offsets).await?;
+        let positions =
+            resolve_start_offsets(&mut client, &filter.start, &start_offsets, &end_offsets).await?;
         let is_live = filter.start == StartPosition::Live;
         let direction = match filter.start {
             StartPosition::Newest(_) => Direction::Backwards {
@@ -148,7 +149,8 @@ impl RecordSearch {
                 window_ends: positions.clone(),
             },
             _ => {
-                let reader = RangeReader::new(&session, &positions, (!is_live).then_some(end_offsets))?;
+                let reader =
+                    RangeReader::new(&session, &positions, (!is_live).then_some(end_offsets))?;
                 Direction::Forwards(Box::new(reader))
             }
         };
@@ -203,7 +205,10 @@ impl RecordSearch {
     }
 
     /// The outcome of a record's transaction, if it has one.
-    pub async fn transaction_outcome(&mut self, record: &ConsumerRecord) -> Option<TransactionOutcome> {
+    pub async fn transaction_outcome(
+        &mut self,
+        record: &ConsumerRecord,
+    ) -> Option<TransactionOutcome> {
         self.transactions.outcome(record).await
     }
 
@@ -253,14 +258,17 @@ impl RecordSearch {
     async fn next_backwards(&mut self) -> Result<Result<ConsumerRecord, StopReason>, PageError> {
         loop {
             let Direction::Backwards {
-                pending_matches: ready, window_ends, ..
+                pending_matches: ready,
+                window_ends,
+                ..
             } = &mut self.direction
             else {
                 return Ok(Err(StopReason::Exhausted));
             };
-            let newest_timestamp = |(_, found): &(&TopicPartition, &mut VecDeque<ConsumerRecord>)| {
-                found.front().map(|record| record.timestamp)
-            };
+            let newest_timestamp =
+                |(_, found): &(&TopicPartition, &mut VecDeque<ConsumerRecord>)| {
+                    found.front().map(|record| record.timestamp)
+                };
             let newest = ready
                 .iter_mut()
                 .filter(|(_, found)| !found.is_empty())
@@ -307,7 +315,8 @@ impl RecordSearch {
                 (window_end - window).max(begin(partition)).min(*window_end),
             )
         };
-        let window_starts: BTreeMap<TopicPartition, i64> = end_offsets.iter().map(window_start).collect();
+        let window_starts: BTreeMap<TopicPartition, i64> =
+            end_offsets.iter().map(window_start).collect();
         let mut reader = RangeReader::new(&self.session, &window_starts, Some(end_offsets))?;
         let mut found: BTreeMap<TopicPartition, VecDeque<ConsumerRecord>> = BTreeMap::new();
         while !self.is_over_limit()

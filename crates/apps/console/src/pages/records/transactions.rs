@@ -62,7 +62,11 @@ impl TransactionLookup {
         Some(outcome.unwrap_or(TransactionOutcome::Unknown))
     }
 
-    async fn look_up(&mut self, record: &ConsumerRecord, producer: i64) -> Option<TransactionOutcome> {
+    async fn look_up(
+        &mut self,
+        record: &ConsumerRecord,
+        producer: i64,
+    ) -> Option<TransactionOutcome> {
         let partition = (record.topic.clone(), record.partition);
         let starts = BTreeMap::from([(partition.clone(), record.offset)]);
         let data = peek::fetch(&mut self.client, &starts, true)
@@ -83,7 +87,8 @@ impl TransactionLookup {
             TransactionOutcome::Committed
         };
         let offsets = header.base_offset().0..=header.last_offset().0;
-        self.last_batches.insert(record.partition, (offsets, outcome));
+        self.last_batches
+            .insert(record.partition, (offsets, outcome));
         Some(outcome)
     }
 }

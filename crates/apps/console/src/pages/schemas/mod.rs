@@ -12,7 +12,8 @@ use super::records::render::pretty_json_within;
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
 use crate::parts::{
-    self, ROWS_PER_PAGE, dropdown, field, text_column, pagination, pluralize, number_column, search_form, table, tiles,
+    self, ROWS_PER_PAGE, dropdown, field, number_column, pagination, pluralize, search_form, table,
+    text_column, tiles,
 };
 use crate::schemas::RegistryApi;
 
@@ -99,7 +100,12 @@ async fn show_subject(ctx: PageContext) -> Result<PageResponse, PageError> {
         return compatibility::set_level(&ctx, &api, Some(name), &page).await;
     }
     let version_numbers = api.get(&format!("{}/versions", subject_path(name))).await?;
-    let version_numbers: Vec<String> = version_numbers.items().iter().rev().map(Json::to_string).collect();
+    let version_numbers: Vec<String> = version_numbers
+        .items()
+        .iter()
+        .rev()
+        .map(Json::to_string)
+        .collect();
     let options: Vec<(&str, &str)> = version_numbers.iter().map(|it| (&**it, &**it)).collect();
     let selected = fetch_version(&api, name, ctx.field("version")).await?;
     let level = compatibility::fetch_level(&api, Some(name)).await?;
@@ -185,9 +191,15 @@ fn render_diff(old: &str, new: &str) -> Markup {
 /// Marks each line as kept (a space), removed or added, by the longest common subsequence.
 fn diff_lines<'a>(old: &[&'a str], new: &[&'a str]) -> Vec<(char, &'a str)> {
     let common_prefix = old.iter().zip(new).take_while(|(a, b)| a == b).count();
-    let from_end = old[common_prefix..].iter().rev().zip(new[common_prefix..].iter().rev());
+    let from_end = old[common_prefix..]
+        .iter()
+        .rev()
+        .zip(new[common_prefix..].iter().rev());
     let common_suffix = from_end.take_while(|(a, b)| a == b).count();
-    let (a, b) = (&old[common_prefix..old.len() - common_suffix], &new[common_prefix..new.len() - common_suffix]);
+    let (a, b) = (
+        &old[common_prefix..old.len() - common_suffix],
+        &new[common_prefix..new.len() - common_suffix],
+    );
     let mut edits: Vec<_> = old[..common_prefix].iter().map(|it| (' ', *it)).collect();
     let (mut i, mut j) = (0, 0);
     if a.len().saturating_mul(b.len()) <= DIFF_LINE_PAIRS_MAX {
@@ -197,7 +209,9 @@ fn diff_lines<'a>(old: &[&'a str], new: &[&'a str]) -> Vec<(char, &'a str)> {
             .flat_map(|x| (0..b.len()).rev().map(move |y| (x, y)))
         {
             let matched = lcs_lengths[x + 1][y + 1] + u32::from(a[x] == b[y]);
-            lcs_lengths[x][y] = matched.max(lcs_lengths[x + 1][y]).max(lcs_lengths[x][y + 1]);
+            lcs_lengths[x][y] = matched
+                .max(lcs_lengths[x + 1][y])
+                .max(lcs_lengths[x][y + 1]);
         }
         while i < a.len() && j < b.len() {
             let edit = if a[i] == b[j] {

@@ -5,10 +5,12 @@ use milena_registry::resolver::subject_path;
 use milena_schemas::json::Json;
 use milena_web::path;
 
-use super::{JSON_HEADER, schema_type, schema_text, tabs, fetch_version};
+use super::{JSON_HEADER, fetch_version, schema_text, schema_type, tabs};
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
-use crate::parts::{Button, dropdown, error_banner, field, form, multiline_field, secondary_button};
+use crate::parts::{
+    Button, dropdown, error_banner, field, form, multiline_field, secondary_button,
+};
 use crate::schemas::RegistryApi;
 
 pub const TAB: &str = "new-version";
@@ -54,7 +56,10 @@ impl SchemaDraft {
         }
     }
 
-    async fn from_latest_version(api: &RegistryApi, subject: &str) -> Result<SchemaDraft, PageError> {
+    async fn from_latest_version(
+        api: &RegistryApi,
+        subject: &str,
+    ) -> Result<SchemaDraft, PageError> {
         let latest = fetch_version(api, subject, "").await?;
         Ok(SchemaDraft {
             subject: subject.to_owned(),
@@ -96,7 +101,9 @@ impl SchemaDraft {
 async fn show(ctx: PageContext) -> Result<PageResponse, PageError> {
     let api = RegistryApi::for_session(&ctx.session)?;
     let draft = match ctx.params.first() {
-        Some(subject) if ctx.form.is_none() => SchemaDraft::from_latest_version(&api, subject).await?,
+        Some(subject) if ctx.form.is_none() => {
+            SchemaDraft::from_latest_version(&api, subject).await?
+        }
         _ => SchemaDraft::from_form(&ctx),
     };
     let result = match (&ctx.form, ctx.field("test")) {

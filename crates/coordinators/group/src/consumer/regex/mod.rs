@@ -72,7 +72,9 @@ impl Regex {
                 NfaState::Fork(first, other) => stack.extend([other, first]),
                 NfaState::Begin if position == 0 => stack.push(state + 1),
                 NfaState::End if position == text.len() => stack.push(state + 1),
-                NfaState::WordBoundary(required) if is_word_boundary(text, position) == required => {
+                NfaState::WordBoundary(required)
+                    if is_word_boundary(text, position) == required =>
+                {
                     stack.push(state + 1)
                 }
                 NfaState::Begin | NfaState::End | NfaState::WordBoundary(_) => {}
@@ -82,8 +84,13 @@ impl Regex {
 }
 
 fn is_word_boundary(text: &[u8], position: usize) -> bool {
-    let is_word_byte = |byte: Option<&u8>| byte.is_some_and(|b| b.is_ascii_alphanumeric() || *b == b'_');
-    is_word_byte(position.checked_sub(1).and_then(|position| text.get(position))) != is_word_byte(text.get(position))
+    let is_word_byte =
+        |byte: Option<&u8>| byte.is_some_and(|b| b.is_ascii_alphanumeric() || *b == b'_');
+    is_word_byte(
+        position
+            .checked_sub(1)
+            .and_then(|position| text.get(position)),
+    ) != is_word_byte(text.get(position))
 }
 
 /// A set of states in insertion order.

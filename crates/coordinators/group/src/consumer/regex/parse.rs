@@ -159,7 +159,11 @@ impl Parser<'_> {
             '[' => Node::CharClass(self.parse_class()?),
             '^' => Node::Begin,
             '$' => Node::End,
-            '.' => Node::CharClass(if self.dot_all { u128::MAX } else { !char_bit('\n') }),
+            '.' => Node::CharClass(if self.dot_all {
+                u128::MAX
+            } else {
+                !char_bit('\n')
+            }),
             '\\' => return self.parse_escape(nodes),
             c => Node::CharClass(self.literal_mask(c)),
         };

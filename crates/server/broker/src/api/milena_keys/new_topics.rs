@@ -104,7 +104,8 @@ fn check_milena_configs(
             ExtensionKey::find(Owner::Topic, &config.name).expect("the key is Milena-specific");
         let value = config.value.as_deref();
         let value = value.ok_or_else(|| invalid_config(format!("{} has no value", key.name)))?;
-        key.check(value).map_err(|reason| invalid_config(reason.0))?;
+        key.check(value)
+            .map_err(|reason| invalid_config(reason.0))?;
         check_topic(view, &topic.name, &overrides, key, Some(value))?;
     }
     Ok(())

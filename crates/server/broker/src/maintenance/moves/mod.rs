@@ -133,8 +133,8 @@ impl Moves {
         let image = partitions.view.image();
         let current_dir = |id| {
             let hosted = partitions.hosted(id)?;
-            let is_reportable =
-                hosted.future_replica().is_none() && !partitions.dirs.get(hosted.dir()).is_offline();
+            let is_reportable = hosted.future_replica().is_none()
+                && !partitions.dirs.get(hosted.dir()).is_offline();
             is_reportable.then(|| hosted.dir())
         };
         let supports_assignment = image.metadata_version().supports_directory_assignment();
@@ -145,7 +145,10 @@ impl Moves {
             !supports_assignment
                 || current_dir(id).is_none_or(|dir| assigned == Some(partitions.dirs.get(dir).id))
         };
-        for id in self.unconfirmed_assignments.take_due(now.mono, is_confirmed) {
+        for id in self
+            .unconfirmed_assignments
+            .take_due(now.mono, is_confirmed)
+        {
             if let Some(dir) = current_dir(id) {
                 partitions.report_directory(id, dir, out);
             }
@@ -184,7 +187,10 @@ impl Moves {
         let is_recovery_point_lowered = copy.recovery_point() < recovery_point;
         drop((reader, log));
         if is_recovery_point_lowered {
-            partitions.write_lowered_recovery_points(&LoweredRecoveryPoints::in_dir(dir_move.future.dir), out);
+            partitions.write_lowered_recovery_points(
+                &LoweredRecoveryPoints::in_dir(dir_move.future.dir),
+                out,
+            );
         }
         match copied {
             Ok(bytes) => {
@@ -199,7 +205,13 @@ impl Moves {
         }
     }
 
-    fn on_error(&self, dir_move: &ReplicaMove, error: CopyError, now: Now, out: &mut Outbox) -> StepResult {
+    fn on_error(
+        &self,
+        dir_move: &ReplicaMove,
+        error: CopyError,
+        now: Now,
+        out: &mut Outbox,
+    ) -> StepResult {
         let retry_at = now.mono + self.partitions.view.settings.replica_fetch_backoff;
         match error {
             CopyError::Behind => {
@@ -298,7 +310,13 @@ impl Moves {
     }
 
     /// Cancels a move and deletes the future replica.
-    fn cancel_move(&mut self, id: TopicIdPartition, dir_move: ReplicaMove, now: Now, out: &mut Outbox) {
+    fn cancel_move(
+        &mut self,
+        id: TopicIdPartition,
+        dir_move: ReplicaMove,
+        now: Now,
+        out: &mut Outbox,
+    ) {
         dir_move.hosted.set_future_replica(None);
         self.revert_assignment(id, &dir_move);
         let dir = dir_move.future.dir;
@@ -313,7 +331,14 @@ impl Moves {
     }
 
     /// Removes the log from the checkpoints and schedules its files for deletion.
-    fn schedule_dir_removal(&self, dir: usize, path: PathBuf, log: &Log, now: Now, out: &mut Outbox) {
+    fn schedule_dir_removal(
+        &self,
+        dir: usize,
+        path: PathBuf,
+        log: &Log,
+        now: Now,
+        out: &mut Outbox,
+    ) {
         self.partitions
             .dirs
             .get(dir)
@@ -346,7 +371,9 @@ impl Mailbox for Moves {
             }
             MovesEvent::RecheckMoves => {
                 let all = self.moves.values_mut();
-                all.for_each(|dir_move| dir_move.next_step_at = dir_move.next_step_at.min(now.mono));
+                all.for_each(|dir_move| {
+                    dir_move.next_step_at = dir_move.next_step_at.min(now.mono)
+                });
             }
             MovesEvent::ReportDirectory(id) => self.unconfirmed_assignments.add(id),
             MovesEvent::Stop => self.stopped = true,
@@ -358,8 +385,13 @@ impl Mailbox for Moves {
         if self.unconfirmed_assignments.deadline() <= now.mono {
             self.report_directories(now, out);
         }
-        let due = self.moves.iter().filter(|(_, m)| m.next_step_at <= now.mono);
-        let mut due: Vec<_> = due.map(|(id, m)| (m.sequence, m.next_step_at, *id)).collect();
+        let due = self
+            .moves
+            .iter()
+            .filter(|(_, m)| m.next_step_at <= now.mono);
+        let mut due: Vec<_> = due
+            .map(|(id, m)| (m.sequence, m.next_step_at, *id))
+            .collect();
         let concurrency = self.partitions.view.settings.concurrent_dir_moves;
         if due.len() > concurrency {
             due.select_nth_unstable(concurrency);

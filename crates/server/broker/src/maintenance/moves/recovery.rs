@@ -63,7 +63,8 @@ impl Moves {
             reached("a copy to another directory goes on after a start");
             partitions.dirs.get(dir).log_dir.log_opened(name);
             self.start_move(id, hosted, dir, log);
-            return partitions.write_lowered_recovery_points(&LoweredRecoveryPoints::in_dir(dir), out);
+            return partitions
+                .write_lowered_recovery_points(&LoweredRecoveryPoints::in_dir(dir), out);
         }
         reached("a copy to another directory is found that nobody waits for");
         warn!(partition = %name, "deleting an orphaned future replica: {}", path.display());

@@ -97,7 +97,9 @@ impl Moves {
         let id = topic.map(|topic| TopicIdPartition::new(topic, name.partition));
         let hosted = id.and_then(|id| Some((id, partitions.hosted(id)?)));
         let Some((id, hosted)) = hosted else {
-            partitions.dirs.set_preferred_dir(name.clone(), topic, target_dir);
+            partitions
+                .dirs
+                .set_preferred_dir(name.clone(), topic, target_dir);
             return Err(match id.map(|id| partitions.view.not_hosted_error(id)) {
                 Some(ErrorCode::NotLeaderOrFollower) => ErrorCode::ReplicaNotAvailable,
                 _ => ErrorCode::UnknownTopicOrPartition,

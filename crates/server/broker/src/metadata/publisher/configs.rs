@@ -84,12 +84,19 @@ impl Publisher {
             return;
         };
         let partitions = self.broker.partitions.clone();
-        let update_settings = |log: &mut UnopenedLog| log.settings = self.cached_topic_settings(image, &topic.name);
-        if partitions.unopened.with_log_entry(id, update_settings).is_some() {
+        let update_settings =
+            |log: &mut UnopenedLog| log.settings = self.cached_topic_settings(image, &topic.name);
+        if partitions
+            .unopened
+            .with_log_entry(id, update_settings)
+            .is_some()
+        {
             return;
         }
         match partitions.hosted_if_open(id) {
-            Some(hosted) if partitions.is_stalled(&hosted) => self.retries.defer_role_change(id, now),
+            Some(hosted) if partitions.is_stalled(&hosted) => {
+                self.retries.defer_role_change(id, now)
+            }
             Some(hosted) => self.apply_topic_settings(image, id, &hosted, out),
             None => {}
         }

@@ -55,7 +55,10 @@ impl Publisher {
             .partitions
             .choose_dir(name, id.topic_id, assigned_dir, sizes);
         let opened = chosen_dir.and_then(|dir_index| match dir_index {
-            Some(dir_index) => Ok(Some((dir_index, self.open_log(dir_index, id, name, options, now)?))),
+            Some(dir_index) => Ok(Some((
+                dir_index,
+                self.open_log(dir_index, id, name, options, now)?,
+            ))),
             None => Ok(None), // as it was when the directory failed
         });
         let (dir_index, opened) = match opened {
@@ -140,7 +143,9 @@ impl Publisher {
             };
             for entry in found {
                 match entry.kind {
-                    DirectoryKind::Current => self.retire_if_stray(dir_index, &entry.partition, out),
+                    DirectoryKind::Current => {
+                        self.retire_if_stray(dir_index, &entry.partition, out)
+                    }
                     DirectoryKind::Deleted => out.post(HousekeepingTask::RemoveDir {
                         dir: dir_index,
                         path: entry.path,
@@ -173,11 +178,12 @@ impl Publisher {
         }
         reached("a directory that no topic claims is set aside");
         let unique_id = Uuid::random(&mut self.prng);
-        let retired = self
-            .broker
-            .partitions
-            .dirs
-            .retire_partition_dir(dir_index, name, DirectoryKind::Stray, unique_id);
+        let retired = self.broker.partitions.dirs.retire_partition_dir(
+            dir_index,
+            name,
+            DirectoryKind::Stray,
+            unique_id,
+        );
         match retired {
             Ok(stray) => self.stray_dirs.push(stray),
             Err(fault) => self.broker.partitions.on_fault(fault, out),

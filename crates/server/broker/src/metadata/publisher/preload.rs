@@ -73,7 +73,11 @@ impl Publisher {
     }
 
     /// Returns a topic's settings. The last result is cached because a topic's partitions are consecutive.
-    pub(super) fn cached_topic_settings(&mut self, image: &Image, topic: &str) -> Arc<TopicSettings> {
+    pub(super) fn cached_topic_settings(
+        &mut self,
+        image: &Image,
+        topic: &str,
+    ) -> Arc<TopicSettings> {
         match &self.cached_topic {
             Some((name, settings)) if name == topic => settings.clone(),
             _ => {

@@ -62,7 +62,10 @@ impl Publisher {
             return;
         };
         let unique_id = Uuid::random(&mut self.prng);
-        match partitions.dirs.retire_partition_dir(dir, name, kind, unique_id) {
+        match partitions
+            .dirs
+            .retire_partition_dir(dir, name, kind, unique_id)
+        {
             Ok(path) if kind == DirectoryKind::Stray => self.stray_dirs.push(path),
             // It has no readers to wait for.
             Ok(path) => out.post(HousekeepingTask::RemoveDir {

@@ -181,7 +181,11 @@ impl Quorum {
 
     /// Resumes after the disk was full. The controller assumes that its failed writes, such as expiring a broker's
     /// session, took effect, so it re-examines everything as at the start of its epoch.
-    pub(super) fn resume_after_disk_full(&mut self, now: Now, out: &mut Outbox) -> Result<(), Fault> {
+    pub(super) fn resume_after_disk_full(
+        &mut self,
+        now: Now,
+        out: &mut Outbox,
+    ) -> Result<(), Fault> {
         self.resume_at = None;
         match self.active_epoch {
             Some(epoch) => {

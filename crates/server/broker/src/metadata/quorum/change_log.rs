@@ -17,7 +17,8 @@ impl Quorum {
         let mut lines = self.controller.log_lines(&decision.records);
         if let Some(client) = call.and_then(|call| call.client.as_ref()) {
             let principal = client.caller.description();
-            let append_principal = |line: &mut LogLine| line.text.push_str(&format!(" ({principal})"));
+            let append_principal =
+                |line: &mut LogLine| line.text.push_str(&format!(" ({principal})"));
             lines.iter_mut().for_each(append_principal);
         }
         lines

@@ -25,8 +25,11 @@ impl Quorum {
     pub(super) fn update_peer_metrics(&mut self, now: Now) {
         let counts = &self.broker.view.counts.quorum;
         counts.observers.set(self.raft.observers(now) as i64);
-        let last_heartbeats = self.active_epoch.map(|_| self.controller.contacts().collect());
-        *counts.heartbeats.lock().expect("no panic while held") = last_heartbeats.unwrap_or_default();
+        let last_heartbeats = self
+            .active_epoch
+            .map(|_| self.controller.contacts().collect());
+        *counts.heartbeats.lock().expect("no panic while held") =
+            last_heartbeats.unwrap_or_default();
     }
 
     pub(super) fn update_metrics(&mut self, now: Now) {
@@ -39,7 +42,9 @@ impl Quorum {
         counts
             .leader
             .set(current.leader.map_or(-1, |id| id.0.into()));
-        counts.voted_for.set(raft.vote().map_or(-1, |id| id.0.into()));
+        counts
+            .voted_for
+            .set(raft.vote().map_or(-1, |id| id.0.into()));
         counts.epoch.set(current.epoch.0.into());
         counts
             .high_watermark
@@ -51,7 +56,10 @@ impl Quorum {
             .uncommitted_voter_change
             .set(raft.has_uncommitted_voters().into());
         let is_leader = role == "leader";
-        let new_records = self.metrics.last_log_end.map_or(0, |before| end.0 - before.0);
+        let new_records = self
+            .metrics
+            .last_log_end
+            .map_or(0, |before| end.0 - before.0);
         self.metrics.last_log_end = Some(end);
         if new_records > 0 {
             let records = if is_leader {

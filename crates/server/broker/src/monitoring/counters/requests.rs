@@ -138,7 +138,9 @@ impl RequestCounts {
         };
         match seen_requests {
             ..ALWAYS_TIMED_REQUESTS => Some(1),
-            _ => seen_requests.is_multiple_of(TIMING_SAMPLE_PERIOD).then_some(TIMING_SAMPLE_PERIOD),
+            _ => seen_requests
+                .is_multiple_of(TIMING_SAMPLE_PERIOD)
+                .then_some(TIMING_SAMPLE_PERIOD),
         }
     }
 
@@ -197,7 +199,11 @@ impl RequestCounts {
     }
 
     /// Request counts by version. The Fetch total includes both consumer and follower fetches.
-    pub(crate) fn counts_by_version(&self, name: &str, kind: &RequestKindCounts) -> Vec<(i32, u64)> {
+    pub(crate) fn counts_by_version(
+        &self,
+        name: &str,
+        kind: &RequestKindCounts,
+    ) -> Vec<(i32, u64)> {
         let fetches = [CONSUMER_FETCH_INDEX, FOLLOWER_FETCH_INDEX];
         let parts: Vec<&RequestKindCounts> = if name == ApiKey::Fetch.name() {
             fetches

@@ -96,7 +96,10 @@ impl EndOffsetHistory {
             });
         };
         // Assume that records arrived evenly between two samples.
-        let (records, span) = (after.end_offset - before.end_offset, after.from_ms - before.until_ms);
+        let (records, span) = (
+            after.end_offset - before.end_offset,
+            after.from_ms - before.until_ms,
+        );
         let position = (offset - before.end_offset) as f64 + 0.5;
         let at = before.until_ms + (span as f64 * position / records as f64) as i64;
         Some(AppendTime {
@@ -133,7 +136,11 @@ mod tests {
         end_history.record(10, 6_000);
         end_history.record(20, 11_000);
         assert_eq!(end_history.end_offset(), Some(20));
-        assert_eq!(end_history.append_time(20, 11_000), None, "it is not there yet");
+        assert_eq!(
+            end_history.append_time(20, 11_000),
+            None,
+            "it is not there yet"
+        );
         assert_eq!(append_time_of(&end_history, 10, 11_000), (6_250, true));
         assert_eq!(append_time_of(&end_history, 19, 11_000), (10_750, true));
         assert_eq!(

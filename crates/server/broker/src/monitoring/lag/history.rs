@@ -56,7 +56,8 @@ impl LagHistory {
             }
             let key = (first.group.to_owned(), first.topic.to_owned());
             let earlier_samples = self.samples.get(&key).into_iter().flatten().copied();
-            let earlier_samples = earlier_samples.filter(|sample| minute - sample.minute <= HISTORY_MINUTES);
+            let earlier_samples =
+                earlier_samples.filter(|sample| minute - sample.minute <= HISTORY_MINUTES);
             let sample = records.map(|records| Sample {
                 minute,
                 seconds: seconds as i32,

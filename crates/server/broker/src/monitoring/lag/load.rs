@@ -53,7 +53,13 @@ impl LoadHistory {
         self.previous = Some((now, reading));
     }
 
-    fn add_sample(&mut self, before: &CounterReading, after: &CounterReading, elapsed: Duration, now: Instant) {
+    fn add_sample(
+        &mut self,
+        before: &CounterReading,
+        after: &CounterReading,
+        elapsed: Duration,
+        now: Instant,
+    ) {
         let seconds = elapsed.as_secs_f32().max(0.001);
         let rates = |from: &ByteTotals, to: &ByteTotals| {
             [0, 1].map(|index| to[index].saturating_sub(from[index]) as f32 / seconds)

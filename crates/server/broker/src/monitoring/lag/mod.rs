@@ -186,7 +186,8 @@ impl LagSnapshot {
         if offsets_behind == 0 || next.zip(end).is_some_and(|(next, end)| next >= end) {
             return (Some(0), Some(0.0));
         }
-        let appended = end_history.and_then(|it| it.append_time(next.unwrap_or(position.1), now.wall.0));
+        let appended =
+            end_history.and_then(|it| it.append_time(next.unwrap_or(position.1), now.wall.0));
         let seconds = appended.map(|it| (now.wall.0 - it.at).max(0) as f64 / 1000.0);
         (Some(offsets_behind), seconds)
     }

@@ -12,8 +12,8 @@ use milena_protocol::{FetchRequest, ListOffsetsRequest, Records, Request, Str, T
 
 use crate::events::peers::{PeerAddress, PeerCall, PeerChannel, PeerResponse, Requester};
 use crate::events::reply::Outbox;
-use crate::monitoring::lag::next_record::{SearchStep, NextRecordSearch, SearchRead};
-use crate::monitoring::lag::{PartitionOffset, LagSnapshot};
+use crate::monitoring::lag::next_record::{NextRecordSearch, SearchRead, SearchStep};
+use crate::monitoring::lag::{LagSnapshot, PartitionOffset};
 
 /// The request timeout.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
@@ -135,7 +135,9 @@ impl LeaderQueries {
             Some(LeaderQuery::Lookups(_, group_offsets)) => {
                 for (name, data) in fetched_partitions(response) {
                     if let Some(offset) = group_offsets.get(&name) {
-                        snapshot.continue_record_search(&(name, *offset), |next| apply_fetched_data(next, data));
+                        snapshot.continue_record_search(&(name, *offset), |next| {
+                            apply_fetched_data(next, data)
+                        });
                     }
                 }
             }

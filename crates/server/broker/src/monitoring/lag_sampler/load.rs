@@ -8,7 +8,8 @@ use crate::broker::Broker;
 use crate::monitoring::counters::topics::CounterSelector;
 use crate::monitoring::lag::load::CounterReading;
 
-const BYTE_COUNTERS: [CounterSelector; 2] = [|traffic| &traffic.bytes_in, |traffic| &traffic.bytes_out];
+const BYTE_COUNTERS: [CounterSelector; 2] =
+    [|traffic| &traffic.bytes_in, |traffic| &traffic.bytes_out];
 
 pub(super) fn read_counters(broker: &Broker, now: Instant) -> CounterReading {
     let (counts, image) = (&broker.view.counts, broker.view.image());

@@ -19,12 +19,12 @@ use milena_txn::{State, Transactions};
 
 use crate::broker::Broker;
 use crate::events::coordinators::{GroupsEvent, TxnEvent};
+use crate::events::lag_sampler::{LagSamplerEvent, SampledGroups};
 use crate::events::mailbox::Mailbox;
 use crate::events::peers::PeerResponse;
 use crate::events::reply::Outbox;
-use crate::events::lag_sampler::{SampledGroups, LagSamplerEvent};
 use crate::monitoring::lag::load::{LoadHistory, SAMPLE_INTERVAL};
-use crate::monitoring::lag::{EndOffsetHistory, SharePosition, LagSnapshot};
+use crate::monitoring::lag::{EndOffsetHistory, LagSnapshot, SharePosition};
 use leaders::LeaderQueries;
 
 /// Metrics are usually scraped at least once a minute. Surveys stop after three minutes without a scrape.
@@ -73,11 +73,12 @@ impl LagSampler {
     pub(crate) fn new(broker: Broker) -> LagSampler {
         let layers = broker.view.layers();
         let console = layers.current().get(keys::CONSOLE_LISTENER);
-        let (sample_history_until, next_sample_at) = if console.is_some_and(|at| !at.trim().is_empty()) {
-            (Instant::NEVER, Instant::ZERO + LAG_SAMPLE_INTERVAL)
-        } else {
-            (Instant::ZERO, Instant::NEVER)
-        };
+        let (sample_history_until, next_sample_at) =
+            if console.is_some_and(|at| !at.trim().is_empty()) {
+                (Instant::NEVER, Instant::ZERO + LAG_SAMPLE_INTERVAL)
+            } else {
+                (Instant::ZERO, Instant::NEVER)
+            };
         drop(layers);
         LagSampler {
             broker,
@@ -104,7 +105,9 @@ impl LagSampler {
     }
 
     fn on_history_requested(&mut self, now: Now) {
-        self.sample_history_until = self.sample_history_until.max(now.mono + HISTORY_IDLE_TIMEOUT);
+        self.sample_history_until = self
+            .sample_history_until
+            .max(now.mono + HISTORY_IDLE_TIMEOUT);
         if self.next_sample_at == Instant::NEVER {
             self.next_sample_at = now.mono;
         }
@@ -116,7 +119,10 @@ impl LagSampler {
     fn sample_load(&mut self, now: Now) {
         if now.mono < self.sample_history_until {
             let reading = load::read_counters(&self.broker, now.mono);
-            self.broker.lag_samples.load_history().record(reading, now.mono);
+            self.broker
+                .lag_samples
+                .load_history()
+                .record(reading, now.mono);
             self.next_load_sample_at = now.mono + SAMPLE_INTERVAL;
         } else {
             *self.broker.lag_samples.load_history() = LoadHistory::default();
@@ -160,12 +166,13 @@ impl LagSampler {
             for topic in &group.topics {
                 let valid = topic.partitions.iter();
                 let valid = valid.filter(|p| p.error_code == 0 && p.start_offset >= 0);
-                self.share_positions.extend(valid.map(|partition| SharePosition {
-                    group: group.group_id.clone(),
-                    partition: (topic.topic_name.clone(), partition.partition_index),
-                    offset: partition.start_offset,
-                    lag: (partition.lag >= 0).then_some(partition.lag),
-                }));
+                self.share_positions
+                    .extend(valid.map(|partition| SharePosition {
+                        group: group.group_id.clone(),
+                        partition: (topic.topic_name.clone(), partition.partition_index),
+                        offset: partition.start_offset,
+                        lag: (partition.lag >= 0).then_some(partition.lag),
+                    }));
             }
         }
     }
@@ -252,7 +259,9 @@ impl LagSampler {
         self.broker.lag_samples.add_to_history(&snapshot, now);
         // Clear the result when scraping stops, so that a later scrape does not see stale values.
         let is_scraped = now.mono < self.sample_metrics_until;
-        self.broker.lag_samples.set(is_scraped.then(|| snapshot.clone()));
+        self.broker
+            .lag_samples
+            .set(is_scraped.then(|| snapshot.clone()));
         self.last_snapshot = Some(snapshot);
     }
 
@@ -312,7 +321,9 @@ impl Mailbox for LagSampler {
                     self.begin_snapshot(*sampled, now, out);
                 }
             }
-            LagSamplerEvent::Transactions(shards) => self.oldest_txn_start = oldest_txn_start(&shards),
+            LagSamplerEvent::Transactions(shards) => {
+                self.oldest_txn_start = oldest_txn_start(&shards)
+            }
             LagSamplerEvent::Response(response) => self.on_response(response, now, out),
             LagSamplerEvent::Stop => self.stopped = true,
         }
@@ -338,7 +349,9 @@ impl Mailbox for LagSampler {
             .awaiting_shares
             .as_ref()
             .map_or(Instant::NEVER, |shares_deadline| shares_deadline.0);
-        self.next_sample_at.min(shares_deadline).min(self.next_load_sample_at)
+        self.next_sample_at
+            .min(shares_deadline)
+            .min(self.next_load_sample_at)
     }
 
     fn is_finished(&self) -> bool {

@@ -11,8 +11,8 @@ use super::leader_of;
 use super::leaders::LeaderQueries;
 use crate::broker::Broker;
 use crate::events::reply::Outbox;
-use crate::monitoring::lag::next_record::{SearchStep, NextRecordSearch, SearchRead};
-use crate::monitoring::lag::{PartitionOffset, LagSnapshot};
+use crate::monitoring::lag::next_record::{NextRecordSearch, SearchRead, SearchStep};
+use crate::monitoring::lag::{LagSnapshot, PartitionOffset};
 use crate::partitions::hosted::Hosted;
 use crate::remote_reads::reads::{ConsumerRead, RemoteRead};
 
@@ -24,8 +24,12 @@ const SEARCH_READ_BYTES: u32 = 4096;
 const READS_PER_LOOKUP_MAX: usize = 32;
 
 /// Copies the searches of the offsets at which a group still is, unless their partition was truncated.
-pub(super) fn carry_over_searches(snapshot: &LagSnapshot, previous: &LagSnapshot) -> BTreeMap<PartitionOffset, NextRecordSearch> {
-    let end = |snapshot: &LagSnapshot, name: &TopicPartition| snapshot.partitions.get(name)?.end_offset();
+pub(super) fn carry_over_searches(
+    snapshot: &LagSnapshot,
+    previous: &LagSnapshot,
+) -> BTreeMap<PartitionOffset, NextRecordSearch> {
+    let end =
+        |snapshot: &LagSnapshot, name: &TopicPartition| snapshot.partitions.get(name)?.end_offset();
     let retained = snapshot.positions().filter_map(|position| {
         let next = *previous.next_records.get(&position)?;
         (end(snapshot, &position.0) >= end(previous, &position.0)).then_some((position, next))
@@ -83,7 +87,9 @@ pub(super) fn look_up_next_records(
     }
     for (id, position) in local.into_iter().take(LOCAL_LOOKUPS_MAX) {
         if let Some(hosted) = broker.partitions.hosted(id) {
-            snapshot.continue_record_search(&position, |next| search_local_log(broker, &hosted, next, now, out));
+            snapshot.continue_record_search(&position, |next| {
+                search_local_log(broker, &hosted, next, now, out)
+            });
         }
     }
     for ((leader, lookup), positions) in remote {

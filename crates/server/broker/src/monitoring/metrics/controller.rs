@@ -148,9 +148,15 @@ pub(super) fn collect(broker: &Broker, now: Now, sink: &mut dyn Sink) {
     let counts = &view.counts;
     let is_active = view.active_controller() == view.node().0;
     sink.single(&ACTIVE_CONTROLLER_COUNT, is_active.into());
-    sink.single(&NEW_ACTIVE_CONTROLLERS, counts.quorum.controller_changes.get() as f64);
+    sink.single(
+        &NEW_ACTIVE_CONTROLLERS,
+        counts.quorum.controller_changes.get() as f64,
+    );
     // The high watermark is the offset after the last committed record.
-    sink.single(&LAST_COMMITTED_OFFSET, (counts.quorum.high_watermark.get() - 1) as f64);
+    sink.single(
+        &LAST_COMMITTED_OFFSET,
+        (counts.quorum.high_watermark.get() - 1) as f64,
+    );
     sink.single(&LAST_APPLIED_OFFSET, view.published_offset().0 as f64);
     let committed_at = counts.quorum.committed_at.get();
     sink.single(&APPLIED_TIMESTAMP, committed_at as f64);

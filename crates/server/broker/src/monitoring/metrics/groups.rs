@@ -118,7 +118,11 @@ static GROUPS_BY_TYPE: Family = Family::attribute(
 );
 const GROUP_TYPES: [&str; 4] = ["classic", "consumer", "share", "streams"];
 
-const fn classic_gauge(name: &'static str, bean: &'static str, help: &'static str) -> Family<'static> {
+const fn classic_gauge(
+    name: &'static str,
+    bean: &'static str,
+    help: &'static str,
+) -> Family<'static> {
     Family::gauge(name, bean, help)
 }
 
@@ -133,9 +137,18 @@ pub fn needs_lag_sample(is_requested: impl Fn(&str) -> bool) -> bool {
         &LAG_SUM,
         &OFFSETS_BEYOND_END,
     ];
-    let other_families = [&LAG_SECONDS, &OLDEST_OPEN_TRANSACTION, &GROUPS, &OFFSETS, &GROUPS_BY_TYPE];
+    let other_families = [
+        &LAG_SECONDS,
+        &OLDEST_OPEN_TRANSACTION,
+        &GROUPS,
+        &OFFSETS,
+        &GROUPS_BY_TYPE,
+    ];
     let by_state = GROUPS_BY_STATE.iter().map(|(_, family)| family);
-    let mut all = group_families.into_iter().chain(other_families).chain(by_state);
+    let mut all = group_families
+        .into_iter()
+        .chain(other_families)
+        .chain(by_state);
     all.any(|family| is_requested(family.name))
 }
 
@@ -191,8 +204,14 @@ fn collect_offsets_beyond_end(snapshot: &LagSnapshot, now: Now, sink: &mut dyn S
     }
 }
 
-fn groups_of_kind<'a>(snapshot: &'a LagSnapshot, kind: &'a str) -> impl Iterator<Item = &'a GroupSummary> {
-    snapshot.groups.iter().filter(move |group| group.kind == kind)
+fn groups_of_kind<'a>(
+    snapshot: &'a LagSnapshot,
+    kind: &'a str,
+) -> impl Iterator<Item = &'a GroupSummary> {
+    snapshot
+        .groups
+        .iter()
+        .filter(move |group| group.kind == kind)
 }
 
 fn collect_group_counts(snapshot: &LagSnapshot, sink: &mut dyn Sink) {

@@ -23,7 +23,11 @@ const fn gauge(
     Family::attribute(Kind::Gauge, name, bean, attribute, help)
 }
 
-const fn channel_counter(name: &'static str, attribute: &'static str, help: &'static str) -> Family<'static> {
+const fn channel_counter(
+    name: &'static str,
+    attribute: &'static str,
+    help: &'static str,
+) -> Family<'static> {
     Family::attribute(Kind::Counter, name, RAFT_CHANNEL_MBEAN, attribute, help)
 }
 
@@ -283,7 +287,10 @@ pub(super) fn collect(broker: &Broker, now: Now, sink: &mut dyn Sink) {
     }
     sink.single(&APPEND_RATE, counts.appended_records.per_second(now.mono));
     sink.single(&FETCH_RATE, counts.fetched_records.per_second(now.mono));
-    for ([average, max], recent) in [(&COMMIT_LATENCY, &counts.commit_latency), (&ELECTION_LATENCY, &counts.election_latency)] {
+    for ([average, max], recent) in [
+        (&COMMIT_LATENCY, &counts.commit_latency),
+        (&ELECTION_LATENCY, &counts.election_latency),
+    ] {
         if let (Some(mean), Some(peak)) = (recent.average(now.mono), recent.max(now.mono)) {
             sink.single(average, mean);
             sink.single(max, peak);

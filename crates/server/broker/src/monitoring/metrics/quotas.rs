@@ -20,7 +20,10 @@ static REQUEST_TIME: Family<'static> = Family::without_bean(
 pub(super) fn collect(broker: &Broker, now: Instant, sink: &mut dyn Sink) {
     let usage = broker.view.quotas.usage(now);
     for (family, kinds) in [
-        (&BYTE_RATE, &[QuotaKind::ProduceBytes, QuotaKind::FetchBytes][..]),
+        (
+            &BYTE_RATE,
+            &[QuotaKind::ProduceBytes, QuotaKind::FetchBytes][..],
+        ),
         (&REQUEST_TIME, &[QuotaKind::RequestTime]),
     ] {
         if !sink.family(family) {

@@ -32,7 +32,11 @@ impl LeaderState {
         LeaderState {
             isr_size: assigned.isr.len(),
             replicas: assigned.replicas.iter().filter(is_not_adding).count(),
-            is_under_replicated: assigned.replicas.iter().filter(is_not_adding).any(is_out_of_sync),
+            is_under_replicated: assigned
+                .replicas
+                .iter()
+                .filter(is_not_adding)
+                .any(is_out_of_sync),
             is_reassigning: !assigned.adding_replicas.is_empty()
                 || !assigned.removing_replicas.is_empty(),
             min_isr: (min_isr.max(0) as usize).min(assigned.replicas.len()),
@@ -56,8 +60,7 @@ pub(super) fn snapshot(broker: &Broker) -> Vec<Replica> {
         let assigned = image.topics.partition(id.topic_id, id.partition);
         let as_leader = assigned.filter(|assigned| assigned.leader == node_id);
         Replica {
-            leader: as_leader
-                .map(|assigned| LeaderState::new(assigned, hosted.rules().min_isr)),
+            leader: as_leader.map(|assigned| LeaderState::new(assigned, hosted.rules().min_isr)),
             hosted,
         }
     })

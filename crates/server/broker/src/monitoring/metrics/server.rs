@@ -17,7 +17,9 @@ pub fn is_ready(broker: &Broker) -> bool {
     if !broker.view.layers().current().is_broker() {
         return broker.view.published_offset() >= Offset::ZERO;
     }
-    broker_state(broker) == 3 && !broker.partitions.unopened.has_any() && !broker.partitions.is_stopping()
+    broker_state(broker) == 3
+        && !broker.partitions.unopened.has_any()
+        && !broker.partitions.is_stopping()
 }
 
 /// The value of Kafka's `BrokerState`.

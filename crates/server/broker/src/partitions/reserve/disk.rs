@@ -12,7 +12,7 @@ use milena_disk::{
 };
 use milena_raft::METADATA_TOPIC;
 
-use super::{WritePurpose, DiskReserve, ReserveSize};
+use super::{DiskReserve, ReserveSize, WritePurpose};
 use crate::view::topics;
 
 /// File systems allocate space in blocks of this size.
@@ -113,8 +113,10 @@ impl Disk for ReservingDisk {
             return self.disk.open(path, mode);
         };
         let purpose = self.file_purpose(reserve, path);
-        let is_auxiliary_file =
-            matches!(purpose, WritePurpose::Partition | WritePurpose::Coordination) && !is_segment(path);
+        let is_auxiliary_file = matches!(
+            purpose,
+            WritePurpose::Partition | WritePurpose::Coordination
+        ) && !is_segment(path);
         Ok(Arc::new(ReservingFile {
             file: self.open_with_reserve(reserve, purpose, path, mode)?,
             reserve: reserve.clone(),
@@ -238,7 +240,9 @@ impl File for ReservingFile {
             return self.reserve.write_records(len, self.stripe, write);
         }
         if self.is_rewrite(position + len)? {
-            return self.reserve.write_or_release(WritePurpose::Maintenance, write);
+            return self
+                .reserve
+                .write_or_release(WritePurpose::Maintenance, write);
         }
         self.reserve.check_write_allowed(self.purpose, len)?;
         self.reserve.write_or_release(self.purpose, write)
@@ -291,7 +295,10 @@ mod tests {
     const QUOTA: u64 = 2 * 1024 * 1024;
 
     fn reserving_disk(sim: &SimDisk, bytes: u64) -> ReservingDisk {
-        let size = ReserveSize { bytes, grows_with_partitions: true };
+        let size = ReserveSize {
+            bytes,
+            grows_with_partitions: true,
+        };
         ReservingDisk::new(Arc::new(sim.clone()), &["/data".into()], size)
     }
 

@@ -10,7 +10,11 @@ use super::MetadataTopic;
 
 impl MetadataTopic {
     pub fn log(&self, partition: TopicIdPartition) -> Option<&RemoteLog> {
-        let primary_log = || self.readers[self.shard_index_of(partition)].shard.log(partition);
+        let primary_log = || {
+            self.readers[self.shard_index_of(partition)]
+                .shard
+                .log(partition)
+        };
         self.cross_shard_logs.get(&partition).or_else(primary_log)
     }
 
@@ -44,7 +48,9 @@ impl MetadataTopic {
 
     /// Combines a partition's logs again, after the shard `changed_shard` has replayed records of it.
     pub(super) fn merge_logs(&mut self, changed_shard: usize, partition: TopicIdPartition) {
-        if changed_shard == self.shard_index_of(partition) && !self.cross_shard_logs.contains_key(&partition) {
+        if changed_shard == self.shard_index_of(partition)
+            && !self.cross_shard_logs.contains_key(&partition)
+        {
             return;
         }
         let mut logs = self.readers.iter().filter_map(|it| it.shard.log(partition));

@@ -7,7 +7,7 @@ use milena_base::{ErrorCode, Now, Offset, TopicIdPartition};
 use milena_log::{AppendOrigin, ReadError};
 use milena_records::ValidBatch;
 
-use super::{FETCH_WAIT, MetadataTopic, ShardQuery, SHARD_FETCH_BYTES_MAX};
+use super::{FETCH_WAIT, MetadataTopic, SHARD_FETCH_BYTES_MAX, ShardQuery};
 use crate::events::reply::Outbox;
 use crate::events::tiering::TieringEvent;
 use crate::partitions::hosted::Hosted;
@@ -72,7 +72,13 @@ impl MetadataTopic {
         let watch_keys = positions.iter().map(|(id, _)| WatchKey::Partition(*id));
         let (watch_keys, deadline) = (watch_keys.collect(), now.mono + FETCH_WAIT);
         let waiting = &self.broker.waiting;
-        waiting.park(HighWatermarkWatch(positions), None, watch_keys, deadline, out);
+        waiting.park(
+            HighWatermarkWatch(positions),
+            None,
+            watch_keys,
+            deadline,
+            out,
+        );
     }
 
     fn read_shard(&self, query: ShardQuery, out: &mut Outbox) -> Result<Bytes, ErrorCode> {

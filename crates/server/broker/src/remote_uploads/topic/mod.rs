@@ -76,7 +76,8 @@ impl ShardReader {
     }
 
     fn needs_lookup(&self) -> bool {
-        let needs_end = self.barrier_target.is_none() && self.reached_barrier_id < self.last_barrier_id;
+        let needs_end =
+            self.barrier_target.is_none() && self.reached_barrier_id < self.last_barrier_id;
         !self.is_looking_up && (self.needs_log_start || needs_end)
     }
 
@@ -129,7 +130,9 @@ impl MetadataTopic {
         MetadataTopic {
             broker,
             id: None,
-            readers: (0..options.partitions).map(|_| ShardReader::default()).collect(),
+            readers: (0..options.partitions)
+                .map(|_| ShardReader::default())
+                .collect(),
             options,
             cross_shard_logs: BTreeMap::new(),
             calls: BTreeMap::new(),
@@ -177,7 +180,11 @@ impl MetadataTopic {
 
     /// Whether every shard has been replayed up to its end once.
     pub fn is_loaded(&self) -> bool {
-        self.is_open() && self.readers.iter().all(|reader| reader.reached_barrier_id > 0)
+        self.is_open()
+            && self
+                .readers
+                .iter()
+                .all(|reader| reader.reached_barrier_id > 0)
     }
 
     /// Queues records, each for its shard. The results appear in [`ReplayChanges::write_results`]. A failed write may still apply.
@@ -260,7 +267,9 @@ impl MetadataTopic {
                 Some((leader, _)) if leader == self.broker.view.node() => {
                     self.append_local(index, batch, now, out)
                 }
-                Some((leader, _)) => return self.send_produce(leader, index, jobs, &batch, now, out),
+                Some((leader, _)) => {
+                    return self.send_produce(leader, index, jobs, &batch, now, out);
+                }
             };
             self.on_written(index, jobs, result);
         }
@@ -300,7 +309,9 @@ impl MetadataTopic {
         let reader = &mut self.readers[query.index];
         match result {
             // A fetch can succeed while the lookup keeps failing.
-            Ok(()) if reader.barrier_target.is_none() && reader.reached_barrier_id < reader.last_barrier_id => {}
+            Ok(())
+                if reader.barrier_target.is_none()
+                    && reader.reached_barrier_id < reader.last_barrier_id => {}
             Ok(()) => reader.failure = None,
             Err(code) => {
                 reader.needs_log_start = code == ErrorCode::OffsetOutOfRange;

@@ -84,9 +84,13 @@ impl MetadataTopic {
         self.readers.resize_with(count.max(1), ShardReader::default);
         self.calls.clear();
         let node_id = self.broker.view.node();
-        self.leaders_being_fetched.retain(|leader| *leader == node_id);
+        self.leaders_being_fetched
+            .retain(|leader| *leader == node_id);
         self.topic_state = TopicState::default();
-        let mut shards = id.and_then(|id| self.load_snapshot(id)).into_iter().flatten();
+        let mut shards = id
+            .and_then(|id| self.load_snapshot(id))
+            .into_iter()
+            .flatten();
         self.readers.fill_with(|| ShardReader {
             shard: shards.next().unwrap_or_default(),
             // This ticket shows when the shard is loaded.
@@ -97,7 +101,12 @@ impl MetadataTopic {
     }
 
     /// Requests the topic if it does not exist and `is_needed` returns true.
-    pub fn create_if_needed(&mut self, is_needed: impl FnOnce() -> bool, now: Now, out: &mut Outbox) {
+    pub fn create_if_needed(
+        &mut self,
+        is_needed: impl FnOnce() -> bool,
+        now: Now,
+        out: &mut Outbox,
+    ) {
         if self.is_open() || self.topic_state.retry_at > now.mono {
             return;
         }
@@ -107,7 +116,11 @@ impl MetadataTopic {
         }
         self.topic_state.retry_at = now.mono + CREATE_RETRY_INTERVAL;
         let reason = self.request_creation(now, out);
-        let since = self.topic_state.unusable_since.as_ref().map_or(now.mono, |m| m.0);
+        let since = self
+            .topic_state
+            .unusable_since
+            .as_ref()
+            .map_or(now.mono, |m| m.0);
         self.topic_state.unusable_since = Some((since, reason));
     }
 
@@ -115,7 +128,8 @@ impl MetadataTopic {
     fn request_creation(&self, now: Now, out: &mut Outbox) -> String {
         let (view, options) = (&self.broker.view, &self.options);
         let image = view.image();
-        let (replication, min_isr) = options.replication_and_min_isr(view.layers().current(), &image);
+        let (replication, min_isr) =
+            options.replication_and_min_isr(view.layers().current(), &image);
         let brokers = image.cluster.brokers.values();
         let active = brokers.filter(|broker| broker.is_active()).count();
         if active < replication as usize {
@@ -190,7 +204,9 @@ impl MetadataTopic {
     }
 
     pub fn save_snapshot_if_due(&mut self, now: Instant) {
-        if self.topic_state.unsaved_records >= UNSAVED_RECORDS_MAX && now >= self.topic_state.save_at {
+        if self.topic_state.unsaved_records >= UNSAVED_RECORDS_MAX
+            && now >= self.topic_state.save_at
+        {
             self.topic_state.save_at = now + SAVE_INTERVAL_MIN;
             self.save_snapshot();
         }

@@ -14,7 +14,7 @@ use milena_protocol::{FetchRequest, ListOffsetsRequest, ProduceRequest, Records,
 use milena_records::ValidBatch;
 use milena_tiered::catalog::TOPIC;
 
-use super::{FETCH_WAIT, MetadataTopic, ShardQuery, SHARD_FETCH_BYTES_MAX};
+use super::{FETCH_WAIT, MetadataTopic, SHARD_FETCH_BYTES_MAX, ShardQuery};
 use crate::events::peers::{PeerAddress, PeerCall, PeerChannel, PeerResponse, Requester};
 use crate::events::reply::Outbox;
 
@@ -53,7 +53,13 @@ impl MetadataTopic {
             }],
             ..ProduceRequest::default()
         };
-        self.send_request(leader, request, PendingRequest::Produce(index, jobs), now, out);
+        self.send_request(
+            leader,
+            request,
+            PendingRequest::Produce(index, jobs),
+            now,
+            out,
+        );
     }
 
     pub(super) fn send_list_offsets(
@@ -98,7 +104,13 @@ impl MetadataTopic {
             }],
             ..FetchRequest::default()
         };
-        self.send_request(leader, request, PendingRequest::Fetch(leader, queries), now, out);
+        self.send_request(
+            leader,
+            request,
+            PendingRequest::Fetch(leader, queries),
+            now,
+            out,
+        );
     }
 
     fn send_request(
@@ -144,7 +156,8 @@ impl MetadataTopic {
                     .topics;
                 for query in queries {
                     let partitions = topics.iter().flat_map(|topic| &topic.partitions);
-                    let result = partition_result(&query, partitions, |p| (p.partition_index, p.error_code));
+                    let result =
+                        partition_result(&query, partitions, |p| (p.partition_index, p.error_code));
                     let offset = result.and_then(|partition| match partition.offset {
                         ..0 => Err(ErrorCode::OffsetNotAvailable),
                         offset => Ok(Offset(offset)),
@@ -160,7 +173,8 @@ impl MetadataTopic {
                     .responses;
                 for query in queries {
                     let partitions = topics.iter().flat_map(|topic| &topic.partitions);
-                    let result = partition_result(&query, partitions, |p| (p.partition_index, p.error_code));
+                    let result =
+                        partition_result(&query, partitions, |p| (p.partition_index, p.error_code));
                     let records = result.map(|found| {
                         let bytes = found.records.as_ref().and_then(Records::as_bytes);
                         bytes.cloned().unwrap_or_default()

@@ -6,7 +6,7 @@
 use milena_base::{Instant, Now};
 use milena_coordinator::Owner;
 
-use super::replica_fetcher::{ReplicaFetcher, FetcherRole};
+use super::replica_fetcher::{FetcherRole, ReplicaFetcher};
 use crate::broker::Broker;
 use crate::events::mailbox::Mailbox;
 use crate::events::replication::{CatchUpEvent, FollowersEvent};

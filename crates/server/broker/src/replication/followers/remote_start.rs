@@ -92,7 +92,13 @@ impl RemoteStarts {
     }
 
     /// Performs the steps that need no response from the leader.
-    pub fn run_local_steps(&mut self, broker: &Broker, fetcher: &mut Fetcher, now: Now, out: &mut Outbox) {
+    pub fn run_local_steps(
+        &mut self,
+        broker: &Broker,
+        fetcher: &mut Fetcher,
+        now: Now,
+        out: &mut Outbox,
+    ) {
         for (id, position) in fetcher.take_suspended() {
             let Some(hosted) = broker.partitions.hosted(id) else {
                 fetcher.on_action_done(id, position.leader_epoch, ActionOutcome::Retry, now.mono);
@@ -166,16 +172,14 @@ impl RemoteStarts {
                             leader_epoch: epoch.0 - 1,
                         })
                 }
-                RemoteStartStep::QueryOffset(timestamp) if !needs_epochs => {
-                    offsets
-                        .entry(topic)
-                        .or_default()
-                        .push(ListOffsetsPartition {
-                            partition_index: id.partition,
-                            current_leader_epoch,
-                            timestamp,
-                        })
-                }
+                RemoteStartStep::QueryOffset(timestamp) if !needs_epochs => offsets
+                    .entry(topic)
+                    .or_default()
+                    .push(ListOffsetsPartition {
+                        partition_index: id.partition,
+                        current_leader_epoch,
+                        timestamp,
+                    }),
                 _ => continue,
             }
             start.is_requested = true;
@@ -258,7 +262,11 @@ impl RemoteStarts {
 }
 
 /// The step after a response with this offset and epoch, for a follower whose log ends at `log_end`.
-fn next_step(step: &RemoteStartStep, log_end: Offset, found: Option<(Offset, Epoch)>) -> RemoteStartStep {
+fn next_step(
+    step: &RemoteStartStep,
+    log_end: Offset,
+    found: Option<(Offset, Epoch)>,
+) -> RemoteStartStep {
     match (step, found) {
         // The leader does not support KIP-1023, or knows of no uploads to skip.
         (RemoteStartStep::QueryOffset(EARLIEST_PENDING_UPLOAD), _)
@@ -266,19 +274,25 @@ fn next_step(step: &RemoteStartStep, log_end: Offset, found: Option<(Offset, Epo
         {
             RemoteStartStep::QueryOffset(EARLIEST_LOCAL)
         }
-        (RemoteStartStep::QueryOffset(_), Some((offset, _))) if offset <= log_end => RemoteStartStep::Retry,
+        (RemoteStartStep::QueryOffset(_), Some((offset, _))) if offset <= log_end => {
+            RemoteStartStep::Retry
+        }
         (RemoteStartStep::QueryOffset(_), Some((offset, epoch))) if epoch == Epoch::ZERO => {
             RemoteStartStep::FindSegment(offset - 1, epoch)
         }
-        (RemoteStartStep::QueryOffset(_), Some((offset, epoch))) => RemoteStartStep::QueryEpoch(offset, epoch),
-        (RemoteStartStep::QueryEpoch(offset, epoch), Some((earlier_end, earlier_epoch))) => RemoteStartStep::FindSegment(
-            *offset - 1,
-            if earlier_end >= *offset {
-                earlier_epoch
-            } else {
-                *epoch
-            },
-        ),
+        (RemoteStartStep::QueryOffset(_), Some((offset, epoch))) => {
+            RemoteStartStep::QueryEpoch(offset, epoch)
+        }
+        (RemoteStartStep::QueryEpoch(offset, epoch), Some((earlier_end, earlier_epoch))) => {
+            RemoteStartStep::FindSegment(
+                *offset - 1,
+                if earlier_end >= *offset {
+                    earlier_epoch
+                } else {
+                    *epoch
+                },
+            )
+        }
         _ => RemoteStartStep::Retry,
     }
 }
@@ -361,7 +375,8 @@ mod tests {
 
     #[test]
     fn the_record_before_the_local_start_may_have_an_earlier_epoch() {
-        let epoch_step = || step_after(RemoteStartStep::QueryOffset(EARLIEST_LOCAL), Some((100, 5)));
+        let epoch_step =
+            || step_after(RemoteStartStep::QueryOffset(EARLIEST_LOCAL), Some((100, 5)));
         assert!(matches!(
             step_after(epoch_step(), Some((100, 3))),
             RemoteStartStep::FindSegment(Offset(99), Epoch(3))
@@ -370,7 +385,10 @@ mod tests {
             step_after(epoch_step(), Some((99, 3))),
             RemoteStartStep::FindSegment(Offset(99), Epoch(5))
         ));
-        assert!(matches!(step_after(epoch_step(), None), RemoteStartStep::Retry));
+        assert!(matches!(
+            step_after(epoch_step(), None),
+            RemoteStartStep::Retry
+        ));
     }
 
     #[test]

@@ -8,7 +8,7 @@ use milena_coordinator::Owner;
 use milena_protocol::{FetchRequest, ListOffsetsRequest};
 use milena_replica::fetcher::{Fetcher, LeaderOffset, LogState, NextRequest};
 
-use super::remote_start::{RemoteStarts, RemoteStartRequest};
+use super::remote_start::{RemoteStartRequest, RemoteStarts};
 use super::requests::{fetch_request, offsets_request};
 use super::responses::{on_fetched, on_list_offsets};
 use super::retry::EarlyRetry;
@@ -126,7 +126,10 @@ impl ReplicaFetcher {
 
     /// Partitions of one topic go to different fetchers.
     fn fetcher_id(&self, id: TopicIdPartition, leader: Leader) -> FetcherId {
-        (leader.0, fetcher_of(id, self.owner, self.fetchers_per_leader))
+        (
+            leader.0,
+            fetcher_of(id, self.owner, self.fetchers_per_leader),
+        )
     }
 
     /// Redistributes the partitions if the configured number of fetchers has changed.
@@ -166,7 +169,8 @@ impl ReplicaFetcher {
             return;
         };
         let (broker, call_id) = (&self.broker, self.call_ids.next_call_id());
-        slot.remote_starts.run_local_steps(broker, &mut slot.fetcher, now, out);
+        slot.remote_starts
+            .run_local_steps(broker, &mut slot.fetcher, now, out);
         let Some(request) = slot.remote_starts.next_request(&broker.view, call_id) else {
             return;
         };
@@ -238,12 +242,16 @@ impl ReplicaFetcher {
         let Some(final_fetch) = slot.and_then(|slot| slot.fetcher.close()) else {
             return;
         };
-        let (view, (channel, requester)) = (&self.broker.view, self.channel_and_requester(fetcher_id));
+        let (view, (channel, requester)) =
+            (&self.broker.view, self.channel_and_requester(fetcher_id));
         let request = FetchRequest {
             max_wait_ms: 0,
             ..fetch_request(view, &final_fetch)
         };
-        let (to, call_id) = (PeerAddress::Broker(fetcher_id.0), self.call_ids.next_call_id());
+        let (to, call_id) = (
+            PeerAddress::Broker(fetcher_id.0),
+            self.call_ids.next_call_id(),
+        );
         let deadline = now.mono + view.settings.replica_socket_timeout;
         out.call(PeerCall {
             version_max: view.fetch_version_max(),
@@ -272,7 +280,8 @@ impl ReplicaFetcher {
             let in_flight = slot.in_flight.as_ref();
             in_flight.is_some_and(|(call_id, _)| *call_id == response.call_id)
         };
-        let Some((fetcher_id, slot)) = self.slots.iter_mut().find(|(_, slot)| has_call_id(slot)) else {
+        let Some((fetcher_id, slot)) = self.slots.iter_mut().find(|(_, slot)| has_call_id(slot))
+        else {
             return Vec::new();
         };
         let fetcher_id = *fetcher_id;

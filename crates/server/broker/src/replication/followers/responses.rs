@@ -50,7 +50,8 @@ pub(super) fn on_fetched(
         for data in topic.partitions {
             let id = TopicIdPartition::new(topic.topic_id, data.partition_index);
             let early_retry = retry.on_error(error_code(data.error_code), now.mono);
-            let outcome = on_partition_data(broker, fetcher, id, data, now, out, &mut lowered_points);
+            let outcome =
+                on_partition_data(broker, fetcher, id, data, now, out, &mut lowered_points);
             if let Some(retry_at) = early_retry {
                 fetcher.shorten_pause(id, retry_at);
             }
@@ -59,7 +60,9 @@ pub(super) fn on_fetched(
             }
         }
     }
-    broker.partitions.write_lowered_recovery_points(&lowered_points, out);
+    broker
+        .partitions
+        .write_lowered_recovery_points(&lowered_points, out);
 }
 
 fn error_code(code: i16) -> ErrorCode {
@@ -303,7 +306,9 @@ pub(super) fn on_list_offsets(
             }
         }
     }
-    broker.partitions.write_lowered_recovery_points(&lowered_points, out);
+    broker
+        .partitions
+        .write_lowered_recovery_points(&lowered_points, out);
 }
 
 fn handle_out_of_range(
@@ -333,5 +338,10 @@ fn handle_out_of_range(
             result
         }
     };
-    Some(to_action_outcome(partitions, hosted, result.map(|()| 1), out))
+    Some(to_action_outcome(
+        partitions,
+        hosted,
+        result.map(|()| 1),
+        out,
+    ))
 }

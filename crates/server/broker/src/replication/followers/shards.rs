@@ -7,7 +7,9 @@ use milena_coordinator::Owner;
 use super::{CatchUp, Followers};
 use crate::broker::Broker;
 use crate::events::replication::{CatchUpEvent, FollowersEvent};
-use crate::events::shards::{DeliverFn, Sharded, broadcast, shard_of_call_id, split_by_shard, topic_hash};
+use crate::events::shards::{
+    DeliverFn, Sharded, broadcast, shard_of_call_id, split_by_shard, topic_hash,
+};
 
 impl Followers {
     pub fn sharded(broker: &Broker) -> Sharded<Followers> {
@@ -29,7 +31,10 @@ fn route(event: FollowersEvent, count: usize, deliver: DeliverFn<'_, FollowersEv
     match event {
         Assigned(all) => split_by_shard(all, |assignment| assignment.id, Assigned, count, deliver),
         CaughtUp(all) => split_by_shard(all, |(id, _)| *id, CaughtUp, count, deliver),
-        Response(response) => deliver(shard_of_call_id(response.call_id, count), Response(response)),
+        Response(response) => deliver(
+            shard_of_call_id(response.call_id, count),
+            Response(response),
+        ),
         Reconfigured => broadcast(count, deliver, || Reconfigured),
         Stop => broadcast(count, deliver, || Stop),
     }
@@ -39,7 +44,10 @@ fn route_catch_up(event: CatchUpEvent, count: usize, deliver: DeliverFn<'_, Catc
     use CatchUpEvent::{Assigned, Reconfigured, Response, Stop};
     match event {
         Assigned(all) => split_by_shard(all, |(id, _)| *id, Assigned, count, deliver),
-        Response(response) => deliver(shard_of_call_id(response.call_id, count), Response(response)),
+        Response(response) => deliver(
+            shard_of_call_id(response.call_id, count),
+            Response(response),
+        ),
         Reconfigured => broadcast(count, deliver, || Reconfigured),
         Stop => broadcast(count, deliver, || Stop),
     }

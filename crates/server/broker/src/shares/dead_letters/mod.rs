@@ -112,17 +112,25 @@ impl DeadLetterWrite {
         let rules = self.leader.rules();
         let view = &self.leader.waiting.partitions.view;
         let partition = self.leader.share_partition.partition;
-        let target = match DeadLetterTarget::resolve(view, &rules.dead_letter_topic, partition, now, out) {
-            Ok(target) => target,
-            Err(TargetError::Permanent(reason)) => return self.drop_dead_letters(&reason, out),
-            Err(TargetError::Retriable) => return self.retry_later(now, out),
-        };
+        let target =
+            match DeadLetterTarget::resolve(view, &rules.dead_letter_topic, partition, now, out) {
+                Ok(target) => target,
+                Err(TargetError::Permanent(reason)) => return self.drop_dead_letters(&reason, out),
+                Err(TargetError::Retriable) => return self.retry_later(now, out),
+            };
         let options = BatchOptions {
             copies_record: self.copies_record && rules.copies_records_to_dlq,
             records_max: self.records_max,
             bytes_max: target.bytes_max,
         };
-        let dlq_batch = match build_dead_letter_batch(&self.leader, &self.letter, self.next_offset, &options, now, out) {
+        let dlq_batch = match build_dead_letter_batch(
+            &self.leader,
+            &self.letter,
+            self.next_offset,
+            &options,
+            now,
+            out,
+        ) {
             Ok(dlq_batch) => dlq_batch,
             Err(code) => {
                 warn!(partition = %self.leader.hosted.partition.name, offset = self.next_offset,
@@ -180,7 +188,13 @@ impl DeadLetterWrite {
         }
     }
 
-    fn send_to_leader(self: Box<Self>, target: &DeadLetterTarget, dlq_batch: DeadLetterBatch, now: Now, out: &mut Outbox) {
+    fn send_to_leader(
+        self: Box<Self>,
+        target: &DeadLetterTarget,
+        dlq_batch: DeadLetterBatch,
+        now: Now,
+        out: &mut Outbox,
+    ) {
         let records = Records::Bytes(dlq_batch.batch.to_bytes());
         let request = ProduceRequest {
             acks: -1,
@@ -232,7 +246,8 @@ impl DeadLetterWrite {
                 "The record exceeds max.message.bytes of the dead-letter topic, so its dead letter has only headers.");
             (self.records_max, self.copies_record) = (1, false);
         } else {
-            return self.drop_dead_letters("a dead letter is too large even without the record", out);
+            return self
+                .drop_dead_letters("a dead letter is too large even without the record", out);
         }
         self.attempt_write(now, out);
     }

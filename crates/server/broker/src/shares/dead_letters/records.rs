@@ -116,7 +116,10 @@ fn error_headers<'a>(
     };
     vec![
         (TOPIC_HEADER, leader.hosted.partition.name.topic.clone()),
-        (PARTITION_HEADER, leader.share_partition.partition.to_string()),
+        (
+            PARTITION_HEADER,
+            leader.share_partition.partition.to_string(),
+        ),
         (OFFSET_HEADER, offset.to_string()),
         (GROUP_HEADER, leader.share_partition.group.to_string()),
         (DELIVERY_COUNT_HEADER, dead_letter.deliveries.to_string()),
@@ -198,8 +201,11 @@ impl OriginalRecords {
                 break;
             }
         }
-        let last_read_offset = last_read_offset.filter(|last_read_offset| *last_read_offset >= first);
-        self.last_offset = self.last_offset.min(last_read_offset.ok_or(ErrorCode::CorruptMessage)?);
+        let last_read_offset =
+            last_read_offset.filter(|last_read_offset| *last_read_offset >= first);
+        self.last_offset = self
+            .last_offset
+            .min(last_read_offset.ok_or(ErrorCode::CorruptMessage)?);
         Ok(())
     }
 

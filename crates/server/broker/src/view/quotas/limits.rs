@@ -209,7 +209,11 @@ mod tests {
             (&[("client-id", "e")], KEY, 7.0),
             (&[("client-id", "")], KEY, 8.0),
         ]);
-        let find = |user, client_id| clients.find(QuotaKind::ProduceBytes, user, client_id).unwrap();
+        let find = |user, client_id| {
+            clients
+                .find(QuotaKind::ProduceBytes, user, client_id)
+                .unwrap()
+        };
         assert_eq!([find("u", "e").quota, find("u", "").quota], [7.0, 8.0]);
         assert_eq!(find("u", "e").scope, find("v", "e").scope);
     }
@@ -220,6 +224,9 @@ mod tests {
         let all = limits(&[(&[("ip", "10.0.0.1")], KEY, 5.0), (&[("ip", "")], KEY, 9.0)]);
         let find = |last| all.address_rate([10, 0, 0, last].into());
         assert_eq!((find(1), find(2)), (Some(5.0), Some(9.0)));
-        assert_eq!(QuotaLimits::default().address_rate([10, 0, 0, 1].into()), None);
+        assert_eq!(
+            QuotaLimits::default().address_rate([10, 0, 0, 1].into()),
+            None
+        );
     }
 }

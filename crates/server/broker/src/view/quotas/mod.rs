@@ -160,11 +160,16 @@ impl Quotas {
         let rate = clients.get(&limit.scope, now);
         let result = rate.take(bytes as f64, limit.quota, self.windows, now);
         let wait = result.map(|()| rate.throttle_time(limit.quota, self.windows, now));
-        wait.map(round_to_millis).map_err(|wait| round_to_millis(wait).max(1))
+        wait.map(round_to_millis)
+            .map_err(|wait| round_to_millis(wait).max(1))
     }
 
     /// The number of partitions that a controller request may create or delete, if its client has a mutation quota.
-    pub(crate) fn mutation_allowance(&self, call: &ControllerCall, now: Instant) -> Option<Allowance> {
+    pub(crate) fn mutation_allowance(
+        &self,
+        call: &ControllerCall,
+        now: Instant,
+    ) -> Option<Allowance> {
         let caller = &call.client.as_ref()?.caller;
         // The first version that supports THROTTLING_QUOTA_EXCEEDED.
         let strict_version_min = match call.request.api() {
@@ -213,7 +218,11 @@ impl Quotas {
 
     /// Expires inactive clients.
     pub(crate) fn expire(&self, now: Instant) {
-        for rates in [&self.produce_rates, &self.fetch_rates, &self.request_time_rates] {
+        for rates in [
+            &self.produce_rates,
+            &self.fetch_rates,
+            &self.request_time_rates,
+        ] {
             lock(rates).evict(now);
         }
         lock(&self.mutation_buckets).evict(now);

@@ -36,10 +36,10 @@ use milena_protocol::FetchRequest;
 
 use crate::stripes::{STRIPE_COUNT, Stripes, stripe_key};
 use session::{EPOCH_INITIAL, Session, forgotten_partitions, requested_partitions};
-use table::{SessionIndex, OwnedSession, SessionCache};
+use table::{OwnedSession, SessionCache, SessionIndex};
 
 pub use session::{
-    PageCursor, FetchAuthState, FetchKey, FetchParameters, NextRead, PartitionResult,
+    FetchAuthState, FetchKey, FetchParameters, NextRead, PageCursor, PartitionResult,
     RequestedPartition,
 };
 pub use table::SessionOwner;
@@ -93,7 +93,11 @@ impl FetchContext {
     }
 
     /// The next partitions to read, or `None` at the end. If the response is full, the backlog is skipped.
-    pub fn next_page(&self, cursor: &mut PageCursor, is_full: bool) -> Option<Vec<RequestedPartition>> {
+    pub fn next_page(
+        &self,
+        cursor: &mut PageCursor,
+        is_full: bool,
+    ) -> Option<Vec<RequestedPartition>> {
         if std::mem::replace(&mut cursor.is_finished, true) {
             return None;
         }
@@ -107,7 +111,9 @@ impl FetchContext {
     pub fn record_reads(&self, results: &[PartitionResult]) {
         if let Some((_, session)) = &self.session {
             let mut session = lock(session);
-            results.iter().for_each(|result| session.record_read(result));
+            results
+                .iter()
+                .for_each(|result| session.record_read(result));
         }
     }
 
@@ -259,7 +265,9 @@ impl FetchSessions {
     /// Closes idle sessions. A fetcher that returns will open a new one.
     pub fn expire(&self, now: Instant) {
         lock(&self.table).expire(now);
-        self.watch_tables.iter().for_each(|stripe| lock(stripe).remove_stale_watches());
+        self.watch_tables
+            .iter()
+            .for_each(|stripe| lock(stripe).remove_stale_watches());
     }
 
     /// Resolves a fetch request against its session.
@@ -347,8 +355,8 @@ impl FetchSessions {
                 session.full_scan_at = now + self.full_scan_interval;
                 session.mark_all_changed();
             }
-            let is_due =
-                session.len() != len_before || now.since(session.last_used_at) >= LAST_USE_UPDATE_INTERVAL;
+            let is_due = session.len() != len_before
+                || now.since(session.last_used_at) >= LAST_USE_UPDATE_INTERVAL;
             if is_due {
                 session.last_used_at = now;
             }

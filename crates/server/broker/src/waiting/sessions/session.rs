@@ -290,7 +290,9 @@ impl Session {
     }
 
     pub fn record_read(&mut self, result: &PartitionResult) {
-        let RequestedPartition { key, change_count, .. } = &result.requested;
+        let RequestedPartition {
+            key, change_count, ..
+        } = &result.requested;
         let Some(entry) = self.partitions.get_mut(key) else {
             return;
         };
@@ -325,7 +327,11 @@ impl Session {
 }
 
 /// Makes the keys of a topic's partitions. They share one copy of its name.
-fn key_factory(uses_topic_ids: bool, topic_id: Uuid, topic: &Str) -> impl Fn(i32) -> FetchKey + use<> {
+fn key_factory(
+    uses_topic_ids: bool,
+    topic_id: Uuid,
+    topic: &Str,
+) -> impl Fn(i32) -> FetchKey + use<> {
     // Detached: a session outlives the request's buffer.
     let (topic_id, topic) = if uses_topic_ids {
         (topic_id, Str::default())
@@ -339,7 +345,10 @@ fn key_factory(uses_topic_ids: bool, topic_id: Uuid, topic: &Str) -> impl Fn(i32
     }
 }
 
-pub(super) fn requested_partitions(request: &FetchRequest, uses_topic_ids: bool) -> Vec<RequestedPartition> {
+pub(super) fn requested_partitions(
+    request: &FetchRequest,
+    uses_topic_ids: bool,
+) -> Vec<RequestedPartition> {
     let mut all = Vec::new();
     for topic in &request.topics {
         let key = key_factory(uses_topic_ids, topic.topic_id, &topic.topic);

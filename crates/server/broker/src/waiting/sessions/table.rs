@@ -180,7 +180,10 @@ impl SessionCache {
                 return true;
             };
             let consumer = consumer.filter(|_| usage.is_follower).map(|(_, id)| *id);
-            let Some(id) = self.oldest_idle_session(EVICTABLE_AFTER, usage.used_at).or(consumer) else {
+            let Some(id) = self
+                .oldest_idle_session(EVICTABLE_AFTER, usage.used_at)
+                .or(consumer)
+            else {
                 return false;
             };
             self.evicted += 1;

@@ -36,7 +36,9 @@ fn owner() -> SessionOwner<'static> {
 }
 
 fn first_page(context: &FetchContext) -> Vec<RequestedPartition> {
-    context.next_page(&mut PageCursor::default(), false).unwrap()
+    context
+        .next_page(&mut PageCursor::default(), false)
+        .unwrap()
 }
 
 fn sessions() -> FetchSessions {
@@ -50,7 +52,9 @@ fn simulate_read(
     high_watermark: i64,
 ) -> Vec<PartitionResult> {
     let requested = first_page(context);
-    let ids = requested.iter().map(|requested| (requested, id(requested.key.partition)));
+    let ids = requested
+        .iter()
+        .map(|requested| (requested, id(requested.key.partition)));
     sessions.watch(context, ids);
     let results = requested.into_iter().map(|requested| PartitionResult {
         requested,
@@ -69,7 +73,10 @@ fn simulate_read(
 /// The partitions in the response.
 fn sent_partitions(context: &FetchContext, mut results: Vec<PartitionResult>) -> Vec<i32> {
     context.record_sent(&mut results);
-    results.iter().map(|result| result.requested.key.partition).collect()
+    results
+        .iter()
+        .map(|result| result.requested.key.partition)
+        .collect()
 }
 
 #[test]
@@ -79,7 +86,10 @@ fn a_session_returns_only_what_changed() {
     let first = first.unwrap();
     let session = first.session_id();
     assert_ne!(session, 0);
-    assert_eq!(sent_partitions(&first, simulate_read(&sessions, &first, 5)), [0, 1]);
+    assert_eq!(
+        sent_partitions(&first, simulate_read(&sessions, &first, 5)),
+        [0, 1]
+    );
 
     let mut next = request(session, 1, &[]);
     next.forgotten_topics_data = vec![ForgottenTopic {
@@ -88,11 +98,18 @@ fn a_session_returns_only_what_changed() {
         ..ForgottenTopic::default()
     }];
     let second = sessions.open(&next, 13, owner(), Instant(1)).unwrap();
-    assert_eq!(simulate_read(&sessions, &second, 5).len(), 1, "1 was forgotten");
+    assert_eq!(
+        simulate_read(&sessions, &second, 5).len(),
+        1,
+        "1 was forgotten"
+    );
     sessions.mark_changed(id(0));
     assert!(sent_partitions(&second, simulate_read(&sessions, &second, 5)).is_empty());
     sessions.mark_changed(id(0));
-    assert_eq!(sent_partitions(&second, simulate_read(&sessions, &second, 6)), [0]);
+    assert_eq!(
+        sent_partitions(&second, simulate_read(&sessions, &second, 6)),
+        [0]
+    );
 
     let repeated = sessions.open(&request(session, 1, &[]), 13, owner(), Instant(1));
     assert_eq!(repeated.err(), Some(ErrorCode::InvalidFetchSessionEpoch));

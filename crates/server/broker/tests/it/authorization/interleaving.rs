@@ -95,9 +95,11 @@ impl RandomRun {
         match self.prng.below(20) {
             0..5 => self.toggle_acl(user, topic),
             5..8 => {
-                _ = self
-                    .node
-                    .request("root", 9, &produce_request_for(topic, BatchBuilder::new(Codec::NONE)))
+                _ = self.node.request(
+                    "root",
+                    9,
+                    &produce_request_for(topic, BatchBuilder::new(Codec::NONE)),
+                )
             }
             8 => self.produce(user, topic),
             9..14 => self.fetch(user, topic),
@@ -270,7 +272,8 @@ impl RandomRun {
         let has_acl = |acl| self.acls.contains(&(pending.user, acl));
         if contains(TOPICS[topic].as_bytes()) || contains(&self.node.topic_ids[topic].0) {
             let in_session = |session| self.named_topics.contains(&(pending.user, session, topic));
-            let has_named = pending.topics.contains(&topic) || pending.session.is_some_and(in_session);
+            let has_named =
+                pending.topics.contains(&topic) || pending.session.is_some_and(in_session);
             let may_describe = has_acl(Acl::Read(topic)) || has_acl(Acl::Write(topic));
             assert!(
                 has_named || may_describe,
@@ -278,13 +281,14 @@ impl RandomRun {
             );
         }
         if contains(secret_value(topic).as_bytes()) {
-            let may_read =
-                has_acl(Acl::Read(topic)) && (pending.api == ApiKey::Fetch || has_acl(Acl::ReadGroup));
+            let may_read = has_acl(Acl::Read(topic))
+                && (pending.api == ApiKey::Fetch || has_acl(Acl::ReadGroup));
             assert!(
                 may_read,
                 "records of topic {topic} in the response to {pending:?}"
             );
-            self.apis_with_records.insert((pending.api, pending.was_parked));
+            self.apis_with_records
+                .insert((pending.api, pending.was_parked));
         }
     }
 
@@ -299,8 +303,12 @@ impl RandomRun {
                 self.fetch_sessions
                     .push((response.session_id, pending.version));
                 self.epochs.insert(session, 1);
-                self.named_topics
-                    .extend(pending.topics.iter().map(|&topic| (pending.user, session, topic)));
+                self.named_topics.extend(
+                    pending
+                        .topics
+                        .iter()
+                        .map(|&topic| (pending.user, session, topic)),
+                );
             }
             _ => {}
         }

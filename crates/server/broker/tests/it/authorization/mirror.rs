@@ -78,7 +78,11 @@ impl AclTestNode {
     }
 
     fn produce_code(&mut self) -> i16 {
-        let response = self.request("root", 3, &produce_request_for(0, BatchBuilder::new(Codec::NONE)));
+        let response = self.request(
+            "root",
+            3,
+            &produce_request_for(0, BatchBuilder::new(Codec::NONE)),
+        );
         response.responses[0].partition_responses[0].error_code
     }
 }
@@ -173,7 +177,10 @@ fn mirrored_batches_keep_their_offsets_whatever_the_limits_of_the_topic() {
 
 #[test]
 fn a_mirrored_append_needs_write_and_alter() {
-    let (mut node, topic) = (AclTestNode::start_mirrored(), (ResourceType::Topic, TOPICS[0]));
+    let (mut node, topic) = (
+        AclTestNode::start_mirrored(),
+        (ResourceType::Topic, TOPICS[0]),
+    );
     let denied = node.mirror("bob", SOURCE, 0, &[]);
     assert_eq!(
         (denied.error_code, denied.log_end_offset),

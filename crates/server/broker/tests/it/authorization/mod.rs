@@ -127,7 +127,11 @@ impl AclTestNode {
     }
 
     /// A fetch that starts at the end of each topic, and waits for up to a second.
-    fn fetch_request(&self, (session_id, session_epoch): (i32, i32), topics: &[usize]) -> FetchRequest {
+    fn fetch_request(
+        &self,
+        (session_id, session_epoch): (i32, i32),
+        topics: &[usize],
+    ) -> FetchRequest {
         let topics = topics.iter().map(|&topic| fetch_request::FetchTopic {
             topic: TOPICS[topic].into(),
             topic_id: self.topic_ids[topic],
@@ -189,12 +193,24 @@ fn a_parked_fetch_does_not_read_a_topic_that_another_fetch_added_to_its_session(
         true,
     );
     let session = node
-        .request("bob", FETCH_BY_NAME_VERSION, &node.fetch_request((0, 0), &[0]))
+        .request(
+            "bob",
+            FETCH_BY_NAME_VERSION,
+            &node.fetch_request((0, 0), &[0]),
+        )
         .session_id;
     let (connection, request) = (node.inner.connect(), node.fetch_request((session, 1), &[]));
     let parked = node.inner.send(connection, FETCH_BY_NAME_VERSION, &request);
-    node.request("bob", FETCH_BY_NAME_VERSION, &node.fetch_request((session, 2), &[1]));
-    node.request("root", 9, &produce_request_for(1, BatchBuilder::new(Codec::NONE)));
+    node.request(
+        "bob",
+        FETCH_BY_NAME_VERSION,
+        &node.fetch_request((session, 2), &[1]),
+    );
+    node.request(
+        "root",
+        9,
+        &produce_request_for(1, BatchBuilder::new(Codec::NONE)),
+    );
     node.inner.advance_ms(1000);
     let response = node
         .inner
@@ -208,9 +224,17 @@ fn a_parked_fetch_does_not_read_a_topic_that_another_fetch_added_to_its_session(
 fn another_principal_can_neither_use_nor_close_a_fetch_session() {
     let mut node = AclTestNode::start();
     let session = node
-        .request("root", FETCH_BY_NAME_VERSION, &node.fetch_request((0, 0), &[0]))
+        .request(
+            "root",
+            FETCH_BY_NAME_VERSION,
+            &node.fetch_request((0, 0), &[0]),
+        )
         .session_id;
-    let response = node.request("bob", FETCH_BY_NAME_VERSION, &node.fetch_request((session, 1), &[]));
+    let response = node.request(
+        "bob",
+        FETCH_BY_NAME_VERSION,
+        &node.fetch_request((session, 1), &[]),
+    );
     assert_eq!(response.error_code, FetchSessionIdNotFound.code());
     for closing_epoch in [-1, 0] {
         node.request(
@@ -219,7 +243,11 @@ fn another_principal_can_neither_use_nor_close_a_fetch_session() {
             &node.fetch_request((session, closing_epoch), &[]),
         );
     }
-    let response = node.request("root", FETCH_BY_NAME_VERSION, &node.fetch_request((session, 1), &[]));
+    let response = node.request(
+        "root",
+        FETCH_BY_NAME_VERSION,
+        &node.fetch_request((session, 1), &[]),
+    );
     assert_eq!((response.error_code, response.session_id), (0, session));
 }
 

@@ -197,7 +197,11 @@ impl<N: Node> PermissionTable<'_, N> {
         for permission in users::GRANTS {
             let other = &outcomes[&user_for_grant(*permission)];
             if other != baseline {
-                let _ = writeln!(self.text, "  {}: {other}", user_for_grant(*permission).label());
+                let _ = writeln!(
+                    self.text,
+                    "  {}: {other}",
+                    user_for_grant(*permission).label()
+                );
             }
         }
     }
@@ -217,7 +221,9 @@ fn summarize(response: &Json) -> String {
 
 fn collect_findings(json: &Json, path: &str, found: &mut Vec<String>) {
     match json {
-        Json::Array(items) => items.iter().for_each(|item| collect_findings(item, path, found)),
+        Json::Array(items) => items
+            .iter()
+            .for_each(|item| collect_findings(item, path, found)),
         Json::Object(members) => {
             for (name, value) in members {
                 let path = format!("{path}{}{name}", if path.is_empty() { "" } else { "." });
@@ -228,7 +234,9 @@ fn collect_findings(json: &Json, path: &str, found: &mut Vec<String>) {
                     Json::Int(bits) if name.ends_with("AuthorizedOperations") => {
                         found.push(format!("{name} {bits}"));
                     }
-                    Json::Array(items) if FILTERED_LIST_FIELDS.contains(&&**name) && !items.is_empty() => {
+                    Json::Array(items)
+                        if FILTERED_LIST_FIELDS.contains(&&**name) && !items.is_empty() =>
+                    {
                         found.push(format!("{} {name}", items.len()));
                         collect_findings(value, &path, found);
                     }

@@ -7,7 +7,9 @@ use milena_base::ErrorCode;
 use milena_disk::{Op, SimDisk};
 
 use super::*;
-use crate::keys::{OTHER_BROKER, LONG_SESSION_CONFIG, create_topic_on, register_other_broker, timed_request};
+use crate::keys::{
+    LONG_SESSION_CONFIG, OTHER_BROKER, create_topic_on, register_other_broker, timed_request,
+};
 
 const STATE_TOPIC: &str = "__share_group_state";
 const RENEW: i8 = 4;
@@ -124,7 +126,8 @@ fn a_dead_letter_topic_is_auto_created_only_if_enabled() {
     for is_allowed in [true, false] {
         let key = format!("errors.deadletterqueue.auto.create.topics.enable={is_allowed}");
         let mut node = start_with(&key);
-        let mut member = connect_member(&mut node, &[("errors.deadletterqueue.topic.name", "dlq.t")]);
+        let mut member =
+            connect_member(&mut node, &[("errors.deadletterqueue.topic.name", "dlq.t")]);
         reject_one_record(&mut node, &mut member);
         let topic_id = node.parts.broker.view.topic_id("dlq.t");
         assert_eq!(topic_id.is_some(), is_allowed);
@@ -137,7 +140,8 @@ fn a_groups_assignment_interval_lies_between_the_brokers_bounds() {
         "group.share.min.assignment.interval.ms=500\n\
          group.share.max.assignment.interval.ms=2000",
     );
-    let is_accepted = |value| configure_group(&mut node, &[("share.assignment.interval.ms", value)]) == 0;
+    let is_accepted =
+        |value| configure_group(&mut node, &[("share.assignment.interval.ms", value)]) == 0;
     let accepted = ["499", "500", "2000", "2001"].map(is_accepted);
     assert_eq!(accepted, [false, true, true, false]);
 }
@@ -191,7 +195,9 @@ fn the_state_topic_uses_the_configured_codec_and_segment_size() {
 
 #[test]
 fn a_state_write_times_out_as_configured() {
-    let mut node = start_with(&format!("{LONG_SESSION_CONFIG}share.coordinator.write.timeout.ms=1500"));
+    let mut node = start_with(&format!(
+        "{LONG_SESSION_CONFIG}share.coordinator.write.timeout.ms=1500"
+    ));
     register_other_broker(&mut node, true);
     create_topic_on(&mut node, "t", 1, &[1]);
     create_topic_on(&mut node, STATE_TOPIC, 1, &[1, OTHER_BROKER]);

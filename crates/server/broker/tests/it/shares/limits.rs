@@ -145,7 +145,10 @@ fn delivery_pauses_at_the_message_limit_of_the_state_topic_and_resumes() {
 #[test]
 fn a_deleted_topic_is_closed_although_a_worker_holds_a_record() {
     let mut node = start();
-    let (topic, other) = (create_topic(&mut node, "t", &[]), create_topic(&mut node, "u", &[]));
+    let (topic, other) = (
+        create_topic(&mut node, "t", &[]),
+        create_topic(&mut node, "u", &[]),
+    );
     init_group(&mut node, topic, &[]);
     init_group(&mut node, other, &[]);
     // The fetch waits for both topics, so it stays in the other one's queue after it is answered.
@@ -190,7 +193,12 @@ fn requests_with_very_many_topics_and_partitions_get_one_result_for_each() {
     const ELEMENT_COUNT: i32 = 50_000;
     let mut node = start();
     let unknown_topic_id = |number: i32| Uuid((1000 + number as u128).to_be_bytes());
-    let topics = (0..ELEMENT_COUNT).map(|number| (unknown_topic_id(number), 0..if number == 0 { ELEMENT_COUNT } else { 1 }));
+    let topics = (0..ELEMENT_COUNT).map(|number| {
+        (
+            unknown_topic_id(number),
+            0..if number == 0 { ELEMENT_COUNT } else { 1 },
+        )
+    });
     let mut member = Member::connect(&mut node, "a", Uuid::ONE);
     let mut request = member.request(&[], 5);
     let fetched = topics

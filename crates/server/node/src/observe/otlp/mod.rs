@@ -43,7 +43,9 @@ pub async fn export_periodically(node: Arc<NodeContext>) {
         next_push_at = (next_push_at + settings.interval).max(Instant::now());
         sleep_until(next_push_at).await;
         let (task_node, task_settings) = (node.clone(), settings.clone());
-        let pending_bodies = spawn_blocking(move || collect_request_bodies(&task_node, &task_settings, started)).await;
+        let pending_bodies =
+            spawn_blocking(move || collect_request_bodies(&task_node, &task_settings, started))
+                .await;
         // A panic has already been logged, and the next collection may succeed.
         let mut pending_bodies = pending_bodies.unwrap_or_default();
         let following_push_at = next_push_at + settings.interval;
@@ -64,7 +66,11 @@ pub async fn export_periodically(node: Arc<NodeContext>) {
 /// The request bodies of one push, in order.
 type RequestBodies = VecDeque<Bytes>;
 
-fn collect_request_bodies(node: &NodeContext, settings: &Settings, started: Timestamp) -> RequestBodies {
+fn collect_request_bodies(
+    node: &NodeContext,
+    settings: &Settings,
+    started: Timestamp,
+) -> RequestBodies {
     let now = node.clock.now();
     let mut export = Export::new(&settings.resource, started, now.wall);
     export_metrics(node, Vec::new(), &mut export);
@@ -78,7 +84,11 @@ fn collect_request_bodies(node: &NodeContext, settings: &Settings, started: Time
 }
 
 /// Sends the remaining requests of a push, dropping those that the collector accepts or permanently rejects.
-async fn send(client: &Client, pending_bodies: &mut RequestBodies, settings: &Settings) -> Result<(), String> {
+async fn send(
+    client: &Client,
+    pending_bodies: &mut RequestBodies,
+    settings: &Settings,
+) -> Result<(), String> {
     while let Some(body) = pending_bodies.front() {
         let mut request = Request::new(Method::POST, settings.url.clone())
             .header("Content-Type", CONTENT_TYPE)

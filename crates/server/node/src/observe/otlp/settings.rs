@@ -116,7 +116,9 @@ fn parse_headers(headers: &str) -> Result<Vec<(String, Secret)>, String> {
                 .bytes()
                 .all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
         if !is_valid_name || value.contains(|c: char| c.is_control()) {
-            return Err(format!("{VARIABLE_NAME} has an invalid header name or value"));
+            return Err(format!(
+                "{VARIABLE_NAME} has an invalid header name or value"
+            ));
         }
         parsed.push((name, value.into()));
     }

@@ -100,7 +100,9 @@ fn probe_share_group<N: Node>(table: &mut PermissionTable<'_, N>) {
             topics: None,
         }
     );
-    let request = request_with!(DescribeShareGroupOffsetsRequest { groups: vec![all_topics] });
+    let request = request_with!(DescribeShareGroupOffsetsRequest {
+        groups: vec![all_topics]
+    });
     table.probe(", all of a group with a member", 0, &request);
 }
 
@@ -179,7 +181,9 @@ fn probe_fetch_sessions<N: Node>(table: &mut PermissionTable<'_, N>) {
     let code = |response: FetchResponse| response.responses[0].partitions[0].error_code;
     let mut sessionless = opening_fetch.clone();
     sessionless.session_epoch = -1;
-    table.retry_until(|table| (code(table.as_user("everybody", 11, &sessionless)) == 0).then_some(()));
+    table.retry_until(|table| {
+        (code(table.as_user("everybody", 11, &sessionless)) == 0).then_some(())
+    });
     let incremental_fetch = |session_id, session_epoch| {
         request_with!(FetchRequest {
             replica_id: -1,
