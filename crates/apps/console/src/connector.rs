@@ -22,7 +22,6 @@ const CONSOLE_LISTENER_NAME: &str = "console";
 pub struct NodeListener {
     /// In upper case.
     pub name: String,
-    /// The advertised address.
     pub advertised: Address,
     /// The address at which this process reaches it.
     pub local: Address,

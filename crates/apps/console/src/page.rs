@@ -14,7 +14,6 @@ use crate::parts::CommandLines;
 use crate::random;
 use crate::session::Session;
 
-/// A page of the console.
 pub struct Page {
     /// `/topics/{}`: the braces match any segment, which is passed in `visit.names`.
     pub path: &'static str,
@@ -31,7 +30,6 @@ pub struct PageContext {
     pub client: Client,
     /// The segments that matched the braces in the page's path.
     pub params: Vec<String>,
-    /// The query parameters.
     pub query: Pairs,
     /// The submitted form, whose token has been verified.
     pub form: Option<Pairs>,
@@ -93,7 +91,6 @@ pub enum PageResponse {
     Page(String, Markup),
     /// A status, a title and a body that shows a form again, so that its input is not lost.
     Rejected(u16, String, Markup),
-    /// A redirect.
     Redirect(String),
     /// A title and a streamed body. Streaming stops when the browser closes the page.
     Streamed(String, StreamBody),

@@ -171,7 +171,6 @@ async fn look_up_rates(
         .collect()
 }
 
-/// The offset to look up.
 #[derive(Clone, Copy, Debug)]
 pub enum OffsetSpec {
     Beginning,

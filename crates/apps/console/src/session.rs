@@ -115,7 +115,6 @@ impl Drop for OpenSession {
     }
 }
 
-/// All sessions.
 pub struct Sessions {
     /// The login token, if the cluster has no users.
     token: Option<Secret>,

@@ -30,7 +30,6 @@ pub(crate) enum ShardOutput<K> {
 pub struct ShardContext<'a, T, K> {
     pub now: Now,
     pub prng: &'a mut Prng,
-    /// The leader epoch.
     pub epoch: Epoch,
     /// The state at the high watermark, if it differs from the current one.
     pub(crate) committed_state: Option<&'a dyn Any>,
@@ -71,7 +70,6 @@ impl<T: Ord + Clone, K> ShardContext<'_, T, K> {
         self.timers.cancel(timer);
     }
 
-    /// The deadline of a timer.
     pub fn deadline(&self, timer: &T) -> Option<Instant> {
         self.timers.deadline(timer)
     }

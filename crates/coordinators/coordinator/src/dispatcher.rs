@@ -88,7 +88,6 @@ impl<S: Shard, To> Dispatcher<S, To> {
         shards
     }
 
-    /// The state shared by all shards.
     pub fn shared(&self) -> &S::Shared {
         self.runtime.shared()
     }
@@ -337,7 +336,6 @@ impl<S: Shard, To> Dispatcher<S, To> {
 
     // Event loop.
 
-    /// Handles an event.
     pub fn step(&mut self, event: Event, now: Now) {
         self.runtime.step(event, now, &mut self.outputs);
         self.drain_outputs();

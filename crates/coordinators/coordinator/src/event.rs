@@ -41,7 +41,6 @@ pub enum Event {
 /// The end of a log that was loaded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogEnd {
-    /// The log end offset.
     pub log_end: Offset,
     pub high_watermark: Offset,
 }
@@ -110,7 +109,6 @@ pub struct LoadedRecord {
     pub payload: Payload,
 }
 
-/// The contents of a record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Payload {
     Data(KeyValue),

@@ -10,7 +10,6 @@ use crate::event::{Batch, Event, LoadedRecord, LogEnd};
 use crate::shard::Shard;
 use crate::slot::{RuntimeContext, Slot};
 
-/// Options of the runtime.
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
     /// How long a response waits for the high watermark (`offsets.commit.timeout.ms`).

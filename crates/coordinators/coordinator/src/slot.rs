@@ -32,7 +32,6 @@ const RECORD_OVERHEAD_BYTES_MAX: usize = 32;
 
 /// Work that is queued while an append is in progress.
 enum QueuedWork<S: Shard> {
-    /// An operation and its ticket.
     Operation(u64, Box<dyn QueuedOperation<S>>),
     Write(WriteOf<S>),
     /// A marker and the ticket for its result.

@@ -67,7 +67,6 @@ pub(crate) trait GroupKind {
 
     fn state_name(&self) -> &'static str;
 
-    /// The number of members.
     fn member_count(&self) -> usize;
 
     /// The number of rebalances in which all members had to rejoin, or `None` if the group type has none.

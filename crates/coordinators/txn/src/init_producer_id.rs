@@ -51,7 +51,6 @@ impl Request<TxnShard> for InitProducerIdRequest {
     }
 }
 
-/// The initialization of a producer.
 struct InitProducer {
     id: Str,
     timeout_ms: i32,

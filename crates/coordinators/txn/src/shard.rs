@@ -26,7 +26,6 @@ pub trait Cluster {
     fn transaction_version(&self) -> i16;
 }
 
-/// The source of new producer ids.
 pub trait ProducerIds {
     /// A new producer id; `None` while the node waits for its next block of ids.
     fn next_id(&self) -> Option<i64>;

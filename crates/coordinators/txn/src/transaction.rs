@@ -40,13 +40,11 @@ pub struct Transaction {
     pub client_version: i16,
 }
 
-/// Whether the producer epoch is exhausted.
 pub(crate) fn is_epoch_exhausted(epoch: i16) -> bool {
     epoch >= CLIENT_EPOCH_MAX
 }
 
 impl Transaction {
-    /// A new transactional id.
     pub(crate) fn new(producer_id: i64, timeout_ms: i32, now_ms: i64) -> Transaction {
         Transaction {
             producer_id,

@@ -13,7 +13,6 @@ use tracing::warn;
 
 use crate::events::caller::Caller;
 
-/// The node's client telemetry state.
 pub struct Telemetry {
     pub clients: ClientMetrics,
     subscribed: Mutex<SubscriptionConfigs>,

@@ -9,7 +9,6 @@ use milena_protocol::{ApiKey, Message, Reader, RequestHeader, Str};
 
 use crate::{Frame, InputBuffer, ProtocolError};
 
-/// Limits of one connection.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
     /// `socket.request.max.bytes`.
@@ -56,7 +55,6 @@ pub enum ExpectedFrame {
     RawSaslToken { bytes_max: usize },
 }
 
-/// The reply to a request.
 #[derive(Clone, Debug)]
 pub enum Reply {
     Now(Frame),

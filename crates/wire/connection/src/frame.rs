@@ -6,7 +6,6 @@ use bytes::{BufMut, Bytes, BytesMut};
 use milena_disk::FileSlice;
 use milena_protocol::{ApiKey, EncodeError, Encoded, ErrorCounts, Message, ResponseHeader, Writer};
 
-/// One part of a frame.
 #[derive(Clone, Debug)]
 pub enum FramePart {
     Bytes(Bytes),

@@ -152,7 +152,6 @@ pub enum SendError {
     Encode(EncodeError),
 }
 
-/// The connection state.
 #[derive(Debug)]
 enum LinkState {
     /// Disconnected. No connection is opened before `until`.
@@ -165,7 +164,6 @@ enum LinkState {
     Open(Arc<PeerVersions>),
 }
 
-/// The recipient of a response.
 enum ResponseRecipient<W> {
     Caller(W),
     /// The link itself, during connection setup.
@@ -174,7 +172,6 @@ enum ResponseRecipient<W> {
     Authenticate,
 }
 
-/// An encoded request.
 struct EncodedCall<W> {
     correlation_id: i32,
     version: i16,

@@ -41,7 +41,6 @@ pub fn secondary_button(name: &str, label: &str) -> Markup {
     html! { button.second name=(name) value="yes" { (label) } }
 }
 
-/// A hidden field.
 pub fn hidden_field(name: &str, value: &str) -> Markup {
     html! { input type="hidden" name=(name) value=(value); }
 }

@@ -67,7 +67,6 @@ impl Layout<'_> {
     }
 }
 
-/// An error message.
 pub fn error_banner(error: &PageError) -> Markup {
     html! { p."trouble" role="alert" { (error.message) } }
 }

@@ -10,7 +10,6 @@ use milena_protocol::{
 use crate::context::ShardContext;
 use crate::shard::{CommittedState, GroupShard, Write};
 
-/// A lookup of one group.
 pub(super) struct DescribeGroup<F> {
     pub id: Str,
     /// The group type for error messages such as "is not a share group".

@@ -24,7 +24,6 @@ pub enum Assignor {
 }
 
 impl Assignor {
-    /// Looks up an assignor by name.
     pub fn from_name(name: &str) -> Option<Assignor> {
         match name {
             "uniform" => Some(Assignor::Uniform),

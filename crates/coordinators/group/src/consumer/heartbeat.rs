@@ -334,7 +334,6 @@ impl ConsumerGroups {
     }
 }
 
-/// The target assignment of a member.
 pub(crate) struct MemberTarget<'a> {
     pub(crate) epoch: i32,
     pub(crate) partitions: &'a Partitions,

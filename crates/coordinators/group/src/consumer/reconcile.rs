@@ -12,7 +12,6 @@ use crate::consumer::group::ConsumerGroup;
 use crate::consumer::member::{ConsumerMember, MemberState};
 use crate::topics::Topics;
 
-/// The inputs of a reconciliation step.
 pub(crate) struct Reconciler<'a> {
     pub(crate) group: &'a ConsumerGroup,
     pub(crate) topics: &'a dyn Topics,

@@ -28,7 +28,6 @@ pub(crate) fn is_homogeneous(
     }
 }
 
-/// The inputs of the assignment.
 pub(crate) struct TargetAssignmentBuilder<'a> {
     pub(crate) group: &'a ConsumerGroup,
     pub(crate) topics: &'a dyn Topics,

@@ -17,7 +17,6 @@ use milena_protocol::{OffsetCommitValue, Str};
 
 pub use crate::record::OffsetKey;
 
-/// A committed offset.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CommittedOffset {
     /// The offset of the commit record in `__consumer_offsets`.
@@ -137,7 +136,6 @@ impl OpenTransactions {
     }
 }
 
-/// All offsets of a shard.
 #[derive(Debug, Default)]
 pub(crate) struct Offsets {
     pub(crate) table: OffsetTable,

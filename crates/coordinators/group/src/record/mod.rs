@@ -73,7 +73,6 @@ impl OffsetKey {
     }
 }
 
-/// One record, parsed.
 #[derive(Clone, Debug, PartialEq)]
 pub enum GroupRecord {
     /// A committed offset or its tombstone.
@@ -98,7 +97,6 @@ pub enum GroupRecord {
 }
 
 impl GroupRecord {
-    /// The tombstone of a classic group.
     pub fn classic_tombstone(group: &Str) -> GroupRecord {
         GroupRecord::Classic {
             group: group.clone(),
@@ -106,7 +104,6 @@ impl GroupRecord {
         }
     }
 
-    /// The tombstone of an offset.
     pub fn offset_tombstone(key: OffsetKey) -> GroupRecord {
         GroupRecord::Offset { key, value: None }
     }

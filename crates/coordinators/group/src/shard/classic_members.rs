@@ -154,7 +154,6 @@ impl GroupShard {
         Ok(write.respond(attempt.reply_handle, join_response(&new)))
     }
 
-    /// Returns the SyncGroup response or an error.
     pub(crate) fn classic_sync(
         &mut self,
         group: &ConsumerGroup,

@@ -36,7 +36,6 @@ pub use summary::GroupSummary;
 
 pub(crate) type Write = milena_coordinator::Write<GroupRecord, PostWriteAction>;
 
-/// A group of any kind.
 #[derive(Clone, Debug)]
 pub enum Group {
     Classic(Box<ClassicGroup>),

@@ -212,7 +212,6 @@ impl ShareGroups {
         (pending.epoch == Some(task_id.epoch)).then_some(&pending.group)
     }
 
-    /// Handles the share coordinator's results.
     pub(crate) fn on_results(
         &mut self,
         results: &StateResults,

@@ -17,7 +17,6 @@ use crate::topics::Topics;
 /// A topology resolved against the current topic metadata.
 #[derive(Debug)]
 pub(crate) struct ConfiguredTopology {
-    /// The topology epoch.
     pub(crate) epoch: i32,
     /// The metadata hash of the topology's topics.
     pub(crate) metadata_hash: i64,

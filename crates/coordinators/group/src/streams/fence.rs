@@ -91,7 +91,6 @@ impl StreamsGroups {
         Write::new(change.records)
     }
 
-    /// Handles a member's session timeout.
     pub(crate) fn on_session_timeout(
         &mut self,
         group: &Arc<StreamsGroup>,

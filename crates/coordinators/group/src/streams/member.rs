@@ -53,7 +53,6 @@ pub struct StreamsMember {
     pub rebalance_timeout_ms: i32,
     pub client_id: Str,
     pub client_host: Str,
-    /// The epoch of the member's topology.
     pub topology_epoch: i32,
     /// The members of one process share a state directory, so no two of them may have the same task.
     pub process_id: Str,

@@ -58,7 +58,6 @@ fn tasks_of(lists: &[TaskIds]) -> impl Iterator<Item = Task> {
     })
 }
 
-/// The inputs of a reconciliation step.
 pub(crate) struct Reconciler<'a> {
     pub(crate) group: &'a StreamsGroup,
     pub(crate) target_epoch: i32,

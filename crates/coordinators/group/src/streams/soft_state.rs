@@ -19,7 +19,6 @@ pub(crate) struct StreamsGroups {
     soft_states: BTreeMap<Str, SoftState>,
 }
 
-/// The soft state of one group.
 #[derive(Debug, Default)]
 pub(crate) struct SoftState {
     /// The topology with its topics as of the last refresh.

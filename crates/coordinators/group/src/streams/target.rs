@@ -12,7 +12,6 @@ use crate::streams::configure::ConfiguredTopology;
 use crate::streams::group::StreamsGroup;
 use crate::streams::member::StreamsMember;
 
-/// The inputs of the assignment.
 pub(crate) struct TargetAssignmentBuilder<'a> {
     pub(crate) group: &'a StreamsGroup,
     pub(crate) configured: &'a ConfiguredTopology,

@@ -57,7 +57,6 @@ pub trait Topics {
     }
 }
 
-/// A deleted topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeletedTopic {
     pub name: Str,

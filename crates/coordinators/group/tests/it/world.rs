@@ -53,7 +53,6 @@ any_request! { GroupShard: GroupRequest GroupResponse {
         StreamsGroupTopologyDescriptionUpdateResponse;
 } }
 
-/// Identifies a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RequestId(pub u64);
 
@@ -146,7 +145,6 @@ impl Topics for FakeTopics {
     }
 }
 
-/// An observable output.
 pub enum Output {
     Appended(KeyValue),
     /// Appended within this producer's transaction.
@@ -204,7 +202,6 @@ impl World {
         outputs
     }
 
-    /// Loads the shard's log.
     pub fn finish_load(&mut self, shard: i32) -> Vec<Output> {
         let events = self.logs.load(shard, Epoch(self.epoch));
         self.step_all(events)

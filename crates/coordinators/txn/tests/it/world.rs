@@ -31,7 +31,6 @@ any_request! { TxnShard: TxnRequest TxnResponse {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RequestId(pub u64);
 
-/// The simulated cluster metadata.
 pub struct FakeCluster {
     pub version: AtomicI16,
     pub topics: Mutex<BTreeMap<String, i32>>,
@@ -77,7 +76,6 @@ impl Cluster for FakeCluster {
     }
 }
 
-/// An observable output.
 pub enum Output {
     Appended(KeyValue),
     Rejected(KeyValue),

@@ -461,7 +461,6 @@ struct HostedPartition<'a> {
     hosted: Arc<Hosted>,
 }
 
-/// The context for reading one partition of a fetch.
 struct PartitionReader<'a> {
     fetch: &'a Fetch,
     waiting: &'a Waiting,
@@ -472,13 +471,11 @@ struct PartitionReader<'a> {
     pass: ReadPass,
 }
 
-/// The result of reading one partition.
 enum PartitionReadOutcome {
     Local(ReadResult, NextRead),
     Remote(ReadResult, RemoteRead),
     /// The follower has to start from remote storage, with this log start offset.
     MovedToRemote(Offset),
-    /// The preferred read replica.
     PreferredReplica(BrokerId, Offsets),
 }
 

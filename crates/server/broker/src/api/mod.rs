@@ -125,7 +125,6 @@ struct Api {
     is_quick: bool,
 }
 
-/// The listeners that serve an API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum ServedOn {
     Brokers,

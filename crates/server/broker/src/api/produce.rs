@@ -222,7 +222,6 @@ struct ProduceHandler<'a> {
     now: Now,
     acks: i16,
     transactional_id: Option<Str>,
-    /// The result of authorizing the transactional id.
     txn_authorization: Result<(), ErrorCode>,
     pending_appends: Vec<PendingAppend>,
     unverified_batches: Vec<UnverifiedBatch>,

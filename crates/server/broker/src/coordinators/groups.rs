@@ -232,7 +232,6 @@ impl ImageTopics {
     }
 }
 
-/// The behavior specific to the group coordinator.
 pub struct GroupHooks {
     owner: Owner,
     partition_count: OffsetsPartitionCount,

@@ -96,7 +96,6 @@ pub trait CoordinatorHooks: Sized {
     fn is_quick(event: &<Self::Kind as CoordinatorKind>::Event) -> bool;
 }
 
-/// The mailbox of a coordinator.
 pub struct Coordinator<D: CoordinatorHooks> {
     broker: Broker,
     dispatcher: DispatcherOf<D::Kind>,

@@ -28,7 +28,6 @@ const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 /// The maximum number of in-flight and queued calls. Further calls fail immediately.
 const CALLS_MAX: usize = 100_000;
 
-/// The share coordinator's mailbox.
 pub type ShareStates = Coordinator<ShareStateHooks>;
 
 type ShareDispatcher = DispatcherOf<ShareStateKind>;
@@ -53,7 +52,6 @@ impl Cluster for ImageCluster {
 /// A pending call and its retry deadline.
 type PendingCall = (Box<dyn StateCall>, Instant);
 
-/// The behavior specific to the share coordinator.
 pub struct ShareStateHooks {
     broker: Broker,
     /// `group.share.persister.class.name`.

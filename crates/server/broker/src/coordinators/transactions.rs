@@ -26,12 +26,10 @@ use crate::view::{View, topics};
 /// The maximum number of producers waiting for a producer id.
 const PRODUCER_ID_WAITERS_MAX: usize = 10_000;
 
-/// The transactions' mailbox.
 pub type Transactions = Coordinator<TxnHooks>;
 
 type TxnDispatcher = DispatcherOf<TxnKind>;
 
-/// Settings of the mailbox.
 #[derive(Clone, Copy, Debug)]
 pub struct TransactionsOptions {
     /// The read size for loading a partition (`transaction.state.log.load.buffer.size`).
@@ -74,7 +72,6 @@ struct MarkerWrite {
     retry_at: Instant,
 }
 
-/// The behavior specific to the transaction coordinator.
 pub struct TxnHooks {
     broker: Broker,
     options: TransactionsOptions,
@@ -82,7 +79,6 @@ pub struct TxnHooks {
     next_task_id: u64,
     /// InitProducerId requests that are waiting for a producer id.
     awaiting_producer_id: VecDeque<Box<dyn CoordinatorRequest<TxnKind>>>,
-    /// Transaction verification requests.
     verifications: InternalRequests<VerificationRequest>,
     /// Markers that other brokers write.
     marker_calls: MarkerCalls,

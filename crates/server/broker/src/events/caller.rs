@@ -28,7 +28,6 @@ pub struct ClientConnection {
     pub session: Arc<Session>,
 }
 
-/// The client that a request is from.
 #[derive(Clone, Debug)]
 pub struct Caller {
     /// The destination of the response.

@@ -51,7 +51,6 @@ pub struct RequestingClient {
     pub filters: ResponseFilters,
 }
 
-/// The request payload.
 #[derive(Clone, Debug)]
 pub enum QuorumRequest {
     Controller(Box<ControllerRequest>, RequestContext),

@@ -17,7 +17,6 @@ use super::peers::{PeerChannel, PeerResponse, Requester};
 use super::reply::{Outbox, ReplyTo};
 use super::verification::VerificationRequest;
 
-/// The types that distinguish one kind of coordinator's events.
 pub trait CoordinatorKind: fmt::Debug + 'static {
     type Shard: Shard;
     /// Requesters other than ordinary clients.
@@ -38,7 +37,6 @@ pub enum RespondTo<A> {
     Other(A),
 }
 
-/// An event for the group, transaction or share coordinator.
 #[derive(Debug)]
 pub enum CoordinatorEvent<K: CoordinatorKind> {
     Request(Box<dyn CoordinatorRequest<K>>),
@@ -134,7 +132,6 @@ pub enum GroupsRequester {
     LagSampler,
 }
 
-/// Events specific to the group coordinator.
 #[derive(Debug)]
 pub enum GroupsEvent {
     /// A transactional offset commit and its verification result.
@@ -195,7 +192,6 @@ impl CoordinatorKind for TxnKind {
     type Event = TxnEvent;
 }
 
-/// Events specific to the transaction coordinator.
 #[derive(Debug)]
 pub enum TxnEvent {
     /// InitProducerId with a transactional id: the producer may need a producer id.

@@ -10,7 +10,6 @@ use milena_raft::SnapshotBuilder;
 
 use super::caller::Caller;
 
-/// A task for the housekeeping mailbox.
 #[derive(Debug)]
 pub enum HousekeepingTask {
     /// A segment was closed.
@@ -38,7 +37,6 @@ pub enum HousekeepingTask {
     Stop,
 }
 
-/// An event for the log cleaner.
 #[derive(Clone, Copy, Debug)]
 pub enum CleanerEvent {
     /// The broker configuration changed, so the next scan may be due earlier.

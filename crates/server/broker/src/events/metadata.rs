@@ -10,7 +10,6 @@ use super::controller_call::ControllerCall;
 use super::peers::PeerResponse;
 use super::reply::{ConnectionId, ReplyTo};
 
-/// An event for the quorum mailbox.
 #[derive(Debug)]
 pub enum QuorumEvent {
     /// For the active controller, or for this node's replica of the quorum.
@@ -26,7 +25,6 @@ pub enum QuorumEvent {
     Stop,
 }
 
-/// An event for the publisher of committed metadata.
 #[derive(Debug)]
 pub enum MetadataEvent {
     /// A committed batch; `last_record` names its last record.
@@ -51,7 +49,6 @@ pub enum MetadataEvent {
     Stop,
 }
 
-/// An event for the broker lifecycle mailbox.
 #[derive(Debug)]
 pub enum LifecycleEvent {
     /// A controller is available, either at startup or after a leader change.
@@ -91,7 +88,6 @@ pub struct ActiveController {
     pub port: u16,
 }
 
-/// An event for the channel to the active controller.
 #[derive(Debug)]
 pub enum ToControllerEvent {
     Call(Box<ControllerCall>),

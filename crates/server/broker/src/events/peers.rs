@@ -116,7 +116,6 @@ impl PeerChannel {
     }
 }
 
-/// The destination node.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum PeerAddress {
     /// A registered broker, by its listener of the name `inter.broker.listener.name` in the published metadata.
@@ -146,7 +145,6 @@ impl fmt::Debug for Requester {
     }
 }
 
-/// One request to another node.
 #[derive(Debug)]
 pub struct PeerCall {
     pub to: PeerAddress,

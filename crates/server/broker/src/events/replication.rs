@@ -18,7 +18,6 @@ pub struct FollowerAssignment {
     pub in_sync: bool,
 }
 
-/// An event for the followers mailbox.
 #[derive(Debug)]
 pub enum FollowersEvent {
     /// Committed metadata changed these partitions. Their roles are already updated.
@@ -41,7 +40,6 @@ pub enum CatchUpEvent {
     Stop,
 }
 
-/// An event for the ISR mailbox.
 #[derive(Debug)]
 pub enum InSyncEvent {
     /// A follower has caught up, or a leader must report that it has recovered.

@@ -24,7 +24,6 @@ impl CoordinatorKind for ShareStateKind {
     type Event = ShareStateEvent;
 }
 
-/// Events specific to the share coordinator.
 #[derive(Debug)]
 pub enum ShareStateEvent {
     /// A request from this broker about a share partition, and its retry deadline.

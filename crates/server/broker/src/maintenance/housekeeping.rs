@@ -49,7 +49,6 @@ struct Schedule {
     sample_disks_at: Instant,
 }
 
-/// The mailbox of flushes, retention, checkpoints and deletes.
 pub struct Housekeeper {
     broker: Broker,
     schedule: Schedule,

@@ -35,7 +35,6 @@ impl ControllerCallback for LifecycleCallback {
     }
 }
 
-/// The registration state of this node's controller.
 pub struct ControllerRegistrationState {
     request: ControllerRegistrationRequest,
     registered: bool,

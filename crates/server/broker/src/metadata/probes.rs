@@ -22,7 +22,6 @@ use crate::events::reply::{ConnectionId, Outbox, ReplyTo};
 const PROBE_CALL_ID_FLAG: u64 = 1 << 63;
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The probe state of one broker.
 #[derive(Debug, Default)]
 struct ProbeState {
     /// The connection of its last heartbeat.
@@ -34,7 +33,6 @@ struct ProbeState {
     in_flight: bool,
 }
 
-/// The result of a probe.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct ProbeResult {
     pub broker: i32,

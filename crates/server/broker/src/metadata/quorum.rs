@@ -50,7 +50,6 @@ struct ParkedResponse {
     response: ControllerResponse,
 }
 
-/// The quorum's mailbox.
 pub struct Quorum {
     broker: Broker,
     raft: Raft,
@@ -634,7 +633,6 @@ impl Quorum {
         self.execute_effects(effects, now, out)
     }
 
-    /// Handles the result of a probe.
     fn on_probe_result(&mut self, result: &ProbeResult, now: Now) {
         let (broker, lost_at) = (result.broker, result.disconnected_at);
         if result.connection_refused

@@ -38,7 +38,6 @@ struct QueuedCall {
     not_before: Instant,
 }
 
-/// The mailbox of requests to the active controller.
 pub struct ToController {
     broker: Broker,
     active: Option<ActiveController>,

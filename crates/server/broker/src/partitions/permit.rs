@@ -14,7 +14,6 @@ use milena_replica::{
 
 use crate::events::caller::{Caller, Operation, Resource};
 
-/// Permission to read records.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ReadPermit<'a> {
     /// `None` for a follower, which may read every topic.

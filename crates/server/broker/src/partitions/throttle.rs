@@ -70,7 +70,6 @@ impl Throttle {
     }
 }
 
-/// The throttles of a node.
 pub(crate) struct Throttles {
     leader: Throttle,
     follower: Throttle,

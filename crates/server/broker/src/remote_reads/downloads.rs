@@ -17,7 +17,6 @@ const RETAINED_RESULTS_MAX: usize = 1024;
 /// The maximum number of reads in progress.
 const PENDING_READS_MAX: usize = 1024;
 
-/// Identifies a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct ReadKey {
     pub partition: TopicIdPartition,

@@ -25,7 +25,6 @@ use crate::view::View;
 
 /// The retry backoff after no response or a top-level error (50 ms, as in Kafka).
 const RETRY_BACKOFF: Duration = Duration::from_millis(50);
-/// The request timeout.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Routes the response to this mailbox, with the number of its request.
@@ -42,7 +41,6 @@ impl ControllerCallback for AlterPartitionCallback {
 
 type Proposals = BTreeMap<TopicIdPartition, IsrProposal>;
 
-/// The mailbox that keeps the in-sync replicas.
 pub struct InSync {
     broker: Broker,
     queued: Proposals,

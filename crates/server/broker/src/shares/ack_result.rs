@@ -9,7 +9,6 @@ use crate::events::reply::Outbox;
 
 /// The error code of each partition.
 pub(crate) type PartitionErrors = Vec<(TopicIdPartition, ErrorCode)>;
-/// Receives the results.
 pub(crate) type AckCallback = Box<dyn FnOnce(PartitionErrors, Now, &mut Outbox) + Send>;
 
 struct AckState {

@@ -36,7 +36,6 @@ impl GroupRulesCache {
     }
 }
 
-/// The rules of one group.
 #[derive(Clone, Debug)]
 pub(crate) struct GroupRules {
     pub deliveries: DeliveryRules,

@@ -28,7 +28,6 @@ const SCAN_RECORDS_MAX: i64 = 2000;
 /// The size of a read from remote storage. A member usually acquires much less than its `max_bytes`.
 const REMOTE_BYTES_MAX: u32 = 1 << 20;
 
-/// The parameters of a fetch.
 pub(crate) struct ShareFetchParameters {
     pub caller: Caller,
     pub member: Str,

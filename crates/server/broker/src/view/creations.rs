@@ -46,7 +46,6 @@ impl PendingCreations {
         before.as_deref() != Some(reason)
     }
 
-    /// Clears a topic's creation error.
     pub fn clear_error(&self, name: &str) {
         let mut errors = self.errors.lock().expect("no panic while held");
         errors.remove(name);

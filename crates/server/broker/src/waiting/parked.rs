@@ -140,7 +140,6 @@ impl Waiting {
         self.waiters.take(id)
     }
 
-    /// Whether it still waits.
     pub(crate) fn is_parked(&self, id: WaiterId) -> bool {
         self.waiters.contains(id)
     }

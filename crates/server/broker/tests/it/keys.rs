@@ -402,7 +402,6 @@ add.partitions.to.txn.retry.backoff.max.ms=700
     );
 }
 
-/// A partition's log end offset.
 fn log_end_offset(node: &mut TestNode, topic: &'static str) -> i64 {
     let request = ListOffsetsRequest {
         replica_id: -1,

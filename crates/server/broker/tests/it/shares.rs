@@ -166,7 +166,6 @@ fn create_topic(
     response.topics[0].topic_id
 }
 
-/// The timestamp of all records.
 const RECORD_TIMESTAMP: Timestamp = Timestamp(1_795_440_000_000);
 
 /// Produces one batch with this many records.

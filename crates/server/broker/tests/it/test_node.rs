@@ -47,7 +47,6 @@ pub struct TestNode {
     pub client_id: Str,
     /// The local address that clients connect to.
     pub local_address: IpAddr,
-    /// The authorizer for clients.
     pub authorizer: Option<Arc<dyn Authorizer>>,
     /// The clients' principal, or `None` if they are unauthenticated.
     pub principal: Option<Principal>,

@@ -46,7 +46,6 @@ const PIPELINED_BYTES_MAX: usize = 128 * 1024;
 /// A duration longer than any node runs.
 const INFINITE_TIMEOUT: Duration = Duration::from_secs(30 * 365 * 24 * 60 * 60);
 
-/// The peer of a connection.
 pub struct ClientPeer {
     pub address: std::net::SocketAddr,
     pub client: ClientConnection,

@@ -96,7 +96,6 @@ struct ConnectionCounts {
     rejected: usize,
 }
 
-/// Counts connections.
 #[derive(Clone)]
 pub struct ConnectionAdmission {
     files: OpenFileBudget,

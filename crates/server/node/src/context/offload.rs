@@ -23,7 +23,6 @@ pub(super) struct WorkQueue {
     pub has_thread: bool,
 }
 
-/// The work queues of these threads.
 #[derive(Default)]
 pub struct OffloadThreads {
     queues: Mutex<BTreeMap<OffloadQueue, WorkQueue>>,
@@ -36,7 +35,6 @@ impl OffloadThreads {
         self.queues.lock().expect("no panic while held")
     }
 
-    /// The number of queued requests.
     pub fn queued_count(&self) -> usize {
         self.queues().values().map(|queue| queue.work.len()).sum()
     }

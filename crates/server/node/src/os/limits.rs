@@ -48,7 +48,6 @@ impl OpenFileBudget {
     }
 }
 
-/// The available parallelism.
 pub fn cores() -> usize {
     std::thread::available_parallelism().map_or(1, usize::from)
 }

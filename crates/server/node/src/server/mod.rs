@@ -55,7 +55,6 @@ pub struct ReadyNode {
     pub addresses: Vec<(String, u16)>,
     /// The name and bound host and port of each listener, in the same order.
     pub bound_listeners: Vec<(String, String, u16)>,
-    /// The startup duration.
     pub startup_time: Duration,
     /// For the console.
     pub broker: Arc<dyn LocalBroker>,

@@ -264,7 +264,6 @@ pub struct NetworkThreads {
     watchdog_wakeup: Condvar,
 }
 
-/// The state of the network threads.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ThreadStatus {
     /// Whether a request is executing or was executed since the last check.

@@ -24,7 +24,6 @@ const DECRYPT_BYTES_MAX: usize = 1024 * 1024;
 /// One call encrypts at most this much.
 pub const ENCRYPT_BYTES_MAX: usize = 128 * 1024;
 
-/// The state of one connection.
 pub struct TlsSession {
     session: Connection,
     /// Bytes from the socket that the session has not read yet. It holds no memory while the connection is idle.

@@ -29,7 +29,6 @@ pub struct Client {
     /// The TLS and SASL settings, or the reason why they are invalid.
     security: Result<Security, String>,
     clock: Clock,
-    /// The request timeout.
     pub request_timeout: Duration,
     /// The tags of the in-flight requests, and the responses so far.
     in_flight: Range<u64>,

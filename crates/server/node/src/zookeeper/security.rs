@@ -145,7 +145,6 @@ fn read_logins(
         .map_err(|reason| with_path(format!("section {section}: {reason}")))
 }
 
-/// A connection to a ZooKeeper.
 pub enum Socket {
     Plain(TcpStream),
     Tls(Box<StreamOwned<ClientConnection, TcpStream>>),

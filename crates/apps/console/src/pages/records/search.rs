@@ -41,7 +41,6 @@ pub enum StopReason {
     ScanLimit,
 }
 
-/// The amount scanned so far.
 #[derive(Debug, Default)]
 pub struct ScanStats {
     pub records: usize,

@@ -25,7 +25,6 @@ enum NfaState {
     Match,
 }
 
-/// A compiled regular expression.
 #[derive(Clone, Debug)]
 pub struct Regex(Vec<NfaState>);
 

@@ -6,7 +6,6 @@ use std::str::Chars;
 
 use super::RegexError;
 
-/// The maximum repetition count.
 const REPEAT_MAX: u32 = 1_000;
 /// The maximum nesting depth of groups.
 const DEPTH_MAX: usize = 100;

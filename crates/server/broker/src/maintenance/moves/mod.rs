@@ -63,7 +63,6 @@ enum StepResult {
     Interrupted,
 }
 
-/// The mailbox that moves replicas between log directories.
 pub struct Moves {
     partitions: Arc<Partitions>,
     prng: Prng,

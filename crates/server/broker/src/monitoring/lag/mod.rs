@@ -71,7 +71,6 @@ pub struct SharePosition {
     pub lag: Option<i64>,
 }
 
-/// The result of a survey.
 #[derive(Clone, Debug, Default)]
 pub struct LagSnapshot {
     pub groups: Vec<GroupSummary>,

@@ -15,7 +15,6 @@ use crate::events::reply::Outbox;
 use crate::monitoring::lag::next_record::{NextRecordSearch, SearchRead, SearchStep};
 use crate::monitoring::lag::{LagSnapshot, PartitionOffset};
 
-/// The request timeout.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// The last version of Fetch that names topics.
 const FETCH_BY_NAME_VERSION: i16 = 12;
@@ -32,7 +31,6 @@ enum LeaderQuery {
     Lookups(SearchStep, BTreeMap<TopicPartition, i64>),
 }
 
-/// The in-flight requests.
 #[derive(Debug, Default)]
 pub(super) struct LeaderQueries {
     in_flight: BTreeMap<u64, LeaderQuery>,

@@ -38,7 +38,6 @@ static APPLIED_LAG: Family = Family::gauge(
     "Age of the last applied metadata record.",
 );
 type ClusterGauge = (Family<'static>, fn(&Image) -> usize);
-/// Cluster-wide gauges.
 static CLUSTER_GAUGES: [ClusterGauge; 7] = [
     (
         Family::gauge(

@@ -21,7 +21,6 @@ static PARTITIONS: Family = Family::without_bean(
     "Partitions of a topic.",
 );
 type PartitionGauge = (Family<'static>, fn(&ExportedPartition<'_>) -> Option<f64>);
-/// The metrics of each partition.
 static PARTITION_GAUGES: [PartitionGauge; 7] = [
     (
         Family::without_bean(

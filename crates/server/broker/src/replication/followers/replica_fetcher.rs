@@ -34,7 +34,6 @@ pub(super) enum FetcherRole {
     CatchUp,
 }
 
-/// The kind of request in flight.
 enum RequestInFlight {
     Fetch,
     Offsets(Vec<(TopicIdPartition, Epoch, LeaderOffset)>),

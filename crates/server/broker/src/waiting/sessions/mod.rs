@@ -183,7 +183,6 @@ impl WatchTable {
     }
 }
 
-/// Session statistics.
 pub struct SessionStats {
     pub sessions: usize,
     pub partitions: usize,

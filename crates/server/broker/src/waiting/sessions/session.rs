@@ -53,7 +53,6 @@ impl FetchKey {
     }
 }
 
-/// The fetch parameters of one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FetchParameters {
     pub offset: i64,
@@ -83,7 +82,6 @@ pub struct FetchAuthState {
     pub revision: u64,
 }
 
-/// The result of reading one partition.
 pub struct PartitionResult {
     pub requested: RequestedPartition,
     pub data: PartitionData,

@@ -69,7 +69,6 @@ pub(super) struct SessionCache {
     consumer_sessions: BTreeSet<(usize, i32)>,
     /// The partitions of all sessions together.
     partitions: usize,
-    /// The number of evicted sessions.
     evicted: u64,
     prng: Prng,
 }

@@ -13,13 +13,11 @@ const DEFAULT_TIMEOUT_MS: u64 = 10_000;
 /// Appended to a general endpoint that is not specific to metrics.
 const METRICS_PATH: &str = "v1/metrics";
 
-/// The exporter's settings.
 pub struct Settings {
     pub url: Url,
     pub tls: Tls,
     pub headers: Vec<(String, Secret)>,
     pub interval: Duration,
-    /// The request timeout.
     pub timeout: Duration,
     pub resource: Resource,
 }
