@@ -14,7 +14,7 @@ use crate::timers::Timers;
 pub type ShardContextOf<'a, S> = ShardContext<'a, <S as Shard>::Timer, <S as Shard>::Task>;
 pub type WriteOf<S> = Write<<S as Shard>::Record, <S as Shard>::PostWriteAction>;
 
-/// A result with its ticket number.
+/// A result with the id of its reply handle.
 pub(crate) type PendingResponse = (u64, Box<dyn Any + Send>);
 
 /// A shard's output.

@@ -23,7 +23,7 @@ enum ResponseRoute<To> {
     /// The result is one part of a combined response, identified by the response's number and the part's index.
     Part(u64, usize),
     Marker(To),
-    /// The result is returned to the front with this index, under that front's ticket.
+    /// The result is returned to the dispatcher with this index, under that dispatcher's reply id.
     Dispatcher(usize, u64),
 }
 

@@ -15,7 +15,7 @@ use crate::slot::{RuntimeContext, Slot};
 pub struct Handoff<S: Shard> {
     /// The index of the receiving front.
     pub target_index: usize,
-    /// The ticket of the question at the front that received the request.
+    /// The reply id of the operation at the dispatcher that received the request.
     pub(crate) reply_id: u64,
     pub(crate) message: HandoffMessage<S>,
 }

@@ -69,7 +69,7 @@ pub trait ShardOperation<S: Shard>: Send + Sized + 'static {
     type Output: Failable + Send + 'static;
 
     /// Executes the operation. The result is returned through [`crate::ShardContext::reply`], or together with records through
-    /// [`Write::respond`](crate::Write::respond). The shard may also keep the ticket and respond later.
+    /// [`Write::respond`](crate::Write::respond). The shard may also keep the handle and respond later.
     fn decide(
         self,
         shard: &mut S,
@@ -101,7 +101,7 @@ pub fn client_error_for_append(error: ErrorCode) -> ErrorCode {
     }
 }
 
-/// A handle for a pending operation with result type `A`. A shard may keep the ticket and respond later.
+/// A handle for a pending operation with result type `A`. A shard may keep the handle and respond later.
 pub struct ReplyHandle<A> {
     pub(crate) id: u64,
     output: PhantomData<fn(A)>,

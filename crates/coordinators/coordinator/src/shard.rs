@@ -78,7 +78,7 @@ pub trait Shard: Sized + 'static {
     /// Called after the whole log was replayed, so that the shard can set its timers.
     fn on_loaded(&mut self, context: &mut ShardContextOf<'_, Self>) -> Option<WriteOf<Self>>;
 
-    /// Called before the shard is dropped. It must complete all tickets that it kept.
+    /// Called before the shard is dropped. It must complete all reply handles that it kept.
     fn on_unloaded(&mut self, context: &mut ShardContextOf<'_, Self>);
 
     /// The current replicated state.

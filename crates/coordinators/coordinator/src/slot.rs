@@ -34,7 +34,7 @@ const RECORD_OVERHEAD_BYTES_MAX: usize = 32;
 enum QueuedWork<S: Shard> {
     Operation(u64, Box<dyn QueuedOperation<S>>),
     Write(WriteOf<S>),
-    /// A marker and the ticket for its result.
+    /// A marker and the reply id for its result.
     EndTransaction(Marker, u64),
 }
 

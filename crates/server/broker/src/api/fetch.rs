@@ -215,7 +215,7 @@ struct Fetch {
     min_bytes: usize,
     max_bytes: usize,
     client: FetchClient,
-    /// When the follower was last expedited before this fetch arrived.
+    /// When the follower was last woken before this fetch arrived.
     fetch_now_at: Option<Instant>,
     /// The consumer's quota, if it has one.
     quota: Option<ClientQuota>,

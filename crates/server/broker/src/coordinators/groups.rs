@@ -468,7 +468,7 @@ impl CoordinatorHooks for GroupHooks {
     }
 }
 
-/// Adds the committed state of this mailbox's groups to a survey.
+/// Adds the committed state of this mailbox's groups to a sample.
 fn add_groups(dispatcher: &DispatcherOf<GroupsKind>, sampled: &mut SampledGroups, now: Now) {
     let runtime = dispatcher.runtime();
     for shard in runtime.active_shards() {

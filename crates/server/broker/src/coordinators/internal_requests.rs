@@ -23,7 +23,7 @@ pub(crate) struct InternalRequests<Q> {
     /// The coordinator's internal topic.
     topic: &'static str,
     retry_backoff: Duration,
-    /// In-flight requests to other brokers, by tag, with their retry deadlines.
+    /// In-flight requests to other brokers, by call id, with their retry deadlines.
     in_flight: BTreeMap<u64, (Box<Q>, Instant)>,
     last_call_id: u64,
     /// Requests that await a retry, with the time of the retry.

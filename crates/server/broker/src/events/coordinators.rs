@@ -128,7 +128,7 @@ pub enum GroupsRequester {
     /// A producer that commits offsets in a transaction, with the offsets partition and the producer id.
     Producer(ReplyTo, ResponseFilters, (i32, i64)),
     Marker(Box<dyn MarkerCallback>),
-    /// A survey of share group progress.
+    /// A sample of share group progress.
     LagSampler,
 }
 

@@ -1,4 +1,4 @@
-//! The events of the mailbox that surveys the coordinators.
+//! The events of the mailbox that samples the coordinators.
 
 use milena_group::{GroupSummary, OffsetTable};
 use milena_protocol::DescribeShareGroupOffsetsResponse;

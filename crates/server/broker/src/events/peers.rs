@@ -1,7 +1,7 @@
 //! Requests from this node to other nodes, and their results.
 //!
 //! A mailbox posts a [`PeerCall`] ([`crate::mailbox::Outbox::call`]) and receives exactly one [`PeerResponse`] event
-//! with the same tag, no later than the call's deadline. It holds the response or the reason for the failure.
+//! with the same call id, no later than the call's deadline. It holds the response or the reason for the failure.
 //!
 //! Calls to one node in one [`PeerChannel`] share a connection. They arrive in order and may be pipelined, and a slow call
 //! delays only later calls in its lane. Each connection is a [`milena_connection::Link`], which documents the
@@ -202,7 +202,7 @@ impl PeerCall {
     }
 }
 
-/// The mailbox that waits for the answer to a [`PeerCall`], and its tag.
+/// The mailbox that waits for the response to a [`PeerCall`], and its call id.
 #[derive(Clone, Copy, Debug)]
 pub struct ReturnAddress {
     requester: Requester,

@@ -133,7 +133,7 @@ pub(crate) fn shard_prng(owner: Owner, prng: &mut Prng) -> Prng {
     }
 }
 
-/// The tags of a shard's requests. No two shards use the same tag, so a response finds its shard ([`shard_of_call_id`]).
+/// The ids of a shard's calls. No two shards use the same id, so a response finds its shard ([`shard_of_call_id`]).
 pub(crate) struct CallIds {
     next: u64,
     stride: u64,

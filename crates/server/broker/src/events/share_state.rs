@@ -183,7 +183,7 @@ pub type PeerCallback = Box<dyn FnOnce(PeerResponse, &mut Outbox) + Send>;
 
 /// A request to another broker, with its callback.
 pub struct BrokerCall {
-    /// Builds the call from the tag that will identify its response.
+    /// Builds the call from the call id that will identify its response.
     pub build_call: Box<dyn FnOnce(u64) -> PeerCall + Send>,
     pub callback: PeerCallback,
 }

@@ -26,7 +26,7 @@ use crate::events::peers::{
 };
 use crate::events::reply::Outbox;
 
-/// This bit distinguishes the tags of these calls from those of the quorum's other calls.
+/// This bit distinguishes the ids of these calls from those of the quorum's other calls.
 const CALL_ID_FLAG: u64 = 1 << 62;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// The last version of Fetch with topic names, and the first one with the last fetched epoch.
@@ -123,7 +123,7 @@ impl EpochSearch {
     }
 }
 
-/// The queries that are in progress, by the tag of the request in flight.
+/// The queries that are in progress, by the call id of the request in flight.
 #[derive(Debug, Default)]
 pub(crate) struct LogEndQueries {
     pending: BTreeMap<u64, PendingQuery>,

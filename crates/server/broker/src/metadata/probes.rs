@@ -18,7 +18,7 @@ use crate::events::peers::{
 };
 use crate::events::reply::{ConnectionId, Outbox, ReplyTo};
 
-/// Set in the tags of probes, and never in those of the quorum's own calls.
+/// Set in the ids of probes, and never in those of the quorum's own calls.
 const PROBE_CALL_ID_FLAG: u64 = 1 << 63;
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 

@@ -111,7 +111,7 @@ struct RemoteLogManager {
     metadata_topic: MetadataTopic,
     pending_deletions: PendingDeletions,
     tracked_partitions: BTreeMap<TopicIdPartition, TrackedPartition>,
-    /// The partitions that wait for a ticket, by shard and ticket.
+    /// The partitions that wait for a barrier, by shard and barrier.
     loading_partitions: BTreeMap<usize, BTreeMap<u64, TopicIdPartition>>,
     /// The next inspection of each partition.
     inspection_timers: BTreeSet<(Instant, TopicIdPartition)>,

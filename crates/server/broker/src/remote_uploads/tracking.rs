@@ -41,7 +41,7 @@ pub(super) struct TrackedPartition {
     /// `None` if copying is disabled.
     pub copy_lag: Option<CopyLag>,
     retention: Retention,
-    /// The ticket that must be reached before the partition's metadata is current for its mode.
+    /// The barrier that must be reached before the partition's metadata is current for its mode.
     barrier_id: Option<u64>,
     inspect_at: Instant,
     changed_at: Instant,
@@ -241,7 +241,7 @@ impl RemoteLogManager {
         hosted.partition.with_log(|log| log.set_uploaded(None))
     }
 
-    /// Activates the partitions whose tickets are reached.
+    /// Activates the partitions whose barriers are reached.
     pub(super) fn finish_loading(&mut self, now: Now, out: &mut Outbox) {
         let mut loaded = Vec::new();
         for (index, barrier_ids) in &mut self.loading_partitions {

@@ -24,7 +24,7 @@ impl Waiting {
         self.notify(WatchKey::Follower(follower), out);
     }
 
-    /// When the follower was last expedited. A parked fetch is complete once this has changed.
+    /// When the follower was last woken. A parked fetch is complete once this has changed.
     pub(crate) fn fetch_now_at(&self, follower: BrokerId) -> Option<Instant> {
         let stored_at = self.fetch_now_times.get(follower.0.unsigned_abs().into());
         Some(Instant(stored_at.load(Ordering::SeqCst)))

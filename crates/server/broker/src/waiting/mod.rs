@@ -30,7 +30,7 @@ use waiters::Waiters;
 pub struct Waiting {
     pub(crate) partitions: Arc<Partitions>,
     waiters: Waiters<WatchKey, dyn Parked>,
-    /// When each follower was last expedited. Followers that share a stripe only get some more empty responses.
+    /// When each follower was last woken. Followers that share a stripe only get some more empty responses.
     fetch_now_times: Stripes<AtomicU64>,
     pub(crate) sessions: FetchSessions,
     pub(crate) producer_ids: Arc<ProducerIds>,

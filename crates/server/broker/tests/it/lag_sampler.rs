@@ -111,7 +111,7 @@ fn lag_is_measured_in_records_and_by_the_brokers_clock() {
         "no scrape"
     );
 
-    // Records that predate the first survey are dated by their timestamps.
+    // Records that predate the first sample are dated by their timestamps.
     let snapshot = scrape_for(&mut node, 10);
     assert_eq!(position_of(&node, &snapshot), (1, Some(2), Some(610)));
     assert_eq!(snapshot.groups[0].members, 0);

@@ -164,7 +164,7 @@ impl ConnectionAdmission {
         ConnectionPermit { admission, kind }
     }
 
-    /// Counts a connection until its ticket is dropped.
+    /// Counts a connection until its permit is dropped.
     pub fn admit(
         &self,
         address: IpAddr,

@@ -1,4 +1,4 @@
-//! The edge, or I/O layer, executes the effects of `broker`: it delivers responses to connections and events to
+//! The node's context executes the effects of `broker`: it delivers responses to connections and events to
 //! mailboxes.
 
 pub mod app_metrics;
@@ -153,7 +153,7 @@ impl NodeContext {
         })
     }
 
-    /// An owned reference for another thread, or `None` if the edge is being dropped.
+    /// An owned reference for another thread, or `None` if the context is being dropped.
     pub fn to_arc(&self) -> Option<Arc<NodeContext>> {
         self.weak_self.upgrade()
     }

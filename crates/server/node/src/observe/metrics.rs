@@ -22,7 +22,7 @@ use crate::threads::NETWORK_THREADS;
 
 /// How long a scrape waits while another page is being rendered.
 const RENDER_WAIT_MAX: Duration = Duration::from_secs(10);
-/// How long the first scrape waits for the group survey.
+/// How long the first scrape waits for a sample of the groups.
 const LAG_SAMPLE_WAIT_MAX: Duration = Duration::from_secs(1);
 const LAG_SAMPLE_POLL_INTERVAL: Duration = Duration::from_millis(5);
 const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
@@ -193,7 +193,7 @@ pub fn export_metrics(node: &NodeContext, included_names: Vec<String>, sink: &mu
     node.app_metrics.export(&mut filtered);
 }
 
-/// Starts group surveys for the next few minutes. Only the first caller waits for the result, and only briefly.
+/// Starts sampling groups for the next few minutes. Only the first caller waits for the result, and only briefly.
 fn sample_group_lag(node: &NodeContext) {
     let deadline = node.clock.now().mono + LAG_SAMPLE_WAIT_MAX;
     node.dispatch_action(LagSamplerEvent::MetricsRequested.into());

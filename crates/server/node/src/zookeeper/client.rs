@@ -30,7 +30,7 @@ pub struct Client {
     security: Result<Security, String>,
     clock: Clock,
     pub request_timeout: Duration,
-    /// The tags of the in-flight requests, and the responses so far.
+    /// The call ids of the in-flight requests, and the responses so far.
     in_flight: Range<u64>,
     responses: BTreeMap<u64, Result<Response, Code>>,
     has_changed: bool,

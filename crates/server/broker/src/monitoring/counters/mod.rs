@@ -66,7 +66,7 @@ impl Counts {
         }
     }
 
-    /// Connections to other nodes of the quorum, which the edge counts.
+    /// Connections to other nodes of the quorum, which `node` counts.
     pub fn quorum_channel(&self) -> &ChannelCounts {
         &self.quorum.channel
     }

@@ -31,7 +31,7 @@ fn minute_of(at: Instant) -> u32 {
 }
 
 impl LagHistory {
-    /// Returns the history extended by a survey, or `None` if it already has one for this minute. A topic with an
+    /// Returns the history extended by a sample, or `None` if it already has one for this minute. A topic with an
     /// unknown end offset gets no sample, because its sum would be too low.
     pub fn with_sample<'a>(
         &self,

@@ -23,7 +23,7 @@ use next_record::NextRecordSearch;
 /// A partition, and an offset at which at least one group is.
 pub(crate) type PartitionOffset = (TopicPartition, i64);
 
-/// The newest survey, and the lags that the surveys of the last hour found.
+/// The newest sample, and the lags that the samples of the last hour found.
 #[derive(Default)]
 pub struct LagSamples {
     newest: ArcSwapOption<LagSnapshot>,
@@ -136,7 +136,7 @@ impl LagSnapshot {
             let offsets_behind = end_history
                 .and_then(EndOffsetHistory::end_offset)
                 .map(|end| end.saturating_sub(committed.offset));
-            // An end offset from an earlier survey proves nothing about a later commit.
+            // An end offset from an earlier sample proves nothing about a later commit.
             let is_current = end_history.is_some_and(|it| it.is_observed_since(self.started_at_ms));
             let (lag, lag_seconds) = self.lag(&position, offsets_behind.filter(|it| *it >= 0), now);
             GroupPosition {

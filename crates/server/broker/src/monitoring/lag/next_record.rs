@@ -22,7 +22,7 @@ pub(crate) struct NextRecordSearch {
     /// Whether there is a record at `offset` that can no longer be aborted.
     pub is_found: bool,
     pub lookup: SearchStep,
-    /// The number of lookups so far. A survey that cannot make all lookups prefers those with the fewest.
+    /// The number of lookups so far. A sample that cannot make all lookups prefers those with the fewest.
     pub attempts: u32,
 }
 

@@ -19,7 +19,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// The last version of Fetch that names topics.
 const FETCH_BY_NAME_VERSION: i16 = 12;
 /// A broker returns the whole batch at an offset, so each request is limited in partitions and bytes. The rest is
-/// requested by the next survey.
+/// requested by the next sample.
 const LOOKUPS_MAX: usize = 64;
 const FETCH_BYTES_MAX: i32 = 4 << 20;
 const BATCH_BYTES_MAX: i32 = 64 << 10;
@@ -53,7 +53,7 @@ impl LeaderQueries {
         self.send_query(leader, request, LeaderQuery::EndOffsets, now, out);
     }
 
-    /// A request names a partition only once. Later surveys request its other positions.
+    /// A request names a partition only once. Later samples request its other positions.
     pub fn request_next_records(
         &mut self,
         (leader, lookup): (BrokerId, SearchStep),
@@ -111,7 +111,7 @@ impl LeaderQueries {
         });
     }
 
-    /// Adds a response to the survey. The next survey retries the partitions with errors.
+    /// Adds a response to the sample. The next sample retries the partitions with errors.
     pub fn on_response(&mut self, response: PeerResponse, snapshot: &mut LagSnapshot, now: Now) {
         match self.in_flight.remove(&response.call_id) {
             None => {}

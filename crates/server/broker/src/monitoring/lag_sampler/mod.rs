@@ -1,4 +1,4 @@
-//! Surveys the state of the local coordinators: every few seconds while metrics are being scraped, and once a minute
+//! Samples the state of the local coordinators: every few seconds while metrics are being scraped, and once a minute
 //! for the console's lag history. Committed offsets are read before the end offsets are fetched from the partition
 //! leaders (which may be Apache Kafka brokers), so an offset beyond the end is not an artifact of timing.
 
@@ -27,43 +27,43 @@ use crate::monitoring::lag::load::{LoadHistory, SAMPLE_INTERVAL};
 use crate::monitoring::lag::{EndOffsetHistory, LagSnapshot, SharePosition};
 use leaders::LeaderQueries;
 
-/// Metrics are usually scraped at least once a minute. Surveys stop after three minutes without a scrape.
+/// Metrics are usually scraped at least once a minute. Sampling stops after three minutes without a scrape.
 const SCRAPE_IDLE_TIMEOUT: Duration = Duration::from_secs(180);
 const LAG_SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
 const HISTORY_IDLE_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 /// A little less than a minute, so that each minute has a sample.
 const HISTORY_INTERVAL: Duration = Duration::from_secs(55);
-/// Surveying many offsets is slow, so the next survey is delayed by one second per this many offsets.
+/// Sampling many offsets is slow, so the next sample is delayed by one second per this many offsets.
 const OFFSETS_PER_SECOND: usize = 20_000;
 /// Share groups are surveyed less often, because each partition needs a separate request.
 const SHARE_SAMPLE_INTERVAL: Duration = Duration::from_secs(15);
-/// How long a survey waits for the share coordinators.
+/// How long a sample waits for the share coordinators.
 const SHARE_SAMPLE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The mailbox that surveys the coordinators.
+/// The mailbox that samples the coordinators.
 pub struct LagSampler {
     broker: Broker,
     sample_metrics_until: Instant,
     sample_history_until: Instant,
-    /// The previous survey, which records how the partitions have grown.
+    /// The previous sample, which records how the partitions have grown.
     last_snapshot: Option<Arc<LagSnapshot>>,
-    /// When the next survey starts. `NEVER` if there is no demand for one.
+    /// When the next sample starts. `NEVER` if there is no demand for one.
     next_sample_at: Instant,
     next_share_sample_at: Instant,
     next_load_sample_at: Instant,
     share_positions: Vec<SharePosition>,
     oldest_txn_start: Option<Timestamp>,
-    /// The groups of a survey that is waiting for the share coordinators, and its deadline.
+    /// The groups of a sample that is waiting for the share coordinators, and its deadline.
     awaiting_shares: Option<(Instant, Box<SampledGroups>)>,
     in_progress: Option<PendingSnapshot>,
     calls: LeaderQueries,
     stopped: bool,
 }
 
-/// A survey that waits for other brokers.
+/// A sample that waits for other brokers.
 struct PendingSnapshot {
     snapshot: LagSnapshot,
-    /// The previous survey, until the end offsets are known.
+    /// The previous sample, until the end offsets are known.
     previous: Option<Arc<LagSnapshot>>,
     /// Whether the end offsets are known, so that the pending requests are for the next records.
     has_end_offsets: bool,
@@ -130,7 +130,7 @@ impl LagSampler {
         }
     }
 
-    /// Drops data that was not requested recently, and starts a survey for the rest.
+    /// Drops data that was not requested recently, and starts a sample for the rest.
     fn start_sampling(&mut self, now: Now, out: &mut Outbox) {
         let for_metrics = now.mono < self.sample_metrics_until;
         if !for_metrics {
@@ -228,7 +228,7 @@ impl LagSampler {
         }
     }
 
-    /// Advances the survey while it has no pending requests.
+    /// Advances the sample while it has no pending requests.
     fn continue_snapshot(&mut self, now: Now, out: &mut Outbox) {
         while self.calls.is_empty()
             && let Some(mut in_progress) = self.in_progress.take()

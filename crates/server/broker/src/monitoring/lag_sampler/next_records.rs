@@ -1,4 +1,4 @@
-//! Decides for which offsets a survey looks up the next record, and looks it up in locally led partitions.
+//! Decides for which offsets a sample looks up the next record, and looks it up in locally led partitions.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use crate::monitoring::lag::{LagSnapshot, PartitionOffset};
 use crate::partitions::hosted::Hosted;
 use crate::remote_reads::reads::{ConsumerRead, RemoteRead};
 
-/// The limit for locally led partitions in one survey. The next survey continues with the rest.
+/// The limit for locally led partitions in one sample. The next sample continues with the rest.
 const LOCAL_LOOKUPS_MAX: usize = 10_000;
 /// One read covers many markers, or the header of a large batch.
 const SEARCH_READ_BYTES: u32 = 4096;
@@ -97,7 +97,7 @@ pub(super) fn look_up_next_records(
     }
 }
 
-/// Returns the timestamp of the next record. A remote record is found by a later survey, once it is downloaded.
+/// Returns the timestamp of the next record. A remote record is found by a later sample, once it is downloaded.
 fn search_local_log(
     broker: &Broker,
     hosted: &Arc<Hosted>,

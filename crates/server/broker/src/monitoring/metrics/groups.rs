@@ -1,5 +1,5 @@
 //! Group metrics under kafka_exporter's names, plus lag in time. Each group is exported by its coordinator, as of the
-//! last survey.
+//! last sample.
 
 use std::collections::BTreeMap;
 
@@ -126,7 +126,7 @@ const fn classic_gauge(
     Family::gauge(name, bean, help)
 }
 
-/// Whether any requested metric needs a survey.
+/// Whether any requested metric needs a sample.
 pub fn needs_lag_sample(is_requested: impl Fn(&str) -> bool) -> bool {
     let group_families = [
         &MEMBERS,

@@ -4,8 +4,8 @@
 //! and any broker can clean up after a deleted topic. A shard that this broker leads is accessed directly (`local`),
 //! and the others through Kafka's client APIs (`peers`).
 //!
-//! To learn that its copy is current, the mailbox takes a ticket ([`MetadataTopic::request_barrier`]). The ticket is reached
-//! once the replay passes an end offset that the leader reported after the ticket was taken. A fetch cannot provide
+//! To learn that its copy is current, the mailbox requests a barrier ([`MetadataTopic::request_barrier`]). The barrier is reached
+//! once the replay passes an end offset that the leader reported after the barrier was requested. A fetch cannot provide
 //! that offset, because a new leader's high watermark may lag behind committed records (KIP-207).
 
 mod cross_shard;
@@ -57,10 +57,10 @@ struct ShardReader {
     /// Whether a fetch was out of range, so that the log start offset must be looked up.
     needs_log_start: bool,
     is_looking_up: bool,
-    /// The latest ticket that was taken, and the latest that was reached.
+    /// The latest barrier that was requested, and the latest that was reached.
     last_barrier_id: u64,
     reached_barrier_id: u64,
-    /// A ticket and the offset at which it is reached.
+    /// A barrier and the offset at which it is reached.
     barrier_target: Option<(u64, Offset)>,
     retry_at: Instant,
     failure: Option<(Instant, ErrorCode)>,
@@ -105,7 +105,7 @@ struct ShardQuery {
     epoch: Epoch,
     /// The fetch offset, or for a lookup the position.
     offset: Offset,
-    /// The ticket of an end offset lookup.
+    /// The barrier of an end offset lookup.
     barrier_id: Option<u64>,
 }
 
@@ -168,7 +168,7 @@ impl MetadataTopic {
         leader.is_some_and(|(leader, _)| leader == self.broker.view.node())
     }
 
-    /// Takes a ticket that is reached once all records that are committed now have been replayed.
+    /// Requests a barrier that is reached once all records that are committed now have been replayed.
     pub fn request_barrier(&mut self, index: usize) -> u64 {
         self.readers[index].last_barrier_id += 1;
         self.readers[index].last_barrier_id

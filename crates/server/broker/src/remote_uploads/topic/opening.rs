@@ -93,7 +93,7 @@ impl MetadataTopic {
             .flatten();
         self.readers.fill_with(|| ShardReader {
             shard: shards.next().unwrap_or_default(),
-            // This ticket shows when the shard is loaded.
+            // This barrier shows when the shard is loaded.
             last_barrier_id: 1,
             ..ShardReader::default()
         });

@@ -70,7 +70,7 @@ pub(super) enum RemoteStartRequest {
 #[derive(Default)]
 pub(super) struct RemoteStarts {
     starts: BTreeMap<TopicIdPartition, RemoteStart>,
-    /// The tag of the request in flight, and whether it is a ListOffsets request.
+    /// The call id of the request in flight, and whether it is a ListOffsets request.
     in_flight: Option<(u64, bool)>,
     poll_at: Option<Instant>,
 }
@@ -146,7 +146,7 @@ impl RemoteStarts {
         self.poll_at = (downloads > 0).then(|| now.mono + POLL_INTERVAL);
     }
 
-    /// The next request, which the caller sends with this tag.
+    /// The next request, which the caller sends with this call id.
     pub fn next_request(&mut self, view: &View, call_id: u64) -> Option<RemoteStartRequest> {
         if self.in_flight.is_some() || self.starts.is_empty() {
             return None;

@@ -41,7 +41,7 @@ enum RequestInFlight {
 
 struct FetcherSlot {
     fetcher: Fetcher,
-    /// The in-flight request and its tag.
+    /// The in-flight request and its call id.
     in_flight: Option<(u64, RequestInFlight)>,
     remote_starts: RemoteStarts,
     retry: EarlyRetry,

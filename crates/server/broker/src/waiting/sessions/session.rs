@@ -330,7 +330,7 @@ fn key_factory(
     topic_id: Uuid,
     topic: &Str,
 ) -> impl Fn(i32) -> FetchKey + use<> {
-    // Detached: a session outlives the request's buffer.
+    // Copied, because a session outlives the request's buffer.
     let (topic_id, topic) = if uses_topic_ids {
         (topic_id, Str::default())
     } else {
