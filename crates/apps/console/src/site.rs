@@ -44,7 +44,7 @@ impl Site {
         port: u16,
         schemas: Option<SchemaSource>,
     ) -> Result<Site, String> {
-        let anonymous = if connector.requires_login() || sessions.requires_token() {
+        let anonymous_session = if connector.requires_login() || sessions.requires_token() {
             None
         } else {
             let config = connector
@@ -57,7 +57,7 @@ impl Site {
             connector,
             sessions,
             proxies,
-            anonymous_session: anonymous,
+            anonymous_session,
             schemas,
             // Browsers send a cookie to all ports of a host.
             cookie_name: format!("milena-console-{port}"),

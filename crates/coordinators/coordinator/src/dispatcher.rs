@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, VecDeque};
 use milena_base::{Epoch, ErrorCode, Instant, Now, Prng};
 
 use crate::context::ShardOutput;
-use crate::event::{Effect, Event, LargeResponse};
+use crate::event::{DeferredResponse, Effect, Event};
 use crate::handoff::{Handoff, HandoffMessage};
 use crate::operation::{OperationOutcome, Response, ShardOperation, final_result};
 use crate::partitioning::{Owner, owner_of, partition_for};
@@ -33,7 +33,7 @@ struct MultiShardResponse<To> {
     parts: Vec<Option<OperationOutcome>>,
     missing_parts: usize,
     compose: ComposeResults,
-    /// Whether the owner composes it ([`Effect::LargeResponse`]).
+    /// Whether the owner composes it ([`Effect::DeferredResponse`]).
     is_offloaded: bool,
 }
 
@@ -168,7 +168,7 @@ impl<S: Shard, To> Dispatcher<S, To> {
         self.dispatch_to_shards(reply_to, operations, compose, false, now);
     }
 
-    /// Like [`Dispatcher::dispatch_each`], for a slow `compose`. The owner runs it through [`Effect::LargeResponse`].
+    /// Like [`Dispatcher::dispatch_each`], for a slow `compose`. The owner runs it through [`Effect::DeferredResponse`].
     pub fn dispatch_each_offloaded<Q: ShardOperation<S>, A: Response>(
         &mut self,
         reply_to: To,
@@ -284,11 +284,11 @@ impl<S: Shard, To> Dispatcher<S, To> {
         self.handoffs.pop_front()
     }
 
-    fn hand_off(&mut self, to: usize, reply_id: u64, content: HandoffMessage<S>) {
+    fn hand_off(&mut self, target_index: usize, reply_id: u64, message: HandoffMessage<S>) {
         self.handoffs.push_back(Handoff {
-            target_index: to,
+            target_index,
             reply_id,
-            message: content,
+            message,
         });
     }
 
@@ -296,15 +296,17 @@ impl<S: Shard, To> Dispatcher<S, To> {
     pub fn handle_handoff(&mut self, handoff: Handoff<S>, now: Now) {
         match handoff.message {
             HandoffMessage::Operation {
-                source_index: from,
+                source_index,
                 shard,
                 partitions,
                 operation,
             } => {
                 self.last_reply_id += 1;
                 let reply_id = self.last_reply_id;
-                self.response_routes
-                    .insert(reply_id, ResponseRoute::Dispatcher(from, handoff.reply_id));
+                self.response_routes.insert(
+                    reply_id,
+                    ResponseRoute::Dispatcher(source_index, handoff.reply_id),
+                );
                 // With an outdated number of partitions, the other front may have chosen the wrong one.
                 let availability = if partitions == self.partitions {
                     self.runtime.check_available(shard)
@@ -385,8 +387,8 @@ impl<S: Shard, To> Dispatcher<S, To> {
                 let (reply_to, compose) = (combined.reply_to, combined.compose);
                 let parts = combined.parts.into_iter().flatten().collect();
                 if combined.is_offloaded {
-                    let response = LargeResponse(Box::new(|| compose(parts)));
-                    return Some(Effect::LargeResponse { reply_to, response });
+                    let response = DeferredResponse(Box::new(|| compose(parts)));
+                    return Some(Effect::DeferredResponse { reply_to, response });
                 }
                 (reply_to, compose(parts))
             }

@@ -65,9 +65,9 @@ pub enum Effect<K, To> {
     },
     /// Build and send the response to a request. This can be slow and does not need the coordinator, so another thread
     /// should do it.
-    LargeResponse {
+    DeferredResponse {
         reply_to: To,
-        response: LargeResponse,
+        response: DeferredResponse,
     },
     /// The result of [`crate::Dispatcher::end_transaction`]; NONE if the marker is committed.
     TransactionEnded { reply_to: To, error: ErrorCode },
@@ -75,18 +75,18 @@ pub enum Effect<K, To> {
     Task(K),
 }
 
-/// See [`Effect::LargeResponse`].
-pub struct LargeResponse(pub(crate) Box<dyn FnOnce() -> Box<dyn Response> + Send>);
+/// See [`Effect::DeferredResponse`].
+pub struct DeferredResponse(pub(crate) Box<dyn FnOnce() -> Box<dyn Response> + Send>);
 
-impl LargeResponse {
+impl DeferredResponse {
     pub fn build(self) -> Box<dyn Response> {
         (self.0)()
     }
 }
 
-impl fmt::Debug for LargeResponse {
+impl fmt::Debug for DeferredResponse {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("LargeResponse")
+        f.write_str("DeferredResponse")
     }
 }
 

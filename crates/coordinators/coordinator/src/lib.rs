@@ -37,7 +37,7 @@ mod timers;
 pub use batch::{build_batch, build_marker, build_transactional_batch};
 pub use context::{ShardContext, ShardContextOf, Write, WriteOf};
 pub use dispatcher::Dispatcher;
-pub use event::{Batch, Effect, Event, LargeResponse, LoadedRecord, LogEnd, Payload};
+pub use event::{Batch, DeferredResponse, Effect, Event, LoadedRecord, LogEnd, Payload};
 pub use fake_logs::FakeLogs;
 pub use handoff::Handoff;
 pub use load::{PREFIX_BYTES, read_batches};

@@ -37,20 +37,20 @@ impl<K: Ord + Clone> Timers<K> {
 
     pub(crate) fn schedule(&mut self, name: K, deadline: Instant) {
         self.sequence += 1;
-        let due = (deadline, self.sequence);
+        let due_key = (deadline, self.sequence);
         if let Some(timer) = self.by_name.get_mut(&name) {
-            timer.due_key = due;
-            if timer.queued_key <= due {
+            timer.due_key = due_key;
+            if timer.queued_key <= due_key {
                 return;
             }
             self.queue.remove(&timer.queued_key);
         }
-        self.queue.insert(due, name.clone());
+        self.queue.insert(due_key, name.clone());
         self.by_name.insert(
             name,
             Timer {
-                due_key: due,
-                queued_key: due,
+                due_key,
+                queued_key: due_key,
             },
         );
     }

@@ -60,11 +60,11 @@ impl Partition {
             return Err(AppendFailure::Rejected(ErrorCode::OffsetOutOfRange, reason));
         }
         let offsets = (leader_high_watermark, leader_log_start);
-        let mut moved = false;
+        let mut high_watermark_moved = false;
         if leader_log_start == fetched_from {
             // The leader has deleted all records that this log holds. Its first batch may begin before its log start
             // offset.
-            moved = self.adopt_offsets(&mut inner, leader_epoch, offsets)?;
+            high_watermark_moved = self.adopt_offsets(&mut inner, leader_epoch, offsets)?;
         }
         let log = self.follower_log(&mut inner, leader_epoch)?;
         let accepted = batches
@@ -81,10 +81,10 @@ impl Partition {
             None
         };
         let log_end = log.log_end();
-        moved |= self.adopt_offsets(&mut inner, leader_epoch, offsets)?;
+        high_watermark_moved |= self.adopt_offsets(&mut inner, leader_epoch, offsets)?;
         Ok(Replicated {
             log_end,
-            high_watermark_moved: moved,
+            high_watermark_moved,
             flush,
             rolled: result.and_then(|result| result.rolled),
         })

@@ -24,16 +24,16 @@ impl Coordinators {
     /// Returns the coordinator, or starts a lookup if it is unknown.
     pub fn find(
         &mut self,
-        kind: i8,
+        key_type: i8,
         key: &Str,
         brokers: &[usize],
         cx: &mut Cx<'_>,
     ) -> Option<usize> {
-        let index = kind as usize;
+        let index = key_type as usize;
         if self.known[index].is_none() && !self.in_flight[index] {
             self.in_flight[index] = true;
             let request = FindCoordinatorRequest {
-                key_type: kind,
+                key_type,
                 coordinator_keys: vec![key.clone()],
                 ..FindCoordinatorRequest::default()
             };

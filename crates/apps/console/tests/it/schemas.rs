@@ -71,18 +71,10 @@ fn schemas_are_tested_registered_and_configured_under_the_users_acls() {
     );
 
     allow_alice(&admin, "WRITE", "orders");
-    assert!(
-        alice
-            .submit_with_token(NEW_VERSION_PATH, &[long_schema])
-            .text
-            .contains("was registered with id 2.")
-    );
-    assert!(
-        alice
-            .submit_with_token(NEW_VERSION_PATH, &[long_schema])
-            .text
-            .contains("already has this schema")
-    );
+    for expected in ["was registered with id 2.", "already has this schema"] {
+        let page = alice.submit_with_token(NEW_VERSION_PATH, &[long_schema]);
+        assert!(page.text.contains(expected), "{}", page.text);
+    }
     for path in [SUBJECT_PATH, "/schemas"] {
         assert_eq!(
             alice.submit_with_token(path, &[("level", "NONE")]).status,

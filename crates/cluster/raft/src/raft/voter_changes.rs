@@ -72,13 +72,13 @@ impl Raft {
             return out.push(Effect::Respond { token, response });
         }
         self.send(peer, |_| api_versions_request(), now, out);
-        let until = now.mono + self.config.request_timeout;
+        let deadline = now.mono + self.config.request_timeout;
         if let Role::Leader(leader) = &mut self.role {
             leader.change = Some(VoterChange {
                 kind: ChangeKind::Add(voter),
                 token: Some(token),
                 ack_when_committed: request.ack_when_committed,
-                deadline: until,
+                deadline,
                 written: None,
             });
         }
@@ -302,13 +302,13 @@ impl Raft {
             }
         };
         let written = self.write_voters(&voters, now, out)?;
-        let until = now.mono + self.config.request_timeout;
+        let deadline = now.mono + self.config.request_timeout;
         if let Role::Leader(leader) = &mut self.role {
             leader.change = Some(VoterChange {
                 kind: ChangeKind::Remove,
                 token: Some(token),
                 ack_when_committed: true,
-                deadline: until,
+                deadline,
                 written: Some(written),
             });
         }

@@ -67,20 +67,15 @@ impl Harness {
     fn take_effects(&mut self) -> Vec<TestEffect> {
         let effects = std::iter::from_fn(|| self.dispatcher.poll());
         let converted = effects.map(|effect| match effect {
-            Effect::Respond {
-                reply_to: to,
-                response,
-            } => response_effect(to, response),
-            Effect::LargeResponse {
-                reply_to: to,
-                response,
-            } => response_effect(to, response.build()),
+            Effect::Respond { reply_to, response } => response_effect(reply_to, response),
+            Effect::DeferredResponse { reply_to, response } => {
+                response_effect(reply_to, response.build())
+            }
             Effect::Append { epoch, batch, .. } => TestEffect::Append(epoch, batch),
             Effect::Load { epoch, .. } => TestEffect::Load(epoch),
-            Effect::TransactionEnded {
-                reply_to: to,
-                error,
-            } => TestEffect::TransactionEnded(to, error),
+            Effect::TransactionEnded { reply_to, error } => {
+                TestEffect::TransactionEnded(reply_to, error)
+            }
             Effect::Task(never) => match never {},
         });
         converted.collect()

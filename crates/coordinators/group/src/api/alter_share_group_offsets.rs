@@ -21,7 +21,7 @@ use crate::context::StateOperation;
 use crate::kind::GroupKind;
 use crate::record::PartitionsWithTopicNames;
 use crate::shard::{GroupShard, PostWriteAction, Write};
-use crate::share::{StateCallback, with_initializing};
+use crate::share::{StateCallback, with_initializing_partitions};
 use crate::topics::Topics;
 
 impl Request<GroupShard> for AlterShareGroupOffsetsRequest {
@@ -86,7 +86,7 @@ impl OffsetChangeRequest for AlterShareGroupOffsetsRequest {
         }
         let records = vec![
             group.epoch_record(epoch, group.metadata_hash),
-            group.topics_record(with_initializing(&group.topics, topics)),
+            group.topics_record(with_initializing_partitions(&group.topics, topics)),
         ];
         let callback = StateCallback::OffsetsAltered(reply_handle, response);
         let write = shard

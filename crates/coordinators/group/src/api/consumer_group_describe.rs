@@ -27,7 +27,7 @@ impl Request<GroupShard> for ConsumerGroupDescribeRequest {
                 .respond(reply_to, self.error_response(ErrorCode::UnsupportedVersion));
         }
         let describe = |id: Str| {
-            let find = |shard: &GroupShard, committed: &CommittedState, id: &Str| {
+            let find_group = |shard: &GroupShard, committed: &CommittedState, id: &Str| {
                 let group = committed.consumer_groups.get(id)?;
                 Some(shard.consumer_manager.describe(group))
             };
@@ -37,7 +37,7 @@ impl Request<GroupShard> for ConsumerGroupDescribeRequest {
                 DescribeGroup {
                     id,
                     kind,
-                    find_group: find,
+                    find_group,
                 },
             )
         };

@@ -16,7 +16,7 @@ use milena_protocol::{OffsetFetchRequest, OffsetFetchResponse, Str};
 
 use super::GroupCoordinator;
 use crate::context::ShardContext;
-use crate::offsets::fetch::View;
+use crate::offsets::fetch::VisibleOffsets;
 use crate::shard::{Group, GroupShard, Write};
 use crate::topics::Topics;
 
@@ -75,7 +75,7 @@ struct FetchOffsets {
 }
 
 /// A snapshot of the offsets and the request. The lookup runs outside the shard.
-type OffsetsLookup = Result<(View, OffsetFetchRequestGroup), ErrorCode>;
+type OffsetsLookup = Result<(VisibleOffsets, OffsetFetchRequestGroup), ErrorCode>;
 
 impl ShardOperation<GroupShard> for FetchOffsets {
     type Output = OffsetsLookup;
@@ -101,13 +101,13 @@ impl ShardOperation<GroupShard> for FetchOffsets {
         let exists = group.is_some();
         if self.require_stable {
             let offsets = &shard.offsets;
-            let view = View {
+            let view = VisibleOffsets {
                 table: exists.then(|| offsets.table.clone()),
                 unstable_keys: offsets.open_transactions.keys_of(id).cloned().collect(),
             };
             return Some(Write::new(Vec::new()).respond(reply_handle, Ok((view, self.group))));
         }
-        let view = View {
+        let view = VisibleOffsets {
             table: exists.then_some(committed.offsets),
             unstable_keys: BTreeSet::new(),
         };

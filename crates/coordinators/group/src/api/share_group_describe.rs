@@ -25,7 +25,7 @@ impl Request<GroupShard> for ShareGroupDescribeRequest {
                 .respond(reply_to, self.error_response(ErrorCode::UnsupportedVersion));
         }
         let describe = |id: Str| {
-            let find = |shard: &GroupShard, committed: &CommittedState, id: &Str| {
+            let find_group = |shard: &GroupShard, committed: &CommittedState, id: &Str| {
                 let group = committed.share_groups.get(id)?;
                 Some(group.describe(&*shard.topics))
             };
@@ -35,7 +35,7 @@ impl Request<GroupShard> for ShareGroupDescribeRequest {
                 DescribeGroup {
                     id,
                     kind,
-                    find_group: find,
+                    find_group,
                 },
             )
         };

@@ -28,7 +28,7 @@ impl Request<GroupShard> for StreamsGroupDescribeRequest {
         }
         let with_description = self.include_topology_description;
         let describe = |id: Str| {
-            let find = move |shard: &GroupShard, committed: &CommittedState, id: &Str| {
+            let find_group = move |shard: &GroupShard, committed: &CommittedState, id: &Str| {
                 let group = committed.streams_groups.get(id)?;
                 Some(shard.streams_manager.describe(group, with_description))
             };
@@ -38,7 +38,7 @@ impl Request<GroupShard> for StreamsGroupDescribeRequest {
                 DescribeGroup {
                     id,
                     kind,
-                    find_group: find,
+                    find_group,
                 },
             )
         };

@@ -44,9 +44,9 @@ pub(super) fn assign(group: &GroupSpec<'_>) -> Vec<Arc<Partitions>> {
 
 impl<'a> HeterogeneousBuilder<'a> {
     fn new(group: &'a GroupSpec<'a>) -> HeterogeneousBuilder<'a> {
-        let order = member_indices_in_order(group);
+        let member_order = member_indices_in_order(group);
         let mut topics: BTreeMap<Uuid, TopicOwnership> = BTreeMap::new();
-        for (member, &index) in order.iter().enumerate() {
+        for (member, &index) in member_order.iter().enumerate() {
             for &id in group.members[index].topics.iter() {
                 let new_topic = || TopicOwnership {
                     subscribers: Vec::new(),
@@ -61,9 +61,9 @@ impl<'a> HeterogeneousBuilder<'a> {
         }
         HeterogeneousBuilder {
             group,
-            targets: vec![Arc::default(); order.len()],
-            assignment_sizes: vec![0; order.len()],
-            member_order: order,
+            targets: vec![Arc::default(); member_order.len()],
+            assignment_sizes: vec![0; member_order.len()],
+            member_order,
             topics,
         }
     }

@@ -106,7 +106,7 @@ impl TargetAssignmentBuilder<'_> {
         let remaining = group
             .members_in_order()
             .filter(|each| Some(&each.id) != replaced);
-        let mut all: Vec<&ConsumerMember> = remaining
+        let mut in_order: Vec<&ConsumerMember> = remaining
             .map(|each| {
                 if each.id == member.id {
                     member
@@ -116,12 +116,12 @@ impl TargetAssignmentBuilder<'_> {
             })
             .collect();
         if group.member(&member.id).is_none() {
-            all.push(member);
+            in_order.push(member);
         }
-        let target = group.targets.get(previous.unwrap_or(&member.id));
+        let previous_target = group.targets.get(previous.unwrap_or(&member.id));
         MembersAfterChange {
-            in_order: all,
-            previous_target: target,
+            in_order,
+            previous_target,
         }
     }
 

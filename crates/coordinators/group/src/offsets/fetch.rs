@@ -17,14 +17,14 @@ use crate::record::OffsetKey;
 use crate::topics::Topics;
 
 /// A snapshot for fetching one group's offsets. It does not borrow the shard.
-pub(crate) struct View {
+pub(crate) struct VisibleOffsets {
     /// `None`: there is no such group.
     pub(crate) table: Option<OffsetTable>,
     /// The offsets pending in open transactions, if stable offsets are required.
     pub(crate) unstable_keys: BTreeSet<OffsetKey>,
 }
 
-impl View {
+impl VisibleOffsets {
     pub(crate) fn fetch(
         &self,
         request: OffsetFetchRequestGroup,

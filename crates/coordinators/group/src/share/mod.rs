@@ -15,7 +15,7 @@ mod target;
 pub use group::ShareGroup;
 pub use member::ShareMember;
 pub(crate) use state_requests::{
-    PendingStateRequest, StateCallback, StateResults, partition_ids, with_initializing,
+    PendingStateRequest, StateCallback, StateResults, partition_ids, with_initializing_partitions,
 };
 pub use state_requests::{PostWriteAction, ShareProgress};
 

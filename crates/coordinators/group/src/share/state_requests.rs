@@ -98,7 +98,7 @@ impl ShareGroups {
         let partitions = partition_ids(&missing)
             .map(|partition_id| (partition_id, operation(&partition_id.topic_id)))
             .collect();
-        records.push(group.topics_record(with_initializing(topics, missing)));
+        records.push(group.topics_record(with_initializing_partitions(topics, missing)));
         self.request_after_commit(&group.id, records, partitions, StateCallback::Initialized)
     }
 
@@ -346,7 +346,7 @@ pub(crate) fn partition_ids(
 }
 
 /// Records that these partitions are being initialized.
-pub(crate) fn with_initializing(
+pub(crate) fn with_initializing_partitions(
     topics: &ShareTopics,
     new: PartitionsWithTopicNames,
 ) -> ShareTopics {

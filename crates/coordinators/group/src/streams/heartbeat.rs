@@ -92,7 +92,7 @@ impl StreamsGroups {
         let is_joining = request.member_epoch == JOIN_EPOCH;
         let instance_id = request.instance_id.as_deref();
         self.check_group_size(&change.group, &request.member_id, instance_id)?;
-        let (old, replaced) = match instance_id {
+        let (old_member, replaced_id) = match instance_id {
             None => (
                 resolve_dynamic_member(&change.group, &request.member_id, is_joining)?,
                 None,
@@ -101,15 +101,15 @@ impl StreamsGroups {
                 resolve_static_member(&mut change, &request.member_id, instance_id, is_joining)?
             }
         };
-        check_epoch(&old, request)?;
+        check_epoch(&old_member, request)?;
         let mut state = HeartbeatState {
             request,
             version: request_context.api_version,
             settings: self.settings_of(&request.group_id),
-            new_member: old.updated_from_request(request_context, request),
+            new_member: old_member.updated_from_request(request_context, request),
             change,
-            replaced_id: replaced,
-            old_member: old,
+            replaced_id,
+            old_member,
             status: Vec::new(),
         };
         let mut needs_epoch_bump = state.record_member_change();

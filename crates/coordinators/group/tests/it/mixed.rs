@@ -121,12 +121,12 @@ impl MixedGroup {
 
     fn add_client(&mut self) {
         self.created_count += 1;
-        let classic = self.prng.chance(1, 2);
+        let is_classic = self.prng.chance(1, 2);
         self.clients.insert(
             self.created_count,
             Client {
-                is_classic: classic,
-                id: if classic {
+                is_classic,
+                id: if is_classic {
                     Str::EMPTY
                 } else {
                     Str::from(format!("n{}", self.created_count))

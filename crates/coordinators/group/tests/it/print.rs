@@ -100,39 +100,7 @@ impl MemberNames {
 
     pub fn format_response(&mut self, response: &GroupResponse) -> String {
         match response {
-            GroupResponse::JoinGroup(r) => {
-                if r.error_code != 0 {
-                    let member = self.name(&r.member_id);
-                    return format!("JoinGroup {} member={member}", error_name(r.error_code));
-                }
-                let members: Vec<String> = r
-                    .members
-                    .iter()
-                    .map(|m| {
-                        let name = self.name(&m.member_id);
-                        match &m.group_instance_id {
-                            Some(instance) => {
-                                format!("{name}({instance})={}", format_bytes(&m.metadata))
-                            }
-                            None => format!("{name}={}", format_bytes(&m.metadata)),
-                        }
-                    })
-                    .collect();
-                format!(
-                    "JoinGroup generation={} type={} protocol={} leader={} member={}{} members=[{}]",
-                    r.generation_id,
-                    r.protocol_type.as_deref().unwrap_or("null"),
-                    r.protocol_name.as_deref().unwrap_or("null"),
-                    self.name(&r.leader),
-                    self.name(&r.member_id),
-                    if r.skip_assignment {
-                        " skip_assignment"
-                    } else {
-                        ""
-                    },
-                    members.join(", ")
-                )
-            }
+            GroupResponse::JoinGroup(r) => self.format_join(r),
             GroupResponse::SyncGroup(r) if r.error_code != 0 => {
                 format!("SyncGroup {}", error_name(r.error_code))
             }
@@ -197,6 +165,40 @@ impl MemberNames {
                 text.unwrap_or_else(|| shares::format_response(other))
             }
         }
+    }
+
+    fn format_join(&mut self, r: &milena_protocol::JoinGroupResponse) -> String {
+        if r.error_code != 0 {
+            let member = self.name(&r.member_id);
+            return format!("JoinGroup {} member={member}", error_name(r.error_code));
+        }
+        let members: Vec<String> = r
+            .members
+            .iter()
+            .map(|m| {
+                let name = self.name(&m.member_id);
+                match &m.group_instance_id {
+                    Some(instance) => {
+                        format!("{name}({instance})={}", format_bytes(&m.metadata))
+                    }
+                    None => format!("{name}={}", format_bytes(&m.metadata)),
+                }
+            })
+            .collect();
+        format!(
+            "JoinGroup generation={} type={} protocol={} leader={} member={}{} members=[{}]",
+            r.generation_id,
+            r.protocol_type.as_deref().unwrap_or("null"),
+            r.protocol_name.as_deref().unwrap_or("null"),
+            self.name(&r.leader),
+            self.name(&r.member_id),
+            if r.skip_assignment {
+                " skip_assignment"
+            } else {
+                ""
+            },
+            members.join(", ")
+        )
     }
 
     fn format_describe(&mut self, r: &milena_protocol::DescribeGroupsResponse) -> String {

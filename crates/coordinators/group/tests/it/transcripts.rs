@@ -312,10 +312,10 @@ impl TranscriptRunner {
 
     fn parse_request(&self, command: &Command) -> (i16, String, GroupRequest) {
         let group = Str::from(command.find::<String>("group").unwrap_or("g".to_string()));
-        let member_id = self
-            .names
-            .id(&command.find::<String>("member").unwrap_or_default());
+        let member: String = command.find("member").unwrap_or_default();
+        let member_id = self.names.id(&member);
         let instance = command.find::<String>("instance").map(Str::from);
+        let protocol_type = command.find("type").unwrap_or("consumer".to_string());
         let client = command.find("client").unwrap_or("c".to_string());
         let generation: Option<i32> = command.find("generation");
         let (version, request): (i16, GroupRequest) = match command.name() {
@@ -327,10 +327,7 @@ impl TranscriptRunner {
                     rebalance_timeout_ms: command.find("rebalance").unwrap_or(60_000),
                     member_id,
                     group_instance_id: instance,
-                    protocol_type: command
-                        .find("type")
-                        .unwrap_or("consumer".to_string())
-                        .into(),
+                    protocol_type: protocol_type.into(),
                     protocols: parse_protocols(command),
                     reason: None,
                 }

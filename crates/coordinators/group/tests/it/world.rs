@@ -252,11 +252,11 @@ impl World {
         self.notify_topics_changed(name, created)
     }
 
-    fn notify_topics_changed(&mut self, name: &str, created: bool) -> Vec<Output> {
+    fn notify_topics_changed(&mut self, name: &str, has_new_topics: bool) -> Vec<Output> {
         let names = [Str::copy(name)].into();
         let changed = TopicsChanged {
             names,
-            has_new_topics: created,
+            has_new_topics,
         };
         self.coordinator.notify_all(&changed, self.now());
         self.run_effects()
@@ -306,21 +306,14 @@ impl World {
         let to_payloads = |records: Vec<KeyValue>| records.into_iter().map(Payload::Data).collect();
         for effect in effects {
             match effect {
-                Effect::Respond {
-                    reply_to: to,
-                    response,
-                } => outputs.push(Output::Reply(to, response.into())),
-                Effect::LargeResponse {
-                    reply_to: to,
-                    response,
-                } => {
-                    outputs.push(Output::Reply(to, response.build().into()));
+                Effect::Respond { reply_to, response } => {
+                    outputs.push(Output::Reply(reply_to, response.into()))
                 }
-                Effect::TransactionEnded {
-                    reply_to: to,
-                    error,
-                } => {
-                    outputs.push(Output::TransactionEnded(to, error));
+                Effect::DeferredResponse { reply_to, response } => {
+                    outputs.push(Output::Reply(reply_to, response.build().into()));
+                }
+                Effect::TransactionEnded { reply_to, error } => {
+                    outputs.push(Output::TransactionEnded(reply_to, error));
                 }
                 Effect::Load { shard, .. } => outputs.push(Output::Loading(shard)),
                 Effect::Append { shard, batch, .. } => outputs.extend(match batch {

@@ -206,13 +206,10 @@ impl World {
                     self.pending_markers.push(markers.clone());
                     outputs.push(Output::Markers(markers));
                 }
-                Effect::Respond {
-                    reply_to: to,
-                    response,
-                } => {
-                    outputs.push(Output::Reply(to, Box::new(response.into())));
+                Effect::Respond { reply_to, response } => {
+                    outputs.push(Output::Reply(reply_to, Box::new(response.into())));
                 }
-                Effect::LargeResponse { .. } => unreachable!("it asks for none"),
+                Effect::DeferredResponse { .. } => unreachable!("it asks for none"),
                 Effect::Load { shard, .. } => outputs.push(Output::Loading(shard)),
                 Effect::Append {
                     shard,

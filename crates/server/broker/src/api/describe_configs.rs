@@ -94,20 +94,7 @@ fn describe_resource(
             Ok(entries)
         }
         ConfigResource::BROKER if name.is_empty() => Ok(layers.describe_broker_defaults()),
-        ConfigResource::BROKER => {
-            let id: i32 = name.parse().map_err(|_| {
-                let reason = format!("Broker id must be an integer, but it is: {name}");
-                ApiError::new(ErrorCode::InvalidRequest, reason)
-            })?;
-            if id != view.node().0 {
-                let node_id = view.node();
-                let reason = format!(
-                    "Unexpected broker id, expected {node_id} or empty string, but received {name}"
-                );
-                return Err(ApiError::new(ErrorCode::InvalidRequest, reason));
-            }
-            Ok(layers.describe_broker())
-        }
+        ConfigResource::BROKER => describe_broker(view, name),
         ConfigResource::BROKER_LOGGER => describe_loggers(view, name),
         ConfigResource::GROUP => {
             if name.is_empty() {
@@ -138,6 +125,21 @@ fn describe_resource(
             format!("Unsupported resource type: {other}"),
         )),
     }
+}
+
+fn describe_broker(view: &View, name: &str) -> Result<Vec<ConfigEntry>, ApiError> {
+    let id: i32 = name.parse().map_err(|_| {
+        let reason = format!("Broker id must be an integer, but it is: {name}");
+        ApiError::new(ErrorCode::InvalidRequest, reason)
+    })?;
+    if id != view.node().0 {
+        let node_id = view.node();
+        let reason = format!(
+            "Unexpected broker id, expected {node_id} or empty string, but received {name}"
+        );
+        return Err(ApiError::new(ErrorCode::InvalidRequest, reason));
+    }
+    Ok(view.layers().describe_broker())
 }
 
 /// The log levels of this node.

@@ -506,7 +506,7 @@ impl PartitionReader<'_> {
                 }
             }
             FetchClient::Consumer {
-                read_from: from,
+                read_from,
                 rack,
                 listener,
             } => {
@@ -523,7 +523,7 @@ impl PartitionReader<'_> {
                         hosted.partition.offsets(),
                     ));
                 }
-                self.read_for_consumer(found, *from, out)
+                self.read_for_consumer(found, *read_from, out)
             }
         };
         read.map_err(|error| match error {

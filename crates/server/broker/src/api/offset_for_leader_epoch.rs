@@ -24,15 +24,15 @@ pub(super) fn handle(
     let topics = request.topics.iter().map(|topic| {
         let partitions = topic.partitions.iter().map(|requested| {
             let found = epoch_end_offset(&broker.partitions, caller, &topic.topic, requested);
-            let (code, epoch, end) = match found {
-                Ok((epoch, end)) => (ErrorCode::None, epoch, end),
+            let (code, epoch, end_offset) = match found {
+                Ok((epoch, end_offset)) => (ErrorCode::None, epoch, end_offset),
                 Err(code) => (code, -1, -1),
             };
             EpochEndOffset {
                 error_code: code.code(),
                 partition: requested.partition,
                 leader_epoch: epoch,
-                end_offset: end,
+                end_offset,
             }
         });
         OffsetForLeaderTopicResult {

@@ -47,9 +47,9 @@ pub(super) fn handle(
         },
         &mut filters,
     );
-    let support = TxnSupport::for_offset_commit(caller.version());
+    let txn_support = TxnSupport::for_offset_commit(caller.version());
     let index = broker.view.offsets_partition(&request.group_id);
-    let needs_verification = broker.view.verifies_transactions(support);
+    let needs_verification = broker.view.verifies_transactions(txn_support);
     let verification = if needs_verification {
         begin_verification(broker, &request, index)
     } else {
@@ -69,7 +69,7 @@ pub(super) fn handle(
                 producer_id,
                 producer_epoch,
                 partitions: vec![TopicPartition::new(topics::CONSUMER_OFFSETS, index)],
-                txn_support: support,
+                txn_support,
                 waiter: Box::new(UnverifiedCommit { commit, guard }),
             })))
         }

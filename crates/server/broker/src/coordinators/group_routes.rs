@@ -57,13 +57,13 @@ impl OffsetsPartitionCount {
                 }
                 GroupsEvent::TopicsChanged {
                     names,
-                    has_new_topics: created,
+                    has_new_topics,
                 } => {
                     return broadcast(count, deliver, || {
-                        let (names, created) = (names.clone(), *created);
+                        let (names, has_new_topics) = (names.clone(), *has_new_topics);
                         Event::KindSpecific(GroupsEvent::TopicsChanged {
                             names,
-                            has_new_topics: created,
+                            has_new_topics,
                         })
                     });
                 }

@@ -355,13 +355,9 @@ impl CoordinatorHooks for GroupHooks {
                 partition,
                 result,
             } => {
-                if let Some((shard, results)) = self.share_state_requests.on_state_result(
-                    collector_id,
-                    partition,
-                    result,
-                    now,
-                    out,
-                ) {
+                let requests = &mut self.share_state_requests;
+                let complete = requests.on_state_result(collector_id, partition, result, now, out);
+                if let Some((shard, results)) = complete {
                     dispatcher.notify(shard, results, now);
                 }
             }
@@ -378,16 +374,13 @@ impl CoordinatorHooks for GroupHooks {
             GroupsEvent::Handoff(handoff) => dispatcher.handle_handoff(handoff, now),
             GroupsEvent::TopicsChanged {
                 names,
-                has_new_topics: created,
+                has_new_topics,
             } => {
-                let names = names.into();
-                dispatcher.notify_all(
-                    &TopicsChanged {
-                        names,
-                        has_new_topics: created,
-                    },
-                    now,
-                );
+                let changed = TopicsChanged {
+                    names: names.into(),
+                    has_new_topics,
+                };
+                dispatcher.notify_all(&changed, now);
                 // This follows the elections, so that a waiting client finds an active coordinator.
                 self.waiting.notify(WatchKey::InternalTopic, out);
             }

@@ -167,7 +167,7 @@ impl<D: CoordinatorHooks> Coordinator<D> {
                     }
                     RespondTo::Other(requester) => hooks.on_response(requester, response, now, out),
                 },
-                Effect::LargeResponse {
+                Effect::DeferredResponse {
                     reply_to: to,
                     response,
                 } => match to {

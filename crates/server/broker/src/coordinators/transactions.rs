@@ -285,10 +285,10 @@ impl CoordinatorHooks for TxnHooks {
                 }
             }
             TxnEvent::MarkerResult {
-                task_id: task,
+                task_id,
                 partition,
                 error,
-            } => self.on_marker_result(task, &partition, error, dispatcher, now),
+            } => self.on_marker_result(task_id, &partition, error, dispatcher, now),
             TxnEvent::VerificationResponse(response) => {
                 self.verifications.on_remote_response(response, now, out)
             }
@@ -301,8 +301,8 @@ impl CoordinatorHooks for TxnHooks {
                 out.post(LagSamplerEvent::Transactions(transactions));
             }
             TxnEvent::MarkersResponse(response) => {
-                for (task, partition, error) in self.marker_calls.on_response(response) {
-                    self.on_marker_result(task, &partition, error, dispatcher, now);
+                for (task_id, partition, error) in self.marker_calls.on_response(response) {
+                    self.on_marker_result(task_id, &partition, error, dispatcher, now);
                 }
             }
         }

@@ -4,7 +4,7 @@ use std::any::Any;
 use std::fmt;
 
 use milena_base::{Epoch, ErrorCode, Instant, Now, Offset, TopicIdPartition, TopicPartition, Uuid};
-use milena_coordinator::{Dispatcher, Handoff, LargeResponse, Marker, Response, Shard};
+use milena_coordinator::{DeferredResponse, Dispatcher, Handoff, Marker, Response, Shard};
 use milena_group::GroupShard;
 use milena_protocol::read_share_group_state_summary_response::PartitionResult as ShareSummary;
 use milena_protocol::{Request, Str, TxnOffsetCommitRequest};
@@ -220,7 +220,7 @@ pub enum TxnEvent {
 pub struct OffloadedReply {
     pub(crate) to: ReplyTo,
     pub(crate) filters: ResponseFilters,
-    pub(crate) response: LargeResponse,
+    pub(crate) response: DeferredResponse,
 }
 
 impl OffloadedReply {

@@ -432,12 +432,8 @@ impl Mailbox for Housekeeper {
             // Shutdown syncs all pending data together.
             HousekeepingTask::Flush { .. } if self.broker.partitions.is_stopping() => {}
             HousekeepingTask::Flush { partition, flush } => self.flush(partition, &flush, now, out),
-            HousekeepingTask::RemoveDir {
-                dir,
-                path,
-                due_at: due,
-            } => {
-                self.pending_dir_removals.insert((due, path), dir);
+            HousekeepingTask::RemoveDir { dir, path, due_at } => {
+                self.pending_dir_removals.insert((due_at, path), dir);
                 self.dirs_with_renames.insert(dir);
                 self.schedule.sync_renames_at = self
                     .schedule

@@ -430,10 +430,10 @@ impl Mailbox for Lifecycle {
             LifecycleEvent::Published {
                 offset,
                 is_unfenced,
-                cordoned_dirs: cordoned,
+                cordoned_dirs,
             } => {
-                let cordons_changed = cordoned != self.cordoned_dirs;
-                self.cordoned_dirs = cordoned;
+                let cordons_changed = cordoned_dirs != self.cordoned_dirs;
+                self.cordoned_dirs = cordoned_dirs;
                 self.is_unfenced_in_image = is_unfenced;
                 self.start_serving_if_ready(out);
                 let is_caught_up = offset >= self.registered_at_offset;

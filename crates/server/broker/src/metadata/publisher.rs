@@ -455,17 +455,17 @@ impl Mailbox for Publisher {
         let loaded = match event {
             MetadataEvent::Batch {
                 records,
-                last_record: last,
+                last_record,
             } => self
                 .loader
-                .load_batch(&records, last)
+                .load_batch(&records, last_record)
                 .inspect(|deltas| self.report_deleted_topics(deltas, out)),
             MetadataEvent::Snapshot {
                 records,
-                last_record: last,
+                last_record,
             } => self
                 .loader
-                .load_snapshot(records, last)
+                .load_snapshot(records, last_record)
                 .inspect(|delta| self.track_missing_from_snapshot(delta))
                 .map(|delta| vec![delta]),
             MetadataEvent::CaughtUp => {

@@ -332,7 +332,7 @@ impl Quorum {
     }
 
     /// Drops the second copy of the metadata once the publisher has caught up.
-    fn drop_committed_loader(&mut self) {
+    fn drop_committed_metadata_loader(&mut self) {
         if self.is_published_to(self.next_offset) && self.next_offset > Offset::ZERO {
             self.committed_loader = None;
         }
@@ -381,11 +381,11 @@ impl Quorum {
         out: &mut Outbox,
     ) -> Result<(), Fault> {
         let records = decode_records(&batch.values)?;
-        let last = provenance(&batch);
+        let last_record = provenance(&batch);
         let counts = &self.broker.view.counts.quorum;
-        counts.committed_at.set(last.timestamp.0);
+        counts.committed_at.set(last_record.timestamp.0);
         if let Some(committed) = &mut self.committed_loader {
-            let loaded = committed.load_batch(&records, last);
+            let loaded = committed.load_batch(&records, last_record);
             loaded.map_err(|reason| Fault::corrupt(reason.to_string()))?;
         }
         let is_snapshot_due = self.snapshots.loaded(batch.bytes as u64, now.mono);
@@ -393,12 +393,12 @@ impl Quorum {
         // The NoOp records that an idle controller writes twice a second wake no other mailbox.
         let is_no_op = records.iter().all(|r| matches!(r, MetadataRecord::NoOp(_)));
         if is_no_op && !needs_snapshot && self.is_published_to(batch.base_offset) {
-            self.broker.view.set_published_offset(last.offset);
+            self.broker.view.set_published_offset(last_record.offset);
             return Ok(());
         }
         out.post(MetadataEvent::Batch {
             records,
-            last_record: last,
+            last_record,
         });
         if needs_snapshot {
             self.snapshot_in_progress = true;
@@ -412,13 +412,13 @@ impl Quorum {
         for batch in walk(self.raft.log().read_whole_snapshot(id)?) {
             records.extend(decode_records(&batch?.values)?);
         }
-        let last = Provenance {
+        let last_record = Provenance {
             offset: id.offset - 1,
             epoch: id.epoch,
             timestamp: milena_raft::last_contained_log_timestamp(self.raft.log(), id)?,
         };
         if let Some(committed) = &mut self.committed_loader {
-            let loaded = committed.load_snapshot(records.clone(), last);
+            let loaded = committed.load_snapshot(records.clone(), last_record);
             loaded.map_err(|reason| Fault::corrupt(reason.to_string()))?;
         }
         self.next_offset = id.offset;
@@ -426,7 +426,7 @@ impl Quorum {
         self.broker.view.counts.quorum.snapshots_loaded.increment();
         out.post(MetadataEvent::Snapshot {
             records,
-            last_record: last,
+            last_record,
         });
         Ok(())
     }
@@ -726,7 +726,7 @@ impl Mailbox for Quorum {
 
     fn step(&mut self, event: QuorumEvent, now: Now, out: &mut Outbox) {
         if self.committed_loader.is_some() {
-            self.drop_committed_loader();
+            self.drop_committed_metadata_loader();
         }
         let mut result = self.handle(event, now, out);
         self.events_since_flush += 1;

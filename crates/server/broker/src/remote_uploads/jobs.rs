@@ -457,21 +457,17 @@ impl RemoteLogManager {
         self.jobs.insert(job_id, job);
     }
 
-    fn upload_task(&self, job: u64, segment: SegmentMetadata, files: ClosedSegment) -> Action {
+    fn upload_task(&self, job_id: u64, segment: SegmentMetadata, files: ClosedSegment) -> Action {
         let mut counts = self.counts();
         counts.record_traffic(&segment.id.topic, |traffic| traffic.copy_requests += 1);
         let storage = self.storage.clone();
         Action::Remote(RemoteTask(Box::pin(async move {
             let result = storage.upload(&segment, files).await;
-            TieringEvent::Uploaded {
-                job_id: job,
-                result,
-            }
-            .into()
+            TieringEvent::Uploaded { job_id, result }.into()
         })))
     }
 
-    fn deletion_task(&self, job: u64, segments: Vec<SegmentMetadata>) -> Action {
+    fn deletion_task(&self, job_id: u64, segments: Vec<SegmentMetadata>) -> Action {
         let (storage, remote) = (
             self.storage.clone(),
             self.remote_log(segments[0].id.partition),
@@ -486,7 +482,7 @@ impl RemoteLogManager {
                 count += usize::from(error.is_none());
             }
             TieringEvent::Deleted {
-                job_id: job,
+                job_id,
                 count,
                 error,
             }

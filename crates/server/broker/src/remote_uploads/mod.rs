@@ -62,16 +62,13 @@ impl Mailbox for Tiering {
                 manager.metadata_topic.on_response(response, now.mono)
             }
             TieringEvent::MetadataTopicReadable => manager.metadata_topic.on_readable(),
-            TieringEvent::Uploaded {
-                job_id: job,
-                result,
-            } => manager.on_uploaded(job, result, now),
+            TieringEvent::Uploaded { job_id, result } => manager.on_uploaded(job_id, result, now),
             TieringEvent::Deleted {
-                job_id: job,
+                job_id,
                 count,
                 error,
             } => {
-                manager.on_deleted(job, count, error, now);
+                manager.on_deleted(job_id, count, error, now);
             }
             TieringEvent::StoreVerified { result, segments } => {
                 manager.on_store_verified(result, segments, now.mono)

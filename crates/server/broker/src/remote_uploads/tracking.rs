@@ -358,11 +358,8 @@ impl RemoteLogManager {
         now: Now,
         out: &mut Outbox,
     ) -> Option<LeaderView> {
-        let mode = self
-            .tracked_partitions
-            .get(&id)
-            .filter(|t| t.is_metadata_current())?
-            .mode;
+        let tracked = self.tracked_partitions.get(&id);
+        let mode = tracked.filter(|t| t.is_metadata_current())?.mode;
         if self.has_unrecorded_purge(id) {
             return None;
         }

@@ -75,18 +75,21 @@ impl Shares {
         };
         let deadline = now.mono + COORDINATOR_TIMEOUT;
         let (shares, key) = (self.clone(), share_partition.clone());
-        let callback = move |read: Result<StateRead, ErrorCode>, out: &mut Outbox| match read {
-            Ok(read) => out
-                .actions
-                .push(Action::Deferred(Box::new(StoredBacklogTask {
-                    shares,
-                    share_partition: key,
-                    hosted,
-                    epoch,
-                    stored_state: read,
-                    callback,
-                }))),
-            Err(code) => callback(Err(code), out),
+        let callback = move |stored_state: Result<StateRead, ErrorCode>, out: &mut Outbox| {
+            match stored_state {
+                Ok(stored_state) => {
+                    out.actions
+                        .push(Action::Deferred(Box::new(StoredBacklogTask {
+                            shares,
+                            share_partition: key,
+                            hosted,
+                            epoch,
+                            stored_state,
+                            callback,
+                        })))
+                }
+                Err(code) => callback(Err(code), out),
+            }
         };
         request_state::<ReadShareGroupStateRequest>(share_partition, data, deadline, callback, out);
     }

@@ -228,10 +228,10 @@ mod tests {
         }
     }
 
-    fn session_update(epoch: i32, add: &[TopicIdPartition]) -> SessionUpdate<'_> {
+    fn session_update(epoch: i32, added: &[TopicIdPartition]) -> SessionUpdate<'_> {
         SessionUpdate {
             epoch,
-            added: add,
+            added,
             forgotten: &[],
             connection: CONNECTION,
         }

@@ -42,17 +42,17 @@ impl PeerLogins {
     /// controller then runs without them.
     pub fn new(
         config: &NodeConfig,
-        random: [u8; 32],
+        random_seed: [u8; 32],
         kerberos: &Arc<dyn Kerberos>,
     ) -> Result<PeerLogins, String> {
-        let build = |listener, key| build_logins(config, listener, key, &random, kerberos);
+        let build = |listener, key| build_logins(config, listener, key, &random_seed, kerberos);
         let brokers = build(config.inter_broker_listener(), INTER_BROKER_MECHANISM);
         let controllers = config.controller_listener_names().first();
         let controllers = controllers.map(|name| build(name, CONTROLLER_MECHANISM));
         let can_reach_brokers = config.is_broker() || brokers.is_ok();
         let brokers = if can_reach_brokers { brokers? } else { None };
         Ok(PeerLogins {
-            random_seed: random,
+            random_seed,
             kerberos: kerberos.clone(),
             brokers: ArcSwap::from_pointee(brokers),
             controllers: ArcSwap::from_pointee(controllers.transpose()?.flatten()),

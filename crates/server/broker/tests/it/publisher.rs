@@ -91,13 +91,13 @@ fn a_topic_that_is_recreated_in_one_delta_keeps_its_directory() {
         let parts = start_on(&disk);
         let mut publisher = Publisher::new(parts.broker.clone(), None, Prng::new(1));
         let mut publish = |offset, records: Vec<MetadataRecord>| {
-            let last = Provenance {
+            let last_record = Provenance {
                 offset: milena_base::Offset(offset),
                 ..Provenance::default()
             };
             let event = MetadataEvent::Batch {
                 records,
-                last_record: last,
+                last_record,
             };
             let mut out = Outbox::default();
             publisher.step(event, at(1), &mut out);

@@ -105,10 +105,16 @@ impl Member {
         acquired_ranges(&response)
     }
 
-    fn acknowledge(&mut self, node: &mut TestNode, first: i64, last: i64, ack_type: i8) -> i16 {
+    fn acknowledge(
+        &mut self,
+        node: &mut TestNode,
+        first: i64,
+        last_offset: i64,
+        ack_type: i8,
+    ) -> i16 {
         let batch = acknowledge::AcknowledgementBatch {
             first_offset: first,
-            last_offset: last,
+            last_offset,
             acknowledge_types: vec![ack_type],
         };
         let partition = acknowledge::AcknowledgePartition {

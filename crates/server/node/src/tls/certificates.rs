@@ -202,9 +202,10 @@ impl<T: TlsConfig> ReloadableTls<T> {
             references,
             name,
         };
-        let applied = listener.snapshot();
+        let applied_snapshot = listener.snapshot();
         let load = || -> Result<(T, Stores), TlsConfigError> {
-            let stores = applied.load_trust_store(&applied.load_key_store(&Stores::default())?)?;
+            let stores = applied_snapshot
+                .load_trust_store(&applied_snapshot.load_key_store(&Stores::default())?)?;
             Ok((T::build(&|key| listener.value_of(key), &stores)?, stores))
         };
         let (tls, stores) = load().map_err(|source| ListenerTlsError {
@@ -225,7 +226,7 @@ impl<T: TlsConfig> ReloadableTls<T> {
             references: references.clone(),
             active: ArcSwap::from_pointee(tls),
             state: Mutex::new(ReloadState {
-                applied_snapshot: applied,
+                applied_snapshot,
                 stores,
                 failed_snapshot: None,
                 logged_warnings: BTreeSet::new(),
@@ -262,7 +263,7 @@ impl<T: TlsConfig> ReloadableTls<T> {
         }
         let Err(ReloadFailure {
             reason,
-            partial_update: partial,
+            partial_update,
         }) = state.prepare_update::<T>(&listener, &snapshot, true)
         else {
             // Setting a location to its current value requests a reload, so the next poll must not be skipped.
@@ -270,8 +271,8 @@ impl<T: TlsConfig> ReloadableTls<T> {
             return Ok(());
         };
         // A bad file is no reason to reject a change that concerns only the other store.
-        let covers_change =
-            partial.is_some_and(|partial| partial.snapshot.has_same_settings(&snapshot));
+        let covers_change = partial_update
+            .is_some_and(|partial_update| partial_update.snapshot.has_same_settings(&snapshot));
         if covers_change && !snapshot.has_same_settings(&state.applied_snapshot) {
             Ok(())
         } else {
@@ -297,9 +298,9 @@ impl<T: TlsConfig> ReloadableTls<T> {
                 Ok(update) => return self.apply(update, &mut state, should_log),
                 Err(ReloadFailure {
                     reason,
-                    partial_update: partial,
+                    partial_update,
                 }) => {
-                    if let Some(update) = partial {
+                    if let Some(update) = partial_update {
                         self.apply(*update, &mut state, should_log);
                     }
                     if polls == POLLS_BEFORE_WARNING && should_log {
@@ -341,7 +342,7 @@ impl<T: TlsConfig> ReloadableTls<T> {
         let mut state = self.state();
         let ReloadState {
             stores,
-            logged_warnings: warned,
+            logged_warnings,
             ..
         } = &mut *state;
         let authorities = stores
@@ -356,8 +357,8 @@ impl<T: TlsConfig> ReloadableTls<T> {
                 ..
             } = certificate;
             let due_days = due_warning_days(expires_at - now_seconds);
-            let due_days =
-                due_days.filter(|days| warned.insert((*days, subject.clone(), *expires_at)));
+            let due_days = due_days
+                .filter(|days| logged_warnings.insert((*days, subject.clone(), *expires_at)));
             let (listener, subject) = (&self.listener, subject.escape_debug());
             match due_days {
                 None => {}

@@ -180,7 +180,7 @@ impl Driver {
                     let response: Box<dyn Any> = response;
                     last = response.downcast().ok().map(|response| *response);
                 }
-                Effect::Load { .. } | Effect::LargeResponse { .. } => {}
+                Effect::Load { .. } | Effect::DeferredResponse { .. } => {}
                 Effect::Append {
                     shard,
                     batch: Batch::Records(records),

@@ -257,7 +257,7 @@ impl RecordSearch {
     async fn next_backwards(&mut self) -> Result<Result<ConsumerRecord, StopReason>, PageError> {
         loop {
             let Direction::Backwards {
-                pending_matches: ready,
+                pending_matches,
                 window_ends,
                 ..
             } = &mut self.direction
@@ -268,7 +268,7 @@ impl RecordSearch {
                 |(_, found): &(&TopicPartition, &mut VecDeque<ConsumerRecord>)| {
                     found.front().map(|record| record.timestamp)
                 };
-            let newest = ready
+            let newest = pending_matches
                 .iter_mut()
                 .filter(|(_, found)| !found.is_empty())
                 .max_by_key(newest_timestamp);
@@ -336,11 +336,12 @@ impl RecordSearch {
         }
         if let Direction::Backwards {
             window,
-            pending_matches: ready,
+            pending_matches,
             window_ends,
         } = &mut self.direction
         {
-            (*window, *ready, *window_ends) = (window.saturating_mul(4), found, window_starts);
+            (*window, *pending_matches, *window_ends) =
+                (window.saturating_mul(4), found, window_starts);
         }
         Ok(())
     }

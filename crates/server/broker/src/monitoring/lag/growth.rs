@@ -36,15 +36,15 @@ impl EndOffsetHistory {
     }
 
     /// Records the end offset at this time.
-    pub(crate) fn record(&mut self, end: i64, now: i64) {
-        if self.end_offset().is_some_and(|last| last > end) {
+    pub(crate) fn record(&mut self, end_offset: i64, now: i64) {
+        if self.end_offset().is_some_and(|last| last > end_offset) {
             // It was truncated, or is a new topic of the same name.
             self.0.clear();
         }
         match self.0.last_mut() {
-            Some(last) if last.end_offset == end => last.until_ms = last.until_ms.max(now),
+            Some(last) if last.end_offset == end_offset => last.until_ms = last.until_ms.max(now),
             _ => self.0.push(Sample {
-                end_offset: end,
+                end_offset,
                 from_ms: now,
                 until_ms: now,
             }),
@@ -61,8 +61,8 @@ impl EndOffsetHistory {
         let before = next.checked_sub(1).map(|before| self.0[before]);
         let at = timestamp.min(after.from_ms);
         let at = before.map_or(at, |before| at.max(before.until_ms));
-        let sample = |end| Sample {
-            end_offset: end,
+        let sample = |end_offset| Sample {
+            end_offset,
             from_ms: at,
             until_ms: at,
         };

@@ -184,11 +184,11 @@ impl LagSampler {
         if !sampled.groups.iter().any(|group| group.kind == "share") {
             self.share_positions.clear();
         }
-        let shares = self.share_positions.clone();
+        let share_positions = self.share_positions.clone();
         let mut snapshot = LagSnapshot {
             groups: sampled.groups,
             offsets: sampled.offsets,
-            share_positions: shares,
+            share_positions,
             partitions: BTreeMap::new(),
             oldest_txn_start: self.oldest_txn_start,
             started_at_ms: now.wall.0,

@@ -49,10 +49,10 @@ pub(super) fn build_dead_letter_batch(
     now: Now,
     out: &mut Outbox,
 ) -> Result<DeadLetterBatch, ErrorCode> {
-    let last = dead_letter.last.min(first + options.records_max - 1);
+    let last_offset = dead_letter.last.min(first + options.records_max - 1);
     let mut originals = OriginalRecords {
         records: BTreeMap::new(),
-        last_offset: last,
+        last_offset,
         bytes: 0,
     };
     if options.copies_record {

@@ -48,13 +48,13 @@ pub fn open_files_max(limit: Rlimit) -> Option<u64> {
 }
 
 /// The statistics of this process. Unavailable values are omitted from the metrics.
-pub fn process(started: Timestamp) -> ProcessStats {
+pub fn process(started_at: Timestamp) -> ProcessStats {
     let read = |name: &str| fs::read_to_string(format!("/proc/self/{name}")).unwrap_or_default();
     let (status, io) = (read("status"), read("io"));
     let kilobytes = |key| field(&status, key).map(|kilobytes| kilobytes * 1024);
     let files = fs::read_dir("/proc/self/fd").ok();
     ProcessStats {
-        started_at: started,
+        started_at,
         cpu_seconds: cpu_time(Path::new("/proc/self")).map(|time| time.as_secs_f64()),
         threads: field(&status, "Threads:"),
         // Exclude the descriptor of the directory itself.

@@ -53,10 +53,10 @@ pub fn open_files_max(limit: Rlimit) -> Option<u64> {
     limit.maximum.or_else(guaranteed)
 }
 
-pub fn process(started: Timestamp) -> ProcessStats {
+pub fn process(started_at: Timestamp) -> ProcessStats {
     let files = fs::read_dir("/dev/fd").ok();
     ProcessStats {
-        started_at: started,
+        started_at,
         cpu_seconds: cpu_seconds(),
         // Exclude the descriptor of the directory itself.
         open_files: files.map(|files| files.count().saturating_sub(1) as u64),
