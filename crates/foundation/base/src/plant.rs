@@ -95,11 +95,15 @@ pub enum Plant {
     MirrorCopiesAborted,
     /// After a failed append, a mirror adopts the target's log end offset but fetches on from where it was.
     MirrorKeepsFetchOffset,
+    /// A sync is credited with the records that were appended while it ran.
+    SyncCoversLaterAppends,
+    /// A follower fetches from its log end offset before the records below it are synced.
+    FetchBeforeSync,
 }
 
 impl Plant {
     /// The plants that run for every change (`.ci/run`) are listed first.
-    pub const ALL: [Plant; 45] = [
+    pub const ALL: [Plant; 47] = [
         Plant::Kip101,
         Plant::Kip279,
         Plant::Kafka7128,
@@ -145,6 +149,8 @@ impl Plant {
         Plant::UnverifiedStore,
         Plant::MirrorCopiesAborted,
         Plant::MirrorKeepsFetchOffset,
+        Plant::SyncCoversLaterAppends,
+        Plant::FetchBeforeSync,
     ];
 
     /// The Kafka issue key, or a description if there is no issue.
@@ -195,6 +201,8 @@ impl Plant {
             Plant::UnverifiedStore => "unverified-store",
             Plant::MirrorCopiesAborted => "mirror-copies-aborted",
             Plant::MirrorKeepsFetchOffset => "mirror-keeps-fetch-offset",
+            Plant::SyncCoversLaterAppends => "sync-covers-later-appends",
+            Plant::FetchBeforeSync => "fetch-before-sync",
         }
     }
 }
