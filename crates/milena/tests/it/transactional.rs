@@ -207,7 +207,11 @@ impl Producer {
                 producer_epoch: self.epoch,
                 group_id: Str::copy(&self.group),
             };
-            assert_eq!(self.coordinator.call(&request, 3).error_code, 0);
+            let code = eventually("added offsets", || {
+                let code = self.coordinator.call(&request, 3).error_code;
+                (!is_retriable(code)).then_some(code)
+            });
+            assert_eq!(code, 0);
         }
         let request = TxnOffsetCommitRequest {
             transactional_id: self.name.into(),
@@ -227,8 +231,10 @@ impl Producer {
             ..Default::default()
         };
         let version = if self.is_tv2() { 5 } else { 3 };
-        let response = self.wire.call(&request, version);
-        response.topics[0].partitions[0].error_code
+        eventually("an offset commit", || {
+            let code = self.wire.call(&request, version).topics[0].partitions[0].error_code;
+            (!is_retriable(code)).then_some(code)
+        })
     }
 }
 
