@@ -91,7 +91,9 @@ fn create_dir(options: &Options) -> Result<ClusterDir, String> {
     }
     let seed = milena_node::seed().map_err(|error| format!("no randomness: {error}"))?;
     let name = format!("milena-{}", Uuid::random(&mut Prng::new(seed)));
-    let path = options.data_dir(std::env::temp_dir().join(name))?;
+    // An empty TMPDIR means that it is unset, not the current directory.
+    let parent = Some(std::env::temp_dir()).filter(|dir| !dir.as_os_str().is_empty());
+    let path = options.data_dir(parent.unwrap_or_else(|| "/tmp".into()).join(name))?;
     // This fails if the directory exists, so only a directory of this process is ever deleted.
     let created = DirBuilder::new().mode(0o700).create(&path);
     created.map_err(with_path(&path))?;

@@ -116,8 +116,13 @@ impl Options {
         let dir =
             std::path::absolute(&dir).map_err(|error| format!("{}: {error}", dir.display()))?;
         if dir.to_string_lossy().contains(',') {
+            let setting = if self.is_temporary {
+                "TMPDIR"
+            } else {
+                "--data DIR"
+            };
             return Err(format!(
-                "the data directory {} contains a comma, which log.dirs cannot express; choose another with --data DIR",
+                "the data directory {} contains a comma, which log.dirs cannot express; choose another with {setting}",
                 dir.display()
             ));
         }

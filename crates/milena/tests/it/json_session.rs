@@ -141,3 +141,16 @@ fn a_single_broker_also_ends_with_the_pipe() {
     assert_eq!(session.close(), Some(0));
     assert!(session.root.path().join("milena-data").exists());
 }
+
+#[test]
+fn an_unusable_temporary_directory_is_reported_with_its_variable() {
+    let root = tempfile::tempdir().unwrap();
+    let output = Command::new(env!("CARGO_BIN_EXE_milena"))
+        .args(FLAGS.split(' '))
+        .env("TMPDIR", root.path().join("a,b"))
+        .output()
+        .unwrap();
+    let message = String::from_utf8_lossy(&output.stderr);
+    assert!(!output.status.success());
+    assert!(message.contains("choose another with TMPDIR"), "{message}");
+}
