@@ -1,5 +1,6 @@
 """Starts, observes and stops the nodes of one broker implementation on loopback."""
 
+import contextlib
 import os
 import re
 import shutil
@@ -8,18 +9,21 @@ import socket
 import struct
 import subprocess
 import time
-from collections.abc import Callable
-from contextlib import AbstractContextManager
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
 import secure
 
 from . import PROJECT, BenchError, tools
+from .conditions import Proxy, SyncDelay
+from .processes import ProcessGroup
 
 CLUSTER_ID = "AAAAAAAAQACAAAAAAAAAAQ"
 # The offsets of a node's ports from the cluster's base port plus the node id.
-TLS_PORT, CONTROLLER_PORT = 20, 50
+TLS_PORT, PROXIED_PORT, PROXY_PORT, CONTROLLER_PORT = 20, 30, 40, 50
+PORT_OFFSETS = (0, TLS_PORT, PROXIED_PORT, PROXY_PORT, CONTROLLER_PORT)
+API_VERSIONS = struct.pack(">ihhih", 10, 18, 0, 1, -1)
 # The flags of Kafka's start scripts.
 JVM_FLAGS = [
     "-server",
@@ -68,8 +72,14 @@ class Setup:
     kafka: str = "4.4.0"
     # If true, Apache Kafka cannot run with this setup, and only Milena is measured.
     milena_only: bool = False
+    # If true, the nodes are Milena's also on Apache Kafka's side, because the rows compare a client of each project.
+    milena_nodes: bool = False
+    # If true, `Cluster.sync_delay` applies to the nodes.
+    delays_syncs: bool = False
+    # If true, the nodes replicate over a further listener, which they advertise with the address of `Cluster.proxy`.
+    proxied: bool = False
     # Provides what a cluster depends on while it runs, in the given empty directory, and yields further properties.
-    service: Callable[[Path], AbstractContextManager[str]] | None = None
+    service: Callable[[Path], contextlib.AbstractContextManager[str]] | None = None
 
 
 def heap_gib(nodes: int) -> int:
@@ -78,9 +88,15 @@ def heap_gib(nodes: int) -> int:
     return max(1, min(PRODUCTION_HEAP_GIB, memory // (3 * nodes) >> 30))
 
 
+def kafka_classpath(release: str) -> list[str]:
+    """The JVM's arguments for the jars of a release of Apache Kafka, and for their logging."""
+    classpath = tools.run([tools.APACHE_KAFKA, release, "classpath"], 900).strip()
+    return [f"-Dlog4j2.configurationFile={Path(classpath).parents[1]}/log4j2.properties", "-cp", classpath]
+
+
 def free_base_port(nodes: int, taken: set[int]) -> int:
     for base in range(21000, 32000, 100):
-        ports = [base + offset + node for offset in (0, TLS_PORT, CONTROLLER_PORT) for node in range(1, nodes + 1)]
+        ports = [base + offset + node for offset in PORT_OFFSETS for node in range(1, nodes + 1)]
         if base not in taken and all(_is_free(port) for port in ports):
             return base
     raise BenchError("there are no free ports between 21000 and 32000")
@@ -105,30 +121,59 @@ def _lists_brokers(port: int) -> bool:
         return False
 
 
-class Cluster:
+def _shortest_round_trip_ms(port: int) -> float:
+    times = []
+    with socket.create_connection(("127.0.0.1", port), 30) as connection:
+        for _ in range(3):
+            begun = time.monotonic()
+            connection.sendall(API_VERSIONS)
+            connection.recv(int.from_bytes(connection.recv(4, socket.MSG_WAITALL)), socket.MSG_WAITALL)
+            times.append(time.monotonic() - begun)
+    return min(times) * 1000
+
+
+class Cluster(ProcessGroup):
     """Combined broker and controller nodes with ids from 1. With `pem`, they also have a TLS listener."""
 
-    def __init__(self, broker: Broker, setup: Setup, base_port: int, root: Path, pem: str = "") -> None:
+    def __init__(
+        self, broker: Broker, setup: Setup, base_port: int, root: Path, pem: str = "", cluster_id: str = CLUSTER_ID
+    ) -> None:
+        super().__init__()
         self.broker, self.setup, self.base_port, self.root, self.pem = broker, setup, base_port, root, pem
         self.nodes = range(1, setup.nodes + 1)
-        self.processes: dict[int, subprocess.Popen[bytes]] = {}
-        self._environment = {**os.environ, "MILENA_BIN": broker.build} if broker.name == "before" else None
+        self.sync_delay = SyncDelay(root / "sync-delay")
+        # What runs beside the nodes until `close`.
+        self.resources = contextlib.ExitStack()
+        self._runs_kafka = broker.is_kafka and not setup.milena_nodes
+        self._environment = self.sync_delay.environment if setup.delays_syncs else dict(os.environ)
+        if broker.name == "before":
+            self._environment["MILENA_BIN"] = broker.build
         root.mkdir(parents=True)
         self._server = self._server_command()
         for node in self.nodes:
-            self._format(node)
+            self._format(node, cluster_id)
+        if setup.proxied:
+            self.proxy = Proxy({self.address(node, PROXY_PORT): self.address(node, PROXIED_PORT) for node in self.nodes})
+            self.resources.callback(self.proxy.close)
+
+    def _listeners(self, node: int, proxied_offset: int) -> str:
+        offsets = {"PLAINTEXT": 0, "CONTROLLER": CONTROLLER_PORT}
+        if self.pem:
+            offsets["TLS"] = TLS_PORT
+        if self.setup.proxied:
+            offsets["PROXIED"] = proxied_offset
+        return ",".join(f"{name}://{self.address(node, offset)}" for name, offset in offsets.items())
 
     def _properties(self, node: int) -> str:
         replicas = self.setup.nodes
         voters = ",".join(f"{voter}@{self.address(voter, CONTROLLER_PORT)}" for voter in self.nodes)
-        listeners = f"PLAINTEXT://{self.address(node)},CONTROLLER://{self.address(node, CONTROLLER_PORT)}"
         settings = {
             "process.roles": "broker,controller",
             "node.id": node,
             "controller.quorum.voters": voters,
-            "listeners": listeners + (f",TLS://{self.address(node, TLS_PORT)}" if self.pem else ""),
+            "listeners": self._listeners(node, PROXIED_PORT),
             "controller.listener.names": "CONTROLLER",
-            "listener.security.protocol.map": "CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,TLS:SSL",
+            "listener.security.protocol.map": "CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,PROXIED:PLAINTEXT,TLS:SSL",
             "inter.broker.listener.name": "TLS" if self.setup.inter_broker_tls else "PLAINTEXT",
             "log.dirs": self.data(node),
             "offsets.topic.replication.factor": replicas,
@@ -141,6 +186,9 @@ class Cluster:
             "log.initial.task.delay.ms": 0,
             "log.segment.delete.delay.ms": 100,
         }
+        if self.setup.proxied:
+            settings["advertised.listeners"] = self._listeners(node, PROXY_PORT)
+            settings["inter.broker.listener.name"] = "PROXIED"
         if self.setup.inter_broker_tls:
             settings["listener.name.tls.ssl.truststore.type"] = "PEM"
             settings["listener.name.tls.ssl.truststore.location"] = Path(self.pem).with_name("certificate.pem")
@@ -148,25 +196,23 @@ class Cluster:
         text += secure.listener(self.pem) if self.pem else ""
         return text + self.setup.properties.replace("{root}", str(self.root))
 
-    def _format(self, node: int) -> None:
+    def _format(self, node: int, cluster_id: str) -> None:
         path = self.root / f"{node}.properties"
         path.write_text(self._properties(node))
-        if self.broker.is_kafka:
-            tools.run([tools.APACHE_KAFKA, self.setup.kafka, "format", path, CLUSTER_ID])
+        if self._runs_kafka:
+            tools.run([tools.APACHE_KAFKA, self.setup.kafka, "format", path, cluster_id])
         else:
-            command = [f"{PROJECT}/bin/kafka-storage.sh", "format", "-t", CLUSTER_ID, "-c", str(path)]
+            command = [f"{PROJECT}/bin/kafka-storage.sh", "format", "-t", cluster_id, "-c", str(path)]
             subprocess.run(command, check=True, stdout=subprocess.DEVNULL, env=self._environment)
         shutil.copytree(self.data(node), self.root / f"formatted{node}")
 
     def _server_command(self) -> list[str]:
-        if not self.broker.is_kafka:
+        if not self._runs_kafka:
             return [f"{PROJECT}/bin/kafka-server-start.sh"]
-        classpath = tools.run([tools.APACHE_KAFKA, self.setup.kafka, "classpath"], 900).strip()
-        logging = f"-Dlog4j2.configurationFile={Path(classpath).parents[1]}/log4j2.properties"
         is_tuned = self.setup.production_jvm
         heap = heap_gib(self.setup.nodes) if is_tuned else 1
         flags = [f"-Xms{heap}g", f"-Xmx{heap}g", *JVM_FLAGS, *(PRODUCTION_JVM_FLAGS if is_tuned else [])]
-        return ["java", *flags, logging, "-cp", classpath, "kafka.Kafka"]
+        return ["java", *flags, *kafka_classpath(self.setup.kafka), "kafka.Kafka"]
 
     def address(self, node: int, offset: int = 0) -> str:
         return f"127.0.0.1:{self.base_port + offset + node}"
@@ -176,10 +222,6 @@ class Cluster:
 
     def data(self, node: int) -> Path:
         return self.root / f"data{node}"
-
-    @property
-    def pids(self) -> list[int]:
-        return [process.pid for process in self.processes.values()]
 
     def launch(self, node: int) -> None:
         with open(self.root / f"{node}.log", "a") as log:
@@ -230,6 +272,18 @@ class Cluster:
                 process.wait()
         self.processes.clear()
 
+    def close(self) -> None:
+        self.stop(signal.SIGKILL)
+        self.resources.close()
+
+    @contextlib.contextmanager
+    def delayed_network(self, round_trip_ms: float) -> Iterator[None]:
+        """Adds this time to each round trip through the proxy."""
+        with self.proxy.delaying(round_trip_ms):
+            if _shortest_round_trip_ms(self.base_port + PROXY_PORT + 1) < round_trip_ms:
+                raise BenchError(f"the proxy does not add {round_trip_ms} ms")
+            yield
+
     def erase(self) -> None:
         """Kills the nodes and returns their directories to the state after formatting."""
         self.stop(signal.SIGKILL)
@@ -250,6 +304,11 @@ class Cluster:
         described = self.tool("kafka-topics", "--describe", "--topic", topic)
         return {int(index): int(leader) for index, leader in re.findall(r"Partition: (\d+)\s+Leader: (\d+)", described)}
 
+    def offsets(self, topic: str, timestamp: int = -1) -> dict[int, int]:
+        """The offset of each partition for a timestamp of ListOffsets. By default, it is the high watermark."""
+        listed = self.tool("kafka-get-offsets", "--topic", topic, "--time", timestamp)
+        return {int(index): int(offset) for index, offset in re.findall(r":(\d+):(\d+)", listed)}
+
     def is_in_sync(self, topic: str, node: int = 0) -> bool:
         """Whether every node is in the ISR of every partition."""
         try:
@@ -258,37 +317,3 @@ class Cluster:
             return False
         isrs = re.findall(r"Isr: ([\d,]*)", described)
         return bool(isrs) and all(len(isr.split(",")) == len(self.nodes) for isr in isrs)
-
-    def cpu(self) -> float:
-        """The CPU seconds of all nodes, in user and kernel mode."""
-        # This is the clock id that clock_getcpuclockid(3) returns. Its resolution is finer than that of /proc.
-        return sum(time.clock_gettime((~pid << 3) | 2) for pid in self.pids)
-
-    def jit_cpu(self) -> float:
-        """The CPU seconds of the JVMs' running compiler threads."""
-        nanoseconds = 0
-        for thread in (thread for pid in self.pids for thread in Path(f"/proc/{pid}/task").iterdir()):
-            try:
-                if "CompilerThre" in (thread / "comm").read_text():
-                    nanoseconds += int((thread / "schedstat").read_text().split()[0])
-            except OSError:
-                continue  # The thread has exited.
-        return nanoseconds / 1e9
-
-    def _counter(self, file: str, name: str) -> int:
-        texts = (Path(f"/proc/{pid}/{file}").read_text() for pid in self.pids)
-        return sum(int(re.findall(rf"^{name}:\s+(\d+)", text, re.MULTILINE)[0]) for text in texts)
-
-    def resident_mib(self) -> float:
-        return self._counter("status", "VmRSS") / 1024
-
-    def peak_mib(self) -> float:
-        """The highest resident memory since `reset_peak`."""
-        return self._counter("status", "VmHWM") / 1024
-
-    def reset_peak(self) -> None:
-        for pid in self.pids:
-            Path(f"/proc/{pid}/clear_refs").write_text("5")
-
-    def disk_read_bytes(self) -> int:
-        return self._counter("io", "read_bytes")

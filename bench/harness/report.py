@@ -27,7 +27,7 @@ README_METRICS = (
     ("cold-start", "rss_mb"),
     ("idle-connections", "kib"),
 )
-FLOOR_STEPS = ("receive", "decrypt", "checksum", "decompress", "write")
+FLOOR_STEPS = ("receive", "decrypt", "checksum", "decompress", "write", "send")
 
 
 def _is_stable(measured: dict[str, Any]) -> bool:
@@ -56,14 +56,15 @@ def _floor(brokers: dict[str, Any]) -> dict[str, float]:
     floors = brokers.get("milena", {}).get("floors")
     if not floors or any("error" in measured for measured in brokers.values()):
         return {}
-    return {step: statistics.median(steps[step] for steps in floors) for step in FLOOR_STEPS}
+    return {step: statistics.median(steps.get(step, 0) for steps in floors) for step in FLOOR_STEPS}
 
 
 def terminal(row: Row, brokers: dict[str, Any], seconds: float) -> str:
     lines = [f"{row.name}: {row.title} ({seconds:.0f} s)"]
+    width = max(32, *(len(metric.title) for metric in row.metrics))
     for metric in row.metrics:
         cells = "".join(f"{name} {_cell(measured, metric, True):32}" for name, measured in brokers.items())
-        lines.append(f"  {metric.title:32} {cells}{_compare(brokers, metric) or ''}".rstrip())
+        lines.append(f"  {metric.title:{width}} {cells}{_compare(brokers, metric) or ''}".rstrip())
     if floor := _floor(brokers):
         steps = ", ".join(f"{step} {number(cost, 2)}" for step, cost in floor.items() if cost)
         lines.append(f"  floor: {number(sum(floor.values()))} {row.metrics[0].unit} ({steps})")
@@ -154,6 +155,24 @@ def floors(rows: Sequence[Row], results: Results) -> list[str]:
     return header + lines if lines else []
 
 
+def _recorded_metrics(row: Row, results: Results) -> list[Metric]:
+    """Omits the metrics that were added after the row was measured."""
+    rounds = [figures for measured in results.rows[row.name]["brokers"].values() for figures in measured["rounds"]]
+    return [metric for metric in row.metrics if all(metric.key in figures for figures in rounds)]
+
+
+def _baseline_lines(row: Row, results: Results) -> list[str]:
+    """The row's first metric as a share of its baseline's, if one build was measured for both."""
+    own, baseline, metric = results.rows[row.name], results.rows.get(row.baseline), row.metrics[0]
+    if not baseline or own["context"]["commit"] != baseline["context"]["commit"]:
+        return []
+    cells = []
+    for name in ("kafka", "milena"):
+        part, whole = (Summary.of(result["brokers"].get(name, {"rounds": []}), metric) for result in (own, baseline))
+        cells.append(f"{number(part.median / whole.median * 100, 2)} %" if part and whole else "–")
+    return [f"| … {metric.title} as a share of `{row.baseline}` | {cells[0]} | {cells[1]} | – |"]
+
+
 def details(rows: Sequence[Row], results: Results) -> str:
     lines = _circumstances(rows, results)
     lines += [limit_sentence(results.limit)] if results.limit else []
@@ -161,9 +180,10 @@ def details(rows: Sequence[Row], results: Results) -> str:
     for section in dict.fromkeys(row.section for row in rows):
         lines += ["", f"### {section}", "", *HEADER]
         for row in (row for row in rows if row.section == section):
-            for index, metric in enumerate(row.metrics):
+            for index, metric in enumerate(_recorded_metrics(row, results)):
                 label = f"{row.title} (`{row.name}`): {metric.title}" if index == 0 else f"… {metric.title}"
                 lines.append(_line(label, results.rows[row.name]["brokers"], metric, True))
+            lines += _baseline_lines(row, results)
     return "\n".join(_with_note(lines) + floors(rows, results))
 
 

@@ -47,8 +47,8 @@ class Summary:
 
     @staticmethod
     def of(measured: dict[str, Any], metric: Metric) -> "Summary | None":
-        """Returns `None` if the broker failed in any round."""
-        if "error" in measured or not measured["rounds"]:
+        """Returns `None` if the broker failed in any round, or if the results are older than the metric."""
+        if "error" in measured or not measured["rounds"] or metric.key not in measured["rounds"][0]:
             return None
         values = [figures[metric.key] for figures in measured["rounds"]]
         return Summary(statistics.median(values), min(values), max(values))
@@ -63,7 +63,7 @@ class Comparison:
 
     @staticmethod
     def of(other: Summary | None, milena: Summary | None, metric: Metric) -> "Comparison | None":
-        if other is None or milena is None or other.median <= 0 or milena.median <= 0:
+        if not metric.is_compared or other is None or milena is None or min(other.median, milena.median) <= 0:
             return None
         ratio = milena.median / other.median if metric.higher_is_better else other.median / milena.median
         ranges_overlap = other.low <= milena.high and milena.low <= other.high

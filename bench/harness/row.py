@@ -4,11 +4,12 @@ import itertools
 import json
 import tempfile
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
 from . import BenchError, tools
 from .cluster import TLS_PORT, Cluster, Setup
+from .processes import ProcessGroup
 
 # The figures of one round, by the keys of metrics.
 Figures = dict[str, float]
@@ -23,6 +24,8 @@ class Metric:
     title: str
     unit: str
     higher_is_better: bool = False
+    # If false, the figure only explains others. It gets no ratio, and counts as neither a win nor a loss.
+    is_compared: bool = True
 
 
 CPU_PER_GB = Metric("cpu_per_gb", "CPU per GB", "s")
@@ -58,15 +61,17 @@ class Session:
         """Returns an unused name for a topic or a prefix of names."""
         return f"bench{next(_topic_numbers)}"
 
-    def topic(self, partitions: int = 1, *configs: str) -> str:
-        """Creates a topic with a replica on every node. `configs` have the form `KEY=VALUE`."""
+    def topic(self, partitions: int = 1, *configs: str, replicas: Sequence[int] = ()) -> str:
+        """Creates a topic with a replica on every node, or on `replicas`. `configs` have the form `KEY=VALUE`."""
         cluster, name = self.cluster, self.name()
         options = [word for config in configs for word in ("--config", config)]
         shape = ["--partitions", partitions, "--replication-factor", len(cluster.nodes)]
+        if replicas:
+            shape = ["--replica-assignment", ",".join([":".join(map(str, replicas))] * partitions)]
         cluster.tool("kafka-topics", "--create", "--topic", name, *shape, *options)
         self.topics.append(name)
-        replicas = partitions * len(cluster.nodes)
-        tools.wait_until(f"{name} has its logs", lambda: self._log_count(name) == replicas, pause_s=0.02)
+        logs = partitions * len(replicas or cluster.nodes)
+        tools.wait_until(f"{name} has its logs", lambda: self._log_count(name) == logs, pause_s=0.02)
         tools.run([tools.probe(), "ready", cluster.address(1), 60, f"{name}:{partitions - 1}"])
         return name
 
@@ -81,15 +86,15 @@ class Session:
             tools.wait_until(f"{name} is deleted", lambda: self._log_count(self.topics[-1]) == 0, pause_s=0.02)
             self.topics.pop()
 
-    def measure(self, work: Callable[[], Figures]) -> Figures:
-        """Adds the brokers' CPU time and memory to the figures of `work`."""
-        cluster = self.cluster
-        cluster.reset_peak()
-        jit, cpu = cluster.jit_cpu(), cluster.cpu()
+    def measure(self, work: Callable[[], Figures], processes: ProcessGroup | None = None) -> Figures:
+        """Adds the CPU time and memory of the brokers, or of `processes`, to the figures of `work`."""
+        processes = processes or self.cluster
+        processes.reset_peak()
+        jit, cpu = processes.jit_cpu(), processes.cpu()
         figures = work()
-        cpu = cluster.cpu() - cpu
-        figures.update(cpu=cpu, jit_share=max(0, cluster.jit_cpu() - jit) / cpu)
-        figures.update(rss_mb=cluster.resident_mib(), peak_mb=cluster.peak_mib())
+        cpu = processes.cpu() - cpu
+        figures.update(cpu=cpu, jit_share=max(0, processes.jit_cpu() - jit) / cpu)
+        figures.update(rss_mb=processes.resident_mib(), peak_mb=processes.peak_mib())
         if figures.get("gb"):
             figures["cpu_per_gb"] = cpu / figures["gb"]
         if figures.get("records"):
@@ -112,6 +117,22 @@ class Session:
             raise BenchError(f"{figures['failed']} requests failed")
         return figures
 
+    def record_count(self, topic: str, partitions: int, least: int = 0) -> int:
+        """Returns the sum of the first partitions' high watermarks, as soon as it is at least `least`."""
+        return int(self.generate("await-offsets", topic=topic, partitions=partitions, count=least, secs=180)["offsets"])
+
+    def await_records(self, topic: str, partitions: int, records: int) -> None:
+        """Waits until the high watermarks add up to `records`, and fails if they exceed it."""
+        if (count := self.record_count(topic, partitions, least=records)) != records:
+            raise BenchError(f"{topic} has {count} records instead of {records}")
+
+    def produce(self, mode: str, topic: str, partitions: int, tls: bool = False, /, **flags: object) -> Figures:
+        """Measures a producing mode of the load generator, and checks that the topic has each acknowledged record."""
+        before = self.record_count(topic, partitions)
+        figures = self.load(mode, tls, topic=topic, partitions=partitions, **flags)
+        self.await_records(topic, partitions, before + int(figures["records"]))
+        return figures
+
     def probe(self, topic: str, rate: int, seconds: int, size: int = 1024, acks: int = -1) -> Figures:
         """Measures latency on partition 0, in milliseconds. The probe runs one more second that it does not count."""
 
@@ -127,8 +148,9 @@ class Session:
     def floor(self, tls: bool = False) -> Figures:
         """The CPU seconds of each step that no broker can avoid for the batches of the newest topic."""
         segments = list(self.cluster.data(1).glob(f"{self.topics[-1]}-*/*.log"))
+        protocol = "tls" if tls else "plain"
         with tempfile.TemporaryDirectory(dir=self.cluster.root) as scratch:
-            return json.loads(tools.run([tools.floor(), "tls" if tls else "plain", scratch, *segments]))
+            return json.loads(tools.run([tools.floor(), protocol, len(self.cluster.nodes), scratch, *segments]))
 
     def timed(self, work: Callable[[], None]) -> Figures:
         """Measures the duration and the CPU time of something that the brokers do by themselves."""
@@ -158,6 +180,8 @@ class Row:
     finish: Callable[[Session], None] | None = None
     # If true, rounds are repeated without counting until the broker's CPU time is stable.
     warm_up: bool = True
+    # A shorter round of the same load for the warm-up, if the counted round is long.
+    warm_up_round: Callable[[Session], Figures] | None = None
     # The most rounds that make sense, for a row that is slow or that changes the cluster permanently.
     rounds_max: int | None = None
     # The expected time for both brokers on two cores, including warm-up. A suite divides its time in this proportion.
@@ -166,3 +190,5 @@ class Row:
     floor: Callable[[Session], Figures] | None = None
     # The keys of the metrics that the chart shows.
     headline: tuple[str, ...] = ()
+    # The name of another row. The table then also has the first metric as a share of that row's.
+    baseline: str = ""

@@ -8,7 +8,6 @@ import math
 import os
 import re
 import shutil
-import signal
 import subprocess
 import tempfile
 import time
@@ -132,7 +131,7 @@ class Runner:
 
     def _stop_clusters(self) -> None:
         for cluster in self.clusters:
-            cluster.stop(signal.SIGKILL)
+            cluster.close()
             for directory in filter(Path.is_dir, cluster.root.iterdir()):
                 shutil.rmtree(directory, ignore_errors=True)
         self.services.close()
@@ -186,7 +185,8 @@ class _RowRun:
     def _round(self, name: str, is_counted: bool = False) -> Figures:
         session = self.sessions[name]
         prepared = len(session.topics)
-        figures = self.row.round(session)
+        run = self.row.round if is_counted else self.row.warm_up_round or self.row.round
+        figures = run(session)
         if is_counted and name == "milena" and self.row.floor and session.scale >= 1:
             # In the unit of the row's first metric.
             unit = figures[self.row.metrics[0].key] / figures["cpu"]

@@ -18,6 +18,22 @@ PLUGIN_KAFKA = "4.3.1"
 PIPE_BYTES = 1 << 20
 
 
+class DownloadCounter:
+    """The bytes that a proxy has passed from the store to its clients."""
+
+    def __init__(self) -> None:
+        self.bytes = 0
+        self._lock = threading.Lock()
+
+    def add(self, size: int) -> None:
+        with self._lock:
+            self.bytes += size
+
+
+# The total of all proxies. Only one broker reads at a time, so its increase during a round is that broker's.
+DOWNLOADS = DownloadCounter()
+
+
 @contextlib.contextmanager
 def filesystem(directory: Path) -> Iterator[str]:
     """The filesystem backend of Aiven's plugin, with its cache. Milena reads the same properties."""
@@ -85,7 +101,8 @@ def _serve(client: socket.socket, port: int, delay_s: float) -> None:
     is_between_requests.set()
 
     def forward_responses() -> None:
-        for _ in _forward(server, client):
+        for size in _forward(server, client):
+            DOWNLOADS.add(size)
             is_between_requests.set()
 
     with client, contextlib.suppress(OSError), socket.create_connection(("127.0.0.1", port)) as server:
@@ -98,15 +115,15 @@ def _serve(client: socket.socket, port: int, delay_s: float) -> None:
         responses.join()
 
 
-def _forward(source: socket.socket, target: socket.socket) -> Iterator[None]:
-    """Yields before it passes on bytes. It splices them, because copying would take CPU from the broker."""
+def _forward(source: socket.socket, target: socket.socket) -> Iterator[int]:
+    """Yields the number of bytes before it passes them on. It splices them, to leave the CPU to the broker."""
     output, intake = os.pipe()
     with contextlib.suppress(OSError):
         fcntl.fcntl(intake, fcntl.F_SETPIPE_SZ, PIPE_BYTES)
     with contextlib.suppress(OSError):
         target.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         while pending := os.splice(source.fileno(), intake, PIPE_BYTES):
-            yield
+            yield pending
             while pending:
                 pending -= os.splice(output, target.fileno(), pending)
     with contextlib.suppress(OSError):

@@ -4,6 +4,7 @@ import functools
 import hashlib
 import mmap
 import os
+import shutil
 import subprocess
 import time
 from collections.abc import Callable, Sequence
@@ -56,17 +57,35 @@ def limit() -> Path:
     return _rust_program("limit", "limit")
 
 
+def syncs() -> Path:
+    """The program that measures the disk's rate of synced appends."""
+    return _rust_program("limit", "syncs")
+
+
+def slow_sync() -> Path:
+    """The library that delays syncs."""
+    return _rust_program("limit", "libslow_sync.so")
+
+
+def milena() -> str:
+    """The binary that the scripts in `bin` run."""
+    program = shutil.which(os.environ.get("MILENA_BIN") or PROJECT / "target" / "release" / "milena")
+    if not program:
+        raise BenchError("MILENA_BIN must be the path of a Milena binary; `cargo xtask bench` builds one")
+    return program
+
+
 def floor() -> Path:
     """The program that measures the unavoidable work for the batches of a topic."""
     return _rust_program("floor", "floor")
 
 
-def run(command: Sequence[object], timeout_s: float = 300) -> str:
+def run(command: Sequence[object], timeout_s: float = 300, environment: dict[str, str] | None = None) -> str:
     """Returns the output of a command that has to succeed."""
     words = [str(word) for word in command]
     name = Path(words[0]).name
     try:
-        done = subprocess.run(words, capture_output=True, text=True, timeout=timeout_s, check=False)
+        done = subprocess.run(words, capture_output=True, text=True, timeout=timeout_s, env=environment, check=False)
     except subprocess.TimeoutExpired:
         raise BenchError(f"{name} did not finish within {timeout_s:.0f} s") from None
     if done.returncode:

@@ -95,16 +95,18 @@ func encodeBatch(records []byte, count int) []byte {
 type preparedRequest struct {
 	frame   []byte
 	records int
+	// The position of the partition index in the frame.
+	partitionAt int
 }
 
 // prepareRequests encodes -keys records with distinct keys as Produce requests of one batch each.
-func prepareRequests() []preparedRequest {
+func prepareRequests(batchBytes int) []preparedRequest {
 	var requests []preparedRequest
 	event := events()
 	for id := 0; id < *keys; {
 		var records []byte
 		count := 0
-		for ; id < *keys && len(records) < replayBatchBytes-256; id, count = id+1, count+1 {
+		for ; id < *keys && (count == 0 || len(records) < batchBytes-256); id, count = id+1, count+1 {
 			record := kmsg.Record{OffsetDelta: int32(count), Key: []byte(strconv.Itoa(id)), Value: event(id)}
 			// While the length is zero, it is encoded in one byte.
 			record.Length = int32(len(record.AppendTo(nil)) - 1)
@@ -112,9 +114,14 @@ func prepareRequests() []preparedRequest {
 		}
 		request := kmsg.NewPtrProduceRequest()
 		request.Version, request.Acks, request.TimeoutMillis = produceVersion, -1, 30000
+		if *acks == "1" {
+			request.Acks = 1
+		}
 		partition := kmsg.ProduceRequestTopicPartition{Records: encodeBatch(records, count)}
 		request.Topics = []kmsg.ProduceRequestTopic{{Topic: *topic, Partitions: []kmsg.ProduceRequestTopicPartition{partition}}}
-		requests = append(requests, preparedRequest{formatter.AppendRequest(nil, request, 1), count})
+		frame := formatter.AppendRequest(nil, request, 1)
+		// The frame ends with the partition index, the length of the batch, and the batch.
+		requests = append(requests, preparedRequest{frame, count, len(frame) - len(partition.Records) - 8})
 	}
 	return requests
 }
@@ -135,7 +142,7 @@ func (c *raw) awaitProduceResponse() {
 
 // replay sends the same batches of JSON records repeatedly, until at least -count records are acknowledged.
 func replay() map[string]any {
-	requests, c := prepareRequests(), dial()
+	requests, c := prepareRequests(replayBatchBytes), dial()
 	start := time.Now()
 	records, sent, inFlight := 0, 0, 0
 	for next := 0; records < *count; next++ {

@@ -1,8 +1,9 @@
 //! Measures the work that no broker can avoid for the batches of one topic, each step alone.
 //!
-//!   floor plain|tls SCRATCH_DIRECTORY SEGMENT…
+//!   floor plain|tls REPLICAS SCRATCH_DIRECTORY SEGMENT…
 //!
 //! It prints the CPU seconds of each step as one JSON object. A step's input is in the CPU's cache, as it is in a broker.
+//! Each replica receives and writes the batches. Only the leader checks them, and it sends them to each follower.
 
 mod codec;
 
@@ -31,22 +32,27 @@ type Batch<'a> = (usize, &'a [u8]);
 
 fn main() -> io::Result<()> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
-    let [protocol, scratch, paths @ ..] = &arguments[..] else {
+    let [protocol, replicas, scratch, paths @ ..] = &arguments[..] else {
         return Err(io::Error::other(
-            "usage: floor plain|tls SCRATCH_DIRECTORY SEGMENT…",
+            "usage: floor plain|tls REPLICAS SCRATCH_DIRECTORY SEGMENT…",
         ));
     };
+    let replicas: u32 = replicas.parse().map_err(io::Error::other)?;
     let segments = paths.iter().map(fs::read).collect::<io::Result<Vec<_>>>()?;
     let batches = interleaved(&segments);
     let bytes = batches.iter().map(|(_, batch)| batch.len()).sum();
     let encrypted = if protocol == "tls" { bytes } else { 0 };
     let (files, scratch) = (segments.len(), Path::new(scratch));
     let steps = [
-        ("receive", best(|| receive(bytes))?),
+        ("receive", best(|| receive(bytes))? * replicas),
         ("decrypt", best(|| Ok(decrypt(encrypted)))?),
         ("checksum", best(|| checksum(&batches))?),
         ("decompress", best(|| decompress(&batches))?),
-        ("write", best(|| write(&batches, files, scratch))?),
+        (
+            "write",
+            best(|| write(&batches, files, scratch))? * replicas,
+        ),
+        ("send", best(|| (1..replicas).map(|_| send(paths)).sum())?),
     ];
     let steps = steps.map(|(name, time)| format!("\"{name}\": {}", time.as_secs_f64()));
     println!("{{{}}}", steps.join(", "));
@@ -93,6 +99,27 @@ fn receive(bytes: usize) -> io::Result<Duration> {
     while receiving.read(&mut buffer)? > 0 {}
     let time = thread_cpu() - before;
     sender.join().expect("the sender does not panic")?;
+    Ok(time)
+}
+
+/// The sender's CPU time to send the segments from the page cache to a socket on loopback, without copying them.
+fn send(paths: &[String]) -> io::Result<Duration> {
+    let listener = TcpListener::bind("127.0.0.1:0")?;
+    let sending = TcpStream::connect(listener.local_addr()?)?;
+    let (mut receiving, _) = listener.accept()?;
+    let receiver = thread::spawn(move || {
+        let mut buffer = vec![1; READ_BYTES];
+        while receiving.read(&mut buffer)? > 0 {}
+        io::Result::Ok(())
+    });
+    let before = thread_cpu();
+    for path in paths {
+        let segment = File::open(path)?;
+        while rustix::fs::sendfile(&sending, &segment, None, READ_BYTES)? > 0 {}
+    }
+    let time = thread_cpu() - before;
+    drop(sending);
+    receiver.join().expect("the receiver does not panic")?;
     Ok(time)
 }
 

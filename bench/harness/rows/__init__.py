@@ -6,6 +6,8 @@ from dataclasses import dataclass
 
 from ..row import Row
 
+WARM_UP_S = 90
+
 
 @dataclass(frozen=True)
 class Suite:
@@ -13,12 +15,14 @@ class Suite:
 
     minutes: float
     rows: tuple[str, ...]
+    # The longest warm-up of one broker for one row.
+    warm_up_s: float = WARM_UP_S
 
 
 # Rows with the same setup are adjacent, so that they share running brokers.
 SUITES = {
     "readme": Suite(
-        minutes=19,
+        minutes=14,
         rows=(
             "cold-start",
             "first-record",
@@ -37,21 +41,39 @@ SUITES = {
             "java-producer",
             "java-consumer",
             "compaction",
+            "shares-10",
             "idle-connections",
-            "replicated",
-            "replicated-latency",
-            "failover-leader",
-            "replicated-tls",
         ),
     ),
-    "coordinators": Suite(minutes=5, rows=("transactions-10x1000", "commits-5k", "shares-10", "handshakes-tls")),
+    # Three JVMs on two cores need over four minutes to warm up.
+    "replicated": Suite(
+        minutes=12,
+        rows=("replicated", "replicated-counts", "replicated-latency", "replicated-1000", "failover-leader"),
+        warm_up_s=280,
+    ),
+    "replicated-tls": Suite(minutes=6.5, rows=("replicated-tls",), warm_up_s=280),
+    "distant": Suite(minutes=8.5, rows=("distant-2ms", "distant-50ms"), warm_up_s=280),
+    "sustained": Suite(minutes=11, rows=("sustained-none", "sustained-lz4"), warm_up_s=45),
+    "coordinators": Suite(minutes=4, rows=("transactions-10x1000", "commits-5k", "handshakes-tls")),
+    "synced": Suite(minutes=5, rows=("synced", "synced-2ms")),
+    "mirror": Suite(minutes=4, rows=("mirror-memory", "mirror-lz4", "mirror-50ms")),
     # The rows with a warm-up of Apache Kafka are last, so that they get all the remaining time.
     "tiered": Suite(
-        minutes=2.9, rows=("tiered-s3", "tiered-s3-50ms", "tiered-memory", "tiered-catch-up", "tiered-latency")
+        minutes=4.5,
+        rows=("tiered-s3", "tiered-s3-50ms", "tiered-memory", "tiered-catch-up", "tiered-latency", "tiered-reader"),
     ),
 }
 # The order of the tables. Other sections follow.
-SECTIONS = ("Small JSON records", "Records of 1 KiB", "Java clients", "Latency", "Three nodes")
+SECTIONS = (
+    "Small JSON records",
+    "Records of 1 KiB",
+    "Sustained writes",
+    "Synced writes",
+    "Java clients",
+    "Latency",
+    "Three nodes",
+    "Distance between brokers",
+)
 
 
 def catalog() -> list[Row]:

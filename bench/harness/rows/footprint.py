@@ -12,7 +12,7 @@ from functools import partial
 import offsets
 
 from .. import BenchError, tools
-from ..cluster import Setup
+from ..cluster import API_VERSIONS, Setup
 from ..row import (
     CPU,
     CPU_PER_GB,
@@ -29,7 +29,6 @@ from .throughput import produce_small_batches
 SECTION = "Startup and memory"
 # A large heap that is touched in advance would distort these figures.
 DEFAULT_JVM = Setup(production_jvm=False)
-API_VERSIONS = struct.pack(">ihhih", 10, 18, 0, 1, -1)
 IDLE_S = 5
 
 

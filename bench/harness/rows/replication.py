@@ -6,17 +6,61 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
-from .. import tools
+from .. import BenchError, counters, tools
 from ..cluster import Setup
-from ..row import GB, P50, P99, Figures, Metric, Row, Session
+from ..row import CPU_PER_MILLION, GB, P50, P99, Figures, Metric, Row, Session
 from . import latency
-from .throughput import PER_GB, produce_small_batches
+from .throughput import PER_GB, SMALL_BATCH_PARTITIONS, SMALL_BATCHES, produce_small_batches
 
 SECTION = "Three nodes"
 THREE = Setup(nodes=3)
 # Apache Kafka handles one request of a connection at a time, so it cannot keep up with a much higher rate.
 PROBE_RATE = 500
+# With this config, a follower that is not in sync causes errors instead of making the writes cheaper.
+ALL_IN_SYNC = "min.insync.replicas=3"
+SIZE_GB = 0.15
+MANY_PARTITIONS, SPARSE_CONNECTIONS_PER_NODE = 1000, 4
+SPARSE_BATCH_BYTES, SPARSE_BATCHES_PER_S, SPARSE_RECORDS = 4096, 2000, 100_000
+COUNTS = (
+    Metric("fetches", "replica fetches per MB", ""),
+    Metric("system_calls", "system calls per MB", ""),
+    Metric("wake_ups", "wake-ups per MB", ""),
+)
 RESUMED = Metric("resumed_s", "time until writes resume", "s")
+
+
+def count_events(session: Session) -> Figures:
+    """The load of `replicated`. It is a separate row, because counting makes each system call more expensive."""
+    cluster, topic = session.cluster, session.topic(SMALL_BATCH_PARTITIONS, ALL_IN_SYNC)
+    before = session.record_count(topic, SMALL_BATCH_PARTITIONS)
+    with counters.counting_system_calls(cluster) as system_calls:
+        fetches, wake_ups = counters.replica_fetches(cluster), counters.wake_ups(cluster)
+        figures = session.load("produce", False, topic=topic, bytes=session.scaled(SIZE_GB * GB), **SMALL_BATCHES)
+        counts = {
+            "fetches": counters.increase(fetches, counters.replica_fetches(cluster)),
+            "wake_ups": counters.increase(wake_ups, counters.wake_ups(cluster)),
+        }
+    counts["system_calls"] = sum(system_calls)
+    if not all(counts.values()):
+        raise BenchError(f"a count is zero: {counts}")
+    session.await_records(topic, SMALL_BATCH_PARTITIONS, before + int(figures["records"]))
+    return {**figures, **{key: count / (figures["gb"] * 1000) for key, count in counts.items()}}
+
+
+def many_partitions(session: Session) -> int:
+    return session.scaled(MANY_PARTITIONS, least=12)
+
+
+def create_many_partitions(session: Session) -> None:
+    session.prepared = session.topic(many_partitions(session), ALL_IN_SYNC)
+
+
+def produce_sparsely(session: Session) -> Figures:
+    """Each request has one batch, so there are at most as many active partitions as connections."""
+    interval_s = SPARSE_CONNECTIONS_PER_NODE * len(session.cluster.nodes) / SPARSE_BATCHES_PER_S
+    batches = {"compression": "lz4", "batch": SPARSE_BATCH_BYTES, "count": session.scaled(SPARSE_RECORDS)}
+    pace = {"clients": SPARSE_CONNECTIONS_PER_NODE, "interval": f"{interval_s}s"}
+    return session.produce("spread", session.prepared, many_partitions(session), **batches, **pace)
 
 
 def failover(session: Session, kills_controller: bool, kills_leader: bool) -> Figures:
@@ -72,17 +116,44 @@ ROWS = [
         SECTION,
         "Three nodes, 16 KiB batches",
         PER_GB,
-        partial(produce_small_batches, size_gb=0.15),
+        partial(produce_small_batches, size_gb=SIZE_GB),
         THREE,
-        seconds=110,
+        # It is the first row of its cluster, so it also warms up the code that all rows share.
+        seconds=360,
+        floor=Session.floor,
         headline=("cpu_per_gb",),
+    ),
+    Row(
+        "replicated-counts",
+        SECTION,
+        "Three nodes, 16 KiB batches",
+        COUNTS,
+        count_events,
+        THREE,
+        rounds_max=3,
+        seconds=45,
+    ),
+    Row(
+        f"replicated-{MANY_PARTITIONS}",
+        SECTION,
+        f"Three nodes, small lz4 batches to {MANY_PARTITIONS:,} mostly idle partitions",
+        (
+            CPU_PER_MILLION,
+            Metric("ack_p50", "producer p50", "ms"),
+            Metric("rps", "records per second (at most about 37,000)", "", higher_is_better=True),
+        ),
+        produce_sparsely,
+        THREE,
+        prepare=create_many_partitions,
+        seconds=130,
+        headline=("cpu_per_million",),
     ),
     Row(
         "replicated-tls",
         SECTION,
         "Three nodes with TLS between them",
         PER_GB,
-        partial(produce_small_batches, size_gb=0.15),
+        partial(produce_small_batches, size_gb=SIZE_GB),
         Setup(nodes=3, inter_broker_tls=True),
         seconds=115,
         headline=("cpu_per_gb",),

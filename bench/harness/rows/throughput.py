@@ -18,17 +18,18 @@ from ..row import (
 JSON, LARGE, OTHER = "Small JSON records", "Records of 1 KiB", "Other loads"
 JSON_RECORD_BYTES = 215
 PER_GB = (CPU_PER_GB, THROUGHPUT)
+SMALL_BATCH_PARTITIONS, SMALL_BATCHES = 32, {"batch": 16384, "linger": "0s"}
 
 
 def produce(session: Session, size_gb: float, partitions: int = 6, tls: bool = False, **flags: object) -> Figures:
     """Produces incompressible records with franz-go, acks=all and idempotence."""
     topic, size = session.topic(partitions), session.scaled(size_gb * GB)
     tools.touch_memory(size * len(session.cluster.nodes))
-    return session.load("produce", tls, topic=topic, bytes=size, **flags)
+    return session.produce("produce", topic, partitions, tls, bytes=size, **flags)
 
 
 def produce_small_batches(session: Session, size_gb: float) -> Figures:
-    return produce(session, size_gb, 32, batch=16384, linger="0s")
+    return produce(session, size_gb, SMALL_BATCH_PARTITIONS, False, **SMALL_BATCHES)
 
 
 def fill(session: Session, size_gb: float, size: int = 1024) -> None:

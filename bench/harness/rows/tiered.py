@@ -1,6 +1,7 @@
 """Reads from remote storage, and what uploads and such reads cost other clients."""
 
 import dataclasses
+import os
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
@@ -30,8 +31,7 @@ FILESYSTEM = Setup(properties=PROPERTIES, kafka=stores.PLUGIN_KAFKA, service=sto
 
 
 def offset(session: Session, topic: str, time: int) -> int:
-    listed = session.cluster.tool("kafka-get-offsets", "--topic", topic, "--time", time).strip()
-    return int(listed.rpartition(":")[2] or -1)
+    return session.cluster.offsets(topic, time).get(0, -1)
 
 
 def write_backlog(session: Session, segment_mib: int = 64, size_gb: float = BACKLOG_GB) -> None:
@@ -52,6 +52,12 @@ def read_backlog(session: Session) -> Figures:
 
 def catch_up(session: Session) -> Figures:
     return session.measure(partial(read_backlog, session))
+
+
+def catch_up_counting_downloads(session: Session) -> Figures:
+    before = stores.DOWNLOADS.bytes
+    figures = catch_up(session)
+    return {**figures, "downloaded": (stores.DOWNLOADS.bytes - before) / (figures["gb"] * GB)}
 
 
 def memory(session: Session) -> Figures:
@@ -94,6 +100,31 @@ def latency(session: Session) -> Figures:
     return {**figures, "without_p99": without, "factor": factor, "MBps": reader.result()["MBps"]}
 
 
+def create_reader_topics(session: Session) -> None:
+    """The session's topics become a remote backlog, a local one of the same size, and the probe's topic."""
+    size_gb = (PROBE_S + 2) * COLD_MB_PER_S / 1000
+    write_backlog(session, size_gb=size_gb)
+    session.generate("replay", topic=session.topic(), count=session.scaled(size_gb * GB / JSON_RECORD_BYTES))
+    session.prepared = session.topic()
+    os.sync()
+
+
+def probe_beside_reader(session: Session, topic: str) -> Figures:
+    with ThreadPoolExecutor() as pool:
+        reader = pool.submit(session.generate, "drain", topic=topic, rate=COLD_MB_PER_S, secs=PROBE_S + 1)
+        figures = probe(session)
+    if not reader.result()["offset"]:
+        raise BenchError(f"the reader of {topic} received no record")
+    return {**figures, "MBps": reader.result()["MBps"]}
+
+
+def compare_readers(session: Session) -> Figures:
+    remote_topic, local_topic, _ = session.topics
+    local, remote = (probe_beside_reader(session, topic) for topic in (local_topic, remote_topic))
+    factor = remote["ack_p99"] / local["ack_p99"]
+    return {**remote, "local_p99": local["ack_p99"], "factor": factor, "local_MBps": local["MBps"]}
+
+
 def s3_row(name: str, title: str, delay_s: float) -> Row:
     setup = Setup(properties=PROPERTIES, milena_only=True, service=partial(stores.minio, delay_s=delay_s))
     metrics, prepare = (THROUGHPUT, CPU_PER_GB), partial(write_backlog, size_gb=0.3)
@@ -128,6 +159,22 @@ ROWS = [
         seconds=70,
     ),
     Row(
+        "tiered-reader",
+        SECTION,
+        "2,000 per second beside a remote reader",
+        (
+            Metric("ack_p99", "producer p99", "ms"),
+            Metric("local_p99", "producer p99 beside a local reader", "ms"),
+            Metric("factor", "the first divided by the second", "", is_compared=False),
+            Metric("MBps", f"remote read rate (at most {COLD_MB_PER_S})", "MB/s", higher_is_better=True),
+            Metric("local_MBps", f"local read rate (at most {COLD_MB_PER_S})", "MB/s", is_compared=False),
+        ),
+        compare_readers,
+        FILESYSTEM,
+        prepare=create_reader_topics,
+        seconds=100,
+    ),
+    Row(
         "tiered-memory",
         SECTION,
         "Upload and read segments of 256 MiB",
@@ -139,5 +186,10 @@ ROWS = [
         seconds=15,
     ),
     s3_row("tiered-s3", "Catch up from MinIO", 0),
-    s3_row("tiered-s3-50ms", "Catch up from MinIO with 50 ms added to each request", 0.05),
+    dataclasses.replace(
+        s3_row("tiered-s3-50ms", "Catch up from MinIO with 50 ms added to each request", 0.05),
+        metrics=(THROUGHPUT, CPU_PER_GB, Metric("downloaded", "bytes downloaded per byte consumed", "")),
+        round=catch_up_counting_downloads,
+        baseline="tiered-s3",
+    ),
 ]

@@ -5,9 +5,9 @@ import unittest
 from pathlib import Path
 from xml.etree import ElementTree
 
-from .. import BENCH, PROJECT, BenchError, chart, report, rounds, tools
+from .. import BENCH, PROJECT, BenchError, chart, counters, report, rounds, tools
 from ..results import PUBLISHED, Comparison, Results, Summary, number
-from ..row import CPU_PER_GB, THROUGHPUT
+from ..row import CPU_PER_GB, THROUGHPUT, Metric
 from ..rows import SUITES, catalog
 
 
@@ -51,6 +51,10 @@ class ResultsTest(unittest.TestCase):
             self.assertEqual(compare(measured(102), measured(100), metric), "1.0× (tie)")
             self.assertEqual(compare({**measured(5), "error": "lost"}, measured(2), metric), "None")
 
+    def test_an_explanatory_figure_is_neither_a_win_nor_a_loss(self):
+        metric = Metric("MBps", "the disk's rate", "", is_compared=False)
+        self.assertIsNone(Comparison.of(Summary.of(measured(5), metric), Summary.of(measured(2), metric), metric))
+
     def test_numbers_have_three_digits(self):
         values = [0, 0.012345, 9.996, 1234567]
         self.assertEqual([number(value) for value in values], ["0", "0.0123", "10.0", "1,230,000"])
@@ -76,6 +80,19 @@ class ResultsTest(unittest.TestCase):
             self.assertEqual(hashes[0], hashes[2])
 
 
+class CountersTest(unittest.TestCase):
+    def test_new_counters_start_at_zero(self):
+        self.assertEqual(counters.increase({"kept": 5, "exited": 9}, {"kept": 7, "new": 10}), 12)
+
+    def test_only_the_segments_that_the_nodes_sent_are_fetches(self):
+        sockets = (
+            '0 0  127.0.0.1:1  127.0.0.1:9 users:(("java",pid=11,fd=4)) cubic segs_out:90 data_segs_out:40 rtt:1\n'
+            '0 0  127.0.0.1:2  127.0.0.1:9 users:(("java",pid=11,fd=5)) cubic segs_out:2\n'
+            '0 0  127.0.0.1:3  127.0.0.1:9 users:(("load",pid=12,fd=4)) cubic segs_out:80 data_segs_out:70\n'
+        )
+        self.assertEqual(counters.sent_segments(sockets, [11]), {"127.0.0.1:1 127.0.0.1:9": 40})
+
+
 class ReportTest(unittest.TestCase):
     def test_a_table_shows_ranges_and_caveats(self):
         results = Results(None)
@@ -93,7 +110,7 @@ class ReportTest(unittest.TestCase):
         results = Results(None)
         results.rows["produce-1k"] = {"brokers": brokers}
         rows = [row for row in catalog() if row.name == "produce-1k"]
-        self.assertIn("| 0.500 | – | – | – | 1.000 | 1.500 | 4.0× | 2.0× |", report.floors(rows, results)[-1])
+        self.assertIn("| 0.500 | – | – | – | 1.000 | – | 1.500 | 4.0× | 2.0× |", report.floors(rows, results)[-1])
         brokers["milena"]["error"] = "lost"
         self.assertEqual(report.floors(rows, results), [])
 
@@ -110,6 +127,28 @@ class ReportTest(unittest.TestCase):
         text = report.details([row for row in catalog() if row.name == "tiered-s3"], results)
         self.assertIn("throughput | – | 50.0 MB/s (50.0–50.0) | – |", text)
         self.assertIn("Milena M.", text)
+
+    def test_a_delayed_rate_is_a_share_of_the_same_build(self):
+        results = Results(None)
+        for name, cost in (("tiered-s3", 1), ("tiered-s3-50ms", 4)):
+            context = {"date": "D", "cores": 2, "cpu": "C", "commit": "M"}
+            results.rows[name] = {"context": context, "brokers": {"milena": measured(cost)}}
+        rows = [row for row in catalog() if row.name in results.rows]
+        text = report.details(rows, results)
+        self.assertIn("as a share of `tiered-s3` | – | 25 % | – |", text)
+        # These results are older than this metric.
+        self.assertNotIn("downloaded", text)
+        results.rows["tiered-s3"]["context"]["commit"] = "other"
+        self.assertNotIn("as a share", report.details(rows, results))
+        del results.rows["tiered-s3"]
+        self.assertNotIn("as a share", report.details(rows[1:], results))
+
+    def test_the_floor_of_three_nodes_includes_the_sends(self):
+        results = Results(None)
+        milena = {**measured(3), "floors": [{"receive": 0.5, "write": 1, "send": 0.5}]}
+        results.rows["replicated"] = {"brokers": {"kafka": measured(8), "milena": milena}}
+        rows = [row for row in catalog() if row.name == "replicated"]
+        self.assertIn("| 1.000 | 0.500 | 2.000 | 4.0× | 1.5× |", report.floors(rows, results)[-1])
 
     def test_the_chart_has_a_bar_for_each_ratio(self):
         drawn = chart.svg([("a < b", Comparison(0.2, "worse")), ("c", Comparison(200, "better"))])
@@ -141,3 +180,8 @@ class ReportTest(unittest.TestCase):
             self.assertLessEqual(set(suite.rows), set(names))
         for row in catalog():
             self.assertLessEqual(set(row.headline), {metric.key for metric in row.metrics})
+            self.assertIn(row.baseline, ["", *names])
+
+    def test_no_suite_overwrites_the_results_of_another(self):
+        names = [name for suite in SUITES.values() for name in suite.rows]
+        self.assertEqual(len(names), len(set(names)))

@@ -1,6 +1,7 @@
 //! `cargo xtask bench`: compares Milena with Apache Kafka under the same load using `bench/compare`, or runs the
 //! criterion microbenchmarks.
 
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use milena_xtask::files;
@@ -20,9 +21,13 @@ pub fn run(arguments: &[String]) -> Result<(), String> {
     match arguments.split_first() {
         Some((first, rest)) if first == "--micro" => benchmark("costs", rest),
         Some((first, rest)) if first == "--metadata" => benchmark("metadata", rest),
-        Some((first, rest)) if first == "--soak" => run_script("bench/soak", rest),
-        Some((first, rest)) if first == "--growth" => run_script("bench/growth", rest),
-        _ => compare(arguments),
+        Some((first, rest)) if first == "--soak" => run_script("bench/soak", &build()?, rest),
+        Some((first, rest)) if first == "--growth" => run_script("bench/growth", &build()?, rest),
+        Some((first, rest)) if first == "--binary" => match rest.split_first() {
+            Some((binary, rest)) => compare(Some(Path::new(binary)), rest),
+            None => Err("--binary needs the path of a Milena binary".into()),
+        },
+        _ => compare(None, arguments),
     }
 }
 
@@ -43,7 +48,8 @@ fn benchmark(name: &str, arguments: &[String]) -> Result<(), String> {
     succeeded("cargo bench", status)
 }
 
-fn compare(arguments: &[String]) -> Result<(), String> {
+/// Measures `binary`, or else a new build.
+fn compare(binary: Option<&Path>, arguments: &[String]) -> Result<(), String> {
     // A comparison with another build of Milena needs no JVM.
     let is_milena_only = arguments.iter().any(|argument| argument == "--against");
     let needed = &NEEDED[..if is_milena_only {
@@ -57,11 +63,17 @@ fn compare(arguments: &[String]) -> Result<(), String> {
     {
         return Err(format!("bench needs {program} on the path"));
     }
-    run_script("bench/compare", arguments)
+    let binary = match binary {
+        Some(path) => path
+            .canonicalize()
+            .map_err(|error| format!("{}: {error}", path.display()))?,
+        None => build()?,
+    };
+    run_script("bench/compare", &binary, arguments)
 }
 
-/// Runs a script against a build with the profile of the release files.
-fn run_script(script: &str, arguments: &[String]) -> Result<(), String> {
+/// Builds Milena with the profile of the release files, and returns the binary.
+fn build() -> Result<PathBuf, String> {
     let root = files::root();
     let built = cargo()
         .args(["build", "--profile", "dist", "--package", "milena"])
@@ -69,9 +81,14 @@ fn run_script(script: &str, arguments: &[String]) -> Result<(), String> {
         .status();
     succeeded("cargo build --profile dist", built)?;
     let target = std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| root.join("target").into());
+    Ok(root.join(target).join("dist/milena"))
+}
+
+fn run_script(script: &str, binary: &Path, arguments: &[String]) -> Result<(), String> {
+    let root = files::root();
     let status = Command::new(root.join(script))
         .args(arguments)
-        .env("MILENA_BIN", root.join(target).join("dist/milena"))
+        .env("MILENA_BIN", binary)
         .current_dir(&root)
         .status();
     succeeded(script, status)

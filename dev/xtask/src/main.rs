@@ -58,6 +58,7 @@ const TASKS: &[(&str, &str, Task)] = &[
     (
         "bench",
         "[OPTION…] [ROW…]  compares Milena with Apache Kafka under the same load (bench/compare --help); \
+         --binary BINARY (as the first option)  measures that binary without building; \
          --against BINARY  compares with another build of Milena; --micro [FILTER]  runs microbenchmarks; \
          --metadata [BROKERS PARTITIONS]  models a large cluster; --growth  tests ten times the size; --soak  \
          checks for drift over time",

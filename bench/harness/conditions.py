@@ -1,0 +1,56 @@
+"""Slower disks and longer distances. Both can change while a broker runs, so that rows share one warm-up."""
+
+import contextlib
+import os
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+
+from . import BenchError, tools
+
+
+class SyncDelay:
+    """Delays each `fsync` and `fdatasync` that passes through libc, in processes that have `environment`."""
+
+    def __init__(self, path: Path) -> None:
+        self.path = path
+
+    @property
+    def environment(self) -> dict[str, str]:
+        return {**os.environ, "LD_PRELOAD": str(tools.slow_sync()), "SYNC_DELAY_FILE": str(self.path)}
+
+    @contextlib.contextmanager
+    def applied(self, delay_ms: float) -> Iterator[None]:
+        self.path.write_text(str(round(delay_ms * 1000)))
+        try:
+            yield
+        finally:
+            self.path.unlink()
+
+
+class Proxy:
+    """Forwards each listening address in `routes` to its target, with half of a round trip's delay in each direction."""
+
+    def __init__(self, routes: dict[str, str]) -> None:
+        pairs = ",".join(f"{address}={target}" for address, target in routes.items())
+        command = [str(tools.load()), "-mode=proxy", f"-routes={pairs}"]
+        self.process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, bufsize=1)
+        self._set_round_trip(0)
+
+    def _set_round_trip(self, round_trip_ms: float) -> None:
+        assert self.process.stdin and self.process.stdout
+        self.process.stdin.write(f"{round_trip_ms}ms\n")
+        if not self.process.stdout.readline():
+            raise BenchError("the proxy has exited")
+
+    @contextlib.contextmanager
+    def delaying(self, round_trip_ms: float) -> Iterator[None]:
+        self._set_round_trip(round_trip_ms)
+        try:
+            yield
+        finally:
+            self._set_round_trip(0)
+
+    def close(self) -> None:
+        self.process.kill()
+        self.process.communicate()
