@@ -153,7 +153,8 @@ class Cluster(ProcessGroup):
         for node in self.nodes:
             self._format(node, cluster_id)
         if setup.proxied:
-            self.proxy = Proxy({self.address(node, PROXY_PORT): self.address(node, PROXIED_PORT) for node in self.nodes})
+            routes = {self.address(node, PROXY_PORT): self.address(node, PROXIED_PORT) for node in self.nodes}
+            self.proxy = Proxy(routes)
             self.resources.callback(self.proxy.close)
 
     def _listeners(self, node: int, proxied_offset: int) -> str:

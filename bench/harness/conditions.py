@@ -29,7 +29,7 @@ class SyncDelay:
 
 
 class Proxy:
-    """Forwards each listening address in `routes` to its target, with half of a round trip's delay in each direction."""
+    """Forwards each listening address in `routes` to its target, with half of the round trip in each direction."""
 
     def __init__(self, routes: dict[str, str]) -> None:
         pairs = ",".join(f"{address}={target}" for address, target in routes.items())

@@ -56,7 +56,7 @@ SUITES = {
     "sustained": Suite(minutes=11, rows=("sustained-none", "sustained-lz4"), warm_up_s=45),
     "coordinators": Suite(minutes=4, rows=("transactions-10x1000", "commits-5k", "handshakes-tls")),
     "synced": Suite(minutes=5, rows=("synced", "synced-2ms")),
-    "mirror": Suite(minutes=4, rows=("mirror-memory", "mirror-lz4", "mirror-50ms")),
+    "mirror": Suite(minutes=5, rows=("mirror-memory", "mirror-lz4", "mirror-50ms")),
     # The rows with a warm-up of Apache Kafka are last, so that they get all the remaining time.
     "tiered": Suite(
         minutes=4.5,

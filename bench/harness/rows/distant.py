@@ -1,6 +1,7 @@
 """Three nodes with a delay between the brokers, as between zones or regions. Clients are not delayed."""
 
 import time
+from collections.abc import Sequence
 from functools import partial
 
 from .. import BenchError
@@ -30,6 +31,13 @@ def create_latency_topic(session: Session) -> None:
     session.prepared = session.topic(1, ALL_IN_SYNC)
 
 
+def create_replicating_topic(session: Session, config: str, replicas: Sequence[int] = ()) -> str:
+    """A follower backs off if it fetches a partition before its leader has it. That must not be measured."""
+    topic = session.topic(PARTITIONS, config, replicas=replicas)
+    session.produce("spread", topic, PARTITIONS, batch=1, keys=1, count=PARTITIONS)
+    return topic
+
+
 def latency(session: Session) -> Figures:
     pace = {"interval": f"{LATENCY_CONNECTIONS / PROBE_RATE}s", "duration": f"{session.seconds(LATENCY_S)}s"}
     return session.produce("spread", session.prepared, 1, clients=LATENCY_CONNECTIONS, batch=1, keys=100, **pace)
@@ -37,13 +45,13 @@ def latency(session: Session) -> Figures:
 
 def throughput(session: Session) -> float:
     """Apache Kafka handles one request of a connection at a time, so a single client would be the limit."""
-    topic = session.topic(PARTITIONS, ALL_IN_SYNC)
+    topic = create_replicating_topic(session, ALL_IN_SYNC)
     return session.produce("produce", topic, PARTITIONS, bytes=session.scaled(SIZE_GB * GB), clients=4)["MBps"]
 
 
 def catch_up(session: Session) -> float:
     """The proxy is suspended while the leader takes a backlog. The high watermarks then follow the follower."""
-    topic = session.topic(PARTITIONS, "min.insync.replicas=2", replicas=(LEADER, FOLLOWER))
+    topic = create_replicating_topic(session, "min.insync.replicas=2", (LEADER, FOLLOWER))
     before = session.record_count(topic, PARTITIONS)
     load = {"partitions": PARTITIONS, "batch": 64 << 10, "count": session.scaled(SIZE_GB * GB / JSON_RECORD_BYTES)}
     with suspended(session.cluster.proxy.process):

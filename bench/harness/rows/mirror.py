@@ -37,11 +37,11 @@ def await_copy(mirror: Mirror, partitions: int, records: int) -> None:
 
 
 def check_copy(mirror: Mirror) -> None:
-    source, target = (sorted(cluster.offsets(mirror.topic).items()) for cluster in (mirror.source, mirror.target))
-    if source != target:
+    if mirror.source.offsets(mirror.topic) != mirror.target.offsets(mirror.topic):
         raise BenchError("the end offsets of the target differ from those of the source")
-    segments = mirror.target.data(1).glob(f"{mirror.topic}-0/*.log")
-    with max(segment for segment in segments if segment.stat().st_size).open("rb") as newest:
+    # Retention can delete older segments at any time.
+    segments = sorted(mirror.target.data(1).glob(f"{mirror.topic}-0/*.log"), reverse=True)
+    with next(segment for segment in segments if segment.stat().st_size).open("rb") as newest:
         if newest.read(ATTRIBUTES_LOW_BYTE + 1)[-1] & CODEC_MASK != LZ4:
             raise BenchError("the target's records are not compressed with lz4")
 
@@ -102,7 +102,7 @@ ROWS = [
         functools.partial(copy_backlog, round_trip_ms=0),
         SETUP,
         start_shared_mirror,
-        seconds=130,
+        seconds=170,
         headline=("cpu_per_gb",),
     ),
     Row(
@@ -113,7 +113,7 @@ ROWS = [
         functools.partial(copy_backlog, round_trip_ms=ROUND_TRIP_MS),
         SETUP,
         start_shared_mirror,
-        seconds=70,
+        seconds=80,
     ),
     Row(
         "mirror-memory",
@@ -124,6 +124,6 @@ ROWS = [
         SETUP,
         warm_up=False,
         rounds_max=1,
-        seconds=40,
+        seconds=50,
     ),
 ]

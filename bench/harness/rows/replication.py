@@ -10,7 +10,12 @@ from .. import BenchError, counters, tools
 from ..cluster import Setup
 from ..row import CPU_PER_MILLION, GB, P50, P99, Figures, Metric, Row, Session
 from . import latency
-from .throughput import PER_GB, SMALL_BATCH_PARTITIONS, SMALL_BATCHES, produce_small_batches
+from .throughput import (
+    PER_GB,
+    SMALL_BATCH_PARTITIONS,
+    SMALL_BATCHES,
+    produce_small_batches,
+)
 
 SECTION = "Three nodes"
 THREE = Setup(nodes=3)
