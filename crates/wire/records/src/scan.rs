@@ -195,7 +195,15 @@ impl<'a> Scan<'a> {
             let offset = Offset(self.old_base.wrapping_add(message.offset));
             return read_old_fields(source, offset, &message, visit);
         }
-        let outline = read_record(source, &self.header, self.record_bytes_max, visit)?;
+        let (header, bytes_max) = (&self.header, self.record_bytes_max);
+        let outline = match source.buffered_record() {
+            Some(mut buffered) => {
+                let outline = read_record(&mut buffered, header, bytes_max, visit)?;
+                source.consume(outline.size as usize);
+                outline
+            }
+            None => read_record(source, header, bytes_max, visit)?,
+        };
         if self.remaining == 0 && !source.at_end()? {
             return Err(RecordError::Malformed(
                 "trailing bytes after the last record of the batch",
@@ -226,11 +234,12 @@ fn open<'a>(
     Ok((StreamSource::new(decoder, limits.batch_bytes_max), count))
 }
 
-fn read_record<V: FnMut(Piece<'_>)>(
-    source: &mut StreamSource<'_>,
+#[inline]
+fn read_record(
+    source: &mut impl RecordSource,
     header: &BatchHeader,
     bytes_max: u32,
-    visit: &mut V,
+    visit: &mut impl FnMut(Piece<'_>),
 ) -> Result<RecordOutline, RecordError> {
     let start = source.position();
     let length = walk_length(source, bytes_max)?;
@@ -240,20 +249,16 @@ fn read_record<V: FnMut(Piece<'_>)>(
     let offset = header
         .base_offset_raw()
         .wrapping_add(source.varint()?.into());
-    let next_field = |source: &mut StreamSource<'_>, field, visit: &mut V| {
-        let length = source.varint()?;
-        read_field(source, field, length, end, visit)
-    };
-    let key_bytes = next_field(source, Field::Key, visit)?;
-    let value_bytes = next_field(source, Field::Value, visit)?;
+    let key_bytes = next_field(source, Field::Key, end, visit)?;
+    let value_bytes = next_field(source, Field::Value, end, visit)?;
     let headers = u32::try_from(source.varint()?)
         .map_err(|_| RecordError::Malformed("a negative number of headers"))?;
     visit(Piece::Length(Field::Headers, headers as i32));
     for _ in 0..headers {
-        if next_field(source, Field::HeaderKey, visit)? < 0 {
+        if next_field(source, Field::HeaderKey, end, visit)? < 0 {
             return Err(RecordError::Malformed("a header without a key"));
         }
-        next_field(source, Field::HeaderValue, visit)?;
+        next_field(source, Field::HeaderValue, end, visit)?;
     }
     if source.position() != end {
         return Err(WRONG_LENGTH);
@@ -292,9 +297,22 @@ fn read_old_fields(
     })
 }
 
+/// Reads the length of a field in format 2, and then the field.
+#[inline(always)]
+fn next_field(
+    source: &mut impl RecordSource,
+    field: Field,
+    end: u64,
+    visit: &mut impl FnMut(Piece<'_>),
+) -> Result<i32, RecordError> {
+    let length = source.varint()?;
+    read_field(source, field, length, end, visit)
+}
+
 /// Passes a field of a record that ends at the position `end` to `visit`. Returns its length, or −1 for null.
+#[inline(always)]
 fn read_field(
-    source: &mut StreamSource<'_>,
+    source: &mut impl RecordSource,
     field: Field,
     length: i32,
     end: u64,

@@ -11,11 +11,17 @@ use crate::{Decoder, RecordError};
 pub(crate) trait RecordSource: Sized {
     /// The next byte. [`RecordError::Cut`] at the end.
     fn byte(&mut self) -> Result<u8, RecordError>;
-    /// Skips bytes. It is an error if there are fewer.
-    fn skip(&mut self, count: usize) -> Result<(), RecordError>;
+    /// Passes the next `count` bytes to `sink`, in pieces that are not empty. It is an error if there are fewer.
+    fn read_pieces(&mut self, count: usize, sink: impl FnMut(&[u8])) -> Result<(), RecordError>;
     /// Number of bytes so far.
     fn position(&self) -> u64;
     fn at_end(&mut self) -> Result<bool, RecordError>;
+
+    /// Skips bytes. It is an error if there are fewer.
+    #[inline]
+    fn skip(&mut self, count: usize) -> Result<(), RecordError> {
+        self.read_pieces(count, |_| {})
+    }
 
     /// Reads one record of at most `max` bytes.
     #[inline]
@@ -156,9 +162,15 @@ impl RecordSource for SliceSource<'_> {
     }
 
     #[inline]
-    fn skip(&mut self, count: usize) -> Result<(), RecordError> {
-        if self.bytes.len() - self.at < count {
-            return Err(RecordError::Cut);
+    fn read_pieces(
+        &mut self,
+        count: usize,
+        mut sink: impl FnMut(&[u8]),
+    ) -> Result<(), RecordError> {
+        let piece = self.bytes.get(self.at..self.at + count);
+        let piece = piece.ok_or(RecordError::Cut)?;
+        if count > 0 {
+            sink(piece);
         }
         self.at += count;
         Ok(())
@@ -203,29 +215,19 @@ impl<'a> StreamSource<'a> {
     }
 
     #[inline]
-    fn consume(&mut self, count: usize) {
+    pub(crate) fn consume(&mut self, count: usize) {
         self.decoder.consume(count);
         self.position += count as u64;
     }
 
-    /// Passes the next `count` bytes to `sink`, in one or more pieces.
-    pub(crate) fn read_pieces(
-        &mut self,
-        count: usize,
-        mut sink: impl FnMut(&[u8]),
-    ) -> Result<(), RecordError> {
-        let mut missing = count;
-        while missing > 0 {
-            let bytes = self.fill()?;
-            if bytes.is_empty() {
-                return Err(RecordError::Cut);
-            }
-            let step = missing.min(bytes.len());
-            sink(&bytes[..step]);
-            self.consume(step);
-            missing -= step;
-        }
-        Ok(())
+    /// The decoder's buffer, if it has the whole next record. Reading from there is much faster than from the stream.
+    #[inline]
+    pub(crate) fn buffered_record(&self) -> Option<SliceSource<'_>> {
+        let buffered = self.decoder.buffered();
+        let mut source = SliceSource::new(buffered);
+        let length = walk_length(&mut source, u32::MAX).ok()?;
+        source.skip(length as usize).ok()?;
+        Some(SliceSource::new(buffered))
     }
 
     pub(crate) fn array<const N: usize>(&mut self) -> Result<[u8; N], RecordError> {
@@ -254,8 +256,23 @@ impl RecordSource for StreamSource<'_> {
         Ok(byte)
     }
 
-    fn skip(&mut self, count: usize) -> Result<(), RecordError> {
-        self.read_pieces(count, |_| {})
+    fn read_pieces(
+        &mut self,
+        count: usize,
+        mut sink: impl FnMut(&[u8]),
+    ) -> Result<(), RecordError> {
+        let mut missing = count;
+        while missing > 0 {
+            let bytes = self.fill()?;
+            if bytes.is_empty() {
+                return Err(RecordError::Cut);
+            }
+            let step = missing.min(bytes.len());
+            sink(&bytes[..step]);
+            self.consume(step);
+            missing -= step;
+        }
+        Ok(())
     }
 
     fn position(&self) -> u64 {
