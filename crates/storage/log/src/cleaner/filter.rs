@@ -14,9 +14,9 @@ use std::io;
 
 use bytes::Bytes;
 use milena_base::{Offset, Timestamp};
-use milena_records::{Batch, BatchHeader, Limits, emptied_batch, retain_records};
+use milena_records::{Batch, BatchHeader, Limits, RecordOutline, emptied_batch, retain_records};
 
-use super::offset_map::{Keyed, OffsetMap};
+use super::newest::NewestRecords;
 use super::source::invalid;
 use super::transactions::TransactionRole;
 
@@ -58,18 +58,18 @@ impl CleaningRules {
         &self,
         batch: &Batch,
         role: TransactionRole,
-        map: &OffsetMap,
+        newest: &NewestRecords,
         counts: &mut Counts,
     ) -> io::Result<RetainedPart> {
         let header = batch.header();
         let discarded = role.discardable && self.can_be_removed_now(header);
         let kept_when_empty =
             self.is_last_of_producer(header) || header.next_offset() == self.high_watermark;
-        if discarded {
+        if discarded || newest.is_batch_superseded(header) {
             counts.read += u64::try_from(header.count()).unwrap_or(0);
             return Ok(without_records(header, kept_when_empty));
         }
-        let selected = self.select_records(batch, map, counts)?;
+        let selected = self.select_records(batch, newest, counts)?;
         let records = selected.keep.len() as u64;
         counts.read += records;
         if selected.retained == 0 {
@@ -113,43 +113,30 @@ impl CleaningRules {
     fn select_records(
         &self,
         batch: &Batch,
-        map: &OffsetMap,
+        newest: &NewestRecords,
         counts: &mut Counts,
     ) -> io::Result<SelectedRecords> {
         let mut selected = SelectedRecords::default();
-        let mut scan = batch.scan(Limits::default());
-        while let Some(keyed) = map.next_keyed(&mut scan).map_err(invalid)? {
-            let keep = batch.header().is_control()
-                || self.should_retain(batch.header(), keyed, map, counts);
+        let header = batch.header();
+        newest.for_each_record(batch, |record, is_superseded| {
+            let keep = header.is_control()
+                || record.offset > newest.latest()
+                || (!is_superseded && self.is_needed(header, record));
             selected.keep.push(keep);
             if keep {
                 selected.retained += 1;
-                selected.tombstones |= keyed.0.value_bytes < 0;
+                selected.tombstones |= record.value_bytes < 0;
+            } else if record.key_bytes < 0 {
+                counts.keyless += 1;
             }
-        }
+        })?;
         Ok(selected)
     }
 
-    fn should_retain(
-        &self,
-        header: &BatchHeader,
-        (record, key): Keyed,
-        map: &OffsetMap,
-        counts: &mut Counts,
-    ) -> bool {
-        if record.offset > map.latest() {
-            return true;
-        }
-        let Some(key) = key else {
-            counts.keyless += 1;
-            return false;
-        };
-        let is_newest = map.get(key).is_none_or(|newest| record.offset >= newest);
-        let is_needed = || {
-            let horizon = header.delete_horizon();
-            record.value_bytes >= 0 || horizon.is_none_or(|horizon| self.now < horizon)
-        };
-        is_newest && is_needed()
+    /// Whether the record has a key, and is not a tombstone whose delete horizon has passed.
+    fn is_needed(&self, header: &BatchHeader, record: &RecordOutline) -> bool {
+        let is_expired = || header.delete_horizon().is_some_and(|at| at <= self.now);
+        record.key_bytes >= 0 && (record.value_bytes >= 0 || !is_expired())
     }
 }
 

@@ -23,8 +23,11 @@
 mod dirty;
 mod filter;
 mod groups;
+mod keys;
+mod newest;
 mod offset_map;
 mod source;
+mod superseded;
 mod swap;
 mod transactions;
 
@@ -45,7 +48,7 @@ use crate::reader::aborted_between;
 use crate::segment::{AbortedTxn, AppendedBatch, Appender, Env, Segment};
 pub use dirty::Cleanable;
 use filter::{CleaningRules, Counts, LastBatch, RetainedPart};
-use offset_map::OffsetMap;
+use newest::NewestRecords;
 use source::SegmentReader;
 use transactions::Transactions;
 
@@ -53,7 +56,7 @@ use transactions::Transactions;
 #[derive(Clone, Copy, Debug)]
 pub struct CleanerOptions {
     /// Size of the map in bytes, with 24 bytes for each key (`log.cleaner.dedupe.buffer.size`, divided by the number of
-    /// cleaners).
+    /// cleaners). The bits for superseded offsets add at most one byte to each 24.
     pub dedupe_buffer_bytes: u64,
     /// The part of the map that can be filled (`log.cleaner.io.buffer.load.factor`).
     pub dedupe_buffer_load_factor: f64,
@@ -121,7 +124,7 @@ pub struct Cleaning {
     first_dirty: Offset,
     first_uncleanable: Offset,
     io_buffer_bytes: usize,
-    map: OffsetMap,
+    newest: NewestRecords,
     rules: CleaningRules,
     /// The transactions that the second pass has met.
     transactions: Transactions,
@@ -185,13 +188,7 @@ impl Log {
             now,
             delete_retention_ms: self.options.delete_retention_ms,
         };
-        let offsets = (cleanable.first_uncleanable - cleanable.first_dirty).max(0) as u64;
-        let map = OffsetMap::new(
-            cleaner.secret,
-            cleaner.dedupe_buffer_bytes,
-            cleaner.dedupe_buffer_load_factor,
-            offsets,
-        );
+        let dirty = cleanable.first_dirty..cleanable.first_uncleanable;
         let mut cleaning = Cleaning {
             env,
             view,
@@ -200,7 +197,7 @@ impl Log {
             first_dirty: cleanable.first_dirty,
             first_uncleanable: cleanable.first_uncleanable,
             io_buffer_bytes: cleaner.io_buffer_bytes.max(1),
-            map,
+            newest: NewestRecords::new(dirty, cleaner),
             rules,
             transactions: Transactions::default(),
             phase: Phase::Finished,
@@ -276,7 +273,7 @@ impl Cleaning {
 
     /// The log is clean below this offset: the map has every key up to here.
     fn cleaned_to(&self) -> Offset {
-        self.first_dirty.max(self.map.latest() + 1)
+        self.first_dirty.max(self.newest.latest() + 1)
     }
 
     fn begin_mapping(&self) -> io::Result<Mapping> {
@@ -327,7 +324,7 @@ impl Cleaning {
         } else {
             self.view[mapping.segments.start].base()
         };
-        self.map.set_latest(next + -1);
+        self.newest.set_latest(next + -1);
         Ok(mapping.segments.is_empty())
     }
 
@@ -337,27 +334,13 @@ impl Cleaning {
         self.stats.map_bytes_read += batch.bytes().len() as u64;
         let role = mapping.transactions.on_batch(batch.header(), batch.bytes());
         let has_values = !batch.header().is_control() && !role.discardable;
-        if has_values && !self.map_records(batch)? {
+        let is_complete = !has_values || self.newest.add(batch)?;
+        self.stats.keys = self.newest.keys() as u64;
+        if !is_complete {
             return Ok(false);
         }
         if last_offset >= self.first_dirty {
-            self.map.set_latest(last_offset);
-        }
-        Ok(true)
-    }
-
-    fn map_records(&mut self, batch: &Batch) -> io::Result<bool> {
-        let mut scan = batch.scan(milena_records::Limits::default());
-        while let Some((record, key)) = self.map.next_keyed(&mut scan).map_err(source::invalid)? {
-            let Some(key) = key else { continue };
-            if record.offset < self.first_dirty {
-                continue;
-            }
-            if self.map.is_full() {
-                return Ok(false);
-            }
-            self.map.put(key, record.offset);
-            self.stats.keys = self.map.entries() as u64;
+            self.newest.set_latest(last_offset);
         }
         Ok(true)
     }
@@ -475,7 +458,7 @@ impl Cleaning {
         let mut counts = Counts::default();
         let retained_part = self
             .rules
-            .retained_part_of(batch, role, &self.map, &mut counts)?;
+            .retained_part_of(batch, role, &self.newest, &mut counts)?;
         self.stats.records_read += counts.read;
         self.stats.records_kept += counts.retained;
         self.stats.keyless += counts.keyless;

@@ -15,6 +15,8 @@ pub(super) struct SegmentReader {
     file: Arc<dyn File>,
     position: u32,
     end: u32,
+    /// The last chunk. Its memory is reused, so that it does not have to be zeroed again.
+    chunk: Bytes,
 }
 
 impl SegmentReader {
@@ -23,6 +25,7 @@ impl SegmentReader {
             file: segment.log_file()?,
             position,
             end: segment.size(),
+            chunk: Bytes::new(),
         })
     }
 
@@ -40,6 +43,7 @@ impl SegmentReader {
             && size > chunk.len()
             && size as u64 <= u64::from(self.end - self.position)
         {
+            drop(chunk); // so that its memory is reused
             chunk = self.read(size)?;
         }
         let mut found = Vec::new();
@@ -56,12 +60,16 @@ impl SegmentReader {
         Ok(found)
     }
 
-    fn read(&self, bytes_max: usize) -> io::Result<Bytes> {
+    fn read(&mut self, bytes_max: usize) -> io::Result<Bytes> {
         let remaining = (self.end - self.position) as usize;
-        let mut chunk = vec![0; bytes_max.min(remaining)];
+        let mut chunk = std::mem::take(&mut self.chunk)
+            .try_into_mut()
+            .unwrap_or_default();
+        chunk.resize(bytes_max.min(remaining), 0);
         self.file
             .read_exact_at(&mut chunk, u64::from(self.position))?;
-        Ok(chunk.into())
+        self.chunk = chunk.freeze();
+        Ok(self.chunk.clone())
     }
 }
 

@@ -5,7 +5,10 @@ use std::io::ErrorKind;
 use milena_base::{Epoch, Offset, Timestamp};
 use milena_disk::{Op, SimDisk};
 use milena_log::{AppendOrigin, CleanError, CleanStep, CleanerOptions, Log, LogOptions, OpenHints};
-use milena_records::{Batch, BatchBuilder, Compression, Limits, NewRecord, ValidBatch, batches};
+use milena_records::{
+    Batch, BatchBuilder, Compression, HEADER_BYTES, Limits, NewRecord, ValidBatch, batches,
+    check_replicated,
+};
 
 use super::{clean, cleaner, compacted};
 use crate::harness::*;
@@ -305,6 +308,68 @@ fn a_full_offset_map_cleans_the_log_up_to_its_last_key() {
     assert_eq!(to, Offset(20));
     assert_eq!(dump(&log).len(), 10);
     assert_eq!(dump(&log)[0], "10..10 k0=1@10");
+}
+
+#[test]
+fn the_result_is_the_same_if_a_small_map_has_no_bits_for_later_offsets() {
+    // Eight slots have bits for 64 offsets, which end within the third batch.
+    for dedupe_buffer_bytes in [8 * 24, 1 << 16] {
+        let (_fixture, mut log) = new_log();
+        put(&mut log, &[("a", "1"); 30]);
+        put(
+            &mut log,
+            &[[("b", "1"), ("c", "1")], [("a", "2"); 2]].concat(),
+        );
+        put(&mut log, &[[("d", "1"); 50], [("a", "3"); 50]].concat());
+        put(&mut log, &[("e", "1"); 70]);
+        put(&mut log, &[("b", "2"), ("e", "2")]);
+        roll(&mut log);
+        let options = CleanerOptions {
+            dedupe_buffer_bytes,
+            ..cleaner()
+        };
+        let (to, stats) = clean(&mut log, None, 2_000, &options).expect("it is cleaned");
+        assert_eq!((to, stats.records_read), (Offset(206), 206));
+        assert_eq!(
+            dump(&log),
+            [
+                "30..33 c=1@31",
+                "34..133 d=1@83 a=3@133",
+                "204..205 b=2@204 e=2@205"
+            ]
+        );
+    }
+}
+
+#[test]
+fn a_record_stays_if_it_shares_its_offset_with_a_superseded_one() {
+    let (_fixture, mut log) = new_log();
+    let builder = BatchBuilder::new(Compression::None).leader_epoch(Epoch(0));
+    let batch = keyed(builder, &[("a", "1"), ("b", "1")], 500);
+    let mut bytes = batch.to_bytes().to_vec();
+    // Each record has nine bytes, of which the fourth is its offset delta.
+    bytes[HEADER_BYTES + 9 + 3] = 0;
+    let crc = batch.header().computed_crc(&bytes[HEADER_BYTES..]);
+    bytes[17..21].copy_from_slice(&crc.to_be_bytes());
+    let replicated = check_replicated(bytes.into()).expect("the checksum is valid");
+    log.append_as_follower(&replicated, at(1_000))
+        .expect("it is appended");
+    put(&mut log, &[("a", "2")]);
+    roll(&mut log);
+    clean(&mut log, None, 2_000, &cleaner()).expect("it is cleaned");
+    assert_eq!(dump(&log), ["0..1 b=1@0", "2..2 a=2@2"]);
+}
+
+#[test]
+fn records_without_keys_are_counted_beside_superseded_ones() {
+    let (_fixture, mut log) = new_log();
+    put(&mut log, &[("a", "1")]);
+    append(&mut log, batch(3, 10, 500));
+    put(&mut log, &[("a", "2")]);
+    roll(&mut log);
+    let (_, stats) = clean(&mut log, None, 2_000, &cleaner()).expect("it is cleaned");
+    assert_eq!((stats.records_read, stats.keyless), (5, 3));
+    assert_eq!(dump(&log), ["4..4 a=2@4"]);
 }
 
 #[test]
