@@ -103,8 +103,8 @@ impl Bucket {
                     bytes_max: segment.size,
                     at_least_one: true,
                 };
-                let records = storage.read(segment, None, range).await?;
-                all.extend_from_slice(&records.batches);
+                let records = storage.read(segment, &|_| None, range).await?;
+                all.extend_from_slice(&records.batches.to_bytes());
                 next = records.next_offset;
             }
             Ok(all.into())

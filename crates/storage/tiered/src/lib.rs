@@ -19,6 +19,6 @@ pub use catalog::{Catalog, RemoteLog};
 pub use segment::{SegmentId, SegmentMetadata, SegmentState};
 pub use storage::{
     DeletionProof, IndexKind, RecordRange, RemoteError, RemoteRecords, RemoteStorage,
-    StorageSettings,
+    SegmentLookup, Slices, StorageSettings,
 };
 pub use store::{Runtime, Store, StoreError};

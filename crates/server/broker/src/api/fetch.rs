@@ -27,7 +27,9 @@ use crate::events::replication::InSyncEvent;
 use crate::events::reply::ReplyTo;
 use crate::partitions::hosted::Hosted;
 use crate::partitions::permit::ReadPermit;
-use crate::remote_reads::reads::{ConsumerRead, ReadKey, RemoteRead, RemoteReads};
+use crate::remote_reads::reads::{
+    ConsumerRead, RemoteBatches, RemoteRead, RemoteReads, share_cached_bytes,
+};
 use crate::stripes::StripedArc;
 use crate::view::View;
 use crate::view::quotas::{ClientQuota, QuotaKind};
@@ -259,7 +261,7 @@ struct ReadAttempt {
     /// An error or a diverging epoch is returned immediately.
     must_respond: bool,
     /// The reads from remote storage, with their sizes.
-    remote_reads: Vec<(Arc<Hosted>, ReadKey, usize)>,
+    remote_reads: Vec<(Arc<Hosted>, RemoteBatches)>,
     /// The most bytes that pending remote reads will return. They limit further remote reads, but not local ones.
     pending_bytes: usize,
     /// Whether a remote read is pending or has failed.
@@ -411,9 +413,9 @@ impl Fetch {
 
     /// Updates the metrics for outgoing bytes.
     fn record_metrics(&self, attempt: &ReadAttempt) {
-        for (hosted, key, bytes) in &attempt.remote_reads {
+        for (hosted, batches) in &attempt.remote_reads {
             self.remote_reads
-                .record_sent(hosted, *key, *bytes, self.caller.now);
+                .record_sent(hosted, batches.key, batches.bytes(), self.caller.now);
         }
         for (slice, hosted) in attempt.slices.iter().zip(&attempt.slice_partitions) {
             match self.client {
@@ -450,7 +452,8 @@ impl Fetch {
             responses,
             ..FetchResponse::default()
         };
-        to.respond(&response, attempt.slices)
+        let remote = attempt.remote_reads.iter().map(|(_, batches)| batches);
+        share_cached_bytes(to.respond(&response, attempt.slices), remote)
     }
 }
 
@@ -709,10 +712,8 @@ impl ReadAttempt {
             RemoteRead::Records(batches) => {
                 // More records follow, but no append would wake a fetch that waits for `min_bytes`.
                 self.must_respond = true;
-                self.remote_reads
-                    .push((hosted.clone(), batches.key, batches.bytes.len()));
-                // The response shares the cache's bytes instead of copying them.
-                self.attach_records(&mut data, batches.slice(), hosted);
+                self.attach_records(&mut data, batches.slice(), hosted.clone());
+                self.remote_reads.push((hosted, batches));
             }
             RemoteRead::Pending => {
                 self.waits_for_remote = true;

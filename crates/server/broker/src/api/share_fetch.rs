@@ -18,6 +18,7 @@ use super::share_acknowledge::{
 };
 use super::{Api, Broker, Caller, Outbox, Reply, ServedOn};
 use crate::events::reply::ReplyTo;
+use crate::remote_reads::reads::share_cached_bytes;
 use crate::shares::ack_result::PartitionErrors;
 use crate::shares::sessions::{FINAL_EPOCH, INITIAL_EPOCH, Member, SessionUpdate};
 use crate::shares::waiting_fetch::{ShareFetchParameters, ShareFetchResult};
@@ -270,6 +271,7 @@ impl Responder {
             ..ShareFetchResponse::default()
         };
         let (mut slices, mut response_index) = (Vec::new(), ResponseIndex::default());
+        let mut remote = Vec::new();
         for fetched in fetch_result.slices {
             let data = response_index.partition_entry(&mut response, fetched.id);
             let records = fetched.acquired.iter().map(|acquired| AcquiredRecords {
@@ -283,6 +285,7 @@ impl Responder {
                 length: fetched.slice.length,
             };
             slices.push(fetched.slice);
+            remote.extend(fetched.remote);
         }
         for (id, code) in self.errors.iter().chain(&fetch_result.errors) {
             let (leader, endpoint) = current_leader(&self.broker.view, self.listener, *id, *code);
@@ -313,7 +316,8 @@ impl Responder {
                 .partition_entry(&mut response, *id)
                 .acknowledge_error_code = code.code();
         }
-        out.replies.push((to, to.respond(&response, slices)));
+        let reply = share_cached_bytes(to.respond(&response, slices), remote.iter());
+        out.replies.push((to, reply));
     }
 }
 

@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use bytes::Bytes;
 use milena_base::{ErrorCode, Instant, Offset, TopicIdPartition, Uuid};
+use milena_tiered::Slices;
 
 /// How long a failed read is not repeated.
 const FAILURE_BACKOFF: Duration = Duration::from_secs(1);
@@ -30,7 +30,7 @@ pub(crate) struct ReadKey {
 /// Whole batches, and their aborted transactions for a read-committed reader.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Download {
-    pub batches: Bytes,
+    pub batches: Slices,
     pub aborted: Vec<(i64, Offset)>,
 }
 
@@ -157,7 +157,7 @@ mod tests {
     fn unsent_results_are_bounded_but_the_newest_is_kept() {
         let (mut downloads, at) = (Downloads::default(), Instant::from_millis);
         for (offset, mebibytes) in [(0, 6), (1, 6), (2, 6), (3, 20)] {
-            let batches = Bytes::from(vec![0; mebibytes << 20]);
+            let batches = Slices::from_iter([vec![0; mebibytes << 20].into()]);
             let download = Download {
                 batches,
                 aborted: Vec::new(),

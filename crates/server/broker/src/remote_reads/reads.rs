@@ -6,23 +6,20 @@
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 
-use bytes::Bytes;
 use milena_base::{ErrorCode, Instant, Now, Offset, TopicIdPartition};
 use milena_config::{BrokerKey, keys};
-use milena_disk::FileSlice;
 use milena_log::{LogReader, ReadError};
 use milena_metrics::WindowedStat;
 use milena_quota::{Rate, Windows};
-use milena_records::batches;
 use milena_replica::{PartitionRead, ReadFailure, ReadResult};
 use milena_tiered::{
-    RecordRange, RemoteError, RemoteRecords, RemoteStorage, SegmentMetadata, StoreError,
+    RecordRange, RemoteError, RemoteRecords, RemoteStorage, SegmentMetadata, Slices, StoreError,
 };
 use tracing::warn;
 
 use super::RemoteTier;
-pub(crate) use super::downloads::ReadKey;
-use super::downloads::{Download, Downloads};
+use super::downloads::{Download, Downloads, ReadKey};
+pub(crate) use super::memory::{RemoteBatches, share_cached_bytes};
 use super::pieces::{RemoteReadError, SegmentRange};
 use super::spawn::spawn;
 use crate::events::reply::Outbox;
@@ -47,19 +44,6 @@ pub(crate) enum RemoteRead {
     Skipped,
     /// The read failed. The caller delays its response, so that the client does not retry in a busy loop.
     Failed(ErrorCode),
-}
-
-/// Whole batches from remote storage. The caller reports those that it sends with [`RemoteReads::record_sent`].
-#[derive(Debug)]
-pub(crate) struct RemoteBatches {
-    pub key: ReadKey,
-    pub bytes: Bytes,
-}
-
-impl RemoteBatches {
-    pub fn slice(&self) -> FileSlice {
-        super::memory::in_memory_slice(self.bytes.clone())
-    }
 }
 
 /// A consumer's read of one partition.
@@ -128,6 +112,19 @@ impl RemoteReads {
         SegmentRange::containing(&self.remote.catalog, id, log, offset)
     }
 
+    /// The segment in which read-ahead continues at `offset`.
+    fn segment_at(
+        &self,
+        id: TopicIdPartition,
+        log: &LogReader,
+        offset: Offset,
+    ) -> Option<SegmentMetadata> {
+        let found = log
+            .is_remote(offset)
+            .then(|| self.segment_range(id, log, offset));
+        Some(found?.ok()?.segment)
+    }
+
     /// How long a fetch waits for a remote read.
     pub(crate) fn max_wait(&self) -> Duration {
         let ms = self
@@ -186,7 +183,7 @@ impl RemoteReads {
             result.aborted = result.aborted.map(|_| download.aborted);
             return Ok((
                 result,
-                Some(RemoteRead::Records(RemoteBatches { key, bytes })),
+                Some(RemoteRead::Records(RemoteBatches::new(key, bytes))),
             ));
         }
     }
@@ -225,10 +222,6 @@ impl RemoteReads {
         }
         drop(downloads);
         range.bound = range.bound.min(end);
-        let next_segment = log
-            .is_remote(end)
-            .then(|| self.segment_range(id, &log, end).ok());
-        let next_segment = next_segment.flatten().map(|next_range| next_range.segment);
         let storage = self.storage().map_err(to_failed_read)?;
         if storage.is_short_of_memory() {
             self.downloads().evict_unclaimed(now.mono);
@@ -237,10 +230,13 @@ impl RemoteReads {
                 return Err(RemoteRead::Skipped);
             }
         }
-        let cached = match storage.read_cached(&segment, next_segment.as_ref(), range) {
-            Some(RemoteRecords { batches, .. })
-                if !(is_read_committed && is_transactional(&batches)) =>
-            {
+        let lookup = |offset| self.segment_at(id, &log, offset);
+        let cached = match storage.read_cached(&segment, &lookup, range) {
+            Some(RemoteRecords {
+                batches,
+                is_transactional,
+                ..
+            }) if !(is_read_committed && is_transactional) => {
                 let aborted = Vec::new();
                 return Ok((key, end, Download { batches, aborted }));
             }
@@ -249,9 +245,9 @@ impl RemoteReads {
         let is_new = self.downloads().try_begin(key);
         if is_new {
             let (reads, hosted, dir) = (self.clone(), hosted.clone(), hosted.dir());
-            let work =
-                self.clone()
-                    .download_batches(key, log, segment, next_segment, range, cached);
+            let work = self
+                .clone()
+                .download_batches(key, log, segment, range, cached);
             let callback = move |result, now, out: &mut Outbox| {
                 reads.finish_download(key, &hosted, result, now, out)
             };
@@ -266,17 +262,14 @@ impl RemoteReads {
         key: ReadKey,
         log: LogReader,
         segment: SegmentMetadata,
-        next_segment: Option<SegmentMetadata>,
         range: RecordRange,
         cached: Option<RemoteRecords>,
     ) -> Result<Download, RemoteReadError> {
         let records = match cached {
             Some(records) => records,
             None => {
-                let read = self
-                    .storage()?
-                    .read(&segment, next_segment.as_ref(), range)
-                    .await;
+                let lookup = |offset| self.segment_at(key.partition, &log, offset);
+                let read = self.storage()?.read(&segment, &lookup, range).await;
                 if let Err(RemoteError::Store(StoreError::NotFound(_))) = read {
                     self.view.counts.tiering.lock().missing_segment = Some(segment);
                 }
@@ -286,7 +279,7 @@ impl RemoteReads {
         let mut aborted = Vec::new();
         if let Some(to) = records.next_offset
             && key.is_read_committed
-            && is_transactional(&records.batches)
+            && records.is_transactional
         {
             aborted = self
                 .aborted_transactions(key.partition, &log, range.offset, to)
@@ -417,22 +410,21 @@ fn local_read_error(error: ReadError) -> RemoteError {
     })
 }
 
-fn is_transactional(bytes: &Bytes) -> bool {
-    let mut all = batches(bytes.clone()).map_while(Result::ok);
-    all.any(|batch| batch.header().is_transactional())
-}
-
 /// The batches that fit into `bytes_max`. The read may have been made for a request with another limit.
-fn whole_batches(bytes: &Bytes, bytes_max: usize, at_least_one: bool) -> Bytes {
-    let mut end = 0;
-    while let Some(&[.., a, b, c, d]) = bytes.get(end..end + BATCH_PREFIX_BYTES) {
+fn whole_batches(bytes: &Slices, bytes_max: usize, at_least_one: bool) -> Slices {
+    if bytes.len() <= bytes_max {
+        return bytes.clone();
+    }
+    let (mut end, mut prefix) = (0, [0; BATCH_PREFIX_BYTES]);
+    while bytes.read_at(&mut prefix, end) == BATCH_PREFIX_BYTES {
+        let [.., a, b, c, d] = prefix;
         let next = end + BATCH_PREFIX_BYTES + u32::from_be_bytes([a, b, c, d]) as usize;
         if next > bytes.len() || (next > bytes_max && !(at_least_one && end == 0)) {
             break;
         }
         end = next;
     }
-    bytes.slice(..end)
+    bytes.range(0..end).collect()
 }
 
 #[cfg(test)]
@@ -446,7 +438,9 @@ mod tests {
         let mut builder = BatchBuilder::new(Codec::NONE);
         builder.append(NewRecord::default()).expect("it fits");
         let batch = builder.build().to_bytes();
-        let (three_batches, size) = (Bytes::from(batch.repeat(3)), batch.len());
+        // The length of the second batch spans two slices.
+        let (all, size) = (bytes::Bytes::from(batch.repeat(3)), batch.len());
+        let three_batches = Slices::from_iter([all.slice(..size + 10), all.slice(size + 10..)]);
         assert_eq!(
             whole_batches(&three_batches, 3 * size, false).len(),
             3 * size

@@ -17,7 +17,7 @@ use crate::events::coordinators::Deferred;
 use crate::events::mailbox::Action;
 use crate::events::reply::{ConnectionId, Outbox};
 use crate::partitions::permit::ReadPermit;
-use crate::remote_reads::reads::{ConsumerRead, ReadKey, RemoteRead};
+use crate::remote_reads::reads::{ConsumerRead, RemoteBatches, RemoteRead};
 use crate::waiting::Waiting;
 use crate::waiting::parked::{DelayedOperation, Parked, ParkedSlot, WaiterId};
 
@@ -46,6 +46,8 @@ pub(crate) struct AcquiredSlice {
     pub id: TopicIdPartition,
     pub acquired: Vec<Acquired>,
     pub slice: FileSlice,
+    /// Set if the slice is a part of batches from remote storage.
+    pub remote: Option<RemoteBatches>,
 }
 
 /// The result of a fetch.
@@ -287,7 +289,7 @@ impl WaitingFetch {
         request: PartitionRead,
         now: Now,
         out: &mut Outbox,
-    ) -> Result<(ReadResult, Option<ReadKey>), ReadFailure> {
+    ) -> Result<(ReadResult, Option<RemoteBatches>), ReadFailure> {
         let read = ConsumerRead {
             hosted: &leader.hosted,
             request,
@@ -300,7 +302,7 @@ impl WaitingFetch {
             return Ok((result, None));
         };
         result.slice = Some(batches.slice());
-        Ok((result, Some(batches.key)))
+        Ok((result, Some(batches)))
     }
 
     /// Acquires the available records.
@@ -381,16 +383,17 @@ impl WaitingFetch {
                 leader.apply_changes(now, out);
                 return Ok(None);
             }
-            let fetched =
+            let mut fetched =
                 self.acquire_batches(leader, (from, &read), &rules, (records_max, scan_max), now)?;
             leader.apply_changes(now, out);
-            if let (Some((fetched, _)), Some(key)) = (&fetched, remote) {
+            if let (Some((fetched, _)), Some(batches)) = (&mut fetched, remote) {
                 leader.remote().record_sent(
                     &leader.hosted,
-                    key,
+                    batches.key,
                     fetched.slice.length as usize,
                     now,
                 );
+                fetched.remote = Some(batches);
             }
             if fetched.is_some() {
                 return Ok(fetched);
@@ -445,6 +448,7 @@ impl WaitingFetch {
             id: leader.id,
             acquired,
             slice: scanned.subslice(slice, batches),
+            remote: None,
         };
         Ok(Some((fetched, records)))
     }

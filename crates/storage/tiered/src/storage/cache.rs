@@ -12,7 +12,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use milena_base::{Instant, TopicIdPartition, Uuid};
 
+use super::budget::Budget;
 use super::download::{Job, Layout};
+use super::extent::{Extent, Span};
 use super::loans::{Loan, Loans};
 use super::waiting::Signal;
 use super::{CacheUsage, IndexKind, ReadLimits, RemoteError};
@@ -50,7 +52,8 @@ pub(super) enum Part {
 #[derive(Clone)]
 pub(super) enum Value {
     Layout(Arc<Layout>),
-    Bytes(Bytes),
+    Index(Bytes),
+    Records(Arc<Extent>),
 }
 
 #[derive(Clone)]
@@ -78,11 +81,24 @@ struct Entry {
     rank: Option<Rank>,
     /// Set while responses hold these bytes.
     loan: Weak<Loan>,
+    /// The bytes at the end of an extent that are charged to the budget for read-ahead.
+    borrowed: usize,
+}
+
+impl Entry {
+    fn downloaded(&self) -> Option<&Arc<Extent>> {
+        match &self.found {
+            Lookup::Ready(Value::Records(extent)) => Some(extent),
+            _ => None,
+        }
+    }
 }
 
 pub(super) struct Download {
     pub job: Job,
     pub signal: Arc<Signal<Outcome>>,
+    /// Whether it was requested before any reader needed it.
+    pub is_ahead: bool,
     key: Key,
     cost: usize,
 }
@@ -113,6 +129,7 @@ pub(super) struct Cache {
     has_timer: bool,
     effects: Effects,
     pub loans: Arc<Loans>,
+    pub budget: Budget,
 }
 
 impl Cache {
@@ -131,6 +148,7 @@ impl Cache {
             has_timer: false,
             effects: Effects::default(),
             loans: Loans::new(bytes_max / 2),
+            budget: Budget::new(bytes_max / 2),
         }
     }
 
@@ -146,6 +164,7 @@ impl Cache {
     /// Ends the leases that have expired. Call this first.
     pub fn begin(&mut self, now: Instant) {
         self.now = self.now.max(now);
+        self.budget.expire_waste(self.now);
         while let Some((_, key)) = self.oldest(Class::Leased).filter(|(end, _)| *end <= now) {
             self.rank(key, Class::Records, self.now);
         }
@@ -187,12 +206,26 @@ impl Cache {
         Some(found)
     }
 
-    /// The extent that contains `position`, with its start. It is leased, because a reader is in it.
-    pub fn extent(&mut self, segment: SegmentKey, position: u32) -> Option<(u32, Lookup)> {
+    /// The extent that contains `position`, which is leased because a reader is in it.
+    pub fn extent(&mut self, segment: SegmentKey, position: u32) -> Option<Lookup> {
         let start = self.extent_at(segment, position)?.start;
         let key = (segment, Part::Records(start));
         self.rank(key, Class::Leased, self.now + LEASE);
-        Some((start, self.entries[&key].found.clone()))
+        Some(self.entries[&key].found.clone())
+    }
+
+    /// The batches that can be verified now that the extent at `position` has arrived. They start after the nearest
+    /// verified batch before it, because only that batch shows where the next one starts.
+    pub fn unverified(&self, segment: SegmentKey, position: u32) -> Option<Span> {
+        let mut extent = self.downloaded(segment, position)?;
+        while extent.verified_end().is_none() && extent.start > 0 {
+            extent = self.downloaded(segment, extent.start - 1)?;
+        }
+        let mut span = Span::at(extent.verified_end().unwrap_or(0));
+        while let Some(next) = self.downloaded(segment, span.end()) {
+            span.push(next.clone());
+        }
+        Some(span)
     }
 
     /// The first part of `range` that is neither cached nor being downloaded. The leases before it are renewed.
@@ -216,6 +249,10 @@ impl Cache {
         if self.queue.len() >= self.limits.queued_max {
             return Err(RemoteError::Busy);
         }
+        Ok(self.enqueue(job, false, 0))
+    }
+
+    fn enqueue(&mut self, job: Job, is_ahead: bool, borrowed: usize) -> Lookup {
         let (key, cost, signal) = (job.key(), job.cost() + ENTRY_BYTES, Signal::new());
         let found = Lookup::Loading(signal.clone());
         let entry = Entry {
@@ -224,37 +261,50 @@ impl Cache {
             cost: 0,
             rank: None,
             loan: Weak::new(),
+            borrowed,
         };
+        self.budget.charge(borrowed);
         self.entries.insert(key, entry);
         self.queue.push_back(Download {
             job,
             signal,
+            is_ahead,
             key,
             cost,
         });
         self.admit();
-        Ok(found)
+        found
     }
 
-    /// Starts a download that no reader waits for yet, if that leaves room for those that do.
-    pub fn request_ahead(&mut self, job: Job) -> Option<Lookup> {
+    /// Starts a download that no reader waits for yet, if that leaves room for those that do, and returns whether it
+    /// has. Its last `borrowed` bytes are charged to the budget.
+    pub fn request_ahead(&mut self, job: Job, borrowed: usize) -> bool {
         let needed = self.unevictable() + job.cost();
         let has_capacity = needed <= self.bytes_max / 4 * 3
             && self.queue.is_empty()
             && self.downloads < self.limits.downloads_max.div_ceil(4) * 3;
-        has_capacity.then(|| self.request(job).ok()).flatten()
+        if has_capacity {
+            self.enqueue(job, true, borrowed);
+        }
+        has_capacity
     }
 
     pub fn finish(&mut self, download: &Download, outcome: &Outcome) {
         self.reserved -= download.cost;
         self.downloads -= 1;
+        if let Err(RemoteError::Store(_)) = outcome {
+            // A request that has failed has wasted no bytes.
+            let borrowed = self.take_borrowed(download.key);
+            self.budget.repay(borrowed);
+        }
         let (Ok(value), Some(entry)) = (outcome, self.entries.get_mut(&download.key)) else {
             self.remove(download.key);
             return;
         };
         let size = match value {
             Value::Layout(layout) => layout.cost(),
-            Value::Bytes(bytes) => bytes.len(),
+            Value::Index(bytes) => bytes.len(),
+            Value::Records(extent) => extent.bytes.len(),
         };
         entry.cost = size + ENTRY_BYTES;
         entry.found = Lookup::Ready(value.clone());
@@ -282,26 +332,41 @@ impl Cache {
         }
     }
 
+    /// Repays what was borrowed for the bytes up to the end of `range`, which a reader has received.
+    pub fn repay(&mut self, segment: SegmentKey, range: Range<u32>) {
+        let first = self.extent_at(segment, range.start);
+        let start = first.map_or(range.start, |extent| extent.start);
+        let keys = (segment, Part::Records(start))..(segment, Part::Records(range.end));
+        for (_, entry) in self.entries.range_mut(keys) {
+            let repaid = entry.borrowed.saturating_sub((range.end..entry.end).len());
+            entry.borrowed -= repaid;
+            self.budget.repay(repaid);
+        }
+    }
+
+    /// Whether downloads wait for memory, or soon will.
+    pub fn is_crowded(&self) -> bool {
+        !self.queue.is_empty() || self.unevictable() > self.bytes_max / 4 * 3
+    }
+
     /// If a reader needs only a small end of an extent, from `position` on, gives that end its own entry and lease. A
     /// batch usually continues in the next extent, and the memory of this one may be needed to download that.
     pub fn split_tail(&mut self, segment: SegmentKey, position: u32) {
-        let Some(extent) = self.extent_at(segment, position) else {
+        let Some(extent) = self.downloaded(segment, position).cloned() else {
             return;
         };
         let key = (segment, Part::Records(extent.start));
-        let Lookup::Ready(Value::Bytes(bytes)) = &self.entries[&key].found else {
-            return;
-        };
-        let tail = &bytes[(position - extent.start) as usize..];
-        if tail.len() > TAIL_BYTES_MAX.min(bytes.len() / 4) {
+        let tail_bytes = (position..extent.end()).len();
+        if tail_bytes > TAIL_BYTES_MAX.min(extent.bytes.len() / 4) {
             return;
         }
         let entry = Entry {
-            found: Lookup::Ready(Value::Bytes(Bytes::copy_from_slice(tail))),
-            end: extent.end,
-            cost: tail.len() + ENTRY_BYTES,
+            found: Lookup::Ready(Value::Records(extent.copy_tail(position))),
+            end: extent.end(),
+            cost: tail_bytes + ENTRY_BYTES,
             rank: None,
             loan: Weak::new(),
+            borrowed: self.take_borrowed(key),
         };
         self.shorten_lease(key, DELIVERED_LEASE);
         if !self.evict_to_fit(entry.cost) {
@@ -313,29 +378,27 @@ impl Cache {
         self.rank(key, Class::Leased, self.now + LEASE);
     }
 
-    /// Lends a reader `bytes`, which start at `position`, if they are part of a cached extent. `may_pin` decides on an
-    /// extent that no response holds yet.
+    /// The loan under which a response may hold `bytes` of an extent, and so keep all of it in memory. With `None`, the
+    /// response must copy them.
     pub fn lend(
         &mut self,
         segment: SegmentKey,
-        position: u32,
-        bytes: &Bytes,
-        may_pin: bool,
-    ) -> Option<Bytes> {
-        let extent = self.extent_at(segment, position)?;
+        extent: &Arc<Extent>,
+        bytes: usize,
+    ) -> Option<Arc<Loan>> {
         let entry = self
             .entries
-            .get_mut(&(segment, Part::Records(extent.start)))?;
-        let Lookup::Ready(Value::Bytes(cached)) = &entry.found else {
-            return None;
+            .get_mut(&(segment, Part::Records(extent.start)));
+        let entry = entry.filter(|it| it.downloaded().is_some_and(|it| Arc::ptr_eq(it, extent)));
+        let Some(entry) = entry else {
+            let loan = self.loans.open_for_slice(bytes, extent.bytes.len())?;
+            loan.mark_uncached();
+            return Some(loan);
         };
-        if !cached.as_ptr_range().contains(&bytes.as_ptr()) {
-            return None;
-        }
-        let open = || may_pin.then(|| self.loans.open(cached.len()));
+        let open = || self.loans.open_for_slice(bytes, extent.bytes.len());
         let loan = entry.loan.upgrade().or_else(open)?;
         entry.loan = Arc::downgrade(&loan);
-        Some(loan.attach(bytes.clone()))
+        Some(loan)
     }
 
     /// Removes the complete entries of a segment.
@@ -435,6 +498,16 @@ impl Cache {
         last.filter(|extent| extent.contains(&position))
     }
 
+    fn downloaded(&self, segment: SegmentKey, position: u32) -> Option<&Arc<Extent>> {
+        let start = self.extent_at(segment, position)?.start;
+        self.entries[&(segment, Part::Records(start))].downloaded()
+    }
+
+    fn take_borrowed(&mut self, key: Key) -> usize {
+        let entry = self.entries.get_mut(&key);
+        entry.map_or(0, |entry| std::mem::take(&mut entry.borrowed))
+    }
+
     fn is_leased(&self, key: Key) -> bool {
         let rank = self.entries.get(&key).and_then(|entry| entry.rank);
         rank.is_some_and(|rank| rank.0 == Class::Leased)
@@ -454,6 +527,10 @@ impl Cache {
         let Some(entry) = entry.filter(|entry| matches!(entry.found, Lookup::Ready(_))) else {
             return;
         };
+        if class != Class::Leased {
+            let wasted = std::mem::take(&mut entry.borrowed);
+            self.budget.record_waste(wasted, self.now);
+        }
         self.sequence += 1;
         let rank = (class, time, self.sequence);
         if let Some(old) = entry.rank.replace(rank) {
@@ -468,6 +545,7 @@ impl Cache {
         let Some(entry) = self.entries.remove(&key) else {
             return;
         };
+        self.budget.record_waste(entry.borrowed, self.now);
         if let Some(rank) = entry.rank {
             self.ranks.remove(&rank);
             self.bytes[rank.0 as usize] -= entry.cost;

@@ -1,8 +1,9 @@
-//! Downloads manifests, indexes and extents into the cache, and reverses their compression and encryption.
+//! Downloads manifests, indexes and extents into the cache, reverses their compression and encryption, and verifies the
+//! checksums of their batches.
 
 use std::ops::Range;
 use std::panic::AssertUnwindSafe;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use futures_util::FutureExt;
@@ -11,6 +12,7 @@ use milena_records::crc32c;
 use super::cache::{
     Cache, DELIVERED_LEASE, Download, Key, Lookup, Outcome, Part, SegmentKey, Value, segment_key,
 };
+use super::extent::Extent;
 use super::{IndexKind, RemoteError, Shared};
 use crate::objects::{
     DataKey, IndexLocation, Invalid, MANIFEST_BYTES_MAX, Manifest, ObjectKeys, WrappedKey,
@@ -19,6 +21,8 @@ use crate::objects::{
 use crate::store::{Store, lock};
 use crate::{SegmentMetadata, StoreError};
 
+/// Also the most that one read returns, unless its first batch is larger.
+pub(super) const DOWNLOAD_BYTES_MAX: usize = 4 << 20;
 /// The memory reserved for a manifest, whose size is not known in advance.
 const MANIFEST_COST: usize = 16 << 10;
 
@@ -28,6 +32,8 @@ pub(super) struct Layout {
     keys: ObjectKeys,
     manifest: Manifest,
     key: Option<DataKey>,
+    /// Held while batches are verified, so that downloads that complete together do not check the same ones.
+    verification: Mutex<()>,
 }
 
 pub(super) enum Job {
@@ -161,14 +167,21 @@ impl Value {
     pub fn into_layout(self) -> Arc<Layout> {
         match self {
             Value::Layout(layout) => layout,
-            Value::Bytes(_) => unreachable!("a manifest is cached as a layout"),
+            _ => unreachable!("a manifest is cached as a layout"),
         }
     }
 
-    pub fn into_bytes(self) -> Bytes {
+    pub fn into_index(self) -> Bytes {
         match self {
-            Value::Bytes(bytes) => bytes,
-            Value::Layout(_) => unreachable!("indexes and records are cached as bytes"),
+            Value::Index(bytes) => bytes,
+            _ => unreachable!("an index is cached as bytes"),
+        }
+    }
+
+    pub fn into_extent(self) -> Arc<Extent> {
+        match self {
+            Value::Records(extent) => extent,
+            _ => unreachable!("records are cached as an extent"),
         }
     }
 }
@@ -214,7 +227,7 @@ impl Shared {
             return Ok(None);
         };
         let value = self.metadata(Job::Index(layout, kind, location)).await?;
-        Ok(Some(value.into_bytes()))
+        Ok(Some(value.into_index()))
     }
 
     async fn metadata(self: &Arc<Self>, job: Job) -> Outcome {
@@ -233,11 +246,24 @@ impl Shared {
         });
         self.with_cache(|cache| {
             cache.finish(&download, &outcome);
-            if let Err(RemoteError::Corrupt { .. }) = outcome {
+            // Damage far ahead of a reader must not discard the extents before it.
+            if matches!(outcome, Err(RemoteError::Corrupt { .. })) && !download.is_ahead {
                 cache.invalidate(download.job.key().0);
             }
         });
+        if let (Job::Records(layout, range), Ok(_)) = (&download.job, &outcome) {
+            self.verify_extent(layout, range.start);
+        }
         download.signal.set(outcome);
+    }
+
+    /// Verifies the batches that the extent at `position` completes, and those of later extents that arrived before it.
+    fn verify_extent(&self, layout: &Layout, position: u32) {
+        let _verification = lock(&layout.verification);
+        let span = lock(&self.cache).unverified(layout.segment, position);
+        if let Some(span) = span {
+            span.verify_leading_batches();
+        }
     }
 
     async fn download(&self, job: &Job) -> Outcome {
@@ -252,16 +278,19 @@ impl Shared {
                 let stored = self
                     .get_exact(&key, start..start + u64::from(location.size))
                     .await?;
-                (key, layout.decode_index(*location, stored))
+                (
+                    key,
+                    layout.decode_index(*location, stored).map(Value::Index),
+                )
             }
             Job::Records(layout, range) => {
                 let key = layout.keys.log();
                 let stored = self.get_exact(&key, layout.stored(range)).await?;
-                (key, layout.decode_records(range, stored))
+                let extent = |bytes| Value::Records(Extent::new(range.start, bytes));
+                (key, layout.decode_records(range, stored).map(extent))
             }
         };
-        let bytes = decoded.map_err(|reason| self.corrupt(&key, reason))?;
-        Ok(Value::Bytes(bytes))
+        decoded.map_err(|reason| self.corrupt(&key, reason))
     }
 
     /// Downloads a range that the object must contain.
@@ -304,6 +333,7 @@ impl Shared {
             keys,
             key: self.data_key(&key, manifest.encryption.as_ref())?,
             manifest,
+            verification: Mutex::default(),
         })
     }
 

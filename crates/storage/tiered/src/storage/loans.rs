@@ -48,7 +48,25 @@ impl Loans {
         self.uncached.load(Relaxed).min(self.bytes_max)
     }
 
-    pub fn open(self: &Arc<Self>, size: usize) -> Arc<Loan> {
+    /// Opens a loan for an allocation of `size` bytes of which a response needs only `bytes`, unless that takes too
+    /// much of the limit. Small slices may hold large allocations only while half of the limit stays available.
+    pub fn open_for_slice(self: &Arc<Self>, bytes: usize, size: usize) -> Option<Arc<Loan>> {
+        let reserve = if bytes < size / 8 {
+            self.bytes_max / 2
+        } else {
+            0
+        };
+        (bytes == size || size + reserve <= self.available()).then(|| self.open(size))
+    }
+
+    /// Returns a copy of `bytes` that is counted until it is dropped.
+    pub fn copy(self: &Arc<Self>, bytes: &[u8]) -> Bytes {
+        let loan = self.open(bytes.len());
+        loan.mark_uncached();
+        loan.attach(Bytes::copy_from_slice(bytes))
+    }
+
+    fn open(self: &Arc<Self>, size: usize) -> Arc<Loan> {
         self.bytes.fetch_add(size, Relaxed);
         Arc::new(Loan {
             loans: self.clone(),

@@ -1,18 +1,23 @@
 //! Uploads, reads and deletes remote segments.
 //!
-//! A read finds its position in `streams` or in the offset index, takes bytes from `cache`, and verifies them in `scan`.
-//! `download` fills the cache. `upload` writes and deletes objects, and `blob` stores Milena's own backups.
+//! A read finds its position in `streams` or in the offset index, takes extents from `cache`, and selects batches in
+//! `scan`. `download` fills the cache and verifies checksums, which `extent` records. `read_ahead` requests downloads
+//! early, within `budget`. `upload` writes and deletes objects, and `blob` stores Milena's own backups.
 //! Every write and deletion passes `gate`.
 
 mod blob;
+mod budget;
 mod cache;
 mod download;
+mod extent;
 mod gate;
 mod loans;
 mod objects;
 mod read;
+mod read_ahead;
 mod scan;
 mod settings;
+mod slices;
 mod streams;
 #[cfg(test)]
 mod tests;
@@ -40,6 +45,7 @@ use cache::Cache;
 pub use gate::{Access, Gate, Identity, MARKER_DIRECTORY, MARKER_ID};
 pub use objects::{DeletionProof, Objects};
 pub use settings::{CompressionMode, ReadLimits, StorageSettings};
+pub use slices::Slices;
 use streams::Streams;
 
 /// How many manifests a listing downloads at once.
@@ -72,12 +78,17 @@ pub struct RecordRange {
     pub at_least_one: bool,
 }
 
+/// Finds the remote segment that holds an offset of the log that is being read. Read-ahead continues there.
+pub type SegmentLookup<'a> = dyn Fn(Offset) -> Option<SegmentMetadata> + Sync + 'a;
+
 /// Whole batches whose checksums are verified.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RemoteRecords {
-    pub batches: Bytes,
+    pub batches: Slices,
     /// The offset after the last batch; `None` if there is no batch.
     pub next_offset: Option<Offset>,
+    /// Whether any batch belongs to a transaction.
+    pub is_transactional: bool,
 }
 
 /// The segments of one partition whose upload is complete, according to the bucket alone.
@@ -214,25 +225,26 @@ impl RemoteStorage {
         lock(&self.0.cache).loans.available() == 0
     }
 
-    /// Reads batches, and starts to read ahead. `next` is the segment that a sequential reader needs afterwards. The
-    /// result may be shorter than `range` allows, but it is empty only if no batch qualifies.
+    /// Reads batches, and starts to read ahead. The result may be shorter than `range` allows, but it is empty only if
+    /// no batch qualifies.
     pub async fn read(
         &self,
         segment: &SegmentMetadata,
-        next: Option<&SegmentMetadata>,
+        lookup: &SegmentLookup<'_>,
         range: RecordRange,
     ) -> Result<RemoteRecords, RemoteError> {
-        read::read(&self.0, segment, next, range).await
+        read::read(&self.0, segment, lookup, range).await
     }
 
-    /// Like [`RemoteStorage::read`], but returns `None` instead of waiting. Network threads call this.
+    /// Like [`RemoteStorage::read`], but returns `None` instead of waiting or computing a checksum. Network threads
+    /// call this.
     pub fn read_cached(
         &self,
         segment: &SegmentMetadata,
-        next: Option<&SegmentMetadata>,
+        lookup: &SegmentLookup<'_>,
         range: RecordRange,
     ) -> Option<RemoteRecords> {
-        read::read_cached(&self.0, segment, next, range)
+        read::read_cached(&self.0, segment, lookup, range)
     }
 
     /// One of a segment's files, as Kafka stores it locally. Only the transaction index can be absent.

@@ -1,4 +1,4 @@
-//! Reads batches through the cache, and reads ahead of sequential readers.
+//! Reads batches through the cache. The result consists of slices of its extents.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -10,22 +10,17 @@ use milena_log::{FoundOffset, parse_time_index};
 use milena_records::{LOG_OVERHEAD_BYTES, Limits, batches};
 
 use super::cache::{Cache, DELIVERED_LEASE, Lookup, Part, SegmentKey, segment_key};
-use super::download::{Job, Layout};
+use super::download::{DOWNLOAD_BYTES_MAX, Job, Layout};
+use super::extent::Span;
+use super::read_ahead::{Progress, ReadAhead};
 use super::scan::{BatchLocation, Scan, Selected, Step};
 use super::streams::Cursor;
-use super::{IndexKind, RecordRange, RemoteError, RemoteRecords, Shared};
+use super::{IndexKind, RecordRange, RemoteError, RemoteRecords, SegmentLookup, Shared, Slices};
 use crate::objects::{Invalid, ObjectKeys};
 use crate::store::lock;
 use crate::{SegmentMetadata, StoreError};
 
 const DOWNLOAD_BYTES_MIN: usize = 32 << 10;
-/// Also the most that one read returns, unless its first batch is larger.
-const DOWNLOAD_BYTES_MAX: usize = 4 << 20;
-/// Sustains about 500 MB/s if a request takes 50 ms.
-const AHEAD_BYTES_MAX: usize = 28 << 20;
-/// Read-ahead is at most this fraction of what the reader has consumed, so wherever the reader stops, less than a tenth
-/// was downloaded in vain.
-const AHEAD_DIVISOR: u64 = 11;
 /// The size of a read while unsent responses hold all the memory that they may.
 const SMALL_READ_BYTES: usize = 256 << 10;
 /// The bytes that a search for a timestamp reads at once.
@@ -37,34 +32,36 @@ struct Read<'a> {
     key: SegmentKey,
     location: BatchLocation,
     /// The bytes of the segment from the place on.
-    buffered: Bytes,
-    /// The size of the allocation that `buffered` keeps alive.
-    pinned: usize,
-    sequential_bytes: u64,
+    buffered: Span,
+    lookup: &'a SegmentLookup<'a>,
+    progress: Progress,
+    /// Set once a download that this read has not requested was corrupt.
+    has_retried: bool,
 }
 
 pub(super) async fn read(
     shared: &Arc<Shared>,
     segment: &SegmentMetadata,
-    next: Option<&SegmentMetadata>,
+    lookup: &SegmentLookup<'_>,
     range: RecordRange,
 ) -> Result<RemoteRecords, RemoteError> {
-    let (mut read, is_located) = Read::begin(shared, segment, range);
+    let (mut read, is_located) = Read::begin(shared, segment, lookup, range);
+    read.scan.may_verify = true;
     if !is_located {
         let index = index_or_empty(shared.index(segment, IndexKind::Offset).await)?;
-        read.location = BatchLocation::from_index(segment, &index, range.offset);
+        read.move_to(BatchLocation::from_index(segment, &index, range.offset));
     }
-    // Every round adds bytes or moves the place forward, except for the one return to the start.
+    // Every round adds bytes or moves the place forward, except for one retry and one return to the start.
     loop {
         match read.step(0) {
-            Ok(Step::Done(selected)) => return Ok(read.finish(selected, next)),
+            Ok(Step::Done(selected)) => return Ok(read.finish(selected)),
             Ok(Step::Need(bytes)) => read.download(bytes).await?,
             Err(reason) => {
                 let error = shared.reject(segment, ObjectKeys::log, reason);
                 if !read.location.is_hint() {
                     return Err(error);
                 }
-                (read.location, read.buffered) = (BatchLocation::start(segment), Bytes::new());
+                read.move_to(BatchLocation::start(segment));
             }
         }
     }
@@ -73,23 +70,27 @@ pub(super) async fn read(
 pub(super) fn read_cached(
     shared: &Arc<Shared>,
     segment: &SegmentMetadata,
-    next: Option<&SegmentMetadata>,
+    lookup: &SegmentLookup<'_>,
     range: RecordRange,
 ) -> Option<RemoteRecords> {
-    let (mut read, is_located) = Read::begin(shared, segment, range);
+    let (mut read, is_located) = Read::begin(shared, segment, lookup, range);
     if !is_located {
         let key = (read.key, Part::Index(IndexKind::Offset));
         let Lookup::Ready(index) = shared.with_cache(|cache| cache.metadata(key))? else {
             return None;
         };
-        read.location = BatchLocation::from_index(segment, &index.into_bytes(), range.offset);
+        read.move_to(BatchLocation::from_index(
+            segment,
+            &index.into_index(),
+            range.offset,
+        ));
     }
     let mut needed = 0;
     // A few rounds cover a skipped batch and a large first one, and limit the time on a network thread.
     for _ in 0..4 {
-        // `read` reports a corrupt batch and drops it from the cache.
+        // `read` verifies a batch that no download has verified, or reports it and drops it from the cache.
         match read.step(needed).ok()? {
-            Step::Done(selected) => return Some(read.finish(selected, next)),
+            Step::Done(selected) => return Some(read.finish(selected)),
             Step::Need(bytes) => needed = bytes,
         }
     }
@@ -111,7 +112,8 @@ impl<'a> Read<'a> {
     fn begin(
         shared: &'a Arc<Shared>,
         segment: &'a SegmentMetadata,
-        range: RecordRange,
+        lookup: &'a SegmentLookup<'a>,
+        mut range: RecordRange,
     ) -> (Read<'a>, bool) {
         let (key, now) = (segment_key(segment), shared.runtime.now().mono);
         let cursor = lock(&shared.streams).begin(key, range.offset, now);
@@ -127,29 +129,32 @@ impl<'a> Read<'a> {
             }
             _ => (range.offset <= segment.start_offset).then(|| BatchLocation::start(segment)),
         };
-        let batch_bytes_max = shared.settings.batch_bytes_max;
+        let start = location.unwrap_or(BatchLocation::start(segment));
+        range.bytes_max = range.bytes_max.min(DOWNLOAD_BYTES_MAX as u32);
         let read = Read {
             shared,
             scan: Scan {
                 segment,
                 range,
-                batch_bytes_max,
+                batch_bytes_max: shared.settings.batch_bytes_max,
+                may_verify: false,
             },
             key,
-            location: location.unwrap_or(BatchLocation::start(segment)),
-            buffered: Bytes::new(),
-            pinned: 0,
-            sequential_bytes: cursor.map_or(0, |cursor| cursor.sequential_bytes),
+            location: start,
+            buffered: Span::at(start.position),
+            lookup,
+            progress: cursor.map(|cursor| cursor.progress).unwrap_or_default(),
+            has_retried: false,
         };
         (read, location.is_some())
     }
 
-    fn buffered_end(&self) -> u32 {
-        self.location.position + self.buffered.len() as u32
+    fn move_to(&mut self, location: BatchLocation) {
+        (self.location, self.buffered) = (location, Span::at(location.position));
     }
 
     fn response_bytes(&self) -> usize {
-        (self.scan.range.bytes_max as usize).min(DOWNLOAD_BYTES_MAX)
+        self.scan.range.bytes_max as usize
     }
 
     /// The part of the cache for one partition. Half of the cache is divided among those that are being read.
@@ -173,30 +178,17 @@ impl<'a> Read<'a> {
             self.scan.range.bytes_max = available.min(self.scan.range.bytes_max as usize) as u32;
         }
         let target_bytes = needed.max(self.response_bytes()) + LOG_OVERHEAD_BYTES;
-        // A single extent is shared instead of copied, which is worth a somewhat shorter response.
-        let sufficient_bytes = needed.max(self.response_bytes() / 4 * 3) + LOG_OVERHEAD_BYTES;
-        let is_shared = |parts: usize, length: usize| parts == 1 && length >= sufficient_bytes;
-        let buffered_parts = usize::from(!self.buffered.is_empty());
-        let (key, mut position, mut length) = (self.key, self.buffered_end(), self.buffered.len());
-        let mut extents = Vec::new();
+        let key = self.key;
         self.shared.with_cache(|cache| {
-            while length < target_bytes
-                && !is_shared(buffered_parts + extents.len(), length)
-                && let Some((start, Lookup::Ready(value))) = cache.extent(key, position)
+            while self.buffered.len() < target_bytes
+                && let Some(Lookup::Ready(value)) = cache.extent(key, self.buffered.end())
             {
-                let bytes = value.into_bytes();
-                let skip = (position - start) as usize;
-                length += bytes.len() - skip;
-                position = start + bytes.len() as u32;
-                extents.push((bytes, skip));
+                self.buffered.push(value.into_extent());
             }
         });
-        self.append(&extents, target_bytes);
         let before = self.location.position;
         let step = self.scan.select(&mut self.location, &self.buffered);
-        self.buffered = self
-            .buffered
-            .slice((self.location.position - before) as usize..);
+        self.buffered.advance_to(self.location.position);
         if self.location.position > before {
             let skipped = before..self.location.position;
             self.shared
@@ -205,129 +197,115 @@ impl<'a> Read<'a> {
         step
     }
 
-    /// Appends extents, each without its first bytes, up to a length of `target_bytes`. One extent alone is not copied.
-    fn append(&mut self, extents: &[(Bytes, usize)], target_bytes: usize) {
-        match extents {
-            [] => {}
-            [(bytes, skip)] if self.buffered.is_empty() => {
-                self.buffered = bytes.slice(*skip..bytes.len().min(skip + target_bytes));
-                self.pinned = bytes.len();
-            }
-            _ => {
-                let added: usize = extents.iter().map(|(bytes, skip)| bytes.len() - skip).sum();
-                let length = target_bytes.min(self.buffered.len() + added);
-                let mut joined = Vec::with_capacity(length);
-                joined.extend_from_slice(&self.buffered);
-                for (bytes, skip) in extents {
-                    let end = bytes.len().min(skip + length - joined.len());
-                    joined.extend_from_slice(&bytes[*skip..end]);
-                }
-                (self.buffered, self.pinned) = (joined.into(), length);
-            }
-        }
-    }
-
     /// Waits for the bytes after those that are held, of which `needed` in all are required.
     async fn download(&mut self, needed: usize) -> Result<(), RemoteError> {
-        let (shared, key, position) = (self.shared, self.key, self.buffered_end());
-        // The next batch's size comes along, so that each of a series of large batches takes one request.
-        let needed = needed + LOG_OVERHEAD_BYTES;
-        let mut extent = shared.with_cache(|cache| cache.extent(key, position));
-        if !matches!(extent, Some((_, Lookup::Ready(_)))) {
+        let (key, position) = (self.key, self.buffered.end());
+        let cached = self.shared.with_cache(|cache| cache.extent(key, position));
+        let is_shared = cached.is_some();
+        let must_wait = !matches!(cached, Some(Lookup::Ready(_)));
+        if must_wait {
             self.release_buffered();
         }
-        if extent.is_none() {
-            let layout = shared.layout(self.scan.segment).await?;
-            let missing = needed.max(self.download_bytes()) - self.buffered.len();
-            let missing = missing
-                .min(DOWNLOAD_BYTES_MAX)
-                .min(shared.settings.cache_bytes / 4);
-            let end = (position + missing.max(1) as u32).min(self.scan.segment.size);
-            extent = Some(shared.with_cache(|cache| request(cache, key, layout, position..end))?);
+        let found = match cached {
+            Some(found) => found,
+            None => self.request(needed).await?,
+        };
+        if must_wait {
+            self.progress.record_wait();
+            self.read_ahead(position, true);
         }
-        if let Some((start, found)) = extent {
-            let bytes = found.wait().await?.into_bytes();
-            let target_bytes = needed.max(self.response_bytes() + LOG_OVERHEAD_BYTES);
-            self.append(&[(bytes, (position - start) as usize)], target_bytes);
+        match found.wait().await {
+            Ok(value) => self.buffered.push(value.into_extent()),
+            // A large download may be damaged only after the bytes that this read needs.
+            Err(RemoteError::Corrupt { .. }) if is_shared && !self.has_retried => {
+                self.has_retried = true;
+            }
+            Err(error) => return Err(error),
         }
         Ok(())
     }
 
+    async fn request(&self, needed: usize) -> Result<Lookup, RemoteError> {
+        let (shared, position) = (self.shared, self.buffered.end());
+        let layout = shared.layout(self.scan.segment).await?;
+        // The next batch's size comes along, so that each of a series of large batches takes one request.
+        let needed = (needed + LOG_OVERHEAD_BYTES).max(self.download_bytes());
+        let missing = (needed - self.buffered.len())
+            .min(DOWNLOAD_BYTES_MAX)
+            .min(shared.settings.cache_bytes / 4);
+        let end = (position + missing.max(1) as u32).min(self.scan.segment.size);
+        shared.with_cache(|cache| request(cache, self.key, layout, position..end))
+    }
+
     /// Keeps only a copy of an incomplete batch while waiting, so that the cache can reuse the memory of its extents.
     fn release_buffered(&mut self) {
-        if self.buffered.is_empty() {
-            self.buffered = Bytes::new();
+        let (key, buffered) = (self.key, self.buffered.range());
+        if buffered.is_empty() {
             return;
         }
-        self.buffered = unpinned(self.buffered.clone(), self.pinned);
-        let (key, buffered) = (self.key, self.location.position..self.buffered_end());
+        self.buffered.unpin();
         self.shared.with_cache(|cache| {
+            cache.repay(key, buffered.clone());
             cache.release(key, buffered.clone(), DELIVERED_LEASE);
             cache.split_tail(key, buffered.start);
         });
     }
 
-    fn finish(self, selected: Selected, next: Option<&SegmentMetadata>) -> RemoteRecords {
+    fn read_ahead(&self, position: u32, is_waiting: bool) {
+        let read_ahead = ReadAhead {
+            position: position.into(),
+            progress: self.progress,
+            cache_share: self.cache_share(),
+            download_bytes: self.download_bytes(),
+            is_waiting,
+        };
+        read_ahead.start(self.shared, self.scan.segment, self.lookup);
+    }
+
+    fn finish(mut self, selected: Selected) -> RemoteRecords {
         let (key, returned) = (self.key, selected.bytes);
         let Some(offset) = selected.next_offset else {
             return RemoteRecords::default();
         };
-        let sequential_bytes = self.sequential_bytes + returned.len() as u64;
+        self.progress.record_consumed(returned.len());
         lock(&self.shared.streams).add(Cursor {
             segment: key,
             offset,
             returned: returned.clone(),
-            sequential_bytes,
+            progress: self.progress,
         });
-        let window = ((sequential_bytes / AHEAD_DIVISOR) as usize)
-            .min(self.cache_share())
-            .min(AHEAD_BYTES_MAX);
-        let read_ahead = ReadAhead {
-            download_bytes_min: self
-                .download_bytes()
-                .max(window / 4)
-                .min(DOWNLOAD_BYTES_MAX) as u32,
-            window: window as u32,
-        };
-        let batches = self.lend(&returned);
+        let batches = self.lend(returned.clone());
         self.shared.with_cache(|cache| {
+            cache.repay(key, returned.clone());
             cache.release(key, returned.clone(), DELIVERED_LEASE);
-            cache.split_tail(key, returned.end);
-            read_ahead.start(cache, self.scan.segment, returned.end, next);
+            if cache.is_crowded() {
+                cache.split_tail(key, returned.end);
+            }
         });
+        self.read_ahead(returned.end, false);
         RemoteRecords {
             batches,
             next_offset: Some(offset),
+            is_transactional: selected.is_transactional,
         }
     }
 
     /// The held bytes that are returned. They count against the cache's limit until the reader drops them.
-    fn lend(&self, returned: &Range<u32>) -> Bytes {
-        let bytes = self.buffered.slice(..returned.len());
-        let mut cache = lock(&self.shared.cache);
-        let loans = cache.loans.clone();
-        let may_pin = bytes.len() >= self.pinned / 8 && self.pinned <= loans.available();
-        if let Some(shared) = cache.lend(self.key, returned.start, &bytes, may_pin) {
-            return shared;
-        }
-        drop(cache);
-        let (size, bytes) = if may_pin {
-            (self.pinned, bytes)
-        } else {
-            (bytes.len(), Bytes::copy_from_slice(&bytes))
-        };
-        let loan = loans.open(size);
-        loan.mark_uncached();
-        loan.attach(bytes)
-    }
-}
-
-/// Copies a small part of a large allocation, so that it does not keep the allocation alive after its eviction.
-fn unpinned(bytes: Bytes, pinned: usize) -> Bytes {
-    if bytes.len() < pinned / 8 {
-        Bytes::copy_from_slice(&bytes)
-    } else {
-        bytes
+    fn lend(&self, returned: Range<u32>) -> Slices {
+        let slices = self.buffered.parts(returned).map(|(extent, part)| {
+            let bytes = extent.slice(part);
+            let mut cache = lock(&self.shared.cache);
+            let (loan, loans) = (
+                cache.lend(self.key, extent, bytes.len()),
+                cache.loans.clone(),
+            );
+            drop(cache);
+            match loan {
+                Some(loan) => loan.attach(bytes),
+                None => loans.copy(&bytes),
+            }
+        });
+        slices.collect()
     }
 }
 
@@ -337,71 +315,12 @@ fn request(
     key: SegmentKey,
     layout: Arc<Layout>,
     range: Range<u32>,
-) -> Result<(u32, Lookup), RemoteError> {
+) -> Result<Lookup, RemoteError> {
     if let Some(extent) = cache.extent(key, range.start) {
         return Ok(extent);
     }
     let range = layout.aligned(cache.first_gap(key, range.clone()).unwrap_or(range));
-    Ok((range.start, cache.request(Job::Records(layout, range))?))
-}
-
-struct ReadAhead {
-    /// How far to read ahead.
-    window: u32,
-    download_bytes_min: u32,
-}
-
-impl ReadAhead {
-    fn start(
-        &self,
-        cache: &mut Cache,
-        segment: &SegmentMetadata,
-        position: u32,
-        next: Option<&SegmentMetadata>,
-    ) {
-        if self.window < self.download_bytes_min {
-            return;
-        }
-        let end = position + self.window;
-        self.fill(cache, segment, position..end);
-        // In a segment that overlaps this one, the reader continues at an unknown position.
-        if let Some(next) = next.filter(|next| next.start_offset > segment.end_offset)
-            && end > segment.size
-        {
-            self.fill(cache, next, 0..end - segment.size);
-        }
-    }
-
-    fn fill(&self, cache: &mut Cache, segment: &SegmentMetadata, range: Range<u32>) {
-        let key = segment_key(segment);
-        let layout = match cache.metadata((key, Part::Manifest)) {
-            Some(Lookup::Ready(layout)) => layout.into_layout(),
-            Some(Lookup::Loading(_)) => return,
-            None => {
-                cache.request_ahead(Job::Manifest(Box::new(segment.clone())));
-                return;
-            }
-        };
-        let (unit, mut start) = (layout.unit(), range.start);
-        let end = if range.end < segment.size {
-            range.end / unit * unit
-        } else {
-            segment.size
-        };
-        while let Some(gap) = cache.first_gap(key, start..end) {
-            let piece = gap.start..gap.end.min(gap.start + DOWNLOAD_BYTES_MAX as u32);
-            let piece = layout.aligned(piece);
-            // A short piece at the end of the window waits until it has grown.
-            let is_short = piece.end == end
-                && end < segment.size
-                && (piece.len() as u32) < self.download_bytes_min;
-            start = piece.end;
-            let job = Job::Records(layout.clone(), piece.clone());
-            if is_short || piece.start != gap.start || cache.request_ahead(job).is_none() {
-                return;
-            }
-        }
-    }
+    cache.request(Job::Records(layout, range))
 }
 
 pub(super) async fn find_timestamp(
@@ -427,8 +346,8 @@ pub(super) async fn find_timestamp(
     };
     let mut found = None;
     while found.is_none() && range.offset <= segment.end_offset {
-        let records = read(shared, segment, None, range).await?;
-        found = first_record(records.batches, timestamp, from)
+        let records = read(shared, segment, &|_| None, range).await?;
+        found = first_record(records.batches.to_bytes(), timestamp, from)
             .map_err(|reason| shared.reject(segment, ObjectKeys::log, reason))?;
         range.offset = records.next_offset.unwrap_or(Offset::MAX);
     }

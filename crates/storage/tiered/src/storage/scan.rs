@@ -1,16 +1,16 @@
-//! Walks the batches of a remote segment, and verifies each one before it is returned or skipped.
+//! Walks the batches of a remote segment, and returns or skips only those whose checksums are verified.
 //!
 //! A batch's checksum does not cover its base offset, so offsets are checked against the segment and the neighbouring
 //! batches. A gap is possible in a topic that was once compacted; it is accepted only if the next batch confirms it.
 
 use std::ops::Range;
 
-use bytes::Bytes;
-use milena_base::{Offset, Plant, planted};
+use milena_base::Offset;
 use milena_log::OFFSET_ENTRY_BYTES;
-use milena_records::{Batch, BatchHeader, LOG_OVERHEAD_BYTES};
+use milena_records::{BatchError, BatchHeader, HEADER_BYTES, LOG_OVERHEAD_BYTES, split_first};
 
 use super::RecordRange;
+use super::extent::Span;
 use crate::SegmentMetadata;
 use crate::objects::{Invalid, invalid};
 
@@ -35,6 +35,7 @@ pub(super) struct Selected {
     /// The bytes of the segment to return.
     pub bytes: Range<u32>,
     pub next_offset: Option<Offset>,
+    pub is_transactional: bool,
 }
 
 impl BatchLocation {
@@ -81,6 +82,8 @@ pub(super) struct Scan<'a> {
     pub segment: &'a SegmentMetadata,
     pub range: RecordRange,
     pub batch_bytes_max: usize,
+    /// Whether this thread may compute checksums. If not, a batch that is not verified yet is treated as invalid.
+    pub may_verify: bool,
 }
 
 enum Next {
@@ -89,17 +92,18 @@ enum Next {
 }
 
 impl Scan<'_> {
-    /// Selects batches from `bytes`, which start at `location`. The place moves past the batches that are skipped.
-    pub fn select(&self, location: &mut BatchLocation, bytes: &Bytes) -> Result<Step, Invalid> {
-        let (base, mut at) = (location.position, *location);
-        let mut next_offset = None;
+    /// Selects batches from `span`, which starts at `location`. The place moves past the batches that are skipped.
+    pub fn select(&self, location: &mut BatchLocation, span: &Span) -> Result<Step, Invalid> {
+        let mut at = *location;
+        let (mut next_offset, mut is_transactional) = (None, false);
         while at.position < self.segment.size {
-            let rest = bytes.slice((at.position - base) as usize..);
             let selected = (at.position - location.position) as usize;
-            if next_offset.is_some() && self.exceeds(selected, &rest) {
+            let size = span.batch_prefix(at.position).map(|(_, size)| size);
+            let exceeds = size.is_some_and(|size| selected + size > self.range.bytes_max as usize);
+            if next_offset.is_some() && exceeds {
                 break;
             }
-            let (header, size) = match self.next(&at, &rest) {
+            let (header, size) = match self.next(&at, size.unwrap_or(LOG_OVERHEAD_BYTES), span) {
                 Ok(Next::Batch(header, size)) => (header, size),
                 // The next read meets the problem first.
                 _ if next_offset.is_some() => break,
@@ -110,40 +114,38 @@ impl Scan<'_> {
             if header.last_offset() < self.range.offset {
                 *location = after;
             } else if header.base_offset() >= self.range.bound
-                || (!self.range.at_least_one && self.exceeds(selected, &rest))
+                || (!self.range.at_least_one && exceeds)
             {
                 break;
             } else {
                 next_offset = Some(after.expected);
+                is_transactional |= header.is_transactional();
             }
             at = after;
         }
         let bytes = location.position..at.position;
-        Ok(Step::Done(Selected { bytes, next_offset }))
+        Ok(Step::Done(Selected {
+            bytes,
+            next_offset,
+            is_transactional,
+        }))
     }
 
-    fn exceeds(&self, selected: usize, rest: &[u8]) -> bool {
-        prefix(rest).is_some_and(|(_, size)| selected + size > self.range.bytes_max as usize)
-    }
-
-    fn next(&self, at: &BatchLocation, bytes: &Bytes) -> Result<Next, Invalid> {
+    fn next(&self, at: &BatchLocation, size: usize, span: &Span) -> Result<Next, Invalid> {
         let (position, remaining) = (at.position, (self.segment.size - at.position) as usize);
         let invalid_batch =
             |reason: &str| invalid(format!("the batch at position {position} {reason}"));
-        let size = prefix(bytes).map_or(LOG_OVERHEAD_BYTES, |(_, size)| size);
         if size > remaining.min(self.batch_bytes_max) {
             return invalid_batch("has an impossible size");
         }
-        if bytes.len() < size {
+        let batch = position..position + size as u32;
+        if span.end() < batch.end {
             return Ok(Next::Need(size));
         }
-        let Ok(batch) = Batch::parse(bytes.slice(..size)) else {
-            return invalid_batch("is malformed");
+        let header = match self.verified_header(span, batch.clone()) {
+            Ok(header) => header,
+            Err(reason) => return invalid_batch(reason),
         };
-        if !planted(Plant::UncheckedRemoteRead) && batch.check_crc().is_err() {
-            return invalid_batch("has a wrong checksum");
-        }
-        let header = *batch.header();
         let (first, last) = (header.base_offset(), header.last_offset());
         let latest_epoch = self.segment.epochs.last().map(|entry| entry.epoch);
         if first < at.expected
@@ -154,7 +156,7 @@ impl Scan<'_> {
             return invalid_batch("has offsets or an epoch that do not fit the segment");
         }
         if first > at.expected && !at.is_hint() && size + LOG_OVERHEAD_BYTES <= remaining {
-            match prefix(&bytes[size..]) {
+            match span.batch_prefix(batch.end) {
                 None => return Ok(Next::Need(size + LOG_OVERHEAD_BYTES)),
                 Some((next, _)) if next <= last => return invalid_batch("overlaps the next one"),
                 Some(_) => {}
@@ -162,11 +164,21 @@ impl Scan<'_> {
         }
         Ok(Next::Batch(header, size as u32))
     }
-}
 
-/// The offset and the whole size with which a batch of any format starts.
-fn prefix(bytes: &[u8]) -> Option<(Offset, usize)> {
-    let (offset, rest) = bytes.split_first_chunk()?;
-    let size = u32::from_be_bytes(*rest.first_chunk()?) as usize + LOG_OVERHEAD_BYTES;
-    Some((Offset(i64::from_be_bytes(*offset)), size))
+    /// The error completes "the batch".
+    fn verified_header(&self, span: &Span, batch: Range<u32>) -> Result<BatchHeader, &'static str> {
+        if !span.is_verified(batch.clone()) {
+            match self.may_verify.then(|| span.verify(batch.clone())) {
+                Some(Ok(())) => {}
+                Some(Err(BatchError::Crc { .. })) => return Err("has a wrong checksum"),
+                Some(Err(_)) => return Err("is malformed"),
+                None => return Err("is not verified yet"),
+            }
+        }
+        // A wrong index can lead into the middle of verified bytes.
+        let mut buffer = [0; HEADER_BYTES];
+        let head = span.peek(batch.start, &mut buffer[..HEADER_BYTES.min(batch.len())]);
+        let header = split_first(head).ok().and(BatchHeader::parse(head));
+        header.ok_or("is malformed")
+    }
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use milena_base::{Instant, Offset, TopicIdPartition};
 
 use super::cache::SegmentKey;
+use super::read_ahead::Progress;
 
 /// A partition counts as being read for this long after a read.
 const ACTIVE_TIME: Duration = Duration::from_secs(10);
@@ -23,8 +24,7 @@ pub(super) struct Cursor {
     pub offset: Offset,
     /// The bytes of the segment that the read returned.
     pub returned: Range<u32>,
-    /// The bytes that this reader has read in sequence, also in earlier segments.
-    pub sequential_bytes: u64,
+    pub progress: Progress,
 }
 
 #[derive(Default)]

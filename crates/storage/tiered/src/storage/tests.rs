@@ -11,6 +11,8 @@ use milena_log::EpochEntry;
 use milena_records::{BatchBuilder, Compression, NewRecord, batches};
 
 mod guards;
+mod read_ahead;
+mod verification;
 
 use super::*;
 use crate::objects::{CustomField, KeyPairPem, KeyRing};
@@ -126,6 +128,11 @@ fn range_from(offset: i64, bytes_max: usize) -> RecordRange {
     }
 }
 
+fn segment_at(log: &[Sample], offset: Offset) -> Option<SegmentMetadata> {
+    let mut segments = log.iter().map(|sample| &sample.segment);
+    segments.find(|it| it.end_offset >= offset).cloned()
+}
+
 impl Fixture {
     fn new(settings: StorageSettings) -> Fixture {
         let runtime = SimRuntime::new(1, Now::default());
@@ -153,7 +160,7 @@ impl Fixture {
 
     fn read(&self, sample: &Sample, range: RecordRange) -> Result<RemoteRecords, RemoteError> {
         self.runtime
-            .run(self.storage.read(&sample.segment, None, range))
+            .run(self.storage.read(&sample.segment, &|_| None, range))
     }
 
     fn set_latency(&self, millis: u64) {
@@ -172,21 +179,18 @@ impl Fixture {
         until: usize,
     ) -> Result<usize, RemoteError> {
         let mut consumed = 0;
-        for (
-            at,
-            Sample {
-                segment, records, ..
-            },
-        ) in samples.iter().enumerate()
+        let lookup = |offset| segment_at(samples, offset);
+        for Sample {
+            segment, records, ..
+        } in samples
         {
-            let next = samples.get(at + 1).map(|next| &next.segment);
             let (mut range, mut position) = (range_from(segment.start_offset.0, bytes_max), 0);
             while position < records.len() && consumed + position < until {
-                let read = match self.storage.read_cached(segment, next, range) {
+                let read = match self.storage.read_cached(segment, &lookup, range) {
                     Some(read) => read,
-                    None => self.storage.read(segment, next, range).await?,
+                    None => self.storage.read(segment, &lookup, range).await?,
                 };
-                assert!(read.batches == records[position..position + read.batches.len()]);
+                assert!(read.batches.to_bytes() == records[position..][..read.batches.len()]);
                 assert!(self.storage.cache_usage().bytes <= self.storage.0.settings.cache_bytes);
                 position += read.batches.len();
                 range.offset = read.next_offset.unwrap();
@@ -282,7 +286,11 @@ fn assert_every_offset_is_found(fixture: &Fixture, sample: &Sample) {
     for offset in (100..140).rev() {
         let batch = &all[(offset as usize - 100) / 2];
         assert_eq!(
-            fixture.read(sample, range_from(offset, 1)).unwrap().batches,
+            fixture
+                .read(sample, range_from(offset, 1))
+                .unwrap()
+                .batches
+                .to_bytes(),
             batch.bytes()
         );
         let found = fixture.storage.find_timestamp(
@@ -317,25 +325,13 @@ fn objects_of_the_real_plugin_are_read() {
         let segment = &fixture.runtime.run(listing).unwrap().segments[0];
         let read = fixture
             .runtime
-            .run(fixture.storage.read(segment, None, range_from(0, MIB)))
+            .run(fixture.storage.read(segment, &|_| None, range_from(0, MIB)))
             .unwrap();
-        assert_eq!(batches(read.batches).count(), 10);
+        assert_eq!(batches(read.batches.to_bytes()).count(), 10);
         let snapshot = fixture
             .runtime
             .run(fixture.storage.index(segment, IndexKind::ProducerSnapshot));
         assert_eq!(snapshot.unwrap().unwrap(), &b"snapshot"[..]);
-    }
-}
-
-#[test]
-fn a_reader_that_stops_anywhere_downloads_at_most_a_tenth_more() {
-    let log: Vec<_> = (0..4)
-        .map(|at| sample(0, at * 1000, 500, 16 * KIB))
-        .collect();
-    for until in [2 * MIB, 13 * MIB, 23 * MIB, usize::MAX] {
-        let fixture = Fixture::new(settings(0, MIB));
-        let ratio = fixture.amplification(&[&log], 1, until);
-        assert!((1.0..=1.1).contains(&ratio), "{until}: {ratio}");
     }
 }
 
@@ -354,7 +350,7 @@ fn a_long_read_is_served_from_the_cache_across_segments() {
     assert!(
         fixture
             .storage
-            .read_cached(&log[4].segment, None, range_from(4000, MIB))
+            .read_cached(&log[4].segment, &|_| None, range_from(4000, MIB))
             .is_some()
     );
 }
@@ -455,7 +451,14 @@ fn batches_and_chunks_larger_than_the_cache_are_read() {
         let sample = sample(0, 0, 3, 600 * KIB);
         fixture.upload(&sample).unwrap();
         let batch = sample.records.slice(sample.records.len() / 3 * 2..);
-        assert!(fixture.read(&sample, range_from(4, KIB)).unwrap().batches == batch);
+        assert!(
+            fixture
+                .read(&sample, range_from(4, KIB))
+                .unwrap()
+                .batches
+                .to_bytes()
+                == batch
+        );
     }
 }
 
@@ -468,7 +471,7 @@ fn a_slow_download_completes_after_its_reader_has_left() {
     let attempts = (0..10).take_while(|_| {
         let read = fixture
             .storage
-            .read(&sample.segment, None, range_from(10, MIB))
+            .read(&sample.segment, &|_| None, range_from(10, MIB))
             .now_or_never();
         fixture.runtime.advance_by(Duration::from_millis(500));
         read.is_none()
@@ -493,7 +496,7 @@ fn a_damaged_object_gives_an_error_or_the_right_records_and_is_not_cached() {
                 fixture.reopen(fresh.clone());
                 let seek = fixture.read(&sample, range_from(10, MIB));
                 assert!(
-                    seek.is_err() || seek.unwrap().batches == sample.records[last..],
+                    seek.is_err() || seek.unwrap().batches.to_bytes() == sample.records[last..],
                     "{key} {at}"
                 );
                 // This compares every byte that it receives.
@@ -526,7 +529,10 @@ fn a_wrong_offset_index_is_only_a_hint() {
     fixture.upload(&sample).unwrap();
     for offset in [2, 6] {
         let read = fixture.read(&sample, range_from(offset, MIB)).unwrap();
-        assert_eq!(read.batches, sample.records[offset as usize / 2 * batch..]);
+        assert_eq!(
+            read.batches.to_bytes(),
+            sample.records[offset as usize / 2 * batch..]
+        );
     }
 }
 
@@ -636,7 +642,11 @@ fn custom_metadata_is_limited_and_locates_a_segment_after_the_prefix_has_changed
     sample.segment.custom_metadata = fixture.upload(&sample).unwrap();
     fixture.reopen(settings_with("new/", 128));
     assert_eq!(
-        fixture.read(&sample, range_from(0, MIB)).unwrap().batches,
+        fixture
+            .read(&sample, range_from(0, MIB))
+            .unwrap()
+            .batches
+            .to_bytes(),
         sample.records
     );
     fixture

@@ -73,12 +73,13 @@ fn unsent_responses_share_one_range_and_cannot_take_the_whole_cache() {
         .for_each(|it| drop(fixture.upload(it).unwrap()));
     let read = |sample| fixture.read(sample, range_from(0, MIB)).unwrap().batches;
     let same: Vec<_> = (0..30).map(|_| read(&samples[0])).collect();
-    assert!(same.iter().all(|it| it.as_ptr() == same[0].as_ptr()));
+    let address = |slices: &Slices| slices.to_bytes().as_ptr();
+    assert!(same.iter().all(|it| address(it) == address(&same[0])));
     assert!(!fixture.storage.is_short_of_memory());
     let others: Vec<_> = samples[1..].iter().map(read).collect();
     assert!(fixture.storage.is_short_of_memory());
     assert!(others.iter().all(|it| !it.is_empty()));
-    assert!(others.iter().map(Bytes::len).sum::<usize>() < 8 * MIB);
+    assert!(others.iter().map(Slices::len).sum::<usize>() < 8 * MIB);
     drop((same, others));
     assert!(!fixture.storage.is_short_of_memory());
 }
