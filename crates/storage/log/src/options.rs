@@ -43,6 +43,8 @@ pub struct LogOptions {
     pub file_delete_delay: Duration,
     /// `producer.id.expiration.ms`.
     pub producer_id_expiration_ms: i64,
+    /// Whether only a mirror writes the log. Its end offset must then be the end of a batch, which followers can reach.
+    pub is_mirror: bool,
     /// Set if `remote.storage.enable` applies to the log.
     pub tiering: Option<Tiering>,
     /// Whether the broker has remote storage, so that the log can be tiered the next time it is opened.
@@ -95,6 +97,7 @@ impl Default for LogOptions {
             delete_retention_ms: 24 * 3_600_000,
             file_delete_delay: Duration::from_secs(60),
             producer_id_expiration_ms: 24 * 3_600_000,
+            is_mirror: false,
             tiering: None,
             may_be_tiered: false,
             retention_permit: None,

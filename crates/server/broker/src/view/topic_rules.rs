@@ -57,6 +57,7 @@ pub(crate) fn log_options(
         delete_retention_ms: settings.delete_retention_ms,
         file_delete_delay: Duration::from_millis(settings.file_delete_delay_ms.max(0) as u64),
         producer_id_expiration_ms,
+        is_mirror: settings.mirror.state.is_read_only(),
         tiering: settings.remote_storage_enable.then(|| tiering(settings)),
         may_be_tiered: false,
         retention_permit: None,

@@ -197,9 +197,16 @@ impl Log {
                 .max()
                 .unwrap_or_default(),
         };
-        let rolled = self.roll_for(&combined, now)?;
-        self.write(&parts, &appended, &producers)?;
-        Ok(rolled)
+        let end = self.log_end();
+        let written = self.roll_for(&combined, now).and_then(|rolled| {
+            self.write(&parts, &appended, &producers)?;
+            Ok(rolled)
+        });
+        if written.is_err() && self.log_end() > end {
+            // The new segment has moved the log end offset over a gap, and no other replica could fetch up to there.
+            self.truncate_to(end, now)?;
+        }
+        Ok(written?)
     }
 
     fn check_size(&self, size: u32) -> Result<(), AppendError> {

@@ -245,7 +245,24 @@ impl LogLoader<'_> {
             }
             index += 1;
         }
+        if self.options.is_mirror && !self.hints.clean && self.ends_in_gap()? {
+            reached("recovery removes an empty segment after a gap");
+            self.drop_segments_from(self.segments.len() - 1)?;
+        }
         Ok(())
+    }
+
+    /// Whether the last segment is empty and begins after a gap, because a crash took its first batch. If such a
+    /// replica led, no follower could fetch up to its log end offset. A mirror, which appends at the high watermark,
+    /// would then never continue.
+    fn ends_in_gap(&self) -> io::Result<bool> {
+        match &self.segments[..] {
+            [.., previous, last] if last.size() == 0 => {
+                let end = previous.read_next_offset(previous.size())?;
+                Ok(end.is_some_and(|end| (self.hints.log_start..last.base()).contains(&end)))
+            }
+            _ => Ok(false),
+        }
     }
 
     /// The log start offset. A tiered log may begin before its first segment. After a crash, it does not begin before its

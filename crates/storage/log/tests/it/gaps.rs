@@ -1,7 +1,11 @@
 //! Gaps between segments after a crash: they come from compaction, or records were lost.
 
-use milena_base::Offset;
-use milena_log::{Cleanup, Log, LogOptions};
+use std::io::ErrorKind;
+use std::path::Path;
+
+use milena_base::{Epoch, Offset};
+use milena_disk::{Op, OpenMode, SimDisk};
+use milena_log::{AppendError, Cleanup, Log, LogOptions};
 use milena_records::{BatchBuilder, Compression, NewRecord, ValidBatch, check_replicated};
 
 use crate::cleaning::{clean, cleaner, compacted};
@@ -120,5 +124,83 @@ fn recovery_removes_the_segments_after_a_lost_batch() {
         let (log, opened) = fixture.open_after_crash(Offset(0), Offset(0));
         assert_eq!(opened.dropped_segments, 2, "{cleanup:?}");
         assert_eq!(log.reader().segment_count(), 2);
+    }
+}
+
+/// The offsets of a batch that begins a segment after a gap: because the active one is full, or cannot span the gap.
+const OFFSETS_AFTER_GAP: [i64; 2] = [10, 1 << 40];
+
+/// A log whose only segment is full, and ends at offset 1.
+fn full_segment(disk: &SimDisk, is_mirror: bool) -> (LogFixture, Log) {
+    let options = LogOptions {
+        segment_bytes: 300,
+        is_mirror,
+        ..small_options()
+    };
+    let fixture = LogFixture::simulated(disk, options);
+    let synced = fixture.disk.sync_dir(Path::new("/"));
+    synced.expect("the log directory is durable");
+    let mut log = fixture.open_new();
+    append_at(&mut log, 0).expect("the disk works");
+    log.flush(at(1_000).mono).expect("the disk works");
+    (fixture, log)
+}
+
+fn append_at(log: &mut Log, offset: i64) -> Result<(), AppendError> {
+    let mut batch = keyed(1);
+    batch.stamp(Offset(offset), Epoch(0), None);
+    log.append_as_follower(&[batch], at(1_000)).map(drop)
+}
+
+#[test]
+fn a_failed_append_after_a_gap_does_not_move_the_log_end_offset() {
+    for offset in OFFSETS_AFTER_GAP {
+        let disk = SimDisk::new(1);
+        let (_fixture, mut log) = full_segment(&disk, true);
+        disk.fail(Op::Write, ".log", ErrorKind::StorageFull, 1);
+        append_at(&mut log, offset).expect_err("the disk is full");
+        assert_eq!(log.log_end(), Offset(1));
+        append_at(&mut log, offset).expect("the disk has space again");
+        assert_eq!(read(&log.reader(), 1, 1_000, log.log_end()), [offset]);
+    }
+}
+
+#[test]
+fn a_mirror_ends_with_a_batch_after_a_power_cut_at_any_call() {
+    for offset in OFFSETS_AFTER_GAP {
+        let is_complete = |call| {
+            let disk = SimDisk::new(call);
+            let (fixture, mut log) = full_segment(&disk, true);
+            disk.crash_at(call);
+            let is_appended = append_at(&mut log, offset).is_ok();
+            drop(log);
+            disk.disarm();
+            disk.power_cut();
+            let (mut log, _) = fixture.open_after_crash(Offset(1), Offset(0));
+            if log.log_end() != Offset(offset + 1) {
+                assert_eq!(log.log_end(), Offset(1), "call {call}");
+                append_at(&mut log, offset).expect("the disk works");
+            }
+            assert_eq!(read(&log.reader(), 1, 1_000, log.log_end()), [offset]);
+            is_appended
+        };
+        assert!((1..100).any(is_complete));
+    }
+}
+
+#[test]
+fn only_a_mirror_loses_an_empty_segment_after_a_gap() {
+    // In any other log, producers may have had the offsets of the gap, which must not be assigned again.
+    for (is_mirror, end) in [(true, 1), (false, 10)] {
+        let disk = SimDisk::new(1);
+        let (fixture, mut log) = full_segment(&disk, is_mirror);
+        append_at(&mut log, 10).expect("the disk works");
+        drop(log);
+        let path = fixture.dir().join("00000000000000000010.log");
+        let file = fixture.disk.open(&path, OpenMode::Create);
+        file.and_then(|file| file.set_len(0))
+            .expect("it is emptied");
+        let (log, _) = fixture.open_after_crash(Offset(10), Offset(0));
+        assert_eq!(log.log_end(), Offset(end));
     }
 }
