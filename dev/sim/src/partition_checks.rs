@@ -17,11 +17,12 @@ use milena_records::{Batch, Limits, batches};
 use milena_replica::Offsets;
 
 use self::replica::{
-    check_log_start, check_monotonic, check_offset_order, check_single_copy, check_survives_restart,
+    check_copy_ends_with_batch, check_log_start, check_monotonic, check_offset_order,
+    check_single_copy, check_survives_restart,
 };
 use crate::bucket::Bucket;
 use crate::node::{Corruption, Node};
-use crate::plan::{KEYED_TOPIC, UNCLEAN_TOPIC};
+use crate::plan::{COPY_PREFIX, KEYED_TOPIC, UNCLEAN_TOPIC};
 use crate::producers;
 use crate::table::{RetainedRecords, Table, retained_records};
 use crate::tier_checks::TierChecks;
@@ -279,6 +280,9 @@ impl PartitionChecks {
         let (role, offsets) = (partition.role(), partition.offsets());
         let replica_name = || format!("{} on n{}", partition.name, node.id());
         check_offset_order(&offsets, replica_name)?;
+        if partition.name.topic.starts_with(COPY_PREFIX) && !role.offline {
+            check_copy_ends_with_batch(hosted, replica_name)?;
+        }
         let last = self.replicas.get(&(node.index, id)).copied();
         let before = last.filter(|replica| replica.incarnation == node.incarnation);
         let is_outrun = self.record_local_start(id, hosted) > offsets.log_end && !is_leader;

@@ -6,7 +6,7 @@ use milena_testkit::history::{self, Op, Rules};
 use crate::clients::admin::topics;
 use crate::node::Corruption;
 use crate::partition_checks::{Check, violation};
-use crate::plan::{MILLI, SECOND, Time};
+use crate::plan::{MILLI, Promotion, SECOND, Time};
 use crate::transaction_checks;
 use crate::world::{Event, Phase, World};
 
@@ -17,6 +17,8 @@ const STARTS_WITHIN: Time = 60 * SECOND;
 const CONVERGES_WITHIN: Time = 90 * SECOND;
 /// With this latency, a transaction takes seconds, so the clients need about as long again to finish their work.
 const SLOW_NETWORK: Time = 20 * MILLI;
+/// Even then, a transaction and all that follows the last one take no longer than this.
+const SLOW_TRANSACTION_MAX: Time = 30 * SECOND;
 
 impl World {
     pub fn periodic_check(&mut self) {
@@ -86,6 +88,11 @@ impl World {
             for (index, fault) in self.plan.faults.clone().iter().enumerate() {
                 self.schedule_at(self.now + fault.at, Event::Fault(index));
             }
+            if let Some(Promotion::Planned(after)) =
+                self.plan.shape.mirroring.and_then(|it| it.promotion)
+            {
+                self.schedule_at(self.now + after, Event::StopWriters);
+            }
             for index in 0..self.clients.len() {
                 self.schedule_client(index);
             }
@@ -97,6 +104,13 @@ impl World {
         }
     }
 
+    pub fn stop_writers(&mut self) {
+        self.note("---", "the writers stop");
+        for client in &mut self.clients {
+            client.actor.stop_writing();
+        }
+    }
+
     fn check_converged(&mut self, until: Time) {
         match self.unconverged() {
             None => {
@@ -105,11 +119,23 @@ impl World {
                 self.check(checked);
                 self.phase = Phase::Done;
             }
-            Some(description) if self.now > until => {
+            Some(description) if self.now > until && !self.has_long_workload() => {
                 self.check(violation("it-converges", description))
             }
             Some(_) => {}
         }
+    }
+
+    /// Whether transactions still follow one another in a plan that has several times as many as usual. On a slow
+    /// network, their number can outlast the deadline. A transaction that hangs does not extend it.
+    fn has_long_workload(&self) -> bool {
+        let shape = &self.plan.shape;
+        let clients = self.clients.iter();
+        let transactors = clients.filter(|client| client.name.starts_with("transactor"));
+        let mut latest = transactors.filter_map(|client| client.actor.history().last());
+        shape.has_fast_transactions
+            && shape.delay >= SLOW_NETWORK
+            && latest.any(|op| self.now < op.started_at + SLOW_TRANSACTION_MAX)
     }
 
     /// Describes a convergence condition that is not met yet.

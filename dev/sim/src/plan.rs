@@ -17,7 +17,7 @@ use milena_base::{Plant, Prng};
 use milena_tiered::SegmentState;
 
 pub use backups::Mistake;
-pub use mirrors::{COPY_PREFIX, Mirroring};
+pub use mirrors::{COPY_PREFIX, Mirroring, Promotion};
 pub use scaling::Scale;
 pub use tiered::{DELETION_REQUESTS, StoreFault, Tiered, UPLOAD_REQUESTS};
 

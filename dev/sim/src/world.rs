@@ -95,6 +95,8 @@ pub enum Event {
         node: usize,
         incarnation: u32,
     },
+    /// The operator stops the producers for a planned promotion.
+    StopWriters,
     /// A check of the run's progress.
     Check,
 }
@@ -435,6 +437,7 @@ impl World {
                 self.lose_power(node, SECOND)
             }
             Event::Fail { .. } => {}
+            Event::StopWriters => self.stop_writers(),
             Event::Check => self.periodic_check(),
         }
     }

@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::catalog::{self, Action, Catalog};
 use crate::marks::{self, Position};
-use crate::replicator::{Mode, Progress, State};
+use crate::replicator::{Mode, Progress, SourceActivity, State, find_activity};
 use crate::schemas::SchemaCopier;
 use crate::session::{SETUP_PAUSE, Session, Shared};
 use crate::topics::Timing;
@@ -136,35 +136,22 @@ impl Session<'_> {
         }
         let end_offsets = source_offsets(&mut self.source, names, false).await?;
         let stable_offsets = source_offsets(&mut self.source, names, true).await?;
-        for (key, end) in &end_offsets {
-            let ((topic, index), stable) = (key, stable_offsets.get(key).unwrap_or(end));
-            if stable > end || earlier.is_some_and(|earlier| earlier.get(key) != Some(end)) {
-                return Err(growing(topic, *index));
-            }
-            if stable < end {
-                return Err(refused(format!(
+        match find_activity(&end_offsets, &stable_offsets, earlier) {
+            None => Ok(end_offsets),
+            Some(((topic, index), SourceActivity::Growing)) => Err(growing(topic, *index)),
+            Some(((topic, index), SourceActivity::OpenTransaction(stable))) => {
+                Err(refused(format!(
                     "a transaction that began at offset {stable} of {topic}-{index} is open in the source. Wait until \
                      it ends, or abort it with kafka-transactions.sh"
-                )));
+                )))
             }
         }
-        Ok(end_offsets)
     }
 
     /// Waits until the target's high watermarks have reached these offsets.
     async fn copy_to(&self, end_offsets: &Offsets) -> Result<(), Error> {
-        let end = |partition: &Progress| {
-            end_offsets
-                .get(&(partition.topic.clone(), partition.partition))
-                .copied()
-        };
-        let is_complete = |partition: &Progress| {
-            end(partition).is_none()
-                || partition.state == State::Copying && partition.copied >= end(partition)
-        };
-        let has_grown = |partition: &Progress| {
-            end(partition).is_some() && partition.source_end > end(partition)
-        };
+        let is_complete = |partition: &Progress| partition.is_copied_to(end_offsets);
+        let has_grown = |partition: &Progress| partition.has_grown_beyond(end_offsets);
         let is_stopped = |partition: &Progress| {
             matches!(partition.state, State::Stopped(_)) || has_grown(partition)
         };

@@ -14,6 +14,7 @@ mod compare;
 mod fetched;
 mod partition;
 mod progress;
+mod promotion;
 mod schedule;
 #[cfg(test)]
 mod tests;
@@ -33,6 +34,7 @@ pub use calls::{Call, Request, Response, Route, mirror_request};
 pub use compare::Totals;
 use partition::Partition;
 pub use progress::{Progress, State, StopReason};
+pub use promotion::{PartitionOffsets, SourceActivity, find_activity};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Side {

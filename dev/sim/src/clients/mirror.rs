@@ -25,6 +25,8 @@ const DOWNTIME_MAX: Time = SECOND;
 const RECORD_CONNECTIONS: usize = 2;
 /// The replicator's connections to one broker of one side, and one for metadata.
 const CONNECTIONS: usize = RECORD_CONNECTIONS + 3;
+/// The lower connections are the operator's, who runs a mirror for a planned promotion.
+const FIRST_CONNECTION: usize = 2;
 const SIDES: [Side; 2] = [Side::Source, Side::Target];
 
 /// The value of `mirror.source` for the copy of a topic.
@@ -56,7 +58,7 @@ pub struct Mirror {
     /// When each side's last Metadata request ended. It is `None` while one is in flight.
     metadata_at: [Option<Time>; 2],
     crashes_at: Option<Time>,
-    crashes: u64,
+    restarts: u64,
     wake: Time,
 }
 
@@ -70,23 +72,34 @@ impl Mirror {
             next_tag: 0,
             metadata_at: [Some(0); 2],
             crashes_at: None,
-            crashes: 0,
+            restarts: 0,
             wake: 0,
         }
     }
 
     fn crash(&mut self, cx: &mut Cx<'_>) {
         cx.note("crashes".into());
+        self.crashes_at = None;
+        self.restart(cx);
+    }
+
+    /// Ends the process, and starts another one a little later.
+    pub fn restart(&mut self, cx: &mut Cx<'_>) {
         self.replicator = replicator(&self.mirroring);
         self.awaited.clear();
-        (self.metadata_at, self.crashes_at) = ([Some(0); 2], None);
-        self.crashes += 1;
+        self.metadata_at = [Some(0); 2];
+        self.restarts += 1;
         self.wake = cx.now + cx.prng.below(DOWNTIME_MAX);
     }
 
     /// Consecutive incarnations use different connections.
     fn connection(&self, side: Side, index: usize) -> usize {
-        ((self.crashes % 2) as usize * SIDES.len() + side as usize) * CONNECTIONS + index
+        let group = (self.restarts % 2) as usize * SIDES.len() + side as usize;
+        FIRST_CONNECTION + group * CONNECTIONS + index
+    }
+
+    pub fn progress(&self) -> impl Iterator<Item = &Progress> {
+        self.replicator.progress()
     }
 
     fn await_response(&mut self, awaited: Awaited) -> u64 {
@@ -269,6 +282,6 @@ impl Actor for Mirror {
     }
 
     fn completed(&self) -> u64 {
-        self.crashes
+        self.restarts
     }
 }

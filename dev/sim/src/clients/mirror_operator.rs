@@ -10,14 +10,16 @@ use milena_protocol::IncrementalAlterConfigsRequest;
 use milena_records::{BatchBuilder, Compression, NewRecord};
 
 use super::mirror::source_of;
+use super::planned_promotion::PlannedPromotion;
 use super::producer::{PRODUCE_VERSION, request};
 use super::{Actor, Cx, METADATA_TAG, RETRY_BACKOFF, View, admin_requests};
 use crate::node::WALL_AT_ZERO;
 use crate::partition_checks::{Check, FIRST_OWN_VALUE, PartitionChecks};
-use crate::plan::{COPY_PREFIX, MILLI, Mirroring, Time};
+use crate::plan::{COPY_PREFIX, MILLI, Mirroring, Promotion, Time};
 
-const CONFIG_TAG: u64 = 0;
-const WRITE_TAG: u64 = 1;
+/// The tags of a planned promotion are smaller.
+const CONFIG_TAG: u64 = METADATA_TAG - 1;
+const WRITE_TAG: u64 = METADATA_TAG - 2;
 /// A copy gets no more writes once it has accepted this many.
 const OWN_RECORDS_MAX: i64 = 5;
 
@@ -30,6 +32,9 @@ pub struct MirrorOperator {
     is_configuring: bool,
     writes_in_flight: usize,
     started_at: Option<Time>,
+    planned: Option<PlannedPromotion>,
+    /// Whether the time of the promotion has come, and the topics have been marked and started.
+    is_promotion_due: bool,
     may_be_promoted: bool,
     written: u64,
     wake: Time,
@@ -37,10 +42,13 @@ pub struct MirrorOperator {
 
 impl MirrorOperator {
     pub fn new(brokers: Vec<usize>, topics: &[String], mirroring: Mirroring) -> MirrorOperator {
-        let promotion = mirroring.promotes_after.map(|_| MIRROR_PROMOTED);
+        let promotion = mirroring.promotion.map(|_| MIRROR_PROMOTED);
+        let is_planned = matches!(mirroring.promotion, Some(Promotion::Planned(_)));
         let keys = [MIRROR_SOURCE, MIRROR_STARTED].into_iter().chain(promotion);
         let steps = keys.flat_map(|key| topics.iter().map(move |topic| (key, topic.clone())));
         MirrorOperator {
+            planned: is_planned.then(|| PlannedPromotion::new(brokers.clone(), topics, mirroring)),
+            is_promotion_due: false,
             brokers,
             mirroring,
             view: View::default(),
@@ -59,10 +67,18 @@ impl MirrorOperator {
         let Some((key, topic)) = self.steps.front().filter(|_| !self.is_configuring) else {
             return;
         };
+        if let Some(Promotion::Forced(after) | Promotion::Planned(after)) = self.mirroring.promotion
+        {
+            self.is_promotion_due = *key == MIRROR_PROMOTED && elapsed >= after;
+        }
+        let is_refused = self
+            .planned
+            .as_ref()
+            .is_some_and(|it| it.required_offsets.is_none());
         let value = match (*key, self.view.ids.get(topic)) {
             (MIRROR_SOURCE, Some(id)) => source_of(&self.mirroring, topic, *id).to_string(),
             (MIRROR_SOURCE, None) => return,
-            (MIRROR_PROMOTED, _) if Some(elapsed) < self.mirroring.promotes_after => return,
+            (MIRROR_PROMOTED, _) if !self.is_promotion_due || is_refused => return,
             _ => "true".into(),
         };
         self.may_be_promoted |= *key == MIRROR_PROMOTED;
@@ -103,39 +119,74 @@ impl MirrorOperator {
             }
         }
     }
+
+    /// Whether the process of a planned promotion runs, if the plan has one.
+    fn is_promoting(&self) -> bool {
+        self.is_promotion_due && !self.steps.is_empty()
+    }
+
+    fn check(&self, checks: &PartitionChecks) -> Check {
+        checks.check_copies(self.may_be_promoted)?;
+        let required = self
+            .planned
+            .as_ref()
+            .and_then(|it| it.required_offsets.as_ref());
+        required.map_or(Ok(()), |required| checks.check_planned_promotion(required))
+    }
+
+    fn on_configured(&mut self, response: Option<RawResponse>, cx: &mut Cx<'_>) {
+        self.is_configuring = false;
+        let decoded = response.map(RawResponse::decode::<IncrementalAlterConfigsRequest>);
+        if let Some(Ok(decoded)) = decoded
+            && decoded.responses.iter().any(|it| it.error_code == 0)
+            && let Some((key, topic)) = self.steps.pop_front()
+        {
+            cx.note(format!("has set {key} of {COPY_PREFIX}{topic}"));
+        }
+    }
 }
 
 impl Actor for MirrorOperator {
     fn tick(&mut self, cx: &mut Cx<'_>) -> Check {
+        if self.is_promoting()
+            && let Some(planned) = self.planned.as_mut().filter(|it| it.wakes_at() <= cx.now)
+        {
+            planned.tick(&self.view, cx)?;
+        }
+        if cx.now < self.wake {
+            return Ok(());
+        }
         self.wake = cx.now + RETRY_BACKOFF;
         self.view.refresh(&self.brokers, cx);
         self.configure(cx);
         if self.writes_in_flight == 0 {
             self.write(cx);
         }
-        cx.partition_checks.check_copies(self.may_be_promoted)
+        self.check(cx.partition_checks)
     }
 
     fn on_response(&mut self, tag: u64, response: Option<RawResponse>, cx: &mut Cx<'_>) -> Check {
         match tag {
             METADATA_TAG => self.view.update(response, cx.now),
             WRITE_TAG => self.writes_in_flight -= 1,
+            CONFIG_TAG => self.on_configured(response, cx),
             _ => {
-                self.is_configuring = false;
-                let decoded = response.map(RawResponse::decode::<IncrementalAlterConfigsRequest>);
-                if let Some(Ok(decoded)) = decoded
-                    && decoded.responses.iter().any(|it| it.error_code == 0)
-                    && let Some((key, topic)) = self.steps.pop_front()
-                {
-                    cx.note(format!("has set {key} of {COPY_PREFIX}{topic}"));
-                }
+                let planned = self.planned.as_mut().expect("it has sent the request");
+                planned.on_response(tag, response, cx)?;
             }
         }
         Ok(())
     }
 
     fn wakes_at(&self) -> Time {
-        self.wake
+        let planned = self.planned.as_ref().filter(|_| self.is_promoting());
+        planned.map_or(self.wake, |planned| planned.wakes_at().min(self.wake))
+    }
+
+    fn heal(&mut self) {
+        if let Some(planned) = &mut self.planned {
+            planned.heal();
+        }
     }
 
     fn unfinished(&self, checks: &PartitionChecks) -> Option<String> {
@@ -143,7 +194,7 @@ impl Actor for MirrorOperator {
             return Some(format!("{key} of {COPY_PREFIX}{topic} is not set"));
         }
         // The run must not end between the last records and the tick that checks them.
-        if let Err(violation) = checks.check_copies(self.may_be_promoted) {
+        if let Err(violation) = self.check(checks) {
             return Some(violation.details);
         }
         checks.copies().find_map(|(copy, source)| {

@@ -14,6 +14,7 @@ pub mod ledger;
 pub mod member;
 pub mod mirror;
 pub mod mirror_operator;
+mod planned_promotion;
 pub mod producer;
 mod reader;
 mod requests;
@@ -108,6 +109,9 @@ pub trait Actor {
 
     /// Queues an admin operation for a fault.
     fn enqueue_admin_op(&mut self, _: admin::AdminOp) {}
+
+    /// A writer completes the work that it has begun, and begins no more.
+    fn stop_writing(&mut self) {}
 
     /// Called when the faults end.
     fn heal(&mut self) {}

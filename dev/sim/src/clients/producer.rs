@@ -432,6 +432,10 @@ impl Actor for Producer {
         (remaining > 0).then(|| format!("{remaining} batches are not acknowledged"))
     }
 
+    fn stop_writing(&mut self) {
+        self.remaining = 0;
+    }
+
     fn completed(&self) -> u64 {
         self.acked
     }

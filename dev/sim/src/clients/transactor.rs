@@ -450,6 +450,10 @@ impl Actor for Transactor {
             .then(|| format!("{} transactions are left, {:?}", self.remaining, self.steps))
     }
 
+    fn stop_writing(&mut self) {
+        self.remaining = 0;
+    }
+
     fn completed(&self) -> u64 {
         self.done
     }

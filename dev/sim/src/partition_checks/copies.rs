@@ -58,6 +58,11 @@ impl CommittedPartition {
         let first = values.find(|(_, value)| **value >= FIRST_OWN_VALUE);
         first.map(|(offset, _)| *offset)
     }
+
+    /// The offset up to which mirrors have written a copy.
+    fn copied_end(&self) -> i64 {
+        self.first_own_offset().unwrap_or(self.exposed)
+    }
 }
 
 impl PartitionChecks {
@@ -86,10 +91,23 @@ impl PartitionChecks {
             promotion_separates_writers(copy, may_be_promoted)
         })
     }
+
+    /// Invariant 65. `required` has the sources' end offsets. Invariant 62 bounds the first own offset from above, so
+    /// it is exactly the end offset of a source that has not grown since.
+    pub fn check_planned_promotion(&self, required: &BTreeMap<String, i64>) -> Check {
+        for (copy, source) in self.copies() {
+            let (end, expected) = (copy.copied_end(), required[&source.name]);
+            if end < expected {
+                let details = format!("{} is promoted at {end}, not at {expected}", copy.name);
+                return violation("planned-promotion-is-complete", details);
+            }
+        }
+        Ok(())
+    }
 }
 
 fn copy_is_a_prefix(copy: &CommittedPartition, source: &CommittedPartition) -> Check {
-    let end = copy.first_own_offset().unwrap_or(copy.exposed);
+    let end = copy.copied_end();
     let stable = source.visible.first_undecided().unwrap_or(source.exposed);
     if end > stable {
         let details = format!(

@@ -80,6 +80,21 @@ pub(super) fn check_offset_order(offsets: &Offsets, replica_name: impl Fn() -> S
     }
 }
 
+/// [66]: followers can fetch only up to the end of a batch, and a mirror appends only once they have.
+pub(super) fn check_copy_ends_with_batch(
+    hosted: &Hosted,
+    replica_name: impl Fn() -> String,
+) -> Check {
+    let reader = hosted.partition.reader();
+    let end = reader.log_end();
+    let last = reader.read(end - 1, 1, end, true);
+    if last.is_ok_and(|slice| slice.is_empty()) {
+        let details = format!("{}: no batch ends at {end}", replica_name());
+        return violation("copy-ends-with-a-batch", details);
+    }
+    Ok(())
+}
+
 /// A replica in an unusable directory must not be recreated in another one.
 pub(super) fn check_single_copy(node: &Node, id: TopicIdPartition, hosted: &Hosted) -> Check {
     let name = &hosted.partition.name;

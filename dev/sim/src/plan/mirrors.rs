@@ -9,6 +9,8 @@ use super::{Cut, Fault, Kind, MILLI, Peers, Plan, SECOND, Target, Time, random_f
 pub const COPY_PREFIX: &str = "copy-";
 /// The leaders change and the copies are promoted within this time, while the source still grows.
 const BUSY_WINDOW: Time = 12 * SECOND;
+/// More leaders change within this time after a planned promotion has begun.
+const PROMOTION_WINDOW: Time = 4 * SECOND;
 
 /// The mirrors of a plan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,12 +23,20 @@ pub struct Mirroring {
     pub response_bytes_max: usize,
     /// If false, the source's topics are identified as in Apache Kafka before 2.8.
     pub has_topic_ids: bool,
-    /// When the copies are promoted, counted from the start of the workload.
-    pub promotes_after: Option<Time>,
+    pub promotion: Option<Promotion>,
+}
+
+/// How the copies are promoted, and when that begins, counted from the start of the workload.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Promotion {
+    /// The source's writers continue.
+    Forced(Time),
+    /// The source's writers are stopped, and the operator tries to promote while they still complete their work.
+    Planned(Time),
 }
 
 impl Plan {
-    /// Odd seeds have two mirrors, and every third seed has a promotion.
+    /// Odd seeds have two mirrors. Every third seed has a forced promotion, and two in five of the others a planned one.
     pub fn with_mirrors(seed: u64) -> Plan {
         let mut prng = Prng::new(seed ^ 0x6d69_7272);
         let mut shape = shape(&mut prng);
@@ -37,11 +47,22 @@ impl Plan {
             uptime_max: [2, 6, 20][prng.below(3) as usize] * SECOND,
             response_bytes_max: [256, 4 << 10, 8 << 20][prng.below(3) as usize],
             has_topic_ids: prng.chance(2, 3),
-            promotes_after: seed.is_multiple_of(3).then(|| prng.below(BUSY_WINDOW)),
+            promotion: match (seed % 3, seed % 5) {
+                (0, _) => Some(Promotion::Forced(prng.below(BUSY_WINDOW))),
+                (_, 3..) => Some(Promotion::Planned(prng.below(BUSY_WINDOW))),
+                _ => None,
+            },
         });
         let mut faults = random_faults(3, &shape, &mut prng);
         for topic in ["t0", "copy-t0", "t0", "copy-t0"] {
             faults.push(leader_change(topic, &mut prng));
+        }
+        if let Some(Promotion::Planned(after)) = shape.mirroring.and_then(|it| it.promotion) {
+            for topic in ["t0", "copy-t0"] {
+                let at = after + prng.below(PROMOTION_WINDOW);
+                let fault = leader_change(topic, &mut prng);
+                faults.push(Fault { at, ..fault });
+            }
         }
         faults.sort_by_key(|fault| fault.at);
         Plan {

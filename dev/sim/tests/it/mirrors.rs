@@ -5,8 +5,8 @@ use milena_sim::{Transcript, run};
 
 #[test]
 fn a_copy_stays_a_prefix_of_its_source() {
-    // One mirror that copies everything, and two mirrors with a promotion.
-    for seed in [2, 9] {
+    // One mirror that copies everything, one with a planned promotion, and two mirrors with a forced promotion.
+    for seed in [2, 8, 9] {
         let outcome = run(&Plan::with_mirrors(seed), Transcript::default());
         let command = format!("cargo xtask sim --mirrors --seed {seed}");
         assert_eq!(outcome.failure, None, "{command}");
