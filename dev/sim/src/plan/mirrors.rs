@@ -36,7 +36,7 @@ pub enum Promotion {
 }
 
 impl Plan {
-    /// Odd seeds have two mirrors. Every third seed has a forced promotion, and two in five of the others a planned one.
+    /// Odd seeds have two mirrors. Every third seed has a forced promotion, and 40% of the others a planned one.
     pub fn with_mirrors(seed: u64) -> Plan {
         let mut prng = Prng::new(seed ^ 0x6d69_7272);
         let mut shape = shape(&mut prng);
