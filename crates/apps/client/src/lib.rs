@@ -7,6 +7,7 @@
 //! Start at [`Client::call`]; [`Producer`], [`Consumer`] and [`ShareConsumer`] are built on it.
 #![forbid(unsafe_code)]
 
+pub mod acls;
 mod address;
 mod client;
 mod config;

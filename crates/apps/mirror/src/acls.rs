@@ -2,33 +2,18 @@
 
 use std::collections::BTreeSet;
 
+use milena_base::acl::{PatternType, ResourceType};
+use milena_client::acls::{Acl, describe_all};
 use milena_client::{Client, Error as ClientError, Target};
 use milena_protocol::create_acls_request::AclCreation;
 use milena_protocol::delete_acls_request::DeleteAclsFilter;
-use milena_protocol::{CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest, Str};
+use milena_protocol::{CreateAclsRequest, DeleteAclsRequest};
 
 use crate::Error;
 use crate::catalog::{Action, Catalog};
 use crate::session::Shared;
 
-/// Matches everything in a filter.
-const ANY: i8 = 1;
-const TOPIC: i8 = 2;
-const GROUP: i8 = 3;
-const LITERAL: i8 = 3;
 const ACLS_PER_REQUEST: usize = 1_000;
-
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Acl {
-    /// DENY sorts before ALLOW, so that no principal has more permissions between two requests than in the source.
-    permission_type: i8,
-    resource_type: i8,
-    resource_name: Str,
-    pattern_type: i8,
-    principal: Str,
-    host: Str,
-    operation: i8,
-}
 
 #[derive(Debug, Default)]
 pub(crate) struct AclCopier {
@@ -50,16 +35,16 @@ impl AclCopier {
         let is_selected = |acl: &&Acl| {
             let (name, config) = (&acl.resource_name, shared.config);
             let action = catalog.topics.get(name).map(|(_, action)| action);
-            match acl.resource_type {
-                _ if acl.pattern_type != LITERAL || *name == "*" => true,
-                TOPIC => {
+            match ResourceType::from_code(acl.resource_type) {
+                _ if acl.pattern_type != PatternType::Literal.code() || *name == "*" => true,
+                Some(ResourceType::Topic) => {
                     (config.topics)(name)
                         && !matches!(
                             action,
                             Some(Action::Promoted | Action::Blocked(_) | Action::Ignore)
                         )
                 }
-                GROUP => (config.groups)(name),
+                Some(ResourceType::Group) => (config.groups)(name),
                 _ => true,
             }
         };
@@ -102,29 +87,7 @@ impl AclCopier {
 }
 
 async fn describe(client: &mut Client) -> Result<BTreeSet<Acl>, ClientError> {
-    let request = DescribeAclsRequest {
-        resource_type_filter: ANY,
-        resource_name_filter: None,
-        pattern_type_filter: ANY,
-        principal_filter: None,
-        host_filter: None,
-        operation: ANY,
-        permission_type: ANY,
-    };
-    let response = client.call("describeAcls", Target::Any, &request).await?;
-    ClientError::check(response.error_code, response.error_message.as_deref())?;
-    let acls = response.resources.iter().flat_map(|resource| {
-        resource.acls.iter().map(|acl| Acl {
-            permission_type: acl.permission_type,
-            resource_type: resource.resource_type,
-            resource_name: resource.resource_name.clone(),
-            pattern_type: resource.pattern_type,
-            principal: acl.principal.clone(),
-            host: acl.host.clone(),
-            operation: acl.operation,
-        })
-    });
-    Ok(acls.collect())
+    Ok(describe_all(client).await?.into_iter().collect())
 }
 
 async fn create(target: &mut Client, acls: &[Acl]) -> Result<(), ClientError> {

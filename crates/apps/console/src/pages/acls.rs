@@ -13,8 +13,7 @@ use milena_client::{Client, Error, Target};
 use milena_protocol::create_acls_request::AclCreation;
 use milena_protocol::delete_acls_request::DeleteAclsFilter;
 use milena_protocol::{
-    AccessControlEntryRecord, ApiKey, CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest,
-    Str,
+    AccessControlEntryRecord, ApiKey, CreateAclsRequest, DeleteAclsRequest, Str,
 };
 
 use crate::page::{Page, PageContext, PageResponse};
@@ -99,35 +98,18 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
 }
 
 async fn describe_acls(client: &mut Client) -> Result<Vec<AccessControlEntryRecord>, Error> {
-    let any_code = ResourceType::Any.code();
-    let request = DescribeAclsRequest {
-        resource_type_filter: any_code,
-        resource_name_filter: None,
-        pattern_type_filter: any_code,
-        principal_filter: None,
-        host_filter: None,
-        operation: any_code,
-        permission_type: any_code,
-    };
-    let response = client.call("describeAcls", Target::Any, &request).await?;
-    Error::check(response.error_code, response.error_message.as_deref())?;
-    let mut acls = Vec::new();
-    for resource in &response.resources {
-        acls.extend(resource.acls.iter().map(|acl| AccessControlEntryRecord {
-            id: Uuid::ZERO,
-            resource_type: resource.resource_type,
-            resource_name: resource.resource_name.clone(),
-            pattern_type: resource.pattern_type,
-            principal: acl.principal.clone(),
-            host: acl.host.clone(),
-            operation: acl.operation,
-            permission_type: acl.permission_type,
-        }));
-    }
-    for (index, acl) in acls.iter_mut().enumerate() {
-        acl.id = Uuid::from_parts(1, index as u64);
-    }
-    Ok(acls)
+    let acls = (0..).zip(milena_client::acls::describe_all(client).await?);
+    let records = acls.map(|(index, acl)| AccessControlEntryRecord {
+        id: Uuid::from_parts(1, index),
+        resource_type: acl.resource_type,
+        resource_name: acl.resource_name,
+        pattern_type: acl.pattern_type,
+        principal: acl.principal,
+        host: acl.host,
+        operation: acl.operation,
+        permission_type: acl.permission_type,
+    });
+    Ok(records.collect())
 }
 
 fn operation_name(operation: Operation) -> &'static str {

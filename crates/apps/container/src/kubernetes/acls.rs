@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 
 use milena_admin::controller;
 use milena_base::acl::{AclOperation, PatternType, Permission, ResourceType};
-use milena_client::{Client, Error, Target};
+use milena_client::{Client, Error};
 use milena_protocol::create_acls_request::AclCreation;
 use milena_protocol::delete_acls_request::DeleteAclsFilter;
-use milena_protocol::{CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest, Str};
+use milena_protocol::{CreateAclsRequest, DeleteAclsRequest, Str};
 use serde_json::{Value, json};
 
 use super::record::{ACLS, Record};
@@ -94,28 +94,16 @@ fn to_json(acls: &Acls) -> String {
 }
 
 async fn describe(client: &mut Client) -> Result<Acls, Error> {
-    let request = DescribeAclsRequest {
-        resource_type_filter: ResourceType::Any.code(),
-        resource_name_filter: None,
-        pattern_type_filter: PatternType::Any.code(),
-        principal_filter: None,
-        host_filter: None,
-        operation: AclOperation::Any.code(),
-        permission_type: Permission::Any.code(),
-    };
-    let response = client.call("describeAcls", Target::Any, &request).await?;
-    Error::check(response.error_code, response.error_message.as_deref())?;
-    let acls = response.resources.iter().flat_map(|resource| {
-        resource.acls.iter().filter_map(|acl| {
-            Some(Acl {
-                resource_type: ResourceType::from_code(resource.resource_type)?,
-                name: resource.resource_name.to_string(),
-                pattern_type: PatternType::from_code(resource.pattern_type)?,
-                principal: acl.principal.to_string(),
-                host: acl.host.to_string(),
-                operation: AclOperation::from_code(acl.operation)?,
-                permission: Permission::from_code(acl.permission_type)?,
-            })
+    let all = milena_client::acls::describe_all(client).await?;
+    let acls = all.into_iter().filter_map(|acl| {
+        Some(Acl {
+            resource_type: ResourceType::from_code(acl.resource_type)?,
+            name: acl.resource_name.to_string(),
+            pattern_type: PatternType::from_code(acl.pattern_type)?,
+            principal: acl.principal.to_string(),
+            host: acl.host.to_string(),
+            operation: AclOperation::from_code(acl.operation)?,
+            permission: Permission::from_code(acl.permission_type)?,
         })
     });
     Ok(acls.collect())
