@@ -1,9 +1,13 @@
-//! Protects the marks of mirrored topics from changes to the cluster-wide broker config, in which they are stored.
+//! Protects Milena-specific keys, above all the marks of mirrored topics, from changes to the cluster-wide broker
+//! config, in which they are stored.
+
+use std::collections::BTreeSet;
 
 use milena_base::{ApiError, Uuid};
 use milena_config::alter::AlterOp;
 use milena_config::{ExtensionKey, MirrorMark};
 use milena_metadata::{ConfigResource, Image};
+use milena_protocol::Str;
 use milena_protocol::alter_configs_request as legacy;
 use milena_protocol::incremental_alter_configs_request::AlterConfigsResource;
 
@@ -37,22 +41,25 @@ pub(super) fn check_stored(image: &Image, resource: &AlterConfigsResource) -> Re
     Ok(())
 }
 
-/// AlterConfigs deletes every key that it omits, so the current marks replace any that the request has.
+/// AlterConfigs deletes every key that it omits, so the stored keys of groups and topics are added to the request. It
+/// can set those, except for the marks.
 pub(super) fn preserve(image: &Image, resource: &mut legacy::AlterConfigsResource) {
     if !is_cluster_default(resource.resource_type, &resource.resource_name) {
         return;
     }
-    resource
-        .configs
-        .retain(|config| parse(image, &config.name).is_none());
+    let is_extension = |name: &str| ExtensionKey::parse_stored(name).is_some();
+    let configs = &mut resource.configs;
+    configs.retain(|config| {
+        !is_extension(&config.name)
+            || config.value.is_some() && parse(image, &config.name).is_none()
+    });
+    let requested: BTreeSet<Str> = configs.iter().map(|config| config.name.clone()).collect();
     let stored = image.configs.get(&ConfigResource::default_broker());
-    let marks = stored
+    let omitted = stored
         .iter()
-        .filter(|(name, _)| parse(image, name).is_some());
-    resource
-        .configs
-        .extend(marks.map(|(name, value)| legacy::AlterableConfig {
-            name: name.clone(),
-            value: Some(value.clone()),
-        }));
+        .filter(|(name, _)| is_extension(name) && !requested.contains(*name));
+    configs.extend(omitted.map(|(name, value)| legacy::AlterableConfig {
+        name: name.clone(),
+        value: Some(value.clone()),
+    }));
 }

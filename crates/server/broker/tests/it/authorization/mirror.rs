@@ -203,6 +203,7 @@ fn a_mirrored_append_needs_write_and_alter() {
 #[test]
 fn the_cluster_wide_config_cannot_remove_a_mark() {
     let mut node = AclTestNode::start_mirrored();
+    assert_eq!(node.set_config("retention.on.full", Some("true")), 0);
     let resources = vec![alter_configs_request::AlterConfigsResource {
         resource_type: 4,
         // The controller does not allow this key to be removed.
@@ -217,6 +218,23 @@ fn the_cluster_wide_config_cannot_remove_a_mark() {
         validate_only: false,
     };
     assert_eq!(node.request("root", 2, &replace).responses[0].error_code, 0);
+    node.inner.advance_ms(100);
+    let describe = DescribeConfigsRequest {
+        resources: vec![describe_configs_request::DescribeConfigsResource {
+            resource_type: 2,
+            resource_name: TOPICS[0].into(),
+            configuration_keys: None,
+        }],
+        ..Default::default()
+    };
+    let configs = node.request("root", 4, &describe).results.remove(0).configs;
+    let other_key = configs
+        .iter()
+        .find(|config| config.name == "retention.on.full");
+    assert_eq!(
+        other_key.and_then(|config| config.value.as_deref()),
+        Some("true")
+    );
     let configs = vec![incremental_alter_configs_request::AlterableConfig {
         name: format!("mirror.source:{}", node.topic_ids[0]).into(),
         config_operation: 1,
