@@ -19,6 +19,7 @@ const IGNORED_TESTS: &[&str] = &[
     "crates/server/broker/tests/it/memory.rs",
     "crates/apps/client/",
     "crates/apps/container/",
+    "crates/apps/mirror/",
     "crates/cluster/controller/src/log_lines.rs",
     "crates/foundation/config/",
     "crates/cluster/zk-migration/src/properties/",
