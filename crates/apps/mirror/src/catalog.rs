@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use milena_base::{MirrorState, Uuid};
 use milena_client::{Client, Error as ClientError};
-use milena_config::{MIRROR_PROMOTED, MIRROR_SOURCE, MIRROR_STARTED, MirrorMark, MirrorSource};
+use milena_config::{MIRROR_PROMOTED, MIRROR_SOURCE, MIRROR_STARTED, MirrorMark};
 use milena_protocol::Str;
 
 use crate::configs::{self, CLEANUP_POLICY, DELETE_RETENTION_MS, TopicConfigs};
@@ -22,13 +22,25 @@ const INTERNAL_TOPICS: [&str; 5] = [
     "__transaction_state",
 ];
 const SCHEMAS_TOPIC: &str = "_schemas";
-const KEYS: [&str; 5] = [
+const RETENTION_BYTES: &str = "retention.bytes";
+const RETENTION_MS: &str = "retention.ms";
+/// The keys with which Apache Kafka, Confluent and Redpanda enable reads from an object store.
+const TIERING_KEYS: [&str; 3] = [
+    "remote.storage.enable",
+    "confluent.tier.enable",
+    "redpanda.remote.read",
+];
+const KEYS: [&str; 7] = [
     CLEANUP_POLICY,
     DELETE_RETENTION_MS,
     MIRROR_PROMOTED,
     MIRROR_SOURCE,
     MIRROR_STARTED,
+    RETENTION_BYTES,
+    RETENTION_MS,
 ];
+pub(crate) const UNKNOWN_MARK: &str =
+    "its mark in the target has an unknown format. Use the release of Milena that wrote it";
 pub(crate) const NOT_STARTED: &str = "no mirror has started to copy it";
 const NOT_EMPTY: &str = "it already has records in the target, and is not a mirror. Delete it there, or exclude it \
                          with --topics";
@@ -71,6 +83,24 @@ impl Listed {
             .filter(|_| self.has_policy("compact"))?
             .parse()
             .ok()
+    }
+
+    /// `retention.ms` and `retention.bytes`. Each is `None` if it deletes nothing.
+    pub fn retention(&self) -> [Option<u64>; 2] {
+        [RETENTION_MS, RETENTION_BYTES].map(|key| {
+            self.value(key)
+                .filter(|_| self.has_policy("delete"))?
+                .parse()
+                .ok()
+        })
+    }
+
+    /// Whether its log can end in offsets without a batch, and has no remote part whose slow reads look the same.
+    pub fn may_end_in_gap(&self) -> bool {
+        self.has_policy("compact")
+            && TIERING_KEYS
+                .iter()
+                .all(|key| self.value(key) != Some("true"))
     }
 
     pub fn error(&self) -> Option<&ClientError> {
@@ -137,6 +167,7 @@ impl Topic {
             .map(|source| &source.cluster_id)
             .filter(|id| *id != source_cluster);
         match (mark.state, &self.source, other_cluster) {
+            _ if mark.is_unknown() => Action::Blocked(UNKNOWN_MARK.into()),
             (MirrorState::Unmarked, None, _) | (_, None, Some(_)) => Action::Ignore,
             (MirrorState::Promoted, ..) => Action::Promoted,
             (_, _, Some(id)) => Action::Blocked(format!(
@@ -195,21 +226,34 @@ impl Topic {
         })
     }
 
+    /// The source's number of partitions, if the target has more.
+    pub fn fewer_source_partitions(&self) -> Option<i32> {
+        let partitions = self.source.as_ref()?.partitions;
+        (1..self.target.as_ref()?.partitions)
+            .contains(&partitions)
+            .then_some(partitions)
+    }
+
     /// The replicator's view of a topic that is marked.
     pub fn mirrored(&self, name: &Str) -> Option<MirroredTopic> {
         let target = self.target.as_ref()?;
         let mark = target.mark();
+        let is_promoted = mark.state == MirrorState::Promoted;
         Some(MirroredTopic {
             name: name.clone(),
             source: mark.source?,
             target_id: target.id,
-            partitions: target.partitions,
+            // Partitions that are added after the promotion have no source.
+            partitions: self
+                .fewer_source_partitions()
+                .filter(|_| is_promoted)
+                .unwrap_or(target.partitions),
             is_compacted: self
                 .source
                 .iter()
                 .chain([target])
                 .any(|listed| listed.has_policy("compact")),
-            is_promoted: mark.state == MirrorState::Promoted,
+            is_promoted,
         })
     }
 }
@@ -273,16 +317,6 @@ impl Catalog {
         topics.map(|(name, (topic, _))| (name, topic))
     }
 
-    /// The value of `mirror.source` for a topic of the source.
-    pub fn source_of(&self, name: &str, topic: &Topic) -> String {
-        let source = MirrorSource {
-            cluster_id: self.source_cluster.clone(),
-            topic: name.into(),
-            topic_id: topic.source.as_ref().map_or(Uuid::ZERO, |source| source.id),
-        };
-        source.to_string()
-    }
-
     /// Whether there are mirrored topics, and all of them are promoted. Schemas and ACLs are then the target's own.
     pub fn is_promoted(&self) -> bool {
         let mut actions = self.topics.values().map(|(_, action)| action);
@@ -319,7 +353,8 @@ pub(crate) async fn list(
         });
     let selected: BTreeMap<Str, (Uuid, i32)> = selected.collect();
     let names: Vec<Str> = selected.keys().cloned().collect();
-    let mut described = configs::describe(client, &names, Some(&KEYS)).await?;
+    let keys = [&KEYS[..], &TIERING_KEYS[..]].concat();
+    let mut described = configs::describe(client, &names, Some(&keys)).await?;
     let topics = selected.into_iter().map(|(name, (id, partitions))| {
         let omitted = || Err(ClientError::NotKnown("the response omits the topic".into()));
         let configs = described.remove(&name).unwrap_or_else(omitted);
@@ -382,5 +417,40 @@ mod tests {
         // Another mirror has started the topic since its configs were read.
         assert_eq!(action(Some("a"), Started, 1), Action::Start);
         assert!(matches!(action(Some("b"), Marked, 0), Action::Blocked(_)));
+    }
+
+    #[test]
+    fn a_topic_whose_mark_has_an_unknown_format_is_left_alone() {
+        let blocked = Action::Blocked(UNKNOWN_MARK.into());
+        assert_eq!(action(Some("v3:a"), MirrorState::Marked, 1), blocked);
+        assert_eq!(action(Some("v2::a"), MirrorState::Marked, 0), Action::Start);
+    }
+
+    #[test]
+    fn only_a_compacted_topic_without_tiering_may_end_in_a_gap() {
+        let may_end_in_gap = |configs: &[(&str, &str)]| {
+            let value = |text: &str| Value {
+                text: text.into(),
+                is_set_on_topic: true,
+                inherited: None,
+            };
+            let configs = configs
+                .iter()
+                .map(|(key, text)| (key.to_string(), value(text)));
+            Listed {
+                configs: Ok(configs.collect()),
+                ..listed(1, None).unwrap()
+            }
+            .may_end_in_gap()
+        };
+        assert!(may_end_in_gap(&[
+            (CLEANUP_POLICY, "compact"),
+            ("remote.storage.enable", "false")
+        ]));
+        assert!(!may_end_in_gap(&[
+            (CLEANUP_POLICY, "compact"),
+            ("confluent.tier.enable", "true")
+        ]));
+        assert!(!may_end_in_gap(&[(CLEANUP_POLICY, "delete")]));
     }
 }

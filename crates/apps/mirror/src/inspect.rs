@@ -3,8 +3,8 @@
 use milena_base::{MirrorState, Timestamp};
 use milena_client::now_millis;
 
-use crate::catalog::{self, Action, Catalog};
-use crate::replicator::{Mode, Progress, Replicator, Side, State};
+use crate::catalog::{self, Action, Catalog, Listed};
+use crate::replicator::{Mode, Progress, Replicator, Side, State, StopReason, Totals};
 use crate::session::{Session, Shared};
 use crate::{Config, Error, Report, marks, offsets};
 
@@ -38,12 +38,56 @@ async fn inspect(config: &Config, mode: Mode) -> Result<Report, Error> {
             report.blocked_topics.insert(name.clone(), reason);
         }
     }
+    check_completeness(&catalog, &mut report);
     if report.partitions.is_empty() && report.blocked_topics.is_empty() {
         report
             .errors
             .push("no selected topic is mirrored from this source".into());
     }
     Ok(report)
+}
+
+/// Reports the records that a verification has found only in the source.
+fn check_completeness(catalog: &Catalog, report: &mut Report) {
+    for partition in &mut report.partitions {
+        let (Some(totals), Some((topic, action))) =
+            (partition.verified, catalog.topics.get(&partition.topic))
+        else {
+            continue;
+        };
+        let retention = topic
+            .source
+            .as_ref()
+            .map(Listed::retention)
+            .unwrap_or_default();
+        if totals.deleted > 0 && !is_expired(totals, retention, report.time) {
+            partition.verified = None;
+            partition.state = State::Stopped(StopReason::LostInTarget {
+                records: totals.deleted,
+                target_start: partition.target_start.unwrap_or(0),
+            });
+        } else if *action == Action::Promoted
+            && let Some(lag @ 1..) = partition.lag_records()
+        {
+            report.warnings.push(format!(
+                "{}-{} is promoted, so the source's last {lag} offsets will never be copied",
+                partition.topic, partition.partition
+            ));
+        }
+    }
+}
+
+/// Whether the source's retention also allows the deletion of what the target has deleted. The clusters delete whole
+/// segments, which differ, so either can be first.
+fn is_expired(
+    totals: Totals,
+    [retention_ms, retention_bytes]: [Option<u64>; 2],
+    now: Timestamp,
+) -> bool {
+    let age_ms = now.0.saturating_sub(totals.deleted_timestamp_max).max(0) as u64;
+    // Retention keeps at least `retention.bytes`, but that includes batches that were not compared.
+    retention_ms.is_some_and(|retention_ms| age_ms > retention_ms)
+        || retention_bytes.is_some_and(|retention_bytes| totals.target_bytes >= retention_bytes / 2)
 }
 
 async fn target_status(config: &Config, error: &Error) -> Result<Report, Error> {
@@ -111,10 +155,8 @@ pub async fn dry_run(config: &Config) -> Result<(Vec<String>, bool), Error> {
     }
     if let Some([source, target]) = &config.registries {
         let (in_source, in_target) = (source.list().await?, target.list().await?);
-        lines.push(format!(
-            "Would copy {} schema versions.",
-            in_source.difference(&in_target).count()
-        ));
+        let missing = in_source.difference(&in_target);
+        lines.push(format!("Would copy {} schema versions.", missing.count()));
     }
     let is_blocked = catalog
         .topics
@@ -141,4 +183,24 @@ fn topic_lines(catalog: &Catalog) -> Vec<String> {
         })
     });
     lines.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_retention_of_the_source_explains_deleted_records() {
+        let totals = Totals {
+            deleted: 1,
+            deleted_timestamp_max: 1_000,
+            target_bytes: 500,
+            ..Totals::default()
+        };
+        let is_expired = |retention| is_expired(totals, retention, Timestamp(5_000));
+        assert!(!is_expired([None, None]));
+        assert!(!is_expired([Some(4_000), Some(2_000)]));
+        assert!(is_expired([Some(3_999), None]));
+        assert!(is_expired([None, Some(500)]));
+    }
 }

@@ -16,9 +16,11 @@ mod inspect;
 mod marks;
 mod offsets;
 mod promotion;
+mod recheck;
 mod report;
 mod schemas;
 mod session;
+mod source_marks;
 mod topics;
 
 use std::time::Duration;

@@ -264,14 +264,17 @@ impl OffsetCopier {
                 Some((key, (commit, bound)))
             });
             let planned: Planned = planned.collect();
-            if planned.is_empty() || self.copied.get(&id) == Some(&planned) {
+            if planned.is_empty() || !is_final && self.copied.get(&id) == Some(&planned) {
                 continue;
             }
-            let attempt = async |target: &mut Client, node: &Node| {
-                commit(shared, target, node, &id, &planned).await
-            };
+            let attempt =
+                async |target: &mut Client, node: &Node| commit(target, node, &id, &planned).await;
             match groups::at_coordinator(target, &id, "commitOffsets", attempt).await {
-                Ok(()) => drop(self.copied.insert(id, planned)),
+                Ok(Some(key)) if is_final => errors.push(describe_lead(&id, &key)),
+                Ok(ahead) => {
+                    ahead.into_iter().for_each(|key| shared.warn(describe_lead(&id, &key)));
+                    self.copied.insert(id, planned);
+                }
                 Err(error) if is_final && error.code() == Some(ErrorCode::UnknownMemberId) => errors.push(format!(
                     "the offsets of group {id} cannot be copied while it has members in the target. Stop them, or \
                      exclude the group with --groups"
@@ -306,17 +309,25 @@ fn find_lost_position(replicator: &Replicator, groups: &[SourceGroup]) -> Option
     })
 }
 
+fn describe_lead(group: &str, (topic, index): &TopicPartition) -> String {
+    format!(
+        "group {group} is further ahead in {topic}-{index} of the target than in the source, so its consumers would \
+         skip records when they move. If they have moved already, exclude it with --groups. Otherwise, delete its \
+         offsets in the target"
+    )
+}
+
+/// Returns a partition in which the group keeps an offset of its own that is ahead of the source's, if there is one.
 async fn commit(
-    shared: &Shared<'_>,
     target: &mut Client,
     coordinator: &Node,
     group: &Str,
     planned: &Planned,
-) -> Result<(), ClientError> {
+) -> Result<Option<TopicPartition>, ClientError> {
     let connection = target.connection(Target::Node(coordinator.id)).await?;
     let current = receive_commits(request_commits(&connection, group, false)?).await?;
     let mut topics: BTreeMap<Str, Vec<OffsetCommitRequestPartition>> = BTreeMap::new();
-    let mut has_changes = false;
+    let (mut has_changes, mut ahead) = (false, None);
     for (key, (commit, copied)) in planned {
         let next = next_offset(commit.offset, *copied, current.get(key));
         if next.is_none()
@@ -324,11 +335,7 @@ async fn commit(
                 .get(key)
                 .is_some_and(|current| current.offset > commit.offset)
         {
-            shared.warn(format!(
-                "Group {group} keeps its own offsets of {} in the target, which are ahead of the source's. If they are \
-                 from a rehearsal, reset them before its consumers move",
-                key.0
-            ));
+            ahead.get_or_insert_with(|| key.clone());
         }
         if let Some(committed_offset) = next {
             has_changes |= current
@@ -347,7 +354,7 @@ async fn commit(
         }
     }
     if topics.is_empty() {
-        return Ok(());
+        return Ok(ahead);
     }
     let topics = topics
         .into_iter()
@@ -368,8 +375,8 @@ async fn commit(
     let mut results = response.topics.iter().flat_map(|topic| &topic.partitions);
     match results.try_for_each(|result| ClientError::check(result.error_code, None)) {
         // The offsets are already there, and the members keep them from expiring.
-        Err(error) if !has_changes && error.code() == Some(ErrorCode::UnknownMemberId) => Ok(()),
-        result => result,
+        Err(error) if !has_changes && error.code() == Some(ErrorCode::UnknownMemberId) => Ok(ahead),
+        result => result.map(|()| ahead),
     }
 }
 

@@ -11,10 +11,9 @@ use milena_config::MIRROR_PROMOTED;
 use milena_protocol::{Str, TopicPartition};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use crate::catalog::{self, Action, Catalog};
+use crate::catalog::{self, Action, Catalog, Listed, UNKNOWN_MARK};
 use crate::marks::{self, Position};
 use crate::replicator::{Mode, Progress, State};
-use crate::schemas::SchemaCopier;
 use crate::session::{SETUP_PAUSE, Session, Shared};
 use crate::topics::Timing;
 use crate::{Config, Error, Report, offsets};
@@ -27,7 +26,7 @@ const LOST_SOURCE_TIMEOUT: Duration = Duration::from_secs(3);
 type Offsets = BTreeMap<TopicPartition, i64>;
 
 /// A partition that is writable now.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Promoted {
     pub topic: Str,
     pub partition: i32,
@@ -35,6 +34,10 @@ pub struct Promoted {
     pub copied: Option<i64>,
     /// The source's high watermark after the promotion, if the source could be reached.
     pub source_end: Option<i64>,
+    /// Whether an earlier command has promoted it.
+    pub was_promoted: bool,
+    /// Whether both clusters have grown since that earlier promotion. `copied` is then unknown.
+    pub has_diverged: bool,
 }
 
 fn refused(reason: impl std::fmt::Display) -> Error {
@@ -47,7 +50,8 @@ fn growing(topic: &str, index: i32) -> Error {
     ))
 }
 
-/// Copies the rest and promotes the selected topics. The result is empty if all of them were promoted before.
+/// Copies the rest and promotes the selected topics. For those that were promoted before, it checks the source's end
+/// again, because the earlier command may not have got that far.
 pub async fn promote(config: &Config) -> Result<Vec<Promoted>, Error> {
     let shared = Shared::for_copying(config);
     let mut session = Session::new(&shared);
@@ -57,6 +61,12 @@ pub async fn promote(config: &Config) -> Result<Vec<Promoted>, Error> {
 impl Session<'_> {
     async fn promote(&mut self) -> Result<Vec<Promoted>, Error> {
         let catalog = self.prepare_all().await?;
+        let mut promoted = self.promote_mirrors(&catalog).await?;
+        promoted.extend(self.recheck_promoted(&catalog).await?);
+        Ok(promoted)
+    }
+
+    async fn promote_mirrors(&mut self, catalog: &Catalog) -> Result<Vec<Promoted>, Error> {
         let names: Vec<Str> = catalog
             .with_action(&Action::Copy)
             .map(|(name, _)| name.clone())
@@ -70,16 +80,18 @@ impl Session<'_> {
         }
         let end_offsets = self.check_at_rest(&names, None).await?;
         let quiet_until = Instant::now() + QUIET_PERIOD;
+        let source = |name: &Str| catalog.topics.get(name)?.0.source.as_ref();
+        self.shared.driver.change(|replicator| {
+            replicator.allow_final_gaps(|name| source(name).is_some_and(Listed::may_end_in_gap));
+        });
         self.copy_to(&end_offsets).await?;
         sleep_until(quiet_until).await;
         self.check_at_rest(&names, Some(&end_offsets)).await?;
-        if let Some(registries) = &self.shared.config.registries {
-            SchemaCopier::new(registries)
-                .copy()
-                .await
-                .map_err(refused)?;
+        if let Some(copier) = &self.shared.schemas {
+            let round = copier.lock().await.copy(true).await;
+            self.shared.report_schemas(&round.map_err(refused)?);
         }
-        self.copy_final_state(&catalog, &end_offsets).await?;
+        self.copy_final_state(catalog, &end_offsets).await?;
         self.check_at_rest(&names, Some(&end_offsets)).await?;
         let mut promoted = set_promoted(&mut self.target, &names).await?;
         for partition in &mut promoted {
@@ -249,7 +261,7 @@ fn check_report(report: &Report) -> Result<(), Error> {
 }
 
 /// The high watermarks or last stable offsets of all partitions of these topics.
-async fn source_offsets(
+pub(crate) async fn source_offsets(
     source: &mut Client,
     names: &[Str],
     is_stable: bool,
@@ -278,7 +290,7 @@ async fn source_offsets(
         .collect())
 }
 
-/// Promotes the topics, and waits until their leaders accept producers and have replicated what they have.
+/// Promotes the topics, and waits for their leaders.
 async fn set_promoted(target: &mut Client, names: &[Str]) -> Result<Vec<Promoted>, Error> {
     let values = names.iter().map(|name| (name.clone(), Some("true".into())));
     if let Some((name, error)) = marks::set(target, MIRROR_PROMOTED, values)
@@ -290,6 +302,14 @@ async fn set_promoted(target: &mut Client, names: &[Str]) -> Result<Vec<Promoted
         );
         return Err(Error::Refused(reason));
     }
+    confirm_promotion(target, names).await
+}
+
+/// Waits until the leaders of the topics accept producers and have replicated what they have.
+pub(crate) async fn confirm_promotion(
+    target: &mut Client,
+    names: &[Str],
+) -> Result<Vec<Promoted>, Error> {
     let deadline = Instant::now() + target.config().api_timeout;
     // The first log end offset that each leader reports after the promotion, and whether that is replicated.
     let mut copied: BTreeMap<TopicPartition, Option<(i64, bool)>> = BTreeMap::new();
@@ -327,13 +347,16 @@ async fn set_promoted(target: &mut Client, names: &[Str]) -> Result<Vec<Promoted
             topic,
             partition,
             copied: known.and_then(|(end, is_replicated)| is_replicated.then_some(end)),
-            source_end: None,
+            ..Promoted::default()
         });
     Ok(promoted.collect())
 }
 
 /// Also lists the partitions that only the source has.
-fn with_source_ends(mut promoted: Vec<Promoted>, mut source_ends: Offsets) -> Vec<Promoted> {
+pub(crate) fn with_source_ends(
+    mut promoted: Vec<Promoted>,
+    mut source_ends: Offsets,
+) -> Vec<Promoted> {
     for partition in &mut promoted {
         partition.source_end = source_ends.remove(&(partition.topic.clone(), partition.partition));
     }
@@ -343,6 +366,7 @@ fn with_source_ends(mut promoted: Vec<Promoted>, mut source_ends: Offsets) -> Ve
         partition,
         copied: Some(0),
         source_end: Some(end),
+        ..Promoted::default()
     }));
     promoted
 }
@@ -355,14 +379,7 @@ pub async fn force_promote(config: &Config) -> Result<Vec<Promoted>, Error> {
     let (_, topics) = catalog::list(config, &mut session.target)
         .await
         .map_err(Error::in_target)?;
-    if let Some((name, error)) = topics
-        .iter()
-        .find_map(|(name, topic)| Some((name, topic.error()?)))
-    {
-        return Err(refused(format!(
-            "the configs of {name} cannot be read: {error}"
-        )));
-    }
+    check_marks(&topics)?;
     let marks = topics.iter().map(|(name, topic)| (name, topic.mark()));
     let (mirrors, promoted): (Vec<_>, Vec<_>) = marks
         .filter(|(_, mark)| mark.source.is_some())
@@ -413,6 +430,19 @@ pub async fn force_promote(config: &Config) -> Result<Vec<Promoted>, Error> {
         promoted,
         source_ends.ok().and_then(Result::ok).unwrap_or_default(),
     ))
+}
+
+/// Fails if the mark of a topic cannot be read.
+fn check_marks(topics: &BTreeMap<Str, Listed>) -> Result<(), Error> {
+    topics
+        .iter()
+        .try_for_each(|(name, topic)| match topic.error() {
+            Some(error) => Err(refused(format!(
+                "the configs of {name} cannot be read: {error}"
+            ))),
+            None if topic.mark().is_unknown() => Err(refused(format!("{name}: {UNKNOWN_MARK}"))),
+            None => Ok(()),
+        })
 }
 
 /// Also loads the source's topics into the client.

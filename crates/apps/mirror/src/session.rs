@@ -8,6 +8,7 @@ use std::time::Duration;
 use milena_base::{Timestamp, Uuid};
 use milena_client::{Address, Client, now_millis};
 use milena_protocol::Str;
+use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep};
 
 use crate::acls::AclCopier;
@@ -15,9 +16,9 @@ use crate::catalog::{Action, Catalog, NOT_STARTED};
 use crate::configs::Changes;
 use crate::driver::Driver;
 use crate::offsets::OffsetCopier;
-use crate::replicator::{Mode, Replicator, Side, State};
+use crate::replicator::{Mode, Progress, Replicator, Side, State, StopReason};
 use crate::report::UNCOMPARED;
-use crate::schemas::SchemaCopier;
+use crate::schemas::{SchemaCopier, SchemaRound};
 use crate::topics::{Failures, Timing};
 use crate::{Config, Error, Event, Report, marks};
 
@@ -36,6 +37,10 @@ pub(crate) struct Shared<'a> {
     blocked_topics: RefCell<BTreeMap<Str, String>>,
     /// `delete.retention.ms` of the source's compacted topics.
     delete_retentions: RefCell<BTreeMap<Str, i64>>,
+    /// The source's number of partitions for the topics that have more in the target, and whether they are promoted.
+    source_partitions: RefCell<BTreeMap<Str, (i32, bool)>>,
+    /// Only one task at a time may change the modes of the target's subjects.
+    pub schemas: Option<Mutex<SchemaCopier<'a>>>,
     /// The failures in the last round of each task.
     errors: RefCell<BTreeMap<&'static str, Vec<String>>>,
     /// The warnings that were passed on, and since when they are collected.
@@ -51,6 +56,12 @@ impl<'a> Shared<'a> {
             driver: Driver::new(config, mode),
             blocked_topics: RefCell::default(),
             delete_retentions: RefCell::default(),
+            source_partitions: RefCell::default(),
+            schemas: config
+                .registries
+                .as_ref()
+                .map(SchemaCopier::new)
+                .map(Mutex::new),
             errors: RefCell::default(),
             warnings: RefCell::new((BTreeSet::new(), Instant::now())),
             is_active: Cell::new(false),
@@ -80,6 +91,27 @@ impl<'a> Shared<'a> {
         }
     }
 
+    /// Reports until the next round that a topic is not copied.
+    pub fn block(&self, topic: &Str, reason: String) {
+        self.blocked_topics
+            .borrow_mut()
+            .insert(topic.clone(), reason);
+    }
+
+    /// The state of a partition that an operator has added to a mirror. It is copied once the source has it too.
+    pub fn added_in_target(&self, partition: &Progress) -> Option<State> {
+        let (source_partitions, is_promoted) =
+            *self.source_partitions.borrow().get(&partition.topic)?;
+        let is_added = partition.partition >= source_partitions
+            && partition.state == State::Stopped(StopReason::Deleted)
+            && partition.copied.unwrap_or(0) == 0;
+        is_added.then_some(if is_promoted {
+            State::Promoted
+        } else {
+            State::Stopped(StopReason::AddedInTarget { source_partitions })
+        })
+    }
+
     fn set_errors(&self, task: &'static str, errors: impl IntoIterator<Item = String>) {
         self.errors
             .borrow_mut()
@@ -98,6 +130,11 @@ impl<'a> Shared<'a> {
         report
             .errors
             .extend(self.errors.borrow().values().flatten().cloned());
+        for partition in &mut report.partitions {
+            if let Some(state) = self.added_in_target(partition) {
+                partition.state = state;
+            }
+        }
         let retentions = self.delete_retentions.borrow();
         let late = report.partitions.iter().filter_map(|partition| {
             let retention_ms = *retentions.get(&partition.topic)?;
@@ -183,10 +220,10 @@ impl<'a> Shared<'a> {
 
     /// Releases records to the target once every schema that existed when they were fetched is there.
     async fn copy_schemas(&self) -> Infallible {
-        let Some(registries) = &self.config.registries else {
+        let Some(copier) = &self.schemas else {
             return std::future::pending().await;
         };
-        let (mut copier, mut due) = (SchemaCopier::new(registries), Instant::now());
+        let mut due = Instant::now();
         loop {
             let is_due = Instant::now() >= due && self.is_active.get();
             if !is_due && !self.driver.read(Replicator::awaits_release) {
@@ -194,12 +231,10 @@ impl<'a> Shared<'a> {
                 continue;
             }
             self.driver.change(Replicator::prepare_release);
-            let result = copier.copy().await;
-            if let Ok(count) = result {
+            let result = copier.lock().await.copy(is_due).await;
+            if let Ok(round) = &result {
                 self.driver.change(Replicator::release);
-                if count > 0 {
-                    self.info(format!("Copied {count} schema versions"));
-                }
+                self.report_schemas(round);
             }
             self.set_errors(
                 "schemas",
@@ -207,9 +242,21 @@ impl<'a> Shared<'a> {
                     .err()
                     .map(|error| format!("records wait for their schemas: {error}")),
             );
-            due = Instant::now() + self.config.sync_interval;
+            if is_due {
+                due = Instant::now() + self.config.sync_interval;
+            }
             sleep(SCHEMA_INTERVAL_MIN).await;
         }
+    }
+
+    pub fn report_schemas(&self, round: &SchemaRound) {
+        if round.imported > 0 {
+            self.info(format!("Copied {} schema versions", round.imported));
+        }
+        round
+            .warnings
+            .iter()
+            .for_each(|warning| self.warn(warning.clone()));
     }
 }
 
@@ -300,6 +347,16 @@ impl<'a> Session<'a> {
         self.shared
             .driver
             .change(|replicator| replicator.retain_topics(|id| target_ids.contains(&id)));
+        let counts = catalog.topics.iter().filter_map(|(name, (topic, action))| {
+            Some((
+                name.clone(),
+                (
+                    topic.fewer_source_partitions()?,
+                    *action == Action::Promoted,
+                ),
+            ))
+        });
+        self.shared.source_partitions.replace(counts.collect());
         self.shared.delete_retentions.replace(retentions);
         self.shared.blocked_topics.replace(blocked);
         self.shared.is_active.set(!catalog.is_promoted());

@@ -36,10 +36,11 @@ pub(crate) enum Timing {
 impl Session<'_> {
     /// Takes the next step for each topic that has not started.
     pub(crate) async fn set_up_topics(&mut self, catalog: &Catalog) -> Result<Failures, Error> {
-        let mut failures = self.create_topics(catalog).await?;
+        let mut new_marks = self.new_marks(catalog).await;
+        let mut failures = self.create_topics(catalog, &new_marks).await?;
         let marks = catalog
             .with_action(&Action::Mark)
-            .map(|(name, topic)| (name.clone(), Some(catalog.source_of(name, topic))));
+            .filter_map(|(name, _)| Some((name.clone(), Some(new_marks.remove(name)?))));
         let marks = marks.chain(
             catalog
                 .with_action(&Action::Unmark)
@@ -60,16 +61,21 @@ impl Session<'_> {
         Ok(failures)
     }
 
-    async fn create_topics(&mut self, catalog: &Catalog) -> Result<Failures, Error> {
+    async fn create_topics(
+        &mut self,
+        catalog: &Catalog,
+        marks: &BTreeMap<Str, String>,
+    ) -> Result<Failures, Error> {
         let topics = catalog
             .with_action(&Action::Create)
-            .map(|(name, topic)| CreatableTopic {
+            .filter_map(|(name, topic)| Some((name, topic, marks.get(name)?)))
+            .map(|(name, topic, mark)| CreatableTopic {
                 name: name.clone(),
                 num_partitions: topic.source.as_ref().map_or(-1, |source| source.partitions),
                 replication_factor: self.shared.config.replication_factor,
                 configs: vec![CreatableTopicConfig {
                     name: MIRROR_SOURCE.into(),
-                    value: Some(catalog.source_of(name, topic).into()),
+                    value: Some(Str::copy(mark)),
                 }],
                 ..CreatableTopic::default()
             });
@@ -111,6 +117,8 @@ impl Session<'_> {
             for partition in replicator.progress() {
                 match partition.state {
                     State::Copying => false,
+                    // It says nothing about the source.
+                    _ if self.shared.added_in_target(partition).is_some() => false,
                     State::Checking => unchecked.insert(partition.topic.clone()),
                     State::Promoted | State::Stopped(_) => stopped.insert(partition.topic.clone()),
                 };

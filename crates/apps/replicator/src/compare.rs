@@ -23,6 +23,12 @@ pub struct Totals {
     pub compacted: u64,
     /// Those of the compacted records for which no newer record was looked for.
     pub unchecked: u64,
+    /// The source's records below the target's log start offset.
+    pub deleted: u64,
+    /// The highest timestamp of those, in milliseconds.
+    pub deleted_timestamp_max: i64,
+    /// The size of the target's batches that were compared.
+    pub target_bytes: u64,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -65,6 +71,8 @@ pub(super) enum Missing {
 #[derive(Debug)]
 pub(super) struct Comparison {
     pub range: Range<i64>,
+    /// The source's records below this offset are only counted.
+    target_start: i64,
     missing: Missing,
     /// The next offset to read on each side.
     next: [i64; 2],
@@ -79,10 +87,11 @@ pub(super) struct Comparison {
 }
 
 impl Comparison {
-    pub fn new(range: Range<i64>, missing: Missing) -> Comparison {
+    pub fn new(range: Range<i64>, target_start: i64, missing: Missing) -> Comparison {
         Comparison {
+            target_start,
             missing,
-            next: [range.start; 2],
+            next: [range.start, range.start.max(target_start)],
             stable: [i64::MAX; 2],
             pending: Default::default(),
             unexplained: BTreeMap::new(),
@@ -137,10 +146,19 @@ impl Comparison {
                 break;
             }
             self.bytes_read += batch.bytes().len();
+            if side == Side::Target {
+                self.totals.target_bytes += batch.bytes().len() as u64;
+            }
             for record in batch.records(Limits::default()) {
-                let digest = Digest::of(&record?, batch.header().timestamp_type());
+                let record = record?;
+                let digest = Digest::of(&record, batch.header().timestamp_type());
                 if from >= self.range.end {
                     self.explain(digest);
+                } else if (from..end.min(self.target_start)).contains(&digest.offset) {
+                    let totals = &mut self.totals;
+                    totals.deleted += 1;
+                    totals.deleted_timestamp_max =
+                        totals.deleted_timestamp_max.max(record.timestamp.0);
                 } else if (from..end).contains(&digest.offset) {
                     self.pending[side as usize].push_back(digest);
                 }

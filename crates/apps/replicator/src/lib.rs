@@ -31,7 +31,7 @@ use milena_protocol::{
 
 pub use calls::{Call, Request, Response, Route, mirror_request};
 pub use compare::Totals;
-use partition::Partition;
+use partition::{Partition, Share};
 pub use progress::{Progress, State, StopReason};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -59,6 +59,9 @@ pub enum Mode {
     Inspect,
     /// Compares everything that both clusters have, and writes nothing.
     Verify,
+    /// Compares only the last record of the source that the target has an offset for, and writes nothing. That shows
+    /// whether the source has grown since a promotion, even if producers have written to the target.
+    VerifyEnd,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -73,11 +76,12 @@ pub struct Limits {
 }
 
 impl Default for Limits {
-    /// One partition moves 8 MiB per round trip, which is 160 MB/s at 50 ms.
+    /// A single partition moves 15 MiB per round trip, which is 300 MB/s at 50 ms. That leaves 100 ms for the transfer
+    /// and the brokers at 100 MB/s. A connection allocates a frame of up to 16 MiB at once.
     fn default() -> Limits {
         Limits {
-            memory_bytes_max: 40 << 20,
-            response_bytes_max: 8 << 20,
+            memory_bytes_max: 44 << 20,
+            response_bytes_max: 15 << 20,
             connections: 4,
             bytes_per_second_max: None,
         }
@@ -149,6 +153,8 @@ pub struct Replicator {
     needs_metadata: [bool; 2],
     /// How often the size of transfers is halved for the link to each side. They start small.
     halvings: [u32; 2],
+    /// The number of partitions that had records to fetch at the last poll.
+    lagging_partitions: usize,
     throttled_until: Instant,
     deadline: Instant,
     copied_bytes: u64,
@@ -164,6 +170,7 @@ impl Replicator {
             next_call: 0,
             needs_metadata: [false; 2],
             halvings: [3; 2],
+            lagging_partitions: 0,
             throttled_until: Instant::ZERO,
             deadline: Instant::NEVER,
             copied_bytes: 0,
@@ -287,7 +294,16 @@ impl Replicator {
     /// Allows the records before the last [`Replicator::prepare_release`] to be appended.
     pub fn release(&mut self) {
         for partition in self.partitions.values_mut() {
-            partition.released_to = partition.next_release;
+            partition.released_to = partition.released_to.max(partition.next_release);
+        }
+    }
+
+    /// Allows the target's log to advance over offsets at the end of the source's log for which fetches keep returning
+    /// nothing. Compaction can leave such a gap, but a slow read from remote storage looks the same. So this is only
+    /// for a promotion, and for topics that the source compacts and does not tier.
+    pub fn allow_final_gaps(&mut self, is_allowed: impl Fn(&Str) -> bool) {
+        for ((name, _), partition) in &mut self.partitions {
+            partition.allows_final_gap = is_allowed(name);
         }
     }
 
@@ -302,6 +318,7 @@ impl Replicator {
             id,
             step,
             ids: BTreeMap::new(),
+            is_single_partition: call.partitions.len() == 1,
             has_failed: false,
         };
         for key in &call.partitions {
@@ -348,7 +365,13 @@ impl Replicator {
                 if let Some(partition) = awaiting.take(&mut self.partitions, &key)
                     && awaiting.check(partition, data.error_code, None, now)
                 {
-                    partition.on_fetch(side, data, bytes == 0, now);
+                    let share = match bytes {
+                        _ if response.throttle_time_ms > 0 => Share::Throttled,
+                        _ if awaiting.is_single_partition => Share::Whole,
+                        0 => Share::First,
+                        _ => Share::Remainder,
+                    };
+                    partition.on_fetch(side, data, share, now);
                 }
                 bytes += data.records.as_ref().map_or(0, |records| records.len());
             }
@@ -419,6 +442,7 @@ struct Awaiting {
     id: u64,
     step: Step,
     ids: BTreeMap<Uuid, Str>,
+    is_single_partition: bool,
     has_failed: bool,
 }
 

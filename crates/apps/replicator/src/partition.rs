@@ -30,6 +30,8 @@ const CONFIRMATIONS: u32 = 3;
 /// After this many fetches that returned nothing although they could have, a compacted log has no record left.
 const EMPTY_FETCHES_MAX: u32 = 8;
 const EMPTY_FETCH_PAUSE: Duration = Duration::from_millis(250);
+/// The pause once the empty fetches are reported. They can last until the next record is written.
+const NO_RECORDS_PAUSE: Duration = Duration::from_secs(1);
 /// The pause after a fetch that reached the end of the log. It bounds the rate of small requests.
 const TAIL_PAUSE: Duration = Duration::from_millis(25);
 /// A partition without new records for this long joins its broker's long poll.
@@ -38,6 +40,20 @@ const IDLE_AFTER: Duration = Duration::from_secs(1);
 const FETCH_INTERVAL_MAX: Duration = Duration::from_secs(5);
 /// The search for a record that both clusters have gives up after this many bytes.
 const SEARCH_BYTES_MAX: usize = 64 << 20;
+
+/// The part of a fetch response that was available to a partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Share {
+    /// The broker enforces a quota, and may have withheld records.
+    Throttled,
+    /// What earlier partitions have left.
+    Remainder,
+    /// No earlier partition has records. A broker then returns at least one batch, unless it has reserved the response
+    /// for a remote read.
+    First,
+    /// The request had no other partition.
+    Whole,
+}
 
 #[derive(Debug)]
 enum Phase {
@@ -70,6 +86,8 @@ pub(super) struct Partition {
     failures: u32,
     suspicions: u32,
     empty_fetches: u32,
+    /// See [`Replicator::allow_final_gaps`](super::Replicator::allow_final_gaps).
+    pub allows_final_gap: bool,
     /// The end of a suspected gap, while its last offset is fetched to confirm it.
     gap_end: Option<i64>,
     /// Whether the source's metadata has lacked the partition since the last successful comparison.
@@ -107,6 +125,7 @@ impl Partition {
             failures: 0,
             suspicions: 0,
             empty_fetches: 0,
+            allows_final_gap: false,
             gap_end: None,
             was_deleted: false,
             truncation: None,
@@ -126,7 +145,12 @@ impl Partition {
     }
 
     pub fn is_verifying(&self) -> bool {
-        self.mode == Mode::Verify
+        matches!(self.mode, Mode::Verify | Mode::VerifyEnd)
+    }
+
+    /// Whether an empty response can lead to a gap in the target, so that no other partition may share the request.
+    pub fn needs_own_fetch(&self) -> bool {
+        self.allows_final_gap && self.empty_fetches > 0 && matches!(self.phase, Phase::Copy)
     }
 
     fn is_deleted(&self) -> bool {
@@ -334,7 +358,7 @@ impl Partition {
         let is_promoted = self.topic.is_promoted || state == Some(MirrorState::Promoted);
         match state {
             _ if matches!(self.phase, Phase::Finished) => {}
-            _ if is_promoted && self.mode != Mode::Verify => self.finish(State::Promoted),
+            _ if is_promoted && !self.is_verifying() => self.finish(State::Promoted),
             Some(MirrorState::Started | MirrorState::Promoted) => self.phase = Phase::SourceStart,
             Some(MirrorState::Unmarked) if self.probed_end > 0 => self.stop(StopReason::Unmarked),
             _ => self.fail(
@@ -347,10 +371,12 @@ impl Partition {
     pub fn on_source_start(&mut self, source_start: i64, now: Instant) {
         self.progress.source_start = Some(source_start);
         let copied = self.probed_end;
-        if copied == 0 {
+        let may_start_later =
+            copied == 0 && !self.topic.source.began_at_zero(self.progress.partition);
+        if may_start_later {
             self.progress.initial_start = Some(source_start);
         }
-        if copied > 0 && source_start > copied && !self.topic.is_promoted {
+        if source_start > copied && !may_start_later && !self.topic.is_promoted {
             self.stop(StopReason::Overtaken {
                 source_start,
                 copied,
@@ -394,8 +420,13 @@ impl Partition {
             (true, Mode::Verify) => Missing::NeedsNewerRecord,
             (true, _) => Missing::IsAllowed,
         };
-        let mut comparison =
-            Comparison::new(range.start.max(self.common_start())..range.end, missing);
+        // A verification also counts the records that the target has deleted.
+        let start = match self.mode {
+            Mode::Verify => self.progress.source_start.unwrap_or(0),
+            _ => self.common_start(),
+        };
+        let range = range.start.max(start)..range.end;
+        let mut comparison = Comparison::new(range, self.common_start(), missing);
         comparison.bytes_read = bytes_read;
         self.phase = Phase::Compare(Box::new(comparison));
         self.conclude_comparison(now);
@@ -456,17 +487,19 @@ impl Partition {
         self.progress.source_stable = None;
         self.active_until = now.mono + IDLE_AFTER;
         self.phase = Phase::Copy;
-        if self.mode == Mode::Inspect {
-            self.phase = Phase::Inspect;
-            if self.progress.lag_records() == Some(0) {
-                self.finish(State::Copying);
+        match self.mode {
+            Mode::Inspect if self.progress.lag_records() != Some(0) => self.phase = Phase::Inspect,
+            Mode::Inspect | Mode::VerifyEnd => self.finish(State::Copying),
+            _ if self.append_offset < offset => {
+                // The source begins at a later offset. Once the target ends there, any further deletion is noticed.
+                self.queue.push_back(Chunk::gap(offset));
+                self.released_to = offset;
             }
+            _ => {}
         }
     }
 
-    /// `is_first` is true if no earlier partition of the response has records. A broker then returns at least one
-    /// batch.
-    pub fn on_fetch(&mut self, side: Side, data: &PartitionData, is_first: bool, now: Now) {
+    pub fn on_fetch(&mut self, side: Side, data: &PartitionData, share: Share, now: Now) {
         if side == Side::Source {
             self.progress.source_end = Some(data.high_watermark);
             self.progress.source_stable = Some(stable_offset(data));
@@ -475,14 +508,14 @@ impl Partition {
         }
         if matches!(self.phase, Phase::Inspect) {
             let header = BatchHeader::parse(&records_of(data));
-            if header.is_some() || is_first {
+            if header.is_some() || share != Share::Remainder {
                 self.progress.pending_since = header.as_ref().and_then(first_timestamp);
                 self.finish(State::Copying);
             }
             return;
         }
         let offset = self.read_offset();
-        let result = self.read(side, data, is_first, now.mono).and_then(|chunk| {
+        let result = self.read(side, data, share, now.mono).and_then(|chunk| {
             let Phase::Compare(comparison) = &mut self.phase else {
                 self.enqueue(chunk, now);
                 return Ok(());
@@ -504,14 +537,14 @@ impl Partition {
         &mut self,
         side: Side,
         data: &PartitionData,
-        is_first: bool,
+        share: Share,
         now: Instant,
     ) -> Result<Option<Chunk>, milena_records::BatchError> {
         let (offset, stable) = (self.read_offset(), stable_offset(data));
         let is_copying = matches!(self.phase, Phase::Copy);
         if self.gap_end.is_some() && !records_of(data).is_empty() {
             (self.gap_end, self.empty_fetches) = (None, 0);
-            self.report_no_records(self.fetch_offset);
+            self.report_no_records(side, now);
             return Ok(None);
         }
         let log_end = if is_copying { offset } else { 0 };
@@ -523,30 +556,59 @@ impl Partition {
             }
             return Ok(chunk);
         }
-        if !is_first || !records_of(data).is_empty() {
+        if !records_of(data).is_empty() {
             return Ok(None);
+        }
+        Ok(self.on_empty_fetch(side, stable, share, now))
+    }
+
+    /// Handles a response without records although the log ends at `stable`, after the requested offset. Returns the
+    /// gap up to there, once it is confirmed.
+    fn on_empty_fetch(
+        &mut self,
+        side: Side,
+        stable: i64,
+        share: Share,
+        now: Instant,
+    ) -> Option<Chunk> {
+        if share == Share::Throttled {
+            (self.gap_end, self.empty_fetches) = (None, 0);
+        }
+        if share < Share::First || share < Share::Whole && self.needs_own_fetch() {
+            return None;
         }
         (self.served_at, self.not_before) = (now, now + EMPTY_FETCH_PAUSE);
         self.empty_fetches += 1;
         if self.empty_fetches < EMPTY_FETCHES_MAX {
-            return Ok(None);
+            return None;
         }
-        if side == Side::Source && !self.topic.is_compacted {
-            self.report_no_records(offset);
-            return Ok(None);
+        let is_copying = matches!(self.phase, Phase::Copy);
+        if !self.topic.is_compacted || is_copying && !self.allows_final_gap {
+            // The next record ends a real gap, so waiting for it loses nothing.
+            self.report_no_records(side, now);
+            return None;
         }
         if is_copying && self.gap_end.is_none() {
             // A slow remote read also returns nothing. Then the last offset, which is the newest, still has a batch.
             (self.gap_end, self.empty_fetches) = (Some(stable), EMPTY_FETCHES_MAX / 2);
-            return Ok(None);
+            return None;
         }
         reached("a mirror finds a gap at the end of a log");
         self.empty_fetches = 0;
-        Ok(Some(Chunk::gap(self.gap_end.take().unwrap_or(stable))))
+        Some(Chunk::gap(self.gap_end.take().unwrap_or(stable)))
     }
 
-    fn report_no_records(&mut self, offset: i64) {
-        self.progress.error = Some(format!("the source returns no records for offset {offset}"));
+    fn report_no_records(&mut self, side: Side, now: Instant) {
+        let offset = self.read_offset();
+        let hint = if self.topic.is_compacted {
+            ". If compaction has removed them, the next record or the promotion covers the gap"
+        } else {
+            ""
+        };
+        (self.not_before, self.empty_fetches) = (now + NO_RECORDS_PAUSE, 0);
+        self.progress.error = Some(format!(
+            "the {side} returns no records for offset {offset}{hint}"
+        ));
     }
 
     fn enqueue(&mut self, chunk: Option<Chunk>, now: Now) {
@@ -554,10 +616,6 @@ impl Partition {
         let Some(chunk) = chunk else {
             if is_drained && !self.is_behind() {
                 self.succeed();
-                if self.append_offset < self.fetch_offset {
-                    // The source is empty, but does not begin at 0.
-                    self.queue.push_back(Chunk::gap(self.fetch_offset));
-                }
             }
             // The records of an open transaction cannot be read, so its age counts from when it was first seen.
             let has_lag = self.progress.lag_records() != Some(0);

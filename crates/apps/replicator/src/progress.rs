@@ -31,6 +31,15 @@ pub enum StopReason {
     Unmarked,
     /// A batch cannot be read or appended, as described.
     InvalidBatch(String),
+    /// The partition was added in the target, and the source has only this many. The replicator reports it as deleted.
+    AddedInTarget {
+        source_partitions: i32,
+    },
+    /// A verification has found records in the source that the target has deleted, which retention does not explain.
+    LostInTarget {
+        records: u64,
+        target_start: i64,
+    },
 }
 
 impl fmt::Display for StopReason {
@@ -59,6 +68,24 @@ impl fmt::Display for StopReason {
             ),
             StopReason::Unmarked => {
                 f.write_str("the topic is no longer marked as a mirror in the target")
+            }
+            StopReason::AddedInTarget { source_partitions } => {
+                return write!(
+                    f,
+                    "it was added in the target, and the source has only {source_partitions} partitions, so keys \
+                     would map to other partitions after a promotion. Add the same partitions in the source, or delete \
+                     the topic in the target to copy it again"
+                );
+            }
+            StopReason::LostInTarget {
+                records,
+                target_start,
+            } => {
+                return write!(
+                    f,
+                    "the target has lost {records} records below offset {target_start} that the source still retains. \
+                     To copy the topic again, delete it in the target"
+                );
             }
             StopReason::InvalidBatch(reason) => {
                 return write!(

@@ -21,6 +21,8 @@ const FIRST_RECORDS_CONNECTION: usize = 2;
 const FETCH_PARTITIONS_MAX: usize = 500;
 /// A response at the end of the logs is this many times smaller than one that catches up.
 const TAIL_DIVISOR: usize = 8;
+/// This fraction of the memory budget is left to the long polls.
+const LONG_POLL_MEMORY_DIVISOR: usize = 16;
 /// Unused throttle capacity is kept for this long, which makes up for the round trips.
 const THROTTLE_BURST: Duration = Duration::from_millis(250);
 
@@ -67,6 +69,10 @@ impl Replicator {
     /// Also returns the bytes that the partitions hold.
     fn ready(&mut self, now: Instant) -> (Ready, usize) {
         let queued_bytes: usize = self.partitions.values().map(Partition::memory_bytes).sum();
+        let partitions = self.partitions.values();
+        self.lagging_partitions = partitions
+            .filter(|partition| partition.is_behind() && !partition.is_finished())
+            .count();
         let transfer_bytes = self.transfer_bytes();
         let (mut ready, mut deadline) = (Ready::new(), Instant::NEVER);
         for (key, partition) in &mut self.partitions {
@@ -139,15 +145,13 @@ impl Replicator {
                 (self.lookup(step, keys), i16::MAX, keys.len(), 0)
             }
             _ => {
-                let count = if step == Step::LongPoll {
+                let count_max = if step == Step::LongPoll {
                     keys.len()
                 } else {
-                    share.min(keys.len())
+                    share
                 };
-                let partitions: Vec<&Partition> = keys[..count]
-                    .iter()
-                    .map(|key| &self.partitions[key])
-                    .collect();
+                let partitions = self.fetched_together(keys, count_max);
+                let count = partitions.len();
                 let Some(bytes_max) = self.response_bytes(step, &partitions, *free) else {
                     // Smaller fetches must not take the memory that this one waits for.
                     *free = 0;
@@ -181,6 +185,16 @@ impl Replicator {
             request,
             version_max,
         })
+    }
+
+    /// The first partitions of `keys` that can share a fetch.
+    fn fetched_together(&self, keys: &[TopicPartition], count_max: usize) -> Vec<&Partition> {
+        let partitions = keys.iter().take(count_max).map(|key| &self.partitions[key]);
+        let mut partitions: Vec<&Partition> = partitions.collect();
+        if let Some(index) = partitions.iter().position(|it| it.needs_own_fetch()) {
+            partitions.truncate(index.max(1));
+        }
+        partitions
     }
 
     /// The limit of a fetch response, or `None` if the budget has no capacity for it.
@@ -246,9 +260,17 @@ impl Replicator {
         )
     }
 
-    /// The size of a response or an append that both links can carry in time.
+    /// The size of a response or an append that both links can carry in time. A partition has at most one fetch and one
+    /// append in flight, so few partitions need large transfers. Many need enough memory to use every connection.
     fn transfer_bytes(&self) -> usize {
-        (self.limits.response_bytes_max >> self.halvings[0].max(self.halvings[1])).max(1)
+        let (limits, halvings) = (&self.limits, self.halvings[0].max(self.halvings[1]));
+        let transfers = (2 * self.lagging_partitions).min(limits.connections + 1);
+        let memory_bytes =
+            limits.memory_bytes_max - limits.memory_bytes_max / LONG_POLL_MEMORY_DIVISOR;
+        let bytes = limits
+            .response_bytes_max
+            .min(memory_bytes / transfers.max(1));
+        (bytes >> halvings).max(1)
     }
 
     pub(super) fn adapt_transfer_size(

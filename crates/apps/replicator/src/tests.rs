@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use milena_base::{MirrorState, Offset, Prng, Timestamp};
+use milena_config::PartitionSet;
 use milena_protocol::fetch_response::{AbortedTransaction, FetchableTopicResponse, PartitionData};
 use milena_protocol::list_offsets_response::{
     ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
@@ -118,6 +119,10 @@ struct World {
     source: Log,
     targets: Vec<Log>,
     is_compacted: bool,
+    is_promoted: bool,
+    trimmed_partitions: Option<PartitionSet>,
+    /// Decides whether the source omits the records of a fetch, and with which throttle time.
+    withholds: fn(&FetchRequest) -> Option<i32>,
     now: Now,
     calls: usize,
     /// One in this many calls fails, before or after it was executed. 0 for none.
@@ -131,6 +136,9 @@ impl World {
             source,
             targets: vec![Log::default(); partitions],
             is_compacted: false,
+            is_promoted: false,
+            trimmed_partitions: None,
+            withholds: |_| None,
             now: Now::from_millis(0, 61_000),
             calls: 0,
             failure_rate: 0,
@@ -145,12 +153,13 @@ impl World {
             name: "t".into(),
             source: MirrorSource {
                 topic: "t".into(),
+                trimmed_partitions: self.trimmed_partitions.clone(),
                 ..MirrorSource::default()
             },
             target_id: Uuid::ONE,
             partitions,
             is_compacted: self.is_compacted,
-            is_promoted: false,
+            is_promoted: self.is_promoted,
         });
         let partitions = (0..partitions).map(|partition_index| MetadataResponsePartition {
             partition_index,
@@ -211,6 +220,13 @@ impl World {
         replicators[0].progress().next().unwrap().clone()
     }
 
+    /// Copies as a promotion does.
+    fn run_final(&mut self) {
+        let mut replicators = [self.replicator(Mode::Copy, Limits::default())];
+        replicators[0].allow_final_gaps(|_| true);
+        self.run(&mut replicators, 200);
+    }
+
     fn execute(&mut self, call: &Call) -> Response {
         self.calls += 1;
         match &call.request {
@@ -222,6 +238,7 @@ impl World {
 
     fn fetch(&self, side: Side, request: &FetchRequest) -> FetchResponse {
         let mut used = 0;
+        let throttle_time_ms = (self.withholds)(request).filter(|_| side == Side::Source);
         let partitions = request
             .topics
             .iter()
@@ -235,12 +252,13 @@ impl World {
                 let bytes_max = (request.max_bytes as usize)
                     .saturating_sub(used)
                     .min(requested.partition_max_bytes as usize);
-                let data = log.read(
+                let mut data = log.read(
                     requested.partition,
                     requested.fetch_offset,
                     bytes_max,
                     used == 0,
                 );
+                data.records.take_if(|_| throttle_time_ms.is_some());
                 used += data.records.as_ref().map_or(0, Records::len);
                 data
             });
@@ -250,6 +268,7 @@ impl World {
             ..Default::default()
         };
         FetchResponse {
+            throttle_time_ms: throttle_time_ms.unwrap_or(0),
             responses: vec![topic],
             ..Default::default()
         }
@@ -295,7 +314,7 @@ impl World {
                 index: data.index,
                 error_code: i16::from(!is_expected),
                 mirror_state: MirrorState::Started as i8,
-                log_start_offset: 0,
+                log_start_offset: log.start,
                 log_end_offset: log.end,
                 high_watermark: log.end,
                 ..Default::default()
@@ -447,7 +466,9 @@ fn the_target_reaches_the_end_of_a_source_with_unusual_boundaries() {
         end: 9,
         ..Log::of(&["abcd"])
     };
-    merged.run_one(Mode::Copy);
+    assert!(merged.run_one(Mode::Copy).error.is_some());
+    assert_eq!(merged.targets[0].end, 4);
+    merged.run_final();
     assert_eq!(
         (&merged.targets[0].text()[..], merged.targets[0].end),
         ("0a 1b 2c 3d ", 9)
@@ -479,12 +500,12 @@ fn verification_accepts_a_missing_record_only_if_a_newer_one_has_its_key() {
     world.source = Log::of(&["a", "b", "c", "b"]);
     world.source.batches.remove(1);
     assert_eq!(
-        world.run_one(Mode::Verify).verified,
-        Some(Totals {
-            equal: 2,
-            compacted: 1,
-            unchecked: 0
-        })
+        world.run_one(Mode::Verify).verified.map(|totals| (
+            totals.equal,
+            totals.compacted,
+            totals.unchecked
+        )),
+        Some((2, 1, 0))
     );
     let inspected = world.run_one(Mode::Inspect);
     assert_eq!(
@@ -528,4 +549,105 @@ fn fetches_grow_on_a_fast_link_and_shrink_after_a_timeout() {
         replicators[0].on_response(call.id, Err("timed out".into()), world.now);
     }
     assert_eq!(replicators[0].halvings, [1, 1]);
+}
+
+#[test]
+fn retention_overtakes_a_partition_before_its_first_record_is_copied() {
+    let starting_at = |start| Log {
+        start,
+        ..Log::of(&["a", "b", "c"])
+    };
+    let overtaken = |copied| {
+        State::Stopped(StopReason::Overtaken {
+            source_start: 2,
+            copied,
+        })
+    };
+    let mut world = World::new(starting_at(2), 1);
+    world.trimmed_partitions = Some(PartitionSet::default());
+    assert_eq!(world.run_one(Mode::Copy).state, overtaken(0));
+    assert_eq!(world.targets[0].end, 0);
+
+    // A later start is recorded in the target even while no record can be copied.
+    (world.source, world.trimmed_partitions) = (starting_at(1), Some(PartitionSet::new([0])));
+    assert_eq!(world.run_one(Mode::CopyAfterSchemas).copied, Some(1));
+    world.source = starting_at(2);
+    assert_eq!(world.run_one(Mode::Copy).state, overtaken(1));
+}
+
+#[test]
+fn a_source_that_withholds_records_is_never_skipped() {
+    let mut world = World::new(Log::of(&["a", "b", "c"]), 9);
+    world.is_compacted = true;
+    world.withholds = |_| Some(0);
+    let error = world.run_one(Mode::Copy).error.unwrap();
+    assert!(error.contains("returns no records for offset 0"), "{error}");
+    let throttled = |_: &FetchRequest| Some(500);
+    let only_the_newest_is_local =
+        |request: &FetchRequest| (request.topics[0].partitions[0].fetch_offset < 2).then_some(0);
+    for withholds in [throttled, only_the_newest_is_local] {
+        world.withholds = withholds;
+        world.run_final();
+        assert!(world.targets.iter().all(|target| target.end == 0));
+    }
+    // Another partition's remote read can take the whole response.
+    world.withholds = |request| (request.topics[0].partitions.len() > 1).then_some(0);
+    world.run_final();
+    assert!(
+        world
+            .targets
+            .iter()
+            .all(|target| target.text() == "0a 1b 2c ")
+    );
+}
+
+#[test]
+fn verification_counts_the_records_that_the_target_has_deleted() {
+    let mut world = copied(&["ab", "cd", "e"], false);
+    world.targets[0].start = 3;
+    let totals = world.run_one(Mode::Verify).verified.unwrap();
+    assert_eq!(
+        (totals.equal, totals.deleted, totals.deleted_timestamp_max),
+        (2, 3, 1_000)
+    );
+}
+
+#[test]
+fn growth_after_a_promotion_is_found_even_if_the_target_has_grown_further() {
+    let mut world = copied(&["ab"], false);
+    world.is_promoted = true;
+    world.targets[0].write("own", None);
+    assert_eq!(world.run_one(Mode::VerifyEnd).state, State::Copying);
+    world.source.write("c", None);
+    assert_eq!(
+        world.run_one(Mode::VerifyEnd).state,
+        State::Stopped(StopReason::Diverged(2))
+    );
+}
+
+/// All sizes are a thousandth of the real ones. At 100 MB/s, a round trip of 50 ms has to move 5 MB.
+#[test]
+fn a_round_trip_moves_enough_for_a_distant_cluster_with_any_number_of_partitions() {
+    const ROUND_TRIPS: usize = 5;
+    let defaults = Limits::default();
+    for (partitions, connections) in [(1, 4), (2, 4), (3, 4), (40, 4), (40, 32)] {
+        let limits = Limits {
+            memory_bytes_max: defaults.memory_bytes_max / 1_000,
+            response_bytes_max: defaults.response_bytes_max / 1_000,
+            connections,
+            ..defaults
+        };
+        let mut world = World::new(Log::of(&["a"; 4_000]), partitions);
+        let mut replicators = [world.replicator(Mode::Copy, limits)];
+        world.run(&mut replicators, 12);
+        let (bytes_before, calls_before) = (replicators[0].copied_bytes(), world.calls);
+        world.run(&mut replicators, ROUND_TRIPS);
+        let bytes = (replicators[0].copied_bytes() - bytes_before) as usize / ROUND_TRIPS;
+        assert!(bytes >= 15_000, "{partitions} partitions: {bytes}");
+        let calls = (world.calls - calls_before) / ROUND_TRIPS;
+        assert!(
+            calls >= partitions.min(connections),
+            "{partitions} partitions: {calls}"
+        );
+    }
 }

@@ -146,7 +146,7 @@ impl ExtensionKey {
             ValueType::Switch => (switch(value).is_some(), "must be true or false"),
             ValueType::MirrorSource => (
                 MirrorSource::parse(value).is_some(),
-                "must be CLUSTER-ID/TOPIC/TOPIC-ID",
+                "must be [v2:PARTITIONS:]CLUSTER-ID/TOPIC/TOPIC-ID",
             ),
         };
         if is_valid {

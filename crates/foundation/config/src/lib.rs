@@ -58,7 +58,9 @@ pub use extension_keys::{ExtensionKey, Owner, RETENTION_ON_FULL, switch};
 pub use group::GroupSettings;
 pub use java::{double_text as java_double, trim};
 pub use key::{Importance, Key, Keys, Scope, Support, Synonym, Type, Update, keys};
-pub use mirror::{MIRROR_PROMOTED, MIRROR_SOURCE, MIRROR_STARTED, MirrorMark, MirrorSource};
+pub use mirror::{
+    MIRROR_PROMOTED, MIRROR_SOURCE, MIRROR_STARTED, MirrorMark, MirrorSource, PartitionSet,
+};
 pub use node::{ConfigError, NodeConfig, Problem, Role, Warning};
 pub use offset_reset::OffsetReset;
 pub use properties::{Properties, PropertiesError};

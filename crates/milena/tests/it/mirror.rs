@@ -5,8 +5,11 @@ use std::process::Command;
 use bytes::Bytes;
 use milena_base::list_offsets::{EARLIEST, EARLIEST_LOCAL, LATEST};
 use milena_base::{ErrorCode, Timestamp};
-use milena_protocol::JoinGroupRequest;
 use milena_protocol::join_group_request::JoinGroupRequestProtocol;
+use milena_protocol::offset_commit_request::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
+use milena_protocol::{JoinGroupRequest, OffsetCommitRequest};
 use milena_records::{BatchBuilder, Codec, Compression, NewRecord};
 use milena_testkit::{Process, free_ports};
 use serde_json::{Value, json};
@@ -208,7 +211,12 @@ fn committed_records_and_offsets_move_over_in_a_planned_promotion() {
         "retention.ms=86400000",
     );
     assert_contains(&pair.run("--verify", 0), "All 5 records");
+    assert_contains(
+        &pair.run("--promote", 0),
+        "t 0 9 9 0 t 1 0 0 0 The selected topics are already promoted",
+    );
     write(&mut source, "t", "late");
+    assert_contains(&pair.run("--promote", 1), "t 0 9 10 1");
     running.wait_for("2 partitions", TIMEOUT);
     write(&mut target, "t", "e");
     assert_eq!(
@@ -216,7 +224,10 @@ fn committed_records_and_offsets_move_over_in_a_planned_promotion() {
         "Offset:0 a Offset:1 b Offset:4 c Offset:6 d Offset:7 open Offset:9 e"
     );
     assert_contains(&pair.run("--verify", 1), "differ at offset 9");
-    assert_contains(&pair.run("--promote", 0), "already promoted");
+    assert_contains(
+        &pair.run("--promote", 1),
+        "the source has grown since, and so has the target",
+    );
     assert!(running.stop(TIMEOUT).success());
 }
 
@@ -463,11 +474,201 @@ fn a_promotion_is_refused_if_the_target_has_deleted_unread_records() {
     mirror.kill();
     delete_records(&pair.target, &pair.dirs[1], 2);
     assert_contains(
-        &pair.run("--verify", 0),
-        "the target has deleted records that the source still has",
+        &pair.run("--verify", 1),
+        "t-0: the target has lost 2 records below offset 2",
     );
     assert_contains(
         &pair.run("--promote", 1),
         "group g has not read the records of t-0 below offset 2",
     );
+}
+
+#[test]
+fn retention_stops_a_partition_of_which_nothing_was_copied_yet() {
+    let pair = Pair::start(|dir, _| dir);
+    let (mut source, mut target) = pair.wires();
+    source.create_topic("t", 1, &[]);
+    let mut mirror = pair.mirror("");
+    mirror.wait_for("Started to copy t", TIMEOUT);
+    mirror.kill();
+    write(&mut source, "t", "a b c");
+    delete_records(&pair.source, &pair.dirs[0], 2);
+    assert_contains(
+        &pair.run("--promote", 1),
+        "retention has overtaken the mirror: the source starts at offset 2, and the target ends at 0",
+    );
+    assert_eq!(target.log_end("t"), 0);
+    run(&pair.target, "kafka-topics", "--delete --topic t");
+    assert_contains(&pair.run("--promote", 0), "t 0 3 3 0");
+}
+
+#[test]
+fn a_promotion_is_refused_while_the_target_has_more_partitions_or_a_group_that_is_ahead() {
+    let pair = Pair::start(|dir, _| dir);
+    let (mut source, mut target) = pair.wires();
+    source.create_topic("t", 1, &[]);
+    write(&mut source, "t", "a b c");
+    let reset = "--reset-offsets --group g --topic t --to-offset 1 --execute";
+    run(&pair.source, "kafka-consumer-groups", reset);
+    let mut mirror = pair.mirror("");
+    let offsets = || {
+        tool(
+            &pair.target,
+            "kafka-consumer-groups",
+            &["--describe", "--group", "g"],
+        )
+        .1
+    };
+    until("the group is copied", || {
+        offsets().contains("LAG").then_some(())
+    });
+
+    run(
+        &pair.target,
+        "kafka-topics",
+        "--alter --topic t --partitions 2",
+    );
+    mirror.wait_for("t-1 has stopped: it was added in the target", TIMEOUT);
+    assert_contains(
+        &pair.run("--promote", 1),
+        "the source has only 1 partitions",
+    );
+    assert_eq!(
+        source
+            .alter_config(TOPIC_CONFIG, "t", "max.message.bytes", Some("5000"))
+            .0,
+        0
+    );
+    until("the config is copied", || {
+        run(&pair.target, "kafka-configs", "--describe --topic t")
+            .contains("max.message.bytes=5000")
+            .then_some(())
+    });
+    run(
+        &pair.source,
+        "kafka-topics",
+        "--alter --topic t --partitions 3",
+    );
+    until("the target has the source's partitions", || {
+        run(&pair.target, "kafka-topics", "--describe --topic t")
+            .contains("PartitionCount: 3")
+            .then_some(())
+    });
+    mirror.kill();
+
+    // A consumer commits with a leader epoch, and the mirror without one.
+    let rehearsal = OffsetCommitRequest {
+        group_id: "g".into(),
+        topics: vec![OffsetCommitRequestTopic {
+            name: "t".into(),
+            partitions: vec![OffsetCommitRequestPartition {
+                committed_offset: 3,
+                committed_leader_epoch: 0,
+                ..Default::default()
+            }],
+            ..Default::default()
+        }],
+        ..Default::default()
+    };
+    assert_eq!(
+        target.call(&rehearsal, 8).topics[0].partitions[0].error_code,
+        0
+    );
+    assert_contains(
+        &pair.run("--promote", 1),
+        "group g is further ahead in t-0 of the target",
+    );
+    run(&pair.target, "kafka-consumer-groups", "--delete --group g");
+    pair.run("--promote", 0);
+    assert_contains(
+        &run(
+            &pair.target,
+            "kafka-consumer-groups",
+            "--describe --group g",
+        ),
+        "g t 0 1 3 2",
+    );
+}
+
+/// Imports version 1 of a subject, whose only field has the type of the referenced subject.
+fn import_schema(port: u16, subject: &str, id: i32, referenced: Option<&str>) {
+    let field = json!({"name": "f", "type": referenced.unwrap_or("int")});
+    let schema = json!({"type": "record", "name": subject, "fields": [field]});
+    let references = referenced.map(|name| json!({"name": name, "subject": name, "version": 1}));
+    let body = json!({"id": id, "version": 1, "schema": schema.to_string(), "references": Vec::from_iter(references)});
+    call(
+        port,
+        &format!("PUT /mode/{subject}"),
+        "",
+        r#"{"mode": "IMPORT"}"#,
+    );
+    let registered = call(
+        port,
+        &format!("POST /subjects/{subject}/versions"),
+        "",
+        &body.to_string(),
+    );
+    assert_eq!(registered["id"], id, "{registered}");
+}
+
+#[test]
+fn records_wait_until_the_target_has_every_schema_id() {
+    let [from, to] = free_ports();
+    let pair = Pair::start(|dir, index| with_registry(dir, [from, to][index]));
+    let (mut source, mut target) = pair.wires();
+    let request = |port, line: &str| call(port, line, "", "");
+    let delete_permanently = |port, subject: &str| {
+        for query in ["", "?permanent=true"] {
+            assert!(request(port, &format!("DELETE /subjects/{subject}{query}")).is_array());
+        }
+    };
+    source.create_topic("t", 1, &[]);
+    write(&mut source, "t", "a");
+    // The ids of these references are in the opposite order.
+    for (subject, id, referenced) in [
+        ("Inner", 30, None),
+        ("Middle", 20, Some("Inner")),
+        ("Outer", 10, Some("Middle")),
+    ] {
+        import_schema(from, subject, id, referenced);
+    }
+    assert_eq!(register(from, "t-value", "", "a")["id"], 31);
+    import_schema(to, "Own", 31, None);
+    let mut mirror = pair.mirror(&format!(
+        "--from-registry http://127.0.0.1:{from} --to-registry http://127.0.0.1:{to}"
+    ));
+    mirror.wait_for(
+        "version 1 of subject t-value has the id 31 in the source",
+        TIMEOUT,
+    );
+    assert_eq!(target.log_end("t"), 0);
+    delete_permanently(to, "Own");
+    pair.wait_for_offset("t", LATEST, 1);
+    for id in [10, 20, 30, 31] {
+        let line = format!("GET /schemas/ids/{id}");
+        assert_eq!(request(to, &line)["schema"], request(from, &line)["schema"]);
+    }
+
+    for subject in ["Outer", "Middle", "Inner"] {
+        request(from, &format!("DELETE /subjects/{subject}"));
+    }
+    until("the deletions are followed", || {
+        (request(to, "GET /subjects") == json!(["t-value"])).then_some(())
+    });
+    assert_eq!(
+        request(to, "GET /subjects/Outer/versions/1?deleted=true")["id"],
+        10
+    );
+
+    delete_permanently(from, "t-value");
+    assert_eq!(register(from, "t-value", "", "b")["id"], 32);
+    write(&mut source, "t", "b");
+    mirror.wait_for(
+        "has the id 32 in the source, but the target has another schema or id",
+        TIMEOUT,
+    );
+    assert_eq!(target.log_end("t"), 1);
+    delete_permanently(to, "t-value");
+    pair.wait_for_offset("t", LATEST, 2);
+    assert_eq!(request(to, "GET /subjects/t-value/versions/1")["id"], 32);
 }

@@ -37,6 +37,7 @@ pub fn source_of(mirroring: &Mirroring, topic: &str, id: Uuid) -> MirrorSource {
         } else {
             Uuid::ZERO
         },
+        trimmed_partitions: None,
     }
 }
 

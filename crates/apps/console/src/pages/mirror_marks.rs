@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use maud::{Markup, html};
-use milena_client::{Client, Target};
+use milena_client::{Client, Error, Target};
 use milena_config::{MIRROR_PROMOTED, MIRROR_SOURCE, MIRROR_STARTED, MirrorMark, MirrorSource};
 use milena_protocol::describe_configs_request::DescribeConfigsResource;
 use milena_protocol::describe_configs_response::DescribeConfigsResult;
@@ -11,50 +11,112 @@ use milena_protocol::{DescribeConfigsRequest, Str};
 
 const TOPIC: i8 = 2;
 
-/// The sources of the topics that are mirrors and not promoted.
-pub type Mirrors = BTreeMap<Str, MirrorSource>;
-
-/// A topic is omitted if the user may not describe its configs.
-pub async fn fetch(client: &mut Client, names: Vec<Str>) -> Mirrors {
-    let keys = [MIRROR_SOURCE, MIRROR_STARTED, MIRROR_PROMOTED];
-    let resource = |resource_name| DescribeConfigsResource {
-        resource_type: TOPIC,
-        resource_name,
-        configuration_keys: Some(keys.map(Str::from).to_vec()),
-    };
-    let request = DescribeConfigsRequest {
-        resources: names.into_iter().map(resource).collect(),
-        ..DescribeConfigsRequest::default()
-    };
-    let response = client.call("describeConfigs", Target::Any, &request).await;
-    let results = response.unwrap_or_default().results;
-    results.iter().filter_map(read_only_mirror).collect()
+/// What is known about the marks of some topics.
+#[derive(Default)]
+pub struct Mirrors {
+    /// The mirrors that are not promoted. The source is `None` if the mark has an unknown format.
+    sources: BTreeMap<Str, Option<MirrorSource>>,
+    /// Why the configs of a topic could not be read.
+    failure: Option<Error>,
 }
 
-fn read_only_mirror(result: &DescribeConfigsResult) -> Option<(Str, MirrorSource)> {
+impl Mirrors {
+    /// Sends one request for all topics, and none if there are no topics.
+    pub async fn fetch(client: &mut Client, names: Vec<Str>) -> Mirrors {
+        if names.is_empty() {
+            return Mirrors::default();
+        }
+        let keys = [MIRROR_SOURCE, MIRROR_STARTED, MIRROR_PROMOTED];
+        let resource = |resource_name| DescribeConfigsResource {
+            resource_type: TOPIC,
+            resource_name,
+            configuration_keys: Some(keys.map(Str::from).to_vec()),
+        };
+        let request = DescribeConfigsRequest {
+            resources: names.into_iter().map(resource).collect(),
+            ..DescribeConfigsRequest::default()
+        };
+        let response = client.call("describeConfigs", Target::Any, &request).await;
+        Mirrors::from_results(response.map(|response| response.results))
+    }
+
+    fn from_results(results: Result<Vec<DescribeConfigsResult>, Error>) -> Mirrors {
+        let sources = results.iter().flatten().filter_map(read_only_mirror);
+        let sources = sources.collect();
+        let checked = results.and_then(|results| {
+            let mut codes = results.iter().map(|result| result.error_code);
+            codes.try_for_each(|code| Error::check(code, None))
+        });
+        Mirrors {
+            sources,
+            failure: checked.err(),
+        }
+    }
+
+    pub fn contains(&self, topic: &str) -> bool {
+        self.sources.contains_key(topic)
+    }
+
+    /// Follows a topic's name in a list.
+    pub fn badge(&self, topic: &str) -> Markup {
+        html! { @if self.contains(topic) { " " span.badge { "mirror" } } }
+    }
+
+    /// Explains why a topic rejects producers, if it is a mirror.
+    pub fn notice(&self, topic: &str) -> Markup {
+        html! {
+            @if let Some(source) = self.sources.get(topic) {
+                p {
+                    span.badge { "mirror" }
+                    @if let Some(source) = source { " This topic is a copy of " (source.topic) " in cluster " (source.cluster_id) "." }
+                    " It is read-only until " code { "milena mirror --promote" } " has run."
+                }
+            }
+        }
+    }
+
+    /// Says that a topic without a badge may still be a mirror.
+    pub fn failure_notice(&self) -> Markup {
+        html! {
+            @if let Some(error) = &self.failure {
+                p.soft { "A topic is not marked as a mirror if its configs cannot be read: " (error) }
+            }
+        }
+    }
+}
+
+fn read_only_mirror(result: &DescribeConfigsResult) -> Option<(Str, Option<MirrorSource>)> {
     let mark = MirrorMark::read(|key| {
         let config = result.configs.iter().find(|it| it.name.as_str() == key);
         config?.value.as_deref()
     });
-    let source = mark.source.filter(|_| mark.state.is_read_only())?;
-    Some((result.resource_name.clone(), source))
+    let is_read_only = mark.state.is_read_only();
+    is_read_only.then(|| (result.resource_name.clone(), mark.source))
 }
 
-/// Follows a topic's name in a list.
-pub fn badge(mirrors: &Mirrors, topic: &Str) -> Markup {
-    html! { @if mirrors.contains_key(topic) { " " span.badge { "mirror" } } }
-}
+#[cfg(test)]
+mod tests {
+    use milena_base::ErrorCode;
 
-/// Explains why a topic rejects producers, if it is a mirror.
-pub async fn notice(client: &mut Client, topic: &str) -> Markup {
-    let mirrors = fetch(client, vec![Str::copy(topic)]).await;
-    html! {
-        @for source in mirrors.values() {
-            p {
-                span.badge { "mirror" }
-                " This topic is a copy of " (source.topic) " in cluster " (source.cluster_id) ". It is read-only until "
-                code { "milena mirror --promote" } " has run."
-            }
-        }
+    use super::*;
+
+    #[test]
+    fn a_failure_to_read_the_marks_is_shown() {
+        let notice = |results| {
+            Mirrors::from_results(results)
+                .failure_notice()
+                .into_string()
+        };
+        let result = |code: ErrorCode| DescribeConfigsResult {
+            error_code: code.code(),
+            ..DescribeConfigsResult::default()
+        };
+        assert_eq!(notice(Ok(vec![result(ErrorCode::None)])), "");
+        let denied = vec![
+            result(ErrorCode::None),
+            result(ErrorCode::TopicAuthorizationFailed),
+        ];
+        assert!(notice(Ok(denied)).contains("cannot be read"));
+        assert!(notice(Err(Error::NotKnown("no broker".into()))).contains("no broker"));
     }
 }

@@ -10,8 +10,9 @@ use milena_protocol::metadata_response::{MetadataResponsePartition, MetadataResp
 use milena_protocol::{CreatePartitionsRequest, Str, TopicPartition};
 use milena_web::path;
 
+use super::mirror_marks::Mirrors;
 use super::topics::format_rate;
-use super::{brokers, mirror_marks, topic_groups};
+use super::{brokers, topic_groups};
 use crate::load::{LoadHistory, SAMPLE_INTERVAL_SECONDS};
 use crate::page::{Page, PageContext, PageResponse, new_client};
 use crate::page_error::PageError;
@@ -60,18 +61,23 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     topic
         .partitions
         .sort_by_key(|partition| partition.partition_index);
-    // Finding the groups is too expensive to repeat with each refresh of the chart.
-    let groups = async {
-        match ctx.query.get("refresh") {
-            None => topic_groups::section(&mut new_client(&ctx.session), &name).await,
-            Some(_) => html! {},
+    // A refresh of the chart shows neither the groups nor the mark.
+    let outside_chart = async {
+        if ctx.query.get("refresh").is_some() {
+            return (html! {}, Mirrors::default());
         }
+        let mut client = new_client(&ctx.session);
+        let groups = topic_groups::section(&mut client, &name).await;
+        (
+            groups,
+            Mirrors::fetch(&mut client, vec![Str::copy(&name)]).await,
+        )
     };
-    let (details, groups) = tokio::join!(fetch_details(&mut ctx.client, &topic), groups);
+    let (details, (groups, mirrors)) =
+        tokio::join!(fetch_details(&mut ctx.client, &topic), outside_chart);
     // Former leaders hold a part of the history, so all brokers are queried.
     let brokers: Vec<i32> = ctx.client.nodes().keys().copied().collect();
     let load = LoadHistory::fetch(&mut ctx.client, &brokers, Some(&name)).await;
-    let mirror_notice = mirror_marks::notice(&mut ctx.client, &name).await;
     let partition_count = topic.partitions.len().to_string();
     let fields = html! {
         (hidden_field("topic", &name))
@@ -86,7 +92,7 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
         name.clone(),
         html! {
             (tabs(&name, ""))
-            (mirror_notice)
+            (mirrors.notice(&name)) (mirrors.failure_notice())
             div id="now" data-fresh=(SAMPLE_INTERVAL_SECONDS) data-from="?refresh=1" {
                 (summary_tiles(&topic, &details))
                 (parts::throughput_chart(&load))
@@ -96,8 +102,12 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
             h2 { "Partitions" }
             (partitions_table(&topic, &details))
             h2 { "Add partitions" }
-            p.soft { "Partitions cannot be removed. Adding some changes which partition each key maps to." }
-            (form(&ctx, &path(&["topics", &name]), Button::Normal("Add"), fields, line))
+            @if mirrors.contains(&name) {
+                p.soft { "Add partitions in the source. The mirror then adds them here." }
+            } @else {
+                p.soft { "Partitions cannot be removed. Adding some changes which partition each key maps to." }
+                (form(&ctx, &path(&["topics", &name]), Button::Normal("Add"), fields, line))
+            }
         },
     )
 }

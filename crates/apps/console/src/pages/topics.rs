@@ -8,7 +8,7 @@ use milena_protocol::metadata_response::MetadataResponseTopic;
 use milena_protocol::{Str, TopicPartition};
 use milena_web::path;
 
-use super::mirror_marks::{self, Mirrors};
+use super::mirror_marks::Mirrors;
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
 use crate::parts::{
@@ -72,7 +72,7 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
         .flat_map(|t| (0..t.partitions as i32).map(|p| (t.name.clone(), p)));
     let rates = queries::record_rates(&mut ctx.client, partitions.collect()).await;
     let names = shown.iter().map(|topic| topic.name.clone());
-    let mirrors = mirror_marks::fetch(&mut ctx.client, names.collect()).await;
+    let mirrors = Mirrors::fetch(&mut ctx.client, names.collect()).await;
     let fields = html! {
         (field("Name", "find", ctx.field("find"), "contains"))
         (dropdown("Sort by", "sort", &SORT_OPTIONS, &sort))
@@ -87,6 +87,7 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
                 a.button href="/new-topic" { "Create a topic" }
             }
             (topics_table(&shown, &rates, &mirrors))
+            (mirrors.failure_notice())
             @if let Some(omission) = queries::missing_brokers_notice(&directories) { p.soft { (omission) } }
             (pagination(&ctx.query, PAGE.path, start, match_count))
         },
@@ -140,7 +141,7 @@ fn topics_table(
             .take_while(|((name, _), _)| *name == topic.name);
         let rate: Option<f64> = topic_rates.map(|(_, rate)| *rate).reduce(|a, b| a + b);
         let mut cells = vec![
-            html! { a href=(path(&["topics", &topic.name])) { (topic.name) } (mirror_marks::badge(mirrors, &topic.name)) },
+            html! { a href=(path(&["topics", &topic.name])) { (topic.name) } (mirrors.badge(&topic.name)) },
             html! { (format_count(topic.partitions as i64)) },
             html! { (topic.replicas) },
             html! { (topic.bytes.map_or("–".into(), format_bytes)) },
@@ -222,7 +223,7 @@ mod tests {
                 &queries::partition_sizes(&directories),
             )],
             &BTreeMap::new(),
-            &Mirrors::new(),
+            &Mirrors::default(),
         )
         .into_string()
     }

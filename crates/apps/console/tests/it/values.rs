@@ -198,6 +198,18 @@ fn a_mirror_is_marked_until_it_is_promoted() {
     };
     set("mirror.source", "old/orders/AAAAAAAAAAAAAAAAAAAAAQ");
     assert_eq!(marks(), (vec![true, false], true));
+    assert!(
+        browser
+            .get("/topics/copy")
+            .text
+            .contains("Add partitions in the source.")
+    );
+    assert!(
+        !browser
+            .get("/topics/copy?refresh=1")
+            .text
+            .contains("a copy of")
+    );
     set("mirror.promoted", "true");
     assert_eq!(marks(), (vec![false, false], false));
 }

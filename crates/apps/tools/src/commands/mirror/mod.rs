@@ -100,7 +100,10 @@ fn print_promotion(command: &Command, promoted: &[Promoted]) -> bool {
     } else {
         tables::promotion(promoted, is_forced)
     });
-    let problem = if promoted.iter().any(|partition| partition.copied.is_none()) {
+    let problem = if promoted.iter().any(|partition| partition.has_diverged) {
+        "the source has grown since, and so has the target. --verify shows from which offset the source's records are \
+         not in the target: stop their producers, and send them again"
+    } else if promoted.iter().any(|partition| partition.copied.is_none()) {
         "the leaders of some partitions have not confirmed it. Check the target with milena doctor"
     } else if is_forced {
         return true;

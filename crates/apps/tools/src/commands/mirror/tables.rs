@@ -196,6 +196,9 @@ pub(super) fn promotion(promoted: &[Promoted], is_forced: bool) -> String {
     } else {
         ""
     };
+    if promoted.iter().all(|partition| partition.was_promoted) {
+        return format!("{text}The selected topics are already promoted.\n");
+    }
     format!(
         "{text}The topics are promoted and writable.{caveat} Restart their clients on the target.\n"
     )
@@ -209,6 +212,7 @@ pub(super) fn promotion_json(promoted: &[Promoted]) -> String {
             "copied_offset": partition.copied,
             "source_end_offset": partition.source_end,
             "missing_records": missing(partition),
+            "diverged": partition.has_diverged,
         })
     });
     format!(

@@ -1,0 +1,298 @@
+//! Copies schemas with their ids and version numbers.
+//!
+//! A subject is in the mode `IMPORT` only while a version is registered, so the target's registry needs no promotion.
+//! Soft-deleted versions are copied too, because old records use their ids. Soft deletions are followed, because they
+//! decide which version is the latest. Permanent ones are not, so an id never disappears from the target.
+
+mod registry;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use milena_base::percent;
+use milena_http_client::Method;
+use serde_json::{Value, json};
+
+use crate::Error;
+pub use registry::Registry;
+use registry::{VersionKey, version_path};
+
+/// The fields of a version that define it.
+const FIELDS: [&str; 5] = ["schema", "schemaType", "references", "metadata", "ruleSet"];
+
+/// The result of a round after which the target has every id of the source.
+#[derive(Debug, Default)]
+pub(crate) struct SchemaRound {
+    pub imported: usize,
+    pub warnings: Vec<String>,
+}
+
+/// A version that the target is known to have with the same id.
+struct Copied {
+    id: Value,
+    is_deleted: bool,
+}
+
+pub(crate) struct SchemaCopier<'a> {
+    source: &'a Registry,
+    target: &'a Registry,
+    copied: BTreeMap<VersionKey, Copied>,
+}
+
+impl<'a> SchemaCopier<'a> {
+    pub fn new([source, target]: &'a [Registry; 2]) -> SchemaCopier<'a> {
+        SchemaCopier {
+            source,
+            target,
+            copied: BTreeMap::new(),
+        }
+    }
+
+    /// Copies the versions that the target lacks. Deletions are followed if there were any such versions, or if
+    /// `follows_deletions` is set.
+    pub async fn copy(&mut self, follows_deletions: bool) -> Result<SchemaRound, Error> {
+        let listed = self.source.list().await?;
+        self.forget_replaced(&listed).await?;
+        let keys: Vec<VersionKey> = listed
+            .into_iter()
+            .filter(|key| !self.copied.contains_key(key))
+            .collect();
+        let found = self.read_source(keys.iter(), |version| version).await?;
+        let mut versions = BTreeMap::new();
+        for (key, version) in keys.into_iter().zip(found) {
+            let missing = || {
+                Error::Registry(format!(
+                    "the source lists version {} of subject {}, but does not return it",
+                    key.1, key.0
+                ))
+            };
+            let version = version.ok_or_else(missing)?;
+            versions.insert(key, version);
+        }
+        let imported = self.import_all(&versions).await?;
+        let mut warnings = Vec::new();
+        if follows_deletions || !versions.is_empty() {
+            warnings = self.follow_deletions().await?;
+        }
+        Ok(SchemaRound { imported, warnings })
+    }
+
+    async fn read_source(
+        &self,
+        keys: impl Iterator<Item = &VersionKey>,
+        extract: fn(Value) -> Value,
+    ) -> Result<Vec<Option<Value>>, Error> {
+        let paths = keys.map(|key| format!("{}?deleted=true", version_path(key)));
+        self.source.get_all(paths.collect(), extract).await
+    }
+
+    /// After a permanent deletion, a subject uses its last numbers again for other schemas. That can happen between two
+    /// rounds, so the id of each subject's last copied version is read again.
+    async fn forget_replaced(&mut self, listed: &BTreeSet<VersionKey>) -> Result<(), Error> {
+        self.copied.retain(|key, _| listed.contains(key));
+        let last: BTreeMap<&str, &VersionKey> =
+            self.copied.keys().map(|key| (&key.0[..], key)).collect();
+        let ids = self
+            .read_source(last.values().copied(), |version| version["id"].clone())
+            .await?;
+        let replaced = last
+            .into_values()
+            .zip(ids)
+            .filter(|(key, id)| id.as_ref() != Some(&self.copied[*key].id));
+        let replaced: BTreeSet<String> = replaced.map(|(key, _)| key.0.clone()).collect();
+        self.copied
+            .retain(|(subject, _), _| !replaced.contains(subject));
+        Ok(())
+    }
+
+    /// Returns the number of versions that it registered. One that fails does not keep the others back.
+    async fn import_all(&mut self, versions: &BTreeMap<VersionKey, Value>) -> Result<usize, Error> {
+        let (mut imported, mut failure) = (BTreeMap::<&str, usize>::new(), None);
+        for key in import_order(versions) {
+            match self.import(key, &versions[key]).await {
+                Ok(is_new) => {
+                    *imported.entry(&key.0).or_default() += usize::from(is_new);
+                    let copied = Copied {
+                        id: versions[key]["id"].clone(),
+                        is_deleted: false,
+                    };
+                    self.copied.insert(key.clone(), copied);
+                }
+                Err(error) => failure = failure.or(Some(error)),
+            }
+        }
+        for (subject, count) in &imported {
+            if let Err(error) = self.finish_subject(subject, *count > 0).await {
+                self.copied.retain(|(other, _), _| other != subject);
+                failure = failure.or(Some(error));
+            }
+        }
+        failure.map_or(Ok(imported.values().sum()), Err)
+    }
+
+    /// Returns false if the target already has the version.
+    async fn import(&self, key: &VersionKey, version: &Value) -> Result<bool, Error> {
+        let (subject, id) = (percent::encode(&key.0), &version["id"]);
+        let fields = FIELDS.into_iter().filter(|field| !version[field].is_null());
+        let mut body = Value::Object(
+            fields
+                .map(|field| (field.into(), version[field].clone()))
+                .collect(),
+        );
+        let failed = |reason: &str| {
+            Error::Registry(format!(
+                "version {} of subject {} has the id {id} in the source, but {reason}",
+                key.1, key.0
+            ))
+        };
+        let conflict = || {
+            failed(
+                "the target has another schema or id for it. Delete the subject permanently in the target",
+            )
+        };
+        if let Some(existing) = self.target.version(key).await? {
+            // Registries format a schema differently, so only a lookup shows whether other text is the same schema.
+            let is_same = FIELDS.iter().all(|field| existing[field] == version[field]) || {
+                let path = format!("/subjects/{subject}?deleted=true");
+                let found = self.target.call(Method::POST, &path, Some(&body)).await?;
+                found.is_some_and(|found| found["id"] == *id)
+            };
+            return (is_same && existing["id"] == *id)
+                .then_some(false)
+                .ok_or_else(conflict);
+        }
+        (body["id"], body["version"]) = (id.clone(), key.1.into());
+        let (mode_path, import) = (format!("/mode/{subject}"), json!({"mode": "IMPORT"}));
+        self.target
+            .require(
+                Method::PUT,
+                &format!("{mode_path}?force=true"),
+                Some(&import),
+            )
+            .await?;
+        let path = format!("/subjects/{subject}/versions");
+        let registered = self.target.require(Method::POST, &path, Some(&body)).await;
+        self.target.call(Method::DELETE, &mode_path, None).await?;
+        let registered = registered.map_err(|error| {
+            failed(&format!("{error}. If another schema has that id, delete its subjects permanently in the target"))
+        })?;
+        (registered["id"] == *id)
+            .then_some(true)
+            .ok_or_else(conflict)
+    }
+
+    /// Copies the compatibility level. Without new versions, a level that the target already has is kept.
+    async fn finish_subject(&self, subject: &str, has_new_versions: bool) -> Result<(), Error> {
+        let subject = percent::encode(subject);
+        let (mode_path, config_path) = (format!("/mode/{subject}"), format!("/config/{subject}"));
+        // A mirror that was killed during an import has left this mode behind.
+        let mode = self.target.get(&mode_path).await?.unwrap_or_default();
+        if mode["mode"] == "IMPORT" {
+            self.target.call(Method::DELETE, &mode_path, None).await?;
+        }
+        let config = self.source.get(&config_path).await?.unwrap_or_default();
+        if let Some(level) = config["compatibilityLevel"].as_str()
+            && (has_new_versions || self.target.get(&config_path).await?.is_none())
+        {
+            let config = json!({"compatibility": level});
+            self.target
+                .require(Method::PUT, &config_path, Some(&config))
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// Soft-deletes the versions that are deleted in the source. Returns a warning for each that the target keeps.
+    async fn follow_deletions(&mut self) -> Result<Vec<String>, Error> {
+        let subjects: BTreeSet<String> = self.copied.keys().map(|key| key.0.clone()).collect();
+        let live = self
+            .source
+            .versions_of(subjects.into_iter().collect(), false)
+            .await?;
+        // A version cannot be deleted before those that reference it, so passes follow while they delete any.
+        loop {
+            let (mut warnings, mut has_deleted) = (Vec::new(), false);
+            for (key, copied) in &mut self.copied {
+                if copied.is_deleted || live.contains(key) {
+                    continue;
+                }
+                match self
+                    .target
+                    .call(Method::DELETE, &version_path(key), None)
+                    .await
+                {
+                    Ok(_) => (copied.is_deleted, has_deleted) = (true, true),
+                    Err(error) => warnings.push(format!(
+                        "A schema version is deleted only in the source: {error}"
+                    )),
+                }
+            }
+            if warnings.is_empty() || !has_deleted {
+                return Ok(warnings);
+            }
+        }
+    }
+}
+
+/// Orders the versions so that each follows those that it references. Their ids do not show that, because they can
+/// have been imported, and each context has its own.
+fn import_order(versions: &BTreeMap<VersionKey, Value>) -> Vec<&VersionKey> {
+    let (mut order, mut visited) = (Vec::new(), BTreeSet::new());
+    // The flag is set once the references of the version are on the stack.
+    let mut stack: Vec<(&VersionKey, bool)> =
+        versions.keys().rev().map(|key| (key, false)).collect();
+    while let Some((key, is_expanded)) = stack.pop() {
+        if is_expanded {
+            order.push(key);
+        } else if visited.insert(key) {
+            stack.push((key, true));
+            let references = versions[key]["references"].as_array().into_iter().flatten();
+            let referenced = references.filter_map(|reference| {
+                versions.get_key_value(&referenced_key(&key.0, reference)?)
+            });
+            stack.extend(referenced.map(|(key, _)| (key, false)));
+        }
+    }
+    order
+}
+
+/// A reference that names no context is in that of its referrer, whose subject is then `:.CONTEXT:NAME`.
+fn referenced_key(referrer: &str, reference: &Value) -> Option<VersionKey> {
+    let subject = reference["subject"].as_str()?;
+    let context = referrer
+        .strip_prefix(":.")
+        .and_then(|rest| rest.split_once(':'));
+    let subject = match context {
+        Some((context, _)) if !subject.starts_with(":.") => format!(":.{context}:{subject}"),
+        _ => subject.trim_start_matches(":.:").into(),
+    };
+    Some((subject, reference["version"].as_i64()?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_version_follows_its_references_in_any_context() {
+        let version = |subject: &str, references: &[&str]| {
+            let references = references
+                .iter()
+                .map(|subject| json!({"subject": subject, "version": 1}));
+            (
+                (subject.to_string(), 1),
+                json!({"references": references.collect::<Value>()}),
+            )
+        };
+        let versions = BTreeMap::from([
+            version(":.x:a", &["b"]),
+            version(":.x:b", &[":.:d", "already-copied"]),
+            version("b", &["b"]),
+            version("d", &[]),
+        ]);
+        let order: Vec<&str> = import_order(&versions)
+            .iter()
+            .map(|key| &key.0[..])
+            .collect();
+        assert_eq!(order, ["d", ":.x:b", ":.x:a", "b"]);
+    }
+}

@@ -1,0 +1,104 @@
+//! The value of `mirror.source` for a topic that is about to be marked.
+//!
+//! An empty partition in the target does not show where its source began. So the mark records which partitions had
+//! already lost their first records, and retention has overtaken the mirror if any other one does later.
+
+use std::collections::BTreeMap;
+
+use milena_base::list_offsets::EARLIEST;
+use milena_client::{Client, Target};
+use milena_config::{MirrorSource, PartitionSet};
+use milena_protocol::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use milena_protocol::{ListOffsetsRequest, Str};
+
+use crate::catalog::{Action, Catalog};
+use crate::session::Session;
+
+const TIMEOUT_MS: i32 = 10_000;
+
+impl Session<'_> {
+    /// The marks of the topics that need one. A topic is omitted and reported while a log start offset is unknown.
+    pub(crate) async fn new_marks(&mut self, catalog: &Catalog) -> BTreeMap<Str, String> {
+        let topics = catalog
+            .with_action(&Action::Create)
+            .chain(catalog.with_action(&Action::Mark));
+        let topics: BTreeMap<_, _> = topics
+            .filter_map(|(name, topic)| Some((name, topic.source.as_ref()?)))
+            .collect();
+        let mut starts = log_starts(&mut self.source, topics.keys().copied()).await;
+        let mut marks = BTreeMap::new();
+        for (name, listed) in topics {
+            let starts = starts.remove(name).unwrap_or_default();
+            if starts.len() < listed.partitions as usize {
+                self.shared.block(
+                    name,
+                    "not all of its leaders in the source report their log start offsets".into(),
+                );
+                continue;
+            }
+            let trimmed = starts.iter().filter(|(_, start)| **start > 0);
+            let source = MirrorSource {
+                cluster_id: catalog.source_cluster.clone(),
+                topic: name.to_string(),
+                topic_id: listed.id,
+                trimmed_partitions: Some(PartitionSet::new(
+                    trimmed.map(|(index, _)| *index as usize),
+                )),
+            };
+            marks.insert(name.clone(), source.to_string());
+        }
+        marks
+    }
+}
+
+/// Sends one request to each leader that the client's last metadata names, and omits the partitions that fail.
+async fn log_starts(
+    source: &mut Client,
+    names: impl Iterator<Item = &Str>,
+) -> BTreeMap<Str, BTreeMap<i32, i64>> {
+    let mut by_leader: BTreeMap<i32, BTreeMap<Str, Vec<ListOffsetsPartition>>> = BTreeMap::new();
+    for (name, topic) in names.filter_map(|name| Some((name, source.topic(name)?))) {
+        for (index, leader) in topic
+            .partitions
+            .iter()
+            .filter(|(_, leader)| leader.node >= 0)
+        {
+            let topics = by_leader.entry(leader.node).or_default();
+            topics
+                .entry(name.clone())
+                .or_default()
+                .push(ListOffsetsPartition {
+                    partition_index: *index,
+                    current_leader_epoch: leader.epoch,
+                    timestamp: EARLIEST,
+                });
+        }
+    }
+    let mut starts: BTreeMap<Str, BTreeMap<i32, i64>> = BTreeMap::new();
+    for (node, topics) in by_leader {
+        let topics = topics
+            .into_iter()
+            .map(|(name, partitions)| ListOffsetsTopic { name, partitions });
+        let request = ListOffsetsRequest {
+            replica_id: -1,
+            topics: topics.collect(),
+            timeout_ms: TIMEOUT_MS,
+            ..ListOffsetsRequest::default()
+        };
+        let Ok(connection) = source.connection(Target::Node(node)).await else {
+            continue;
+        };
+        for topic in connection.call(&request).await.unwrap_or_default().topics {
+            let found = topic
+                .partitions
+                .iter()
+                .filter(|result| result.error_code == 0 && result.offset >= 0);
+            let found = found.map(|result| (result.partition_index, result.offset));
+            starts
+                .entry(topic.name.detached())
+                .or_default()
+                .extend(found);
+        }
+    }
+    starts
+}
