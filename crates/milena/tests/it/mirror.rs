@@ -634,7 +634,7 @@ fn records_wait_until_the_target_has_every_schema_id() {
     }
     assert_eq!(register(from, "t-value", "", "a")["id"], 31);
     import_schema(to, "Own", 31, None);
-    let mut mirror = pair.mirror(&format!(
+    let mirror = pair.mirror(&format!(
         "--from-registry http://127.0.0.1:{from} --to-registry http://127.0.0.1:{to}"
     ));
     mirror.wait_for(
