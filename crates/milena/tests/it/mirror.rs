@@ -502,6 +502,27 @@ fn retention_stops_a_partition_of_which_nothing_was_copied_yet() {
     assert_contains(&pair.run("--promote", 0), "t 0 3 3 0");
 }
 
+/// A consumer commits with a leader epoch, and the mirror without one.
+fn commit_as_consumer(target: &mut Wire, committed_offset: i64) {
+    let request = OffsetCommitRequest {
+        group_id: "g".into(),
+        topics: vec![OffsetCommitRequestTopic {
+            name: "t".into(),
+            partitions: vec![OffsetCommitRequestPartition {
+                committed_offset,
+                committed_leader_epoch: 0,
+                ..Default::default()
+            }],
+            ..Default::default()
+        }],
+        ..Default::default()
+    };
+    assert_eq!(
+        target.call(&request, 8).topics[0].partitions[0].error_code,
+        0
+    );
+}
+
 #[test]
 fn a_promotion_is_refused_while_the_target_has_more_partitions_or_a_group_that_is_ahead() {
     let pair = Pair::start(|dir, _| dir);
@@ -556,24 +577,7 @@ fn a_promotion_is_refused_while_the_target_has_more_partitions_or_a_group_that_i
     });
     mirror.kill();
 
-    // A consumer commits with a leader epoch, and the mirror without one.
-    let rehearsal = OffsetCommitRequest {
-        group_id: "g".into(),
-        topics: vec![OffsetCommitRequestTopic {
-            name: "t".into(),
-            partitions: vec![OffsetCommitRequestPartition {
-                committed_offset: 3,
-                committed_leader_epoch: 0,
-                ..Default::default()
-            }],
-            ..Default::default()
-        }],
-        ..Default::default()
-    };
-    assert_eq!(
-        target.call(&rehearsal, 8).topics[0].partitions[0].error_code,
-        0
-    );
+    commit_as_consumer(&mut target, 3);
     assert_contains(
         &pair.run("--promote", 1),
         "group g is further ahead in t-0 of the target",
