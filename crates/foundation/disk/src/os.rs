@@ -63,6 +63,9 @@ impl Disk for OsDisk {
                 .restrict(&file)
                 .map_err(with_context(Op::Open, path))?;
         }
+        if mode != OpenMode::Read {
+            platform::disable_access_time(&file);
+        }
         let path = path.to_path_buf();
         Ok(Arc::new(OsFile { file, path }))
     }

@@ -34,6 +34,12 @@ pub fn advise(file: &File, position: u64, len: u64, advice: Advice) {
     let _ = rustix::fs::fadvise(file, position, NonZeroU64::new(len), advice);
 }
 
+/// Otherwise the first read after each write updates the inode, which also costs a journal entry.
+pub fn disable_access_time(file: &File) {
+    // Only the file's owner may set the flag, and the file works without it.
+    let _ = rustix::fs::fcntl_setfl(file, rustix::fs::OFlags::NOATIME);
+}
+
 pub fn sync_data(file: &File) -> io::Result<()> {
     file.sync_data()
 }
@@ -79,6 +85,17 @@ impl FileSystem for LinuxFileSystem {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_writable_file_does_not_record_its_access_time() {
+        use crate::{Disk, OpenMode, OsDisk};
+        let dir = tempfile::tempdir().unwrap();
+        let file = OsDisk
+            .open(&dir.path().join("log"), OpenMode::Create)
+            .unwrap();
+        let flags = rustix::fs::fcntl_getfl(file.fd().unwrap()).unwrap();
+        assert!(flags.contains(rustix::fs::OFlags::NOATIME));
+    }
 
     #[test]
     fn linux_releases_are_compared_as_numbers() {

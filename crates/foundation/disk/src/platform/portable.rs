@@ -17,6 +17,9 @@ pub fn read_cached(_file: &File, _buf: &mut [u8], _position: u64) -> rustix::io:
 /// Hints are optional, and macOS has no `posix_fadvise`.
 pub fn advise(_file: &File, _position: u64, _len: u64, _advice: Advice) {}
 
+/// POSIX has no such flag for a single file.
+pub fn disable_access_time(_file: &File) {}
+
 pub fn sync_data(file: &File) -> io::Result<()> {
     sync_all(file)
 }
@@ -66,6 +69,7 @@ mod tests {
         let mut file = File::create(dir.path().join("log")).unwrap();
         file.write_all(b"record").unwrap();
         advise(&file, 0, 0, Advice::DontNeed);
+        disable_access_time(&file);
         sync_data(&file).unwrap();
         sync_all(&File::open(dir.path()).unwrap()).unwrap();
         assert_eq!(read_cached(&file, &mut [0], 0), Err(Errno::OPNOTSUPP));
