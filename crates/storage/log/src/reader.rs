@@ -1,5 +1,5 @@
-//! Readers of a log. They take no lock: the list of segments never changes once it is published, and the end of a
-//! segment is one atomic word.
+//! Readers of a log. They do not take the partition's lock: the list of segments never changes once it is published,
+//! and the end of a segment is one atomic word.
 
 use std::io;
 use std::sync::Arc;

@@ -1,8 +1,9 @@
-//! One segment: a log file and its indexes. The writer appends. Readers find batches by offset or timestamp, without a
-//! lock.
+//! One segment: a log file and its indexes. The writer appends. Readers find batches by offset or timestamp, without the
+//! partition's lock.
 
 mod indexed;
 mod offset_index;
+mod recent;
 pub(crate) mod scan;
 mod search;
 mod time_index;
@@ -22,6 +23,7 @@ use crate::names::{CLEANED, DELETED, FileKind};
 use crate::options::LogOptions;
 use offset_index::OffsetIndex;
 pub use offset_index::{OFFSET_ENTRY_BYTES, OffsetEntry, parse_offset_index};
+use recent::RecentBatches;
 use scan::{Scan, SmallWindow};
 use time_index::TimeIndex;
 pub use time_index::{TIME_ENTRY_BYTES, TimeEntry, parse_time_index};
@@ -99,9 +101,9 @@ pub(crate) struct Segment {
     /// The next offset relative to `base` in the upper half, the size of the log file in the lower half. In one word,
     /// readers always see two values that belong together.
     end: AtomicU64,
-    /// The last batch, if it was appended since the segment was opened: its base offset relative to `base` in the upper
-    /// half, its position in the lower half. It is stored before `end`.
-    last: AtomicU64,
+    /// The last batches that were appended since the segment was opened or truncated. They are added before `end`
+    /// is stored.
+    recent: RecentBatches,
     log: CachedFile,
     offsets: OffsetIndex,
     offsets_file: CachedFile,
@@ -110,9 +112,6 @@ pub(crate) struct Segment {
     txns_len: AtomicU32,
     txns_file: CachedFile,
 }
-
-/// The value of [`Segment::last`] if the last batch is unknown.
-const NO_BATCH: u64 = u64::MAX;
 
 /// A batch in a segment's file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -137,7 +136,7 @@ impl Segment {
             is_cleaned: AtomicBool::new(false),
             is_preallocated: AtomicBool::new(false),
             end: AtomicU64::new(0),
-            last: AtomicU64::new(NO_BATCH),
+            recent: RecentBatches::default(),
             log: CachedFile::default(),
             offsets: OffsetIndex::with_file_len(lens.offset_index.unwrap_or(0)),
             offsets_file: CachedFile::default(),
@@ -290,18 +289,13 @@ impl Segment {
         self.end().1
     }
 
+    /// Sets the end in any other way than by an append.
     fn set_end(&self, next: Offset, size: u32) {
-        self.store_end(next, size, NO_BATCH);
+        self.recent.clear();
+        self.store_end(next, size);
     }
 
-    /// Notes that the file now ends after the batch with `base_offset` at `position`.
-    fn set_appended(&self, next: Offset, size: u32, base_offset: Offset, position: u32) {
-        let relative = (base_offset - self.base) as u64;
-        self.store_end(next, size, relative << 32 | u64::from(position));
-    }
-
-    fn store_end(&self, next: Offset, size: u32, last: u64) {
-        self.last.store(last, Ordering::Release);
+    fn store_end(&self, next: Offset, size: u32) {
         let relative = (next - self.base) as u64;
         self.end
             .store(relative << 32 | u64::from(size), Ordering::Release);
@@ -386,13 +380,13 @@ impl Segment {
         Ok(times)
     }
 
-    /// The first batch that holds `offset` or a later one, before the position `end`. For the last batch, which most
-    /// followers and consumers ask for, the file is not read.
+    /// The first batch that holds `offset` or a later one, before the position `end`. For one of the last batches,
+    /// which most followers and consumers request, the file is not read.
     pub(crate) fn find(&self, offset: Offset, end: u32) -> io::Result<Option<FoundBatch>> {
-        if let Some(last) = self.last_batch_containing(offset)
-            && last.position < end
+        if let Some(batch) = self.recent.find(offset)
+            && batch.position < end
         {
-            return Ok(Some(last));
+            return Ok(Some(batch));
         }
         let mut scan = self.scan_near(offset, end)?;
         while let Some(batch) = scan.next()? {
@@ -405,21 +399,6 @@ impl Segment {
             }
         }
         Ok(None)
-    }
-
-    fn last_batch_containing(&self, offset: Offset) -> Option<FoundBatch> {
-        let end = self.end();
-        let last = self.last.load(Ordering::Acquire);
-        // The writer may have stored `last` but not `end` yet. Then `last` begins at the old end, or `end` has changed
-        // since.
-        let (next, size) = end;
-        let (base_offset, position) = (self.base + (last >> 32) as i64, last as u32);
-        let is_consistent = last != NO_BATCH && position < size && self.end() == end;
-        (is_consistent && (base_offset..next).contains(&offset)).then(|| FoundBatch {
-            base_offset,
-            position,
-            size: size - position,
-        })
     }
 
     /// Scans the file from a batch shortly before `offset`. If the index entry does not point to the right batch, the

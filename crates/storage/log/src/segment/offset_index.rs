@@ -121,7 +121,13 @@ impl OffsetIndex {
 
     /// Whether entries have to be written before more can be added.
     pub(crate) fn is_buffer_full(&self) -> bool {
-        self.count.load(Ordering::Relaxed) - self.written.load(Ordering::Relaxed) >= UNWRITTEN_MAX
+        !self.has_capacity_for(1)
+    }
+
+    /// Whether this many more entries fit into memory.
+    pub(crate) fn has_capacity_for(&self, entries: usize) -> bool {
+        let unwritten = self.count.load(Ordering::Relaxed) - self.written.load(Ordering::Relaxed);
+        unwritten as usize + entries <= UNWRITTEN_MAX as usize
     }
 
     pub(crate) fn has_unwritten(&self) -> bool {

@@ -169,9 +169,8 @@ impl Segment {
             self.times().rewind(before.2);
             return Err(error);
         }
-        let size: u32 = batches.iter().map(|batch| batch.size).sum();
-        let (next, end) = (last.last_offset + 1, position + size);
-        self.set_appended(next, end, last.base_offset, end - last.size);
+        let end = self.recent.extend(position, batches);
+        self.store_end(last.last_offset + 1, end);
         Ok(())
     }
 
@@ -214,7 +213,7 @@ impl Segment {
     /// Writes the index entries that are only in memory, so that there is room for the next ones. If this fails, the
     /// batch is not in the file yet.
     fn write_index_buffers(&self, batches: usize) -> io::Result<()> {
-        if self.offsets.is_buffer_full() || (batches > 1 && self.offsets.has_unwritten()) {
+        if self.offsets.has_unwritten() && !self.offsets.has_capacity_for(batches) {
             self.offsets.write(&*self.offsets_file()?)?;
         }
         let mut times = self.loaded_times()?;
@@ -243,6 +242,7 @@ impl Segment {
     /// Completes the segment. The time index gets the largest timestamp, both indexes are written, and preallocated
     /// space is released.
     pub(crate) fn seal(&self) -> io::Result<()> {
+        self.recent.clear();
         if self.is_preallocated.swap(false, Ordering::AcqRel) {
             let file = self.log_file()?;
             file.set_len(self.size().into())?;

@@ -12,4 +12,5 @@ mod log_dir;
 mod model;
 mod old;
 mod power;
+mod tail;
 mod tiered;
