@@ -16,9 +16,10 @@ use tokio::net::tcp::WriteHalf;
 use crate::os::platform;
 use crate::tls::{ENCRYPT_BYTES_MAX, TlsSession};
 
-/// One write gathers frames up to this total size.
+/// One write gathers frames and small file slices up to this total size.
 const WRITEV_BYTES_MAX: usize = 64 * 1024;
-const WRITEV_PARTS_MAX: usize = 16;
+/// No further frame is added to a queue with this many parts.
+const QUEUED_PARTS_MAX: usize = 16;
 /// One `sendfile` call moves at most this much, so that one connection does not hold a worker for long.
 const SENDFILE_BYTES_MAX: u32 = 1024 * 1024;
 
@@ -57,7 +58,7 @@ impl SendQueue {
 
     /// Whether a further small frame may share the next write.
     pub fn has_capacity(&self) -> bool {
-        self.bytes < WRITEV_BYTES_MAX && self.parts.len() < WRITEV_PARTS_MAX
+        self.bytes < WRITEV_BYTES_MAX && self.parts.len() < QUEUED_PARTS_MAX
     }
 
     pub fn push_frame(&mut self, frame: Frame) {
@@ -70,6 +71,18 @@ impl SendQueue {
     ///
     /// Fails with `ConnectionAborted`, without sending any of it, if a file slice was truncated after it was selected.
     pub fn write(&mut self, socket: &WriteHalf<'_>) -> io::Result<WriteOutcome> {
+        self.read_small_slices()?;
+        if self.leading_bytes().count() == self.parts.len() {
+            return self.write_parts(socket);
+        }
+        // Otherwise each of the several writes would end a TCP segment, which wakes the receiver.
+        platform::set_corked(socket.as_ref().as_fd(), true)?;
+        let outcome = self.write_parts(socket);
+        platform::set_corked(socket.as_ref().as_fd(), false)?;
+        outcome
+    }
+
+    fn write_parts(&mut self, socket: &WriteHalf<'_>) -> io::Result<WriteOutcome> {
         loop {
             self.read_small_slices()?;
             if let Some(slice) = self.take_uncached_slice() {
@@ -181,7 +194,7 @@ impl SendQueue {
     /// Reads the small file slices of the next write.
     fn read_small_slices(&mut self) -> io::Result<()> {
         let mut gathered = 0;
-        for (index, part) in self.parts.iter_mut().take(WRITEV_PARTS_MAX).enumerate() {
+        for (index, part) in self.parts.iter_mut().enumerate() {
             if let FramePart::Slice(slice) = part {
                 if slice.length >= SENDFILE_BYTES_MIN {
                     break;
@@ -208,15 +221,10 @@ impl SendQueue {
         if let (Some(FramePart::Bytes(single_part)), 1) = (self.parts.front(), self.parts.len()) {
             return socket.try_write(single_part);
         }
-        let leading: Vec<&Bytes> = self.leading_bytes().collect();
-        let has_more = leading.len() < self.parts.len();
-        if has_more && leading.len() == 1 {
-            // A slice follows: let its bytes share the packet.
-            return socket.as_ref().try_io(Interest::WRITABLE, || {
-                platform::send_more(socket.as_ref().as_fd(), leading[0])
-            });
-        }
-        let slices: Vec<IoSlice<'_>> = leading.iter().map(|bytes| IoSlice::new(bytes)).collect();
+        let slices: Vec<IoSlice<'_>> = self
+            .leading_bytes()
+            .map(|bytes| IoSlice::new(bytes))
+            .collect();
         socket.try_write_vectored(&slices)
     }
 
@@ -278,4 +286,76 @@ fn copy_slice(socket: &WriteHalf<'_>, slice: &FileSlice, length: usize) -> io::R
     let mut buffer = vec![0; length.min(64 * 1024)];
     slice.file.read_exact_at(&mut buffer, slice.position)?;
     socket.try_write(&buffer)
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use std::io::Read;
+    use std::net::{Ipv4Addr, TcpListener};
+
+    use milena_disk::{Disk, Generation, OpenMode, OsDisk};
+    use rustix::net::sockopt;
+
+    use super::*;
+
+    /// A queue like a Fetch response with slices of these lengths, and the bytes that it must send.
+    fn queue_with_slices(lengths: &[u32]) -> (SendQueue, Vec<u8>) {
+        let program = std::env::current_exe().unwrap();
+        let file = OsDisk.open(&program, OpenMode::Read).unwrap();
+        let (mut frame, mut expected) = (Frame::raw_sasl_token(b""), vec![0; 4]);
+        for (index, length) in lengths.iter().enumerate() {
+            let slice = FileSlice::new(file.clone(), index as u64, *length, &Generation::new(), 0);
+            let trailer = Bytes::from(index.to_string());
+            expected.extend(slice.read().unwrap());
+            expected.extend(&trailer);
+            frame.parts.push(FramePart::Slice(slice));
+            frame.parts.push(FramePart::Bytes(trailer));
+        }
+        let mut queue = SendQueue::default();
+        queue.push_frame(frame);
+        (queue, expected)
+    }
+
+    #[test]
+    fn the_small_slices_of_many_partitions_share_one_write() {
+        let (mut queue, expected) = queue_with_slices(&[200; 100]);
+        queue.read_small_slices().unwrap();
+        let first_write: Vec<u8> = queue.leading_bytes().flatten().copied().collect();
+        assert!(first_write == expected);
+    }
+
+    #[test]
+    fn a_response_arrives_whole_and_never_leaves_the_socket_corked() {
+        let lengths = [vec![20_000, 100, 300_000], vec![1; 2000], vec![50_000]].concat();
+        let (mut queue, expected) = queue_with_slices(&lengths);
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+        let address = listener.local_addr().unwrap();
+        let receiver = std::thread::spawn(move || {
+            let mut received = Vec::new();
+            listener
+                .accept()
+                .unwrap()
+                .0
+                .read_to_end(&mut received)
+                .unwrap();
+            received
+        });
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_io()
+            .build();
+        runtime.unwrap().block_on(async {
+            let mut stream = TcpStream::connect(address).await.unwrap();
+            sockopt::set_socket_send_buffer_size(&stream, 64 * 1024).unwrap();
+            let (_, writer) = stream.split();
+            for _ in 0..expected.len() {
+                writer.writable().await.unwrap();
+                let outcome = queue.write(&writer).unwrap();
+                assert!(!sockopt::tcp_cork(writer.as_ref()).unwrap());
+                if matches!(outcome, WriteOutcome::AllSent) {
+                    break;
+                }
+            }
+        });
+        assert!(receiver.join().unwrap() == expected);
+    }
 }

@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use milena_base::Timestamp;
 use milena_broker::monitoring::ProcessStats;
-use rustix::net::SendFlags;
 use rustix::process::{Resource, Rlimit, getrlimit};
 
 /// Linux reports CPU time in hundredths of a second.
@@ -16,9 +15,9 @@ const TICKS_PER_SECOND: f64 = 100.0;
 /// A thread with this niceness gets about a tenth of a contended core.
 const LOW_PRIORITY_NICENESS: i32 = 10;
 
-/// Sends bytes that more bytes will follow at once, so that they can share a packet.
-pub fn send_more(socket: BorrowedFd<'_>, bytes: &[u8]) -> io::Result<usize> {
-    Ok(rustix::net::send(socket, bytes, SendFlags::MORE)?)
+/// A corked socket sends only full segments. Uncorking it sends the rest immediately.
+pub fn set_corked(socket: BorrowedFd<'_>, is_corked: bool) -> io::Result<()> {
+    Ok(rustix::net::sockopt::set_tcp_cork(socket, is_corked)?)
 }
 
 /// Sends at most `length` bytes of a file without copying them. Returns 0 at the end of the file.

@@ -16,9 +16,9 @@ const COPY_BYTES_MAX: usize = 64 * 1024;
 /// macOS reports an unlimited hard limit of open files, but guarantees only `OPEN_MAX`. The JVM uses it too.
 const OPEN_MAX: u64 = 10_240;
 
-/// Sends bytes that more bytes will follow at once. Here they may get a packet of their own.
-pub fn send_more(socket: BorrowedFd<'_>, bytes: &[u8]) -> io::Result<usize> {
-    Ok(rustix::net::send(socket, bytes, SendFlags::empty())?)
+/// POSIX cannot hold back partial segments, so each write may get a segment of its own.
+pub fn set_corked(_socket: BorrowedFd<'_>, _is_corked: bool) -> io::Result<()> {
+    Ok(())
 }
 
 /// Sends at most `length` bytes of a file through a buffer. Returns 0 at the end of the file.
@@ -104,7 +104,8 @@ mod tests {
         (&file).read_exact(&mut expected).unwrap();
         let send = |position, length| send_file(sender.as_fd(), file.as_fd(), position, length);
 
-        let mut sent = send_more(sender.as_fd(), &expected[..5]).unwrap();
+        set_corked(sender.as_fd(), true).unwrap();
+        let mut sent = 0;
         let mut received = Vec::new();
         while received.len() < expected.len() {
             while sent < expected.len() {
