@@ -37,6 +37,8 @@ pub struct FileSlice {
     pub file: Arc<dyn File>,
     pub position: u64,
     pub length: u32,
+    /// Whether the bytes were written so recently that the page cache need not be checked for them.
+    pub is_just_written: bool,
     generation: Generation,
     taken_at: u64,
 }
@@ -55,6 +57,7 @@ impl FileSlice {
             file,
             position,
             length,
+            is_just_written: false,
             generation,
             taken_at,
         }
@@ -75,7 +78,7 @@ impl FileSlice {
 
     /// Whether the slice can be sent without waiting for a device ([`File::is_cached`]).
     pub fn is_cached(&self) -> bool {
-        self.file.is_cached(self.position, self.length.into())
+        self.is_just_written || self.file.is_cached(self.position, self.length.into())
     }
 
     /// Reads the bytes into the page cache and waits for them. The same number of bytes after them is requested, too,

@@ -5,6 +5,8 @@
 //! On controller listeners, the quorum handles the request. Reads return file slices, which the I/O layer sends. A
 //! fetch that finds less than `min_bytes` is parked, and so is one that waits for remote storage.
 
+mod follower;
+
 use std::iter::once;
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,7 +25,6 @@ use milena_replica::{
 
 use super::{Api, Broker, Caller, Operation, Outbox, Reply, ServedOn, to_quorum};
 use crate::events::caller::Resource;
-use crate::events::replication::InSyncEvent;
 use crate::events::reply::ReplyTo;
 use crate::partitions::hosted::Hosted;
 use crate::partitions::permit::ReadPermit;
@@ -39,6 +40,7 @@ use crate::waiting::sessions::{
     FetchAuthState, FetchContext, FetchKey, FetchParameters, NextRead, PageCursor, PartitionResult,
     RequestedPartition, SessionOwner,
 };
+use crate::waiting::wakeups::Wakeups;
 
 pub(super) const API: Api = Api {
     served_on: ServedOn::Both,
@@ -266,6 +268,8 @@ struct ReadAttempt {
     waits_for_remote: bool,
     /// Whether a partition's next batch did not fit.
     has_backlog: bool,
+    /// The events for the high watermarks that a follower's positions have advanced.
+    wakeups: Wakeups,
 }
 
 impl Fetch {
@@ -280,7 +284,11 @@ impl Fetch {
                 let image = view.borrow_image();
                 let requested = self.context.requested().iter();
                 let ids = requested.filter_map(|requested| requested.key.resolve(&image).ok());
-                ids.map(WatchKey::Partition).chain(follower).collect()
+                let key = match follower {
+                    Some(_) => WatchKey::LogEnd,
+                    None => WatchKey::Partition,
+                };
+                ids.map(key).chain(follower).collect()
             }
             session => once(WatchKey::Session(session)).chain(follower).collect(),
         }
@@ -313,6 +321,7 @@ impl Fetch {
             self.read_page(page, &mut attempt, waiting, pass, out);
         }
         self.context.record_reads(&attempt.results);
+        waiting.wake_all(std::mem::take(&mut attempt.wakeups), out);
         attempt
     }
 
@@ -337,7 +346,10 @@ impl Fetch {
         let hosted_partitions = requested.iter().zip(&found);
         let hosted_partitions = hosted_partitions
             .filter_map(|(requested, found)| Some((requested, found.as_ref().ok()?.id)));
-        waiting.sessions.watch(&self.context, hosted_partitions);
+        let is_follower = matches!(self.client, FetchClient::Follower(..));
+        waiting
+            .sessions
+            .watch(&self.context, is_follower, hosted_partitions);
         attempt.results.reserve(requested.len());
         for (requested, found) in requested.into_iter().zip(found) {
             let reader = PartitionReader {
@@ -350,7 +362,9 @@ impl Fetch {
             };
             let partition = requested.key.partition;
             let mut next_read = NextRead::Always;
-            let read = found.and_then(|found| Ok((reader.read(&found, out)?, found.hosted)));
+            let wakeups = &mut attempt.wakeups;
+            let read =
+                found.and_then(|found| Ok((reader.read(&found, wakeups, out)?, found.hosted)));
             let data = match read {
                 Ok((PartitionReadOutcome::Local(result, next), hosted)) => {
                     next_read = next;
@@ -483,6 +497,7 @@ impl PartitionReader<'_> {
     fn read(
         &self,
         found: &HostedPartition<'_>,
+        wakeups: &mut Wakeups,
         out: &mut Outbox,
     ) -> Result<PartitionReadOutcome, ErrorCode> {
         let (id, hosted) = (found.id, &*found.hosted);
@@ -498,7 +513,7 @@ impl PartitionReader<'_> {
                     log_start: Offset(self.parameters.log_start),
                     broker_epoch: *epoch,
                 };
-                match self.read_for_follower(found, &follower_fetch, out) {
+                match self.read_for_follower(found, &follower_fetch, wakeups, out) {
                     Err(ReadFailure::Code(ErrorCode::OffsetMovedToTieredStorage)) => Ok(
                         PartitionReadOutcome::MovedToRemote(hosted.partition.offsets().log_start),
                     ),
@@ -585,60 +600,6 @@ impl PartitionReader<'_> {
             last_fetched_epoch: self.parameters.last_fetched_epoch,
             from,
         }
-    }
-
-    fn read_for_follower(
-        &self,
-        found: &HostedPartition<'_>,
-        follower_fetch: &FollowerFetch,
-        out: &mut Outbox,
-    ) -> Result<(ReadResult, NextRead), ReadFailure> {
-        let (id, hosted, permit) = (found.id, &*found.hosted, found.permit);
-        let mut read = self.partition_read(ReadFrom::Replica);
-        let partitions = &self.waiting.partitions;
-        let throttles = &partitions.throttles;
-        let partition = &hosted.partition;
-        if partitions.is_slow(hosted) {
-            // Recording a fetch takes the partition lock, which an append to a stalled disk may be holding.
-            (read.bytes_max, read.at_least_one) = (0, false);
-            return Ok((permit.read(partition, read)?, NextRead::Always));
-        }
-        let allowed_bytes =
-            throttles.leader_allowed_bytes(hosted, follower_fetch.follower, self.fetch.caller.now);
-        read.bytes_max = allowed_bytes.min(read.bytes_max as usize) as u32;
-        read.at_least_one &= allowed_bytes > 0;
-        let result = match self.pass {
-            ReadPass::Retry => permit.read(partition, read)?,
-            ReadPass::First => {
-                let (result, update) = permit.read_for_replication(
-                    partition,
-                    read,
-                    follower_fetch,
-                    self.fetch.caller.now,
-                )?;
-                if update.high_watermark_moved {
-                    self.waiting.on_high_watermark_moved(id, hosted, out);
-                }
-                if update.may_join {
-                    out.post(InSyncEvent::CheckIsr(id));
-                }
-                result
-            }
-        };
-        let bytes = result
-            .slice
-            .as_ref()
-            .map_or(0, |slice| slice.length as usize);
-        throttles.record_read(hosted, bytes, self.fetch.caller.now);
-        let next = match self.next_read(&result) {
-            // An out-of-sync follower may become eligible for the ISR without a change of the partition.
-            NextRead::OnChange if !partition.is_in_sync(follower_fetch.follower) => {
-                NextRead::NextRequest
-            }
-            NextRead::Always | NextRead::Backlog if allowed_bytes == 0 => NextRead::AfterThrottle,
-            next => next,
-        };
-        Ok((result, next))
     }
 }
 

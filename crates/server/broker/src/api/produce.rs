@@ -32,6 +32,7 @@ use crate::partitions::hosted::Hosted;
 use crate::partitions::permit::WritePermit;
 use crate::view::topics;
 use crate::waiting::parked::WatchKey;
+use crate::waiting::wakeups::Wakeups;
 use parked::{ParkedProduce, PendingAppend};
 
 /// The client id that may write to internal topics (`AdminUtils.ADMIN_CLIENT_ID`).
@@ -60,6 +61,7 @@ pub(super) fn handle(
         pending_appends: Vec::new(),
         unverified_batches: Vec::new(),
         has_failed: false,
+        wakeups: Wakeups::default(),
     };
     let topics = request.topic_data.into_iter().enumerate();
     let mut responses: Vec<_> = topics
@@ -68,6 +70,7 @@ pub(super) fn handle(
     for topic in request.mirror_data {
         responses.push(produce.mirror_topic(responses.len(), topic, out));
     }
+    produce.wake_waiting_requests(out);
     let response = ProduceResponse {
         responses,
         ..ProduceResponse::default()
@@ -173,6 +176,7 @@ impl Deferred for UnverifiedProduce {
             txn_authorization: authorize_transaction(&caller, Some(&transactional_id)),
             unverified_batches: Vec::new(),
             has_failed: failed,
+            wakeups: Wakeups::default(),
         };
         for pending in batches {
             let (topic, partition) = pending.position;
@@ -188,6 +192,7 @@ impl Deferred for UnverifiedProduce {
             response.responses[topic].partition_responses[partition] =
                 produce.partition_response(index, result);
         }
+        produce.wake_waiting_requests(out);
         match produce.respond_or_park(response, timeout, out) {
             Reply::Parked => {}
             reply => out.replies.push((caller.to, reply)),
@@ -226,6 +231,7 @@ struct ProduceHandler<'a> {
     pending_appends: Vec<PendingAppend>,
     unverified_batches: Vec<UnverifiedBatch>,
     has_failed: bool,
+    wakeups: Wakeups,
 }
 
 /// A partition's result, which is either known immediately or waits for the transaction coordinator.
@@ -241,6 +247,12 @@ impl From<PartitionError> for PartitionOutcome {
 }
 
 impl<'a> ProduceHandler<'a> {
+    /// Called after the last append, so that a parked fetch returns all partitions of the request.
+    fn wake_waiting_requests(&mut self, out: &mut Outbox) {
+        let wakeups = std::mem::take(&mut self.wakeups);
+        self.broker.waiting.wake_all(wakeups, out);
+    }
+
     fn respond_or_park(
         self,
         response: ProduceResponse,
@@ -531,7 +543,8 @@ impl<'a> ProduceHandler<'a> {
             // The directory was given up while the request waited, and leadership has moved.
             return Err(ErrorCode::KafkaStorageError.into());
         }
-        let appended = self.broker.waiting.on_appended(hosted, appended, out)?;
+        let waiting = &self.broker.waiting;
+        let appended = waiting.record_append(hosted, appended, &mut self.wakeups, out)?;
         if acks_all && !hosted.partition.is_committed(&appended) {
             self.pending_appends.push(PendingAppend {
                 partition: id,

@@ -7,6 +7,7 @@ pub(crate) mod parked;
 pub(crate) mod producer_ids;
 pub(crate) mod sessions;
 mod waiters;
+pub(crate) mod wakeups;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -23,8 +24,9 @@ use crate::stripes::Stripes;
 use crate::view::topics;
 use parked::{Parked, WatchKey};
 use producer_ids::ProducerIds;
-use sessions::FetchSessions;
+use sessions::{FetchSessions, PartitionChange};
 use waiters::Waiters;
+use wakeups::Wakeups;
 
 /// Parked requests, fetch sessions, and producers that wait for an id. Shared by all threads.
 pub struct Waiting {
@@ -61,6 +63,20 @@ impl Waiting {
         appended: Result<Appended, AppendFailure>,
         out: &mut Outbox,
     ) -> Result<Appended, (ErrorCode, String)> {
+        let mut wakeups = Wakeups::default();
+        let result = self.record_append(hosted, appended, &mut wakeups, out);
+        self.wake_all(wakeups, out);
+        result
+    }
+
+    /// Like [`Waiting::on_appended`], for one of several appends. The caller wakes the waiting requests after the last.
+    pub(crate) fn record_append(
+        &self,
+        hosted: &Hosted,
+        appended: Result<Appended, AppendFailure>,
+        wakeups: &mut Wakeups,
+        out: &mut Outbox,
+    ) -> Result<Appended, (ErrorCode, String)> {
         match appended {
             Ok(mut appended) => {
                 let id = hosted.partition.id;
@@ -70,7 +86,12 @@ impl Waiting {
                     let partition = id;
                     out.post(HousekeepingTask::Flush { partition, flush });
                 }
-                self.wake(id, out);
+                let change = if appended.high_watermark_moved {
+                    PartitionChange::Any
+                } else {
+                    PartitionChange::LogEnd
+                };
+                self.record_change(id, change, wakeups);
                 Ok(appended)
             }
             Err(error) => {
@@ -90,9 +111,14 @@ impl Waiting {
         out: &mut Outbox,
     ) {
         self.wake(id, out);
-        let shard = id.partition;
-        let topic = hosted.partition.name.topic.as_str();
-        let moved = LogEvent::HighWatermark { shard };
-        out.actions.extend(topics::coordinator_action(topic, moved));
+        notify_coordinator(hosted, out);
     }
+}
+
+/// Posts a partition's new high watermark to the coordinator that owns the partition, if any.
+pub(crate) fn notify_coordinator(hosted: &Hosted, out: &mut Outbox) {
+    let shard = hosted.partition.id.partition;
+    let topic = hosted.partition.name.topic.as_str();
+    let moved = LogEvent::HighWatermark { shard };
+    out.actions.extend(topics::coordinator_action(topic, moved));
 }

@@ -16,7 +16,10 @@ use crate::stripes::stripe_key;
 /// An event that a parked request can watch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum WatchKey {
+    /// A partition changed, other than by an append that is not committed yet.
     Partition(TopicIdPartition),
+    /// A partition changed, other than in its high watermark. A follower without a fetch session waits for this.
+    LogEnd(TopicIdPartition),
     /// A partition of this fetch session changed.
     Session(i32),
     /// This follower has a partition to add to its fetch.
@@ -28,7 +31,7 @@ pub enum WatchKey {
 impl Watchable for WatchKey {
     fn stripe(self) -> u64 {
         match self {
-            WatchKey::Partition(id) => stripe_key(id),
+            WatchKey::Partition(id) | WatchKey::LogEnd(id) => stripe_key(id),
             WatchKey::Session(id) | WatchKey::Follower(BrokerId(id)) => id.unsigned_abs().into(),
             WatchKey::InternalTopic => 0,
         }
@@ -144,17 +147,6 @@ impl Waiting {
         self.waiters.contains(id)
     }
 
-    /// Rechecks the requests that wait on this partition, after an append, a high watermark change or a role change.
-    pub(crate) fn wake(&self, partition: TopicIdPartition, out: &mut Outbox) {
-        let sessions = self.sessions.mark_changed(partition).into_iter();
-        for key in sessions
-            .map(WatchKey::Session)
-            .chain([WatchKey::Partition(partition)])
-        {
-            self.notify(key, out);
-        }
-    }
-
     /// Rechecks every request that watches this event.
     pub(crate) fn notify(&self, key: WatchKey, out: &mut Outbox) {
         for (id, parked) in self.waiters.watchers_of(key) {
@@ -206,7 +198,13 @@ impl Waiting {
         self.waiters.release_connection(connection);
     }
 
-    fn try_complete(&self, id: WaiterId, parked: &dyn Parked, expired: bool, out: &mut Outbox) {
+    pub(super) fn try_complete(
+        &self,
+        id: WaiterId,
+        parked: &dyn Parked,
+        expired: bool,
+        out: &mut Outbox,
+    ) {
         let slot = ParkedSlot {
             waiting: self,
             expired,

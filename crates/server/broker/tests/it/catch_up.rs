@@ -208,7 +208,7 @@ fn only_an_authorized_follower_evicts_the_session_of_a_consumer() {
 
 /// Counts the reads of partitions, each of which is authorized.
 #[derive(Debug, Default)]
-struct ReadCounter(AtomicUsize);
+pub struct ReadCounter(pub AtomicUsize);
 
 impl Authorizer for ReadCounter {
     fn allows(&self, _: &Principal, _: IpAddr, _: Operation, _: Resource<'_>) -> bool {

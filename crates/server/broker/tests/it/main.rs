@@ -28,3 +28,4 @@ mod stalled_disks;
 mod start;
 mod streams;
 mod test_node;
+mod wakeups;

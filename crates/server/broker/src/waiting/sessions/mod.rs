@@ -10,7 +10,8 @@
 //!    rest*, and the fetch is parked.
 //! 3. A produce appends to partition 7. [`FetchSessions::mark_changed`] makes it ready and wakes the fetch, which reads
 //!    and returns only that partition.
-//! 4. The third fetch (epoch 2) lists partition 7 with its new offset, and reads only that.
+//! 4. The third fetch (epoch 2) lists partition 7 with its new offset, and reads only that. When the high watermark
+//!    advances, the partition becomes ready again, but only the fetches of consumers are woken.
 //!
 //! # Rules
 //! - A partition whose records did not fit into a response joins the *backlog*, which a fetch reads only until its
@@ -124,9 +125,7 @@ impl FetchContext {
         };
         let mut session = lock(session);
         let incremental = self.full_fetch_partitions.is_none();
-        results.retain(|result| {
-            session.record_sent(&result.requested.key, &result.data) || !incremental
-        });
+        results.retain(|result| session.record_sent(result) || !incremental);
     }
 }
 
@@ -134,9 +133,22 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().expect("no panic while a session is held")
 }
 
-/// A one-shot subscription of a session to a partition. It is stale once the session is closed or drops the partition.
+/// What has changed in a partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PartitionChange {
+    /// Only the log end offset, which consumers do not see.
+    LogEnd,
+    /// Only the high watermark. A follower receives it with its next response, but it completes no follower's fetch.
+    HighWatermark,
+    Any,
+}
+
+/// A subscription of a session to a partition, until a change wakes the session. It is stale once the session is closed
+/// or drops the partition.
+#[derive(Clone)]
 struct SessionWatch {
     session_id: i32,
+    is_follower: bool,
     session: Weak<Mutex<Session>>,
     key: Weak<FetchKey>,
 }
@@ -144,6 +156,14 @@ struct SessionWatch {
 impl SessionWatch {
     fn is_live(&self) -> bool {
         self.key.strong_count() > 0
+    }
+
+    fn is_woken_by(&self, change: PartitionChange) -> bool {
+        match change {
+            PartitionChange::LogEnd => self.is_follower,
+            PartitionChange::HighWatermark => !self.is_follower,
+            PartitionChange::Any => true,
+        }
     }
 }
 
@@ -161,16 +181,29 @@ impl WatchTable {
         let watches = self.by_partition.entry(id).or_default();
         let before = watches.len();
         watches.retain(SessionWatch::is_live);
-        if !watches.iter().any(|w| w.session_id == watch.session_id) {
-            watches.push(watch);
+        match watches
+            .iter_mut()
+            .find(|w| w.session_id == watch.session_id)
+        {
+            Some(existing) => existing.is_follower = watch.is_follower,
+            None => watches.push(watch),
         }
         self.count = self.count + watches.len() - before;
     }
 
-    fn take(&mut self, id: TopicIdPartition) -> Vec<SessionWatch> {
-        let watches = self.by_partition.remove(&id).unwrap_or_default();
-        self.count -= watches.len();
-        watches
+    /// Returns the watches of the sessions that see the change, and removes those that it wakes.
+    fn take(&mut self, id: TopicIdPartition, change: PartitionChange) -> Vec<SessionWatch> {
+        let Some(watches) = self.by_partition.get_mut(&id) else {
+            return Vec::new();
+        };
+        let mut affected: Vec<_> = watches.extract_if(.., |w| w.is_woken_by(change)).collect();
+        self.count -= affected.len();
+        if watches.is_empty() {
+            self.by_partition.remove(&id);
+        } else if change == PartitionChange::HighWatermark {
+            affected.extend_from_slice(watches);
+        }
+        affected
     }
 
     fn remove_stale_watches(&mut self) {
@@ -218,6 +251,7 @@ impl FetchSessions {
     pub fn watch<'a>(
         &self,
         context: &FetchContext,
+        is_follower: bool,
         partitions: impl Iterator<Item = (&'a RequestedPartition, TopicIdPartition)>,
     ) {
         let Some((session_id, session)) = &context.session else {
@@ -226,6 +260,7 @@ impl FetchSessions {
         for (requested, id) in partitions {
             let watch = SessionWatch {
                 session_id: *session_id,
+                is_follower,
                 session: Arc::downgrade(session),
                 key: Arc::downgrade(&requested.key),
             };
@@ -241,13 +276,13 @@ impl FetchSessions {
         lock(&self.table).statistics()
     }
 
-    /// Marks a partition as ready in the sessions that watch it, and returns their ids.
-    pub fn mark_changed(&self, id: TopicIdPartition) -> Vec<i32> {
-        let watches = lock(self.watch_tables.get(stripe_key(id))).take(id);
+    /// Marks a partition as ready in the sessions that watch it, and returns the ids of those to wake.
+    pub fn mark_changed(&self, id: TopicIdPartition, change: PartitionChange) -> Vec<i32> {
+        let watches = lock(self.watch_tables.get(stripe_key(id))).take(id, change);
         let session_ids = watches.iter().filter_map(|watch| {
             let (session, key) = (watch.session.upgrade()?, watch.key.upgrade()?);
             lock(&*session).mark_changed(&key);
-            Some(watch.session_id)
+            watch.is_woken_by(change).then_some(watch.session_id)
         });
         session_ids.collect()
     }

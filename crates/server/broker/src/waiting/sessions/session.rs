@@ -302,8 +302,9 @@ impl Session {
     }
 
     /// Records the data as sent, and returns whether it changed.
-    pub fn record_sent(&mut self, key: &FetchKey, data: &PartitionData) -> bool {
-        let Some(entry) = self.partitions.get_mut(key) else {
+    pub fn record_sent(&mut self, result: &PartitionResult) -> bool {
+        let (requested, data) = (&result.requested, &result.data);
+        let Some(entry) = self.partitions.get_mut(&requested.key) else {
             return true;
         };
         let is_changed = entry.sent_offsets.differs_from(data);
@@ -319,6 +320,11 @@ impl Session {
             entry.position = self.next_position;
             self.queues.set_next_read(entry, NextRead::Always);
             self.next_position += 1;
+        } else if result.next_read == NextRead::OnChange
+            && entry.change_count == requested.change_count
+        {
+            // It was ready only because its offsets had to be sent.
+            self.queues.set_next_read(entry, NextRead::OnChange);
         }
         is_changed
     }

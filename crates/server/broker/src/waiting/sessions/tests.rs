@@ -55,7 +55,7 @@ fn simulate_read(
     let ids = requested
         .iter()
         .map(|requested| (requested, id(requested.key.partition)));
-    sessions.watch(context, ids);
+    sessions.watch(context, false, ids);
     let results = requested.into_iter().map(|requested| PartitionResult {
         requested,
         data: PartitionData {
@@ -103,9 +103,9 @@ fn a_session_returns_only_what_changed() {
         1,
         "1 was forgotten"
     );
-    sessions.mark_changed(id(0));
+    sessions.mark_changed(id(0), PartitionChange::Any);
     assert!(sent_partitions(&second, simulate_read(&sessions, &second, 5)).is_empty());
-    sessions.mark_changed(id(0));
+    sessions.mark_changed(id(0), PartitionChange::Any);
     assert_eq!(
         sent_partitions(&second, simulate_read(&sessions, &second, 6)),
         [0]
@@ -135,21 +135,30 @@ fn a_fetch_reads_changed_partitions_and_periodically_all() {
         let partitions = results.iter().map(|result| result.requested.key.partition);
         partitions.collect::<Vec<_>>()
     };
-    // The response was complete, so the next read finds the partitions at rest.
-    assert_eq!(read_partitions(&next_fetch(1, &[], Instant(1))), [0, 1, 2]);
+    // The response was complete, so the partitions are at rest.
+    assert!(read_partitions(&next_fetch(1, &[], Instant(1))).is_empty());
     let idle = next_fetch(2, &[], Instant(2));
     assert!(read_partitions(&idle).is_empty());
-    assert_eq!(sessions.mark_changed(id(1)), [session]);
+    assert_eq!(
+        sessions.mark_changed(id(1), PartitionChange::Any),
+        [session]
+    );
     assert!(
-        sessions.mark_changed(id(1)).is_empty(),
+        sessions
+            .mark_changed(id(1), PartitionChange::Any)
+            .is_empty(),
         "it is ready already"
     );
     assert_eq!(read_partitions(&idle), [1]);
     // A partition that changes during a read is read again.
-    sessions.mark_changed(id(1));
+    sessions.mark_changed(id(1), PartitionChange::Any);
     let before = first_page(&idle);
-    sessions.watch(&idle, before.iter().map(|requested| (requested, id(1))));
-    sessions.mark_changed(id(1));
+    sessions.watch(
+        &idle,
+        false,
+        before.iter().map(|requested| (requested, id(1))),
+    );
+    sessions.mark_changed(id(1), PartitionChange::Any);
     let data = PartitionData {
         high_watermark: 5,
         log_start_offset: 0,
@@ -167,6 +176,39 @@ fn a_fetch_reads_changed_partitions_and_periodically_all() {
     let later = Instant::from_millis(5001);
     assert_eq!(read_partitions(&next_fetch(4, &[], later)), [0, 1, 2]);
     assert!(read_partitions(&next_fetch(5, &[], later)).is_empty());
+}
+
+#[test]
+fn a_new_high_watermark_wakes_no_follower_but_is_in_its_next_response() {
+    let sessions = sessions();
+    let first = sessions
+        .open(&request(0, 0, &[0, 1]), 13, owner(), Instant(0))
+        .unwrap();
+    let session = first.session_id();
+    sent_partitions(&first, simulate_read(&sessions, &first, 5));
+    let watched = first
+        .requested()
+        .iter()
+        .map(|requested| (requested, id(requested.key.partition)));
+    sessions.watch(&first, true, watched);
+    let parked = sessions
+        .open(&request(session, 1, &[]), 13, owner(), Instant(1))
+        .unwrap();
+    assert!(
+        sessions
+            .mark_changed(id(1), PartitionChange::HighWatermark)
+            .is_empty()
+    );
+    assert_eq!(first_page(&parked).len(), 1);
+    assert_eq!(
+        sessions.mark_changed(id(1), PartitionChange::LogEnd),
+        [session],
+        "the session still watches the partition"
+    );
+    assert_eq!(
+        sent_partitions(&parked, simulate_read(&sessions, &parked, 6)),
+        [1]
+    );
 }
 
 #[test]

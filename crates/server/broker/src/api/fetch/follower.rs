@@ -1,0 +1,73 @@
+//! Reads a partition for a follower: records its position, applies the leader's throttle, and advances the high
+//! watermark.
+
+use milena_replica::{FollowerFetch, ReadFailure, ReadFrom, ReadResult};
+
+use super::{HostedPartition, PartitionReader, ReadPass};
+use crate::events::replication::InSyncEvent;
+use crate::events::reply::Outbox;
+use crate::waiting::notify_coordinator;
+use crate::waiting::sessions::{NextRead, PartitionChange};
+use crate::waiting::wakeups::Wakeups;
+
+impl PartitionReader<'_> {
+    pub(super) fn read_for_follower(
+        &self,
+        found: &HostedPartition<'_>,
+        follower_fetch: &FollowerFetch,
+        wakeups: &mut Wakeups,
+        out: &mut Outbox,
+    ) -> Result<(ReadResult, NextRead), ReadFailure> {
+        let (id, hosted, permit) = (found.id, &*found.hosted, found.permit);
+        let mut read = self.partition_read(ReadFrom::Replica);
+        let partitions = &self.waiting.partitions;
+        let throttles = &partitions.throttles;
+        let partition = &hosted.partition;
+        if partitions.is_slow(hosted) {
+            // Recording a fetch takes the partition lock, which an append to a stalled disk may be holding.
+            (read.bytes_max, read.at_least_one) = (0, false);
+            return Ok((permit.read(partition, read)?, NextRead::Always));
+        }
+        let allowed_bytes =
+            throttles.leader_allowed_bytes(hosted, follower_fetch.follower, self.fetch.caller.now);
+        read.bytes_max = allowed_bytes.min(read.bytes_max as usize) as u32;
+        read.at_least_one &= allowed_bytes > 0;
+        let mut result = match self.pass {
+            ReadPass::Retry => permit.read(partition, read)?,
+            ReadPass::First => {
+                let (result, update) = permit.read_for_replication(
+                    partition,
+                    read,
+                    follower_fetch,
+                    self.fetch.caller.now,
+                )?;
+                if update.high_watermark_moved {
+                    self.waiting
+                        .record_change(id, PartitionChange::HighWatermark, wakeups);
+                    notify_coordinator(hosted, out);
+                }
+                if update.may_join {
+                    out.post(InSyncEvent::CheckIsr(id));
+                }
+                result
+            }
+        };
+        let bytes = result
+            .slice
+            .as_ref()
+            .map_or(0, |slice| slice.length as usize);
+        throttles.record_read(hosted, bytes, self.fetch.caller.now);
+        let is_in_sync = partition.is_in_sync(follower_fetch.follower);
+        if let Some(slice) = &mut result.slice {
+            // An in-sync follower fetches uncommitted records right after their append.
+            slice.is_just_written = is_in_sync && follower_fetch.offset >= result.high_watermark;
+        }
+        let next = match self.next_read(&result) {
+            // An out-of-sync follower may become eligible for the ISR without a change of the partition.
+            NextRead::OnChange if !is_in_sync => NextRead::NextRequest,
+            NextRead::Always | NextRead::Backlog if allowed_bytes == 0 => NextRead::AfterThrottle,
+            next => next,
+        };
+        Ok((result, next))
+    }
+}
