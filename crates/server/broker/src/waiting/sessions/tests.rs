@@ -97,6 +97,8 @@ fn a_session_returns_only_what_changed() {
         partitions: vec![1],
         ..ForgottenTopic::default()
     }];
+    sessions.mark_changed(id(0), PartitionChange::Any);
+    sessions.mark_changed(id(1), PartitionChange::Any);
     let second = sessions.open(&next, 13, owner(), Instant(1)).unwrap();
     assert_eq!(
         simulate_read(&sessions, &second, 5).len(),
