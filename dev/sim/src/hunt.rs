@@ -31,6 +31,9 @@ const BACKUPS: [Plant; 4] = [
 /// The bugs that only plans with mirrors can detect.
 const MIRRORS: [Plant; 2] = [Plant::MirrorCopiesAborted, Plant::MirrorKeepsFetchOffset];
 
+/// The bugs that the plans with slow syncs detect.
+const SYNCS: [Plant; 2] = [Plant::SyncCoversLaterAppends, Plant::FetchBeforeSync];
+
 /// The result of a search.
 #[derive(Debug)]
 pub enum HuntResult {
@@ -55,7 +58,9 @@ pub fn hunt(plant: Plant, is_over: impl Fn() -> bool) -> HuntResult {
         } else {
             Plan::of_seed(seed)
         };
-        if TIERED.contains(&plant) && baseline.shape.tiered.is_none() {
+        if TIERED.contains(&plant) && baseline.shape.tiered.is_none()
+            || SYNCS.contains(&plant) && !baseline.shape.has_slow_syncs
+        {
             continue;
         }
         let planted = Plan {

@@ -6,6 +6,7 @@ mod changes;
 mod extras;
 mod losses;
 mod mirrors;
+mod power;
 mod scaling;
 mod scenes;
 mod standalone;
@@ -60,6 +61,8 @@ pub struct Shape {
     /// Whether acknowledged writes are durable (`log.flush.interval.messages=1`), so that all nodes may lose power
     /// together.
     pub flushed: bool,
+    /// Whether syncs take long enough to overlap with many appends, and every commit is checked against a power cut.
+    pub has_slow_syncs: bool,
     /// Segments of 1 KiB instead of Kafka's gigabyte.
     pub small_segments: bool,
     /// A metadata snapshot after every few records instead of 20 MiB.
@@ -333,6 +336,9 @@ impl Plan {
         if let Some(plan) = standalone::plan(seed, &shape) {
             return plan;
         }
+        if let Some(plan) = power::plan(seed, &shape) {
+            return plan;
+        }
         if let Some(plan) = scaling::plan(seed, &shape) {
             return plan;
         }
@@ -443,6 +449,7 @@ fn shape(prng: &mut Prng) -> Shape {
             .map(|_| 1 + prng.below(2) as i32)
             .collect(),
         flushed: prng.chance(1, 4),
+        has_slow_syncs: false,
         small_segments: prng.chance(1, 2),
         small_snapshots: prng.chance(1, 2),
         slow_fetchers: prng.below(3) as usize,

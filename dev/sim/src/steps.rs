@@ -18,7 +18,7 @@ use crate::plan::{MICRO, SECOND, Time};
 use crate::world::{Event, World};
 
 /// The maximum duration of an fsync.
-const SYNC_MAX: Time = 2000 * MICRO;
+pub const SYNC_MAX: Time = 2000 * MICRO;
 /// The maximum number of consecutive ticks that change nothing.
 const IDLE_TICKS_MAX: u32 = 1000;
 
@@ -109,6 +109,11 @@ impl World {
         };
         let checked =
             checked.and_then(|()| self.quorum_checks.check_node(target, nodes, idle, self.now));
+        let checked = if self.plan.shape.has_slow_syncs {
+            checked.and_then(|()| self.power_checks.check_node(target, nodes))
+        } else {
+            checked
+        };
         if bad_dir {
             target.fail_second_dir();
         }
@@ -275,6 +280,7 @@ impl World {
             Action::Deferred(work) => {
                 self.on_node(node, |_, now, out| work.execute(now, out));
             }
+            Action::Sync(partition) => self.start_sync(node, partition),
             Action::OffloadedReply(response) => {
                 self.on_node(node, |_, _, out| response.send(out));
             }

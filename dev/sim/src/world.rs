@@ -16,8 +16,10 @@ use crate::net::{ConnId, Departure, Host, Initiator, Net, Packet};
 use crate::node::Node;
 use crate::partition_checks::{Check, PartitionChecks, Violation};
 use crate::plan::{Plan, SECOND, Time};
+use crate::power_checks::PowerChecks;
 use crate::quorum_checks::QuorumChecks;
 use crate::scaling::Scaling;
+use crate::syncs::SyncStage;
 use crate::transcript::Transcript;
 use crate::triggers::Triggers;
 
@@ -38,6 +40,12 @@ pub enum Event {
     Remote {
         node: usize,
         incarnation: u32,
+    },
+    /// A sync that appends wait for reaches its next stage.
+    Sync {
+        node: usize,
+        incarnation: u32,
+        stage: Box<SyncStage>,
     },
     /// A link's timer.
     LinkTimer(Initiator),
@@ -173,6 +181,7 @@ pub struct World {
     /// Generates thread delays.
     pub prng: Prng,
     pub partition_checks: PartitionChecks,
+    pub power_checks: PowerChecks,
     pub quorum_checks: QuorumChecks,
     pub acls: PublishedAcls,
     pub scaling: Scaling,
@@ -214,6 +223,7 @@ impl World {
             nodes,
             clients,
             prng,
+            power_checks: PowerChecks::default(),
             quorum_checks: QuorumChecks::default(),
             acls: PublishedAcls::default(),
             scaling: Scaling::default(),
@@ -352,6 +362,7 @@ impl World {
             Event::RunMailbox { node, .. }
             | Event::Waiters { node, .. }
             | Event::Remote { node, .. }
+            | Event::Sync { node, .. }
             | Event::Response { node, .. }
             | Event::LinkTimer(Initiator::Link { node, .. }) => Some(*node),
             Event::Arrive {
@@ -390,7 +401,12 @@ impl World {
             Event::Remote { node, incarnation } if self.is_running(node, incarnation) => {
                 self.run_remote(node)
             }
-            Event::Remote { .. } => {}
+            Event::Sync {
+                node,
+                incarnation,
+                stage,
+            } if self.is_running(node, incarnation) => self.advance_sync(node, *stage),
+            Event::Remote { .. } | Event::Sync { .. } => {}
             Event::LinkTimer(initiator) => self.on_link_timer(initiator),
             Event::Response {
                 to,

@@ -128,6 +128,8 @@ struct Slot {
     state: Mutex<State>,
     /// Number of finished writes.
     written: AtomicU64,
+    /// Held during a sync. The kernel reports a failed write to only one of two concurrent syncs of a descriptor.
+    sync_lock: Mutex<()>,
 }
 
 #[derive(Debug, Default)]
@@ -196,6 +198,9 @@ impl Slot {
 
     /// Syncs all writes up to now.
     fn sync(&self, file: &dyn File) -> io::Result<()> {
+        let sync_guard = self.sync_lock.lock();
+        let _sync_guard = sync_guard.unwrap_or_else(PoisonError::into_inner);
+        self.state().check()?;
         let written = self.written();
         let synced = file.sync_data();
         let mut state = self.state();

@@ -110,4 +110,5 @@ pub mod storage {
     pub use crate::partitions::workers::Workers;
     pub use crate::remote_reads::RemoteTier;
     pub use crate::remote_uploads::backup::{BACKUP_INTERVAL_KEY, start_backups};
+    pub use crate::waiting::syncs::LogSync;
 }

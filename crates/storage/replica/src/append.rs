@@ -1,4 +1,4 @@
-//! Appends as the leader of a partition, with the flush that an append may need, and DeleteRecords.
+//! Appends as the leader of a partition, and DeleteRecords.
 
 use milena_base::{Epoch, ErrorCode, Now, Offset, Timestamp, reached};
 use milena_log::{AppendError, AppendOrigin, DeletionRequest, Fault, Flush, LogStartProof};
@@ -22,6 +22,8 @@ pub struct Appended {
     pub log_start: Offset,
     /// Whether the high watermark moved. Then fetches and produces that wait for it may complete.
     pub high_watermark_moved: bool,
+    /// Whether `flush.messages` delays the acknowledgement until [`Partition::synced`] confirms the batch.
+    pub awaits_sync: bool,
     /// The flush of a segment that this append closed. It can run later.
     pub rolled: Option<Flush>,
 }
@@ -36,8 +38,8 @@ pub enum AppendFailure {
 }
 
 impl Partition {
-    /// Appends a validated batch. With `acks_all` (acks=all), it is rejected unless enough replicas are in sync. With
-    /// `flush.messages=1`, this call waits for the disk after releasing the partition's lock.
+    /// Appends a validated batch. With `acks_all` (acks=all), it is rejected unless enough replicas are in sync. After
+    /// any append, also a failed one, the caller checks [`Partition::has_unclaimed_sync`].
     pub fn append_as_leader(
         &self,
         batch: ValidBatch,
@@ -59,8 +61,7 @@ impl Partition {
         txn_check: TransactionCheck,
         now: Now,
     ) -> Result<Appended, AppendFailure> {
-        let appended = self.append_locked(None, batch, acks_all, origin, txn_check, now)?;
-        self.finish_append(appended, now)
+        self.append_locked(None, batch, acks_all, origin, txn_check, now)
     }
 
     /// Appends a coordinator's records with acks=all, but only in the given leader epoch. In a later epoch, the
@@ -73,19 +74,7 @@ impl Partition {
         txn_check: TransactionCheck,
         now: Now,
     ) -> Result<Appended, AppendFailure> {
-        let appended = self.append_locked(Some(epoch), batch, true, origin, txn_check, now)?;
-        self.finish_append(appended, now)
-    }
-
-    pub(crate) fn finish_append(
-        &self,
-        (mut appended, flush): (Appended, Option<Flush>),
-        now: Now,
-    ) -> Result<Appended, AppendFailure> {
-        if let Some(flush) = flush {
-            appended.high_watermark_moved |= self.make_durable(&flush, now)?;
-        }
-        Ok(appended)
+        self.append_locked(Some(epoch), batch, true, origin, txn_check, now)
     }
 
     fn append_locked(
@@ -96,7 +85,7 @@ impl Partition {
         origin: AppendOrigin,
         txn_check: TransactionCheck,
         now: Now,
-    ) -> Result<(Appended, Option<Flush>), AppendFailure> {
+    ) -> Result<Appended, AppendFailure> {
         let mut inner = self.lock();
         let (min_insync, mirror) = (inner.min_insync, inner.mirror);
         let Inner {
@@ -117,7 +106,7 @@ impl Partition {
             && let Some(dropped) =
                 self.append_to_read_only(log, leader.epoch, header.is_control())?
         {
-            return Ok((dropped, None));
+            return Ok(dropped);
         }
         if origin == AppendOrigin::Client {
             rejected.check(&header, leader.epoch, now.mono)?;
@@ -137,12 +126,12 @@ impl Partition {
         if header.is_transactional() {
             verifying.end(&header, origin);
         }
-        let flush = if info.flush_due {
-            log.start_flush().map_err(AppendFailure::Fault)?
-        } else {
-            None
-        };
-        let appended = Appended {
+        if info.flush_due {
+            self.sync_state.require(log.log_end());
+        }
+        // The first copy of a duplicate may wait for a sync, whatever `flush.messages` is now.
+        let is_first_copy_pending = info.duplicate && self.is_sync_pending_below(info.last + 1);
+        Ok(Appended {
             first: info.first,
             bytes,
             end: info.last + 1,
@@ -150,26 +139,9 @@ impl Partition {
             log_append_time: info.log_append_time,
             log_start: info.log_start,
             high_watermark_moved: self.advance_high_watermark(&mut inner),
+            awaits_sync: info.flush_due || is_first_copy_pending,
             rolled: info.rolled,
-        };
-        Ok((appended, flush))
-    }
-
-    /// Runs a flush without the partition's lock. Returns whether the high watermark moved.
-    pub fn make_durable(&self, flush: &Flush, now: Now) -> Result<bool, AppendFailure> {
-        let run = flush.run();
-        let mut inner = self.lock();
-        let Some(log) = &mut inner.log else {
-            return run.map(|()| false).map_err(AppendFailure::Fault);
-        };
-        match run {
-            Ok(()) => log.finish_flush(flush, now.mono),
-            Err(fault) => {
-                log.flush_failed(&fault);
-                return Err(AppendFailure::Fault(fault));
-            }
-        }
-        Ok(self.advance_high_watermark(&mut inner))
+        })
     }
 
     /// Whether the batch is committed in the leader epoch of its append. It takes no lock.

@@ -17,13 +17,11 @@ use crate::{AppendFailure, Divergence, Partition};
 /// The result of a follower's append.
 #[derive(Debug)]
 pub struct Replicated {
-    /// The log end offset, from which the next fetch begins. With `flush.messages=1` that fetch has to wait until
-    /// `flush` has run.
+    /// The log end offset, from which the next fetch begins. That fetch has to wait while
+    /// [`Partition::is_sync_pending_below`] is true for this offset.
     pub log_end: Offset,
     /// Whether the high watermark advanced, in which case fetches that wait on this replica may complete.
     pub high_watermark_moved: bool,
-    /// The flush that this append needs; see [`Partition::make_durable`].
-    pub flush: Option<Flush>,
     /// The flush of a segment that this append closed. It can run later.
     pub rolled: Option<Flush>,
 }
@@ -74,18 +72,18 @@ impl Partition {
         if accepted < batches.len() {
             reached("a leader sends batches of a later epoch than its own");
         }
-        let result = log.append_as_follower(&batches[..accepted], now)?;
-        let flush = if result.as_ref().is_some_and(|result| result.flush_due) {
-            log.start_flush()?
-        } else {
-            None
-        };
+        if accepted > 0 {
+            self.sync_state.require_in_advance(log);
+        }
+        let result = log.append_as_follower(&batches[..accepted], now);
+        // A failed append may have written some of the batches.
+        self.sync_state.require_if_due(log);
+        let result = result?;
         let log_end = log.log_end();
         high_watermark_moved |= self.adopt_offsets(&mut inner, leader_epoch, offsets)?;
         Ok(Replicated {
             log_end,
             high_watermark_moved,
-            flush,
             rolled: result.and_then(|result| result.rolled),
         })
     }

@@ -29,6 +29,7 @@ mod partition;
 mod read;
 mod rejected;
 mod role;
+mod sync;
 mod verify;
 
 pub use append::{AppendFailure, Appended};
@@ -39,4 +40,5 @@ pub use lookup::{Lookup, LookupRequester, LookupResult};
 pub use partition::{Offsets, Partition, RoleView};
 pub use read::{Divergence, Isolation, PartitionRead, ReadFailure, ReadFrom, ReadResult};
 pub use role::{Assignment, Follower, FollowerFetch, Leader, Role};
+pub use sync::{CompletedSync, PreparedSync, SyncProgress};
 pub use verify::{TransactionCheck, Verification, VerificationGuard};

@@ -28,19 +28,9 @@ impl Partition {
     pub fn append_mirrored(
         &self,
         expected_end: Offset,
-        batches: Vec<ValidBatch>,
-        now: Now,
-    ) -> Result<Appended, AppendFailure> {
-        let appended = self.append_mirrored_locked(expected_end, batches, now)?;
-        self.finish_append(appended, now)
-    }
-
-    fn append_mirrored_locked(
-        &self,
-        expected_end: Offset,
         mut batches: Vec<ValidBatch>,
         now: Now,
-    ) -> Result<(Appended, Option<Flush>), AppendFailure> {
+    ) -> Result<Appended, AppendFailure> {
         let mut inner = self.lock();
         let (state, min_insync) = (inner.mirror, inner.min_insync);
         let Inner { log, role, .. } = &mut *inner;
@@ -70,8 +60,10 @@ impl Partition {
         }
         let leader_epoch = leader.epoch;
         let bytes = batches.iter().map(ValidBatch::len).sum();
-        let (flush, rolled) = write(log, &mut batches, leader_epoch, now)?;
-        let appended = Appended {
+        let written = write(log, &mut batches, leader_epoch, now);
+        let awaits_sync = self.sync_state.require_if_due(log);
+        let rolled = written?;
+        Ok(Appended {
             first,
             bytes,
             end: log.log_end(),
@@ -79,9 +71,9 @@ impl Partition {
             log_append_time: Timestamp::NONE,
             log_start: log.log_start(),
             high_watermark_moved: self.advance_high_watermark(&mut inner),
+            awaits_sync,
             rolled,
-        };
-        Ok((appended, flush))
+        })
     }
 
     /// Decides an ordinary append to a read-only topic. Returns `Ok(None)` if the batch must be written after all.
@@ -111,36 +103,31 @@ impl Partition {
             log_append_time: Timestamp::NONE,
             log_start: log.log_start(),
             high_watermark_moved: false,
+            awaits_sync: false,
             rolled: None,
         }))
     }
 }
 
-/// Returns the flush that the append requires, and that of the last segment that it closed.
+/// Returns the flush of the last segment that the append closed.
 fn write(
     log: &mut Log,
     batches: &mut [ValidBatch],
     epoch: Epoch,
     now: Now,
-) -> Result<(Option<Flush>, Option<Flush>), AppendFailure> {
+) -> Result<Option<Flush>, AppendFailure> {
     for batch in batches.iter_mut() {
         batch.stamp(batch.header().base_offset(), epoch, None);
     }
-    let (mut is_flush_due, mut rolled, mut rest) = (false, None, &*batches);
+    let (mut rolled, mut rest) = (None, &*batches);
     while let Some(first) = rest.first() {
         // One write goes into one segment, whose offsets span less than 2³¹.
         let last_max = first.header().base_offset() + i64::from(i32::MAX);
         let count = rest.partition_point(|batch| batch.header().last_offset() <= last_max);
         if let Some(appended) = log.append_as_follower(&rest[..count], now)? {
-            is_flush_due = appended.flush_due;
             rolled = appended.rolled.or(rolled);
         }
         rest = &rest[count..];
     }
-    let flush = if is_flush_due {
-        log.start_flush()?
-    } else {
-        None
-    };
-    Ok((flush, rolled))
+    Ok(rolled)
 }

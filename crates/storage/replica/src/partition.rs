@@ -12,6 +12,7 @@ use milena_log::{Log, LogReader};
 
 use crate::rejected::RejectedBatches;
 use crate::role::{Assignment, Follower, Leader, Role};
+use crate::sync::SyncState;
 use crate::verify::PendingVerifications;
 
 /// A replica's role, as readers see it without a lock.
@@ -97,6 +98,7 @@ pub struct Partition {
     /// Whether the replica is permanently offline. The role under the lock may still be an earlier one.
     is_failed: AtomicBool,
     high_watermark: AtomicI64,
+    pub(crate) sync_state: SyncState,
     /// Replaced when a copy in another log directory replaces the log.
     pub(crate) reader: ArcSwap<LogReader>,
 }
@@ -122,6 +124,7 @@ impl Partition {
             role: ArcSwap::from_pointee(RoleView::OFFLINE),
             is_failed: AtomicBool::new(false),
             high_watermark: AtomicI64::new(bounded.0),
+            sync_state: SyncState::default(),
             reader: ArcSwap::from_pointee(reader),
             inner: Mutex::new(Inner {
                 log: Some(log),
@@ -346,11 +349,7 @@ impl Partition {
         if !leader.has_enough_in_sync(inner.min_insync) {
             return false;
         }
-        let local_end = match log.options().flush_messages {
-            1 => log.reader().recovery_point(),
-            _ => log.log_end(),
-        };
-        let replicated = leader.replicated(local_end);
+        let replicated = leader.replicated(self.sync_state.committable_end(log));
         self.raise_high_watermark(inner, replicated)
     }
 

@@ -154,6 +154,11 @@ impl Connection {
             && self.output_bytes < self.limits.output_bytes_max
     }
 
+    /// The number of requests whose responses have not been taken for sending yet.
+    pub fn requests_in_flight(&self) -> usize {
+        self.response_slots.len()
+    }
+
     /// Whether the client is throttled; see [`Connection::remaining_mute_time`].
     pub fn is_muted(&self) -> bool {
         self.mute.is_some()

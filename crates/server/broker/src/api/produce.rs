@@ -2,7 +2,7 @@
 //! current leader in the response. v12: partitions join transactions implicitly. v13: topic ids.
 //!
 //! A batch is validated before any lock is taken, then assigned offsets and written under the partition lock. The
-//! response is sent immediately unless acks=all must wait for other replicas. A transaction's first batch in a
+//! response is sent immediately unless it must wait for a sync or for other replicas. A transaction's first batch in a
 //! partition waits for verification by the transaction coordinator.
 
 mod mirror;
@@ -262,6 +262,7 @@ impl<'a> ProduceHandler<'a> {
             .iter()
             .map(|p| WatchKey::Partition(p.partition));
         let watch_keys = watch_keys.collect();
+        let timeout = parked::effective_timeout(&self.pending_appends, timeout);
         let parked = ParkedProduce {
             to: self.caller.to,
             state: Mutex::new((response, self.pending_appends)),
@@ -513,7 +514,7 @@ impl<'a> ProduceHandler<'a> {
         self.append_with(hosted, position, append, out)
     }
 
-    /// Runs an append, and with acks=all makes the response wait for its replication.
+    /// Runs an append, and makes the response wait for its sync and, with acks=all, for its replication.
     fn append_with(
         &mut self,
         hosted: &Hosted,
@@ -532,12 +533,16 @@ impl<'a> ProduceHandler<'a> {
             return Err(ErrorCode::KafkaStorageError.into());
         }
         let appended = self.broker.waiting.on_appended(hosted, appended, out)?;
-        if acks_all && !hosted.partition.is_committed(&appended) {
+        let awaits_commit = acks_all && !hosted.partition.is_committed(&appended);
+        if awaits_commit || appended.awaits_sync {
             self.pending_appends.push(PendingAppend {
                 partition: id,
                 position,
                 epoch: appended.leader_epoch,
                 required_offset: appended.end,
+                awaits_sync: appended.awaits_sync,
+                awaits_commit,
+                awaits_followers: awaits_commit && hosted.partition.role().isr_may_change,
             });
         }
         Ok(appended)

@@ -1,7 +1,7 @@
 //! Single-owner mailboxes and the messages posted to them. A mailbox is stepped by one thread at a time (or by the
 //! simulator), so its state needs no locks.
 
-use milena_base::{Instant, Now};
+use milena_base::{Instant, Now, TopicIdPartition};
 
 use super::coordinators::{CoordinatorEvent, Deferred, GroupsEvent, OffloadedReply, TxnEvent};
 use super::lag_sampler::LagSamplerEvent;
@@ -45,6 +45,8 @@ macro_rules! actions {
             $($action($event),)*
             /// Work that the thread that stepped the mailbox carries out.
             Deferred(Box<dyn Deferred>),
+            /// A partition has appends that wait for a sync; see `Waiting::claim_sync`.
+            Sync(TopicIdPartition),
             /// A response that is expensive to build.
             OffloadedReply(Box<OffloadedReply>),
             /// A request to another node; see `crate::events::peers`.

@@ -24,17 +24,24 @@ pub enum FollowersEvent {
     Assigned(Vec<FollowerAssignment>),
     /// These have reached the high watermark of the leader of that epoch.
     CaughtUp(Vec<(TopicIdPartition, Epoch)>),
+    /// The syncs that delay a fetch of this shard have completed.
+    Synced {
+        shard: usize,
+    },
     /// The node's configuration changed.
     Reconfigured,
     Response(PeerResponse),
     Stop,
 }
 
-/// An event for the mailbox of replicas that are catching up. All but the last two come from the followers mailbox.
+/// An event for the mailbox of replicas that are catching up. The followers mailbox assigns and reconfigures it.
 #[derive(Debug)]
 pub enum CatchUpEvent {
     /// The leader to fetch each partition from. `None` removes the partition from this mailbox.
     Assigned(Vec<(TopicIdPartition, Option<Leader>)>),
+    Synced {
+        shard: usize,
+    },
     Reconfigured,
     Response(PeerResponse),
     Stop,

@@ -265,7 +265,9 @@ impl Publisher {
         let delay = hosted
             .partition
             .with_log(|log| log.options().file_delete_delay);
-        drop(hosted.partition.take_log());
+        if let Some(log) = hosted.partition.take_log() {
+            log.discard();
+        }
         if hosted.future_replica().is_some() {
             out.post(MovesEvent::RecheckMoves);
         }

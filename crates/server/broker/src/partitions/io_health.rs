@@ -4,6 +4,9 @@
 //! A thread registers its I/O in a directory with [`IoHealth::begin_io`]. If I/O is in progress and none completes, the
 //! directory is isolated in stages. First, its requests move to a dedicated thread. Then background work skips it.
 //! Finally, its partitions move to other leaders if possible.
+//!
+//! Syncs are counted separately, because appends to the page cache still complete while a sync hangs. They run on
+//! threads of their own, so they skip the first stage.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
@@ -41,6 +44,7 @@ const STALLED: u8 = 2;
 #[derive(Default)]
 pub struct IoHealth {
     counts: Stripes<IoCounts>,
+    sync_counts: IoCounts,
     stage: AtomicU8,
 }
 
@@ -62,6 +66,12 @@ impl Drop for IoGuard<'_> {
 impl IoHealth {
     pub fn begin_io(&self) -> IoGuard<'_> {
         self.begin_io_on_stripe(0)
+    }
+
+    /// Registers a sync that appends wait for.
+    pub fn begin_sync(&self) -> IoGuard<'_> {
+        self.sync_counts.started.fetch_add(1, Ordering::Release);
+        IoGuard(&self.sync_counts)
     }
 
     fn begin_io_on_stripe(&self, stripe: u64) -> IoGuard<'_> {
@@ -86,13 +96,33 @@ impl IoHealth {
     }
 }
 
-/// The state of a directory at the last check.
+/// The progress of one kind of I/O at the last check.
 #[derive(Clone, Copy, Default)]
-struct DirState {
+struct IoProgress {
     completed: u64,
     was_idle: bool,
     /// Since when I/O has been in progress with none completing.
     busy_since: Instant,
+}
+
+impl IoProgress {
+    fn update(&mut self, started: u64, completed: u64, was_paused: bool, now: Instant) {
+        let is_idle = started == completed;
+        if is_idle || self.was_idle || completed != self.completed || was_paused {
+            *self = IoProgress {
+                completed,
+                was_idle: is_idle,
+                busy_since: now,
+            };
+        }
+    }
+}
+
+/// The state of a directory at the last check.
+#[derive(Clone, Copy, Default)]
+struct DirState {
+    io: IoProgress,
+    syncs: IoProgress,
     /// When to check again whether other brokers can lead.
     next_failover_check: Instant,
 }
@@ -124,32 +154,34 @@ impl IoWatchdog {
         let partitions = self.partitions.clone();
         for (index, dir) in partitions.dirs.all().iter().enumerate() {
             let completed = dir.health.sum_counter(|counts| &counts.completed);
-            let is_idle = dir.health.sum_counter(|counts| &counts.started) == completed;
+            let started = dir.health.sum_counter(|counts| &counts.started);
             let state = &mut self.states[index];
-            if is_idle || state.was_idle || completed != state.completed || was_paused {
-                *state = DirState {
-                    completed,
-                    was_idle: is_idle,
-                    busy_since: now.mono,
-                    next_failover_check: now.mono + FAILOVER_AFTER,
-                };
-            }
+            state.io.update(started, completed, was_paused, now.mono);
+            let completed = dir.health.sync_counts.completed.load(Ordering::Acquire);
+            let started = dir.health.sync_counts.started.load(Ordering::Acquire);
+            state.syncs.update(started, completed, was_paused, now.mono);
             self.update_stage(index, now, out);
         }
         let is_any_slow = partitions.dirs.all().iter().any(|dir| dir.health.is_slow());
         partitions
             .has_slow_dir
             .store(is_any_slow, Ordering::Release);
-        self.states.iter().any(|state| !state.was_idle)
+        let is_idle = |state: &DirState| state.io.was_idle && state.syncs.was_idle;
+        !self.states.iter().all(is_idle)
     }
 
     fn update_stage(&mut self, index: usize, now: Now, out: &mut Outbox) {
         let dir = self.partitions.dirs.get(index);
         let state = &mut self.states[index];
-        let stage = match now.mono.since(state.busy_since) {
-            stalled_for if stalled_for >= STALLED_AFTER => STALLED,
-            stalled_for if stalled_for >= SLOW_AFTER => SLOW,
-            _ => RESPONSIVE,
+        let blocked_for = now
+            .mono
+            .since(state.io.busy_since.min(state.syncs.busy_since));
+        let stage = if blocked_for >= STALLED_AFTER {
+            STALLED
+        } else if now.mono.since(state.io.busy_since) >= SLOW_AFTER {
+            SLOW
+        } else {
+            RESPONSIVE
         };
         let path = dir.log_dir.path().display();
         let previous_stage = dir.health.stage.swap(stage, Ordering::AcqRel);
@@ -170,7 +202,7 @@ impl IoWatchdog {
             if std::mem::take(&mut self.has_requested_fencing) {
                 out.post(LifecycleEvent::DisksStalled(false));
             }
-        } else if now.mono >= state.next_failover_check {
+        } else if blocked_for >= FAILOVER_AFTER && now.mono >= state.next_failover_check {
             state.next_failover_check = now.mono + FAILOVER_CHECK_INTERVAL;
             if !dir.is_offline() && self.has_failover_candidate(index) {
                 self.fail_over(index, out);

@@ -154,10 +154,10 @@ impl Partitions {
 
     /// Stops new work from starting, because all logs are about to be closed.
     pub fn begin_shutdown(&self) {
-        self.stopping.store(true, Ordering::Release);
+        self.stopping.store(true, Ordering::SeqCst);
     }
 
     pub(crate) fn is_stopping(&self) -> bool {
-        self.stopping.load(Ordering::Acquire)
+        self.stopping.load(Ordering::SeqCst)
     }
 }

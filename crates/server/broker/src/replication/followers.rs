@@ -12,6 +12,7 @@ mod requests;
 mod responses;
 mod retry;
 mod shards;
+mod sync_wait;
 
 use std::collections::BTreeMap;
 
@@ -118,6 +119,7 @@ impl Mailbox for Followers {
             FollowersEvent::Response(response) => {
                 drop(self.fetcher.on_response(response, now, out))
             }
+            FollowersEvent::Synced { .. } => self.fetcher.send_requests(now, out),
             FollowersEvent::Stop => self.stopped = true,
         }
     }

@@ -6,6 +6,7 @@ pub(crate) mod offload;
 pub(crate) mod parked;
 pub(crate) mod producer_ids;
 pub(crate) mod sessions;
+pub(crate) mod syncs;
 mod waiters;
 
 use std::sync::Arc;
@@ -53,14 +54,15 @@ impl Waiting {
         }
     }
 
-    /// Completes a leader append: updates metrics, schedules the flush of a closed segment, and wakes waiting fetches.
-    /// For a rejected append, returns the error code and message.
+    /// Completes a leader append: updates metrics, requests its sync and the flush of a closed segment, and wakes
+    /// waiting fetches. For a rejected append, returns the error code and message.
     pub(crate) fn on_appended(
         &self,
         hosted: &Hosted,
         appended: Result<Appended, AppendFailure>,
         out: &mut Outbox,
     ) -> Result<Appended, (ErrorCode, String)> {
+        syncs::request_sync(hosted, out);
         match appended {
             Ok(mut appended) => {
                 let id = hosted.partition.id;

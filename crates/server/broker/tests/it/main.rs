@@ -4,6 +4,7 @@ mod authorization;
 mod catch_up;
 mod disks;
 mod full_disk;
+mod group_commit;
 mod keys;
 mod lag_sampler;
 mod large_requests;

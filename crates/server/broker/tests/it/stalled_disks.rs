@@ -63,6 +63,24 @@ fn an_unresponsive_directory_is_avoided_until_it_responds() {
 }
 
 #[test]
+fn a_hanging_sync_is_noticed_although_appends_complete() {
+    let broker = node().broker;
+    let health = &broker.partitions.dirs.get(0).health;
+    let mut watchdog = IoWatchdog::new(broker.partitions.clone());
+    let mut append_and_check = |millis| {
+        drop(health.begin_io());
+        watchdog.check(at(millis), &mut Outbox::default())
+    };
+    let io_guard = health.begin_sync();
+    assert!((0..2000).step_by(20).all(&mut append_and_check));
+    assert!(!health.is_slow(), "a sync blocks no network thread");
+    append_and_check(2000);
+    assert!(health.is_stalled());
+    drop(io_guard);
+    assert!(!append_and_check(2020) && !health.is_slow());
+}
+
+#[test]
 fn a_process_pause_is_not_attributed_to_a_device() {
     let broker = node().broker;
     let first = broker.partitions.dirs.get(0);

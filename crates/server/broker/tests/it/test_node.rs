@@ -16,6 +16,7 @@ use milena_broker::requests::{
     Authorizer, Caller, ClientConnection, ConnectionId, Reply, StripedArc,
 };
 use milena_broker::start::{HostInfo, Parts, start};
+use milena_broker::storage::LogSync;
 use milena_config::{NodeConfig, Properties};
 use milena_connection::{Frame, FramePart, IncomingRequest, call};
 use milena_disk::{Disk, OsDisk};
@@ -38,6 +39,8 @@ pub struct TestNode {
     last_connection_id: u64,
     last_sequence: u64,
     is_serving: bool,
+    /// The claimed syncs, if the test runs them itself. With `None`, they run immediately.
+    pub held_syncs: Option<VecDeque<LogSync>>,
     /// The requests sent to other nodes, with their times.
     pub peer_calls: Vec<(Now, PeerCall)>,
     /// Produces the responses of other nodes. By default, they are unreachable.
@@ -100,6 +103,7 @@ impl TestNode {
             last_connection_id: 0,
             last_sequence: 0,
             is_serving: false,
+            held_syncs: None,
             peer_calls: Vec::new(),
             peer_responder: |_| Err(CallError::Unknown),
             listener: 0,
@@ -114,7 +118,7 @@ impl TestNode {
     }
 
     /// Executes the effects in an outbox, and any that they cause.
-    fn run_outbox(&mut self, out: Outbox) {
+    pub fn run_outbox(&mut self, out: Outbox) {
         self.collect_outbox(out);
         for _ in 0..ACTIONS_MAX {
             let Some(action) = self.actions.pop_front() else {
@@ -161,6 +165,15 @@ impl TestNode {
                 self.peer_calls.push((now, *call));
             }
             Action::Deferred(work) => work.execute(now, out),
+            Action::Sync(partition) => {
+                let mut next = parts.broker.waiting.claim_sync(partition);
+                if let Some(held) = &mut self.held_syncs {
+                    return held.extend(next);
+                }
+                while let Some(sync) = next {
+                    next = parts.broker.waiting.execute_sync(sync, now, out);
+                }
+            }
             Action::OffloadedReply(reply) => reply.send(out),
             Action::BrokerEpoch(epoch) => parts.broker.view.set_broker_epoch(epoch),
             Action::Unfenced => self.is_serving = true,

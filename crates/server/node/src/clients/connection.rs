@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
+use milena_base::TopicIdPartition;
 use milena_broker::mailbox::Outbox;
 use milena_broker::monitoring::RequestKind;
 use milena_broker::requests::{ClientConnection, Reply, is_served_on_listener};
@@ -74,6 +75,7 @@ pub async fn serve(
         send_queue: SendQueue::default(),
         tls,
         outbox: Outbox::default(),
+        requested_syncs: Vec::new(),
         request_times: RequestTimes::default(),
         had_activity: false,
         peer,
@@ -123,6 +125,8 @@ struct ConnectionTask {
     /// `None` on a listener without TLS.
     tls: Option<Box<TlsSession>>,
     outbox: Outbox,
+    /// The syncs that start after all requests that have arrived are executed, so that these share them.
+    requested_syncs: Vec<TopicIdPartition>,
     peer: ClientPeer,
     node: Arc<NodeContext>,
     request_times: RequestTimes,
@@ -137,6 +141,7 @@ struct ConnectionTask {
 impl Drop for ConnectionTask {
     fn drop(&mut self) {
         self.node.deliver_outbox(&mut self.outbox);
+        self.start_syncs();
         self.node.close_connection(&self.peer.client);
     }
 }
@@ -162,6 +167,12 @@ impl ConnectionTask {
             self.execute_pipelined(&mut reader).await?;
             if !matches!(blocker, SendBlocker::Disk(_)) {
                 blocker = self.send_responses(&writer)?;
+            }
+            if !self.requested_syncs.is_empty() {
+                if matches!(blocker, SendBlocker::Nothing) && self.sync_inline() {
+                    blocker = self.send_responses(&writer)?;
+                }
+                self.start_syncs();
             }
             if matches!(blocker, SendBlocker::Nothing) {
                 match self.connection.next_step() {
@@ -233,6 +244,38 @@ impl ConnectionTask {
             self.execute_requests().await;
         }
         Ok(())
+    }
+
+    fn start_syncs(&mut self) {
+        for partition in self.requested_syncs.drain(..) {
+            self.node.start_sync(partition);
+        }
+    }
+
+    /// Runs the sync on this thread if the connection waits for nothing else. Returns whether it did.
+    fn sync_inline(&mut self) -> bool {
+        let [partition] = self.requested_syncs[..] else {
+            return false;
+        };
+        if self.connection.requests_in_flight() != 1
+            || self.is_controller_listener()
+            || !self.node.sync_if_alone(partition, &mut self.outbox)
+        {
+            return false;
+        }
+        self.requested_syncs.clear();
+        self.deliver_outbox();
+        let sequence = self.connection.first_unsent_sequence();
+        if self.connection.has_response(sequence) {
+            self.request_times.on_response(sequence, &self.node.clock);
+        }
+        true
+    }
+
+    fn deliver_outbox(&mut self) {
+        let (id, syncs) = (self.peer.client.connection, &mut self.requested_syncs);
+        self.node
+            .deliver_inline(&mut self.outbox, id, &mut self.connection, syncs);
     }
 
     fn record_bytes_read(&mut self, bytes: usize) {
@@ -394,11 +437,10 @@ impl ConnectionTask {
             .node
             .handle_request(&caller, incoming, &mut self.outbox);
         connection.set_reply(sequence, reply);
-        self.node
-            .deliver_inline(&mut self.outbox, self.peer.client.connection, connection);
+        self.deliver_outbox();
         if is_timed {
             let kind = RequestKind::new(caller.to.api, self.outbox.is_follower_fetch);
-            let has_response = connection.has_response(sequence);
+            let has_response = self.connection.has_response(sequence);
             let now = self.node.clock.now().mono;
             self.request_times
                 .on_executed(sequence, kind, has_response, now);

@@ -6,13 +6,14 @@ pub mod inboxes;
 pub mod last_minute;
 pub mod offload;
 pub mod shared_mailbox;
+mod sync_threads;
 
 use std::net::IpAddr;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::mpsc::Sender;
 use std::sync::{Arc, Weak};
 
-use milena_base::{LogLimit, WhenFull};
+use milena_base::{LogLimit, TopicIdPartition, WhenFull};
 use milena_broker::Broker;
 use milena_broker::mailbox::{Action, Outbox, QuorumEvent};
 use milena_broker::monitoring::RequestKind;
@@ -35,6 +36,7 @@ use crate::connections::memory::RequestMemory;
 use crate::context::inboxes::Inboxes;
 use crate::context::last_minute::LastMinuteSamples;
 use crate::context::offload::{OffloadThreads, OffloadedWork};
+use crate::context::sync_threads::SyncThreads;
 use crate::os::clock::Clock;
 use crate::os::limits::OpenFileBudget;
 use crate::os::socket::SocketOptions;
@@ -112,6 +114,7 @@ pub struct NodeContext {
     pub request_memory: RequestMemory,
     pub senders: Senders,
     pub offload: OffloadThreads,
+    sync_threads: SyncThreads,
     pub connections: Connections,
     /// For the metrics.
     pub usage_samples: LastMinuteSamples,
@@ -136,6 +139,7 @@ impl NodeContext {
             weak_self: weak_self.clone(),
             request_memory: RequestMemory::from_config(broker.view.layers().current()),
             connection_rates: ConnectionRates::new(broker.view.settings.client_quota_windows),
+            sync_threads: SyncThreads::new(broker.partitions.dirs.all().len()),
             broker,
             clock,
             limits,
@@ -216,12 +220,13 @@ impl NodeContext {
 
     /// Like [`NodeContext::deliver_outbox`], for a connection's own task, which may block on an append. Quick coordinator events and
     /// their effects are executed inline. Responses to `caller`, this task's connection, go directly into `connection`,
-    /// because a channel would wake another thread.
+    /// because a channel would wake another thread. The caller has to start the syncs that are added to `requested_syncs`.
     pub fn deliver_inline(
         &self,
         out: &mut Outbox,
         caller: ConnectionId,
         connection: &mut Connection,
+        requested_syncs: &mut Vec<TopicIdPartition>,
     ) {
         let mailboxes = &self.senders.mailboxes;
         let mut respond = |out: &mut Outbox| {
@@ -247,6 +252,7 @@ impl NodeContext {
                     action @ milena_broker::each_mailbox!(any_mailbox) => {
                         mailboxes.step_or_send(action, &self.clock, out, &mut respond);
                     }
+                    Action::Sync(partition) => requested_syncs.push(partition),
                     action => self.dispatch_action(action),
                 }
             }
@@ -318,6 +324,7 @@ impl NodeContext {
                 let queue_id = OffloadQueue::Directory(work.dir().unwrap_or_default());
                 self.offload(queue_id, OffloadedWork::Deferred(work));
             }
+            Action::Sync(partition) => self.start_sync(partition),
             Action::OffloadedReply(response) => {
                 self.offload(OffloadQueue::Large, OffloadedWork::OffloadedReply(response))
             }

@@ -1,9 +1,14 @@
 //! Starts threads and sets their priority.
 
+use std::cell::Cell;
 use std::future::Future;
 use std::thread::{Builder, JoinHandle};
 
 pub const STACK_BYTES: usize = 1024 * 1024;
+
+thread_local! {
+    static HAS_LOW_PRIORITY: Cell<bool> = const { Cell::new(false) };
+}
 
 pub fn spawn(name: &str, body: impl FnOnce() + Send + 'static) -> JoinHandle<()> {
     try_spawn(name, body).expect("a thread can be started")
@@ -44,5 +49,11 @@ where
 
 /// Lowers this thread's priority.
 pub fn lower_priority() {
+    HAS_LOW_PRIORITY.set(true);
     super::platform::lower_thread_priority();
+}
+
+/// Whether this thread has lowered its priority. The threads that it starts inherit the priority, and cannot raise it.
+pub fn has_low_priority() -> bool {
+    HAS_LOW_PRIORITY.get()
 }

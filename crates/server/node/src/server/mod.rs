@@ -373,6 +373,7 @@ impl Node {
         stopping.set_stage("requests and replication in progress to finish");
         self.mailboxes.stop(&self.context);
         stopping.set_stage("all logs to be flushed to disk");
+        self.context.stop_sync_threads();
         let partitions = &self.context.broker.partitions;
         partitions.close(self.context.clock.now());
         stopping.set_stage("another controller to take over the quorum");

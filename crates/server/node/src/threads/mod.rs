@@ -212,6 +212,7 @@ pub fn spawn_watchdog(
             };
             node.deliver_outbox(&mut out);
             node.replace_stuck_threads();
+            node.check_sync_queues();
         }
     })
 }

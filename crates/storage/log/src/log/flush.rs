@@ -3,7 +3,7 @@
 
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use milena_base::{Instant, Offset, Plant, planted};
 use milena_disk::replace;
@@ -12,6 +12,9 @@ use crate::error::{Fault, unless_full};
 use crate::log::{Log, Shared};
 use crate::names::LEADER_EPOCH_CHECKPOINT;
 use crate::segment::{Env, Segment};
+
+/// The version of the written leader epochs after [`Log::discard`]. No flush has a later one.
+const DISCARDED: u64 = u64::MAX;
 
 /// A flush up to an offset. It finds out what to sync when it runs, since another flush may have run before.
 #[must_use = "nothing is durable until it has run"]
@@ -43,12 +46,15 @@ impl Flush {
     pub fn run(&self) -> Result<(), Fault> {
         let env = &self.shared.env;
         let synced = self.sync(env);
-        // The partition was deleted and its directory renamed, so its records need not be durable.
-        let is_dir_removed = |error: &io::Error| {
-            error.kind() == io::ErrorKind::NotFound && matches!(env.disk.stat(&env.dir()), Ok(None))
+        // Records need not be durable if their partition was deleted, and a truncation voids the flush.
+        let is_file_removed = |error: &io::Error| {
+            error.kind() == io::ErrorKind::NotFound
+                && (self.is_stale()
+                    || *lock(&self.epochs_written) == DISCARDED
+                    || matches!(env.disk.stat(&env.dir()), Ok(None)))
         };
         match synced {
-            Err(error) if !is_dir_removed(&error) => Err(env.fault(error)),
+            Err(error) if !is_file_removed(&error) => Err(env.fault(error)),
             _ => Ok(()),
         }
     }
@@ -61,10 +67,8 @@ impl Flush {
         }
         let unflushed = &self.shared.unflushed;
         unflushed.sync(env, self.upto)?;
-        match &self.active {
-            Some(active) if self.with_indexes => active.sync()?,
-            Some(active) => active.sync_log()?,
-            None => {}
+        if let Some(active) = &self.active {
+            self.sync_active(active)?;
         }
         env.with_dir_locked(|dir| {
             unflushed.dir.sync_if_changed(|| env.sync_dir(dir))?;
@@ -74,11 +78,37 @@ impl Flush {
             }
         })
     }
+
+    fn sync_active(&self, active: &Arc<Segment>) -> io::Result<()> {
+        let synced = if self.with_indexes {
+            active.sync()
+        } else {
+            active.sync_log()
+        };
+        // Retention may have deleted the segment since the flush was prepared.
+        let is_deleted = || {
+            let segments = self.shared.segments.load();
+            !segments.iter().any(|listed| Arc::ptr_eq(listed, active))
+        };
+        match synced {
+            Err(error) if error.kind() == io::ErrorKind::NotFound && is_deleted() => Ok(()),
+            synced => synced,
+        }
+    }
+
+    /// Whether the log was truncated since the flush was prepared.
+    fn is_stale(&self) -> bool {
+        self.generation != self.shared.generation.current()
+    }
+}
+
+fn lock(version: &Mutex<u64>) -> MutexGuard<'_, u64> {
+    version.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Several flushes may run at the same time. An earlier version of the checkpoint never replaces a later one.
 fn write_epochs(env: &Env, text: &str, version: u64, written: &Mutex<u64>) -> io::Result<()> {
-    let mut written = written.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut written = lock(written);
     if *written < version {
         env.with_dir_locked(|dir| {
             let path = dir.join(LEADER_EPOCH_CHECKPOINT);
@@ -95,6 +125,17 @@ impl Log {
         self.start_flush_upto(self.log_end())
     }
 
+    /// Drops a log whose directory is about to be removed. A flush in progress writes no more files, because a new log
+    /// may get the directory's name.
+    pub fn discard(self) {
+        *lock(&self.epochs_written) = DISCARDED;
+    }
+
+    /// Whether this log prepared the flush. A copy in another log directory may have replaced the log that did.
+    pub fn has_prepared(&self, flush: &Flush) -> bool {
+        Arc::ptr_eq(&self.shared, &flush.shared)
+    }
+
     /// Records a completed flush. It is ignored if the log was truncated in the meantime.
     pub fn finish_flush(&mut self, flush: &Flush, now: Instant) {
         self.last_flush = now;
@@ -103,7 +144,7 @@ impl Log {
             let epochs = &mut self.epochs_version;
             epochs.durable = epochs.durable.max(flush.epochs_version);
         }
-        let is_stale = flush.generation != self.shared.generation.current();
+        let is_stale = flush.is_stale();
         if are_epochs_deferred || flush.are_indexes_deferred {
             self.shared.set_deferred_from(self.recovered_from());
         } else if !is_stale && flush.upto >= self.recovery_point() {
@@ -111,6 +152,9 @@ impl Log {
         }
         if !is_stale && flush.upto > self.recovery_point() {
             self.set_recovery_point(flush.upto.min(self.log_end()));
+        }
+        if planted(Plant::SyncCoversLaterAppends) && self.options.flush_messages == 1 {
+            self.set_recovery_point(self.log_end());
         }
     }
 
@@ -158,7 +202,7 @@ impl Log {
 
     /// Whether `flush.messages` requires a flush. An append that reports this can be acknowledged when the recovery
     /// point is above its records.
-    pub(crate) fn is_flush_due(&self) -> bool {
+    pub fn is_flush_due(&self) -> bool {
         self.log_end() - self.recovery_point() >= self.options.flush_messages
     }
 

@@ -16,6 +16,8 @@ use crate::segment::{Env, Segment};
 pub(crate) struct DirChanges {
     count: AtomicU64,
     durable: AtomicU64,
+    /// The error of a failed sync, which a later one would not report again. It is locked during a sync.
+    failure: Mutex<Option<String>>,
 }
 
 impl DirChanges {
@@ -31,12 +33,24 @@ impl DirChanges {
     /// Syncs the directory with `sync`, if it has changed.
     pub(crate) fn sync_if_changed(&self, sync: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
         let count = self.count.load(Ordering::Acquire);
-        if count > self.durable.load(Ordering::Acquire) {
-            sync()?;
-            self.durable.fetch_max(count, Ordering::AcqRel);
+        if count <= self.durable.load(Ordering::Acquire) {
+            return Ok(());
         }
+        let mut failure = self.failure.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(reason) = &*failure {
+            return Err(io::Error::other(format!(
+                "an earlier sync failed: {reason}"
+            )));
+        }
+        sync().inspect_err(|error| *failure = is_permanent(error).then(|| error.to_string()))?;
+        self.durable.fetch_max(count, Ordering::AcqRel);
         Ok(())
     }
+}
+
+/// Whether the sync itself failed, rather than opening the directory.
+fn is_permanent(error: &io::Error) -> bool {
+    error.kind() != io::ErrorKind::NotFound && !milena_disk::is_exhausted(error)
 }
 
 #[derive(Debug, Default)]

@@ -21,6 +21,7 @@
 //! A partition with an error is excluded from fetches for a backoff period, without affecting the others.
 
 mod session;
+mod unsynced;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -30,6 +31,7 @@ use milena_log::LogReader;
 
 use crate::Divergence;
 use session::Session;
+use unsynced::UnsyncedPartitions;
 
 /// The interval at which throttled partitions are rechecked.
 const THROTTLE_RECHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -67,6 +69,8 @@ pub struct LogState {
     pub has_quota: bool,
     /// Whether that quota is exceeded.
     pub throttled: bool,
+    /// Whether records below `log_end` wait for a sync, so that no fetch may report them.
+    pub is_sync_pending: bool,
 }
 
 /// A fetch request. In session epoch 0, `partitions` has all partitions of the session; later it has only the changed ones.
@@ -198,6 +202,7 @@ pub struct Fetcher {
     under_quota: BTreeSet<TopicIdPartition>,
     throttled: BTreeSet<TopicIdPartition>,
     throttled_until: Instant,
+    unsynced: UnsyncedPartitions,
     in_flight: bool,
     /// The end of the backoff after a request without a response.
     not_before: Instant,
@@ -217,6 +222,7 @@ impl Fetcher {
             under_quota: BTreeSet::new(),
             throttled: BTreeSet::new(),
             throttled_until: Instant::NEVER,
+            unsynced: UnsyncedPartitions::default(),
             in_flight: false,
             not_before: Instant::ZERO,
             backoff,
@@ -276,7 +282,11 @@ impl Fetcher {
         if self.in_flight || self.partitions.is_empty() {
             return Instant::NEVER;
         }
+        if let Some(until) = self.unsynced.fetch_delayed_until() {
+            return until.max(self.not_before);
+        }
         let delayed = self.delayed.first().map_or(Instant::NEVER, |(at, _)| *at);
+        let delayed = delayed.min(self.unsynced.next_check());
         let out_of_range = self
             .out_of_range
             .iter()
@@ -306,6 +316,7 @@ impl Fetcher {
             self.throttled_until = Instant::NEVER;
         }
         let was_throttled = self.throttled_until != Instant::NEVER;
+        self.dirty.extend(self.unsynced.begin_check(now));
         for id in std::mem::take(&mut self.dirty) {
             self.update_session(id, now, &log_state);
         }
@@ -314,6 +325,9 @@ impl Fetcher {
             for id in self.session.partitions() {
                 self.update_session(id, now, &log_state);
             }
+        }
+        if self.unsynced.fetch_delayed_until().is_some() {
+            return None;
         }
         let request = self.session.next_fetch()?;
         self.in_flight = true;
@@ -370,6 +384,9 @@ impl Fetcher {
             self.session.remove(id);
             return;
         };
+        if log.is_sync_pending {
+            return self.wait_for_sync(id, now);
+        }
         // A replica that has caught up is never throttled, because it would fall out of the ISR.
         if log.throttled && progress.lag.is_none_or(|lag| lag > 0) {
             self.throttled.insert(id);

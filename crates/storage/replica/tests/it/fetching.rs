@@ -84,6 +84,7 @@ impl Machine {
     fn log(&mut self, command: &Command) {
         let throttled: Option<bool> = command.find("throttled");
         let log_state = LogState {
+            is_sync_pending: false,
             log_end: Offset(command.get("end")),
             log_start: Offset(command.find("start").unwrap_or(0)),
             last_epoch: command.find("epoch").map(Epoch),

@@ -7,6 +7,7 @@ use milena_disk::{Op, SimDisk};
 use milena_log::{AppendOrigin, LogOptions};
 use milena_replica::{AppendFailure, Assignment, Partition};
 
+use crate::durable::sync;
 use crate::machine::{partition_on, records};
 
 const FULL: Result<i64, ErrorCode> = Err(ErrorCode::KafkaStorageError);
@@ -89,6 +90,7 @@ fn an_appended_batch_is_acknowledged_without_space_for_its_indexes_and_epochs() 
     }
     for sequence in [0, 2, 4] {
         assert_eq!(send(&partition, 0, sequence, 0), Ok(sequence.into()));
+        sync(&partition).unwrap();
     }
     assert_eq!(partition.high_watermark().0, 6);
 }

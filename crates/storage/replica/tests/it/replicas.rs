@@ -215,6 +215,7 @@ impl World {
         if node.request.is_none() {
             let reader = node.partition.reader();
             let log_state = LogState {
+                is_sync_pending: false,
                 log_end: reader.log_end(),
                 log_start: reader.log_start(),
                 last_epoch: reader.latest_epoch(),

@@ -15,6 +15,7 @@ use crate::events::reply::Outbox;
 use crate::partitions::hosted::Hosted;
 use crate::partitions::unopened::UnopenedLog;
 use crate::view::topic_rules;
+use crate::waiting::syncs::request_sync;
 
 /// Broker keys that reassignments and drains change, and that no log depends on.
 const KEYS_WITHOUT_EFFECT_ON_LOGS: [&str; 4] = [
@@ -130,6 +131,8 @@ impl Publisher {
             log.set_options(options);
             log.options().tiering.is_some()
         });
+        hosted.partition.require_sync_if_due();
+        request_sync(hosted, out);
         if !settings.remote_storage_enable && is_tiered == Some(true) {
             warn!(
                 partition = %name,

@@ -40,6 +40,7 @@ impl Mailbox for CatchUp {
                     out.post(FollowersEvent::CaughtUp(caught_up));
                 }
             }
+            CatchUpEvent::Synced { .. } => self.fetcher.send_requests(now, out),
             CatchUpEvent::Stop => self.stopped = true,
         }
     }

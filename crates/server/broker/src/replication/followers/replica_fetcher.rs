@@ -13,6 +13,7 @@ use super::requests::{fetch_request, offsets_request};
 use super::responses::{on_fetched, on_list_offsets};
 use super::retry::EarlyRetry;
 use super::shards::fetcher_of;
+use super::sync_wait::{is_sync_pending, wake_when_synced};
 use crate::broker::Broker;
 use crate::events::peers::{PeerAddress, PeerCall, PeerChannel, PeerResponse, Requester};
 use crate::events::replication::Leader;
@@ -196,10 +197,11 @@ impl ReplicaFetcher {
             return self.close_fetcher(fetcher_id, now, out);
         }
         let (broker, role) = (&self.broker, self.role);
-        let Some(next) = slot
+        let next = slot
             .fetcher
-            .next(now.mono, |id| log_state(&broker.partitions, id, role, now))
-        else {
+            .next(now.mono, |id| log_state(&broker.partitions, id, role, now));
+        wake_when_synced(broker, &mut slot.fetcher, role, self.owner, now, out);
+        let Some(next) = next else {
             return;
         };
         let call_id = self.call_ids.next_call_id();
@@ -210,6 +212,7 @@ impl ReplicaFetcher {
                 slot.in_flight = Some((call_id, RequestInFlight::Fetch));
                 let mut request = fetch_request(&broker.view, &next);
                 request.max_wait_ms = request.max_wait_ms.min(slot.retry.wait_ms_max(now.mono));
+                request.max_wait_ms = request.max_wait_ms.min(slot.fetcher.sync_wait_ms_max());
                 if self.uses_short_wait {
                     request.max_wait_ms = request.max_wait_ms.min(SHORT_FETCH_WAIT_MS);
                 }
@@ -347,8 +350,10 @@ fn log_state(
     let reader = hosted.partition.reader();
     // A fetcher assumes lag until a partition's first response, which must not hold back an in-sync replica.
     let is_lagging = role == FetcherRole::CatchUp || hosted.lag() > 0;
+    let log_end = reader.log_end();
     Some(LogState {
-        log_end: reader.log_end(),
+        log_end,
+        is_sync_pending: is_sync_pending(&hosted.partition, log_end)?,
         log_start: reader.log_start(),
         last_epoch: reader.latest_epoch(),
         has_quota: is_lagging && hosted.rules().is_follower_throttled,

@@ -23,6 +23,7 @@ use crate::events::reply::Outbox;
 use crate::partitions::Partitions;
 use crate::partitions::hosted::Hosted;
 use crate::partitions::recovery_points::LoweredRecoveryPoints;
+use crate::waiting::syncs::request_sync;
 
 /// Applies a fetch response. `on_caught_up` receives the partitions that reached the leader's high watermark, with the
 /// leader epoch.
@@ -198,12 +199,7 @@ impl FetchedPartition<'_> {
                 now,
             )
         });
-        let appended = appended.and_then(|mut result| {
-            if let Some(flush) = result.flush.take() {
-                self.hosted.partition.make_durable(&flush, now)?;
-            }
-            Ok(result)
-        });
+        request_sync(self.hosted, out);
         let lag = appended.map(|result| {
             if let Some(flush) = result.rolled {
                 let partition = self.id;

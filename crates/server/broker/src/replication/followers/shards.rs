@@ -27,8 +27,9 @@ impl CatchUp {
 }
 
 fn route(event: FollowersEvent, count: usize, deliver: DeliverFn<'_, FollowersEvent>) {
-    use FollowersEvent::{Assigned, CaughtUp, Reconfigured, Response, Stop};
+    use FollowersEvent::{Assigned, CaughtUp, Reconfigured, Response, Stop, Synced};
     match event {
+        Synced { shard } => deliver(shard, Synced { shard }),
         Assigned(all) => split_by_shard(all, |assignment| assignment.id, Assigned, count, deliver),
         CaughtUp(all) => split_by_shard(all, |(id, _)| *id, CaughtUp, count, deliver),
         Response(response) => deliver(
@@ -41,8 +42,9 @@ fn route(event: FollowersEvent, count: usize, deliver: DeliverFn<'_, FollowersEv
 }
 
 fn route_catch_up(event: CatchUpEvent, count: usize, deliver: DeliverFn<'_, CatchUpEvent>) {
-    use CatchUpEvent::{Assigned, Reconfigured, Response, Stop};
+    use CatchUpEvent::{Assigned, Reconfigured, Response, Stop, Synced};
     match event {
+        Synced { shard } => deliver(shard, Synced { shard }),
         Assigned(all) => split_by_shard(all, |(id, _)| *id, Assigned, count, deliver),
         Response(response) => deliver(
             shard_of_call_id(response.call_id, count),
