@@ -171,10 +171,10 @@ fn a_topic_is_not_synced_until_flush_messages_is_set() {
 fn a_failed_sync_fails_all_requests_that_wait() {
     let (mut node, disk) = start(SYNCED, &[1]);
     let first = produce(&mut node, 0, 1);
-    disk.fail(Op::Sync, "t-0/0", ErrorKind::Other, 1);
-    let failed = begin_sync(&mut node);
+    let prepared = held_syncs(&mut node).pop_front().unwrap().prepare();
     let second = produce(&mut node, 0, -1);
-    finish_sync(&mut node, failed);
+    disk.fail(Op::Sync, "t-0/0", ErrorKind::Other, 1);
+    finish_sync(&mut node, prepared.run());
     let results = [first, second].map(|id| result(&mut node, id));
     assert_eq!(results, [Some(ErrorCode::KafkaStorageError); 2]);
     assert!(held_syncs(&mut node).is_empty());

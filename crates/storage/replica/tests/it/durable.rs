@@ -210,12 +210,12 @@ fn a_sync_of_a_moved_log_does_not_affect_its_copy() {
     let disk = SimDisk::new(5);
     let partition = leader_partition(&disk, options(1));
     append(&partition, 0).unwrap();
-    disk.fail(Op::Sync, ".log", ErrorKind::Other, 1);
-    let failed = begin_sync(&partition);
+    let prepared = partition.prepare_sync();
     let mut copy = Some(open_log(&disk, "/copy", options(1), OpenHints::NEW));
     let replaced = partition.replace_log(&mut copy, |_, _| Ok(()), now());
     replaced.unwrap();
-    assert!(partition.finish_sync(failed, now()).is_err());
+    disk.fail(Op::Sync, "t-0/0", ErrorKind::Other, 1);
+    assert!(partition.finish_sync(prepared.run(), now()).is_err());
     assert_eq!(partition.high_watermark(), Offset(2), "the copy is synced");
     append(&partition, 2).unwrap();
     sync(&partition).unwrap();
