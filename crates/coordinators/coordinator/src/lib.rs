@@ -16,7 +16,7 @@
 //!   [`Shard::replay`] does, after the append has succeeded, so a failed append needs no rollback.
 //! - A shard has at most one append in progress. Everything else waits for it.
 //! - A response is sent once the high watermark reaches the end of its records. Responses without records
-//!   ([`ShardContext::reply`]) use [`ShardContext::committed`], the state at the high watermark.
+//!   ([`ShardContext::reply`]) use [`ShardContext::committed_state`], the state at the high watermark.
 //! - When this node loses leadership, the shard is dropped. It is reloaded from the log after the next election.
 #![forbid(unsafe_code)]
 

@@ -13,7 +13,7 @@ use crate::share::{ShareProgress, StateResults};
 #[derive(Clone, Debug)]
 pub struct StateTaskResults {
     pub task_id: StateTaskId,
-    /// Only [`crate::StateOperation::ReadProgress`] returns a value.
+    /// Only [`crate::StateOperation::ReadOffsetAndLag`] returns a value.
     pub results: BTreeMap<TopicIdPartition, Result<Option<ShareProgress>, ErrorCode>>,
 }
 

@@ -73,8 +73,8 @@ impl ProducerIds {
         }
     }
 
-    /// Whether an id is available for the transaction coordinator. If not, [`TxnEvent::ProducerIds`] is posted when a
-    /// block is granted or refused.
+    /// Whether an id is available for the transaction coordinator. If not, [`TxnEvent::ProducerIdsResponse`] is posted
+    /// when a block is granted or refused.
     pub(crate) fn ensure_available(self: &Arc<Self>, out: &mut Outbox) -> bool {
         let mut block = self.block();
         let is_available = block.next_id < block.end;
