@@ -39,7 +39,7 @@ struct MultiShardResponse<To> {
 
 /// All shards of one kind that this node leads. Requests enter through [`crate::Request::dispatch`], and partition events
 /// through [`Dispatcher::step`]. The owner performs the effects of [`Dispatcher::poll`] in order. `To` is the destination of a
-/// response. Several fronts can divide the partitions between them ([`Dispatcher::with_owner`]).
+/// response. Several dispatchers can divide the partitions between them ([`Dispatcher::with_owner`]).
 pub struct Dispatcher<S: Shard, To> {
     runtime: Runtime<S>,
     owner: Owner,
@@ -69,15 +69,15 @@ impl<S: Shard, To> Dispatcher<S, To> {
         }
     }
 
-    /// Makes this one of several fronts. It must receive the events and markers of the partitions that [`owner_of`]
-    /// assigns to it, and no others. It accepts requests for any partition.
+    /// Makes this one of several dispatchers. It must receive the events and markers of the partitions that
+    /// [`owner_of`] assigns to it, and no others. It accepts requests for any partition.
     #[must_use]
     pub fn with_owner(mut self, owner: Owner) -> Dispatcher<S, To> {
         self.owner = owner;
         self
     }
 
-    /// The partitions that this front leads and all partitions of the other fronts, in ascending order.
+    /// The partitions that this dispatcher leads and all partitions of the other dispatchers, in ascending order.
     pub fn candidate_shards(&self) -> Vec<i32> {
         let Owner { index, count } = self.owner;
         let foreign_shards = (0..self.partitions).filter(|shard| owner_of(*shard, count) != index);
@@ -277,9 +277,9 @@ impl<S: Shard, To> Dispatcher<S, To> {
         self.drain_outputs();
     }
 
-    // Other fronts.
+    // Other dispatchers.
 
-    /// The next message for another front, which receives it through [`Dispatcher::handle_handoff`].
+    /// The next message for another dispatcher, which receives it through [`Dispatcher::handle_handoff`].
     pub fn poll_handoff(&mut self) -> Option<Handoff<S>> {
         self.handoffs.pop_front()
     }
@@ -292,7 +292,7 @@ impl<S: Shard, To> Dispatcher<S, To> {
         });
     }
 
-    /// Handles a message from another front.
+    /// Handles a message from another dispatcher.
     pub fn handle_handoff(&mut self, handoff: Handoff<S>, now: Now) {
         match handoff.message {
             HandoffMessage::Operation {
@@ -307,7 +307,7 @@ impl<S: Shard, To> Dispatcher<S, To> {
                     reply_id,
                     ResponseRoute::Dispatcher(source_index, handoff.reply_id),
                 );
-                // With an outdated number of partitions, the other front may have chosen the wrong one.
+                // With an outdated number of partitions, the other dispatcher may have chosen the wrong one.
                 let availability = if partitions == self.partitions {
                     self.runtime.check_available(shard)
                 } else {

@@ -1,5 +1,5 @@
-//! Messages between the fronts that divide the partitions of one internal topic. A front that receives a request builds
-//! the whole response, and hands off the questions for partitions that it does not own.
+//! Messages between the dispatchers that divide the partitions of one internal topic. A dispatcher that receives a
+//! request builds the whole response, and hands off the operations for partitions that it does not own.
 
 use std::any::Any;
 use std::fmt;
@@ -11,9 +11,9 @@ use crate::operation::{OperationOutcome, ShardOperation};
 use crate::shard::Shard;
 use crate::slot::{RuntimeContext, Slot};
 
-/// A message from one front to another. See [`crate::Dispatcher::poll_handoff`].
+/// A message from one dispatcher to another. See [`crate::Dispatcher::poll_handoff`].
 pub struct Handoff<S: Shard> {
-    /// The index of the receiving front.
+    /// The index of the receiving dispatcher.
     pub target_index: usize,
     /// The reply id of the operation at the dispatcher that received the request.
     pub(crate) reply_id: u64,
@@ -22,7 +22,7 @@ pub struct Handoff<S: Shard> {
 
 pub(crate) enum HandoffMessage<S: Shard> {
     Operation {
-        /// The index of the front that receives the result.
+        /// The index of the dispatcher that receives the result.
         source_index: usize,
         shard: i32,
         /// The number of partitions from which `shard` was computed.

@@ -3,9 +3,9 @@
 //! decides when a response is sent, and handles failed appends. It does not interpret records, does no I/O, and reads
 //! no clock.
 //!
-//! Start at [`Dispatcher`], the entry point of every coordinator type. Each type has a state machine ([`Shard`]) and one
-//! file per API, with a [`Request`] and a [`ShardOperation`]. The request is validated and routed to shards; the question is
-//! the operation on one shard. The owner of the `Dispatcher` performs each [`Effect`].
+//! Start at [`Dispatcher`], the entry point of every coordinator type. Each type has a state machine ([`Shard`]) and
+//! one file per API, with a [`Request`] and a [`ShardOperation`]. The request is validated and routed to shards; the
+//! operation runs on one shard. The owner of the `Dispatcher` performs each [`Effect`].
 //!
 //! In Kafka's `CoordinatorRuntime` an operation is a closure. Here it is a value with two methods, because it is either
 //! executed or rejected, and both need the whole request. Requests to a coordinator on another node are sent by the

@@ -1,4 +1,4 @@
-//! The traits that each API implements: a client's request, and the per-shard operation, called a question.
+//! The traits that each API implements: a client's request, and its operation on one shard.
 
 use std::any::Any;
 use std::fmt::{self, Debug};
@@ -48,8 +48,8 @@ impl RequestContext {
 
 /// A request of a client, in any version. It may concern several shards.
 pub trait Request<S: Shard>: Debug + Send + Sized + 'static {
-    /// The first group id or transactional id that the request names. If several fronts divide the partitions, the
-    /// request goes to the front of this id. Any other front would also work, at the cost of a handoff.
+    /// The first group id or transactional id that the request names. If several dispatchers divide the partitions, the
+    /// request goes to the dispatcher of this id. Any other would also work, at the cost of a handoff.
     fn routing_id(&self) -> Option<&str> {
         None
     }

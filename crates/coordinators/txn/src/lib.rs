@@ -1,6 +1,7 @@
-//! `txn` is the transaction coordinator. For each transactional id it knows the producer id and epoch, and the partitions of the open
-//! transaction. It decides how a request is answered, which records are written to `__transaction_state`, and which markers have to be
-//! written. It does not append records itself, has no connection to partitions, and reads no clock.
+//! `txn` is the transaction coordinator. For each transactional id it knows the producer id and epoch, and the
+//! partitions of the open transaction. It decides the response to a request, which records are written to
+//! `__transaction_state`, and which markers have to be written. It does not append records itself, has no connection to
+//! partitions, and reads no clock.
 //!
 //! Start at [`TxnCoordinator`]. Each API has a file with its name. [`TxnShard`] is the state machine of one partition, and
 //! [`Transaction`] is the state of one transactional id.

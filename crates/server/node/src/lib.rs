@@ -1,5 +1,5 @@
 //! `node` connects a Milena server with the operating system: sockets, threads, timers, signals. It decides nothing about Kafka:
-//! `broker` answers every request and says what is to be done.
+//! `broker` handles every request and returns the actions to perform.
 //!
 //! Start at [`run`]; a connection's life is in `clients`, the mailboxes' threads in `threads`.
 

@@ -38,7 +38,8 @@ pub struct IncomingRequest {
     pub version: i16,
     pub correlation_id: i32,
     pub client_id: Option<Str>,
-    /// Whether the server does not support the version. This is only possible for ApiVersions, which is answered in version 0 (KIP-35).
+    /// Whether the server does not support the version. This is only possible for ApiVersions, whose response then has
+    /// version 0 (KIP-35).
     pub unsupported_version: bool,
     pub body: Bytes,
 }

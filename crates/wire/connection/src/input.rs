@@ -101,7 +101,7 @@ impl InputBuffer {
             // The buffer grows only when it is full, so that the frame is copied only a few times.
             (1, preallocation_max)
         } else if frame_length <= READ_AHEAD_BYTES || missing == 0 {
-            // Without room for further frames, a backlog of small requests would be read and answered one by one.
+            // Without capacity for further frames, a backlog of small requests would be read and handled one by one.
             (missing.max(1), missing + self.read_ahead_bytes)
         } else {
             // The next length prefix shows whether another frame follows, which is then read with one call.

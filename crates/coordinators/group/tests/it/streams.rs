@@ -1,8 +1,8 @@
 //! Plays `tests/transcripts/streams`: conversations about streams groups.
 //!
-//! A topology is written as `0:in,>rep;1:<rep,!log`: for each subtopology its topics, of which `>` writes a repartition topic, `<` reads one (`<rep/4`
-//! with as many partitions), `!` keeps a changelog, and `&` says that all sources belong together. Without `epoch=` a member comes with the one that it
-//! was told last, or joins where it brings a topology.
+//! A topology is written as `0:in,>rep;1:<rep,!log`: for each subtopology its topics, of which `>` writes a repartition
+//! topic, `<` reads one (`<rep/4` with as many partitions), `!` keeps a changelog, and `&` says that all sources belong
+//! together. Without `epoch=` a member sends the epoch that it received last, or joins if it sends a topology.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;

@@ -26,8 +26,8 @@ pub(super) trait GroupDescription: Send + Sync + 'static {
     fn hide_as_unauthorized(&mut self) {}
 }
 
-/// Removes the groups that the caller may not describe from the request. The returned amends add their errors, and hide
-/// each group that uses a topic that the caller may not describe.
+/// Removes the groups that the caller may not describe from the request. The returned filters add their errors, and
+/// hide each group that uses a topic that the caller may not describe.
 pub(super) fn authorize_describe<Q: ErrorResponse, G: GroupDescription>(
     caller: &Caller,
     with_operations: bool,
@@ -52,7 +52,7 @@ pub(super) fn authorize_describe<Q: ErrorResponse, G: GroupDescription>(
 }
 
 /// Authorizes a request that alters or deletes a group's offsets. It needs an operation on the group, and `READ` on
-/// each topic. Denied topics are removed from the request, and the returned amends add their errors.
+/// each topic. Denied topics are removed from the request, and the returned filters add their errors.
 pub(super) fn authorize_offset_change<Q: ErrorResponse, T, A: Send + Sync + 'static>(
     caller: &Caller,
     (operation, group): (Operation, &str),

@@ -242,7 +242,7 @@ pub(crate) fn respond(
 }
 
 /// Work that may wait for a disk, such as an append. It is carried out after the step that created it, when no mailbox
-/// or lock is held, so that a device that does not answer blocks only this work.
+/// or lock is held, so that a device that does not respond blocks only this work.
 pub trait Deferred: fmt::Debug + Send {
     /// The index of the target directory in `log.dirs`, or `None` if the append will fail immediately.
     fn dir(&self) -> Option<usize>;

@@ -180,7 +180,7 @@ fn an_offset_beyond_the_end_has_no_lag() {
     }
 }
 
-/// Minutes ago and records of each sample that a client is told.
+/// The age in minutes and the lag in records of each sample that a client receives.
 fn lag_history(node: &mut TestNode) -> Vec<(i16, i64)> {
     let request = OffsetFetchRequest {
         groups: vec![offset_fetch_request::OffsetFetchRequestGroup {

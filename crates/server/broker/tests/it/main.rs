@@ -12,7 +12,7 @@ mod leader_changes;
 mod memory;
 mod metrics;
 mod permission_matrix;
-/// `interop` asks the same of Apache Kafka, and needs some more of it.
+/// `interop` checks Apache Kafka against the same table, and uses more of this module.
 #[allow(dead_code, unused_imports)]
 mod permission_table;
 mod permissions;

@@ -1,5 +1,5 @@
 //! A node whose properties file names a ZooKeeper: its way into a cluster before it starts, and a thread that keeps it there.
-//! What is asked and told is `milena_zk_migration`'s.
+//! `milena_zk_migration` decides what is read from ZooKeeper and written to it.
 
 mod client;
 mod join;

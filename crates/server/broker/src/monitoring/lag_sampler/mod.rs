@@ -35,7 +35,7 @@ const HISTORY_IDLE_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 const HISTORY_INTERVAL: Duration = Duration::from_secs(55);
 /// Sampling many offsets is slow, so the next sample is delayed by one second per this many offsets.
 const OFFSETS_PER_SECOND: usize = 20_000;
-/// Share groups are surveyed less often, because each partition needs a separate request.
+/// Share groups are sampled less often, because each partition needs a separate request.
 const SHARE_SAMPLE_INTERVAL: Duration = Duration::from_secs(15);
 /// How long a sample waits for the share coordinators.
 const SHARE_SAMPLE_TIMEOUT: Duration = Duration::from_secs(2);

@@ -151,7 +151,7 @@ fn a_deleted_topic_is_closed_although_a_worker_holds_a_record() {
     );
     init_group(&mut node, topic, &[]);
     init_group(&mut node, other, &[]);
-    // The fetch waits for both topics, so it stays in the other one's queue after it is answered.
+    // The fetch waits for both topics, so it stays in the other one's queue after it completes.
     let mut member = Member::connect(&mut node, "a", topic);
     member.wait_ms = 5000;
     let mut request = member.request(&[], 5);

@@ -51,8 +51,8 @@ pub async fn export_periodically(node: Arc<NodeContext>) {
         let following_push_at = next_push_at + settings.interval;
         while let Err(reason) = send(&client, &mut pending_bodies, &settings).await {
             if let Some(count) = failure_log_limit.count((), node.clock.now().mono) {
-                let task_settings = settings.url.authority();
-                warn!(count, "metrics can't be sent to {task_settings}: {reason}");
+                let authority = settings.url.authority();
+                warn!(count, "metrics can't be sent to {authority}: {reason}");
             }
             // The next push supersedes this one.
             if pending_bodies.is_empty() || Instant::now() + RETRY_INTERVAL >= following_push_at {
