@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use milena_base::list_offsets::EARLIEST;
 use milena_client::{Client, Target};
 use milena_config::{MirrorSource, PartitionSet};
-use milena_protocol::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use milena_protocol::list_offsets_request::ListOffsetsPartition;
 use milena_protocol::{ListOffsetsRequest, Str};
 
 use crate::catalog::{Action, Catalog};
@@ -76,14 +76,9 @@ async fn log_starts(
     }
     let mut starts: BTreeMap<Str, BTreeMap<i32, i64>> = BTreeMap::new();
     for (node, topics) in by_leader {
-        let topics = topics
-            .into_iter()
-            .map(|(name, partitions)| ListOffsetsTopic { name, partitions });
         let request = ListOffsetsRequest {
-            replica_id: -1,
-            topics: topics.collect(),
             timeout_ms: TIMEOUT_MS,
-            ..ListOffsetsRequest::default()
+            ..ListOffsetsRequest::for_consumer(topics)
         };
         let Ok(connection) = source.connection(Target::Node(node)).await else {
             continue;

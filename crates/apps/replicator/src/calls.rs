@@ -2,7 +2,7 @@
 
 use milena_base::Uuid;
 use milena_protocol::fetch_request::{FetchPartition, FetchTopic};
-use milena_protocol::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use milena_protocol::list_offsets_request::ListOffsetsPartition;
 use milena_protocol::produce_request::{MirrorPartitionData, MirrorTopicData};
 use milena_protocol::{
     FetchRequest, FetchResponse, ListOffsetsRequest, ListOffsetsResponse, ProduceRequest,
@@ -85,22 +85,18 @@ fn leader_epoch(partition: &Partition, side: Side) -> i32 {
 /// `partitions` are sorted by topic.
 pub(super) fn list_offsets(partitions: &[&Partition], timestamp: i64) -> Request {
     let by_topic = partitions.chunk_by(|a, b| a.topic.name == b.topic.name);
-    let topics = by_topic.map(|partitions| ListOffsetsTopic {
-        name: partitions[0].topic.name.clone(),
-        partitions: partitions
-            .iter()
-            .map(|partition| ListOffsetsPartition {
-                partition_index: partition.progress.partition,
-                current_leader_epoch: leader_epoch(partition, Side::Source),
-                timestamp,
-            })
-            .collect(),
+    let lookup = |partition: &&Partition| ListOffsetsPartition {
+        partition_index: partition.progress.partition,
+        current_leader_epoch: leader_epoch(partition, Side::Source),
+        timestamp,
+    };
+    let topics = by_topic.map(|partitions| {
+        let name = partitions[0].topic.name.clone();
+        (name, partitions.iter().map(lookup).collect())
     });
     Request::ListOffsets(ListOffsetsRequest {
-        replica_id: -1,
-        topics: topics.collect(),
         timeout_ms: TIMEOUT_MS,
-        ..ListOffsetsRequest::default()
+        ..ListOffsetsRequest::for_consumer(topics)
     })
 }
 
