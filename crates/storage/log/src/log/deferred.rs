@@ -34,7 +34,7 @@ impl Shared {
 }
 
 impl Log {
-    /// Whether a flush found no space for a file. The next flush tries again.
+    /// Whether a flush found no space for a file, or missed the files of a concurrent roll. The next flush tries again.
     pub fn has_deferred_writes(&self) -> bool {
         self.shared.deferred_from() != Offset::MAX
     }

@@ -96,6 +96,13 @@ impl Flush {
         }
     }
 
+    /// Whether the flush reaches the end of a segment that was closed after it was prepared. It may then have missed
+    /// the indexes and the producer snapshot, which a recovery from the next segment would not rebuild.
+    fn ends_closed_segment(&self, active: &Arc<Segment>) -> bool {
+        let segment = self.active.as_ref();
+        segment.is_some_and(|it| !Arc::ptr_eq(it, active) && self.upto >= it.next_offset())
+    }
+
     /// Whether the log was truncated since the flush was prepared.
     fn is_stale(&self) -> bool {
         self.generation != self.shared.generation.current()
@@ -145,7 +152,8 @@ impl Log {
             epochs.durable = epochs.durable.max(flush.epochs_version);
         }
         let is_stale = flush.is_stale();
-        if are_epochs_deferred || flush.are_indexes_deferred {
+        let misses_roll = !is_stale && flush.ends_closed_segment(&self.active);
+        if are_epochs_deferred || flush.are_indexes_deferred || misses_roll {
             self.shared.set_deferred_from(self.recovered_from());
         } else if !is_stale && flush.upto >= self.recovery_point() {
             self.shared.set_deferred_from(Offset::MAX);

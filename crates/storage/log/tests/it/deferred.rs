@@ -173,3 +173,33 @@ fn a_snapshot_skipped_on_a_full_disk_does_not_change_the_recovered_producers() {
         assert_eq!(log.active_producers().count(), 0);
     }
 }
+
+#[test]
+fn the_checkpoint_stays_in_a_segment_that_was_closed_during_its_flush() {
+    for finishes_roll in [false, true] {
+        let disk = SimDisk::new(1);
+        let fixture = LogFixture::simulated(&disk, small_options());
+        fixture.disk.sync_dir("/".as_ref()).unwrap();
+        let mut log = fixture.open_new();
+        append(&mut log, producer_batch(1, 0, 0, 3, true));
+        try_append(&mut log, marker(1, 0, false), 0, AppendOrigin::Coordinator).unwrap();
+        let flush = log.start_flush().unwrap().unwrap();
+        flush.run().unwrap();
+        let rolled = log.roll(at(0)).unwrap().unwrap();
+        log.finish_flush(&flush, at(0).mono);
+        assert_eq!(log.recovery_point(), Offset(4));
+        if finishes_roll {
+            rolled.run().unwrap();
+            log.finish_flush(&rolled, at(0).mono);
+            assert_eq!(log.recovered_from(), Offset(4));
+        }
+        let checkpoint = log.recovered_from();
+        assert_eq!(log.reader().recovered_from(), checkpoint);
+        // The file system may write the new segment's name at any time.
+        fixture.disk.sync_dir(&fixture.dir()).unwrap();
+        disk.power_cut_losing_all();
+        let log = fixture.open_after_crash(checkpoint, Offset(0)).0;
+        let aborted = log.reader().aborted_transactions(Offset(0), Offset(4));
+        assert_eq!(aborted.unwrap().len(), 1);
+    }
+}
