@@ -147,6 +147,18 @@ fn produce(node: &mut TestNode) -> (ConnectionId, u64) {
     (connection, node.send(connection, PRODUCE_VERSION, &request))
 }
 
+/// Whether the first slice of the response would be sent without a check of the page cache.
+fn is_just_written(node: &mut TestNode, follower: &Fetcher, request: &FetchRequest) -> bool {
+    let out = node.handle(follower.connection, FETCH_VERSION, request);
+    match &out.replies[..] {
+        [(_, Reply::Now(frame))] => match &frame.parts[1] {
+            FramePart::Slice(slice) => slice.is_just_written,
+            part => panic!("{part:?}"),
+        },
+        replies => panic!("{replies:?}"),
+    }
+}
+
 #[test]
 fn a_produce_to_many_partitions_is_replicated_and_consumed_in_one_round_trip() {
     for has_session in [true, false] {
@@ -177,18 +189,20 @@ fn only_the_uncommitted_records_of_a_follower_are_assumed_to_be_in_the_page_cach
     let mut node = start();
     let mut follower = Fetcher::park(&mut node, OTHER_BROKER, false);
     produce(&mut node);
-    let is_just_written = |node: &mut TestNode, follower: &Fetcher| {
-        let out = node.handle(follower.connection, FETCH_VERSION, &follower.request(1, 0));
-        match &out.replies[..] {
-            [(_, Reply::Now(frame))] => match &frame.parts[1] {
-                FramePart::Slice(slice) => slice.is_just_written,
-                part => panic!("{part:?}"),
-            },
-            replies => panic!("{replies:?}"),
-        }
-    };
-    assert!(is_just_written(&mut node, &follower));
+    let request = follower.request(1, 0);
+    assert!(is_just_written(&mut node, &follower, &request));
     follower.send(&mut node, WRITTEN, 1);
     node.advance_ms(WAIT_MS as u64 + 1);
-    assert!(!is_just_written(&mut node, &follower));
+    assert!(!is_just_written(&mut node, &follower, &request));
+}
+
+#[test]
+fn the_backlog_of_an_in_sync_follower_is_not_assumed_to_be_in_the_page_cache() {
+    let mut node = start();
+    let follower = Fetcher::park(&mut node, OTHER_BROKER, false);
+    produce(&mut node);
+    produce(&mut node);
+    let mut request = follower.request(1, 0);
+    request.topics[0].partitions[0].partition_max_bytes = 1;
+    assert!(!is_just_written(&mut node, &follower, &request));
 }

@@ -59,8 +59,11 @@ impl PartitionReader<'_> {
         throttles.record_read(hosted, bytes, self.fetch.caller.now);
         let is_in_sync = partition.is_in_sync(follower_fetch.follower);
         if let Some(slice) = &mut result.slice {
-            // An in-sync follower fetches uncommitted records right after their append.
-            slice.is_just_written = is_in_sync && follower_fetch.offset >= result.high_watermark;
+            // An in-sync follower fetches uncommitted records right after their append, unless it has a backlog. Below
+            // `min.insync.replicas` the high watermark stops, so a follower can join the ISR hours behind the log end.
+            let has_backlog = slice.length >= read.bytes_max;
+            slice.is_just_written =
+                is_in_sync && !has_backlog && follower_fetch.offset >= result.high_watermark;
         }
         let next = match self.next_read(&result) {
             // An out-of-sync follower may become eligible for the ISR without a change of the partition.
