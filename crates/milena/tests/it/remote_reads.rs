@@ -151,6 +151,24 @@ fn a_consumer_reads_from_the_start_after_local_deletion_and_restarts() {
     assert!(checkpoint.contains("tiered 0 0\n"), "{checkpoint}");
 }
 
+/// A node with debug assertions closes the connection if it has to copy a large slice of the cache.
+#[test]
+fn a_large_remote_batch_is_sent_from_the_cache_without_a_copy() {
+    let node_dir = tiered(NodeDir::new());
+    let node = node_dir.start();
+    let mut wire = Wire::connect(&node.address);
+    let mut configs = TIERED;
+    configs[0] = ("internal.segment.bytes", "100000");
+    wire.create_topic(TOPIC, 1, &configs);
+    let written = ["a", "b"].map(|letter| letter.repeat(60_000));
+    for value in &written {
+        let records = batch(&[value.as_bytes()], now_ms(), Codec::NONE);
+        assert_eq!(wire.produce(TOPIC, records, -1).error_code, 0);
+    }
+    wait_for_local_start(&mut wire, 1);
+    assert!(consume(&mut wire, 0) == written);
+}
+
 #[test]
 fn a_session_reads_remote_and_local_partitions_although_one_of_them_fails() {
     let node_dir = tiered(NodeDir::new());

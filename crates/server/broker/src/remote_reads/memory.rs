@@ -97,7 +97,9 @@ impl File for MemoryFile {
         Ok(())
     }
 
+    /// Only a connection calls this, just before it copies a large slice.
     fn fd(&self) -> Option<BorrowedFd<'_>> {
+        debug_assert!(false, "a response was not passed to `share_cached_bytes`");
         None
     }
 
