@@ -13,6 +13,7 @@ mod catalog;
 mod configs;
 mod driver;
 mod inspect;
+mod leaders;
 mod marks;
 mod offsets;
 mod promotion;

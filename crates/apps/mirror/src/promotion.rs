@@ -16,7 +16,7 @@ use crate::marks::{self, Position};
 use crate::replicator::{Mode, Progress, SourceActivity, State, find_activity};
 use crate::session::{SETUP_PAUSE, Session, Shared};
 use crate::topics::Timing;
-use crate::{Config, Error, Report, offsets};
+use crate::{Config, Error, Report, leaders, offsets};
 
 /// The source must not grow for at least this long.
 const QUIET_PERIOD: Duration = Duration::from_secs(2);
@@ -123,8 +123,8 @@ impl Session<'_> {
         }
     }
 
-    /// Returns the source's end offsets, unless they differ from `earlier`, a transaction is open, or a group is
-    /// active.
+    /// Returns the source's end offsets, unless they differ from `earlier`, a transaction is open, a group is active,
+    /// or a leader is deposed.
     async fn check_at_rest(
         &mut self,
         names: &[Str],
@@ -148,6 +148,13 @@ impl Session<'_> {
         }
         let end_offsets = source_offsets(&mut self.source, names, false).await?;
         let stable_offsets = source_offsets(&mut self.source, names, true).await?;
+        let deposed = leaders::find_deposed(&mut self.source, names).await;
+        if let Some(((topic, index), node)) = deposed.map_err(Error::in_source)? {
+            return Err(refused(format!(
+                "broker {node} of the source has a newer leader for {topic}-{index}, so its end offset may be \
+                 outdated. Run the command again, or give that broker's address to --from"
+            )));
+        }
         match find_activity(&end_offsets, &stable_offsets, earlier) {
             None => Ok(end_offsets),
             Some(((topic, index), SourceActivity::Growing)) => Err(growing(topic, *index)),

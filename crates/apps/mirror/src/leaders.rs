@@ -1,0 +1,72 @@
+//! Detects a deposed leader in the source. A broker that is cut off from its controller still names itself as the
+//! leader and reports its old end offsets, so only the metadata of the other brokers shows that the log has moved on.
+
+use milena_client::{Client, Error as ClientError, Target};
+use milena_protocol::metadata_request::MetadataRequestTopic;
+use milena_protocol::{MetadataRequest, MetadataResponse, Str, TopicPartition};
+
+/// A partition of these topics for which a broker has a later leader epoch than the client, and that broker.
+pub(crate) async fn find_deposed(
+    source: &mut Client,
+    names: &[Str],
+) -> Result<Option<(TopicPartition, i32)>, ClientError> {
+    let topics = names.iter().map(|name| MetadataRequestTopic {
+        name: Some(name.clone()),
+        ..MetadataRequestTopic::default()
+    });
+    let request = MetadataRequest {
+        topics: Some(topics.collect()),
+        allow_auto_topic_creation: false,
+        ..MetadataRequest::default()
+    };
+    for node in source.nodes().keys().copied().collect::<Vec<i32>>() {
+        let connection = source.connection(Target::Node(node)).await?;
+        let response = connection.call(&request).await?;
+        let known_epoch = |name: &str, index| Some(source.leader(name, index).ok()?.epoch);
+        if let Some(key) = find_later_epoch(&response, known_epoch) {
+            return Ok(Some((key, node)));
+        }
+    }
+    Ok(None)
+}
+
+fn find_later_epoch(
+    response: &MetadataResponse,
+    known_epoch: impl Fn(&str, i32) -> Option<i32>,
+) -> Option<TopicPartition> {
+    response.topics.iter().find_map(|topic| {
+        let name = topic.name.as_ref()?;
+        let later = topic.partitions.iter().find(|partition| {
+            known_epoch(name, partition.partition_index)
+                .is_some_and(|known| (0..partition.leader_epoch).contains(&known))
+        })?;
+        Some((name.detached(), later.partition_index))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use milena_protocol::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
+
+    use super::*;
+
+    #[test]
+    fn only_a_later_epoch_shows_that_a_leader_is_deposed() {
+        let partition = |(partition_index, leader_epoch)| MetadataResponsePartition {
+            partition_index,
+            leader_epoch,
+            ..MetadataResponsePartition::default()
+        };
+        let response = MetadataResponse {
+            topics: vec![MetadataResponseTopic {
+                name: Some("t".into()),
+                partitions: [(0, 3), (1, 5)].map(partition).into(),
+                ..MetadataResponseTopic::default()
+            }],
+            ..MetadataResponse::default()
+        };
+        let find = |known| find_later_epoch(&response, |_, _| Some(known));
+        assert_eq!(find(4), Some(("t".into(), 1)));
+        assert_eq!([5, 6, -1].map(find), [None, None, None]);
+    }
+}
