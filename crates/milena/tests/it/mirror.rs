@@ -676,3 +676,40 @@ fn records_wait_until_the_target_has_every_schema_id() {
     pair.wait_for_offset("t", LATEST, 2);
     assert_eq!(request(to, "GET /subjects/t-value/versions/1")["id"], 32);
 }
+
+#[test]
+fn a_withdrawn_schema_version_and_a_changed_level_reach_the_target() {
+    let [from, to] = free_ports();
+    let pair = Pair::start(|dir, index| with_registry(dir, [from, to][index]));
+    let (mut source, _) = pair.wires();
+    let request = |port, line: &str| call(port, line, "", "");
+    let set_level = |level: &str| {
+        let body = json!({"compatibility": level}).to_string();
+        call(from, "PUT /config/t-value", "", &body);
+    };
+    set_level("NONE");
+    for field in ["a", "b"] {
+        register(from, "t-value", "", field);
+    }
+    source.create_topic("t", 1, &[]);
+    write(&mut source, "t", "a");
+    let flags =
+        format!("--from-registry http://127.0.0.1:{from} --to-registry http://127.0.0.1:{to}");
+    let _mirror = pair.mirror(&flags);
+    pair.wait_for_offset("t", LATEST, 1);
+    let versions = || request(to, "GET /subjects/t-value/versions");
+    assert_eq!(versions(), json!([1, 2]));
+
+    for query in ["", "?permanent=true"] {
+        request(from, &format!("DELETE /subjects/t-value/versions/2{query}"));
+    }
+    until("the version is deleted", || {
+        (versions() == json!([1])).then_some(())
+    });
+    assert!(request(to, "GET /schemas/ids/2")["schema"].is_string());
+
+    set_level("FULL");
+    pair.run(&format!("--promote {flags}"), 0);
+    let config = request(to, "GET /config/t-value");
+    assert_eq!(config["compatibilityLevel"], "FULL");
+}

@@ -2,7 +2,8 @@
 //!
 //! A subject is in the mode `IMPORT` only while a version is registered, so the target's registry needs no promotion.
 //! Soft-deleted versions are copied too, because old records use their ids. Soft deletions are followed, because they
-//! decide which version is the latest. Permanent ones are not, so an id never disappears from the target.
+//! decide which version is the latest. A permanent deletion of a version becomes a soft one, so an id never disappears
+//! from the target.
 
 mod registry;
 
@@ -36,6 +37,8 @@ pub(crate) struct SchemaCopier<'a> {
     source: &'a Registry,
     target: &'a Registry,
     copied: BTreeMap<VersionKey, Copied>,
+    /// Copied versions that the source has deleted permanently, until they are soft-deleted in the target.
+    removed: BTreeMap<VersionKey, Copied>,
 }
 
 impl<'a> SchemaCopier<'a> {
@@ -44,6 +47,7 @@ impl<'a> SchemaCopier<'a> {
             source,
             target,
             copied: BTreeMap::new(),
+            removed: BTreeMap::new(),
         }
     }
 
@@ -51,7 +55,8 @@ impl<'a> SchemaCopier<'a> {
     /// `follows_deletions` is set.
     pub async fn copy(&mut self, follows_deletions: bool) -> Result<SchemaRound, Error> {
         let listed = self.source.list().await?;
-        self.forget_replaced(&listed).await?;
+        self.find_removed(&listed);
+        self.forget_replaced().await?;
         let keys: Vec<VersionKey> = listed
             .into_iter()
             .filter(|key| !self.copied.contains_key(key))
@@ -85,10 +90,20 @@ impl<'a> SchemaCopier<'a> {
         self.source.get_all(paths.collect(), extract).await
     }
 
+    /// A soft and a permanent deletion usually fall between the same two rounds. Only the other versions of a subject
+    /// prove that, because a changed ACL or an emptied registry also hides a whole subject.
+    fn find_removed(&mut self, listed: &BTreeSet<VersionKey>) {
+        let subjects: BTreeSet<&str> = listed.iter().map(|key| &key.0[..]).collect();
+        let unlisted = self.copied.extract_if(.., |key, _| !listed.contains(key));
+        self.removed.extend(unlisted);
+        self.removed.retain(|key, copied| {
+            !copied.is_deleted && !listed.contains(key) && subjects.contains(&key.0[..])
+        });
+    }
+
     /// After a permanent deletion, a subject uses its last numbers again for other schemas. That can happen between two
     /// rounds, so the id of each subject's last copied version is read again.
-    async fn forget_replaced(&mut self, listed: &BTreeSet<VersionKey>) -> Result<(), Error> {
-        self.copied.retain(|key, _| listed.contains(key));
+    async fn forget_replaced(&mut self) -> Result<(), Error> {
         let last: BTreeMap<&str, &VersionKey> =
             self.copied.keys().map(|key| (&key.0[..], key)).collect();
         let ids = self
@@ -120,8 +135,8 @@ impl<'a> SchemaCopier<'a> {
                 Err(error) => failure = failure.or(Some(error)),
             }
         }
-        for (subject, count) in &imported {
-            if let Err(error) = self.finish_subject(subject, *count > 0).await {
+        for subject in imported.keys() {
+            if let Err(error) = self.finish_subject(subject).await {
                 self.copied.retain(|(other, _), _| other != subject);
                 failure = failure.or(Some(error));
             }
@@ -180,8 +195,8 @@ impl<'a> SchemaCopier<'a> {
             .ok_or_else(conflict)
     }
 
-    /// Copies the compatibility level. Without new versions, a level that the target already has is kept.
-    async fn finish_subject(&self, subject: &str, has_new_versions: bool) -> Result<(), Error> {
+    /// Copies the compatibility level.
+    async fn finish_subject(&self, subject: &str) -> Result<(), Error> {
         let subject = percent::encode(subject);
         let (mode_path, config_path) = (format!("/mode/{subject}"), format!("/config/{subject}"));
         // A mirror that was killed during an import has left this mode behind.
@@ -191,7 +206,8 @@ impl<'a> SchemaCopier<'a> {
         }
         let config = self.source.get(&config_path).await?.unwrap_or_default();
         if let Some(level) = config["compatibilityLevel"].as_str()
-            && (has_new_versions || self.target.get(&config_path).await?.is_none())
+            && self.target.get(&config_path).await?.unwrap_or_default()["compatibilityLevel"]
+                != level
         {
             let config = json!({"compatibility": level});
             self.target
@@ -211,7 +227,7 @@ impl<'a> SchemaCopier<'a> {
         // A version cannot be deleted before those that reference it, so passes follow while they delete any.
         loop {
             let (mut warnings, mut has_deleted) = (Vec::new(), false);
-            for (key, copied) in &mut self.copied {
+            for (key, copied) in self.copied.iter_mut().chain(&mut self.removed) {
                 if copied.is_deleted || live.contains(key) {
                     continue;
                 }
