@@ -315,7 +315,7 @@ impl TranscriptRunner {
         let member: String = command.find("member").unwrap_or_default();
         let member_id = self.names.id(&member);
         let instance = command.find::<String>("instance").map(Str::from);
-        let protocol_type = command.find("type").unwrap_or("consumer".to_string());
+        let protocol_type = || command.find("type").unwrap_or("consumer".to_string());
         let client = command.find("client").unwrap_or("c".to_string());
         let generation: Option<i32> = command.find("generation");
         let (version, request): (i16, GroupRequest) = match command.name() {
@@ -327,7 +327,7 @@ impl TranscriptRunner {
                     rebalance_timeout_ms: command.find("rebalance").unwrap_or(60_000),
                     member_id,
                     group_instance_id: instance,
-                    protocol_type: protocol_type.into(),
+                    protocol_type: protocol_type().into(),
                     protocols: parse_protocols(command),
                     reason: None,
                 }
