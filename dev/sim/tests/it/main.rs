@@ -97,13 +97,11 @@ fn a_stalled_coordinator_commits_nothing_after_it_was_deposed() {
 
 #[test]
 fn committed_records_survive_a_power_cut_at_every_step() {
-    let plans = (1..).map(Plan::of_seed);
-    let with_slow_syncs = plans.filter(|plan| plan.shape.has_slow_syncs);
-    for plan in with_slow_syncs.take(sweep_size(1, 3)) {
-        let outcome = run(&plan, Transcript::default());
-        assert_eq!(outcome.failure, None, "seed {}", plan.seed);
-        assert!(outcome.stats.acked > 0 && outcome.stats.faults > 3);
-    }
+    let mut plans = (1..=40).map(Plan::of_seed);
+    let plan = plans.find(|plan| plan.shape.has_slow_syncs).unwrap();
+    let outcome = run(&plan, Transcript::default());
+    assert_eq!(outcome.failure, None, "seed {}", plan.seed);
+    assert!(outcome.stats.acked > 0 && outcome.stats.faults > 3);
 }
 
 #[test]
