@@ -169,7 +169,7 @@ impl ConnectionTask {
                 blocker = self.send_responses(&writer)?;
             }
             if !self.requested_syncs.is_empty() {
-                if matches!(blocker, SendBlocker::Nothing) && self.sync_inline() {
+                if matches!(blocker, SendBlocker::Nothing) && self.sync_inline().await {
                     blocker = self.send_responses(&writer)?;
                 }
                 self.start_syncs();
@@ -253,14 +253,17 @@ impl ConnectionTask {
     }
 
     /// Runs the sync on this thread if the connection waits for nothing else. Returns whether it did.
-    fn sync_inline(&mut self) -> bool {
+    async fn sync_inline(&mut self) -> bool {
         let [partition] = self.requested_syncs[..] else {
             return false;
         };
-        if self.connection.requests_in_flight() != 1
-            || self.is_controller_listener()
-            || !self.node.sync_if_alone(partition, &mut self.outbox)
-        {
+        if self.connection.requests_in_flight() != 1 || self.is_controller_listener() {
+            return false;
+        }
+        let mut has_synced = false;
+        let (node, outbox) = (&self.node, &mut self.outbox);
+        network_threads::execute(|| has_synced = node.sync_if_alone(partition, outbox)).await;
+        if !has_synced {
             return false;
         }
         self.requested_syncs.clear();

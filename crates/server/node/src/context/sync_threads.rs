@@ -3,21 +3,23 @@
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use milena_base::TopicIdPartition;
 use milena_broker::mailbox::{Action, Outbox};
 use milena_broker::storage::LogSync;
 
 use super::NodeContext;
-use crate::os::thread;
+use crate::os::{platform, thread};
 
 /// The maximum number of concurrent syncs in one log directory.
 const THREADS_PER_DIR_MAX: usize = 64;
 /// An idle thread exits after this time.
 const IDLE_THREAD_TIMEOUT: Duration = Duration::from_secs(30);
+/// A network thread keeps its connections during a sync if the previous one took less than this.
+const FAST_SYNC_MAX: Duration = Duration::from_micros(500);
 const SHUTDOWN_POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 pub(super) struct SyncThreads {
@@ -30,6 +32,7 @@ struct DirPool {
     has_work: Condvar,
     /// The number of syncs in progress, including one on a connection's thread.
     running_syncs: AtomicUsize,
+    was_last_sync_fast: AtomicBool,
 }
 
 #[derive(Default)]
@@ -102,18 +105,23 @@ impl NodeContext {
     /// Runs the sync of a partition on the calling network thread, unless its directory has another one in progress.
     /// Returns whether it did.
     ///
-    /// On a fast disk, waking a sync thread and then a network thread would take a large part of a lone producer's
-    /// latency. Instead, another thread takes over this thread's connections while the disk works.
+    /// Waking a sync thread and then a network thread would take a large part of a lone producer's latency. On a fast
+    /// disk, so would handing this thread's connections to another thread.
     pub fn sync_if_alone(&self, partition: TopicIdPartition, out: &mut Outbox) -> bool {
         let Some(sync) = self.broker.waiting.claim_sync(partition) else {
             return false;
         };
-        let running_syncs = &self.sync_threads.pools[sync.dir()].running_syncs;
-        if running_syncs.load(Ordering::Relaxed) > 0 {
+        let pool = &self.sync_threads.pools[sync.dir()];
+        if pool.running_syncs.load(Ordering::Relaxed) > 0 {
             self.queue_sync(sync);
             return false;
         }
-        if let Some(next) = milena_disk::run_blocking(|| self.execute_sync(sync, out)) {
+        let next = if pool.was_last_sync_fast.load(Ordering::Relaxed) {
+            self.execute_sync(sync, out)
+        } else {
+            milena_disk::run_blocking(|| self.execute_sync(sync, out))
+        };
+        if let Some(next) = next {
             self.queue_sync(next);
         }
         true
@@ -171,6 +179,8 @@ impl NodeContext {
     }
 
     fn run_sync_thread(&self, dir: usize) {
+        // A sync wakes its thread several times, and each time would interrupt a thread that serves clients.
+        platform::disable_wakeup_preemption();
         let pool = &self.sync_threads.pools[dir];
         let mut out = Outbox::default();
         while let Some(sync) = pool.next_sync() {
@@ -186,15 +196,18 @@ impl NodeContext {
 
     /// Returns the next sync of the partition, if records were appended meanwhile.
     fn execute_sync(&self, sync: LogSync, out: &mut Outbox) -> Option<LogSync> {
-        let running_syncs = &self.sync_threads.pools[sync.dir()].running_syncs;
-        running_syncs.fetch_add(1, Ordering::SeqCst);
+        let pool = &self.sync_threads.pools[sync.dir()];
+        pool.running_syncs.fetch_add(1, Ordering::SeqCst);
+        let started_at = Instant::now();
         let execute = || {
             self.broker
                 .waiting
                 .execute_sync(sync, self.clock.now(), out)
         };
         let result = catch_unwind(AssertUnwindSafe(execute));
-        running_syncs.fetch_sub(1, Ordering::SeqCst);
+        let is_fast = started_at.elapsed() < FAST_SYNC_MAX;
+        pool.was_last_sync_fast.store(is_fast, Ordering::Relaxed);
+        pool.running_syncs.fetch_sub(1, Ordering::SeqCst);
         result.unwrap_or_else(|_| {
             out.post(Action::Halt("a sync broke an invariant".into()));
             None

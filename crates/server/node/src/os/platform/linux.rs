@@ -41,6 +41,15 @@ pub fn lower_thread_priority() {
     let _ = rustix::process::setpriority_process(None, LOW_PRIORITY_NICENESS);
 }
 
+/// When this thread wakes, it waits for a free core or for its turn. Its share of the CPU time does not change.
+pub fn disable_wakeup_preemption() {
+    // SAFETY: the parameters are integers, for which zero is valid, and they outlive the call. A failure is harmless.
+    unsafe {
+        let parameters: libc::sched_param = std::mem::zeroed();
+        libc::pthread_setschedparam(libc::pthread_self(), libc::SCHED_BATCH, &parameters);
+    }
+}
+
 /// The highest soft limit of open files that can be set.
 pub fn open_files_max(limit: Rlimit) -> Option<u64> {
     limit.maximum

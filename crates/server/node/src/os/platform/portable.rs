@@ -47,6 +47,9 @@ pub fn lower_thread_priority() {
     }
 }
 
+/// Only Linux has a scheduling policy for this.
+pub fn disable_wakeup_preemption() {}
+
 /// The highest soft limit of open files that can be set.
 pub fn open_files_max(limit: Rlimit) -> Option<u64> {
     let guaranteed = || Some(limit.current?.max(OPEN_MAX));
