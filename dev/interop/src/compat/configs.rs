@@ -240,11 +240,17 @@ fn status(key: &Key, tests: &[TestText]) -> String {
         Support::NotYet if key.scope == Scope::Broker => "no (refused when set)".into(),
         Support::NotYet => "no (accepted, without effect)".into(),
         Support::Inert => with_inert_reason("inert", key),
-        Support::Served => match tests.iter().find_map(|test| test.sets(key.name)) {
+        Support::Served => match best_test(key.name, tests) {
             Some(name) => format!("yes ({name})"),
             None => with_reason("partly (untested)", UNTESTED, key.name),
         },
     }
+}
+
+/// The first test that sets a key. One that expects a rejection seldom sees the key's effect, so it comes last.
+fn best_test(key: &str, tests: &[TestText]) -> Option<String> {
+    let names = tests.iter().filter_map(|test| test.sets(key));
+    names.min_by_key(|name| name.contains("refused") || name.contains("rejected"))
 }
 
 /// The test code of a file.
@@ -314,5 +320,14 @@ mod tests {
         assert_eq!(test.sets("log.retention.ms").as_deref(), Some("`p` rolls"));
         assert_eq!(test.sets("retention.ms"), None, "part of a longer key");
         assert_eq!(test.sets("segment.ms"), None);
+    }
+
+    #[test]
+    fn a_test_of_a_rejection_is_named_only_if_there_is_no_other() {
+        let text = "set(\"segment.ms=1\")";
+        let tests = ["refused", "rolls"].map(|path| TestText { path, text });
+        let best = |tests| best_test("segment.ms", tests);
+        assert_eq!(best(&tests).as_deref(), Some("`rolls`"));
+        assert_eq!(best(&tests[..1]).as_deref(), Some("`refused`"));
     }
 }

@@ -141,9 +141,10 @@ mod tests {
     }
 
     #[test]
-    fn lowering_a_priority_does_not_change_the_niceness() {
+    fn changing_how_a_thread_is_scheduled_does_not_change_the_niceness() {
         let before = rustix::process::getpriority_process(None);
         lower_thread_priority();
+        disable_wakeup_preemption();
         assert_eq!(rustix::process::getpriority_process(None), before);
     }
 
