@@ -2,7 +2,7 @@
 
 use milena_config::{NodeConfig, keys};
 use milena_console::{NodeListener, SchemaSource};
-use milena_node::Ready;
+use milena_node::ReadyNode;
 
 const OMITTED: &str = "this binary was built without the feature schema-registry";
 
@@ -14,7 +14,7 @@ pub struct Registry {
 pub fn start(
     config: &NodeConfig,
     _: &[NodeListener],
-    _: &Ready,
+    _: &ReadyNode,
 ) -> Result<Option<Registry>, String> {
     match config.get(keys::SCHEMA_REGISTRY_LISTENER).map(str::trim) {
         None | Some("") => Ok(None),
