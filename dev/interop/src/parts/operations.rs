@@ -18,6 +18,13 @@ const SCALING: &str = include_str!("../../../../docs/operations/scaling.md");
 const BACKUP: &str = include_str!("../../../../docs/operations/backup.md");
 const SECURE: &str = include_str!("../../../../docs/security/running-cluster.md");
 
+/// Makes `milena` and the scripts in `bin` run the binary under test.
+const COMMANDS: &str = concat!(
+    r#"milena() { "$MILENA" "$@"; }; export MILENA_BIN="$MILENA" PATH=""#,
+    env!("CARGO_MANIFEST_DIR"),
+    r#"/../../bin:$PATH""#
+);
+
 const NODES: [usize; 3] = [1, 2, 3];
 const TIMEOUT: Duration = Duration::from_secs(90);
 const LOAD: &str = "--bootstrap-server kafka1:9092,kafka2:9092,kafka3:9092 --topic load";
@@ -67,7 +74,7 @@ fn set_up() -> Result<Cluster, String> {
     let ids = format!("{}\ndeclare -p CLUSTER_ID VOTERS", block(SETUP, "VOTERS=")?);
     cluster.variables = cluster.shell(1, &ids)?;
     for id in NODES {
-        cluster.shell(id, line(SETUP, "kafka-storage format")?)?;
+        cluster.shell(id, line(SETUP, "kafka-storage.sh format")?)?;
     }
     cluster.start(&NODES)?;
     cluster.shell(1, line(SETUP, "describe --status")?)?;
@@ -284,7 +291,7 @@ impl Cluster {
 
     fn bash(&self, id: usize, script: &str) -> Result<Command, String> {
         let (variables, script) = (&self.variables, self.localized(id, script));
-        let script = format!("milena() {{ \"$MILENA\" \"$@\"; }}\n{variables}\n{script}");
+        let script = format!("{COMMANDS}\n{variables}\n{script}");
         let mut bash = Command::new("bash");
         bash.args(["-ec", &script]).current_dir(self.node_dir(id));
         bash.env("MILENA", std::path::absolute(milena()?).map_err(text)?);
