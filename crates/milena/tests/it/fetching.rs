@@ -163,6 +163,46 @@ fn max_bytes_applies_but_the_first_batch_is_always_returned() {
     println!("max bytes: {cases} cases");
 }
 
+/// The partitions with records in a response, and the size of their records.
+fn record_sizes(response: &FetchResponse) -> Vec<(i32, usize)> {
+    let partitions = response.responses.iter().flat_map(|it| &it.partitions);
+    let sizes = partitions.map(|data| (data.partition_index, bytes(data).len()));
+    sizes.filter(|(_, size)| *size > 0).collect()
+}
+
+#[test]
+fn a_later_partition_whose_batch_does_not_fit_gets_no_records_and_keeps_its_turn() {
+    let node_dir = NodeDir::new();
+    let node = node_dir.start();
+    let mut wire = Wire::connect(&node.address);
+    let topic = Topic::new(&mut wire, "turns", 3);
+    let records = batch(&[&[b'v'; 1000]], NOW, Codec::NONE);
+    let size = records.len();
+    for partition in [0, 1, 2, 0, 1, 2] {
+        let mut request = produce("turns", records.clone(), -1);
+        request.topic_data[0].partition_data[0].index = partition;
+        let response = wire.call(&request, 9);
+        assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
+    }
+    let size_max = size as i32 - 1;
+    for (partition_max, max) in [(size_max, 10 << 20), (size as i32, size as i32 + size_max)] {
+        let mut fetch = topic.fetch(&[(0, 0), (1, 0), (2, 0)]);
+        (fetch.max_bytes, fetch.session_epoch) = (max, 0);
+        // Only the batches that did not fit can end this wait.
+        (fetch.min_bytes, fetch.max_wait_ms) = (max, 120_000);
+        for partition in &mut fetch.topics[0].partitions {
+            partition.partition_max_bytes = partition_max;
+        }
+        let first = wire.call(&fetch, 18);
+        assert_eq!(record_sizes(&first), [(0, size)]);
+        (fetch.session_id, fetch.topics) = (first.session_id, Vec::new());
+        for partition in [1, 2, 0, 1] {
+            fetch.session_epoch += 1;
+            assert_eq!(record_sizes(&wire.call(&fetch, 18)), [(partition, size)]);
+        }
+    }
+}
+
 #[test]
 fn records_outside_the_page_cache_are_sent_completely_and_in_order() {
     let node_dir = NodeDir::new();

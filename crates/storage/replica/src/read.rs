@@ -47,6 +47,7 @@ pub struct Divergence {
 /// The batches of a read, and the offsets of the partition.
 #[derive(Clone, Debug)]
 pub struct ReadResult {
+    /// It begins with a complete batch. `None` if there is no batch, or if the first one does not fit.
     pub slice: Option<FileSlice>,
     pub divergence: Option<Divergence>,
     pub high_watermark: Offset,
@@ -225,6 +226,10 @@ fn read_local(
         bound,
         request.at_least_one,
     )?;
+    // Java's consumer and kafka-python stop for good at records that contain no complete batch.
+    if slice.is_first_batch_cut() {
+        return Ok(());
+    }
     if result.aborted.is_some() && !slice.is_empty() {
         let aborted = reader.aborted_in_slice(request.offset, &slice)?;
         let pairs = aborted

@@ -299,7 +299,8 @@ impl Fetch {
     /// Whether the attempt is enough to complete the fetch.
     fn is_satisfied_by(&self, attempt: &ReadAttempt) -> bool {
         let min_bytes = self.min_bytes.max(usize::from(attempt.waits_for_remote));
-        attempt.must_respond || attempt.bytes >= min_bytes
+        // Waiting would not make a batch fit.
+        attempt.must_respond || attempt.has_backlog || attempt.bytes >= min_bytes
     }
 
     fn max_wait(&self, attempt: &ReadAttempt, max_wait_ms: i32) -> Duration {
