@@ -25,6 +25,28 @@ fn fast_rejoining_node() -> NodeDir {
 }
 
 #[test]
+fn a_transaction_cannot_skip_its_first_batch() {
+    let node_dir = NodeDir::new();
+    let node = node_dir.start();
+    Wire::connect(&node.address).create_topic("out", 1, &[]);
+    let send = |producer: &mut Producer, sequence| {
+        let records = batch(producer.id, producer.epoch, sequence, "v");
+        ErrorCode::from_code(producer.produce("out", records).error_code).expect("a known code")
+    };
+    let mut producer = Producer::start(&node, "new", TV2, 60_000);
+    assert_eq!(send(&mut producer, 1), ErrorCode::OutOfOrderSequenceNumber);
+    assert_eq!(send(&mut producer, 0), ErrorCode::None);
+    assert_eq!(send(&mut producer, 1), ErrorCode::None);
+    // This is also what a producer sends whose state has expired. Its first batch fails the verification.
+    let mut producer = Producer::start(&node, "old", TV1, 60_000);
+    assert_eq!(send(&mut producer, 5), ErrorCode::InvalidTxnState);
+    assert_eq!(producer.add("out"), 0);
+    assert_eq!(send(&mut producer, 6), ErrorCode::OutOfOrderSequenceNumber);
+    assert_eq!(send(&mut producer, 5), ErrorCode::None);
+    assert_eq!(send(&mut producer, 6), ErrorCode::None);
+}
+
+#[test]
 fn readers_of_committed_records_see_transactions_whole_or_not_at_all() {
     for versions in [TV1, TV2] {
         let node_dir = fast_rejoining_node();

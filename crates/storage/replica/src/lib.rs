@@ -41,4 +41,4 @@ pub use partition::{Offsets, Partition, RoleView};
 pub use read::{Divergence, Isolation, PartitionRead, ReadFailure, ReadFrom, ReadResult};
 pub use role::{Assignment, Follower, FollowerFetch, Leader, Role};
 pub use sync::{CompletedSync, PreparedSync, SyncProgress};
-pub use verify::{TransactionCheck, Verification, VerificationGuard};
+pub use verify::{TransactionCheck, Verification, VerificationGuard, VerificationRequest};

@@ -254,6 +254,7 @@ impl Partition {
         let Inner {
             log: Some(log),
             role,
+            verifications,
             ..
         } = &mut *inner
         else {
@@ -276,6 +277,7 @@ impl Partition {
                     leader.inherit_progress(before);
                 }
                 *role = Role::Leader(leader);
+                verifications.sweep(); // Another leader may have accepted the batches that failed here.
             }
         }
         let moved = self.advance_high_watermark(&mut inner);

@@ -21,6 +21,12 @@
 //! transaction of epoch 3 before that marker arrives here. So a marker of epoch 3 leaves a guard of epoch 3 valid, and
 //! only a later epoch ends it.
 //!
+//! # The first batch of a transaction
+//! A producer has two batches in flight, and the first is rejected. A log without state of this producer would accept
+//! the second, and the retry of the first would be out of order for good. So a verified batch is rejected if a batch
+//! with a lower sequence number has begun a verification (KAFKA-14920). From `transaction.version` 2 on, it must also
+//! begin at 0 (KAFKA-18202). Before that, a producer whose state has expired continues with any sequence number.
+//!
 //! Source: Kafka's `VerificationStateEntry` and `VerificationGuard`.
 
 use std::collections::BTreeMap;
@@ -66,20 +72,40 @@ pub enum TransactionCheck {
     Verified(VerificationGuard),
 }
 
+/// The batch or the offset commit that needs a verification.
+#[derive(Clone, Copy, Debug)]
+pub struct VerificationRequest {
+    pub producer_id: i64,
+    pub producer_epoch: i16,
+    /// The first sequence number; −1 for an offset commit.
+    pub sequence: i32,
+    /// Whether each transaction of the producer has its own epoch, and therefore begins at sequence number 0.
+    pub bumps_epoch: bool,
+}
+
+#[derive(Debug)]
+struct Entry {
+    /// The request of the latest epoch, with the lowest sequence number of that epoch.
+    first: VerificationRequest,
+    guard: Weak<()>,
+}
+
 /// The verifications by producer id. An entry without a guard is finished and can be removed.
 #[derive(Debug, Default)]
 pub(crate) struct PendingVerifications {
-    entries: BTreeMap<i64, (i16, Weak<()>)>,
+    entries: BTreeMap<i64, Entry>,
     /// The number of entries at which verifications that have ended are removed.
     sweep_at: usize,
 }
 
 impl PendingVerifications {
-    fn begin(&mut self, producer_id: i64, epoch: i16) -> Option<VerificationGuard> {
-        if let Some((stored, guard)) = self.entries.get(&producer_id)
-            && *stored == epoch
-            && let Some(guard) = guard.upgrade()
+    fn begin(&mut self, request: VerificationRequest) -> Option<VerificationGuard> {
+        if let Some(entry) = self.entries.get_mut(&request.producer_id)
+            && entry.first.producer_epoch == request.producer_epoch
         {
+            entry.first.sequence = entry.first.sequence.min(request.sequence);
+            let guard = entry.guard.upgrade().unwrap_or_default();
+            entry.guard = Arc::downgrade(&guard);
             return Some(VerificationGuard(guard));
         }
         if self.entries.len() >= self.sweep_at {
@@ -89,21 +115,36 @@ impl PendingVerifications {
             return None;
         }
         let guard = Arc::new(());
-        let entry = (epoch, Arc::downgrade(&guard));
-        self.entries.insert(producer_id, entry);
+        let entry = Entry {
+            first: request,
+            guard: Arc::downgrade(&guard),
+        };
+        self.entries.insert(request.producer_id, entry);
         Some(VerificationGuard(guard))
     }
 
     /// Removes the verifications that have ended.
     pub(crate) fn sweep(&mut self) {
         self.entries
-            .retain(|_, (_, guard)| guard.strong_count() > 0);
+            .retain(|_, entry| entry.guard.strong_count() > 0);
         self.sweep_at = (2 * self.entries.len()).clamp(SWEEP_AT_MIN, VERIFICATIONS_MAX);
     }
 
     fn is_valid(&self, producer_id: i64, guard: &VerificationGuard) -> bool {
         let entry = self.entries.get(&producer_id);
-        entry.is_some_and(|(_, stored)| stored.as_ptr() == Arc::as_ptr(&guard.0))
+        entry.is_some_and(|entry| entry.guard.as_ptr() == Arc::as_ptr(&guard.0))
+    }
+
+    /// The highest sequence number with which the batch can begin its transaction, if there is a limit.
+    fn first_sequence_max(&self, log: &Log, batch: &BatchHeader) -> Option<i32> {
+        let first = self.entries.get(&batch.producer_id())?.first;
+        let producer = log.producer(batch.producer_id());
+        // The log checks the sequence numbers of a producer whose batches it knows, and recognizes its duplicates.
+        if producer.is_some_and(|producer| producer.last_batch().is_some()) {
+            return None;
+        }
+        let is_fenced = producer.is_some_and(|it| it.producer_epoch > batch.producer_epoch());
+        (!is_fenced).then_some(if first.bumps_epoch { 0 } else { first.sequence })
     }
 
     /// A transactional batch was appended, so its transaction is open or has ended. Neither leaves an earlier
@@ -118,7 +159,10 @@ impl PendingVerifications {
             origin,
             AppendOrigin::Marker { transaction_version } if transaction_version >= EPOCH_BUMP_FROM
         );
-        let stored = self.entries.get(&producer_id).map(|(epoch, _)| *epoch);
+        let stored = self
+            .entries
+            .get(&producer_id)
+            .map(|entry| entry.first.producer_epoch);
         if stored.is_some_and(|stored_epoch| {
             stored_epoch < epoch || (stored_epoch == epoch && !ends_previous_txn)
         }) {
@@ -142,16 +186,15 @@ impl Partition {
     /// Errors: those of an append, and the retriable NOT_ENOUGH_REPLICAS if there are too many verifications.
     pub fn begin_verification(
         &self,
-        producer_id: i64,
-        epoch: i16,
+        request: VerificationRequest,
     ) -> Result<Verification, ErrorCode> {
         self.leader_view()?;
         let mut inner = self.lock();
         let log = inner.log.as_ref().ok_or(ErrorCode::KafkaStorageError)?;
-        if has_open(log, producer_id, epoch) {
+        if has_open(log, request.producer_id, request.producer_epoch) {
             return Ok(Verification::NotNeeded);
         }
-        let guard = inner.verifications.begin(producer_id, epoch);
+        let guard = inner.verifications.begin(request);
         guard
             .map(Verification::Required)
             .ok_or(ErrorCode::NotEnoughReplicas)
@@ -176,18 +219,51 @@ pub(crate) fn check(
         TransactionCheck::AlreadyOpen => false,
         TransactionCheck::Verified(guard) => verifications.is_valid(id, guard),
     };
-    if is_verified || has_open(log, id, batch.producer_epoch()) {
-        Ok(())
-    } else {
+    if !is_verified && !has_open(log, id, batch.producer_epoch()) {
         reached("a batch comes after its transaction has ended");
         let reason = "Record was not part of an ongoing transaction".into();
-        Err(AppendFailure::Rejected(ErrorCode::InvalidTxnState, reason))
+        return Err(AppendFailure::Rejected(ErrorCode::InvalidTxnState, reason));
     }
+    let sequence = batch.base_sequence();
+    if matches!(txn_check, TransactionCheck::Verified(_))
+        && let Some(expected) = verifications.first_sequence_max(log, batch)
+        && sequence > expected
+    {
+        let reason = format!(
+            "The transaction of producer {id} begins at sequence number {expected}, not at {sequence}"
+        );
+        return Err(AppendFailure::Rejected(
+            ErrorCode::OutOfOrderSequenceNumber,
+            reason,
+        ));
+    }
+    Ok(())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn request(producer_id: i64, producer_epoch: i16) -> VerificationRequest {
+        VerificationRequest {
+            producer_id,
+            producer_epoch,
+            sequence: 0,
+            bumps_epoch: false,
+        }
+    }
+
+    #[test]
+    fn the_lowest_sequence_outlasts_a_failed_verification_but_not_its_epoch() {
+        let mut verifications = PendingVerifications::default();
+        for (epoch, sequence, lowest) in [(3, 5, 5), (3, 9, 5), (3, 2, 2), (4, 7, 7)] {
+            verifications.begin(VerificationRequest {
+                sequence,
+                ..request(7, epoch)
+            });
+            assert_eq!(verifications.entries[&7].first.sequence, lowest);
+        }
+    }
 
     #[test]
     fn only_the_previous_transactions_marker_leaves_a_verification_valid() {
@@ -196,10 +272,10 @@ mod tests {
             transaction_version,
         };
         // From `transaction.version` 2 on, the previous transaction's marker has the epoch of the next one.
-        let guard = verifications.begin(7, 3).unwrap();
+        let guard = verifications.begin(request(7, 3)).unwrap();
         verifications.end_up_to(7, 3, marker(2));
         assert!(verifications.is_valid(7, &guard));
-        let shared = verifications.begin(7, 3).unwrap();
+        let shared = verifications.begin(request(7, 3)).unwrap();
         assert!(Arc::ptr_eq(&shared.0, &guard.0));
         // The marker of the transaction itself, a batch of it, and markers that may belong to either transaction.
         for (epoch, origin) in [
@@ -209,14 +285,14 @@ mod tests {
             (3, marker(1)),
             (3, marker(0)),
         ] {
-            let guard = verifications.begin(7, 3).unwrap();
+            let guard = verifications.begin(request(7, 3)).unwrap();
             verifications.end_up_to(8, epoch, origin);
             assert!(verifications.is_valid(7, &guard));
             verifications.end_up_to(7, epoch, origin);
             assert!(!verifications.is_valid(7, &guard), "{epoch} {origin:?}");
         }
         // A late batch of an earlier transaction does not end the verification of the next one.
-        let guard = verifications.begin(7, 5).unwrap();
+        let guard = verifications.begin(request(7, 5)).unwrap();
         verifications.end_up_to(7, 4, AppendOrigin::Client);
         assert!(verifications.is_valid(7, &guard));
     }
@@ -224,9 +300,9 @@ mod tests {
     #[test]
     fn a_verification_takes_memory_only_while_its_guard_exists() {
         let mut verifications = PendingVerifications::default();
-        let pending = verifications.begin(-1, 0).unwrap();
+        let pending = verifications.begin(request(-1, 0)).unwrap();
         for producer_id in 0..2 * VERIFICATIONS_MAX as i64 {
-            let guard = verifications.begin(producer_id, 0);
+            let guard = verifications.begin(request(producer_id, 0));
             assert!(guard.is_some(), "{producer_id} questions were refused");
             assert!(verifications.entries.len() <= SWEEP_AT_MIN);
         }
@@ -239,13 +315,16 @@ mod tests {
     #[test]
     fn verifications_beyond_the_limit_are_rejected() {
         let mut verifications = PendingVerifications::default();
-        let begin = |id| verifications.begin(id, 0);
+        let begin = |id| verifications.begin(request(id, 0));
         let all: Option<Vec<VerificationGuard>> =
             (0..VERIFICATIONS_MAX as i64).map(begin).collect();
         let mut all = all.unwrap();
-        assert!(verifications.begin(-1, 0).is_none());
-        assert!(verifications.begin(7, 0).is_some(), "it shares a guard");
+        assert!(verifications.begin(request(-1, 0)).is_none());
+        assert!(
+            verifications.begin(request(7, 0)).is_some(),
+            "it shares a guard"
+        );
         all.pop();
-        assert!(verifications.begin(-1, 0).is_some());
+        assert!(verifications.begin(request(-1, 0)).is_some());
     }
 }

@@ -460,11 +460,8 @@ impl<'a> ProduceHandler<'a> {
         if self.transactional_id.is_none() {
             return Err(ErrorCode::TransactionalIdAuthorizationFailed.into());
         }
-        if !self
-            .broker
-            .view
-            .verifies_transactions(TxnSupport::for_produce(self.caller.version()))
-        {
+        let txn_support = TxnSupport::for_produce(self.caller.version());
+        if !self.broker.view.verifies_transactions(txn_support) {
             return Ok(VerificationPlan::Resolved(TransactionCheck::NotNeeded));
         }
         let (id, epoch) = (header.producer_id(), header.producer_epoch());
@@ -475,7 +472,13 @@ impl<'a> ProduceHandler<'a> {
         if first.is_some_and(|f| (f.producer_id(), f.producer_epoch()) != (id, epoch)) {
             return Err(ErrorCode::InvalidProducerIdMapping.into());
         }
-        match hosted.partition.begin_verification(id, epoch)? {
+        let request = milena_replica::VerificationRequest {
+            producer_id: id,
+            producer_epoch: epoch,
+            sequence: header.base_sequence(),
+            bumps_epoch: txn_support == TxnSupport::AddsPartitionsImplicitly,
+        };
+        match hosted.partition.begin_verification(request)? {
             Verification::NotNeeded => {
                 Ok(VerificationPlan::Resolved(TransactionCheck::AlreadyOpen))
             }

@@ -96,7 +96,12 @@ fn begin_verification(
     let hosted = hosted.ok_or(ErrorCode::NotCoordinator)?;
     hosted
         .partition
-        .begin_verification(request.producer_id, request.producer_epoch)
+        .begin_verification(milena_replica::VerificationRequest {
+            producer_id: request.producer_id,
+            producer_epoch: request.producer_epoch,
+            sequence: milena_records::NO_SEQUENCE,
+            bumps_epoch: false,
+        })
 }
 
 /// A commit that waits for the coordinator of its transaction.
