@@ -1,6 +1,6 @@
 //! Fetch requests and their responses. They use no fetch sessions, since a tool reads few partitions.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use milena_base::{ErrorCode, Uuid};
@@ -21,8 +21,12 @@ impl Consumer {
         let now = Instant::now();
         let mut wake = now + Duration::from_millis(500);
         let mut by_leader: BTreeMap<i32, BTreeMap<TopicPartition, i64>> = BTreeMap::new();
+        let mut buffered: BTreeMap<&TopicPartition, usize> = BTreeMap::new();
+        for fetched in &self.fetched {
+            *buffered.entry(&fetched.tp).or_default() += 1;
+        }
         for (tp, position) in &self.positions {
-            let buffered = self.fetched.iter().filter(|f| f.tp == *tp).count();
+            let buffered = buffered.get(tp).copied().unwrap_or(0);
             if position.offset.is_none() || buffered >= BUFFERED_MAX {
                 continue;
             }
@@ -83,18 +87,24 @@ impl Consumer {
     }
 
     fn fetch_request(&self, topic_partitions: &BTreeMap<TopicPartition, i64>) -> FetchRequest {
-        let mut topics: BTreeMap<Str, FetchTopic> = BTreeMap::new();
-        for ((name, partition), offset) in topic_partitions {
+        // Only the first partition with records gets a batch that exceeds a limit, so each must come first in turn.
+        let mut ordered: Vec<_> = topic_partitions.iter().collect();
+        ordered.sort_by_cached_key(|(tp, _)| self.positions.get(*tp).map(|it| it.last_turn));
+        let (mut topics, mut indexes) = (Vec::<FetchTopic>::new(), BTreeMap::new());
+        for ((name, partition), offset) in ordered {
             let known = self.client.topic(name);
             let epoch = known
                 .and_then(|t| t.partitions.get(partition))
                 .map_or(-1, |l| l.epoch);
-            let topic = topics.entry(name.clone()).or_insert_with(|| FetchTopic {
-                topic: name.clone(),
-                topic_id: known.map_or(Uuid::ZERO, |topic| topic.id),
-                partitions: Vec::new(),
+            let index = *indexes.entry(name).or_insert_with(|| {
+                topics.push(FetchTopic {
+                    topic: name.clone(),
+                    topic_id: known.map_or(Uuid::ZERO, |topic| topic.id),
+                    partitions: Vec::new(),
+                });
+                topics.len() - 1
             });
-            topic.partitions.push(FetchPartition {
+            topics[index].partitions.push(FetchPartition {
                 partition: *partition,
                 current_leader_epoch: epoch,
                 fetch_offset: *offset,
@@ -110,7 +120,7 @@ impl Consumer {
             isolation_level: i8::from(self.config.read_committed),
             session_id: 0,
             session_epoch: -1,
-            topics: topics.into_values().collect(),
+            topics,
             ..Default::default()
         }
     }
@@ -139,18 +149,17 @@ impl Consumer {
             .flat_map(|topic| &topic.partitions);
         let bytes = parts.map(|part| part.records.as_ref().map_or(0, Records::len));
         self.totals.fetch_bytes.record(bytes.sum::<usize>() as f64);
+        let names: BTreeSet<&Str> = requested.keys().map(|(name, _)| name).collect();
+        let with_id = |name: &Str| Some((self.client.topic(name)?.id, name.clone()));
+        let names_by_id: BTreeMap<Uuid, Str> = names.into_iter().filter_map(with_id).collect();
         for topic in response.responses {
+            let name = Some(&topic.topic).filter(|name| !name.is_empty());
+            let Some(name) = name.or(names_by_id.get(&topic.topic_id)) else {
+                continue;
+            };
             for part in topic.partitions {
-                let tp = requested.iter().find(|((name, partition), _)| {
-                    let id = self.client.topic(name).map_or(Uuid::ZERO, |topic| topic.id);
-                    let same = if topic.topic.is_empty() {
-                        id == topic.topic_id
-                    } else {
-                        *name == topic.topic
-                    };
-                    same && *partition == part.partition_index
-                });
-                if let Some((tp, offset)) = tp {
+                let tp = (name.clone(), part.partition_index);
+                if let Some((tp, offset)) = requested.get_key_value(&tp) {
                     self.on_partition_response(tp.clone(), *offset, part)?;
                 }
             }
@@ -206,8 +215,16 @@ impl Consumer {
             .config
             .read_committed
             .then(|| part.aborted_transactions.unwrap_or_default());
+        if milena_records::batches(records.clone()).next().is_none() {
+            return Err(Error::Malformed {
+                peer: format!("the leader of {}-{}", tp.0, tp.1),
+                description: format!("records without a complete batch at offset {offset}"),
+            });
+        }
         let end = end_of(&records).unwrap_or(offset);
         position.fetch_offset = end.max(offset);
+        self.turns += 1;
+        position.last_turn = self.turns;
         let check = self.config.check_crcs;
         let mut fetched = Fetched::new(tp, records, offset, aborted.as_deref(), check);
         fetched.record_bytes_max = self.config.record_bytes_max;

@@ -77,8 +77,16 @@ impl Group {
     }
 
     /// Whether it is time for a heartbeat, a commit or a join.
-    pub fn is_due(&self, now: Instant) -> bool {
-        self.phase != Phase::Stable || now >= self.next_heartbeat.min(self.next_commit)
+    pub fn is_due(&self, now: Instant, auto_commit: bool) -> bool {
+        self.phase != Phase::Stable || now >= self.next_due(auto_commit)
+    }
+
+    fn next_due(&self, auto_commit: bool) -> Instant {
+        if auto_commit {
+            self.next_heartbeat.min(self.next_commit)
+        } else {
+            self.next_heartbeat
+        }
     }
 
     pub fn rejoin(&mut self, at: Instant) {
@@ -112,8 +120,8 @@ impl Consumer {
             self.group().next_commit = now + interval;
             self.commit_in_background().await;
         }
-        let group = self.group();
-        let due = group.next_heartbeat.min(group.next_commit);
+        let auto_commit = self.config.auto_commit;
+        let due = self.group().next_due(auto_commit);
         Ok(due.max(now + Duration::from_millis(10)))
     }
 
@@ -222,5 +230,20 @@ impl Consumer {
             self.positions.insert(tp.clone(), position);
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_commit_is_due_only_with_auto_commit() {
+        let mut group = Group::new("g".into(), Protocol::Consumer);
+        let later = group.next_commit + Duration::from_secs(6);
+        group.next_heartbeat = later + Duration::from_secs(1);
+        assert!(group.is_due(later, true));
+        assert!(!group.is_due(later, false));
+        assert!(group.is_due(group.next_heartbeat, false));
     }
 }

@@ -54,6 +54,10 @@ pub enum Start {
     Timestamp(i64),
 }
 
+/// A tick waits for the runtime's timer, which takes up to a millisecond. While the group waits for a response, it would
+/// otherwise do so after every record.
+const BUFFERED_TICK_INTERVAL: Duration = Duration::from_millis(50);
+
 /// The read position in a partition.
 #[derive(Clone, Copy, Debug)]
 struct Position {
@@ -68,6 +72,8 @@ struct Position {
     committed: Option<i64>,
     /// After an error, the partition is not fetched before this time.
     resume_at: Instant,
+    /// When the partition last got records, counted in `Consumer::turns`. The longest wait is fetched first.
+    last_turn: u64,
 }
 
 impl Position {
@@ -79,6 +85,7 @@ impl Position {
             leader_epoch,
             committed: None,
             resume_at: Instant::now(),
+            last_turn: 0,
         }
     }
 
@@ -128,6 +135,10 @@ pub struct Consumer {
     failures: u32,
     /// The number of successive metadata responses that lacked a topic.
     missing_topic_responses: u32,
+    /// The number of times that a partition got records.
+    turns: u64,
+    /// While fetched records are being returned, there is no tick before this time.
+    next_buffered_tick: Instant,
     totals: Totals,
 }
 
@@ -180,6 +191,8 @@ impl Consumer {
             lookup_resume: Instant::now(),
             failures: 0,
             missing_topic_responses: 0,
+            turns: 0,
+            next_buffered_tick: Instant::now(),
             totals: Totals::default(),
         })
     }
@@ -317,22 +330,19 @@ impl Consumer {
 
     /// Sends heartbeats and commits in time, also while fetched records are being returned.
     async fn tick_if_due(&mut self) -> Result<(), Error> {
-        if self
-            .group
-            .as_ref()
-            .is_some_and(|group| group.is_due(Instant::now()))
-        {
-            self.tick().await?;
-            let now = Instant::now();
-            while !self.in_flight.is_empty() {
-                match timeout_at(now, self.in_flight.join_next()).await {
-                    Ok(Some(joined)) => {
-                        self.on_event(joined.expect("a request's task does not panic"))
-                            .await?;
-                    }
-                    _ => break,
-                }
-            }
+        let Some(group) = &self.group else {
+            return Ok(());
+        };
+        let now = Instant::now();
+        if now < self.next_buffered_tick || !group.is_due(now, self.config.auto_commit) {
+            return Ok(());
+        }
+        self.tick().await?;
+        let now = Instant::now();
+        self.next_buffered_tick = now + BUFFERED_TICK_INTERVAL;
+        while let Ok(Some(joined)) = timeout_at(now, self.in_flight.join_next()).await {
+            self.on_event(joined.expect("a request's task does not panic"))
+                .await?;
         }
         Ok(())
     }
