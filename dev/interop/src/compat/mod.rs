@@ -65,6 +65,7 @@ const DIFFERENCES: &str = "\
 | A listener on `localhost` | binds 127.0.0.1 | binds 127.0.0.1 and ::1 |
 | An OAuth server redirects the JWKS request | follows any redirect | follows it only to an allowed URL |
 | Connection limits on a controller listener | all apply | only those of `listener.name.NAME.` apply, so that clients cannot lock out nodes |
+| A SCRAM client repeats its own nonce before the combined one, as librdkafka before 2.6.1 does | refuses the login | accepts exactly this form |
 | SCRAM between controllers | never forms a quorum | works without `controller.quorum.voters`; refuses to start if that lists several voters |
 | Another client replaces a static member of a classic group | DescribeGroups returns the previous client and host | returns the current ones |
 | A Produce request names a partition twice | keeps only the last batch | appends both |

@@ -19,8 +19,16 @@ pub struct ScramExchange {
 struct First {
     client_bare: String,
     message: String,
+    client_nonce: String,
     nonce: String,
     credential: Credential,
+}
+
+impl First {
+    /// librdkafka before 2.6.1 repeats its own nonce before the combined one. The proof covers the server's either way.
+    fn is_repeated_by(&self, nonce: &str) -> bool {
+        nonce == self.nonce || nonce.strip_prefix(&self.client_nonce) == Some(&self.nonce)
+    }
 }
 
 /// What the server stores for a user instead of the password.
@@ -92,6 +100,7 @@ impl ScramExchange {
         Ok(First {
             client_bare: first.bare.to_owned(),
             message: format!("r={nonce},s={salt},i={}", credential.iterations),
+            client_nonce: first.nonce.to_owned(),
             nonce,
             credential,
         })
@@ -154,7 +163,7 @@ impl ScramExchange {
         let attributes = scram::attributes(without_proof).ok_or_else(unreadable)?;
         let proof = scram::decode(proof).ok_or_else(unreadable)?;
         scram::value(&attributes, 0, "c").ok_or_else(unreadable)?;
-        if scram::value(&attributes, 1, "r") != Some(&first.nonce) {
+        if !scram::value(&attributes, 1, "r").is_some_and(|nonce| first.is_repeated_by(nonce)) {
             return Err(Failure::generic(
                 "the client's final message does not repeat the server's nonce",
             ));

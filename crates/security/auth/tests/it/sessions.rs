@@ -1,7 +1,9 @@
 use std::time::Duration;
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use milena_auth::AuthResult;
-use milena_base::Timestamp;
+use milena_base::{ScramMechanism, Timestamp};
 use milena_connection::ExpectedFrame;
 use milena_protocol::ApiKey;
 use milena_testkit::check_each;
@@ -90,6 +92,33 @@ fn a_deleted_user_and_a_removed_token_cannot_log_in() {
     host.now.wall = Timestamp(100_000);
     host.connect();
     host.log_in("SCRAM-SHA-512", &token).unwrap_err();
+}
+
+#[test]
+fn scram_accepts_the_nonce_of_older_librdkafka_and_no_other() {
+    let mechanism = ScramMechanism::from_name("SCRAM-SHA-512").unwrap();
+    let salted = mechanism.salted_password(b"carol-pw", b"salt", 4096);
+    for (prefix, is_accepted) in [("", true), ("abc", true), ("x", false), ("abcabc", false)] {
+        let host = Host::new();
+        host.handshake("SCRAM-SHA-512", 1);
+        let AuthResult::Next(challenge, _) = host.authenticate(b"n,,n=carol,r=abc") else {
+            panic!("no challenge");
+        };
+        let challenge = str::from_utf8(&challenge).unwrap();
+        let (nonce, _) = challenge[2..].split_once(',').unwrap();
+        let without_proof = format!("c=biws,r={prefix}{nonce}");
+        let signed = format!("n=carol,r=abc,{challenge},{without_proof}");
+        let signature = mechanism.hmac(&mechanism.stored_key(&salted), &[signed.as_bytes()]);
+        let key = mechanism.client_key(&salted);
+        let proof: Vec<u8> = key.iter().zip(signature).map(|(a, b)| a ^ b).collect();
+        let message = format!("{without_proof},p={}", STANDARD.encode(proof));
+        let result = host.authenticate(message.as_bytes());
+        assert_eq!(
+            matches!(result, AuthResult::Next(..)),
+            is_accepted,
+            "{prefix}"
+        );
+    }
 }
 
 #[test]
