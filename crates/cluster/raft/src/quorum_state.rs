@@ -36,6 +36,13 @@ impl fmt::Display for QuorumStateError {
 impl std::error::Error for QuorumStateError {}
 
 impl QuorumState {
+    /// The epoch never falls, and a replica votes for only one node in an epoch.
+    pub(crate) fn may_follow(&self, before: &QuorumState) -> bool {
+        let votes = self.voted.zip(before.voted);
+        let is_same_vote = votes.is_none_or(|(vote, earlier)| vote.id == earlier.id);
+        self.epoch > before.epoch || (self.epoch == before.epoch && is_same_vote)
+    }
+
     /// The bytes of the file. `voters` are the ids of the current voters, which only version 0 has.
     pub fn to_file(
         &self,

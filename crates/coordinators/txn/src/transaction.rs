@@ -72,6 +72,23 @@ impl Transaction {
             && self.start_ms.saturating_add(i64::from(self.timeout_ms)) < now_ms
     }
 
+    /// Whether the change from `before` is legal. The epoch of a producer id never falls, and a decision is final.
+    pub(crate) fn may_follow(&self, before: &Transaction) -> bool {
+        use State::*;
+        let is_legal = match before.state {
+            Empty | CompleteCommit | CompleteAbort => {
+                matches!(self.state, Empty | Ongoing | PrepareAbort)
+            }
+            Ongoing => matches!(self.state, Ongoing | PrepareCommit | PrepareAbort),
+            PrepareCommit => matches!(self.state, PrepareCommit | CompleteCommit),
+            PrepareAbort => matches!(self.state, PrepareAbort | CompleteAbort),
+            Dead | PrepareEpochFence => true,
+        };
+        is_legal
+            && (self.producer_id != before.producer_id
+                || self.producer_epoch >= before.producer_epoch)
+    }
+
     /// A copy with a new state. Every change starts from it.
     fn with_state(&self, state: State, now_ms: i64) -> Transaction {
         Transaction {

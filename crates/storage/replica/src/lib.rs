@@ -37,7 +37,7 @@ pub use copy::{CopyError, copy_some};
 pub use follow::{Replicated, Truncation};
 pub use insync::{FollowerFetchResult, FollowerWait, IsrProposal, IsrResult};
 pub use lookup::{Lookup, LookupRequester, LookupResult};
-pub use partition::{Offsets, Partition, RoleView};
+pub use partition::{Offsets, Partition, RoleView, committed_truncations};
 pub use read::{Divergence, Isolation, PartitionRead, ReadFailure, ReadFrom, ReadResult};
 pub use role::{Assignment, Follower, FollowerFetch, Leader, Role};
 pub use sync::{CompletedSync, PreparedSync, SyncProgress};

@@ -88,6 +88,13 @@ pub(crate) struct Inner {
     pub rejected: RejectedBatches,
 }
 
+static COMMITTED_TRUNCATIONS: std::sync::atomic::AtomicU64 = std::sync::atomic::AtomicU64::new(0);
+
+/// The number of truncations below the high watermark in this process.
+pub fn committed_truncations() -> u64 {
+    COMMITTED_TRUNCATIONS.load(Ordering::Relaxed)
+}
+
 /// One replica of a partition. See the crate documentation.
 pub struct Partition {
     pub id: TopicIdPartition,
@@ -337,6 +344,12 @@ impl Partition {
                 isr_may_change: leader.recovering || leader.has_followers(),
             },
         };
+        let (previous, epoch) = (self.role().leader_epoch, view.leader_epoch);
+        milena_base::invariant!(
+            view.offline || epoch >= previous,
+            "the leader epoch of {} falls from {previous:?} to {epoch:?}",
+            self.name
+        );
         self.role.store(Arc::new(view));
         if self.is_failed.load(Ordering::SeqCst) {
             self.publish_offline(); // The replica went offline concurrently.
@@ -359,6 +372,11 @@ impl Partition {
         let is_higher = to > self.high_watermark();
         if is_higher {
             if let Some(log) = &mut inner.log {
+                milena_base::invariant!(
+                    to <= log.log_end(),
+                    "the high watermark of {} rises to {to}, beyond the log end offset",
+                    self.name
+                );
                 log.on_high_watermark(to);
             }
             self.high_watermark.store(to.0, Ordering::Release);
@@ -371,6 +389,13 @@ impl Partition {
     pub(crate) fn lower_high_watermark(&self, _inner: &mut Inner, to: Offset) {
         if to < self.high_watermark() {
             reached("a truncation lowers the high watermark");
+            COMMITTED_TRUNCATIONS.fetch_add(1, Ordering::Relaxed);
+            tracing::warn!(
+                partition = %self.name,
+                high_watermark = self.high_watermark().0,
+                offset = to.0,
+                "truncating below the high watermark, because the leader lacks committed records"
+            );
             self.high_watermark.store(to.0, Ordering::Release);
         }
     }

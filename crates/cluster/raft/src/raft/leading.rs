@@ -187,6 +187,12 @@ impl Raft {
         let Some(high_watermark) = leader.high_watermark else {
             return Ok(());
         };
+        milena_base::invariant!(
+            self.high_watermark <= Some(high_watermark) && high_watermark <= self.log.end_offset(),
+            "the quorum's high watermark moves from {:?} to {high_watermark}, and the log ends at {}",
+            self.high_watermark,
+            self.log.end_offset()
+        );
         self.high_watermark = Some(high_watermark);
         self.log.set_high_watermark(high_watermark);
         out.push(Effect::Committed { high_watermark });

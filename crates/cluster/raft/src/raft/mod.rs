@@ -442,6 +442,13 @@ impl Raft {
         }
         self.fail_updates(|_| true, ErrorCode::NotLeaderOrFollower, out);
         let state = role.quorum_state(self.epoch, self.config.node);
+        milena_base::invariant!(
+            self.persisted
+                .as_ref()
+                .is_none_or(|before| state.may_follow(before)),
+            "the quorum state changes from {:?} to {state:?}",
+            self.persisted
+        );
         self.role = role;
         self.peers.reset();
         if self.persisted.as_ref() != Some(&state) {

@@ -377,7 +377,14 @@ impl Log {
         if std::mem::take(&mut self.has_no_append) {
             self.epochs_version.change();
         }
+        let previous_end = self.log_end();
         self.publish_log_end();
+        milena_base::invariant!(
+            self.log_end() >= previous_end,
+            "an append lowers the end of {} below {previous_end}",
+            self.shared.partition
+        );
+        self.check_offset_order();
         self.producers.set_end(self.log_end());
     }
 }

@@ -78,6 +78,7 @@ impl Log {
         self.publish_first_unstable();
         self.shared.unflushed.dir.mark_changed();
         self.indexes_dirty = true;
+        self.check_offset_order();
         self.bump_generation_after_truncation();
         self.write_truncated_epochs()
     }

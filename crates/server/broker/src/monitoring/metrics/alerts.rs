@@ -20,8 +20,26 @@ static DEAD_LETTERS_LOST: Family = Family::without_bean(
     "Records that a share group gave up on and that could not be written as dead letters. The server log identifies \
      them.",
 );
+static INVARIANT_VIOLATIONS: Family = Family::without_bean(
+    Kind::Counter,
+    "milena_invariant_violations_total",
+    "Failed checks of this node's own state. Each is a bug, which the server log describes.",
+);
+static COMMITTED_TRUNCATIONS: Family = Family::without_bean(
+    Kind::Counter,
+    "milena_truncations_below_high_watermark_total",
+    "Truncations that removed committed records from a replica. The server log names the partitions.",
+);
 
 pub(super) fn collect(broker: &Broker, sink: &mut dyn Sink) {
+    sink.single(
+        &INVARIANT_VIOLATIONS,
+        milena_base::invariant_violations() as f64,
+    );
+    sink.single(
+        &COMMITTED_TRUNCATIONS,
+        milena_replica::committed_truncations() as f64,
+    );
     let counts = &broker.view.counts;
     let certificates = counts.certificates.all();
     if !certificates.is_empty() && sink.family(&CERTIFICATE_EXPIRY) {
