@@ -78,11 +78,12 @@ impl World {
             let login = logins::client_login(&client.name, &self.nodes[node].config, at);
             ClientLink::new(options, login, node, BROKER_PORT)
         });
+        let strict = milena_strict::SentRequest::new(&*sent.request, sent.version).map(Box::new);
         let call = Call {
             request: sent.request,
             version_max: sent.version,
             deadline: now + REQUEST_TIMEOUT,
-            waiter: Some(Waiter::Actor(index, sent.tag)),
+            waiter: Some(Waiter::Actor(index, sent.tag, strict)),
         };
         connection.link.call(call, now);
         self.drive(Initiator::Client { index, link });

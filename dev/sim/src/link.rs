@@ -21,8 +21,8 @@ const CLOSES_ONE_IN: u64 = 2_000;
 pub enum Waiter {
     /// A mailbox of this node.
     Mailbox(usize, ReturnAddress),
-    /// This client, by its tag.
-    Actor(usize, u64),
+    /// This client, by its tag, and what other clients would require of the response.
+    Actor(usize, u64, Option<Box<milena_strict::SentRequest>>),
 }
 
 /// A link and its network state.
@@ -203,7 +203,16 @@ impl World {
                     self.digest_action(node, &action);
                     self.post(node, action);
                 }
-                Action::Response(Waiter::Actor(index, tag), result) => {
+                Action::Response(Waiter::Actor(index, tag, sent), result) => {
+                    if let (Some(sent), Ok(response)) = (sent, &result)
+                        && let Err(reason) = sent.check(response.frame.clone())
+                        && !self.has_corruption
+                    {
+                        self.check(crate::partition_checks::violation(
+                            "reads-are-valid",
+                            reason,
+                        ));
+                    }
                     let is_served = !matches!(result, Err(CallError::UnsupportedVersion));
                     assert!(is_served, "clients know what nodes serve");
                     self.run_client(index, |actor, cx| actor.on_response(tag, result.ok(), cx));

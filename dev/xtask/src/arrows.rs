@@ -55,7 +55,15 @@ const GROUPS: &[Group] = &[
     group("milena", 7, &["milena"]),
 ];
 /// The crates in `dev/`. They are never shipped and may use any crate.
-pub const DEV_CRATES: &[&str] = &["fuzz", "interop", "microbench", "sim", "testkit", "xtask"];
+pub const DEV_CRATES: &[&str] = &[
+    "fuzz",
+    "interop",
+    "microbench",
+    "sim",
+    "strict",
+    "testkit",
+    "xtask",
+];
 /// The shipped crates that may use sockets, threads and clocks. All others are deterministic.
 const EDGE_CRATES: &[&str] = &[
     "admin",
@@ -163,7 +171,7 @@ fn is_allowed(from: &str, dependency: &Dependency) -> bool {
             || !is_deterministic(from)
             || !EDGE_DEPENDENCIES.contains(&&*dependency.to);
     };
-    if dependency.dev && (to == "testkit" || to == from) {
+    if dependency.dev && (to == "testkit" || to == "strict" || to == from) {
         return true;
     }
     // Apps are clients of a cluster. This also lets cargo build them and the broker in parallel.

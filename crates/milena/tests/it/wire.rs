@@ -1,5 +1,6 @@
 //! A client on a raw socket, and the few requests that most tests need.
 
+use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
@@ -17,6 +18,7 @@ use milena_protocol::{
     MetadataRequest, ProduceRequest, Records, Request, Str,
 };
 use milena_records::{BatchBuilder, Codec, NewRecord};
+use milena_strict::SentRequest;
 use milena_tls::ClientTls;
 use rustls::ClientConnection;
 use rustls::pki_types::CertificateDer;
@@ -41,6 +43,8 @@ pub struct Wire {
     correlation_id: i32,
     /// How long `try_call` waits.
     timeout: Duration,
+    /// What Java's clients and librdkafka would require of the pending responses, by correlation id.
+    sent: BTreeMap<i32, SentRequest>,
 }
 
 impl Wire {
@@ -64,6 +68,7 @@ impl Wire {
             tls: None,
             correlation_id: 0,
             timeout: RESPONSE_TIMEOUT,
+            sent: BTreeMap::new(),
         })
     }
 
@@ -105,12 +110,27 @@ impl Wire {
         self
     }
 
-    /// Returns `None` if the connection closed without a response.
-    pub fn try_call<R: Request>(&mut self, request: &R, version: i16) -> Option<R::Response> {
+    fn encode<R: Request>(&mut self, request: &R, version: i16) -> Bytes {
         self.correlation_id += 1;
+        match SentRequest::new(request, version) {
+            Some(sent) => self.sent.insert(self.correlation_id, sent),
+            None => self.sent.remove(&self.correlation_id),
+        };
         let client = Some(Str::from("raw"));
         let bytes = call::encode(request, version, self.correlation_id, client);
-        let bytes = bytes.expect("a request that can be sent");
+        bytes.expect("a request that can be sent")
+    }
+
+    fn checked(&mut self, frame: Bytes) -> Bytes {
+        if let Some(sent) = call::correlation_id(&frame).and_then(|id| self.sent.remove(&id)) {
+            assert_eq!(sent.check(frame.clone()), Ok(()));
+        }
+        frame
+    }
+
+    /// Returns `None` if the connection closed without a response.
+    pub fn try_call<R: Request>(&mut self, request: &R, version: i16) -> Option<R::Response> {
+        let bytes = self.encode(request, version);
         self.write_all(&bytes).ok()?;
         match self.outcome(self.timeout) {
             Outcome::Response(frame) => call::decode::<R>(frame, version).ok(),
@@ -119,10 +139,7 @@ impl Wire {
     }
 
     pub fn send<R: Request>(&mut self, request: &R, version: i16) {
-        self.correlation_id += 1;
-        let client = Some(Str::from("raw"));
-        let bytes = call::encode(request, version, self.correlation_id, client);
-        let bytes = bytes.expect("a request that can be sent");
+        let bytes = self.encode(request, version);
         self.write_all(&bytes).expect("it can be sent");
     }
 
@@ -166,7 +183,7 @@ impl Wire {
         assert!(length < 64 << 20, "an answer of {length} bytes");
         let mut frame = vec![0; length];
         match self.read_exact(&mut frame) {
-            Ok(()) => Outcome::Response(frame.into()),
+            Ok(()) => Outcome::Response(self.checked(frame.into())),
             Err(error) => outcome_of_error(&error),
         }
     }
