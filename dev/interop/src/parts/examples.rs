@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use super::node_dir::NodeDir;
 use super::server::{End, Server, Vendor};
 use super::{java, python};
+use crate::parts::retriable;
 
 const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 const PAUSE: Duration = Duration::from_millis(50);
@@ -247,7 +248,7 @@ fn until(description: &str, mut condition: impl FnMut() -> bool) -> Result<(), S
     let deadline = Instant::now() + WAIT_TIMEOUT;
     while !condition() {
         if Instant::now() > deadline {
-            return Err(format!("{description}: not in time"));
+            return Err(retriable::timeout(format!("{description}: not in time")));
         }
         std::thread::sleep(PAUSE);
     }

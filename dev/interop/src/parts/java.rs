@@ -8,6 +8,7 @@ use std::process::{Child, ChildStdin, Command, Stdio};
 pub use milena_xtask::release::target_dir;
 
 use super::server::with_options;
+use crate::parts::retriable;
 
 /// The Kafka release that Milena is compatible with.
 pub const KAFKA: &str = "4.4.0";
@@ -47,7 +48,9 @@ pub fn classpath(version: &str) -> Result<String, String> {
         .output()
         .map_err(|e| format!("{}: {e}", script.display()))?;
     if !output.status.success() {
-        return Err(format!("no jars of Apache Kafka {version}: see above"));
+        return Err(retriable::setup(format!(
+            "no jars of Apache Kafka {version}: see above"
+        )));
     }
     Ok(String::from_utf8_lossy(&output.stdout).trim().to_string())
 }

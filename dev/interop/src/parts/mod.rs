@@ -38,6 +38,7 @@ mod quotas;
 mod registry;
 pub mod replace;
 mod responses;
+pub mod retriable;
 mod rollback;
 mod runner;
 mod sasl;

@@ -9,6 +9,7 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use super::server::{End, Server, Vendor, command, milena};
+use crate::parts::retriable;
 
 const SETUP: &str = include_str!("../../../../docs/operations/setup.md");
 const RESTART: &str = include_str!("../../../../docs/operations/rolling-restart.md");
@@ -388,7 +389,10 @@ impl Cluster {
         while self.acknowledged()?.len() < before + 50 || self.shell(1, check)?.contains("Topic:") {
             if Instant::now() > deadline {
                 let logs: Vec<String> = self.servers.values().map(Server::log_tail).collect();
-                return Err(format!("no progress after {after}:\n{}", logs.join("\n\n")));
+                return Err(retriable::timeout(format!(
+                    "no progress after {after}:\n{}",
+                    logs.join("\n\n")
+                )));
             }
             std::thread::sleep(Duration::from_millis(200));
         }

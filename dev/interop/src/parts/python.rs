@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use super::java;
+use super::{java, retriable};
 
 /// Returns a Python with the given requirements. `module` is used to detect whether they are installed.
 pub fn with_requirements(name: &str, requirements: &Path, module: &str) -> Result<PathBuf, String> {
@@ -18,7 +18,7 @@ pub fn with_requirements(name: &str, requirements: &Path, module: &str) -> Resul
     }
     run(Command::new("python3").args(["-m", "venv"]).arg(&venv))?;
     let install = ["-m", "pip", "install", "--quiet", "--requirement"];
-    run(Command::new(&python).args(install).arg(requirements))?;
+    run(Command::new(&python).args(install).arg(requirements)).map_err(retriable::setup)?;
     Ok(python)
 }
 

@@ -1,7 +1,7 @@
 //! Runs several parts at once, each in a process of its own, and prints a summary with their durations.
 //!
-//! A part that fails is run again after all others, alone. If it passes then, the summary lists it as FLAKY with the
-//! first failure, because the cause may be a race in Milena and not only a busy machine.
+//! A wrong result is final, because its cause may be a race in Milena. Only a part that could not be set up or that
+//! timed out runs again, alone and after all others. The summary lists it as RETRIED, with the first failure.
 
 use std::io::{self, Read, Seek};
 use std::num::NonZeroUsize;
@@ -9,7 +9,7 @@ use std::process::{Command, Stdio};
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-use super::server;
+use super::{retriable, server};
 
 /// Parts spend much of their time waiting for timeouts, so this is more than the two cores of CI.
 pub const JOBS_DEFAULT: NonZeroUsize = NonZeroUsize::new(3).unwrap();
@@ -17,6 +17,8 @@ pub const JOBS_DEFAULT: NonZeroUsize = NonZeroUsize::new(3).unwrap();
 const LONGEST: &[&str] = &[
     "goldens", "way-back", "takeover", "txn", "cluster", "quorum",
 ];
+/// These parts measure rates, so they run alone, after the others.
+const ALONE: &[&str] = &["quotas"];
 /// How much of a failed part's output the summary repeats.
 const FAILURE_LINES_MAX: usize = 30;
 
@@ -26,9 +28,10 @@ struct Attempt {
     duration: Duration,
     /// The end of the output, if the part failed.
     failure: Option<String>,
+    is_retriable: bool,
 }
 
-/// A part's first attempt, and the second if the first failed.
+/// A part's first attempt, and the second if the first could be retried.
 struct Outcome {
     first: Attempt,
     second: Option<Attempt>,
@@ -36,10 +39,13 @@ struct Outcome {
 
 impl Outcome {
     fn verdict(&self) -> &'static str {
-        match self.second.as_ref().map(|second| &second.failure) {
-            None => "ok",
-            Some(None) => "FLAKY",
-            Some(Some(_)) => "FAILED",
+        match (
+            &self.first.failure,
+            self.second.as_ref().map(|second| &second.failure),
+        ) {
+            (None, _) => "ok",
+            (Some(_), Some(None)) => "RETRIED",
+            (Some(_), _) => "FAILED",
         }
     }
 }
@@ -73,7 +79,8 @@ fn run_with_retries(
     jobs: NonZeroUsize,
     attempt: impl Fn(&'static str) -> io::Result<Attempt> + Sync,
 ) -> io::Result<Vec<Outcome>> {
-    let mut ordered = parts.to_vec();
+    let (alone, mut ordered): (Vec<&str>, Vec<&str>) =
+        parts.iter().partition(|part| ALONE.contains(part));
     ordered.sort_by_key(|part| !LONGEST.contains(part));
     let (queue, attempts) = (Mutex::new(ordered.into_iter()), Mutex::new(Vec::new()));
     let next = || queue.lock().expect("no panic while locked").next();
@@ -89,13 +96,13 @@ fn run_with_retries(
     let retry = |first: io::Result<Attempt>| {
         let first = first?;
         let second = first
-            .failure
-            .is_some()
+            .is_retriable
             .then(|| attempt(first.part))
             .transpose()?;
         Ok(Outcome { first, second })
     };
-    let attempts = attempts.into_inner().expect("no panic while locked");
+    let mut attempts = attempts.into_inner().expect("no panic while locked");
+    attempts.extend(alone.into_iter().map(&attempt));
     attempts.into_iter().map(retry).collect()
 }
 
@@ -125,6 +132,7 @@ fn attempt(part: &'static str, command: &mut Command) -> io::Result<Attempt> {
         part,
         duration,
         failure,
+        is_retriable: status.code() == Some(retriable::STATUS.into()),
     })
 }
 
@@ -148,13 +156,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_part_that_passes_only_the_second_time_is_flaky() {
+    fn a_timeout_is_retried_and_a_wrong_result_is_not() {
         let dir = milena_testkit::temp_dir();
         let run = |part| {
             let script = match part {
                 "good" => "true",
                 "racy" => "test -e seen || { touch seen; echo lost a race; false; }",
-                _ => "false",
+                "slow" => "test -e waited || { touch waited; echo no leader; exit 75; }",
+                _ => "exit 75",
             };
             attempt(
                 part,
@@ -163,10 +172,11 @@ mod tests {
                     .current_dir(dir.path()),
             )
         };
-        let mut outcomes = run_with_retries(&["good", "racy", "bad"], JOBS_DEFAULT, run).unwrap();
+        let mut outcomes =
+            run_with_retries(&["good", "racy", "slow", "bad"], JOBS_DEFAULT, run).unwrap();
         outcomes.sort_by_key(|outcome| outcome.first.part);
         let verdicts: Vec<&str> = outcomes.iter().map(Outcome::verdict).collect();
-        assert_eq!(verdicts, ["FAILED", "ok", "FLAKY"]);
-        assert!(summary(&outcomes).contains("FLAKY racy, first failure:\nlost a race\n"));
+        assert_eq!(verdicts, ["FAILED", "ok", "FAILED", "RETRIED"]);
+        assert!(summary(&outcomes).contains("RETRIED slow, first failure:\nno leader\n"));
     }
 }

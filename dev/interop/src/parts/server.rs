@@ -9,6 +9,7 @@ use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
 use super::java;
+use crate::parts::retriable;
 
 const START_TIMEOUT: Duration = Duration::from_secs(180);
 const STOP_TIMEOUT: Duration = Duration::from_secs(60);
@@ -96,18 +97,22 @@ impl Server {
         while !serves(port) {
             let exited = self.child.try_wait().map_err(|e| e.to_string())?;
             if let Some(status) = exited {
-                return Err(format!(
-                    "{:?} ended with {status}:\n{}",
-                    self.vendor,
-                    self.log_tail()
-                ));
+                let log = self.log_tail();
+                let reason = format!("{:?} ended with {status}:\n{log}", self.vendor);
+                // Another part can take a free port before the server binds it.
+                let is_setup = log.contains("Address already in use");
+                return Err(if is_setup {
+                    retriable::setup(reason)
+                } else {
+                    reason
+                });
             }
             if Instant::now() > end {
-                return Err(format!(
+                return Err(retriable::timeout(format!(
                     "{:?} does not serve:\n{}",
                     self.vendor,
                     self.log_tail()
-                ));
+                )));
             }
             std::thread::sleep(PAUSE);
         }
@@ -153,11 +158,11 @@ impl Server {
                     ));
                 }
                 None if Instant::now() > deadline => {
-                    return Err(format!(
+                    return Err(retriable::timeout(format!(
                         "{:?} does not stop:\n{}",
                         self.vendor,
                         self.log_tail()
-                    ));
+                    )));
                 }
                 None => std::thread::sleep(PAUSE),
             }

@@ -25,6 +25,7 @@ use milena_raft::{
 };
 
 use super::java;
+use crate::parts::retriable;
 
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -146,7 +147,7 @@ impl Node {
         self.kill("-TERM");
         while Path::new(&format!("/proc/{}", self.0)).exists() {
             if Instant::now() > end {
-                return Err("Apache Kafka does not stop".into());
+                return Err(retriable::timeout("Apache Kafka does not stop"));
             }
             std::thread::sleep(Duration::from_millis(50));
         }

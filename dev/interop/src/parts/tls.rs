@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use super::server::{End, Server, Vendor, command, milena};
 use super::{java, kafka_python};
+use crate::parts::retriable;
 
 const CLUSTER_ID: &str = "AAAAAAAAAAAAAAAAAAAB0Q";
 const TIMEOUT: Duration = Duration::from_secs(90);
@@ -129,7 +130,7 @@ impl Cluster {
             .is_ok_and(|output| output.contains(" 2 brokers:"))
         {
             if Instant::now() > deadline {
-                return Err("the nodes do not find each other".into());
+                return Err(retriable::timeout("the nodes do not find each other"));
             }
             std::thread::sleep(Duration::from_millis(200));
         }
@@ -197,7 +198,9 @@ impl Cluster {
                 return Ok(());
             }
             if Instant::now() > deadline {
-                return Err(format!("a replica does not follow:\n{described}"));
+                return Err(retriable::timeout(format!(
+                    "a replica does not follow:\n{described}"
+                )));
             }
         }
     }

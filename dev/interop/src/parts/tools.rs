@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 use super::java;
 use super::server::{End, Server, Vendor, milena};
 use super::tool_host::ToolHost;
+use crate::parts::retriable;
 
 const PORT: u16 = 9092;
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -240,7 +241,9 @@ impl KillOnDrop {
             match self.0.try_wait().map_err(|e| e.to_string())? {
                 Some(status) if status.success() => return Ok(()),
                 Some(status) => return Err(format!("{line}: {status}")),
-                None if Instant::now() > end => return Err(format!("{line}: does not end")),
+                None if Instant::now() > end => {
+                    return Err(retriable::timeout(format!("{line}: does not end")));
+                }
                 None => std::thread::sleep(Duration::from_millis(20)),
             }
         }

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use super::java;
 use super::server::{End, Server, Vendor, command, milena};
 use super::tool_host::ToolHost;
+use crate::parts::retriable;
 
 /// The release in wurstmeister/zookeeper, and the last one that Apache Kafka shipped.
 pub const OLD: &str = "3.4.13";
@@ -62,7 +63,7 @@ pub fn wait(description: &str, mut condition: impl FnMut() -> bool) -> Result<()
     let deadline = Instant::now() + TIMEOUT;
     while !condition() {
         if Instant::now() > deadline {
-            return Err(format!("waited in vain: {description}"));
+            return Err(retriable::timeout(format!("waited in vain: {description}")));
         }
         std::thread::sleep(PAUSE);
     }

@@ -9,6 +9,7 @@ use super::java;
 use super::kerberos::realm::{self, Realm, by_keytab};
 use super::server::{End, Server, Vendor, command};
 use super::zookeeper::{NEW, OLD};
+use crate::parts::retriable;
 
 const TIMEOUT: Duration = Duration::from_secs(180);
 const PAUSE: Duration = Duration::from_millis(50);
@@ -187,7 +188,10 @@ pub fn start<const N: usize>(
     let end = Instant::now() + TIMEOUT;
     while std::net::TcpStream::connect(("127.0.0.1", ports[0])).is_err() {
         if Instant::now() > end {
-            return Err(format!("ZooKeeper does not serve:\n{}", server.log_tail()));
+            return Err(retriable::timeout(format!(
+                "ZooKeeper does not serve:\n{}",
+                server.log_tail()
+            )));
         }
         std::thread::sleep(PAUSE);
     }

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use super::cases::{Case, split_args};
 use crate::parts::java;
 use crate::parts::node_dir::NodeDir;
+use crate::parts::retriable;
 use crate::parts::server::{End, Server, Vendor, milena};
 use crate::parts::tool_host::ToolHost;
 
@@ -250,7 +251,10 @@ impl World {
             .contains("Stable")
         {
             if Instant::now() > deadline {
-                return Err(format!("{}: {group} does not become stable", self.name()));
+                return Err(retriable::timeout(format!(
+                    "{}: {group} does not become stable",
+                    self.name()
+                )));
             }
             std::thread::sleep(PAUSE);
         }

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use super::super::java;
 use super::super::server::{End, Server, Vendor, command_of, milena, with_options};
 use super::super::tool_host::ToolOutput;
+use crate::parts::retriable;
 
 const CLUSTER_ID: &str = "AAAAAAAAAAAAAAAAAAABqQ";
 /// The timeout for every wait.
@@ -302,11 +303,15 @@ impl Cluster {
                 Ok(Some(found)) => return Ok(found),
                 Ok(None) if Instant::now() < deadline => {}
                 Err(_) if Instant::now() < deadline => {}
-                Ok(None) => return Err(self.report(&format!("waited in vain until {description}"))),
+                Ok(None) => {
+                    return Err(retriable::timeout(
+                        self.report(&format!("waited in vain until {description}")),
+                    ));
+                }
                 Err(reason) => {
-                    return Err(
-                        self.report(&format!("waited in vain until {description}: {reason}"))
-                    );
+                    return Err(retriable::timeout(
+                        self.report(&format!("waited in vain until {description}: {reason}")),
+                    ));
                 }
             }
             sleep(PAUSE);

@@ -45,7 +45,9 @@ fn mixed_voters() -> Result<(), String> {
             (3, Milena, Roles::Controller),
             (4, Milena, Roles::Broker),
         ],
-    );
+    )
+    // With the default of two seconds, a JVM that waits for the CPU causes an election.
+    .with("controller.quorum.fetch.timeout.ms=8000\n");
     for id in 1..=4 {
         cluster.format(id, Voters::Static)?;
     }
@@ -73,10 +75,7 @@ fn milena_leads(cluster: &mut Cluster) -> Result<(), String> {
     for id in [3, 2, 4] {
         cluster.launch(id)?;
     }
-    let leader = cluster.until("there is a leader", || cluster.leader().map(Some))?;
-    if leader.0 != 3 {
-        return Err(format!("node {} leads, not Milena's 3", leader.0));
-    }
+    elect_milena(cluster)?;
     cluster.wait_caught_up(&[2, 3, 4])?;
     cluster.wait_alive(4, &[4])?;
     for at in 0..TOPICS {
@@ -84,6 +83,20 @@ fn milena_leads(cluster: &mut Cluster) -> Result<(), String> {
     }
     step!("Milena's 3 leads, Apache Kafka's 2 follows; {TOPICS} topics by way of Milena's broker");
     Ok(())
+}
+
+/// Either voter can win the first election. A leader that shuts down asks the other to stand at once.
+fn elect_milena(cluster: &mut Cluster) -> Result<(), String> {
+    for _ in 0..4 {
+        let (leader, _) = cluster.until("there is a leader", || cluster.leader().map(Some))?;
+        if leader == 3 {
+            return Ok(());
+        }
+        cluster.wait_caught_up(&[2, 3])?;
+        cluster.end(leader, End::Clean)?;
+        cluster.launch(leader)?;
+    }
+    Err("Milena's 3 has lost four elections".to_owned())
 }
 
 /// Voter 1 starts late and must catch up from a snapshot.

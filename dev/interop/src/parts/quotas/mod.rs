@@ -19,13 +19,20 @@ pub struct Measurement {
     pub codes: Vec<i16>,
     /// Milliseconds or kilobytes, which must be approximately equal.
     pub amounts: Vec<i64>,
+    /// How many positions the amounts may be apart. A running total can pass a second's boundary on either side.
+    pub shift_max: usize,
 }
 
 impl Measurement {
     fn is_close_to(&self, other: &Measurement) -> bool {
-        let pairs = self.amounts.iter().zip(&other.amounts);
-        self.codes == other.codes && self.amounts.len() == other.amounts.len() && { pairs }
-            .all(|(left, other)| (left - other).abs() <= SLACK + left.max(other) / 10)
+        let is_close = |(at, amount): (usize, &i64)| {
+            let near = other.amounts.iter().take(at + self.shift_max + 1);
+            let mut near = near.skip(at.saturating_sub(self.shift_max));
+            near.any(|other| (amount - other).abs() <= SLACK + amount.max(other) / 10)
+        };
+        self.codes == other.codes
+            && self.amounts.len() == other.amounts.len()
+            && self.amounts.iter().enumerate().all(is_close)
     }
 }
 

@@ -38,6 +38,14 @@ fn measured(description: &'static str, codes: Vec<i16>, amounts: Vec<i64>) -> Me
         description,
         codes,
         amounts,
+        shift_max: 0,
+    }
+}
+
+fn running_total(description: &'static str, by_second: Vec<i64>) -> Measurement {
+    Measurement {
+        shift_max: 1,
+        ..measured(description, vec![], by_second)
     }
 }
 
@@ -108,7 +116,7 @@ impl Scenarios {
             produce(&mut wire, KILOBYTES as usize * 1000)?;
             Ok(KILOBYTES)
         });
-        Ok(vec![measured("KB written", vec![], by_second?)])
+        Ok(vec![running_total("KB written", by_second?)])
     }
 
     fn reader(self) -> Result<Vec<Measurement>, String> {
@@ -119,7 +127,7 @@ impl Scenarios {
             throttle_times.push(throttle);
             Ok(bytes / 1000)
         });
-        let read = measured("KB read", vec![], by_second?);
+        let read = running_total("KB read", by_second?);
         // How many more fetches fit into the time depends on the machine's load.
         throttle_times.truncate(3);
         Ok(vec![
