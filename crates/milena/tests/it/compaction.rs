@@ -35,6 +35,26 @@ fn node_dir() -> NodeDir {
     NodeDir::new().with("log.cleaner.backoff.ms", "20")
 }
 
+/// Waits until a gauge of `LogCleanerManager` exceeds a value. The node must have a metrics listener.
+fn wait_for_gauge(node_dir: &NodeDir, gauge: &str, above: f64) {
+    let log = node_dir.log();
+    let (_, address) = log
+        .rsplit_once("metrics are served on ")
+        .expect("a listener");
+    let address = address.lines().next().expect("a line").trim();
+    let name = format!("kafka_log_logcleanermanager_{gauge} ");
+    node_dir.wait_until(EFFECT_TIMEOUT, gauge, || {
+        let (_, page) = crate::metrics::get(address, "/metrics", crate::metrics::LOCAL);
+        let value = page.lines().find_map(|line| line.strip_prefix(&name));
+        value.is_some_and(|value| value.parse::<f64>().expect("a number") > above)
+    });
+}
+
+/// Waits until the node reports that its cleaner has missed fifty scans.
+fn wait_for_missed_scans(node_dir: &NodeDir) {
+    wait_for_gauge(node_dir, "time_since_last_run_ms", 1000.0);
+}
+
 fn alter(wire: &mut Wire, kind: i8, name: &str, key: &str, value: &str) {
     let (code, message) = wire.alter_config(kind, name, key, Some(value));
     assert_eq!(code, 0, "{key}={value}: {message:?}");
@@ -227,6 +247,7 @@ fn topic_config_changes_apply_to_compaction() {
 #[test]
 fn broker_configs_control_the_cleaner() {
     let node_dir = node_dir()
+        .with("metrics.listener", "127.0.0.1:0")
         .with("log.cleaner.enable", "false")
         .with("log.cleaner.min.cleanable.ratio", "0")
         .with("log.cleaner.io.max.bytes.per.second", "1")
@@ -238,14 +259,14 @@ fn broker_configs_control_the_cleaner() {
     for _ in 0..3 {
         produce_round(&mut wire, "ruled", 20, Some("v"));
     }
-    std::thread::sleep(Duration::from_millis(200));
+    wait_for_missed_scans(&node_dir);
     assert_eq!(read_all(&mut wire, "ruled").len(), 60, "nothing is cleaned");
     node.stop();
     let node_dir = node_dir.with("log.cleaner.enable", "true");
     let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     // At one byte per second, the first buffer outlasts the test.
-    std::thread::sleep(Duration::from_millis(200));
+    wait_for_gauge(&node_dir, "max_dirty_percent", 0.0);
     assert_eq!(read_all(&mut wire, "ruled").len(), 60, "it is throttled");
     alter(
         &mut wire,
@@ -591,6 +612,7 @@ fn the_transaction_state_topic_stays_small() {
 #[test]
 fn zero_cleaner_threads_disable_compaction() {
     let node_dir = node_dir()
+        .with("metrics.listener", "127.0.0.1:0")
         .with("log.cleaner.threads", "0")
         .with("log.cleaner.min.cleanable.ratio", "0");
     let node = node_dir.start();
@@ -599,7 +621,7 @@ fn zero_cleaner_threads_disable_compaction() {
     for _ in 0..3 {
         produce_round(&mut wire, "kept", 20, Some("v"));
     }
-    std::thread::sleep(Duration::from_millis(500));
+    wait_for_missed_scans(&node_dir);
     assert_eq!(read_all(&mut wire, "kept").len(), 60);
     node.stop();
 }

@@ -273,11 +273,22 @@ fn without_local_retention(customize: impl FnOnce(NodeDir) -> NodeDir) -> (Bucke
     (bucket, node_dir, node)
 }
 
-/// Gives the node several task intervals in which it could upload more.
-fn assert_uploads_end_at(bucket: &Bucket, node_dir: &NodeDir, end: i64) {
-    bucket.wait_for(node_dir, 0..end);
-    std::thread::sleep(std::time::Duration::from_millis(500));
-    assert_eq!(bucket.segments(), Some(Vec::from_iter(0..end)));
+/// The uploads of another topic, one after the other, prove that the node has had rounds in which to upload more.
+fn assert_uploads_end_at(node_dir: &NodeDir, address: &str, end: i64) {
+    wait_for_offset(node_dir, address, LATEST_TIERED, end - 1);
+    let (mut wire, witness) = (Wire::connect(address), format!("witness-{end}"));
+    wire.create_topic(
+        &witness,
+        1,
+        &[CONFIGS[0], CONFIGS[1], ("remote.copy.lag.ms", "1")],
+    );
+    for closed in -1..3 {
+        let records = batch(&[&[7; 1200]], crate::transactional::now_ms(), Codec::NONE);
+        assert_eq!(wire.produce(&witness, records, -1).error_code, 0);
+        let is_uploaded = || wire.list_offset(&witness, 0, LATEST_TIERED).2 == closed;
+        node_dir.wait_until(TIMEOUT, &witness, is_uploaded);
+    }
+    assert_eq!(offset(address, LATEST_TIERED), end - 1);
 }
 
 #[test]
@@ -299,22 +310,22 @@ fn local_retention_of_the_broker_or_the_topic_deletes_only_local_copies() {
 
 #[test]
 fn the_copy_lag_of_the_broker_or_the_topic_delays_uploads() {
-    let (bucket, node_dir, node) = without_local_retention(|node_dir| {
+    let (_bucket, node_dir, node) = without_local_retention(|node_dir| {
         node_dir
             .with("log.remote.copy.lag.ms", "3600000")
             .with("log.remote.copy.lag.bytes", "3000")
     });
     produce(&node.address, 5);
-    assert_uploads_end_at(&bucket, &node_dir, 2);
+    assert_uploads_end_at(&node_dir, &node.address, 2);
     alter(&node.address, TOPIC_CONFIG, "remote.copy.lag.bytes", "2000");
-    assert_uploads_end_at(&bucket, &node_dir, 3);
+    assert_uploads_end_at(&node_dir, &node.address, 3);
     alter(&node.address, TOPIC_CONFIG, "remote.copy.lag.ms", "1");
-    bucket.wait_for(&node_dir, 0..4);
+    wait_for_offset(&node_dir, &node.address, LATEST_TIERED, 3);
 }
 
 #[test]
 fn a_topic_uploads_nothing_while_copying_is_disabled() {
-    let (bucket, node_dir, node) = without_local_retention(|node_dir| node_dir);
+    let (_bucket, node_dir, node) = without_local_retention(|node_dir| node_dir);
     alter(
         &node.address,
         TOPIC_CONFIG,
@@ -322,14 +333,14 @@ fn a_topic_uploads_nothing_while_copying_is_disabled() {
         "true",
     );
     produce(&node.address, 3);
-    assert_uploads_end_at(&bucket, &node_dir, 0);
+    assert_uploads_end_at(&node_dir, &node.address, 0);
     alter(
         &node.address,
         TOPIC_CONFIG,
         "remote.log.copy.disable",
         "false",
     );
-    bucket.wait_for(&node_dir, 0..2);
+    wait_for_offset(&node_dir, &node.address, LATEST_TIERED, 1);
 }
 
 #[test]
