@@ -18,7 +18,7 @@ const NODE_TOOLS: &[&str] = &[
 ];
 /// The published Python package, which mypy checks as a whole and strictly.
 const PYTHON_PACKAGE: &str = "packages/python/milena";
-const JAVASCRIPT_DIRS: [&str; 2] = ["packages", "dev/interop/embedded"];
+const JAVASCRIPT_DIRS: [&str; 3] = ["packages", "dev/interop/embedded", "dev/interop/backlogs"];
 /// The files that are older than the checks. The list may only shrink.
 const EXEMPT: &str = "dev/xtask/lint-exceptions.txt";
 

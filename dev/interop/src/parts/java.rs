@@ -126,6 +126,13 @@ pub fn start_piped_with(
     spawn(name, version, arguments, Stdio::piped(), options)
 }
 
+/// Compiles `dev/interop/java/NAME.java`, and returns the command that runs it.
+pub fn command(name: &str, version: &str) -> Result<Command, String> {
+    let jars = classpath(version)?;
+    let classes = compile(name, version, &jars)?;
+    Ok(jvm(&format!("{}:{jars}", classes.display()), name))
+}
+
 fn spawn(
     name: &str,
     version: &str,
@@ -133,9 +140,7 @@ fn spawn(
     stdout: Stdio,
     options: &str,
 ) -> Result<Child, String> {
-    let jars = classpath(version)?;
-    let classes = compile(name, version, &jars)?;
-    with_options(jvm(&format!("{}:{jars}", classes.display()), name), options)
+    with_options(command(name, version)?, options)
         .args(arguments)
         .stdin(Stdio::piped())
         .stdout(stdout)

@@ -3,6 +3,7 @@
 mod acls;
 mod archive;
 mod avro;
+mod backlogs;
 mod batches;
 mod bytes;
 mod chains;
@@ -273,6 +274,11 @@ const PARTS: &[(&str, &str, Part)] = &[
         dashboards::panels::run,
     ),
     (
+        "backlogs",
+        "Java's consumer, librdkafka and Milena's tool read a backlog above fetch.max.bytes, and aborted transactions",
+        backlogs::run_short,
+    ),
+    (
         "kcat",
         "librdkafka's kcat: codecs, headers, offsets, groups",
         kcat::run,
@@ -391,6 +397,11 @@ const MORE_PARTS: &[(&str, &str, Part)] = &[
         "share-groups",
         "a share group whose broker changes between Milena and Apache Kafka",
         groups::shares::run,
+    ),
+    (
+        "backlogs-all",
+        "nine clients read nine seeded logs, also over TLS, with a quota, from a follower and from a mirror",
+        backlogs::run,
     ),
     (
         "usage",

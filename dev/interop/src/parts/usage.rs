@@ -46,7 +46,7 @@ pub fn run() -> Result<(), String> {
 }
 
 /// Installs kafkajs once and returns its location.
-fn node_modules() -> Result<PathBuf, String> {
+pub(super) fn node_modules() -> Result<PathBuf, String> {
     let dir = std::path::absolute(java::target_dir().join("usage-js"));
     let dir = dir.map_err(|e| e.to_string())?;
     let modules = dir.join("node_modules");

@@ -2,7 +2,7 @@
 //! throughput must be similar.
 
 mod scenarios;
-mod wire;
+pub(super) mod wire;
 
 use super::node_dir::NodeDir;
 use super::server::{End, Server, Vendor};
