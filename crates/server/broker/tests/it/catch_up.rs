@@ -261,7 +261,10 @@ fn fetch_until_caught_up(
     let (connection, mut session_id, mut order) = (node.connect(), 0, Vec::new());
     let mut offsets = vec![0; partitions as usize];
     let mut positions: Vec<_> = (0..partitions).map(|partition| (partition, 0)).collect();
-    for epoch in 0..partitions / 2 {
+    for epoch in 0..partitions {
+        if order.len() == 2 * partitions as usize {
+            break;
+        }
         let response = node.request(
             connection,
             FETCH_VERSION,
@@ -301,7 +304,7 @@ fn lagging_partitions_take_turns_at_a_linear_cost() {
         order,
         (0..PARTITIONS).chain(0..PARTITIONS).collect::<Vec<_>>()
     );
-    // If each of the 200 fetches read all lagging partitions, there would be 150 reads for each partition.
+    // If each of the 234 fetches read all lagging partitions, there would be 150 reads for each partition.
     assert!(reads < 25 * PARTITIONS as usize, "{reads} reads");
 }
 
