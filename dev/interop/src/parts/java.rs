@@ -8,6 +8,7 @@ use std::process::{Child, ChildStdin, Command, Stdio};
 pub use milena_xtask::release::target_dir;
 
 use super::server::with_options;
+use crate::parts::retriable;
 
 /// The Kafka release that Milena is compatible with.
 pub const KAFKA: &str = "4.4.0";
@@ -47,7 +48,9 @@ pub fn classpath(version: &str) -> Result<String, String> {
         .output()
         .map_err(|e| format!("{}: {e}", script.display()))?;
     if !output.status.success() {
-        return Err(format!("no jars of Apache Kafka {version}: see above"));
+        return Err(retriable::setup(format!(
+            "no jars of Apache Kafka {version}: see above"
+        )));
     }
     Ok(String::from_utf8_lossy(&output.stdout).trim().to_string())
 }
@@ -123,6 +126,13 @@ pub fn start_piped_with(
     spawn(name, version, arguments, Stdio::piped(), options)
 }
 
+/// Compiles `dev/interop/java/NAME.java`, and returns the command that runs it.
+pub fn command(name: &str, version: &str) -> Result<Command, String> {
+    let jars = classpath(version)?;
+    let classes = compile(name, version, &jars)?;
+    Ok(jvm(&format!("{}:{jars}", classes.display()), name))
+}
+
 fn spawn(
     name: &str,
     version: &str,
@@ -130,9 +140,7 @@ fn spawn(
     stdout: Stdio,
     options: &str,
 ) -> Result<Child, String> {
-    let jars = classpath(version)?;
-    let classes = compile(name, version, &jars)?;
-    with_options(jvm(&format!("{}:{jars}", classes.display()), name), options)
+    with_options(command(name, version)?, options)
         .args(arguments)
         .stdin(Stdio::piped())
         .stdout(stdout)
