@@ -54,6 +54,9 @@ pub fn start(args: Vec<OsString>) -> ExitCode {
         return local::cluster::start(nodes, &arguments.local, &arguments.overrides);
     }
     let log = Log::init();
+    if let Err(error) = milena_node::log_threads_on_sigquit() {
+        warn!("SIGQUIT will end the process instead of logging its threads: {error}");
+    }
     warn_of_jmx();
     for ignored in settings::system_properties().ignored {
         warn!("{ignored}");

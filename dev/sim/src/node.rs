@@ -6,7 +6,7 @@ use milena_base::{Instant, Now, Timestamp, Uuid};
 use milena_broker::Broker;
 use milena_broker::mailbox::{
     Action, CleanerEvent, HasShards, Mailbox, MovesEvent, Outbox, Quorum, Router, Sharded,
-    TieringEvent, Transactions,
+    TickOrder, TieringEvent, Transactions,
 };
 use milena_broker::settings::ListenerKind;
 use milena_broker::start::Parts;
@@ -130,6 +130,7 @@ impl<M: Mailbox> PostedShards<M> {
 struct PostedMailbox<M: Mailbox> {
     mailbox: M,
     queue: VecDeque<M::Event>,
+    tick_order: TickOrder,
 }
 
 impl<M: Mailbox> PostedMailbox<M> {
@@ -137,6 +138,7 @@ impl<M: Mailbox> PostedMailbox<M> {
         PostedMailbox {
             mailbox,
             queue: VecDeque::new(),
+            tick_order: TickOrder::default(),
         }
     }
 
@@ -161,10 +163,11 @@ trait Runs {
 
 impl<M: Mailbox> Runs for PostedMailbox<M> {
     fn run(&mut self, now: Now, out: &mut Outbox) {
-        match self.queue.pop_front() {
-            Some(event) => self.mailbox.step(event, now, out),
-            None if self.mailbox.deadline() <= now.mono => self.mailbox.tick(now, out),
-            None => {}
+        let is_due = self.mailbox.deadline() <= now.mono;
+        if self.tick_order.is_tick_next(is_due, self.queue.len()) {
+            self.mailbox.tick(now, out);
+        } else if let Some(event) = self.queue.pop_front() {
+            self.mailbox.step(event, now, out);
         }
     }
 

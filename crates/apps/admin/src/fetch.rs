@@ -185,6 +185,7 @@ async fn broker(
         connectivity: connection.map(drop),
         configs,
         remote_failure: log_dirs.as_ref().ok().and_then(remote_failure),
+        stuck_threads: log_dirs.as_ref().ok().and_then(stuck_threads),
         backup: log_dirs.as_ref().map(backup).unwrap_or_default(),
         log_dirs: log_dirs.map(|response| response.results.into_iter().map(log_dir).collect()),
     }
@@ -195,6 +196,10 @@ fn backup(response: &DescribeLogDirsResponse) -> BackupHealth {
         age_ms: response.backup_age_ms.try_into().ok(),
         second_writer: response.second_writer.as_ref().map(Str::to_string),
     }
+}
+
+fn stuck_threads(response: &DescribeLogDirsResponse) -> Option<String> {
+    response.stuck_threads.as_ref().map(Str::to_string)
 }
 
 fn remote_failure(response: &DescribeLogDirsResponse) -> Option<RemoteFailure> {

@@ -63,6 +63,8 @@ pub struct Broker {
     /// A failure of tiered storage or of backups that has not ended. Apache Kafka never reports one.
     pub remote_failure: Option<RemoteFailure>,
     pub backup: BackupHealth,
+    /// Describes the threads that make no progress. Apache Kafka never reports any.
+    pub stuck_threads: Option<String>,
 }
 
 /// What a broker that writes backups reports.

@@ -57,6 +57,11 @@ impl Topics {
         self.by_id.values()
     }
 
+    /// The id of each topic, by name. Two versions of this map share what has not changed, so comparing them is cheap.
+    pub fn ids_by_name(&self) -> &OrdMap<Str, Uuid> {
+        &self.by_name
+    }
+
     /// In ascending order of names.
     pub fn by_name(&self) -> impl Iterator<Item = &Arc<Topic>> {
         self.by_name.values().filter_map(|id| self.by_id.get(id))

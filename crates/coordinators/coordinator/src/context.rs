@@ -2,6 +2,7 @@
 //! depends on the shard's type, so that a part of a shard, such as one group type, can use them.
 
 use std::any::Any;
+use std::time::Duration;
 
 use milena_base::{Epoch, ErrorCode, Instant, Now, Prng};
 
@@ -9,6 +10,9 @@ use crate::event::Batch;
 use crate::operation::ReplyHandle;
 use crate::shard::{Producer, Shard};
 use crate::timers::Timers;
+
+/// The time from the start of one part of a long job to the next part.
+const CONTINUATION_DELAY: Duration = Duration::from_millis(1);
 
 /// The [`ShardContext`] and the [`Write`] of a shard.
 pub type ShardContextOf<'a, S> = ShardContext<'a, <S as Shard>::Timer, <S as Shard>::Task>;
@@ -63,6 +67,11 @@ impl<T: Ord + Clone, K> ShardContext<'_, T, K> {
     /// Sets or moves a timer.
     pub fn schedule(&mut self, timer: T, deadline: Instant) {
         self.timers.schedule(timer, deadline);
+    }
+
+    /// Sets a timer that fires after the waiting requests, for the next part of a long job.
+    pub fn continue_later(&mut self, timer: T) {
+        self.schedule(timer, self.now.mono + CONTINUATION_DELAY);
     }
 
     /// Cancels a timer, if it is set.

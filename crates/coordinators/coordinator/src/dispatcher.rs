@@ -215,10 +215,15 @@ impl<S: Shard, To> Dispatcher<S, To> {
         self.route_operation(None, shard, operation, now);
     }
 
-    /// Like [`Dispatcher::notify`], for all active shards.
+    /// Like [`Dispatcher::notify`], for all shards. One that is loading is notified once it is loaded.
     pub fn notify_all<Q: ShardOperation<S> + Clone>(&mut self, operation: &Q, now: Now) {
-        for shard in self.runtime.active_shards().collect::<Vec<_>>() {
-            self.notify(shard, operation.clone(), now);
+        for shard in self.runtime.leader_partitions().collect::<Vec<_>>() {
+            if let Some(slot) = self.runtime.loading_slot(shard) {
+                self.last_reply_id += 1;
+                slot.queue_until_loaded(self.last_reply_id, operation.clone());
+            } else {
+                self.notify(shard, operation.clone(), now);
+            }
         }
     }
 

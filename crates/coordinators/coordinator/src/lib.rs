@@ -17,6 +17,7 @@
 //! - A shard has at most one append in progress. Everything else waits for it.
 //! - A response is sent once the high watermark reaches the end of its records. Responses without records
 //!   ([`ShardContext::reply`]) use [`ShardContext::committed_state`], the state at the high watermark.
+//! - A decision does a bounded amount of work. A longer job continues in a timer ([`ShardContext::continue_later`]).
 //! - When this node loses leadership, the shard is dropped. It is reloaded from the log after the next election.
 #![forbid(unsafe_code)]
 
@@ -32,6 +33,7 @@ mod partitioning;
 mod runtime;
 mod shard;
 mod slot;
+mod timer_gate;
 mod timers;
 
 pub use batch::{build_batch, build_marker, build_transactional_batch};

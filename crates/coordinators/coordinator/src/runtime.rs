@@ -154,6 +154,13 @@ impl<S: Shard> Runtime<S> {
         }
     }
 
+    pub(crate) fn loading_slot(&mut self, shard: i32) -> Option<&mut Slot<S>> {
+        match &mut self.shards.get_mut(&shard)?.load_state {
+            LoadState::Loading(slot) => Some(slot),
+            LoadState::Active(_) | LoadState::Failed => None,
+        }
+    }
+
     /// Keep a shard that is loaded or loading. If there had been another leader in between, [`Event::Resigned`] would
     /// have dropped it. A failed load is repeated in the same epoch too, because the log may not have been open yet.
     fn on_elected(&mut self, shard: i32, epoch: Epoch, outputs: &mut Vec<ShardOutput<S::Task>>) {
@@ -167,7 +174,11 @@ impl<S: Shard> Runtime<S> {
                 return;
             }
         }
-        let load_state = LoadState::Loading(Slot::new(S::new(shard, &self.shared)));
+        let mut slot = Slot::new(S::new(shard, &self.shared));
+        if let Some(abandoned) = self.loading_slot(shard) {
+            slot.inherit_queue(abandoned);
+        }
+        let load_state = LoadState::Loading(slot);
         let deadline = Instant::NEVER;
         let partition = LeaderPartition {
             epoch,

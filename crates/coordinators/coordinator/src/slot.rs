@@ -25,6 +25,7 @@ use crate::event::{Batch, LoadedRecord, LogEnd, Payload};
 use crate::operation::{QueuedOperation, ReplyHandle, ShardOperation};
 use crate::runtime::Options;
 use crate::shard::{KeyValue, Marker, Producer, Shard};
+use crate::timer_gate::TimerGate;
 use crate::timers::Timers;
 
 /// The maximum size of a record's overhead beyond its key and value.
@@ -70,6 +71,7 @@ struct Parked<S: Shard> {
 pub(crate) struct Slot<S: Shard> {
     shard: S,
     timers: Timers<S::Timer>,
+    timer_gate: TimerGate,
     /// The state at the high watermark, if it differs from the current one. Otherwise it is `None`: then the shard's maps are not shared and
     /// can be changed in place.
     committed_state: Option<S::Snapshot>,
@@ -104,6 +106,7 @@ impl<S: Shard> Slot<S> {
         Slot {
             shard,
             timers: Timers::new(),
+            timer_gate: TimerGate::default(),
             committed_state: None,
             snapshots: VecDeque::new(),
             written_offset: Offset::ZERO,
@@ -169,6 +172,17 @@ impl<S: Shard> Slot<S> {
             }
         }
         Ok(())
+    }
+
+    /// Queues an operation until the shard is loaded.
+    pub(crate) fn queue_until_loaded<Q: ShardOperation<S>>(&mut self, reply_id: u64, operation: Q) {
+        self.queue
+            .push_back(QueuedWork::Operation(reply_id, Box::new(operation)));
+    }
+
+    /// Takes over the operations that were queued for an abandoned load of the same partition.
+    pub(crate) fn inherit_queue(&mut self, abandoned: &mut Slot<S>) {
+        self.queue.append(&mut abandoned.queue);
     }
 
     pub(crate) fn finish_load(
@@ -242,6 +256,8 @@ impl<S: Shard> Slot<S> {
                 context,
             );
         }
+        self.timer_gate
+            .on_tick(self.timers.next_deadline(), context.now.mono);
         self.process_queue(context)
     }
 
@@ -320,7 +336,7 @@ impl<S: Shard> Slot<S> {
         let timer = match self.appending {
             // Timers wait for the append in progress.
             Some(_) => None,
-            None => self.timers.next_deadline(),
+            None => self.timer_gate.deadline(self.timers.next_deadline()),
         };
         [parked, timer].into_iter().flatten().min()
     }
@@ -349,7 +365,9 @@ impl<S: Shard> Slot<S> {
                     return Some(self.begin_marker(marker, reply_id));
                 }
                 None => {
-                    let timer = self.timers.pop_due(context.now.mono)?;
+                    let earliest = self.timers.next_deadline();
+                    let limit = self.timer_gate.limit(earliest, context.now.mono);
+                    let timer = self.timers.pop_due(limit)?;
                     self.with_context(context, |shard, shard_context| {
                         shard.on_timer(timer, shard_context)
                     })

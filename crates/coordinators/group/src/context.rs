@@ -53,8 +53,12 @@ pub enum Timer {
     ClassicJoin(Str, Str),
     /// The deadline for a classic member of a consumer group to send SyncGroup.
     ClassicSync(Str, Str),
-    /// The next check for expired offsets.
+    /// The next part of the resolution of a consumer group's regular expressions.
+    ResolveRegexes(Str),
+    /// The next check for expired offsets, or its next part.
     ExpireOffsets,
+    /// The next part of the deletion of deleted topics' offsets.
+    DeleteOffsets,
 }
 
 /// Whether the assignment interval has passed since the last target. `last_assignment_ms` is in milliseconds since 1970; 0 allows the

@@ -43,4 +43,4 @@ pub use record::{
 pub use shard::{CommittedState, Group, GroupShard, GroupShared, GroupSummary};
 pub use share::ShareProgress;
 pub use streams::StreamsHeartbeatResult;
-pub use topics::{DeletedTopic, Topics};
+pub use topics::{DeletedTopic, TopicNames, Topics};

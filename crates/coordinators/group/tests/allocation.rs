@@ -50,8 +50,8 @@ impl Topics for SingleTopicMetadata {
         None
     }
 
-    fn names(&self) -> Vec<Str> {
-        vec!["t".into()]
+    fn names(&self) -> milena_group::TopicNames {
+        milena_group::TopicNames::unit("t".into(), Uuid::ONE)
     }
 
     fn version(&self) -> i64 {

@@ -78,6 +78,26 @@ fn a_node_exports_metrics_of_its_activity() {
 }
 
 #[test]
+fn mailboxes_are_described_in_the_metrics_and_after_sigquit() {
+    let node_dir = NodeDir::new().with("metrics.listener", "127.0.0.1:0");
+    let node = node_dir.start();
+    let (_, page) = get(&address(&node_dir), "/metrics", LOCAL);
+    for metric in ["step_max_seconds", "queue_delay_max_seconds"] {
+        let prefix = format!("kafka_server_mailbox_{metric}{{mailbox=\"metadata\"}} ");
+        let value = page.lines().find_map(|line| line.strip_prefix(&prefix));
+        let seconds: f64 = value.expect("a series").parse().expect("a number");
+        assert!(seconds > 0.0, "{metric}");
+    }
+    node.dump_threads();
+    node_dir.wait_for_log("end of the thread dump");
+    for name in ["quorum", "metadata", "housekeeping-1", "waiters"] {
+        let line = format!("thread dump: {name}: ");
+        assert!(node_dir.log().contains(&line), "{}", node_dir.log());
+    }
+    node.stop();
+}
+
+#[test]
 fn metrics_require_the_password() {
     let node_dir = NodeDir::new().with("metrics.listener", "127.0.0.1:0");
     let node_dir = node_dir.with("metrics.password", "sesame");

@@ -326,6 +326,11 @@ impl Node {
         self.signal(Signal::STOP);
     }
 
+    /// Sends SIGQUIT, which logs the threads.
+    pub fn dump_threads(&self) {
+        self.signal(Signal::QUIT);
+    }
+
     /// SIGCONT.
     pub fn resume(&self) {
         self.signal(Signal::CONT);

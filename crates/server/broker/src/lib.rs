@@ -38,7 +38,9 @@ pub mod mailbox {
     pub use crate::events::coordinators::{CoordinatorEvent, GroupsKind, MarkerCallback, TxnKind};
     pub use crate::events::lag_sampler::LagSamplerEvent;
     pub use crate::events::mailbox::{Action, Mailbox};
-    pub use crate::events::maintenance::{CleanerEvent, HousekeepingTask, MovesEvent};
+    pub use crate::events::maintenance::{
+        CheckpointKind, CleanerEvent, DirJob, HousekeepingTask, MovesEvent,
+    };
     pub use crate::events::metadata::{
         ActiveController, LifecycleEvent, MetadataEvent, QuorumEvent, ToControllerEvent,
     };
@@ -48,6 +50,7 @@ pub mod mailbox {
     pub use crate::events::reply::Outbox;
     pub use crate::events::shards::{HasShards, Router, Sharded};
     pub use crate::events::share_state::ShareStateKind;
+    pub use crate::events::ticks::TickOrder;
     pub use crate::events::tiering::TieringEvent;
     pub use crate::maintenance::cleaner::Cleaner;
     pub use crate::maintenance::housekeeping::Housekeeper;

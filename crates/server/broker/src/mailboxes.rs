@@ -56,12 +56,12 @@ macro_rules! each_mailbox {
                 stop: $crate::mailbox::ToControllerEvent::Stop,
                 new: |s| $crate::mailbox::ToController::new(s.broker.clone()),
             }
-            housekeeper: $crate::mailbox::Housekeeper {
+            housekeeper: $crate::mailbox::Sharded<$crate::mailbox::Housekeeper> {
                 action: Housekeeping($crate::mailbox::HousekeepingTask),
                 thread: "housekeeping",
-                runs: Dedicated,
+                runs: DedicatedShards,
                 stop: $crate::mailbox::HousekeepingTask::Stop,
-                new: |s| $crate::mailbox::Housekeeper::new(s.broker.clone(), s.now),
+                new: |s| $crate::mailbox::Housekeeper::sharded(&s.broker, s.now),
             }
             followers: $crate::mailbox::Sharded<$crate::mailbox::Followers> {
                 action: Followers($crate::mailbox::FollowersEvent),

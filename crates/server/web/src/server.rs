@@ -79,7 +79,11 @@ impl Server {
             .build()?;
         let (stop, stopped) = watch::channel(false);
         let thread = std::thread::Builder::new().name(options.name.into());
-        let thread = thread.spawn(move || run(&runtime, socket, options, handler, stopped))?;
+        let thread = thread.spawn(move || {
+            run(&runtime, socket, options, handler, stopped);
+            // Dropping the runtime would wait for the writer of a page, which may be blocked forever.
+            runtime.shutdown_background();
+        })?;
         Ok(Server {
             address,
             stop,

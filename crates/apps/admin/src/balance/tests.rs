@@ -52,6 +52,7 @@ fn cluster(brokers: i32, assignment: &[&[i32]]) -> Snapshot {
             configs: Ok(Configs::default()),
             log_dirs: Ok(vec![dir]),
             remote_failure: None,
+            stuck_threads: None,
             backup: Default::default(),
         }
     };

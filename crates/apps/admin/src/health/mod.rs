@@ -16,6 +16,7 @@ mod safe_to_stop;
 mod strays;
 #[cfg(test)]
 mod tests;
+mod threads;
 
 pub use disks::{DISK_REMEDY, DiskUsage};
 pub use quorum::{VoterStatus, voter_status};
@@ -50,6 +51,7 @@ pub fn command_line(program: &str, options: &str, arguments: &str) -> String {
 pub fn check(snapshot: &Snapshot, command: CommandLine<'_>, report: &mut Report) {
     quorum::check(snapshot, command, report);
     brokers::check(snapshot, command, report);
+    threads::check(snapshot, report);
     replication::check(snapshot, command, report);
     racks::check(snapshot, command, report);
     reassignments::check(snapshot, command, report);

@@ -39,6 +39,7 @@ fn cluster(nodes: i32) -> Snapshot {
         configs: Ok(Configs::default()),
         log_dirs: Ok(vec![dir.clone()]),
         remote_failure: None,
+        stuck_threads: None,
         backup: Default::default(),
     };
     let voter = |replica_id| ReplicaState {
@@ -414,4 +415,12 @@ fn uploads_are_healthy_only_if_the_leader_reports_a_small_or_intended_lag() {
         assert_findings(&report, &[]);
         assert!(report.is_healthy());
     }
+}
+
+#[test]
+fn stuck_threads_are_a_problem() {
+    let mut snapshot = cluster(3);
+    broker(&mut snapshot, 2).stuck_threads = Some("groups: in JoinGroup for 41.000 s".into());
+    let report = format!("{:?}", run_checks(&snapshot).findings);
+    assert!(report.contains("Broker 2 has threads that make no progress (groups: in JoinGroup"));
 }

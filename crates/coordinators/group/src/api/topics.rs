@@ -21,9 +21,11 @@ impl ShardOperation<GroupShard> for TopicsDeleted {
         self,
         shard: &mut GroupShard,
         _: ReplyHandle<Self::Output>,
-        _: &mut ShardContext<'_>,
+        context: &mut ShardContext<'_>,
     ) -> Option<Write> {
-        let mut records = shard.offsets.delete_topics(&self.0);
+        let pending = shard.offsets.begin_topic_deletions(&self.0);
+        let mut records = shard.delete_next_offsets(context);
+        records.extend(pending);
         records.extend(shard.on_share_topics_deleted(&self.0));
         Some(Write::new(records).non_atomic())
     }

@@ -2,7 +2,7 @@
 //! each topic is rebalanced until no partition moves. Source: `UniformHeterogeneousAssignmentBuilder`.
 
 use std::cmp::Ordering;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use milena_base::Uuid;
@@ -42,23 +42,38 @@ pub(super) fn assign(group: &GroupSpec<'_>) -> Vec<Arc<Partitions>> {
     targets
 }
 
+/// The subscribers of each topic. Members with the same subscription share its allocation, and are added together.
+fn subscribed_topics(
+    group: &GroupSpec<'_>,
+    member_order: &[usize],
+) -> BTreeMap<Uuid, TopicOwnership> {
+    let topics_of = |member: usize| &group.members[member_order[member]].topics;
+    let mut by_subscription: BTreeMap<*const Uuid, Vec<usize>> = BTreeMap::new();
+    for member in 0..member_order.len() {
+        let address = topics_of(member).as_ptr();
+        by_subscription.entry(address).or_default().push(member);
+    }
+    let mut topics: BTreeMap<Uuid, TopicOwnership> = BTreeMap::new();
+    for members in by_subscription.values() {
+        for &id in topics_of(members[0]).iter() {
+            let new_topic = || TopicOwnership {
+                subscribers: Vec::new(),
+                owners: vec![None; usize::try_from((group.partition_count)(id)).unwrap_or(0)],
+            };
+            let topic = topics.entry(id).or_insert_with(new_topic);
+            topic.subscribers.extend(members);
+        }
+    }
+    for topic in topics.values_mut() {
+        topic.subscribers.sort();
+    }
+    topics
+}
+
 impl<'a> HeterogeneousBuilder<'a> {
     fn new(group: &'a GroupSpec<'a>) -> HeterogeneousBuilder<'a> {
         let member_order = member_indices_in_order(group);
-        let mut topics: BTreeMap<Uuid, TopicOwnership> = BTreeMap::new();
-        for (member, &index) in member_order.iter().enumerate() {
-            for &id in group.members[index].topics.iter() {
-                let new_topic = || TopicOwnership {
-                    subscribers: Vec::new(),
-                    owners: vec![None; usize::try_from((group.partition_count)(id)).unwrap_or(0)],
-                };
-                topics
-                    .entry(id)
-                    .or_insert_with(new_topic)
-                    .subscribers
-                    .push(member);
-            }
-        }
+        let topics = subscribed_topics(group, &member_order);
         HeterogeneousBuilder {
             group,
             targets: vec![Arc::default(); member_order.len()],
@@ -73,16 +88,16 @@ impl<'a> HeterogeneousBuilder<'a> {
         for member in 0..self.member_order.len() {
             let spec = &self.group.members[self.member_order[member]];
             let mut retained: Option<Partitions> = None;
-            let subscribed: BTreeSet<&Uuid> = spec.topics.iter().collect();
             for (id, partitions) in spec.target.iter() {
-                if !subscribed.contains(id) {
+                let topic = self.topics.get_mut(id);
+                let Some(topic) = topic.filter(|it| it.subscribers.binary_search(&member).is_ok())
+                else {
                     retained
                         .get_or_insert_with(|| Partitions::clone(&spec.target))
                         .remove(id);
                     continue;
-                }
+                };
                 self.assignment_sizes[member] += partitions.len();
-                let topic = self.topics.get_mut(id).expect("the topic has a subscriber");
                 for &partition in partitions {
                     if let Some(owner) = topic.owners.get_mut(partition as usize) {
                         *owner = Some(member);
@@ -154,10 +169,18 @@ impl<'a> HeterogeneousBuilder<'a> {
     /// Balances one topic and returns the number of moved partitions.
     fn balance_topic(&mut self, id: Uuid) -> usize {
         let topic = &self.topics[&id];
-        let mut loads = SubscribersByLoad::new(&topic.subscribers, &self.assignment_sizes);
-        if loads.imbalance(&self.assignment_sizes) <= 1 {
+        let size_of = |member: &usize| self.assignment_sizes[*member];
+        let smallest = topic.subscribers.iter().map(size_of).min().unwrap_or(0);
+        // Most topics are balanced, which does not take sorting their subscribers to find out.
+        if topic
+            .owners
+            .iter()
+            .flatten()
+            .all(|owner| size_of(owner) <= smallest + 1)
+        {
             return 0;
         }
+        let mut loads = SubscribersByLoad::new(&topic.subscribers, &self.assignment_sizes);
         // Each owner's partitions in ascending order. The last is moved first.
         let mut owned: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
         for (partition, owner) in topic.owners.iter().enumerate() {
@@ -237,10 +260,6 @@ impl SubscribersByLoad {
 
     fn size_at(&self, position: usize, sizes: &[usize]) -> i64 {
         sizes[self.members[position]] as i64
-    }
-
-    fn imbalance(&self, sizes: &[usize]) -> i64 {
-        self.size_at(self.members.len() - 1, sizes) - self.size_at(0, sizes)
     }
 
     fn next_least_loaded(&mut self, sizes: &[usize]) -> usize {

@@ -280,7 +280,7 @@ impl ConsumerGroup {
             && self.regex_counts.get(regex) == Some(&1)
             && let Some(resolved) = self.resolved_regexes.get(regex)
         {
-            update_regex_subscribers(&mut topics, &resolved.topics, false);
+            update_regex_subscribers(&mut topics, resolved.topics.iter(), false);
         }
         topics
     }
@@ -298,7 +298,7 @@ impl ConsumerGroup {
             .iter()
             .filter_map(|regex| self.resolved_regexes.get(regex))
         {
-            update_regex_subscribers(&mut topics, &resolved.topics, false);
+            update_regex_subscribers(&mut topics, resolved.topics.iter(), false);
         }
         topics
     }
@@ -395,13 +395,9 @@ impl ConsumerGroup {
 
     /// Members usually subscribe to the same topics, so equal sets share one allocation.
     fn intern_topics(&self, member: &mut ConsumerMember, old: Option<&ConsumerMember>) {
-        let first_member = self
-            .members
-            .values()
-            .next()
-            .map(|first_member| &first_member.topics);
-        let known = old.map(|old| &old.topics).into_iter().chain(first_member);
-        if let Some(same) = known.into_iter().find(|topics| **topics == member.topics) {
+        let others = self.members.values().map(|other| &other.topics);
+        let mut known = old.map(|old| &old.topics).into_iter().chain(others);
+        if let Some(same) = known.find(|topics| **topics == member.topics) {
             member.topics = same.clone();
         }
     }
@@ -502,11 +498,14 @@ impl ConsumerGroup {
     }
 
     fn put_resolved_regex(&mut self, regex: Str, value: Option<ResolvedRegex>) {
-        if let Some(old) = self.resolved_regexes.remove(&regex) {
-            update_regex_subscribers(&mut self.subscriptions, &old.topics, false);
-        }
+        let old = self.resolved_regexes.remove(&regex).unwrap_or_default();
+        let topics = value.as_ref().map(|new| new.topics.clone());
+        replace_regex_topics(
+            &mut self.subscriptions,
+            &old.topics,
+            &topics.unwrap_or_default(),
+        );
         if let Some(new) = value {
-            update_regex_subscribers(&mut self.subscriptions, &new.topics, true);
             self.resolved_regexes.insert(regex, Arc::new(new));
         }
     }
@@ -601,9 +600,19 @@ pub(crate) fn update_name_subscribers(
     }
 }
 
-pub(crate) fn update_regex_subscribers(
+/// Updates only the topics that a regular expression begins or ceases to match.
+pub(crate) fn replace_regex_topics(
     topics: &mut Subscriptions,
-    names: &BTreeSet<Str>,
+    old: &BTreeSet<Str>,
+    new: &BTreeSet<Str>,
+) {
+    update_regex_subscribers(topics, old.difference(new), false);
+    update_regex_subscribers(topics, new.difference(old), true);
+}
+
+fn update_regex_subscribers<'a>(
+    topics: &mut Subscriptions,
+    names: impl Iterator<Item = &'a Str>,
     increment: bool,
 ) {
     for name in names {

@@ -19,6 +19,7 @@ mod kind;
 pub(crate) mod member;
 mod reconcile;
 pub mod regex;
+mod regex_matches;
 mod regexes;
 mod target;
 mod topic_cache;

@@ -7,12 +7,13 @@ use std::sync::Arc;
 use milena_base::{ApiError, ErrorCode, Now};
 use milena_protocol::Str;
 
-use crate::consumer::group::{ConsumerGroup, update_regex_subscribers};
+use crate::consumer::group::{ConsumerGroup, replace_regex_topics};
 use crate::consumer::heartbeat::PendingGroupChange;
 use crate::consumer::member::ConsumerMember;
 use crate::consumer::regex::Regex;
+use crate::consumer::regex_matches::{RegexMatches, STEP_WORK_MAX};
 use crate::consumer::{ConsumerGroups, ResolveRegexes, Write, reject};
-use crate::context::ShardContext;
+use crate::context::{ShardContext, Timer};
 use crate::record::{ConsumerRecord, ResolvedRegex};
 
 /// The minimum interval between two resolutions for one group.
@@ -95,54 +96,86 @@ impl ConsumerGroups {
         Some(regexes.keys().cloned().collect())
     }
 
-    /// Matches all topics and writes the resolved regular expressions.
+    /// Matches a part of the topics. Returns the topics of each expression once all are matched.
+    fn match_topics(
+        &mut self,
+        group: &ConsumerGroup,
+        request: &ResolveRegexes,
+    ) -> Option<Vec<(Str, Arc<BTreeSet<Str>>)>> {
+        let names = self.topics.names();
+        let cached = self
+            .cache
+            .regex_matches
+            .entry(group.id.clone())
+            .or_default();
+        let is_used = |regex: &Str| group.regex_counts.contains_key(regex);
+        cached.retain(|regex, _| is_used(regex));
+        let mut budget = STEP_WORK_MAX;
+        let regexes = request.regexes.iter().filter(|regex| is_used(regex));
+        let matching = regexes.map(|regex| {
+            let matches = cached.entry(regex.clone());
+            let matches = matches.or_insert_with(|| RegexMatches::new(regex));
+            let is_complete = matches.update(&names, &mut budget);
+            is_complete.then(|| (regex.clone(), matches.matching.clone()))
+        });
+        matching.collect()
+    }
+
+    /// The resolution that [`Timer::ResolveRegexes`] continues.
+    pub(crate) fn take_unfinished_resolution(&mut self, group_id: &Str) -> Option<ResolveRegexes> {
+        self.cache.unfinished_resolutions.remove(group_id)
+    }
+
+    /// Writes the resolved regular expressions, or continues in a timer if there are too many new topics for one step.
+    /// `group` is `None` if the resolution is cancelled.
     pub(crate) fn resolve_regexes(
         &mut self,
-        resolve_request: &ResolveRegexes,
+        request: ResolveRegexes,
         group: Option<Arc<ConsumerGroup>>,
-        result: Result<(), ErrorCode>,
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
-        let (group_id, regexes) = (&resolve_request.group, &resolve_request.regexes);
-        self.cache.groups_resolving_regexes.remove(group_id);
-        result.ok()?;
+        let group_id = request.group.clone();
+        self.cache.groups_resolving_regexes.remove(&group_id);
         let group = group?;
+        // The version is read first, so that it never includes a topic that was not matched.
+        let version = self.topics.version();
+        let Some(matching) = self.match_topics(&group, &request) else {
+            self.cache.groups_resolving_regexes.insert(group_id.clone());
+            self.cache
+                .unfinished_resolutions
+                .insert(group_id.clone(), request);
+            context.continue_later(Timer::ResolveRegexes(group_id));
+            return None;
+        };
         let mut records = Vec::new();
         let mut subscriptions = group.subscriptions.clone();
         let mut needs_epoch_bump = false;
-        let names = self.topics.names();
-        let version = self.topics.version();
-        for regex in regexes
-            .iter()
-            .filter(|regex| group.regex_counts.contains_key(*regex))
-        {
-            let mut topics = matching_topics(regex, &names);
-            if let Some(authorizer) = &resolve_request.authorizer {
-                topics.retain(|topic| authorizer.may_describe(topic));
+        for (regex, mut topics) in matching {
+            if let Some(authorizer) = &request.authorizer {
+                Arc::make_mut(&mut topics).retain(|topic| authorizer.may_describe(topic));
             }
             let new = ResolvedRegex {
-                topics: Arc::new(topics),
+                topics,
                 version,
                 timestamp: context.now.wall.0,
             };
             let old = group
                 .resolved_regexes
-                .get(regex)
+                .get(&regex)
                 .cloned()
                 .unwrap_or_default();
             if old.topics != new.topics {
                 needs_epoch_bump = true;
-                update_regex_subscribers(&mut subscriptions, &old.topics, false);
-                update_regex_subscribers(&mut subscriptions, &new.topics, true);
+                replace_regex_topics(&mut subscriptions, &old.topics, &new.topics);
             }
-            let record = ConsumerRecord::Regex(regex.clone(), Some(new));
+            let record = ConsumerRecord::Regex(regex, Some(new));
             records.push(group.record(record));
         }
         let hash = self.metadata_hash(&subscriptions);
         if needs_epoch_bump || hash != group.metadata_hash {
             let epoch = group.epoch + 1;
             records.push(group.epoch_record(epoch, hash));
-            self.mark_metadata_refreshed(group_id, epoch, context.now);
+            self.mark_metadata_refreshed(&group_id, epoch, context.now);
         }
         Some(Write::new(records))
     }
@@ -155,19 +188,5 @@ fn validate_regex(regex: &str) -> Result<(), ApiError> {
             ErrorCode::InvalidRegularExpression,
             format!("SubscribedTopicRegex `{regex}` is not a valid regular expression: {reason}."),
         ),
-    }
-}
-
-/// A stored expression that no longer parses matches nothing.
-fn matching_topics(regex: &str, names: &[Str]) -> BTreeSet<Str> {
-    match Regex::parse(regex) {
-        Ok(regex) => {
-            let matching = names.iter().filter(|name| regex.matches(name));
-            matching.cloned().collect()
-        }
-        Err(reason) => {
-            tracing::error!(regex, "failed to parse a regular expression: {reason}");
-            BTreeSet::new()
-        }
     }
 }

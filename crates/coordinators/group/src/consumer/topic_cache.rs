@@ -1,6 +1,6 @@
 //! Soft state about topics: the groups that must refresh their topic metadata, topic hashes, and settings.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use imbl::OrdMap;
@@ -9,8 +9,9 @@ use milena_protocol::Str;
 
 use crate::assignor::Assignor;
 use crate::config::ConsumerGroupSettings;
-use crate::consumer::ConsumerGroups;
 use crate::consumer::group::ConsumerGroup;
+use crate::consumer::regex_matches::RegexMatches;
+use crate::consumer::{ConsumerGroups, ResolveRegexes};
 use crate::kind::GroupKind;
 use crate::topics::MetadataCache;
 
@@ -20,6 +21,10 @@ pub(crate) struct TopicCache {
     pub(crate) metadata: MetadataCache,
     /// Groups whose regular expressions are about to be resolved.
     pub(crate) groups_resolving_regexes: BTreeSet<Str>,
+    /// The resolutions that continue in a timer, by group.
+    pub(super) unfinished_resolutions: BTreeMap<Str, ResolveRegexes>,
+    /// By group and regular expression.
+    pub(super) regex_matches: BTreeMap<Str, BTreeMap<Str, RegexMatches>>,
     /// The latest metadata version that added topics.
     pub(crate) last_new_topic_version: i64,
 }
@@ -35,6 +40,13 @@ impl ConsumerGroups {
 
     pub(crate) fn remove_cached(&mut self, group_id: &Str) {
         self.cache.metadata.remove(group_id);
+        self.cache.regex_matches.remove(group_id);
+    }
+
+    /// Drops the matches of groups that no longer subscribe by regular expression.
+    pub(crate) fn drop_unused_matches(&mut self, groups: &OrdMap<Str, Arc<ConsumerGroup>>) {
+        let has_regexes = |id: &Str| groups.get(id).is_some_and(|it| !it.regex_counts.is_empty());
+        self.cache.regex_matches.retain(|id, _| has_regexes(id));
     }
 
     /// Drops the entries of groups that do not exist. An entry is added before its group is written, and some groups
@@ -63,8 +75,14 @@ impl ConsumerGroups {
         if has_new_topics {
             self.cache.last_new_topic_version = self.topics.version();
         }
-        let is_affected =
-            |group: &Arc<ConsumerGroup>| names.iter().any(|n| group.is_subscribed_to(n));
+        let names: BTreeSet<&Str> = names.iter().collect();
+        let is_affected = |group: &Arc<ConsumerGroup>| {
+            if names.len() <= group.subscriptions.len() {
+                names.iter().any(|name| group.is_subscribed_to(name))
+            } else {
+                group.subscriptions.keys().any(|name| names.contains(name))
+            }
+        };
         let is_unaffected = |id: &Str| groups.get(id).is_some_and(|group| !is_affected(group));
         self.retain_cached(is_unaffected);
     }

@@ -1,8 +1,6 @@
-//! Deletes committed offsets, on OffsetDelete (KIP-496) or when a group or topic is deleted.
+//! Deletes committed offsets, on OffsetDelete (KIP-496) or when a group is deleted.
 
-use std::collections::BTreeSet;
-
-use milena_base::{ErrorCode, Uuid};
+use milena_base::ErrorCode;
 use milena_protocol::offset_delete_response::{
     OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
 };
@@ -11,7 +9,6 @@ use milena_protocol::{OffsetDeleteRequest, Str};
 use crate::kind::GroupKind;
 use crate::offsets::Offsets;
 use crate::record::{GroupRecord, OffsetKey};
-use crate::topics::DeletedTopic;
 
 impl Offsets {
     /// Deletes the offsets of topics that no member subscribes to.
@@ -58,21 +55,5 @@ impl Offsets {
         let pending = pending.filter(|key| self.table.get(key).is_none());
         let keys = committed.chain(pending).cloned();
         records.extend(keys.map(GroupRecord::offset_tombstone));
-    }
-
-    /// Returns tombstones for the offsets of deleted topics. Offsets of a recreated topic with the same name are kept.
-    pub(crate) fn delete_topics(&self, topics: &[DeletedTopic]) -> Vec<GroupRecord> {
-        let names: BTreeSet<&Str> = topics.iter().map(|topic| &topic.name).collect();
-        let ids: BTreeSet<Uuid> = topics.iter().map(|topic| topic.id).collect();
-        let is_deleted =
-            |name: &Str, id: Uuid| names.contains(name) && (id.is_zero() || ids.contains(&id));
-        let committed = self.table.iter();
-        let committed = committed.filter(|(key, offset)| is_deleted(&key.topic, offset.topic_id));
-        let pending = self.open_transactions.all_offsets();
-        let pending = pending.filter(|(key, offset)| {
-            self.table.get(key).is_none() && is_deleted(&key.topic, offset.topic_id)
-        });
-        let keys = committed.chain(pending).map(|(key, _)| key.clone());
-        keys.map(GroupRecord::offset_tombstone).collect()
     }
 }

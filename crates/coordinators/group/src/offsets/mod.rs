@@ -6,16 +6,20 @@
 
 pub(crate) mod commit;
 mod delete;
+mod deleted_topics;
 mod expire;
 pub(crate) mod fetch;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use imbl::OrdMap;
 use milena_base::{Offset, Uuid, reached};
 use milena_protocol::{OffsetCommitValue, Str};
 
 pub use crate::record::OffsetKey;
+
+/// The number of offsets after which a job ends its step, and continues after the waiting requests.
+pub(crate) const STEP_OFFSETS_MAX: usize = 2_000;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CommittedOffset {
@@ -64,6 +68,15 @@ impl OffsetTable {
         self.0
             .range(OffsetKey::lower_bound(group)..)
             .take_while(move |(key, _)| key.group == *group)
+    }
+
+    /// The offsets of one group in one topic, beginning at this key.
+    fn topic_offsets<'a>(
+        &'a self,
+        from: &'a OffsetKey,
+    ) -> impl Iterator<Item = (&'a OffsetKey, &'a CommittedOffset)> {
+        let offsets = self.0.range(from.clone()..);
+        offsets.take_while(|(key, _)| key.group == from.group && key.topic == from.topic)
     }
 
     pub fn iter(&self) -> impl Iterator<Item = (&OffsetKey, &CommittedOffset)> {
@@ -120,6 +133,11 @@ impl OpenTransactions {
         self.producers.contains_key(key)
     }
 
+    fn offsets_of<'a>(&'a self, key: &'a OffsetKey) -> impl Iterator<Item = &'a CommittedOffset> {
+        let producers = self.producers.get(key).into_iter().flatten();
+        producers.filter_map(|id| self.by_producer.get(id)?.get(key))
+    }
+
     pub(crate) fn keys_of<'a>(&'a self, group: &'a Str) -> impl Iterator<Item = &'a OffsetKey> {
         self.producers
             .range(OffsetKey::lower_bound(group)..)
@@ -140,9 +158,30 @@ impl OpenTransactions {
 pub(crate) struct Offsets {
     pub(crate) table: OffsetTable,
     pub(crate) open_transactions: OpenTransactions,
+    /// The topic and group of each offset in `table`.
+    topic_groups: BTreeSet<(Str, Str)>,
+    /// The offset of the last record that was replayed.
+    last_record_offset: Offset,
+    topic_deletions: VecDeque<deleted_topics::TopicDeletion>,
 }
 
 impl Offsets {
+    fn insert(&mut self, key: OffsetKey, offset: CommittedOffset) {
+        let topic_group = (key.topic.clone(), key.group.clone());
+        if self.table.0.insert(key, offset).is_none() {
+            self.topic_groups.insert(topic_group);
+        }
+    }
+
+    fn remove(&mut self, mut key: OffsetKey) {
+        self.open_transactions.remove(&key);
+        self.table.0.remove(&key);
+        key.partition = i32::MIN;
+        if self.table.topic_offsets(&key).next().is_none() {
+            self.topic_groups.remove(&(key.topic, key.group));
+        }
+    }
+
     /// Replays a record. A transactional offset stays pending until the marker; a tombstone also removes pending
     /// offsets.
     pub(crate) fn replay(
@@ -152,18 +191,16 @@ impl Offsets {
         key: OffsetKey,
         value: Option<OffsetCommitValue>,
     ) {
+        self.last_record_offset = record_offset;
         match value {
             Some(value) => {
                 let offset = CommittedOffset::from_record(record_offset, value);
                 match producer_id {
-                    -1 => _ = self.table.0.insert(key, offset),
+                    -1 => self.insert(key, offset),
                     _ => self.open_transactions.insert(producer_id, key, offset),
                 }
             }
-            None => {
-                self.table.0.remove(&key);
-                self.open_transactions.remove(&key);
-            }
+            None => self.remove(key),
         }
     }
 
@@ -179,7 +216,7 @@ impl Offsets {
             if self.table.get(&key).is_some_and(is_newer) {
                 reached("an offset was committed since by somebody without a transaction")
             } else {
-                _ = self.table.0.insert(key, offset);
+                self.insert(key, offset);
             }
         }
     }

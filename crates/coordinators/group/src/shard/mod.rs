@@ -5,6 +5,7 @@
 //! ([`classic_members`]).
 
 mod classic_members;
+mod cleanup;
 mod leave;
 pub(crate) mod migrate;
 mod shares;
@@ -108,6 +109,8 @@ pub struct GroupShard {
     pub(crate) streams_manager: StreamsGroups,
     /// The record versions found during loading.
     seen_versions: SeenVersions,
+    /// The group at which the check for expired offsets continues, while one is in progress.
+    next_group_to_expire: Option<Str>,
 }
 
 impl std::fmt::Debug for GroupShard {
@@ -227,31 +230,6 @@ impl GroupShard {
         }))
     }
 
-    /// Writes tombstones for expired offsets, and deletes empty groups that have no offsets left.
-    fn expire_offsets_and_groups(&self, wall_ms: i64) -> Write {
-        let mut records = Vec::new();
-        let retention_ms = self.config.offsets_retention_ms;
-        for (id, group) in &self.groups {
-            let (offsets, group) = (&self.offsets, group.kind());
-            let before = records.len();
-            let all_expired = offsets.expire(id, group, retention_ms, wall_ms, &mut records);
-            let expired = records.len() - before;
-            if expired > 0 {
-                tracing::info!(group = %id, partitions = expired, "committed offsets have expired");
-            }
-            if all_expired && group.may_expire() {
-                reached("a group without members and offsets is forgotten");
-                group.tombstones(id, &mut records);
-            }
-        }
-        Write::new(records).non_atomic()
-    }
-
-    fn schedule_expiry(&self, context: &mut ShardContext<'_>) {
-        let interval = Duration::from_millis(self.config.offsets_retention_check_interval_ms);
-        context.schedule(Timer::ExpireOffsets, context.now.mono + interval);
-    }
-
     // Replay.
 
     fn replay_classic(&mut self, id: Str, value: Option<GroupMetadataValue>) {
@@ -317,6 +295,20 @@ impl GroupShard {
 
     // Follow-up actions.
 
+    /// `is_committed` is false if the write that requested the resolution has failed.
+    fn resolve_regexes(
+        &mut self,
+        request: consumer::ResolveRegexes,
+        is_committed: bool,
+        context: &mut ShardContext<'_>,
+    ) -> Option<Write> {
+        let group = self.consumer_group(&request.group).filter(|_| is_committed);
+        let write = self
+            .consumer_manager
+            .resolve_regexes(request, group, context)?;
+        Some(write.map_post_write_action(PostWriteAction::Consumer))
+    }
+
     fn on_create_failed(
         &mut self,
         id: &Str,
@@ -375,6 +367,7 @@ impl Shard for GroupShard {
             share_manager: ShareGroups::new(index, config.clone(), topics.clone()),
             streams_manager: StreamsGroups::new(config.clone(), topics.clone()),
             seen_versions: SeenVersions::default(),
+            next_group_to_expire: None,
         }
     }
 
@@ -421,16 +414,13 @@ impl Shard for GroupShard {
             Timer::Sync(id) => {
                 self.with_classic_group(id, |group, config| group.on_sync_timeout(config, context))
             }
-            Timer::ExpireOffsets => {
-                self.schedule_expiry(context);
-                let groups = &self.groups;
-                self.consumer_manager
-                    .retain_cached(|id| groups.contains_key(id));
-                self.share_manager
-                    .retain_cached(|id| groups.contains_key(id));
-                self.streams_manager
-                    .retain_cached(|id| groups.contains_key(id));
-                Some(self.expire_offsets_and_groups(context.now.wall.0))
+            Timer::ResolveRegexes(id) => {
+                let request = self.consumer_manager.take_unfinished_resolution(&id)?;
+                self.resolve_regexes(request, true, context)
+            }
+            Timer::ExpireOffsets => Some(self.expire_next_offsets(context)),
+            Timer::DeleteOffsets => {
+                Some(Write::new(self.delete_next_offsets(context)).non_atomic())
             }
         }
     }
@@ -455,14 +445,8 @@ impl Shard for GroupShard {
                 .with_classic_group(id, |group, config| {
                     group.on_write_complete(post_write_action, result, config, context)
                 }),
-            PostWriteAction::Consumer(consumer::PostWriteAction::ResolveRegexes(
-                resolve_request,
-            )) => {
-                let group = self.consumer_group(&resolve_request.group);
-                let write =
-                    self.consumer_manager
-                        .resolve_regexes(&resolve_request, group, result, context);
-                Some(write?.map_post_write_action(PostWriteAction::Consumer))
+            PostWriteAction::Consumer(consumer::PostWriteAction::ResolveRegexes(request)) => {
+                self.resolve_regexes(request, result.is_ok(), context)
             }
             PostWriteAction::Share(post_write_action) => {
                 self.share_manager

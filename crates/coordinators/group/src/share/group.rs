@@ -201,10 +201,9 @@ impl ShareGroup {
     fn put_member(&mut self, mut member: ShareMember) {
         let old = self.members.get(&member.id).cloned();
         // Members usually subscribe to the same topics, so equal sets share one allocation.
-        if let Some(first_member) = self.members.values().next()
-            && first_member.topics == member.topics
-        {
-            member.topics = first_member.topics.clone();
+        let mut known = old.iter().chain(self.members.values());
+        if let Some(same) = known.find(|other| other.topics == member.topics) {
+            member.topics = same.topics.clone();
         }
         self.subscriptions = self.subscriptions_after(old.as_deref(), Some(&member));
         if old.is_none() || self.member_order.grows_on_next_insert() {

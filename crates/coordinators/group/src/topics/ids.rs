@@ -9,13 +9,16 @@ use milena_protocol::Str;
 use super::Topics;
 use crate::assignor::java;
 
-/// A set of names, and the ids of those that exist.
-type ResolvedTopicIds = (Arc<BTreeSet<Str>>, Arc<[Uuid]>);
+type Names = BTreeSet<Str>;
 
-/// Topic ids for sets of names. Most members have the same set.
+/// Topic ids for sets of names. A group usually has few different sets, and each is resolved once.
 pub(crate) struct TopicIdResolver<'a> {
     topics: &'a dyn Topics,
-    last_resolved: Option<ResolvedTopicIds>,
+    /// The ids of the names that exist.
+    resolved: BTreeMap<Arc<Names>, Arc<[Uuid]>>,
+    /// The same for the keys of `resolved`, by address. Members with equal sets share one allocation, so this saves
+    /// comparing their names.
+    by_address: BTreeMap<*const Names, Arc<[Uuid]>>,
     /// The number of partitions of each topic that was named.
     pub(crate) partition_counts: BTreeMap<Uuid, i32>,
 }
@@ -24,15 +27,19 @@ impl<'a> TopicIdResolver<'a> {
     pub(crate) fn new(topics: &'a dyn Topics) -> TopicIdResolver<'a> {
         TopicIdResolver {
             topics,
-            last_resolved: None,
+            resolved: BTreeMap::new(),
+            by_address: BTreeMap::new(),
             partition_counts: BTreeMap::new(),
         }
     }
 
     /// In Kafka's iteration order of the names.
-    pub(crate) fn resolve(&mut self, names: Arc<BTreeSet<Str>>) -> Arc<[Uuid]> {
-        if let Some((last, ids)) = &self.last_resolved
-            && (Arc::ptr_eq(last, &names) || *last == names)
+    pub(crate) fn resolve(&mut self, names: Arc<Names>) -> Arc<[Uuid]> {
+        let address = Arc::as_ptr(&names);
+        if let Some(ids) = self
+            .by_address
+            .get(&address)
+            .or_else(|| self.resolved.get(&names))
         {
             return ids.clone();
         }
@@ -47,7 +54,8 @@ impl<'a> TopicIdResolver<'a> {
             }
         }
         let ids: Arc<[Uuid]> = ids.into();
-        self.last_resolved = Some((names, ids.clone()));
+        self.by_address.insert(address, ids.clone());
+        self.resolved.insert(names, ids.clone());
         ids
     }
 }

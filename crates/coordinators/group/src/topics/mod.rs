@@ -12,6 +12,9 @@ use crate::config::{ConsumerGroupSettings, StreamsGroupSettings};
 pub(crate) use cache::MetadataCache;
 pub(crate) use ids::TopicIdResolver;
 
+/// Topic ids by name.
+pub type TopicNames = imbl::OrdMap<Str, Uuid>;
+
 /// A view of the topics in the current metadata image.
 pub trait Topics {
     /// The name of a topic that exists.
@@ -24,8 +27,8 @@ pub trait Topics {
     fn partitions(&self, name: &str) -> Option<i32>;
     /// For each partition of a topic that exists: the racks of its replicas, sorted.
     fn racks(&self, name: &str) -> Option<Vec<Vec<Str>>>;
-    /// The names of all topics, ascending.
-    fn names(&self) -> Vec<Str>;
+    /// All topics. The difference between two results should be cheap to compute.
+    fn names(&self) -> TopicNames;
     /// The metadata version, which is the offset of the image's last record.
     fn version(&self) -> i64;
     /// Whether the consumer protocol (KIP-848) is enabled.

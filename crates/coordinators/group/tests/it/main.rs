@@ -1,6 +1,7 @@
 //! Integration tests of the group coordinator: transcripts, randomized scenarios, and record encodings.
 
 mod bad_input;
+mod bounded_steps;
 mod consumer;
 mod foreign;
 mod large;

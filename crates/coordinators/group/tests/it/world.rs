@@ -66,6 +66,8 @@ pub struct FakeTopics(
     pub AtomicBool,
     /// The config overrides of streams groups.
     pub Mutex<Option<StreamsGroupSettings>>,
+    /// The number of partition counts that were looked up.
+    pub AtomicI64,
 );
 
 impl FakeTopics {
@@ -106,6 +108,7 @@ impl Topics for FakeTopics {
     }
 
     fn partitions(&self, name: &str) -> Option<i32> {
+        self.5.fetch_add(1, Ordering::Relaxed);
         let topics = self.0.lock().unwrap();
         topics.get(name).map(|(_, partitions)| *partitions)
     }
@@ -119,12 +122,11 @@ impl Topics for FakeTopics {
         )
     }
 
-    fn names(&self) -> Vec<Str> {
-        self.0
-            .lock()
-            .unwrap()
-            .keys()
-            .map(|name| Str::copy(name))
+    fn names(&self) -> milena_group::TopicNames {
+        let topics = self.0.lock().unwrap();
+        topics
+            .iter()
+            .map(|(name, (id, _))| (Str::copy(name), *id))
             .collect()
     }
 

@@ -1,5 +1,5 @@
 //! DescribeLogDirs (KIP-113). v4: total and usable bytes. v5: whether the directory is cordoned. Milena's tagged fields
-//! report the state of tiered storage.
+//! report the state of tiered storage, and stuck threads.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -53,27 +53,39 @@ pub(super) fn handle(
                 ..DescribeLogDirsResult::default()
             };
         }
-        let space = broker.partitions.dirs.disk.space(dir.log_dir.path());
-        let (total, free) = space.map_or((-1, -1), |s| (s.total as i64, s.free as i64));
+        // A device that hangs must not hide the other directories.
+        let is_responsive = !dir.health.is_stalled();
+        let space = is_responsive.then(|| broker.partitions.dirs.disk.space(dir.log_dir.path()));
+        let (total, free) = space
+            .and_then(Result::ok)
+            .map_or((-1, -1), |s| (s.total as i64, s.free as i64));
         DescribeLogDirsResult {
             log_dir: path,
             topics: topics_in_dir(broker, &hosted, index, &filter),
             total_bytes: total,
             usable_bytes: free,
             is_cordoned: dir.is_cordoned(),
-            stray_directories: filter
-                .as_ref()
-                .map_or_else(|| count_stray_directories(&dir.log_dir), |_| 0),
+            stray_directories: match filter {
+                None if is_responsive => count_stray_directories(&dir.log_dir),
+                _ => 0,
+            },
             ..DescribeLogDirsResult::default()
         }
     });
     let backup = broker.view.counts.backup.get();
     caller.respond(&DescribeLogDirsResponse {
         results: results.collect(),
+        stuck_threads: stuck_threads(broker, caller.now),
         backup_age_ms: backup.as_ref().map_or(-1, |it| it.age_ms(caller.now.wall)),
         second_writer: backup.and_then(|it| it.second_writer).map(Str::from),
         ..remote_health(broker, caller.now)
     })
+}
+
+fn stuck_threads(broker: &Broker, now: Now) -> Option<Str> {
+    let stuck = broker.view.counts.activities.stuck(now.mono);
+    let descriptions: Vec<String> = stuck.iter().map(ToString::to_string).collect();
+    (!stuck.is_empty()).then(|| descriptions.join("; ").into())
 }
 
 /// An operator can remove these at any time, so the directory is listed.

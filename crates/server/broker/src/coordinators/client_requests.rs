@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use milena_base::Now;
 use milena_coordinator::{Request, RequestContext, TopicAuthorizer};
+use milena_protocol::ApiKey;
 
 use crate::events::caller::{ClientRequest, ResponseFilters};
 use crate::events::coordinators::{CoordinatorKind, CoordinatorRequest, DispatcherOf, RespondTo};
@@ -17,6 +18,10 @@ impl<K: CoordinatorKind, R: Request<K::Shard>> CoordinatorRequest<K> for ClientR
             dispatcher,
             now,
         );
+    }
+
+    fn api(&self) -> ApiKey {
+        self.caller.to.api
     }
 
     fn is_quick(&self) -> bool {

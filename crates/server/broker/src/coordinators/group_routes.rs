@@ -49,10 +49,9 @@ impl OffsetsPartitionCount {
                 GroupsEvent::EndOffsetResult(response) => shard_of_call_id(response.call_id, count),
                 GroupsEvent::SampleLag { mailbox, .. } => *mailbox,
                 GroupsEvent::Handoff(handoff) => handoff.target_index,
-                GroupsEvent::TopicDeleted { id, name } => {
+                GroupsEvent::TopicsDeleted(deleted) => {
                     return broadcast(count, deliver, || {
-                        let (id, name) = (*id, name.clone());
-                        Event::KindSpecific(GroupsEvent::TopicDeleted { id, name })
+                        Event::KindSpecific(GroupsEvent::TopicsDeleted(deleted.clone()))
                     });
                 }
                 GroupsEvent::TopicsChanged {

@@ -9,8 +9,8 @@ use milena_config::GroupSettings;
 use milena_config::{BrokerKey, GroupKey, keys};
 use milena_coordinator::{Effect, Owner, Producer, Request, RequestContext, Response, owner_of};
 use milena_group::{
-    ConsumerGroupSettings, DeletedTopic, GroupConfig, GroupCoordinator, GroupShared,
-    StreamsGroupSettings, Topics, TopicsChanged, TopicsDeleted,
+    ConsumerGroupSettings, GroupConfig, GroupCoordinator, GroupShared, StreamsGroupSettings,
+    TopicNames, Topics, TopicsChanged,
 };
 use milena_metadata::ConfigResource;
 use milena_protocol::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
@@ -82,13 +82,8 @@ impl Topics for ImageTopics {
         )
     }
 
-    fn names(&self) -> Vec<Str> {
-        let image = self.view.image();
-        image
-            .topics
-            .by_name()
-            .map(|topic| topic.name.clone())
-            .collect()
+    fn names(&self) -> TopicNames {
+        self.view.image().topics.ids_by_name().clone()
     }
 
     fn version(&self) -> i64 {
@@ -346,10 +341,7 @@ impl CoordinatorHooks for GroupHooks {
                 let to = RespondTo::Other(GroupsRequester::Marker(requester));
                 dispatcher.end_transaction(to, shard, marker, now);
             }
-            GroupsEvent::TopicDeleted { id, name } => {
-                let deleted = TopicsDeleted([DeletedTopic { id, name }].into());
-                dispatcher.notify_all(&deleted, now);
-            }
+            GroupsEvent::TopicsDeleted(deleted) => dispatcher.notify_all(&deleted, now),
             GroupsEvent::ShareStateResult {
                 collector_id,
                 partition,

@@ -8,11 +8,13 @@ use milena_replica::TransactionCheck;
 
 use crate::broker::Broker;
 use crate::coordinators::coordinator_log::CoordinatorLog;
+use crate::coordinators::loading::Loader;
 use crate::events::coordinators::{
     self, CoordinatorEvent, CoordinatorKind, DispatcherOf, LogEvent, OffloadedReply, RespondTo,
 };
 use crate::events::mailbox::{Action, Mailbox};
 use crate::events::reply::Outbox;
+use crate::monitoring::counters::activity::{DiskUse, WorkLabel};
 
 pub(crate) type EffectOf<K> = Effect<
     <<K as CoordinatorKind>::Shard as Shard>::Task,
@@ -100,6 +102,7 @@ pub struct Coordinator<D: CoordinatorHooks> {
     broker: Broker,
     dispatcher: DispatcherOf<D::Kind>,
     log: CoordinatorLog,
+    loader: Loader,
     hooks: D,
     stopped: bool,
 }
@@ -114,7 +117,13 @@ impl<D: CoordinatorHooks> Coordinator<D> {
         codec: Codec,
     ) -> Coordinator<D> {
         Coordinator {
-            log: CoordinatorLog::new(broker.clone(), D::TOPIC, load_buffer_bytes, codec),
+            log: CoordinatorLog::new(broker.clone(), D::TOPIC, codec),
+            loader: Loader::new(
+                broker.clone(),
+                D::TOPIC,
+                D::CONTENT_DESCRIPTION,
+                load_buffer_bytes,
+            ),
             broker,
             dispatcher,
             hooks,
@@ -156,7 +165,8 @@ impl<D: CoordinatorHooks> Coordinator<D> {
                 }
                 Effect::Load { shard, epoch } => {
                     let deliver = |event| dispatcher.step(event, now);
-                    self.log.load(D::CONTENT_DESCRIPTION, shard, epoch, deliver);
+                    self.log.abandon_append(shard);
+                    self.loader.start(shard, epoch, deliver, out);
                 }
                 Effect::Respond {
                     reply_to: to,
@@ -206,10 +216,19 @@ impl<D: CoordinatorHooks> Coordinator<D> {
             }
             LogEvent::Resigned { shard, epoch } => {
                 self.dispatcher.step(Event::Resigned { shard, epoch }, now);
+                if self.dispatcher.epoch(shard).is_none() {
+                    self.loader.cancel(shard, out);
+                }
                 self.hooks
                     .on_leadership_change(shard, &self.dispatcher, out);
             }
             LogEvent::HighWatermark { shard } => self.update_high_watermark(shard, now),
+            LogEvent::Load {
+                load_id, batches, ..
+            } => {
+                let deliver = |event| self.dispatcher.step(event, now);
+                self.loader.replay(load_id, batches, deliver, out);
+            }
             LogEvent::Appended {
                 shard,
                 sequence,
@@ -273,6 +292,18 @@ impl<D: CoordinatorHooks> Mailbox for Coordinator<D> {
             CoordinatorEvent::KindSpecific(event) => D::is_quick(event),
             CoordinatorEvent::Stop => false,
         }
+    }
+
+    fn label(event: &Self::Event) -> WorkLabel {
+        match event {
+            CoordinatorEvent::Request(request) => WorkLabel::of(&request.api()),
+            CoordinatorEvent::KindSpecific(event) => WorkLabel::of(event),
+            other => WorkLabel::of(other),
+        }
+    }
+
+    fn disk_use(&self) -> DiskUse {
+        DiskUse::None
     }
 
     fn is_finished(&self) -> bool {

@@ -7,6 +7,7 @@ mod group_routes;
 pub(crate) mod group_states;
 pub(crate) mod groups;
 pub(crate) mod internal_requests;
+mod loading;
 pub(crate) mod mailbox;
 pub(crate) mod marker_calls;
 pub(crate) mod markers;

@@ -3,11 +3,12 @@
 use std::any::Any;
 use std::fmt;
 
-use milena_base::{Epoch, ErrorCode, Instant, Now, Offset, TopicIdPartition, TopicPartition, Uuid};
+use bytes::Bytes;
+use milena_base::{Epoch, ErrorCode, Instant, Now, Offset, TopicIdPartition, TopicPartition};
 use milena_coordinator::{DeferredResponse, Dispatcher, Handoff, Marker, Response, Shard};
-use milena_group::GroupShard;
+use milena_group::{GroupShard, TopicsDeleted};
 use milena_protocol::read_share_group_state_summary_response::PartitionResult as ShareSummary;
-use milena_protocol::{Request, Str, TxnOffsetCommitRequest};
+use milena_protocol::{ApiKey, Request, Str, TxnOffsetCommitRequest};
 use milena_replica::TransactionCheck;
 use milena_txn::TxnShard;
 
@@ -72,6 +73,8 @@ pub type ResponseTo<Q> = <<Q as InternalRequest>::Request as Request>::Response;
 pub trait CoordinatorRequest<K: CoordinatorKind>: fmt::Debug + Send {
     fn dispatch(self: Box<Self>, dispatcher: &mut DispatcherOf<K>, now: Now);
 
+    fn api(&self) -> ApiKey;
+
     fn is_quick(&self) -> bool;
 
     /// See [`milena_coordinator::Request::first_id`].
@@ -99,6 +102,12 @@ pub enum LogEvent {
         sequence: u64,
         result: Result<Offset, ErrorCode>,
     },
+    /// Batches that were read for the load with this number, and are not replayed yet.
+    Load {
+        shard: i32,
+        load_id: u64,
+        batches: Result<Bytes, String>,
+    },
 }
 
 impl LogEvent {
@@ -107,6 +116,7 @@ impl LogEvent {
             LogEvent::Elected { shard, .. }
             | LogEvent::Resigned { shard, .. }
             | LogEvent::HighWatermark { shard }
+            | LogEvent::Load { shard, .. }
             | LogEvent::Appended { shard, .. } => *shard,
         }
     }
@@ -145,10 +155,7 @@ pub enum GroupsEvent {
         marker: Marker,
         requester: Box<dyn MarkerCallback>,
     },
-    TopicDeleted {
-        id: Uuid,
-        name: Str,
-    },
+    TopicsDeleted(TopicsDeleted),
     /// The share coordinator's result for one partition of a share group's request.
     ShareStateResult {
         collector_id: u64,
@@ -218,7 +225,7 @@ pub enum TxnEvent {
 /// does not delay heartbeats.
 #[derive(Debug)]
 pub struct OffloadedReply {
-    pub(crate) to: ReplyTo,
+    pub to: ReplyTo,
     pub(crate) filters: ResponseFilters,
     pub(crate) response: DeferredResponse,
 }

@@ -12,14 +12,18 @@ use super::reply::Outbox;
 use super::share_state::ShareStateEvent;
 use super::task::RemoteTask;
 use super::tiering::TieringEvent;
+use crate::monitoring::counters::activity::{DiskUse, WorkLabel};
 
 /// A synchronous owner of state: events in, effects out, time as an argument.
+///
+/// A step does a bounded amount of work. A longer job continues in a later tick, or in an event that the mailbox posts
+/// to itself, and thus behind the waiting ones.
 pub trait Mailbox {
-    type Event;
+    type Event: std::fmt::Debug;
 
     fn step(&mut self, event: Self::Event, now: Now, out: &mut Outbox);
 
-    /// Called at or after [`Mailbox::deadline`].
+    /// Called at or after [`Mailbox::deadline`], in the order of [`TickOrder`](super::ticks::TickOrder).
     fn tick(&mut self, now: Now, out: &mut Outbox);
 
     /// When `tick` is next due, or [`Instant::NEVER`].
@@ -29,6 +33,16 @@ pub trait Mailbox {
     /// avoids a thread handoff.
     fn is_quick(_event: &Self::Event) -> bool {
         false
+    }
+
+    /// The kind of an event, for diagnosis.
+    fn label(event: &Self::Event) -> WorkLabel {
+        WorkLabel::of(event)
+    }
+
+    /// The disks that a step may wait for.
+    fn disk_use(&self) -> DiskUse {
+        DiskUse::Any
     }
 
     /// Whether the mailbox has finished stopping and may be dropped.

@@ -34,7 +34,43 @@ pub enum HousekeepingTask {
     NewLogs(Vec<TopicIdPartition>),
     /// The logs found at startup are open, or will be opened on first access.
     LogsLoaded,
+    /// The next part of a job in the log directory with this index. Its shard posts this to itself.
+    Run(DirJob, usize),
     Stop,
+}
+
+/// The background work in a log directory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum DirJob {
+    /// Opens the logs that no client has requested since the start.
+    OpenLogs,
+    Retention,
+    /// Finds the logs whose `flush.ms` has passed, and removes the files of deleted segments.
+    FlushCheck,
+    Flush,
+    Checkpoint(CheckpointKind),
+    ExpireProducers,
+    WriteTopicIds,
+    SyncRenames,
+    RemoveDirs,
+    SampleFreeSpace,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum CheckpointKind {
+    HighWatermarks,
+    RecoveryPoints,
+    LogStarts,
+    CleanerOffsets,
+}
+
+impl CheckpointKind {
+    pub(crate) const ALL: [CheckpointKind; 4] = [
+        CheckpointKind::HighWatermarks,
+        CheckpointKind::RecoveryPoints,
+        CheckpointKind::LogStarts,
+        CheckpointKind::CleanerOffsets,
+    ];
 }
 
 #[derive(Clone, Copy, Debug)]

@@ -14,5 +14,6 @@ pub(crate) mod reply;
 pub(crate) mod shards;
 pub(crate) mod share_state;
 pub(crate) mod task;
+pub(crate) mod ticks;
 pub(crate) mod tiering;
 pub(crate) mod verification;

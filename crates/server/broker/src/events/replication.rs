@@ -51,6 +51,8 @@ pub enum CatchUpEvent {
 pub enum InSyncEvent {
     /// A follower has caught up, or a leader must report that it has recovered.
     CheckIsr(TopicIdPartition),
+    /// A log directory is no longer slow. Meanwhile, followers' fetches were parked without its records.
+    DirectoryResponsive,
     /// The response to the AlterPartition request with this number.
     Response(u64, Box<AlterPartitionResponse>),
     Stop,

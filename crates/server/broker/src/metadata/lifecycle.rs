@@ -20,6 +20,7 @@ use crate::events::metadata::{LifecycleEvent, ToControllerEvent};
 use crate::events::reply::Outbox;
 use crate::metadata::controller_registration::{ControllerRegistrationState, LifecycleCallback};
 use crate::metadata::progress::{ProgressReader, QuorumProgress};
+use crate::monitoring::counters::activity::DiskUse;
 use milena_controller::ControllerRequest;
 
 /// The backoff after a rejected controller registration.
@@ -521,6 +522,10 @@ impl Mailbox for Lifecycle {
             .min(self.startup_deadline)
             .min(self.shutdown_deadline)
             .min(self.dir_report_deadline)
+    }
+
+    fn disk_use(&self) -> DiskUse {
+        DiskUse::None
     }
 
     fn is_finished(&self) -> bool {

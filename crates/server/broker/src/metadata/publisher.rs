@@ -33,6 +33,7 @@ use milena_base::{
     reached,
 };
 use milena_config::TopicSettings;
+use milena_group::{DeletedTopic, TopicsDeleted};
 use milena_log::names::DirectoryKind;
 use milena_metadata::{
     Delta, Image, LeaderRecoveryState, Loader, Partition as Assigned, PartitionDelta,
@@ -134,17 +135,7 @@ impl Publisher {
         self.notify_role_changes(delta.partitions(), now, out);
         self.notify_groups(delta, out);
         self.notify_tiering(delta, out);
-        let mut deleted = Vec::new();
-        for topic in delta.deleted_topics() {
-            deleted.push(topic.id);
-            out.post(GroupsEvent::TopicDeleted {
-                id: topic.id,
-                name: topic.name.clone(),
-            });
-        }
-        if !deleted.is_empty() {
-            out.post(ShareStateEvent::TopicsDeleted(deleted));
-        }
+        notify_deleted_topics(delta, out);
         let registration = image.cluster.broker(self.broker.view.node().0);
         out.post(LifecycleEvent::Published {
             offset: image.provenance.offset,
@@ -435,6 +426,20 @@ impl Publisher {
     fn halt(&mut self, reason: String, out: &mut Outbox) {
         self.stopped = true;
         out.post(Action::Halt(reason));
+    }
+}
+
+/// Lets the coordinators delete the offsets and share states of all deleted topics at once.
+fn notify_deleted_topics(delta: &Delta, out: &mut Outbox) {
+    let deleted = delta.deleted_topics().map(|topic| DeletedTopic {
+        id: topic.id,
+        name: topic.name.clone(),
+    });
+    let deleted: Vec<DeletedTopic> = deleted.collect();
+    if !deleted.is_empty() {
+        let ids = deleted.iter().map(|topic| topic.id).collect();
+        out.post(GroupsEvent::TopicsDeleted(TopicsDeleted(deleted.into())));
+        out.post(ShareStateEvent::TopicsDeleted(ids));
     }
 }
 

@@ -23,6 +23,7 @@ use crate::events::peers::{
     Requester,
 };
 use crate::events::reply::Outbox;
+use crate::monitoring::counters::activity::DiskUse;
 
 /// The retry backoff.
 const RETRY_BACKOFF: Duration = Duration::from_millis(50);
@@ -332,6 +333,10 @@ impl Mailbox for ToController {
             }
         });
         due.min().unwrap_or(Instant::NEVER)
+    }
+
+    fn disk_use(&self) -> DiskUse {
+        DiskUse::None
     }
 
     fn is_finished(&self) -> bool {

@@ -11,6 +11,7 @@ pub(crate) mod lag_sampler;
 pub mod metrics;
 
 pub use counters::Counts;
+pub use counters::activity::{Activity, ActivityReport, DiskUse, STUCK_AFTER, WorkLabel};
 pub use counters::certificates::ListenerCertificate;
 pub use counters::machine::{ListenerTraffic, ProcessStats, SystemStats};
 pub use counters::requests::{RequestCounts, RequestKind, RequestTimer, RequestTimings};

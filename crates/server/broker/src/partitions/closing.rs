@@ -29,6 +29,22 @@ struct ClosingLog {
 }
 
 impl ClosingLog {
+    /// Takes the partition's log or future replica that is in this directory.
+    fn take(hosted: Arc<Hosted>, dir: usize) -> Option<ClosingLog> {
+        let high_watermark = hosted.partition.high_watermark();
+        let log = if hosted.dir() == dir {
+            hosted.partition.take_log()?
+        } else {
+            hosted.future_replica()?.take_log()?
+        };
+        Some(ClosingLog {
+            hosted,
+            dir,
+            high_watermark: high_watermark.min(log.log_end()),
+            log,
+        })
+    }
+
     fn row(
         hosted: Arc<Hosted>,
         dir: usize,
@@ -78,54 +94,40 @@ fn check_fully_written(dir: &LogDir, rows: &[CheckpointRow]) -> Result<(), Fault
 }
 
 impl Partitions {
-    /// Closes all logs and marks every directory as cleanly shut down. A directory with a log that failed to close is
-    /// left to recovery.
+    /// Closes one directory after the other; see [`Partitions::close_dir`].
     pub fn close(&self, now: Now) {
-        if !self.dirs.is_in_use() {
-            return self.keep_clean_markers();
-        }
-        let mut logs_by_dir: Vec<Vec<ClosingLog>> = Vec::new();
-        logs_by_dir.resize_with(self.dirs.all().len(), Vec::new);
-        let stalled = self.dirs.stalled_dirs();
-        let mut all = self.all_hosted();
-        all.retain(|(_, hosted)| !stalled.contains(&hosted.dir()));
-        let unopened = self.unopened.dirs();
-        for (_, hosted) in all {
-            let high_watermark = hosted.partition.high_watermark();
-            let future = hosted.future_replica();
-            let future = future.and_then(|future| Some((future.dir, future.take_log()?)));
-            let log = hosted.partition.take_log().map(|log| (hosted.dir(), log));
-            for (dir, log) in log.into_iter().chain(future) {
-                logs_by_dir[dir].push(ClosingLog {
-                    hosted: hosted.clone(),
-                    dir,
-                    high_watermark: high_watermark.min(log.log_end()),
-                    log,
-                });
-            }
-        }
-        for ((index, dir), logs) in self.dirs.all().iter().enumerate().zip(logs_by_dir) {
-            if stalled.contains(&index) {
-                continue; // shutdown does not wait for an unresponsive device; the next startup recovers it
-            }
-            let closed = self.close_logs(&dir.log_dir, logs, now);
-            if dir.is_offline() || unopened.contains(&index) {
-                continue;
-            }
-            let written = closed.and_then(|rows| {
-                write_checkpoints(&dir.log_dir, &rows)?;
-                check_fully_written(&dir.log_dir, &rows)
-            });
-            self.write_clean_marker(dir, written);
-        }
+        (0..self.dirs.all().len()).for_each(|index| self.close_dir(index, now));
     }
 
-    /// No log was opened, so each directory keeps its previous clean or unclean state.
-    fn keep_clean_markers(&self) {
-        let all = self.dirs.all().iter();
-        let was_clean = |dir: &Dir| dir.log_dir.was_clean() || planted(Plant::Kafka10471);
-        let clean = all.filter(|dir| !dir.is_offline() && was_clean(dir));
-        clean.for_each(|dir| self.write_clean_marker(dir, Ok(())));
+    /// Closes the logs of a directory, and marks it as cleanly shut down. If a log fails to close, the directory is left
+    /// to recovery. This waits for no other directory.
+    pub fn close_dir(&self, index: usize, now: Now) {
+        let dir = self.dirs.get(index);
+        if dir.health.is_stalled() {
+            return; // shutdown does not wait for an unresponsive device; the next startup recovers it
+        }
+        if !self.dirs.is_in_use() {
+            return self.keep_clean_marker(dir);
+        }
+        let hosted = self.hosted_in(index).into_iter();
+        let logs = hosted.filter_map(|(_, hosted)| ClosingLog::take(hosted, index));
+        let closed = self.close_logs(dir, logs.collect(), now);
+        let is_unopened = |id| self.unopened.with_log_entry(id, |_| ()).is_some();
+        if dir.is_offline() || self.unopened.in_dir(index).into_iter().any(is_unopened) {
+            return;
+        }
+        let written = closed.and_then(|rows| {
+            write_checkpoints(&dir.log_dir, &rows)?;
+            check_fully_written(&dir.log_dir, &rows)
+        });
+        self.write_clean_marker(dir, written);
+    }
+
+    /// No log was opened, so the directory keeps its previous clean or unclean state.
+    fn keep_clean_marker(&self, dir: &Dir) {
+        if !dir.is_offline() && (dir.log_dir.was_clean() || planted(Plant::Kafka10471)) {
+            self.write_clean_marker(dir, Ok(()));
+        }
     }
 
     /// Writes a directory's clean shutdown marker, or logs why it gets none.
@@ -143,10 +145,14 @@ impl Partitions {
         }
     }
 
-    /// Closes all logs, continuing after a failure.
+    /// Closes all logs, continuing after a failure. Each counts as a completed sync, which shows the progress.
     fn close_logs(
         &self,
-        dir: &LogDir,
+        Dir {
+            log_dir: dir,
+            health,
+            ..
+        }: &Dir,
         logs: Vec<ClosingLog>,
         now: Now,
     ) -> Result<Vec<CheckpointRow>, Fault> {
@@ -155,16 +161,23 @@ impl Partitions {
             .map(|closing| closing.log.dirty_segments())
             .sum();
         if dirty_segments <= INDIVIDUAL_SYNCS_MAX || !dir.can_sync_file_system() {
-            let closed = self.parallel_map(logs, |closing| closing.close(now));
+            let closed = self.parallel_map_in_dir(logs, |closing| {
+                let _io_guard = health.begin_sync();
+                closing.close(now)
+            });
             return closed.into_iter().collect();
         }
         reached("many logs are closed together");
-        let written = self.parallel_map(logs, ClosingLog::close_unsynced);
+        let written = self.parallel_map_in_dir(logs, |closing| {
+            let _io_guard = health.begin_sync();
+            closing.close_unsynced()
+        });
         let written: Vec<(Unsynced, CheckpointRow)> =
             written.into_iter().collect::<Result<_, Fault>>()?;
         dir.sync()?;
         let mut is_renamed = false;
         for (unsynced, _) in &written {
+            let _io_guard = health.begin_sync();
             is_renamed |= unsynced.rename_staged()?;
         }
         if is_renamed {

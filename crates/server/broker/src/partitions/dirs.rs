@@ -345,7 +345,7 @@ impl Partitions {
             .or_else(|| self.least_loaded_dir(partition_counts)))
     }
 
-    /// The online directory with the fewest partitions. A cordoned one is chosen only if there is no other.
+    /// The online directory with the fewest partitions. A stalled or cordoned one is chosen only if there is no other.
     /// `partition_counts` holds the number of partitions in each directory. If it is empty, they are counted first.
     fn least_loaded_dir(&self, partition_counts: &mut Vec<usize>) -> Option<usize> {
         let dirs = &self.dirs.dirs;
@@ -356,7 +356,13 @@ impl Partitions {
                 .for_each(|dir| partition_counts[dir] += 1);
         }
         let online = (0..dirs.len()).filter(|i| !dirs[*i].is_offline());
-        online.min_by_key(|i| (dirs[*i].is_cordoned(), partition_counts[*i]))
+        online.min_by_key(|i| {
+            (
+                dirs[*i].is_cordoned(),
+                dirs[*i].health.is_stalled(),
+                partition_counts[*i],
+            )
+        })
     }
 
     /// Takes the directory of a failed file and all its partitions offline until the next restart.
@@ -385,16 +391,11 @@ impl Partitions {
         }
     }
 
-    /// Adapts the reserves to the number of partitions, and restores them if space was freed.
-    pub(crate) fn maintain_reserves(&self) {
+    /// Adapts a directory's reserve to the number of partitions, and restores it if space was freed.
+    pub(crate) fn maintain_reserve(&self, dir: &Dir) {
         let hosted = self.hosted.read().expect("no panic while held").len();
-        let partitions = hosted + self.unopened.len();
-        for dir in self.dirs.all() {
-            if !dir.is_offline() && !dir.health.is_stalled() {
-                let _io_guard = dir.health.begin_io();
-                dir.reserve.resize_for(partitions);
-            }
-        }
+        let _io_guard = dir.health.begin_sync();
+        dir.reserve.resize_for(hosted + self.unopened.len());
     }
 
     /// Applies `cordoned.log.dirs`.

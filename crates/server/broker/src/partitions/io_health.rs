@@ -6,7 +6,8 @@
 //! Finally, its partitions move to other leaders if possible.
 //!
 //! Syncs are counted separately, because appends to the page cache still complete while a sync hangs. They run on
-//! threads of their own, so they skip the first stage.
+//! threads of their own, so they skip the first stage. So does background work that holds no partition's lock, such as
+//! a checkpoint, which takes longer than an append even on a healthy device.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
@@ -21,6 +22,7 @@ use super::dirs::Dir;
 use super::hosted::Hosted;
 use crate::events::coordinators::Deferred;
 use crate::events::metadata::LifecycleEvent;
+use crate::events::replication::InSyncEvent;
 use crate::events::reply::Outbox;
 use crate::stripes::{Stripes, stripe_key};
 
@@ -68,10 +70,15 @@ impl IoHealth {
         self.begin_io_on_stripe(0)
     }
 
-    /// Registers a sync that appends wait for.
+    /// Registers a sync, or other I/O that blocks no append to the page cache.
     pub fn begin_sync(&self) -> IoGuard<'_> {
         self.sync_counts.started.fetch_add(1, Ordering::Release);
         IoGuard(&self.sync_counts)
+    }
+
+    /// A number that grows with each completed call of [`IoHealth::begin_sync`].
+    pub fn completed_syncs(&self) -> u64 {
+        self.sync_counts.completed.load(Ordering::Acquire)
     }
 
     fn begin_io_on_stripe(&self, stripe: u64) -> IoGuard<'_> {
@@ -157,7 +164,7 @@ impl IoWatchdog {
             let started = dir.health.sum_counter(|counts| &counts.started);
             let state = &mut self.states[index];
             state.io.update(started, completed, was_paused, now.mono);
-            let completed = dir.health.sync_counts.completed.load(Ordering::Acquire);
+            let completed = dir.health.completed_syncs();
             let started = dir.health.sync_counts.started.load(Ordering::Acquire);
             state.syncs.update(started, completed, was_paused, now.mono);
             self.update_stage(index, now, out);
@@ -185,6 +192,9 @@ impl IoWatchdog {
         };
         let path = dir.log_dir.path().display();
         let previous_stage = dir.health.stage.swap(stage, Ordering::AcqRel);
+        if previous_stage > RESPONSIVE && stage == RESPONSIVE {
+            out.post(InSyncEvent::DirectoryResponsive);
+        }
         if previous_stage < STALLED && stage == STALLED {
             warn!(
                 "log directory {path} has not responded for {} s: writes to it are blocked, while other directories \
@@ -262,13 +272,6 @@ impl Partitions {
     /// Whether a partition's directory is silent, in which case taking its lock might block forever.
     pub(crate) fn is_stalled(&self, hosted: &Hosted) -> bool {
         self.dirs.get(hosted.dir()).health.is_stalled()
-    }
-
-    /// All hosted partitions except those in silent directories.
-    pub(crate) fn responsive_partitions(&self) -> Vec<(TopicIdPartition, Arc<Hosted>)> {
-        let mut all = self.all_hosted();
-        all.retain(|(_, hosted)| !self.is_stalled(hosted));
-        all
     }
 
     /// Like [`Partitions::begin_io`], but returns `None` if the directory is silent.

@@ -117,14 +117,6 @@ impl Partitions {
         matching.map(|(id, hosted)| (*id, hosted.clone())).collect()
     }
 
-    /// Visits all hosted partitions in order. The callback must be fast and take no lock, because it blocks adding and
-    /// removing partitions.
-    pub(crate) fn for_each_hosted(&self, visit: impl FnMut((&TopicIdPartition, &Arc<Hosted>))) {
-        self.open_all_logs();
-        let hosted = self.hosted.read().expect("no panic while held");
-        hosted.iter().for_each(visit);
-    }
-
     pub(crate) fn add_hosted(&self, id: TopicIdPartition, partition: Arc<Hosted>) {
         let mut hosted = self.hosted.write().expect("no panic while held");
         hosted.insert(id, partition.clone());
@@ -157,7 +149,7 @@ impl Partitions {
         self.stopping.store(true, Ordering::SeqCst);
     }
 
-    pub(crate) fn is_stopping(&self) -> bool {
+    pub fn is_stopping(&self) -> bool {
         self.stopping.load(Ordering::SeqCst)
     }
 }

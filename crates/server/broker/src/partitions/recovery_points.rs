@@ -49,7 +49,7 @@ impl Partitions {
             if dir.is_offline() {
                 continue;
             }
-            let _io_guard = dir.health.begin_io();
+            let _io_guard = dir.health.begin_sync();
             let _checkpoint_lock = dir.lock_checkpoints();
             let points = self.recovery_points(*index);
             let rows = points.iter().map(|(name, offset)| (name, *offset));
@@ -63,12 +63,12 @@ impl Partitions {
     /// valid.
     fn recovery_points(&self, dir: usize) -> BTreeMap<TopicPartition, Offset> {
         let mut points = BTreeMap::new();
-        for id in self.unopened.all() {
+        for id in self.unopened.in_dir(dir) {
             let hint = self.unopened.with_log_entry(id, |unopened| {
                 let hints = self.dirs.get(unopened.dir).log_dir.hints(&unopened.name);
-                (unopened.dir, unopened.name.clone(), hints.recovery_point)
+                (unopened.name.clone(), hints.recovery_point)
             });
-            if let Some((_, name, point)) = hint.filter(|(log_dir, ..)| *log_dir == dir) {
+            if let Some((name, point)) = hint {
                 points.insert(name, point.max(Offset::ZERO));
             }
         }

@@ -35,12 +35,13 @@ type UnopenedSlot = Arc<Mutex<Option<UnopenedLog>>>;
 #[derive(Default)]
 pub(crate) struct UnopenedLogs {
     has_any: AtomicBool,
-    slots: RwLock<BTreeMap<TopicIdPartition, UnopenedSlot>>,
+    /// Each has the index of its log directory, which can thus be read while the log is being opened.
+    slots: RwLock<BTreeMap<TopicIdPartition, (usize, UnopenedSlot)>>,
 }
 
 impl UnopenedLogs {
     pub(crate) fn insert(&self, id: TopicIdPartition, unopened: UnopenedLog) {
-        let slot = Arc::new(Mutex::new(Some(unopened)));
+        let slot = (unopened.dir, Arc::new(Mutex::new(Some(unopened))));
         let mut slots = self.slots.write().expect("no panic while held");
         slots.insert(id, slot);
         self.has_any.store(true, Ordering::Release);
@@ -65,12 +66,20 @@ impl UnopenedLogs {
         slots.keys().copied().collect()
     }
 
+    /// The partitions in one log directory. Like `all`, it includes logs that a client has opened, until housekeeping
+    /// removes them.
+    pub(crate) fn in_dir(&self, dir: usize) -> Vec<TopicIdPartition> {
+        let slots = self.slots.read().expect("no panic while held");
+        let in_dir = slots.iter().filter(|(_, slot)| slot.0 == dir);
+        in_dir.map(|(id, _)| *id).collect()
+    }
+
     fn slot(&self, id: TopicIdPartition) -> Option<UnopenedSlot> {
         if !self.has_any() {
             return None;
         }
         let slots = self.slots.read().expect("no panic while held");
-        slots.get(&id).cloned()
+        slots.get(&id).map(|(_, slot)| slot.clone())
     }
 
     /// Runs a function on a partition's entry, if its log is not open.
@@ -125,6 +134,14 @@ impl Partitions {
                 self.parallel_map(self.unopened.all(), |id| self.open_log_now(id))
             });
         }
+    }
+
+    /// The partitions that have their log or a future replica in one directory. It opens the logs there, and no others.
+    pub(crate) fn hosted_in(&self, dir: usize) -> Vec<(TopicIdPartition, Arc<Hosted>)> {
+        if self.unopened.has_any() {
+            self.parallel_map_in_dir(self.unopened.in_dir(dir), |id| self.open_log_now(id));
+        }
+        self.open_partitions_where(|hosted| hosted.is_in_dir(dir))
     }
 
     fn open_unopened_log(&self, id: TopicIdPartition, unopened: &UnopenedLog) -> Option<Hosted> {

@@ -27,6 +27,24 @@ impl Partitions {
         items: Vec<T>,
         work: impl Fn(T) -> R + Sync,
     ) -> Vec<R> {
+        self.map_on_workers(self.dirs.all().len(), items, work)
+    }
+
+    /// Like [`Partitions::parallel_map`], for items in one directory.
+    pub(crate) fn parallel_map_in_dir<T: Send, R: Send>(
+        &self,
+        items: Vec<T>,
+        work: impl Fn(T) -> R + Sync,
+    ) -> Vec<R> {
+        self.map_on_workers(1, items, work)
+    }
+
+    fn map_on_workers<T: Send, R: Send>(
+        &self,
+        dirs: usize,
+        items: Vec<T>,
+        work: impl Fn(T) -> R + Sync,
+    ) -> Vec<R> {
         let Some(workers) = self.workers.get() else {
             return items.into_iter().map(work).collect();
         };
@@ -36,7 +54,7 @@ impl Partitions {
             .current()
             .get(keys::NUM_RECOVERY_THREADS_PER_DATA_DIR)
             .max(1) as usize;
-        let parallelism = per_dir * self.dirs.all().len();
+        let parallelism = per_dir * dirs;
         workers.run(parallelism, slots.len(), &|index| {
             slots[index].process(&work)
         });

@@ -20,6 +20,7 @@ use crate::events::controller_call::ControllerCallback;
 use crate::events::mailbox::Mailbox;
 use crate::events::replication::InSyncEvent;
 use crate::events::reply::Outbox;
+use crate::monitoring::counters::activity::DiskUse;
 use crate::partitions::hosted::Hosted;
 use crate::view::View;
 
@@ -122,6 +123,12 @@ impl InSync {
                     .waiting
                     .wake_follower(BrokerId(*replica), now, out);
             }
+        }
+    }
+
+    fn wake_all_followers(&self, now: Now, out: &mut Outbox) {
+        for id in self.broker.view.image().cluster.brokers.keys() {
+            self.broker.waiting.wake_follower(BrokerId(*id), now, out);
         }
     }
 
@@ -309,6 +316,7 @@ impl Mailbox for InSync {
     fn step(&mut self, event: InSyncEvent, now: Now, out: &mut Outbox) {
         match event {
             InSyncEvent::CheckIsr(id) => self.check_isr(id, now, out),
+            InSyncEvent::DirectoryResponsive => self.wake_all_followers(now, out),
             // A late response to an earlier request would end a proposal that the controller can still commit.
             InSyncEvent::Response(number, _) if number != self.request_number => {}
             InSyncEvent::Response(_, response) => self.on_response(&response, now, out),
@@ -343,6 +351,10 @@ impl Mailbox for InSync {
             .first()
             .map_or(Instant::NEVER, |(until, _)| *until);
         due.min(follower_waits).min(self.next_full_check_at)
+    }
+
+    fn disk_use(&self) -> DiskUse {
+        DiskUse::None
     }
 
     fn is_finished(&self) -> bool {

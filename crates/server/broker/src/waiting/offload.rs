@@ -19,10 +19,25 @@ const INLINE_TOPICS_MAX: usize = 100;
 pub enum OffloadQueue {
     /// The queue of a log directory, by its index in `log.dirs`.
     Directory(usize),
-    /// The queue of requests whose responses grow with the cluster.
-    Large,
+    /// The queue of one API's requests whose responses grow with the cluster.
+    Large(ApiKey),
     /// The queue of Kerberos logins, whose library reads files.
     Logins,
+}
+
+impl OffloadQueue {
+    /// Whether its thread yields to all others. On a busy machine such a thread hardly runs, so this excludes the
+    /// requests that producers, consumers and followers wait for.
+    pub fn has_low_priority(self) -> bool {
+        use ApiKey::{ListOffsets, Metadata, OffsetFetch, OffsetForLeaderEpoch};
+        match self {
+            OffloadQueue::Large(api) => !matches!(
+                api,
+                Metadata | ListOffsets | OffsetFetch | OffsetForLeaderEpoch
+            ),
+            OffloadQueue::Directory(_) | OffloadQueue::Logins => false,
+        }
+    }
 }
 
 impl Waiting {
@@ -45,7 +60,7 @@ impl Waiting {
             ApiKey::Produce => None,
             api => self
                 .has_large_response(api, incoming)
-                .then_some(OffloadQueue::Large),
+                .then_some(OffloadQueue::Large(api)),
         }
     }
 

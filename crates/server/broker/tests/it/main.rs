@@ -1,6 +1,7 @@
 mod acls;
 mod addresses;
 mod authorization;
+mod bounded_steps;
 mod catch_up;
 mod disks;
 mod full_disk;

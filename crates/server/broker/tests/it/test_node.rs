@@ -41,6 +41,9 @@ pub struct TestNode {
     is_serving: bool,
     /// The claimed syncs, if the test runs them itself. With `None`, they run immediately.
     pub held_syncs: Option<VecDeque<LogSync>>,
+    /// Selects the actions that wait in `held` until the test runs them with [`TestNode::run_held`].
+    pub holds: fn(&Action) -> bool,
+    pub held: VecDeque<Action>,
     /// The requests sent to other nodes, with their times.
     pub peer_calls: Vec<(Now, PeerCall)>,
     /// Produces the responses of other nodes. By default, they are unreachable.
@@ -104,6 +107,8 @@ impl TestNode {
             last_sequence: 0,
             is_serving: false,
             held_syncs: None,
+            holds: |_| false,
+            held: VecDeque::new(),
             peer_calls: Vec::new(),
             peer_responder: |_| Err(CallError::Unknown),
             listener: 0,
@@ -124,11 +129,26 @@ impl TestNode {
             let Some(action) = self.actions.pop_front() else {
                 return;
             };
+            if (self.holds)(&action) {
+                self.held.push_back(action);
+                continue;
+            }
             let mut out = Outbox::default();
             self.step(action, &mut out);
             self.collect_outbox(out);
         }
         panic!("one thing leads to another without end");
+    }
+
+    /// Runs the first held action. Returns false if there is none.
+    pub fn run_held(&mut self) -> bool {
+        let Some(action) = self.held.pop_front() else {
+            return false;
+        };
+        let mut out = Outbox::default();
+        self.step(action, &mut out);
+        self.run_outbox(out);
+        true
     }
 
     fn collect_outbox(&mut self, out: Outbox) {

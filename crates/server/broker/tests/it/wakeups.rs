@@ -206,3 +206,23 @@ fn the_backlog_of_an_in_sync_follower_is_not_assumed_to_be_in_the_page_cache() {
     request.topics[0].partitions[0].partition_max_bytes = 1;
     assert!(!is_just_written(&mut node, &follower, &request));
 }
+
+#[test]
+fn a_follower_is_woken_when_a_slow_directory_responds_again() {
+    let mut node = start();
+    let partitions = node.parts.broker.partitions.clone();
+    let mut watchdog = milena_broker::storage::IoWatchdog::new(partitions.clone());
+    let mut check = |node: &mut TestNode| {
+        let mut out = Default::default();
+        node.advance_ms(20);
+        watchdog.check(node.now, &mut out);
+        node.run_outbox(out);
+    };
+    let io_guard = partitions.dirs.get(0).health.begin_io();
+    (0..3).for_each(|_| check(&mut node));
+    produce(&mut node);
+    let follower = Fetcher::park(&mut node, OTHER_BROKER, false);
+    drop(io_guard);
+    check(&mut node);
+    assert_eq!(follower.response(&mut node), Some((WRITTEN, 0)));
+}

@@ -424,6 +424,7 @@ impl ConnectionTask {
         let now = self.node.clock.now();
         self.peer.traffic.last_request.set(now.mono);
         self.peer.traffic.requests.add(1);
+        network_threads::set_current_api(incoming.api);
         let (counts, id) = (&self.node.broker.view.counts, self.peer.client.connection.0);
         let is_timed =
             self.request_times

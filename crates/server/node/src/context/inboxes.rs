@@ -5,11 +5,12 @@ use std::sync::mpsc::Sender;
 use milena_broker::mailbox::{Action, HasShards, Mailbox, Outbox, Router};
 use tokio::sync::mpsc::UnboundedSender;
 
+use crate::context::mailbox_monitor::{MailboxMonitor, Queued};
 use crate::context::shared_mailbox::SharedMailbox;
-use crate::os::clock::Clock;
 use crate::peers::CallSender;
 
-pub type Dedicated<M> = Sender<<M as Mailbox>::Event>;
+/// `None` if the mailbox's feature is disabled.
+pub type Dedicated<M> = Option<EventSender<<M as Mailbox>::Event>>;
 pub type Last<M> = Dedicated<M>;
 pub type Shared<M> = SharedMailbox<M>;
 pub type BackgroundFetcher<M> = Fetcher<M>;
@@ -33,8 +34,14 @@ impl<M: Mailbox> Shards<M, Fetcher<M>> {
     }
 }
 
+pub struct EventSender<E> {
+    pub events: Sender<Queued<E>>,
+    pub monitor: MailboxMonitor,
+}
+
 pub struct Fetcher<M: Mailbox> {
-    pub events: UnboundedSender<M::Event>,
+    pub events: UnboundedSender<Queued<M::Event>>,
+    pub monitor: MailboxMonitor,
     /// The calls of its lane, whose connections are on the mailbox's thread.
     pub calls: CallSender,
 }
@@ -44,20 +51,22 @@ trait Inbox<E> {
     fn put(&self, event: E);
 
     /// Like `put`, but a shared mailbox may be stepped on this thread.
-    fn step_or_put(&self, event: E, _: &Clock, _: &mut Outbox, _: impl FnMut(&mut Outbox)) {
+    fn step_or_put(&self, event: E, _: &mut Outbox, _: impl FnMut(&mut Outbox)) {
         self.put(event);
     }
 }
 
-impl<E> Inbox<E> for Sender<E> {
+impl<E> Inbox<E> for Option<EventSender<E>> {
     fn put(&self, event: E) {
-        let _ = self.send(event);
+        if let Some(EventSender { events, monitor }) = self {
+            let _ = events.send(monitor.enqueue(event));
+        }
     }
 }
 
 impl<M: Mailbox> Inbox<M::Event> for Fetcher<M> {
     fn put(&self, event: M::Event) {
-        let _ = self.events.send(event);
+        let _ = self.events.send(self.monitor.enqueue(event));
     }
 }
 
@@ -66,14 +75,8 @@ impl<M: Mailbox> Inbox<M::Event> for SharedMailbox<M> {
         self.send(event);
     }
 
-    fn step_or_put(
-        &self,
-        event: M::Event,
-        clock: &Clock,
-        out: &mut Outbox,
-        respond: impl FnMut(&mut Outbox),
-    ) {
-        self.step_or_send(event, clock, out, respond);
+    fn step_or_put(&self, event: M::Event, out: &mut Outbox, respond: impl FnMut(&mut Outbox)) {
+        self.step_or_send(event, out, respond);
     }
 }
 
@@ -83,15 +86,9 @@ impl<M: Mailbox, I: Inbox<M::Event>> Inbox<M::Event> for Shards<M, I> {
         self.router.route(event, put);
     }
 
-    fn step_or_put(
-        &self,
-        event: M::Event,
-        clock: &Clock,
-        out: &mut Outbox,
-        mut respond: impl FnMut(&mut Outbox),
-    ) {
+    fn step_or_put(&self, event: M::Event, out: &mut Outbox, mut respond: impl FnMut(&mut Outbox)) {
         self.router.route(event, |shard, event| {
-            self.inboxes[shard].step_or_put(event, clock, out, &mut respond);
+            self.inboxes[shard].step_or_put(event, out, &mut respond);
         });
     }
 }
@@ -114,9 +111,9 @@ macro_rules! inboxes {
             }
 
             /// Like `send`, but see [`SharedMailbox::step_or_send`].
-            pub fn step_or_send(&self, action: Action, clock: &Clock, out: &mut Outbox, respond: impl FnMut(&mut Outbox)) {
+            pub fn step_or_send(&self, action: Action, out: &mut Outbox, respond: impl FnMut(&mut Outbox)) {
                 match action {
-                    $(Action::$action(event) => self.$field.step_or_put(event, clock, out, respond),)*
+                    $(Action::$action(event) => self.$field.step_or_put(event, out, respond),)*
                     _ => unreachable!("the post is not for a mailbox"),
                 }
             }

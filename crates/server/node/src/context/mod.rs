@@ -2,21 +2,24 @@
 //! mailboxes.
 
 pub mod app_metrics;
+mod guards;
 pub mod inboxes;
 pub mod last_minute;
+pub mod mailbox_monitor;
 pub mod offload;
 pub mod shared_mailbox;
 mod sync_threads;
 
 use std::net::IpAddr;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::Sender;
 use std::sync::{Arc, Weak};
 
 use milena_base::{LogLimit, TopicIdPartition, WhenFull};
 use milena_broker::Broker;
 use milena_broker::mailbox::{Action, Outbox, QuorumEvent};
-use milena_broker::monitoring::RequestKind;
+use milena_broker::monitoring::{DiskUse, RequestKind};
 use milena_broker::peers::{PeerAddress, PeerChannel, PeerResponse};
 use milena_broker::requests::{
     Caller, ClientConnection, ConnectionId, OffloadQueue, Reply, ReplyTo,
@@ -121,6 +124,7 @@ pub struct NodeContext {
     pub app_metrics: app_metrics::AppMetrics,
     /// Whether the controller has ever unfenced this broker.
     unfenced: watch::Sender<bool>,
+    has_halted: AtomicBool,
 }
 
 impl NodeContext {
@@ -154,6 +158,7 @@ impl NodeContext {
             connections: Connections::default(),
             usage_samples: LastMinuteSamples::default(),
             unfenced: watch::Sender::new(false),
+            has_halted: AtomicBool::new(false),
         })
     }
 
@@ -247,10 +252,10 @@ impl NodeContext {
                             && !self.broker.partitions.would_block(&*work) =>
                     {
                         appends += 1;
-                        work.execute(self.clock.now(), out);
+                        self.guard("network", || work.execute(self.clock.now(), out));
                     }
                     action @ milena_broker::each_mailbox!(any_mailbox) => {
-                        mailboxes.step_or_send(action, &self.clock, out, &mut respond);
+                        mailboxes.step_or_send(action, out, &mut respond);
                     }
                     Action::Sync(partition) => requested_syncs.push(partition),
                     action => self.dispatch_action(action),
@@ -326,7 +331,8 @@ impl NodeContext {
             }
             Action::Sync(partition) => self.start_sync(partition),
             Action::OffloadedReply(response) => {
-                self.offload(OffloadQueue::Large, OffloadedWork::OffloadedReply(response))
+                let queue_id = OffloadQueue::Large(response.to.api);
+                self.offload(queue_id, OffloadedWork::OffloadedReply(response))
             }
             Action::Call(call) => {
                 ignore_send_error(senders.call_sender_for(call.channel).send(Some(*call)))
@@ -344,6 +350,7 @@ impl NodeContext {
                 ignore_send_error(senders.node_events.send(NodeEvent::ShutdownApproved))
             }
             Action::Halt(reason) => {
+                self.has_halted.store(true, Ordering::Release);
                 tracing::error!("the node stops: {reason}");
                 ignore_send_error(senders.node_events.send(NodeEvent::Halt));
             }
@@ -357,13 +364,18 @@ impl NodeContext {
         let Some(storage) = &self.broker.remote.storage else {
             return; // without remote storage, the broker creates no tasks
         };
+        let Some(owner) = self.to_arc() else {
+            return; // the node is stopping
+        };
         let node = self.weak_self.clone();
-        storage.runtime().spawn(Box::pin(async move {
-            let action = task.await;
-            if let Some(node) = node.upgrade() {
-                node.dispatch_action(action);
-            }
-        }));
+        storage
+            .runtime()
+            .spawn(Box::pin(owner.guarded("remote", async move {
+                let action = task.await;
+                if let Some(node) = node.upgrade() {
+                    node.dispatch_action(action);
+                }
+            })));
     }
 
     /// Queues work on the given thread, starting it if necessary.
@@ -383,7 +395,7 @@ impl NodeContext {
         for (queue_id, queue) in self.offload.queues().iter_mut() {
             let is_offline = match queue_id {
                 OffloadQueue::Directory(dir) => self.broker.partitions.dirs.get(*dir).is_offline(),
-                OffloadQueue::Large | OffloadQueue::Logins => false,
+                OffloadQueue::Large(_) | OffloadQueue::Logins => false,
             };
             if !queue.work.is_empty() && (is_offline || !queue.has_thread) {
                 queue.has_thread |= self.start_offload_thread(*queue_id);
@@ -395,16 +407,22 @@ impl NodeContext {
         let Some(node) = self.to_arc() else {
             return false; // the node is stopping
         };
-        let work = move || {
-            if queue_id == OffloadQueue::Large {
-                thread::lower_priority();
-            }
-            let mut out = Outbox::default();
-            while let Some(work) = node.offload.next_work(queue_id) {
-                node.run_offloaded(work, &mut out);
-            }
-        };
+        let work = move || node.guard("aside", || node.run_offload_thread(queue_id));
         thread::try_spawn("aside", work).is_ok()
+    }
+
+    fn run_offload_thread(&self, queue_id: OffloadQueue) {
+        if queue_id.has_low_priority() {
+            thread::lower_priority();
+        }
+        let activities = &self.broker.view.counts.activities;
+        let activity = activities.register_temporary(&format!("aside {queue_id:?}"), DiskUse::Any);
+        let mut out = Outbox::default();
+        while let Some(work) = self.offload.next_work(queue_id) {
+            activity.begin_step(work.label(), self.clock.mono());
+            self.run_offloaded(work, &mut out);
+            activity.end_step(self.clock.mono());
+        }
     }
 
     fn run_offloaded(&self, work: OffloadedWork, out: &mut Outbox) {
@@ -419,7 +437,12 @@ impl NodeContext {
                 }
             }
             OffloadedWork::Deferred(work) => work.execute(self.clock.now(), out),
-            OffloadedWork::OffloadedReply(response) => response.send(out),
+            OffloadedWork::OffloadedReply(response) => {
+                let to = response.to;
+                if catch_unwind(AssertUnwindSafe(|| response.send(out))).is_err() {
+                    self.send_reply(to, Reply::Close(format!("{:?} broke an invariant", to.api)));
+                }
+            }
         }
         self.deliver_outbox(out);
     }
@@ -454,6 +477,10 @@ impl PeerContext for NodeContext {
 
     fn clock(&self) -> Clock {
         self.clock
+    }
+
+    fn on_panic(&self) {
+        self.halt_after_panic(std::thread::current().name().unwrap_or("peers"));
     }
 
     fn record_link_event(&self, channel: PeerChannel, event: LinkEvent) {

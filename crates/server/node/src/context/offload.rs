@@ -1,10 +1,11 @@
-//! Threads for slow requests, which must not block network threads: one per unresponsive log directory, one for
+//! Threads for slow requests, which must not block network threads: one per log directory, one per API with
 //! cluster-sized responses, and one for Kerberos logins. Each starts on its first request and exits when idle.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Condvar, Mutex, MutexGuard};
 use std::time::Duration;
 
+use milena_broker::monitoring::WorkLabel;
 use milena_broker::requests::{Caller, Deferred, OffloadQueue, OffloadedReply};
 use milena_connection::IncomingRequest;
 
@@ -15,6 +16,16 @@ pub enum OffloadedWork {
     Request(Box<(Caller, IncomingRequest)>),
     Deferred(Box<dyn Deferred>),
     OffloadedReply(Box<OffloadedReply>),
+}
+
+impl OffloadedWork {
+    pub(super) fn label(&self) -> WorkLabel {
+        match self {
+            OffloadedWork::Request(request) => WorkLabel::of(&request.1.api),
+            OffloadedWork::Deferred(_) => WorkLabel::of(&format_args!("CoordinatorIo")),
+            OffloadedWork::OffloadedReply(response) => WorkLabel::of(&response.to.api),
+        }
+    }
 }
 
 #[derive(Default)]

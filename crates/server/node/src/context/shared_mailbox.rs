@@ -8,9 +8,9 @@ use std::sync::mpsc::Sender;
 use std::sync::{Mutex, MutexGuard};
 
 use milena_base::Instant;
-use milena_broker::mailbox::{Mailbox, Outbox};
+use milena_broker::mailbox::{Mailbox, Outbox, TickOrder};
 
-use crate::os::clock::Clock;
+use crate::context::mailbox_monitor::{MailboxMonitor, Queued};
 
 /// A network thread steps at most this many events and leaves the rest to the dedicated thread.
 const INLINE_STEPS_MAX: usize = 100;
@@ -20,33 +20,38 @@ const INLINE_STEPS_MAX: usize = 100;
 pub struct SharedMailbox<M: Mailbox> {
     locked: Mutex<LockedMailbox<M>>,
     /// Events in arrival order. A transaction's marker must not overtake the offsets committed in it.
-    events: Mutex<VecDeque<M::Event>>,
+    events: Mutex<VecDeque<Queued<M::Event>>>,
     /// Wakes the dedicated thread, which then checks the queue and the deadline.
     thread_waker: Sender<()>,
+    monitor: MailboxMonitor,
 }
 
 struct LockedMailbox<M> {
     mailbox: M,
     /// The latest time at which the dedicated thread wakes.
     sleeps_until: Instant,
+    tick_order: TickOrder,
 }
 
 impl<M: Mailbox> SharedMailbox<M> {
-    pub fn new(mailbox: M, thread_waker: Sender<()>) -> SharedMailbox<M> {
+    pub fn new(mailbox: M, thread_waker: Sender<()>, monitor: MailboxMonitor) -> SharedMailbox<M> {
         let locked = LockedMailbox {
             mailbox,
             sleeps_until: Instant::NEVER,
+            tick_order: TickOrder::default(),
         };
         SharedMailbox {
             locked: Mutex::new(locked),
             events: Mutex::default(),
             thread_waker,
+            monitor,
         }
     }
 
     /// Queues an event for the dedicated thread.
     pub fn send(&self, event: M::Event) {
-        self.events().push_back(event);
+        let queued = self.monitor.enqueue(event);
+        self.events().push_back(queued);
         self.wake_thread();
     }
 
@@ -55,19 +60,19 @@ impl<M: Mailbox> SharedMailbox<M> {
     pub fn step_or_send(
         &self,
         event: M::Event,
-        clock: &Clock,
         out: &mut Outbox,
         mut respond: impl FnMut(&mut Outbox),
     ) {
-        self.events().push_back(event);
+        let queued = self.monitor.enqueue(event);
+        self.events().push_back(queued);
         for _ in 0..INLINE_STEPS_MAX {
             let Ok(mut locked) = self.locked.try_lock() else {
                 return;
             };
-            let Some(event) = self.events().pop_front_if(|event| M::is_quick(event)) else {
+            let Some(event) = self.events().pop_front_if(|it| M::is_quick(&it.event)) else {
                 break;
             };
-            self.step_inline(&mut locked, event, clock, out);
+            self.step_inline(&mut locked, event, out);
             drop(locked);
             respond(out);
             if self.is_idle() {
@@ -82,20 +87,18 @@ impl<M: Mailbox> SharedMailbox<M> {
     fn step_inline(
         &self,
         locked: &mut LockedMailbox<M>,
-        event: M::Event,
-        clock: &Clock,
+        event: Queued<M::Event>,
         out: &mut Outbox,
     ) {
         if locked.mailbox.is_finished() {
             return;
         }
-        let step = AssertUnwindSafe(|| locked.mailbox.step(event, clock.now(), out));
-        if let Err(panic) = catch_unwind(step) {
+        let step = AssertUnwindSafe(|| self.monitor.step(&mut locked.mailbox, Some(event), out));
+        let deadline = catch_unwind(step).unwrap_or_else(|panic| {
             // The dedicated thread will find the lock poisoned and halt the node.
             self.wake_thread();
-            resume_unwind(panic);
-        }
-        let deadline = locked.mailbox.deadline();
+            resume_unwind(panic)
+        });
         if deadline < locked.sleeps_until {
             locked.sleeps_until = deadline;
             self.wake_thread();
@@ -119,14 +122,16 @@ impl<M: Mailbox> SharedMailbox<M> {
         locked.sleeps_until
     }
 
-    /// Steps the next event on the dedicated thread, or ticks the mailbox if there is none. Returns true if the mailbox
-    /// is finished.
-    pub fn step(&self, clock: &Clock, out: &mut Outbox) -> bool {
+    /// Runs the due tick or the next event on the dedicated thread. Returns true if the mailbox is finished.
+    pub fn step(&self, out: &mut Outbox) -> bool {
         let mut locked = self.lock();
-        let event = self.events().pop_front();
-        match event {
-            Some(event) => locked.mailbox.step(event, clock.now(), out),
-            None => locked.mailbox.tick(clock.now(), out),
+        let is_due = locked.mailbox.deadline() <= self.monitor.clock.mono();
+        let mut events = self.events();
+        let is_tick = locked.tick_order.is_tick_next(is_due, events.len());
+        let event = events.pop_front_if(|_| !is_tick);
+        drop(events);
+        if is_tick || event.is_some() {
+            self.monitor.step(&mut locked.mailbox, event, out);
         }
         locked.mailbox.is_finished()
     }
@@ -135,7 +140,7 @@ impl<M: Mailbox> SharedMailbox<M> {
         self.locked.lock().expect("a step broke an invariant")
     }
 
-    fn events(&self) -> MutexGuard<'_, VecDeque<M::Event>> {
+    fn events(&self) -> MutexGuard<'_, VecDeque<Queued<M::Event>>> {
         self.events.lock().expect("no panic while held")
     }
 }
@@ -145,10 +150,13 @@ mod tests {
     use std::sync::mpsc::{Receiver, channel};
 
     use milena_base::Now;
+    use milena_broker::monitoring::{Counts, DiskUse};
 
     use super::*;
+    use crate::os::clock::Clock;
 
-    /// Records its events. Odd numbers are quick, and each number becomes the deadline.
+    /// Records its events. Odd numbers are quick, and each number becomes the deadline, in hours. A
+    /// tick is recorded as 1.
     #[derive(Default)]
     struct Recorder(Vec<u64>);
 
@@ -160,12 +168,14 @@ mod tests {
             self.0.push(event);
         }
 
-        fn tick(&mut self, _now: Now, _out: &mut Outbox) {}
+        fn tick(&mut self, _now: Now, _out: &mut Outbox) {
+            self.0.push(1);
+        }
 
         fn deadline(&self) -> Instant {
             self.0
                 .last()
-                .map_or(Instant::NEVER, |&at| Instant::from_millis(at))
+                .map_or(Instant::NEVER, |&at| Instant::from_millis(at * 3_600_000))
         }
 
         fn is_quick(event: &u64) -> bool {
@@ -173,36 +183,51 @@ mod tests {
         }
     }
 
-    fn new_fixture() -> (SharedMailbox<Recorder>, Receiver<()>, Clock, Outbox) {
+    fn new_fixture() -> (SharedMailbox<Recorder>, Receiver<()>, Outbox) {
         let (thread, wakeups) = channel();
-        let shared = SharedMailbox::new(Recorder::default(), thread);
-        (shared, wakeups, Clock::start(), Outbox::default())
+        let monitor = MailboxMonitor {
+            activity: Counts::default().activities.register("test", DiskUse::None),
+            clock: Clock::start(),
+        };
+        let shared = SharedMailbox::new(Recorder::default(), thread, monitor);
+        (shared, wakeups, Outbox::default())
     }
 
     #[test]
     fn a_quick_event_does_not_overtake_a_slow_one() {
-        let (shared, wakeups, clock, mut out) = new_fixture();
-        shared.step_or_send(7, &clock, &mut out, |_| ());
+        let (shared, wakeups, mut out) = new_fixture();
+        shared.step_or_send(7, &mut out, |_| ());
         assert_eq!(shared.lock().mailbox.0, [7]);
         assert_eq!(wakeups.try_recv(), Ok(()), "the deadline is nearer now");
-        shared.step_or_send(8, &clock, &mut out, |_| ());
-        shared.step_or_send(9, &clock, &mut out, |_| ());
+        shared.step_or_send(8, &mut out, |_| ());
+        shared.step_or_send(9, &mut out, |_| ());
         assert_eq!(shared.lock().mailbox.0, [7]);
         assert_eq!(wakeups.try_recv(), Ok(()));
-        shared.step(&clock, &mut out);
-        shared.step_or_send(11, &clock, &mut out, |_| ());
+        shared.step(&mut out);
+        shared.step_or_send(11, &mut out, |_| ());
         assert_eq!(shared.lock().mailbox.0, [7, 8, 9, 11]);
         assert!(shared.is_idle());
     }
 
     #[test]
+    fn a_tick_runs_although_the_queue_is_never_empty() {
+        let (shared, _wakeups, mut out) = new_fixture();
+        shared.send(0);
+        for _ in 0..5 {
+            shared.send(0);
+            shared.step(&mut out);
+        }
+        assert_eq!(shared.lock().mailbox.0, [0, 0, 0, 1, 0]);
+    }
+
+    #[test]
     fn events_of_two_threads_are_each_stepped_once_and_in_order() {
         const EVENTS_PER_THREAD: u64 = 20_000;
-        let (shared, wakeups, clock, _) = new_fixture();
+        let (shared, wakeups, _) = new_fixture();
         let send_all = |first: u64| {
             let mut out = Outbox::default();
             for n in 0..EVENTS_PER_THREAD {
-                shared.step_or_send(first + 4 * n, &clock, &mut out, |_| ());
+                shared.step_or_send(first + 4 * n, &mut out, |_| ());
             }
         };
         let (send_all, shared) = (&send_all, &shared);
@@ -214,7 +239,7 @@ mod tests {
         // A thread that stopped early has woken the dedicated thread.
         assert!(shared.is_idle() || wakeups.try_recv().is_ok());
         while !shared.is_idle() {
-            shared.step(&clock, &mut Outbox::default());
+            shared.step(&mut Outbox::default());
         }
         let mut stepped = std::mem::take(&mut shared.lock().mailbox.0);
         for first in [101, 103] {
@@ -227,11 +252,11 @@ mod tests {
 
     #[test]
     fn a_panic_on_a_network_thread_reaches_the_dedicated_thread() {
-        let (shared, wakeups, clock, mut out) = new_fixture();
-        let step = AssertUnwindSafe(|| shared.step_or_send(13, &clock, &mut out, |_| ()));
+        let (shared, wakeups, mut out) = new_fixture();
+        let step = AssertUnwindSafe(|| shared.step_or_send(13, &mut out, |_| ()));
         assert!(catch_unwind(step).is_err());
         assert_eq!(wakeups.try_recv(), Ok(()));
-        let step = AssertUnwindSafe(|| shared.step(&clock, &mut out));
+        let step = AssertUnwindSafe(|| shared.step(&mut out));
         assert!(catch_unwind(step).is_err());
     }
 }

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use milena_base::TopicIdPartition;
 use milena_broker::mailbox::{Action, Outbox};
+use milena_broker::monitoring::{DiskUse, WorkLabel};
 use milena_broker::storage::LogSync;
 
 use super::NodeContext;
@@ -143,16 +144,15 @@ impl NodeContext {
         }
     }
 
-    /// Ends the threads, and waits until the logs can be closed. No further sync begins during a shutdown, and the logs
-    /// in an unresponsive directory are not closed.
-    pub fn stop_sync_threads(&self) {
-        for (dir, pool) in self.sync_threads.pools.iter().enumerate() {
-            pool.state().is_stopped = true;
-            pool.has_work.notify_all();
-            let health = &self.broker.partitions.dirs.get(dir).health;
-            while pool.running_syncs.load(Ordering::SeqCst) > 0 && !health.is_stalled() {
-                std::thread::sleep(SHUTDOWN_POLL_INTERVAL);
-            }
+    /// Ends a directory's threads, and waits until its logs can be closed. No further sync begins during a shutdown,
+    /// and the logs in an unresponsive directory are not closed.
+    pub fn stop_sync_threads(&self, dir: usize) {
+        let pool = &self.sync_threads.pools[dir];
+        pool.state().is_stopped = true;
+        pool.has_work.notify_all();
+        let health = &self.broker.partitions.dirs.get(dir).health;
+        while pool.running_syncs.load(Ordering::SeqCst) > 0 && !health.is_stalled() {
+            std::thread::sleep(SHUTDOWN_POLL_INTERVAL);
         }
     }
 
@@ -170,7 +170,10 @@ impl NodeContext {
         let pool = &self.sync_threads.pools[dir];
         while pool.reserve_thread() {
             let spawn = |node: Arc<NodeContext>| {
-                thread::try_spawn("sync", move || node.run_sync_thread(dir)).ok()
+                thread::try_spawn("sync", move || {
+                    node.guard("sync", || node.run_sync_thread(dir))
+                })
+                .ok()
             };
             if self.to_arc().and_then(spawn).is_none() {
                 return pool.cancel_thread();
@@ -183,8 +186,13 @@ impl NodeContext {
         platform::disable_wakeup_preemption();
         let pool = &self.sync_threads.pools[dir];
         let mut out = Outbox::default();
+        let activities = &self.broker.view.counts.activities;
+        let name = format!("sync Directory({dir})");
+        let activity = activities.register_temporary(&name, DiskUse::Directory(dir));
         while let Some(sync) = pool.next_sync() {
+            activity.begin_step(WorkLabel::of(&format_args!("Sync")), self.clock.mono());
             let mut next = self.execute_sync(sync, &mut out);
+            activity.end_step(self.clock.mono());
             if let Some(moved) = next.take_if(|next| next.dir() != dir) {
                 self.queue_sync(moved);
             }

@@ -114,7 +114,7 @@ impl MetricsHandler {
             return Response::text(405, "These pages are read-only.").with("allow", "GET, HEAD");
         }
         match request.path() {
-            "/live" => Response::text(200, "live"),
+            "/live" => self.liveness(),
             "/ready" => {
                 if metrics::is_ready(&self.node.broker) {
                     Response::text(200, "ready")
@@ -125,6 +125,18 @@ impl MetricsHandler {
             "/metrics" => self.render_metrics(&request).await,
             _ => Response::text(404, "The pages are /metrics, /live and /ready."),
         }
+    }
+
+    /// Names the stuck threads, but fails only if a restart would help.
+    fn liveness(&self) -> Response {
+        let liveness = metrics::liveness(&self.node.broker, self.node.clock.mono());
+        let (status, mut text) = if liveness.needs_restart {
+            (503, "not live".to_owned())
+        } else {
+            (200, "live".to_owned())
+        };
+        text.extend(liveness.stuck.iter().map(|it| format!("\nstuck: {it}")));
+        Response::text(status, text)
     }
 
     async fn render_metrics(&self, request: &Request) -> Response {

@@ -22,14 +22,18 @@ impl Clock {
             .duration_since(UNIX_EPOCH)
             .map_or(0, |since| since.as_millis() as i64);
         Now {
-            mono: Instant(self.start.elapsed().as_nanos() as u64),
+            mono: self.mono(),
             wall: Timestamp(wall),
         }
     }
 
+    pub fn mono(&self) -> Instant {
+        Instant(self.start.elapsed().as_nanos() as u64)
+    }
+
     /// How long from now until `at`; zero if it has passed.
     pub fn duration_until(&self, at: Instant) -> Duration {
-        at.since(self.now().mono)
+        at.since(self.mono())
     }
 }
 

@@ -1,7 +1,10 @@
 //! Starts threads and sets their priority.
 
 use std::cell::Cell;
-use std::future::Future;
+use std::future::{Future, poll_fn};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::pin::pin;
+use std::task::Poll;
 use std::thread::{Builder, JoinHandle};
 
 pub const STACK_BYTES: usize = 1024 * 1024;
@@ -45,6 +48,18 @@ where
         });
         runtime.shutdown_background();
     }))
+}
+
+/// Runs a task, and calls `on_panic` if it panics. The runtime would only drop it.
+pub async fn guard_task(task: impl Future<Output = ()>, on_panic: impl FnOnce()) {
+    let mut task = pin!(task);
+    let has_panicked = poll_fn(|context| {
+        let polled = catch_unwind(AssertUnwindSafe(|| task.as_mut().poll(context)));
+        polled.map_or(Poll::Ready(true), |poll| poll.map(|()| false))
+    });
+    if has_panicked.await {
+        on_panic();
+    }
 }
 
 /// Lowers this thread's priority.

@@ -29,6 +29,9 @@ pub trait PeerContext: Send + Sync + 'static {
 
     fn clock(&self) -> Clock;
 
+    /// The task of a connection has panicked, so its calls will never be completed.
+    fn on_panic(&self) {}
+
     /// Records a connection event in this lane's metrics.
     fn record_link_event(&self, _channel: PeerChannel, _event: LinkEvent) {}
 }

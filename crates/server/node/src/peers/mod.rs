@@ -58,12 +58,11 @@ fn spawn_link_task(
     let (sender, calls) = unbounded_channel();
     // This cannot fail, because the receiver moves into the task.
     sender.send(first).ok();
-    tokio::spawn(link::serve(
-        context.clone(),
-        requeued_calls.clone(),
-        target,
-        calls,
-    ));
+    let serve = link::serve(context.clone(), requeued_calls.clone(), target, calls);
+    let context = context.clone();
+    tokio::spawn(crate::os::thread::guard_task(serve, move || {
+        context.on_panic()
+    }));
     sender
 }
 

@@ -6,6 +6,7 @@ mod error;
 mod local_broker;
 mod local_view;
 mod remote_storage;
+mod shutdown;
 mod stopping;
 
 use std::sync::Arc;
@@ -207,7 +208,7 @@ impl Node {
         let (waiters, expiration_wakeups) = channel();
         let (node_events, event_receiver) = unbounded_channel();
         let (calls, call_receiver) = unbounded_channel();
-        let (broker, mailboxes, stages) = mailbox_threads::prepare(parts);
+        let (broker, mailboxes, stages) = mailbox_threads::prepare(parts, process.clock);
         let senders = Senders {
             mailboxes,
             calls,
@@ -246,10 +247,18 @@ impl Node {
             network.threads.clone(),
             network.runtime.handle().clone(),
         );
-        network.spawn(certificate_watch::poll_certificates(self.context.clone()));
-        network.spawn(otlp::export_periodically(self.context.clone()));
-        network.spawn(auth_refresh::poll_refreshers(self.context.clone()));
-        network.spawn(excess::close_excess_connections(self.context.clone()));
+        let node = &self.context;
+        threads::dump::register(node, &network.threads);
+        network.spawn(node.guarded(
+            NETWORK_THREADS,
+            certificate_watch::poll_certificates(node.clone()),
+        ));
+        network.spawn(node.guarded(NETWORK_THREADS, otlp::export_periodically(node.clone())));
+        network.spawn(node.guarded(NETWORK_THREADS, auth_refresh::poll_refreshers(node.clone())));
+        network.spawn(node.guarded(
+            NETWORK_THREADS,
+            excess::close_excess_connections(node.clone()),
+        ));
         let peers = self.start_listeners_and_peers(&network, listeners)?;
         let halted = network
             .runtime
@@ -263,8 +272,7 @@ impl Node {
             // In-memory state may be corrupt, so nothing more is written to disk.
             return Err(ServerError::Halted);
         }
-        self.close(peers, &stopping);
-        Ok(())
+        self.close(&peers, &stopping)
     }
 
     /// Starts the listeners and the requests to other nodes. As in Kafka, clients wait in the listen backlog until this
@@ -278,12 +286,15 @@ impl Node {
         for (index, listener) in listeners.into_iter().enumerate() {
             let accept = listener::accept(listener, index, self.context.clone());
             match self.context.broker.view.listener_kind(index) {
-                ListenerKind::Broker => network.spawn(accept),
-                ListenerKind::Controller => controllers.push(accept),
+                ListenerKind::Broker => {
+                    network.spawn(self.context.guarded(NETWORK_THREADS, accept))
+                }
+                ListenerKind::Controller => controllers.push(self.context.guarded("peers", accept)),
             }
         }
         let calls = self.calls.take().expect("a node serves once");
         let dispatch = peers::dispatch(self.context.clone(), calls, self.requeued_calls.clone());
+        let dispatch = self.context.guarded("peers", dispatch);
         thread::spawn_runtime("peers", controllers, dispatch).map_err(ServerError::Threads)
     }
 
@@ -369,20 +380,20 @@ impl Node {
     }
 
     /// Stops the mailboxes in order and writes the clean shutdown markers.
-    fn close(self, peers: JoinHandle<()>, stopping: &ShutdownProgress) {
+    fn close(self, peers: &JoinHandle<()>, stopping: &ShutdownProgress) -> Result<(), ServerError> {
+        let node = &self.context;
         stopping.set_stage("requests and replication in progress to finish");
-        self.mailboxes.stop(&self.context);
+        let blocked_dirs = shutdown::stop_mailboxes(node, self.mailboxes)?;
         stopping.set_stage("all logs to be flushed to disk");
-        self.context.stop_sync_threads();
-        let partitions = &self.context.broker.partitions;
-        partitions.close(self.context.clock.now());
+        shutdown::close_dirs(node, &blocked_dirs)?;
         stopping.set_stage("another controller to take over the quorum");
-        self.last_mailboxes.stop(&self.context);
-        self.context.stop_peer_connections();
-        drop(peers.join());
-        self.context.stop_expiration_thread();
-        drop(self.expiration_thread.join());
+        shutdown::stop_mailboxes(node, self.last_mailboxes)?;
+        node.stop_peer_connections();
+        shutdown::wait_for_exit(node, peers)?;
+        node.stop_expiration_thread();
+        shutdown::wait_for_exit(node, &self.expiration_thread)?;
         info!("stopped");
+        Ok(())
     }
 }
 

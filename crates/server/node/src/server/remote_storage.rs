@@ -50,12 +50,10 @@ pub fn start_background_tasks(remote: &Opened, node: &Arc<NodeContext>) {
     start_backups(&node.broker, move |action| {
         backup_node.dispatch_action(action)
     });
-    runtime.spawn(Box::pin(run_maintenance(storage.clone(), node.clone())));
-    runtime.spawn(Box::pin(probe_periodically(
-        storage.clone(),
-        node.clone(),
-        location,
-    )));
+    let maintenance = run_maintenance(storage.clone(), node.clone());
+    runtime.spawn(Box::pin(node.guarded("remote", maintenance)));
+    let probes = probe_periodically(storage.clone(), node.clone(), location);
+    runtime.spawn(Box::pin(node.guarded("remote", probes)));
 }
 
 async fn run_maintenance(storage: Arc<RemoteStorage>, node: Arc<NodeContext>) {

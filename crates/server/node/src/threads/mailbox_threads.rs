@@ -2,46 +2,83 @@
 
 use std::io;
 use std::sync::Arc;
-use std::sync::mpsc::{Sender, channel};
+use std::sync::mpsc::channel;
 use std::thread::JoinHandle;
 
-use milena_broker::Broker;
 use milena_broker::mailbox::{Action, Mailbox, Sharded};
+use milena_broker::monitoring::Activity;
 use milena_broker::start::Parts;
+use milena_broker::{Broker, View};
 use tokio::sync::mpsc::unbounded_channel;
 
-use crate::context::inboxes::{Fetcher, Inboxes, Shards};
+use crate::context::inboxes::{Dedicated, EventSender, Fetcher, Inboxes, Shards};
+use crate::context::mailbox_monitor::MailboxMonitor;
 use crate::context::shared_mailbox::SharedMailbox;
 use crate::context::{NodeContext, Senders};
+use crate::os::clock::Clock;
 use crate::os::thread;
 use crate::peers;
-use crate::threads;
+use crate::threads::{OwnedMailbox, run_shared_mailbox};
 
 type ThreadStarter = Box<dyn FnOnce(Arc<NodeContext>) -> io::Result<JoinHandle<()>>>;
 
 /// Threads that are not started yet.
-#[derive(Default)]
 pub struct MailboxThreads {
-    starters: Vec<ThreadStarter>,
+    view: Arc<View>,
+    clock: Clock,
+    starters: Vec<(ThreadStarter, Arc<Activity>)>,
     /// The posts that finish the mailboxes.
     stops: Vec<Action>,
 }
 
 impl MailboxThreads {
+    fn new(view: Arc<View>, clock: Clock) -> MailboxThreads {
+        MailboxThreads {
+            view,
+            clock,
+            starters: Vec::new(),
+            stops: Vec::new(),
+        }
+    }
+
+    fn monitor(&self, name: &str, mailbox: &impl Mailbox) -> MailboxMonitor {
+        MailboxMonitor {
+            activity: self
+                .view
+                .counts
+                .activities
+                .register(name, mailbox.disk_use()),
+            clock: self.clock,
+        }
+    }
+
+    fn add_thread(
+        &mut self,
+        name: &str,
+        monitor: &MailboxMonitor,
+        body: impl FnOnce(&NodeContext) + Send + 'static,
+    ) {
+        let name = name.to_owned();
+        let start = move |node: Arc<NodeContext>| {
+            thread::try_spawn(&name.clone(), move || node.guard(&name, || body(&node)))
+        };
+        self.starters
+            .push((Box::new(start), monitor.activity.clone()));
+    }
+
     /// Adds a mailbox that only its own thread steps.
-    fn mailbox<M>(&mut self, name: &str, mailbox: M) -> Sender<M::Event>
+    fn mailbox<M>(&mut self, name: &str, mailbox: M) -> Dedicated<M>
     where
         M: Mailbox + Send + 'static,
         M::Event: Send,
     {
-        let (sender, events) = channel();
         if mailbox.is_finished() {
-            return sender; // its feature is disabled
+            return None; // its feature is disabled
         }
-        let name = name.to_owned();
-        let start = move |node| Ok(threads::spawn_mailbox_thread(name, node, events, mailbox));
-        self.starters.push(Box::new(start));
-        sender
+        let ((events, receiver), monitor) = (channel(), self.monitor(name, &mailbox));
+        let owned = OwnedMailbox::new(name, mailbox, monitor.clone());
+        self.add_thread(name, &monitor, move |node| owned.run(node, &receiver));
+        Some(EventSender { events, monitor })
     }
 
     /// Adds a mailbox that network threads may also step.
@@ -55,18 +92,11 @@ impl MailboxThreads {
         M: Mailbox + Send + 'static,
         M::Event: Send,
     {
-        let (thread, wakeups) = channel();
-        let name = name.to_owned();
-        let start = move |node| {
-            Ok(threads::spawn_shared_mailbox_thread(
-                name,
-                node,
-                wakeups,
-                find_mailbox,
-            ))
-        };
-        self.starters.push(Box::new(start));
-        SharedMailbox::new(mailbox, thread)
+        let ((thread, wakeups), monitor) = (channel(), self.monitor(name, &mailbox));
+        self.add_thread(name, &monitor, move |node| {
+            run_shared_mailbox(node, &wakeups, find_mailbox(&node.senders));
+        });
+        SharedMailbox::new(mailbox, thread, monitor)
     }
 
     /// Adds a replication mailbox, which shares a thread with the connections of its lane.
@@ -75,29 +105,35 @@ impl MailboxThreads {
         M: Mailbox + Send + 'static,
         M::Event: Send,
     {
-        let (sender, events) = unbounded_channel();
+        let ((sender, events), monitor) = (unbounded_channel(), self.monitor(name, &mailbox));
+        let owned = OwnedMailbox::new(name, mailbox, monitor.clone());
         let (calls, call_receiver) = unbounded_channel();
         let (requeued_calls, name) = (calls.clone(), name.to_owned());
-        self.starters.push(Box::new(move |node| {
+        let start = move |node: Arc<NodeContext>| {
             let dispatch = peers::dispatch(node.clone(), call_receiver, requeued_calls);
-            let task = threads::run_mailbox_task(name.clone(), node, events, mailbox);
+            let task = node.guarded(&name, owned.run_as_task(node.clone(), events));
             let main = async move {
                 if is_low_priority {
                     thread::lower_priority();
                 }
                 task.await;
             };
-            thread::spawn_runtime(&name, vec![dispatch], main)
-        }));
+            thread::spawn_runtime(&name, vec![node.guarded(&name, dispatch)], main)
+        };
+        self.starters
+            .push((Box::new(start), monitor.activity.clone()));
         Fetcher {
             events: sender,
+            monitor,
             calls,
         }
     }
 
     pub fn start(self, node: &Arc<NodeContext>) -> io::Result<RunningMailboxes> {
         let starts = self.starters.into_iter();
-        let threads: io::Result<_> = starts.map(|start| start(node.clone())).collect();
+        let threads: io::Result<_> = starts
+            .map(|(start, activity)| Ok((start(node.clone())?, activity)))
+            .collect();
         Ok(RunningMailboxes {
             threads: threads?,
             stops: self.stops,
@@ -130,24 +166,12 @@ fn shards<M: Mailbox, I>(
 }
 
 pub struct RunningMailboxes {
-    threads: Vec<JoinHandle<()>>,
-    stops: Vec<Action>,
-}
-
-impl RunningMailboxes {
-    /// Tells all of them to stop, and waits for their threads.
-    pub fn stop(self, node: &NodeContext) {
-        for action in self.stops {
-            node.dispatch_action(action);
-        }
-        for thread in self.threads {
-            drop(thread.join());
-        }
-    }
+    pub threads: Vec<(JoinHandle<()>, Arc<Activity>)>,
+    /// The posts that finish the mailboxes.
+    pub stops: Vec<Action>,
 }
 
 /// The threads of all mailboxes, in two groups that start and stop one after the other.
-#[derive(Default)]
 pub struct Stages {
     pub first: MailboxThreads,
     /// These keep running while the logs are closed.
@@ -206,8 +230,9 @@ macro_rules! prepare {
         action: $action:ident($event:ty), thread: $thread:literal, runs: $runs:ident, stop: $stop:expr, $($rest:tt)*
     })*) => {
         /// Prepares a thread and an inbox for each mailbox.
-        pub fn prepare(parts: Parts) -> (Broker, Inboxes, Stages) {
-            let mut stages = Stages::default();
+        pub fn prepare(parts: Parts, clock: Clock) -> (Broker, Inboxes, Stages) {
+            let stage = || MailboxThreads::new(parts.broker.view.clone(), clock);
+            let mut stages = Stages { first: stage(), last: stage() };
             let inboxes = Inboxes {
                 $($field: {
                     let stage = stage!($runs, stages);

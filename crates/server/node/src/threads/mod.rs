@@ -1,11 +1,12 @@
 //! One thread per mailbox or shard, and one for the deadlines of parked requests. A mailbox that only sends requests
 //! and handles their responses instead runs as a task on its connections' thread, which avoids a wake-up per response.
 
+pub mod dump;
 pub mod mailbox_threads;
 pub mod network_threads;
 mod respawn;
 
-use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
@@ -13,13 +14,16 @@ use std::thread::{Builder, JoinHandle};
 use std::time::Duration;
 
 use milena_base::Instant;
-use milena_broker::mailbox::{Action, Mailbox, Outbox};
+use milena_broker::mailbox::{Mailbox, Outbox, TickOrder};
+use milena_broker::monitoring::{DiskUse, WorkLabel};
 use milena_broker::storage::{IoWatchdog, Workers};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc::UnboundedReceiver;
+use tracing::{info, warn};
 
+use crate::context::NodeContext;
+use crate::context::mailbox_monitor::{MailboxMonitor, Queued};
 use crate::context::shared_mailbox::SharedMailbox;
-use crate::context::{NodeContext, Senders};
 use crate::os::clock::sleep_until;
 use crate::os::thread::{STACK_BYTES, spawn};
 use crate::threads::network_threads::NetworkThreads;
@@ -31,114 +35,114 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 /// After this many idle checks, the `spawn_watchdog` thread sleeps until a request starts, or for [`IDLE_SLEEP_MAX`].
 const IDLE_CHECKS_MAX: u32 = 5;
 const IDLE_SLEEP_MAX: Duration = Duration::from_secs(1);
+/// How often the watchdog looks for stuck threads.
+const STUCK_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Runs a mailbox on a thread until its senders are gone, or it is finished.
-pub fn spawn_mailbox_thread<M>(
+/// A mailbox that only one thread steps.
+pub struct OwnedMailbox<M> {
     name: String,
-    node: Arc<NodeContext>,
-    events: Receiver<M::Event>,
-    mut mailbox: M,
-) -> JoinHandle<()>
-where
-    M: Mailbox + Send + 'static,
-    M::Event: Send,
-{
-    spawn(&name.clone(), move || {
-        let mut out = Outbox::default();
-        while let Some(event) = next_event(&node, &events, mailbox.deadline()) {
-            if !step_mailbox(&name, &node, &mut mailbox, event, &mut out) {
+    mailbox: M,
+    monitor: MailboxMonitor,
+    deadline: Instant,
+    tick_order: TickOrder,
+    out: Outbox,
+}
+
+impl<M: Mailbox> OwnedMailbox<M> {
+    pub fn new(name: &str, mailbox: M, monitor: MailboxMonitor) -> OwnedMailbox<M> {
+        OwnedMailbox {
+            name: name.to_owned(),
+            deadline: mailbox.deadline(),
+            mailbox,
+            monitor,
+            tick_order: TickOrder::default(),
+            out: Outbox::default(),
+        }
+    }
+
+    /// Whether a due tick has to run before the queued events.
+    fn must_tick(&mut self) -> bool {
+        let (is_due, queued) = (
+            self.deadline <= self.monitor.clock.mono(),
+            self.monitor.activity.queued(),
+        );
+        self.tick_order.is_tick_next(is_due, queued) && queued > 0
+    }
+
+    /// Steps it with an event, or ticks it on `None`. Returns false if it is finished or has panicked.
+    fn step(&mut self, node: &NodeContext, event: Option<Queued<M::Event>>) -> bool {
+        let mut continues = false;
+        node.guard(&self.name, || {
+            let counts = node.broker.view.counts.mailbox(&self.name);
+            let timed = counts.map(|counts| (counts, node.clock.mono()));
+            self.deadline = self.monitor.step(&mut self.mailbox, event, &mut self.out);
+            node.deliver_outbox(&mut self.out);
+            if let Some((counts, start)) = timed {
+                let end = node.clock.mono();
+                counts.record_event(end.since(start), end);
+            }
+            continues = !self.mailbox.is_finished();
+        });
+        continues
+    }
+
+    /// Runs it on this thread until its senders are gone, or it is finished.
+    pub fn run(mut self, node: &NodeContext, events: &Receiver<Queued<M::Event>>) {
+        loop {
+            let next = if self.must_tick() {
+                Some(None)
+            } else {
+                next_event(node, events, self.deadline)
+            };
+            if !next.is_some_and(|event| self.step(node, event)) {
                 return;
             }
         }
-    })
-}
+    }
 
-/// Runs the dedicated thread of a mailbox that network threads may also step.
-pub fn spawn_shared_mailbox_thread<M>(
-    name: String,
-    node: Arc<NodeContext>,
-    wakeups: Receiver<()>,
-    mailbox: impl Fn(&Senders) -> &SharedMailbox<M> + Send + 'static,
-) -> JoinHandle<()>
-where
-    M: Mailbox + Send + 'static,
-    M::Event: Send,
-{
-    spawn(&name.clone(), move || {
-        let mut out = Outbox::default();
-        let shared = mailbox(&node.senders);
-        let result = catch_unwind(AssertUnwindSafe(|| {
-            loop {
-                let deadline = shared.deadline();
-                if shared.is_idle() && next_event(&node, &wakeups, deadline).is_none() {
-                    return;
+    /// Runs it as a task.
+    pub async fn run_as_task(
+        mut self,
+        node: Arc<NodeContext>,
+        mut events: UnboundedReceiver<Queued<M::Event>>,
+    ) {
+        loop {
+            let next = if self.must_tick() {
+                Some(None)
+            } else {
+                tokio::select! {
+                    biased;
+                    event = events.recv() => event.map(Some),
+                    () = sleep_until(node.clock, self.deadline) => Some(None),
                 }
-                let finished = shared.step(&node.clock, &mut out);
-                node.deliver_outbox(&mut out);
-                if finished {
-                    return;
-                }
+            };
+            if !next.is_some_and(|event| self.step(&node, event)) {
+                return;
             }
-        }));
-        if result.is_err() {
-            node.dispatch_action(Action::Halt(format!(
-                "the {name} thread broke an invariant"
-            )));
-        }
-    })
-}
-
-/// Runs a mailbox as a task.
-pub async fn run_mailbox_task<M: Mailbox>(
-    name: String,
-    node: Arc<NodeContext>,
-    mut events: UnboundedReceiver<M::Event>,
-    mut mailbox: M,
-) {
-    let mut out = Outbox::default();
-    loop {
-        let deadline = mailbox.deadline();
-        let event = tokio::select! {
-            biased;
-            event = events.recv() => match event {
-                Some(event) => Some(event),
-                None => return,
-            },
-            () = sleep_until(node.clock, deadline) => None,
-        };
-        if !step_mailbox(&name, &node, &mut mailbox, event, &mut out) {
-            return;
         }
     }
 }
 
-/// Steps a mailbox with an event, or ticks it on `None`. Returns false if the mailbox is finished or has panicked.
-fn step_mailbox<M: Mailbox>(
-    name: &str,
+/// Runs the dedicated thread of a mailbox that network threads may also step.
+pub fn run_shared_mailbox<M: Mailbox>(
     node: &NodeContext,
-    mailbox: &mut M,
-    event: Option<M::Event>,
-    out: &mut Outbox,
-) -> bool {
-    let result = catch_unwind(AssertUnwindSafe(|| {
-        let now = node.clock.now();
-        match event {
-            Some(event) => mailbox.step(event, now, out),
-            None => mailbox.tick(now, out),
+    wakeups: &Receiver<()>,
+    shared: &SharedMailbox<M>,
+) {
+    let mut out = Outbox::default();
+    loop {
+        // Each event has sent a wake-up, and those would pile up while the queue is never empty.
+        wakeups.try_iter().for_each(drop);
+        let deadline = shared.deadline();
+        if shared.is_idle() && next_event(node, wakeups, deadline).is_none() {
+            return;
         }
-        node.deliver_outbox(out);
-        if let Some(counts) = node.broker.view.counts.mailbox(name) {
-            let end = node.clock.now().mono;
-            counts.record_event(end.since(now.mono), end);
+        let finished = shared.step(&mut out);
+        node.deliver_outbox(&mut out);
+        if finished {
+            return;
         }
-        !mailbox.is_finished()
-    }));
-    result.unwrap_or_else(|_| {
-        node.dispatch_action(Action::Halt(format!(
-            "the {name} thread broke an invariant"
-        )));
-        false
-    })
+    }
 }
 
 /// Returns the next event, `Some(None)` if the deadline passed, or `None` if the channel is closed.
@@ -186,51 +190,100 @@ pub fn spawn_watchdog(
     runtime: Handle,
 ) -> JoinHandle<()> {
     spawn("watch", move || {
-        let mut io_watchdog = IoWatchdog::new(node.broker.partitions.clone());
-        let mut out = Outbox::default();
-        let mut idle_checks = 0;
-        loop {
-            let is_idle = idle_checks >= IDLE_CHECKS_MAX;
-            if !network.sleep_between_checks(
-                if is_idle {
-                    IDLE_SLEEP_MAX
-                } else {
-                    CHECK_INTERVAL
-                },
-                is_idle,
-            ) {
-                return;
-            }
-            // Mark slow directories first, so that the requests that are unblocked next avoid them.
-            let has_pending_io = io_watchdog.check(node.clock.now(), &mut out);
-            network.set_limit(node.broker.view.request_threads());
-            let is_busy = network.check_blocked_threads(&runtime).is_busy;
-            idle_checks = if is_busy || has_pending_io {
-                0
-            } else {
-                idle_checks + 1
-            };
-            node.deliver_outbox(&mut out);
-            node.replace_stuck_threads();
-            node.check_sync_queues();
-        }
+        node.guard("watch", || watch(&node, &network, &runtime))
     })
+}
+
+fn watch(node: &NodeContext, network: &NetworkThreads, runtime: &Handle) {
+    let activity = node
+        .broker
+        .view
+        .counts
+        .activities
+        .register("watch", DiskUse::None);
+    let mut io_watchdog = IoWatchdog::new(node.broker.partitions.clone());
+    let (mut out, mut idle_checks) = (Outbox::default(), 0);
+    let (mut stuck, mut next_stuck_check) = (BTreeSet::new(), Instant::ZERO);
+    loop {
+        let is_idle = idle_checks >= IDLE_CHECKS_MAX;
+        let sleep = if is_idle {
+            IDLE_SLEEP_MAX
+        } else {
+            CHECK_INTERVAL
+        };
+        if !network.sleep_between_checks(sleep, is_idle) {
+            return;
+        }
+        let now = node.clock.now();
+        activity.begin_step(WorkLabel::of(&format_args!("Check")), now.mono);
+        activity.set_deadline(now.mono + IDLE_SLEEP_MAX, now.mono);
+        // Mark slow directories first, so that the requests that are unblocked next avoid them.
+        let has_pending_io = io_watchdog.check(now, &mut out);
+        network.set_limit(node.broker.view.request_threads());
+        let is_busy = network.check_blocked_threads(runtime).is_busy;
+        idle_checks = if is_busy || has_pending_io {
+            0
+        } else {
+            idle_checks + 1
+        };
+        node.deliver_outbox(&mut out);
+        node.replace_stuck_threads();
+        node.check_sync_queues();
+        if now.mono >= next_stuck_check {
+            next_stuck_check = now.mono + STUCK_CHECK_INTERVAL;
+            stuck = log_stuck_threads(node, &stuck, now.mono);
+        }
+        activity.end_step(node.clock.mono());
+    }
+}
+
+/// Logs the changes since the last check, and returns the names of the threads that are stuck now.
+fn log_stuck_threads(
+    node: &NodeContext,
+    before: &BTreeSet<String>,
+    now: Instant,
+) -> BTreeSet<String> {
+    let stuck = node.broker.view.counts.activities.stuck(now);
+    for report in stuck.iter().filter(|it| !before.contains(&it.name)) {
+        warn!("a thread makes no progress: {report}");
+    }
+    let names = stuck.into_iter().map(|report| report.name).collect();
+    for name in before.difference(&names) {
+        info!("the {name} thread makes progress again");
+    }
+    names
 }
 
 /// Completes expired parked requests. The thread is woken only for a deadline earlier than its next one.
 pub fn spawn_expiration_thread(node: Arc<NodeContext>, wakeups: Receiver<bool>) -> JoinHandle<()> {
     spawn("waiters", move || {
-        let mut out = Outbox::default();
-        loop {
-            let deadline = node.broker.waiting.deadline().unwrap_or(Instant::NEVER);
-            if matches!(
-                next_event(&node, &wakeups, deadline),
-                None | Some(Some(false))
-            ) {
-                return;
-            }
-            node.broker.waiting.expire(node.clock.now(), &mut out);
-            node.deliver_outbox(&mut out);
-        }
+        node.guard("waiters", || expire_parked_requests(&node, &wakeups))
     })
+}
+
+fn expire_parked_requests(node: &NodeContext, wakeups: &Receiver<bool>) {
+    // A fetch that expires reads its logs once more.
+    let activity = node
+        .broker
+        .view
+        .counts
+        .activities
+        .register("waiters", DiskUse::Any);
+    let mut out = Outbox::default();
+    loop {
+        let deadline = node.broker.waiting.deadline().unwrap_or(Instant::NEVER);
+        activity.set_deadline(deadline, node.clock.mono());
+        if matches!(
+            next_event(node, wakeups, deadline),
+            None | Some(Some(false))
+        ) {
+            return;
+        }
+        let now = node.clock.now();
+        activity.begin_step(WorkLabel::of(&format_args!("Expire")), now.mono);
+        activity.set_deadline(Instant::NEVER, now.mono);
+        node.broker.waiting.expire(now, &mut out);
+        node.deliver_outbox(&mut out);
+        activity.end_step(node.clock.mono());
+    }
 }

@@ -10,14 +10,16 @@
 
 use std::cell::{Cell, OnceCell};
 use std::io;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI16, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
+use milena_protocol::ApiKey;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::Semaphore;
 use tokio::task::{block_in_place, spawn_blocking};
 
+use crate::threads::CHECK_INTERVAL;
 use crate::threads::respawn::RespawnableTasks;
 
 const STACK_BYTES: usize = 1024 * 1024;
@@ -129,6 +131,15 @@ pub async fn execute(run_requests: impl FnOnce()) {
     });
 }
 
+/// Records the request that this thread begins, for the thread dump.
+pub fn set_current_api(api: ApiKey) {
+    THREAD_ACTIVITY.with(|cell| {
+        if let Some(activity) = cell.get() {
+            activity.api_key.store(api.code(), Ordering::Relaxed);
+        }
+    });
+}
+
 /// Runs `read`, which waits for a device, on another thread.
 pub async fn read_uncached(read: impl FnOnce() + Send + 'static) -> io::Result<()> {
     let permit = match current_network_threads() {
@@ -164,6 +175,8 @@ fn wait_for_device(wait: &mut dyn FnMut()) {
 struct ThreadActivity {
     /// Grows by one when an execution begins and when it ends, so it is odd while the thread is busy.
     transition_count: AtomicU64,
+    /// The API of its latest request, or −1.
+    api_key: AtomicI16,
     threads: Arc<NetworkThreads>,
 }
 
@@ -280,6 +293,7 @@ impl NetworkThreads {
     fn register_current_thread(self: &Arc<NetworkThreads>) {
         let activity = Arc::new(ThreadActivity {
             transition_count: AtomicU64::new(0),
+            api_key: AtomicI16::new(-1),
             threads: self.clone(),
         });
         self.state().threads.push(WatchedThread {
@@ -294,6 +308,16 @@ impl NetworkThreads {
     /// workers run in [`block_in_place`].
     pub fn set_limit(&self, limit: usize) {
         self.state().limit = limit;
+    }
+
+    /// For each thread that executes a request: its API, and for how long the watchdog has seen it blocked.
+    pub fn executing(&self) -> Vec<(Option<ApiKey>, Duration)> {
+        let describe = |watched: &WatchedThread| {
+            let activity = watched.activity.upgrade().filter(|it| it.is_busy())?;
+            let api = ApiKey::from_code(activity.api_key.load(Ordering::Relaxed));
+            Some((api, CHECK_INTERVAL * watched.blocked_checks))
+        };
+        self.state().threads.iter().filter_map(describe).collect()
     }
 
     /// Finds the blocked threads, and lets other threads do their work. Call this from outside of the runtime.

@@ -88,6 +88,7 @@ pub(crate) fn start_registration(
     } = membership;
     client.request_timeout = REQUEST_TIMEOUT;
     let mut registration = Registration::new(Box::new(LocalNode(node.broker.clone())), member);
+    let owner = node.clone();
     let work = move || {
         let mut is_reachable = true;
         loop {
@@ -115,7 +116,7 @@ pub(crate) fn start_registration(
         client.close();
         drop(exit_guard);
     };
-    thread::try_spawn("zookeeper", work)?;
+    thread::try_spawn("zookeeper", move || owner.guard("zookeeper", work))?;
     Ok(RegistrationThread { stop, exited })
 }
 

@@ -317,7 +317,7 @@ impl Log {
         appended: &[AppendedBatch],
         producers: &[ProducerBatch],
     ) -> Result<(), Fault> {
-        let before = self.producers.clone();
+        let before = self.producers.savepoint(producers);
         if planted(Plant::Kafka7866) {
             self.write_batches(parts, appended)?;
         }
@@ -342,8 +342,8 @@ impl Log {
         Ok(())
     }
 
-    fn roll_back(&mut self, before: crate::producers::ProducerState) {
-        self.producers = before;
+    fn roll_back(&mut self, before: crate::producers::Savepoint) {
+        self.producers.roll_back(before);
         let cut = self.active.truncate_txns(self.log_end());
         // If this truncation fails, the log is broken. The caller gets the first failure.
         let _ = self.guard(cut);

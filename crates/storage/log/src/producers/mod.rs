@@ -39,6 +39,14 @@ pub struct ProducerState {
     end: Offset,
 }
 
+/// What [`ProducerState::roll_back`] needs to undo some batches.
+pub(crate) struct Savepoint {
+    /// The offset of the first batch.
+    offset: Offset,
+    /// The previous entries of the batches' producers.
+    entries: Vec<(i64, Option<ProducerEntry>)>,
+}
+
 impl ProducerState {
     pub fn starting_at(end: Offset) -> ProducerState {
         ProducerState {
@@ -134,6 +142,30 @@ impl ProducerState {
             last_offset: batch.base_offset,
             aborted: marker.abort,
         })
+    }
+
+    /// Saves the entries that applying these batches will change, so the cost does not depend on the other producers.
+    pub(crate) fn savepoint(&self, batches: &[ProducerBatch]) -> Savepoint {
+        let ids = batches.iter().map(|batch| batch.producer_id);
+        Savepoint {
+            offset: batches.first().map_or(Offset::MAX, |it| it.base_offset),
+            entries: ids.map(|id| (id, self.get(id).copied())).collect(),
+        }
+    }
+
+    /// Undoes the batches of a savepoint, of which any number may have been applied.
+    pub(crate) fn roll_back(&mut self, savepoint: Savepoint) {
+        self.ongoing.retain(|first, _| *first < savepoint.offset);
+        self.unreplicated.retain(|_, last| *last < savepoint.offset);
+        for (id, entry) in savepoint.entries {
+            let Some(entry) = entry else {
+                self.producers.remove(&id);
+                continue;
+            };
+            self.ongoing
+                .extend(entry.txn_first_offset.map(|first| (first, id)));
+            self.producers.insert(id, entry);
+        }
     }
 
     /// The last stable offset after the end of `txn`, for the transaction index.

@@ -170,3 +170,49 @@ fn a_snapshot_restores_all_producers_except_expired_ones() {
     let remaining: Vec<i64> = loaded.entries().map(|entry| entry.producer_id).collect();
     assert_eq!(remaining, [7], "an open transaction never expires");
 }
+
+#[test]
+fn a_rollback_restores_the_state_after_any_number_of_batches() {
+    let batch = |offset: i64, producer_id, abort: Option<bool>| ProducerBatch {
+        producer_id,
+        producer_epoch: 0,
+        base_sequence: 0,
+        last_sequence: 0,
+        base_offset: Offset(offset),
+        last_offset: Offset(offset),
+        max_timestamp: Timestamp(offset),
+        transactional: true,
+        marker: abort.map(|abort| EndMarker {
+            abort,
+            coordinator_epoch: 1,
+            transaction_version: None,
+        }),
+    };
+    let apply = |state: &mut ProducerState, batches: &[ProducerBatch]| {
+        for batch in batches {
+            if let Some(txn) = state.apply(batch) {
+                state.complete(&txn);
+            }
+        }
+    };
+    let mut before = ProducerState::default();
+    let earlier = [(1, None), (2, None), (3, None), (3, Some(false))];
+    let earlier = Vec::from_iter((0..).zip(earlier).map(|(at, (id, end))| batch(at, id, end)));
+    apply(&mut before, &earlier);
+    let later = [
+        (1, Some(true)),
+        (1, None),
+        (4, None),
+        (4, Some(true)),
+        (3, None),
+    ];
+    let later = Vec::from_iter((4..).zip(later).map(|(at, (id, end))| batch(at, id, end)));
+    for count in 1..=later.len() {
+        let mut state = before.clone();
+        let savepoint = state.savepoint(&later);
+        apply(&mut state, &later[..count]);
+        assert_ne!(state, before);
+        state.roll_back(savepoint);
+        assert_eq!(state, before, "after {count} batches");
+    }
+}

@@ -1,5 +1,6 @@
 //! Tests of `milena-log` through its public functions.
 
+mod aborts;
 mod basics;
 mod cleaning;
 mod copies;

@@ -58,9 +58,12 @@ impl Topics for KnownTopics {
         Some(vec![Vec::new(); partitions])
     }
 
-    fn names(&self) -> Vec<Str> {
+    fn names(&self) -> milena_group::TopicNames {
         let topics = self.0.lock().expect("no panic");
-        topics.keys().map(|name| Str::copy(name)).collect()
+        topics
+            .iter()
+            .map(|(name, (id, _))| (Str::copy(name), *id))
+            .collect()
     }
 
     fn version(&self) -> i64 {

@@ -200,6 +200,7 @@ impl Cluster {
             configs: Ok(Default::default()),
             log_dirs: Ok(Vec::new()),
             remote_failure: None,
+            stuck_threads: None,
             backup: Default::default(),
         };
         let probe = || Probe {

@@ -39,34 +39,65 @@ impl Regex {
 
     /// Whether the whole text matches.
     pub fn matches(&self, text: &str) -> bool {
+        Matcher::new(self).matches(text)
+    }
+}
+
+/// Matches many texts with the same buffers.
+pub(crate) struct Matcher<'a> {
+    states: &'a [NfaState],
+    current: StateSet,
+    next: StateSet,
+    stack: Vec<usize>,
+    /// The number of states that were visited so far, which is proportional to the time spent.
+    pub(crate) work: usize,
+}
+
+impl<'a> Matcher<'a> {
+    pub(crate) fn new(regex: &'a Regex) -> Matcher<'a> {
+        Matcher {
+            states: &regex.0,
+            current: StateSet::new(regex.0.len()),
+            next: StateSet::new(regex.0.len()),
+            stack: Vec::new(),
+            work: 0,
+        }
+    }
+
+    /// Whether the whole text matches.
+    pub(crate) fn matches(&mut self, text: &str) -> bool {
         let bytes = text.as_bytes();
-        let mut current = StateSet::new(self.0.len());
-        let mut next = StateSet::new(self.0.len());
-        self.add_with_closure(&mut current, 0, bytes, 0);
+        self.next.clear();
+        self.add_with_closure(0, bytes, 0);
         for (position, &byte) in bytes.iter().enumerate() {
-            next.clear();
-            for i in 0..current.list.len() {
-                let state = current.list[i];
-                if let NfaState::CharClass(mask) = self.0[state]
+            std::mem::swap(&mut self.current, &mut self.next);
+            self.next.clear();
+            for i in 0..self.current.list.len() {
+                let state = self.current.list[i];
+                if let NfaState::CharClass(mask) = self.states[state]
                     && byte < 128
                     && mask >> byte & 1 == 1
                 {
-                    self.add_with_closure(&mut next, state + 1, bytes, position + 1);
+                    self.add_with_closure(state + 1, bytes, position + 1);
                 }
             }
-            std::mem::swap(&mut current, &mut next);
+            if self.next.list.is_empty() {
+                return false;
+            }
         }
-        current.contains(self.0.len() - 1)
+        self.next.contains(self.states.len() - 1)
     }
 
-    /// Adds a state and its epsilon closure.
-    fn add_with_closure(&self, active: &mut StateSet, state: usize, text: &[u8], position: usize) {
-        let mut stack = vec![state];
+    /// Adds a state and its epsilon closure to the next set.
+    fn add_with_closure(&mut self, state: usize, text: &[u8], position: usize) {
+        let stack = &mut self.stack;
+        stack.push(state);
         while let Some(state) = stack.pop() {
-            if !active.add(state) {
+            self.work += 1;
+            if !self.next.add(state) {
                 continue;
             }
-            match self.0[state] {
+            match self.states[state] {
                 NfaState::CharClass(_) | NfaState::Match => {}
                 NfaState::Fork(first, other) => stack.extend([other, first]),
                 NfaState::Begin if position == 0 => stack.push(state + 1),

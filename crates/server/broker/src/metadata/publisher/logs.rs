@@ -54,6 +54,11 @@ impl Publisher {
             .broker
             .partitions
             .choose_dir(name, id.topic_id, assigned_dir, sizes);
+        let is_stalled = |dir| self.broker.partitions.dirs.get(dir).health.is_stalled();
+        if matches!(chosen_dir, Ok(Some(dir)) if is_stalled(dir)) && self.published_once {
+            self.retries.retry_open(id, now);
+            return None;
+        }
         let opened = chosen_dir.and_then(|dir_index| match dir_index {
             Some(dir_index) => Ok(Some((
                 dir_index,

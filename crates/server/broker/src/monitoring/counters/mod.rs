@@ -3,6 +3,7 @@
 //!
 //! `metrics/` defines the names under which the values are exported.
 
+pub(crate) mod activity;
 pub(crate) mod backup;
 pub(crate) mod certificates;
 pub(crate) mod cleaner;
@@ -19,6 +20,7 @@ pub(crate) mod tiering;
 pub(crate) mod topics;
 pub(crate) mod waits;
 
+use activity::Activities;
 use backup::BackupCounts;
 use certificates::CertificateCounts;
 use cleaner::CleanerCounts;
@@ -49,6 +51,7 @@ pub struct Counts {
     pub(crate) quorum: QuorumCounts,
     pub(crate) cleaner: CleanerCounts,
     pub machine: SystemCounts,
+    pub activities: Activities,
     pub(crate) quorum_mailbox: MailboxCounts,
     pub(crate) metadata_mailbox: MailboxCounts,
     pub(crate) shares: ShareCounts,

@@ -1,9 +1,11 @@
-//! The utilization of the quorum mailbox, which includes the controller, and of the metadata publisher.
+//! The steps and queues of all mailboxes. Also the utilization of the quorum mailbox, which includes the controller,
+//! and of the metadata publisher.
 
 use milena_base::Instant;
-use milena_metrics::{Distribution, Family, Kind, Sink, distribution};
+use milena_metrics::{Distribution, Family, Kind, Label, Sink, distribution};
 
 use crate::broker::Broker;
+use crate::monitoring::counters::activity::ActivityReport;
 
 static QUORUM_TIMES: Distribution = distribution!(
     "kafka_controller_controllereventmanager_eventqueueprocessingtimems",
@@ -37,8 +39,53 @@ static METADATA_IDLE: Family = Family::gauge(
     "Fraction of time that the metadata publisher is idle.",
 );
 
+type MailboxValue = fn(&ActivityReport) -> f64;
+
+static PER_MAILBOX: [(Family, MailboxValue); 4] = [
+    (
+        Family::without_bean(
+            Kind::Gauge,
+            "kafka_server_mailbox_step_max_seconds",
+            "The longest step of the last minute, including the one in progress.",
+        ),
+        |report| report.step_max.as_secs_f64(),
+    ),
+    (
+        Family::without_bean(
+            Kind::Gauge,
+            "kafka_server_mailbox_queue_delay_max_seconds",
+            "The longest time that an event has waited in the last minute.",
+        ),
+        |report| report.queue_delay_max.as_secs_f64(),
+    ),
+    (
+        Family::without_bean(
+            Kind::Gauge,
+            "kafka_server_mailbox_queue_size",
+            "Events that wait for the mailbox.",
+        ),
+        |report| report.queued as f64,
+    ),
+    (
+        Family::without_bean(
+            Kind::Gauge,
+            "kafka_server_mailbox_stuck",
+            "1 for a mailbox that has work, but has made no progress for 30 seconds.",
+        ),
+        |report| report.is_stuck().into(),
+    ),
+];
+
 pub(super) fn collect(broker: &Broker, now: Instant, sink: &mut dyn Sink) {
     let counts = &broker.view.counts;
+    let reports = counts.activities.permanent_reports(now);
+    for (family, value) in &PER_MAILBOX {
+        if !reports.is_empty() && sink.family(family) {
+            for report in &reports {
+                sink.series(&[("mailbox", Label::Text(&report.name))], value(report));
+            }
+        }
+    }
     QUORUM_TIMES.report(sink, &counts.quorum_mailbox.event_time_micros, now);
     for family in &QUORUM_IDLE {
         sink.single(family, counts.quorum_mailbox.idle_ratio(now));

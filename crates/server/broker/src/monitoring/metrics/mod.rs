@@ -10,6 +10,7 @@ mod broker_topics;
 mod controller;
 mod followers;
 mod groups;
+mod liveness;
 mod log_dirs;
 mod mailboxes;
 mod network;
@@ -32,6 +33,7 @@ use milena_metrics::Sink;
 
 use crate::broker::Broker;
 pub use groups::needs_lag_sample;
+pub use liveness::{Liveness, liveness};
 pub use server::is_ready;
 
 /// Collects all metrics. This never blocks requests: expensive values are computed from copies, without holding locks.

@@ -104,6 +104,28 @@ pub fn threads_cpu_time(name: &str) -> Option<Duration> {
     Some(times.sum())
 }
 
+/// One line for each thread of the process: its name, its state, the kernel function that it waits in, and its CPU time.
+pub fn describe_threads() -> Vec<String> {
+    let threads = fs::read_dir("/proc/self/task").into_iter().flatten();
+    let describe = |thread: fs::DirEntry| {
+        let read = |name| fs::read_to_string(thread.path().join(name)).ok();
+        let (name, status) = (read("comm")?, read("status")?);
+        let state = status
+            .lines()
+            .find_map(|line| line.strip_prefix("State:"))?;
+        let function = read("wchan").filter(|function| !["", "0"].contains(&function.as_str()));
+        Some(format!(
+            "thread {} {}: {}{}, {:.2} s of CPU",
+            thread.file_name().display(),
+            name.trim_end(),
+            state.trim(),
+            function.map_or_else(String::new, |function| format!(" in {function}")),
+            cpu_time(&thread.path())?.as_secs_f64()
+        ))
+    };
+    threads.flatten().filter_map(describe).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

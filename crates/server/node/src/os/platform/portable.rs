@@ -84,6 +84,11 @@ pub fn threads_cpu_time(_name: &str) -> Option<Duration> {
     None
 }
 
+/// Only Linux lists the threads of a process.
+pub fn describe_threads() -> Vec<String> {
+    Vec::new()
+}
+
 #[cfg(test)]
 mod tests {
     use std::io::Read;
@@ -138,6 +143,7 @@ mod tests {
         );
         assert_eq!((stats.threads, stats.resident_bytes), (None, None));
         assert_eq!(threads_cpu_time("network"), None);
+        assert!(describe_threads().is_empty());
     }
 
     #[test]

@@ -1,0 +1,135 @@
+//! Waits for the threads of a stopping node. A thread that hangs or panics does not keep the process alive.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::thread::{JoinHandle, sleep};
+use std::time::Duration;
+
+use milena_broker::monitoring::{DiskUse, STUCK_AFTER};
+use tracing::{error, warn};
+
+use super::ServerError;
+use crate::context::NodeContext;
+use crate::os::thread;
+use crate::threads::mailbox_threads::RunningMailboxes;
+
+const POLL_INTERVAL: Duration = Duration::from_micros(500);
+/// A directory is given up if no log was closed in it for this long. One sync of its file system may have to write half
+/// a minute of records.
+const CLOSE_PROGRESS_TIMEOUT: Duration = Duration::from_secs(60);
+/// The wait for a thread that has nothing to write.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Waits until a thread has ended, or `is_hung` returns true. Returns whether it has ended.
+fn wait_for(
+    node: &NodeContext,
+    thread: &JoinHandle<()>,
+    mut is_hung: impl FnMut() -> bool,
+) -> Result<bool, ServerError> {
+    loop {
+        let is_finished = thread.is_finished();
+        if node.has_halted() {
+            return Err(ServerError::Halted);
+        }
+        if is_finished || is_hung() {
+            return Ok(is_finished);
+        }
+        sleep(POLL_INTERVAL);
+    }
+}
+
+/// Waits briefly for a thread that was told to end.
+pub fn wait_for_exit(node: &NodeContext, thread: &JoinHandle<()>) -> Result<(), ServerError> {
+    let deadline = node.clock.mono() + EXIT_TIMEOUT;
+    wait_for(node, thread, || node.clock.mono() >= deadline).map(drop)
+}
+
+/// Stops mailboxes. Returns the log directories in which one is still blocked. It fails if any other mailbox is stuck,
+/// because that could still write to any directory after its clean shutdown marker.
+pub fn stop_mailboxes(
+    node: &NodeContext,
+    mailboxes: RunningMailboxes,
+) -> Result<BTreeSet<usize>, ServerError> {
+    let started_at = node.clock.mono();
+    for action in mailboxes.stops {
+        node.dispatch_action(action);
+    }
+    let mut blocked_dirs = BTreeSet::new();
+    for (thread, activity) in &mailboxes.threads {
+        let is_hung = || {
+            let now = node.clock.mono();
+            let report = activity.report(now);
+            match report.disk_use {
+                DiskUse::Directory(dir) => {
+                    report.is_stuck() || node.broker.partitions.dirs.get(dir).health.is_stalled()
+                }
+                DiskUse::None | DiskUse::Any => {
+                    report.is_stuck() && now.since(started_at) >= STUCK_AFTER
+                }
+            }
+        };
+        if wait_for(node, thread, is_hung)? {
+            continue;
+        }
+        let report = activity.report(node.clock.mono());
+        let DiskUse::Directory(dir) = report.disk_use else {
+            error!(
+                "the node stops without closing its logs, because a thread makes no progress: {report}"
+            );
+            return Err(ServerError::Halted);
+        };
+        warn_of_unclosed_dir(node, dir);
+        blocked_dirs.insert(dir);
+    }
+    Ok(blocked_dirs)
+}
+
+/// Closes all other log directories, each on a thread of its own.
+pub fn close_dirs(
+    node: &Arc<NodeContext>,
+    blocked_dirs: &BTreeSet<usize>,
+) -> Result<(), ServerError> {
+    let (dirs, mut threads) = (&node.broker.partitions.dirs, Vec::new());
+    for dir in (0..dirs.all().len()).filter(|dir| !blocked_dirs.contains(dir)) {
+        let close = move |node: &NodeContext| {
+            node.guard("closing", || {
+                node.stop_sync_threads(dir);
+                node.broker.partitions.close_dir(dir, node.clock.now());
+            });
+        };
+        let owner = node.clone();
+        match thread::try_spawn("closing", move || close(&owner)) {
+            Ok(thread) => threads.push((dir, thread)),
+            Err(_) => close(node),
+        }
+    }
+    for (dir, thread) in threads {
+        let health = &dirs.get(dir).health;
+        let (mut completed, mut completed_at) = (health.completed_syncs(), node.clock.mono());
+        let is_hung = || {
+            let now = node.clock.mono();
+            if completed != health.completed_syncs() {
+                (completed, completed_at) = (health.completed_syncs(), now);
+            }
+            now.since(completed_at) >= CLOSE_PROGRESS_TIMEOUT
+        };
+        if !wait_for(node, &thread, is_hung)? {
+            warn_of_unclosed_dir(node, dir);
+        }
+    }
+    Ok(())
+}
+
+fn warn_of_unclosed_dir(node: &NodeContext, dir: usize) {
+    let path = node
+        .broker
+        .partitions
+        .dirs
+        .get(dir)
+        .log_dir
+        .path()
+        .display();
+    warn!(
+        "log directory {path} does not respond: it is not closed, and the next start recovers it"
+    );
+}

@@ -1,0 +1,71 @@
+//! Logs what each thread and mailbox is doing when the process receives SIGQUIT, which makes a JVM print its threads.
+
+use std::future::Ready;
+use std::io;
+use std::sync::mpsc::channel;
+use std::sync::{Arc, Mutex, PoisonError, Weak};
+
+use tokio::signal::unix::{SignalKind, signal};
+use tracing::warn;
+
+use crate::context::NodeContext;
+use crate::os::{platform, thread};
+use crate::threads::network_threads::NetworkThreads;
+
+/// The node that this process runs, once it has threads.
+static NODE: Mutex<Option<(Weak<NodeContext>, Weak<NetworkThreads>)>> = Mutex::new(None);
+
+/// Handles SIGQUIT until the process exits. It has a thread of its own, so it also works during startup and shutdown,
+/// and if all other threads are blocked.
+pub fn log_threads_on_sigquit() -> io::Result<()> {
+    let (report, installed) = channel();
+    let listen = async move {
+        match signal(SignalKind::quit()) {
+            Ok(mut signals) => {
+                let _ = report.send(Ok(()));
+                while signals.recv().await.is_some() {
+                    log_threads();
+                }
+            }
+            Err(error) => drop(report.send(Err(error))),
+        }
+    };
+    thread::spawn_runtime("sigquit", Vec::<Ready<()>>::new(), listen)?;
+    installed.recv().map_err(io::Error::other)?
+}
+
+/// Includes this node in the dump.
+pub fn register(node: &Arc<NodeContext>, network: &Arc<NetworkThreads>) {
+    let registered = (Arc::downgrade(node), Arc::downgrade(network));
+    *NODE.lock().unwrap_or_else(PoisonError::into_inner) = Some(registered);
+}
+
+fn log_threads() {
+    let registered = NODE.lock().unwrap_or_else(PoisonError::into_inner).clone();
+    let (node, network) = registered.unwrap_or_default();
+    let mut lines = Vec::new();
+    match node.upgrade() {
+        Some(node) => {
+            let reports = node
+                .broker
+                .view
+                .counts
+                .activities
+                .reports(node.clock.mono());
+            lines.extend(reports.iter().map(ToString::to_string));
+        }
+        None => lines.push("the node has no mailboxes: it is starting or has stopped".into()),
+    }
+    for (api, elapsed) in network.upgrade().iter().flat_map(|it| it.executing()) {
+        let work = api.map_or("a request".into(), |api| format!("{api:?}"));
+        lines.push(format!(
+            "network: in {work} for {:.2} s",
+            elapsed.as_secs_f64()
+        ));
+    }
+    lines.extend(platform::describe_threads());
+    for line in lines {
+        warn!("thread dump: {line}");
+    }
+    warn!("end of the thread dump");
+}
