@@ -58,6 +58,13 @@ groups:
           severity: warning
         annotations:
           summary: A replica outside the ISR became a leader.
+      - alert: ThreadStuck
+        expr: kafka_server_mailbox_stuck > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: A thread makes no progress.
       - alert: DiskFillsWithinAWeek
         expr: kafka_log_directory_full_in_days < 7
         for: 1h
