@@ -22,7 +22,7 @@ HANG_MS = 25_000
 
 @dataclass(frozen=True)
 class Event:
-    """`name` is the load generator's. `sync_delay_ms` is added to each sync, and is part of the size if `is_slow_disk`."""
+    """`name` is the load generator's. `sync_delay_ms` is added to each sync, and scales if `is_slow_disk`."""
 
     name: str
     title: str

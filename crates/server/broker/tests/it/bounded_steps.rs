@@ -177,13 +177,13 @@ fn other_groups_are_served_while_a_partition_is_loaded() {
         assert_eq!(commit(&mut node, "a", 10), 0);
     }
     drop(node);
-    let mut node = TestNode::start_without_waiting(Arc::new(disk.fork(1)), Path::new("/data"), "");
-    node.holds = |action| {
+    let is_load = |action: &Action| {
         let Action::Groups(event @ CoordinatorEvent::Log(_)) = action else {
             return false;
         };
         WorkLabel::of(event).to_string() == "Log/Load"
     };
+    let mut node = TestNode::start_holding(Arc::new(disk.fork(1)), Path::new("/data"), "", is_load);
     node.advance_ms(10_000);
     let mut steps = 0;
     while !node.held.is_empty() {

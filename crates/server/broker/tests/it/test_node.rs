@@ -78,6 +78,16 @@ impl TestNode {
 
     /// Like `start_on`, without waiting until the node serves.
     pub fn start_without_waiting(disk: Arc<dyn Disk>, dir: &Path, extra: &str) -> TestNode {
+        TestNode::start_holding(disk, dir, extra, |_| false)
+    }
+
+    /// Like `start_without_waiting`, and holds these actions from the beginning.
+    pub fn start_holding(
+        disk: Arc<dyn Disk>,
+        dir: &Path,
+        extra: &str,
+        holds: fn(&Action) -> bool,
+    ) -> TestNode {
         let text = format!(
             "process.roles=broker,controller\nnode.id=1\nlisteners=PLAINTEXT://n1:9092,CONTROLLER://n1:9093\n\
              controller.listener.names=CONTROLLER\ncontroller.quorum.voters=1@n1:9093\nlog.dirs={}\n{extra}",
@@ -107,7 +117,7 @@ impl TestNode {
             last_sequence: 0,
             is_serving: false,
             held_syncs: None,
-            holds: |_| false,
+            holds,
             held: VecDeque::new(),
             peer_calls: Vec::new(),
             peer_responder: |_| Err(CallError::Unknown),
