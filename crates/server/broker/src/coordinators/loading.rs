@@ -104,7 +104,7 @@ impl Loader {
         self.start_reads(out);
     }
 
-    /// Handles [`LogEvent::Load`]. `deliver` receives [`Event::Records`], and finally the event that completes the load.
+    /// Handles [`LogEvent::Load`]. `deliver` receives [`Event::Records`], and finally [`Event::Loaded`].
     pub(super) fn replay(
         &mut self,
         load_id: u64,

@@ -99,8 +99,8 @@ impl Partitions {
         (0..self.dirs.all().len()).for_each(|index| self.close_dir(index, now));
     }
 
-    /// Closes the logs of a directory, and marks it as cleanly shut down. If a log fails to close, the directory is left
-    /// to recovery. This waits for no other directory.
+    /// Closes the logs of a directory, and marks it as cleanly shut down. If a log fails to close, the directory is
+    /// left to recovery. This waits for no other directory.
     pub fn close_dir(&self, index: usize, now: Now) {
         let dir = self.dirs.get(index);
         if dir.health.is_stalled() {

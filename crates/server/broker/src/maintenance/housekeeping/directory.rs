@@ -303,7 +303,7 @@ impl DirHousekeeper {
         }))
     }
 
-    /// Removes the files whose delay has passed. Returns a flush if `flush.ms` has passed or the log has deferred writes.
+    /// Removes the files whose delay has passed. Returns a flush if `flush.ms` has passed or writes were deferred.
     fn delete_files_and_check_flush(
         &self,
         hosted: &Hosted,

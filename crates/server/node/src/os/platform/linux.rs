@@ -104,7 +104,7 @@ pub fn threads_cpu_time(name: &str) -> Option<Duration> {
     Some(times.sum())
 }
 
-/// One line for each thread of the process: its name, its state, the kernel function that it waits in, and its CPU time.
+/// One line for each thread of the process: its name and state, the kernel function that it waits in, and its CPU time.
 pub fn describe_threads() -> Vec<String> {
     let threads = fs::read_dir("/proc/self/task").into_iter().flatten();
     let describe = |thread: fs::DirEntry| {
