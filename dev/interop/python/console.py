@@ -1,6 +1,7 @@
 """Drives the console in Chromium like a user: console.py pages|many URL PICTURES"""
 import base64
 import json
+import os
 import socket
 import subprocess
 import sys
@@ -13,6 +14,8 @@ WAIT_S = 20
 ELEMENT = "element-6066-11e4-a52e-4f735466cecf"
 TAB, ENTER = "\ue004", "\ue007"
 MARKUP = "<img src=x onerror=\"document.title='harmed'\">"
+# The zone is not UTC, and its distance from UTC is no whole number of hours.
+ZONE = "Asia/Kolkata"
 ARGUMENTS = ["--headless=new", "--no-sandbox", "--disable-gpu", "--disable-dev-shm-usage", "--disable-background-networking",
              "--disable-component-update", "--no-first-run", "--window-size=1280,900"]
 
@@ -25,7 +28,8 @@ class Chromium:
         with socket.socket() as free:
             free.bind(("127.0.0.1", 0))
             port = free.getsockname()[1]
-        self.driver = subprocess.Popen(["chromedriver", f"--port={port}"], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+        self.driver = subprocess.Popen(["chromedriver", f"--port={port}"], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL,
+                                       env={**os.environ, "TZ": ZONE})
         self.url, self.pictures, self.base = url, Path(pictures), f"http://127.0.0.1:{port}"
         self.until(lambda: self.ask("GET", "/status")["ready"])
         wanted = {"browserName": "chrome", "goog:chromeOptions": {"args": ARGUMENTS}, "goog:loggingPrefs": {"browser": "ALL"},
@@ -174,6 +178,48 @@ def live(browser):
         reader.end()
 
 
+def execute(browser, marker):
+    """Runs the command of the page that contains the marker, and returns its output."""
+    script = "return [...document.querySelectorAll('.line code')].map(e => e.textContent).find(t => t.includes(arguments[0]))"
+    line = browser.until(lambda: browser.run(script, marker))
+    path = f"{Path(__file__).parents[3] / 'bin'}:{os.environ['PATH']}"
+    return subprocess.check_output(["bash", "-c", line], env={**os.environ, "PATH": path}, text=True, timeout=60)
+
+
+def reloads_until(browser, path, text):
+    browser.until(lambda: browser.open(path) or text in browser.text())
+
+
+def commands(browser):
+    """The commands follow their forms, and have the same effect."""
+    browser.open("/topics/orders/new-record")
+    browser.type("key", "auth0|123")
+    browser.type("value", "copied")
+    execute(browser, "copied")
+    reloads_until(browser, "/topics/orders/records?key=auth0%7C123&value=copied", "1 record found")
+    browser.open("/quotas")
+    browser.type("client-id", "*")
+    browser.type("value", "123456789")
+    execute(browser, "123456789")
+    reloads_until(browser, "/quotas", "(default)\t\t123,456,789")
+
+
+def times(browser):
+    """A reset to the time of a record does not skip it, whether or not the zone is copied too."""
+    browser.open("/topics/orders/records?key=auth0")
+    browser.sees("1 record found")
+    partition, offset, shown = browser.run("return [...document.querySelectorAll('.records td')].map(e => e.innerText)")[:3]
+    assert shown.endswith(" +05:30"), shown
+    for entered in (shown, shown.removesuffix(" +05:30")):
+        browser.open("/groups/replay/offsets?topic=orders&to=time&at=1h")
+        browser.type("at", entered)
+        browser.click("Preview")
+        browser.sees(f"at or after {shown}.")
+        browser.sees(f"orders\t{partition}\t–\t{offset}\t")
+    rows = [line.split() for line in execute(browser, "--reset-offsets").splitlines()]
+    assert ["replay", "orders", partition, offset] in rows, rows
+
+
 def looks(browser):
     """In the dark, and on a phone, where nothing but tables is wider than the screen."""
     pages = {"cluster": "/", "topics": "/topics", "topic": "/topics/orders", "records": "/topics/orders/records",
@@ -218,7 +264,7 @@ def main():
     what, url, pictures = sys.argv[1:]
     browser = Chromium(url, pictures)
     try:
-        steps = {"pages": (topics, records, live, looks, deletion), "many": (many,)}
+        steps = {"pages": (topics, records, live, commands, times, looks, deletion), "many": (many,)}
         for step in steps[what]:
             step(browser)
     finally:

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
-use maud::{Markup, html};
+use maud::Markup;
 use milena_client::consumer::ConsumerRecord;
 use milena_registry::resolver::Resolver;
 use milena_registry::service::{Local, LocalUser, Registry};
@@ -11,7 +11,7 @@ use milena_schemas::json::Json;
 use milena_schemas::{Notation, wire};
 
 use crate::page_error::PageError;
-use crate::parts::shell_quoted;
+use crate::parts::{following_line, shell_quoted};
 use crate::session::Session;
 
 /// This node's registry.
@@ -79,14 +79,14 @@ impl RegistryApi {
         ))
     }
 
-    /// The equivalent command line.
-    pub fn curl_command(&self, arguments: &str, target: &str) -> Markup {
+    /// The equivalent command line. `arguments` is a template with `values`, as for Kafka's tools.
+    pub fn curl_command(&self, target: &str, arguments: &str, values: &[(&str, &str)]) -> Markup {
         let url = shell_quoted(&format!("{}{target}", self.url), "url");
-        html! {
-            div.line { code {
-                "curl " @if let Some(user) = &self.login { "-u " (shell_quoted(user, "user")) " " } (arguments) " " (url)
-            } }
-        }
+        let start = match &self.login {
+            Some(user) => format!("curl -u {} {url}", shell_quoted(user, "user")),
+            None => format!("curl {url}"),
+        };
+        following_line(&start, arguments, values)
     }
 
     fn into_resolver(self) -> Resolver {

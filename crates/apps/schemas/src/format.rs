@@ -26,13 +26,13 @@ impl Format {
     }
 }
 
-/// How Avro's logical types appear in JSON.
+/// How Avro's logical types and Protobuf's zero values appear in JSON.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Notation {
-    /// As their underlying types, which is the JSON encoding of Avro's specification.
+    /// As the specifications define: logical types as their underlying types, and no zero values.
     #[default]
     Standard,
-    /// Decimals, dates, times and UUIDs as text, such as `"19.99"` and `"2024-03-01"`.
+    /// Decimals, dates, times and UUIDs as text, such as `"19.99"` and `"2024-03-01"`. Zero values are included.
     Readable,
 }
 

@@ -173,7 +173,7 @@ impl Schema {
         self.decode_as(payload, Notation::Standard)
     }
 
-    /// Like [`Schema::decode`], with a choice of notation for Avro's logical types.
+    /// Like [`Schema::decode`], with a choice of notation.
     pub fn decode_as(&self, payload: &[u8], notation: Notation) -> Result<String> {
         Limit::RecordBytes.check(payload.len())?;
         match &self.0 {
@@ -181,7 +181,7 @@ impl Schema {
             Parsed::Json(_) => {
                 Ok(record_json(str::from_utf8(payload).map_err(bad_data)?)?.to_string())
             }
-            Parsed::Protobuf(schema) => protobuf::decode(schema, payload),
+            Parsed::Protobuf(schema) => protobuf::decode(schema, payload, notation),
         }
     }
 

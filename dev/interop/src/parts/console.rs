@@ -47,6 +47,7 @@ fn browse(with_many_topics: bool) -> Result<(), String> {
         let script = java::root().join("dev/interop/python/console.py");
         let mut visit = Command::new("python3");
         visit
+            .env("MILENA_BIN", server::milena()?)
             .arg(script)
             .arg(scenario)
             .arg(format!("http://localhost:{port}"));

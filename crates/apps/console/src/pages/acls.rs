@@ -259,17 +259,17 @@ fn add_form(ctx: &PageContext) -> Markup {
         (dropdown("Pattern type", "pattern", &patterns, "literal"))
         (field("Host", "host", "*", "an address, or * for all"))
     };
-    let arguments = "--add --{permission}-principal {principal} --operation {operation} --{permission}-host {host} --resource-pattern-type {pattern} --topic {name}";
+    let arguments = "--add --{permission}-principal {principal} --operation {operation} --{permission}-host {host} --resource-pattern-type {pattern} \
+        [?kind=TOPIC --topic][?kind=GROUP --group][?kind=CLUSTER --cluster][?kind=TRANSACTIONAL_ID --transactional-id]\
+        [?kind=DELEGATION_TOKEN --delegation-token][?kind=USER --user-principal][!kind=CLUSTER  {name}]";
     let values = [
         ("permission", "allow"),
         ("operation", "READ"),
+        ("kind", "TOPIC"),
         ("host", "*"),
         ("pattern", "literal"),
     ];
-    let line = html! {
-        (ctx.commands.line("kafka-acls", arguments, &values))
-        p.soft { "For other resource types, replace --topic with --group, --cluster or --transactional-id." }
-    };
+    let line = ctx.commands.line("kafka-acls", arguments, &values);
     form(ctx, PAGE.path, Button::Normal("Add"), fields, line)
 }
 

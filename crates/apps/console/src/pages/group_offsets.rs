@@ -14,7 +14,7 @@ use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
 use crate::parts::{
     Button, dropdown, field, form, format_count, hidden_field, number_column, pluralize,
-    search_form, table, text_column,
+    search_form, table, text_column, time_element,
 };
 use crate::queries::{self, OffsetSpec};
 
@@ -57,7 +57,7 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     let fields = html! {
         (field("Topic", "topic", ctx.field("topic"), topics.first().copied().unwrap_or("orders")))
         (dropdown("Reset to", "to", &RESET_TARGETS, &target))
-        (field("Time, offset or shift", "at", ctx.field("at"), "2h, 1700, -10"))
+        (field("Time, offset or shift", "at", ctx.field("at"), "2h, 2026-12-24 18:00, 1700, -10"))
     };
     PageResponse::page(
         group.clone(),
@@ -187,12 +187,9 @@ fn preview_section(ctx: &PageContext, group: &str, plan: &ResetPlan) -> Markup {
     let arguments = format!(
         "--reset-offsets --group {{group}}[ --topic {{topic}}][!topic  --all-topics] {flag} --execute"
     );
-    let formatted_value = match target {
-        "time" => parse_time(reset_value, now_millis())
-            .map(crate::parts::format_utc)
-            .unwrap_or_default(),
-        _ => reset_value.to_owned(),
-    };
+    let time = parse_time(reset_value, now_millis()).ok();
+    let time = time.filter(|_| target == "time");
+    let formatted_value = time.map_or_else(|| reset_value.to_owned(), crate::parts::format_utc);
     let line = ctx.commands.text(
         "kafka-consumer-groups",
         &arguments,
@@ -205,6 +202,7 @@ fn preview_section(ctx: &PageContext, group: &str, plan: &ResetPlan) -> Markup {
     let fields = html! { (hidden_field("topic", topic)) (hidden_field("to", target)) (hidden_field("at", reset_value)) };
     html! {
         h2 { "Preview" }
+        @if let Some(time) = time { p { "The group continues with the first records at or after " (time_element(time)) "." } }
         (table(&columns, plan.iter().map(row)))
         (form(ctx, &path(&["groups", group, TAB]), Button::Destructive("Reset offsets"), fields, html! { div.line { code { (line) } } }))
     }

@@ -45,22 +45,25 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
         (dropdown("Quota", "key", &QUOTA_KEYS, ctx.field("key")))
         (field("Value", "value", "", "empty to remove"))
     };
-    let entities = ENTITY_TYPES
-        .map(|(name, _, kind)| format!("[?{name} --entity-type {kind} --entity-name {{{name}}} ]"));
+    let entities = ENTITY_TYPES.map(|(name, _, kind)| {
+        let default = format!("{name}={DEFAULT_ENTITY}");
+        format!("[?{name} --entity-type {kind} ][?{default} --entity-default ][?{name}&!{default} --entity-name {{{name}}} ]")
+    });
     let arguments = format!(
         "--alter {}[?value --add-config {{key}}={{value}}][!value --delete-config {{key}}]",
         entities.concat()
     );
-    let line = ctx
-        .commands
-        .line("kafka-configs", &arguments, &[("key", QUOTA_KEYS[0].0)]);
+    let mut values = Vec::from(ENTITY_TYPES.map(|(name, _, _)| (name, ctx.field(name))));
+    let key = QUOTA_KEYS.iter().find(|(key, _)| *key == ctx.field("key"));
+    values.push(("key", key.unwrap_or(&QUOTA_KEYS[0]).0));
+    let line = ctx.commands.line("kafka-configs", &arguments, &values);
     PageResponse::page(
         "Quotas",
         html! {
             p { (pluralize(all.len(), "quota")) ". The most specific one applies: user and client id together, then the user, then the client id." }
             (quotas_table(&all))
             h2 { "Set a quota" }
-            p.soft { "* sets the default for entities without their own quota. On the command line, use --entity-default instead of a name." }
+            p.soft { "* sets the default for entities without their own quota." }
             (form(&ctx, PAGE.path, Button::Normal("Set"), fields, line))
         },
     )

@@ -45,7 +45,7 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
             (users_table(&all))
             h2 { "Set a password" }
             (password_form(&ctx, &selected_user))
-            @if all.iter().any(|(user, _)| *user == selected_user) { h2 { "Delete " (selected_user) } (delete_form(&ctx, &selected_user)) }
+            @if let Some(credentials) = all.iter().find(|(user, _)| *user == selected_user) { h2 { "Delete " (selected_user) } (delete_form(&ctx, credentials)) }
         },
     )
 }
@@ -102,12 +102,16 @@ fn password_form(ctx: &PageContext, user: &str) -> Markup {
     )
 }
 
-fn delete_form(ctx: &PageContext, user: &str) -> Markup {
-    let arguments = "--alter --entity-type users --entity-name {user} --delete-config SCRAM-SHA-256,SCRAM-SHA-512";
+fn delete_form(ctx: &PageContext, credentials: &Credentials) -> Markup {
+    let user = &*credentials.0;
+    // The command fails if it names a mechanism that the user does not have.
+    let mechanisms = mechanism_names(credentials).replace(' ', "");
+    let arguments =
+        format!("--alter --entity-type users --entity-name {{user}} --delete-config {mechanisms}");
     let fields = html! { (hidden_field("user", user)) (hidden_field("delete", "yes")) (confirm_field(user)) };
     let line = ctx
         .commands
-        .line("kafka-configs", arguments, &[("user", user)]);
+        .line("kafka-configs", &arguments, &[("user", user)]);
     form(
         ctx,
         PAGE.path,

@@ -52,7 +52,7 @@ pub fn format_duration(millis: i64) -> String {
     })
 }
 
-/// A time in milliseconds since 1970, in UTC; the page's script converts it to local time.
+/// A time in milliseconds since 1970, in UTC; the page's script converts it to the browser's zone.
 pub fn time_element(millis: i64) -> Markup {
     let text = format_utc(millis);
     html! { time datetime=(text) { (text.replace('T', " ").replace('Z', " UTC")) } }

@@ -25,34 +25,16 @@ impl CommandLines {
 
     /// Returns a command line as text. In the template `template`, `{topic}` is replaced with that value, quoted for a
     /// shell. A part in brackets is omitted if one of its values is empty: `--topic {topic}[ --config {config}]`.
-    /// `[?key …]` is included only if `key` is set, and `[!key …]` only if it is not. `{value*}` encloses a value that
-    /// contains commas in brackets, as kafka-configs requires.
+    /// `[?key …]` is included only if `key` is set, and `[!key …]` only if it is not. `?key=a` and `!key=a` compare
+    /// its value, and `&` joins conditions. `{value*}` encloses a value that contains commas in brackets, as kafka-configs
+    /// requires.
     pub fn text(&self, tool: &str, template: &str, values: &[(&str, &str)]) -> String {
-        let value = |name: &str| {
-            let bare_name = name.trim_end_matches('*');
-            let entry = values.iter().find(|(entry, _)| *entry == bare_name);
-            let value = entry.map_or("", |(_, value)| value);
-            if bare_name != name && value.contains(',') {
-                format!("[{value}]")
-            } else {
-                value.to_owned()
-            }
-        };
-        format!(
-            "{} {}",
-            self.command_prefix(tool),
-            fill_template(template, &value)
-        )
+        fill_line(&self.command_prefix(tool), template, values)
     }
 
     /// Returns a command line as markup. Inside a form, it is updated from the fields with the same names.
     pub fn line(&self, tool: &str, template: &str, values: &[(&str, &str)]) -> Markup {
-        let start = self.command_prefix(tool);
-        html! {
-            div.line {
-                code data-start=(start) data-rest=(template) { (self.text(tool, template, values)) }
-            }
-        }
+        following_line(&self.command_prefix(tool), template, values)
     }
 
     /// Returns the command line in the remedy of a health check.
@@ -75,6 +57,29 @@ impl CommandLines {
     }
 }
 
+/// Like [`CommandLines::line`], for any program. `start` is not a template.
+pub fn following_line(start: &str, template: &str, values: &[(&str, &str)]) -> Markup {
+    html! {
+        div.line {
+            code data-start=(start) data-rest=(template) { (fill_line(start, template, values)) }
+        }
+    }
+}
+
+fn fill_line(start: &str, template: &str, values: &[(&str, &str)]) -> String {
+    let value = |name: &str| {
+        let bare_name = name.trim_end_matches('*');
+        let entry = values.iter().find(|(entry, _)| *entry == bare_name);
+        let value = entry.map_or("", |(_, value)| value);
+        if bare_name != name && value.contains(',') {
+            format!("[{value}]")
+        } else {
+            value.to_owned()
+        }
+    };
+    format!("{start} {}", fill_template(template, &value))
+}
+
 fn fill_template(template: &str, value: &dyn Fn(&str) -> String) -> String {
     let mut text = String::new();
     for (index, part) in template.split(['[', ']']).enumerate() {
@@ -87,8 +92,13 @@ fn fill_template(template: &str, value: &dyn Fn(&str) -> String) -> String {
         let mut pieces = part.split('{');
         text += pieces.next().unwrap_or_default();
         for piece in pieces {
-            let (name, suffix) = piece.split_once('}').unwrap_or((piece, ""));
-            let _ = write!(text, "{}{suffix}", shell_quoted(&value(name), name));
+            // A brace before a quotation mark belongs to JSON.
+            let _ = match piece.split_once('}').filter(|_| !piece.starts_with('"')) {
+                Some((name, suffix)) => {
+                    write!(text, "{}{suffix}", shell_quoted(&value(name), name))
+                }
+                None => write!(text, "{{{piece}"),
+            };
         }
     }
     text
@@ -96,12 +106,16 @@ fn fill_template(template: &str, value: &dyn Fn(&str) -> String) -> String {
 
 /// Evaluates a part in brackets.
 fn evaluate_optional_part<'a>(part: &'a str, value: &dyn Fn(&str) -> String) -> &'a str {
+    let holds = |condition: &str| {
+        let is_true = match condition[1..].split_once('=') {
+            Some((name, expected)) => value(name) == expected,
+            None => !value(&condition[1..]).is_empty(),
+        };
+        is_true == condition.starts_with('?')
+    };
     let (is_included, rest) = match part.split_once(' ') {
-        Some((condition, rest)) if condition.starts_with('?') => {
-            (!value(&condition[1..]).is_empty(), rest)
-        }
-        Some((condition, rest)) if condition.starts_with('!') => {
-            (value(&condition[1..]).is_empty(), rest)
+        Some((conditions, rest)) if conditions.starts_with(['?', '!']) => {
+            (conditions.split('&').all(holds), rest)
         }
         _ => (
             placeholder_names(part).all(|name| !value(name).is_empty()),
@@ -156,6 +170,10 @@ mod tests {
             ),
             ("a none".into(), "a -k b:".into())
         );
+        let entity = "[?user=* --default][?user&!user=* --name {user}]";
+        let entities = ["", "*", "a"].map(|user| text(entity, &[("user", user)]));
+        assert_eq!(entities, ["", "--default", "--name a"]);
+        assert_eq!(text(r#"'{"a": "{b}"}'"#, &[("b", "c")]), r#"'{"a": "c"}'"#);
         let with_login = CommandLines::new("h:9092", true).text("kafka-topics", "--list", &[]);
         assert_eq!(
             with_login,

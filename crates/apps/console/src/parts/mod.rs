@@ -14,7 +14,7 @@ pub use amounts::{
     format_bytes, format_count, format_duration, format_utc, pluralize, time_element,
 };
 pub use chart::last_hour_chart;
-pub use command_line::{CommandLines, shell_quoted};
+pub use command_line::{CommandLines, following_line, shell_quoted};
 pub use form::{
     Button, check_confirmed, checkbox, confirm_field, dropdown, field, form, hidden_field,
     multiline_field, search_form, secondary_button,

@@ -5,6 +5,7 @@ mod browser;
 mod dashboard;
 mod live;
 mod node;
+mod paging;
 mod schemas;
 mod values;
 

@@ -92,3 +92,32 @@ fn schemas_are_tested_registered_and_configured_under_the_users_acls() {
         assert!(admin.get(path).text.contains(&flags), "{path}");
     }
 }
+
+#[test]
+fn zero_values_of_protobuf_are_shown() {
+    let mut node = start_sasl_node();
+    let registry = start_registry(&node);
+    node.restart_console(SchemaSource::new(&registry));
+    let (admin, _) = admin_and_alice(&node);
+    admin.submit_with_token("/new-topic", &[("topic", "stock")]);
+    let schema =
+        r#"syntax = "proto3"; message Stock { int32 count = 1; optional int32 limit = 2; }"#;
+    let subject = ("subject", "stock-value");
+    admin.submit_with_token(
+        "/new-schema",
+        &[subject, ("type", "PROTOBUF"), ("schema", schema)],
+    );
+    let record = [
+        ("value-subject", "stock-value"),
+        ("value", "{\n\"count\": 0}"),
+    ];
+    let command = admin.submit_with_token("/topics/stock/new-record?command=yes", &record);
+    assert!(
+        command.text.ends_with(r#" <<< '{ "count": 0}'"#),
+        "{}",
+        command.text
+    );
+    admin.submit_with_token("/topics/stock/new-record", &record);
+    let file = admin.get("/topics/stock/records.jsonl").text;
+    assert!(file.contains(r#""value":"{\"count\":0}""#), "{file}");
+}

@@ -17,11 +17,11 @@ const INTERNAL_TOPIC_CONFIGS: [(&str, &str); 5] = [
     ("transaction.state.log.num.partitions", "1"),
 ];
 
-fn properties(node: &Node) -> BTreeMap<String, String> {
+pub fn properties(node: &Node) -> BTreeMap<String, String> {
     BTreeMap::from([("bootstrap.servers".into(), node.address())])
 }
 
-fn client(node: &Node) -> Client {
+pub fn client(node: &Node) -> Client {
     Client::new(ClientConfig::new(&properties(node)).unwrap(), Prng::new(1))
 }
 

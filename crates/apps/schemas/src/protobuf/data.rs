@@ -10,9 +10,10 @@ use prost_reflect::{DynamicMessage, MessageDescriptor, ReflectMessage, Serialize
 use super::model::Protobuf;
 use super::names::join;
 use crate::error::{Budget, Error, Limit, Result, bad_data};
+use crate::format::Notation;
 use crate::wire::{read_size, write_long};
 
-pub fn decode(schema: &Protobuf, mut payload: &[u8]) -> Result<String> {
+pub fn decode(schema: &Protobuf, mut payload: &[u8], notation: Notation) -> Result<String> {
     let count = read_size(&mut payload)?;
     Limit::DeclarationDepth.check(count)?;
     let missing = || bad_data("the message indexes do not identify a message of the schema");
@@ -39,7 +40,7 @@ pub fn decode(schema: &Protobuf, mut payload: &[u8]) -> Result<String> {
     };
     let result = message.serialize_with_options(
         &mut serde_json::Serializer::new(&mut out),
-        &SerializeOptions::new(),
+        &SerializeOptions::new().skip_default_fields(notation == Notation::Standard),
     );
     if out.is_full {
         return Err(Error::Limit(Limit::RecordBytes));

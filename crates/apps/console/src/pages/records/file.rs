@@ -43,14 +43,14 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     if start_position == StartPosition::Live {
         return Err(PageError::bad_request("A live view cannot be downloaded."));
     }
+    // The first read precedes the response, so that a missing permission is reported with its status.
+    let mut next = search.next().await?;
     let lines = Body::from_task(|chunks| async move {
-        while let Ok(record) = search
-            .next()
-            .await
-            .map_err(|error| io::Error::other(error.message))?
-        {
+        while let Ok(record) = next {
             let outcome = search.transaction_outcome(&record).await;
             chunks.send(json_line(&record, outcome)).await?;
+            let result = search.next().await;
+            next = result.map_err(|error| io::Error::other(error.message))?;
         }
         Ok(())
     });

@@ -3,6 +3,7 @@
 use milena_base::UtcTime;
 use milena_client::now_millis;
 
+use super::integers::IntegerParts;
 use crate::page::PageContext;
 use crate::page_error::PageError;
 
@@ -30,6 +31,15 @@ pub enum StartPosition {
     Live,
 }
 
+impl StartPosition {
+    pub fn partition_offsets(&self) -> &[(i32, i64)] {
+        match self {
+            StartPosition::Newest(offsets) | StartPosition::Offsets(offsets) => offsets,
+            _ => &[],
+        }
+    }
+}
+
 /// The search criteria. An empty text matches everything.
 #[derive(Clone, Debug)]
 pub struct RecordFilter {
@@ -38,6 +48,7 @@ pub struct RecordFilter {
     pub key: String,
     pub value: String,
     pub header: String,
+    pub integers: IntegerParts,
 }
 
 impl RecordFilter {
@@ -49,12 +60,19 @@ impl RecordFilter {
             })?),
         };
         let text = |name| ctx.field(name).to_owned();
+        // The positions of a continued search are no field of the form, so a new search does not inherit them.
+        let start = match (ctx.field("from"), ctx.field("positions")) {
+            (from, "") => parse_start(from, ctx.field("at"), now_millis())?,
+            ("" | "newest", pairs) => StartPosition::Newest(parse_partition_offsets(pairs)?),
+            (_, pairs) => StartPosition::Offsets(parse_partition_offsets(pairs)?),
+        };
         Ok(RecordFilter {
-            start: parse_start(ctx.field("from"), ctx.field("at"), now_millis())?,
+            start,
             partition,
             key: text("key"),
             value: text("value"),
             header: text("header"),
+            integers: IntegerParts::from_page(ctx),
         })
     }
 
@@ -91,8 +109,8 @@ fn parse_start(from: &str, at: &str, now: i64) -> Result<StartPosition, PageErro
                 .map_err(|_| PageError::bad_request(format!("{at:?} is not a valid offset.")))?,
         ),
         "time" => StartPosition::Time(parse_time(at, now)?),
-        _ if at.contains(':') => StartPosition::Newest(parse_partition_offsets(at)?),
-        _ => StartPosition::Newest(Vec::new()),
+        // The field may still have the offset or time of an earlier search.
+        _ => StartPosition::Newest(parse_partition_offsets(at).unwrap_or_default()),
     })
 }
 
@@ -108,10 +126,10 @@ fn parse_partition_offsets(text: &str) -> Result<Vec<(i32, i64)>, PageError> {
     })
 }
 
-/// Parses `15m`, `2026-12-24 18:00:05` or a timestamp into milliseconds since 1970.
+/// Parses `15m`, `2026-12-24 18:00:05.250 +09:00` or a timestamp into milliseconds since 1970. The default zone is UTC.
 pub fn parse_time(text: &str, now: i64) -> Result<i64, PageError> {
     try_parse_time(text, now).ok_or_else(|| {
-        PageError::bad_request(format!("{text:?} is not a valid time. Enter an age such as 15m, 2h or 3d, or a UTC date such as 2026-12-24 18:00."))
+        PageError::bad_request(format!("{text:?} is not a valid time. Enter an age such as 15m, 2h or 3d, or a date such as 2026-12-24 18:00 +01:00."))
     })
 }
 
@@ -125,10 +143,13 @@ fn try_parse_time(text: &str, now: i64) -> Option<i64> {
             return now.checked_sub(number.checked_mul(ms)?);
         }
     }
-    let (date, time_of_day) = text
-        .trim_end_matches('Z')
-        .split_once([' ', 'T'])
-        .unwrap_or((text, "0:0"));
+    let (text, zone_minutes) = split_zone(text)?;
+    let (date, time_of_day) = text.split_once([' ', 'T']).unwrap_or((text, "0:0"));
+    let (time_of_day, fraction) = time_of_day.split_once('.').unwrap_or((time_of_day, ""));
+    if !fraction.bytes().all(|digit| digit.is_ascii_digit()) {
+        return None;
+    }
+    let millis: i64 = format!("{fraction:0<3.3}").parse().ok()?;
     let numbers = |text: &str, separator| {
         text.split(separator)
             .map(|n| n.parse::<i64>().ok())
@@ -137,16 +158,36 @@ fn try_parse_time(text: &str, now: i64) -> Option<i64> {
     let [year, month, day] = numbers(date, '-')?[..] else {
         return None;
     };
-    let time_of_day = numbers(time_of_day.split('.').next()?, ':')?;
+    let time_of_day = numbers(time_of_day, ':')?;
     let (hour, minute) = (*time_of_day.first()?, *time_of_day.get(1)?);
     let second = time_of_day.get(2).copied().unwrap_or(0);
     let is_valid = (1970..=9999).contains(&year)
         && (0..24).contains(&hour)
         && (0..60).contains(&minute)
         && (0..=60).contains(&second);
-    let seconds = (hour * 60 + minute) * 60 + second;
-    let midnight = UtcTime::midnight(year, month, day)?;
-    is_valid.then(|| midnight.0 + seconds * 1000)
+    if !is_valid {
+        return None;
+    }
+    let seconds = (hour * 60 + minute - zone_minutes) * 60 + second;
+    Some(UtcTime::midnight(year, month, day)?.0 + seconds * 1000 + millis)
+}
+
+/// Splits off a zone such as `Z`, `UTC`, `+09:00`, `-0330` or `+02`, and returns its distance from UTC in minutes.
+fn split_zone(text: &str) -> Option<(&str, i64)> {
+    if let Some(rest) = text.strip_suffix('Z').or(text.strip_suffix("UTC")) {
+        return Some((rest.trim_end(), 0));
+    }
+    // The date has two hyphens of its own.
+    let Some((at, sign)) = text.match_indices(['+', '-']).nth(2) else {
+        return Some((text, 0));
+    };
+    let digits = text[at + 1..].replacen(':', "", 1);
+    let is_valid = [2, 4].contains(&digits.len()) && digits.bytes().all(|it| it.is_ascii_digit());
+    let zone: i64 = format!("{digits:0<4}").parse().ok()?;
+    let (hours, minutes) = (zone / 100, zone % 100);
+    let sign = if sign == "-" { -1 } else { 1 };
+    (is_valid && hours < 24 && minutes < 60)
+        .then(|| (text[..at].trim_end(), sign * (hours * 60 + minutes)))
 }
 
 #[cfg(test)]
@@ -161,7 +202,11 @@ mod tests {
             ("2d", now - 2 * DAY_MS),
             ("951782400123", 951_782_400_123),
             ("2000-02-29 00:00:05", 951_782_405_000),
-            ("2000-02-29T00:00:05.123Z", 951_782_405_000),
+            ("2000-02-29T00:00:05.123Z", 951_782_405_123),
+            ("2000-02-29 00:00:05.1239 UTC", 951_782_405_123),
+            ("2000-02-29 09:00:05.5 +09:00", 951_782_405_500),
+            ("2000-02-28T20:30-0330", 951_782_400_000),
+            ("1970-01-02 +02", DAY_MS - 7_200_000),
             ("1970-01-02", DAY_MS),
         ] {
             assert_eq!(try_parse_time(text, now), Some(millis), "{text}");
@@ -173,6 +218,11 @@ mod tests {
             "2000-01-01 25:00",
             "9999999999999999999d",
             "1-2",
+            "2000-01-01 12:00 JST",
+            "2000-01-01 12:00:00.000 JST",
+            "2000-01-01 12:00 +9:00",
+            "2000-01-01 12:00 +24:00",
+            "2000-01-01 9223372036854775807:00",
         ] {
             assert_eq!(try_parse_time(invalid, now), None, "{invalid}");
         }

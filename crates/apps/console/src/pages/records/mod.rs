@@ -3,7 +3,10 @@
 
 pub mod file;
 pub mod filter;
+mod integers;
+mod newest_first;
 pub mod produce;
+mod produce_command;
 pub mod reader;
 pub mod render;
 mod search;
@@ -125,6 +128,7 @@ fn filter_form(ctx: &PageContext, name: &str, topic: &MetadataResponseTopic) -> 
         (field("Value contains", "value", ctx.field("value"), ""))
         (field("Header contains", "header", ctx.field("header"), "name: value"))
         (dropdown("Format", "as", &FORMATS, ctx.field("as")))
+        (integers::checkboxes(ctx))
     };
     search_form(&page, "Show", fields)
 }
@@ -154,15 +158,12 @@ fn consumer_command(
         .line("kafka-console-consumer", arguments, &values)
 }
 
-/// The query with another start position.
-fn with_start_position(query: &Pairs, (from, at): (&str, String)) -> Pairs {
+/// The query that continues a search at these offsets.
+fn with_positions(query: &Pairs, positions: String) -> Pairs {
     let mut query = query.clone();
-    query
-        .0
-        .retain(|(name, _)| !["from", "at", "done"].contains(&name.as_str()));
-    query
-        .0
-        .extend([("from".into(), from.into()), ("at".into(), at)]);
+    let is_kept = |name: &str| !["positions", "done"].contains(&name);
+    query.0.retain(|(name, _)| is_kept(name));
+    query.0.push(("positions".into(), positions));
     query
 }
 
@@ -171,7 +172,7 @@ fn download_link(search: &RecordSearch, topic: &str, query: &Pairs) -> Markup {
     let Some(start) = search.continuation() else {
         return html! { span.badge.good { "live" } };
     };
-    let pinned_query = with_start_position(query, start).encode();
+    let pinned_query = with_positions(query, start).encode();
     let query = if pinned_query.len() <= LINK_BYTES_MAX {
         pinned_query
     } else {
@@ -192,15 +193,18 @@ fn search_summary(
     let page = path(&["topics", topic, TAB]);
     let continuation = search.continuation();
     let continuation =
-        continuation.map(|start| format!("{page}?{}", with_start_position(query, start).encode()));
+        continuation.map(|start| format!("{page}?{}", with_positions(query, start).encode()));
     html! {
         p role="status" {
             (pluralize(scanned.matches, "record")) " found in " (format_count(scanned.records as i64)) " scanned (" (format_bytes(scanned.bytes as i64)) "). "
             @match stop_reason {
+                StopReason::Exhausted if search.offline_partitions > 0 => {},
                 StopReason::Exhausted => "There are no more records.",
                 StopReason::PageFull => "There may be more records.",
                 StopReason::ScanLimit => "The search reached its limit.",
             }
+            @if search.is_unordered { " Partitions that it did not reach may have newer records." }
+            @if search.offline_partitions > 0 { " " (pluralize(search.offline_partitions, "partition")) " without a leader could not be searched." }
             @if let (Some(continuation), StopReason::PageFull | StopReason::ScanLimit) = (continuation, stop_reason) { " " a.button href=(continuation) { "Continue" } }
         }
     }

@@ -7,12 +7,13 @@ use maud::{Markup, html};
 use milena_client::Producer;
 use milena_client::producer::{ProducerConfig, Record};
 use milena_protocol::Str;
-use milena_web::path;
+use milena_web::{Response, path};
 
 use super::super::topic::tabs;
+use super::produce_command::{self, Draft};
 use crate::page::{Page, PageContext, PageResponse, new_client};
 use crate::page_error::PageError;
-use crate::parts::{Button, checkbox, error_banner, field, form, hidden_field, multiline_field};
+use crate::parts::{Button, checkbox, error_banner, field, form, multiline_field};
 use crate::queries;
 use crate::schemas;
 
@@ -23,16 +24,14 @@ pub const PAGE: Page = Page {
     show: |ctx| Box::pin(show(ctx)),
 };
 
-/// The console producer reads `headers|key|value`. A colon would split a key that is JSON.
-const COMMAND_TEMPLATE: &str = "--topic {topic}[?value-subject  --schema-registry {registry} --logical-types]\
-                    [ --reader-property value.subject={value-subject}]\
-                    [ --reader-property value.message={value-message}][ --reader-property key.subject={key-subject}]\
-                    [?headers  --reader-property parse.headers=true --reader-property headers.delimiter='|']\
-                    [?key  --reader-property parse.key=true --reader-property key.separator='|']\
-                    [?null  --reader-property null.marker=NULL] <<< [?headers {headers}'|'][?key {key}'|'][?null NULL][!null {value}]";
-
 async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     let name = ctx.params[0].clone();
+    // The page's script requests this whenever the form changes.
+    if ctx.query.get("command").is_some() {
+        let command = equivalent_command(&ctx, &name).await;
+        let response = Response::new(200, "text/plain; charset=utf-8", Bytes::from(command));
+        return Ok(PageResponse::Raw(response));
+    }
     queries::topic_metadata(&mut ctx.client, &name).await?;
     if ctx.form.is_none() {
         return PageResponse::page(name.clone(), produce_form(&ctx, &name, html! {}).await);
@@ -54,46 +53,59 @@ async fn produce_form(ctx: &PageContext, topic: &str, message: Markup) -> Markup
     );
     let value = ctx.text_area("value");
     let fields = html! {
-        (hidden_field("topic", topic))
         (field("Key", "key", ctx.field("key"), "none"))
         (field("Headers", "headers", ctx.field("headers"), "source:console,try:1"))
         (multiline_field("Value", "value", &value, ""))
         @if !registry.is_empty() {
-            (hidden_field("registry", registry))
             (field("Subject of the key's schema", "key-subject", &key_subject, "none: the key is text"))
             (field("Subject of the value's schema", "value-subject", &value_subject, "none: the value is text"))
             (field("Protobuf message of the value", "value-message", ctx.field("value-message"), "the first one"))
         }
         (checkbox("Null value (a tombstone)", "null", !ctx.field("null").is_empty()))
     };
-    let mut values = vec![
-        ("topic", topic),
-        ("registry", registry),
-        ("key-subject", &key_subject),
-        ("value-subject", &value_subject),
-        ("value", &value),
-    ];
-    values.extend(["key", "headers", "null", "value-message"].map(|name| (name, ctx.field(name))));
-    let line = ctx
-        .commands
-        .line("kafka-console-producer", COMMAND_TEMPLATE, &values);
+    let page = path(&["topics", topic, TAB]);
+    let command = equivalent_command(ctx, topic).await;
+    let line = html! { div.line { code data-from={ (page) "?command=yes" } { (command) } } };
     html! {
         (tabs(topic, TAB))
         (message)
-        (form(ctx, &path(&["topics", topic, TAB]), Button::Normal("Send"), fields, line))
+        (form(ctx, &page, Button::Normal("Send"), fields, line))
     }
+}
+
+async fn equivalent_command(ctx: &PageContext, topic: &str) -> String {
+    let headers = match split_headers(ctx.field("headers")) {
+        Ok(headers) => headers,
+        Err(error) => return format!("# {error}"),
+    };
+    let value = ctx.text_area("value");
+    let draft = Draft {
+        topic,
+        headers,
+        key: ctx.field("key"),
+        value: ctx.field("null").is_empty().then_some(&value),
+        registry: schemas::url(&ctx.session),
+        key_subject: &schema_subject(ctx, topic, "key").await,
+        value_subject: &schema_subject(ctx, topic, "value").await,
+        value_message: ctx.field("value-message"),
+        has_default_key_subject: default_subject(ctx, topic, "key").await.is_some(),
+    };
+    produce_command::command(&ctx.commands, &draft)
 }
 
 /// The subject whose latest schema encodes the key or the value. A new form has the topic's own subject, if it exists.
 async fn schema_subject(ctx: &PageContext, topic: &str, part: &str) -> String {
-    let (None, Some(registry)) = (&ctx.form, schemas::resolver(&ctx.session)) else {
+    if ctx.form.is_some() {
         return ctx.field(&format!("{part}-subject")).to_owned();
-    };
-    let subject = format!("{topic}-{part}");
-    let found = registry
-        .get(format!("/subjects/{subject}/versions?limit=1"))
-        .await;
-    found.map(|_| subject).unwrap_or_default()
+    }
+    default_subject(ctx, topic, part).await.unwrap_or_default()
+}
+
+/// `TOPIC-key` or `TOPIC-value`, if that subject exists.
+async fn default_subject(ctx: &PageContext, topic: &str, part: &str) -> Option<String> {
+    let (registry, subject) = (schemas::resolver(&ctx.session)?, format!("{topic}-{part}"));
+    let found = registry.get(format!("/subjects/{subject}/versions?limit=1"));
+    found.await.ok().map(|_| subject)
 }
 
 async fn produce(ctx: &PageContext, topic: &str) -> Result<PageResponse, PageError> {
@@ -106,11 +118,13 @@ async fn produce(ctx: &PageContext, topic: &str) -> Result<PageResponse, PageErr
         encoded.await.map(Some)
     };
     let value = ctx.text_area("value");
+    let headers = split_headers(ctx.field("headers"))?.into_iter();
+    let headers = headers.map(|(name, value)| (Str::copy(name), Some(value.to_owned().into())));
     let record = Record {
         topic: Str::copy(topic),
         key: encode("key", Some(ctx.field("key")).filter(|key| !key.is_empty())).await?,
         value: encode("value", ctx.field("null").is_empty().then_some(&value)).await?,
-        headers: parse_headers(ctx.field("headers"))?,
+        headers: headers.collect(),
         ..Record::default()
     };
     let properties = BTreeMap::from([
@@ -138,16 +152,11 @@ async fn produce(ctx: &PageContext, topic: &str) -> Result<PageResponse, PageErr
 }
 
 /// `name:value,name:value`.
-fn parse_headers(text: &str) -> Result<Vec<(Str, Option<Bytes>)>, PageError> {
-    let header = |pair: &str| {
-        let (name, value) = pair.split_once(':')?;
-        Some((
-            Str::copy(name.trim()),
-            Some(Bytes::copy_from_slice(value.trim().as_bytes())),
-        ))
-    };
+fn split_headers(text: &str) -> Result<Vec<(&str, &str)>, PageError> {
     let pairs = text.split(',').filter(|pair| !pair.trim().is_empty());
-    let headers: Option<Vec<_>> = pairs.map(header).collect();
+    let pairs = pairs.map(|pair| pair.split_once(':'));
+    let headers = pairs.map(|pair| pair.map(|(name, value)| (name.trim(), value.trim())));
+    let headers: Option<Vec<_>> = headers.collect();
     headers.ok_or_else(|| {
         PageError::bad_request("Headers must have the form name:value, separated by commas.")
     })

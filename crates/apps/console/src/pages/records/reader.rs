@@ -70,12 +70,13 @@ impl RangeReader {
         }
     }
 
+    /// Whether all records of a partition below this offset were returned.
+    pub fn has_reached(&self, partition: &TopicPartition, offset: i64) -> bool {
+        self.consumer.position(partition) >= Some(offset)
+    }
+
     pub fn is_at_end(&self) -> bool {
-        let has_reached_end = |(partition, end): (&TopicPartition, &i64)| {
-            self.consumer
-                .position(partition)
-                .is_some_and(|position| position >= *end)
-        };
+        let has_reached_end = |(partition, end): (_, &i64)| self.has_reached(partition, *end);
         self.end_offsets
             .as_ref()
             .is_some_and(|end_offsets| end_offsets.iter().all(has_reached_end))

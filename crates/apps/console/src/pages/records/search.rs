@@ -1,18 +1,20 @@
 //! A search through the records of a topic, forwards, or backwards from the end. It is limited
 //! in records, bytes and time.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use milena_client::Client;
 use milena_client::consumer::ConsumerRecord;
-use milena_protocol::TopicPartition;
 use milena_protocol::metadata_response::MetadataResponseTopic;
+use milena_protocol::{Str, TopicPartition};
 use milena_registry::resolver::Resolver;
 use tokio::time::Instant;
 
 use super::filter::{RecordFilter, StartPosition};
+use super::newest_first::{NewestFirst, Step, WindowScan};
 use super::reader::RangeReader;
 use super::transactions::{TransactionLookup, TransactionOutcome};
 use super::unescape::unescaped;
@@ -28,8 +30,6 @@ const SCANNED_BYTES_MAX: usize = 64 * 1024 * 1024;
 const TIMEOUT: Duration = Duration::from_secs(20);
 /// A live view times out, because the user may have left it open.
 const LIVE_TIMEOUT: Duration = Duration::from_secs(30 * 60);
-/// A backward search starts with this many records per partition, and quadruples that for each window.
-const INITIAL_WINDOW_RECORDS: i64 = RECORDS_PER_PAGE as i64;
 /// The search yields to other requests after this many records.
 const YIELD_INTERVAL: usize = 256;
 
@@ -51,25 +51,25 @@ pub struct ScanStats {
 pub struct RecordSearch {
     session: Arc<Session>,
     filter: RecordFilter,
-    start_offsets: BTreeMap<TopicPartition, i64>,
-    /// The offsets of the next records; in a backward search, the offsets after them.
-    positions: BTreeMap<TopicPartition, i64>,
+    topic: Str,
     direction: Direction,
     deadline: Instant,
     schemas: Option<Resolver>,
     transactions: TransactionLookup,
     pub scanned: ScanStats,
+    /// The partitions that are not searched, because they have no leader.
+    pub offline_partitions: usize,
+    /// Whether matches were returned before all newer records were read.
+    pub is_unordered: bool,
 }
 
 enum Direction {
-    Forwards(Box<RangeReader>),
-    Backwards {
-        window: i64,
-        /// The matches in the last window, newest first.
-        pending_matches: BTreeMap<TopicPartition, VecDeque<ConsumerRecord>>,
-        /// The end offsets of the next window.
-        window_ends: BTreeMap<TopicPartition, i64>,
+    Forwards {
+        reader: Box<RangeReader>,
+        /// The offset of each partition's next record.
+        positions: BTreeMap<i32, i64>,
     },
+    Backwards(NewestFirst<ConsumerRecord>),
 }
 
 /// The start offset of each partition.
@@ -141,28 +141,32 @@ impl RecordSearch {
         let positions =
             resolve_start_offsets(&mut client, &filter.start, &start_offsets, &end_offsets).await?;
         let is_live = filter.start == StartPosition::Live;
-        let direction = match filter.start {
-            StartPosition::Newest(_) => Direction::Backwards {
-                window: INITIAL_WINDOW_RECORDS,
-                pending_matches: BTreeMap::new(),
-                window_ends: positions.clone(),
-            },
-            _ => {
-                let reader =
-                    RangeReader::new(&session, &positions, (!is_live).then_some(end_offsets))?;
-                Direction::Forwards(Box::new(reader))
+        let offline_partitions = partitions.len() - positions.len();
+        let direction = if let StartPosition::Newest(_) = filter.start {
+            let unread = positions.iter().map(|(partition, end)| {
+                let start = start_offsets.get(partition).copied().unwrap_or_default();
+                (partition.1, start..*end)
+            });
+            Direction::Backwards(NewestFirst::new(unread.collect()))
+        } else {
+            let reader = RangeReader::new(&session, &positions, (!is_live).then_some(end_offsets))?;
+            let positions = positions.into_iter();
+            Direction::Forwards {
+                reader: Box::new(reader),
+                positions: positions.map(|((_, id), offset)| (id, offset)).collect(),
             }
         };
         Ok(RecordSearch {
             session,
             filter,
-            start_offsets,
-            positions,
+            topic: name,
             direction,
             deadline: Instant::now() + if is_live { LIVE_TIMEOUT } else { TIMEOUT },
             schemas: None,
             transactions: TransactionLookup::new(client),
             scanned: ScanStats::default(),
+            offline_partitions,
+            is_unordered: false,
         })
     }
 
@@ -178,28 +182,14 @@ impl RecordSearch {
             return Ok(Err(StopReason::PageFull));
         }
         let found = match &self.direction {
-            Direction::Forwards(_) => self.next_forwards().await?,
-            Direction::Backwards { .. } => self.next_backwards().await?,
+            Direction::Forwards { .. } => self.next_forwards().await?,
+            Direction::Backwards(_) => self.next_backwards().await?,
         };
         // A live view must not show records that arrive after its user has logged out.
         if self.session.is_closed() {
             return Ok(Err(StopReason::ScanLimit));
         }
-        if let Ok(record) = &found {
-            self.scanned.matches += 1;
-            let (key, is_backwards) = (
-                (record.topic.clone(), record.partition),
-                matches!(self.direction, Direction::Backwards { .. }),
-            );
-            self.positions.insert(
-                key,
-                if is_backwards {
-                    record.offset
-                } else {
-                    record.offset + 1
-                },
-            );
-        }
+        self.scanned.matches += usize::from(found.is_ok());
         Ok(found)
     }
 
@@ -211,18 +201,18 @@ impl RecordSearch {
         self.transactions.outcome(record).await
     }
 
-    /// The parameters `from` and `positions` that continue the search at its current offsets.
-    pub fn continuation(&self) -> Option<(&'static str, String)> {
-        let from = match self.filter.start {
-            StartPosition::Live => return None,
-            StartPosition::Newest(_) => "newest",
-            _ => "offset",
+    /// The parameter `positions`, which continues the search at its current offsets. A live view has none.
+    pub fn continuation(&self) -> Option<String> {
+        let positions = match &self.direction {
+            _ if self.filter.start == StartPosition::Live => return None,
+            Direction::Forwards { positions, .. } => positions.clone(),
+            Direction::Backwards(merge) => merge.positions(),
         };
-        let offsets = self
-            .positions
-            .iter()
-            .map(|((_, partition), offset)| format!("{partition}:{offset}"));
-        Some((from, offsets.collect::<Vec<_>>().join(",")))
+        // A partition that has lost its leader since the previous page keeps its position.
+        let previous = self.filter.start.partition_offsets().iter().copied();
+        let positions: BTreeMap<i32, i64> = previous.chain(positions).collect();
+        let pairs = positions.iter().map(|(id, at)| format!("{id}:{at}"));
+        Some(pairs.collect::<Vec<_>>().join(","))
     }
 
     fn is_over_limit(&self) -> bool {
@@ -235,20 +225,18 @@ impl RecordSearch {
             if self.is_over_limit() {
                 return Ok(Err(StopReason::ScanLimit));
             }
-            let Direction::Forwards(reader) = &mut self.direction else {
+            let Direction::Forwards { reader, positions } = &mut self.direction else {
                 return Ok(Err(StopReason::Exhausted));
             };
-            let (mut next, is_at_end) = (reader.next(self.deadline).await?, reader.is_at_end());
-            if let Some(record) = &mut next {
-                self.decode(record).await;
-            }
-            match next {
-                Some(record) if self.count_and_match(&record).await => return Ok(Ok(record)),
-                Some(record) => {
-                    let key = (record.topic, record.partition);
-                    self.positions.insert(key, record.offset + 1);
+            match reader.next(self.deadline).await? {
+                Some(mut record) => {
+                    positions.insert(record.partition, record.offset + 1);
+                    self.decode(&mut record).await;
+                    if self.count_and_match(&record).await {
+                        return Ok(Ok(record));
+                    }
                 }
-                None if is_at_end => return Ok(Err(StopReason::Exhausted)),
+                None if reader.is_at_end() => return Ok(Err(StopReason::Exhausted)),
                 None => {}
             }
         }
@@ -256,97 +244,59 @@ impl RecordSearch {
 
     async fn next_backwards(&mut self) -> Result<Result<ConsumerRecord, StopReason>, PageError> {
         loop {
-            let Direction::Backwards {
-                pending_matches,
-                window_ends,
-                ..
-            } = &mut self.direction
-            else {
+            let is_over_limit = self.is_over_limit();
+            let Direction::Backwards(merge) = &mut self.direction else {
                 return Ok(Err(StopReason::Exhausted));
             };
-            let newest_timestamp =
-                |(_, found): &(&TopicPartition, &mut VecDeque<ConsumerRecord>)| {
-                    found.front().map(|record| record.timestamp)
-                };
-            let newest = pending_matches
-                .iter_mut()
-                .filter(|(_, found)| !found.is_empty())
-                .max_by_key(newest_timestamp);
-            if let Some(record) = newest.and_then(|(_, found)| found.pop_front()) {
-                return Ok(Ok(record));
+            match merge.step(RECORDS_PER_PAGE - self.scanned.matches) {
+                Step::Found(record) => return Ok(Ok(record)),
+                Step::Exhausted => return Ok(Err(StopReason::Exhausted)),
+                Step::Read(windows) if !is_over_limit => self.read_windows(windows).await?,
+                // If the limit does not even allow for one match in order, the next page would only repeat this one.
+                Step::Read(_) if self.is_unordered || !merge.has_progressed() => {
+                    let record = merge.pop();
+                    self.is_unordered |= record.is_some();
+                    return Ok(record.ok_or(StopReason::ScanLimit));
+                }
+                Step::Read(_) => return Ok(Err(StopReason::ScanLimit)),
             }
-            // A continued search starts before the records that were read.
-            self.positions.clone_from(window_ends);
-            if window_ends.iter().all(|(partition, window_end)| {
-                self.start_offsets
-                    .get(partition)
-                    .is_none_or(|begin| window_end <= begin)
-            }) {
-                return Ok(Err(StopReason::Exhausted));
-            }
-            if self.is_over_limit() {
-                return Ok(Err(StopReason::ScanLimit));
-            }
-            self.read_window().await?;
         }
     }
 
-    /// Reads the records before the last window.
-    async fn read_window(&mut self) -> Result<(), PageError> {
-        let Direction::Backwards {
-            window,
-            window_ends,
-            ..
-        } = &self.direction
-        else {
-            return Ok(());
+    /// Reads a range of offsets in each of some partitions. A window that the limit interrupts counts as unread.
+    async fn read_windows(&mut self, windows: BTreeMap<i32, Range<i64>>) -> Result<(), PageError> {
+        let bounds = |bound: fn(&Range<i64>) -> i64| -> BTreeMap<TopicPartition, i64> {
+            let entry = |(id, window): (&i32, _)| ((self.topic.clone(), *id), bound(window));
+            windows.iter().map(entry).collect()
         };
-        let (window, end_offsets) = (*window, window_ends.clone());
-        let begin = |partition: &TopicPartition| {
-            self.start_offsets
-                .get(partition)
-                .copied()
-                .unwrap_or_default()
-        };
-        let window_start = |(partition, window_end): (&TopicPartition, &i64)| {
-            (
-                partition.clone(),
-                (window_end - window).max(begin(partition)).min(*window_end),
-            )
-        };
-        let window_starts: BTreeMap<TopicPartition, i64> =
-            end_offsets.iter().map(window_start).collect();
-        let mut reader = RangeReader::new(&self.session, &window_starts, Some(end_offsets))?;
-        let mut found: BTreeMap<TopicPartition, VecDeque<ConsumerRecord>> = BTreeMap::new();
+        let (start_offsets, end_offsets) = (bounds(|it| it.start), bounds(|it| it.end));
+        let mut reader = RangeReader::new(&self.session, &start_offsets, Some(end_offsets))?;
+        let scans = windows
+            .keys()
+            .map(|id| (*id, WindowScan::new(RECORDS_PER_PAGE)));
+        let mut scans: BTreeMap<i32, WindowScan<ConsumerRecord>> = scans.collect();
         while !self.is_over_limit()
             && let Some(mut record) = reader.next(self.deadline).await?
         {
             self.decode(&mut record).await;
-            if self.count_and_match(&record).await {
-                let key = (record.topic.clone(), record.partition);
-                let newest = found.entry(key).or_default();
-                newest.push_front(record);
-                // The page is full before it needs more of one partition.
-                newest.truncate(RECORDS_PER_PAGE);
+            let matches = self.count_and_match(&record).await;
+            if let Some(scan) = scans.get_mut(&record.partition) {
+                scan.push(record.offset, record.timestamp, matches.then_some(record));
             }
         }
-        // A continued search would skip the unread records. The first window is kept anyway to ensure progress.
-        if window > INITIAL_WINDOW_RECORDS && !reader.is_at_end() {
-            return Ok(());
-        }
-        if let Direction::Backwards {
-            window,
-            pending_matches,
-            window_ends,
-        } = &mut self.direction
-        {
-            (*window, *pending_matches, *window_ends) =
-                (window.saturating_mul(4), found, window_starts);
+        for (id, scan) in scans {
+            if let Direction::Backwards(merge) = &mut self.direction
+                && reader.has_reached(&(self.topic.clone(), id), windows[&id].end)
+            {
+                merge.add(id, scan);
+            }
         }
         Ok(())
     }
 
+    /// Integers come first, because a small one begins like a schema id.
     async fn decode(&mut self, record: &mut ConsumerRecord) {
+        self.filter.integers.decode(record);
         if let Some(resolver) = &mut self.schemas {
             schemas::decode(resolver, record).await;
         }

@@ -45,8 +45,8 @@ pub fn level_form(
     path: &str,
 ) -> Markup {
     let options = LEVELS.map(|level| (level, level));
-    let arguments = format!(r#"-X PUT {JSON_HEADER} -d '{{"compatibility": "{level}"}}'"#);
-    let line = api.curl_command(&arguments, &config_path(subject));
+    let arguments = format!(r#"-X PUT {JSON_HEADER} -d '{{"compatibility": "{{level}}"}}'"#);
+    let line = api.curl_command(&config_path(subject), &arguments, &[("level", level)]);
     let fields = dropdown("Compatibility level", "level", &options, level);
     form(ctx, path, Button::Normal("Set level"), fields, line)
 }

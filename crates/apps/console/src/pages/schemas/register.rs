@@ -146,7 +146,7 @@ fn editor_form(ctx: &PageContext, api: &RegistryApi, draft: &SchemaDraft) -> Mar
         (secondary_button("test", "Test compatibility"))
     };
     let target = format!("{}/versions", subject_path(subject));
-    let line = api.curl_command(&format!("{JSON_HEADER} -d @request.json"), &target);
+    let line = api.curl_command(&target, &format!("{JSON_HEADER} -d @request.json"), &[]);
     form(ctx, &action, Button::Normal("Register"), fields, line)
 }
 

@@ -1,0 +1,74 @@
+//! Shows and searches keys, values and headers as the numbers that Kafka's integer serializers wrote.
+
+use bytes::Bytes;
+use maud::{Markup, html};
+use milena_client::consumer::ConsumerRecord;
+
+use crate::page::PageContext;
+use crate::parts::checkbox;
+
+const FIELDS: [(&str, &str); 3] = [
+    ("integer-keys", "Integer keys"),
+    ("integer-values", "Integer values"),
+    ("integer-headers", "Integer headers"),
+];
+
+/// The parts of a record that hold integers. Their bytes do not reveal that.
+#[derive(Clone, Copy, Debug)]
+pub struct IntegerParts {
+    keys: bool,
+    values: bool,
+    headers: bool,
+}
+
+impl IntegerParts {
+    pub fn from_page(ctx: &PageContext) -> IntegerParts {
+        let [keys, values, headers] = FIELDS.map(|(name, _)| !ctx.field(name).is_empty());
+        IntegerParts {
+            keys,
+            values,
+            headers,
+        }
+    }
+
+    /// Replaces these parts with their decimal text. A part that has no integer's size keeps its bytes.
+    pub fn decode(self, record: &mut ConsumerRecord) {
+        let headers = record.headers.iter_mut();
+        let headers = headers.map(|header| (self.headers, &mut header.value));
+        let parts = [
+            (self.keys, &mut record.key),
+            (self.values, &mut record.value),
+        ];
+        for (is_integer, part) in parts.into_iter().chain(headers) {
+            if is_integer && let Some(number) = part.as_deref().and_then(big_endian) {
+                *part = Some(Bytes::from(number.to_string()));
+            }
+        }
+    }
+}
+
+pub fn checkboxes(ctx: &PageContext) -> Markup {
+    html! { @for (name, label) in FIELDS { (checkbox(label, name, !ctx.field(name).is_empty())) } }
+}
+
+/// Reads Java's byte, short, int or long.
+fn big_endian(bytes: &[u8]) -> Option<i64> {
+    let (first, rest) = bytes.split_first()?;
+    let append = |number: i64, byte: &u8| number << 8 | i64::from(*byte);
+    let number = || rest.iter().fold(first.cast_signed().into(), append);
+    [1, 2, 4, 8].contains(&bytes.len()).then(number)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn integers_of_every_size_keep_their_sign() {
+        assert_eq!(big_endian(&[0xff]), Some(-1));
+        assert_eq!(big_endian(&300_i16.to_be_bytes()), Some(300));
+        assert_eq!(big_endian(&(-70_000_i32).to_be_bytes()), Some(-70_000));
+        assert_eq!(big_endian(&i64::MIN.to_be_bytes()), Some(i64::MIN));
+        assert_eq!((big_endian(b""), big_endian(b"abc")), (None, None));
+    }
+}

@@ -1,0 +1,105 @@
+//! Searches of records that span several pages.
+
+use milena_base::Prng;
+use milena_client::Producer;
+use milena_client::producer::{ProducerConfig, Record};
+
+use crate::browser::{Browser, link_target};
+use crate::node::Node;
+use crate::values::{client, properties};
+
+fn produce(node: &Node, records: Vec<Record>) {
+    milena_client::run(async {
+        let mut producer = Producer::new(client(node), ProducerConfig::new(&properties(node))?);
+        for record in records {
+            producer.append(record).await?;
+        }
+        producer.flush().await
+    })
+    .unwrap();
+}
+
+/// Follows Continue to the end, and returns the key of each row.
+fn keys_of_all_pages(browser: &Browser, first: String) -> Vec<String> {
+    let (mut keys, mut path) = (Vec::new(), first);
+    for _ in 0..100 {
+        let page = browser.get(&path);
+        keys.extend(page.rows().into_iter().skip(1).map(|row| row[3].clone()));
+        match link_target(&page.text, "Continue") {
+            Some(next) => path = next,
+            None => return keys,
+        }
+    }
+    panic!("{path} does not end");
+}
+
+#[test]
+fn paging_in_either_direction_yields_each_match_once() {
+    let node = Node::start(&[]);
+    let browser = Browser::new(&node.console_url());
+    for seed in 0..4 {
+        let (prng, topic) = (&mut Prng::new(seed), format!("t{seed}"));
+        browser.submit_with_token("/new-topic", &[("topic", &topic), ("partitions", "5")]);
+        let (mut records, mut matches) = (Vec::new(), Vec::new());
+        let start = milena_client::now_millis() - 10_000;
+        for number in 0..200 + prng.below(200) as i64 {
+            let (key, is_match) = (format!("{number:03}"), prng.chance(seed + 1, 4));
+            matches.extend(is_match.then(|| key.clone()));
+            records.push(Record {
+                topic: topic.clone().into(),
+                // Partition 0 has most records, and the last one has few or none.
+                partition: Some(prng.next_u64().trailing_zeros().min(8) as i32 / 2),
+                timestamp: Some(start + number),
+                key: Some(key.into()),
+                value: Some(if is_match { "wanted" } else { "other" }.into()),
+                ..Record::default()
+            });
+        }
+        produce(&node, records);
+        let path = |from| format!("/topics/{topic}/records?from={from}&value=wanted");
+        let mut forwards = keys_of_all_pages(&browser, path("oldest"));
+        forwards.sort();
+        assert_eq!(forwards, matches, "seed {seed}");
+        matches.reverse();
+        let backwards = keys_of_all_pages(&browser, path("newest"));
+        assert_eq!(backwards, matches, "seed {seed}");
+    }
+    let second = link_target(&browser.get("/topics/t3/records").text, "Continue").unwrap();
+    let second = browser.get(&second).text;
+    assert!(second.contains(r#"name="at" value="""#), "{second}");
+    assert!(!second.contains(r#"name="positions""#), "{second}");
+}
+
+#[test]
+fn integers_are_shown_and_searched_as_numbers() {
+    let node = Node::start(&[]);
+    let browser = Browser::new(&node.console_url());
+    browser.submit_with_token("/new-topic", &[("topic", "t")]);
+    let record = Record {
+        topic: "t".into(),
+        key: Some("user".into()),
+        value: Some(1234_i64.to_be_bytes().to_vec().into()),
+        headers: vec![("try".into(), Some(3_i32.to_be_bytes().to_vec().into()))],
+        ..Record::default()
+    };
+    produce(&node, vec![record]);
+    let query = "integer-values=on&integer-headers=on&value=1234&header=try:+3";
+    let rows = browser.get(&format!("/topics/t/records?{query}")).rows();
+    assert_eq!(rows[1][3], "user");
+    assert!(rows[1][4].starts_with("1 header 1234"), "{rows:?}");
+    let rows = browser.get("/topics/t/records?integer-keys=on").rows();
+    assert_eq!(rows[1][3], i32::from_be_bytes(*b"user").to_string());
+}
+
+#[test]
+fn a_download_without_the_permission_to_read_is_forbidden() {
+    let node = crate::start_sasl_node();
+    let (admin, alice) = crate::admin_and_alice(&node);
+    admin.submit_with_token("/new-topic", &[("topic", "t")]);
+    admin.submit_with_token("/topics/t/new-record", &[("value", "secret")]);
+    crate::allow_alice(&admin, "DESCRIBE", "t");
+    for query in ["", "?from=oldest", "?part=value&offset=0"] {
+        let response = alice.get(&format!("/topics/t/records.jsonl{query}"));
+        assert_eq!(response.status, 403, "{query}: {}", response.text);
+    }
+}
