@@ -7,6 +7,8 @@ const { rm } = require("node:fs/promises");
 const { join } = require("node:path");
 const { createInterface } = require("node:readline");
 const process = require("node:process");
+// A test may replace the global timers. Advancing its clock must not cause a timeout here.
+const { clearTimeout, setTimeout } = require("node:timers");
 
 const BINARY = join(__dirname, "bin", "milena");
 const FLAGS = ["--temporary", "--port=0", "--json", "--exit-on-stdin-close", "--schema-registry"];
@@ -37,6 +39,7 @@ class Supervisor {
   #lines;
   #timeoutMs;
   #diagnostics = "";
+  #pendingCalls = 0;
   /** @type {Promise<number | string | null>} The exit status or the signal. */
   #closed;
   /** @type {Promise<unknown>} */
@@ -57,11 +60,19 @@ class Supervisor {
     child.stderr.setEncoding("utf8").on("data", (text) => (this.#diagnostics += text));
     // If the process has exited, the end of its output reports that.
     child.stdin.on("error", () => {});
-    // Only the timers of pending calls keep the event loop alive, so a missing stop() cannot hang a test run.
-    child.unref();
-    for (const pipe of child.stdio) {
-      /** @type {import("node:net").Socket} */ (pipe).unref();
-    }
+  }
+
+  /**
+   * Keeps the event loop alive only while a call is pending, so a missing stop() cannot hang a test run.
+   * @template T
+   * @param {Promise<T>} call
+   */
+  #keepAlive(call) {
+    const handles = [this.#child, .../** @type {import("node:net").Socket[]} */ (this.#child.stdio)];
+    if (this.#pendingCalls++ === 0) handles.forEach((handle) => handle.ref());
+    return call.finally(() => {
+      if (--this.#pendingCalls === 0) handles.forEach((handle) => handle.unref());
+    });
   }
 
   /**
@@ -72,7 +83,7 @@ class Supervisor {
   request(command) {
     const response = this.#lastRequest.then(() => this.#exchange(command));
     this.#lastRequest = response.catch(() => {});
-    return response;
+    return this.#keepAlive(response);
   }
 
   /** @param {string} [command] */
@@ -104,7 +115,7 @@ class Supervisor {
   async stop() {
     this.#child.kill("SIGTERM");
     const timer = setTimeout(() => this.#child.kill("SIGKILL"), STOP_TIMEOUT_MS);
-    const status = await this.#closed;
+    const status = await this.#keepAlive(this.#closed);
     clearTimeout(timer);
     return status === 0;
   }
@@ -189,11 +200,14 @@ function required(url, name) {
 }
 
 /** @type {typeof import("./types").start} */
-async function start({ nodes = 1, overrides = {}, timeoutMs = 60_000 } = {}) {
+async function start({ nodes = 1, topics = [], port = 0, overrides = {}, timeoutMs = 60_000 } = {}) {
   const settings = Object.entries(overrides).map(([key, value]) => {
     if (value === undefined || value === null) throw new MilenaError(`the override ${key} has no value`);
     return `--override=${key}=${value}`;
   });
+  const named = Array.isArray(topics) ? topics : Object.entries(topics).map((entry) => entry.join(":"));
+  settings.push(...named.map((topic) => `--topic=${topic}`));
+  if (port) settings.push(`--client-port=${port}`);
   const supervisor = new Supervisor([`--nodes=${nodes}`, ...settings], timeoutMs);
   try {
     const ready = await supervisor.request();

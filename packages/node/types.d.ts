@@ -3,6 +3,10 @@
 export interface StartOptions {
   /** From 1 to 9. The default is 1. */
   nodes?: number;
+  /** The topics to create: their names, or each name with its number of partitions. */
+  topics?: string[] | Record<string, number>;
+  /** The client port of node 1 on localhost. Further nodes take the following ones. By default, all ports are free ones. */
+  port?: number;
   /** Broker properties, such as `{ "num.partitions": 3 }`. */
   overrides?: Record<string, string | number | boolean>;
   /** Limits the start and each restart. A timeout stops the cluster. The default is 60,000. */
@@ -47,7 +51,8 @@ export interface Cluster {
 export class MilenaError extends Error {}
 
 /**
- * Starts a cluster on free loopback ports, and resolves when all its nodes serve clients. The cluster does not keep
- * this process alive, and ends with it at the latest. Rejects with a `MilenaError` that has the broker's message.
+ * Starts a cluster on loopback, and resolves when all its nodes serve clients and the topics exist. The cluster does
+ * not keep this process alive, and ends with it at the latest.
+ * Rejects with a `MilenaError` that has the broker's message.
  */
 export function start(options?: StartOptions): Promise<Cluster>;

@@ -109,7 +109,7 @@ impl Host for Node {
 }
 
 /// The client properties with which this node connects to brokers.
-fn inter_broker_properties(config: &NodeConfig) -> BTreeMap<String, String> {
+pub fn inter_broker_properties(config: &NodeConfig) -> BTreeMap<String, String> {
     let listener = config.inter_broker_listener();
     let protocol = config.security_protocols().get(listener).copied();
     let mechanism = config.get(keys::SASL_MECHANISM_INTER_BROKER_PROTOCOL);

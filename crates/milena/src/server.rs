@@ -123,6 +123,7 @@ fn parse(args: Vec<OsString>) -> Result<Option<ServerArguments>, String> {
             _ => arguments.file = Some(PathBuf::from(arg)),
         }
     }
+    arguments.local.check_combination()?;
     if arguments.file.is_some() {
         arguments.local.refuse_with_file()?;
     }

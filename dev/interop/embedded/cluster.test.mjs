@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
 import { existsSync } from "node:fs";
+import { createServer } from "node:net";
 import process from "node:process";
 import { describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -70,6 +71,26 @@ test("overrides apply, and the registry and the tools work", TIMEOUT, async (t) 
   await cluster.stop();
   assert(!existsSync(cluster.directory));
   await assert.rejects(cluster.kill(), /is stopped/);
+});
+
+test("topics exist at the start on a fixed port", TIMEOUT, async (t) => {
+  const unused = createServer().listen(0, "127.0.0.1");
+  await once(unused, "listening");
+  const { port } = unused.address();
+  await once(unused.close(), "close");
+  await startFor(t, { topics: { orders: 2 }, port });
+  const offsets = execFileSync("kafka-get-offsets.sh", ["--bootstrap-server", `localhost:${port}`]);
+  assert.equal(offsets.toString(), "orders:0:0\norders:1:0\n");
+});
+
+test("calls return under fake timers", TIMEOUT, () => {
+  const program = `for (const timers of [globalThis, require("node:timers")]) timers.setTimeout = () => ({});
+    require("milena").start({ topics: ["a"] }).then(async (cluster) => {
+      await cluster.restart();
+      await cluster.stop();
+      console.log("stopped");
+    })`;
+  assert.equal(execFileSync(process.execPath, ["--eval", program], { encoding: "utf8" }), "stopped\n");
 });
 
 test("a killed node returns with its port and its records", TIMEOUT, async (t) => {

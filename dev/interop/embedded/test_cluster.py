@@ -94,6 +94,15 @@ def test_overrides_apply(milena_cluster):
     assert len(metadata(milena_cluster).topics["events"].partitions) == 3
 
 
+@pytest.mark.parametrize(("topics", "partitions"), [(["orders"], 1), ("orders", 1), ({"orders": 4}, 4)])
+def test_topics_exist_at_the_start_on_a_fixed_port(topics, partitions):
+    with socket.create_server(("127.0.0.1", 0)) as unused:
+        port = unused.getsockname()[1]
+    with milena.start(topics=topics, port=port) as kafka:
+        assert kafka.bootstrap_servers == f"localhost:{port}"
+        assert len(metadata(kafka).topics["orders"].partitions) == partitions
+
+
 def test_a_killed_broker_returns_with_its_port_and_its_records(milena_cluster):
     produce(milena_cluster, "a")
     host, port = milena_cluster.bootstrap_servers.split(":")

@@ -10,7 +10,7 @@ import subprocess
 import threading
 import warnings
 import weakref
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -207,14 +207,28 @@ def _command(verb: str, *nodes: int) -> str:
 
 
 def start(
-    *, nodes: int = 1, overrides: Mapping[str, str | int | float | bool] | None = None, timeout: float = 60
+    *,
+    nodes: int = 1,
+    topics: Iterable[str] | Mapping[str, int] = (),
+    port: int = 0,
+    overrides: Mapping[str, str | int | float | bool] | None = None,
+    timeout: float = 60,
 ) -> Cluster:
-    """Starts a cluster on free loopback ports, and returns when all its nodes serve clients.
+    """Starts a cluster on loopback, and returns when all its nodes serve clients and the topics exist.
+
+    `topics` are names, or a mapping from names to partition counts. `port` is the client port of node 1, after which
+    those of the other nodes follow; 0 selects free ports.
 
     `nodes` is from 1 to 9, and `overrides` are broker properties. `timeout` limits the start and each restart, in
     seconds. The cluster ends with this process at the latest. Raises `MilenaError` with the broker's message.
     """
-    arguments = [f"--nodes={nodes}"]
+    if isinstance(topics, str):
+        topics = [topics]
+    elif isinstance(topics, Mapping):
+        topics = [f"{name}:{partitions}" for name, partitions in topics.items()]
+    arguments = [f"--nodes={nodes}", *(f"--topic={topic}" for topic in topics)]
+    if port:
+        arguments.append(f"--client-port={port}")
     for key, value in (overrides or {}).items():
         if value is None:
             raise MilenaError(f"the override {key} has no value")

@@ -1,5 +1,8 @@
 """The fixture `milena_cluster`. pytest loads this module through an entry point."""
 
+# pytest 6 loads this module too, and does not export the types in the annotations.
+from __future__ import annotations
+
 from collections.abc import Iterator
 
 import pytest
@@ -8,7 +11,7 @@ from ._cluster import Cluster, start
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    config.addinivalue_line("markers", "milena(nodes=1, overrides=None, timeout=60): the arguments of milena_cluster")
+    config.addinivalue_line("markers", "milena(nodes, topics, port, overrides, timeout): the arguments of milena_cluster")
 
 
 @pytest.fixture

@@ -41,12 +41,14 @@ impl Addresses {
         }
     }
 
-    pub fn free(nodes: u16) -> io::Result<Addresses> {
+    /// `client_port` fixes the client ports only.
+    pub fn free(nodes: u16, client_port: Option<u16>) -> io::Result<Addresses> {
         let mut reservations = Vec::new();
         let mut next = || reserve(&mut reservations);
-        let of_node = |_| {
+        let of_node = |node: u16| {
+            let fixed = client_port.map(|first| format!("localhost:{}", first + node - 1));
             Ok(NodeAddresses {
-                client: next()?,
+                client: fixed.map_or_else(&mut next, Ok)?,
                 controller: next()?,
                 metrics: next()?,
             })
@@ -90,7 +92,7 @@ mod tests {
 
     #[test]
     fn a_port_stays_reserved_after_its_listener_has_closed() {
-        let addresses = Addresses::free(1).unwrap();
+        let addresses = Addresses::free(1, None).unwrap();
         let address = &addresses.node(1).client;
         for _ in 0..2 {
             let _listener = TcpListener::bind(address).unwrap();

@@ -46,7 +46,10 @@ pub fn start(nodes: u16, options: &Options, overrides: &[String]) -> ExitCode {
     match milena_client::run(run(nodes, options, overrides)) {
         Ok(()) => ExitCode::SUCCESS,
         Err(reason) => {
-            let reason = super::with_port_hint(reason);
+            let reason = match options.client_port {
+                Some(_) => super::with_remedy_if_in_use(reason, "Choose another client port."),
+                None => super::with_port_hint(reason),
+            };
             if options.is_json {
                 json_session::print_error(&reason);
             }
@@ -142,7 +145,8 @@ impl Cluster {
             TryLockError::Error(error) => with_path(&dir.0)(error),
         })?;
         let addresses = if options.has_free_ports {
-            Addresses::free(nodes).map_err(|error| format!("cannot reserve a port: {error}"))?
+            Addresses::free(nodes, options.client_port)
+                .map_err(|error| format!("cannot reserve a port: {error}"))?
         } else {
             Addresses::fixed(options.ports.unwrap_or_default(), nodes)
         };
@@ -168,7 +172,9 @@ impl Cluster {
         let warnings = self.dir.prepare(nodes, &self.addresses, &overrides)?;
         let mut result = (1..=nodes).try_for_each(|node| self.spawn(node));
         if result.is_ok() && options.is_json {
-            result = Session::new(&mut self, events, warnings).run().await;
+            result = Session::new(&mut self, events, warnings)
+                .run(&options.topics)
+                .await;
         } else if result.is_ok() {
             self.describe(&warnings);
             result = self.supervise(events, started).await;

@@ -1,4 +1,4 @@
-//! `--json`: a local cluster that another program controls. `docs/testing.md` specifies the messages.
+//! `--json`: a local cluster that another program controls. `docs/reference/test-protocol.md` has the messages.
 //!
 //! The start and each command on standard input produce exactly one line on standard output, in order.
 
@@ -6,11 +6,17 @@ use std::collections::VecDeque;
 use std::fs;
 use std::process::{Child, ExitStatus};
 
+use milena_protocol::create_topics_request::CreatableTopic;
 use serde_json::{Value, json};
 use tokio::sync::mpsc::UnboundedReceiver;
 
 use super::cluster::{Cluster, Event, console_url, is_started_line, print};
+use super::topics;
 use crate::server::{CONSOLE_FAILED, REGISTRY_FAILED, REGISTRY_SERVES};
+
+/// The test packages always request a registry, which cannot serve if users log in only with tokens or certificates.
+const REGISTRY_REMEDY: &str =
+    "To start without a schema registry, override schema.registry.listener with an empty value.";
 
 #[derive(Clone, Copy, PartialEq)]
 enum State {
@@ -56,9 +62,13 @@ impl<'a> Session<'a> {
     }
 
     /// Returns after a signal. Fails if the cluster does not start.
-    pub async fn run(mut self) -> Result<(), String> {
+    pub async fn run(mut self, topics: &[CreatableTopic]) -> Result<(), String> {
         let all: Vec<u16> = self.node_ids().collect();
-        print(&self.wait_until_ready(&all).await?.to_string());
+        let ready = self.wait_until_ready(&all).await?;
+        if !topics.is_empty() {
+            self.create_topics(topics).await?;
+        }
+        print(&ready.to_string());
         while !self.is_stopping {
             match self.commands.pop_front() {
                 Some(command) => match self.execute(&command).await {
@@ -69,6 +79,20 @@ impl<'a> Session<'a> {
             }
         }
         Ok(())
+    }
+
+    async fn create_topics(&mut self, topics: &[CreatableTopic]) -> Result<(), String> {
+        let file = self.cluster.dir.properties(1);
+        let servers = self.cluster.addresses.bootstrap_servers();
+        let creation = topics::create(topics, &file, servers, self.states.len() as u16);
+        let mut creation = std::pin::pin!(creation);
+        while !self.is_stopping {
+            tokio::select! {
+                result = &mut creation => return result,
+                result = self.handle_next_event() => result?,
+            }
+        }
+        Err("the cluster was stopped before its topics were created".into())
     }
 
     fn node_ids(&self) -> impl Iterator<Item = u16> {
@@ -177,7 +201,7 @@ impl<'a> Session<'a> {
         } else if let Some(url) = line.strip_prefix(REGISTRY_SERVES) {
             self.registry = Ok(Some(url.to_owned()));
         } else if line.starts_with(REGISTRY_FAILED) {
-            self.registry = Err(line);
+            self.registry = Err(format!("{line}\n{REGISTRY_REMEDY}"));
         }
     }
 

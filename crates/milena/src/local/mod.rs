@@ -7,12 +7,14 @@ pub mod cluster_node;
 mod json_session;
 pub mod parent;
 mod ports;
+mod topics;
 
 use std::ffi::OsString;
 use std::io;
 use std::path::PathBuf;
 
 use milena_config::Properties;
+use milena_protocol::create_topics_request::CreatableTopic;
 
 use self::ports::Ports;
 use crate::server::{DEFAULT_DATA_DIR, DEFAULTS};
@@ -24,8 +26,10 @@ For tests. The first three start a local cluster, by default of one node.
   --port 0               selects free loopback ports for all listeners
   --temporary            keeps the data in a new temporary directory, and deletes it at the end
   --json                 prints the ready message as JSON, and reads `kill ID…` and `restart ID…` from standard input
+  --client-port PORT     with --port 0: node 1 serves clients on localhost:PORT, and further nodes on the next ports
+  --topic NAME[:COUNT]   with --json: creates a topic with COUNT partitions before the ready message; may be repeated
   --exit-on-stdin-close  stops when standard input is closed, as it is when the parent process exits";
-const FLAGS: [&str; 3] = ["--port", "--data", "--nodes"];
+const FLAGS: [&str; 5] = ["--port", "--data", "--nodes", "--client-port", "--topic"];
 const SWITCHES: [&str; 3] = ["--temporary", "--json", "--exit-on-stdin-close"];
 const NODES_MAX: u16 = 9;
 
@@ -41,6 +45,8 @@ pub struct Options {
     ports: Option<Ports>,
     data: Option<PathBuf>,
     nodes: Option<u16>,
+    client_port: Option<u16>,
+    topics: Vec<CreatableTopic>,
     pub has_free_ports: bool,
     pub has_registry_on_free_port: bool,
     is_temporary: bool,
@@ -73,6 +79,8 @@ impl Options {
             "--port" if value == "0" => (self.ports, self.has_free_ports) = (None, true),
             "--port" => (self.ports, self.has_free_ports) = (Some(Ports::parse(&value)?), false),
             "--data" => self.data = Some(value.into()),
+            "--client-port" => self.client_port = Some(parse_client_port(&value)?),
+            "--topic" => self.topics.push(topics::parse(&value)?),
             _ => {
                 let nodes = value.parse().ok().filter(|n| (1..=NODES_MAX).contains(n));
                 let invalid = || format!("--nodes must be from 1 to {NODES_MAX}, not {value}");
@@ -95,6 +103,17 @@ impl Options {
     pub fn cluster_size(&self) -> Option<u16> {
         let needs_supervisor = self.has_free_ports || self.is_temporary || self.is_json;
         self.nodes.or(needs_supervisor.then_some(1))
+    }
+
+    /// Fails if a flag would have no effect without another one.
+    pub fn check_combination(&self) -> Result<(), String> {
+        if self.client_port.is_some() && !self.has_free_ports {
+            return Err("--client-port requires --port 0".into());
+        }
+        if !self.topics.is_empty() && !self.is_json {
+            return Err("--topic requires --json".into());
+        }
+        Ok(())
     }
 
     /// Fails if a flag selects listeners or directories, because a properties file has its own.
@@ -166,6 +185,12 @@ impl Options {
             .filter(|(key, _)| *key != "advertised.listeners");
         Ok(retained.collect())
     }
+}
+
+fn parse_client_port(text: &str) -> Result<u16, String> {
+    let max = u16::MAX - NODES_MAX;
+    let port = text.parse().ok().filter(|port| (1..=max).contains(port));
+    port.ok_or_else(|| format!("--client-port must be from 1 to {max}, not {text}"))
 }
 
 fn defaults() -> Result<Properties, String> {
@@ -254,6 +279,8 @@ mod tests {
             "--port x",
             "--nodes 0",
             "--nodes 10",
+            "--client-port 0",
+            "--topic a:0",
             "--data",
             "--data --port",
         ] {

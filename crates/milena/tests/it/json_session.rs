@@ -96,11 +96,49 @@ fn a_node_restarts_on_its_ports_and_ends_with_the_pipe() {
 }
 
 #[test]
+fn topics_exist_at_the_start_on_a_fixed_port() {
+    let [port] = milena_testkit::free_ports();
+    let flags = format!("--client-port {port} --topic a --topic=b:3 --override=num.partitions=2");
+    let mut session = Session::start(&format!("{FLAGS} {flags}"));
+    let address = format!("localhost:{port}");
+    assert_eq!(session.response()["bootstrap_servers"], *address);
+    let offsets = Command::new(env!("CARGO_BIN_EXE_milena"))
+        .args(["kafka-get-offsets", "--bootstrap-server", &address])
+        .output();
+    let offsets = String::from_utf8(offsets.unwrap().stdout).unwrap();
+    assert_eq!(offsets, "a:0:0\na:1:0\nb:0:0\nb:1:0\nb:2:0\n");
+    assert_eq!(session.close(), Some(0));
+}
+
+#[test]
+fn a_cluster_with_only_oauth_starts_as_its_error_advises() {
+    let jaas = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule\trequired\t\
+                unsecuredLoginStringClaim_sub=node;";
+    let line = format!(
+        "{FLAGS} --schema-registry --topic=a --override=sasl.enabled.mechanisms=OAUTHBEARER \
+         --override=listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT \
+         --override=inter.broker.listener.name=PLAINTEXT \
+         --override=sasl.mechanism.inter.broker.protocol=OAUTHBEARER \
+         --override=listener.name.plaintext.oauthbearer.sasl.jaas.config={jaas}"
+    );
+    let mut session = Session::start(&line);
+    let error = session.response().to_string();
+    let remedy = "override schema.registry.listener with an empty value";
+    assert!(error.contains(remedy), "{error}");
+    assert_eq!(session.close(), Some(1));
+    let mut session = Session::start(&format!("{line} --override=schema.registry.listener="));
+    let response = session.response();
+    assert_eq!(response["event"], "ready", "{response}");
+    assert_eq!(session.close(), Some(0));
+}
+
+#[test]
 fn a_failed_start_reports_the_reason_and_leaves_nothing() {
     for (argument, reason) in [
         ("--override=num.partitions=many", "num.partitions"),
         ("--override=schema.registry.listener=no-port", "schema"),
         ("--data=kept", "--data"),
+        ("--topic=a/b", "a/b"),
     ] {
         let mut session = Session::start(&format!("{FLAGS} {argument}"));
         let response = session.response();

@@ -1,0 +1,105 @@
+//! `--topic`: the topics that a local cluster has when it reports that it is ready.
+
+use std::path::Path;
+use std::time::Duration;
+
+use milena_base::{ErrorCode, Prng};
+use milena_client::{Client, ClientConfig, Error, Target};
+use milena_config::NodeConfig;
+use milena_protocol::create_topics_request::CreatableTopic;
+use milena_protocol::metadata_request::MetadataRequestTopic;
+use milena_protocol::metadata_response::MetadataResponseTopic;
+use milena_protocol::{CreateTopicsRequest, MetadataRequest, Str};
+use milena_tools::settings;
+
+use crate::balancer::inter_broker_properties;
+
+const TIMEOUT: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
+/// Selects the cluster's default for the partitions or the replication factor.
+const DEFAULT: i8 = -1;
+
+/// Parses `NAME` or `NAME:PARTITIONS`. The controller validates the name.
+pub fn parse(text: &str) -> Result<CreatableTopic, String> {
+    let (name, partitions) = match text.split_once(':') {
+        Some((name, count)) => (name, count.parse().ok().filter(|count| *count > 0)),
+        None => (text, Some(DEFAULT.into())),
+    };
+    let invalid = || format!("--topic requires a positive number of partitions, not {text}");
+    Ok(CreatableTopic {
+        name: Str::copy(name),
+        num_partitions: partitions.ok_or_else(invalid)?,
+        replication_factor: DEFAULT.into(),
+        ..Default::default()
+    })
+}
+
+/// Creates the topics that do not exist, and waits until each node knows their leaders. It logs in as the node whose
+/// properties file is given.
+pub async fn create(
+    topics: &[CreatableTopic],
+    properties_file: &Path,
+    bootstrap_servers: String,
+    nodes: u16,
+) -> Result<(), String> {
+    let mut properties = settings::read(properties_file)?;
+    settings::resolve(&mut properties)?;
+    let (node, _) = NodeConfig::from_properties(&properties).map_err(|error| error.to_string())?;
+    let mut properties = inter_broker_properties(&node);
+    properties.insert("bootstrap.servers".into(), bootstrap_servers);
+    properties.insert("client.id".into(), "milena-local-cluster".into());
+    let work = async {
+        let mut client = Client::new(ClientConfig::new(&properties)?, Prng::new(0));
+        request_creation(&mut client, topics).await?;
+        client.metadata("describeCluster", Some(&[])).await?;
+        for node in 1..=nodes {
+            while !has_leaders(&mut client, node, topics).await? {
+                tokio::time::sleep(POLL_INTERVAL).await;
+            }
+        }
+        Ok::<(), Error>(())
+    };
+    match tokio::time::timeout(TIMEOUT, work).await {
+        Ok(result) => result.map_err(|error| format!("cannot create the topics: {error}")),
+        Err(_) => Err(format!("the topics have no leaders after {TIMEOUT:?}")),
+    }
+}
+
+async fn request_creation(client: &mut Client, topics: &[CreatableTopic]) -> Result<(), Error> {
+    let request = CreateTopicsRequest {
+        topics: topics.to_vec(),
+        timeout_ms: TIMEOUT.as_millis() as i32,
+        validate_only: false,
+    };
+    let create = async |client: &mut Client| {
+        let connection = client.connection(Target::Controller).await?;
+        let response = connection.call(&request).await?;
+        let results = response.topics.iter();
+        results
+            .filter(|topic| topic.error_code != ErrorCode::TopicAlreadyExists.code())
+            .try_for_each(|topic| Error::check(topic.error_code, topic.error_message.as_deref()))
+    };
+    client.retry("createTopics", create).await
+}
+
+async fn has_leaders(
+    client: &mut Client,
+    node: u16,
+    topics: &[CreatableTopic],
+) -> Result<bool, Error> {
+    let named = |topic: &CreatableTopic| MetadataRequestTopic {
+        name: Some(topic.name.clone()),
+        ..Default::default()
+    };
+    let request = MetadataRequest {
+        topics: Some(topics.iter().map(named).collect()),
+        allow_auto_topic_creation: false,
+        ..Default::default()
+    };
+    let target = Target::Node(node.into());
+    let response = client.call("describeTopics", target, &request).await?;
+    let has_leader = |topic: &MetadataResponseTopic| {
+        !topic.partitions.is_empty() && topic.partitions.iter().all(|it| it.leader_id >= 0)
+    };
+    Ok(response.topics.iter().all(has_leader))
+}
