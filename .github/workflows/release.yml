@@ -12,13 +12,12 @@ jobs:
     name: Binary for ${{ matrix.platform }}
     strategy:
       matrix:
-        # The Linux binaries must not need a newer glibc than that of the image, which is Debian 12.
+        # Zig links the Linux binaries against the glibc that their target names. `cargo xtask dist` checks that.
         include:
-          - { platform: linux-amd64, runner: ubuntu-24.04, container: "rust:1.95-bookworm" }
-          - { platform: linux-arm64, runner: ubuntu-24.04-arm, container: "rust:1.95-bookworm" }
-          - { platform: darwin-arm64, runner: macos-15, container: "" }
+          - { platform: linux-amd64, runner: ubuntu-24.04, target: x86_64-unknown-linux-gnu, glibc: ".2.28" }
+          - { platform: linux-arm64, runner: ubuntu-24.04-arm, target: aarch64-unknown-linux-gnu, glibc: ".2.28" }
+          - { platform: darwin-arm64, runner: macos-15, target: aarch64-apple-darwin, glibc: "" }
     runs-on: ${{ matrix.runner }}
-    container: ${{ matrix.container }}
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@v5
@@ -27,11 +26,18 @@ jobs:
       - name: Compare the tag with the version
         run: grep -Fx "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
       - run: rustup toolchain install
-      - run: cargo rustc --locked --profile dist --package milena --bin milena -- -C lto=fat
+      - if: matrix.glibc
+        run: |
+          python3 -m venv "$RUNNER_TEMP/zig"
+          "$RUNNER_TEMP/zig/bin/pip" install ziglang cargo-zigbuild
+          echo "$RUNNER_TEMP/zig/bin" >> "$GITHUB_PATH"
+      - run: >
+          ${{ matrix.glibc && 'cargo-zigbuild' || 'cargo' }} rustc --locked --profile dist --package milena --bin milena
+          --target ${{ matrix.target }}${{ matrix.glibc }} -- -C lto=fat
       - uses: actions/upload-artifact@v4
         with:
           name: ${{ matrix.platform }}
-          path: target/dist/milena
+          path: target/${{ matrix.target }}/dist/milena
           if-no-files-found: error
 
   dist:
@@ -55,7 +61,7 @@ jobs:
         run: |
           sudo apt-get update
           sudo apt-get install --yes binutils-aarch64-linux-gnu debian-archive-keyring jq mmdebstrap python3-venv \
-            systemd-container
+            libgcc-s1-arm64-cross maven qemu-user systemd-container
           rustup toolchain install
       - name: Build and check the files
         run: |

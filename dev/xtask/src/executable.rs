@@ -1,10 +1,12 @@
 //! Reads the headers of ELF and Mach-O files, so that a binary is never shipped under another platform's name.
+//! It also finds the version of glibc that a binary needs.
 
 use std::fs::File;
 use std::io::Read;
 use std::path::Path;
 
 use crate::macos;
+use crate::release::GLIBC_MINOR;
 
 /// The load commands of a Mach-O file end within this many bytes.
 const HEADER_BYTES_MAX: u64 = 64 * 1024;
@@ -22,6 +24,28 @@ pub fn check(path: &Path, platform: &str) -> Result<(), String> {
         File::open(path).and_then(|file| file.take(HEADER_BYTES_MAX).read_to_end(&mut header));
     read.map_err(|error| format!("{}: {error}", path.display()))?;
     check_header(&header, platform).map_err(|reason| format!("{} {reason}", path.display()))
+}
+
+/// Checks that a program for Linux starts with the glibc that the manual promises.
+pub fn check_glibc(path: &Path) -> Result<(), String> {
+    let shown = path.display();
+    let binary = std::fs::read(path).map_err(|error| format!("{shown}: {error}"))?;
+    match glibc_minor(&binary) {
+        Some(minor) if minor <= GLIBC_MINOR => Ok(()),
+        Some(minor) => Err(format!(
+            "{shown} needs glibc 2.{minor}, but a release must run with 2.{GLIBC_MINOR}; --any-glibc accepts it"
+        )),
+        None => Err(format!("{shown} is not linked against glibc")),
+    }
+}
+
+/// The newest symbol version in the string tables.
+fn glibc_minor(binary: &[u8]) -> Option<u32> {
+    let minor = |string: &[u8]| {
+        let version = str::from_utf8(string.strip_prefix(b"GLIBC_2.")?).ok()?;
+        version.split('.').next()?.parse().ok()
+    };
+    binary.split(|byte| *byte == 0).filter_map(minor).max()
 }
 
 fn check_header(header: &[u8], platform: &str) -> Result<(), String> {
@@ -68,6 +92,13 @@ mod tests {
         assert!(check_header(&elf, "linux/amd64").is_err());
         assert!(check_header(&elf, macos::PLATFORM).is_err());
         assert!(check_header(b"#!/bin/sh\n", "linux/amd64").is_err());
+    }
+
+    #[test]
+    fn the_newest_glibc_symbol_decides() {
+        let strings = b"\0GLIBC_2.2.5\0GLIBC_2.34\0GLIBC_2.9\0GLIBC_PRIVATE\0";
+        assert_eq!(glibc_minor(strings), Some(34));
+        assert_eq!(glibc_minor(b"\0libc.so.6\0"), None);
     }
 
     #[test]

@@ -5,7 +5,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::executable;
-use crate::release::{has_standard_library, run_checked, target_dir, without_package_variables};
+use crate::release::{
+    check_zig, has_standard_library, run_checked, target_dir, without_package_variables,
+};
 
 pub const PLATFORM: &str = "darwin/arm64";
 const TARGET: &str = "aarch64-apple-darwin";
@@ -47,15 +49,7 @@ pub fn check_compilers() -> Result<(), String> {
             "{PLATFORM} needs `rustup target add {TARGET}`, or {RUST} set to the prefix of a Rust with that target"
         ));
     }
-    let zigbuild = command("cargo-zigbuild")
-        .args(["zig", "cc", "--", "--version"])
-        .output();
-    if !zigbuild.is_ok_and(|output| output.status.success()) {
-        return Err(format!(
-            "{PLATFORM} needs `pip install ziglang cargo-zigbuild`"
-        ));
-    }
-    Ok(())
+    check_zig()
 }
 
 fn build(profile: &str, settings: &[&str]) -> Result<PathBuf, String> {

@@ -3,7 +3,10 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::files;
+use crate::{executable, files};
+
+/// The files of a release run with glibc 2.28 or later, which RHEL 8 and Debian 10 have.
+pub const GLIBC_MINOR: u32 = 28;
 
 /// The supported architectures, with their names in Debian and Docker, in Rust, and in the cross toolchains.
 const PLATFORMS: &[Platform] = &[
@@ -137,11 +140,42 @@ impl Platform {
         self.strip(&built, built.with_extension("stripped"))
     }
 
+    /// Like [`Platform::binary`], but Zig compiles the C code and links against an older glibc than this machine's.
+    pub fn portable_binary(&self) -> Result<PathBuf, String> {
+        let mut cargo = without_package_variables("cargo-zigbuild");
+        cargo.args(["rustc", "--locked", "--profile=dist", "--package=milena"]);
+        cargo.arg(format!("--target={}.2.{GLIBC_MINOR}", self.target));
+        // Another compiler would replace the build scripts in the usual directory.
+        let dir = target_dir().join("portable");
+        cargo.args(["--bin=milena", "--", "-C", "lto=fat"]);
+        run_checked(cargo.env("CARGO_TARGET_DIR", &dir))?;
+        let built = dir.join(self.target).join("dist/milena");
+        executable::check_glibc(&built)?;
+        self.strip(&built, built.with_extension("stripped"))
+    }
+
+    /// The words of the command that runs a program of this platform on another one, if its packages are installed.
+    pub fn emulator(&self) -> Option<String> {
+        let qemu = format!("/usr/bin/qemu-{}", self.target.split('-').next()?);
+        let root = format!("/usr/{}", self.gnu);
+        let has_libraries = Path::new(&root).join("lib/libgcc_s.so.1").exists();
+        (has_libraries && Path::new(&qemu).exists()).then(|| format!("{qemu} -L {root}"))
+    }
+
     /// Writes a copy without symbols to `output`, and returns that path.
     pub fn strip(&self, binary: &Path, output: PathBuf) -> Result<PathBuf, String> {
         let mut strip = Command::new(format!("{}-strip", self.gnu));
         run_checked(strip.arg("-o").arg(&output).arg(binary))?;
         Ok(output)
+    }
+}
+
+/// Fails with instructions unless Zig can be used as a C compiler and linker.
+pub fn check_zig() -> Result<(), String> {
+    let mut zig = Command::new("cargo-zigbuild");
+    match zig.args(["zig", "cc", "--", "--version"]).output() {
+        Ok(output) if output.status.success() => Ok(()),
+        _ => Err("linking needs `pip install ziglang cargo-zigbuild`".into()),
     }
 }
 
@@ -227,6 +261,8 @@ mod tests {
             ),
             ("CHANGELOG.md", "\n## VERSION\n"),
             ("docs/installed.md", "milena-VERSION-linux-amd64.tar.gz"),
+            ("packages/java/pom.xml", "<version>VERSION</version>"),
+            ("examples/spring-boot/pom.xml", "<version>VERSION</version>"),
         ] {
             let text = text.replace("VERSION", &version);
             assert!(

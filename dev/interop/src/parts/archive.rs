@@ -13,5 +13,15 @@ pub fn run() -> Result<(), String> {
     let temp_dir = milena_testkit::temp_dir();
     let binary = format!("linux/{}={}", Platform::host().arch, milena()?.display());
     let dir = temp_dir.path().display().to_string();
-    dist::run(&["--only", "archive", "--binary", &binary, &dir].map(String::from))
+    dist::run(
+        &[
+            "--only",
+            "archive",
+            "--any-glibc",
+            "--binary",
+            &binary,
+            &dir,
+        ]
+        .map(String::from),
+    )
 }

@@ -1,17 +1,18 @@
-//! The wheel and the npm package, installed outside the checkout. `dev/interop/embedded` has the tests of the long part.
+//! The wheel, the npm package and the jar, installed outside the checkout. `dev/interop/embedded` has their tests.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use milena_xtask::dist::{self, embedded};
-use milena_xtask::release::Platform;
+use milena_xtask::release::{Platform, version, without_package_variables};
 
 use super::image::is_root;
 use super::server::milena;
 use super::{java, python};
 
 const NODE_PACKAGES: [&str; 2] = ["kafkajs@2.2.4", "typescript@5.9.3"];
+const OLDEST_PYTEST: &str = "pytest==6.2.5";
 /// The timeout for each test runner, in seconds.
 const TIMEOUT_SECONDS: &str = "900";
 
@@ -23,7 +24,17 @@ pub fn run() -> Result<(), String> {
     let temp_dir = milena_testkit::temp_dir();
     let binary = format!("linux/{}={}", Platform::host().arch, milena()?.display());
     let dir = temp_dir.path().display().to_string();
-    dist::run(&["--only", "wheel,npm", "--binary", &binary, &dir].map(String::from))
+    dist::run(
+        &[
+            "--only",
+            "wheel,npm",
+            "--any-glibc",
+            "--binary",
+            &binary,
+            &dir,
+        ]
+        .map(String::from),
+    )
 }
 
 pub fn run_long() -> Result<(), String> {
@@ -43,6 +54,7 @@ pub fn run_long() -> Result<(), String> {
         &bin,
         "pytest --quiet --numprocesses=4 --strict-markers --basetemp=pytest",
     )?;
+    install_from_git(&binary, dir)?;
 
     let bin = embedded::install(&embedded::npm(&platform, &binary, dir)?, dir)?;
     let mut npm = Command::new("npm");
@@ -54,6 +66,59 @@ pub fn run_long() -> Result<(), String> {
         "tsc --noEmit --strict --module node16 typed.mts typed.cts",
     )?;
     run_tests(dir, &bin, "node --test-reporter=dot cluster.test.mjs")
+}
+
+/// Installs the package from the last commit, beside the oldest pytest that it supports.
+fn install_from_git(binary: &Path, dir: &Path) -> Result<(), String> {
+    let venv = dir.join("from-git");
+    python::run(Command::new("python3").args(["-m", "venv"]).arg(&venv))?;
+    let mut pip = without_package_variables(&venv.join("bin/pip").to_string_lossy());
+    pip.args(["install", "--quiet", "confluent-kafka", OLDEST_PYTEST]);
+    pip.arg(format!("--config-settings=binary={}", binary.display()));
+    pip.arg(format!("git+file://{}", java::root().display()));
+    python::run(pip.env_remove("CARGO_TARGET_DIR"))?;
+    let line = "pytest --quiet --basetemp=pytest -k test_overrides_apply test_cluster.py";
+    run_tests(dir, &venv.join("bin"), line)
+}
+
+/// `cargo xtask dist` builds and tries the jar. Maven then installs it, and runs the tests of the example and of the jar.
+pub fn run_spring() -> Result<(), String> {
+    let temp_dir = milena_testkit::temp_dir();
+    let (dir, version) = (temp_dir.path(), version()?);
+    let binary = format!("linux/{}={}", Platform::host().arch, milena()?.display());
+    let output = dir.display().to_string();
+    dist::run(&["--only", "jar", "--any-glibc", "--binary", &binary, &output].map(String::from))?;
+    for (from, to) in [
+        ("examples/spring-boot/pom.xml", "."),
+        ("examples/spring-boot/src", "."),
+        (
+            "dev/interop/embedded/MilenaClusterTest.java",
+            "src/test/java/example",
+        ),
+    ] {
+        let mut copy = Command::new("cp");
+        python::run(
+            copy.arg("-R")
+                .arg(java::root().join(from))
+                .arg(dir.join(to)),
+        )?;
+    }
+    // The user's own repository must not receive a jar with a debug binary.
+    let repository = java::target_dir().join("spring-repository");
+    let maven = format!(
+        "mvn --quiet --batch-mode -Dmaven.repo.local={}",
+        repository.display()
+    );
+    let coordinates =
+        format!("-DgroupId=milena -DartifactId=milena -Dversion={version} -Dpackaging=jar");
+    let install = format!("{maven} install:install-file -Dfile=milena-{version}.jar {coordinates}");
+    run_tests(dir, dir, &install)?;
+    let binary_dir = format!("-Dmilena.binary.dir={}", dir.join("clusters").display());
+    run_tests(
+        dir,
+        dir,
+        &format!("{maven} {binary_dir} -DfailIfNoTests test"),
+    )
 }
 
 /// Runs a command with its own temporary directory, and fails if a cluster's directory or process is left.

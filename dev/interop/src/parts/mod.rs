@@ -402,6 +402,11 @@ const MORE_PARTS: &[(&str, &str, Part)] = &[
         embedded::run_long,
     ),
     (
+        "spring",
+        "the jar, installed outside the checkout: its JUnit extension, and the tests of the Spring Boot example",
+        embedded::run_spring,
+    ),
+    (
         "mirror",
         "Kafka Connect's MirrorMaker between an Apache Kafka and a Milena node, both ways",
         mirror::run,

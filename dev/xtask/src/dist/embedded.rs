@@ -8,8 +8,8 @@ use std::process::Command;
 
 use super::Scratch;
 use super::archive::BINARY;
-use crate::release::{Platform, run_checked, version};
-use crate::{files, licenses, package};
+use crate::release::{Platform, cargo, run_checked, target_dir, version};
+use crate::{executable, files, licenses, macos, package};
 
 pub const WHEEL_PREREQUISITES: &str = "python3 -c 'import ensurepip, zlib'";
 const NODE_SOURCES: [&str; 2] = ["index.js", "types.d.ts"];
@@ -18,8 +18,8 @@ const NPM_INFIX: &str = "-npm-";
 
 /// Starts a cluster through the installed library, and uses the installed tools on it.
 const PYTHON_CHECK: &str = r#"import milena, subprocess, urllib.request
-with milena.start() as kafka:
-    subprocess.run(["kafka-topics", "--bootstrap-server", kafka.bootstrap_servers, "--list"], check=True)
+with milena.start(topics=["a"]) as kafka:
+    subprocess.run(["kafka-topics", "--bootstrap-server", kafka.bootstrap_servers, "--describe", "--topic=a"], check=True)
     urllib.request.urlopen(kafka.schema_registry_url + "/subjects").close()
 assert not kafka.directory.exists()
 "#;
@@ -27,12 +27,33 @@ const NODE_CHECK: &str = r#"import { start } from "milena";
 import { execFileSync } from "node:child_process";
 import { existsSync } from "node:fs";
 import assert from "node:assert";
-const kafka = await start();
-execFileSync("kafka-topics", ["--bootstrap-server", kafka.bootstrapServers, "--list"]);
+const kafka = await start({ topics: ["a"] });
+execFileSync("kafka-topics", ["--bootstrap-server", kafka.bootstrapServers, "--describe", "--topic=a"]);
 assert((await fetch(kafka.schemaRegistryUrl + "/subjects")).ok);
 await kafka.stop();
 assert(!existsSync(kafka.directory));
 "#;
+
+/// `cargo xtask wheel`. Its last line of output is the path of the wheel.
+pub fn run_wheel(arguments: &[String]) -> Result<(), String> {
+    let (binary, dir) = match arguments {
+        [flag, binary, dir] if flag == "--binary" => (PathBuf::from(binary), dir),
+        [dir] if !dir.starts_with('-') => {
+            run_checked(cargo().args(["build", "--release", "--package=milena"]))?;
+            (target_dir().join("release/milena"), dir)
+        }
+        _ => return Err("[--binary FILE] DIR".into()),
+    };
+    let platform = if cfg!(target_os = "macos") {
+        macos::PLATFORM.to_owned()
+    } else {
+        format!("linux/{}", Platform::host().arch)
+    };
+    executable::check(&binary, &platform)?;
+    fs::create_dir_all(dir).map_err(|error| format!("{dir}: {error}"))?;
+    println!("{}", wheel(&platform, &binary, Path::new(dir))?.display());
+    Ok(())
+}
 
 /// Writes `milena-VERSION-py3-none-TAG.whl` to `dir`.
 pub fn wheel(platform: &str, binary: &Path, dir: &Path) -> Result<PathBuf, String> {

@@ -2,6 +2,7 @@
 
 mod archive;
 pub mod embedded;
+pub mod jar;
 mod options;
 mod verify;
 
@@ -9,7 +10,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::release::{Binaries, Platform, debug_binary, run_checked, version};
+use crate::release::{Binaries, Platform, check_zig, debug_binary, run_checked, version};
 use crate::{executable, files, image, macos, package};
 use options::Options;
 
@@ -47,6 +48,9 @@ fn needs_binaries(options: &Options) -> bool {
 fn check_prerequisites(options: &Options) -> Result<(), String> {
     for (platform, binary) in &options.prebuilt {
         executable::check(binary, platform)?;
+        if !options.accepts_any_glibc && *platform != macos::PLATFORM {
+            executable::check_glibc(binary)?;
+        }
     }
     let has_linux = options
         .platforms
@@ -61,13 +65,11 @@ fn check_prerequisites(options: &Options) -> Result<(), String> {
             "[ $(id -u) = 0 ] && command -v mmdebstrap",
             "root and mmdebstrap",
         ),
-        (
-            "package",
-            package::CAN_BOOT,
-            "root, dpkg and systemd-nspawn",
-        ),
+        ("jar", jar::PREREQUISITES, "a JDK 17 and Maven"),
+        ("package", "command -v dpkg-deb", "dpkg-deb"),
     ] {
-        let is_built = options.includes(kind) && (has_linux || ["chart", "wheel"].contains(&kind));
+        let is_built =
+            options.includes(kind) && (has_linux || !["package", "image"].contains(&kind));
         if is_built && package::output(test, &files::root()).is_err() {
             return Err(format!(
                 "the {kind} needs {requirement}; --only selects other artifacts"
@@ -79,21 +81,21 @@ fn check_prerequisites(options: &Options) -> Result<(), String> {
     for name in options.platforms.iter().filter(is_compiled) {
         let checked = Platform::find(name).map_or_else(
             |_| macos::check_compilers(),
-            |linux| linux.check_compilers(),
+            |linux| linux.check_compilers().and_then(|()| check_zig()),
         );
         checked.map_err(|reason| format!("{reason}; --platform selects other platforms"))?;
     }
     Ok(())
 }
 
-/// Builds the archives, the wheels, the npm and Debian packages, and the image.
+/// Builds the archives, the wheels, the jar, the npm and Debian packages, and the image.
 fn from_binaries(options: &Options) -> Result<Vec<PathBuf>, String> {
     let (dir, scratch) = (&options.dir, Scratch::new()?);
     let mut binaries = options.prebuilt.clone();
     for name in &options.platforms {
         let binary = match (Platform::find(name), options.prebuilt.get(name)) {
             (Ok(linux), Some(prebuilt)) => linux.strip(prebuilt, scratch.0.join(linux.arch))?,
-            (Ok(linux), None) => linux.binary()?,
+            (Ok(linux), None) => linux.portable_binary()?,
             (Err(_), Some(prebuilt)) => prebuilt.clone(),
             (Err(_), None) => macos::binary()?,
         };
@@ -123,6 +125,10 @@ fn from_binaries(options: &Options) -> Result<Vec<PathBuf>, String> {
                 tools,
             });
         }
+    }
+    if options.includes("jar") {
+        binaries.retain(|name, _| options.platforms.contains(name));
+        artifacts.push(jar::make(&binaries, dir)?);
     }
     for built in linux.iter().filter(|_| options.includes("package")) {
         artifacts.push(package::make(built, "xz", dir)?);

@@ -6,9 +6,11 @@ use std::path::{PathBuf, absolute};
 use crate::release::target_dir;
 
 pub const USAGE: &str = "[--platform linux/amd64,linux/arm64,darwin/arm64] [--binary PLATFORM=FILE]… \
-    [--only archive,wheel,npm,package,image,chart] [DIR] | --check DIR";
+    [--only archive,wheel,npm,jar,package,image,chart] [--any-glibc] [DIR] | --check DIR";
 pub const PLATFORMS: [&str; 3] = ["linux/amd64", "linux/arm64", "darwin/arm64"];
-const KINDS: [&str; 6] = ["archive", "wheel", "npm", "package", "image", "chart"];
+const KINDS: [&str; 7] = [
+    "archive", "wheel", "npm", "jar", "package", "image", "chart",
+];
 
 #[derive(Debug)]
 pub struct Options {
@@ -16,13 +18,15 @@ pub struct Options {
     pub platforms: Vec<&'static str>,
     pub prebuilt: BTreeMap<&'static str, PathBuf>,
     pub kinds: Vec<&'static str>,
+    /// Accepts a prebuilt binary that needs a newer glibc than a release may, such as that of a test.
+    pub accepts_any_glibc: bool,
     pub dir: PathBuf,
 }
 
 impl Options {
     pub fn parse(arguments: &[String]) -> Result<Options, String> {
         let (mut platforms, mut kinds, mut dir) = (None, KINDS.to_vec(), None);
-        let mut prebuilt = BTreeMap::new();
+        let (mut prebuilt, mut accepts_any_glibc) = (BTreeMap::new(), false);
         let mut arguments = arguments.iter();
         while let Some(argument) = arguments.next() {
             let mut value = || {
@@ -33,6 +37,7 @@ impl Options {
             match argument.as_str() {
                 "--platform" => platforms = Some(select(value()?, &PLATFORMS)?),
                 "--only" => kinds = select(value()?, &KINDS)?,
+                "--any-glibc" => accepts_any_glibc = true,
                 "--binary" => {
                     let (platform, file) = value()?
                         .split_once('=')
@@ -49,6 +54,7 @@ impl Options {
                 .unwrap_or_else(|| PLATFORMS.into_iter().filter(has_binary).collect()),
             prebuilt,
             kinds,
+            accepts_any_glibc,
             dir: dir.unwrap_or_else(|| target_dir().join("dist")),
         })
     }

@@ -5,7 +5,7 @@ use std::fs;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use super::{CHECKSUMS, Scratch, embedded};
+use super::{CHECKSUMS, Scratch, embedded, jar};
 use crate::release::{Platform, run_checked};
 use crate::{files, licenses, package};
 
@@ -24,6 +24,17 @@ bash -c "$commands"
 kill $! && wait $!
 eval "$(sed -n 's/^# \(kafka-storage.sh format\)/\1/p' config/server.properties)"
 kafka-server-start config/server.properties &
+bash -c "$commands"
+"#;
+
+/// Runs the commands with the binary of another platform. The tools' scripts run `$MILENA_BIN`.
+const EMULATED: &str = r#"tar -xzf "$artifact"
+cd milena-*
+mkdir emulated
+printf '#!/bin/sh\nexec %s "%s" "$@"\n' "$emulator" "$PWD/bin/milena" > emulated/milena
+chmod +x emulated/milena
+export MILENA_BIN=$PWD/emulated/milena PATH=$PWD/emulated:$PWD/bin:$PATH
+milena &
 bash -c "$commands"
 "#;
 
@@ -74,10 +85,25 @@ pub fn all(dir: &Path) -> Result<(), String> {
 fn check(name: &str, artifact: &Path, commands: &str) -> Result<String, String> {
     let arch = Platform::host().arch;
     let scratch = Scratch::new()?;
+    let mut platform = format!("linux/{arch}");
     let output = if name.ends_with(&format!("-linux-{arch}.tar.gz")) {
         let script = ARCHIVE.to_owned() + &licenses::check_script(".");
         isolated(&script, artifact, commands, &scratch.0)?
+    } else if let Some(other) = archive_platform(name) {
+        let Some(emulator) = other.emulator() else {
+            let packages = format!("qemu-user and libgcc-s1-{}-cross", other.arch);
+            return Ok(format!("NOT RUN, because that needs Debian's {packages}"));
+        };
+        platform = format!("linux/{} under qemu-user", other.arch);
+        let licenses = licenses::check_script(".");
+        let script = format!("emulator='{emulator}'\n{EMULATED}{licenses}");
+        isolated(&script, artifact, commands, &scratch.0)?
+    } else if name.ends_with(".jar") {
+        return jar::check(artifact, &scratch.0);
     } else if name.ends_with(&format!("_{arch}.deb")) {
+        if package::output(package::CAN_BOOT, &scratch.0).is_err() {
+            return Ok("NOT RUN, because that needs root, dpkg and systemd-nspawn".into());
+        }
         // This machine's dpkg may be configured to leave out documentation.
         let licenses = licenses::check_script("/unpacked/usr/share/doc/milena");
         let script = format!(
@@ -105,7 +131,13 @@ fn check(name: &str, artifact: &Path, commands: &str) -> Result<String, String> 
             "the README's commands or the check of the licenses failed:\n{output}"
         ));
     }
-    Ok(format!("runs the README's commands on linux/{arch}"))
+    Ok(format!("runs the README's commands on {platform}"))
+}
+
+/// The platform of an archive for Linux.
+fn archive_platform(name: &str) -> Option<Platform> {
+    let (_, arch) = name.strip_suffix(".tar.gz")?.rsplit_once("-linux-")?;
+    Platform::find(arch).ok()
 }
 
 fn has_architecture(image: &Path, arch: &str) -> Result<bool, String> {

@@ -1,0 +1,41 @@
+package milena.testing;
+
+import java.lang.annotation.Documented;
+import java.lang.annotation.ElementType;
+import java.lang.annotation.Inherited;
+import java.lang.annotation.Retention;
+import java.lang.annotation.RetentionPolicy;
+import java.lang.annotation.Target;
+import org.junit.jupiter.api.extension.ExtendWith;
+
+/**
+ * Starts a cluster for all tests of a class, or for one test method. A parameter of the type {@link MilenaCluster} receives
+ * the cluster of the nearest annotation.
+ */
+@Documented
+@Inherited
+@Retention(RetentionPolicy.RUNTIME)
+@Target({ElementType.TYPE, ElementType.METHOD})
+@ExtendWith(MilenaExtension.class)
+public @interface EmbeddedMilena {
+    /** From 1 to 9. */
+    int nodes() default 1;
+
+    /** The topics to create, each as {@code name} or {@code name:partitions}. */
+    String[] topics() default {};
+
+    /** The client port of node 1 on localhost. Further nodes take the following ones. 0 selects free ports. */
+    int port() default 0;
+
+    /** Broker properties, each as {@code key=value}. */
+    String[] overrides() default {};
+
+    /** Limits the start and each restart. */
+    int timeoutSeconds() default 60;
+
+    /**
+     * A system property that has the bootstrap servers while the cluster runs, such as
+     * {@code spring.kafka.bootstrap-servers}. Tests that set the same property cannot run in parallel in one JVM.
+     */
+    String bootstrapServersProperty() default "";
+}
