@@ -4,6 +4,7 @@
 
 mod arrows;
 mod bench;
+mod book;
 mod check;
 mod faults;
 mod floors;
@@ -56,6 +57,11 @@ const TASKS: &[(&str, &str, Task)] = &[
         interop::compat,
     ),
     (
+        "book",
+        "builds the manual in target/book/html with mdbook, and checks its links",
+        book::run,
+    ),
+    (
         "bench",
         "[OPTION…] [ROW…]  compares Milena with Apache Kafka under the same load (bench/compare --help); \
          --binary BINARY (as the first option)  measures that binary without building; \
@@ -101,9 +107,14 @@ const TASKS: &[(&str, &str, Task)] = &[
     ),
     (
         "dist",
-        "[--platform PLATFORM,…] [--binary PLATFORM=FILE]… [--only archive,package,image,chart] [DIR]  builds the \
+        "[--platform PLATFORM,…] [--binary PLATFORM=FILE]… [--only KIND,…] [--any-glibc] [DIR]  builds the \
          files of a release, and runs the README's commands with them; --check DIR  only runs that check",
         dist::run,
+    ),
+    (
+        "wheel",
+        "[--binary FILE] DIR  builds the Python package for this machine; `pip install` of a checkout runs this",
+        dist::embedded::run_wheel,
     ),
     (
         "interop",

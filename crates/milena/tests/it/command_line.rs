@@ -6,6 +6,19 @@ use std::process::Command;
 
 use crate::first_run::Process;
 
+const REFERENCE: &str = concat!(
+    env!("CARGO_MANIFEST_DIR"),
+    "/../../docs/reference/commands.md"
+);
+const REFERENCE_INTRODUCTION: &str = "\
+# Commands
+
+<!-- Generated from --help by `UPDATE=1 cargo test -p milena --test it command_reference`. -->
+
+One binary is the server and every tool. Kafka's tools have Kafka's flags, and `kafka-topics.sh`, `kafka-topics` and
+`milena kafka-topics` are the same command. [KAFKA.md](../../KAFKA.md) lists them. This page has Milena's own commands.
+";
+
 /// Runs a command in an empty directory, which must stay empty. Returns the exit status and the output.
 fn run(line: &str) -> (Option<i32>, String) {
     let dir = tempfile::tempdir().unwrap();
@@ -59,6 +72,25 @@ fn every_command_prints_its_help_and_changes_nothing() {
     ] {
         assert_eq!(run(line).0, Some(0), "{line}");
     }
+}
+
+#[test]
+fn the_command_reference_is_current() {
+    let section =
+        |name: &str, help: &str| format!("\n## {name}\n\n```text\n{}\n```\n", help.trim());
+    let (_, overview) = run("--help");
+    let (_version, overview) = overview.split_once('\n').unwrap();
+    let mut page = REFERENCE_INTRODUCTION.to_owned() + &section("milena", overview);
+    let is_own = |name: &String| !milena_tools::NAMES.contains(&name.as_str());
+    for name in commands().into_iter().filter(is_own) {
+        let (_, help) = run(&format!("{name} --help"));
+        page += &section(&format!("milena {name}"), &help);
+    }
+    if std::env::var_os("UPDATE").is_some() {
+        fs::write(REFERENCE, &page).unwrap();
+    }
+    let is_current = fs::read_to_string(REFERENCE).is_ok_and(|stored| stored == page);
+    assert!(is_current, "run this test with UPDATE=1");
 }
 
 #[test]

@@ -15,7 +15,7 @@ use crate::tools::tool;
 const MILENA: &str = env!("CARGO_BIN_EXE_milena");
 
 /// Claims all ports that `--port` implies, above the ephemeral range. The listener marks the claim for other tests.
-fn claim_ports() -> (u16, TcpListener) {
+pub fn claim_ports() -> (u16, TcpListener) {
     let claim = |first: u16| Some((first + 20, TcpListener::bind(("127.0.0.1", first)).ok()?));
     (61_000..64_900)
         .step_by(400)
