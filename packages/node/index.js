@@ -68,7 +68,8 @@ class Supervisor {
    * @param {Promise<T>} call
    */
   #keepAlive(call) {
-    const handles = [this.#child, .../** @type {import("node:net").Socket[]} */ (this.#child.stdio)];
+    const pipes = [...this.#child.stdio].map((pipe) => /** @type {import("node:net").Socket} */ (pipe));
+    const handles = [this.#child, ...pipes];
     if (this.#pendingCalls++ === 0) handles.forEach((handle) => handle.ref());
     return call.finally(() => {
       if (--this.#pendingCalls === 0) handles.forEach((handle) => handle.unref());

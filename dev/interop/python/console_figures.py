@@ -250,7 +250,9 @@ def schemas(cluster, browser):
     browser.type("key", "tea")
     browser.type("value", '{"price":"19.99","name":"Grüner Tee"}')
     screenshot(browser, "produce")
-    cluster.shell(browser.run("return document.querySelector('.line code').textContent"))
+    # The command is a comment until the server has responded to the last change.
+    current = "const text = document.querySelector('.line code').textContent; return !text.startsWith('#') && text"
+    cluster.shell(browser.until(lambda: browser.run(current)))
     browser.click("Send")
     browser.sees("The record was written at offset 1 of partition 0.")
     values = [row[4] for row in browser.run(ROWS)]
