@@ -146,7 +146,9 @@ fn the_s3_store_conforms() {
     let opened = open(&s3_lines(mock.port, "bucket"));
     opened.block_on(check(&*opened.store, true));
     assert!(mock.state().uploads.is_empty());
-    let is_streamed = |request: &&String| request.contains("content-md5: ");
+    let is_streamed = |request: &&String| {
+        request.contains("content-md5: ") && request.contains("unsigned-payload")
+    };
     assert_eq!(mock.state().requests.iter().filter(is_streamed).count(), 3);
 }
 
