@@ -57,6 +57,7 @@ use std::rc::Rc;
 use milena_base::{Prng, plant, take_reached};
 
 use clients::admin::{Admin, topic_name};
+use clients::application::Application;
 use clients::consumer::Consumer;
 use clients::delivery_history::DeliveryHistory;
 use clients::guest::Guest;
@@ -260,11 +261,14 @@ fn special_clients(
         }
     }
     if let Some(mirroring) = plan.shape.mirroring {
-        let topics: Vec<String> = (0..plan.shape.topics.len()).map(topic_name).collect();
+        let mut topics: Vec<String> = (0..plan.shape.topics.len()).map(topic_name).collect();
+        topics.push(plan::RESULTS_TOPIC.into());
+        clients.push(("application", Box::new(Application::new(brokers.to_vec()))));
         let operator = MirrorOperator::new(brokers.to_vec(), &topics, mirroring);
         clients.push(("operator", Box::new(operator)));
         for name in ["mirror0", "mirror1"].into_iter().take(mirroring.mirrors) {
-            clients.push((name, Box::new(Mirror::new(brokers.to_vec(), mirroring))));
+            let mirror = Mirror::new(brokers.to_vec(), mirroring).with_cuts(&topics);
+            clients.push((name, Box::new(mirror)));
         }
     }
     clients

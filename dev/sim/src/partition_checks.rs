@@ -26,8 +26,8 @@ use crate::plan::{COPY_PREFIX, KEYED_TOPIC, UNCLEAN_TOPIC};
 use crate::producers;
 use crate::table::{RetainedRecords, Table, retained_records};
 use crate::tier_checks::TierChecks;
-pub use copies::FIRST_OWN_VALUE;
 use copies::VisibleRecords;
+pub use copies::{FIRST_OWN_VALUE, result_value};
 use dead_letter::DeadLetter;
 
 /// An invariant violation.

@@ -18,7 +18,7 @@ use milena_base::{Plant, Prng};
 use milena_tiered::SegmentState;
 
 pub use backups::Mistake;
-pub use mirrors::{COPY_PREFIX, Mirroring, Promotion};
+pub use mirrors::{COPY_PREFIX, INPUT_TOPIC, Mirroring, Promotion, RESULTS_TOPIC};
 pub use scaling::Scale;
 pub use tiered::{DELETION_REQUESTS, StoreFault, Tiered, UPLOAD_REQUESTS};
 

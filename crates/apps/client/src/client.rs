@@ -59,6 +59,8 @@ pub struct Client {
     /// Whether `security.protocol` is known to match the port, because a request succeeded or the ports were probed.
     ports_checked: bool,
     last_opened: Option<Address>,
+    /// The addresses whose last connection timed out or was not opened. They are tried last.
+    unresponsive: BTreeSet<Address>,
 }
 
 /// A topic, as in the last Metadata response.
@@ -94,6 +96,7 @@ impl Client {
             on_error: |_| {},
             ports_checked: false,
             last_opened: None,
+            unresponsive: BTreeSet::new(),
         }
     }
 
@@ -241,6 +244,7 @@ impl Client {
             .collect();
         self.random.shuffle(&mut bootstrap);
         candidates.extend(bootstrap);
+        candidates.sort_by_key(|(_, address)| self.unresponsive.contains(address));
         let mut last_error = None;
         for (id, address) in candidates {
             let label = self.name_of(id);
@@ -281,11 +285,14 @@ impl Client {
         address: &Address,
         label: &str,
     ) -> Result<Arc<Connection>, Error> {
+        // The caller may stop waiting before the attempt fails.
+        self.unresponsive.insert(address.clone());
         let open = Connection::open(address, (label, key.1 >= 0), &self.config);
         let connection = match open.await {
             Ok(connection) => Arc::new(connection),
             Err(error) => return Err(self.diagnose(address, error).await),
         };
+        self.unresponsive.remove(address);
         self.last_opened = Some(address.clone());
         self.connections.insert(key, connection.clone());
         Ok(connection)
@@ -305,8 +312,16 @@ impl Client {
     /// Removes closed connections. If a node timed out, its other connections are closed too, as are bootstrap
     /// connections, which may lead to the same node. Each of them would cost another `request.timeout.ms`.
     fn remove_closed(&mut self) {
-        let timed_out = self.connections.iter().filter(|(_, c)| c.has_timed_out());
+        let closed = self.connections.iter().filter(|(_, c)| !c.is_open());
+        let timed_out = closed.filter(|(_, c)| c.has_timed_out());
         let timed_out: BTreeSet<i32> = timed_out.map(|((_, id), _)| *id).collect();
+        for id in &timed_out {
+            let address = match usize::try_from(-1 - id) {
+                Ok(index) => self.config.bootstrap.get(index),
+                Err(_) => self.nodes.get(id).map(|node| &node.address),
+            };
+            self.unresponsive.extend(address.cloned());
+        }
         self.connections.retain(|(_, id), connection| {
             if timed_out.contains(id) || !timed_out.is_empty() && *id < 0 {
                 connection.close("the node did not respond on another connection");
@@ -345,10 +360,11 @@ impl Client {
         timeout: Duration,
         mut attempt: impl AsyncFnMut(&mut Client) -> Result<T, Error>,
     ) -> Result<T, Error> {
-        let deadline = Instant::now() + timeout;
-        let mut last_error = None;
+        let start = Instant::now();
+        let (deadline, mut last_error) = (start + timeout, None);
         for retries in 0.. {
-            match timeout_at(deadline, attempt(self)).await {
+            let result = timeout_at(deadline, attempt(self)).await;
+            match result {
                 Ok(Ok(value)) => {
                     self.ports_checked = true;
                     return Ok(value);
@@ -368,7 +384,12 @@ impl Client {
                     last_error = Some(Box::new(error));
                 }
                 Ok(Err(error)) => return Err(error),
-                Err(_) => break,
+                Err(_) => {
+                    for connection in self.connections.values() {
+                        connection.close_if_abandoned_since(start);
+                    }
+                    break;
+                }
             }
             let backoff = self.jittered(self.config.backoff(retries));
             if Instant::now() + backoff >= deadline {

@@ -2,7 +2,7 @@
 //!
 //! Two tasks own the socket's halves. A [`Connection`] is a handle to them, and the socket closes when the last handle
 //! is dropped. A response that is no longer awaited is discarded. As in Kafka's clients, a request timeout closes the
-//! connection, because the peer may have disappeared.
+//! connection, because the peer may have disappeared. That includes a request whose caller has stopped waiting.
 
 use std::future::poll_fn;
 use std::marker::PhantomData;
@@ -18,6 +18,7 @@ use milena_connection::{
 };
 use milena_protocol::{ApiKey, ApiVersionsRequest, ApiVersionsResponse, Request};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::sync::oneshot::error::TryRecvError;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::AbortHandle;
 use tokio::time::timeout;
@@ -46,8 +47,69 @@ struct State {
     close_reason: Option<Error>,
     /// Whether the connection was closed because of a request timeout.
     timed_out: bool,
+    abandoned: Vec<Awaited>,
     /// The connection's tasks. Two of them each own half of the socket, which an unresponsive peer would keep open.
     tasks: Vec<AbortHandle>,
+}
+
+/// A request that has no response yet.
+#[derive(Debug)]
+struct Awaited {
+    receiver: oneshot::Receiver<RawResponse>,
+    api: ApiKey,
+    since: tokio::time::Instant,
+    timeout: Duration,
+}
+
+/// Hands the request over to the connection if the caller's future is dropped, so that its timeout still applies.
+struct AbandonGuard<'a> {
+    shared: &'a Shared,
+    awaited: Option<Awaited>,
+}
+
+impl Drop for AbandonGuard<'_> {
+    fn drop(&mut self) {
+        if let Some(awaited) = self.awaited.take() {
+            let mut state = self.shared.lock();
+            state.abandoned.push(awaited);
+            state.discard_abandoned_responses();
+        }
+    }
+}
+
+/// Closes the socket if the caller stops waiting for a new connection. An unresponsive peer would keep it open.
+struct OpeningGuard<'a>(Option<&'a Shared>);
+
+impl Drop for OpeningGuard<'_> {
+    fn drop(&mut self) {
+        if let Some(shared) = self.0 {
+            shared.disconnect("the connection is no longer needed".into());
+        }
+    }
+}
+
+impl State {
+    fn new(
+        link: Link<oneshot::Sender<RawResponse>>,
+        has_login: bool,
+        opened: oneshot::Sender<Arc<PeerVersions>>,
+    ) -> State {
+        State {
+            link,
+            has_login,
+            login_work: None,
+            opened: Some(opened),
+            close_reason: None,
+            timed_out: false,
+            abandoned: Vec::new(),
+            tasks: Vec::new(),
+        }
+    }
+
+    fn discard_abandoned_responses(&mut self) {
+        self.abandoned
+            .retain_mut(|awaited| matches!(awaited.receiver.try_recv(), Err(TryRecvError::Empty)));
+    }
 }
 
 impl Shared {
@@ -82,6 +144,7 @@ impl Shared {
                 Action::Close(reason) => self.close(state, self.error(reason)),
             }
         }
+        state.discard_abandoned_responses();
     }
 
     /// Records the reason and closes the socket.
@@ -126,6 +189,17 @@ impl Shared {
         self.lock().timed_out = true;
         self.disconnect(error.to_string());
         error
+    }
+
+    /// Closes the connection if an abandoned request that matches still has no response.
+    fn time_out_abandoned(&self, matches: impl Fn(&Awaited) -> bool) {
+        let state = self.lock();
+        let found = state.abandoned.iter().find(|awaited| matches(awaited));
+        let found = found.map(|awaited| (awaited.api, awaited.since.elapsed()));
+        drop(state);
+        if let Some((api, after)) = found {
+            self.time_out(api, after);
+        }
     }
 
     /// The error for requests on a closed connection.
@@ -220,15 +294,7 @@ impl Connection {
         let shared = Arc::new(Shared {
             peer,
             started: tokio::time::Instant::now(),
-            state: Mutex::new(State {
-                link,
-                has_login: security.has_login(),
-                login_work: None,
-                opened: Some(opened),
-                close_reason: None,
-                timed_out: false,
-                tasks: Vec::new(),
-            }),
+            state: Mutex::new(State::new(link, security.has_login(), opened)),
         });
         let (wake, wakeups) = mpsc::channel(1);
         let tasks = [
@@ -240,7 +306,11 @@ impl Connection {
             .map(|renewals| tokio::spawn(renewals.clone().run()));
         let tasks = tasks.into_iter().chain(renewal_task);
         shared.lock().tasks = tasks.map(|task| task.abort_handle()).collect();
-        match timeout(request_timeout, opening).await {
+        let mut guard = OpeningGuard(Some(&shared));
+        let result = timeout(request_timeout, opening).await;
+        guard.0 = None;
+        drop(guard);
+        match result {
             Ok(Ok(versions)) => Ok(Connection {
                 shared,
                 request_timeout,
@@ -263,12 +333,21 @@ impl Connection {
     }
 
     pub fn is_open(&self) -> bool {
+        self.shared
+            .time_out_abandoned(|awaited| awaited.since.elapsed() >= awaited.timeout);
         !self.wake.is_closed() && self.shared.lock().close_reason.is_none()
     }
 
     /// Whether the connection was closed because of a request timeout.
     pub fn has_timed_out(&self) -> bool {
         self.shared.lock().timed_out
+    }
+
+    /// Closes the connection if a request that was first awaited at `start` or later was abandoned without a response.
+    /// Responses arrive in order, so every further request would wait for that one.
+    pub(crate) fn close_if_abandoned_since(&self, start: tokio::time::Instant) {
+        self.shared
+            .time_out_abandoned(|awaited| awaited.since >= start);
     }
 
     /// Closes the connection for all handles.
@@ -376,7 +455,19 @@ impl<R: Request> Pending<R> {
     }
 
     pub async fn response(self) -> Result<R::Response, Error> {
-        let RawResponse { version, frame } = match timeout(self.timeout, self.receiver).await {
+        let mut guard = AbandonGuard {
+            shared: &self.shared,
+            awaited: None,
+        };
+        let awaited = guard.awaited.insert(Awaited {
+            receiver: self.receiver,
+            api: R::API_KEY,
+            since: tokio::time::Instant::now(),
+            timeout: self.timeout,
+        });
+        let result = timeout(self.timeout, &mut awaited.receiver).await;
+        guard.awaited = None;
+        let RawResponse { version, frame } = match result {
             Ok(Ok(response)) => response,
             Ok(Err(_)) => return Err(self.shared.closed_error()),
             Err(_) => return Err(self.shared.time_out(R::API_KEY, self.timeout)),

@@ -11,7 +11,7 @@ use milena_protocol::{CreateAclsRequest, DeleteAclsRequest};
 
 use crate::Error;
 use crate::catalog::{Action, Catalog};
-use crate::session::Shared;
+use crate::shared::Shared;
 
 const ACLS_PER_REQUEST: usize = 1_000;
 
@@ -33,18 +33,18 @@ impl AclCopier {
         let in_source = describe(source).await.map_err(Error::in_source)?;
         let in_target = describe(target).await.map_err(Error::in_target)?;
         let is_selected = |acl: &&Acl| {
-            let (name, config) = (&acl.resource_name, shared.config);
+            let (name, selection) = (&acl.resource_name, shared.selection());
             let action = catalog.topics.get(name).map(|(_, action)| action);
             match ResourceType::from_code(acl.resource_type) {
                 _ if acl.pattern_type != PatternType::Literal.code() || *name == "*" => true,
                 Some(ResourceType::Topic) => {
-                    (config.topics)(name)
+                    selection.has_topic(name)
                         && !matches!(
                             action,
                             Some(Action::Promoted | Action::Blocked(_) | Action::Ignore)
                         )
                 }
-                Some(ResourceType::Group) => (config.groups)(name),
+                Some(ResourceType::Group) => selection.has_group(name),
                 _ => true,
             }
         };

@@ -5,25 +5,21 @@ use std::collections::BTreeMap;
 
 use milena_base::{MirrorState, Uuid};
 use milena_client::{Client, Error as ClientError};
-use milena_config::{MIRROR_PROMOTED, MIRROR_SOURCE, MIRROR_STARTED, MirrorMark};
+use milena_config::{
+    MIRROR_CONFIGS, MIRROR_GAPS, MIRROR_PROMOTED, MIRROR_SETTINGS, MIRROR_SOURCE, MIRROR_STARTED,
+    MirrorMark,
+};
 use milena_protocol::Str;
 
-use crate::configs::{self, CLEANUP_POLICY, DELETE_RETENTION_MS, TopicConfigs};
+use crate::configs::{
+    self, CLEANUP_POLICY, DELETE_RETENTION_MS, RETENTION_BYTES, RETENTION_MS, TopicConfigs,
+};
+use crate::gaps::Gaps;
 use crate::marks::{self, Positions};
 use crate::replicator::{MirroredTopic, Side};
-use crate::{Config, Error};
+use crate::settings::{Selection, Settings};
+use crate::{Error, translation};
 
-/// Their records are valid only in their own cluster. Not every broker flags them all as internal.
-const INTERNAL_TOPICS: [&str; 5] = [
-    "__cluster_metadata",
-    "__consumer_offsets",
-    "__remote_log_metadata",
-    "__share_group_state",
-    "__transaction_state",
-];
-const SCHEMAS_TOPIC: &str = "_schemas";
-const RETENTION_BYTES: &str = "retention.bytes";
-const RETENTION_MS: &str = "retention.ms";
 /// The keys with which Apache Kafka, Confluent and Redpanda enable reads from an object store.
 const TIERING_KEYS: [&str; 3] = [
     "remote.storage.enable",
@@ -39,27 +35,48 @@ const KEYS: [&str; 7] = [
     RETENTION_BYTES,
     RETENTION_MS,
 ];
+const NOTE_KEYS: [&str; 3] = [MIRROR_CONFIGS, MIRROR_GAPS, MIRROR_SETTINGS];
 pub(crate) const UNKNOWN_MARK: &str =
     "its mark in the target has an unknown format. Use the release of Milena that wrote it";
 pub(crate) const NOT_STARTED: &str = "no mirror has started to copy it";
-const NOT_EMPTY: &str = "it already has records in the target, and is not a mirror. Delete it there, or exclude it \
-                         with --topics";
+const NOT_EMPTY: &str = "it already has records in the target, and is not a mirror. Delete it there, or leave it \
+                         out with --exclude";
+const PROMOTED_OTHER: &str = "in the target it is the promoted copy of another topic, so it receives nothing from this \
+                              source. To copy it, delete it in the target. Otherwise, leave it out with --exclude";
 
 /// A topic in one cluster.
 #[derive(Clone, Debug)]
 pub(crate) struct Listed {
     pub id: Uuid,
     pub partitions: i32,
-    configs: Result<TopicConfigs, ClientError>,
+    pub replicas: usize,
+    pub configs: Result<TopicConfigs, ClientError>,
+    /// False if the cluster does not report its `cleanup.policy`.
+    is_policy_known: bool,
 }
 
 impl Listed {
-    fn value(&self, key: &str) -> Option<&str> {
+    pub fn value(&self, key: &str) -> Option<&str> {
         Some(&self.configs.as_ref().ok()?.get(key)?.text)
     }
 
     pub fn mark(&self) -> MirrorMark {
         MirrorMark::read(|key| self.value(key))
+    }
+
+    pub fn settings(&self) -> Option<Settings> {
+        Settings::parse(self.value(MIRROR_SETTINGS)?)
+    }
+
+    pub fn gaps(&self) -> Option<Gaps> {
+        Gaps::parse(self.value(MIRROR_GAPS)?)
+    }
+
+    /// Whether a later release has written its mark, its settings or its gaps.
+    fn has_unknown_format(&self) -> bool {
+        self.mark().is_unknown()
+            || self.value(MIRROR_SETTINGS).is_some() && self.settings().is_none()
+            || self.value(MIRROR_GAPS).is_some() && self.gaps().is_none()
     }
 
     /// Whether it is a mirror of this cluster or this topic, and not promoted.
@@ -166,24 +183,24 @@ impl Topic {
             .as_ref()
             .map(|source| &source.cluster_id)
             .filter(|id| *id != source_cluster);
+        let both = mark.source.as_ref().zip(self.source.as_ref());
+        let is_other_topic = both.is_some_and(|(marked, source)| marked.is_other_topic(source.id));
         match (mark.state, &self.source, other_cluster) {
-            _ if mark.is_unknown() => Action::Blocked(UNKNOWN_MARK.into()),
+            _ if self.target.as_ref().is_some_and(Listed::has_unknown_format) => {
+                Action::Blocked(UNKNOWN_MARK.into())
+            }
             (MirrorState::Unmarked, None, _) | (_, None, Some(_)) => Action::Ignore,
+            (MirrorState::Promoted, Some(_), _) if other_cluster.is_some() || is_other_topic => {
+                Action::Blocked(PROMOTED_OTHER.into())
+            }
             (MirrorState::Promoted, ..) => Action::Promoted,
             (_, _, Some(id)) => Action::Blocked(format!(
                 "in the target it is a mirror of cluster {id}, and the source is {source_cluster}. Promote it with \
-                 --promote --force, delete it in the target, or exclude it with --topics"
+                 --promote --force, delete it in the target, or leave it out with --exclude"
             )),
             (MirrorState::Started, ..) => Action::Copy,
-            (_, Some(source), _)
-                if !mark
-                    .source
-                    .as_ref()
-                    .is_some_and(|marked| marked.is_other_topic(source.id)) =>
-            {
-                unreadable(Side::Source, source)
-                    .unwrap_or_else(|| self.setup_action(source, mark.state))
-            }
+            (_, Some(source), _) if !is_other_topic => unreadable(Side::Source, source)
+                .unwrap_or_else(|| self.setup_action(source, mark.state)),
             _ => Action::Blocked(
                 "it was deleted in the source before copying began. Delete it in the target".into(),
             ),
@@ -216,6 +233,12 @@ impl Topic {
             MirrorState::Unmarked => Action::Mark,
             _ => Action::Start,
         }
+    }
+
+    /// Whether either cluster is known to compact it.
+    pub fn is_compacted(&self) -> bool {
+        let mut both = self.source.iter().chain(&self.target);
+        both.any(|listed| listed.has_policy("compact"))
     }
 
     /// How many more partitions the source has than the target.
@@ -252,7 +275,7 @@ impl Topic {
                 .source
                 .iter()
                 .chain([target])
-                .any(|listed| listed.has_policy("compact")),
+                .any(|listed| listed.has_policy("compact") || !listed.is_policy_known),
             is_promoted,
         })
     }
@@ -266,12 +289,13 @@ pub(crate) struct Catalog {
 
 impl Catalog {
     pub async fn discover(
-        config: &Config,
+        selection: &Selection,
         source: &mut Client,
         target: &mut Client,
     ) -> Result<Catalog, Error> {
-        let (target_cluster, in_target) = list(config, target).await.map_err(Error::in_target)?;
-        let (source_cluster, in_source) = list(config, source).await.map_err(Error::in_source)?;
+        let is_selected = |name: &str| selection.has_topic(name);
+        let (target_cluster, in_target) = list(Side::Target, target, &is_selected).await?;
+        let (source_cluster, in_source) = list(Side::Source, source, &is_selected).await?;
         for (name, listed) in &in_source {
             // A cluster id that both clusters have shows nothing.
             let target_cluster = Some(&target_cluster[..]).filter(|id| *id != source_cluster);
@@ -330,42 +354,57 @@ impl Catalog {
     }
 }
 
+/// The configs that the catalog has of the target's topics.
+pub(crate) async fn describe_target(
+    target: &mut Client,
+    names: &[Str],
+) -> Result<BTreeMap<Str, Result<TopicConfigs, ClientError>>, ClientError> {
+    configs::describe(target, names, Some(&[&KEYS[..], &NOTE_KEYS[..]].concat())).await
+}
+
 /// The id of a cluster and its selected topics.
 pub(crate) async fn list(
-    config: &Config,
+    side: Side,
     client: &mut Client,
-) -> Result<(String, BTreeMap<Str, Listed>), ClientError> {
-    let metadata = client.metadata("listTopics", None).await?;
-    let is_selected = |name: &str| {
-        let is_registry = config.registries.is_some() && name == SCHEMAS_TOPIC;
-        !INTERNAL_TOPICS.contains(&name) && !is_registry && (config.topics)(name)
-    };
-    let selected = metadata
-        .topics
-        .iter()
-        .filter(|topic| !topic.is_internal)
-        .filter_map(|topic| {
-            let name = topic.name.as_ref().filter(|name| is_selected(name))?;
-            Some((
-                name.detached(),
-                (topic.topic_id, topic.partitions.len() as i32),
-            ))
-        });
-    let selected: BTreeMap<Str, (Uuid, i32)> = selected.collect();
+    is_selected: &dyn Fn(&str) -> bool,
+) -> Result<(String, BTreeMap<Str, Listed>), Error> {
+    let failed = |error| Error::request(side, error);
+    let metadata = client.metadata("listTopics", None).await.map_err(failed)?;
+    let selected = metadata.topics.iter().filter_map(|topic| {
+        let name = topic
+            .name
+            .as_ref()
+            .filter(|name| !topic.is_internal && is_selected(name))?;
+        Some((name.detached(), topic))
+    });
+    let selected: BTreeMap<Str, _> = selected.collect();
     let names: Vec<Str> = selected.keys().cloned().collect();
-    let keys = [&KEYS[..], &TIERING_KEYS[..]].concat();
-    let mut described = configs::describe(client, &names, Some(&keys)).await?;
-    let topics = selected.into_iter().map(|(name, (id, partitions))| {
+    let described = match side {
+        Side::Target => describe_target(client, &names).await,
+        Side::Source => {
+            let keys = [&KEYS[..], &TIERING_KEYS[..]].concat();
+            configs::describe_source(client, &names, Some(&keys)).await
+        }
+    };
+    let mut described = described.map_err(failed)?;
+    let topics = selected.into_iter().map(|(name, topic)| {
         let omitted = || Err(ClientError::NotKnown("the response omits the topic".into()));
-        let configs = described.remove(&name).unwrap_or_else(omitted);
-        (
-            name,
-            Listed {
-                id,
-                partitions,
-                configs,
-            },
-        )
+        let mut configs = described.remove(&name).unwrap_or_else(omitted);
+        let is_policy_known = configs
+            .as_ref()
+            .is_ok_and(|it| it.contains_key(CLEANUP_POLICY));
+        if let (Side::Source, Ok(configs)) = (side, &mut configs) {
+            translation::translate(configs);
+        }
+        let replicas = topic.partitions.iter().map(|it| it.replica_nodes.len());
+        let listed = Listed {
+            id: topic.topic_id,
+            partitions: topic.partitions.len() as i32,
+            replicas: replicas.min().unwrap_or(0),
+            configs,
+            is_policy_known,
+        };
+        (name, listed)
     });
     Ok((
         metadata.cluster_id.as_deref().unwrap_or_default().into(),
@@ -389,6 +428,8 @@ mod tests {
         Some(Listed {
             id: Uuid([id; 16]),
             partitions: 1,
+            replicas: 1,
+            is_policy_known: true,
             configs: Ok(configs.into_iter().collect()),
         })
     }

@@ -1,15 +1,18 @@
 //! Decides which topic configs the target takes from the source, and reads and changes configs in bulk.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use milena_base::ErrorCode;
 use milena_client::{Client, Error as ClientError, Target};
-use milena_config::{MirrorMark, RETENTION_ON_FULL};
+use milena_config::{MIRROR_CONFIGS, MIRROR_SETTINGS, MirrorMark, RETENTION_ON_FULL};
 use milena_protocol::describe_configs_request::DescribeConfigsResource;
 use milena_protocol::describe_configs_response::DescribeConfigsResourceResult;
 use milena_protocol::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use milena_protocol::{DescribeConfigsRequest, IncrementalAlterConfigsRequest, Str};
+use serde_json::json;
 
 use crate::Error;
+use crate::settings::Settings;
 
 /// The number of topics in one request. The description of a topic takes about 10 KB of memory.
 pub(crate) const TOPICS_PER_REQUEST: usize = 200;
@@ -18,13 +21,16 @@ const SET_ON_TOPIC: i8 = 1;
 
 pub(crate) const CLEANUP_POLICY: &str = "cleanup.policy";
 pub(crate) const DELETE_RETENTION_MS: &str = "delete.retention.ms";
+pub(crate) const COMPACTION_LAG_MS: &str = "min.compaction.lag.ms";
+pub(crate) const RETENTION_BYTES: &str = "retention.bytes";
+pub(crate) const RETENTION_MS: &str = "retention.ms";
 /// These decide which records the target keeps. No topic is copied without them.
 pub(crate) const RETENTION_KEYS: [&str; 5] = [
     CLEANUP_POLICY,
     DELETE_RETENTION_MS,
-    "min.compaction.lag.ms",
-    "retention.bytes",
-    "retention.ms",
+    COMPACTION_LAG_MS,
+    RETENTION_BYTES,
+    RETENTION_MS,
 ];
 /// These decide what producers may write after the promotion.
 const PRODUCER_KEYS: [&str; 5] = [
@@ -46,6 +52,78 @@ pub(crate) struct Value {
 pub(crate) type TopicConfigs = BTreeMap<String, Value>;
 /// The new value of each key. `None` deletes it.
 pub(crate) type Changes = BTreeMap<String, Option<String>>;
+
+/// The keys and values that a mirror has set in the target, from `mirror.configs`. Any other config of the topic is the
+/// operator's.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Owned(BTreeSet<(String, String)>);
+
+impl Owned {
+    /// `None` if the topic has no list. One in an unknown format has no entries.
+    pub fn read(target: &TopicConfigs) -> Option<Owned> {
+        let json = serde_json::from_str(&target.get(MIRROR_CONFIGS)?.text).unwrap_or(json!(null));
+        let pairs = serde_json::from_value(json["configs"].clone()).ok();
+        Some(Owned(
+            pairs.filter(|_| json["version"] == 1).unwrap_or_default(),
+        ))
+    }
+
+    /// For a topic that was started without a list. Its mirror replaced every value that differed from the source's.
+    pub fn adopt(source: &TopicConfigs, target: &TopicConfigs) -> Owned {
+        let equal = target.iter().filter(|(key, value)| {
+            let is_equal = source.get(*key).is_some_and(|it| it.text == value.text);
+            value.is_set_on_topic && !is_local(key) && is_equal
+        });
+        Owned(
+            equal
+                .map(|(key, value)| (key.clone(), value.text.clone()))
+                .collect(),
+        )
+    }
+
+    pub fn text(&self) -> String {
+        json!({"version": 1, "configs": self.0}).to_string()
+    }
+
+    /// The value that the operator has set for this key, if any.
+    pub fn operator_value<'a>(&self, target: &'a TopicConfigs, key: &str) -> Option<&'a str> {
+        let value = target.get(key).filter(|value| value.is_set_on_topic)?;
+        (!self.0.contains(&(key.into(), value.text.clone()))).then_some(&value.text[..])
+    }
+
+    /// The list to store before these changes. It has the old values too, because a change can fail.
+    pub fn before(mut self, changes: &Changes, target: &TopicConfigs) -> Owned {
+        self.0.retain(|(key, text)| {
+            target
+                .get(key)
+                .is_some_and(|value| value.is_set_on_topic && value.text == *text)
+        });
+        let set = changes
+            .iter()
+            .filter_map(|(key, value)| Some((key.clone(), value.clone()?)));
+        self.0.extend(set);
+        self
+    }
+}
+
+/// Whether the target's topic is a standby. One without a stored mode may be, so it counts as one.
+pub(crate) fn is_standby(target: &TopicConfigs) -> bool {
+    let stored = target.get(MIRROR_SETTINGS);
+    stored
+        .and_then(|value| Settings::parse(&value.text))
+        .is_none_or(|settings| settings.is_standby)
+}
+
+/// Whether the target must keep the records that the source deletes: it is a standby, or its operator has set a longer
+/// retention.
+pub(crate) fn keeps_records(source: &TopicConfigs, target: &TopicConfigs) -> bool {
+    let owned = Owned::read(target).unwrap_or_default();
+    let is_longer = |key: &&str| {
+        let values = owned.operator_value(target, key).zip(source.get(*key));
+        values.is_some_and(|(own, value)| shortens_retention(key, own, &value.text))
+    };
+    is_standby(target) || [RETENTION_MS, RETENTION_BYTES].iter().any(is_longer)
+}
 
 /// Replication and storage are the target's own matter.
 fn is_local(key: &str) -> bool {
@@ -178,6 +256,32 @@ pub(crate) async fn describe(
     Ok(described)
 }
 
+/// Like [`describe`], for a source that may lack DescribeConfigs. Its topics then have no configs.
+pub(crate) async fn describe_source(
+    client: &mut Client,
+    names: &[Str],
+    keys: Option<&[&'static str]>,
+) -> Result<BTreeMap<Str, Result<TopicConfigs, ClientError>>, ClientError> {
+    let is_unsupported = |error: &ClientError| {
+        matches!(error, ClientError::Unsupported { .. })
+            || matches!(
+                error.code(),
+                Some(ErrorCode::UnsupportedVersion | ErrorCode::InvalidRequest)
+            )
+    };
+    let empty = |name: &Str| (name.clone(), Ok(TopicConfigs::new()));
+    let mut described = match describe(client, names, keys).await {
+        Err(error) if is_unsupported(&error) => names.iter().map(empty).collect(),
+        result => result?,
+    };
+    for configs in described.values_mut() {
+        if configs.as_ref().is_err_and(is_unsupported) {
+            *configs = Ok(TopicConfigs::new());
+        }
+    }
+    Ok(described)
+}
+
 fn entry(config: &DescribeConfigsResourceResult) -> Option<(String, Value)> {
     // A broker's key with another unit, such as log.retention.hours, is listed as a synonym too.
     let inherited = config
@@ -213,6 +317,14 @@ pub(crate) async fn alter(
     target: &mut Client,
     changes: &[(Str, Changes)],
 ) -> Result<BTreeMap<Str, ClientError>, Error> {
+    alter_or_validate(target, changes, false).await
+}
+
+pub(crate) async fn alter_or_validate(
+    target: &mut Client,
+    changes: &[(Str, Changes)],
+    validate_only: bool,
+) -> Result<BTreeMap<Str, ClientError>, Error> {
     let config = |(key, value): (&String, &Option<String>)| AlterableConfig {
         name: Str::copy(key),
         config_operation: i8::from(value.is_none()),
@@ -227,7 +339,7 @@ pub(crate) async fn alter(
     for changes in changes.chunks(TOPICS_PER_REQUEST) {
         let request = IncrementalAlterConfigsRequest {
             resources: changes.iter().map(resource).collect(),
-            validate_only: false,
+            validate_only,
         };
         let response = target
             .call("incrementalAlterConfigs", Target::Any, &request)
@@ -282,6 +394,24 @@ mod tests {
             planned("retention.ms=7", "retention.ms=30/7", false),
             "retention.ms=deleted"
         );
+    }
+
+    #[test]
+    fn a_config_is_the_operators_unless_the_mirror_has_set_that_value() {
+        let source = configs("retention.ms=5/7 segment.ms=1/7");
+        let mut target = configs("retention.ms=900/7 segment.ms=1/7");
+        let owned = Owned::adopt(&source, &target);
+        let values = ["retention.ms", "segment.ms"].map(|key| owned.operator_value(&target, key));
+        assert_eq!(values, [Some("900"), None]);
+        let follows = format!("{MIRROR_SETTINGS}={}", Settings::default().text());
+        target.extend(configs(&follows));
+        assert!(keeps_records(&source, &target));
+        let change = Changes::from([("retention.ms".into(), Some("900".into()))]);
+        let list = format!("{MIRROR_CONFIGS}={}", owned.before(&change, &target).text());
+        target.extend(configs(&list));
+        assert!(!keeps_records(&source, &target));
+        target.remove(MIRROR_SETTINGS);
+        assert!(keeps_records(&source, &target));
     }
 
     #[test]

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use milena_base::{Now, Timestamp};
 use milena_client::{Address, ClientConfig, Connection, Error as ClientError, now_millis};
+use milena_protocol::TopicPartition;
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
@@ -16,7 +17,10 @@ use crate::replicator::{Call, Mode, Replicator, Request, Response, Route, Side, 
 use crate::{Config, Error};
 
 const METADATA_INTERVAL_MIN: Duration = Duration::from_millis(100);
-const METADATA_INTERVAL_MAX: Duration = Duration::from_secs(3);
+/// Without a failure, metadata is requested after this time for every so many partitions.
+const METADATA_INTERVAL: Duration = Duration::from_secs(3);
+const PARTITIONS_PER_INTERVAL: usize = 25;
+const INTERVALS_MAX: usize = 30;
 const CHECK_INTERVAL: Duration = Duration::from_millis(25);
 
 /// A call's id and route, the connection if it could be opened, and the result.
@@ -56,6 +60,10 @@ impl<'a> Driver<'a> {
     pub fn change(&self, change: impl FnOnce(&mut Replicator)) {
         change(&mut self.replicator.borrow_mut());
         self.changed.notify_one();
+    }
+
+    pub fn decide_gap(&self, key: &TopicPartition, end: i64, is_accepted: bool) {
+        self.change(|replicator| replicator.decide_gap(key, end, is_accepted, self.now().mono));
     }
 
     pub fn errors(&self) -> Vec<String> {
@@ -133,7 +141,7 @@ impl<'a> Driver<'a> {
             let pause = self.read(Replicator::deadline).since(self.now().mono);
             let mut completed = tokio::select! {
                 Some(completed) = tasks.join_next() => Some(completed),
-                _ = timeout(pause.min(METADATA_INTERVAL_MAX), self.changed.notified()) => None,
+                _ = timeout(pause.min(METADATA_INTERVAL), self.changed.notified()) => None,
             };
             while let Some(joined) = completed {
                 let (id, route, connection, result) =
@@ -151,8 +159,15 @@ impl<'a> Driver<'a> {
     async fn refresh_metadata(&self, side: Side) -> Infallible {
         let mut client = self.config.client(side);
         loop {
-            let due = Instant::now() + METADATA_INTERVAL_MAX;
-            while Instant::now() < due && !self.read(|replicator| replicator.needs_metadata(side)) {
+            let partitions = self.read(|replicator| replicator.progress().count());
+            let intervals = partitions
+                .div_ceil(PARTITIONS_PER_INTERVAL)
+                .clamp(1, INTERVALS_MAX);
+            let due = Instant::now() + METADATA_INTERVAL * intervals as u32;
+            let is_needed = || {
+                self.errors.borrow().contains_key(&side) || self.read(|it| it.needs_metadata(side))
+            };
+            while Instant::now() < due && !is_needed() {
                 sleep(CHECK_INTERVAL).await;
             }
             let topics = self.read(Replicator::topic_names);

@@ -1,16 +1,23 @@
-//! The commands that change nothing. They run the same checks as a mirror that resumes, so they need no running mirror.
+//! `--status` and `--verify`. They change nothing, and run the same checks as a mirror that resumes. What only the
+//! running mirror knows comes from its heartbeats.
+
+use std::collections::BTreeSet;
 
 use milena_base::{MirrorState, Timestamp};
-use milena_client::now_millis;
+use milena_client::{Client, now_millis};
+use milena_protocol::Str;
 
 use crate::catalog::{self, Action, Catalog, Listed};
+use crate::offsets::OffsetCopier;
 use crate::replicator::{Mode, Progress, Replicator, Side, State, StopReason, Totals};
-use crate::session::{Session, Shared};
-use crate::{Config, Error, Report, marks, offsets};
+use crate::session::Session;
+use crate::settings::{Purpose, Selection};
+use crate::shared::Shared;
+use crate::{Config, Error, Report, gaps, ledger, marks};
 
 /// The lag and the state of each partition. If the source cannot be reached, the report has the target's offsets only.
 pub async fn status(config: &Config) -> Result<Report, Error> {
-    match inspect(config, Mode::Inspect).await {
+    match full_status(config).await {
         Err(error @ Error::Request(Side::Source, _)) => target_status(config, &error).await,
         result => result,
     }
@@ -18,15 +25,87 @@ pub async fn status(config: &Config) -> Result<Report, Error> {
 
 /// Compares the records that both clusters have. The result of a partition is in [`Progress::verified`].
 pub async fn verify(config: &Config) -> Result<Report, Error> {
-    inspect(config, Mode::Verify).await
+    let shared = Shared::new(config, Purpose::Inspect, Mode::Verify);
+    let catalog = Session::new(&shared).discover().await?;
+    // Promoted standbys can be compared like any other topic.
+    shared.set_errors("modes", None);
+    Ok(inspect(&shared, &catalog).await)
 }
 
-async fn inspect(config: &Config, mode: Mode) -> Result<Report, Error> {
-    let shared = Shared::new(config, mode);
-    let catalog = Session::new(&shared).discover().await?;
+async fn full_status(config: &Config) -> Result<Report, Error> {
+    let shared = Shared::new(config, Purpose::Inspect, Mode::Inspect);
+    let mut session = Session::new(&shared);
+    let catalog = session.discover().await?;
+    let mut report = inspect(&shared, &catalog).await;
+    for partition in session.recheck_promoted(&catalog).await? {
+        let name = format!("{}-{}", partition.topic, partition.partition);
+        if !partition.is_complete() {
+            report.errors.push(format!(
+                "{name} is promoted, and its source may have records that it will never get"
+            ));
+        }
+    }
+    let topics = shared.mirrored_topics();
+    if !topics.is_empty() {
+        let listing = OffsetCopier::new(&shared).list(false).await;
+        report.errors.extend(listing.errors);
+        report
+            .errors
+            .extend(gaps::unread(&report.gaps, &listing.groups));
+        add_heartbeats(&mut session.target, &topics, &mut report).await;
+    }
+    Ok(report)
+}
+
+/// Adds what the mirrors of these topics have recorded in the target.
+async fn add_heartbeats(target: &mut Client, topics: &[Str], report: &mut Report) {
+    let entries = match ledger::load(target).await {
+        Ok(entries) => entries,
+        Err(error) => return report.errors.push(ledger::describe_failure(&error)),
+    };
+    report.time = Timestamp(now_millis());
+    report.cut_at = ledger::cut_at(&entries, topics.iter());
+    let (mut abandoned, mut errors, mut groups) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
+    for topic in topics {
+        match ledger::heartbeat(&entries, topic).filter(|it| it.valid_until >= report.time) {
+            Some(heartbeat) => {
+                errors.extend(&heartbeat.errors);
+                groups.extend(heartbeat.groups_without_cut.iter().map(String::as_str));
+            }
+            None => abandoned.push(topic),
+        }
+    }
+    let is_known = |error: &&String| {
+        let mut stopped = report
+            .partitions
+            .iter()
+            .filter(|it| matches!(it.state, State::Stopped(_)));
+        report.errors.contains(error)
+            || stopped
+                .any(|it| error.starts_with(&format!("{}-{} has stopped", it.topic, it.partition)))
+    };
+    let errors = errors.into_iter().filter(|error| !is_known(error));
+    let errors: Vec<String> = errors
+        .map(|error| format!("the running mirror reports: {error}"))
+        .collect();
+    report.errors.extend(errors);
+    if let Some(first) = abandoned.first() {
+        report.errors.push(format!(
+            "no mirror is running for {} topics, such as {first}",
+            abandoned.len()
+        ));
+    }
+    if !groups.is_empty() {
+        report.warnings.push(format!(
+            "these groups have no cut yet: {}",
+            Vec::from_iter(groups).join(", ")
+        ));
+    }
+}
+
+async fn inspect(shared: &Shared<'_>, catalog: &Catalog) -> Report {
     shared
-        .driver
-        .run_during(shared.driver.wait_until(Replicator::is_finished))
+        .replicate_during(shared.driver.wait_until(Replicator::is_finished))
         .await;
     let mut report = shared.report();
     for (name, topic) in catalog.with_action(&Action::Copy) {
@@ -38,13 +117,13 @@ async fn inspect(config: &Config, mode: Mode) -> Result<Report, Error> {
             report.blocked_topics.insert(name.clone(), reason);
         }
     }
-    check_completeness(&catalog, &mut report);
+    check_completeness(catalog, &mut report);
     if report.partitions.is_empty() && report.blocked_topics.is_empty() {
         report
             .errors
             .push("no selected topic is mirrored from this source".into());
     }
-    Ok(report)
+    report
 }
 
 /// Reports the records that a verification has found only in the source.
@@ -92,15 +171,27 @@ fn is_expired(
 
 async fn target_status(config: &Config, error: &Error) -> Result<Report, Error> {
     let mut target = config.client(Side::Target);
-    let (_, mut topics) = catalog::list(config, &mut target)
-        .await
-        .map_err(Error::in_target)?;
+    let selection = Selection::of_flags(config);
+    let (_, mut topics) =
+        catalog::list(Side::Target, &mut target, &|name| selection.has_topic(name)).await?;
     topics.retain(|_, topic| topic.mark().state >= MirrorState::Started);
     let mut report = Report {
         time: Timestamp(now_millis()),
         errors: vec![error.to_string()],
         ..Report::default()
     };
+    let mirrors = || {
+        topics
+            .iter()
+            .filter(|(_, topic)| topic.mark().state == MirrorState::Started)
+    };
+    for (name, topic) in mirrors() {
+        report
+            .gaps
+            .extend(topic.gaps().unwrap_or_default().of_topic(name));
+    }
+    let names: Vec<Str> = mirrors().map(|(name, _)| name.clone()).collect();
+    add_heartbeats(&mut target, &names, &mut report).await;
     for (name, positions) in
         marks::probe(&mut target, &topics.into_keys().collect::<Vec<_>>()).await
     {
@@ -114,75 +205,6 @@ async fn target_status(config: &Config, error: &Error) -> Result<Report, Error> 
         }
     }
     Ok(report)
-}
-
-/// What a mirror would do, one sentence for each topic and group, and whether it could copy all selected topics.
-pub async fn dry_run(config: &Config) -> Result<(Vec<String>, bool), Error> {
-    let shared = Shared::new(config, Mode::Inspect);
-    let mut session = Session::new(&shared);
-    let catalog = session.discover().await?;
-    let mut lines = topic_lines(&catalog);
-    let (groups, errors) = offsets::list(&shared, &mut session.source, false).await;
-    for group in groups {
-        let is_copied = |action: &Action| {
-            !matches!(
-                action,
-                Action::Promoted | Action::Ignore | Action::Blocked(_)
-            )
-        };
-        let keys = group
-            .commits
-            .keys()
-            .filter_map(|(topic, _)| catalog.topics.get(topic));
-        let count = keys.filter(|(_, action)| is_copied(action)).count();
-        lines.extend((count > 0).then(|| {
-            format!(
-                "Would copy the offsets of group {} in {count} partitions.",
-                group.id
-            )
-        }));
-    }
-    if config.copies_acls {
-        let (missing, ..) = session
-            .acls
-            .plan(
-                &shared,
-                &catalog,
-                (&mut session.source, &mut session.target),
-            )
-            .await?;
-        lines.push(format!("Would create {} ACLs.", missing.len()));
-    }
-    if let Some([source, target]) = &config.registries {
-        let (in_source, in_target) = (source.list().await?, target.list().await?);
-        let missing = in_source.difference(&in_target);
-        lines.push(format!("Would copy {} schema versions.", missing.count()));
-    }
-    let is_blocked = catalog
-        .topics
-        .values()
-        .any(|(_, action)| matches!(action, Action::Blocked(_) | Action::Unmark));
-    let is_complete = !is_blocked && errors.is_empty();
-    errors.into_iter().for_each(|error| shared.warn(error));
-    Ok((lines, is_complete))
-}
-
-fn topic_lines(catalog: &Catalog) -> Vec<String> {
-    let lines = catalog.topics.iter().filter_map(|(name, (topic, action))| {
-        let partitions = topic.source.as_ref().map_or(0, |source| source.partitions);
-        Some(match action {
-            Action::Create => format!("Would create {name} with {partitions} partitions, and copy it."),
-            Action::Mark | Action::Start | Action::Wait(_) => {
-                format!("Would mark the empty topic {name} as a mirror, and copy its {partitions} partitions.")
-            }
-            Action::Copy if topic.source.is_none() => format!("Would keep {name}, which was deleted in the source."),
-            Action::Copy => format!("Would continue to copy {name} with {partitions} partitions."),
-            Action::Promoted => format!("Would not copy {name}: it is promoted."),
-            Action::Unmark | Action::Blocked(_) => format!("Would not copy {name}: {}.", action.obstacle()?),
-            Action::Ignore => return None,
-        })
-    });
-    lines.collect()
 }
 
 #[cfg(test)]

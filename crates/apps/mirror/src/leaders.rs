@@ -1,14 +1,23 @@
 //! Detects a deposed leader in the source. A broker that is cut off from its controller still names itself as the
 //! leader and reports its old end offsets, so only the metadata of the other brokers shows that the log has moved on.
 
-use milena_client::{Client, Error as ClientError, Target};
+use milena_client::{Client, Error as ClientError};
 use milena_protocol::metadata_request::MetadataRequestTopic;
 use milena_protocol::{MetadataRequest, MetadataResponse, Str, TopicPartition};
+use tokio::time::Instant;
+
+/// What it means if a broker does not respond.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Unreachable {
+    IsFailure,
+    IsSkipped,
+}
 
 /// A partition of these topics for which a broker has a later leader epoch than the client, and that broker.
 pub(crate) async fn find_deposed(
     source: &mut Client,
     names: &[Str],
+    unreachable: Unreachable,
 ) -> Result<Option<(TopicPartition, i32)>, ClientError> {
     let topics = names.iter().map(|name| MetadataRequestTopic {
         name: Some(name.clone()),
@@ -19,9 +28,24 @@ pub(crate) async fn find_deposed(
         allow_auto_topic_creation: false,
         ..MetadataRequest::default()
     };
-    for node in source.nodes().keys().copied().collect::<Vec<i32>>() {
-        let connection = source.connection(Target::Node(node)).await?;
-        let response = connection.call(&request).await?;
+    let nodes: Vec<i32> = source.nodes().keys().copied().collect();
+    let limit = match unreachable {
+        Unreachable::IsFailure => source.config().api_timeout,
+        Unreachable::IsSkipped => source.config().api_timeout / 4,
+    };
+    let connections = source.connections(&nodes, Instant::now() + limit).await;
+    let sent: Vec<_> = connections
+        .into_iter()
+        .map(|(node, it)| (node, it.and_then(|it| it.send(&request))))
+        .collect();
+    let deadline = Instant::now() + limit;
+    for (node, pending) in sent {
+        let remaining = deadline.saturating_duration_since(Instant::now());
+        let response = match async { pending?.with_timeout(remaining).response().await }.await {
+            Ok(response) => response,
+            Err(_) if unreachable == Unreachable::IsSkipped => continue,
+            Err(error) => return Err(error),
+        };
         let known_epoch = |name: &str, index| Some(source.leader(name, index).ok()?.epoch);
         if let Some(key) = find_later_epoch(&response, known_epoch) {
             return Ok(Some((key, node)));

@@ -1,6 +1,6 @@
 //! `mirror` copies topics from any Kafka cluster into a Milena cluster, at the same offsets. It is a client of both,
-//! and never writes to the source. It stores no position: the end of the target's log is the position, and the target
-//! appends only if its log ends where the mirror expects.
+//! and never writes to the source. It keeps all its state in the target. The end of the target's log is its position,
+//! and the target appends only if its log ends where the mirror expects.
 //!
 //! [`replicator`] decides what to fetch and append, without I/O, and `driver` sends its requests. The other modules
 //! copy what surrounds the records: topics, configs, group offsets, ACLs and schemas. The crate prints nothing.
@@ -12,51 +12,64 @@ mod acls;
 mod catalog;
 mod configs;
 mod driver;
+mod forced;
+mod gaps;
+mod groups;
 mod inspect;
 mod leaders;
+mod ledger;
 mod marks;
 mod offsets;
+mod plan;
 mod promotion;
 mod recheck;
+mod refresh;
 mod report;
 mod schemas;
 mod session;
+mod settings;
+mod shared;
 mod source_marks;
 mod topics;
+mod translation;
 
 use std::time::Duration;
 
 use milena_base::Prng;
 use milena_client::{Client, ClientConfig};
 
-pub use inspect::{dry_run, status, verify};
+pub use forced::{ForcedPromotion, force_promote};
+pub use gaps::Gap;
+pub use inspect::{status, verify};
 pub use milena_replicator as replicator;
-pub use promotion::{Promoted, force_promote, promote};
+pub use plan::dry_run;
+pub use promotion::{Promoted, promote};
 pub use report::{Event, Report};
 pub use schemas::Registry;
 pub use session::run;
+pub use settings::Pattern;
 
 use replicator::{Limits, Side};
 
-/// Selects topics or groups by name.
-pub type Filter = Box<dyn Fn(&str) -> bool>;
-
-/// What to copy, and between which clusters.
+/// What to copy, and between which clusters. The settings that the target has stored apply in addition.
 pub struct Config {
     /// For [`force_promote`], it may have no bootstrap address.
     pub source: ClientConfig,
     pub target: ClientConfig,
     /// Internal topics are never copied, even if they match.
-    pub topics: Filter,
-    pub groups: Filter,
+    pub topics: Option<Pattern>,
+    pub exclude: Option<Pattern>,
+    pub groups: Option<Pattern>,
     /// Whether the target keeps records that the source deletes early.
     pub is_standby: bool,
     pub copies_acls: bool,
+    /// Whether these settings replace the stored ones, even if they are weaker.
+    pub reconfigures: bool,
     /// The source's and the target's.
     pub registries: Option<[Registry; 2]>,
     /// For new topics. −1 is the target's default.
     pub replication_factor: i16,
-    /// How often topics, configs, log start offsets, group offsets and ACLs are copied.
+    /// How often topics, configs, log start offsets, group offsets and ACLs are copied. Large clusters get a multiple.
     pub sync_interval: Duration,
     pub limits: Limits,
     pub seed: u64,
@@ -69,6 +82,14 @@ impl Config {
             Side::Source => &self.source,
             Side::Target => &self.target,
         }
+    }
+
+    /// The interval of a task whose requests grow with `count`, so that an idle cluster causes a constant traffic.
+    fn paced(&self, count: usize, count_per_interval: usize, factor_max: u32) -> Duration {
+        let factor = count
+            .div_ceil(count_per_interval)
+            .clamp(1, factor_max as usize);
+        self.sync_interval * factor as u32
     }
 
     fn client(&self, side: Side) -> Client {

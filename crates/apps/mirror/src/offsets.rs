@@ -1,312 +1,528 @@
-//! Copies the committed offsets of groups.
-//!
-//! The commits have no member id, so the target's coordinator itself rejects them while the group has members.
+//! Copies the committed offsets of groups, in consistent cuts. [`Cut`] has the rules.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
 use std::time::Duration;
 
-use milena_base::ErrorCode;
-use milena_client::{Client, Connection, Error as ClientError, Node, Pending, Target, groups};
-use milena_protocol::offset_commit_request::{
-    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
-};
-use milena_protocol::offset_fetch_request::OffsetFetchRequestGroup;
-use milena_protocol::{
-    ApiKey, ListGroupsRequest, OffsetCommitRequest, OffsetFetchRequest, Str, TopicPartition,
-};
-use tokio::time::Instant;
+use milena_base::list_offsets::LATEST;
+use milena_base::{ErrorCode, Timestamp, Uuid};
+use milena_client::consumer::list_offsets;
+use milena_client::{Client, Error as ClientError, now_millis};
+use milena_protocol::{Str, TopicPartition};
+use tokio::time::{Instant, sleep, timeout};
 
-use crate::Error;
-use crate::replicator::{Replicator, State};
-use crate::session::Shared;
+use crate::groups::{self, Commit, Commits, Group, Listing};
+use crate::leaders::{self, Unreachable};
+use crate::replicator::{Cut, PartitionOffsets, Side, State, TargetOffset, next_offset};
+use crate::shared::Shared;
+use crate::{Error, Report, gaps, ledger};
 
-/// Later versions of OffsetFetch and OffsetCommit have topic ids instead of names.
-const VERSION_MAX: i16 = 9;
-const REQUESTS_IN_FLIGHT_MAX: usize = 50;
-/// Unchanged offsets are committed again after this time, so that they do not expire in the target.
-const REFRESH_INTERVAL: Duration = Duration::from_secs(600);
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// A cut is held up if none of the partitions that it waits for has advanced for this many sync intervals.
+const STALL_INTERVALS: u32 = 4;
+const STALL_TIME_MIN: Duration = Duration::from_secs(3);
+/// Unchanged offsets are compared with the target's again after this time, in case those were deleted.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(600);
+/// While no offset changes, each sync interval pays for this many of them. A group counts as four.
+const IDLE_OFFSETS_PER_INTERVAL: usize = 200;
+/// A cut requests the metadata of all partitions from every broker.
+const CUT_PARTITIONS_PER_INTERVAL: usize = 10_000;
+const INTERVALS_MAX: u32 = 12;
 
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Commit {
-    offset: i64,
-    leader_epoch: i32,
-    /// Kafka Streams keeps its stream time here.
-    metadata: Option<Str>,
+/// A cut whose records are being copied.
+struct Pending {
+    cut: Cut,
+    taken_at: Timestamp,
+    /// Those whose offsets have changed.
+    groups: Vec<Group>,
+    /// Whether all groups could be read.
+    is_complete: bool,
+    /// The number of partitions that it waits for, and the sum of their positions.
+    remaining: (usize, i128),
+    advanced_at: Instant,
 }
 
-type Commits = BTreeMap<TopicPartition, Commit>;
-
-#[derive(Debug)]
-pub(crate) struct SourceGroup {
-    pub id: Str,
-    /// Empty if the broker does not list states, as before Apache Kafka 2.6.
-    state: String,
-    pub commits: Commits,
+/// Which offsets of the target a commit may replace.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Replaces {
+    /// Any lower offset, and a mirror's higher one if the source's group was reset.
+    Outdated,
+    /// Only a mirror's lower offset, because consumers may have started.
+    Mirrored,
 }
 
-/// The selected groups of the source with their offsets, and the failures that make the list incomplete. With
-/// `requires_stable`, an offset in an open transaction is a failure.
-pub(crate) async fn list(
-    shared: &Shared<'_>,
-    source: &mut Client,
-    requires_stable: bool,
-) -> (Vec<SourceGroup>, Vec<String>) {
-    let (mut groups, mut errors) = (Vec::new(), Vec::new());
-    for node in source.nodes().keys().copied().collect::<Vec<i32>>() {
-        let listed = list_at(shared, source, node, requires_stable).await;
-        for group in listed.unwrap_or_else(|error| {
-            vec![Err(format!(
-                "cannot list the groups of broker {node}: {error}"
-            ))]
-        }) {
-            match group {
-                Ok(group) => groups.push(group),
-                Err(error) => errors.push(error),
-            }
+pub(crate) struct OffsetCopier<'a> {
+    shared: &'a Shared<'a>,
+    pub source: Client,
+    pub target: Client,
+    /// The source's offsets that were last copied for each group. While none changes, no cut is taken.
+    copied: BTreeMap<Str, Commits>,
+    /// Since when, and into which topics, they count as copied.
+    copied_since: (Instant, Vec<Uuid>),
+    /// The groups that the source is asked for even if it does not list them.
+    known: BTreeSet<Str>,
+    pending: Option<Pending>,
+    /// The failures of the last cut's commits.
+    refusals: Vec<String>,
+}
+
+impl<'a> OffsetCopier<'a> {
+    pub fn new(shared: &'a Shared<'a>) -> OffsetCopier<'a> {
+        OffsetCopier {
+            shared,
+            source: shared.config.client(Side::Source),
+            target: shared.config.client(Side::Target),
+            copied: BTreeMap::new(),
+            copied_since: (Instant::now(), Vec::new()),
+            known: BTreeSet::new(),
+            pending: None,
+            refusals: Vec::new(),
         }
     }
-    (groups, errors)
-}
 
-async fn list_at(
-    shared: &Shared<'_>,
-    source: &mut Client,
-    node: i32,
-    requires_stable: bool,
-) -> Result<Vec<Result<SourceGroup, String>>, ClientError> {
-    let connection = source.connection(Target::Node(node)).await?;
-    let mut response = connection.call(&ListGroupsRequest::default()).await?;
-    ClientError::check(response.error_code, None)?;
-    response
-        .groups
-        .retain(|group| (shared.config.groups)(&group.group_id));
-    for group in response
-        .groups
-        .extract_if(.., |group| group.group_type.eq_ignore_ascii_case("share"))
-    {
-        shared.warn(format!(
-            "The share group {} is not copied: set its offsets after the promotion",
-            group.group_id
-        ));
-    }
-    let mut groups = Vec::new();
-    for listed in response.groups.chunks(REQUESTS_IN_FLIGHT_MAX) {
-        let requests = listed
-            .iter()
-            .map(|group| request_commits(&connection, &group.group_id, requires_stable));
-        for (group, pending) in listed.iter().zip(requests.collect::<Result<Vec<_>, _>>()?) {
-            let (id, state) = (group.group_id.detached(), group.group_state.to_string());
-            groups.push(match receive_commits(pending).await {
-                Ok(commits) => Ok(SourceGroup { id, state, commits }),
-                Err(error) => Err(format!(
-                    "cannot read the offsets of group {id} in the source: {error}"
-                )),
-            });
-        }
-    }
-    Ok(groups)
-}
-
-fn request_commits(
-    connection: &Connection,
-    group: &Str,
-    requires_stable: bool,
-) -> Result<Pending<OffsetFetchRequest>, ClientError> {
-    let version = connection.version(ApiKey::OffsetFetch);
-    let mut request = OffsetFetchRequest {
-        require_stable: requires_stable && version >= Some(7),
-        ..OffsetFetchRequest::default()
-    };
-    if version >= Some(8) {
-        request.groups = vec![OffsetFetchRequestGroup {
-            group_id: group.clone(),
-            member_id: None,
-            topics: None,
-            ..OffsetFetchRequestGroup::default()
-        }];
-    } else {
-        (request.group_id, request.topics) = (group.clone(), None);
-    }
-    connection.send_capped(&request, VERSION_MAX)
-}
-
-async fn receive_commits(pending: Pending<OffsetFetchRequest>) -> Result<Commits, ClientError> {
-    let response = pending.response().await?;
-    ClientError::check(response.error_code, None)?;
-    let mut commits = Commits::new();
-    // The two layouts of the response have different types with the same fields.
-    macro_rules! collect {
-        ($topics:expr) => {
-            for topic in $topics {
-                let name = topic.name.detached();
-                for partition in &topic.partitions {
-                    ClientError::check(partition.error_code, None)?;
-                    let commit = Commit {
-                        offset: partition.committed_offset,
-                        leader_epoch: partition.committed_leader_epoch,
-                        metadata: partition.metadata.as_ref().map(Str::detached),
-                    };
-                    commits.insert((name.clone(), partition.partition_index), commit);
-                }
-            }
-        };
-    }
-    collect!(&response.topics);
-    for group in &response.groups {
-        ClientError::check(group.error_code, None)?;
-        collect!(&group.topics);
-    }
-    commits.retain(|_, commit| commit.offset >= 0);
-    Ok(commits)
-}
-
-/// The groups that have members in the source and read any of these topics.
-pub(crate) async fn active_groups(
-    source: &mut Client,
-    listed: &[SourceGroup],
-    topics: &BTreeSet<Str>,
-) -> Result<Vec<Str>, Error> {
-    let mut active = Vec::new();
-    for group in listed
-        .iter()
-        .filter(|group| !matches!(&group.state[..], "Empty" | "Dead"))
-    {
-        let has_offsets = group
-            .commits
-            .keys()
-            .any(|(topic, _)| topics.contains(topic));
-        let is_active = has_offsets && !group.state.is_empty()
-            || match groups::describe(source, &group.id).await {
-                Ok(described) => described.members.iter().any(|member| {
-                    has_offsets
-                        || member
-                            .assigned
-                            .iter()
-                            .any(|(topic, _)| topics.contains(topic))
-                }),
-                // Groups of Kafka Connect, for example, are no consumer groups and cannot be described as such.
-                Err(error)
-                    if !has_offsets
-                        && (matches!(error, ClientError::Config(_))
-                            || error.code() == Some(ErrorCode::GroupIdNotFound)) =>
-                {
-                    false
-                }
-                Err(error) => return Err(Error::in_source(error)),
-            };
-        active.extend(is_active.then(|| group.id.clone()));
-    }
-    Ok(active)
-}
-
-/// The offset to commit in the target, if any.
-///
-/// It moves back only if the source's group was reset, and only over a commit without a leader epoch. One with an epoch
-/// is not the mirror's: it is from a consumer that has already moved to the target.
-fn next_offset(in_source: i64, copied: i64, in_target: Option<&Commit>) -> Option<i64> {
-    let offset = in_source.min(copied);
-    let is_due = in_target.is_none_or(|current| {
-        let is_mirrored = current.leader_epoch < 0;
-        offset > current.offset
-            || is_mirrored && (offset == current.offset || in_source < current.offset)
-    });
-    is_due.then_some(offset)
-}
-
-/// A group's commits in the source, each with the offset up to which that counts as copied.
-type Planned = BTreeMap<TopicPartition, (Commit, i64)>;
-
-#[derive(Debug, Default)]
-pub(crate) struct OffsetCopier {
-    /// What was last copied for each group. A group that has not changed costs no request to the target.
-    copied: BTreeMap<Str, Planned>,
-    refreshed_at: Option<Instant>,
-}
-
-impl OffsetCopier {
-    /// Returns the failures.
-    pub async fn copy(
-        &mut self,
-        shared: &Shared<'_>,
-        (source, target): (&mut Client, &mut Client),
-        is_final: bool,
-    ) -> Vec<String> {
-        if self
-            .refreshed_at
-            .is_none_or(|at| at.elapsed() > REFRESH_INTERVAL)
-        {
-            (self.copied, self.refreshed_at) = (BTreeMap::new(), Some(Instant::now()));
-        }
-        let (groups, mut errors) = list(shared, source, is_final).await;
-        if is_final {
-            errors.extend(
-                shared
-                    .driver
-                    .read(|replicator| find_lost_position(replicator, &groups)),
-            );
-        }
-        let copied: BTreeMap<TopicPartition, i64> = shared.driver.read(|replicator| {
-            let copying = replicator
-                .progress()
-                .filter(|partition| partition.state == State::Copying);
-            copying
-                .filter_map(|partition| {
-                    Some((
-                        (partition.topic.clone(), partition.partition),
-                        partition.copied?,
-                    ))
-                })
-                .collect()
-        });
-        for SourceGroup { id, commits, .. } in groups {
-            let planned = commits.into_iter().filter_map(|(key, commit)| {
-                let bound = commit.offset.min(*copied.get(&key)?);
-                Some((key, (commit, bound)))
-            });
-            let planned: Planned = planned.collect();
-            if planned.is_empty() || !is_final && self.copied.get(&id) == Some(&planned) {
+    pub async fn run(mut self) -> Infallible {
+        let (shared, mut due, mut has_learned) = (self.shared, Instant::now(), false);
+        loop {
+            sleep(CHECK_INTERVAL).await;
+            if shared.mirrored_topics().is_empty() {
+                self.pending = None;
+                ["groups", "cut", "offsets"]
+                    .into_iter()
+                    .for_each(|task| shared.set_errors(task, None));
                 continue;
             }
-            let attempt =
-                async |target: &mut Client, node: &Node| commit(target, node, &id, &planned).await;
-            match groups::at_coordinator(target, &id, "commitOffsets", attempt).await {
-                Ok(Some(key)) if is_final => errors.push(describe_lead(&id, &key)),
-                Ok(ahead) => {
-                    ahead.into_iter().for_each(|key| shared.warn(describe_lead(&id, &key)));
-                    self.copied.insert(id, planned);
+            if Instant::now() >= due {
+                if let Err(error) = shared.load_ledger(&mut self.target).await {
+                    shared.warn(ledger::describe_failure(&error));
                 }
-                Err(error) if is_final && error.code() == Some(ErrorCode::UnknownMemberId) => errors.push(format!(
-                    "the offsets of group {id} cannot be copied while it has members in the target. Stop them, or \
-                     exclude the group with --groups"
+                has_learned = has_learned || self.learn_target_groups().await.is_empty();
+                let pause = self.read_source().await;
+                due = Instant::now() + pause;
+            }
+            self.advance().await;
+        }
+    }
+
+    /// Notes the groups that have offsets in the target, because the source may not list them. Returns the failures.
+    pub async fn learn_target_groups(&mut self) -> Vec<String> {
+        let selection = self.shared.selection();
+        let listing = groups::list(Side::Target, &mut self.target, selection, false).await;
+        let reads_mirror = |group: &Group| {
+            group
+                .commits
+                .keys()
+                .any(|key| self.shared.topics.borrow().contains_key(&key.0))
+        };
+        self.known.extend(
+            listing
+                .groups
+                .into_iter()
+                .filter(reads_mirror)
+                .map(|group| group.id),
+        );
+        listing.errors
+    }
+
+    /// The source's groups, with their offsets in the selected topics.
+    pub async fn list(&mut self, requires_stable: bool) -> Listing {
+        let selection = self.shared.selection();
+        let mut listing =
+            groups::list_source(&mut self.source, selection, &self.known, requires_stable).await;
+        listing
+            .check_completeness(&mut self.source, selection)
+            .await;
+        listing
+            .warnings
+            .drain(..)
+            .for_each(|warning| self.shared.warn(warning));
+        for group in &mut listing.groups {
+            group
+                .commits
+                .retain(|(topic, _), _| selection.has_topic(topic));
+        }
+        if listing.errors.is_empty() {
+            self.known.clear();
+        }
+        let with_offsets = listing
+            .groups
+            .iter()
+            .filter(|group| !group.commits.is_empty());
+        self.known
+            .extend(with_offsets.map(|group| group.id.clone()));
+        listing
+    }
+
+    /// Takes a cut if offsets have changed and none is pending. Returns the time until the next call.
+    async fn read_source(&mut self) -> Duration {
+        let (shared, taken_at) = (self.shared, Timestamp(now_millis()));
+        let Listing {
+            mut groups,
+            mut errors,
+            ..
+        } = self.list(false).await;
+        let is_complete = errors.is_empty();
+        for group in &mut groups {
+            group
+                .commits
+                .retain(|(topic, _), _| !shared.is_promoted(topic));
+        }
+        errors.extend(gaps::unread(&shared.gaps(), &groups));
+        self.note_groups_without_cut(&groups);
+        let target_ids: Vec<Uuid> = shared
+            .topics
+            .borrow()
+            .values()
+            .map(|it| it.target_id)
+            .collect();
+        if self.copied_since.0.elapsed() > RECHECK_INTERVAL || self.copied_since.1 != target_ids {
+            (self.copied, self.copied_since) = (BTreeMap::new(), (Instant::now(), target_ids));
+        }
+        let size: usize = groups.iter().map(|group| 4 + group.commits.len()).sum();
+        groups.retain(|group| {
+            !group.commits.is_empty() && self.copied.get(&group.id) != Some(&group.commits)
+        });
+        let is_idle = groups.is_empty() && self.pending.is_none();
+        if is_idle {
+            shared.set_errors("offsets", None);
+            for topic in shared.mirrored_topics().iter().filter(|_| is_complete) {
+                shared.ledger.borrow_mut().renew_cut(topic, taken_at);
+            }
+        } else if self
+            .pending
+            .as_ref()
+            .is_none_or(|pending| self.is_stalled(pending))
+        {
+            match self.take_cut().await {
+                Ok(cut)
+                    if self
+                        .pending
+                        .as_ref()
+                        .is_some_and(|it| !it.cut.is_void(&cut)) => {}
+                Ok(cut) => self.begin(cut, taken_at, groups, is_complete),
+                Err(error) => errors.push(format!(
+                    "no cut of the groups' offsets can be taken: {error}"
                 )),
-                Err(error) if error.code() == Some(ErrorCode::UnknownMemberId) => {
-                    shared.warn(format!("The offsets of group {id} are not copied while it has members in the target"));
-                }
-                Err(error) => {
-                    let error = Error::in_target(error);
-                    errors.push(format!("cannot copy the offsets of group {id}: {error}"));
-                    if error.is_retriable() {
-                        // Every further group would wait for the same timeout.
-                        break;
-                    }
-                }
             }
         }
-        errors
+        shared.set_errors("groups", errors);
+        if is_idle {
+            return shared
+                .config
+                .paced(size, IDLE_OFFSETS_PER_INTERVAL, INTERVALS_MAX);
+        }
+        let size = shared.driver.read(|it| it.progress().count()) * self.source.nodes().len();
+        shared
+            .config
+            .paced(size, CUT_PARTITIONS_PER_INTERVAL, INTERVALS_MAX)
     }
-}
 
-/// Describes a group that has yet to read records which the target has deleted.
-fn find_lost_position(replicator: &Replicator, groups: &[SourceGroup]) -> Option<String> {
-    replicator.progress().find_map(|partition| {
-        let (start, key) = (partition.deleted_in_target()?.end, (partition.topic.clone(), partition.partition));
-        let group = groups.iter().find(|group| group.commits.get(&key).is_some_and(|commit| commit.offset < start))?;
-        Some(format!(
-            "group {} has not read the records of {}-{} below offset {start}, which only the source still has. Let it \
-             read them there, or exclude it with --groups",
-            group.id, key.0, key.1
-        ))
-    })
+    fn begin(&mut self, cut: Cut, taken_at: Timestamp, groups: Vec<Group>, is_complete: bool) {
+        self.pending = Some(Pending {
+            cut,
+            taken_at,
+            groups,
+            is_complete,
+            remaining: (0, 0),
+            advanced_at: Instant::now(),
+        });
+    }
+
+    fn is_stalled(&self, pending: &Pending) -> bool {
+        let limit = self.shared.config.sync_interval * STALL_INTERVALS;
+        pending.advanced_at.elapsed() > limit.max(STALL_TIME_MIN)
+    }
+
+    fn note_groups_without_cut(&self, groups: &[Group]) {
+        let ledger = &mut *self.shared.ledger.borrow_mut();
+        let mut by_topic: BTreeMap<&Str, BTreeSet<String>> = BTreeMap::new();
+        for group in groups {
+            let has_cut = |key: &&TopicPartition| {
+                ledger
+                    .entries
+                    .get(*key)
+                    .is_some_and(|it| it.has_group(&group.id))
+            };
+            for (topic, _) in group.commits.keys().filter(|key| !has_cut(key)) {
+                by_topic
+                    .entry(topic)
+                    .or_default()
+                    .insert(group.id.to_string());
+            }
+        }
+        for topic in self.shared.mirrored_topics() {
+            let names = ledger::shortened(by_topic.remove(&topic).unwrap_or_default());
+            ledger.change_heartbeat(&topic, |heartbeat| heartbeat.groups_without_cut = names);
+        }
+    }
+
+    /// Lists the topics again, because a result can be in one that was just created.
+    async fn take_cut(&mut self) -> Result<Cut, Error> {
+        let shared = self.shared;
+        let attempt = async |source: &mut Client| {
+            let (mut requested, mut ids) = (PartitionOffsets::new(), BTreeMap::new());
+            for topic in source.metadata_once(None, false).await?.topics {
+                let name = topic.name.unwrap_or_default().detached();
+                if !topic.is_internal
+                    && shared.selection().has_topic(&name)
+                    && !shared.is_promoted(&name)
+                {
+                    ClientError::check_topic(&name, topic.error_code)?;
+                    let keys = topic
+                        .partitions
+                        .iter()
+                        .map(|it| (name.clone(), it.partition_index));
+                    requested.extend(keys.map(|key| (key, LATEST)));
+                    ids.insert(name, topic.topic_id);
+                }
+            }
+            let found = list_offsets(source, &requested, false).await?;
+            let ends = requested.into_keys().map(|key| match found.get(&key) {
+                Some((end @ 0.., _)) => Ok((key, *end)),
+                _ => Err(ClientError::NotKnown(format!(
+                    "{}-{} reports no end offset",
+                    key.0, key.1
+                ))),
+            });
+            let ends = ends.collect::<Result<PartitionOffsets, _>>()?;
+            let names: Vec<Str> = ids.keys().cloned().collect();
+            match leaders::find_deposed(source, &names, Unreachable::IsSkipped).await? {
+                Some(((topic, index), _)) => Err(ClientError::NotKnown(format!(
+                    "{topic}-{index} has a newer leader"
+                ))),
+                None => Ok((ends, ids)),
+            }
+        };
+        let result = self.source.retry("listOffsets", attempt).await;
+        let (ends, ids) = result.map_err(|error| {
+            // The broker that responds may be the one whose metadata is outdated.
+            self.source = shared.config.client(Side::Source);
+            Error::in_source(error)
+        })?;
+        if shared
+            .driver
+            .read(|it| ends.keys().any(|key| it.progress_of(key).is_none()))
+        {
+            shared.needs_discovery.set(true);
+        }
+        Ok(Cut::new(ends, ids))
+    }
+
+    /// Commits the pending cut if its records are copied, and otherwise reports what holds it up.
+    async fn advance(&mut self) {
+        let (shared, Some(mut pending)) = (self.shared, self.pending.take()) else {
+            return;
+        };
+        let waiting = shared
+            .driver
+            .read(|replicator| pending.cut.waiting(replicator));
+        let Some(first) = waiting.first() else {
+            shared.set_errors("cut", None);
+            self.commit_cut(&pending.cut, pending.groups).await;
+            shared.set_errors("offsets", std::mem::take(&mut self.refusals));
+            for topic in shared.mirrored_topics() {
+                if pending.is_complete && pending.cut.contains(&(topic.clone(), 0)) {
+                    let ledger = &mut *shared.ledger.borrow_mut();
+                    ledger.change_heartbeat(&topic, |heartbeat| {
+                        heartbeat.cut_at = Some(pending.taken_at)
+                    });
+                }
+            }
+            return;
+        };
+        let (position, stopped) = shared.driver.read(|replicator| {
+            let all = || {
+                waiting
+                    .iter()
+                    .filter_map(|key| Some((key, replicator.progress_of(key)?)))
+            };
+            let stopped = all().find(|(_, it)| matches!(it.state, State::Stopped(_)));
+            let position: i128 = all()
+                .map(|(_, it)| i128::from(it.copied.unwrap_or(0)))
+                .sum();
+            (position, stopped.map(|(key, _)| key))
+        });
+        // A position also moves back and forth while a partition is retried.
+        if waiting.len() != pending.remaining.0 || position > pending.remaining.1 {
+            (pending.remaining, pending.advanced_at) = ((waiting.len(), position), Instant::now());
+        }
+        let blocker = stopped.or(self.is_stalled(&pending).then_some(first));
+        shared.set_errors("cut", blocker.map(|key| self.describe_blocker(key)));
+        self.pending = Some(pending);
+    }
+
+    fn describe_blocker(&self, key: &TopicPartition) -> String {
+        let reason = self
+            .shared
+            .driver
+            .read(|replicator| match replicator.progress_of(key) {
+                None => "it is not mirrored".into(),
+                Some(partition) if matches!(partition.state, State::Stopped(_)) => {
+                    "it has stopped".into()
+                }
+                Some(partition) => {
+                    Report::reason(partition).unwrap_or_else(|| "it does not advance".into())
+                }
+            });
+        format!(
+            "no group's offsets are copied, because the cut is held up by {}-{}: {reason}",
+            key.0, key.1
+        )
+    }
+
+    /// Commits the groups' offsets as far as the cut allows.
+    async fn commit_cut(&mut self, cut: &Cut, groups: Vec<Group>) {
+        let limit = |key: &TopicPartition| self.shared.driver.read(|it| cut.offset_max(it, key));
+        let limits: PartitionOffsets = groups
+            .iter()
+            .flat_map(|group| group.commits.keys())
+            .filter_map(|key| Some((key.clone(), limit(key)?)))
+            .collect();
+        let failed = self
+            .commit_groups(&groups, &limits, Replaces::Outdated)
+            .await;
+        for group in groups
+            .into_iter()
+            .filter(|group| !failed.contains(&group.id))
+        {
+            if group
+                .commits
+                .keys()
+                .all(|key| limits.contains_key(key) || !cut.contains(key))
+            {
+                self.copied.insert(group.id, group.commits);
+            }
+        }
+    }
+
+    /// Commits the offsets of a source that is at rest, up to these limits. Returns the failures.
+    pub async fn commit_final(
+        &mut self,
+        groups: &[Group],
+        limits: &PartitionOffsets,
+        replaces: Replaces,
+    ) -> Vec<String> {
+        let is_loaded = self.shared.load_ledger(&mut self.target).await.is_ok();
+        self.commit_groups(groups, limits, replaces).await;
+        if is_loaded && let Err(error) = self.shared.write_ledger(&mut self.target).await {
+            self.shared.warn(ledger::describe_failure(&error));
+        }
+        std::mem::take(&mut self.refusals)
+    }
+
+    /// Returns the groups that failed.
+    async fn commit_groups(
+        &mut self,
+        groups: &[Group],
+        limits: &PartitionOffsets,
+        replaces: Replaces,
+    ) -> BTreeSet<Str> {
+        let (mut failed, mut failed_nodes) = (BTreeSet::new(), BTreeSet::new());
+        let limit = self.target.config().api_timeout;
+        for group in groups {
+            let id = &group.id;
+            if !group.commits.keys().any(|key| limits.contains_key(key)) {
+                continue;
+            }
+            // Every further group of a coordinator that does not respond would wait for the same timeout.
+            let found = timeout(limit, self.target.coordinator_once(id)).await;
+            let node = found.ok().and_then(Result::ok).map(|node| node.id);
+            if failed_nodes.contains(&node) {
+                failed.insert(id.clone());
+                continue;
+            }
+            let refusal = match self.commit_group(group, limits, replaces).await {
+                Ok(None) => continue,
+                Ok(Some(key)) => describe_lead(id, &key),
+                Err(Error::Request(Side::Target, error))
+                    if error.code() == Some(ErrorCode::UnknownMemberId) =>
+                {
+                    format!(
+                        "the offsets of group {id} cannot be copied while it has members in the target. Stop them, or \
+                     exclude the group with --groups"
+                    )
+                }
+                Err(error) => {
+                    failed_nodes.extend(error.is_retriable().then_some(node));
+                    format!("cannot copy the offsets of group {id}: {error}")
+                }
+            };
+            self.refusals.push(refusal);
+            failed.insert(id.clone());
+        }
+        failed
+    }
+
+    /// Returns a partition in which the group keeps an offset of its own that is ahead of the source's, if there is one.
+    async fn commit_group(
+        &mut self,
+        group: &Group,
+        limits: &PartitionOffsets,
+        replaces: Replaces,
+    ) -> Result<Option<TopicPartition>, Error> {
+        let (id, _guard) = (&group.id, self.shared.commit_lock.lock().await);
+        let current = groups::read(&mut self.target, id, false)
+            .await
+            .map_err(Error::in_target)?;
+        let is_behind = |commits: &Commits, key: &TopicPartition| {
+            let offsets = commits.get(key).zip(current.get(key));
+            offsets.is_some_and(|(commit, current)| commit.offset < current.offset)
+        };
+        // Another mirror may have committed a later cut, so only the source's latest offsets show a reset.
+        let (mut latest, mut stored) = (Commits::new(), ledger::Entries::new());
+        if replaces == Replaces::Outdated
+            && group
+                .commits
+                .keys()
+                .any(|key| is_behind(&group.commits, key))
+        {
+            stored = ledger::load(&mut self.target).await.unwrap_or_default();
+            latest = groups::read(&mut self.source, id, false)
+                .await
+                .map_err(Error::in_source)?;
+        }
+        let (mut commits, mut ahead) = (Commits::new(), None);
+        for (key, commit) in &group.commits {
+            let Some(limit) = limits.get(key) else {
+                continue;
+            };
+            let in_target = current.get(key).map(|&Commit { offset, .. }| {
+                let is_in = |entries: &ledger::Entries| {
+                    entries
+                        .get(key)
+                        .is_some_and(|it| it.is_mirrored(id, offset))
+                };
+                let is_mirrored = is_in(&self.shared.ledger.borrow().entries) || is_in(&stored);
+                TargetOffset {
+                    offset,
+                    is_mirrored,
+                }
+            });
+            let is_kept = is_behind(&group.commits, key) && !is_behind(&latest, key)
+                || replaces == Replaces::Mirrored && in_target.is_some_and(|it| !it.is_mirrored);
+            match next_offset(commit.offset, *limit, in_target) {
+                _ if is_kept => {}
+                Some(offset) => drop(commits.insert(
+                    key.clone(),
+                    Commit {
+                        offset,
+                        ..commit.clone()
+                    },
+                )),
+                None if is_behind(&latest, key) => ahead = ahead.or(Some(key.clone())),
+                None => {}
+            }
+        }
+        let has_changes = commits
+            .iter()
+            .any(|(key, it)| current.get(key).map(|it| it.offset) != Some(it.offset));
+        match groups::commit(&mut self.target, id, &commits).await {
+            Ok(()) => self.shared.ledger.borrow_mut().add_commits(id, &commits),
+            // The offsets are already there, and the members keep them from expiring.
+            Err(error) if !has_changes && error.code() == Some(ErrorCode::UnknownMemberId) => {}
+            Err(error) => return Err(Error::in_target(error)),
+        }
+        Ok(ahead)
+    }
 }
 
 fn describe_lead(group: &str, (topic, index): &TopicPartition) -> String {
@@ -315,87 +531,4 @@ fn describe_lead(group: &str, (topic, index): &TopicPartition) -> String {
          skip records when they move. If they have moved already, exclude it with --groups. Otherwise, delete its \
          offsets in the target"
     )
-}
-
-/// Returns a partition in which the group keeps an offset of its own that is ahead of the source's, if there is one.
-async fn commit(
-    target: &mut Client,
-    coordinator: &Node,
-    group: &Str,
-    planned: &Planned,
-) -> Result<Option<TopicPartition>, ClientError> {
-    let connection = target.connection(Target::Node(coordinator.id)).await?;
-    let current = receive_commits(request_commits(&connection, group, false)?).await?;
-    let mut topics: BTreeMap<Str, Vec<OffsetCommitRequestPartition>> = BTreeMap::new();
-    let (mut has_changes, mut ahead) = (false, None);
-    for (key, (commit, copied)) in planned {
-        let next = next_offset(commit.offset, *copied, current.get(key));
-        if next.is_none()
-            && current
-                .get(key)
-                .is_some_and(|current| current.offset > commit.offset)
-        {
-            ahead.get_or_insert_with(|| key.clone());
-        }
-        if let Some(committed_offset) = next {
-            has_changes |= current
-                .get(key)
-                .is_none_or(|current| current.offset != committed_offset);
-            topics
-                .entry(key.0.clone())
-                .or_default()
-                .push(OffsetCommitRequestPartition {
-                    partition_index: key.1,
-                    committed_offset,
-                    // The source's epochs mean nothing in the target, and a consumer would wait for them.
-                    committed_leader_epoch: -1,
-                    committed_metadata: commit.metadata.clone(),
-                });
-        }
-    }
-    if topics.is_empty() {
-        return Ok(ahead);
-    }
-    let topics = topics
-        .into_iter()
-        .map(|(name, partitions)| OffsetCommitRequestTopic {
-            name,
-            partitions,
-            ..OffsetCommitRequestTopic::default()
-        });
-    let request = OffsetCommitRequest {
-        group_id: group.clone(),
-        topics: topics.collect(),
-        ..OffsetCommitRequest::default()
-    };
-    let response = connection
-        .send_capped(&request, VERSION_MAX)?
-        .response()
-        .await?;
-    let mut results = response.topics.iter().flat_map(|topic| &topic.partitions);
-    match results.try_for_each(|result| ClientError::check(result.error_code, None)) {
-        // The offsets are already there, and the members keep them from expiring.
-        Err(error) if !has_changes && error.code() == Some(ErrorCode::UnknownMemberId) => Ok(ahead),
-        result => result.map(|()| ahead),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_offset_stays_within_the_copy_and_moves_back_only_after_a_reset() {
-        let at = |offset, leader_epoch| Commit {
-            offset,
-            leader_epoch,
-            metadata: None,
-        };
-        assert_eq!(next_offset(50, 40, None), Some(40));
-        assert_eq!(next_offset(50, 90, Some(&at(40, 3))), Some(50));
-        assert_eq!(next_offset(10, 90, Some(&at(40, -1))), Some(10));
-        assert_eq!(next_offset(10, 90, Some(&at(40, 0))), None);
-        // A new leader can report a lower high watermark.
-        assert_eq!(next_offset(50, 30, Some(&at(40, -1))), None);
-    }
 }

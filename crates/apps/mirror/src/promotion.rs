@@ -9,19 +9,21 @@ use milena_client::consumer::list_offsets;
 use milena_client::{Client, Error as ClientError};
 use milena_config::MIRROR_PROMOTED;
 use milena_protocol::{Str, TopicPartition};
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::time::{Instant, sleep, sleep_until};
 
-use crate::catalog::{self, Action, Catalog, Listed, UNKNOWN_MARK};
+use crate::catalog::{Action, Catalog, Listed};
+use crate::leaders::{self, Unreachable};
 use crate::marks::{self, Position};
-use crate::replicator::{Mode, Progress, SourceActivity, State, find_activity};
-use crate::session::{SETUP_PAUSE, Session, Shared};
+use crate::offsets::{OffsetCopier, Replaces};
+use crate::replicator::{Progress, SourceActivity, State, find_activity};
+use crate::session::Session;
+use crate::settings::Purpose;
+use crate::shared::{SETUP_PAUSE, Shared};
 use crate::topics::Timing;
-use crate::{Config, Error, Report, leaders, offsets};
+use crate::{Config, Error, Report, gaps, groups};
 
 /// The source must not grow for at least this long.
 const QUIET_PERIOD: Duration = Duration::from_secs(2);
-/// How long a forced promotion waits for a source that is presumed lost.
-const LOST_SOURCE_TIMEOUT: Duration = Duration::from_secs(3);
 
 type Offsets = BTreeMap<TopicPartition, i64>;
 
@@ -40,7 +42,14 @@ pub struct Promoted {
     pub has_diverged: bool,
 }
 
-fn refused(reason: impl std::fmt::Display) -> Error {
+impl Promoted {
+    /// Whether it is known to have everything that its source has.
+    pub fn is_complete(&self) -> bool {
+        self.copied.is_some() && self.copied == self.source_end
+    }
+}
+
+pub(crate) fn refused(reason: impl std::fmt::Display) -> Error {
     Error::Refused(format!("nothing was promoted: {reason}"))
 }
 
@@ -51,22 +60,32 @@ fn growing(topic: &str, index: i32) -> Error {
 }
 
 /// Copies the rest and promotes the selected topics. For those that were promoted before, it checks the source's end
-/// again, because the earlier command may not have got that far.
+/// again and adds the offsets of missing groups, because the earlier command may not have got that far.
 pub async fn promote(config: &Config) -> Result<Vec<Promoted>, Error> {
-    let shared = Shared::for_copying(config);
+    let shared = Shared::for_copying(config, Purpose::Promote);
     let mut session = Session::new(&shared);
-    shared.copy_during(session.promote()).await
+    shared.copy_during(Box::pin(session.promote())).await
 }
 
 impl Session<'_> {
     async fn promote(&mut self) -> Result<Vec<Promoted>, Error> {
         let catalog = self.prepare_all().await?;
-        let mut promoted = self.promote_mirrors(&catalog).await?;
-        promoted.extend(self.recheck_promoted(&catalog).await?);
+        let mut copier = OffsetCopier::new(self.shared);
+        if let Some(error) = copier.learn_target_groups().await.first() {
+            return Err(refused(error));
+        }
+        let mut promoted = self.promote_mirrors(&catalog, &mut copier).await?;
+        let earlier = self.recheck_promoted(&catalog).await?;
+        add_missing_offsets(&mut copier, &earlier).await?;
+        promoted.extend(earlier);
         Ok(promoted)
     }
 
-    async fn promote_mirrors(&mut self, catalog: &Catalog) -> Result<Vec<Promoted>, Error> {
+    async fn promote_mirrors(
+        &mut self,
+        catalog: &Catalog,
+        copier: &mut OffsetCopier<'_>,
+    ) -> Result<Vec<Promoted>, Error> {
         let names: Vec<Str> = catalog
             .with_action(&Action::Copy)
             .map(|(name, _)| name.clone())
@@ -78,21 +97,23 @@ impl Session<'_> {
                 Err(refused("no topic is selected"))
             };
         }
-        let end_offsets = self.check_at_rest(&names, None).await?;
+        let end_offsets = self.check_at_rest(copier, &names, None).await?;
         let quiet_until = Instant::now() + QUIET_PERIOD;
         let source = |name: &Str| catalog.topics.get(name)?.0.source.as_ref();
         self.shared.driver.change(|replicator| {
             replicator.allow_final_gaps(|name| source(name).is_some_and(Listed::may_end_in_gap));
+            replicator.close_at(&end_offsets);
         });
+        // The first round can take long under a rate limit, and no record advances meanwhile.
+        self.copy_schemas().await?;
         self.copy_to(&end_offsets).await?;
         sleep_until(quiet_until).await;
-        self.check_at_rest(&names, Some(&end_offsets)).await?;
-        if let Some(copier) = &self.shared.schemas {
-            let round = copier.lock().await.copy(true).await;
-            self.shared.report_schemas(&round.map_err(refused)?);
-        }
-        self.copy_final_state(catalog, &end_offsets).await?;
-        self.check_at_rest(&names, Some(&end_offsets)).await?;
+        self.check_at_rest(copier, &names, Some(&end_offsets))
+            .await?;
+        self.copy_schemas().await?;
+        self.copy_final_state(catalog, copier, &end_offsets).await?;
+        self.check_at_rest(copier, &names, Some(&end_offsets))
+            .await?;
         let mut promoted = set_promoted(&mut self.target, &names).await?;
         for partition in &mut promoted {
             // Producers may already have written more.
@@ -104,6 +125,14 @@ impl Session<'_> {
             .inspect_err(|error| self.shared.warn(error.to_string()))
             .unwrap_or_default();
         Ok(with_source_ends(promoted, after))
+    }
+
+    async fn copy_schemas(&self) -> Result<(), Error> {
+        if let Some(copier) = &self.shared.schemas {
+            let round = copier.lock().await.copy(true).await;
+            self.shared.report_schemas(&round.map_err(refused)?);
+        }
+        Ok(())
     }
 
     /// Sets up all topics and partitions that no mirror has started yet.
@@ -127,15 +156,17 @@ impl Session<'_> {
     /// or a leader is deposed.
     async fn check_at_rest(
         &mut self,
+        copier: &mut OffsetCopier<'_>,
         names: &[Str],
         earlier: Option<&Offsets>,
     ) -> Result<Offsets, Error> {
-        let (groups, errors) = offsets::list(self.shared, &mut self.source, false).await;
-        if let Some(error) = errors.first() {
+        let listing = copier.list(false).await;
+        let unread = gaps::unread(&self.shared.gaps(), &listing.groups);
+        if let Some(error) = listing.errors.first().or(unread.first()) {
             return Err(refused(error));
         }
         let topics: BTreeSet<Str> = names.iter().cloned().collect();
-        let active = offsets::active_groups(&mut self.source, &groups, &topics).await?;
+        let active = groups::active_groups(&mut self.source, &listing.groups, &topics).await?;
         if !active.is_empty() {
             return Err(refused(format!(
                 "these groups have members in the source: {}. Stop their consumers, or exclude them with --groups",
@@ -148,7 +179,7 @@ impl Session<'_> {
         }
         let end_offsets = source_offsets(&mut self.source, names, false).await?;
         let stable_offsets = source_offsets(&mut self.source, names, true).await?;
-        let deposed = leaders::find_deposed(&mut self.source, names).await;
+        let deposed = leaders::find_deposed(&mut self.source, names, Unreachable::IsFailure).await;
         if let Some(((topic, index), node)) = deposed.map_err(Error::in_source)? {
             return Err(refused(format!(
                 "broker {node} of the source has a newer leader for {topic}-{index}, so its end offset may be \
@@ -216,18 +247,28 @@ impl Session<'_> {
     async fn copy_final_state(
         &mut self,
         catalog: &Catalog,
+        copier: &mut OffsetCopier<'_>,
         end_offsets: &Offsets,
     ) -> Result<(), Error> {
         let mut reason = "the leaders keep changing".to_string();
         for _ in 0..3 {
             self.copy_to(end_offsets).await?;
             let checks = self.shared.driver.read(|replicator| replicator.restarts());
-            match self
-                .copy_state(catalog, Timing::Immediately)
-                .await
-                .into_iter()
-                .next()
-            {
+            let listing = copier.list(true).await;
+            let mut errors = listing.errors;
+            errors.extend(
+                self.shared
+                    .driver
+                    .read(|it| groups::find_lost_position(it, &listing.groups)),
+            );
+            errors.extend(
+                copier
+                    .commit_final(&listing.groups, end_offsets, Replaces::Outdated)
+                    .await,
+            );
+            errors.extend(self.copy_log_starts(catalog).await);
+            errors.extend(self.copy_state(catalog, Timing::Immediately).await);
+            match errors.into_iter().next() {
                 Some(error) => reason = error,
                 None if checks == self.shared.driver.read(|replicator| replicator.restarts()) => {
                     return Ok(());
@@ -236,6 +277,30 @@ impl Session<'_> {
             }
         }
         Err(refused(reason))
+    }
+}
+
+/// Copies the offsets that an earlier promotion has left out. If the target lacks any record, a group's results may be
+/// among those, so its offsets would skip work.
+async fn add_missing_offsets(
+    copier: &mut OffsetCopier<'_>,
+    promoted: &[Promoted],
+) -> Result<(), Error> {
+    if promoted.is_empty() || !promoted.iter().all(Promoted::is_complete) {
+        return Ok(());
+    }
+    let ends = promoted
+        .iter()
+        .filter_map(|it| Some(((it.topic.clone(), it.partition), it.copied?)));
+    let listing = copier.list(true).await;
+    let failures = copier
+        .commit_final(&listing.groups, &ends.collect(), Replaces::Mirrored)
+        .await;
+    match listing.errors.first().or(failures.first()) {
+        Some(error) => Err(Error::Refused(format!(
+            "the topics are promoted, but {error}"
+        ))),
+        None => Ok(()),
     }
 }
 
@@ -285,7 +350,10 @@ pub(crate) async fn source_offsets(
 }
 
 /// Promotes the topics, and waits for their leaders.
-async fn set_promoted(target: &mut Client, names: &[Str]) -> Result<Vec<Promoted>, Error> {
+pub(crate) async fn set_promoted(
+    target: &mut Client,
+    names: &[Str],
+) -> Result<Vec<Promoted>, Error> {
     let values = names.iter().map(|name| (name.clone(), Some("true".into())));
     if let Some((name, error)) = marks::set(target, MIRROR_PROMOTED, values)
         .await?
@@ -363,85 +431,4 @@ pub(crate) fn with_source_ends(
         ..Promoted::default()
     }));
     promoted
-}
-
-/// Promotes the selected mirrors of the target as they are. It does not need the source, and copies nothing.
-pub async fn force_promote(config: &Config) -> Result<Vec<Promoted>, Error> {
-    let shared = Shared::new(config, Mode::Inspect);
-    let mut session = Session::new(&shared);
-    session.check_target().await?;
-    let (_, topics) = catalog::list(config, &mut session.target)
-        .await
-        .map_err(Error::in_target)?;
-    check_marks(&topics)?;
-    let marks = topics.iter().map(|(name, topic)| (name, topic.mark()));
-    let (mirrors, promoted): (Vec<_>, Vec<_>) = marks
-        .filter(|(_, mark)| mark.source.is_some())
-        .partition(|(_, mark)| mark.state.is_read_only());
-    if mirrors.is_empty() {
-        return if promoted.is_empty() {
-            Err(refused("no selected topic of the target is a mirror"))
-        } else {
-            Ok(Vec::new())
-        };
-    }
-    let mut mirrors: Vec<_> = mirrors
-        .into_iter()
-        .filter_map(|(name, mark)| Some((name.clone(), mark.source?)))
-        .collect();
-    let cluster_id = reachable_cluster_id(&mut session.source).await;
-    let is_reachable = |id: &str| cluster_id.as_deref() == Some(id);
-    let clusters: BTreeSet<String> = mirrors
-        .iter()
-        .map(|(_, source)| source.cluster_id.clone())
-        .collect();
-    if clusters.iter().any(|id| is_reachable(id)) {
-        mirrors.retain(|(_, source)| is_reachable(&source.cluster_id));
-    } else if clusters.len() > 1 {
-        return Err(refused(
-            "the selected topics mirror several clusters. Select those of the lost one with --topics",
-        ));
-    }
-    let names: Vec<Str> = mirrors.iter().map(|(name, _)| name.clone()).collect();
-    let promoted = set_promoted(&mut session.target, &names).await?;
-    mirrors.retain(|(name, source)| {
-        is_reachable(&source.cluster_id)
-            && session
-                .source
-                .topic(name)
-                .is_some_and(|topic| !source.is_other_topic(topic.id))
-    });
-    let names: Vec<Str> = mirrors.into_iter().map(|(name, _)| name).collect();
-    if names.is_empty() {
-        return Ok(promoted);
-    }
-    let source_ends = timeout(
-        LOST_SOURCE_TIMEOUT,
-        source_offsets(&mut session.source, &names, false),
-    )
-    .await;
-    Ok(with_source_ends(
-        promoted,
-        source_ends.ok().and_then(Result::ok).unwrap_or_default(),
-    ))
-}
-
-/// Fails if the mark of a topic cannot be read.
-fn check_marks(topics: &BTreeMap<Str, Listed>) -> Result<(), Error> {
-    topics
-        .iter()
-        .try_for_each(|(name, topic)| match topic.error() {
-            Some(error) => Err(refused(format!(
-                "the configs of {name} cannot be read: {error}"
-            ))),
-            None if topic.mark().is_unknown() => Err(refused(format!("{name}: {UNKNOWN_MARK}"))),
-            None => Ok(()),
-        })
-}
-
-/// Also loads the source's topics into the client.
-async fn reachable_cluster_id(source: &mut Client) -> Option<Str> {
-    source.config().bootstrap.first()?;
-    let metadata = timeout(LOST_SOURCE_TIMEOUT, source.metadata_once(None, false)).await;
-    metadata.ok()?.ok()?.cluster_id
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use milena_base::Timestamp;
 use milena_protocol::Str;
 
+use crate::Gap;
 use crate::replicator::{Progress, State};
 
 #[derive(Clone, Debug)]
@@ -27,6 +28,9 @@ pub struct Report {
     pub errors: Vec<String>,
     pub warnings: Vec<String>,
     pub copied_bytes: u64,
+    pub gaps: Vec<Gap>,
+    /// When the group offsets that the target has were read in the source. `None` if a topic has no cut yet.
+    pub cut_at: Option<Timestamp>,
 }
 
 impl Report {
@@ -37,6 +41,11 @@ impl Report {
         self.blocked_topics.is_empty()
             && self.errors.is_empty()
             && self.partitions.iter().all(is_healthy)
+    }
+
+    pub fn cut_age_ms(&self) -> Option<i64> {
+        self.cut_at
+            .map(|at| self.time.0.saturating_sub(at.0).max(0))
     }
 
     /// Why a partition does not advance, or what could not be checked.

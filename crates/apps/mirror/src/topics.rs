@@ -4,17 +4,19 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use milena_base::ErrorCode;
 use milena_client::{Error as ClientError, Target};
-use milena_config::{MIRROR_SOURCE, MIRROR_STARTED};
+use milena_config::{MIRROR_CONFIGS, MIRROR_SETTINGS, MIRROR_SOURCE, MIRROR_STARTED, MirrorMark};
 use milena_protocol::create_partitions_request::CreatePartitionsTopic;
 use milena_protocol::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use milena_protocol::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use milena_protocol::{CreatePartitionsRequest, CreateTopicsRequest, DeleteRecordsRequest, Str};
 
-use crate::catalog::{Action, Catalog, Topic};
-use crate::configs::{self, Changes, RETENTION_KEYS, TOPICS_PER_REQUEST};
-use crate::replicator::State;
+use crate::catalog::{self, Action, Catalog, Topic};
+use crate::configs::{
+    self, CLEANUP_POLICY, Changes, Owned, RETENTION_KEYS, TOPICS_PER_REQUEST, TopicConfigs,
+};
+use crate::replicator::{PartitionOffsets, State};
 use crate::session::Session;
-use crate::{Error, marks};
+use crate::{Error, marks, translation};
 
 /// A controller accepts 10,000 records in one request, and each partition is one.
 const PARTITIONS_PER_REQUEST: i32 = 2_000;
@@ -37,7 +39,7 @@ impl Session<'_> {
     /// Takes the next step for each topic that has not started.
     pub(crate) async fn set_up_topics(&mut self, catalog: &Catalog) -> Result<Failures, Error> {
         let mut new_marks = self.new_marks(catalog).await;
-        let mut failures = self.create_topics(catalog, &new_marks).await?;
+        let mut failures = self.create_topics(catalog, &new_marks, false).await?;
         let marks = catalog
             .with_action(&Action::Mark)
             .filter_map(|(name, _)| Some((name.clone(), Some(new_marks.remove(name)?))));
@@ -53,18 +55,63 @@ impl Session<'_> {
             .collect();
         failures.extend(self.copy_configs(&names, Timing::BeforeStart).await?);
         names.retain(|name| !failures.contains_key(name));
-        let started = names.iter().map(|name| (name.clone(), Some("true".into())));
-        failures.extend(marks::set(&mut self.target, MIRROR_STARTED, started).await?);
+        let selection = self.shared.selection();
+        let mut start = Changes::from([(MIRROR_STARTED.into(), Some("true".into()))]);
+        if selection.is_mode_chosen {
+            start.insert(MIRROR_SETTINGS.into(), Some(selection.settings.text()));
+        }
+        let started: Vec<_> = names
+            .iter()
+            .map(|name| (name.clone(), start.clone()))
+            .collect();
+        failures.extend(configs::alter(&mut self.target, &started).await?);
         for name in names.iter().filter(|name| !failures.contains_key(*name)) {
             self.shared.info(format!("Started to copy {name}"));
         }
+        let replicas = |name: &Str| Some(catalog.topics[name].0.target.as_ref()?.replicas);
+        self.warn_of_fewer_replicas(
+            catalog,
+            names
+                .iter()
+                .filter_map(|name| Some((name, replicas(name)?))),
+        );
         Ok(failures)
     }
 
-    async fn create_topics(
+    /// Takes topics with their replication factors in the target.
+    pub(crate) fn warn_of_fewer_replicas<'a>(
+        &self,
+        catalog: &Catalog,
+        topics: impl Iterator<Item = (&'a Str, usize)>,
+    ) {
+        let mut fewer: BTreeMap<(usize, usize), Vec<&Str>> = BTreeMap::new();
+        for (name, replicas) in topics {
+            let source = catalog
+                .topics
+                .get(name)
+                .and_then(|(topic, _)| topic.source.as_ref());
+            if let Some(source) = source.filter(|source| source.replicas > replicas) {
+                fewer
+                    .entry((source.replicas, replicas))
+                    .or_default()
+                    .push(name);
+            }
+        }
+        for ((from, to), names) in fewer {
+            self.shared.warn(format!(
+                "The replication factor falls from {from} to {to} for {} topics, such as {}. --replication-factor \
+                 sets it for new topics",
+                names.len(),
+                names[0]
+            ));
+        }
+    }
+
+    pub(crate) async fn create_topics(
         &mut self,
         catalog: &Catalog,
         marks: &BTreeMap<Str, String>,
+        validate_only: bool,
     ) -> Result<Failures, Error> {
         let topics = catalog
             .with_action(&Action::Create)
@@ -91,13 +138,21 @@ impl Session<'_> {
             let request = CreateTopicsRequest {
                 topics: topics.drain(..count).collect(),
                 timeout_ms: TIMEOUT_MS,
-                validate_only: false,
+                validate_only,
             };
             let response = self
                 .target
                 .call("createTopics", Target::Controller, &request)
                 .await;
-            for result in response.map_err(Error::in_target)?.topics {
+            let results = response.map_err(Error::in_target)?.topics;
+            let planned = results
+                .iter()
+                .filter(|it| validate_only && it.replication_factor > 0);
+            self.warn_of_fewer_replicas(
+                catalog,
+                planned.map(|it| (&it.name, it.replication_factor as usize)),
+            );
+            for result in &results {
                 let (code, message) = (result.error_code, result.error_message.as_deref());
                 add_failure(
                     &mut failures,
@@ -182,16 +237,53 @@ impl Session<'_> {
         Ok(true)
     }
 
+    /// The changes of a topic's configs, and the list of the mirror's own that must be stored before them.
+    fn plan_configs(
+        &self,
+        name: &Str,
+        mut source: TopicConfigs,
+        target: &TopicConfigs,
+        timing: Timing,
+    ) -> (Changes, Owned) {
+        let warn = |warning: String| self.shared.warn(format!("{name}: {warning}"));
+        translation::translate(&mut source)
+            .into_iter()
+            .for_each(warn);
+        let is_started = timing != Timing::BeforeStart;
+        let keeps_retention =
+            is_started && (self.shared.config.is_standby || configs::is_standby(target));
+        configs::warnings(&source, target, keeps_retention)
+            .into_iter()
+            .for_each(warn);
+        let adopted = || is_started.then(|| Owned::adopt(&source, target));
+        let owned = Owned::read(target).or_else(adopted).unwrap_or_default();
+        let mut changes = configs::plan(&source, target, keeps_retention);
+        changes.retain(|key, value| {
+            let Some(own) = owned.operator_value(target, key) else {
+                return !self.rejected_configs.contains(&(name.clone(), key.clone(), value.clone()));
+            };
+            if let Some(other) = source.get(key).filter(|value| value.text != own) {
+                warn(format!(
+                    "the target keeps {key}={own}, which was set there, although the source has {}. Delete that config \
+                     to follow the source",
+                    other.text
+                ));
+            }
+            false
+        });
+        let owned = owned.before(&changes, target);
+        (changes, owned)
+    }
+
     pub(crate) async fn copy_configs(
         &mut self,
         names: &[Str],
         timing: Timing,
     ) -> Result<Failures, Error> {
-        let keeps_retention = self.shared.config.is_standby && timing != Timing::BeforeStart;
-        let (mut failures, mut due) = (Failures::new(), Vec::new());
+        let (mut failures, mut due, mut lists) = (Failures::new(), Vec::new(), Vec::new());
         let mut unconfirmed = BTreeMap::new();
         for names in names.chunks(TOPICS_PER_REQUEST) {
-            let in_source = configs::describe(&mut self.source, names, None)
+            let in_source = configs::describe_source(&mut self.source, names, None)
                 .await
                 .map_err(Error::in_source)?;
             let mut in_target = configs::describe(&mut self.target, names, None)
@@ -206,27 +298,20 @@ impl Session<'_> {
                     }
                     (_, None) => continue,
                 };
-                for warning in configs::warnings(&source, &target, keeps_retention) {
-                    self.shared.warn(format!("{name}: {warning}"));
-                }
-                let mut changes = configs::plan(&source, &target, keeps_retention);
-                changes.retain(|key, value| {
-                    !self
-                        .rejected_configs
-                        .contains(&(name.clone(), key.clone(), value.clone()))
-                });
-                if changes.is_empty() {
+                let (changes, owned) = self.plan_configs(&name, source, &target, timing);
+                let is_confirmed = self.unconfirmed_configs.get(&name) == Some(&changes);
+                if timing == Timing::WhenConfirmed && !changes.is_empty() && !is_confirmed {
+                    unconfirmed.insert(name, changes);
                     continue;
                 }
-                if timing != Timing::WhenConfirmed
-                    || self.unconfirmed_configs.get(&name) == Some(&changes)
-                {
-                    due.push((name, changes));
-                } else {
-                    unconfirmed.insert(name, changes);
+                if Owned::read(&target).as_ref() != Some(&owned) {
+                    lists.push((name.clone(), Some(owned.text())));
                 }
+                due.extend((!changes.is_empty()).then_some((name, changes)));
             }
         }
+        failures.extend(marks::set(&mut self.target, MIRROR_CONFIGS, lists).await?);
+        due.retain(|(name, _)| !failures.contains_key(name));
         if timing == Timing::WhenConfirmed {
             self.unconfirmed_configs = unconfirmed;
         }
@@ -272,41 +357,98 @@ impl Session<'_> {
         Ok(failure)
     }
 
-    /// Deletes the records that the source has deleted. A topic that is only compacted does not allow that.
+    /// The offsets to which the log starts of these topics must rise, by their configs in the target. A topic that is
+    /// only compacted does not allow that.
+    fn next_log_starts(
+        &self,
+        catalog: &Catalog,
+        in_target: &BTreeMap<&Str, &TopicConfigs>,
+    ) -> PartitionOffsets {
+        let keeps = in_target.iter().filter_map(|(name, target)| {
+            let source = catalog
+                .topics
+                .get(*name)?
+                .0
+                .source
+                .as_ref()?
+                .configs
+                .as_ref();
+            let keeps = self.shared.config.is_standby
+                || source
+                    .ok()
+                    .is_none_or(|source| configs::keeps_records(source, target));
+            configs::has_policy(&target.get(CLEANUP_POLICY)?.text, "delete")
+                .then_some((*name, keeps))
+        });
+        let keeps: BTreeMap<&Str, bool> = keeps.collect();
+        self.shared.driver.read(|replicator| {
+            let starts = replicator.progress().filter_map(|partition| {
+                let offset = partition.next_log_start(*keeps.get(&partition.topic)?)?;
+                Some(((partition.topic.clone(), partition.partition), offset))
+            });
+            starts.collect()
+        })
+    }
+
+    /// Reads the configs of the topics that have records to delete again, because the catalog can be minutes old.
+    async fn confirmed_log_starts(
+        &mut self,
+        catalog: &Catalog,
+        names: &[Str],
+    ) -> Result<PartitionOffsets, Error> {
+        let listed = names.iter().filter_map(|name| {
+            Some((
+                name,
+                catalog.topics[name]
+                    .0
+                    .target
+                    .as_ref()?
+                    .configs
+                    .as_ref()
+                    .ok()?,
+            ))
+        });
+        let starts = self.next_log_starts(catalog, &listed.collect());
+        let mut names: Vec<Str> = starts.into_keys().map(|(name, _)| name).collect();
+        names.dedup();
+        if !names.is_empty() {
+            // The leaders may have changed too.
+            self.target
+                .metadata("listTopics", Some(&names))
+                .await
+                .map_err(Error::in_target)?;
+        }
+        let current = catalog::describe_target(&mut self.target, &names)
+            .await
+            .map_err(Error::in_target)?;
+        let current = current.iter().filter_map(|(name, configs)| {
+            let (configs, listed) = (
+                configs.as_ref().ok()?,
+                catalog.topics.get(name)?.0.target.as_ref()?,
+            );
+            let mark = MirrorMark::read(|key| Some(&configs.get(key)?.text[..]));
+            (mark == listed.mark()).then_some((name, configs))
+        });
+        Ok(self.next_log_starts(catalog, &current.collect()))
+    }
+
+    /// Deletes the records that the source has deleted.
     pub(crate) async fn follow_log_starts(
         &mut self,
         catalog: &Catalog,
         names: &[Str],
     ) -> Result<Failures, Error> {
-        let deletes = |name: &&Str| {
-            catalog.topics[*name]
-                .0
-                .target
-                .as_ref()
-                .is_some_and(|target| target.has_policy("delete"))
-        };
-        let names: BTreeSet<&Str> = names.iter().filter(deletes).collect();
         let mut by_leader: BTreeMap<i32, BTreeMap<Str, Vec<DeleteRecordsPartition>>> =
             BTreeMap::new();
-        self.shared.driver.read(|replicator| {
-            for partition in replicator
-                .progress()
-                .filter(|partition| names.contains(&partition.topic))
-            {
-                if let Some(offset) = partition.next_log_start(self.shared.config.is_standby)
-                    && let Ok(leader) = self.target.leader(&partition.topic, partition.partition)
-                {
-                    let partitions = by_leader
-                        .entry(leader.node)
-                        .or_default()
-                        .entry(partition.topic.clone());
-                    partitions.or_default().push(DeleteRecordsPartition {
-                        partition_index: partition.partition,
-                        offset,
-                    });
-                }
+        for ((name, partition_index), offset) in self.confirmed_log_starts(catalog, names).await? {
+            if let Ok(leader) = self.target.leader(&name, partition_index) {
+                let partitions = by_leader.entry(leader.node).or_default().entry(name);
+                partitions.or_default().push(DeleteRecordsPartition {
+                    partition_index,
+                    offset,
+                });
             }
-        });
+        }
         let mut failures = Failures::new();
         for (node, topics) in by_leader {
             let topics = topics

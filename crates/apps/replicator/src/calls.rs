@@ -108,7 +108,11 @@ pub(super) fn topic_id(partition: &Partition, side: Side) -> Uuid {
 }
 
 /// Returns the request and its highest version. The broker fills the response in the order of `partitions`.
-pub(super) fn fetch(partitions: &[&Partition], step: Step, bytes_max: usize) -> (Request, i16) {
+pub(super) fn fetch(
+    partitions: &[&Partition],
+    step: Step,
+    bytes_max: usize,
+) -> (FetchRequest, i16) {
     let (side, max_bytes) = (step.side(), i32::try_from(bytes_max).unwrap_or(i32::MAX));
     let partition_max_bytes = match step {
         // These usually need one batch of each partition.
@@ -137,8 +141,7 @@ pub(super) fn fetch(partitions: &[&Partition], step: Step, bytes_max: usize) -> 
         max_wait_ms: if step == Step::Fetch { 100 } else { 500 },
         min_bytes: 1,
         max_bytes,
-        // The lag includes the records of open transactions.
-        isolation_level: if step == Step::Inspect {
+        isolation_level: if partitions[0].reads_uncommitted() {
             0
         } else {
             READ_COMMITTED
@@ -152,5 +155,5 @@ pub(super) fn fetch(partitions: &[&Partition], step: Step, bytes_max: usize) -> 
     } else {
         FETCH_BY_NAME_VERSION_MAX
     };
-    (Request::Fetch(request), version_max)
+    (request, version_max)
 }

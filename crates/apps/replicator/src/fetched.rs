@@ -7,7 +7,7 @@ use milena_base::{Offset, Plant, Timestamp, planted};
 use milena_protocol::Records;
 use milena_protocol::fetch_response::PartitionData;
 use milena_records::{
-    Batch, BatchError, BatchHeader, ControlType, Limits, TimestampType, batches, filler_batch,
+    Batch, BatchError, BatchHeader, ControlType, Limits, TimestampType, batches, closing_marker,
     write_mirrored,
 };
 
@@ -15,21 +15,32 @@ use milena_records::{
 #[derive(Clone, Debug)]
 pub(super) struct Chunk {
     pub bytes: Bytes,
-    /// The log end offset after the append.
+    /// The offset up to which the log was read.
     pub end: i64,
+    /// The log end offset after the append. It is below `end` if markers or aborted records follow the last batch.
+    pub log_end: i64,
     /// The timestamps of the first and the last batch, if those have any.
     pub oldest: Option<Timestamp>,
     pub newest: Option<Timestamp>,
 }
 
 impl Chunk {
-    /// Covers a range without records that ends at `end`.
+    /// A range without records that ends at `end`.
     pub fn gap(end: i64) -> Chunk {
         Chunk {
-            bytes: filler_batch(Offset(end - 1)).to_bytes(),
+            bytes: Bytes::new(),
             end,
+            log_end: end,
             oldest: None,
             newest: None,
+        }
+    }
+
+    /// Makes the target's log end at `end`.
+    pub fn closing(end: i64) -> Chunk {
+        Chunk {
+            bytes: closing_marker(Offset(end - 1)).to_bytes(),
+            ..Chunk::gap(end)
         }
     }
 }
@@ -77,17 +88,14 @@ pub(super) fn committed_chunk(
             break;
         }
         end = header.next_offset().0;
-        oldest = oldest.or(first_timestamp(&header));
         newest = Some(header.max_timestamp()).filter(|timestamp| timestamp.0 >= 0);
         if !is_dropped && let Some(next) = write_mirrored(&batch, Offset(written_end), &mut out)? {
             written_end = next.0;
+            oldest = oldest.or(first_timestamp(&header));
         }
     }
     if end == offset {
         return Ok(None);
-    }
-    if written_end < end {
-        out.extend_from_slice(&Chunk::gap(end).bytes);
     }
     // The budget counts the length, so a buffer that is mostly unused must not be kept.
     let is_sparse = out.len() < out.capacity() / 2;
@@ -99,6 +107,7 @@ pub(super) fn committed_chunk(
     Ok(Some(Chunk {
         bytes,
         end,
+        log_end: written_end,
         oldest,
         newest,
     }))

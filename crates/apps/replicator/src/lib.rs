@@ -6,11 +6,14 @@
 //! [`Replicator::on_response`]. It polls again after each of these, and at [`Replicator::deadline`].
 //!
 //! `partition.rs` has the rules for one partition. This file routes responses to partitions, and `schedule.rs`
-//! combines partitions into requests within the memory budget and the throttle.
+//! combines partitions into requests within the memory budget and the throttle. `cut.rs` decides when the offsets of
+//! groups may follow the records.
 #![forbid(unsafe_code)]
 
 mod calls;
 mod compare;
+mod cut;
+mod fetch_session;
 mod fetched;
 mod partition;
 mod progress;
@@ -32,6 +35,8 @@ use milena_protocol::{
 
 pub use calls::{Call, Request, Response, Route, mirror_request};
 pub use compare::Totals;
+pub use cut::{Cut, TargetOffset, next_offset};
+use fetch_session::FetchSession;
 use partition::{Partition, Share};
 pub use progress::{Progress, State, StopReason};
 pub use promotion::{PartitionOffsets, SourceActivity, find_activity};
@@ -151,6 +156,8 @@ pub struct Replicator {
     limits: Limits,
     partitions: BTreeMap<TopicPartition, Partition>,
     in_flight: BTreeMap<u64, InFlight>,
+    /// By the source's broker.
+    sessions: BTreeMap<i32, FetchSession>,
     next_call: u64,
     needs_metadata: [bool; 2],
     /// How often the size of transfers is halved for the link to each side. They start small.
@@ -169,6 +176,7 @@ impl Replicator {
             limits,
             partitions: BTreeMap::new(),
             in_flight: BTreeMap::new(),
+            sessions: BTreeMap::new(),
             next_call: 0,
             needs_metadata: [false; 2],
             halvings: [3; 2],
@@ -261,6 +269,25 @@ impl Replicator {
             .map(|partition| &partition.progress)
     }
 
+    pub fn progress_of(&self, key: &TopicPartition) -> Option<&Progress> {
+        Some(&self.partitions.get(key)?.progress)
+    }
+
+    /// Lets a partition continue after its [`Progress::gap`], which ends at `end`, or stops it.
+    pub fn decide_gap(&mut self, key: &TopicPartition, end: i64, is_accepted: bool, now: Instant) {
+        if let Some(partition) = self.partitions.get_mut(key) {
+            partition.decide_gap(end, is_accepted, now);
+        }
+    }
+
+    /// Makes the target's logs end at these offsets once they are read, even if no record is at the last offset. This is
+    /// only for a promotion, because it takes a batch that the source does not have.
+    pub fn close_at(&mut self, end_offsets: &PartitionOffsets) {
+        for (key, partition) in &mut self.partitions {
+            partition.closes_at = end_offsets.get(key).copied();
+        }
+    }
+
     /// The bytes that were sent to the target in appends that it has responded to.
     pub fn copied_bytes(&self) -> u64 {
         self.copied_bytes
@@ -300,7 +327,7 @@ impl Replicator {
         }
     }
 
-    /// Allows the target's log to advance over offsets at the end of the source's log for which fetches keep returning
+    /// Allows the position to advance over offsets at the end of the source's log for which fetches keep returning
     /// nothing. Compaction can leave such a gap, but a slow read from remote storage looks the same. So this is only
     /// for a promotion, and for topics that the source compacts and does not tier.
     pub fn allow_final_gaps(&mut self, is_allowed: impl Fn(&Str) -> bool) {
@@ -330,7 +357,13 @@ impl Replicator {
                     .insert(calls::topic_id(partition, side), key.0.clone());
             }
         }
+        let fetched = match &result {
+            Ok(Response::Fetch(response)) => Some(response),
+            _ => None,
+        };
+        let is_session_lost = step == Step::LongPoll && self.on_long_poll(&call, fetched, now);
         let error = match &result {
+            _ if is_session_lost => None,
             Ok(Response::Fetch(response)) => self.on_fetch(&mut awaiting, response, now),
             Ok(Response::ListOffsets(response)) => {
                 self.on_list_offsets(&mut awaiting, response, now)
@@ -350,6 +383,22 @@ impl Replicator {
             }
         }
         self.needs_metadata[side as usize] |= awaiting.has_failed;
+    }
+
+    /// Returns whether the broker has lost the fetch session.
+    fn on_long_poll(
+        &mut self,
+        call: &InFlight,
+        response: Option<&FetchResponse>,
+        now: Now,
+    ) -> bool {
+        for key in call.partitions.iter().filter(|_| response.is_some()) {
+            if let Some(partition) = self.partitions.get_mut(key) {
+                partition.on_polled(now);
+            }
+        }
+        let session = self.sessions.entry(call.route.node).or_default();
+        session.on_response(response)
     }
 
     /// Like the next two functions, it returns the error of the partitions that the response omits.

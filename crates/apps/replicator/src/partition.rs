@@ -1,7 +1,7 @@
 //! The state machine of one partition.
 //!
 //! ```text
-//! Probe -> SourceStart -> SourceEnd -> Compare -> Copy
+//! Probe -> SourceStart -> SourceEnd -> Compare -> (Gap ->) Copy
 //! ```
 //!
 //! The probe reads the target's high watermark, which is the only position. The next three phases establish that the
@@ -61,8 +61,10 @@ enum Phase {
     SourceStart,
     SourceEnd,
     Compare(Box<Comparison>),
+    /// The source has deleted offsets that were not read. The caller decides whether copying continues after them.
+    Gap,
     Copy,
-    /// Reads the timestamp of the first record that is not copied.
+    /// Finds the first record that is not copied, and reads its timestamp.
     Inspect,
     Finished,
 }
@@ -99,6 +101,12 @@ pub(super) struct Partition {
     /// The log end offset that the next append expects.
     append_offset: i64,
     fetch_offset: i64,
+    /// The source may delete everything below this offset without causing a new gap: it was read, or lies in a gap.
+    accounted_to: i64,
+    /// The offset at which reading began after the last probe.
+    first_offset: i64,
+    /// See [`Replicator::close_at`](super::Replicator::close_at).
+    pub closes_at: Option<i64>,
     queue: VecDeque<Chunk>,
     /// The last chunk of the append in flight, without its bytes.
     appending: Option<Chunk>,
@@ -132,6 +140,9 @@ impl Partition {
             probed_end: 0,
             append_offset: 0,
             fetch_offset: 0,
+            accounted_to: 0,
+            first_offset: 0,
+            closes_at: None,
             queue: VecDeque::new(),
             appending: None,
             released_to: 0,
@@ -163,6 +174,11 @@ impl Partition {
             .is_none_or(|stable| self.fetch_offset < stable)
     }
 
+    /// Whether the next fetch looks for the first record of an open transaction, whose age is part of the lag.
+    pub fn reads_uncommitted(&self) -> bool {
+        matches!(self.phase, Phase::Inspect) && !self.is_behind()
+    }
+
     pub fn memory_bytes(&self) -> usize {
         match &self.phase {
             Phase::Compare(comparison) => comparison.memory_bytes(),
@@ -181,6 +197,7 @@ impl Partition {
             Phase::SourceStart => Step::SourceStart,
             Phase::SourceEnd => Step::SourceEnd,
             Phase::Compare(comparison) => Step::Compare(comparison.next_read()?.0),
+            Phase::Gap => return None,
             Phase::Copy if self.memory_bytes() >= queue_bytes_max => return None,
             Phase::Copy if self.is_behind() || now < self.active_until => Step::Fetch,
             Phase::Copy => Step::LongPoll,
@@ -300,6 +317,7 @@ impl Partition {
     /// Stops the partition, unless it has already finished.
     pub fn stop(&mut self, reason: StopReason) {
         if !matches!(self.phase, Phase::Finished) {
+            self.progress.verified = None;
             self.finish(State::Stopped(reason));
         }
     }
@@ -318,7 +336,7 @@ impl Partition {
         if !self.is_deleted() {
             self.progress.state = State::Checking;
         }
-        self.phase = Phase::Probe;
+        (self.phase, self.progress.gap) = (Phase::Probe, None);
         self.restarts += 1;
         (
             self.read_call,
@@ -352,6 +370,7 @@ impl Partition {
 
     pub fn on_probe(&mut self, result: &PartitionProduceResponse, now: Instant) {
         self.progress.copied = Some(result.high_watermark);
+        self.progress.target_end = Some(result.high_watermark);
         self.progress.target_start = Some(result.log_start_offset);
         (self.append_offset, self.probed_end) = (result.high_watermark, result.log_end_offset);
         let state = MirrorState::from_id(result.mirror_state);
@@ -370,18 +389,7 @@ impl Partition {
 
     pub fn on_source_start(&mut self, source_start: i64, now: Instant) {
         self.progress.source_start = Some(source_start);
-        let copied = self.probed_end;
-        let may_start_later =
-            copied == 0 && !self.topic.source.began_at_zero(self.progress.partition);
-        if may_start_later {
-            self.progress.initial_start = Some(source_start);
-        }
-        if source_start > copied && !may_start_later && !self.topic.is_promoted {
-            self.stop(StopReason::Overtaken {
-                source_start,
-                copied,
-            });
-        } else if self.append_offset < copied && self.append_offset < source_start {
+        if self.append_offset < self.probed_end && self.append_offset < source_start {
             self.fail(
                 "the target has not replicated its last records yet".into(),
                 now,
@@ -452,7 +460,7 @@ impl Partition {
             self.stop(StopReason::Diverged(offset));
         } else if self.mode == Mode::Verify {
             self.progress.verified = Some(totals);
-            self.finish(State::Copying);
+            self.begin_copy(false, now);
         } else if totals.equal == 0
             && range.start > self.common_start()
             && bytes_read < SEARCH_BYTES_MAX
@@ -477,6 +485,34 @@ impl Partition {
         }
         self.was_deleted = false;
         self.progress.is_uncompared = is_uncompared;
+        let start = self.progress.source_start.unwrap_or(0);
+        let position = self.append_offset.max(self.accounted_to);
+        if position == 0 && !self.topic.source.began_at_zero(self.progress.partition) {
+            self.accounted_to = start;
+        } else if position < start && !self.topic.is_promoted {
+            (self.phase, self.progress.gap) = (Phase::Gap, Some(position..start));
+            return;
+        }
+        self.begin_reading(now.mono);
+    }
+
+    /// Continues after the gap that ends at `end`, or stops. It has no effect unless the partition waits for that gap.
+    pub fn decide_gap(&mut self, end: i64, is_accepted: bool, now: Instant) {
+        let Some(gap) = self.progress.gap.take_if(|gap| gap.end == end) else {
+            return;
+        };
+        if is_accepted {
+            self.accounted_to = end;
+            self.begin_reading(now);
+        } else {
+            self.stop(StopReason::Overtaken {
+                source_start: end,
+                copied: gap.start,
+            });
+        }
+    }
+
+    fn begin_reading(&mut self, now: Instant) {
         self.progress.state = State::Copying;
         let offset = self
             .append_offset
@@ -484,35 +520,83 @@ impl Partition {
         if !planted(Plant::MirrorKeepsFetchOffset) || self.fetch_offset < offset {
             self.fetch_offset = offset;
         }
+        self.first_offset = offset;
+        if self.mode != Mode::VerifyEnd {
+            self.progress.copied = Some(offset);
+        }
         self.progress.source_stable = None;
-        self.active_until = now.mono + IDLE_AFTER;
+        self.active_until = now + IDLE_AFTER;
         self.phase = Phase::Copy;
         match self.mode {
-            Mode::Inspect if self.progress.lag_records() != Some(0) => self.phase = Phase::Inspect,
-            Mode::Inspect | Mode::VerifyEnd => self.finish(State::Copying),
-            _ if self.append_offset < offset => {
-                // The source begins at a later offset. Once the target ends there, any further deletion is noticed.
-                self.queue.push_back(Chunk::gap(offset));
-                self.released_to = offset;
+            Mode::Copy | Mode::CopyAfterSchemas => {}
+            Mode::Inspect | Mode::Verify if self.progress.lag_records() != Some(0) => {
+                self.phase = Phase::Inspect;
             }
-            _ => {}
+            Mode::Inspect | Mode::Verify | Mode::VerifyEnd => self.finish(State::Copying),
         }
     }
 
+    /// Queues the marker that closes a gap at the end of the log, once everything before it is copied.
+    pub fn close_if_due(&mut self) {
+        let end = self.fetch_offset;
+        if self.closes_at == Some(end)
+            && matches!(self.phase, Phase::Copy)
+            && self.is_drained()
+            && self.append_offset < end
+        {
+            self.queue.push_back(Chunk::closing(end));
+            self.released_to = self.released_to.max(end);
+        }
+    }
+
+    fn is_drained(&self) -> bool {
+        self.queue.is_empty() && self.appending.is_none()
+    }
+
+    fn advance_position(&mut self, position: i64) {
+        self.progress.copied = Some(position);
+        self.accounted_to = self.accounted_to.max(position);
+    }
+
+    /// A fetch session omits the partitions that have not changed. All partitions of a long poll pause together, so
+    /// that they stay in the session.
+    pub fn on_polled(&mut self, now: Now) {
+        self.not_before = self.not_before.max(now.mono + TAIL_PAUSE);
+        self.progress.source_seen_at = Some(now.wall);
+    }
+
+    /// Markers and aborted records at the end of the log are no lag, so they are read past.
+    fn inspect(&mut self, data: &PartitionData, share: Share, was_uncommitted: bool) {
+        let header = BatchHeader::parse(&records_of(data));
+        let offset = self.fetch_offset;
+        let chunk = committed_chunk(data, offset, offset).ok().flatten();
+        match chunk.filter(|_| !was_uncommitted) {
+            Some(chunk) if chunk.bytes.is_empty() => {
+                self.fetch_offset = chunk.end;
+                self.advance_position(chunk.end);
+                if self.progress.lag_records() != Some(0) {
+                    return;
+                }
+            }
+            Some(chunk) => self.progress.pending_since = chunk.oldest,
+            None if !was_uncommitted && !self.is_behind() => return,
+            None if share == Share::Remainder && (header.is_none() || !was_uncommitted) => return,
+            None => self.progress.pending_since = header.as_ref().and_then(first_timestamp),
+        }
+        self.finish(State::Copying);
+    }
+
     pub fn on_fetch(&mut self, side: Side, data: &PartitionData, share: Share, now: Now) {
+        let was_uncommitted = self.reads_uncommitted();
         if side == Side::Source {
+            self.progress.source_seen_at = Some(now.wall);
             self.progress.source_end = Some(data.high_watermark);
             self.progress.source_stable = Some(stable_offset(data));
             self.progress.source_start =
                 self.progress.source_start.max(Some(data.log_start_offset));
         }
         if matches!(self.phase, Phase::Inspect) {
-            let header = BatchHeader::parse(&records_of(data));
-            if header.is_some() || share != Share::Remainder {
-                self.progress.pending_since = header.as_ref().and_then(first_timestamp);
-                self.finish(State::Copying);
-            }
-            return;
+            return self.inspect(data, share, was_uncommitted);
         }
         let offset = self.read_offset();
         let result = self.read(side, data, share, now.mono).and_then(|chunk| {
@@ -612,8 +696,14 @@ impl Partition {
     }
 
     fn enqueue(&mut self, chunk: Option<Chunk>, now: Now) {
-        let is_drained = self.queue.is_empty() && self.appending.is_none();
-        let Some(chunk) = chunk else {
+        let is_drained = self.is_drained();
+        if let Some(chunk) = &chunk {
+            (self.fetch_offset, self.active_until) = (chunk.end, now.mono + IDLE_AFTER);
+        }
+        let Some(chunk) = chunk.filter(|chunk| !chunk.bytes.is_empty()) else {
+            if is_drained {
+                self.advance_position(self.fetch_offset);
+            }
             if is_drained && !self.is_behind() {
                 self.succeed();
             }
@@ -626,8 +716,6 @@ impl Partition {
         if is_drained {
             self.progress.pending_since = chunk.oldest.or(Some(now.wall));
         }
-        self.active_until = now.mono + IDLE_AFTER;
-        self.fetch_offset = chunk.end;
         self.queue.push_back(chunk);
     }
 
@@ -637,8 +725,16 @@ impl Partition {
             return;
         };
         self.succeed();
-        self.append_offset = chunk.end;
-        self.progress.copied = Some(chunk.end);
+        if self.append_offset == 0 {
+            self.progress.initial_start = Some(self.first_offset);
+        }
+        self.append_offset = chunk.log_end;
+        self.progress.target_end = Some(chunk.log_end);
+        self.advance_position(if self.queue.is_empty() {
+            self.fetch_offset
+        } else {
+            chunk.end
+        });
         self.progress.target_start = self
             .progress
             .target_start

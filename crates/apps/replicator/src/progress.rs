@@ -23,6 +23,7 @@ pub enum StopReason {
     },
     /// The logs differ at this offset.
     Diverged(i64),
+    /// The source has deleted offsets that were not copied, and the gap is not acceptable.
     Overtaken {
         source_start: i64,
         copied: i64,
@@ -64,7 +65,7 @@ impl fmt::Display for StopReason {
             } => write!(
                 f,
                 "retention has overtaken the mirror: the source starts at offset {source_start}, and the target ends \
-                 at {copied}"
+                 at {copied}. The target could keep keys whose tombstones it has missed, or cannot record more gaps"
             ),
             StopReason::Unmarked => {
                 f.write_str("the topic is no longer marked as a mirror in the target")
@@ -123,9 +124,17 @@ pub struct Progress {
     /// The source's high watermark.
     pub source_end: Option<i64>,
     pub target_start: Option<i64>,
-    /// The target's high watermark. Everything below it is copied and replicated.
+    /// The target's high watermark.
+    pub target_end: Option<i64>,
+    /// The position in the source. Every committed record below it is copied and replicated, or lies in a gap. It is
+    /// above `target_end` while only markers, aborted records or deleted offsets follow the last copied record.
     pub copied: Option<i64>,
-    /// The source's log start offset when copying began, if the target was empty then.
+    /// The offsets that the source has deleted before they were read. The partition waits for
+    /// [`Replicator::decide_gap`](super::Replicator::decide_gap).
+    pub gap: Option<Range<i64>>,
+    /// When the source last responded to a fetch of the partition.
+    pub source_seen_at: Option<Timestamp>,
+    /// The source's log start offset when this process copied the first records into an empty partition.
     pub initial_start: Option<i64>,
     /// The timestamp of the oldest record that is not copied, or an estimate.
     pub pending_since: Option<Timestamp>,
@@ -149,7 +158,10 @@ impl Progress {
             source_stable: None,
             source_end: None,
             target_start: None,
+            target_end: None,
             copied: None,
+            gap: None,
+            source_seen_at: None,
             initial_start: None,
             pending_since: None,
             error: None,
@@ -200,7 +212,7 @@ impl Progress {
         } else {
             self.source_start
         };
-        let start = start?.min(self.copied?);
+        let start = start?.min(self.target_end?);
         (self.state == State::Copying && start > self.target_start?).then_some(start)
     }
 }

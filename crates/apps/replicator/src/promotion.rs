@@ -37,7 +37,7 @@ impl Progress {
     /// Whether the target's high watermark has reached the partition's end offset. It is true if none is listed.
     pub fn is_copied_to(&self, end_offsets: &PartitionOffsets) -> bool {
         self.offset_in(end_offsets)
-            .is_none_or(|end| self.state == State::Copying && self.copied >= Some(end))
+            .is_none_or(|end| self.state == State::Copying && self.target_end >= Some(end))
     }
 
     /// Whether the source has records beyond the partition's end offset.

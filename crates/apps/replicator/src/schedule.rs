@@ -77,6 +77,7 @@ impl Replicator {
         let (mut ready, mut deadline) = (Ready::new(), Instant::NEVER);
         for (key, partition) in &mut self.partitions {
             partition.check_fetch_interval(now);
+            partition.close_if_due();
             let append = partition.can_append().then_some(Step::Append);
             for step in append
                 .into_iter()
@@ -157,8 +158,12 @@ impl Replicator {
                     *free = 0;
                     return None;
                 };
-                let (request, version_max) = calls::fetch(&partitions, step, bytes_max);
-                (request, version_max, count, bytes_max)
+                let (mut request, version_max) = calls::fetch(&partitions, step, bytes_max);
+                if step == Step::LongPoll {
+                    let session = self.sessions.entry(route.node).or_default();
+                    session.compress(&mut request, version_max);
+                }
+                (Request::Fetch(request), version_max, count, bytes_max)
             }
         };
         let partitions: Vec<TopicPartition> = keys.drain(..count).collect();
@@ -194,6 +199,9 @@ impl Replicator {
         if let Some(index) = partitions.iter().position(|it| it.needs_own_fetch()) {
             partitions.truncate(index.max(1));
         }
+        let is_uncommitted = partitions[0].reads_uncommitted();
+        let is_other = |it: &&Partition| it.reads_uncommitted() != is_uncommitted;
+        partitions.truncate(partitions.iter().position(is_other).unwrap_or(count_max));
         partitions
     }
 

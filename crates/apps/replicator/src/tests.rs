@@ -18,6 +18,8 @@ use milena_records::{
 
 use super::*;
 
+mod positions;
+
 #[derive(Clone, Default)]
 struct Log {
     batches: Vec<ValidBatch>,
@@ -68,6 +70,7 @@ impl Log {
         let records = self
             .batches
             .iter()
+            .filter(|batch| !batch.header().is_control())
             .flat_map(|batch| batch.records(Default::default()));
         let records = records.map(Result::unwrap);
         records
@@ -220,10 +223,17 @@ impl World {
         replicators[0].progress().next().unwrap().clone()
     }
 
+    fn end_offsets(&self) -> PartitionOffsets {
+        let indexes = 0..self.targets.len() as i32;
+        let ends = indexes.map(|index| (("t".into(), index), self.source.end));
+        ends.collect()
+    }
+
     /// Copies as a promotion does.
     fn run_final(&mut self) {
         let mut replicators = [self.replicator(Mode::Copy, Limits::default())];
         replicators[0].allow_final_gaps(|_| true);
+        replicators[0].close_at(&self.end_offsets());
         self.run(&mut replicators, 200);
     }
 
@@ -365,10 +375,13 @@ fn two_mirrors_with_lost_requests_copy_each_committed_record_once() {
         for target in &world.targets {
             assert_eq!(
                 (&target.text()[..], target.end),
-                ("0a 1b 3c 4d 8589934601e ", source.end),
+                ("0a 1b 3c 4d 8589934601e ", source.end - 2),
                 "seed {seed}"
             );
+            assert!(target.batches.iter().all(|it| it.header().count() > 0));
         }
+        let mut all = replicators.iter().flat_map(Replicator::progress);
+        assert!(all.all(|it| it.lag_records() == Some(0)), "seed {seed}");
     }
 }
 
@@ -417,7 +430,7 @@ fn a_changed_source_stops_the_partition() {
         assert_eq!(world.targets[0].text(), "0a 1b 2c ");
         progress.state
     };
-    let (source_end, source_start, copied) = (2, 4, 3);
+    let (source_end, copied) = (2, 3);
     assert_eq!(
         resumed(Log::of(&["ab"])),
         State::Stopped(StopReason::Truncated { source_end, copied })
@@ -425,17 +438,6 @@ fn a_changed_source_stops_the_partition() {
     assert_eq!(
         resumed(Log::of(&["ab", "xy"])),
         State::Stopped(StopReason::Diverged(2))
-    );
-    let expired = Log {
-        start: 4,
-        ..Log::of(&["ab", "c", "d", "e"])
-    };
-    assert_eq!(
-        resumed(expired),
-        State::Stopped(StopReason::Overtaken {
-            source_start,
-            copied
-        })
     );
 }
 
@@ -481,7 +483,10 @@ fn the_target_reaches_the_end_of_a_source_with_unusual_boundaries() {
         },
         1,
     );
-    assert_eq!(expired.run_one(Mode::Copy).next_log_start(true), Some(7));
+    let progress = expired.run_one(Mode::Copy);
+    assert_eq!((progress.copied, progress.target_end), (Some(7), Some(0)));
+    expired.run_final();
+    assert_eq!(expired.targets[0].end, 7);
     // Without compaction, an empty response does not prove a gap.
     let mut slow = World::new(
         Log {
@@ -549,30 +554,6 @@ fn fetches_grow_on_a_fast_link_and_shrink_after_a_timeout() {
         replicators[0].on_response(call.id, Err("timed out".into()), world.now);
     }
     assert_eq!(replicators[0].halvings, [1, 1]);
-}
-
-#[test]
-fn retention_overtakes_a_partition_before_its_first_record_is_copied() {
-    let starting_at = |start| Log {
-        start,
-        ..Log::of(&["a", "b", "c"])
-    };
-    let overtaken = |copied| {
-        State::Stopped(StopReason::Overtaken {
-            source_start: 2,
-            copied,
-        })
-    };
-    let mut world = World::new(starting_at(2), 1);
-    world.trimmed_partitions = Some(PartitionSet::default());
-    assert_eq!(world.run_one(Mode::Copy).state, overtaken(0));
-    assert_eq!(world.targets[0].end, 0);
-
-    // A later start is recorded in the target even while no record can be copied.
-    (world.source, world.trimmed_partitions) = (starting_at(1), Some(PartitionSet::new([0])));
-    assert_eq!(world.run_one(Mode::CopyAfterSchemas).copied, Some(1));
-    world.source = starting_at(2);
-    assert_eq!(world.run_one(Mode::Copy).state, overtaken(1));
 }
 
 #[test]

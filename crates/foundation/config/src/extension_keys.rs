@@ -3,7 +3,10 @@
 //! `KEY:TOPIC-ID`. Unlike its name, a topic's id is never reused, so a recreated topic does not inherit the keys.
 
 use crate::key::Type;
-use crate::mirror::{MIRROR_PROMOTED, MIRROR_SOURCE, MIRROR_STARTED, MirrorSource};
+use crate::mirror::{
+    MIRROR_CONFIGS, MIRROR_GAPS, MIRROR_PROMOTED, MIRROR_SETTINGS, MIRROR_SOURCE, MIRROR_STARTED,
+    MirrorSource,
+};
 use crate::value::Invalid;
 
 /// What a key belongs to.
@@ -20,6 +23,7 @@ enum ValueType {
     Factor,
     Switch,
     MirrorSource,
+    Text,
 }
 
 /// A key with its default and documentation.
@@ -39,7 +43,7 @@ pub(crate) const NOT_BEFORE_MAX: &str = "share.not.before.max.ms";
 /// Whether a topic's oldest segments are deleted when the disk is full.
 pub const RETENTION_ON_FULL: &str = "retention.on.full";
 
-static KEYS: [ExtensionKey; 8] = [
+static KEYS: [ExtensionKey; 11] = [
     ExtensionKey {
         name: DELAY,
         owner: Owner::Group,
@@ -96,6 +100,27 @@ static KEYS: [ExtensionKey; 8] = [
         default: "false",
         documentation: "Whether the mirrored topic is writable and no longer copied. This is permanent.",
     },
+    ExtensionKey {
+        name: MIRROR_SETTINGS,
+        owner: Owner::Topic,
+        value_type: ValueType::Text,
+        default: "",
+        documentation: "The mode and the selection that milena mirror has stored for this topic.",
+    },
+    ExtensionKey {
+        name: MIRROR_CONFIGS,
+        owner: Owner::Topic,
+        value_type: ValueType::Text,
+        default: "",
+        documentation: "The configs of this topic that milena mirror has set. It keeps all others.",
+    },
+    ExtensionKey {
+        name: MIRROR_GAPS,
+        owner: Owner::Topic,
+        value_type: ValueType::Text,
+        default: "",
+        documentation: "The offsets that the source deleted before milena mirror had copied them.",
+    },
 ];
 
 impl ExtensionKey {
@@ -127,7 +152,7 @@ impl ExtensionKey {
             ValueType::Millis => Type::Long,
             ValueType::Factor => Type::Double,
             ValueType::Switch => Type::Boolean,
-            ValueType::MirrorSource => Type::String,
+            ValueType::MirrorSource | ValueType::Text => Type::String,
         }
     }
 
@@ -144,6 +169,7 @@ impl ExtensionKey {
                 "must be a number from 1 to 1000",
             ),
             ValueType::Switch => (switch(value).is_some(), "must be true or false"),
+            ValueType::Text => return Ok(()),
             ValueType::MirrorSource => (
                 MirrorSource::parse(value).is_some(),
                 "must be [v2:PARTITIONS:]CLUSTER-ID/TOPIC/TOPIC-ID",

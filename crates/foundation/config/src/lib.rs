@@ -59,7 +59,8 @@ pub use group::GroupSettings;
 pub use java::{double_text as java_double, trim};
 pub use key::{Importance, Key, Keys, Scope, Support, Synonym, Type, Update, keys};
 pub use mirror::{
-    MIRROR_PROMOTED, MIRROR_SOURCE, MIRROR_STARTED, MirrorMark, MirrorSource, PartitionSet,
+    MIRROR_CONFIGS, MIRROR_GAPS, MIRROR_PROMOTED, MIRROR_SETTINGS, MIRROR_SOURCE, MIRROR_STARTED,
+    MirrorMark, MirrorSource, PartitionSet,
 };
 pub use node::{ConfigError, NodeConfig, Problem, Role, Warning};
 pub use offset_reset::OffsetReset;

@@ -1,7 +1,8 @@
 //! The mark of a topic that `milena mirror` writes.
 //!
 //! The mark consists of three keys, because the controller has no compare-and-set for configs. Each is set once and
-//! never changed, so a mirror that starts cannot undo a concurrent promotion.
+//! never changed, so a mirror that starts cannot undo a concurrent promotion. Three more keys hold the mirror's own
+//! notes about the topic, which brokers store without reading them.
 
 use std::fmt;
 
@@ -15,6 +16,13 @@ pub const MIRROR_SOURCE: &str = "mirror.source";
 pub const MIRROR_STARTED: &str = "mirror.started";
 /// Set by the promotion.
 pub const MIRROR_PROMOTED: &str = "mirror.promoted";
+/// The mode and the selection with which the topic is mirrored.
+pub const MIRROR_SETTINGS: &str = "mirror.settings";
+/// The topic configs that the mirror has set, as opposed to those of the operator.
+pub const MIRROR_CONFIGS: &str = "mirror.configs";
+/// The offsets that the source deleted before they were copied.
+pub const MIRROR_GAPS: &str = "mirror.gaps";
+const NOTES: [&str; 3] = [MIRROR_SETTINGS, MIRROR_CONFIGS, MIRROR_GAPS];
 
 /// A set of partitions as hexadecimal digits. The first digit has partitions 0 to 3, with partition 0 in its lowest
 /// bit, and trailing zeros are omitted.
@@ -148,9 +156,9 @@ impl MirrorMark {
         self.source.is_none() && self.state != MirrorState::Unmarked
     }
 
-    /// Whether the key is one of the mark's.
+    /// Whether the key is one of the mark's, or one of the mirror's notes.
     pub fn has_key(key: &str) -> bool {
-        [MIRROR_SOURCE, MIRROR_STARTED, MIRROR_PROMOTED].contains(&key)
+        [MIRROR_SOURCE, MIRROR_STARTED, MIRROR_PROMOTED].contains(&key) || NOTES.contains(&key)
     }
 
     /// Checks that setting a key of the mark, or deleting it (`None`), does not take the topic to an earlier state. Only
@@ -166,6 +174,9 @@ impl MirrorMark {
             return Err(
                 "cannot be changed: the topic's mark has a format that needs a later release",
             );
+        }
+        if NOTES.contains(&key) {
+            return Ok(());
         }
         if key != MIRROR_SOURCE {
             return match (value.and_then(switch), &self.source) {

@@ -1,5 +1,7 @@
 //! `milena mirror` between two nodes.
 
+mod failover;
+
 use std::process::Command;
 
 use bytes::Bytes;
@@ -9,7 +11,7 @@ use milena_protocol::join_group_request::JoinGroupRequestProtocol;
 use milena_protocol::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
-use milena_protocol::{JoinGroupRequest, OffsetCommitRequest};
+use milena_protocol::{FindCoordinatorRequest, JoinGroupRequest, OffsetCommitRequest};
 use milena_records::{BatchBuilder, Codec, Compression, NewRecord};
 use milena_testkit::{Process, free_ports};
 use serde_json::{Value, json};
@@ -78,6 +80,16 @@ impl Pair {
         let text = String::from_utf8([output.stdout, output.stderr].concat()).expect("text");
         assert_eq!(output.status.code(), Some(status), "{flags}: {text}");
         text.split_whitespace().collect::<Vec<_>>().join(" ")
+    }
+
+    /// Repeats `--status` until it has this exit status and text.
+    fn wait_for_status(&self, status: i32, part: &str) {
+        until(&format!("--status has {part:?}"), || {
+            let output = self.command("--status").output().expect("the command runs");
+            let text = String::from_utf8_lossy(&output.stdout);
+            let words = text.split_whitespace().collect::<Vec<_>>().join(" ");
+            (output.status.code() == Some(status) && words.contains(part)).then_some(())
+        });
     }
 
     fn wait_for_offset(&self, topic: &str, timestamp: i64, offset: i64) {
@@ -175,7 +187,8 @@ fn committed_records_and_offsets_move_over_in_a_planned_promotion() {
         "Would create t with 2 partitions",
     );
     let mut mirrors = [pair.mirror(""), pair.mirror("")];
-    pair.wait_for_offset("t", LATEST, 6);
+    pair.wait_for_offset("t", LATEST, 5);
+    pair.wait_for_status(0, "t 0 mirroring 6 6 0");
     assert_read_only(&pair);
     write(&mut source, "t", "d");
     pair.wait_for_offset("t", LATEST, 7);
@@ -184,7 +197,8 @@ fn committed_records_and_offsets_move_over_in_a_planned_promotion() {
 
     producer.send_ok("t", "open");
     assert_eq!(producer.commit_offset("t", 5), 0);
-    assert_contains(&pair.run("--status", 0), "t 0 waiting 8 7 1");
+    pair.wait_for_status(1, "no mirror is running for 1 topics, such as t");
+    assert_contains(&pair.run("--status", 1), "t 0 waiting 8 7 1");
     assert_contains(
         &pair.run("--promote", 1),
         "a transaction that began at offset 7 of t-0 is open",
@@ -193,7 +207,7 @@ fn committed_records_and_offsets_move_over_in_a_planned_promotion() {
     until("the marker is written", || {
         (source.log_end("t") == 9).then_some(())
     });
-    let status: Value = serde_json::from_str(&pair.run("--status --json", 0)).expect("JSON");
+    let status: Value = serde_json::from_str(&pair.run("--status --json", 1)).expect("JSON");
     assert_eq!(status["partitions"][0]["lag_records"], 2);
 
     let mut running = pair.mirror("");
@@ -483,44 +497,28 @@ fn a_promotion_is_refused_if_the_target_has_deleted_unread_records() {
     );
 }
 
-#[test]
-fn retention_stops_a_partition_of_which_nothing_was_copied_yet() {
-    let pair = Pair::start(|dir, _| dir);
-    let (mut source, mut target) = pair.wires();
-    source.create_topic("t", 1, &[]);
-    let mut mirror = pair.mirror("");
-    mirror.wait_for("Started to copy t", TIMEOUT);
-    mirror.kill();
-    write(&mut source, "t", "a b c");
-    delete_records(&pair.source, &pair.dirs[0], 2);
-    assert_contains(
-        &pair.run("--promote", 1),
-        "retention has overtaken the mirror: the source starts at offset 2, and the target ends at 0",
-    );
-    assert_eq!(target.log_end("t"), 0);
-    run(&pair.target, "kafka-topics", "--delete --topic t");
-    assert_contains(&pair.run("--promote", 0), "t 0 3 3 0");
-}
-
-/// A consumer commits with a leader epoch, and the mirror without one.
-fn commit_as_consumer(target: &mut Wire, committed_offset: i64) {
+/// Commits in `t` without a leader epoch, as librdkafka can.
+fn commit(wire: &mut Wire, group: &'static str, committed_offset: i64) {
     let request = OffsetCommitRequest {
-        group_id: "g".into(),
+        group_id: group.into(),
         topics: vec![OffsetCommitRequestTopic {
             name: "t".into(),
             partitions: vec![OffsetCommitRequestPartition {
                 committed_offset,
-                committed_leader_epoch: 0,
                 ..Default::default()
             }],
             ..Default::default()
         }],
         ..Default::default()
     };
-    assert_eq!(
-        target.call(&request, 8).topics[0].partitions[0].error_code,
-        0
-    );
+    let lookup = FindCoordinatorRequest {
+        key: group.into(),
+        ..Default::default()
+    };
+    until("the offset is committed", || {
+        wire.call(&lookup, 3);
+        (wire.call(&request, 8).topics[0].partitions[0].error_code == 0).then_some(())
+    });
 }
 
 #[test]
@@ -577,7 +575,7 @@ fn a_promotion_is_refused_while_the_target_has_more_partitions_or_a_group_that_i
     });
     mirror.kill();
 
-    commit_as_consumer(&mut target, 3);
+    commit(&mut target, "g", 3);
     assert_contains(
         &pair.run("--promote", 1),
         "group g is further ahead in t-0 of the target",
@@ -638,13 +636,18 @@ fn records_wait_until_the_target_has_every_schema_id() {
     }
     assert_eq!(register(from, "t-value", "", "a")["id"], 31);
     import_schema(to, "Own", 31, None);
-    let mirror = pair.mirror(&format!(
-        "--from-registry http://127.0.0.1:{from} --to-registry http://127.0.0.1:{to}"
-    ));
+    let flags =
+        format!("--from-registry http://127.0.0.1:{from} --to-registry http://127.0.0.1:{to}");
+    assert_contains(
+        &pair.run(&format!("--dry-run {flags}"), 1),
+        "t-value has the id 31",
+    );
+    let mirror = pair.mirror(&flags);
     mirror.wait_for(
         "version 1 of subject t-value has the id 31 in the source",
         TIMEOUT,
     );
+    pair.wait_for_status(1, "records wait for their schemas");
     assert_eq!(target.log_end("t"), 0);
     delete_permanently(to, "Own");
     pair.wait_for_offset("t", LATEST, 1);
@@ -709,6 +712,7 @@ fn a_withdrawn_schema_version_and_a_changed_level_reach_the_target() {
     assert!(request(to, "GET /schemas/ids/2")["schema"].is_string());
 
     set_level("FULL");
+    assert_contains(&pair.run("--promote", 1), "Pass --from-registry");
     pair.run(&format!("--promote {flags}"), 0);
     let config = request(to, "GET /config/t-value");
     assert_eq!(config["compatibilityLevel"], "FULL");

@@ -2,7 +2,7 @@
 
 use milena_base::{Epoch, ErrorCode, MirrorState, Now, Offset, Timestamp, reached};
 use milena_log::{Flush, Log};
-use milena_records::{ValidBatch, filler_batch};
+use milena_records::{ValidBatch, begin_at};
 
 use crate::partition::Inner;
 use crate::role::Role;
@@ -56,7 +56,8 @@ impl Partition {
         if leader.epoch_start == expected_end && first > expected_end {
             // A follower starts an epoch at its first batch. After a gap, that would differ from the leader's start.
             reached("a leader epoch of a mirror begins with a gap");
-            batches.insert(0, filler_batch(expected_end));
+            let replacement = begin_at(&batches[0], expected_end);
+            batches.splice(..1, replacement);
         }
         let leader_epoch = leader.epoch;
         let bytes = batches.iter().map(ValidBatch::len).sum();

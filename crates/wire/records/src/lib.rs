@@ -43,7 +43,7 @@ pub use header::{
     BatchHeader, HEADER_BYTES, LOG_OVERHEAD_BYTES, NO_SEQUENCE, TimestampType, decrement_sequence,
     increment_sequence,
 };
-pub use mirrored::{check_mirrored, filler_batch, write_mirrored};
+pub use mirrored::{begin_at, check_mirrored, closing_marker, write_mirrored};
 pub use old::{OldMessage, OldMessages, encode_messages};
 pub use record::{Header, Limits, Record, RecordError, Records};
 pub use retain::{emptied_batch, retain_records};

@@ -2,23 +2,29 @@
 //!
 //! Such a batch has format 2 and no producer, and belongs to no transaction. It may be compacted or empty. The topic's
 //! rules for sizes, timestamps, keys and compression do not apply, because the source has accepted the batch.
+//! The only control batch is the [`closing_marker`].
 
 use bytes::{Bytes, BytesMut};
-use milena_base::Offset;
+use milena_base::{Epoch, Offset, Timestamp};
 
 use crate::codec::Framing;
 use crate::copy::RecordCopier;
 use crate::retain::from_copy_error;
 use crate::walk::{RecordSource, SliceSource, StreamSource};
 use crate::{
-    Batch, BatchBuilder, BatchError, BatchHeader, Codec, Compression, Decoder, HEADER_BYTES,
-    Limits, NO_SEQUENCE, RecordError, Rejected, TimestampType, ValidBatch, batches,
+    Batch, BatchBuilder, BatchError, BatchHeader, Codec, Compression, ControlType, Decoder,
+    HEADER_BYTES, Limits, NO_SEQUENCE, RecordError, Rejected, TimestampType, ValidBatch, batches,
+    marker_batch,
 };
 
 /// A log reserves the upper half of all offsets for the names of its own files.
 const OFFSET_MAX: Offset = Offset(i64::MAX / 4);
 /// The size limit of a batch that is encoded again.
 const REBUILT_BYTES_MAX: usize = 1 << 30;
+/// The same for a broker, which holds the partition's lock meanwhile.
+const REBASED_BYTES_MAX: usize = 16 << 20;
+/// Far above the ids that a cluster allocates, so that the marker ends no producer's transaction.
+const CLOSING_PRODUCER_ID: i64 = i64::from_be_bytes(*b"MilenaMR");
 
 /// Checks the batches of a mirror for one partition. They must be complete, in order, and begin at `from` or later.
 pub fn check_mirrored(records: Bytes, from: Offset) -> Result<Vec<ValidBatch>, Rejected> {
@@ -27,7 +33,7 @@ pub fn check_mirrored(records: Bytes, from: Offset) -> Result<Vec<ValidBatch>, R
     for batch in &mut batches {
         let batch = batch?;
         batch.check_crc()?;
-        check_header(batch.header(), next)?;
+        check_header(&batch, next)?;
         check_records(&batch)?;
         next = batch.header().next_offset();
         valid.push(ValidBatch::new(*batch.header(), batch.into_bytes()));
@@ -39,11 +45,13 @@ pub fn check_mirrored(records: Bytes, from: Offset) -> Result<Vec<ValidBatch>, R
     }
 }
 
-fn check_header(header: &BatchHeader, next: Offset) -> Result<(), Rejected> {
+fn check_header(batch: &Batch, next: Offset) -> Result<(), Rejected> {
+    let header = batch.header();
     if header.is_old() {
         return Err(BatchError::OldFormat(header.magic()).into());
     }
-    if header.has_producer_id() || header.is_transactional() || header.is_control() {
+    let is_plain = !(header.has_producer_id() || header.is_transactional() || header.is_control());
+    if !is_plain && *batch.bytes() != closing_marker(header.base_offset()).to_bytes() {
         let reason = "a mirrored batch may have no producer id, transaction or control record";
         return Err(Rejected::invalid(reason));
     }
@@ -95,14 +103,40 @@ fn walk(
     }
 }
 
-/// An empty batch that occupies one offset. It has no timestamp, so it affects neither retention nor lookups by time.
-pub fn filler_batch(offset: Offset) -> ValidBatch {
-    BatchBuilder::new(Codec::NONE).base_offset(offset).build()
+/// A commit marker that ends no transaction. It occupies the last offset of a gap at the end of a log, because every
+/// client reads past a marker, but some fail on an empty batch. It has no timestamp, so it affects neither retention nor
+/// lookups by time.
+pub fn closing_marker(offset: Offset) -> ValidBatch {
+    let marker = marker_batch(
+        ControlType::Commit,
+        CLOSING_PRODUCER_ID,
+        0,
+        0,
+        Timestamp::NONE,
+    );
+    let mut marker = marker.expect("a marker is small");
+    marker.stamp(offset, Epoch::ZERO, None);
+    marker
+}
+
+/// Batches that replace this one and begin at the earlier offset `base`. The records keep their offsets, as if
+/// compaction had removed the first ones. Only if they cannot be encoded like that, an empty batch precedes them.
+pub fn begin_at(batch: &ValidBatch, base: Offset) -> Vec<ValidBatch> {
+    if batch.header().is_control() {
+        return vec![closing_marker(base), batch.clone()];
+    }
+    let rebased = Batch::parse(batch.to_bytes())
+        .and_then(|parsed| rebuild(&parsed, base, Some(base), REBASED_BYTES_MAX));
+    if let Ok(Some(rebased)) = rebased {
+        return vec![rebased];
+    }
+    let empty = BatchBuilder::new(Codec::NONE).base_offset(base).build();
+    vec![empty, batch.clone()]
 }
 
 /// Appends a data batch to `out` as a mirror sends it: in format 2, without its producer, and without the records
-/// before `from`. Only an old message, or a batch that begins before `from`, is decompressed. Returns the offset after
-/// the appended batch, or `None` if no record remains.
+/// before `from`. It is decompressed only if it is an old message, begins before `from`, or lacks its maximum
+/// timestamp. Returns the offset after the appended batch, or `None` if no record remains.
 ///
 /// The caller has checked the batch's checksum.
 pub fn write_mirrored(
@@ -115,13 +149,20 @@ pub fn write_mirrored(
         return Ok(None);
     }
     if header.is_old() || header.base_offset() < from {
-        let rebuilt = rebuild(batch, from)?;
+        let rebuilt = rebuild(batch, from, None, REBUILT_BYTES_MAX)?;
         return Ok(rebuilt.map(|rebuilt| {
             out.extend_from_slice(&rebuilt.to_bytes());
             rebuilt.header().next_offset()
         }));
     }
     let records = &batch.bytes()[HEADER_BYTES..];
+    if lacks_max_timestamp(&header) {
+        let mut max = Timestamp::NONE;
+        for record in batch.scan(Limits::default()) {
+            max = max.max(record?.timestamp);
+        }
+        header.set_max_timestamp(TimestampType::CreateTime, max, records.len());
+    }
     if header.has_producer_id() || header.is_transactional() {
         header.set_producer_id(-1);
         header.set_producer_epoch(-1);
@@ -134,28 +175,49 @@ pub fn write_mirrored(
     Ok(Some(header.next_offset()))
 }
 
-/// A batch of format 2 with the same codec that holds the records from `from` on.
-fn rebuild(batch: &Batch, from: Offset) -> Result<Option<ValidBatch>, BatchError> {
+/// Some producers omit it, and some brokers store their batches unchanged. Retention and lookups by time depend on it.
+fn lacks_max_timestamp(header: &BatchHeader) -> bool {
+    let first = match header.delete_horizon() {
+        Some(_) => Timestamp(0),
+        None => header.base_timestamp(),
+    };
+    header.timestamp_type() == TimestampType::CreateTime && header.max_timestamp() < first
+}
+
+/// A batch of format 2 with the same codec that holds the records from `from` on. It begins at the first of them, or at
+/// `base`. In that case, it also ends where it did.
+fn rebuild(
+    batch: &Batch,
+    from: Offset,
+    mut base: Option<Offset>,
+    bytes_max: usize,
+) -> Result<Option<ValidBatch>, BatchError> {
     let header = batch.header();
     let compression = header.compression().map_err(RecordError::UnknownCodec)?;
     let mut builder = BatchBuilder::new(Codec::of(compression));
     if header.timestamp_type() == TimestampType::LogAppendTime {
         builder = builder.log_append_time(header.max_timestamp());
     }
-    let mut copier = RecordCopier::new(batch, Limits::default(), REBUILT_BYTES_MAX);
-    let mut base = None;
+    let last_delta = base.map(|base| i32::try_from(header.last_offset() - base));
+    let Ok(last_delta) = last_delta.transpose() else {
+        return Ok(None);
+    };
+    let mut copier = RecordCopier::new(batch, Limits::default(), bytes_max);
     while let Some(record) = copier.advance()? {
         if record.offset >= from {
             let delta = record.offset - *base.get_or_insert(record.offset);
             copier.copy(&mut builder, delta).map_err(from_copy_error)?;
         }
     }
+    if let Some(delta) = last_delta {
+        builder = builder.last_offset_delta(delta);
+    }
     Ok(base.map(|base| builder.base_offset(base).build()))
 }
 
 #[cfg(test)]
 mod tests {
-    use milena_base::{ErrorCode, Timestamp};
+    use milena_base::ErrorCode;
 
     use super::*;
     use crate::{NewRecord, retain_records};
@@ -217,7 +279,7 @@ mod tests {
         assert_eq!(code(good.repeat(2).into(), 0), ErrorCode::InvalidRecord);
         assert_eq!(code(good.slice(..70), 0), ErrorCode::InvalidRecord);
         assert_eq!(
-            code(filler_batch(OFFSET_MAX).to_bytes(), 0),
+            code(closing_marker(OFFSET_MAX).to_bytes(), 0),
             ErrorCode::InvalidRecord
         );
         let mut flipped = good.to_vec();
@@ -228,6 +290,42 @@ mod tests {
         short.set_crc(short.computed_crc(&good[HEADER_BYTES..]));
         let short = [&short.as_bytes()[..], &good[HEADER_BYTES..]].concat();
         assert_eq!(code(short.into(), 0), ErrorCode::InvalidRecord);
-        assert!(check_mirrored(filler_batch(Offset(3)).to_bytes(), Offset(3)).is_ok());
+        let other_marker = marker_batch(ControlType::Commit, 7, 0, 0, Timestamp::NONE).unwrap();
+        assert_eq!(code(other_marker.to_bytes(), 0), ErrorCode::InvalidRecord);
+        assert!(check_mirrored(closing_marker(Offset(3)).to_bytes(), Offset(3)).is_ok());
+    }
+
+    #[test]
+    fn a_batch_covers_the_gap_before_it_without_an_empty_batch() {
+        let batch = check_mirrored(mirrored(&compacted(Compression::Lz4), 10), Offset(4)).unwrap();
+        let [rebased] = &begin_at(&batch[0], Offset(4))[..] else {
+            panic!("there is more than one batch");
+        };
+        let header = rebased.header();
+        assert_eq!((header.base_offset().0, header.next_offset().0), (4, 14));
+        let records = rebased.records(Limits::default()).map(Result::unwrap);
+        let offsets: Vec<i64> = records.map(|record| record.offset.0).collect();
+        assert_eq!(offsets, [11, 13]);
+        let markers = begin_at(&closing_marker(Offset(9)), Offset(4));
+        assert!(markers.iter().all(|batch| batch.header().count() == 1));
+        assert_eq!(markers[0].header().base_offset(), Offset(4));
+    }
+
+    #[test]
+    fn an_omitted_maximum_timestamp_is_filled_in() {
+        let mut builder = BatchBuilder::new(Compression::Lz4);
+        for timestamp in [5, 9, 7].map(Timestamp) {
+            let record = NewRecord {
+                timestamp,
+                ..NewRecord::default()
+            };
+            builder.append(record).unwrap();
+        }
+        let bytes = builder.build().to_bytes();
+        let (mut header, records) = (BatchHeader::parse(&bytes).unwrap(), &bytes[HEADER_BYTES..]);
+        header.set_max_timestamp(TimestampType::CreateTime, Timestamp::NONE, records.len());
+        let batch = Batch::parse([&header.as_bytes()[..], records].concat().into()).unwrap();
+        let valid = check_mirrored(mirrored(&batch, 0), Offset(0)).unwrap();
+        assert_eq!(valid[0].max_timestamp(), Timestamp(9));
     }
 }

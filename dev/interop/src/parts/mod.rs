@@ -412,6 +412,11 @@ const MORE_PARTS: &[(&str, &str, Part)] = &[
         offset_mirror::run,
     ),
     (
+        "offset-mirror-drill",
+        "the commands of docs/mirror.md for a standby, twice: fail over, work, fail back and protect again",
+        offset_mirror::drill::run,
+    ),
+    (
         "offset-mirror-old",
         "the part `offset-mirror` from Apache Kafka 2.5.0",
         offset_mirror::run_old,

@@ -1,5 +1,7 @@
 //! Moves clusters to Milena with `milena mirror`. `java/MirrorMove.java` has the clients that move, and their checks.
 
+pub mod drill;
+
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;

@@ -12,7 +12,9 @@ use milena_protocol::{
 use super::share_member::SHARE_GROUP;
 use super::{Actor, Cx, RETRY_BACKOFF, admin_requests, jobs};
 use crate::partition_checks::{Check, PartitionChecks};
-use crate::plan::{COPY_PREFIX, KEYED_TOPIC, SECOND, Shape, TRANSIENT_TOPIC, Time, UNCLEAN_TOPIC};
+use crate::plan::{
+    COPY_PREFIX, KEYED_TOPIC, RESULTS_TOPIC, SECOND, Shape, TRANSIENT_TOPIC, Time, UNCLEAN_TOPIC,
+};
 
 /// A topic and its configs.
 #[derive(Clone, Debug)]
@@ -43,6 +45,7 @@ pub fn topics(shape: &Shape) -> Vec<NewTopic> {
     let numbered = numbered.map(|(at, partitions)| plain(topic_name(at), *partitions));
     let mut topics: Vec<NewTopic> = numbered.collect();
     if shape.mirroring.is_some() {
+        topics.push(plain(RESULTS_TOPIC.to_owned(), 1));
         let copy =
             |topic: &NewTopic| plain(format!("{COPY_PREFIX}{}", topic.name), topic.partitions);
         topics.extend(topics.iter().map(copy).collect::<Vec<_>>());

@@ -10,10 +10,11 @@ use milena_protocol::{
     FetchRequest, ListOffsetsRequest, MetadataRequest, MetadataResponse, ProduceRequest, Str,
 };
 use milena_replicator::{
-    Call, Limits, MirroredTopic, Mode, Progress, Replicator, Request, Response, Side, State,
-    StopReason,
+    Call, Limits, MirroredTopic, Mode, PartitionOffsets, Progress, Replicator, Request, Response,
+    Side, State, StopReason,
 };
 
+use super::mirror_cuts::{self, Cuts};
 use super::{Actor, Cx, METADATA_VERSION, RETRY_BACKOFF};
 use crate::lifecycle::CLUSTER;
 use crate::node::WALL_AT_ZERO;
@@ -54,6 +55,7 @@ pub struct Mirror {
     brokers: Vec<usize>,
     mirroring: Mirroring,
     replicator: Replicator,
+    cuts: Option<Cuts>,
     awaited: BTreeMap<u64, Awaited>,
     next_tag: u64,
     /// When each side's last Metadata request ended. It is `None` while one is in flight.
@@ -69,6 +71,7 @@ impl Mirror {
             brokers,
             mirroring,
             replicator: replicator(&mirroring),
+            cuts: None,
             awaited: BTreeMap::new(),
             next_tag: 0,
             metadata_at: [Some(0); 2],
@@ -76,6 +79,16 @@ impl Mirror {
             restarts: 0,
             wake: 0,
         }
+    }
+
+    /// Also copies the application's offset, in cuts across these topics.
+    pub fn with_cuts(mut self, topics: &[String]) -> Mirror {
+        self.cuts = Some(Cuts::new(self.brokers.clone(), topics));
+        self
+    }
+
+    pub fn close_at(&mut self, end_offsets: &PartitionOffsets) {
+        self.replicator.close_at(end_offsets);
     }
 
     fn crash(&mut self, cx: &mut Cx<'_>) {
@@ -88,6 +101,9 @@ impl Mirror {
     pub fn restart(&mut self, cx: &mut Cx<'_>) {
         self.replicator = replicator(&self.mirroring);
         self.awaited.clear();
+        if let Some(cuts) = &mut self.cuts {
+            cuts.restart(cx.now);
+        }
         self.metadata_at = [Some(0); 2];
         self.restarts += 1;
         self.wake = cx.now + cx.prng.below(DOWNTIME_MAX);
@@ -220,10 +236,17 @@ fn check_progress(progress: &Progress, checks: &PartitionChecks) -> Check {
         return violation("mirror-stops-for-a-reason", format!("{name}: {reason:?}"));
     }
     let exposed = checks.by_name(&name).map_or(0, |copy| copy.exposed);
-    match progress.copied.filter(|copied| *copied > exposed) {
+    if let Some(end) = progress.target_end.filter(|end| *end > exposed) {
+        let details = format!("{name}: {end} is reported, {exposed} is committed");
+        return violation("copied-is-committed", details);
+    }
+    let source = checks.by_name(&name[COPY_PREFIX.len()..]);
+    let missing = source.and_then(|source| source.first_record_from(exposed));
+    match missing.filter(|offset| Some(*offset) < progress.copied) {
         None => Ok(()),
-        Some(copied) => {
-            let details = format!("{name}: {copied} is reported, {exposed} is committed");
+        Some(offset) => {
+            let details =
+                format!("{name}: the position is beyond record {offset}, which is not committed");
             violation("copied-is-committed", details)
         }
     }
@@ -245,10 +268,17 @@ impl Actor for Mirror {
             self.refresh_metadata(side, cx);
         }
         self.wake = self.replicator.deadline().0.min(cx.now + RETRY_BACKOFF);
-        Ok(())
+        self.cuts
+            .as_mut()
+            .map_or(Ok(()), |cuts| cuts.tick(&self.replicator, cx))
     }
 
     fn on_response(&mut self, tag: u64, response: Option<RawResponse>, cx: &mut Cx<'_>) -> Check {
+        if let Some(cuts) = self.cuts.as_mut().filter(|_| tag >= mirror_cuts::FIRST_TAG) {
+            cuts.on_response(tag, response, cx.now);
+            self.wake = cx.now;
+            return Ok(());
+        }
         match self.awaited.remove(&tag) {
             None => return Ok(()),
             Some(Awaited::Metadata(side)) => {

@@ -8,7 +8,9 @@ use milena_broker::peers::RawResponse;
 use milena_config::{MIRROR_PROMOTED, MIRROR_SOURCE, MIRROR_STARTED};
 use milena_protocol::IncrementalAlterConfigsRequest;
 use milena_records::{BatchBuilder, Compression, NewRecord};
+use milena_replicator::Side;
 
+use super::group_offset::GroupOffset;
 use super::mirror::source_of;
 use super::planned_promotion::PlannedPromotion;
 use super::producer::{PRODUCE_VERSION, request};
@@ -20,6 +22,7 @@ use crate::plan::{COPY_PREFIX, MILLI, Mirroring, Promotion, Time};
 /// The tags of a planned promotion are smaller.
 const CONFIG_TAG: u64 = METADATA_TAG - 1;
 const WRITE_TAG: u64 = METADATA_TAG - 2;
+const OFFSET_TAG: u64 = METADATA_TAG - 3;
 /// A copy gets no more writes once it has accepted this many.
 const OWN_RECORDS_MAX: i64 = 5;
 
@@ -37,6 +40,9 @@ pub struct MirrorOperator {
     is_promotion_due: bool,
     may_be_promoted: bool,
     written: u64,
+    group: GroupOffset,
+    /// Where the application would resume in the target, once that was read. It is −1 without a cut.
+    resumes_at: Option<i64>,
     wake: Time,
 }
 
@@ -49,6 +55,8 @@ impl MirrorOperator {
         MirrorOperator {
             planned: is_planned.then(|| PlannedPromotion::new(brokers.clone(), topics, mirroring)),
             is_promotion_due: false,
+            group: GroupOffset::new(brokers.clone(), Side::Target, OFFSET_TAG),
+            resumes_at: None,
             brokers,
             mirroring,
             view: View::default(),
@@ -142,6 +150,7 @@ impl MirrorOperator {
             && let Some((key, topic)) = self.steps.pop_front()
         {
             cx.note(format!("has set {key} of {COPY_PREFIX}{topic}"));
+            self.resumes_at = None;
         }
     }
 }
@@ -159,6 +168,7 @@ impl Actor for MirrorOperator {
         self.wake = cx.now + RETRY_BACKOFF;
         self.view.refresh(&self.brokers, cx);
         self.configure(cx);
+        self.group.send(None, cx);
         if self.writes_in_flight == 0 {
             self.write(cx);
         }
@@ -170,6 +180,12 @@ impl Actor for MirrorOperator {
             METADATA_TAG => self.view.update(response, cx.now),
             WRITE_TAG => self.writes_in_flight -= 1,
             CONFIG_TAG => self.on_configured(response, cx),
+            _ if self.group.owns_tag(tag) => {
+                if let Some(offset) = self.group.on_response(tag, response) {
+                    self.resumes_at = Some(offset);
+                    cx.partition_checks.check_no_input_is_skipped(offset)?;
+                }
+            }
             _ => {
                 let planned = self.planned.as_mut().expect("it has sent the request");
                 planned.on_response(tag, response, cx)?;
@@ -197,13 +213,25 @@ impl Actor for MirrorOperator {
         if let Err(violation) = self.check(checks) {
             return Some(violation.details);
         }
+        let Some(resumes_at) = self.resumes_at else {
+            return Some("the application's offset in the target is not read".into());
+        };
+        if let Some(input) = checks
+            .first_input_from(resumes_at)
+            .filter(|_| !self.may_be_promoted)
+        {
+            return Some(format!("no cut has passed input {input}"));
+        }
         checks.copies().find_map(|(copy, source)| {
-            let (name, copied, end) = (&copy.name, copy.exposed, source.exposed);
+            let (name, copied) = (&copy.name, copy.exposed);
             if self.may_be_promoted {
                 let is_read_only = copied > 0 && copy.first_own_offset().is_none();
                 is_read_only.then(|| format!("{name} is promoted, but not writable"))
             } else {
-                (copied < end).then(|| format!("{name} is copied up to {copied} of {end}"))
+                let missing = source.first_record_from(copied)?;
+                Some(format!(
+                    "{name} is copied up to {copied}, and lacks record {missing}"
+                ))
             }
         })
     }

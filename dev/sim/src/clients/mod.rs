@@ -3,16 +3,19 @@
 
 pub mod admin;
 mod admin_requests;
+pub mod application;
 pub mod classic_member;
 pub mod consumer;
 mod coordinators;
 pub mod delivery_history;
+mod group_offset;
 pub mod guest;
 pub mod history_writer;
 pub mod jobs;
 pub mod ledger;
 pub mod member;
 pub mod mirror;
+mod mirror_cuts;
 pub mod mirror_operator;
 mod planned_promotion;
 pub mod producer;

@@ -132,6 +132,7 @@ impl PlannedPromotion {
             attempt.first_end_offsets = Some(end_offsets.clone());
             attempt.quiet_until = Some(cx.now + QUIET_PERIOD);
         }
+        self.process.close_at(end_offsets);
         if !self.is_copied(end_offsets)? {
             return Ok(());
         }
@@ -158,22 +159,14 @@ impl PlannedPromotion {
 
     /// Returns the request's tag.
     fn send(&mut self, lookup: &Lookup, view: &View, cx: &mut Cx<'_>) -> u64 {
-        let (leader, current_leader_epoch) = view.leaders[&lookup.id];
-        let request = ListOffsetsRequest {
-            replica_id: -1,
-            isolation_level: lookup.is_stable.into(),
-            topics: vec![ListOffsetsTopic {
-                name: lookup.key.0.clone(),
-                partitions: vec![ListOffsetsPartition {
-                    partition_index: lookup.key.1,
-                    current_leader_epoch,
-                    timestamp: LATEST,
-                }],
-            }],
-            ..ListOffsetsRequest::default()
-        };
         self.next_tag += 1;
-        cx.send(leader, request, LIST_OFFSETS_VERSION, self.next_tag);
+        send_lookup(
+            (lookup.key.0.clone(), lookup.id),
+            lookup.is_stable,
+            self.next_tag,
+            view,
+            cx,
+        );
         self.next_tag
     }
 
@@ -226,7 +219,32 @@ impl Attempt {
     }
 }
 
-fn listed_offset(response: RawResponse) -> Option<i64> {
+/// Requests a partition's high watermark or last stable offset from the leader in the view.
+pub(super) fn send_lookup(
+    (name, id): (Str, TopicIdPartition),
+    is_stable: bool,
+    tag: u64,
+    view: &View,
+    cx: &mut Cx<'_>,
+) {
+    let (leader, current_leader_epoch) = view.leaders[&id];
+    let request = ListOffsetsRequest {
+        replica_id: -1,
+        isolation_level: is_stable.into(),
+        topics: vec![ListOffsetsTopic {
+            name,
+            partitions: vec![ListOffsetsPartition {
+                partition_index: id.partition,
+                current_leader_epoch,
+                timestamp: LATEST,
+            }],
+        }],
+        ..ListOffsetsRequest::default()
+    };
+    cx.send(leader, request, LIST_OFFSETS_VERSION, tag);
+}
+
+pub(super) fn listed_offset(response: RawResponse) -> Option<i64> {
     let response = response.decode::<ListOffsetsRequest>().ok()?;
     let result = response.topics.first()?.partitions.first()?;
     (result.error_code == 0).then_some(result.offset)

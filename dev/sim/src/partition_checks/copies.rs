@@ -1,15 +1,20 @@
 //! Checks the copies of mirrors against their sources. It decides what is committed from the markers in the source's
 //! log, and so does not depend on the aborted transactions that a fetch lists.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use milena_records::{Batch, ControlType, Limits};
 
 use super::{Check, CommittedPartition, PartitionChecks, value_of, violation};
-use crate::plan::COPY_PREFIX;
+use crate::plan::{COPY_PREFIX, INPUT_TOPIC, RESULTS_TOPIC};
 
 /// Values from this one on are written to a copy by an ordinary producer.
 pub const FIRST_OWN_VALUE: u64 = 1 << 63;
+
+/// The application's result for the input at this offset. Each attempt to write it has another value.
+pub fn result_value(input: i64, attempt: u64) -> u64 {
+    1 << 62 | attempt << 32 | input as u64
+}
 
 /// What a `read_committed` consumer reads from a partition, as values by offset.
 #[derive(Debug, Default)]
@@ -59,6 +64,15 @@ impl CommittedPartition {
         first.map(|(offset, _)| *offset)
     }
 
+    /// The offset of the first committed record at or after this one.
+    pub fn first_record_from(&self, offset: i64) -> Option<i64> {
+        self.visible
+            .decided
+            .range(offset..)
+            .next()
+            .map(|(offset, _)| *offset)
+    }
+
     /// The offset up to which mirrors have written a copy.
     fn copied_end(&self) -> i64 {
         self.first_own_offset().unwrap_or(self.exposed)
@@ -90,6 +104,41 @@ impl PartitionChecks {
             copy_is_a_prefix(copy, source)?;
             promotion_separates_writers(copy, may_be_promoted)
         })
+    }
+
+    /// The application's first input at or after this offset.
+    pub fn first_input_from(&self, offset: i64) -> Option<i64> {
+        self.by_name(&format!("{INPUT_TOPIC}-0"))?
+            .first_record_from(offset)
+    }
+
+    /// Invariant 65. An application that resumes in the target at this offset has the results of all earlier inputs there.
+    pub fn check_no_input_is_skipped(&self, resumes_at: i64) -> Check {
+        let first = |prefix: &str, topic: &str| self.by_name(&format!("{prefix}{topic}-0"));
+        let end = first(COPY_PREFIX, INPUT_TOPIC).map_or(0, CommittedPartition::copied_end);
+        if resumes_at > end {
+            return violation(
+                "no-input-is-skipped",
+                format!("it resumes at {resumes_at}, and the copy ends at {end}"),
+            );
+        }
+        let results = first(COPY_PREFIX, RESULTS_TOPIC)
+            .into_iter()
+            .flat_map(|it| it.visible.decided.values());
+        let results = results.filter(|value| **value < FIRST_OWN_VALUE);
+        let processed: BTreeSet<i64> = results.map(|value| i64::from(*value as u32)).collect();
+        let mut inputs = first("", INPUT_TOPIC)
+            .into_iter()
+            .flat_map(|it| it.visible.decided.range(..resumes_at));
+        match inputs.find(|(offset, _)| !processed.contains(offset)) {
+            None => Ok(()),
+            Some((offset, _)) => {
+                let details = format!(
+                    "it resumes at {resumes_at}, and the target has no result for input {offset}"
+                );
+                violation("no-input-is-skipped", details)
+            }
+        }
     }
 
     /// Invariant 65. `required` has the sources' end offsets. Invariant 62 bounds the first own offset from above, so

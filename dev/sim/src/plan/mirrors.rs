@@ -7,6 +7,9 @@ use super::{Cut, Fault, Kind, MILLI, Peers, Plan, SECOND, Target, Time, random_f
 
 /// A copy has the name of its source after this prefix.
 pub const COPY_PREFIX: &str = "copy-";
+/// The application reads partition 0 of the first topic, and writes the offset of each record to the second.
+pub const INPUT_TOPIC: &str = "t0";
+pub const RESULTS_TOPIC: &str = "results";
 /// The leaders change and the copies are promoted within this time, while the source still grows.
 const BUSY_WINDOW: Time = 12 * SECOND;
 /// More leaders change within this time after a planned promotion has begun.
@@ -54,7 +57,7 @@ impl Plan {
             },
         });
         let mut faults = random_faults(3, &shape, &mut prng);
-        for topic in ["t0", "copy-t0", "t0", "copy-t0"] {
+        for topic in ["t0", "copy-t0", "t0", "copy-t0", "results", "copy-results"] {
             faults.push(leader_change(topic, &mut prng));
         }
         if let Some(Promotion::Planned(after)) = shape.mirroring.and_then(|it| it.promotion) {

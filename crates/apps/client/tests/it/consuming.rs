@@ -7,14 +7,14 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use milena_base::{Prng, Uuid};
 use milena_client::consumer::{ConsumerConfig, Start, Subscription};
-use milena_client::{Client, ClientConfig, Consumer};
+use milena_client::{Client, ClientConfig, Consumer, Target};
 use milena_protocol::fetch_response::{FetchableTopicResponse, PartitionData};
 use milena_protocol::metadata_response::{
     MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
 };
-use milena_protocol::{ApiKey, FetchResponse, MetadataResponse, Records, Str};
+use milena_protocol::{ApiKey, FetchRequest, FetchResponse, MetadataResponse, Records, Str};
 use milena_records::{BatchBuilder, Compression, NewRecord};
-use tokio::time::{Duration, Instant};
+use tokio::time::{Duration, Instant, sleep, timeout};
 
 use crate::wire::{next_request, respond, versions};
 
@@ -97,9 +97,7 @@ fn fetched() -> FetchResponse {
     }
 }
 
-/// The bootstrap connection leads to the same broker, so it must not cost the consumer a second timeout.
-#[test]
-fn the_consumer_reconnects_after_a_single_request_timeout() {
+fn start_broker() -> (Arc<VanishingBroker>, u16) {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let port = listener.local_addr().expect("it is bound").port();
     let broker = Arc::new(VanishingBroker::default());
@@ -110,6 +108,46 @@ fn the_consumer_reconnects_after_a_single_request_timeout() {
             std::thread::spawn(move || broker.serve(&socket, port));
         }
     });
+    (broker, port)
+}
+
+/// `default.api.timeout.ms` can be shorter than `request.timeout.ms`, and a caller can have its own deadline.
+#[test]
+fn a_connection_whose_call_was_given_up_is_not_used_again() {
+    for (request_timeout_ms, has_own_deadline) in [("600000", false), ("1000", true)] {
+        let (broker, port) = start_broker();
+        let properties = BTreeMap::from([
+            ("bootstrap.servers".into(), format!("127.0.0.1:{port}")),
+            ("request.timeout.ms".into(), request_timeout_ms.into()),
+        ]);
+        milena_client::run(async {
+            let config = ClientConfig::new(&properties).expect("good");
+            let mut client = Client::new(config, Prng::new(1));
+            client.metadata("first", None).await.expect("it responds");
+            let fetch = async |client: &mut Client| {
+                let connection = client.connection(Target::Any).await?;
+                connection.call(&FetchRequest::default()).await
+            };
+            let limit = Duration::from_millis(100);
+            if has_own_deadline {
+                assert!(timeout(limit, fetch(&mut client)).await.is_err());
+                sleep(Duration::from_secs(1)).await;
+            } else {
+                assert!(client.retry_within("fetch", limit, fetch).await.is_err());
+            }
+            client
+                .metadata("second", None)
+                .await
+                .expect("it reconnects");
+        });
+        assert!(broker.ignored.load(Ordering::Relaxed) <= 1);
+    }
+}
+
+/// The bootstrap connection leads to the same broker, so it must not cost the consumer a second timeout.
+#[test]
+fn the_consumer_reconnects_after_a_single_request_timeout() {
+    let (broker, port) = start_broker();
     let properties = BTreeMap::from([
         ("bootstrap.servers".into(), format!("127.0.0.1:{port}")),
         ("request.timeout.ms".into(), "1000".into()),

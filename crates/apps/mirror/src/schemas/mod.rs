@@ -5,6 +5,7 @@
 //! decide which version is the latest. A permanent deletion of a version becomes a soft one, so an id never disappears
 //! from the target.
 
+mod pacing;
 mod registry;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,6 +20,9 @@ use registry::{VersionKey, version_path};
 
 /// The fields of a version that define it.
 const FIELDS: [&str; 5] = ["schema", "schemaType", "references", "metadata", "ruleSet"];
+
+/// After a failure, only the versions of one such chunk are read again.
+const VERSIONS_PER_CHUNK: usize = 64;
 
 /// The result of a round after which the target has every id of the source.
 #[derive(Debug, Default)]
@@ -39,6 +43,8 @@ pub(crate) struct SchemaCopier<'a> {
     copied: BTreeMap<VersionKey, Copied>,
     /// Copied versions that the source has deleted permanently, until they are soft-deleted in the target.
     removed: BTreeMap<VersionKey, Copied>,
+    /// Versions that were read in a round that failed before their import.
+    read: BTreeMap<VersionKey, Value>,
 }
 
 impl<'a> SchemaCopier<'a> {
@@ -48,7 +54,96 @@ impl<'a> SchemaCopier<'a> {
             target,
             copied: BTreeMap::new(),
             removed: BTreeMap::new(),
+            read: BTreeMap::new(),
         }
+    }
+
+    /// The number of versions that are known to be copied.
+    pub fn versions(&self) -> usize {
+        self.copied.len()
+    }
+
+    /// Reads the listed versions that are not copied.
+    async fn read_new(
+        &mut self,
+        listed: BTreeSet<VersionKey>,
+    ) -> Result<BTreeMap<VersionKey, Value>, Error> {
+        self.read.retain(|key, _| listed.contains(key));
+        let is_new =
+            |key: &VersionKey| !self.copied.contains_key(key) && !self.read.contains_key(key);
+        let keys: Vec<VersionKey> = listed.into_iter().filter(is_new).collect();
+        for keys in keys.chunks(VERSIONS_PER_CHUNK) {
+            let found = self.read_source(keys.iter(), |version| version).await?;
+            for (key, version) in keys.iter().zip(found) {
+                let missing = || {
+                    Error::Registry(format!(
+                        "the source lists version {} of subject {}, but does not return it",
+                        key.1, key.0
+                    ))
+                };
+                self.read.insert(key.clone(), version.ok_or_else(missing)?);
+            }
+        }
+        Ok(std::mem::take(&mut self.read))
+    }
+
+    /// The number of versions that the target lacks, and those that conflict with its own. It changes nothing.
+    pub async fn plan(&mut self) -> Result<(usize, Vec<String>), Error> {
+        let (mut missing, mut conflicts) = (0, Vec::new());
+        for (key, version) in self.read_new(self.source.list().await?).await? {
+            let is_conflict = match self.has_version(&key, &version).await? {
+                Some(is_same) => !is_same,
+                None => {
+                    missing += 1;
+                    self.has_other_schema(&key, &version).await?
+                }
+            };
+            conflicts.extend(is_conflict.then(|| conflict(&key, &version).to_string()));
+        }
+        Ok((missing, conflicts))
+    }
+
+    /// Whether the target's version has the same schema and id, or `None` if the target lacks it.
+    async fn has_version(&self, key: &VersionKey, version: &Value) -> Result<Option<bool>, Error> {
+        let Some(existing) = self.target.version(key).await? else {
+            return Ok(None);
+        };
+        // Registries format a schema differently, so only a lookup shows whether other text is the same schema.
+        let is_same = FIELDS.iter().all(|field| existing[field] == version[field]) || {
+            let path = format!("/subjects/{}?deleted=true", percent::encode(&key.0));
+            let found = self
+                .target
+                .call(Method::POST, &path, Some(&definition(version)))
+                .await?;
+            found.is_some_and(|found| found["id"] == version["id"])
+        };
+        Ok(Some(is_same && existing["id"] == version["id"]))
+    }
+
+    /// Whether the target uses the version's id for another schema.
+    async fn has_other_schema(&self, key: &VersionKey, version: &Value) -> Result<bool, Error> {
+        let context = key
+            .0
+            .strip_prefix(":.")
+            .and_then(|rest| rest.split_once(':'));
+        let context = percent::encode(&format!(
+            ":.{}:",
+            context.map_or("", |(context, _)| context)
+        ));
+        let path = format!(
+            "/schemas/ids/{}/versions?deleted=true&subject={context}",
+            version["id"]
+        );
+        let users = self.target.get(&path).await?.unwrap_or_default();
+        let Some(subject) = users[0]["subject"].as_str() else {
+            return Ok(false);
+        };
+        let path = format!("/subjects/{}?deleted=true", percent::encode(subject));
+        let found = self
+            .target
+            .call(Method::POST, &path, Some(&definition(version)))
+            .await?;
+        Ok(found.is_none_or(|found| found["id"] != version["id"]))
     }
 
     /// Copies the versions that the target lacks. Deletions are followed if there were any such versions, or if
@@ -57,22 +152,7 @@ impl<'a> SchemaCopier<'a> {
         let listed = self.source.list().await?;
         self.find_removed(&listed);
         self.forget_replaced().await?;
-        let keys: Vec<VersionKey> = listed
-            .into_iter()
-            .filter(|key| !self.copied.contains_key(key))
-            .collect();
-        let found = self.read_source(keys.iter(), |version| version).await?;
-        let mut versions = BTreeMap::new();
-        for (key, version) in keys.into_iter().zip(found) {
-            let missing = || {
-                Error::Registry(format!(
-                    "the source lists version {} of subject {}, but does not return it",
-                    key.1, key.0
-                ))
-            };
-            let version = version.ok_or_else(missing)?;
-            versions.insert(key, version);
-        }
+        let versions = self.read_new(listed).await?;
         let imported = self.import_all(&versions).await?;
         let mut warnings = Vec::new();
         if follows_deletions || !versions.is_empty() {
@@ -147,34 +227,12 @@ impl<'a> SchemaCopier<'a> {
     /// Returns false if the target already has the version.
     async fn import(&self, key: &VersionKey, version: &Value) -> Result<bool, Error> {
         let (subject, id) = (percent::encode(&key.0), &version["id"]);
-        let fields = FIELDS.into_iter().filter(|field| !version[field].is_null());
-        let mut body = Value::Object(
-            fields
-                .map(|field| (field.into(), version[field].clone()))
-                .collect(),
-        );
-        let failed = |reason: &str| {
-            Error::Registry(format!(
-                "version {} of subject {} has the id {id} in the source, but {reason}",
-                key.1, key.0
-            ))
-        };
-        let conflict = || {
-            failed(
-                "the target has another schema or id for it. Delete the subject permanently in the target",
-            )
-        };
-        if let Some(existing) = self.target.version(key).await? {
-            // Registries format a schema differently, so only a lookup shows whether other text is the same schema.
-            let is_same = FIELDS.iter().all(|field| existing[field] == version[field]) || {
-                let path = format!("/subjects/{subject}?deleted=true");
-                let found = self.target.call(Method::POST, &path, Some(&body)).await?;
-                found.is_some_and(|found| found["id"] == *id)
-            };
-            return (is_same && existing["id"] == *id)
+        if let Some(is_same) = self.has_version(key, version).await? {
+            return is_same
                 .then_some(false)
-                .ok_or_else(conflict);
+                .ok_or_else(|| conflict(key, version));
         }
+        let mut body = definition(version);
         (body["id"], body["version"]) = (id.clone(), key.1.into());
         let (mode_path, import) = (format!("/mode/{subject}"), json!({"mode": "IMPORT"}));
         self.target
@@ -188,11 +246,11 @@ impl<'a> SchemaCopier<'a> {
         let registered = self.target.require(Method::POST, &path, Some(&body)).await;
         self.target.call(Method::DELETE, &mode_path, None).await?;
         let registered = registered.map_err(|error| {
-            failed(&format!("{error}. If another schema has that id, delete its subjects permanently in the target"))
+            import_failure(key, version, &format!("{error}. If another schema has that id, delete its subjects permanently in the target"))
         })?;
         (registered["id"] == *id)
             .then_some(true)
-            .ok_or_else(conflict)
+            .ok_or_else(|| conflict(key, version))
     }
 
     /// Copies the compatibility level.
@@ -247,6 +305,28 @@ impl<'a> SchemaCopier<'a> {
             }
         }
     }
+}
+
+fn definition(version: &Value) -> Value {
+    let fields = FIELDS.into_iter().filter(|field| !version[field].is_null());
+    Value::Object(
+        fields
+            .map(|field| (field.into(), version[field].clone()))
+            .collect(),
+    )
+}
+
+fn import_failure((subject, number): &VersionKey, version: &Value, reason: &str) -> Error {
+    let id = &version["id"];
+    Error::Registry(format!(
+        "version {number} of subject {subject} has the id {id} in the source, but {reason}"
+    ))
+}
+
+fn conflict(key: &VersionKey, version: &Value) -> Error {
+    let reason =
+        "the target has another schema or id for it. Delete the subject permanently in the target";
+    import_failure(key, version, reason)
 }
 
 /// Orders the versions so that each follows those that it references. Their ids do not show that, because they can

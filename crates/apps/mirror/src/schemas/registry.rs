@@ -1,16 +1,20 @@
 //! A client of the REST API that Confluent's registry defines.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use milena_base::percent;
-use milena_http_client::{Client, Method, Request, Url};
+use milena_http_client::{Client, Method, Request, Response, Url};
 use serde_json::Value;
 use tokio::task::JoinSet;
 
+use super::pacing::Pacing;
 use crate::Error;
 
 const RESPONSE_BYTES_MAX: u64 = 64 << 20;
 const REQUESTS_IN_FLIGHT_MAX: usize = 16;
+/// A request that is rate-limited this often fails.
+const ATTEMPTS_MAX: u32 = 12;
 const CONTENT_TYPE: &str = "application/vnd.schemaregistry.v1+json";
 
 /// A subject and a version number.
@@ -23,14 +27,63 @@ pub(super) fn version_path((subject, number): &VersionKey) -> String {
 /// A schema registry.
 #[derive(Clone)]
 pub struct Registry {
-    pub client: Client,
-    /// Without a slash at the end.
-    pub url: String,
-    /// The value of the `Authorization` header.
-    pub authorization: Option<String>,
+    client: Client,
+    url: String,
+    authorization: Option<String>,
+    pacing: Arc<Pacing>,
 }
 
 impl Registry {
+    /// `url` has no slash at the end. `authorization` is the value of that header.
+    pub fn new(client: Client, url: String, authorization: Option<String>) -> Registry {
+        Registry {
+            client,
+            url,
+            authorization,
+            pacing: Arc::default(),
+        }
+    }
+
+    /// Repeats the request while the registry's rate limit rejects it.
+    async fn send(
+        &self,
+        method: &Method,
+        path: &str,
+        body: Option<&Value>,
+    ) -> Result<Response, String> {
+        let url = Url::parse(&format!("{}{path}", self.url)).map_err(|error| error.to_string())?;
+        let mut attempts = 0;
+        loop {
+            let mut request =
+                Request::new(method.clone(), url.clone()).response_bytes_max(RESPONSE_BYTES_MAX);
+            if let Some(authorization) = &self.authorization {
+                request = request.secret_header("authorization", authorization);
+            }
+            if let Some(body) = body {
+                request = request
+                    .header("content-type", CONTENT_TYPE)
+                    .body(body.to_string());
+            }
+            self.pacing.wait().await;
+            let response = self
+                .client
+                .send(request)
+                .await
+                .map_err(|error| error.to_string())?;
+            let (status, retry_after) =
+                (response.status().as_u16(), response.header("retry-after"));
+            attempts += 1;
+            if status != 429 && (status != 503 || retry_after.is_none()) {
+                self.pacing.on_served();
+                return Ok(response);
+            }
+            self.pacing.on_limited(retry_after);
+            if attempts == ATTEMPTS_MAX {
+                return Ok(response);
+            }
+        }
+    }
+
     /// Returns `None` for the status 404.
     pub(super) async fn call(
         &self,
@@ -40,22 +93,7 @@ impl Registry {
     ) -> Result<Option<Value>, Error> {
         let description = format!("{method} {}{path}", self.url);
         let failed = |reason: String| Error::Registry(format!("{description} failed: {reason}"));
-        let url = Url::parse(&format!("{}{path}", self.url))
-            .map_err(|error| failed(error.to_string()))?;
-        let mut request = Request::new(method, url).response_bytes_max(RESPONSE_BYTES_MAX);
-        if let Some(authorization) = &self.authorization {
-            request = request.secret_header("authorization", authorization);
-        }
-        if let Some(body) = body {
-            request = request
-                .header("content-type", CONTENT_TYPE)
-                .body(body.to_string());
-        }
-        let response = self
-            .client
-            .send(request)
-            .await
-            .map_err(|error| failed(error.to_string()))?;
+        let response = self.send(&method, path, body).await.map_err(failed)?;
         let status = response.status();
         let bytes = response
             .bytes()

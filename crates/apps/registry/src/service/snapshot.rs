@@ -108,13 +108,15 @@ impl Snapshot {
         self.state.reserve_ids_of(&earlier.state);
     }
 
-    /// Skips ids if a restore or a quorum recovery lies between the last batch and this leader epoch.
+    /// Skips ids if a restore or a quorum recovery lies between the last batch and this leader epoch. It then also forgets
+    /// the writer, which may still serve the original cluster.
     pub fn skip_lost_ids(&mut self, leader_epoch: i32) {
         // The last batch may have a later epoch than the metadata that was recovered, so half a step is enough.
         let jump = leader_epoch.saturating_sub(self.leader_epoch);
         let steps = jump.saturating_add(RECOVERY_EPOCHS / 2) / RECOVERY_EPOCHS;
         if steps > 0 {
             self.state.skip_ids(steps * RECOVERY_IDS);
+            self.writer = None;
         }
         self.leader_epoch = self.leader_epoch.max(leader_epoch);
     }
@@ -145,7 +147,8 @@ impl Snapshot {
             let key = record.key.as_deref().unwrap_or_default();
             let value = record.value.as_deref();
             if key == WRITER_KEY {
-                self.writer = value.and_then(Writer::parse);
+                // A mirror does not keep the producer id, and its copy names the writer of another cluster.
+                self.writer = value.filter(|_| is_from_milena).and_then(Writer::parse);
             } else if let Err(reason) = self.state.replay(offset, key, value) {
                 is_applied = false;
                 self.report_skipped(offset, reason);
@@ -204,6 +207,33 @@ mod tests {
         let exists = |id| snapshot.state.by_id(id, None).is_ok();
         assert_eq!([exists(1), exists(2)], [false, true]);
         assert_eq!((snapshot.skipped, snapshot.next_offset), (1, 2));
+    }
+
+    #[test]
+    fn a_mirrored_or_restored_topic_names_no_writer() {
+        let writer = Writer {
+            id: "1".into(),
+            url: "http://source:8081".into(),
+        };
+        let replayed = |builder: BatchBuilder| {
+            let (mut builder, record) = (builder, writer.record());
+            let record = NewRecord {
+                key: Some(&record.key),
+                value: record.value.as_deref(),
+                ..NewRecord::default()
+            };
+            builder.append(record).unwrap();
+            let batch = Batch::parse(builder.build().to_bytes()).unwrap();
+            let mut snapshot = Snapshot::default();
+            snapshot.replay(&batch).unwrap();
+            snapshot
+        };
+        assert_eq!(replayed(BatchBuilder::new(Codec::NONE)).writer, None);
+        let mut own = replayed(BatchBuilder::new(Codec::NONE).producer(PRODUCER_ID, 0, 0));
+        own.skip_lost_ids(3);
+        assert_eq!(own.writer.as_ref(), Some(&writer));
+        own.skip_lost_ids(RECOVERY_EPOCHS + 3);
+        assert_eq!(own.writer, None);
     }
 
     #[test]

@@ -4,8 +4,7 @@ use std::time::Duration;
 
 use milena_client::ClientConfig;
 use milena_mirror::replicator::Limits;
-use milena_mirror::{Config, Filter, Registry};
-use regex_lite::Regex;
+use milena_mirror::{Config, Pattern, Registry};
 
 use super::{metrics, running};
 use crate::shared::connect::{self, Properties};
@@ -16,8 +15,8 @@ use crate::shared::schemas;
 const SPEC: Spec = Spec {
     about: "Copies topics from any Kafka cluster into a Milena cluster, with the same offsets, until it is stopped. It \
             also copies configs and the offsets of groups, and never writes to the source. The topics are read-only in \
-            the target until they are promoted. The exit status is 0 on success, 1 on failure or if a partition has \
-            stopped or differs, and 2 for an invalid command line.",
+            the target until they are promoted. The target stores the mode and the selection, so later commands need \
+            not repeat them. The exit status is 0 on success, 1 on failure or if the copy is not healthy, and 2 for an invalid command line.",
     flags: &[
         HELP,
         value(
@@ -39,13 +38,14 @@ const SPEC: Spec = Spec {
         value(
             "topics",
             "regex",
-            "The topics to copy. The default is all whose names do not begin with two underscores. Kafka's internal \
-             topics are never copied.",
+            "The topics to copy. The default is the stored selection, or else all whose names do not begin with two \
+             underscores. Kafka's internal topics are never copied.",
         ),
+        value("exclude", "regex", "The topics to leave out."),
         value(
             "groups",
             "regex",
-            "The groups whose offsets are copied. The default is all.",
+            "The groups whose offsets are copied; '' for none. The default is the stored selection, or else all.",
         ),
         switch("acls", "Also copy ACLs."),
         value(
@@ -61,6 +61,11 @@ const SPEC: Spec = Spec {
         switch(
             "standby",
             "Keep records that the source deletes early: follow neither its log start offsets nor shortened retention.",
+        ),
+        switch(
+            "reconfigure",
+            "Replace the stored mode and selection with those of this command. Without --standby, the target then \
+             deletes what the source has deleted.",
         ),
         value(
             "replication-factor",
@@ -81,7 +86,7 @@ const SPEC: Spec = Spec {
         value(
             "sync-interval-ms",
             "ms",
-            "How often new topics, configs, group offsets and ACLs are copied.",
+            "How often new topics, configs, group offsets and ACLs are copied. Large clusters get a multiple of it.",
         )
         .with_default("5000"),
         value(
@@ -92,7 +97,7 @@ const SPEC: Spec = Spec {
         switch("dry-run", "List what would be copied, and change nothing."),
         switch(
             "status",
-            "Show the lag of each partition, and why it has stopped.",
+            "Show the lag of each partition, the age of the group offsets, and what is not being copied.",
         ),
         switch("verify", "Compare both clusters record by record."),
         switch(
@@ -102,6 +107,10 @@ const SPEC: Spec = Spec {
         switch(
             "force",
             "With --promote, for a lost source: make the topics writable as they are.",
+        ),
+        switch(
+            "abandon-source",
+            "With --force and without --topics: promote even the topics that the source still serves.",
         ),
         switch(
             "json",
@@ -117,7 +126,7 @@ pub(super) enum Action {
     Status,
     Verify,
     Promote,
-    ForcePromote,
+    ForcePromote { abandons_source: bool },
 }
 
 pub(super) struct Command {
@@ -167,8 +176,13 @@ fn action(options: &Options) -> Result<Action, String> {
     if options.count_of(&["from-registry", "to-registry"]) == 1 {
         return Err("--from-registry and --to-registry must be given together".into());
     }
+    let abandons_source = options.has("abandon-source");
+    if abandons_source && !options.has("force") {
+        return Err("--abandon-source requires --promote --force".into());
+    }
+    options.exclude("reconfigure", &["status", "verify", "force"])?;
     let actions = [
-        ("force", Action::ForcePromote),
+        ("force", Action::ForcePromote { abandons_source }),
         ("promote", Action::Promote),
         ("dry-run", Action::DryRun),
         ("status", Action::Status),
@@ -183,16 +197,14 @@ fn config(
     listener: Box<dyn Fn(milena_mirror::Event)>,
 ) -> Result<Config, String> {
     let (source, target) = (properties(options, "from")?, properties(options, "to")?);
-    let client =
-        |properties: &Properties| ClientConfig::new(properties).map_err(|error| error.to_string());
     let registries = registry(options, "from-registry", &source)?.zip(registry(
         options,
         "to-registry",
         &target,
     )?);
-    let target = client(&target)?;
+    let target = client(options, "to", &target)?;
     let source = if options.has("from") {
-        client(&source)?
+        client(options, "from", &source)?
     } else {
         let mut unreachable = target.clone();
         unreachable.bootstrap.clear();
@@ -201,9 +213,10 @@ fn config(
     Ok(Config {
         source,
         target,
-        topics: filter(options, "topics")?
-            .unwrap_or_else(|| Box::new(|name| !name.starts_with("__"))),
-        groups: filter(options, "groups")?.unwrap_or_else(|| Box::new(|_| true)),
+        topics: pattern(options, "topics", Pattern::of_topics)?,
+        exclude: pattern(options, "exclude", Pattern::of_topics)?,
+        groups: pattern(options, "groups", Pattern::of_groups)?,
+        reconfigures: options.has("reconfigure"),
         is_standby: options.has("standby"),
         copies_acls: options.has("acls"),
         registries: registries.map(Into::into),
@@ -220,6 +233,23 @@ fn config(
         seed: connect::seed().below(u64::MAX),
         listener,
     })
+}
+
+/// A mirror outlives its certificates, so each new connection reads them again, also if the properties contain them.
+fn client(options: &Options, flag: &str, properties: &Properties) -> Result<ClientConfig, String> {
+    let mut config = ClientConfig::new(properties).map_err(|error| error.to_string())?;
+    let (path, first) = (
+        options.value(&format!("{flag}-config"))?.map(String::from),
+        properties.clone(),
+    );
+    config.reload_tls(move || {
+        // A pipe can be read only once.
+        let path = path
+            .as_deref()
+            .filter(|path| std::path::Path::new(path).is_file());
+        path.map_or_else(|| Ok(first.clone()), connect::load)
+    });
+    Ok(config)
 }
 
 /// The client properties of `--from` or `--to`.
@@ -253,27 +283,16 @@ fn registry(
     let url = url.trim_end_matches('/').to_owned();
     milena_http_client::Url::parse(&url).map_err(|error| format!("--{flag}: {error}"))?;
     let (client, authorization) = schemas::registry_client(properties);
-    Ok(Some(Registry {
-        client,
-        url,
-        authorization,
-    }))
+    Ok(Some(Registry::new(client, url, authorization)))
 }
 
-/// A regular expression that must match the whole name.
-fn filter(options: &Options, flag: &str) -> Result<Option<Filter>, String> {
-    let Some(text) = options.value(flag)? else {
-        return Ok(None);
-    };
-    // As in Kafka's tools, commas separate topics. A group's name may contain commas and spaces.
-    if flag == "topics" {
-        let filter = crate::shared::filter::NameFilter::new(text)
-            .map_err(|error| format!("--{flag}: {error}"))?;
-        return Ok(Some(Box::new(move |name| filter.matches(name))));
-    }
-    let regex = Regex::new(&format!("^(?:{text})$"))
-        .map_err(|error| format!("--{flag}: {text} is an invalid regex: {error}"))?;
-    Ok(Some(Box::new(move |name| regex.is_match(name))))
+fn pattern(
+    options: &Options,
+    flag: &str,
+    compile: fn(&str) -> Result<Pattern, String>,
+) -> Result<Option<Pattern>, String> {
+    let pattern = options.value(flag)?.map(compile).transpose();
+    pattern.map_err(|error| format!("--{flag}: {error}"))
 }
 
 fn positive(options: &Options, flag: &str, max: u64) -> Result<Option<u64>, String> {

@@ -26,7 +26,7 @@ const PARTITION_GAUGES: [(&str, &str, Gauge); 5] = [
     ),
     (
         "copied_offset",
-        "The target's high watermark.",
+        "The position in the source below which everything is copied.",
         |partition, _| Some(partition.copied? as f64),
     ),
     (
@@ -98,11 +98,30 @@ fn text(report: &Report) -> String {
             "Current failures that concern no single partition.",
             report.errors.len() as u64,
         ),
+        (
+            "gaps",
+            "gauge",
+            "Ranges of offsets that the source deleted before they were copied.",
+            report.gaps.len() as u64,
+        ),
     ] {
         writeln!(
             text,
             "{}milena_mirror_{name} {value}",
             head(name, kind, help)
+        )
+        .ok();
+    }
+    text += &head(
+        "cut_age_seconds",
+        "gauge",
+        "The age of the group offsets in the target.",
+    );
+    if let Some(age_ms) = report.cut_age_ms() {
+        writeln!(
+            text,
+            "milena_mirror_cut_age_seconds {}",
+            age_ms as f64 / 1000.0
         )
         .ok();
     }

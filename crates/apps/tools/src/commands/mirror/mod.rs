@@ -5,7 +5,7 @@ mod metrics;
 mod running;
 mod tables;
 
-use milena_mirror::{Config, Error, Promoted, Report};
+use milena_mirror::{Config, Error, ForcedPromotion, Promoted, Report};
 
 use crate::shared::output::{Stop, err, out};
 use crate::shared::progress::Progress;
@@ -68,14 +68,14 @@ async fn execute(command: &Command) -> Result<bool, Error> {
             print(&report, tables::verification);
             Ok(tables::is_verified(&report))
         }
-        Action::Promote => Ok(print_promotion(
-            command,
-            &milena_mirror::promote(config).await?,
-        )),
-        Action::ForcePromote => Ok(print_promotion(
-            command,
-            &milena_mirror::force_promote(config).await?,
-        )),
+        Action::Promote => {
+            let promoted = milena_mirror::promote(config).await?;
+            Ok(print_promotion(command, &promoted, None))
+        }
+        Action::ForcePromote { abandons_source } => {
+            let forced = milena_mirror::force_promote(config, abandons_source).await?;
+            Ok(print_promotion(command, &forced.partitions, Some(&forced)))
+        }
     }
 }
 
@@ -93,19 +93,22 @@ async fn dry_run(config: &Config) -> Result<bool, Error> {
     Ok(is_complete)
 }
 
-fn print_promotion(command: &Command, promoted: &[Promoted]) -> bool {
-    let is_forced = command.action == Action::ForcePromote;
+fn print_promotion(
+    command: &Command,
+    promoted: &[Promoted],
+    forced: Option<&ForcedPromotion>,
+) -> bool {
     out(if command.is_json {
-        tables::promotion_json(promoted)
+        tables::promotion_json(promoted, forced)
     } else {
-        tables::promotion(promoted, is_forced)
+        tables::promotion(promoted, forced)
     });
     let problem = if promoted.iter().any(|partition| partition.has_diverged) {
         "the source has grown since, and so has the target. --verify shows from which offset the source's records are \
          not in the target: stop their producers, and send them again"
     } else if promoted.iter().any(|partition| partition.copied.is_none()) {
         "the leaders of some partitions have not confirmed it. Check the target with milena doctor"
-    } else if is_forced {
+    } else if forced.is_some() {
         return true;
     } else if promoted
         .iter()

@@ -95,8 +95,19 @@ fn summary(report: &Report, previous: &Report) -> String {
     let rate = report.copied_bytes.saturating_sub(previous.copied_bytes) as f64
         / elapsed_ms as f64
         / 1000.0;
+    let known = partitions().filter(|it| it.state == State::Copying).count();
+    let mirrored = partitions()
+        .filter(|it| it.state != State::Promoted)
+        .count();
+    let lag = match known {
+        0 => "unknown".into(),
+        _ if known < mirrored || !report.blocked_topics.is_empty() => {
+            format!("at least {lag} records ({lag_seconds} s)")
+        }
+        _ => format!("{lag} records ({lag_seconds} s)"),
+    };
     let mut text = format!(
-        "Lag: {lag} records ({lag_seconds} s), {rate:.1} MB/s, {} partitions",
+        "Lag: {lag}, {rate:.1} MB/s, {} partitions",
         report.partitions.len()
     );
     let count = |matches: fn(&State) -> bool| {

@@ -1,7 +1,7 @@
 //! The results of `--status`, `--verify` and `--promote`, as tables and as JSON.
 
 use milena_mirror::replicator::{Progress, State};
-use milena_mirror::{Promoted, Report};
+use milena_mirror::{ForcedPromotion, Gap, Promoted, Report};
 use serde_json::{Value, json};
 
 use crate::shared::pretty::table;
@@ -42,11 +42,35 @@ fn notes(report: &Report) -> String {
         .warnings
         .iter()
         .map(|warning| format!("Warning: {warning}"));
+    let warnings = report
+        .gaps
+        .iter()
+        .map(|gap| format!("Warning: {gap}"))
+        .chain(warnings);
     let errors = report.errors.iter().map(|error| format!("Error: {error}"));
     let notes = partitions.chain(topics).chain(warnings).chain(errors);
     notes
         .map(|note| format!("{}.\n", note.trim_end_matches('.')))
         .collect()
+}
+
+fn describe_cut(age_ms: i64) -> String {
+    format!(
+        "The last cut of the groups' offsets is {} s old.\n",
+        age_ms / 1000
+    )
+}
+
+fn gaps_json(gaps: &[Gap]) -> Vec<Value> {
+    let gap = |gap: &Gap| {
+        json!({
+            "topic": gap.topic.as_str(),
+            "partition": gap.partition,
+            "start_offset": gap.offsets.start,
+            "end_offset": gap.offsets.end,
+        })
+    };
+    gaps.iter().map(gap).collect()
 }
 
 pub(super) fn status(report: &Report) -> String {
@@ -70,10 +94,20 @@ pub(super) fn status(report: &Report) -> String {
         "LAG",
         "LAG-SECONDS",
     ];
+    let is_promoted = report
+        .partitions
+        .iter()
+        .all(|it| it.state == State::Promoted);
+    let cut = match report.cut_age_ms() {
+        _ if is_promoted => String::new(),
+        Some(age_ms) => describe_cut(age_ms),
+        None => "There is no cut of the groups' offsets for all topics yet.\n".into(),
+    };
     table(
         &head,
         &report.partitions.iter().map(row).collect::<Vec<_>>(),
-    ) + &notes(report)
+    ) + &cut
+        + &notes(report)
 }
 
 pub(super) fn is_verified(report: &Report) -> bool {
@@ -168,6 +202,8 @@ pub(super) fn report_json(report: &Report) -> String {
         "healthy": report.is_healthy(),
         "partitions": report.partitions.iter().map(partition).collect::<Vec<Value>>(),
         "blocked_topics": blocked.collect::<Vec<Value>>(),
+        "cut_age_seconds": report.cut_age_ms().map(|ms| ms / 1000),
+        "gaps": gaps_json(&report.gaps),
         "warnings": report.warnings,
         "errors": report.errors,
     });
@@ -178,7 +214,37 @@ fn missing(partition: &Promoted) -> Option<i64> {
     Some((partition.source_end? - partition.copied?).max(0))
 }
 
-pub(super) fn promotion(promoted: &[Promoted], is_forced: bool) -> String {
+/// What a forced promotion is known to lack.
+fn losses(forced: &ForcedPromotion) -> String {
+    let mut text = forced.cut_age_ms.map(describe_cut).unwrap_or_default();
+    let topics: Vec<&str> = forced
+        .topics_without_cut
+        .iter()
+        .map(|name| name.as_str())
+        .collect();
+    let groups: Vec<&str> = forced
+        .groups_without_cut
+        .iter()
+        .map(String::as_str)
+        .collect();
+    for (subject, names) in [
+        ("the groups of these topics", topics),
+        ("these groups", groups),
+    ] {
+        if !names.is_empty() {
+            text += &format!(
+                "Warning: {subject} have no cut, and may start at their auto.offset.reset: {}.\n",
+                names.join(", ")
+            );
+        }
+    }
+    forced
+        .gaps
+        .iter()
+        .fold(text, |text, gap| format!("{text}Warning: {gap}.\n"))
+}
+
+pub(super) fn promotion(promoted: &[Promoted], forced: Option<&ForcedPromotion>) -> String {
     if promoted.is_empty() {
         return "The selected topics are already promoted. Whether the source has grown since was not checked.\n".into();
     }
@@ -190,8 +256,9 @@ pub(super) fn promotion(promoted: &[Promoted], is_forced: bool) -> String {
             .collect()
     };
     let head = ["TOPIC", "PARTITION", "COPIED", "SOURCE-END", "MISSING"];
-    let text = table(&head, &promoted.iter().map(row).collect::<Vec<_>>());
-    let caveat = if is_forced {
+    let text = table(&head, &promoted.iter().map(row).collect::<Vec<_>>())
+        + &forced.map(losses).unwrap_or_default();
+    let caveat = if forced.is_some() {
         " Records from the COPIED offset on were not copied, and a transaction may be split across partitions."
     } else {
         ""
@@ -204,7 +271,7 @@ pub(super) fn promotion(promoted: &[Promoted], is_forced: bool) -> String {
     )
 }
 
-pub(super) fn promotion_json(promoted: &[Promoted]) -> String {
+pub(super) fn promotion_json(promoted: &[Promoted], forced: Option<&ForcedPromotion>) -> String {
     let partitions = promoted.iter().map(|partition| {
         json!({
             "topic": partition.topic.as_str(),
@@ -215,8 +282,16 @@ pub(super) fn promotion_json(promoted: &[Promoted]) -> String {
             "diverged": partition.has_diverged,
         })
     });
-    format!(
-        "{}\n",
-        json!({"promoted": partitions.collect::<Vec<Value>>()})
-    )
+    let mut value = json!({"promoted": partitions.collect::<Vec<Value>>()});
+    if let Some(forced) = forced {
+        value["cut_age_seconds"] = json!(forced.cut_age_ms.map(|ms| ms / 1000));
+        value["topics_without_cut"] = forced
+            .topics_without_cut
+            .iter()
+            .map(|name| name.as_str())
+            .collect();
+        value["groups_without_cut"] = json!(forced.groups_without_cut);
+        value["gaps"] = gaps_json(&forced.gaps).into();
+    }
+    format!("{value}\n")
 }

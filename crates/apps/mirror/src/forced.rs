@@ -1,0 +1,217 @@
+//! Promotes mirrors as they are, for a source that is lost.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use milena_base::Timestamp;
+use milena_client::{Client, now_millis};
+use milena_config::MirrorSource;
+use milena_protocol::Str;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::catalog::{self, Listed, UNKNOWN_MARK};
+use crate::ledger::{self, Entries, HEARTBEAT_INTERVAL_MAX};
+use crate::promotion::{Promoted, refused, set_promoted, source_offsets, with_source_ends};
+use crate::replicator::{Mode, Side};
+use crate::session::Session;
+use crate::settings::{Purpose, Selection};
+use crate::shared::Shared;
+use crate::{Config, Error, Gap};
+
+/// How long a forced promotion waits for a source that is presumed lost, and for the ledger.
+const TIMEOUT: Duration = Duration::from_secs(3);
+/// A mirror's contact with the source counts only this long after the command has started, because clocks differ.
+const CLOCK_MARGIN_MS: i64 = 1_000;
+/// A live source responds to a mirror's fetches twice a second.
+const CONTACT_INTERVAL_MS: i64 = 1_000;
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// The result of a forced promotion, with all that is known to be missing.
+#[derive(Clone, Debug, Default)]
+pub struct ForcedPromotion {
+    pub partitions: Vec<Promoted>,
+    pub gaps: Vec<Gap>,
+    /// The age of the oldest cut, among the topics that have one.
+    pub cut_age_ms: Option<i64>,
+    /// No cut is recorded for these topics, so their groups may have no offsets.
+    pub topics_without_cut: Vec<Str>,
+    pub groups_without_cut: BTreeSet<String>,
+}
+
+/// Promotes the selected mirrors of the target as they are. It does not need the source, and copies nothing. Unless
+/// topics are selected or `abandons_source` is set, it refuses if the source still serves any of them.
+pub async fn force_promote(
+    config: &Config,
+    abandons_source: bool,
+) -> Result<ForcedPromotion, Error> {
+    let started_at = Timestamp(now_millis());
+    let shared = Shared::new(config, Purpose::Promote, Mode::Inspect);
+    let mut session = Session::new(&shared);
+    session.check_target().await?;
+    let selection = Selection::of_flags(config);
+    let (_, topics) = catalog::list(Side::Target, &mut session.target, &|name| {
+        selection.has_topic(name)
+    })
+    .await?;
+    let cluster_id = reachable_cluster_id(&mut session.source, &topics).await;
+    let mirrors = select(&topics, cluster_id.as_deref())?;
+    if mirrors.is_empty() {
+        return Ok(ForcedPromotion::default());
+    }
+    let names: Vec<Str> = mirrors.keys().cloned().collect();
+    let served = mirrors.iter().filter(|(name, source)| {
+        let topic = session
+            .source
+            .topic(name)
+            .filter(|it| !it.partitions.is_empty());
+        cluster_id.as_deref() == Some(&source.cluster_id)
+            && topic.is_some_and(|it| !source.is_other_topic(it.id))
+    });
+    let served: Vec<Str> = served.map(|(name, _)| name.clone()).collect();
+    if config.topics.is_none() && !abandons_source {
+        let has_leader = |name: &&Str| session.source.leader(name, 0).is_ok();
+        let live = match served.iter().find(has_leader) {
+            None if cluster_id.is_none() => {
+                find_copied(&mut session.target, &names, started_at).await
+            }
+            live => live.cloned(),
+        };
+        if let Some(name) = live {
+            return Err(refused(format!(
+                "the source still serves {name}, and a promotion ends its mirror permanently. Select the lost topics \
+                 with --topics, omit --force for a planned promotion, or add --abandon-source"
+            )));
+        }
+    }
+    let mut partitions = set_promoted(&mut session.target, &names).await?;
+    if !served.is_empty() {
+        let ends = timeout(TIMEOUT, source_offsets(&mut session.source, &served, false)).await;
+        partitions = with_source_ends(
+            partitions,
+            ends.ok().and_then(Result::ok).unwrap_or_default(),
+        );
+    }
+    // A mirror that was still running may have recorded more.
+    let is_promoted = |name: &str| mirrors.contains_key(name);
+    let current = catalog::list(Side::Target, &mut session.target, &is_promoted).await;
+    let topics = current.map_or(topics, |(_, current)| current);
+    let entries = ledger::load(&mut session.target).await;
+    let entries = entries.inspect_err(|error| shared.warn(ledger::describe_failure(error)));
+    let topics = topics.iter().filter(|(name, _)| is_promoted(name));
+    Ok(summarize(partitions, topics, &entries.unwrap_or_default()))
+}
+
+fn summarize<'a>(
+    partitions: Vec<Promoted>,
+    topics: impl Iterator<Item = (&'a Str, &'a Listed)>,
+    entries: &Entries,
+) -> ForcedPromotion {
+    let mut result = ForcedPromotion {
+        partitions,
+        ..ForcedPromotion::default()
+    };
+    for (name, topic) in topics {
+        result
+            .gaps
+            .extend(topic.gaps().unwrap_or_default().of_topic(name));
+        let heartbeat = ledger::heartbeat(entries, name)
+            .cloned()
+            .unwrap_or_default();
+        result
+            .groups_without_cut
+            .extend(heartbeat.groups_without_cut);
+        match heartbeat.cut_at {
+            Some(at) => {
+                result.cut_age_ms = result.cut_age_ms.max(Some((now_millis() - at.0).max(0)))
+            }
+            None => result.topics_without_cut.push(name.clone()),
+        }
+    }
+    result
+}
+
+/// The mirrors to promote. It is empty if all are promoted already.
+fn select(
+    topics: &BTreeMap<Str, Listed>,
+    source_cluster: Option<&str>,
+) -> Result<BTreeMap<Str, MirrorSource>, Error> {
+    check_marks(topics)?;
+    let marks = || topics.iter().map(|(name, topic)| (name, topic.mark()));
+    if marks().all(|(_, mark)| mark.source.is_none()) {
+        return Err(refused("no selected topic of the target is a mirror"));
+    }
+    let mirrors = marks().filter(|(_, mark)| mark.state.is_read_only());
+    let mut mirrors: BTreeMap<_, _> = mirrors
+        .filter_map(|(name, mark)| Some((name.clone(), mark.source?)))
+        .collect();
+    let clusters: BTreeSet<String> = mirrors
+        .values()
+        .map(|source| source.cluster_id.clone())
+        .collect();
+    if let Some(id) = source_cluster.filter(|id| clusters.contains(*id)) {
+        mirrors.retain(|_, source| source.cluster_id == id);
+    } else if clusters.len() > 1 {
+        return Err(refused(
+            "the selected topics mirror several clusters. Select those of the lost one with --topics",
+        ));
+    }
+    Ok(mirrors)
+}
+
+/// Fails if the mark of a topic cannot be read.
+fn check_marks(topics: &BTreeMap<Str, Listed>) -> Result<(), Error> {
+    topics
+        .iter()
+        .try_for_each(|(name, topic)| match topic.error() {
+            Some(error) => Err(refused(format!(
+                "the configs of {name} cannot be read: {error}"
+            ))),
+            None if topic.mark().is_unknown() => Err(refused(format!("{name}: {UNKNOWN_MARK}"))),
+            None => Ok(()),
+        })
+}
+
+/// Also loads the source's topics into the client. During a failover, the source's address may already lead to the
+/// target, which can even have the same cluster id. The topic ids reveal that.
+async fn reachable_cluster_id(
+    source: &mut Client,
+    in_target: &BTreeMap<Str, Listed>,
+) -> Option<Str> {
+    source.config().bootstrap.first()?;
+    let metadata = timeout(TIMEOUT, source.metadata_once(None, false))
+        .await
+        .ok()?
+        .ok()?;
+    let is_target = in_target
+        .iter()
+        .any(|(name, listed)| source.topic(name).is_some_and(|it| it.id == listed.id));
+    metadata.cluster_id.filter(|_| !is_target)
+}
+
+/// A topic that a running mirror has fetched from the source since the command started. It waits for one heartbeat.
+async fn find_copied(target: &mut Client, names: &[Str], started_at: Timestamp) -> Option<Str> {
+    let deadline = Instant::now() + HEARTBEAT_INTERVAL_MAX + TIMEOUT;
+    let threshold = Timestamp(started_at.0 + CLOCK_MARGIN_MS);
+    loop {
+        let entries = timeout(TIMEOUT, ledger::load(target)).await.ok()?.ok()?;
+        let all = names
+            .iter()
+            .filter_map(|name| Some((name, ledger::heartbeat(&entries, name)?)));
+        let running: Vec<_> = all
+            .filter(|(_, heartbeat)| heartbeat.valid_until > started_at)
+            .collect();
+        if let Some((name, _)) = running
+            .iter()
+            .find(|(_, it)| it.source_seen_at > Some(threshold))
+        {
+            return Some(Str::clone(name));
+        }
+        let is_conclusive = running
+            .iter()
+            .any(|(_, it)| it.written_at.0 > threshold.0 + CONTACT_INTERVAL_MS);
+        if running.is_empty() || is_conclusive || Instant::now() > deadline {
+            return None;
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}

@@ -1,0 +1,388 @@
+//! Lists groups, and reads and commits their offsets.
+//!
+//! The commits have no member id, so the target's coordinator itself rejects them while the group has members.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use milena_base::ErrorCode;
+use milena_client::{Client, Connection, Error as ClientError, Node, Pending, Target, groups};
+use milena_protocol::list_groups_response::ListedGroup;
+use milena_protocol::offset_commit_request::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
+use milena_protocol::offset_fetch_request::OffsetFetchRequestGroup;
+use milena_protocol::{
+    ApiKey, ListGroupsRequest, OffsetCommitRequest, OffsetFetchRequest, Str, TopicPartition,
+};
+use tokio::time::Instant;
+
+use crate::Error;
+use crate::replicator::{Replicator, Side};
+use crate::settings::Selection;
+
+/// Later versions of OffsetFetch and OffsetCommit have topic ids instead of names.
+const VERSION_MAX: i16 = 9;
+const REQUESTS_IN_FLIGHT_MAX: usize = 50;
+/// No ACL names this group, so only one for all groups lets the mirror read its offsets.
+const PROBED_GROUP: &str = "__milena_mirror_probe";
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Commit {
+    pub offset: i64,
+    /// Kafka Streams keeps its stream time here.
+    pub metadata: Option<Str>,
+}
+
+pub(crate) type Commits = BTreeMap<TopicPartition, Commit>;
+
+#[derive(Clone, Debug)]
+pub(crate) struct Group {
+    pub id: Str,
+    /// Empty if the broker does not list states, as before Apache Kafka 2.6, or does not list the group.
+    state: String,
+    pub commits: Commits,
+}
+
+/// The selected groups of a cluster.
+#[derive(Debug, Default)]
+pub(crate) struct Listing {
+    pub groups: Vec<Group>,
+    /// The names of all groups, including those that are not selected.
+    pub names: Vec<Str>,
+    /// The failures that make the list incomplete.
+    pub errors: Vec<String>,
+    pub warnings: Vec<String>,
+    has_failed_broker: bool,
+}
+
+/// Lists the groups of all brokers. With `requires_stable`, an offset in an open transaction is a failure.
+pub(crate) async fn list(
+    side: Side,
+    client: &mut Client,
+    selection: &Selection,
+    requires_stable: bool,
+) -> Listing {
+    let mut listing = Listing::default();
+    if let Err(error) = client.metadata("listBrokers", Some(&[])).await {
+        listing.errors.push(format!(
+            "cannot list the groups: {}",
+            Error::request(side, error)
+        ));
+        listing.has_failed_broker = true;
+        return listing;
+    }
+    // A broker that does not respond delays the others only by this time.
+    let timeout = client.config().api_timeout / 2;
+    let nodes: Vec<i32> = client.nodes().keys().copied().collect();
+    for (node, connection) in client.connections(&nodes, Instant::now() + timeout).await {
+        let listed = async {
+            let connection = connection?;
+            let pending = connection.send(&ListGroupsRequest::default())?;
+            let response = pending.with_timeout(timeout).response().await?;
+            ClientError::check(response.error_code, None)?;
+            listing
+                .add(&connection, response.groups, selection, requires_stable)
+                .await
+        };
+        if let Err(error) = listed.await {
+            listing.errors.push(format!(
+                "cannot list the groups of broker {node} in the {side}: {error}"
+            ));
+            listing.has_failed_broker = true;
+        }
+    }
+    listing
+}
+
+/// Like [`list`]. Some brokers list only the groups that have members, so it also requests the groups in `known` and
+/// those that the selection names.
+pub(crate) async fn list_source(
+    source: &mut Client,
+    selection: &Selection,
+    known: &BTreeSet<Str>,
+    requires_stable: bool,
+) -> Listing {
+    if selection.has_no_groups() {
+        return Listing::default();
+    }
+    let mut listing = list(Side::Source, source, selection, requires_stable).await;
+    let mut unlisted: BTreeSet<Str> = selection.named_groups().map(Str::copy).collect();
+    unlisted.extend(known.iter().cloned());
+    for name in &listing.names {
+        unlisted.remove(name);
+    }
+    for id in unlisted.into_iter().filter(|id| selection.has_group(id)) {
+        // The group may be one of a broker that has failed, and would cost another timeout.
+        if listing.has_failed_broker {
+            break;
+        }
+        match read(source, &id, requires_stable).await {
+            Ok(commits) if commits.is_empty() => {}
+            Ok(commits) => listing.groups.push(Group {
+                id,
+                state: String::new(),
+                commits,
+            }),
+            Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => {}
+            Err(error) => {
+                listing.errors.push(describe_unreadable(&id, &error));
+                listing.has_failed_broker = Error::in_source(error).is_retriable();
+            }
+        }
+    }
+    listing
+}
+
+fn describe_unreadable(group: &str, error: &ClientError) -> String {
+    let is_denied = error.code() == Some(ErrorCode::GroupAuthorizationFailed);
+    let hint = if is_denied {
+        " The mirror needs DESCRIBE on it, unless --groups leaves it out"
+    } else {
+        ""
+    };
+    format!("cannot read the offsets of group {group}: {error}{hint}")
+}
+
+impl Listing {
+    async fn add(
+        &mut self,
+        connection: &Connection,
+        mut listed: Vec<ListedGroup>,
+        selection: &Selection,
+        requires_stable: bool,
+    ) -> Result<(), ClientError> {
+        self.names
+            .extend(listed.iter().map(|group| group.group_id.detached()));
+        listed.retain(|group| selection.has_group(&group.group_id));
+        for group in listed.extract_if(.., |group| group.group_type.eq_ignore_ascii_case("share")) {
+            let id = group.group_id;
+            self.warnings.push(format!(
+                "The share group {id} is not copied: set its offsets after the promotion"
+            ));
+        }
+        for listed in listed.chunks(REQUESTS_IN_FLIGHT_MAX) {
+            let requests = listed
+                .iter()
+                .map(|group| request_commits(connection, &group.group_id, requires_stable));
+            for (group, pending) in listed.iter().zip(requests.collect::<Result<Vec<_>, _>>()?) {
+                let (id, state) = (group.group_id.detached(), group.group_state.to_string());
+                match receive_commits(pending).await {
+                    Ok(commits) => self.groups.push(Group { id, state, commits }),
+                    Err(error) => self.errors.push(describe_unreadable(&id, &error)),
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds an error if the source's list is probably empty by mistake, and a warning if it may be incomplete. A broker
+    /// silently omits the groups that the caller may not describe.
+    pub async fn check_completeness(&mut self, source: &mut Client, selection: &Selection) {
+        if selection.has_no_groups() || !self.errors.is_empty() {
+            return;
+        }
+        let found: BTreeSet<&str> = self.groups.iter().map(|group| &group.id[..]).collect();
+        let is_restricted =
+            (found.is_empty() || selection.has_all_groups()) && is_restricted(source).await;
+        if is_restricted && found.is_empty() {
+            self.errors.push(
+                "no group's offsets are copied: the mirror lacks DESCRIBE on the source's groups. Add that ACL, or \
+                 pass --groups '' to copy none"
+                    .into(),
+            );
+        } else if selection.has_all_groups() {
+            let warning = "The mirror may describe only some of the source's groups, and cannot see the others";
+            self.warnings.extend(is_restricted.then(|| warning.into()));
+        } else if found.is_empty() {
+            self.errors.push("--groups matches no group of the source. Correct it, or pass --groups '' to copy none".into());
+        } else {
+            let missing = selection
+                .named_groups()
+                .filter(|name| !found.contains(name));
+            self.warnings
+                .extend(missing.map(|name| format!("The source has no group {name}")));
+        }
+    }
+}
+
+/// Any broker authorizes the request before it checks whether it is the coordinator.
+async fn is_restricted(source: &mut Client) -> bool {
+    let probe = async |source: &mut Client| {
+        let connection = source.connection(Target::Any).await?;
+        let result =
+            receive_commits(request_commits(&connection, &PROBED_GROUP.into(), false)?).await;
+        match result {
+            Err(error) if error.code().is_none() => Err(error),
+            result => Ok(result
+                .is_err_and(|error| error.code() == Some(ErrorCode::GroupAuthorizationFailed))),
+        }
+    };
+    source.retry("listOffsets", probe).await.unwrap_or(true)
+}
+
+/// Reads a group's offsets from its coordinator.
+pub(crate) async fn read(
+    client: &mut Client,
+    group: &Str,
+    requires_stable: bool,
+) -> Result<Commits, ClientError> {
+    let attempt = async |client: &mut Client, node: &Node| {
+        let connection = client.connection(Target::Node(node.id)).await?;
+        receive_commits(request_commits(&connection, group, requires_stable)?).await
+    };
+    groups::at_coordinator(client, group, "listConsumerGroupOffsets", attempt).await
+}
+
+/// Commits offsets in the target. Those of a topic that was deleted in the meantime are ignored.
+pub(crate) async fn commit(
+    target: &mut Client,
+    group: &Str,
+    commits: &Commits,
+) -> Result<(), ClientError> {
+    let mut topics: BTreeMap<Str, Vec<OffsetCommitRequestPartition>> = BTreeMap::new();
+    for ((topic, index), commit) in commits {
+        topics
+            .entry(topic.clone())
+            .or_default()
+            .push(OffsetCommitRequestPartition {
+                partition_index: *index,
+                committed_offset: commit.offset,
+                // The source's epochs mean nothing in the target, and a consumer would wait for them.
+                committed_leader_epoch: -1,
+                committed_metadata: commit.metadata.clone(),
+            });
+    }
+    let topics = topics
+        .into_iter()
+        .map(|(name, partitions)| OffsetCommitRequestTopic {
+            name,
+            partitions,
+            ..OffsetCommitRequestTopic::default()
+        });
+    let request = OffsetCommitRequest {
+        group_id: group.clone(),
+        topics: topics.collect(),
+        ..OffsetCommitRequest::default()
+    };
+    if request.topics.is_empty() {
+        return Ok(());
+    }
+    let attempt = async |target: &mut Client, node: &Node| {
+        let connection = target.connection(Target::Node(node.id)).await?;
+        let response = connection
+            .send_capped(&request, VERSION_MAX)?
+            .response()
+            .await?;
+        let codes = response
+            .topics
+            .iter()
+            .flat_map(|topic| &topic.partitions)
+            .map(|it| it.error_code);
+        let mut codes = codes.filter(|code| *code != ErrorCode::UnknownTopicOrPartition.code());
+        codes.try_for_each(|code| ClientError::check(code, None))
+    };
+    groups::at_coordinator(target, group, "commitOffsets", attempt).await
+}
+
+fn request_commits(
+    connection: &Connection,
+    group: &Str,
+    requires_stable: bool,
+) -> Result<Pending<OffsetFetchRequest>, ClientError> {
+    let version = connection.version(ApiKey::OffsetFetch);
+    let mut request = OffsetFetchRequest {
+        require_stable: requires_stable && version >= Some(7),
+        ..OffsetFetchRequest::default()
+    };
+    if version >= Some(8) {
+        request.groups = vec![OffsetFetchRequestGroup {
+            group_id: group.clone(),
+            member_id: None,
+            topics: None,
+            ..OffsetFetchRequestGroup::default()
+        }];
+    } else {
+        (request.group_id, request.topics) = (group.clone(), None);
+    }
+    connection.send_capped(&request, VERSION_MAX)
+}
+
+async fn receive_commits(pending: Pending<OffsetFetchRequest>) -> Result<Commits, ClientError> {
+    let response = pending.response().await?;
+    ClientError::check(response.error_code, None)?;
+    let mut commits = Commits::new();
+    // The two layouts of the response have different types with the same fields.
+    macro_rules! collect {
+        ($topics:expr) => {
+            for topic in $topics {
+                let name = topic.name.detached();
+                for partition in &topic.partitions {
+                    ClientError::check(partition.error_code, None)?;
+                    let commit = Commit {
+                        offset: partition.committed_offset,
+                        metadata: partition.metadata.as_ref().map(Str::detached),
+                    };
+                    commits.insert((name.clone(), partition.partition_index), commit);
+                }
+            }
+        };
+    }
+    collect!(&response.topics);
+    for group in &response.groups {
+        ClientError::check(group.error_code, None)?;
+        collect!(&group.topics);
+    }
+    commits.retain(|_, commit| commit.offset >= 0);
+    Ok(commits)
+}
+
+/// The groups that have members in the source and read any of these topics.
+pub(crate) async fn active_groups(
+    source: &mut Client,
+    listed: &[Group],
+    topics: &BTreeSet<Str>,
+) -> Result<Vec<Str>, Error> {
+    let mut active = Vec::new();
+    for group in listed
+        .iter()
+        .filter(|group| !matches!(&group.state[..], "Empty" | "Dead"))
+    {
+        let has_offsets = group
+            .commits
+            .keys()
+            .any(|(topic, _)| topics.contains(topic));
+        let is_active = has_offsets && !group.state.is_empty()
+            || match groups::describe(source, &group.id).await {
+                Ok(described) => described.members.iter().any(|member| {
+                    has_offsets
+                        || member
+                            .assigned
+                            .iter()
+                            .any(|(topic, _)| topics.contains(topic))
+                }),
+                // Groups of Kafka Connect, for example, are no consumer groups and cannot be described as such.
+                Err(error)
+                    if !has_offsets && matches!(error, ClientError::Config(_))
+                        || error.code() == Some(ErrorCode::GroupIdNotFound) =>
+                {
+                    false
+                }
+                Err(error) => return Err(Error::in_source(error)),
+            };
+        active.extend(is_active.then(|| group.id.clone()));
+    }
+    Ok(active)
+}
+
+/// Describes a group that has yet to read records which the target has deleted.
+pub(crate) fn find_lost_position(replicator: &Replicator, groups: &[Group]) -> Option<String> {
+    replicator.progress().find_map(|partition| {
+        let (start, key) = (partition.deleted_in_target()?.end, (partition.topic.clone(), partition.partition));
+        let group = groups.iter().find(|group| group.commits.get(&key).is_some_and(|commit| commit.offset < start))?;
+        Some(format!(
+            "group {} has not read the records of {}-{} below offset {start}, which only the source still has. Let it \
+             read them there, or exclude it with --groups",
+            group.id, key.0, key.1
+        ))
+    })
+}

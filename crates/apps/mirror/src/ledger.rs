@@ -1,0 +1,363 @@
+//! What a running mirror records in the target for other processes: that it is alive, the time of its last cut, its
+//! errors, how far it has read, and which commits are its own.
+//!
+//! These change every few seconds, which is too often for the metadata log. So they are the commits of one group, with
+//! JSON as their metadata. They are deleted with their topic, and losing them only makes a mirror more cautious.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
+use std::time::Duration;
+
+use milena_base::{ErrorCode, Timestamp};
+use milena_client::{Client, Error as ClientError, now_millis};
+use milena_protocol::{Str, TopicPartition};
+use serde_json::{Value, json};
+use tokio::time::{Instant, sleep};
+
+use crate::Error;
+use crate::groups::{self, Commit, Commits};
+use crate::replicator::{Side, State};
+use crate::shared::Shared;
+
+pub(crate) const GROUP: &str = "__milena_mirror";
+/// Below the default of `offset.metadata.max.bytes`.
+const METADATA_BYTES_MAX: usize = 4_000;
+/// The limits of the lists of errors and of groups in a heartbeat.
+const LIST_BYTES_MAX: usize = 1_200;
+const ITEM_CHARS_MAX: usize = 500;
+const PARTITIONS_PER_REQUEST: usize = 500;
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+pub(crate) const HEARTBEAT_INTERVAL_MAX: Duration = Duration::from_secs(5);
+/// The topics take turns, unless their state has changed.
+const TOPICS_PER_HEARTBEAT: usize = 25;
+/// A heartbeat is valid for three turns and this long, which covers a change of the coordinator.
+const HEARTBEAT_GRACE: Duration = Duration::from_secs(5);
+
+/// The state of the process that copies a topic.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Heartbeat {
+    pub written_at: Timestamp,
+    pub valid_until: Timestamp,
+    pub source_seen_at: Option<Timestamp>,
+    /// When the offsets of the last committed cut were read.
+    pub cut_at: Option<Timestamp>,
+    /// The groups that have offsets for the topic in the source, but none from a cut.
+    pub groups_without_cut: Vec<String>,
+    pub errors: Vec<String>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Entry {
+    pub target_end: i64,
+    /// The source had no committed record from `target_end` up to here.
+    pub position: i64,
+    /// The offset that a mirror has last committed for each group, by the hash of its name.
+    commits: BTreeMap<u32, i64>,
+    /// Only in partition 0.
+    pub heartbeat: Option<Heartbeat>,
+}
+
+pub(crate) type Entries = BTreeMap<TopicPartition, Entry>;
+
+/// FNV-1a, because it must not change between releases.
+fn hash(group: &str) -> u32 {
+    let mix = |hash: u32, byte: u8| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193);
+    group.bytes().fold(0x811c_9dc5, mix)
+}
+
+/// The first items that fit into a heartbeat. An ellipsis stands for the others.
+pub(crate) fn shortened(items: impl IntoIterator<Item = String>) -> Vec<String> {
+    let (mut kept, mut bytes) = (Vec::new(), 0);
+    for item in items {
+        let item: String = item.chars().take(ITEM_CHARS_MAX).collect();
+        bytes += json!(item).to_string().len() + 1;
+        if bytes > LIST_BYTES_MAX {
+            kept.push("…".into());
+            break;
+        }
+        kept.push(item);
+    }
+    kept
+}
+
+impl Entry {
+    /// Whether a mirror has committed this offset for the group.
+    pub fn is_mirrored(&self, group: &str, offset: i64) -> bool {
+        self.commits.get(&hash(group)) == Some(&offset)
+    }
+
+    pub fn has_group(&self, group: &str) -> bool {
+        self.commits.contains_key(&hash(group))
+    }
+
+    fn parse(commit: &Commit) -> Option<Entry> {
+        let json: Value = serde_json::from_str(commit.metadata.as_deref()?).ok()?;
+        let beat = &json["heartbeat"];
+        let time = |key: &str| beat[key].as_i64().map(Timestamp);
+        let texts = |key: &str| serde_json::from_value(beat[key].clone()).unwrap_or_default();
+        let heartbeat = time("at")
+            .zip(time("until"))
+            .map(|(written_at, valid_until)| Heartbeat {
+                written_at,
+                valid_until,
+                source_seen_at: time("source_at"),
+                cut_at: time("cut_at"),
+                groups_without_cut: texts("uncut"),
+                errors: texts("errors"),
+            });
+        let commits: Vec<(u32, i64)> = serde_json::from_value(json["commits"].clone()).ok()?;
+        let entry = Entry {
+            target_end: commit.offset,
+            position: json["position"].as_i64()?,
+            commits: commits.into_iter().collect(),
+            heartbeat,
+        };
+        (json["version"] == 1).then_some(entry)
+    }
+
+    /// Commits that do not fit are left out, so a later process takes them for a consumer's.
+    fn to_commit(&self) -> Commit {
+        let mut json = json!({"version": 1, "position": self.position, "commits": []});
+        if let Some(heartbeat) = &self.heartbeat {
+            json["heartbeat"] = json!({
+                "at": heartbeat.written_at.0,
+                "until": heartbeat.valid_until.0,
+                "source_at": heartbeat.source_seen_at.map(|time| time.0),
+                "cut_at": heartbeat.cut_at.map(|time| time.0),
+                "uncut": heartbeat.groups_without_cut,
+                "errors": heartbeat.errors,
+            });
+        }
+        let mut bytes = json.to_string().len();
+        let commits = self.commits.iter().map(|commit| json!(commit));
+        let commits = commits.take_while(|commit| {
+            bytes += commit.to_string().len() + 1;
+            bytes <= METADATA_BYTES_MAX
+        });
+        json["commits"] = commits.collect();
+        Commit {
+            offset: self.target_end,
+            metadata: Some(json.to_string().into()),
+        }
+    }
+}
+
+pub(crate) async fn load(target: &mut Client) -> Result<Entries, Error> {
+    let commits = groups::read(target, &GROUP.into(), false).await;
+    let commits = commits.map_err(Error::in_target)?;
+    let entries = commits
+        .into_iter()
+        .filter_map(|(key, commit)| Some((key, Entry::parse(&commit)?)));
+    Ok(entries.collect())
+}
+
+/// The heartbeat of a topic.
+pub(crate) fn heartbeat<'a>(entries: &'a Entries, topic: &Str) -> Option<&'a Heartbeat> {
+    entries.get(&(topic.clone(), 0))?.heartbeat.as_ref()
+}
+
+/// The time of the oldest of these topics' cuts. `None` if one of them has no cut.
+pub(crate) fn cut_at<'a>(
+    entries: &Entries,
+    topics: impl Iterator<Item = &'a Str>,
+) -> Option<Timestamp> {
+    topics
+        .map(|topic| heartbeat(entries, topic)?.cut_at)
+        .min()?
+}
+
+/// This process's copy of the entries.
+#[derive(Debug, Default)]
+pub(crate) struct Ledger {
+    pub entries: Entries,
+    is_loaded: bool,
+    unwritten: BTreeSet<TopicPartition>,
+}
+
+impl Ledger {
+    fn change(&mut self, key: &TopicPartition, change: impl FnOnce(&mut Entry)) {
+        let is_new = !self.entries.contains_key(key);
+        let entry = self.entries.entry(key.clone()).or_default();
+        let before = entry.clone();
+        change(entry);
+        if is_new || *entry != before {
+            self.unwritten.insert(key.clone());
+        }
+    }
+
+    pub fn change_heartbeat(&mut self, topic: &Str, change: impl FnOnce(&mut Heartbeat)) {
+        self.change(&(topic.clone(), 0), |entry| {
+            change(entry.heartbeat.get_or_insert_default())
+        });
+    }
+
+    /// Notes that the source's offsets still equal the last cut. That can wait for each topic's turn.
+    pub fn renew_cut(&mut self, topic: &Str, time: Timestamp) {
+        let entry = self.entries.get_mut(&(topic.clone(), 0));
+        match entry.and_then(|entry| entry.heartbeat.as_mut()?.cut_at.as_mut()) {
+            Some(cut_at) => *cut_at = time,
+            None => self.change_heartbeat(topic, |heartbeat| heartbeat.cut_at = Some(time)),
+        }
+    }
+
+    pub fn add_commits(&mut self, group: &str, commits: &Commits) {
+        for (key, commit) in commits {
+            self.change(key, |entry| {
+                entry.commits.insert(hash(group), commit.offset);
+            });
+        }
+    }
+
+    /// Forgets the commits of deleted groups, and has these entries written again before they expire. A heartbeat in
+    /// them keeps its time.
+    pub fn refresh(&mut self, groups: &[Str], is_mirrored: impl Fn(&TopicPartition) -> bool) {
+        let hashes: BTreeSet<u32> = groups.iter().map(|group| hash(group)).collect();
+        for (key, entry) in self.entries.iter_mut().filter(|(key, _)| is_mirrored(key)) {
+            entry.commits.retain(|hash, _| hashes.contains(hash));
+            self.unwritten.insert(key.clone());
+        }
+    }
+
+    pub fn forget(&mut self, topic: &Str) {
+        let partitions = (topic.clone(), 0)..(topic.clone(), i32::MAX);
+        self.entries
+            .extract_if(partitions, |_, _| true)
+            .for_each(drop);
+    }
+}
+
+impl Shared<'_> {
+    /// Loads the ledger once. That must precede any write, which would otherwise erase what earlier processes stored.
+    pub async fn load_ledger(&self, target: &mut Client) -> Result<(), Error> {
+        if !self.ledger.borrow().is_loaded {
+            let entries = load(target).await?;
+            let ledger = &mut *self.ledger.borrow_mut();
+            if !std::mem::replace(&mut ledger.is_loaded, true) {
+                ledger.entries = entries;
+            }
+        }
+        Ok(())
+    }
+
+    /// Writes the entries that have changed, with the current positions.
+    pub async fn write_ledger(&self, target: &mut Client) -> Result<(), Error> {
+        self.driver.read(|replicator| {
+            let copying = replicator
+                .progress()
+                .filter(|it| it.state == State::Copying);
+            for partition in copying {
+                let key = (partition.topic.clone(), partition.partition);
+                self.ledger.borrow_mut().change(&key, |entry| {
+                    entry.target_end = partition.target_end.unwrap_or(0);
+                    entry.position = partition.copied.unwrap_or(0);
+                });
+            }
+        });
+        let keys = Vec::from_iter(std::mem::take(&mut self.ledger.borrow_mut().unwritten));
+        for chunk in keys.chunks(PARTITIONS_PER_REQUEST) {
+            let commit = |key: &TopicPartition| {
+                Some((
+                    key.clone(),
+                    self.ledger.borrow().entries.get(key)?.to_commit(),
+                ))
+            };
+            let commits: Commits = chunk.iter().filter_map(commit).collect();
+            if let Err(error) = groups::commit(target, &GROUP.into(), &commits).await {
+                self.ledger
+                    .borrow_mut()
+                    .unwritten
+                    .extend(keys.iter().cloned());
+                return Err(Error::in_target(error));
+            }
+        }
+        Ok(())
+    }
+
+    /// It has its own client, so that no other task's timeouts make the mirror look dead.
+    pub async fn send_heartbeats(&self) -> Infallible {
+        let mut target = self.config.client(Side::Target);
+        let interval = self.config.sync_interval.min(HEARTBEAT_INTERVAL_MAX);
+        let (mut due, mut turn, mut announced) = (Instant::now(), 0, Vec::new());
+        loop {
+            sleep(CHECK_INTERVAL).await;
+            let topics = self.mirrored_topics();
+            if topics.is_empty() || Instant::now() < due && topics == announced {
+                continue;
+            }
+            let mut result = self.load_ledger(&mut target).await;
+            if result.is_ok() {
+                self.update_heartbeats(&topics, (topics == announced).then_some(turn), interval);
+                result = self.write_ledger(&mut target).await;
+            }
+            self.set_errors("ledger", result.err().as_ref().map(describe_failure));
+            (due, turn, announced) = (Instant::now() + interval, turn + 1, topics);
+        }
+    }
+
+    /// Renews the heartbeats of the topics whose turn it is, or of all.
+    fn update_heartbeats(&self, topics: &[Str], turn: Option<usize>, interval: Duration) {
+        let (now, turns) = (now_millis(), topics.len().div_ceil(TOPICS_PER_HEARTBEAT));
+        let validity = interval.max(CHECK_INTERVAL) * (3 * turns) as u32 + HEARTBEAT_GRACE;
+        let (ledger, lasting) = (&mut *self.ledger.borrow_mut(), self.lasting_errors.borrow());
+        for (index, topic) in topics.iter().enumerate() {
+            let errors = lasting
+                .iter()
+                .filter(|(of, _)| of.as_ref().is_none_or(|of| of == topic));
+            let errors = shortened(errors.map(|(_, error)| error.clone()));
+            let key = (topic.clone(), 0);
+            let source_seen_at = self.driver.read(|it| it.progress_of(&key)?.source_seen_at);
+            ledger.change_heartbeat(topic, |heartbeat| {
+                if heartbeat.errors != errors
+                    || turn.is_none_or(|turn| index % turns == turn % turns)
+                {
+                    heartbeat.written_at = Timestamp(now);
+                    heartbeat.valid_until = Timestamp(now + validity.as_millis() as i64);
+                    (heartbeat.source_seen_at, heartbeat.errors) = (source_seen_at, errors);
+                }
+            });
+        }
+    }
+}
+
+pub(crate) fn describe_failure(error: &Error) -> String {
+    let is_denied = matches!(error, Error::Request(_, error)
+        if ClientError::code(error) == Some(ErrorCode::GroupAuthorizationFailed));
+    let hint = if is_denied {
+        ". It needs READ on that group"
+    } else {
+        ""
+    };
+    let error = error.to_string();
+    format!(
+        "cannot access the mirror's state in group {GROUP}: {}{hint}",
+        error.trim_end_matches('.')
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_entry_round_trips_and_fits_into_a_commit() {
+        let mut entry = Entry {
+            target_end: 7,
+            position: 9,
+            commits: BTreeMap::from([(hash("billing"), 5)]),
+            heartbeat: Some(Heartbeat {
+                cut_at: Some(Timestamp(3)),
+                errors: shortened(vec!["\"".repeat(400); 9]),
+                groups_without_cut: shortened((0..999).map(|n| format!("group{n}"))),
+                ..Heartbeat::default()
+            }),
+        };
+        assert_eq!(Entry::parse(&entry.to_commit()).as_ref(), Some(&entry));
+        assert_eq!(
+            [5, 6].map(|offset| entry.is_mirrored("billing", offset)),
+            [true, false]
+        );
+        assert_eq!(hash("a"), 0xe40c_292c);
+        entry.commits.extend((0..999).map(|hash| (hash, i64::MAX)));
+        assert!(entry.to_commit().metadata.unwrap().len() <= METADATA_BYTES_MAX);
+    }
+}

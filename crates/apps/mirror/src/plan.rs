@@ -1,0 +1,218 @@
+//! Checks a plan before anything is marked, and describes it for `--dry-run`. A mark makes a topic read-only, so a first
+//! run with swapped clusters must not set any.
+
+use std::collections::BTreeMap;
+
+use milena_base::acl::AclOperation;
+use milena_client::{Client, Target};
+use milena_config::{MIRROR_SETTINGS, MIRROR_SOURCE, MirrorSource};
+use milena_protocol::{MetadataRequest, Str};
+
+use crate::catalog::{Action, Catalog};
+use crate::configs::{self, Changes};
+use crate::offsets::OffsetCopier;
+use crate::replicator::{Mode, Replicator, Side, State};
+use crate::session::Session;
+use crate::settings::Purpose;
+use crate::shared::Shared;
+use crate::{Config, Error, gaps};
+
+/// A refusal names at most this many topics.
+const REASONS_MAX: usize = 5;
+
+impl Session<'_> {
+    /// Fails if a first run cannot copy all its topics. Returns false while that is not known yet. Once topics have
+    /// started, one that cannot be copied must not stop the others.
+    pub(crate) async fn validate_first_run(&mut self, catalog: &Catalog) -> Result<bool, Error> {
+        let actions = || catalog.topics.values().map(|(_, action)| action);
+        if actions().any(|action| {
+            matches!(
+                action,
+                Action::Copy | Action::Promoted | Action::Start | Action::Unmark
+            )
+        }) {
+            return Ok(true);
+        }
+        let problems = self.find_problems(catalog).await?;
+        if problems.is_empty() {
+            return Ok(!actions().any(|action| matches!(action, Action::Wait(_))));
+        }
+        let reasons = problems.iter().take(REASONS_MAX);
+        let reasons = reasons.map(|(name, reason)| {
+            format!("{name} is not copied: {}", reason.trim_end_matches('.'))
+        });
+        Err(Error::Refused(format!(
+            "nothing was marked, because {} of the selected topics cannot be copied. Check that --from and --to are not \
+             swapped. {}",
+            problems.len(),
+            reasons.collect::<Vec<_>>().join(". ")
+        )))
+    }
+
+    /// The topics that cannot be copied, with the reason. The target only validates the changes.
+    async fn find_problems(&mut self, catalog: &Catalog) -> Result<BTreeMap<Str, String>, Error> {
+        let mark = |name: &Str| {
+            let source = MirrorSource {
+                cluster_id: catalog.source_cluster.clone(),
+                topic: name.to_string(),
+                ..MirrorSource::default()
+            };
+            source.to_string()
+        };
+        let marks = catalog
+            .topics
+            .keys()
+            .map(|name| (name.clone(), mark(name)))
+            .collect();
+        let mut failures = self.create_topics(catalog, &marks, true).await?;
+        let changes = catalog.with_action(&Action::Mark).map(|(name, _)| {
+            let changes = [
+                (MIRROR_SOURCE, mark(name)),
+                (MIRROR_SETTINGS, self.shared.selection().settings.text()),
+            ];
+            (
+                name.clone(),
+                Changes::from(changes.map(|(key, value)| (key.into(), Some(value)))),
+            )
+        });
+        let changes: Vec<_> = changes.collect();
+        failures.extend(configs::alter_or_validate(&mut self.target, &changes, true).await?);
+        let existing = catalog.with_action(&Action::Mark);
+        self.warn_of_fewer_replicas(
+            catalog,
+            existing.filter_map(|(name, it)| Some((name, it.target.as_ref()?.replicas))),
+        );
+        let rejected = failures
+            .into_iter()
+            .filter(|(_, error)| !error.is_retriable());
+        let mut problems: BTreeMap<Str, String> = rejected
+            .map(|(name, error)| (name, format!("the target rejects it: {error}")))
+            .collect();
+        let mut denied = find_denied(Side::Source, &mut self.source, &[AclOperation::Read]).await;
+        let operations = [AclOperation::Read, AclOperation::Write, AclOperation::Alter];
+        denied.extend(find_denied(Side::Target, &mut self.target, &operations).await);
+        for (name, (_, action)) in &catalog.topics {
+            let reason = match action {
+                Action::Blocked(_) | Action::Unmark => action.obstacle(),
+                Action::Promoted | Action::Ignore => None,
+                _ => denied.remove(name),
+            };
+            problems.extend(reason.map(|reason| (name.clone(), reason)));
+        }
+        Ok(problems)
+    }
+}
+
+/// The topics on which the mirror lacks one of these operations. It is empty if the cluster does not report them.
+async fn find_denied(
+    side: Side,
+    client: &mut Client,
+    operations: &[AclOperation],
+) -> BTreeMap<Str, String> {
+    let request = MetadataRequest {
+        topics: None,
+        include_topic_authorized_operations: true,
+        ..MetadataRequest::default()
+    };
+    let response = client
+        .call("listTopics", Target::Any, &request)
+        .await
+        .unwrap_or_default();
+    let denied = response.topics.into_iter().filter_map(|topic| {
+        let allows = |operation: AclOperation| {
+            topic.topic_authorized_operations & (1 << operation.code()) != 0
+        };
+        let missing = operations
+            .iter()
+            .find(|it| allows(AclOperation::Describe) && !allows(**it))?;
+        let missing = format!("{missing:?}").to_uppercase();
+        Some((
+            topic.name?.detached(),
+            format!("the mirror lacks {missing} on it in the {side}"),
+        ))
+    });
+    denied.collect()
+}
+
+/// What a mirror would do, one sentence for each topic and group, and whether all of it would succeed.
+pub async fn dry_run(config: &Config) -> Result<(Vec<String>, bool), Error> {
+    let shared = Shared::new(config, Purpose::Copy, Mode::Inspect);
+    let mut session = Session::new(&shared);
+    let catalog = session.discover().await?;
+    let mut problems = session.find_problems(&catalog).await?;
+    shared
+        .replicate_during(shared.driver.wait_until(Replicator::is_finished))
+        .await;
+    let report = shared.report();
+    for partition in &report.partitions {
+        let reason = match &partition.state {
+            State::Stopped(reason) => {
+                format!("partition {} has stopped: {reason}", partition.partition)
+            }
+            State::Checking => format!("partition {} cannot be checked", partition.partition),
+            State::Copying | State::Promoted => continue,
+        };
+        problems.entry(partition.topic.clone()).or_insert(reason);
+    }
+    let mut lines = topic_lines(&catalog, &problems);
+    let listing = OffsetCopier::new(&shared).list(false).await;
+    let mut errors = [
+        report.errors,
+        listing.errors,
+        gaps::unread(&report.gaps, &listing.groups),
+    ]
+    .concat();
+    for group in listing.groups {
+        let is_copied = |name: &Str| {
+            let action = catalog.topics.get(name).map(|(_, action)| action);
+            !problems.contains_key(name)
+                && !matches!(action, None | Some(Action::Promoted | Action::Ignore))
+        };
+        let count = group
+            .commits
+            .keys()
+            .filter(|(name, _)| is_copied(name))
+            .count();
+        lines.extend((count > 0).then(|| {
+            format!(
+                "Would copy the offsets of group {} in {count} partitions.",
+                group.id
+            )
+        }));
+    }
+    if shared.selection().settings.copies_acls {
+        let clients = (&mut session.source, &mut session.target);
+        let (missing, ..) = session.acls.plan(&shared, &catalog, clients).await?;
+        lines.push(format!("Would create {} ACLs.", missing.len()));
+    }
+    if let Some(copier) = &shared.schemas {
+        let (missing, conflicts) = copier.lock().await.plan().await?;
+        lines.push(format!("Would copy {missing} schema versions."));
+        errors.extend(conflicts);
+    }
+    lines.extend(
+        errors
+            .iter()
+            .map(|error| format!("Error: {}.", error.trim_end_matches('.'))),
+    );
+    Ok((lines, problems.is_empty() && errors.is_empty()))
+}
+
+fn topic_lines(catalog: &Catalog, problems: &BTreeMap<Str, String>) -> Vec<String> {
+    let lines = catalog.topics.iter().filter_map(|(name, (topic, action))| {
+        let partitions = topic.source.as_ref().map_or(0, |source| source.partitions);
+        if let Some(reason) = problems.get(name) {
+            return Some(format!("Would not copy {name}: {}.", reason.trim_end_matches('.')));
+        }
+        Some(match action {
+            Action::Create => format!("Would create {name} with {partitions} partitions, and copy it."),
+            Action::Mark | Action::Start | Action::Wait(_) => {
+                format!("Would mark the empty topic {name} as a mirror, and copy its {partitions} partitions.")
+            }
+            Action::Copy => format!("Would continue to copy {name} with {partitions} partitions."),
+            Action::Promoted => format!("Would not copy {name}: it is promoted."),
+            Action::Unmark | Action::Blocked(_) | Action::Ignore => return None,
+        })
+    });
+    lines.collect()
+}

@@ -1,0 +1,227 @@
+//! What a failover depends on: cuts of group offsets, stored settings, and recorded gaps.
+
+use milena_protocol::OffsetFetchRequest;
+
+use super::*;
+
+/// The group's offset in `t`.
+fn committed(wire: &mut Wire, group: &'static str) -> Option<i64> {
+    let request = OffsetFetchRequest {
+        group_id: group.into(),
+        topics: None,
+        ..Default::default()
+    };
+    let response = wire.call(&request, 7);
+    Some(response.topics.first()?.partitions[0].committed_offset)
+}
+
+fn wait_for_commit(target: &mut Wire, group: &'static str, offset: i64) {
+    until("the offset is copied", || {
+        (committed(target, group) == Some(offset)).then_some(())
+    });
+}
+
+#[test]
+fn offsets_wait_for_the_results_of_all_topics() {
+    let pair = Pair::start(|dir, _| dir);
+    let (mut source, mut target) = pair.wires();
+    for topic in ["t", "results"] {
+        source.create_topic(topic, 1, &[]);
+    }
+    write(&mut source, "t", "a b c");
+    commit(&mut source, "g", 1);
+    let mut mirror = pair.mirror("--standby");
+    wait_for_commit(&mut target, "g", 1);
+    pair.wait_for_status(0, "The last cut of the groups' offsets is");
+
+    let mut producer = Producer::start(&pair.source, "txn", TV2, 600_000);
+    producer.send_ok("results", "b");
+    commit(&mut source, "g", 2);
+    pair.wait_for_status(1, "the cut is held up by results-0: a transaction");
+    assert_eq!(committed(&mut target, "g"), Some(1));
+
+    // A cut of a topic that is gone can never complete. That of its successor cannot either, until it is mirrored.
+    run(&pair.source, "kafka-topics", "--delete --topic results");
+    wait_for_commit(&mut target, "g", 2);
+    source.create_topic("results", 1, &[]);
+    write(&mut source, "results", "c");
+    commit(&mut source, "g", 3);
+    commit(&mut source, "late", 3);
+    pair.wait_for_status(1, "the cut is held up by results-0: it");
+    pair.wait_for_status(1, "these groups have no cut yet: late");
+
+    assert_contains(
+        &pair.run("--promote --force", 1),
+        "the source still serves t",
+    );
+    let without_source = |flags: &[&str]| {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_milena"));
+        command.args([
+            "mirror",
+            "--promote",
+            "--force",
+            "--to",
+            &pair.target.address,
+        ]);
+        let output = command.args(flags).output().expect("the command runs");
+        String::from_utf8([output.stdout, output.stderr].concat()).expect("text")
+    };
+    assert_contains(&without_source(&[]), "the source still serves t");
+    mirror.kill();
+    // The source's address leads to the target, which has the same cluster id.
+    let output = without_source(&["--from", &pair.target.address]);
+    assert_contains(
+        &output,
+        "these groups have no cut, and may start at their auto.offset.reset: late",
+    );
+    assert_eq!(
+        [committed(&mut target, "g"), committed(&mut target, "late")],
+        [Some(2), None]
+    );
+    assert_contains(
+        &pair.run("--status --topics t", 1),
+        "the standby no longer protects it",
+    );
+}
+
+#[test]
+fn a_reset_is_followed_after_a_restart_and_a_rerun_adds_missing_groups() {
+    let pair = Pair::start(|dir, _| dir);
+    let (mut source, mut target) = pair.wires();
+    source.create_topic("t", 1, &[]);
+    write(&mut source, "t", "a b c");
+    for group in ["g", "other"] {
+        commit(&mut source, group, 3);
+    }
+    let mut mirror = pair.mirror("--groups g");
+    wait_for_commit(&mut target, "g", 3);
+    pair.wait_for_status(0, "The last cut");
+    mirror.kill();
+    commit(&mut source, "g", 1);
+    assert_contains(
+        &pair.run("--promote --groups typo", 1),
+        "--groups matches no group",
+    );
+    pair.run("--promote", 0);
+    assert_eq!(
+        [committed(&mut target, "g"), committed(&mut target, "other")],
+        [Some(1), None]
+    );
+    commit(&mut target, "g", 0);
+    pair.run("--promote --groups g,other", 0);
+    assert_eq!(
+        [committed(&mut target, "g"), committed(&mut target, "other")],
+        [Some(0), Some(3)]
+    );
+}
+
+#[test]
+fn the_stored_settings_and_the_operators_configs_apply_without_flags() {
+    let pair = Pair::start(|dir, _| dir);
+    let (mut source, mut target) = pair.wires();
+    for topic in ["t", "kept", "used"] {
+        source.create_topic(topic, 1, &[("retention.ms", "3600000")]);
+        write(&mut source, topic, "a b c");
+    }
+    target.create_topic("kept", 1, &[("retention.ms", "31536000000")]);
+    target.create_topic("used", 1, &[]);
+    write(&mut target, "used", "own");
+    let configs = |topic: &str| {
+        run(
+            &pair.target,
+            "kafka-configs",
+            &format!("--describe --topic {topic}"),
+        )
+    };
+    assert_contains(&pair.run("--standby", 1), "nothing was marked");
+    assert!(!configs("kept").contains("mirror.source"));
+    assert_contains(
+        &pair.run("--dry-run --exclude used --replication-factor 2", 1),
+        "Would not copy t",
+    );
+
+    let mut mirror = pair.mirror("--standby --exclude used");
+    for topic in ["t", "kept"] {
+        pair.wait_for_offset(topic, LATEST, 3);
+    }
+    mirror.kill();
+    delete_records(&pair.source, &pair.dirs[0], 2);
+    assert_eq!(
+        source
+            .alter_config(TOPIC_CONFIG, "t", "max.message.bytes", Some("5000"))
+            .0,
+        0
+    );
+    let mut mirror = pair.mirror("");
+    mirror.wait_for("this runs as --standby --exclude 'used'", TIMEOUT);
+    until("the config is copied", || {
+        configs("t")
+            .contains("max.message.bytes=5000")
+            .then_some(())
+    });
+    pair.wait_for_status(0, "t 0 mirroring 3 3 0");
+    mirror.kill();
+    assert_eq!(target.list_offset("t", 0, EARLIEST).2, 0);
+
+    let mirror = pair.mirror("--reconfigure --exclude used");
+    pair.wait_for_offset("t", EARLIEST, 2);
+    mirror.wait_for("kept: the target keeps retention.ms=31536000000", TIMEOUT);
+    assert_contains(&configs("kept"), "retention.ms=31536000000");
+}
+
+#[test]
+fn a_gap_is_recorded_and_blocks_a_promotion_only_while_a_group_is_before_it() {
+    let pair = Pair::start(|dir, _| dir);
+    let (mut source, mut target) = pair.wires();
+    source.create_topic("t", 1, &[]);
+    write(&mut source, "t", "a");
+    commit(&mut source, "g", 1);
+    let mut mirror = pair.mirror("--standby");
+    pair.wait_for_offset("t", LATEST, 1);
+    mirror.kill();
+    write(&mut source, "t", "b c d");
+    delete_records(&pair.source, &pair.dirs[0], 3);
+    let mut mirror = pair.mirror("");
+    pair.wait_for_offset("t", LATEST, 4);
+    mirror.kill();
+    let gap = "t-0 has a gap: the source deleted offsets 1 to 2 before they were copied";
+    for command in ["--status", "--promote"] {
+        assert_contains(
+            &pair.run(command, 1),
+            &format!("{gap}, and group g had not read them"),
+        );
+    }
+    commit(&mut source, "g", 3);
+    pair.run("--promote", 0);
+    write(&mut target, "t", "e");
+    assert_eq!(
+        read(&pair.target, "t", 3),
+        "Offset:0 a Offset:3 d Offset:4 e"
+    );
+}
+
+#[test]
+fn a_compacted_topic_stops_at_a_gap_but_not_at_deleted_markers() {
+    let pair = Pair::start(|dir, _| dir);
+    let (mut source, _) = pair.wires();
+    source.create_topic("t", 1, &[("cleanup.policy", "compact,delete")]);
+    let mut producer = Producer::start(&pair.source, "txn", TV2, 60_000);
+    producer.send_ok("t", "a");
+    assert_eq!(producer.end(true), 0);
+    until("the marker is written", || {
+        (source.log_end("t") == 2).then_some(())
+    });
+    let mut mirror = pair.mirror("--standby");
+    pair.wait_for_offset("t", LATEST, 1);
+    let (_, mut target) = pair.wires();
+    wait_for_commit(&mut target, "__milena_mirror", 1);
+    mirror.kill();
+    delete_records(&pair.source, &pair.dirs[0], 2);
+    assert_contains(&pair.run("--dry-run", 0), "Would continue to copy t");
+    write(&mut source, "t", "b");
+    delete_records(&pair.source, &pair.dirs[0], 3);
+    assert_contains(
+        &pair.run("--promote", 1),
+        "retention has overtaken the mirror",
+    );
+}
