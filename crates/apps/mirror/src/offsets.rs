@@ -315,6 +315,17 @@ impl<'a> OffsetCopier<'a> {
         let waiting = shared
             .driver
             .read(|replicator| pending.cut.waiting(replicator));
+        let is_promoted = |key| {
+            shared.driver.read(|it| {
+                it.progress_of(key)
+                    .is_some_and(|it| it.state == State::Promoted)
+            })
+        };
+        if waiting.iter().any(is_promoted) {
+            // The results that the cut waits for will never arrive.
+            shared.needs_discovery.set(true);
+            return shared.set_errors("cut", None);
+        }
         let Some(first) = waiting.first() else {
             shared.set_errors("cut", None);
             self.commit_cut(&pending.cut, pending.groups).await;

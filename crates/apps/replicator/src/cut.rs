@@ -50,7 +50,7 @@ impl Cut {
         (!partition.topic.source.is_other_topic(*id)).then_some(partition)
     }
 
-    /// The partitions that are not copied up to the cut yet. A promoted partition is not waited for.
+    /// The partitions that are not copied up to the cut yet. One that was promoted before it got there never will.
     pub fn waiting(&mut self, replicator: &Replicator) -> Vec<TopicPartition> {
         let mut waiting = Vec::new();
         for (key, end) in self.ends.iter().filter(|(_, end)| **end > 0) {
@@ -60,11 +60,11 @@ impl Cut {
             };
             let (progress, target_id) = (&partition.progress, partition.topic.target_id);
             match progress.state {
-                State::Promoted => {}
                 State::Copying if progress.copied >= Some(*end) => {
                     self.reached.insert(key.clone(), target_id);
                 }
-                State::Copying | State::Checking if self.reached.get(key) == Some(&target_id) => {}
+                State::Copying | State::Checking | State::Promoted
+                    if self.reached.get(key) == Some(&target_id) => {}
                 _ => waiting.push(key.clone()),
             }
         }
