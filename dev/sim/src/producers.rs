@@ -42,9 +42,13 @@ impl Producer {
 /// Checks that a replica's producer state matches its log, including the part that is only in the bucket.
 pub fn check(hosted: &Hosted, tiered: Option<&TieredLog>, replica_name: &str) -> Check {
     let reader = hosted.partition.reader();
+    let closing_producer_id = milena_records::closing_marker(Offset::ZERO)
+        .header()
+        .producer_id();
     let mut from_log: BTreeMap<i64, Producer> = BTreeMap::new();
     let mut add = |header: &BatchHeader| {
-        if header.has_producer_id() {
+        // A mirror's closing marker has no timestamp, so its producer expires at the next check.
+        if header.has_producer_id() && header.producer_id() != closing_producer_id {
             let before = from_log.remove(&header.producer_id());
             from_log.insert(header.producer_id(), Producer::after(before, header));
         }
@@ -68,7 +72,8 @@ pub fn check(hosted: &Hosted, tiered: Option<&TieredLog>, replica_name: &str) ->
             };
             (entry.producer_id, producer)
         });
-        all.collect::<BTreeMap<_, _>>()
+        all.filter(|(id, _)| *id != closing_producer_id)
+            .collect::<BTreeMap<_, _>>()
     });
     match actual {
         Some(actual) if actual != from_log => violation(
