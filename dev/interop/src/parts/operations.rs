@@ -9,6 +9,7 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use super::server::{End, Server, Vendor, command, milena};
+use crate::parts::retriable;
 
 const SETUP: &str = include_str!("../../../../docs/operations/setup.md");
 const RESTART: &str = include_str!("../../../../docs/operations/rolling-restart.md");
@@ -17,6 +18,13 @@ const RECOVER: &str = include_str!("../../../../docs/operations/recover-quorum.m
 const SCALING: &str = include_str!("../../../../docs/operations/scaling.md");
 const BACKUP: &str = include_str!("../../../../docs/operations/backup.md");
 const SECURE: &str = include_str!("../../../../docs/security/running-cluster.md");
+
+/// Makes `milena` and the scripts in `bin` run the binary under test.
+const COMMANDS: &str = concat!(
+    r#"milena() { "$MILENA" "$@"; }; export MILENA_BIN="$MILENA" PATH=""#,
+    env!("CARGO_MANIFEST_DIR"),
+    r#"/../../bin:$PATH""#
+);
 
 const NODES: [usize; 3] = [1, 2, 3];
 const TIMEOUT: Duration = Duration::from_secs(90);
@@ -67,7 +75,7 @@ fn set_up() -> Result<Cluster, String> {
     let ids = format!("{}\ndeclare -p CLUSTER_ID VOTERS", block(SETUP, "VOTERS=")?);
     cluster.variables = cluster.shell(1, &ids)?;
     for id in NODES {
-        cluster.shell(id, line(SETUP, "kafka-storage format")?)?;
+        cluster.shell(id, line(SETUP, "kafka-storage.sh format")?)?;
     }
     cluster.start(&NODES)?;
     cluster.shell(1, line(SETUP, "describe --status")?)?;
@@ -284,7 +292,7 @@ impl Cluster {
 
     fn bash(&self, id: usize, script: &str) -> Result<Command, String> {
         let (variables, script) = (&self.variables, self.localized(id, script));
-        let script = format!("milena() {{ \"$MILENA\" \"$@\"; }}\n{variables}\n{script}");
+        let script = format!("{COMMANDS}\n{variables}\n{script}");
         let mut bash = Command::new("bash");
         bash.args(["-ec", &script]).current_dir(self.node_dir(id));
         bash.env("MILENA", std::path::absolute(milena()?).map_err(text)?);
@@ -388,7 +396,10 @@ impl Cluster {
         while self.acknowledged()?.len() < before + 50 || self.shell(1, check)?.contains("Topic:") {
             if Instant::now() > deadline {
                 let logs: Vec<String> = self.servers.values().map(Server::log_tail).collect();
-                return Err(format!("no progress after {after}:\n{}", logs.join("\n\n")));
+                return Err(retriable::timeout(format!(
+                    "no progress after {after}:\n{}",
+                    logs.join("\n\n")
+                )));
             }
             std::thread::sleep(Duration::from_millis(200));
         }

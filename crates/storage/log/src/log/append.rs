@@ -317,7 +317,7 @@ impl Log {
         appended: &[AppendedBatch],
         producers: &[ProducerBatch],
     ) -> Result<(), Fault> {
-        let before = self.producers.clone();
+        let before = self.producers.savepoint(producers);
         if planted(Plant::Kafka7866) {
             self.write_batches(parts, appended)?;
         }
@@ -342,8 +342,8 @@ impl Log {
         Ok(())
     }
 
-    fn roll_back(&mut self, before: crate::producers::ProducerState) {
-        self.producers = before;
+    fn roll_back(&mut self, before: crate::producers::Savepoint) {
+        self.producers.roll_back(before);
         let cut = self.active.truncate_txns(self.log_end());
         // If this truncation fails, the log is broken. The caller gets the first failure.
         let _ = self.guard(cut);
@@ -377,7 +377,14 @@ impl Log {
         if std::mem::take(&mut self.has_no_append) {
             self.epochs_version.change();
         }
+        let previous_end = self.log_end();
         self.publish_log_end();
+        milena_base::invariant!(
+            self.log_end() >= previous_end,
+            "an append lowers the end of {} below {previous_end}",
+            self.shared.partition
+        );
+        self.check_offset_order();
         self.producers.set_end(self.log_end());
     }
 }
