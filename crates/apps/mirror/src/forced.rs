@@ -85,10 +85,11 @@ pub async fn force_promote(
     }
     let mut partitions = set_promoted(&mut session.target, &names).await?;
     if !served.is_empty() {
-        let ends = timeout(TIMEOUT, source_offsets(&mut session.source, &served, false)).await;
+        let end_offsets =
+            timeout(TIMEOUT, source_offsets(&mut session.source, &served, false)).await;
         partitions = with_source_ends(
             partitions,
-            ends.ok().and_then(Result::ok).unwrap_or_default(),
+            end_offsets.ok().and_then(Result::ok).unwrap_or_default(),
         );
     }
     // A mirror that was still running may have recorded more.

@@ -276,35 +276,35 @@ impl<'a> OffsetCopier<'a> {
                 }
             }
             let found = list_offsets(source, &requested, false).await?;
-            let ends = requested.into_keys().map(|key| match found.get(&key) {
+            let end_offsets = requested.into_keys().map(|key| match found.get(&key) {
                 Some((end @ 0.., _)) => Ok((key, *end)),
                 _ => Err(ClientError::NotKnown(format!(
                     "{}-{} reports no end offset",
                     key.0, key.1
                 ))),
             });
-            let ends = ends.collect::<Result<PartitionOffsets, _>>()?;
+            let end_offsets = end_offsets.collect::<Result<PartitionOffsets, _>>()?;
             let names: Vec<Str> = ids.keys().cloned().collect();
             match leaders::find_deposed(source, &names, Unreachable::IsSkipped).await? {
                 Some(((topic, index), _)) => Err(ClientError::NotKnown(format!(
                     "{topic}-{index} has a newer leader"
                 ))),
-                None => Ok((ends, ids)),
+                None => Ok((end_offsets, ids)),
             }
         };
         let result = self.source.retry("listOffsets", attempt).await;
-        let (ends, ids) = result.map_err(|error| {
+        let (end_offsets, ids) = result.map_err(|error| {
             // The broker that responds may be the one whose metadata is outdated.
             self.source = shared.config.client(Side::Source);
             Error::in_source(error)
         })?;
         if shared
             .driver
-            .read(|it| ends.keys().any(|key| it.progress_of(key).is_none()))
+            .read(|it| end_offsets.keys().any(|key| it.progress_of(key).is_none()))
         {
             shared.needs_discovery.set(true);
         }
-        Ok(Cut::new(ends, ids))
+        Ok(Cut::new(end_offsets, ids))
     }
 
     /// Commits the pending cut if its records are copied, and otherwise reports what holds it up.

@@ -192,7 +192,7 @@ impl Session<'_> {
             Some(((topic, index), SourceActivity::OpenTransaction(stable))) => {
                 Err(refused(format!(
                     "a transaction that began at offset {stable} of {topic}-{index} is open in the source. Wait until \
-                     it ends, or abort it with kafka-transactions.sh"
+                     it end_offsets, or abort it with kafka-transactions.sh"
                 )))
             }
         }
@@ -289,12 +289,12 @@ async fn add_missing_offsets(
     if promoted.is_empty() || !promoted.iter().all(Promoted::is_complete) {
         return Ok(());
     }
-    let ends = promoted
+    let end_offsets = promoted
         .iter()
         .filter_map(|it| Some(((it.topic.clone(), it.partition), it.copied?)));
     let listing = copier.list(true).await;
     let failures = copier
-        .commit_final(&listing.groups, &ends.collect(), Replaces::Mirrored)
+        .commit_final(&listing.groups, &end_offsets.collect(), Replaces::Mirrored)
         .await;
     match listing.errors.first().or(failures.first()) {
         Some(error) => Err(Error::Refused(format!(

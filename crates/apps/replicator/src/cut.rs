@@ -15,7 +15,7 @@ use super::{PartitionOffsets, Replicator, State};
 /// The high watermarks of the source at one moment.
 #[derive(Clone, Debug, Default)]
 pub struct Cut {
-    ends: PartitionOffsets,
+    end_offsets: PartitionOffsets,
     /// The source's ids, because a name can pass to another topic while the cut is pending.
     topic_ids: BTreeMap<Str, Uuid>,
     /// The partitions that were seen at their ends, with the id of the copy. A later check of a partition's position
@@ -24,9 +24,9 @@ pub struct Cut {
 }
 
 impl Cut {
-    pub fn new(ends: PartitionOffsets, topic_ids: BTreeMap<Str, Uuid>) -> Cut {
+    pub fn new(end_offsets: PartitionOffsets, topic_ids: BTreeMap<Str, Uuid>) -> Cut {
         Cut {
-            ends,
+            end_offsets,
             topic_ids,
             reached: BTreeMap::new(),
         }
@@ -37,7 +37,7 @@ impl Cut {
     }
 
     pub fn contains(&self, key: &TopicPartition) -> bool {
-        self.ends.contains_key(key)
+        self.end_offsets.contains_key(key)
     }
 
     /// The replicator's partition, unless it copies another topic of that name.
@@ -53,7 +53,7 @@ impl Cut {
     /// The partitions that are not copied up to the cut yet. One that was promoted before it got there never will.
     pub fn waiting(&mut self, replicator: &Replicator) -> Vec<TopicPartition> {
         let mut waiting = Vec::new();
-        for (key, end) in self.ends.iter().filter(|(_, end)| **end > 0) {
+        for (key, end) in self.end_offsets.iter().filter(|(_, end)| **end > 0) {
             let Some(partition) = self.partition(replicator, key) else {
                 waiting.push(key.clone());
                 continue;
@@ -73,8 +73,8 @@ impl Cut {
 
     /// Whether a later cut shows that this one can never complete, because a topic was deleted, replaced or truncated.
     pub fn is_void(&self, later: &Cut) -> bool {
-        self.ends.iter().any(|(key, end)| {
-            later.ends.get(key).is_none_or(|later| later < end)
+        self.end_offsets.iter().any(|(key, end)| {
+            later.end_offsets.get(key).is_none_or(|later| later < end)
                 || later.topic_ids.get(&key.0) != self.topic_ids.get(&key.0)
         })
     }

@@ -225,8 +225,8 @@ impl World {
 
     fn end_offsets(&self) -> PartitionOffsets {
         let indexes = 0..self.targets.len() as i32;
-        let ends = indexes.map(|index| (("t".into(), index), self.source.end));
-        ends.collect()
+        let end_offsets = indexes.map(|index| (("t".into(), index), self.source.end));
+        end_offsets.collect()
     }
 
     /// Copies as a promotion does.

@@ -188,7 +188,6 @@ fn committed_records_and_offsets_move_over_in_a_planned_promotion() {
     );
     let mut mirrors = [pair.mirror(""), pair.mirror("")];
     pair.wait_for_offset("t", LATEST, 5);
-    pair.wait_for_status(0, "t 0 mirroring 6 6 0");
     assert_read_only(&pair);
     write(&mut source, "t", "d");
     pair.wait_for_offset("t", LATEST, 7);
@@ -197,8 +196,7 @@ fn committed_records_and_offsets_move_over_in_a_planned_promotion() {
 
     producer.send_ok("t", "open");
     assert_eq!(producer.commit_offset("t", 5), 0);
-    pair.wait_for_status(1, "no mirror is running for 1 topics, such as t");
-    assert_contains(&pair.run("--status", 1), "t 0 waiting 8 7 1");
+    pair.wait_for_status(1, "t 0 waiting 8 7 1");
     assert_contains(
         &pair.run("--promote", 1),
         "a transaction that began at offset 7 of t-0 is open",

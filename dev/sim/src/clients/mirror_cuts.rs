@@ -40,7 +40,7 @@ pub struct Cuts {
     group: GroupOffset,
     offset: i64,
     view: View,
-    ends: PartitionOffsets,
+    end_offsets: PartitionOffsets,
     /// The tag of the last request. Responses to those of an earlier cut or process are ignored.
     tag: u64,
     is_waiting: bool,
@@ -56,7 +56,7 @@ impl Cuts {
             step: Step::ReadSource,
             offset: -1,
             view: View::default(),
-            ends: PartitionOffsets::new(),
+            end_offsets: PartitionOffsets::new(),
             tag: FIRST_TAG,
             is_waiting: false,
             not_before: 0,
@@ -172,7 +172,7 @@ impl Cuts {
                         .any(|name| it.name.as_deref() == Some(name))
                 });
                 let count: usize = selected.map(|topic| topic.partitions.len().max(1)).sum();
-                (self.view, self.ends) = (View::default(), PartitionOffsets::new());
+                (self.view, self.end_offsets) = (View::default(), PartitionOffsets::new());
                 self.view.apply(metadata);
                 let partitions = self.view.partitions_of(&self.topics);
                 let has_all = self
@@ -183,7 +183,7 @@ impl Cuts {
             }
             Step::ListEnds(mut partitions) => {
                 let (name, id) = partitions.remove(0);
-                self.ends
+                self.end_offsets
                     .insert((name.into(), id.partition), listed_offset(response?)?);
                 Some(if partitions.is_empty() {
                     Step::FindDeposed(self.brokers.clone())
@@ -210,7 +210,7 @@ impl Cuts {
                     .map(|name| (Str::copy(name), self.view.ids[name]))
                     .collect();
                 Some(if brokers.is_empty() {
-                    Step::Wait(Cut::new(self.ends.clone(), ids))
+                    Step::Wait(Cut::new(self.end_offsets.clone(), ids))
                 } else {
                     Step::FindDeposed(brokers)
                 })

@@ -161,6 +161,7 @@ fn the_stored_settings_and_the_operators_configs_apply_without_flags() {
     });
     pair.wait_for_status(0, "t 0 mirroring 3 3 0");
     mirror.kill();
+    pair.wait_for_status(1, "no mirror is running for 2 topics");
     assert_eq!(target.list_offset("t", 0, EARLIEST).2, 0);
 
     let mirror = pair.mirror("--reconfigure --exclude used");
