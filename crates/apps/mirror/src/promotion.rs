@@ -192,7 +192,7 @@ impl Session<'_> {
             Some(((topic, index), SourceActivity::OpenTransaction(stable))) => {
                 Err(refused(format!(
                     "a transaction that began at offset {stable} of {topic}-{index} is open in the source. Wait until \
-                     it end_offsets, or abort it with kafka-transactions.sh"
+                     it ends, or abort it with kafka-transactions.sh"
                 )))
             }
         }

@@ -266,7 +266,8 @@ impl Selection {
     ) {
         self.marked.insert(name.clone());
         self.is_mode_chosen &= stored.is_some() || is_promoted || self.flags.is_standby;
-        let is_allowed = self.is_allowed_by_flags(name);
+        // Excluding a topic must not drop its patterns, which would widen the selection to the default.
+        let is_allowed = self.flags.topics.is_empty() || any_matches(&self.flags.topics, name);
         let (stored, settings) = (
             stored.unwrap_or_default().with_defaults(),
             &mut self.settings,

@@ -205,13 +205,20 @@ fn a_gap_is_recorded_and_blocks_a_promotion_only_while_a_group_is_before_it() {
 fn a_compacted_topic_stops_at_a_gap_but_not_at_deleted_markers() {
     let pair = Pair::start(|dir, _| dir);
     let (mut source, _) = pair.wires();
-    source.create_topic("t", 1, &[("cleanup.policy", "compact,delete")]);
+    source.create_topic("t", 1, &[]);
     let mut producer = Producer::start(&pair.source, "txn", TV2, 60_000);
     producer.send_ok("t", "a");
     assert_eq!(producer.end(true), 0);
     until("the marker is written", || {
         (source.log_end("t") == 2).then_some(())
     });
+    let policy = Some("compact,delete");
+    assert_eq!(
+        source
+            .alter_config(TOPIC_CONFIG, "t", "cleanup.policy", policy)
+            .0,
+        0
+    );
     let mut mirror = pair.mirror("--standby");
     pair.wait_for_offset("t", LATEST, 1);
     let (_, mut target) = pair.wires();
