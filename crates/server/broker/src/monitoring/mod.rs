@@ -12,5 +12,5 @@ pub mod metrics;
 
 pub use counters::Counts;
 pub use counters::certificates::ListenerCertificate;
-pub use counters::machine::{ListenerTraffic, ProcessStats, SystemStats};
+pub use counters::machine::{ListenerTraffic, PoolUsage, ProcessStats, SystemStats};
 pub use counters::requests::{RequestCounts, RequestKind, RequestTimer, RequestTimings};
