@@ -15,6 +15,7 @@ mod console;
 mod console_consumer;
 mod consumer_groups;
 mod controllers;
+mod diagnosis;
 mod doctor;
 mod doctor_remedies;
 mod fetching;

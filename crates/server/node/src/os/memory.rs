@@ -45,9 +45,11 @@ fn configured_bytes() -> Result<Option<u64>, String> {
         return Ok(None);
     };
     match text.to_string_lossy().trim().parse() {
-        Ok(bytes @ 1..) => Ok(Some(bytes)),
-        _ => Err(format!(
-            "{VARIABLE}={}: must be a positive number of bytes",
+        // Kubernetes passes 0 for a container without a memory request.
+        Ok(0) => Ok(None),
+        Ok(bytes) => Ok(Some(bytes)),
+        Err(_) => Err(format!(
+            "{VARIABLE}={}: must be a number of bytes",
             text.display()
         )),
     }
