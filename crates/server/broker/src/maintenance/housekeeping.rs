@@ -250,7 +250,21 @@ impl Housekeeper {
         }
     }
 
+    /// A full disk ends the delay of its deleted directories, because it rejects records until they are removed.
+    fn end_removal_delays_if_full(&mut self, now: Now) {
+        let dirs = &self.broker.partitions.dirs;
+        if !dirs.all().iter().any(|dir| dir.is_full()) {
+            return;
+        }
+        for ((due_at, path), dir) in std::mem::take(&mut self.pending_dir_removals) {
+            let is_full = dirs.get(dir).is_full();
+            let due_at = if is_full { now.mono } else { due_at };
+            self.pending_dir_removals.insert((due_at, path), dir);
+        }
+    }
+
     fn remove_dirs(&mut self, now: Now, out: &mut Outbox) {
+        self.end_removal_delays_if_full(now);
         while let Some(entry) = self.pending_dir_removals.first_entry() {
             if entry.key().0 > now.mono {
                 return;

@@ -1,8 +1,10 @@
-//! Early warnings that Apache Kafka does not export: expiring certificates, filling disks and lost dead letters.
+//! Early warnings that Apache Kafka does not export: expiring certificates, filling disks, lost dead letters, and
+//! tombstones that wait for a replica.
 
 use milena_metrics::{Family, Kind, Label, Sink};
 
 use crate::broker::Broker;
+use crate::partitions::hosted::Hosted;
 
 static CERTIFICATE_EXPIRY: Family = Family::without_bean(
     Kind::Gauge,
@@ -20,8 +22,40 @@ static DEAD_LETTERS_LOST: Family = Family::without_bean(
     "Records that a share group gave up on and that could not be written as dead letters. The server log identifies \
      them.",
 );
+static HELD_TOMBSTONES: Family = Family::without_bean(
+    Kind::Gauge,
+    "kafka_log_held_tombstones",
+    "Expired tombstones and transaction markers that compaction keeps until this replica is in sync again.",
+);
+
+/// One series for each replica that a partition waits for.
+fn collect_held_tombstones(broker: &Broker, sink: &mut dyn Sink) {
+    let (image, mut series) = (broker.view.image(), Vec::new());
+    for (id, hosted) in broker
+        .partitions
+        .open_partitions_where(Hosted::is_compacted)
+    {
+        let count = hosted.held_tombstones().count();
+        let assigned = image.topics.partition(id.topic_id, id.partition);
+        if let Some(assigned) = assigned.filter(|_| count > 0) {
+            let absent = (assigned.replicas.iter()).filter(|id| !assigned.isr.contains(id));
+            series.extend(absent.map(|replica| (hosted.partition.name.clone(), *replica, count)));
+        }
+    }
+    if !series.is_empty() && sink.family(&HELD_TOMBSTONES) {
+        for (name, replica, count) in series {
+            let labels = [
+                ("topic", Label::Text(&name.topic)),
+                ("partition", Label::Number(name.partition.into())),
+                ("replica", Label::Number(replica.into())),
+            ];
+            sink.series(&labels, count as f64);
+        }
+    }
+}
 
 pub(super) fn collect(broker: &Broker, sink: &mut dyn Sink) {
+    collect_held_tombstones(broker, sink);
     let counts = &broker.view.counts;
     let certificates = counts.certificates.all();
     if !certificates.is_empty() && sink.family(&CERTIFICATE_EXPIRY) {
