@@ -70,7 +70,7 @@ pub(super) fn handle(
     let backup = broker.view.counts.backup.get();
     caller.respond(&DescribeLogDirsResponse {
         results: results.collect(),
-        backup_age_ms: backup.as_ref().map_or(-1, |it| it.age_ms(caller.now.wall)),
+        backup_age_ms: backup.as_ref().map_or(-1, |it| it.age_ms(caller.now.mono)),
         second_writer: backup.and_then(|it| it.second_writer).map(Str::from),
         ..remote_health(broker, caller.now)
     })

@@ -6,7 +6,11 @@ use std::fmt;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use http_body_util::BodyExt;
+use hyper::{HeaderMap, Method};
+use md5::{Digest, Md5};
 use milena_http_client::{Client, Error, Options, Request, Response, StatusCode, Tls, Url};
 use object_store::ClientOptions;
 use object_store::client::{
@@ -14,7 +18,7 @@ use object_store::client::{
 };
 
 use super::streamed::StreamedBody;
-use crate::settings::CloudSettings;
+use crate::settings::{CloudSettings, Provider};
 
 /// Enough for a page of a listing.
 const RESPONSE_BYTES_MAX: u64 = 8 << 20;
@@ -30,12 +34,14 @@ pub(super) struct BodyLimit(pub u64);
 /// Why a request failed. It contains no URL, header or body.
 #[derive(Clone, Debug, thiserror::Error)]
 pub(super) enum Failure {
-    #[error("status {status}{}", explanation(code, region))]
+    #[error("status {status}{}", explanation(code, region, *policy))]
     Status {
         status: u16,
         code: String,
         /// The bucket's region, if the server names it.
         region: String,
+        /// The rule of the bucket that the error's message names.
+        policy: Option<&'static str>,
     },
     #[error("the response is too large")]
     TooLarge,
@@ -45,9 +51,36 @@ pub(super) enum Failure {
     Transport(String),
 }
 
-fn explanation(code: &str, region: &str) -> String {
+const LOCKED: &str =
+    "the bucket's retention policy or a legal hold forbids overwriting or deleting the object";
+
+/// Phrases in the messages of errors whose codes are ambiguous, in lower case, with their meanings.
+const POLICIES: [(&str, &str); 5] = [
+    (
+        "content-md5",
+        "the bucket requires a checksum; set remote.storage.option.checksum_algorithm=sha256",
+    ),
+    ("object lock", LOCKED),
+    ("worm protected", LOCKED),
+    ("kms:", "the credentials may not use the bucket's KMS key"),
+    (
+        "explicit deny",
+        "a policy denies this request explicitly, for example because it requires a kind of encryption",
+    ),
+];
+
+fn explanation(code: &str, region: &str, policy: Option<&str>) -> String {
     let meaning = match code {
         "" => return String::new(),
+        "AccessDenied" | "InvalidRequest" if policy.is_some() => policy.unwrap_or_default(),
+        "InvalidObjectState" | "BlobArchived" => {
+            "the object is archived; restore it, and remove the lifecycle rule or the storage class that archives objects"
+        }
+        "BlobImmutableDueToPolicy"
+        | "BlobImmutableDueToLegalHold"
+        | "RetentionPolicyNotMet"
+        | "ObjectUnderActiveHold" => LOCKED,
+        _ if code.starts_with("KMS.") => "the bucket's KMS key cannot be used",
         "NoSuchBucket" | "ContainerNotFound" => "the bucket does not exist",
         "InvalidAccessKeyId"
         | "SignatureDoesNotMatch"
@@ -85,6 +118,7 @@ impl From<Error> for Failure {
 pub(super) struct Http {
     client: Client,
     attempt_timeout: Option<Duration>,
+    is_s3: bool,
 }
 
 impl Http {
@@ -105,10 +139,19 @@ impl Http {
         Http {
             client: Client::new(options),
             attempt_timeout: settings.attempt_timeout,
+            is_s3: settings.provider == Provider::S3,
         }
     }
 
-    pub async fn send(&self, request: HttpRequest) -> Result<HttpResponse, Failure> {
+    /// A bucket with Object Lock refuses a write without a checksum. A directory bucket does not support MD5.
+    fn needs_md5(&self, headers: &HeaderMap) -> bool {
+        let replaces_md5 =
+            |name: &str| name.starts_with("x-amz-checksum-") || name == "x-amz-s3session-token";
+        self.is_s3 && !headers.keys().any(|name| replaces_md5(name.as_str()))
+    }
+
+    /// The request for the HTTP client, and the most bytes that its response may have.
+    async fn convert(&self, request: HttpRequest) -> Result<(Request, u64), Failure> {
         let (head, body) = request.into_parts();
         let misconfigured =
             |part: &str| Failure::Misconfigured(format!("the request has an invalid {part}"));
@@ -118,17 +161,19 @@ impl Http {
         let transfer = (length as u64).saturating_add(limit.unwrap_or(0)) / BYTES_PER_SECOND_MIN;
         let limit = limit.unwrap_or(RESPONSE_BYTES_MAX);
         let timeout = ATTEMPT_TIMEOUT + Duration::from_secs(transfer.min(3600));
-        let streamed =
-            StreamedBody::replacing(length).filter(|_| head.method == hyper::Method::PUT);
-        let request = Request::new(head.method, url);
+        let is_put = head.method == Method::PUT;
+        let streamed = StreamedBody::replacing(length).filter(|_| is_put);
+        let mut request = Request::new(head.method, url);
         let request = match streamed {
             Some(streamed) => streamed.attach_to(request),
-            None => request.body(
-                body.collect()
-                    .await
-                    .map_err(|_| misconfigured("body"))?
-                    .to_bytes(),
-            ),
+            None => {
+                let body = body.collect().await.map_err(|_| misconfigured("body"))?;
+                let body = body.to_bytes();
+                if is_put && self.needs_md5(&head.headers) {
+                    request = request.header("content-md5", &STANDARD.encode(Md5::digest(&body)));
+                }
+                request.body(body)
+            }
         };
         let mut request = request
             .timeout(self.attempt_timeout.unwrap_or(timeout))
@@ -137,6 +182,12 @@ impl Http {
             let value = value.to_str().map_err(|_| misconfigured("header"))?;
             request = request.secret_header(name.as_str(), value);
         }
+        Ok((request, limit))
+    }
+
+    pub async fn send(&self, request: HttpRequest) -> Result<HttpResponse, Failure> {
+        let is_post = request.method() == Method::POST;
+        let (request, limit) = self.convert(request).await?;
         let mut response = self.client.send(request).await?;
         if !response.status().is_success() {
             return Err(rejection(response).await);
@@ -158,7 +209,12 @@ impl Http {
                 status: 416,
                 code: String::new(),
                 region: String::new(),
+                policy: None,
             });
+        }
+        // S3 sends the status before it completes a multipart upload, so only the body shows a failure.
+        if is_post && is_error_document(&String::from_utf8_lossy(&bytes)) {
+            return Err(failure(response.status(), response.headers(), &bytes));
         }
         let mut converted = HttpResponse::new(bytes.into());
         *converted.status_mut() = response.status();
@@ -167,23 +223,38 @@ impl Http {
     }
 }
 
+fn is_error_document(xml: &str) -> bool {
+    let mut tags = xml.split('<').skip(1);
+    let root = tags.find(|tag| !tag.starts_with(['?', '!']));
+    root.and_then(|tag| tag.split(['>', ' ', '/']).next()) == Some("Error")
+}
+
 async fn rejection(response: Response) -> Failure {
+    let (status, headers) = (response.status(), response.headers().clone());
+    failure(
+        status,
+        &headers,
+        &response.bytes().await.unwrap_or_default(),
+    )
+}
+
+fn failure(status: StatusCode, headers: &HeaderMap, body: &[u8]) -> Failure {
     let word = |text: Option<&str>| {
-        let is_word = |it: &&str| {
-            it.len() <= 60 && it.chars().all(|it| it.is_ascii_alphanumeric() || it == '-')
-        };
+        let is_allowed = |it: char| it.is_ascii_alphanumeric() || "-.".contains(it);
+        let is_word = |it: &&str| it.len() <= 60 && it.chars().all(is_allowed);
         text.filter(is_word).map(str::to_owned)
     };
-    let status = response.status().as_u16();
-    let region = word(response.header("x-amz-bucket-region")).unwrap_or_default();
-    let azure_code = word(response.header("x-ms-error-code"));
-    let body = response.bytes().await.unwrap_or_default();
-    let body = String::from_utf8_lossy(&body);
-    let code = azure_code.or_else(|| word(elements(&body, "Code").next()));
+    let header = |name: &str| word(headers.get(name).and_then(|it| it.to_str().ok()));
+    let body = String::from_utf8_lossy(body);
+    let code = header("x-ms-error-code").or_else(|| word(elements(&body, "Code").next()));
+    let message = elements(&body, "Message").next().unwrap_or_default();
+    let message = message.to_ascii_lowercase();
+    let policy = POLICIES.iter().find(|(phrase, _)| message.contains(phrase));
     Failure::Status {
-        status,
+        status: status.as_u16(),
         code: code.unwrap_or_default(),
-        region,
+        region: header("x-amz-bucket-region").unwrap_or_default(),
+        policy: policy.map(|(_, meaning)| *meaning),
     }
 }
 

@@ -30,6 +30,15 @@ const ATTEMPTS_MAX: u32 = 5;
 /// The first back-off. It doubles with each attempt, and up to half of it is added at random.
 const BACKOFF: Duration = Duration::from_millis(100);
 const CALL_TIMEOUT: Duration = Duration::from_secs(180);
+/// These are retried whatever their status is. The last three can be in the body of a response with status 200.
+const TRANSIENT_CODES: [&str; 6] = [
+    "RequestTimeout",
+    "ExpiredToken",
+    "BadDigest",
+    "InternalError",
+    "ServiceUnavailable",
+    "SlowDown",
+];
 
 trait Client: ObjectStore + MultipartStore + PaginatedListStore {}
 
@@ -156,7 +165,7 @@ impl Bucket {
             }
             Some(Failure::Status { status, code, .. }) => {
                 let is_transient = matches!(status, 408 | 409 | 429 | 500 | 502..)
-                    || ["RequestTimeout", "ExpiredToken", "BadDigest"].contains(&code.as_str());
+                    || TRANSIENT_CODES.contains(&code.as_str());
                 if is_transient {
                     StoreError::Unavailable(text)
                 } else {

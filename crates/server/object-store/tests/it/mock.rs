@@ -22,6 +22,8 @@ pub struct State {
     pub uploads: BTreeMap<String, (String, BTreeMap<u32, Vec<u8>>)>,
     /// One for each of the next requests.
     pub faults: VecDeque<Fault>,
+    /// The bodies with which the next completions of uploads fail, although their status is 200.
+    pub failed_completions: VecDeque<String>,
     /// The request line and headers of each request, in lower case.
     pub requests: Vec<String>,
     is_stopped: bool,
@@ -188,6 +190,11 @@ impl State {
     }
 
     fn continue_upload(&mut self, id: &str, request: Request) -> Response {
+        if request.method == "POST"
+            && let Some(body) = self.failed_completions.pop_front()
+        {
+            return ok(body);
+        }
         let Some((key, mut parts)) = self.uploads.remove(id) else {
             return error(404, "NoSuchUpload");
         };

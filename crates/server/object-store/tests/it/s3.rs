@@ -144,3 +144,63 @@ fn credentials_come_from_the_options_the_environment_or_a_file_that_changes() {
         assert!(sent.contains("x-amz-storage-class: standard_ia"));
     }
 }
+
+#[test]
+fn an_error_in_the_body_of_a_completion_is_a_failure() {
+    let mock = Mock::start();
+    let opened = open(&s3_lines(mock.port, "bucket"));
+    let upload = |code: &str| {
+        let body =
+            format!("<?xml version=\"1.0\"?>\n  <Error><Code>{code}</Code><ETag>1</ETag></Error>");
+        mock.state().failed_completions.push_back(body);
+        opened.block_on(async {
+            let mut upload = opened.store.start_upload(code).await?;
+            upload.write(vec![0; (8 << 20) + 1].into()).await?;
+            upload.complete().await
+        })
+    };
+    let expected = StoreError::Refused("s3://bucket: status 200 (InvalidPart)".into());
+    assert_eq!(upload("InvalidPart"), Err(expected));
+    assert_eq!(upload("InternalError"), Ok(()));
+    let state = mock.state();
+    assert!(state.objects.keys().eq(["InternalError"]) && state.uploads.is_empty());
+    let mut parts = state.requests.iter().filter(|it| it.starts_with("put "));
+    assert!(parts.all(|it| it.contains("content-md5: ")));
+}
+
+#[test]
+fn a_write_has_the_digest_that_object_lock_requires() {
+    let mock = Mock::start();
+    let opened = open(&s3_lines(mock.port, "bucket"));
+    let written = opened.block_on(opened.store.put("key", "abc".into()));
+    // The digest of "abc" in RFC 1321.
+    let digest = "content-md5: kAFQmDzST7DWlj99KOF/cg==".to_lowercase();
+    assert!(written.is_ok() && mock.state().requests[0].contains(&digest));
+}
+
+#[test]
+fn a_policy_that_cannot_work_is_named() {
+    let mock = Mock::start();
+    let opened = open(&s3_lines(mock.port, "bucket"));
+    for (code, message, meaning) in [
+        ("InvalidObjectState", "", "the object is archived"),
+        ("KMS.DisabledException", "", "KMS key cannot be used"),
+        (
+            "AccessDenied",
+            "with an explicit deny in a policy",
+            "a policy denies",
+        ),
+        (
+            "AccessDenied",
+            "protected by Object Lock",
+            "retention policy",
+        ),
+    ] {
+        let body =
+            format!("<Error><Code>{code}</Code><Message>{message} {SECRET}</Message></Error>");
+        mock.state().faults.push_back(Fault::Status(403, body));
+        let error = opened.block_on(opened.store.get("key", 1)).unwrap_err();
+        let text = error.to_string();
+        assert!(text.contains(meaning) && !text.contains(SECRET), "{text}");
+    }
+}
