@@ -23,6 +23,7 @@ mod java;
 mod kafka_python;
 mod kcat;
 mod kerberos;
+mod kubelet;
 mod logs;
 mod metrics;
 mod mirror;
@@ -335,6 +336,11 @@ const MORE_PARTS: &[(&str, &str, Part)] = &[
         "kubernetes",
         "the Helm chart's pods under load: upgrades, rollbacks, lost volumes, scaling, CA rotation and declared ACLs",
         helm::run_all,
+    ),
+    (
+        "kubelet",
+        "the image and the chart on real kubelets: new and reused addresses, evictions, full volumes and signals",
+        kubelet::run,
     ),
     (
         "chains-long",

@@ -65,6 +65,8 @@ pub struct View {
     /// Set if the I/O layer uses certificates.
     certificate_check: OnceLock<CheckCertificates>,
     bootstrap_users: OnceLock<Security>,
+    /// Set only in ZooKeeper mode; see [`View::stored_acls`].
+    stored_acls: OnceLock<StripedArc<dyn Authorizer>>,
     pub(crate) topic_creations: PendingCreations,
     pub quotas: Quotas,
     /// This node's metrics.
@@ -94,6 +96,7 @@ impl View {
             loggers: OnceLock::new(),
             certificate_check: OnceLock::new(),
             bootstrap_users: OnceLock::new(),
+            stored_acls: OnceLock::new(),
             topic_creations: PendingCreations::default(),
             counts: Counts::default(),
             addresses: Addresses::default(),

@@ -4,5 +4,6 @@ pub mod clock;
 pub mod host;
 pub mod limits;
 pub mod platform;
+pub mod signals;
 pub mod socket;
 pub mod thread;
