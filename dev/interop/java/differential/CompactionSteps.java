@@ -1,6 +1,5 @@
 package differential;
 
-import static differential.Values.PAST_MS;
 import static org.apache.kafka.common.protocol.ApiKeys.FETCH;
 import static org.apache.kafka.common.protocol.ApiKeys.PRODUCE;
 
@@ -12,7 +11,6 @@ import org.apache.kafka.common.record.internal.SimpleRecord;
 
 /** Rolls and compacts the segments of one partition. */
 final class CompactionSteps extends Steps {
-private int compactions;
 
 CompactionSteps(Session session) { super(session); }
 
@@ -24,11 +22,11 @@ void rollByTime() { set(TOPIC, prefix + "a", "segment.ms=30000"); }
  */
 void compact() {
 new TransactionSteps(session).abortAll();
-rollByTime();
-long timestamp = PAST_MS + 200_000L * ++compactions;
-long duplicate = append(timestamp);
-if (duplicate < 0 || append(timestamp) < 0 || append(timestamp + 100_000) < 0) return;
-set(TOPIC, prefix + "a", "cleanup.policy=compact", "min.cleanable.dirty.ratio=0");
+long duplicate = append();
+append();
+set(TOPIC, prefix + "a", "internal.segment.bytes=100");
+append();
+set(TOPIC, prefix + "a", "internal.segment.bytes=" + pick(1_000, 1_000_000), "cleanup.policy=compact", "min.cleanable.dirty.ratio=0");
 session.until("compaction", () -> {
 Object position = partition(0, "fetchOffset", duplicate, "partitionMaxBytes", 1);
 JsonNode response = session.ask(FETCH, "topics", List.of(topic("", currentId(prefix + "a"), List.of(position))));
@@ -37,9 +35,9 @@ return response.findPath("base").asLong() > duplicate;
 set(TOPIC, prefix + "a", "cleanup.policy=delete", "min.cleanable.dirty.ratio=1");
 }
 
-/** Returns the offset of the record, or -1. */
-private long append(long timestamp) {
-var records = MemoryRecords.withRecords(Compression.NONE, new SimpleRecord(timestamp, new byte[] {9}, new byte[1]));
+/** Appends a record with a fixed key, and returns its offset. */
+private long append() {
+var records = MemoryRecords.withRecords(Compression.NONE, new SimpleRecord(timestamp(), new byte[] {9}, new byte[1]));
 return call(PRODUCE, 11, "acks", -1, "timeoutMs", 3000, "topicData", List.of(topic(prefix + "a", null, List.of(partition(0, "records", records))))).findPath("baseOffset").asLong(-1);
 }
 }
