@@ -54,8 +54,11 @@ if (!response.hasNonNull("assignment")) return;
                 "partitions", stream(topic.get("partitions")).map(JsonNode::asInt).toList())).toList();
         }
 
-        List<Map<String, Object>> commits() {
+/** See KAFKA.md: if all offsets of a new group's commit are rejected, only Apache Kafka creates the group. */
+private boolean exists(String group) { return !session.ask(OFFSET_DELETE, "groupId", group).path("errorCode").asText().matches("GROUP_ID_NOT_FOUND|INVALID_GROUP_ID"); }
+
+        List<Map<String, Object>> commits(String group) {
             return partitions((topic, index) -> partition(index, "committedOffset", usually(between(0, 99), -1, -5),
-                "committedLeaderEpoch", usually(pick(-1, 0, 3), -2), "committedMetadata", percent(3) ? "m".repeat(4097) : pick("", "m", null)));
+                "committedLeaderEpoch", usually(pick(-1, 0, 3), -2), "committedMetadata", percent(3) && exists(group) ? "m".repeat(4097) : pick("", "m", null)));
         }
 }

@@ -19,7 +19,7 @@ OffsetSteps(Session session) { super(session); }
             Member member = committer();
             call(OFFSET_COMMIT, version(OFFSET_COMMIT, member.name.startsWith("m") && !odd() ? 9 : 2), "groupId", member.group, "memberId", member.id,
                 "groupInstanceId", committerInstance(member), "generationIdOrMemberEpoch", committerEpoch(member),
-                "retentionTimeMs", pick(-1, 86_400_000), "topics", commits());
+                "retentionTimeMs", pick(-1, 86_400_000), "topics", commits(member.group));
         }
 
         void fetchOffsets() {

@@ -76,11 +76,14 @@ var mismatches = new ArrayList<Mismatch>();
 Mismatch.find("", theirs, ours, mismatches);
 if (mismatches.isEmpty()) equal++;
 boolean reads = READS.matcher(exchange.api.name).find() && exchange.request.path("sessionEpoch").asInt(-1) == -1;
+boolean isReported = false;
 for (Mismatch mismatch : mismatches) {
 var finding = new Finding(exchange, mismatch, theirs, ours, compared);
 KnownDifferences.Rule rule = KnownDifferences.find(finding);
-if (rule == null) report(finding);
-else known.add(rule.situation());
+if (rule != null) known.add(rule.situation());
+// The further mismatches of a response usually have the same cause.
+else if (!isReported) report(finding);
+isReported |= rule == null;
 diverged = (rule == null || rule.changesState()) && (reads ? STATE.matcher(mismatch.path()).find() : mismatch.changesState());
 if (diverged) return;
 }

@@ -80,7 +80,7 @@ void initProducer() { init(producer(), percent(40)); }
             if (percent(80) && !version2) addGroup(producer, producer.epoch, member.group);
             call(TXN_OFFSET_COMMIT, version2 ? between(5, 6) : between(0, 4), "transactionalId", producer.transactionalId, "producerId", producer.id,
                 "producerEpoch", stale(producer.epoch), "groupId", member.group, "memberId", member.id, "groupInstanceId", committerInstance(member),
-                "generationIdOrMemberEpoch", committerEpoch(member), "topics", commits());
+                "generationIdOrMemberEpoch", committerEpoch(member), "topics", commits(member.group));
         }
 
         /** Sometimes the response is lost, and the request is repeated. */

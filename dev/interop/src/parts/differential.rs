@@ -164,7 +164,9 @@ fn format_cluster(vendor: Vendor, size: usize) -> Result<Vec<Node>, String> {
             sasl_port,
         })
     };
-    let nodes = (0..size).map(new_node).collect::<Result<Vec<_>, String>>()?;
+    let nodes = (0..size)
+        .map(new_node)
+        .collect::<Result<Vec<_>, String>>()?;
     let voter = |(node, id): (&Node, usize)| format!("{id}@{}", node.dir.controller());
     let voters: Vec<String> = nodes.iter().zip(1..).map(voter).collect();
     for (node, id) in nodes.iter().zip(1..) {
