@@ -3,6 +3,7 @@ package differential;
 import static differential.Values.of;
 import static differential.Values.ok;
 import static differential.Values.stream;
+import static org.apache.kafka.common.protocol.ApiKeys.OFFSET_DELETE;
 
 import com.fasterxml.jackson.databind.JsonNode;
 import java.util.List;

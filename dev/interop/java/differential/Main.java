@@ -81,6 +81,7 @@ for (Difference difference : run.differences.values()) {
 String signature = difference.signature();
 if (sequence.isOdd && !verdicts.containsKey(signature)) signature += " [odd]";
 if (counts.merge(signature, 1, Integer::sum) > ATTEMPTS_MAX || CONFIRMED.equals(verdicts.get(signature))) continue;
+if (Boolean.getBoolean("raw")) { record(signature, difference, sequence); continue; } // SCRATCH
 record(signature, new Confirmation(kafka, milena, difference.signature()).confirm(sequence.steps, difference.step()), sequence);
 }
 }
@@ -91,6 +92,7 @@ Map<Sequence, Run> runs = playAcrossRestart(sequences, 1);
 runs.values().forEach(tally::add);
 runs.values().removeIf(run -> run.differences.isEmpty());
 if (runs.isEmpty()) return;
+if (Boolean.getBoolean("raw")) { runs.forEach((s, r) -> r.differences.forEach((k, d) -> { if (counts.merge(k, 1, Integer::sum) == 1) record(k, d, s); })); return; } // SCRATCH
 playAcrossRestart(List.copyOf(runs.keySet()), 4).forEach((sequence, replay) -> {
 for (String signature : runs.get(sequence).differences.keySet()) {
 counts.merge(signature, 1, Integer::sum);

@@ -11,7 +11,7 @@ final class Member {
         Map<String, Object> tasks = Map.of();
 List<String> peers = List.of(), topics;
         String group, name, instance, id = "", protocol;
-        int epoch, sessionEpoch, incarnation;
+        int epoch, sessionEpoch, endpointEpoch, incarnation;
         Exchange waiting;
 
         boolean isWaiting() { return waiting != null && waiting.response == null; }

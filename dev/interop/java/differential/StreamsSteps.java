@@ -1,6 +1,7 @@
 package differential;
 
 import static differential.Values.of;
+import static differential.Values.ok;
 import static differential.Values.one;
 import static differential.Values.pairs;
 import static differential.Values.stream;
@@ -29,12 +30,13 @@ member.id = member.name;
 var fields = of("groupId", member.group, "memberId", usually(member.id, ""), "memberEpoch", usually(joins ? 0 : leaves ? -1 : stale(member.epoch), -2, -3),
 "rackId", usually(null, "", "rack"), "rebalanceTimeoutMs", usually(full ? LONG_TIMEOUT_MS : -1, -1), "topology", joins != odd() ? topology() : null,
 "processId", full ? pick("p", "p", "q") : null, "userEndpoint", full && percent(50) ? of("host", "host", "port", 1) : null,
-"clientTags", full ? pick(List.of(), one("key", "zone", "value", "z")) : null, "endpointInformationEpoch", between(0, 2), "shutdownApplication", percent(2));
+"clientTags", full ? pick(List.of(), one("key", "zone", "value", "z")) : null, "endpointInformationEpoch", joins || percent(10) ? -1 : member.endpointEpoch, "shutdownApplication", percent(2));
 if (full || percent(70)) {
 for (String role : ROLES) fields.put(role, usually(joins ? List.of() : member.tasks.getOrDefault(role, List.of()), null, List.of()));
 }
 JsonNode response = callAny(STREAMS_GROUP_HEARTBEAT, pairs(fields));
 onHeartbeatResponse(member, response);
+if (ok(response)) member.endpointEpoch = response.get("endpointInformationEpoch").asInt();
 if (response.path("status").findValuesAsText("statusCode").contains(MISSING_INTERNAL_TOPICS)) {
 session.pause();
 session.settleMetadata();

@@ -80,6 +80,7 @@ impl From<Rejected> for PartitionError {
             code: rejected.code,
             message: Some(rejected.message),
             record_errors: record_errors.collect(),
+            log_start: Offset::NONE,
         }
     }
 }
