@@ -54,6 +54,9 @@ pub fn start(args: Vec<OsString>) -> ExitCode {
         return local::cluster::start(nodes, &arguments.local, &arguments.overrides);
     }
     let log = Log::init();
+    if let Err(error) = milena_node::log_threads_on_sigquit() {
+        warn!("SIGQUIT will end the process instead of logging its threads: {error}");
+    }
     warn_of_jmx();
     for ignored in settings::system_properties().ignored {
         warn!("{ignored}");
@@ -123,6 +126,7 @@ fn parse(args: Vec<OsString>) -> Result<Option<ServerArguments>, String> {
             _ => arguments.file = Some(PathBuf::from(arg)),
         }
     }
+    arguments.local.check_combination()?;
     if arguments.file.is_some() {
         arguments.local.refuse_with_file()?;
     }
