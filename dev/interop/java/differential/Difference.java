@@ -9,5 +9,7 @@ import java.util.List;
  * @param transcript the exchanges up to and including the one that differs
  */
 record Difference(String signature, int step, List<String> transcript) {
-void print(String origin) { System.out.printf("== %s (%s)%n%s%n%n", signature, origin, String.join("\n", transcript)); }
+    void print(String origin) {
+        System.out.printf("== %s (%s)%n%s%n%n", signature, origin, String.join("\n", transcript));
+    }
 }

@@ -15,18 +15,33 @@ import org.apache.kafka.common.protocol.ApiKeys;
  * @param history the exchanges of the sequence with Apache Kafka, including this one
  */
 record Finding(Exchange exchange, Mismatch mismatch, JsonNode kafka, JsonNode milena, List<Exchange> history) {
-String signature() { return exchange.api.name + " " + mismatch; }
+    String signature() {
+        return exchange.api.name + " " + mismatch;
+    }
 
-JsonNode request() { return exchange.request; }
+    JsonNode request() {
+        return exchange.request;
+    }
 
-long theirs() { return mismatch.kafka().asLong(); }
+    long theirs() {
+        return mismatch.kafka().asLong();
+    }
 
-long ours() { return mismatch.milena().asLong(); }
+    long ours() {
+        return mismatch.milena().asLong();
+    }
 
-boolean follows(ApiKeys api) { return follows(earlier -> earlier.api == api); }
+    boolean follows(ApiKeys api) {
+        return follows(earlier -> earlier.api == api);
+    }
 
-/** Whether an earlier change of a configuration mentions this key or value. */
-boolean followsConfig(String text) { return follows(earlier -> earlier.api == INCREMENTAL_ALTER_CONFIGS && earlier.request.toString().contains(text)); }
+    /** Whether an earlier change of a configuration mentions this key or value. */
+    boolean followsConfig(String text) {
+        return follows(earlier -> earlier.api == INCREMENTAL_ALTER_CONFIGS
+                && earlier.request.toString().contains(text));
+    }
 
-boolean follows(Predicate<Exchange> earlier) { return history.stream().anyMatch(other -> other != exchange && earlier.test(other)); }
+    boolean follows(Predicate<Exchange> earlier) {
+        return history.stream().anyMatch(other -> other != exchange && earlier.test(other));
+    }
 }

@@ -5,5 +5,7 @@ package differential;
  * a value that client libraries do not send. A guest has only the permissions of its ACLs.
  */
 record Step(String method, long seed, double oddRate, boolean guest) {
-Step(String method, long seed) { this(method, seed, 0, false); }
+    Step(String method, long seed) {
+        this(method, seed, 0, false);
+    }
 }

@@ -79,6 +79,7 @@ const DIFFERENCES: &str = "\
 | All offsets of a new group's first commit are rejected | lists an empty group until its coordinator moves | creates no group |
 | A share group's first records are deleted or reach the delivery limit | reports the old start offset and lag until a later acknowledgement | advances the start offset at once |
 | The first member of a streams group has an endpoint | keeps endpoint epoch 0, so a new member can miss the endpoint | raises the epoch |
+| The leader of a classic group leaves | chooses the next one by the hash of its random id | may choose another member |
 | A Metadata request has topics with and without an id | ignores those without an id | returns a result for each |
 | A Produce request names a partition twice | keeps only the last batch | appends both |
 | A client without a client id | has no client id quota | has the default client id quota |

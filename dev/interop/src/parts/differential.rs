@@ -21,7 +21,7 @@ const CLUSTER_PROFILES: [&str; 2] = ["leaders", "coordinators"];
 
 pub fn run() -> Result<(), String> {
     let mut clusters = Clusters::start(1)?;
-    clusters.compare(2..=3, &[])?;
+    clusters.compare(6..=6, &[])?;
     clusters.compare(1..=1, &[RESTART])?;
     clusters.stop()
 }
