@@ -23,7 +23,7 @@ final class KnownDifferences {
             harmless("The text of an error", ".*(rrorMessage|statusDetail).*", finding -> true),
             diverging(
                     "A request with a value that client libraries do not send",
-                    ".*rrorCode: (UNKNOWN_SERVER_ERROR|CLOSED), Milena (?!CLOSED|NO_RESPONSE|UNREADABLE).*",
+                    ".*rrorCode: (UNKNOWN_SERVER_ERROR|CLOSED|NO_RESPONSE), Milena (?!CLOSED|NO_RESPONSE|UNREADABLE).*",
                     finding -> finding.exchange().odd),
             harmless(
                     "Another client replaces a static member of a classic group",
@@ -33,6 +33,10 @@ final class KnownDifferences {
                             || finding.milena()
                                     .findValuesAsText("groupInstanceId")
                                     .contains("i")),
+            harmless(
+                    "A member is removed or joins again while its JoinGroup or SyncGroup waits",
+                    "(Join|Sync)Group /errorCode: NO_RESPONSE, Milena (REBALANCE_IN_PROGRESS|UNKNOWN_MEMBER_ID)",
+                    finding -> true),
             diverging("The leader of a classic group leaves", "JoinGroup /leader", KnownDifferences::hasNewLeader),
             harmless(
                     "The first assignment in a new share group",

@@ -112,6 +112,8 @@ final class View {
                     .replaceAll(id -> alias(id.group(1), id.group()));
         if (node.isBinary()) return protocolBytes(((BinaryNode) node).binaryValue());
         if (field.endsWith("roducerId") && number > 0) return alias("producer", node.asText());
+        // Apache Kafka names a random broker as the controller.
+        if (field.equals("controllerId") && number > 0) return "broker";
         if (field.equals("sessionId") && number != 0) return "session";
         if (number >= STARTED_MS && number <= System.currentTimeMillis()) return "now";
         return number >= PAST_MS && number < STARTED_MS ? "T" + (number - PAST_MS) : null;

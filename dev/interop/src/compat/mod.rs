@@ -69,7 +69,7 @@ const DIFFERENCES: &str = "\
 | SCRAM between controllers | never forms a quorum | works without `controller.quorum.voters`; refuses to start if that lists several voters |
 | Another client replaces a static member of a classic group | DescribeGroups returns the previous client and host | returns the current ones |
 | The text of an error | | is often worded differently |
-| A request with a value that client libraries do not send | can return UNKNOWN_SERVER_ERROR, or close the connection | returns a specific error, or a result |
+| A request with a value that client libraries do not send | can return UNKNOWN_SERVER_ERROR, close the connection, or not respond | returns a specific error, or a result |
 | A topic in a fetch session is deleted or recreated | returns the error for the topic's former name, such as INCONSISTENT_TOPIC_ID | returns UNKNOWN_TOPIC_ID, as both do outside of a session |
 | Another principal uses a fetch session | allows it | returns FETCH_SESSION_ID_NOT_FOUND |
 | DeleteRecords passes the start of an open transaction | reports a last stable offset below the log start offset | reports the log start offset |
@@ -80,6 +80,7 @@ const DIFFERENCES: &str = "\
 | A share group's first records are deleted or reach the delivery limit | reports the old start offset and lag until a later acknowledgement | advances the start offset at once |
 | The first member of a streams group has an endpoint | keeps endpoint epoch 0, so a new member can miss the endpoint | raises the epoch |
 | The leader of a classic group leaves | chooses the next one by the hash of its random id | may choose another member |
+| A member is removed or joins again while its JoinGroup or SyncGroup waits | can leave that request without a response | returns UNKNOWN_MEMBER_ID or REBALANCE_IN_PROGRESS |
 | A Metadata request has topics with and without an id | ignores those without an id | returns a result for each |
 | A Produce request names a partition twice | keeps only the last batch | appends both |
 | A client without a client id | has no client id quota | has the default client id quota |

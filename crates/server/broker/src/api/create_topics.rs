@@ -87,7 +87,9 @@ fn authorize(
 
 /// Omits the configs of a created topic if the caller may not describe them.
 fn hide_configs(caller: &Caller, topic: &mut CreatableTopicResult) {
-    if !caller.may(Operation::DescribeConfigs, Resource::Topic(&topic.name)) {
+    if topic.error_code == 0
+        && !caller.may(Operation::DescribeConfigs, Resource::Topic(&topic.name))
+    {
         topic.topic_config_error_code = ErrorCode::TopicAuthorizationFailed.code();
         (
             topic.num_partitions,
