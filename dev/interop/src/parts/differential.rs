@@ -22,7 +22,8 @@ const CLUSTER_PROFILES: [&str; 2] = ["leaders", "coordinators"];
 pub fn run() -> Result<(), String> {
     let mut clusters = Clusters::start(1)?;
     clusters.compare(6..=6, &[])?;
-    clusters.compare(1..=1, &[RESTART])?;
+    let stateful = [RESTART, "transactions", "consumer", "share-records"];
+    clusters.compare(1..=1, &stateful)?;
     clusters.stop()
 }
 

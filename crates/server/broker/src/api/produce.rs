@@ -56,9 +56,10 @@ pub(super) fn handle(
         caller,
         now: caller.now,
         acks: request.acks,
-        txn_authorization: match has_transactional_batch(&request) {
-            true => authorize_transaction(caller, request.transactional_id.as_deref()),
-            false => Ok(()),
+        txn_authorization: if has_transactional_batch(&request) {
+            authorize_transaction(caller, request.transactional_id.as_deref())
+        } else {
+            Ok(())
         },
         transactional_id: request.transactional_id,
         pending_appends: Vec::new(),

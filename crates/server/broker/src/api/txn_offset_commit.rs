@@ -133,9 +133,10 @@ impl UnknownPartitions {
         let (image, mut unknown) = (view.image(), UnknownPartitions::default());
         let by_id = version >= TOPIC_ID_VERSION_MIN;
         for (topic_position, topic) in request.topics.iter().enumerate() {
-            let found = match by_id {
-                true => image.topics.get(topic.topic_id),
-                false => image.topics.named(&topic.name),
+            let found = if by_id {
+                image.topics.get(topic.topic_id)
+            } else {
+                image.topics.named(&topic.name)
             };
             let error = match found {
                 None if by_id => ErrorCode::UnknownTopicId,
