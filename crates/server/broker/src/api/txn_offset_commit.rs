@@ -32,10 +32,7 @@ pub(super) fn handle(
     mut request: TxnOffsetCommitRequest,
     out: &mut Outbox,
 ) -> Reply {
-    let id = Resource::TransactionalId(&request.transactional_id);
-    let authorized = caller.authorize(Operation::Write, id);
-    let group = Resource::Group(&request.group_id);
-    if let Err(code) = authorized.and_then(|()| caller.authorize(Operation::Read, group)) {
+    if let Err(code) = authorize(caller, &request) {
         return caller.reject(&request, code);
     }
     let mut filters = ResponseFilters::default();
@@ -98,6 +95,12 @@ pub(super) fn handle(
         }),
     }
     Reply::Parked
+}
+
+fn authorize(caller: &Caller, request: &TxnOffsetCommitRequest) -> Result<(), ErrorCode> {
+    let id = Resource::TransactionalId(&request.transactional_id);
+    caller.authorize(Operation::Write, id)?;
+    caller.authorize(Operation::Read, Resource::Group(&request.group_id))
 }
 
 fn begin_verification(
