@@ -232,7 +232,12 @@ impl Layers {
     ) -> Vec<ConfigEntry> {
         keys(scope)
             .iter()
-            .filter(|key| !key.internal || overrides.contains_key(key.name))
+            .filter(|key| {
+                let is_set = |synonym: &EntrySynonym| synonym.source != ConfigSource::Default;
+                !key.internal
+                    || overrides.contains_key(key.name)
+                    || self.inherited(key).iter().any(is_set)
+            })
             .map(|key| {
                 let value = values
                     .remove(key.name)

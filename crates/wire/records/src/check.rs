@@ -134,7 +134,15 @@ pub fn check(
     options: &CheckOptions,
     now: Timestamp,
 ) -> Result<ValidBatch, Rejected> {
-    let batch = single_batch(records, options)?;
+    check_single(single_batch(records, options)?, options, now)
+}
+
+/// The part of [`check`] that follows [`single_batch`].
+pub fn check_single(
+    batch: Batch,
+    options: &CheckOptions,
+    now: Timestamp,
+) -> Result<ValidBatch, Rejected> {
     let compression = check_batch(&batch, options)?;
     check_client_header(batch.header())?;
     let summary = walk(&batch, compression, options, now)?;
@@ -165,7 +173,7 @@ pub fn check(
 }
 
 /// Checks that there is one batch, in a format that the Produce version allows.
-fn single_batch(records: Bytes, options: &CheckOptions) -> Result<Batch, Rejected> {
+pub fn single_batch(records: Bytes, options: &CheckOptions) -> Result<Batch, Rejected> {
     let Some((size, magic)) = split_first(&records)? else {
         return Err(Rejected::invalid("there is no complete record batch"));
     };

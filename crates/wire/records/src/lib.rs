@@ -35,7 +35,7 @@ mod walk;
 
 pub use batch::{Batch, BatchError, Batches, batches, split_first};
 pub use builder::{BatchBuilder, BuildError, NewRecord};
-pub use check::{CheckOptions, Rejected, check};
+pub use check::{CheckOptions, Rejected, check, check_single, single_batch};
 pub use codec::{Codec, Compression, DecodeLimitError, Decoder, compress, decompress};
 pub use control::{ControlType, control_record_key, marker_batch};
 pub use crc::{crc32c, crc32c_append};

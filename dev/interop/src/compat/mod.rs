@@ -68,6 +68,20 @@ const DIFFERENCES: &str = "\
 | A SCRAM client repeats its own nonce before the combined one, as librdkafka before 2.6.1 does | refuses the login | accepts exactly this form |
 | SCRAM between controllers | never forms a quorum | works without `controller.quorum.voters`; refuses to start if that lists several voters |
 | Another client replaces a static member of a classic group | DescribeGroups returns the previous client and host | returns the current ones |
+| The text of an error | | is often worded differently |
+| A request with a value that client libraries do not send | can return UNKNOWN_SERVER_ERROR, close the connection, or not respond | returns a specific error, or a result |
+| A topic in a fetch session is deleted or recreated | returns the error for the topic's former name, such as INCONSISTENT_TOPIC_ID | returns UNKNOWN_TOPIC_ID, as both do outside of a session |
+| Another principal uses a fetch session | allows it | returns FETCH_SESSION_ID_NOT_FOUND |
+| DeleteRecords passes the start of an open transaction | reports a last stable offset below the log start offset | reports the log start offset |
+| ListOffsets by time after DeleteRecords or compaction | can miss the record | finds it |
+| The broker compresses a batch with zstd | | writes a smaller batch, so more batches can fit into a fetch |
+| ConsumerGroupDescribe without permission for a topic that is subscribed but not assigned | reveals the topic's name | returns TOPIC_AUTHORIZATION_FAILED |
+| All offsets of a new group's first commit are rejected | lists an empty group until its coordinator moves | creates no group |
+| A share group's first records are deleted or reach the delivery limit | reports the old start offset and lag until a later acknowledgement | advances the start offset at once |
+| The first member of a streams group has an endpoint | keeps endpoint epoch 0, so a new member can miss the endpoint | raises the epoch |
+| The leader of a classic group leaves | chooses the next one by the hash of its random id | may choose another member |
+| A member is removed or joins again while its JoinGroup or SyncGroup waits | can leave that request without a response | returns UNKNOWN_MEMBER_ID or REBALANCE_IN_PROGRESS |
+| A Metadata request has topics with and without an id | ignores those without an id | returns a result for each |
 | A Produce request names a partition twice | keeps only the last batch | appends both |
 | A client without a client id | has no client id quota | has the default client id quota |
 | A batch larger than all windows of a consumer's quota | is never returned | is returned, and the consumer is throttled afterwards |
@@ -190,6 +204,20 @@ mod tests {
         let first = lines.find(|(file, code)| file != code);
         assert_eq!(first, None, "run cargo xtask compat");
         assert!(file == generated, "run cargo xtask compat");
+    }
+
+    #[test]
+    fn every_exception_of_the_differential_tester_is_listed() {
+        let rules = files::read("dev/interop/java/differential/KnownDifferences.java").unwrap();
+        let starts = ["harmless(", "diverging("].map(|start| rules.split(start).skip(1));
+        let situations: Vec<&str> = (starts.into_iter().flatten())
+            .filter_map(|rule| rule.trim_start().strip_prefix('"')?.split('"').next())
+            .collect();
+        assert!(!situations.is_empty());
+        for situation in situations {
+            let row = format!("\n| {situation} |");
+            assert!(DIFFERENCES.contains(&row), "{situation} is not listed");
+        }
     }
 
     #[test]

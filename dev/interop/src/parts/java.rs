@@ -151,23 +151,25 @@ fn spawn(
 /// Compiles a class unless it is newer than every source file, and returns the directory of its class files.
 fn compile(name: &str, version: &str, jars: &str) -> Result<PathBuf, String> {
     let sources = root().join("dev/interop/java");
+    // A class in a package is compiled from that package's directory.
+    let file = name.replace('.', "/");
+    let source = sources.join(format!("{file}.java"));
     let classes = target_dir()
         .join("interop/classes")
         .join(version)
         .join(name);
     let _lock = lock(&format!("javac-{version}-{name}"))?;
     let modified = |path: &Path| path.metadata().and_then(|file| file.modified()).ok();
-    let entries = sources
+    let entries = (source.parent().unwrap_or(&sources))
         .read_dir()
         .map_err(|e| format!("{}: {e}", sources.display()))?;
     let newest = entries
         .flatten()
         .filter_map(|entry| modified(&entry.path()))
         .max();
-    if modified(&classes.join(format!("{name}.class"))) > newest {
+    if modified(&classes.join(format!("{file}.class"))) > newest {
         return Ok(classes);
     }
-    let source = sources.join(format!("{name}.java"));
     let compiled = Command::new("javac")
         .args([
             "-J-XX:TieredStopAtLevel=1",

@@ -10,6 +10,7 @@ mod chains;
 pub mod configs;
 mod console;
 mod dashboards;
+mod differential;
 mod dirs;
 mod doctor;
 mod embedded;
@@ -304,6 +305,11 @@ const PARTS: &[(&str, &str, Part)] = &[
         responses::run,
     ),
     (
+        "differential",
+        "the same random requests to Apache Kafka and to Milena, from fixed seeds and across a restart",
+        differential::run,
+    ),
+    (
         "goldens",
         "identical commands run with Kafka's and Milena's tools, on both servers",
         goldens::run,
@@ -342,6 +348,16 @@ const MORE_PARTS: &[(&str, &str, Part)] = &[
         "kubernetes",
         "the Helm chart's pods under load: upgrades, rollbacks, lost volumes, scaling, CA rotation and declared ACLs",
         helm::run_all,
+    ),
+    (
+        "differential-cluster",
+        "the same random requests to three nodes of each, while leaders, replicas and coordinators move",
+        differential::run_cluster,
+    ),
+    (
+        "differential-long",
+        "the parts `differential` and `differential-cluster` with about 100,000 requests from new seeds",
+        differential::run_long,
     ),
     (
         "chains-long",

@@ -14,7 +14,6 @@ const FILES: &[&str] = &[
     "topics",
     "metadata",
     "versions",
-    "offsets",
     "records",
     "groups",
     "configs",

@@ -2,25 +2,22 @@
 
 use std::collections::BTreeMap;
 
-/// Appends `results` to `rejected`. If a topic's key is already there, `combine` adds it to the first topic with that key.
+/// Appends `results` to `rejected`. If a topic's key occurs again, `combine` adds it to the first topic with that key.
 pub(super) fn merge_topics<T, K: Ord>(
-    mut rejected: Vec<T>,
+    rejected: Vec<T>,
     results: Vec<T>,
     key: impl Fn(&T) -> K,
     combine: impl Fn(&mut T, T),
 ) -> Vec<T> {
-    let mut indexes = BTreeMap::new();
-    for (index, topic) in rejected.iter().enumerate() {
-        indexes.entry(key(topic)).or_insert(index);
-    }
-    for topic in results {
-        let index = *indexes.entry(key(&topic)).or_insert(rejected.len());
-        match rejected.get_mut(index) {
+    let (mut merged, mut indexes) = (Vec::new(), BTreeMap::new());
+    for topic in rejected.into_iter().chain(results) {
+        let index = *indexes.entry(key(&topic)).or_insert(merged.len());
+        match merged.get_mut(index) {
             Some(first) => combine(first, topic),
-            None => rejected.push(topic),
+            None => merged.push(topic),
         }
     }
-    rejected
+    merged
 }
 
 #[cfg(test)]

@@ -39,10 +39,7 @@ impl Request<GroupShard> for OffsetCommitRequest {
         let version = context.api_version;
         let rejected = remove_unknown_partitions(&mut self, version, &*dispatcher.shared().topics);
         if self.topics.is_empty() {
-            let response = OffsetCommitResponse {
-                topics: rejected,
-                ..Default::default()
-            };
+            let response = merge_rejected(rejected, OffsetCommitResponse::default());
             return dispatcher.respond(reply_to, response);
         }
         let shard = dispatcher.shard_of(&self.group_id);

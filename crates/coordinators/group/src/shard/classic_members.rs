@@ -94,7 +94,7 @@ impl GroupShard {
     ) -> Result<Write, ApiError> {
         let protocol = &attempt.request.protocols[0];
         let subscription = Subscription::read(&protocol.metadata, &*self.topics);
-        let subscription = subscription.map_err(|_| ErrorCode::UnknownServerError)?;
+        let subscription = subscription.map_err(|_| ErrorCode::InconsistentGroupProtocol)?;
         let group = change.group.clone();
         let instance_id = attempt.request.group_instance_id.as_ref();
         let replaced = instance_id.and_then(|id| group.static_member(id)).cloned();

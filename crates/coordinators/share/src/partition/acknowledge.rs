@@ -63,8 +63,8 @@ impl Deliveries {
     /// Applies all of a member's acknowledgements, or none. Returns the number of the write that makes them durable, if
     /// one is needed.
     ///
-    /// Errors: INVALID_RECORD_STATE if the member does not hold all of the records, and INVALID_REQUEST if some were
-    /// never delivered.
+    /// Errors: INVALID_RECORD_STATE if the member does not hold all of the records, and INVALID_REQUEST if some
+    /// follow the records that are in flight.
     pub fn acknowledge(
         &mut self,
         member: &Str,
@@ -99,6 +99,9 @@ impl Deliveries {
     }
 
     fn check(&self, member: &Str, part: &Run<i8>, rules: &DeliveryRules) -> Result<(), ErrorCode> {
+        if self.start() == self.end() {
+            return Err(ErrorCode::InvalidRecordState);
+        }
         if part.last >= self.end() {
             return Err(ErrorCode::InvalidRequest);
         }

@@ -1,6 +1,7 @@
 //! CreateTopics. v4: default partition count and replication factor (KIP-464). v5: topic configs in the response
 //! (KIP-525). v6: THROTTLING_QUOTA_EXCEEDED (KIP-599). v7: topic ids.
 
+use std::fmt;
 use std::sync::Arc;
 
 use milena_base::ErrorCode;
@@ -86,7 +87,9 @@ fn authorize(
 
 /// Omits the configs of a created topic if the caller may not describe them.
 fn hide_configs(caller: &Caller, topic: &mut CreatableTopicResult) {
-    if !caller.may(Operation::DescribeConfigs, Resource::Topic(&topic.name)) {
+    if topic.error_code == 0
+        && !caller.may(Operation::DescribeConfigs, Resource::Topic(&topic.name))
+    {
         topic.topic_config_error_code = ErrorCode::TopicAuthorizationFailed.code();
         (
             topic.num_partitions,
@@ -117,10 +120,21 @@ pub(super) fn auto_create(
     out.actions.push(view.route(call));
 }
 
-/// Discards the result of the creation.
-#[derive(Debug)]
-pub(super) struct IgnoreResult;
+/// Allows the next automatic creation of the topics, whatever the result of this one is.
+pub(super) struct FinishCreation(pub Arc<View>);
 
-impl ControllerCallback for IgnoreResult {
-    fn on_response(self: Arc<Self>, _: ControllerResponse, _: &mut Outbox) {}
+impl fmt::Debug for FinishCreation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("FinishCreation")
+    }
+}
+
+impl ControllerCallback for FinishCreation {
+    fn on_response(self: Arc<Self>, response: ControllerResponse, _: &mut Outbox) {
+        if let ControllerResponse::CreateTopics(body) = response {
+            for topic in &body.topics {
+                self.0.topic_creations.finish(&topic.name);
+            }
+        }
+    }
 }

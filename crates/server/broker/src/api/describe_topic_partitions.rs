@@ -61,7 +61,10 @@ pub(super) fn handle(
         }
         let first_partition = if name == first_topic { start } else { 0 };
         start = 0;
-        if !page.add_topic(&name, first_partition) {
+        // After the end of the page, only the named topics that are denied are added.
+        if page.next_cursor.is_none() {
+            page.add_topic(&name, first_partition);
+        } else if request.topics.is_empty() {
             break;
         }
     }
@@ -108,8 +111,12 @@ struct Page<'a> {
 }
 
 impl Page<'_> {
-    /// Returns false if the page is full.
-    fn add_topic(&mut self, name: &Str, first_partition: i32) -> bool {
+    /// Sets the cursor if the topic does not fit.
+    fn add_topic(&mut self, name: &Str, first_partition: i32) {
+        if self.remaining_partitions == 0 {
+            self.next_cursor = Some(cursor(name, first_partition));
+            return;
+        }
         let Some(topic) = self.image.topics.named(name) else {
             let code = if topics::is_legal(name) {
                 ErrorCode::UnknownTopicOrPartition
@@ -122,12 +129,8 @@ impl Page<'_> {
                     .authorized_operations(Resource::Topic(name)),
                 ..error_topic(name, code)
             });
-            return true;
+            return;
         };
-        if self.remaining_partitions == 0 {
-            self.next_cursor = Some(cursor(name, first_partition));
-            return false;
-        }
         let all = topic.partitions.range(first_partition..);
         let rows: Vec<PartitionRow> = all
             .take(self.remaining_partitions)
@@ -140,9 +143,7 @@ impl Page<'_> {
         self.push_topic(topic, rows);
         if topic.partitions.range(end..).next().is_some() {
             self.next_cursor = Some(cursor(name, end));
-            return false;
         }
-        true
     }
 
     fn push_topic(&mut self, topic: &Topic, partitions: Vec<PartitionRow>) {

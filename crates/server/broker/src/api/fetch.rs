@@ -23,7 +23,7 @@ use milena_replica::{
     FollowerFetch, Isolation, Offsets, PartitionRead, ReadFailure, ReadFrom, ReadResult,
 };
 
-use super::{Api, Broker, Caller, Operation, Outbox, Reply, ServedOn, to_quorum};
+use super::{Api, Broker, Caller, Operation, Outbox, Reply, ServedOn, leader_hints, to_quorum};
 use crate::events::caller::Resource;
 use crate::events::reply::ReplyTo;
 use crate::partitions::hosted::Hosted;
@@ -43,6 +43,9 @@ use crate::waiting::sessions::{
     RequestedPartition, SessionOwner,
 };
 use crate::waiting::wakeups::Wakeups;
+
+/// The first version that names topics by id.
+const TOPIC_ID_VERSION_MIN: i16 = 13;
 
 pub(super) const API: Api = Api {
     served_on: ServedOn::Both,
@@ -192,11 +195,12 @@ impl FetchClient {
     ) -> Result<(TopicIdPartition, ReadPermit<'a>), ErrorCode> {
         match key.resolve_with_name(image) {
             Ok((id, topic)) => Ok((id, self.read_permit(caller, topic)?)),
-            // An unknown id has no name to authorize.
-            Err(code) if key.topic.is_empty() && matches!(self, FetchClient::Consumer { .. }) => {
-                Err(code)
-            }
             // An unauthorized client must not learn whether the topic exists.
+            Err(_) if caller.version() < TOPIC_ID_VERSION_MIN => self
+                .read_permit(caller, &key.topic)
+                .and(Err(ErrorCode::UnknownTopicOrPartition)),
+            // An unknown id has no name to authorize.
+            Err(code) if matches!(self, FetchClient::Consumer { .. }) => Err(code),
             Err(code) => self.read_permit(caller, &key.topic).and(Err(code)),
         }
     }
@@ -399,18 +403,18 @@ impl Fetch {
 
     /// Builds the response. It is empty if the data would exceed the consumer's quota.
     fn respond(&self, waiting: &Waiting, attempt: ReadAttempt) -> Reply {
-        let quotas = &waiting.partitions.view.quotas;
+        let view = &waiting.partitions.view;
         let throttle = self.quota.as_ref().map(|quota| {
             let bytes = attempt.bytes;
-            quotas.record_fetch(quota, bytes, self.caller.now.mono)
+            view.quotas.record_fetch(quota, bytes, self.caller.now.mono)
         });
         let throttled = |throttle_time_ms| ReplyTo {
             throttle_time_ms,
             ..self.caller.to
         };
         match throttle {
-            None => self.full_response(self.caller.to, attempt),
-            Some(Ok(ms)) => self.full_response(throttled(ms), attempt),
+            None => self.full_response(view, self.caller.to, attempt),
+            Some(Ok(ms)) => self.full_response(view, throttled(ms), attempt),
             Some(Err(ms)) => self.empty_response(waiting, throttled(ms)),
         }
     }
@@ -440,7 +444,7 @@ impl Fetch {
         }
     }
 
-    fn full_response(&self, to: ReplyTo, attempt: ReadAttempt) -> Reply {
+    fn full_response(&self, view: &View, to: ReplyTo, attempt: ReadAttempt) -> Reply {
         self.record_metrics(&attempt);
         let mut results = attempt.results;
         self.context.record_sent(&mut results);
@@ -462,11 +466,14 @@ impl Fetch {
                 }),
             }
         }
-        let response = FetchResponse {
+        let mut response = FetchResponse {
             session_id: self.context.session_id(),
             responses,
             ..FetchResponse::default()
         };
+        if attempt.must_respond {
+            leader_hints::add_to_fetch(view, &self.caller, &mut response);
+        }
         let remote = attempt.remote_reads.iter().map(|(_, batches)| batches);
         share_cached_bytes(to.respond(&response, attempt.slices), remote)
     }
@@ -648,6 +655,7 @@ impl ReadAttempt {
             last_stable_offset: offsets.last_stable.0,
             log_start_offset: offsets.log_start.0,
             records: Some(Records::default()),
+            aborted_transactions: None,
             preferred_read_replica: replica.0,
             ..PartitionData::default()
         }
@@ -738,7 +746,15 @@ impl ReadAttempt {
 }
 
 fn error_data(partition: i32, code: ErrorCode) -> PartitionData {
+    // Kafka returns an empty list for the errors that it finds before it looks at the log, and null for the others.
+    let precedes_read = matches!(
+        code,
+        ErrorCode::UnknownTopicId
+            | ErrorCode::UnknownTopicOrPartition
+            | ErrorCode::TopicAuthorizationFailed
+    );
     PartitionData {
+        aborted_transactions: precedes_read.then(Vec::new),
         partition_index: partition,
         error_code: code.code(),
         high_watermark: -1,

@@ -4,7 +4,7 @@
 //!
 //! A request that has to search remote storage is parked until all its searches have finished or it times out.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -43,9 +43,17 @@ pub(super) fn handle(
     let duplicates = duplicate_partitions(&request);
     let mut rejected_duplicates = BTreeSet::new();
     let mut searches = Vec::new();
-    let mut topics = Vec::with_capacity(request.topics.len());
-    for topic in &request.topics {
-        let mut partitions = Vec::with_capacity(topic.partitions.len());
+    let (mut topics, mut positions) = (Vec::new(), BTreeMap::new());
+    for topic in request.topics.iter().filter(|t| !t.partitions.is_empty()) {
+        // A topic that is named twice has one result.
+        let position = *positions.entry(&topic.name).or_insert(topics.len());
+        if position == topics.len() {
+            topics.push(ListOffsetsTopicResponse {
+                name: topic.name.detached(),
+                partitions: Vec::with_capacity(topic.partitions.len()),
+            });
+        }
+        let partitions = &mut topics[position].partitions;
         for partition in &topic.partitions {
             let index = partition.partition_index;
             let key = (topic.name.clone(), index);
@@ -64,18 +72,12 @@ pub(super) fn handle(
             let response = match found {
                 Ok(PartitionLookup::Local(response)) => response,
                 Ok(PartitionLookup::Remote(search)) => {
-                    searches.push(((topics.len(), partitions.len()), search));
+                    searches.push(((position, partitions.len()), search));
                     error_response(index, ErrorCode::RequestTimedOut)
                 }
                 Err(code) => error_response(index, code),
             };
             partitions.push(response);
-        }
-        if !partitions.is_empty() {
-            topics.push(ListOffsetsTopicResponse {
-                name: topic.name.detached(),
-                partitions,
-            });
         }
     }
     let response = ListOffsetsResponse {

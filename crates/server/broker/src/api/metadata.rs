@@ -14,7 +14,7 @@ use milena_protocol::metadata_response::{
 };
 use milena_protocol::{MetadataRequest, MetadataResponse, Str};
 
-use super::create_topics::{IgnoreResult, authorize_creation, auto_create};
+use super::create_topics::{FinishCreation, authorize_creation, auto_create};
 use super::{Api, Broker, Caller, Operation, Outbox, Reply, Resource, ServedOn};
 use crate::events::caller::AUTHORIZED_OPERATIONS_OMITTED;
 use crate::view::auto_create::creation_request;
@@ -72,7 +72,8 @@ pub(super) fn handle(
     if request.allow_auto_topic_creation
         && let Some(request) = creation_request(&broker.view, &missing_topics, caller.now)
     {
-        auto_create(&broker.view, caller, request, Arc::new(IgnoreResult), out);
+        let callback = Arc::new(FinishCreation(broker.view.clone()));
+        auto_create(&broker.view, caller, request, callback, out);
     }
     let include_cluster_operations = request.include_cluster_authorized_operations;
     caller.respond(&MetadataResponse {

@@ -62,6 +62,7 @@ mod incremental_alter_configs;
 mod init_producer_id;
 mod initialize_share_group_state;
 mod join_group;
+mod leader_hints;
 mod leave_group;
 mod list_config_resources;
 mod list_groups;

@@ -36,8 +36,12 @@ pub(super) fn handle(
         Ok(filters) => filters,
         Err(code) => return caller.reject(&request, code),
     };
-    filters
-        .add(move |response: &mut OffsetDeleteResponse| log_deleted(&group, response, &principal));
+    filters.add(
+        move |response: &mut OffsetDeleteResponse| match response.error_code {
+            0 => log_deleted(&group, response, &principal),
+            _ => response.topics.clear(),
+        },
+    );
     to_coordinator(Action::Groups, caller, request, filters, out)
 }
 
@@ -50,7 +54,7 @@ fn log_deleted(group: &str, response: &OffsetDeleteResponse, principal: &str) {
     };
     let topics = response.topics.iter().filter(is_deleted);
     let names: Vec<&str> = topics.map(|topic| &*topic.name).collect();
-    if response.error_code == 0 && !names.is_empty() {
+    if !names.is_empty() {
         info!(
             "offsets of group {group} were deleted: {} ({principal})",
             list_items(&names)

@@ -5,6 +5,7 @@
 //! response is sent immediately unless it must wait for a sync or for other replicas. A transaction's first batch in a
 //! partition waits for verification by the transaction coordinator.
 
+mod errors;
 mod mirror;
 mod parked;
 
@@ -12,17 +13,15 @@ use std::fmt;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use milena_base::{ErrorCode, Now, Offset, TopicIdPartition, Uuid, reached};
+use milena_base::{ErrorCode, Now, TopicIdPartition, Uuid, reached};
 use milena_metadata::Image;
 use milena_protocol::produce_request::{PartitionProduceData, TopicProduceData};
-use milena_protocol::produce_response::{
-    BatchIndexAndErrorMessage, PartitionProduceResponse, TopicProduceResponse,
-};
+use milena_protocol::produce_response::{PartitionProduceResponse, TopicProduceResponse};
 use milena_protocol::{ProduceRequest, ProduceResponse, Records, Str};
-use milena_records::{CheckOptions, Rejected, ValidBatch, check};
+use milena_records::{BatchHeader, CheckOptions, ValidBatch, check_single, single_batch};
 use milena_replica::{AppendFailure, Appended, TransactionCheck, Verification, VerificationGuard};
 
-use super::{Api, Broker, Caller, Operation, Outbox, Reply, Resource, ServedOn};
+use super::{Api, Broker, Caller, Operation, Outbox, Reply, Resource, ServedOn, leader_hints};
 use crate::events::coordinators::{Deferred, TxnEvent};
 use crate::events::mailbox::Action;
 use crate::events::verification::{
@@ -33,6 +32,7 @@ use crate::partitions::permit::WritePermit;
 use crate::view::topics;
 use crate::waiting::parked::WatchKey;
 use crate::waiting::wakeups::Wakeups;
+use errors::{PartitionError, verification_error};
 use parked::{ParkedProduce, PendingAppend};
 
 /// The client id that may write to internal topics (`AdminUtils.ADMIN_CLIENT_ID`).
@@ -56,7 +56,11 @@ pub(super) fn handle(
         caller,
         now: caller.now,
         acks: request.acks,
-        txn_authorization: authorize_transaction(caller, request.transactional_id.as_deref()),
+        txn_authorization: if has_transactional_batch(&request) {
+            authorize_transaction(caller, request.transactional_id.as_deref())
+        } else {
+            Ok(())
+        },
         transactional_id: request.transactional_id,
         pending_appends: Vec::new(),
         unverified_batches: Vec::new(),
@@ -83,34 +87,20 @@ pub(super) fn handle(
     }
 }
 
-fn authorize_transaction(caller: &Caller, id: Option<&str>) -> Result<(), ErrorCode> {
-    id.map_or(Ok(()), |id| {
-        caller.authorize(Operation::Write, Resource::TransactionalId(id))
+fn has_transactional_batch(request: &ProduceRequest) -> bool {
+    let topics = request.topic_data.iter();
+    let mut partitions = topics.flat_map(|topic| &topic.partition_data);
+    partitions.any(|partition| match &partition.records {
+        Some(Records::Bytes(bytes)) => {
+            BatchHeader::parse(bytes).is_some_and(|header| header.is_transactional())
+        }
+        _ => false,
     })
 }
 
-/// Older producers do not retry some coordinator errors, so those are mapped to a retriable one.
-fn verification_error(error: ErrorCode, version: i16) -> PartitionError {
-    let adds_implicitly = TxnSupport::for_produce(version) == TxnSupport::AddsPartitionsImplicitly;
-    match error {
-        ErrorCode::ConcurrentTransactions if adds_implicitly => error.into(),
-        ErrorCode::InvalidTxnState => {
-            let reason = "Partition was not added to the transaction";
-            PartitionError::new(error, Some(reason.into()))
-        }
-        ErrorCode::ConcurrentTransactions
-        | ErrorCode::NetworkException
-        | ErrorCode::CoordinatorLoadInProgress
-        | ErrorCode::CoordinatorNotAvailable
-        | ErrorCode::NotCoordinator => {
-            let reason = format!(
-                "Unable to verify the partition has been added to the transaction. Underlying error: {}",
-                error.name()
-            );
-            PartitionError::new(ErrorCode::NotEnoughReplicas, Some(reason))
-        }
-        other => other.into(),
-    }
+fn authorize_transaction(caller: &Caller, id: Option<&str>) -> Result<(), ErrorCode> {
+    let id = id.ok_or(ErrorCode::TransactionalIdAuthorizationFailed)?;
+    caller.authorize(Operation::Write, Resource::TransactionalId(id))
 }
 
 /// A produce request that waits for the transaction coordinator. Its connection processes no other request meanwhile.
@@ -201,12 +191,20 @@ impl Deferred for UnverifiedProduce {
     }
 }
 
+/// A batch and the result of its validation. An invalid batch is rejected only after its transaction was verified, as
+/// in Kafka. It thus joins the transaction, and a later batch cannot overtake its retry.
+struct CheckedBatch {
+    header: BatchHeader,
+    bytes: usize,
+    result: Result<ValidBatch, PartitionError>,
+}
+
 struct UnverifiedBatch {
     /// Topic and partition in the response.
     position: (usize, usize),
     id: TopicIdPartition,
     hosted: Arc<Hosted>,
-    batch: ValidBatch,
+    batch: CheckedBatch,
     guard: VerificationGuard,
 }
 
@@ -215,8 +213,7 @@ impl fmt::Debug for UnverifiedBatch {
         write!(
             f,
             "{} bytes for {}",
-            self.batch.len(),
-            self.hosted.partition.name
+            self.batch.bytes, self.hosted.partition.name
         )
     }
 }
@@ -237,7 +234,12 @@ struct ProduceHandler<'a> {
 /// A partition's result, which is either known immediately or waits for the transaction coordinator.
 enum PartitionOutcome {
     Done(Result<Appended, PartitionError>),
-    AwaitsVerification(Arc<Hosted>, TopicIdPartition, ValidBatch, VerificationGuard),
+    AwaitsVerification(
+        Arc<Hosted>,
+        TopicIdPartition,
+        CheckedBatch,
+        VerificationGuard,
+    ),
 }
 
 impl From<PartitionError> for PartitionOutcome {
@@ -255,7 +257,7 @@ impl<'a> ProduceHandler<'a> {
 
     fn respond_or_park(
         self,
-        response: ProduceResponse,
+        mut response: ProduceResponse,
         timeout: Duration,
         out: &mut Outbox,
     ) -> Reply {
@@ -265,6 +267,9 @@ impl<'a> ProduceHandler<'a> {
             } else {
                 Reply::NoResponse(self.caller.to.mute_duration())
             };
+        }
+        if self.has_failed {
+            leader_hints::add_to_produce(&self.broker.view, self.caller, &mut response);
         }
         if self.pending_appends.is_empty() {
             return self.caller.respond(&response);
@@ -293,7 +298,7 @@ impl<'a> ProduceHandler<'a> {
         timeout: Duration,
         out: &mut Outbox,
     ) -> Reply {
-        let first = *self.unverified_batches[0].batch.header();
+        let first = self.unverified_batches[0].batch.header;
         let names = self
             .unverified_batches
             .iter()
@@ -403,9 +408,6 @@ impl<'a> ProduceHandler<'a> {
         data: PartitionProduceData,
         out: &mut Outbox,
     ) -> PartitionOutcome {
-        if !matches!(self.acks, -1..=1) {
-            return PartitionError::from(ErrorCode::InvalidRequiredAcks).into();
-        }
         let (topic_id, permit) = match topic {
             Ok(found) => found,
             Err(code) => return PartitionError::from(code).into(),
@@ -416,11 +418,11 @@ impl<'a> ProduceHandler<'a> {
             Err(code) => return PartitionError::from(code).into(),
         };
         let bytes = data.records.as_ref().map_or(0, Records::len);
-        let checked = self.check_records(&hosted, data.records);
-        match checked.and_then(|batch| {
-            self.plan_verification(&hosted, &batch)
-                .map(|plan| (batch, plan))
-        }) {
+        let planned = self.check_records(&hosted, data.records).and_then(|batch| {
+            let plan = self.plan_verification(&hosted, &batch.header)?;
+            Ok((batch, plan))
+        });
+        match planned {
             Err(error) => {
                 hosted.traffic.record_failed_append(error.code, bytes);
                 error.into()
@@ -434,31 +436,39 @@ impl<'a> ProduceHandler<'a> {
         }
     }
 
+    /// Fails at once only if the records are not one batch, or if this broker is not the leader.
     fn check_records(
         &self,
         hosted: &Hosted,
         records: Option<Records>,
-    ) -> Result<ValidBatch, PartitionError> {
+    ) -> Result<CheckedBatch, PartitionError> {
         let bytes = match records {
             Some(Records::Bytes(bytes)) if !bytes.is_empty() => bytes,
             _ => return Err(ErrorCode::InvalidRecord.into()),
         };
+        let options = self.check_options(hosted);
+        let batch = single_batch(bytes, &options)?;
         hosted.partition.leader_view()?;
-        Ok(check(bytes, &self.check_options(hosted), self.now.wall)?)
+        let (header, bytes) = (*batch.header(), batch.bytes().len());
+        let result = match self.acks {
+            -1..=1 => check_single(batch, &options, self.now.wall).map_err(PartitionError::from),
+            _ => Err(ErrorCode::InvalidRequiredAcks.into()),
+        };
+        Ok(CheckedBatch {
+            header,
+            bytes,
+            result,
+        })
     }
 
     /// Determines how to verify that a transactional batch belongs to an open transaction.
     fn plan_verification(
         &self,
         hosted: &Hosted,
-        batch: &ValidBatch,
+        header: &BatchHeader,
     ) -> Result<VerificationPlan, PartitionError> {
-        let header = batch.header();
         if !header.is_transactional() {
             return Ok(VerificationPlan::Resolved(TransactionCheck::NotNeeded));
-        }
-        if self.transactional_id.is_none() {
-            return Err(ErrorCode::TransactionalIdAuthorizationFailed.into());
         }
         let txn_support = TxnSupport::for_produce(self.caller.version());
         if !self.broker.view.verifies_transactions(txn_support) {
@@ -468,7 +478,7 @@ impl<'a> ProduceHandler<'a> {
         let first = self
             .unverified_batches
             .first()
-            .map(|pending| *pending.batch.header());
+            .map(|pending| pending.batch.header);
         if first.is_some_and(|f| (f.producer_id(), f.producer_epoch()) != (id, epoch)) {
             return Err(ErrorCode::InvalidProducerIdMapping.into());
         }
@@ -512,10 +522,15 @@ impl<'a> ProduceHandler<'a> {
         permit: WritePermit<'_>,
         hosted: &Hosted,
         position: (usize, usize),
-        batch: ValidBatch,
+        checked: CheckedBatch,
         txn_check: TransactionCheck,
         out: &mut Outbox,
     ) -> Result<Appended, PartitionError> {
+        let batch = checked.result.map_err(|error| {
+            let traffic = &hosted.traffic;
+            traffic.record_failed_append(error.code, checked.bytes);
+            error.with_log_start(hosted)
+        })?;
         let (acks_all, now) = (self.acks == -1, self.now);
         let append = || {
             permit.append(
@@ -527,6 +542,7 @@ impl<'a> ProduceHandler<'a> {
             )
         };
         self.append_with(hosted, position, append, out)
+            .map_err(|error| error.with_log_start(hosted))
     }
 
     /// Runs an append, and makes the response wait for its sync and, with acks=all, for its replication.
@@ -586,18 +602,7 @@ impl<'a> ProduceHandler<'a> {
             },
             Err(error) => {
                 self.has_failed = true;
-                PartitionProduceResponse {
-                    index,
-                    error_code: error.code.code(),
-                    base_offset: Offset::NONE.0,
-                    log_start_offset: Offset::NONE.0,
-                    record_errors: error.record_errors,
-                    error_message: error
-                        .message
-                        .filter(|reason| !reason.is_empty())
-                        .map(Str::from),
-                    ..PartitionProduceResponse::default()
-                }
+                error.into_response(index)
             }
         }
     }
@@ -607,64 +612,4 @@ impl<'a> ProduceHandler<'a> {
 enum VerificationPlan {
     Resolved(TransactionCheck),
     Coordinator(VerificationGuard),
-}
-
-/// The error returned for one partition. Unlike an `ApiError`, it can name the records that caused it.
-struct PartitionError {
-    code: ErrorCode,
-    message: Option<String>,
-    record_errors: Vec<BatchIndexAndErrorMessage>,
-}
-
-impl PartitionError {
-    fn new(code: ErrorCode, message: Option<String>) -> PartitionError {
-        PartitionError {
-            code,
-            message,
-            record_errors: Vec::new(),
-        }
-    }
-}
-
-impl From<ErrorCode> for PartitionError {
-    fn from(code: ErrorCode) -> PartitionError {
-        PartitionError::new(code, None)
-    }
-}
-
-impl From<(ErrorCode, String)> for PartitionError {
-    fn from((code, reason): (ErrorCode, String)) -> PartitionError {
-        PartitionError::new(code, Some(reason))
-    }
-}
-
-impl From<Rejected> for PartitionError {
-    fn from(rejected: Rejected) -> PartitionError {
-        let errors = rejected.record_errors.into_iter();
-        let record_errors = errors.map(|(index, message)| BatchIndexAndErrorMessage {
-            batch_index: index,
-            batch_index_error_message: Some(message.into()),
-        });
-        PartitionError {
-            code: rejected.code,
-            message: Some(rejected.message),
-            record_errors: record_errors.collect(),
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_new_producers_get_concurrent_transactions() {
-        let codes = |error| [11, 12].map(|version| verification_error(error, version).code);
-        let (concurrent, retriable) = (
-            ErrorCode::ConcurrentTransactions,
-            ErrorCode::NotEnoughReplicas,
-        );
-        assert_eq!(codes(concurrent), [retriable, concurrent]);
-        assert_eq!(codes(ErrorCode::NotCoordinator), [retriable; 2]);
-    }
 }

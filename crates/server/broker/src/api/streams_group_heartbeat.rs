@@ -162,6 +162,7 @@ impl ControllerCallback for CreationResultRecorder {
         for topic in &body.topics {
             if success_codes.contains(&topic.error_code) {
                 self.0.topic_creations.clear_error(&topic.name);
+                self.0.topic_creations.finish(&topic.name);
                 continue;
             }
             let code_name =

@@ -2,10 +2,10 @@
 //! v6: topic ids.
 //!
 //! The request is verified with the transaction coordinator first, unless the transaction is already open in that
-//! partition.
+//! partition, or none of the requested partitions exists and is authorized.
 
 use milena_base::{ErrorCode, TopicIdPartition, TopicPartition};
-use milena_protocol::{ErrorResponse, TxnOffsetCommitRequest};
+use milena_protocol::{ErrorResponse, TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 use milena_replica::{TransactionCheck, Verification, VerificationGuard};
 
 use super::routing::client_request;
@@ -16,7 +16,10 @@ use crate::events::coordinators::{GroupsEvent, TxnEvent};
 use crate::events::verification::{
     TxnSupport, VerificationRequest, VerificationResults, VerificationWaiter,
 };
-use crate::view::topics;
+use crate::view::{View, topics};
+
+/// The first version that names topics by id.
+const TOPIC_ID_VERSION_MIN: i16 = 6;
 
 pub(super) const API: Api = Api {
     served_on: ServedOn::Brokers,
@@ -29,10 +32,7 @@ pub(super) fn handle(
     mut request: TxnOffsetCommitRequest,
     out: &mut Outbox,
 ) -> Reply {
-    let id = Resource::TransactionalId(&request.transactional_id);
-    let authorized = caller.authorize(Operation::Write, id);
-    let group = Resource::Group(&request.group_id);
-    if let Err(code) = authorized.and_then(|()| caller.authorize(Operation::Read, group)) {
+    if let Err(code) = authorize(caller, &request) {
         return caller.reject(&request, code);
     }
     let mut filters = ResponseFilters::default();
@@ -47,9 +47,17 @@ pub(super) fn handle(
         },
         &mut filters,
     );
+    let unknown = UnknownPartitions::of(&broker.view, &request, caller.version());
+    if !unknown.has_known {
+        let mut response = unknown.error_response(&request, ErrorCode::None);
+        filters.apply(&mut response, out);
+        return caller.respond(&response);
+    }
     let txn_support = TxnSupport::for_offset_commit(caller.version());
     let index = broker.view.offsets_partition(&request.group_id);
-    let needs_verification = broker.view.verifies_transactions(txn_support);
+    // The group coordinator rejects an empty id, which must not open a transaction.
+    let needs_verification =
+        broker.view.verifies_transactions(txn_support) && !request.group_id.is_empty();
     let verification = if needs_verification {
         begin_verification(broker, &request, index)
     } else {
@@ -70,7 +78,11 @@ pub(super) fn handle(
                 producer_epoch,
                 partitions: vec![TopicPartition::new(topics::CONSUMER_OFFSETS, index)],
                 txn_support,
-                waiter: Box::new(UnverifiedCommit { commit, guard }),
+                waiter: Box::new(UnverifiedCommit {
+                    commit,
+                    guard,
+                    unknown,
+                }),
             })))
         }
         Ok(Verification::NotNeeded) | Err(_) => out.post(GroupsEvent::TxnOffsetCommit {
@@ -83,6 +95,12 @@ pub(super) fn handle(
         }),
     }
     Reply::Parked
+}
+
+fn authorize(caller: &Caller, request: &TxnOffsetCommitRequest) -> Result<(), ErrorCode> {
+    let id = Resource::TransactionalId(&request.transactional_id);
+    caller.authorize(Operation::Write, id)?;
+    caller.authorize(Operation::Read, Resource::Group(&request.group_id))
 }
 
 fn begin_verification(
@@ -104,16 +122,71 @@ fn begin_verification(
         })
 }
 
+/// The partitions of a request that do not exist. They keep their error if the verification fails.
+#[derive(Debug, Default)]
+struct UnknownPartitions {
+    /// The positions of the topic and the partition in the request, and the error.
+    errors: Vec<(usize, usize, ErrorCode)>,
+    /// Whether the request also has a partition that exists.
+    has_known: bool,
+}
+
+impl UnknownPartitions {
+    fn of(view: &View, request: &TxnOffsetCommitRequest, version: i16) -> UnknownPartitions {
+        let (image, mut unknown) = (view.image(), UnknownPartitions::default());
+        let by_id = version >= TOPIC_ID_VERSION_MIN;
+        for (topic_position, topic) in request.topics.iter().enumerate() {
+            let found = if by_id {
+                image.topics.get(topic.topic_id)
+            } else {
+                image.topics.named(&topic.name)
+            };
+            let error = match found {
+                None if by_id => ErrorCode::UnknownTopicId,
+                _ => ErrorCode::UnknownTopicOrPartition,
+            };
+            for (position, partition) in topic.partitions.iter().enumerate() {
+                let index = partition.partition_index;
+                if found.is_some_and(|found| found.partitions.contains_key(&index)) {
+                    unknown.has_known = true;
+                } else {
+                    unknown.errors.push((topic_position, position, error));
+                }
+            }
+        }
+        unknown
+    }
+
+    /// The response with `error` for the other partitions.
+    fn error_response(
+        &self,
+        request: &TxnOffsetCommitRequest,
+        error: ErrorCode,
+    ) -> TxnOffsetCommitResponse {
+        let mut response = request.error_response(error);
+        for &(topic, partition, error) in &self.errors {
+            response.topics[topic].partitions[partition].error_code = error.code();
+        }
+        response.topics.retain(|topic| !topic.partitions.is_empty());
+        response
+    }
+}
+
 /// A commit that waits for the coordinator of its transaction.
 #[derive(Debug)]
 struct UnverifiedCommit {
     commit: Box<ClientRequest<TxnOffsetCommitRequest>>,
     guard: VerificationGuard,
+    unknown: UnknownPartitions,
 }
 
 impl VerificationWaiter for UnverifiedCommit {
     fn resume(self: Box<Self>, results: VerificationResults, out: &mut Outbox) {
-        let UnverifiedCommit { commit, guard } = *self;
+        let UnverifiedCommit {
+            commit,
+            guard,
+            unknown,
+        } = *self;
         let error = match results.into_values().find(|error| !error.is_none()) {
             None => {
                 let txn_check = TransactionCheck::Verified(guard);
@@ -123,7 +196,7 @@ impl VerificationWaiter for UnverifiedCommit {
             Some(ErrorCode::NetworkException) => ErrorCode::CoordinatorLoadInProgress,
             Some(error) => error,
         };
-        let mut response = commit.request.error_response(error);
+        let mut response = unknown.error_response(&commit.request, error);
         commit.filters.apply(&mut response, out);
         out.reply(commit.caller.to, &response);
     }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use milena_base::{Instant, Now};
 use milena_protocol::Str;
 
-/// A creation is not requested again within this time.
+/// A creation that has not finished is not requested again within this time.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const TOPICS_MAX: usize = 10_000;
 
@@ -28,6 +28,12 @@ impl PendingCreations {
         }
         requested.insert(name.detached(), now.mono);
         true
+    }
+
+    /// The controller has responded, so the topic may be requested again, for example after its deletion.
+    pub fn finish(&self, name: &str) {
+        let mut requested = self.requested.lock().expect("no panic while held");
+        requested.remove(name);
     }
 
     /// Expires old requests, so that they can be repeated.

@@ -4,13 +4,15 @@ use milena_base::{ErrorCode, Timestamp};
 use milena_broker::peers::{CallError, PeerCall, RawResponse};
 use milena_protocol::fetch_request::{FetchPartition, FetchTopic};
 use milena_protocol::fetch_response::{FetchableTopicResponse, PartitionData};
-use milena_protocol::{ApiKey, FetchRequest, FetchResponse, Records};
+use milena_protocol::produce_request::{PartitionProduceData, TopicProduceData};
+use milena_protocol::{ApiKey, FetchRequest, FetchResponse, ProduceRequest, Records};
 use milena_records::{BatchBuilder, Codec, NewRecord};
 
 use crate::keys::{
     LONG_SESSION_CONFIG, OTHER_BROKER, create_topic_on, decode_call, fetch_response_bytes,
     register_other_broker, sent_calls, set_config, timed_request,
 };
+use crate::permission_table::batch;
 use crate::test_node::TestNode;
 
 const TOPIC: &str = "t";
@@ -36,6 +38,32 @@ fn long_poll_fetch(replica_id: i32) -> FetchRequest {
         }],
         ..Default::default()
     }
+}
+
+#[test]
+fn a_follower_names_the_leader_to_a_producer() {
+    let mut node = node_with_peer();
+    create_topic_on(&mut node, TOPIC, 1, &[OTHER_BROKER, 1]);
+    let request = ProduceRequest {
+        acks: -1,
+        topic_data: vec![TopicProduceData {
+            name: TOPIC.into(),
+            partition_data: vec![PartitionProduceData {
+                index: 0,
+                records: Some(batch(false)),
+            }],
+            ..Default::default()
+        }],
+        ..Default::default()
+    };
+    let connection = node.connect();
+    let response = node.request(connection, 10, &request);
+    let partition = &response.responses[0].partition_responses[0];
+    assert_eq!(partition.error_code, ErrorCode::NotLeaderOrFollower.code());
+    let leader = &partition.current_leader;
+    assert_eq!((leader.leader_id, leader.leader_epoch), (OTHER_BROKER, 0));
+    let endpoints = response.node_endpoints.iter();
+    assert!(endpoints.map(|node| node.node_id).eq([OTHER_BROKER]));
 }
 
 #[test]

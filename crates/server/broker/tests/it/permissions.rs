@@ -14,6 +14,7 @@ use milena_broker::requests::{Authorizer, Operation, Resource, served_apis};
 use milena_broker::settings::ListenerKind;
 use milena_protocol::*;
 
+use crate::permission_table::batch;
 use crate::test_node::TestNode;
 
 const TOPIC: &str = "t";
@@ -140,7 +141,10 @@ fn check_record_apis(check: &mut DenialChecker) {
     let produce = |transactional_id: Option<&'static str>| {
         let topic = request_with!(TopicProduceData {
             name: TOPIC.into(),
-            partition_data: vec![PartitionProduceData::default()],
+            partition_data: vec![PartitionProduceData {
+                index: 0,
+                records: Some(batch(transactional_id.is_some())),
+            }],
         });
         request_with!(ProduceRequest {
             transactional_id: transactional_id.map(Str::from),

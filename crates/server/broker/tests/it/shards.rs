@@ -120,9 +120,15 @@ fn requests_for_many_groups_get_the_same_responses_from_several_mailboxes() {
 #[test]
 fn a_misrouted_transactional_commit_is_routed_again_instead_of_handed_off() {
     let mut node = TestNode::start("group.coordinator.threads=3");
+    create_topic_on(&mut node, TOPIC, 1, &[1]);
     let request = TxnOffsetCommitRequest {
         transactional_id: "x".into(),
         group_id: "g".into(),
+        topics: vec![txn_offset_commit_request::TxnOffsetCommitRequestTopic {
+            name: TOPIC.into(),
+            partitions: vec![Default::default()],
+            ..Default::default()
+        }],
         ..Default::default()
     };
     let is_routed_again = |mailbox: &usize| {

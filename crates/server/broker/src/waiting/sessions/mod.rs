@@ -20,6 +20,7 @@
 //! - The epoch advances when a request arrives. The sent offsets are updated when the response is built.
 //! - A session belongs to the principal that opened it. For other principals it does not exist, so they can neither
 //!   learn its topics nor close it.
+//! - A session that is left without partitions is closed.
 //! - A session grants no access: each read of a partition is authorized.
 //! - All partitions become ready again when the ACLs or the client change, and every quarter of
 //!   `replica.lag.time.max.ms`, because the leader must also record that a follower is caught up on partitions at rest.
@@ -383,6 +384,11 @@ impl FetchSessions {
             }
             for key in forgotten_partitions(request, uses_topic_ids) {
                 session.remove(&key);
+            }
+            if session.len() == 0 {
+                drop(session);
+                lock(&self.table).close(id);
+                return Ok(sessionless(requested_partitions(request, uses_topic_ids)));
             }
             session.on_request(now);
             if now >= session.full_scan_at {

@@ -360,7 +360,7 @@ pub(super) fn requested_partitions(
             let parameters = FetchParameters {
                 offset: partition.fetch_offset,
                 max_bytes: partition.partition_max_bytes,
-                current_leader_epoch: partition.current_leader_epoch,
+                current_leader_epoch: partition.current_leader_epoch.max(-1),
                 last_fetched_epoch: partition.last_fetched_epoch,
                 log_start: partition.log_start_offset,
             };
@@ -371,7 +371,26 @@ pub(super) fn requested_partitions(
             });
         }
     }
-    all
+    without_duplicates(all)
+}
+
+/// A partition that is named twice keeps its first position and its last parameters.
+fn without_duplicates(all: Vec<RequestedPartition>) -> Vec<RequestedPartition> {
+    if all.is_sorted_by(|earlier, later| earlier.key < later.key) {
+        return all;
+    }
+    let mut positions = BTreeMap::new();
+    let mut distinct: Vec<RequestedPartition> = Vec::with_capacity(all.len());
+    for requested in all {
+        let position = *positions
+            .entry(requested.key.clone())
+            .or_insert(distinct.len());
+        match distinct.get_mut(position) {
+            Some(first) => first.parameters = requested.parameters,
+            None => distinct.push(requested),
+        }
+    }
+    distinct
 }
 
 pub(super) fn forgotten_partitions(request: &FetchRequest, uses_topic_ids: bool) -> Vec<FetchKey> {

@@ -11,6 +11,8 @@ use std::fmt::Write as _;
 use milena_base::{ErrorCode, Uuid};
 use milena_protocol::{CreateAclsRequest, Json, Request, authorization_message};
 
+#[allow(unused_imports)] // `interop` does not use it
+pub use requests::batch;
 pub use users::user_names;
 use users::{Grant, TestUser};
 

@@ -105,7 +105,7 @@ fn prepare<N: Node>(table: &mut PermissionTable<'_, N>) {
     });
 }
 
-fn batch(transactional: bool) -> Records {
+pub fn batch(transactional: bool) -> Records {
     let builder = BatchBuilder::new(Codec::NONE);
     let mut builder = if transactional {
         builder.producer(0, 0, 0).transactional(true)

@@ -1,0 +1,76 @@
+package differential;
+
+import static differential.Values.map;
+import static org.apache.kafka.common.protocol.ApiKeys.FETCH;
+import static org.apache.kafka.common.protocol.ApiKeys.PRODUCE;
+
+import java.util.List;
+import java.util.stream.IntStream;
+import org.apache.kafka.common.TopicPartition;
+import org.apache.kafka.common.compress.Compression;
+import org.apache.kafka.common.record.internal.MemoryRecords;
+import org.apache.kafka.common.record.internal.SimpleRecord;
+
+/** Rolls and compacts the segments of one topic. */
+final class CompactionSteps extends Steps {
+
+    CompactionSteps(Session session) {
+        super(session);
+    }
+
+    void rollByTime() {
+        set(TOPIC, prefix + "a", "segment.ms=30000");
+    }
+
+    /**
+     * Enables compaction until it has removed a record of the last closed segment of each partition. The cleaner stops at an open
+     * transaction, so these are aborted first.
+     */
+    void compact() {
+        new TransactionSteps(session).abortAll();
+        List<Integer> indexes = IntStream.range(0, 3)
+                .filter(index -> session.partitions.containsKey(new TopicPartition(prefix + "a", index)))
+                .boxed()
+                .toList();
+        List<Long> duplicates = map(indexes, this::append);
+        indexes.forEach(this::append);
+        set(TOPIC, prefix + "a", "internal.segment.bytes=100");
+        indexes.forEach(this::append);
+        set(
+                TOPIC,
+                prefix + "a",
+                "internal.segment.bytes=" + pick(1_000, 1_000_000),
+                "cleanup.policy=compact",
+                "min.cleanable.dirty.ratio=0");
+        indexes.forEach(index -> awaitRemoval(index, duplicates.get(index)));
+        set(TOPIC, prefix + "a", "cleanup.policy=delete", "min.cleanable.dirty.ratio=1");
+    }
+
+    private void awaitRemoval(int index, long offset) {
+        Object position = topic(
+                "", currentId(prefix + "a"), List.of(partition(index, "fetchOffset", offset, "partitionMaxBytes", 1)));
+        session.until(
+                "compaction",
+                () -> session.ask(FETCH, "topics", List.of(position))
+                                .findPath("base")
+                                .asLong()
+                        > offset);
+    }
+
+    /** Appends a record with a fixed key, and returns its offset. */
+    private long append(int index) {
+        var records =
+                MemoryRecords.withRecords(Compression.NONE, new SimpleRecord(timestamp(), new byte[] {9}, new byte[1]));
+        return call(
+                        PRODUCE,
+                        11,
+                        "acks",
+                        -1,
+                        "timeoutMs",
+                        3000,
+                        "topicData",
+                        List.of(topic(prefix + "a", null, List.of(partition(index, "records", records)))))
+                .findPath("baseOffset")
+                .asLong(-1);
+    }
+}

@@ -1,0 +1,145 @@
+package differential;
+
+import static differential.Values.map;
+import static differential.Values.unchecked;
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import java.io.BufferedReader;
+import java.io.InputStreamReader;
+import java.util.ArrayList;
+import java.util.Collections;
+import java.util.HashMap;
+import java.util.LinkedHashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.TreeMap;
+
+/**
+ * Sends the same random requests to Apache Kafka and to Milena, and compares the responses. See README.md.
+ *
+ * <p>Arguments: KAFKA MILENA FIRST_SEED LAST_SEED [PROFILE...], with each cluster as {@link Cluster#parse} reads it. The
+ * profile "restart" plays the others with a restart in the middle: the program prints the line "restart", and continues
+ * when it reads a line.
+ */
+public final class Main {
+    private static final String CONFIRMED = "CONFIRMED", UNSTABLE = "unstable", RESTART = "restart";
+    /** How often a difference that was not confirmed is tried again. */
+    private static final int ATTEMPTS_MAX = 3;
+
+    private final Cluster kafka, milena;
+    private final Map<String, String> verdicts = new TreeMap<>();
+    private final Map<String, Integer> counts = new HashMap<>();
+    private final Tally tally = new Tally();
+    private final BufferedReader input = new BufferedReader(new InputStreamReader(System.in, UTF_8));
+
+    private record Sequence(String origin, boolean isOdd, List<Step> steps) {}
+
+    private Main(Cluster kafka, Cluster milena) {
+        this.kafka = kafka;
+        this.milena = milena;
+    }
+
+    public static void main(String[] args) {
+        var main = new Main(Cluster.parse(args[0]), Cluster.parse(args[1]));
+        var names = new ArrayList<>(List.of(args).subList(4, args.length));
+        boolean restarts = names.remove(RESTART);
+        List<Profile> profiles = main.profiles(names);
+        var sequences = new ArrayList<Sequence>();
+        for (long seed = Long.parseLong(args[2]); seed <= Long.parseLong(args[3]); seed++) {
+            for (Profile profile : profiles) {
+                // The ACLs of a guest would also apply to the other sequences that are open during a restart.
+                if (restarts && profile.name().equals("guest")) continue;
+                sequences.add(new Sequence(
+                        "seed " + seed + " of " + profile.name(), profile.isOdd(seed), profile.steps(seed)));
+            }
+        }
+        main.warmUp();
+        if (restarts) main.compareAcrossRestart(sequences);
+        else sequences.forEach(main::compare);
+        System.exit(main.printSummary() ? 0 : 1);
+    }
+
+    private List<Profile> profiles(List<String> names) {
+        List<Profile> all = kafka.nodes().size() == 1 ? Profile.ONE_NODE : Profile.THREE_NODES;
+        List<String> known = map(all, Profile::name);
+        if (!known.containsAll(names)) throw new IllegalArgumentException("the profiles are " + known);
+        return all.stream()
+                .filter(profile -> names.isEmpty() || names.contains(profile.name()))
+                .toList();
+    }
+
+    private void warmUp() {
+        try (var run = new Run(kafka, milena, 1)) {
+            run.play(List.of(new Step("warmUp", 0)));
+        }
+    }
+
+    private void compare(Sequence sequence) {
+        var run = new Run(kafka, milena, 1);
+        try (run) {
+            run.play(sequence.steps);
+        }
+        tally.add(run);
+        for (Difference difference : run.differences.values()) {
+            String signature = difference.signature();
+            if (sequence.isOdd && !verdicts.containsKey(signature)) signature += " [odd]";
+            if (counts.merge(signature, 1, Integer::sum) > ATTEMPTS_MAX || CONFIRMED.equals(verdicts.get(signature)))
+                continue;
+            record(
+                    signature,
+                    new Confirmation(kafka, milena, difference.signature()).confirm(sequence.steps, difference.step()),
+                    sequence);
+        }
+    }
+
+    /** A restart is slow, so all sequences share one. Those that differ are replayed once, more slowly and unshortened. */
+    private void compareAcrossRestart(List<Sequence> sequences) {
+        Map<Sequence, Run> runs = playAcrossRestart(sequences, 1);
+        runs.values().forEach(tally::add);
+        runs.values().removeIf(run -> run.differences.isEmpty());
+        if (runs.isEmpty()) return;
+        playAcrossRestart(List.copyOf(runs.keySet()), 4).forEach((sequence, replay) -> {
+            for (String signature : runs.get(sequence).differences.keySet()) {
+                counts.merge(signature, 1, Integer::sum);
+                if (!CONFIRMED.equals(verdicts.get(signature)))
+                    record(signature, replay.differences.get(signature), sequence);
+            }
+        });
+    }
+
+    private Map<Sequence, Run> playAcrossRestart(List<Sequence> sequences, int slowness) {
+        var runs = new LinkedHashMap<Sequence, Run>();
+        sequences.forEach(sequence -> runs.put(sequence, new Run(kafka, milena, slowness)));
+        int half = Profile.STEPS / 2;
+        runs.forEach((sequence, run) -> {
+            run.play(sequence.steps.subList(0, half));
+            run.disconnect();
+        });
+        System.out.println(RESTART);
+        if (unchecked(input::readLine) == null) throw new IllegalStateException("the brokers were not restarted");
+        warmUp();
+        runs.forEach((sequence, run) -> {
+            run.play(List.of(new Step("reconnect", 0)));
+            run.play(sequence.steps.subList(half, sequence.steps.size()));
+        });
+        runs.values().forEach(Run::close);
+        return runs;
+    }
+
+    private void record(String signature, Difference confirmed, Sequence sequence) {
+        verdicts.put(signature, confirmed == null ? UNSTABLE : CONFIRMED);
+        if (confirmed != null) confirmed.print(sequence.origin);
+    }
+
+    /** Returns whether no difference is confirmed. */
+    private boolean printSummary() {
+        tally.print();
+        verdicts.entrySet().stream()
+                .sorted(Map.Entry.comparingByValue())
+                .forEach(entry -> System.out.printf(
+                        "%-11s %4d  %s%n", entry.getValue(), counts.get(entry.getKey()), entry.getKey()));
+        int confirmed = Collections.frequency(verdicts.values(), CONFIRMED);
+        System.out.printf("%d distinct differences in %d requests%n", confirmed, tally.requests);
+        return confirmed == 0 && tally.requests > 0;
+    }
+}

@@ -1,0 +1,112 @@
+package differential;
+
+import static differential.Values.brief;
+
+import com.fasterxml.jackson.databind.JsonNode;
+import java.util.ArrayList;
+import java.util.LinkedHashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.regex.Pattern;
+
+/** Plays steps on both clusters, under new names. It ignores further steps once their states have probably diverged. */
+final class Run implements AutoCloseable {
+    private static final Pattern READS =
+            Pattern.compile("Describe|List|Metadata|Find|OffsetFetch|OffsetForLeader|^Fetch");
+    private static final Pattern STATE = Pattern.compile("transactionStates|activeProducers|highWatermark|Epoch$");
+    private static int runs;
+
+    /** The differences that are not known, by signature. */
+    final Map<String, Difference> differences = new LinkedHashMap<>();
+    /** The situations of the known differences. */
+    final List<String> known = new ArrayList<>();
+
+    final List<Exchange> compared = new ArrayList<>();
+    private final List<String> transcript = new ArrayList<>();
+    private final List<Pair> open = new ArrayList<>();
+    private final Player kafka, milena;
+    private int played;
+    boolean diverged;
+    int equal;
+
+    private record Pair(Exchange kafka, Exchange milena) {}
+
+    Run(Cluster kafka, Cluster milena, int slowness) {
+        String prefix = "r%04d%06d-".formatted(ProcessHandle.current().pid() % 10_000, runs++);
+        this.kafka = new Player(new Session(kafka, prefix, slowness));
+        this.milena = new Player(new Session(milena, prefix, slowness));
+    }
+
+    void play(List<Step> steps) {
+        for (Step step : steps) {
+            if (diverged) return;
+            List<Exchange> ours = milena.play(step), theirs = kafka.play(step);
+            for (int i = 0; i < Math.min(ours.size(), theirs.size()); i++)
+                open.add(new Pair(theirs.get(i), ours.get(i)));
+            if (open.stream().anyMatch(pair -> !pair.kafka.ready())) kafka.session.pause();
+            collect();
+            diverged |= ours.size() != theirs.size();
+            played++;
+        }
+    }
+
+    /** Abandons the requests that are held, before the brokers restart. */
+    void disconnect() {
+        open.clear();
+        kafka.session.disconnect();
+        milena.session.disconnect();
+        transcript.add("  both brokers restart");
+    }
+
+    /** JoinGroup and SyncGroup may wait for later steps. Once one broker has responded, the other must too. */
+    private void collect() {
+        for (Pair pair : List.copyOf(open)) {
+            if (diverged) return;
+            if (pair.kafka.line < 0) {
+                pair.kafka.line = transcript.size();
+                transcript.add("  " + pair.kafka.describe(kafka.session));
+            }
+            if (!pair.kafka.ready() && !pair.milena.ready()) continue;
+            open.remove(pair);
+            compare(
+                    pair.kafka,
+                    kafka.session.view.of("", pair.kafka.await(500)),
+                    milena.session.view.of("", pair.milena.await(500)));
+        }
+    }
+
+    private void compare(Exchange exchange, JsonNode theirs, JsonNode ours) {
+        compared.add(exchange);
+        transcript.set(exchange.line, transcript.get(exchange.line) + "\n      -> " + brief(theirs, 300));
+        var mismatches = new ArrayList<Mismatch>();
+        Mismatch.find("", theirs, ours, mismatches);
+        if (mismatches.isEmpty()) equal++;
+        boolean reads = READS.matcher(exchange.api.name).find()
+                && exchange.request.path("sessionEpoch").asInt(-1) == -1;
+        boolean isReported = false;
+        for (Mismatch mismatch : mismatches) {
+            var finding = new Finding(exchange, mismatch, theirs, ours, compared);
+            KnownDifferences.Rule rule = KnownDifferences.find(finding);
+            if (rule != null) known.add(rule.situation());
+            // The further mismatches of a response usually have the same cause.
+            else if (!isReported) report(finding);
+            isReported |= rule == null;
+            diverged = (rule == null || rule.changesState())
+                    && (reads ? STATE.matcher(mismatch.path()).find() : mismatch.changesState());
+            if (diverged) return;
+        }
+    }
+
+    private void report(Finding finding) {
+        var lines = new ArrayList<>(transcript);
+        lines.add("  Kafka:  " + brief(finding.mismatch().kafka(), 300) + " in " + brief(finding.kafka(), 900));
+        lines.add("  Milena: " + brief(finding.mismatch().milena(), 300) + " in " + brief(finding.milena(), 900));
+        differences.putIfAbsent(finding.signature(), new Difference(finding.signature(), played, lines));
+    }
+
+    @Override
+    public void close() {
+        kafka.session.close();
+        milena.session.close();
+    }
+}

@@ -1,0 +1,37 @@
+package differential;
+
+import java.util.Map;
+import java.util.Set;
+import java.util.TreeMap;
+import java.util.TreeSet;
+
+/** Counts what was compared. */
+final class Tally {
+    private final Set<String> apis = new TreeSet<>(), versions = new TreeSet<>(), errors = new TreeSet<>();
+    private final Map<String, Integer> known = new TreeMap<>();
+    private int sequences, complete, accepted, equal;
+    int requests;
+
+    void add(Run run) {
+        sequences++;
+        if (!run.diverged) complete++;
+        equal += run.equal;
+        run.known.forEach(situation -> known.merge(situation, 1, Integer::sum));
+        for (Exchange exchange : run.compared) {
+            requests++;
+            apis.add(exchange.api.name);
+            versions.add(exchange.api.name + exchange.version);
+            errors.addAll(exchange.errors());
+            if (exchange.errors().isEmpty()) accepted++;
+        }
+    }
+
+    void print() {
+        known.forEach((situation, count) -> System.out.printf("%-11s %4d  %s%n", "known", count, situation));
+        System.out.printf(
+                "%d sequences, %d to their end; %d APIs in %d versions; Kafka gave %d responses without error, and %d"
+                        + " error codes%n",
+                sequences, complete, apis.size(), versions.size(), accepted, errors.size());
+        System.out.printf("%d of %d responses are equal%n", equal, requests);
+    }
+}
