@@ -5,7 +5,7 @@ RUN apt-get update && apt-get install -y --no-install-recommends cmake && rm -rf
 WORKDIR /source
 COPY . .
 RUN cargo xtask licenses /licenses
-RUN cargo rustc --locked --profile dist --package milena -- -C lto=fat && strip target/dist/milena
+RUN cargo rustc --locked --profile dist --package milena -- -C lto=fat
 
 FROM debian:bookworm-slim
 RUN apt-get update \

@@ -48,6 +48,7 @@ storage:
   # The default is the cluster's default StorageClass.
   className: ""
 
+# A node sizes its buffers to stay within the memory request.
 resources:
   requests: {cpu: 250m, memory: 512Mi}
 

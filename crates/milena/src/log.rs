@@ -4,7 +4,7 @@ use std::fmt::Display;
 use std::io::{IsTerminal, Write, stderr, stdout};
 use std::os::fd::{AsFd, BorrowedFd};
 
-use milena_broker::settings::{Loggers, translate_targets};
+use milena_broker::settings::{Loggers, REQUEST_LOGGER, translate_targets};
 use serde_json::json;
 use tracing::warn;
 use tracing_subscriber::layer::SubscriberExt;
@@ -22,7 +22,10 @@ pub struct Log {
 
 impl Log {
     pub fn init() -> Log {
-        let initial_filter = std::env::var("MILENA_LOG").unwrap_or_else(|_| "info".into());
+        let levels = std::env::var("MILENA_LOG").unwrap_or_else(|_| "info".into());
+        let levels = if levels.is_empty() { "error" } else { &levels };
+        // As in Kafka's log4j configuration, the root level does not enable the request log.
+        let initial_filter = format!("{REQUEST_LOGGER}=warn,{levels}");
         let format = std::env::var(FORMAT).unwrap_or_default();
         let is_json = format == "json";
         // Reporting internal errors would panic if standard error is closed.
@@ -39,10 +42,7 @@ impl Log {
             reload::Layer::new(EnvFilter::new(translate_targets(&initial_filter)));
         let log = tracing_subscriber::registry().with(filter).with(lines);
         log.init();
-        if is_json {
-            // Log a panic as one JSON object instead of several lines of text.
-            std::panic::set_hook(Box::new(|panic| tracing::error!("{panic}")));
-        }
+        crate::panics::install_hook(is_json);
         if !["", "text", "json"].contains(&format.as_str()) {
             warn!("{FORMAT}={format}: the supported formats are text and json; using text");
         }

@@ -7,6 +7,7 @@ mod balancer;
 mod local;
 mod log;
 mod node_tls;
+mod panics;
 #[cfg_attr(not(feature = "schema-registry"), path = "no_registry.rs")]
 mod registry;
 mod server;

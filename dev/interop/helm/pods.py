@@ -130,6 +130,11 @@ class Pod:
     def value(self, source: Object) -> str:
         if secret := source.get("secretKeyRef"):
             return self.namespace.secret(secret["name"])[secret["key"]]
+        if "resourceFieldRef" in source:
+            # The chart reads only requests.memory, which is the same for a node's container and its init container.
+            quantity = str(self.spec["containers"][0].get("resources", {}).get("requests", {}).get("memory", 0))
+            shift = {"Ki": 10, "Mi": 20, "Gi": 30}.get(quantity[-2:])
+            return str(int(quantity[:-2]) << shift) if shift else quantity
         fields = {"metadata.name": self.name, "metadata.namespace": self.namespace.name, "spec.nodeName": self.spec["nodeName"]}
         return str(fields[source["fieldRef"]["fieldPath"]])
 

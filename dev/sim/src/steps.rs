@@ -27,7 +27,7 @@ thread_local! {
     static PANIC: RefCell<Option<String>> = const { RefCell::new(None) };
 }
 
-/// Catches panics of simulated nodes without printing them.
+/// Catches panics of simulated nodes without printing them. A panic that the node itself contains is reported too.
 pub fn catch_panic<T>(body: impl FnOnce() -> T) -> Result<T, String> {
     static HOOK: std::sync::Once = std::sync::Once::new();
     thread_local!(static CAUGHT: RefCell<bool> = const { RefCell::new(false) });
@@ -44,7 +44,10 @@ pub fn catch_panic<T>(body: impl FnOnce() -> T) -> Result<T, String> {
     CAUGHT.set(true);
     let result = catch_unwind(AssertUnwindSafe(body));
     CAUGHT.set(false);
-    result.map_err(|_| PANIC.take().unwrap_or_default())
+    match PANIC.take() {
+        Some(message) => Err(message),
+        None => result.map_err(|_| String::new()),
+    }
 }
 
 impl World {

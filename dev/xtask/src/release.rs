@@ -162,10 +162,10 @@ impl Platform {
         (has_libraries && Path::new(&qemu).exists()).then(|| format!("{qemu} -L {root}"))
     }
 
-    /// Writes a copy without symbols to `output`, and returns that path.
+    /// Writes a copy without debug information to `output`, and returns that path. Function names stay, for backtraces.
     pub fn strip(&self, binary: &Path, output: PathBuf) -> Result<PathBuf, String> {
         let mut strip = Command::new(format!("{}-strip", self.gnu));
-        run_checked(strip.arg("-o").arg(&output).arg(binary))?;
+        run_checked(strip.args(["--strip-debug", "-o"]).arg(&output).arg(binary))?;
         Ok(output)
     }
 }

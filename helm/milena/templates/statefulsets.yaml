@@ -9,6 +9,7 @@ env:
   {{- include "milena.env" . | nindent 2 }}
   - {name: MILENA_POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
   - {name: MILENA_KUBERNETES_NODE, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
+  - {name: MILENA_MEMORY_BYTES, valueFrom: {resourceFieldRef: {resource: requests.memory, divisor: "1"}}}
   {{- with .Values.rack.label }}
   - {name: MILENA_RACK_LABEL, value: {{ quote . }}}
   {{- end }}

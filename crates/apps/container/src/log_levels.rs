@@ -1,5 +1,5 @@
-//! Translates the images' log4j variables into directives of `MILENA_LOG`. Of Kafka's loggers, only the audit log
-//! exists.
+//! Translates the images' log4j variables into directives of `MILENA_LOG`. Of Kafka's loggers, only the audit log and
+//! the request log exist.
 
 use crate::variables::Environment;
 
@@ -38,7 +38,8 @@ pub fn ignored(environment: &Environment) -> Vec<String> {
         warnings.push(format!("{root} is ignored, because it is not a log level"));
     }
     let applies = |(name, value): (&str, &str)| {
-        (name == "kafka.authorizer.logger" || name.starts_with("milena")) && level(value).is_some()
+        let is_kafkas = ["kafka.authorizer.logger", "kafka.request.logger"].contains(&name);
+        (is_kafkas || name.starts_with("milena")) && level(value).is_some()
     };
     let entries = environment
         .get(loggers)

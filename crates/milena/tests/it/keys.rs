@@ -259,18 +259,18 @@ fn the_only_listener_has_the_limit_too() {
     assert!(matches!(second.outcome(WAIT_TIMEOUT), Outcome::Response(_)));
 }
 
-/// A client that sends only the length of a large request blocks other large requests, but nothing else.
+/// A client that stops within a request of the largest size blocks only others of that size.
 #[test]
 fn queued_requests_are_limited_to_queued_max_request_bytes() {
-    let max_bytes = 1_048_576_i32;
+    let max_bytes = 240_000_i32;
     let node_dir = NodeDir::new()
         .with("socket.request.max.bytes", &max_bytes.to_string())
         .with("queued.max.request.bytes", &max_bytes.to_string());
     let node = node_dir.start();
     Wire::connect(&node.address).create_topic("t", 1, &[]);
     let mut silent = Wire::connect(&node.address);
-    silent.send_raw(&max_bytes.to_be_bytes());
-    let request = produce("t", batch(&[&[b'x'; 50_000]], now_ms(), Codec::NONE), 1);
+    silent.send_raw(&[&max_bytes.to_be_bytes()[..], &[0; 20_000]].concat());
+    let request = produce("t", batch(&[&[b'x'; 61_000]], now_ms(), Codec::NONE), 1);
     let mut waiting = until("a large request waits", || {
         let mut wire = Wire::connect(&node.address);
         wire.send(&request, 9);
@@ -280,7 +280,7 @@ fn queued_requests_are_limited_to_queued_max_request_bytes() {
     assert!(Wire::connect(&node.address).is_served());
     let mut small = Wire::connect(&node.address);
     small.send(
-        &produce("t", batch(&[&[b'x'; 10_000]], now_ms(), Codec::NONE), 1),
+        &produce("t", batch(&[&[b'x'; 50_000]], now_ms(), Codec::NONE), 1),
         9,
     );
     assert!(matches!(small.outcome(WAIT_TIMEOUT), Outcome::Response(_)));

@@ -16,6 +16,7 @@ mod console_commands;
 mod console_consumer;
 mod consumer_groups;
 mod controllers;
+mod diagnosis;
 mod doctor;
 mod doctor_remedies;
 mod fetching;

@@ -7,7 +7,7 @@ use milena_base::{Now, Prng};
 use milena_config::NodeConfig;
 use milena_connection::IncomingRequest;
 
-use crate::events::caller::{Caller, ClientConnection};
+use crate::events::caller::{Caller, ClientConnection, Operation, Resource};
 use crate::events::reply::ConnectionId;
 use crate::monitoring::lag::LagSamples;
 use crate::partitions::Partitions;
@@ -20,6 +20,14 @@ use crate::telemetry::Telemetry;
 use crate::view::View;
 use crate::view::settings::Settings;
 use crate::waiting::Waiting;
+
+/// How the client ids of Milena's and Apache Kafka's brokers begin.
+const BROKER_CLIENT_ID_PREFIXES: [&str; 4] = [
+    "broker-",
+    "__remote_log_metadata_client_",
+    "AddPartitionsManager-client-",
+    "Persister-client-",
+];
 
 /// The parts of a node that all its threads share. Each part depends only on earlier ones. Functions take only the part
 /// that they need.
@@ -62,6 +70,18 @@ impl Broker {
     pub fn on_disconnect(&self, connection: ConnectionId) {
         self.waiting.on_disconnect(connection);
         self.telemetry.clients.on_disconnect(connection.0);
+    }
+
+    /// Whether a request comes from another broker, which may share its listener with clients. Any client can use a
+    /// broker's client id, so it also needs a broker's permission.
+    pub fn is_from_broker(&self, client: &ClientConnection, client_id: &[u8]) -> bool {
+        let view = &self.view;
+        let has_prefix = |prefix: &&str| client_id.starts_with(prefix.as_bytes());
+        let (operation, principal) = (Operation::ClusterAction, client.session.principal());
+        view.listener_name(client.listener) == view.settings.inter_broker_listener
+            && BROKER_CLIENT_ID_PREFIXES.iter().any(has_prefix)
+            && (view.authorizer(client.connection))
+                .is_none_or(|it| it.allows(&principal, client.host, operation, Resource::Cluster))
     }
 
     /// The client that sent a request over a connection.

@@ -79,7 +79,7 @@ pub mod peers {
 /// The request path: [`handle`](requests::handle), the caller and the reply, and the state that is kept between
 /// requests.
 pub mod requests {
-    pub use crate::api::{handle, is_served_on_listener, served_apis};
+    pub use crate::api::{handle, is_served_on_listener, served_apis, summarize_request};
     pub use crate::events::caller::{
         Authorizer, Caller, ClientConnection, ClientRequest, Operation, Resource, ResponseFilters,
     };
@@ -95,7 +95,8 @@ pub mod requests {
 /// The node's configuration: listeners, thread counts, quotas, topic rules and log levels.
 pub mod settings {
     pub use crate::view::log_targets::translate_targets;
-    pub use crate::view::loggers::Loggers;
+    pub use crate::view::loggers::{Loggers, REQUEST_LOGGER};
+    pub use crate::view::memory::MemoryBudget;
     pub use crate::view::quotas::{ClientQuota, Quotas};
     pub use crate::view::settings::{ListenerKind, ListenerSettings, Settings};
     pub use crate::view::threads::Threads;
@@ -114,4 +115,5 @@ pub mod storage {
     pub use crate::remote_reads::RemoteTier;
     pub use crate::remote_uploads::backup::{BACKUP_INTERVAL_KEY, start_backups};
     pub use crate::waiting::syncs::LogSync;
+    pub use milena_replica::current_partition;
 }

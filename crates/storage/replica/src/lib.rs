@@ -29,6 +29,7 @@ mod partition;
 mod read;
 mod rejected;
 mod role;
+mod scope;
 mod sync;
 mod verify;
 
@@ -40,5 +41,6 @@ pub use lookup::{Lookup, LookupRequester, LookupResult};
 pub use partition::{Offsets, Partition, RoleView, committed_truncations};
 pub use read::{Divergence, Isolation, PartitionRead, ReadFailure, ReadFrom, ReadResult};
 pub use role::{Assignment, Follower, FollowerFetch, Leader, Role};
+pub use scope::{PartitionScope, current_partition};
 pub use sync::{CompletedSync, PreparedSync, SyncProgress};
 pub use verify::{TransactionCheck, Verification, VerificationGuard, VerificationRequest};

@@ -1,7 +1,7 @@
 //! A partition: its role, its log and its high watermark.
 
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 
 use arc_swap::{ArcSwap, Guard};
 use milena_base::{
@@ -12,6 +12,7 @@ use milena_log::{Log, LogReader};
 
 use crate::rejected::RejectedBatches;
 use crate::role::{Assignment, Follower, Leader, Role};
+use crate::scope::{PartitionScope, ScopedGuard};
 use crate::sync::SyncState;
 use crate::verify::PendingVerifications;
 
@@ -99,6 +100,8 @@ pub fn committed_truncations() -> u64 {
 pub struct Partition {
     pub id: TopicIdPartition,
     pub name: TopicPartition,
+    /// The name again, shared with each [`PartitionScope`].
+    scope_name: Arc<TopicPartition>,
     local_id: BrokerId,
     inner: Mutex<Inner>,
     role: ArcSwap<RoleView>,
@@ -126,6 +129,7 @@ impl Partition {
         log.on_high_watermark(bounded);
         Partition {
             id,
+            scope_name: Arc::new(name.clone()),
             name,
             local_id,
             role: ArcSwap::from_pointee(RoleView::OFFLINE),
@@ -144,14 +148,23 @@ impl Partition {
         }
     }
 
-    pub(crate) fn lock(&self) -> MutexGuard<'_, Inner> {
+    /// Until the result is dropped, a panic on this thread names this partition.
+    pub fn scope(&self) -> PartitionScope {
+        PartitionScope::enter(&self.scope_name)
+    }
+
+    pub(crate) fn lock(&self) -> ScopedGuard<'_, Inner> {
+        let _scope = self.scope();
         // A thread panics with this lock only if the log is inconsistent. Then the node stops.
         let inner = self.inner.lock();
         let mut inner = inner.expect("no panic while a partition is held");
         if self.is_failed.load(Ordering::Acquire) {
             inner.role = Role::Offline;
         }
-        inner
+        ScopedGuard {
+            guard: inner,
+            _scope,
+        }
     }
 
     pub fn role(&self) -> RoleView {

@@ -326,6 +326,15 @@ impl Connection {
         None
     }
 
+    /// The memory of the responses that [`Connection::poll_transmit`] has not returned yet.
+    pub fn response_memory_bytes(&self) -> usize {
+        let bytes = |slot: &ResponseSlot| match slot {
+            ResponseSlot::Done(Some(frame)) => frame.memory_bytes(),
+            _ => 0,
+        };
+        self.response_slots.iter().map(bytes).sum()
+    }
+
     /// Whether the request with this sequence number has a response.
     pub fn has_response(&self, sequence: u64) -> bool {
         let index = sequence.checked_sub(self.first_sequence);

@@ -109,6 +109,15 @@ impl Frame {
         self
     }
 
+    /// The bytes in memory, which exclude the file slices.
+    pub fn memory_bytes(&self) -> usize {
+        let in_memory = self
+            .parts
+            .iter()
+            .filter(|part| matches!(part, FramePart::Bytes(_)));
+        in_memory.map(FramePart::len).sum()
+    }
+
     /// Bytes on the wire.
     pub fn wire_length(&self) -> usize {
         self.parts.iter().map(FramePart::len).sum()

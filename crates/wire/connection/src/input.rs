@@ -89,6 +89,37 @@ impl InputBuffer {
         &mut self.buffer
     }
 
+    /// Like [`InputBuffer::buffer`], but with room only for the head of a large frame.
+    pub fn head_buffer(&mut self) -> &mut BytesMut {
+        self.grow_to(READ_AHEAD_BYTES.max(self.buffer.len() + 1));
+        &mut self.buffer
+    }
+
+    /// The first bytes of a large frame, without its length prefix, once they fill [`InputBuffer::head_buffer`].
+    pub fn frame_head(&self) -> Option<&[u8]> {
+        self.buffer.get(4..READ_AHEAD_BYTES)
+    }
+
+    /// Allocates the whole first frame, so that it is not copied while it arrives. The caller has reserved the memory.
+    pub fn allocate_frame(&mut self) {
+        if let Some(length) = self.next_frame_length() {
+            self.grow_to(4 + length + 4);
+        }
+    }
+
+    fn grow_to(&mut self, capacity: usize) {
+        if self.buffer.capacity() < capacity {
+            let mut larger = BytesMut::with_capacity(capacity);
+            larger.extend_from_slice(&self.buffer);
+            self.buffer = larger;
+        }
+    }
+
+    /// Moves the pending bytes to an allocation of their own size, so that they do not keep a large one alive.
+    pub fn detach_pending(&mut self) {
+        self.buffer = BytesMut::from(&self.buffer[..]);
+    }
+
     /// The room that the next read needs, and the room to allocate if there is less.
     fn read_capacity(&self) -> (usize, usize) {
         let Some(declared) = self.declared_length() else {
@@ -270,6 +301,21 @@ mod tests {
         }
         capacities.dedup();
         assert!(capacities.len() <= 5, "{capacities:?}");
+    }
+
+    #[test]
+    fn the_next_length_prefix_does_not_keep_a_large_frame_alive() {
+        let mut input = InputBuffer::new(1 << 20);
+        input.buffer().put_i32(100_000);
+        assert_eq!(input.head_buffer().capacity(), READ_AHEAD_BYTES);
+        input.allocate_frame();
+        input.buffer().put_bytes(0, 100_000);
+        input.buffer().put_i32(200_000);
+        let frame = input.next_frame().unwrap().unwrap();
+        assert!(!frame.is_unique());
+        input.detach_pending();
+        assert!(frame.is_unique());
+        assert_eq!(input.next_frame_length(), Some(200_000));
     }
 
     #[test]

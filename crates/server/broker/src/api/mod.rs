@@ -92,6 +92,7 @@ mod share_group_heartbeat;
 mod streams_group_describe;
 mod streams_group_heartbeat;
 mod streams_group_topology_description_update;
+mod summary;
 mod sync_group;
 mod txn_offset_commit;
 mod unregister_broker;
@@ -103,7 +104,7 @@ mod write_share_group_state;
 mod write_txn_markers;
 
 use milena_connection::IncomingRequest;
-use milena_protocol::{ApiKey, Message};
+use milena_protocol::{ApiKey, Message, Schema};
 
 use crate::broker::Broker;
 use crate::events::caller::{Caller, Operation, Resource, ResponseFilters};
@@ -138,6 +139,12 @@ macro_rules! apis {
         fn api(key: ApiKey) -> &'static Api {
             match key {
                 $(ApiKey::$key => &$module::API,)*
+            }
+        }
+
+        fn request_schema(key: ApiKey) -> &'static Schema {
+            match key {
+                $(ApiKey::$key => schema_of($module::handle),)*
             }
         }
 
@@ -241,6 +248,16 @@ apis! {
     DeleteShareGroupOffsets => delete_share_group_offsets,
     StreamsGroupTopologyDescriptionUpdate => streams_group_topology_description_update,
     UnregisterController => unregister_controller,
+}
+
+fn schema_of<Q: Message>(_: fn(&Broker, &Caller, Q, &mut Outbox) -> Reply) -> &'static Schema {
+    Q::SCHEMA
+}
+
+/// The body of a request as JSON of a bounded size, without records and secrets.
+pub fn summarize_request(incoming: &IncomingRequest) -> String {
+    let schema = request_schema(incoming.api);
+    summary::summarize(schema, incoming.body.clone(), incoming.version)
 }
 
 /// Decodes the body and runs the handler. A malformed body closes the connection, as in Kafka.

@@ -8,6 +8,7 @@
 mod errors;
 mod mirror;
 mod parked;
+mod rejections;
 
 use std::fmt;
 use std::sync::{Arc, Mutex};
@@ -170,7 +171,7 @@ impl Deferred for UnverifiedProduce {
         };
         for pending in batches {
             let (topic, partition) = pending.position;
-            let index = pending.id.partition;
+            let (id, index) = (pending.id, pending.id.partition);
             let result = match verification_results.get(&pending.hosted.partition.name) {
                 Some(ErrorCode::None) => produce.append_verified(pending, out),
                 Some(error) => {
@@ -179,6 +180,7 @@ impl Deferred for UnverifiedProduce {
                 }
                 None => Err(ErrorCode::UnknownServerError.into()),
             };
+            let result = result.inspect_err(|error| produce.log_rejection(id, error));
             response.responses[topic].partition_responses[partition] =
                 produce.partition_response(index, result);
         }
@@ -274,6 +276,10 @@ impl<'a> ProduceHandler<'a> {
         if self.pending_appends.is_empty() {
             return self.caller.respond(&response);
         }
+        // A name from the request would keep all its records in memory.
+        for topic in &mut response.responses {
+            topic.name = topic.name.detached();
+        }
         let watch_keys = self
             .pending_appends
             .iter()
@@ -344,7 +350,12 @@ impl<'a> ProduceHandler<'a> {
             .map(|(partition, data)| {
                 let index = data.index;
                 match self.produce_to_partition((position, partition), found, data, out) {
-                    PartitionOutcome::Done(result) => self.partition_response(index, result),
+                    PartitionOutcome::Done(result) => {
+                        if let (Err(error), Ok((topic_id, _))) = (&result, found) {
+                            self.log_rejection(TopicIdPartition::new(topic_id, index), error);
+                        }
+                        self.partition_response(index, result)
+                    }
                     PartitionOutcome::AwaitsVerification(hosted, id, batch, guard) => {
                         self.unverified_batches.push(UnverifiedBatch {
                             position: (position, partition),
@@ -417,6 +428,7 @@ impl<'a> ProduceHandler<'a> {
             Ok(hosted) => hosted,
             Err(code) => return PartitionError::from(code).into(),
         };
+        let _scope = hosted.partition.scope();
         let bytes = data.records.as_ref().map_or(0, Records::len);
         let planned = self.check_records(&hosted, data.records).and_then(|batch| {
             let plan = self.plan_verification(&hosted, &batch.header)?;

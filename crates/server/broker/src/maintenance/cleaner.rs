@@ -6,6 +6,7 @@
 //! cleaning's memory is allocated when it starts and freed when it ends.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -33,6 +34,7 @@ struct CleaningJob {
     cleaning: Cleaning,
     started_at: Instant,
     steps: u64,
+    dedupe_bytes: i64,
 }
 
 /// A log that is to be cleaned.
@@ -182,9 +184,11 @@ impl Cleaner {
             self.flush_closed_segments(id, &hosted, now, out);
             let cleaned_to = hosted.cleaned_to();
             let high_watermark = hosted.partition.high_watermark();
-            let checked = hosted
-                .partition
-                .with_log(|log| cleanable_range(log, cleaned_to, high_watermark, now));
+            let checked = hosted.partition.with_log(|log| {
+                contain_panic(|| {
+                    cleanable_range(log, cleaned_to, high_watermark, now).map_err(CleanError::Fault)
+                })
+            });
             match checked {
                 Some(Ok((cleanable, is_due))) => {
                     if cleanable.is_reset {
@@ -202,7 +206,7 @@ impl Cleaner {
                     }
                 }
                 None => {}
-                Some(Err(fault)) => self.broker.partitions.on_fault(fault, out),
+                Some(Err(error)) => self.on_error(id, &hosted, error, out),
             }
         }
         for dir in stale_dirs {
@@ -252,18 +256,26 @@ impl Cleaner {
             high_watermark,
         } = candidate;
         let options = self.cleaner_options(jobs_max);
-        let started = hosted
-            .partition
-            .with_log(|log| log.begin_cleaning(&cleanable, high_watermark, now.wall, &options));
+        let started = hosted.partition.with_log(|log| {
+            contain_panic(|| log.begin_cleaning(&cleanable, high_watermark, now.wall, &options))
+        });
         match started {
             Some(Ok(cleaning)) => {
                 lock(&self.shared.claimed_logs).insert(id, self.owner.index);
+                let dedupe_bytes = options.dedupe_buffer_bytes as i64;
+                self.broker
+                    .view
+                    .counts
+                    .cleaner
+                    .dedupe_bytes
+                    .add(dedupe_bytes);
                 self.jobs.push_back(CleaningJob {
                     id,
                     hosted,
                     cleaning,
                     started_at: now.mono,
                     steps: 0,
+                    dedupe_bytes,
                 });
             }
             Some(Err(error)) => self.on_error(id, &hosted, error, out),
@@ -278,8 +290,7 @@ impl Cleaner {
         let mut secret = [0; 16];
         self.prng.fill(&mut secret);
         CleanerOptions {
-            dedupe_buffer_bytes: config.get(keys::LOG_CLEANER_DEDUPE_BUFFER_SIZE).max(0) as u64
-                / jobs,
+            dedupe_buffer_bytes: self.broker.view.memory_budget().dedupe_bytes(config) / jobs,
             dedupe_buffer_load_factor: config.get(keys::LOG_CLEANER_IO_BUFFER_LOAD_FACTOR),
             io_buffer_bytes: config.get(keys::LOG_CLEANER_IO_BUFFER_SIZE).max(0) as usize
                 / jobs_max
@@ -299,7 +310,8 @@ impl Cleaner {
             && job.hosted.rules().check.compacted;
         job.steps += 1;
         let step_result = if is_still_cleanable {
-            job.cleaning.step()
+            let _scope = job.hosted.partition.scope();
+            contain_panic(|| job.cleaning.step())
         } else {
             Err(CleanError::LogChanged)
         };
@@ -386,12 +398,24 @@ impl Cleaner {
         self.write_checkpoint(dir, out);
         // The memory is freed before another shard can start a cleaning in its place.
         drop(job.cleaning);
+        self.broker
+            .view
+            .counts
+            .cleaner
+            .dedupe_bytes
+            .add(-job.dedupe_bytes);
         lock(&self.shared.claimed_logs).remove(&job.id);
         // There may be more to clean, in this log or another.
         self.next_scan_at = now.mono;
     }
 
     fn abandon_cleaning(&mut self, job: CleaningJob, error: CleanError, out: &mut Outbox) {
+        self.broker
+            .view
+            .counts
+            .cleaner
+            .dedupe_bytes
+            .add(-job.dedupe_bytes);
         let CleaningJob {
             id,
             hosted,
@@ -446,6 +470,16 @@ impl Cleaner {
             self.broker.partitions.on_fault(fault, out);
         }
     }
+}
+
+/// Turns a panic into an uncleanable log. The same records would otherwise halt every replica, again after each restart.
+///
+/// `work` may only read the log and write `.cleaned` files, which the next start removes. A panic while segments are
+/// replaced may leave the files inconsistent, so it still halts the node, whose recovery completes the replacement.
+fn contain_panic<T>(work: impl FnOnce() -> Result<T, CleanError>) -> Result<T, CleanError> {
+    let reason = "the cleaner panicked, which is a bug in Milena";
+    catch_unwind(AssertUnwindSafe(work))
+        .unwrap_or_else(|_| Err(CleanError::Uncleanable(reason.into())))
 }
 
 fn route(event: CleanerEvent, count: usize, deliver: DeliverFn<'_, CleanerEvent>) {

@@ -13,5 +13,5 @@ pub mod metrics;
 pub use counters::Counts;
 pub use counters::activity::{Activity, ActivityReport, DiskUse, STUCK_AFTER, WorkLabel};
 pub use counters::certificates::ListenerCertificate;
-pub use counters::machine::{ListenerTraffic, ProcessStats, SystemStats};
+pub use counters::machine::{ListenerTraffic, PoolUsage, ProcessStats, SystemStats};
 pub use counters::requests::{RequestCounts, RequestKind, RequestTimer, RequestTimings};

@@ -1,7 +1,7 @@
 //! The log levels of the BROKER_LOGGER resource, for DescribeConfigs and IncrementalAlterConfigs. As in Kafka, changes
 //! last until the process exits.
 //!
-//! A logger is a crate, the audit log, or `root` for crates without their own level. The I/O layer owns the filter.
+//! A logger is a crate, the audit log, the request log, or `root` for crates without their own level. The I/O layer owns the filter.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -15,9 +15,13 @@ use super::log_targets::former_crate;
 
 pub const ROOT_LOGGER: &str = "root";
 
-/// The logger names: Kafka's audit logger and the crates that log.
+/// The target of the request log.
+pub const REQUEST_LOGGER: &str = "kafka.request.logger";
+
+/// The logger names: Kafka's audit and request loggers, and the crates that log.
 const LOGGER_NAMES: &[&str] = &[
     "kafka.authorizer.logger",
+    REQUEST_LOGGER,
     "milena",
     "milena_admin",
     "milena_auth",

@@ -11,6 +11,7 @@ pub(crate) mod group_cache;
 pub(crate) mod log_targets;
 pub(crate) mod loggers;
 mod logins;
+pub(crate) mod memory;
 pub(crate) mod peer_logins;
 pub(crate) mod quotas;
 pub(crate) mod settings;
@@ -33,6 +34,7 @@ use addresses::Addresses;
 use creations::PendingCreations;
 use loggers::Loggers;
 use logins::CurrentLogins;
+use memory::MemoryBudget;
 use quotas::Quotas;
 use settings::{ListenerKind, Settings};
 
@@ -58,6 +60,9 @@ pub struct View {
     kraft_version: AtomicI16,
     /// Set if the I/O layer has a reloadable log filter.
     loggers: OnceLock<Loggers>,
+    memory_budget: OnceLock<MemoryBudget>,
+    /// Limits the log lines about rejected batches, by topic id and error code.
+    pub(crate) rejection_log_limit: milena_base::LogLimit<(milena_base::Uuid, i16)>,
     /// Authorizes requests against the ACLs of the published metadata.
     authorizer: Option<Arc<StandardAuthorizer>>,
     /// The same authorizer, striped by connection, because every request holds a reference to it.
@@ -92,6 +97,8 @@ impl View {
             active_controller: AtomicI32::new(-1),
             kraft_version: AtomicI16::new(0),
             loggers: OnceLock::new(),
+            memory_budget: OnceLock::new(),
+            rejection_log_limit: milena_base::LogLimit::new(64, milena_base::WhenFull::Skip),
             certificate_check: OnceLock::new(),
             bootstrap_users: OnceLock::new(),
             topic_creations: PendingCreations::default(),
@@ -131,6 +138,16 @@ impl View {
         self.certificate_check
             .get()
             .map_or(Ok(()), |check| check(config))
+    }
+
+    /// Called once by the I/O layer, before any mailbox runs.
+    pub fn set_memory_budget(&self, budget: MemoryBudget) {
+        let result = self.memory_budget.set(budget);
+        result.expect("a node gets its memory budget once");
+    }
+
+    pub fn memory_budget(&self) -> MemoryBudget {
+        *self.memory_budget.get().unwrap_or(&MemoryBudget::UNLIMITED)
     }
 
     pub(crate) fn loggers(&self) -> Option<&Loggers> {

@@ -4,6 +4,8 @@
 use std::future::Future;
 use std::future::poll_fn;
 use std::io;
+use std::ops::ControlFlow;
+use std::os::fd::AsFd;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::Poll;
@@ -16,7 +18,8 @@ use milena_broker::requests::{ClientConnection, Reply, is_served_on_listener};
 use milena_broker::settings::ListenerKind;
 use milena_config::keys;
 use milena_connection::{
-    Connection, ExpectedFrame, Frame, IncomingRequest, NextConnectionStep, ProtocolError,
+    Connection, ExpectedFrame, Frame, IncomingRequest, InputBuffer, NextConnectionStep,
+    ProtocolError,
 };
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
@@ -25,9 +28,11 @@ use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::time::{Instant, sleep};
 use tracing::{debug, warn};
 
+use crate::clients::memory::{Awaited, ConnectionMemory};
+use crate::clients::request_log::LoggedRequest;
 use crate::clients::request_times::RequestTimes;
 use crate::clients::transmit::{SendQueue, WriteOutcome};
-use crate::connections::memory::{MemoryReservation, RequestMemory};
+use crate::connections::memory::Reservation;
 use crate::connections::{SequencedReply, Traffic};
 use crate::context::NodeContext;
 use crate::context::offload::OffloadedWork;
@@ -47,6 +52,9 @@ const PIPELINED_BYTES_MAX: usize = 128 * 1024;
 /// A duration longer than any node runs.
 const INFINITE_TIMEOUT: Duration = Duration::from_secs(30 * 365 * 24 * 60 * 60);
 
+/// A sequence number above that of every request.
+const ALL_REQUESTS: u64 = u64::MAX;
+
 pub struct ClientPeer {
     pub address: std::net::SocketAddr,
     pub client: ClientConnection,
@@ -63,15 +71,10 @@ pub async fn serve(
     node: Arc<NodeContext>,
     mut replies: UnboundedReceiver<SequencedReply>,
 ) {
-    let memory = match node.broker.view.listener_kind(peer.client.listener) {
-        // Requests of the quorum never wait for memory that clients use.
-        ListenerKind::Controller => RequestMemory::default(),
-        ListenerKind::Broker => node.request_memory.clone(),
-    };
     let mut task = ConnectionTask {
         is_login_pending: peer.client.session.has_login(),
         connection: Connection::new(node.limits),
-        memory_reservation: memory.reservation(),
+        memory: Box::default(),
         send_queue: SendQueue::default(),
         tls,
         outbox: Outbox::default(),
@@ -82,6 +85,10 @@ pub async fn serve(
         node,
     };
     let result = task.run(&mut stream, &mut replies).await;
+    task.record_timings(
+        ALL_REQUESTS,
+        "connection closed before the response was sent",
+    );
     if let Some(tls) = &mut task.tls {
         tls.close(&stream);
     }
@@ -120,7 +127,7 @@ impl SendBlocker {
 
 struct ConnectionTask {
     connection: Connection,
-    memory_reservation: MemoryReservation,
+    memory: Box<ConnectionMemory>,
     send_queue: SendQueue,
     /// `None` on a listener without TLS.
     tls: Option<Box<TlsSession>>,
@@ -155,13 +162,7 @@ impl ConnectionTask {
         let (mut reader, writer) = stream.split();
         let mut blocker = SendBlocker::Nothing;
         let idle_timeout = self.idle_timeout();
-        let login_timeout = self
-            .peer
-            .login_deadline
-            .map(|deadline| deadline - Instant::now());
-        let mut idle_timer = pin!(sleep(
-            login_timeout.or(idle_timeout).unwrap_or(INFINITE_TIMEOUT)
-        ));
+        let mut idle_timer = pin!(sleep(self.time_until_first_check(idle_timeout)));
         loop {
             self.execute_requests().await;
             self.execute_pipelined(&mut reader).await?;
@@ -181,9 +182,8 @@ impl ConnectionTask {
                     NextConnectionStep::Wait => {}
                 }
             }
-            let bytes_to_reserve = self
-                .memory_reservation
-                .bytes_to_reserve(&self.connection.input);
+            let may_read = self.admit_input(&reader)?;
+            let is_head_only = self.memory.reads_head_only();
             let mute_time = self.remaining_mute_time();
             tokio::select! {
                 biased;
@@ -196,10 +196,7 @@ impl ConnectionTask {
                     blocker = SendBlocker::Nothing;
                     self.had_activity = true;
                 }
-                () = self.memory_reservation.acquire(bytes_to_reserve), if bytes_to_reserve > 0 && self.connection.accepts_input() => {}
-                read = read_once(&mut reader, &mut self.tls, &mut self.connection),
-                    if bytes_to_reserve == 0 && self.connection.accepts_input() =>
-                {
+                read = read_once(&mut reader, &mut self.tls, &mut self.connection, is_head_only), if may_read => {
                     let count = read?;
                     self.record_bytes_read(count);
                     if count == 0 {
@@ -207,6 +204,11 @@ impl ConnectionTask {
                             return Ok(()); // the quorum must learn immediately that a node is gone
                         }
                         self.connection.close_input();
+                    }
+                }
+                event = self.memory.next_event() => {
+                    if self.on_memory_event(event, may_read, &blocker).is_break() {
+                        return Ok(());
                     }
                 }
                 () = throttle(mute_time), if mute_time.is_some() => {}
@@ -225,15 +227,12 @@ impl ConnectionTask {
             let input = &self.connection.input;
             let is_small =
                 (input.next_frame_length()).is_some_and(|bytes| bytes <= PIPELINED_BYTES_MAX);
-            if !is_small
-                || self.memory_reservation.bytes_to_reserve(input) > 0
-                || !self.connection.accepts_input()
-            {
+            if !is_small || !self.admit_input(reader)? || self.memory.reads_head_only() {
                 break;
             }
             let count = tokio::select! {
                 biased;
-                read = read_once(reader, &mut self.tls, &mut self.connection) => read?,
+                read = read_once(reader, &mut self.tls, &mut self.connection, false) => read?,
                 () = std::future::ready(()) => 0,
             };
             // The next read reports the end of the stream again.
@@ -244,6 +243,48 @@ impl ConnectionTask {
             self.execute_requests().await;
         }
         Ok(())
+    }
+
+    /// Requests the memory for the next read, and returns whether to read now. Requests of the quorum never wait for
+    /// memory. Neither do logins, which have a deadline and a size limit of their own.
+    fn admit_input(&mut self, reader: &ReadHalf<'_>) -> io::Result<bool> {
+        let pools = &self.node.memory;
+        if !self.connection.accepts_input() || self.memory.must_drain(pools) {
+            return Ok(false);
+        }
+        if !self.is_login_pending && !self.is_controller_listener() {
+            let (broker, client) = (&self.node.broker, &self.peer.client);
+            // The client id follows the API key, the version, the correlation id and its own length.
+            let is_from_broker = |head: &[u8]| broker.is_from_broker(client, &head[10..]);
+            (self.memory).admit(pools, &mut self.connection.input, is_from_broker);
+            self.memory.check_socket(pools, reader.as_ref().as_fd())?;
+        }
+        Ok(!self.memory.is_waiting())
+    }
+
+    /// Takes a reservation, or checks whether the client has stalled. Breaks if the connection must be closed.
+    fn on_memory_event(
+        &mut self,
+        reservation: Option<Reservation>,
+        is_reading: bool,
+        blocker: &SendBlocker,
+    ) -> ControlFlow<()> {
+        let input = &mut self.connection.input;
+        if let Some(reservation) = reservation {
+            self.memory.on_reserved(reservation, input);
+            self.had_activity = true;
+            return ControlFlow::Continue(());
+        }
+        let awaited = match blocker {
+            SendBlocker::Socket => Awaited::SocketSpace,
+            _ if is_reading => Awaited::RequestBytes,
+            _ => Awaited::Nothing,
+        };
+        let Some(reason) = self.memory.check(&self.node.memory, input, awaited) else {
+            return ControlFlow::Continue(());
+        };
+        self.log_protocol_error(&ProtocolError::Request(reason.into()));
+        ControlFlow::Break(())
     }
 
     fn start_syncs(&mut self) {
@@ -284,6 +325,7 @@ impl ConnectionTask {
     fn record_bytes_read(&mut self, bytes: usize) {
         self.peer.traffic.bytes_in.add(bytes as u64);
         self.request_times.on_read();
+        self.memory.on_read(bytes);
         self.had_activity = true;
     }
 
@@ -313,6 +355,11 @@ impl ConnectionTask {
         u64::try_from(millis).ok().map(Duration::from_millis)
     }
 
+    fn time_until_first_check(&self, idle_timeout: Option<Duration>) -> Duration {
+        let login_timeout = self.peer.login_deadline.map(|it| it - Instant::now());
+        login_timeout.or(idle_timeout).unwrap_or(INFINITE_TIMEOUT)
+    }
+
     /// The time until the next check of the connection, or zero if it must be closed now.
     fn time_until_next_check(&mut self, idle_timeout: Option<Duration>) -> Duration {
         // The deadline applies only to the first login, not to a re-authentication in progress.
@@ -333,9 +380,9 @@ impl ConnectionTask {
     }
 
     /// The remaining idle time, or zero if the connection has been idle for `idle_timeout`. Only requests are
-    /// timestamped, so other bytes count as having just arrived.
+    /// timestamped, so other bytes count as having just arrived. A client that waits for memory is not idle.
     fn remaining_idle_time(&mut self, idle_timeout: Duration) -> Duration {
-        if std::mem::take(&mut self.had_activity) {
+        if std::mem::take(&mut self.had_activity) || self.memory.is_waiting() {
             return idle_timeout;
         }
         let idle_time = self
@@ -411,12 +458,17 @@ impl ConnectionTask {
 
     fn next_request(&mut self) -> Option<IncomingRequest> {
         let (node, client) = (&self.node, &self.peer.client);
+        if self.memory.must_drain(&node.memory) {
+            return None;
+        }
         let supports = |api, version| {
             is_served_on_listener(&node.broker.view, client.listener, api, version)
                 && client.session.accepts(api, || node.clock.now().mono)
         };
         self.connection.set_expected_frame(client.session.expects());
-        self.connection.next_request(supports)
+        let mut incoming = self.connection.next_request(supports)?;
+        (self.memory).on_request(&mut incoming, &mut self.connection.input);
+        Some(incoming)
     }
 
     fn execute_request(&mut self, incoming: IncomingRequest) {
@@ -426,10 +478,15 @@ impl ConnectionTask {
         self.peer.traffic.requests.add(1);
         network_threads::set_current_api(incoming.api);
         let (counts, id) = (&self.node.broker.view.counts, self.peer.client.connection.0);
-        let is_timed =
-            self.request_times
-                .on_request_start(&counts.requests, &incoming, id, now.mono);
         let caller = self.node.broker.caller(&self.peer.client, &incoming, now);
+        let logged = LoggedRequest::begin(&caller, &incoming);
+        let is_timed = (self.request_times).on_request_start(
+            &counts.requests,
+            &incoming,
+            logged,
+            id,
+            now.mono,
+        );
         let connection = &mut self.connection;
         if let Some(queue) = self.node.broker.waiting.offload_queue(&caller, &incoming) {
             connection.set_reply(sequence, Reply::ParkedBlocking);
@@ -464,29 +521,52 @@ impl ConnectionTask {
         }
         let first_unsent = self.connection.first_unsent_sequence();
         self.request_times
-            .on_send_start(first_unsent, frame.throttle_time, &self.node.clock);
+            .on_send_start(first_unsent, &frame, &self.node.clock);
         Some(frame)
     }
 
-    /// Completes the timings of all responses that have been sent.
-    fn record_timings(&mut self) {
-        let first_unsent = self.connection.first_unsent_sequence();
-        let completed = self.request_times.on_sent(first_unsent, &self.node.clock);
-        let counts = &self.node.broker.view.counts.requests;
-        for (timing, timings) in completed {
-            counts.record_timings(timing.kind, &timings);
+    /// Completes the timings of the requests before `end_sequence`. `outcome` is the message for the request log.
+    fn record_timings(&mut self, end_sequence: u64, outcome: &str) {
+        let view = &self.node.broker.view;
+        for (timed, timings) in self.request_times.finish(end_sequence, &self.node.clock) {
+            if let Some(logged) = &timed.logged {
+                let listener = view.listener_name(self.peer.client.listener);
+                logged.write(outcome, self.peer.address, listener, &timings);
+            }
+            if timed.timer.weight == 0 || end_sequence == ALL_REQUESTS {
+                continue;
+            }
+            let counts = &view.counts.requests;
+            counts.record_timings(timed.timer.kind, &timings);
             if !self.is_controller_listener() {
-                counts.record_busy(timings.local, timing.weight);
+                counts.record_busy(timings.local, timed.timer.weight);
             }
         }
     }
 
+    fn record_sent_responses(&mut self) {
+        self.record_timings(self.connection.first_unsent_sequence(), "completed request");
+    }
+
     /// Sends as much as possible without blocking.
     fn send_responses(&mut self, writer: &WriteHalf<'_>) -> io::Result<SendBlocker> {
+        let blocker = self.write_responses(writer)?;
+        let unread_bytes = match blocker {
+            SendBlocker::Nothing => 0,
+            _ if self.is_controller_listener() => 0,
+            _ => self.send_queue.memory_bytes() + self.connection.response_memory_bytes(),
+        };
+        (self.memory).set_unread_responses(&self.node.memory, unread_bytes);
+        Ok(blocker)
+    }
+
+    fn write_responses(&mut self, writer: &WriteHalf<'_>) -> io::Result<SendBlocker> {
         loop {
             if self.send_queue.is_empty() {
-                self.record_timings();
+                self.record_sent_responses();
                 let Some(frame) = self.next_response() else {
+                    // Requests without a response have just completed.
+                    self.record_sent_responses();
                     // TLS may still have buffered the end of the last response, or its own messages.
                     let tls = self.tls.as_mut();
                     let is_flushed = tls.map_or(Ok(true), |tls| tls.flush(writer.as_ref()))?;
@@ -504,10 +584,12 @@ impl ConnectionTask {
                     self.send_queue.push_frame(frame);
                 }
             }
+            let unsent_bytes = self.send_queue.unsent_bytes();
             let sent = match &mut self.tls {
                 None => self.send_queue.write(writer)?,
                 Some(tls) => self.send_queue.write_encrypted(tls, writer.as_ref())?,
             };
+            (self.memory).on_transfer(unsent_bytes - self.send_queue.unsent_bytes());
             match sent {
                 WriteOutcome::AllSent => {}
                 WriteOutcome::SocketFull => return Ok(SendBlocker::Socket),
@@ -531,13 +613,19 @@ async fn read_once(
     reader: &mut ReadHalf<'_>,
     tls: &mut Option<Box<TlsSession>>,
     connection: &mut Connection,
+    is_head_only: bool,
 ) -> io::Result<usize> {
+    let buffer = if is_head_only {
+        InputBuffer::head_buffer
+    } else {
+        InputBuffer::buffer
+    };
     poll_fn(|context| {
         let poll = match (&mut *tls, reader.as_ref().poll_read_ready(context)) {
             // TLS may have received bytes together with the handshake.
-            (Some(tls), _) => tls.poll_read(reader, context, connection.read_buffer()),
+            (Some(tls), _) => tls.poll_read(reader, context, buffer(&mut connection.input)),
             (None, Poll::Ready(Ok(()))) => {
-                let read = pin!(reader.read_buf(connection.read_buffer()));
+                let read = pin!(reader.read_buf(buffer(&mut connection.input)));
                 read.poll(context)
             }
             (None, Poll::Ready(Err(error))) => Poll::Ready(Err(error)),

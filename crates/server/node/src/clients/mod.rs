@@ -3,5 +3,7 @@
 mod connection;
 pub mod excess;
 pub mod listener;
+mod memory;
+mod request_log;
 mod request_times;
 mod transmit;

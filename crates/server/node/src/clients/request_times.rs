@@ -1,19 +1,27 @@
 //! Times the stages of a sample of a connection's requests for the metrics. The request counters choose the sample, and
-//! no clock is read for other requests.
+//! no clock is read for other requests. While the request log is enabled, all requests are timed.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use milena_base::Instant;
 use milena_broker::monitoring::{RequestCounts, RequestKind, RequestTimer, RequestTimings};
-use milena_connection::IncomingRequest;
+use milena_connection::{Frame, IncomingRequest};
 
+use crate::clients::request_log::LoggedRequest;
 use crate::os::clock::Clock;
+
+pub struct TimedRequest {
+    sequence: u64,
+    /// Its weight is zero if the request is timed only for the log.
+    pub timer: RequestTimer,
+    pub logged: Option<Box<LoggedRequest>>,
+}
 
 /// One connection's timed requests, in order.
 #[derive(Default)]
 pub struct RequestTimes {
-    timers: VecDeque<(u64, RequestTimer)>,
+    timers: VecDeque<TimedRequest>,
     /// When the first request of the last read started. Later ones count as queued since then.
     arrived_at: Option<Instant>,
 }
@@ -29,15 +37,16 @@ impl RequestTimes {
         &mut self,
         counts: &RequestCounts,
         incoming: &IncomingRequest,
+        logged: Option<Box<LoggedRequest>>,
         connection: u64,
         now: Instant,
     ) -> bool {
         let arrived_at = *self.arrived_at.get_or_insert(now);
         let weight = counts.next_sample_weight(incoming.api, incoming.version, connection);
-        let Some(weight) = weight else {
+        let Some(weight) = weight.or(logged.is_some().then_some(0)) else {
             return false;
         };
-        let timing = RequestTimer {
+        let timer = RequestTimer {
             kind: RequestKind::new(incoming.api, false),
             weight,
             body_bytes: incoming.body.len(),
@@ -48,15 +57,20 @@ impl RequestTimes {
             throttled: Duration::ZERO,
             dequeued_at: None,
         };
-        self.timers.push_back((incoming.sequence, timing));
+        let sequence = incoming.sequence;
+        self.timers.push_back(TimedRequest {
+            sequence,
+            timer,
+            logged,
+        });
         true
     }
 
     fn timer_mut(&mut self, sequence: u64) -> Option<&mut RequestTimer> {
         let mut timed = self.timers.iter_mut();
         timed
-            .find(|(timed_sequence, _)| *timed_sequence == sequence)
-            .map(|(_, timing)| timing)
+            .find(|timed| timed.sequence == sequence)
+            .map(|timed| &mut timed.timer)
     }
 
     /// Records that a request was executed. If it has no response yet, it is parked.
@@ -81,35 +95,35 @@ impl RequestTimes {
         }
     }
 
-    /// Records that the responses before sequence `end_sequence` are being sent. `throttle_time` is the throttle time of the last
-    /// one.
-    pub fn on_send_start(&mut self, end_sequence: u64, throttle_time: Duration, clock: &Clock) {
+    /// Records that the responses before sequence `end_sequence` are being sent. `frame` is the last one.
+    pub fn on_send_start(&mut self, end_sequence: u64, frame: &Frame, clock: &Clock) {
         let mut now = None;
-        for (sequence, timing) in &mut self.timers {
-            if *sequence < end_sequence && timing.dequeued_at.is_none() {
-                timing.dequeued_at = Some(*now.get_or_insert_with(|| clock.now().mono));
-                if *sequence + 1 == end_sequence {
-                    timing.throttled = throttle_time;
+        for timed in &mut self.timers {
+            if timed.sequence < end_sequence && timed.timer.dequeued_at.is_none() {
+                timed.timer.dequeued_at = Some(*now.get_or_insert_with(|| clock.now().mono));
+                if timed.sequence + 1 == end_sequence {
+                    timed.timer.throttled = frame.throttle_time;
+                    if let Some(logged) = &mut timed.logged {
+                        logged.set_response(frame);
+                    }
                 }
             }
         }
     }
 
-    /// Records that the responses before sequence `end_sequence` have been sent.
-    pub fn on_sent(
+    /// Removes the requests before sequence `end_sequence`, and returns them with their timings.
+    pub fn finish(
         &mut self,
         end_sequence: u64,
         clock: &Clock,
-    ) -> Vec<(RequestTimer, RequestTimings)> {
-        let is_sent = |(sequence, _): &(u64, RequestTimer)| *sequence < end_sequence;
-        if !self.timers.front().is_some_and(is_sent) {
-            return Vec::new();
+    ) -> Vec<(TimedRequest, RequestTimings)> {
+        let (mut now, mut finished) = (None, Vec::new());
+        while let Some(timed) = self.timers.pop_front_if(|it| it.sequence < end_sequence) {
+            let timings = timed
+                .timer
+                .finish(*now.get_or_insert_with(|| clock.now().mono));
+            finished.push((timed, timings));
         }
-        let now = clock.now().mono;
-        let mut completed = Vec::new();
-        while let Some((_, timing)) = self.timers.pop_front_if(|timed| is_sent(timed)) {
-            completed.push((timing, timing.finish(now)));
-        }
-        completed
+        finished
     }
 }

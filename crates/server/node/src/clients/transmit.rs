@@ -47,6 +47,8 @@ pub enum WriteOutcome {
 pub struct SendQueue {
     parts: VecDeque<FramePart>,
     bytes: usize,
+    /// The memory of the loaded frames. Their parts share buffers, so it is freed only when all are sent.
+    memory_bytes: usize,
     /// Bytes of the first part that are known to be in the page cache.
     cached_bytes: usize,
 }
@@ -61,7 +63,20 @@ impl SendQueue {
         self.bytes < WRITEV_BYTES_MAX && self.parts.len() < QUEUED_PARTS_MAX
     }
 
+    pub fn unsent_bytes(&self) -> usize {
+        self.bytes
+    }
+
+    pub fn memory_bytes(&self) -> usize {
+        if self.is_empty() {
+            0
+        } else {
+            self.memory_bytes
+        }
+    }
+
     pub fn push_frame(&mut self, frame: Frame) {
+        self.memory_bytes = self.memory_bytes() + frame.memory_bytes();
         self.bytes += frame.wire_length();
         self.parts
             .extend(frame.parts.into_iter().filter(|part| !part.is_empty()));

@@ -1,70 +1,240 @@
-//! `queued.max.request.bytes`: the total memory for requests that are being received or executed. Small requests that
-//! fit in a connection's read-ahead buffer are exempt, so heartbeats and fetches never wait for large requests.
+//! The pools of memory that connections share. A large request reserves its size before it is read, and the reservation
+//! ends when the last slice of its buffer is dropped. Small requests fit in a connection's read-ahead buffer and never
+//! wait.
+//!
+//! A request takes at most a quarter of a pool, so that one slow sender cannot block the others. Larger requests are
+//! read one at a time, in a pool of their own. As in Kafka, clients' requests thus take at most
+//! `queued.max.request.bytes` and `socket.request.max.bytes` together.
 
+use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
+use bytes::Bytes;
+use milena_broker::monitoring::PoolUsage;
+use milena_broker::settings::MemoryBudget;
 use milena_config::{NodeConfig, keys};
-use milena_connection::{InputBuffer, READ_AHEAD_BYTES};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// The memory for requests, shared by connections.
+use super::receive_buffers::ReceiveBuffers;
+
+/// The memory for the large requests of other brokers. A quarter of it fits a Fetch request for 200,000 partitions.
+const INTER_BROKER_BYTES: u64 = 32 << 20;
+
+/// A sum to which several owners contribute.
 #[derive(Clone, Default)]
-pub struct RequestMemory(Option<Arc<Semaphore>>, usize);
+pub struct Total(Arc<AtomicU64>);
 
-impl RequestMemory {
-    pub fn from_config(config: &NodeConfig) -> RequestMemory {
-        let bytes = usize::try_from(config.get(keys::QUEUED_MAX_REQUEST_BYTES)).unwrap_or(0);
-        let bytes = bytes.min(Semaphore::MAX_PERMITS);
-        RequestMemory((bytes > 0).then(|| Arc::new(Semaphore::new(bytes))), bytes)
+impl Total {
+    pub fn get(&self) -> u64 {
+        self.0.load(Ordering::Relaxed)
     }
 
-    /// The total and free bytes, or `None` without a limit.
-    pub fn usage(&self) -> Option<(usize, usize)> {
-        let free = self.0.as_ref()?.available_permits();
-        Some((self.1, free))
+    pub fn add(&self, amount: u64) -> Contribution {
+        self.0.fetch_add(amount, Ordering::Relaxed);
+        let total = self.clone();
+        Contribution { total, amount }
+    }
+}
+
+/// A part of a [`Total`], which is subtracted when it is dropped.
+pub struct Contribution {
+    total: Total,
+    amount: u64,
+}
+
+impl Drop for Contribution {
+    fn drop(&mut self) {
+        self.total.0.fetch_sub(self.amount, Ordering::Relaxed);
+    }
+}
+
+/// Memory that requests reserve in the order of their arrival.
+pub struct RequestPool {
+    name: &'static str,
+    limit_bytes: u64,
+    /// The least that a request takes from `free`.
+    permits_min: u32,
+    free: Arc<Semaphore>,
+    used_bytes: Total,
+    waiting: Total,
+}
+
+/// A place in the queue of a pool.
+pub type PendingReservation = Pin<Box<dyn Future<Output = Reservation> + Send>>;
+
+impl RequestPool {
+    fn new(name: &'static str, limit_bytes: u64, permits_min: u32) -> Arc<RequestPool> {
+        let permits = limit_bytes.min(Semaphore::MAX_PERMITS as u64) as usize;
+        Arc::new(RequestPool {
+            name,
+            limit_bytes,
+            permits_min,
+            free: Arc::new(Semaphore::new(permits)),
+            used_bytes: Total::default(),
+            waiting: Total::default(),
+        })
     }
 
-    pub fn reservation(&self) -> MemoryReservation {
-        MemoryReservation {
-            memory: self.clone(),
-            permit: None,
+    fn admits(&self, bytes: u32) -> bool {
+        u64::from(bytes) <= self.limit_bytes / 4
+    }
+
+    /// Fails if too little is free, or if other requests wait.
+    pub fn try_reserve(&self, bytes: u32) -> Option<Reservation> {
+        let permit = (self.free.clone()).try_acquire_many_owned(bytes.max(self.permits_min));
+        Some(self.reservation(permit.ok()?, bytes))
+    }
+
+    pub fn reserve(self: &Arc<Self>, bytes: u32) -> PendingReservation {
+        let pool = self.clone();
+        Box::pin(async move {
+            let _waiting = pool.waiting.add(1);
+            let permit = (pool.free.clone()).acquire_many_owned(bytes.max(pool.permits_min));
+            pool.reservation(permit.await.expect("the semaphore is never closed"), bytes)
+        })
+    }
+
+    fn reservation(&self, permit: OwnedSemaphorePermit, bytes: u32) -> Reservation {
+        Reservation {
+            _permit: permit,
+            _used: self.used_bytes.add(bytes.into()),
+            waiting: self.waiting.clone(),
+        }
+    }
+
+    fn usage(&self) -> PoolUsage {
+        PoolUsage {
+            name: self.name,
+            limit_bytes: self.limit_bytes,
+            used_bytes: self.used_bytes.get(),
+            waiting: Some(self.waiting.get()),
         }
     }
 }
 
-/// The memory that is reserved for the request of one connection.
-pub struct MemoryReservation {
-    memory: RequestMemory,
-    permit: Option<OwnedSemaphorePermit>,
+/// The memory of one request.
+pub struct Reservation {
+    _permit: OwnedSemaphorePermit,
+    _used: Contribution,
+    waiting: Total,
 }
 
-impl MemoryReservation {
-    /// Frees the memory of an earlier request. Returns how much has to be reserved before more of the current one is read.
-    pub fn bytes_to_reserve(&mut self, input: &InputBuffer) -> u32 {
-        if self.memory.0.is_none() {
-            return 0;
-        }
-        let bytes = input.next_frame_length().unwrap_or(0) as u32;
-        if self
-            .permit
-            .as_ref()
-            .is_some_and(|permit| permit.num_permits() != bytes as usize)
-        {
-            self.permit = None;
-        }
-        let is_small = bytes as usize <= READ_AHEAD_BYTES;
-        if self.permit.is_some() || is_small || input.has_frame() {
-            0
-        } else {
-            bytes
+impl Reservation {
+    /// Whether other requests wait for memory of the same pool.
+    pub fn is_contended(&self) -> bool {
+        self.waiting.get() > 0
+    }
+
+    /// Returns the same bytes, which keep the reservation until their last slice is dropped.
+    pub fn attach_to(self, bytes: Bytes) -> Bytes {
+        Bytes::from_owner(ReservedBytes {
+            bytes,
+            _reservation: self,
+        })
+    }
+}
+
+struct ReservedBytes {
+    bytes: Bytes,
+    _reservation: Reservation,
+}
+
+impl AsRef<[u8]> for ReservedBytes {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
+/// All pools of a node's connections.
+pub struct MemoryPools {
+    /// `None` if the operator has disabled the limit.
+    requests: Option<Arc<RequestPool>>,
+    oversized_requests: Arc<RequestPool>,
+    inter_broker_requests: Arc<RequestPool>,
+    /// The bytes of responses that wait for room in their sockets. File slices take no memory and are not counted.
+    pub response_bytes: Total,
+    response_bytes_max: u64,
+    /// `None` if `socket.receive.buffer.bytes` applies.
+    pub receive_buffers: Option<ReceiveBuffers>,
+}
+
+impl MemoryPools {
+    pub fn new(config: &NodeConfig, budget: MemoryBudget) -> MemoryPools {
+        let request_bytes_max = config.get(keys::SOCKET_REQUEST_MAX_BYTES).max(1) as u32;
+        let requests = budget.request_bytes(config);
+        MemoryPools {
+            requests: requests.map(|bytes| RequestPool::new("requests", bytes, 0)),
+            oversized_requests: RequestPool::new(
+                "oversized_requests",
+                request_bytes_max.into(),
+                request_bytes_max,
+            ),
+            inter_broker_requests: RequestPool::new("inter_broker_requests", INTER_BROKER_BYTES, 0),
+            response_bytes: Total::default(),
+            response_bytes_max: budget.response_bytes(),
+            receive_buffers: budget.receive_buffer_bytes(config).map(ReceiveBuffers::new),
         }
     }
 
-    /// Waits until this much is free, and reserves it.
-    pub async fn acquire(&mut self, bytes: u32) {
-        if let Some(memory) = &self.memory.0 {
-            // The semaphore is never closed.
-            self.permit = memory.clone().acquire_many_owned(bytes).await.ok();
-        }
+    /// The pool for a large request, or `None` if requests are not limited.
+    pub fn pool_for(&self, bytes: u32, is_from_broker: bool) -> Option<&Arc<RequestPool>> {
+        let requests = self.requests.as_ref()?;
+        Some(
+            if is_from_broker && self.inter_broker_requests.admits(bytes) {
+                &self.inter_broker_requests
+            } else if requests.admits(bytes) {
+                requests
+            } else {
+                &self.oversized_requests
+            },
+        )
+    }
+
+    pub fn are_responses_over_limit(&self) -> bool {
+        self.response_bytes.get() > self.response_bytes_max
+    }
+
+    /// The total and free bytes for clients' requests, or `None` without a limit.
+    pub fn request_memory(&self) -> Option<(usize, usize)> {
+        let usage = self.requests.as_ref()?.usage();
+        let free = usage.limit_bytes.saturating_sub(usage.used_bytes);
+        Some((usage.limit_bytes as usize, free as usize))
+    }
+
+    pub fn usage(&self) -> Vec<PoolUsage> {
+        let requests = self.requests.iter();
+        let requests =
+            requests.flat_map(|it| [it, &self.oversized_requests, &self.inter_broker_requests]);
+        let responses = PoolUsage {
+            name: "responses",
+            limit_bytes: self.response_bytes_max,
+            used_bytes: self.response_bytes.get(),
+            waiting: None,
+        };
+        let receive_buffers = self.receive_buffers.as_ref().map(ReceiveBuffers::usage);
+        let all = requests.map(|pool| pool.usage()).chain([responses]);
+        all.chain(receive_buffers).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_reservation_ends_with_the_last_slice_of_its_buffer() {
+        let pool = RequestPool::new("requests", 100, 0);
+        let body = pool
+            .try_reserve(100)
+            .unwrap()
+            .attach_to(vec![7; 100].into());
+        let name = body.slice(..3);
+        drop(body);
+        assert!(pool.try_reserve(1).is_none());
+        assert_eq!(pool.usage().used_bytes, 100);
+        drop(name);
+        assert_eq!(pool.usage().used_bytes, 0);
+        assert!(pool.try_reserve(100).is_some());
     }
 }

@@ -4,6 +4,7 @@ pub mod admission;
 pub mod connection_rates;
 pub mod host_names;
 pub mod memory;
+pub mod receive_buffers;
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -35,7 +35,7 @@ use crate::connections::Connections;
 use crate::connections::admission::ConnectionAdmission;
 use crate::connections::connection_rates::ConnectionRates;
 use crate::connections::host_names::HostNames;
-use crate::connections::memory::RequestMemory;
+use crate::connections::memory::MemoryPools;
 use crate::context::inboxes::Inboxes;
 use crate::context::last_minute::LastMinuteSamples;
 use crate::context::offload::{OffloadThreads, OffloadedWork};
@@ -114,7 +114,7 @@ pub struct NodeContext {
     /// Rate-limits log lines about rejected clients to one per minute per address.
     pub client_error_log_limit: LogLimit<IpAddr>,
     pub certificates: Certificates,
-    pub request_memory: RequestMemory,
+    pub memory: MemoryPools,
     pub senders: Senders,
     pub offload: OffloadThreads,
     sync_threads: SyncThreads,
@@ -141,7 +141,7 @@ impl NodeContext {
         } = process;
         Arc::new_cyclic(|weak_self| NodeContext {
             weak_self: weak_self.clone(),
-            request_memory: RequestMemory::from_config(broker.view.layers().current()),
+            memory: MemoryPools::new(broker.view.layers().current(), broker.view.memory_budget()),
             connection_rates: ConnectionRates::new(broker.view.settings.client_quota_windows),
             sync_threads: SyncThreads::new(broker.partitions.dirs.all().len()),
             broker,

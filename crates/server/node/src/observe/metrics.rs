@@ -237,7 +237,8 @@ fn system_stats(node: &NodeContext) -> SystemStats {
         listeners_baseline: (elapsed, baseline.listeners),
         listeners: current.listeners,
         requests_queued: node.offload.queued_count(),
-        request_memory: node.request_memory.usage(),
+        memory_pools: node.memory.usage(),
+        request_memory: node.memory.request_memory(),
         process: platform::process(started),
     }
 }

@@ -3,6 +3,7 @@
 pub mod clock;
 pub mod host;
 pub mod limits;
+pub mod memory;
 pub mod platform;
 pub mod socket;
 pub mod thread;

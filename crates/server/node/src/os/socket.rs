@@ -15,6 +15,10 @@ use tokio::time::timeout;
 /// How long a rejected client may take to close its end.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// The bytes that a slow reader can leave queued in a send buffer that the system sizes. Unlike a fixed buffer, this does
+/// not limit the bytes in flight to a distant one.
+const UNSENT_BYTES_MAX: i32 = 128 * 1024;
+
 /// Socket options, applied only if they differ from Kafka's defaults. The system's own defaults are better: its buffers
 /// grow on demand, which a fixed 100 KiB would prevent, and its backlog is longer.
 #[derive(Clone, Copy, Debug, Default)]
@@ -62,8 +66,9 @@ impl SocketOptions {
     pub fn apply(&self, socket: impl AsFd) -> io::Result<()> {
         let socket = socket.as_fd();
         sockopt::set_tcp_nodelay(socket, true)?;
-        if let Some(bytes) = self.send_bytes {
-            sockopt::set_socket_send_buffer_size(socket, bytes)?;
+        match self.send_bytes {
+            Some(bytes) => sockopt::set_socket_send_buffer_size(socket, bytes)?,
+            None => super::platform::limit_unsent_bytes(socket, UNSENT_BYTES_MAX),
         }
         if let Some(bytes) = self.receive_bytes {
             sockopt::set_socket_recv_buffer_size(socket, bytes)?;

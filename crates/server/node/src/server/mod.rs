@@ -90,7 +90,8 @@ pub fn run_with(
     let files = OpenFileBudget::from_limit(limits::raise_open_file_limit());
     milena_disk::set_open_files_max(files.logs);
     let certificates = Certificates::read(&config, unresolved_properties)?;
-    let remote = remote_storage::open(&config, clock)?;
+    let budget = crate::os::memory::budget().map_err(ServerError::InvalidConfig)?;
+    let remote = remote_storage::open(&config, clock, budget)?;
     let listeners = bind(&config, membership.as_ref())?;
     let host_info = HostInfo {
         ports: listeners.iter().map(bound_port).collect(),
@@ -119,6 +120,7 @@ pub fn run_with(
         parts.broker.view.set_controllers(controllers);
     }
     parts.broker.view.set_loggers(loggers);
+    parts.broker.view.set_memory_budget(budget);
     parts
         .broker
         .partitions
@@ -240,6 +242,10 @@ impl Node {
         stop: Option<tokio::sync::oneshot::Receiver<()>>,
     ) -> Result<(), ServerError> {
         let thread_count = self.context.broker.view.settings.threads.network;
+        crate::os::memory::tune_allocator(
+            self.context.broker.view.memory_budget(),
+            thread_count + 1,
+        );
         let network =
             NetworkRuntime::start(NETWORK_THREADS, thread_count).map_err(ServerError::Threads)?;
         threads::spawn_watchdog(

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use milena_broker::settings::MemoryBudget;
 use milena_broker::storage::{BACKUP_INTERVAL_KEY, start_backups};
 use milena_config::{NodeConfig, keys};
 use milena_object_store::{Opened, Settings, environment};
@@ -23,7 +24,11 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(10);
 const REMINDER_INTERVAL: Duration = Duration::from_secs(300);
 
 /// Returns `None` unless this node is a broker with tiered storage. No request is sent yet.
-pub fn open(config: &NodeConfig, clock: Clock) -> Result<Option<Opened>, ServerError> {
+pub fn open(
+    config: &NodeConfig,
+    clock: Clock,
+    budget: MemoryBudget,
+) -> Result<Option<Opened>, ServerError> {
     if config.is_broker()
         && !config.has_remote_storage()
         && config.get(keys::REMOTE_STORAGE_BACKUP_INTERVAL_MS) >= 0
@@ -35,8 +40,9 @@ pub fn open(config: &NodeConfig, clock: Clock) -> Result<Option<Opened>, ServerE
     if !config.is_broker() || !config.has_remote_storage() {
         return Ok(None);
     }
-    let opened = Settings::of(config, &environment())
-        .and_then(|settings| Opened::new(settings, move || clock.now(), thread::lower_priority))?;
+    let mut settings = Settings::of(config, &environment())?;
+    settings.storage.cache_bytes = budget.remote_cache_bytes(config) as usize;
+    let opened = Opened::new(settings, move || clock.now(), thread::lower_priority)?;
     for warning in &opened.warnings {
         warn!("{warning}");
     }

@@ -59,6 +59,7 @@ impl ProduceHandler<'_> {
             }
         } else {
             let result = self.check_and_append(&hosted, position, source, data, out);
+            let result = result.inspect_err(|error| self.log_rejection(id, error));
             self.partition_response(id.partition, result)
         };
         match hosted.partition.mirror_position() {

@@ -14,6 +14,8 @@ pub(crate) struct CleanerCounts {
     pub last_clean_seconds: Gauge,
     /// The percentage of bytes that the last cleaning retained.
     pub last_retained_percent: Gauge,
+    /// The memory that the running cleanings may use for their key maps.
+    pub dedupe_bytes: Gauge,
     report: Mutex<CleanerReport>,
 }
 

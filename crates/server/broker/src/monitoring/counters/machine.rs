@@ -15,13 +15,24 @@ pub struct SystemStats {
     pub listeners_baseline: (Duration, Vec<ListenerTraffic>),
     /// Requests that wait for a thread.
     pub requests_queued: usize,
-    /// `queued.max.request.bytes`, and how much of it is free; `None` without a limit.
+    pub memory_pools: Vec<PoolUsage>,
+    /// The memory for clients' requests, and how much of it is free; `None` without a limit.
     pub request_memory: Option<(usize, usize)>,
     /// The fraction of the last minute in which the network threads were idle, if their CPU time is known.
     pub network_idle_ratio: Option<f64>,
     /// The fraction of the last minute in which they were not handling requests.
     pub handler_idle_ratio: f64,
     pub process: ProcessStats,
+}
+
+/// The limit and use of one pool of buffers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PoolUsage {
+    pub name: &'static str,
+    pub limit_bytes: u64,
+    pub used_bytes: u64,
+    /// The connections in its queue, if it has one.
+    pub waiting: Option<u64>,
 }
 
 /// A listener's traffic, including that of closed connections.

@@ -13,6 +13,7 @@ mod groups;
 mod liveness;
 mod log_dirs;
 mod mailboxes;
+mod memory;
 mod network;
 mod partitions;
 mod process;
@@ -41,6 +42,7 @@ pub fn collect(broker: &Broker, now: Now, sink: &mut dyn Sink) {
     requests::collect(broker, now.mono, sink);
     if let Some(machine) = broker.view.counts.machine.get() {
         network::collect(broker, &machine, sink);
+        memory::collect(broker, &machine, sink);
         process::collect(&machine.process, sink);
     }
     server::collect(broker, sink);

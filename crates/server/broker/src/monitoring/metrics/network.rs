@@ -149,12 +149,12 @@ static REQUESTS_QUEUED: Family<'static> = Family::gauge(
 static MEMORY_AVAILABLE: Family<'static> = Family::gauge(
     "kafka_network_socketserver_memorypoolavailable",
     "kafka.network:type=SocketServer,name=MemoryPoolAvailable",
-    "Bytes of queued.max.request.bytes that are free; 9223372036854775807 without a limit.",
+    "Bytes for clients' large requests that are free; 9223372036854775807 without a limit.",
 );
 static MEMORY_USED: Family<'static> = Family::gauge(
     "kafka_network_socketserver_memorypoolused",
     "kafka.network:type=SocketServer,name=MemoryPoolUsed",
-    "Bytes of queued.max.request.bytes that are in use.",
+    "Bytes for clients' large requests that are in use.",
 );
 
 fn collect_listeners(broker: &Broker, stats: &SystemStats, sink: &mut dyn Sink) {

@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::io;
-use std::os::fd::BorrowedFd;
+use std::os::fd::{AsRawFd, BorrowedFd};
 use std::path::Path;
 use std::time::Duration;
 
@@ -18,6 +18,38 @@ const LOW_PRIORITY_NICENESS: i32 = 10;
 /// A corked socket sends only full segments. Uncorking it sends the rest immediately.
 pub fn set_corked(socket: BorrowedFd<'_>, is_corked: bool) -> io::Result<()> {
     Ok(rustix::net::sockopt::set_tcp_cork(socket, is_corked)?)
+}
+
+/// A socket with this many unsent bytes accepts no more. Bytes that wait for their acknowledgement do not count.
+pub fn limit_unsent_bytes(socket: BorrowedFd<'_>, bytes: i32) {
+    set_option(socket, libc::IPPROTO_TCP, libc::TCP_NOTSENT_LOWAT, bytes);
+}
+
+/// Lets the kernel size a receive buffer again after its size was set. Before Linux 5.14, it stays fixed.
+pub fn resume_receive_buffer_tuning(socket: BorrowedFd<'_>) {
+    const SO_BUF_LOCK: i32 = 72;
+    set_option(socket, libc::SOL_SOCKET, SO_BUF_LOCK, 0);
+}
+
+/// Sets an option that the kernel may lack. The socket also works without it.
+fn set_option(socket: BorrowedFd<'_>, level: i32, name: i32, value: i32) {
+    let (pointer, length) = (
+        (&raw const value).cast(),
+        size_of::<i32>() as libc::socklen_t,
+    );
+    // SAFETY: the pointer and the length describe `value`, which outlives the call.
+    unsafe { libc::setsockopt(socket.as_raw_fd(), level, name, pointer, length) };
+}
+
+/// Makes glibc keep at most 4 MiB at the end of each arena. That ends its adaptive threshold for `mmap`, so this sets
+/// the highest value that the threshold would reach.
+pub fn return_freed_memory_early() {
+    #[cfg(target_env = "gnu")]
+    // SAFETY: `mallopt` only sets parameters, under the allocator's lock.
+    unsafe {
+        libc::mallopt(libc::M_TRIM_THRESHOLD, 4 << 20);
+        libc::mallopt(libc::M_MMAP_THRESHOLD, 32 << 20);
+    }
 }
 
 /// Sends at most `length` bytes of a file without copying them. Returns 0 at the end of the file.

@@ -21,6 +21,18 @@ pub fn set_corked(_socket: BorrowedFd<'_>, _is_corked: bool) -> io::Result<()> {
     Ok(())
 }
 
+/// POSIX limits only the whole send buffer.
+#[cfg_attr(test, allow(dead_code))]
+pub const fn limit_unsent_bytes(_socket: BorrowedFd<'_>, _bytes: i32) {}
+
+/// In POSIX, a buffer whose size was set stays fixed.
+#[cfg_attr(test, allow(dead_code))]
+pub const fn resume_receive_buffer_tuning(_socket: BorrowedFd<'_>) {}
+
+/// POSIX has no settings for the allocator.
+#[cfg_attr(test, allow(dead_code))]
+pub const fn return_freed_memory_early() {}
+
 /// Sends at most `length` bytes of a file through a buffer. Returns 0 at the end of the file.
 pub fn send_file(
     socket: BorrowedFd<'_>,

@@ -1,0 +1,55 @@
+//! The memory budget, and the limit and use of each pool of buffers.
+
+use milena_metrics::{Family, Kind, Label, Sink};
+
+use crate::broker::Broker;
+use crate::monitoring::counters::machine::{PoolUsage, SystemStats};
+
+static BUDGET: Family<'static> = Family::without_bean(
+    Kind::Gauge,
+    "milena_memory_budget_bytes",
+    "The memory from which the limits of the pools are derived.",
+);
+static LIMIT: Family<'static> = Family::without_bean(
+    Kind::Gauge,
+    "milena_memory_pool_limit_bytes",
+    "The limit of a pool of buffers.",
+);
+static USED: Family<'static> = Family::without_bean(
+    Kind::Gauge,
+    "milena_memory_pool_used_bytes",
+    "The bytes of a pool that are in use or reserved.",
+);
+static WAITING: Family<'static> = Family::without_bean(
+    Kind::Gauge,
+    "milena_memory_pool_waiting_connections",
+    "The connections that wait for memory of a pool.",
+);
+
+pub(super) fn collect(broker: &Broker, stats: &SystemStats, sink: &mut dyn Sink) {
+    let (budget, layers) = (broker.view.memory_budget(), broker.view.layers());
+    let mut pools = stats.memory_pools.clone();
+    pools.push(PoolUsage {
+        name: "cleaner",
+        limit_bytes: budget.dedupe_bytes(layers.current()),
+        used_bytes: broker.view.counts.cleaner.dedupe_bytes.get().max(0) as u64,
+        waiting: None,
+    });
+    pools.extend(broker.remote.storage.as_ref().map(|storage| PoolUsage {
+        name: "remote_cache",
+        limit_bytes: budget.remote_cache_bytes(layers.current()),
+        used_bytes: storage.cache_usage().bytes as u64,
+        waiting: None,
+    }));
+    sink.single(&BUDGET, budget.0 as f64);
+    let mut emit = |family, value: fn(&PoolUsage) -> Option<u64>| {
+        if sink.family(family) {
+            for (name, value) in pools.iter().filter_map(|it| Some((it.name, value(it)?))) {
+                sink.series(&[("pool", Label::Text(name))], value as f64);
+            }
+        }
+    };
+    emit(&LIMIT, |pool| Some(pool.limit_bytes));
+    emit(&USED, |pool| Some(pool.used_bytes));
+    emit(&WAITING, |pool| pool.waiting);
+}

@@ -1,0 +1,348 @@
+//! One connection's use of the memory pools: when it may read a large request, and when it has held memory for too long.
+//!
+//! Scarce memory only delays a client. A connection is closed only if its client has stopped sending or reading, and
+//! others need the memory that it holds. Time in which the node does not read never counts against the client.
+
+use std::future::poll_fn;
+use std::io;
+use std::os::fd::BorrowedFd;
+use std::pin::Pin;
+use std::task::Poll;
+use std::time::Duration;
+
+use milena_connection::{IncomingRequest, InputBuffer, READ_AHEAD_BYTES};
+use tokio::time::{Sleep, sleep};
+
+use crate::connections::memory::{Contribution, MemoryPools, PendingReservation, Reservation};
+use crate::connections::receive_buffers::BulkSender;
+
+/// Checks are counted instead of time, so that a pause of the node itself is not taken for a stalled client.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// A client makes progress if it sends or reads this much.
+const PROGRESS_BYTES_MIN: usize = 16 * 1024;
+/// This leaves the clients that wait enough of their request timeout, which is 30 s by default.
+const STALLED_SENDER_CHECKS: u32 = 10;
+/// A consumer may not read while it processes records, and unread responses delay no other client.
+const STALLED_READER_CHECKS: u32 = 30;
+/// Unread responses up to this size are part of a connection's own memory.
+const UNCOUNTED_RESPONSE_BYTES_MAX: usize = 64 * 1024;
+/// The receive buffer is checked after this many bytes. Only large reads count, because only they make it grow.
+const RECEIVE_CHECK_BYTES: usize = 128 * 1024;
+const LARGE_READ_BYTES_MIN: usize = 8 * 1024;
+
+/// The state of the request that is being received.
+#[derive(Default)]
+enum RequestState {
+    /// It needs no reservation, or has not requested one yet.
+    #[default]
+    Unreserved,
+    /// No memory was free. Its first bytes are read, because they show who sends it.
+    ReadingHead,
+    Waiting(PendingReservation),
+    Reserved(Reservation),
+}
+
+/// What a connection waits for from its client.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Awaited {
+    Nothing,
+    RequestBytes,
+    SocketSpace,
+}
+
+#[derive(Default)]
+pub struct ConnectionMemory {
+    request: RequestState,
+    unread_responses: Option<Contribution>,
+    check_timer: Option<Pin<Box<Sleep>>>,
+    /// The bytes transferred and the checks made since the client last made progress.
+    transferred_bytes: usize,
+    stalled_checks: u32,
+    bulk_sender: Option<BulkSender>,
+    unchecked_received_bytes: usize,
+}
+
+impl ConnectionMemory {
+    /// Reserves memory for the incomplete request in `input` if it is large, or joins the queue for it.
+    /// `is_from_broker` receives the first bytes of the request.
+    pub fn admit(
+        &mut self,
+        pools: &MemoryPools,
+        input: &mut InputBuffer,
+        is_from_broker: impl FnOnce(&[u8]) -> bool,
+    ) {
+        let length = input.next_frame_length();
+        let Some(bytes) = length.filter(|it| *it > READ_AHEAD_BYTES && !input.has_frame()) else {
+            return;
+        };
+        let bytes = bytes as u32;
+        if matches!(self.request, RequestState::Unreserved) {
+            let Some(pool) = pools.pool_for(bytes, false) else {
+                return;
+            };
+            self.request = match pool.try_reserve(bytes) {
+                Some(reservation) => return self.on_reserved(reservation, input),
+                None => RequestState::ReadingHead,
+            };
+        }
+        if self.reads_head_only()
+            && let Some(head) = input.frame_head()
+            && let Some(pool) = pools.pool_for(bytes, is_from_broker(head))
+        {
+            self.request = RequestState::Waiting(pool.reserve(bytes));
+            self.unchecked_received_bytes = RECEIVE_CHECK_BYTES;
+        }
+    }
+
+    pub fn on_reserved(&mut self, reservation: Reservation, input: &mut InputBuffer) {
+        input.allocate_frame();
+        self.request = RequestState::Reserved(reservation);
+        (self.transferred_bytes, self.stalled_checks) = (0, 0);
+    }
+
+    pub fn is_waiting(&self) -> bool {
+        matches!(self.request, RequestState::Waiting(_))
+    }
+
+    pub fn reads_head_only(&self) -> bool {
+        matches!(self.request, RequestState::ReadingHead)
+    }
+
+    /// Moves the reservation to the buffer of the request that has arrived.
+    pub fn on_request(&mut self, incoming: &mut IncomingRequest, input: &mut InputBuffer) {
+        if let RequestState::Reserved(reservation) = std::mem::take(&mut self.request) {
+            incoming.body = reservation.attach_to(std::mem::take(&mut incoming.body));
+            // These would keep the buffer alive without its reservation.
+            incoming.client_id = incoming.client_id.take().map(|id| id.detached());
+            input.detach_pending();
+        }
+    }
+
+    pub fn on_read(&mut self, bytes: usize) {
+        self.on_transfer(bytes);
+        if bytes >= LARGE_READ_BYTES_MIN {
+            self.unchecked_received_bytes = self.unchecked_received_bytes.saturating_add(bytes);
+        }
+    }
+
+    pub fn on_transfer(&mut self, bytes: usize) {
+        self.transferred_bytes += bytes;
+        if self.transferred_bytes >= PROGRESS_BYTES_MIN {
+            (self.transferred_bytes, self.stalled_checks) = (0, 0);
+        }
+    }
+
+    /// Keeps the socket's receive buffer within its share.
+    pub fn check_socket(&mut self, pools: &MemoryPools, socket: BorrowedFd<'_>) -> io::Result<()> {
+        let is_due = self.unchecked_received_bytes >= RECEIVE_CHECK_BYTES;
+        let Some(buffers) = pools.receive_buffers.as_ref().filter(|_| is_due) else {
+            return Ok(());
+        };
+        self.unchecked_received_bytes = 0;
+        let sender = self.bulk_sender.get_or_insert_with(|| buffers.register());
+        buffers.check(sender, socket)
+    }
+
+    /// Records the memory of the responses that did not fit into the socket.
+    pub fn set_unread_responses(&mut self, pools: &MemoryPools, bytes: usize) {
+        let is_counted = bytes > UNCOUNTED_RESPONSE_BYTES_MAX;
+        self.unread_responses = is_counted.then(|| pools.response_bytes.add(bytes as u64));
+    }
+
+    /// Whether the client has to read its responses before more of its requests are executed.
+    pub fn must_drain(&self, pools: &MemoryPools) -> bool {
+        self.unread_responses.is_some() && pools.are_responses_over_limit()
+    }
+
+    /// Returns the reservation that the connection waits for, or `None` when [`ConnectionMemory::check`] is due.
+    /// Cancel-safe: the connection keeps its place in the queue.
+    pub async fn next_event(&mut self) -> Option<Reservation> {
+        let holds_memory =
+            matches!(self.request, RequestState::Reserved(_)) || self.unread_responses.is_some();
+        if holds_memory && self.check_timer.is_none() {
+            self.check_timer = Some(Box::pin(sleep(CHECK_INTERVAL)));
+        }
+        poll_fn(|context| {
+            if let RequestState::Waiting(queued) = &mut self.request
+                && let Poll::Ready(reservation) = queued.as_mut().poll(context)
+            {
+                return Poll::Ready(Some(reservation));
+            }
+            let timer = self.check_timer.as_mut();
+            timer.map_or(Poll::Pending, |it| it.as_mut().poll(context).map(|()| None))
+        })
+        .await
+    }
+
+    /// Returns the reason if the connection must be closed.
+    pub fn check(
+        &mut self,
+        pools: &MemoryPools,
+        input: &mut InputBuffer,
+        awaited: Awaited,
+    ) -> Option<&'static str> {
+        self.check_timer = None;
+        self.stalled_checks = match awaited {
+            Awaited::Nothing => 0,
+            _ => self.stalled_checks.saturating_add(1),
+        };
+        let is_contended = matches!(&self.request, RequestState::Reserved(it) if it.is_contended());
+        match awaited {
+            // So little has arrived that the connection can keep it without a reservation.
+            Awaited::RequestBytes if is_contended && input.frame_head().is_none() => {
+                input.detach_pending();
+                self.request = RequestState::ReadingHead;
+                None
+            }
+            Awaited::RequestBytes => (is_contended && self.stalled_checks > STALLED_SENDER_CHECKS)
+                .then_some(
+                    "the client stopped in the middle of a request, and others wait for its memory",
+                ),
+            Awaited::SocketSpace => {
+                let is_needed = is_contended || self.must_drain(pools);
+                (is_needed && self.stalled_checks > STALLED_READER_CHECKS).then_some(
+                    "the client stopped reading its responses, and others need their memory",
+                )
+            }
+            Awaited::Nothing => None,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::task::{Context, Waker};
+
+    use bytes::BufMut;
+    use milena_broker::settings::MemoryBudget;
+    use milena_config::{NodeConfig, Properties};
+
+    use super::*;
+
+    const MIB: u32 = 1 << 20;
+
+    /// Pools with 8 MiB each for requests and responses.
+    fn pools() -> MemoryPools {
+        let text = "process.roles=broker,controller\nnode.id=1\nlisteners=PLAINTEXT://n1:9092,CONTROLLER://n1:9093\n\
+                    controller.listener.names=CONTROLLER\ncontroller.quorum.voters=1@n1:9093";
+        let properties = Properties::parse(text.as_bytes()).unwrap();
+        let (config, _) = NodeConfig::from_properties(&properties).unwrap();
+        MemoryPools::new(&config, MemoryBudget(64 << 20))
+    }
+
+    struct Sender {
+        memory: ConnectionMemory,
+        input: InputBuffer,
+    }
+
+    impl Sender {
+        /// Announces a request, and sends some of it.
+        fn begin(pools: &MemoryPools, length: u32, sent: usize, is_broker: bool) -> Sender {
+            let mut input = InputBuffer::new(100 << 20);
+            input.buffer().put_u32(length);
+            input.head_buffer().put_bytes(0, sent);
+            let mut memory = ConnectionMemory::default();
+            memory.admit(pools, &mut input, |_| is_broker);
+            let mut sender = Sender { memory, input };
+            sender.may_read();
+            sender
+        }
+
+        fn may_read(&mut self) -> bool {
+            if let RequestState::Waiting(queued) = &mut self.memory.request
+                && let Poll::Ready(it) = queued
+                    .as_mut()
+                    .poll(&mut Context::from_waker(Waker::noop()))
+            {
+                self.memory.on_reserved(it, &mut self.input);
+            }
+            matches!(self.memory.request, RequestState::Reserved(_))
+        }
+
+        /// Whether it is closed within this many checks, with this many bytes transferred before each.
+        fn is_closed(
+            &mut self,
+            pools: &MemoryPools,
+            awaited: Awaited,
+            checks: u32,
+            bytes: usize,
+        ) -> bool {
+            (0..checks).any(|_| {
+                self.memory.on_transfer(bytes);
+                self.memory.check(pools, &mut self.input, awaited).is_some()
+            })
+        }
+    }
+
+    fn fill(pools: &MemoryPools, sent: usize) -> [Sender; 4] {
+        [(); 4].map(|()| Sender::begin(pools, 2 * MIB, sent, false))
+    }
+
+    #[test]
+    fn at_the_limit_only_the_large_requests_of_clients_wait() {
+        let pools = pools();
+        let holders = fill(&pools, READ_AHEAD_BYTES);
+        let mut client = Sender::begin(&pools, MIB, READ_AHEAD_BYTES, false);
+        assert!(!client.may_read());
+        assert!(
+            !Sender::begin(&pools, 10_000, 100, false)
+                .memory
+                .is_waiting()
+        );
+        assert!(Sender::begin(&pools, MIB, READ_AHEAD_BYTES, true).may_read());
+        drop(holders);
+        assert!(client.may_read());
+    }
+
+    #[test]
+    fn the_largest_request_always_fits_and_blocks_no_ordinary_one() {
+        let pools = pools();
+        let mut largest = Sender::begin(&pools, 100 * MIB, READ_AHEAD_BYTES, false);
+        let mut next = Sender::begin(&pools, 3 * MIB, READ_AHEAD_BYTES, false);
+        assert!(largest.may_read() && !next.may_read());
+        assert!(fill(&pools, 0).iter_mut().all(Sender::may_read));
+        drop(largest);
+        assert!(next.may_read());
+    }
+
+    #[test]
+    fn only_a_stalled_sender_whose_memory_is_needed_is_closed() {
+        let pools = pools();
+        let [mut stalled, mut slow, mut muted, _other] = fill(&pools, READ_AHEAD_BYTES);
+        assert!(!stalled.is_closed(&pools, Awaited::RequestBytes, 100, 0));
+        let mut waiting = Sender::begin(&pools, MIB, READ_AHEAD_BYTES, false);
+        assert!(!slow.is_closed(&pools, Awaited::RequestBytes, 100, 2000));
+        assert!(!muted.is_closed(&pools, Awaited::Nothing, 100, 0));
+        assert!(!waiting.is_closed(&pools, Awaited::RequestBytes, 100, 0));
+        assert!(stalled.is_closed(&pools, Awaited::RequestBytes, 1, 0));
+        drop(stalled);
+        assert!(waiting.may_read());
+        let _next = Sender::begin(&pools, 2 * MIB, READ_AHEAD_BYTES, false);
+        assert!(!waiting.is_closed(&pools, Awaited::RequestBytes, STALLED_SENDER_CHECKS, 0));
+    }
+
+    #[test]
+    fn a_sender_that_has_only_announced_its_request_returns_the_memory_and_stays_connected() {
+        let pools = pools();
+        let mut silent = fill(&pools, 100);
+        let mut waiting = Sender::begin(&pools, MIB, READ_AHEAD_BYTES, false);
+        assert!(!silent[0].is_closed(&pools, Awaited::RequestBytes, 100, 0));
+        assert!(waiting.may_read() && silent[0].memory.reads_head_only());
+        assert_eq!(silent[0].input.pending_bytes(), 104);
+    }
+
+    #[test]
+    fn a_stalled_reader_is_closed_only_above_the_limit() {
+        let pools = pools();
+        let [mut stalled, mut slow, mut consumer] =
+            [(); 3].map(|()| Sender::begin(&pools, 1, 0, false));
+        stalled.memory.set_unread_responses(&pools, 5 << 20);
+        consumer.memory.set_unread_responses(&pools, 10_000);
+        assert!(!stalled.is_closed(&pools, Awaited::SocketSpace, 100, 0));
+        slow.memory.set_unread_responses(&pools, 5 << 20);
+        assert!(slow.memory.must_drain(&pools) && !consumer.memory.must_drain(&pools));
+        assert!(!slow.is_closed(&pools, Awaited::SocketSpace, 100, 1000));
+        assert!(!consumer.is_closed(&pools, Awaited::SocketSpace, 100, 0));
+        assert!(stalled.is_closed(&pools, Awaited::SocketSpace, 1, 0));
+    }
+}
