@@ -194,14 +194,18 @@ fn zookeeper_is_needed_only_for_discovery() {
 fn a_second_node_becomes_a_voter_only_with_a_third() {
     let tree = Tree::default();
     let zookeeper = Server::start(&tree, 0);
-    let node_dirs = [(); 3].map(|()| node_dir(zookeeper.port));
+    let levels = "info,kafka.request.logger=debug";
+    let node_dirs = [(); 3].map(|()| node_dir(zookeeper.port).with_variable("MILENA_LOG", levels));
     let first = node_dirs[0].start();
     let second = node_dirs[1].start();
     until("both have the metadata", || {
         all_caught_up(&first.address, 2)
     });
-    // A node requests to become a voter every two seconds.
-    thread::sleep(Duration::from_secs(5));
+    let requests = || node_dirs[0].log().matches("api=AddRaftVoter").count();
+    let earlier_requests = requests();
+    until("the second node has asked to be a voter", || {
+        (requests() >= earlier_requests + 2).then_some(())
+    });
     assert_eq!(describe(&first.address).current_voters.len(), 1);
     second.kill();
     assert_eq!(create(&first.address, "alone"), 0);

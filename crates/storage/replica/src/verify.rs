@@ -41,8 +41,8 @@ use crate::append::AppendFailure;
 
 /// The maximum number of concurrent verifications. Further ones are rejected.
 const VERIFICATIONS_MAX: usize = 100_000;
-/// Below this number of entries, finished verifications are not swept.
-const SWEEP_AT_MIN: usize = 64;
+/// Below this number of entries, a failed verification keeps its sequence number for the producer's retry.
+const SWEEP_AT_MIN: usize = 4096;
 
 /// The first `transaction.version` in which a marker carries the epoch of the next transaction.
 const EPOCH_BUMP_FROM: i16 = 2;
@@ -88,6 +88,14 @@ struct Entry {
     /// The request of the latest epoch, with the lowest sequence number of that epoch.
     first: VerificationRequest,
     guard: Weak<()>,
+    /// Whether the producer has sent nothing since the last periodic expiry.
+    is_idle: bool,
+}
+
+impl Entry {
+    fn is_pending(&self) -> bool {
+        self.guard.strong_count() > 0
+    }
 }
 
 /// The verifications by producer id. An entry without a guard is finished and can be removed.
@@ -100,13 +108,17 @@ pub(crate) struct PendingVerifications {
 
 impl PendingVerifications {
     fn begin(&mut self, request: VerificationRequest) -> Option<VerificationGuard> {
-        if let Some(entry) = self.entries.get_mut(&request.producer_id)
-            && entry.first.producer_epoch == request.producer_epoch
-        {
-            entry.first.sequence = entry.first.sequence.min(request.sequence);
-            let guard = entry.guard.upgrade().unwrap_or_default();
-            entry.guard = Arc::downgrade(&guard);
-            return Some(VerificationGuard(guard));
+        if let Some(entry) = self.entries.get_mut(&request.producer_id) {
+            if entry.first.producer_epoch == request.producer_epoch {
+                entry.first.sequence = entry.first.sequence.min(request.sequence);
+                let guard = entry.guard.upgrade().unwrap_or_default();
+                (entry.guard, entry.is_idle) = (Arc::downgrade(&guard), false);
+                return Some(VerificationGuard(guard));
+            }
+            // A fenced producer must not end its successor's verification. Its own guard is never valid.
+            if entry.first.producer_epoch > request.producer_epoch && entry.is_pending() {
+                return Some(VerificationGuard(Arc::default()));
+            }
         }
         if self.entries.len() >= self.sweep_at {
             self.sweep();
@@ -118,6 +130,7 @@ impl PendingVerifications {
         let entry = Entry {
             first: request,
             guard: Arc::downgrade(&guard),
+            is_idle: false,
         };
         self.entries.insert(request.producer_id, entry);
         Some(VerificationGuard(guard))
@@ -125,9 +138,14 @@ impl PendingVerifications {
 
     /// Removes the verifications that have ended.
     pub(crate) fn sweep(&mut self) {
-        self.entries
-            .retain(|_, entry| entry.guard.strong_count() > 0);
+        self.entries.retain(|_, entry| entry.is_pending());
         self.sweep_at = (2 * self.entries.len()).clamp(SWEEP_AT_MIN, VERIFICATIONS_MAX);
+    }
+
+    /// Removes the ended verifications whose producers have not retried since the previous call.
+    fn expire(&mut self) {
+        self.entries
+            .retain(|_, entry| !std::mem::replace(&mut entry.is_idle, true) || entry.is_pending());
     }
 
     fn is_valid(&self, producer_id: i64, guard: &VerificationGuard) -> bool {
@@ -175,7 +193,7 @@ impl Partition {
     /// Expires idle idempotent producers and removes finished verifications.
     pub fn expire_producers(&self, now: Timestamp) {
         let mut inner = self.lock();
-        inner.verifications.sweep();
+        inner.verifications.expire();
         if let Some(log) = &mut inner.log {
             log.expire_producers(now);
         }
@@ -263,6 +281,27 @@ mod tests {
             });
             assert_eq!(verifications.entries[&7].first.sequence, lowest);
         }
+    }
+
+    #[test]
+    fn a_failed_verification_expires_only_after_a_whole_interval() {
+        let mut verifications = PendingVerifications::default();
+        for _ in 0..2 {
+            verifications.begin(request(7, 3));
+            verifications.expire();
+            assert!(verifications.entries.contains_key(&7));
+        }
+        verifications.expire();
+        assert!(verifications.entries.is_empty());
+    }
+
+    #[test]
+    fn a_fenced_producer_does_not_end_the_verification_of_its_successor() {
+        let mut verifications = PendingVerifications::default();
+        let successor = verifications.begin(request(7, 4)).unwrap();
+        let fenced = verifications.begin(request(7, 3)).unwrap();
+        assert!(verifications.is_valid(7, &successor));
+        assert!(!verifications.is_valid(7, &fenced));
     }
 
     #[test]

@@ -12,6 +12,7 @@ import com.fasterxml.jackson.databind.JsonNode;
 import java.util.List;
 import java.util.function.Predicate;
 import java.util.regex.Pattern;
+import java.util.stream.IntStream;
 import org.apache.kafka.common.Uuid;
 
 /** The differences that do not count. Each names the first cell of its row in KAFKA.md, which a test checks. */
@@ -27,7 +28,7 @@ final class KnownDifferences {
                     finding -> finding.exchange().odd),
             harmless(
                     "Another client replaces a static member of a classic group",
-                    "Describe.* /groups/members/clientId",
+                    "(DescribeGroups|ConsumerGroupDescribe) /groups/members/clientId",
                     finding -> finding.milena().findValuesAsText("memberId").stream()
                                     .anyMatch(id -> id.startsWith("i#"))
                             || finding.milena()
@@ -69,6 +70,10 @@ final class KnownDifferences {
                     "DeleteRecords passes the start of an open transaction",
                     "Fetch /responses/lastStableOffset|ListOffsets /topics/partitions/offset",
                     KnownDifferences::isBelowLogStart),
+            harmless(
+                    "A `read_committed` fetch returns no batch of a partition",
+                    "Fetch /responses/abortedTransactions: (Milena has fewer|null only in Kafka)",
+                    KnownDifferences::differsOnlyWithoutRecords),
             harmless(
                     "ListOffsets by time after DeleteRecords or compaction",
                     "ListOffsets /topics/partitions/(timestamp|offset|leaderEpoch)",
@@ -137,6 +142,14 @@ final class KnownDifferences {
                 && finding.follows(earlier -> earlier.response
                         .findValuesAsText("lowWatermark")
                         .contains(finding.mismatch().milena().asText()));
+    }
+
+    private static boolean differsOnlyWithoutRecords(Finding finding) {
+        JsonNode theirs = finding.kafka().get("responses");
+        JsonNode ours = finding.milena().get("responses");
+        return IntStream.range(0, ours.size())
+                .allMatch(i -> ours.get(i).path("records").isEmpty()
+                        || ours.get(i).path("abortedTransactions").equals(theirs.get(i).path("abortedTransactions")));
     }
 
     private static boolean missesRecord(Finding finding) {

@@ -73,6 +73,7 @@ const DIFFERENCES: &str = "\
 | A topic in a fetch session is deleted or recreated | returns the error for the topic's former name, such as INCONSISTENT_TOPIC_ID | returns UNKNOWN_TOPIC_ID, as both do outside of a session |
 | Another principal uses a fetch session | allows it | returns FETCH_SESSION_ID_NOT_FOUND |
 | DeleteRecords passes the start of an open transaction | reports a last stable offset below the log start offset | reports the log start offset |
+| A `read_committed` fetch returns no batch of a partition | can list aborted transactions, or return null | returns an empty list |
 | ListOffsets by time after DeleteRecords or compaction | can miss the record | finds it |
 | The broker compresses a batch with zstd | | writes a smaller batch, so more batches can fit into a fetch |
 | ConsumerGroupDescribe without permission for a topic that is subscribed but not assigned | reveals the topic's name | returns TOPIC_AUTHORIZATION_FAILED |

@@ -52,7 +52,7 @@ const KAFKA: &[&str] = &[
 const PARTLY: &[(&str, &str)] = &[
     (
         "kafka-configs",
-        "all; broker-loggers are named after Milena's crates, and root",
+        "the broker loggers are `root` and the names of Milena's crates",
     ),
     (
         "kafka-console-consumer",

@@ -80,7 +80,7 @@ fn delete_partition_records(
     if topics::is_internal(topic) {
         return Err(ErrorCode::InvalidTopicException);
     }
-    if !hosted.rules().has_delete_policy {
+    if hosted.rules().check.compacted && !hosted.rules().has_delete_policy {
         return Err(ErrorCode::PolicyViolation);
     }
     let deleted = hosted.partition.delete_records(before_offset);

@@ -263,12 +263,7 @@ impl Cleaner {
             Some(Ok(cleaning)) => {
                 lock(&self.shared.claimed_logs).insert(id, self.owner.index);
                 let dedupe_bytes = options.dedupe_buffer_bytes as i64;
-                self.broker
-                    .view
-                    .counts
-                    .cleaner
-                    .dedupe_bytes
-                    .add(dedupe_bytes);
+                self.count_dedupe_bytes(dedupe_bytes);
                 self.jobs.push_back(CleaningJob {
                     id,
                     hosted,
@@ -398,24 +393,14 @@ impl Cleaner {
         self.write_checkpoint(dir, out);
         // The memory is freed before another shard can start a cleaning in its place.
         drop(job.cleaning);
-        self.broker
-            .view
-            .counts
-            .cleaner
-            .dedupe_bytes
-            .add(-job.dedupe_bytes);
+        self.count_dedupe_bytes(-job.dedupe_bytes);
         lock(&self.shared.claimed_logs).remove(&job.id);
         // There may be more to clean, in this log or another.
         self.next_scan_at = now.mono;
     }
 
     fn abandon_cleaning(&mut self, job: CleaningJob, error: CleanError, out: &mut Outbox) {
-        self.broker
-            .view
-            .counts
-            .cleaner
-            .dedupe_bytes
-            .add(-job.dedupe_bytes);
+        self.count_dedupe_bytes(-job.dedupe_bytes);
         let CleaningJob {
             id,
             hosted,
@@ -428,6 +413,10 @@ impl Cleaner {
         if let Err(fault) = abandoned {
             self.broker.partitions.on_fault(fault, out);
         }
+    }
+
+    fn count_dedupe_bytes(&self, change: i64) {
+        self.broker.view.counts.cleaner.dedupe_bytes.add(change);
     }
 
     fn on_error(

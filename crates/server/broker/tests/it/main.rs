@@ -3,6 +3,7 @@ mod addresses;
 mod authorization;
 mod bounded_steps;
 mod catch_up;
+mod cleaner_panic;
 mod disks;
 mod full_disk;
 mod group_commit;

@@ -21,7 +21,7 @@ use crate::keys::{
 };
 use crate::test_node::TestNode;
 
-const TOPIC: &str = "t";
+pub const TOPIC: &str = "t";
 const GROUP_COUNT: usize = 30;
 const BROKER_RESOURCE: i8 = 4;
 
@@ -229,7 +229,7 @@ fn a_dynamic_number_of_fetchers_is_shared_by_the_threads() {
 }
 
 /// Appends 20 records of 1,000 bytes with the same key.
-fn produce(node: &mut TestNode, index: i32) {
+pub fn produce(node: &mut TestNode, index: i32) {
     let mut builder = BatchBuilder::new(Codec::NONE);
     for _ in 0..20 {
         let record = NewRecord {

@@ -11,8 +11,8 @@ use crate::partitions::hosted::Hosted;
 /// The error returned for one partition. Unlike an `ApiError`, it can name the records that caused it.
 pub(super) struct PartitionError {
     pub code: ErrorCode,
-    message: Option<String>,
-    record_errors: Vec<BatchIndexAndErrorMessage>,
+    pub message: Option<String>,
+    pub record_errors: Vec<BatchIndexAndErrorMessage>,
     log_start: Offset,
 }
 
