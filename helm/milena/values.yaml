@@ -1,4 +1,4 @@
-# docs/kubernetes.md explains these values. values.schema.json rejects unknown ones.
+# docs/kubernetes.md and docs/reference/helm.md explain these values. values.schema.json rejects unknown ones.
 
 # The number of brokers. Change it with `helm upgrade`, never with `kubectl scale`.
 replicas: 3
