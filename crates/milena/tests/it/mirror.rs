@@ -1,6 +1,7 @@
 //! `milena mirror` between two nodes.
 
 mod failover;
+mod sources;
 
 use std::process::Command;
 

@@ -23,13 +23,13 @@ const BROKER: i8 = 4;
 const KEYSTORE: &str = "listener.name.ssl.ssl.keystore.location";
 const DIRECTORY_PROVIDER: &str = "org.apache.kafka.common.config.provider.DirectoryConfigProvider";
 
-struct Authority {
+pub struct Authority {
     issuer: Issuer<'static, KeyPair>,
-    pem: String,
+    pub pem: String,
 }
 
 impl Authority {
-    fn new() -> Authority {
+    pub fn new() -> Authority {
         let mut params = CertificateParams::default();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params
@@ -42,7 +42,7 @@ impl Authority {
     }
 
     /// Writes a key and its certificate for localhost, and returns the file name.
-    fn sign(&self, to: &Path, name: &str) -> String {
+    pub fn sign(&self, to: &Path, name: &str) -> String {
         self.sign_until(
             to,
             name,

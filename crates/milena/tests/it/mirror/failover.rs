@@ -15,7 +15,7 @@ fn committed(wire: &mut Wire, group: &'static str) -> Option<i64> {
     Some(response.topics.first()?.partitions[0].committed_offset)
 }
 
-fn wait_for_commit(target: &mut Wire, group: &'static str, offset: i64) {
+pub fn wait_for_commit(target: &mut Wire, group: &'static str, offset: i64) {
     until("the offset is copied", || {
         (committed(target, group) == Some(offset)).then_some(())
     });
@@ -232,4 +232,45 @@ fn a_compacted_topic_stops_at_a_gap_but_not_at_deleted_markers() {
         &pair.run("--promote", 1),
         "retention has overtaken the mirror",
     );
+}
+
+/// How often the node's offsets topic names the group.
+fn count_commits(dir: &NodeDir, group: &str) -> usize {
+    let count = |index| {
+        let path = format!("__consumer_offsets-{index}/{:020}.log", 0);
+        let bytes = std::fs::read(dir.data().join(path)).expect("a segment");
+        String::from_utf8_lossy(&bytes).matches(group).count()
+    };
+    (0..3).map(count).sum()
+}
+
+#[test]
+fn the_last_cut_is_committed_again_while_the_source_is_lost() {
+    let pair = Pair::start(|dir, _| dir);
+    let (mut source, mut target) = pair.wires();
+    source.create_topic("t", 1, &[]);
+    write(&mut source, "t", "a b c");
+    let groups = ["waiting-group", "moved-group"];
+    for group in groups {
+        commit(&mut source, group, 1);
+    }
+    let mut mirror = pair.mirror("--standby");
+    pair.wait_for_status(0, "The last cut");
+    commit(&mut target, "moved-group", 2);
+    let mut restart = pair.command("--sync-interval-ms 100");
+    pair.source.kill();
+    let counts = || groups.map(|group| count_commits(&pair.dirs[1], group));
+    let wait_for_refreshes = || {
+        let [waiting, moved] = counts();
+        until("the offset is committed twice more", || {
+            (counts()[0] >= waiting + 2).then_some(())
+        });
+        assert_eq!(counts()[1], moved);
+    };
+    wait_for_refreshes();
+    mirror.kill();
+    let _mirror = Process::start(&mut restart);
+    wait_for_refreshes();
+    let offsets = groups.map(|group| committed(&mut target, group));
+    assert_eq!(offsets, [Some(1), Some(2)]);
 }
