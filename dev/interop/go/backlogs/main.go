@@ -114,6 +114,10 @@ func readWithKafkaGo(bootstrap, topic, group string) {
 	reader := kafka.NewReader(config)
 	for {
 		record := must(reader.FetchMessage(context.Background()))
+		// kafka-go returns transaction markers as records, from any broker. Their key is a version and a type.
+		if key := string(record.Key); key == "\x00\x00\x00\x00" || key == "\x00\x00\x00\x01" {
+			continue
+		}
 		printRecord(int32(record.Partition), record.Offset, record.Value)
 	}
 }

@@ -439,6 +439,11 @@ const MORE_PARTS: &[(&str, &str, Part)] = &[
         offset_mirror::run_old,
     ),
     (
+        "offset-mirror-readers",
+        "nine clients read promoted logs that end in a closed gap, and the records that follow it",
+        backlogs::promoted::run,
+    ),
+    (
         "offset-mirror-tiered",
         "milena mirror into a tiered topic, which is then verified from the bucket",
         offset_mirror::run_tiered,

@@ -18,8 +18,8 @@ use super::tls::{certificates, stores};
 use super::zookeeper::{NEW, ZooKeeper, wait};
 
 const OLD_RELEASE: &str = "2.5.0";
-const SOURCE_ID: &str = "AAAAAAAAAAAAAAAAAAAB0Q";
-const TARGET_ID: &str = "AAAAAAAAAAAAAAAAAAAB0g";
+pub const SOURCE_ID: &str = "AAAAAAAAAAAAAAAAAAAB0Q";
+pub const TARGET_ID: &str = "AAAAAAAAAAAAAAAAAAAB0g";
 const SINGLE_BROKER: &str = "offsets.topic.replication.factor=1\ntransaction.state.log.replication.factor=1\n\
     transaction.state.log.min.isr=1\ntransaction.state.log.num.partitions=2\nlog.cleaner.backoff.ms=500\n\
     log.cleaner.dedupe.buffer.size=4000000\n";
@@ -197,14 +197,19 @@ fn serve(vendor: Vendor, dir: &NodeDir) -> Result<Server, String> {
     Server::start(vendor, &dir.properties(), dir.port, &log)
 }
 
-struct Node {
+pub struct Node {
     server: Server,
-    dir: NodeDir,
+    pub dir: NodeDir,
 }
 
 impl Node {
     /// `keys` replace those of the directory's properties file.
-    fn start(vendor: Vendor, cluster_id: &str, dir: NodeDir, keys: &str) -> Result<Node, String> {
+    pub fn start(
+        vendor: Vendor,
+        cluster_id: &str,
+        dir: NodeDir,
+        keys: &str,
+    ) -> Result<Node, String> {
         let text = fs::read_to_string(dir.properties()).map_err(|e| e.to_string())?;
         fs::write(dir.properties(), text + SINGLE_BROKER + keys).map_err(|e| e.to_string())?;
         let file = dir.properties().display().to_string();
@@ -244,7 +249,7 @@ impl Node {
         Ok((node, secure))
     }
 
-    fn tool(&self, name: &str, args: &str) -> Result<String, String> {
+    pub fn tool(&self, name: &str, args: &str) -> Result<String, String> {
         tool(
             name,
             &words(&format!(

@@ -6,6 +6,7 @@
 mod cluster;
 mod digest;
 mod logs;
+pub mod promoted;
 mod readers;
 mod writer;
 

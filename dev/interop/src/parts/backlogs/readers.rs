@@ -2,9 +2,10 @@
 //! it is killed. It takes the bootstrap server, the topic and a new group id as arguments, and a [`Route`] from its
 //! environment.
 
+use std::fs::File;
 use std::io::{BufRead, BufReader, Read, Seek};
 use std::path::{Path, PathBuf};
-use std::process::{ChildStdout, Command, Stdio};
+use std::process::{Child, ChildStdout, Command, Stdio};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::time::Duration;
@@ -64,40 +65,39 @@ impl Client {
 
     /// Reads as many records as `expected` has, and compares them.
     pub fn check(self, route: &Route, shape: &Shape, expected: &Digest) -> Result<(), String> {
-        let mut errors = tempfile::tempfile().map_err(|e| e.to_string())?;
-        let mut command = self.command(route, shape)?;
+        let is_committed = shape.kind == Kind::Transactional;
+        self.start(route, shape.topic, is_committed)?
+            .expect(expected)
+    }
+
+    /// Without `is_committed`, the client has its default isolation level.
+    pub fn start(self, route: &Route, topic: &str, is_committed: bool) -> Result<Reader, String> {
+        let errors = tempfile::tempfile().map_err(|e| e.to_string())?;
+        let mut command = self.command(route, topic, is_committed)?;
         command.stdin(Stdio::null()).stdout(Stdio::piped());
         command.stderr(errors.try_clone().map_err(|e| e.to_string())?);
         let mut child = command
             .spawn()
             .map_err(|e| retriable::setup(format!("{command:?}: {e}")))?;
-        let read = receive(
-            &rows(child.stdout.take().ok_or("no pipe")?),
-            expected.records(),
-        );
-        let _ = child.kill().and_then(|()| child.wait());
-        let checked = read.and_then(|digest| digest.difference(expected).map_or(Ok(()), Err));
-        checked.map_err(|reason| {
-            let mut text = String::new();
-            let _ = errors
-                .rewind()
-                .and_then(|()| errors.take(1500).read_to_string(&mut text));
-            format!("{self:?} on {}: {reason}\n{text}", shape.topic)
+        Ok(Reader {
+            name: format!("{self:?} on {topic}"),
+            rows: rows(child.stdout.take().ok_or("no pipe")?),
+            child,
+            errors,
         })
     }
 
-    fn command(self, route: &Route, shape: &Shape) -> Result<Command, String> {
+    fn command(self, route: &Route, topic: &str, is_committed: bool) -> Result<Command, String> {
         static GROUPS: AtomicUsize = AtomicUsize::new(0);
         let group = format!("reader-{}", GROUPS.fetch_add(1, Ordering::Relaxed));
-        let is_committed = shape.kind == Kind::Transactional;
         let properties = route.properties(is_committed);
         let mut command = match self {
-            Client::Librdkafka => return Ok(kcat(route, shape.topic)),
-            Client::Milena => return console_consumer(route, shape.topic, &properties),
+            Client::Librdkafka => return Ok(kcat(route, topic)),
+            Client::Milena => return console_consumer(route, topic, &properties),
             Client::Java(version) => java::command("BacklogReader", version)?,
             other => other.program().map_err(retriable::setup)?,
         };
-        command.args([&route.bootstrap, shape.topic, &group]);
+        command.args([&route.bootstrap, topic, &group]);
         if matches!(self, Client::Java(_)) {
             command.args(properties);
         }
@@ -128,6 +128,39 @@ impl Client {
                 .env("NODE_PATH", usage::node_modules()?);
         }
         Ok(command)
+    }
+}
+
+/// A running client. Dropping it kills it.
+pub struct Reader {
+    name: String,
+    child: Child,
+    rows: Receiver<Result<Row, String>>,
+    errors: File,
+}
+
+impl Reader {
+    /// Compares the next records, as many as `expected` has. After a failure, the reader has ended.
+    pub fn expect(&mut self, expected: &Digest) -> Result<(), String> {
+        let read = receive(&self.rows, expected.records());
+        let checked = read.and_then(|digest| digest.difference(expected).map_or(Ok(()), Err));
+        checked.map_err(|reason| {
+            self.kill();
+            let mut text = String::new();
+            let _ = (self.errors.rewind())
+                .and_then(|()| (&self.errors).take(1500).read_to_string(&mut text));
+            format!("{}: {reason}\n{text}", self.name)
+        })
+    }
+
+    fn kill(&mut self) {
+        let _ = self.child.kill().and_then(|()| self.child.wait());
+    }
+}
+
+impl Drop for Reader {
+    fn drop(&mut self) {
+        self.kill();
     }
 }
 
