@@ -12,7 +12,7 @@ use milena_protocol::{
     MetadataResponse, Request, Str,
 };
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep_until, timeout_at};
+use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
 use crate::ports::mismatch;
 use crate::{Address, ClientConfig, Connection, Error};
@@ -42,6 +42,8 @@ pub enum Target {
 /// Kinds of coordinators in FindCoordinator.
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
+/// The least time that one of several nodes gets to complete a connection.
+const OPEN_TIME_MIN: Duration = Duration::from_secs(1);
 
 /// A client of one cluster.
 #[derive(Debug)]
@@ -200,15 +202,11 @@ impl Client {
             let config = self.config.clone();
             opening.spawn(async move {
                 let open = Connection::open(&address, (&label, true), &config);
-                let opened = timeout_at(deadline, open).await.unwrap_or_else(|_| {
-                    Err(Error::Connect {
-                        address: address.to_string(),
-                        label,
-                        advertised: true,
-                        reason: "no response in time".into(),
-                    })
-                });
-                (id, opened)
+                let opened = timeout_at(deadline, open).await;
+                (
+                    id,
+                    opened.unwrap_or_else(|_| Err(no_response(&address, label, true))),
+                )
             });
         }
         let mut all = BTreeMap::new();
@@ -246,9 +244,15 @@ impl Client {
         candidates.extend(bootstrap);
         candidates.sort_by_key(|(_, address)| self.unresponsive.contains(address));
         let mut last_error = None;
-        for (id, address) in candidates {
+        let mut candidates = candidates.into_iter();
+        while let Some((id, address)) = candidates.next() {
             let label = self.name_of(id);
-            match self.open((false, id), &address, &label).await {
+            // A node that accepts and never responds must leave time for the others.
+            let has_others = candidates.as_slice().iter().any(|it| it.1 != address);
+            let limit = (self.config.api_timeout / 3).max(OPEN_TIME_MIN);
+            let limit = if has_others { limit } else { Duration::MAX };
+            let opened = timeout(limit, self.open((false, id), &address, &label)).await;
+            match opened.unwrap_or_else(|_| Err(no_response(&address, label, id >= 0))) {
                 Ok(connection) => return Ok(connection),
                 Err(error) => last_error = Some(error),
             }
@@ -535,6 +539,15 @@ impl Client {
         let found = node(id, host, port, &None);
         self.nodes.insert(id, found.clone());
         Ok(found)
+    }
+}
+
+fn no_response(address: &Address, label: String, advertised: bool) -> Error {
+    Error::Connect {
+        address: address.to_string(),
+        label,
+        advertised,
+        reason: "no response in time".into(),
     }
 }
 

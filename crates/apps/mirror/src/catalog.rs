@@ -73,7 +73,7 @@ impl Listed {
     }
 
     /// Whether a later release has written its mark, its settings or its gaps.
-    fn has_unknown_format(&self) -> bool {
+    pub fn has_unknown_format(&self) -> bool {
         self.mark().is_unknown()
             || self.value(MIRROR_SETTINGS).is_some() && self.settings().is_none()
             || self.value(MIRROR_GAPS).is_some() && self.gaps().is_none()

@@ -10,6 +10,7 @@ use milena_protocol::Str;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::catalog::{self, Listed, UNKNOWN_MARK};
+use crate::closing::Closing;
 use crate::ledger::{self, Entries, HEARTBEAT_INTERVAL_MAX};
 use crate::promotion::{Promoted, refused, set_promoted, source_offsets, with_source_ends};
 use crate::replicator::{Mode, Side};
@@ -83,7 +84,7 @@ pub async fn force_promote(
             )));
         }
     }
-    let mut partitions = set_promoted(&mut session.target, &names).await?;
+    let mut partitions = close_and_promote(&mut session, &selection, &mirrors).await?;
     if !served.is_empty() {
         let end_offsets =
             timeout(TIMEOUT, source_offsets(&mut session.source, &served, false)).await;
@@ -102,6 +103,23 @@ pub async fn force_promote(
     Ok(summarize(partitions, topics, &entries.unwrap_or_default()))
 }
 
+async fn close_and_promote(
+    session: &mut Session<'_>,
+    selection: &Selection,
+    mirrors: &BTreeMap<Str, MirrorSource>,
+) -> Result<Vec<Promoted>, Error> {
+    let mut closing = Closing::new(session.shared.config);
+    if let Err(error) = closing.close_logs(mirrors).await {
+        session.shared.warn(format!(
+            "New records may get offsets that the source's markers or deleted records had: {error}"
+        ));
+    }
+    let names: Vec<Str> = mirrors.keys().cloned().collect();
+    let partitions = set_promoted(&mut session.target, &names).await?;
+    closing.move_groups(selection).await;
+    Ok(partitions)
+}
+
 fn summarize<'a>(
     partitions: Vec<Promoted>,
     topics: impl Iterator<Item = (&'a Str, &'a Listed)>,
@@ -111,6 +129,7 @@ fn summarize<'a>(
         partitions,
         ..ForcedPromotion::default()
     };
+    let mut omitted = BTreeSet::new();
     for (name, topic) in topics {
         result
             .gaps
@@ -118,6 +137,7 @@ fn summarize<'a>(
         let heartbeat = ledger::heartbeat(entries, name)
             .cloned()
             .unwrap_or_default();
+        omitted.extend(heartbeat.omitted_groups);
         result
             .groups_without_cut
             .extend(heartbeat.groups_without_cut);
@@ -128,6 +148,8 @@ fn summarize<'a>(
             None => result.topics_without_cut.push(name.clone()),
         }
     }
+    omitted.retain(|group| !entries.values().any(|entry| entry.has_group(group)));
+    result.groups_without_cut.extend(omitted);
     result
 }
 

@@ -43,6 +43,13 @@ pub(crate) struct Group {
     pub commits: Commits,
 }
 
+impl Group {
+    /// Whether the listing shows that it has members.
+    pub fn has_members(&self) -> bool {
+        !matches!(&self.state[..], "" | "Empty" | "Dead")
+    }
+}
+
 /// The selected groups of a cluster.
 #[derive(Debug, Default)]
 pub(crate) struct Listing {

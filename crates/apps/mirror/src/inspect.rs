@@ -8,6 +8,7 @@ use milena_client::{Client, now_millis};
 use milena_protocol::Str;
 
 use crate::catalog::{self, Action, Catalog, Listed};
+use crate::groups::Group;
 use crate::offsets::OffsetCopier;
 use crate::replicator::{Mode, Progress, Replicator, Side, State, StopReason, Totals};
 use crate::session::Session;
@@ -47,18 +48,26 @@ async fn full_status(config: &Config) -> Result<Report, Error> {
     }
     let topics = shared.mirrored_topics();
     if !topics.is_empty() {
+        if shared.load_ledger(&mut session.target).await.is_ok() {
+            report.warnings.extend(shared.outage_warnings());
+        }
         let listing = OffsetCopier::new(&shared).list(false).await;
         report.errors.extend(listing.errors);
         report
             .errors
             .extend(gaps::unread(&report.gaps, &listing.groups));
-        add_heartbeats(&mut session.target, &topics, &mut report).await;
+        add_heartbeats(&mut session.target, &topics, &listing.groups, &mut report).await;
     }
     Ok(report)
 }
 
 /// Adds what the mirrors of these topics have recorded in the target.
-async fn add_heartbeats(target: &mut Client, topics: &[Str], report: &mut Report) {
+async fn add_heartbeats(
+    target: &mut Client,
+    topics: &[Str],
+    in_source: &[Group],
+    report: &mut Report,
+) {
     let entries = match ledger::load(target).await {
         Ok(entries) => entries,
         Err(error) => return report.errors.push(ledger::describe_failure(&error)),
@@ -89,6 +98,19 @@ async fn add_heartbeats(target: &mut Client, topics: &[Str], report: &mut Report
         .map(|error| format!("the running mirror reports: {error}"))
         .collect();
     report.errors.extend(errors);
+    let is_omitted = |group: &&Group| {
+        let read = group.commits.keys().map(|(topic, _)| topic);
+        let read = read.filter(|topic| topics.binary_search(topic).is_ok());
+        let mut heartbeats = read.filter_map(|topic| ledger::heartbeat(&entries, topic));
+        heartbeats.any(|heartbeat| heartbeat.may_omit(&group.id))
+    };
+    let omitted = Vec::from_iter(in_source.iter().filter(is_omitted).map(|it| it.id.as_str()));
+    if !omitted.is_empty() {
+        report.errors.push(format!(
+            "the mirror's --groups leaves out these groups: {}. If that is intended, pass the same --groups here",
+            omitted.join(", ")
+        ));
+    }
     if let Some(first) = abandoned.first() {
         report.errors.push(format!(
             "no mirror is running for {} topics, such as {first}",
@@ -191,7 +213,7 @@ async fn target_status(config: &Config, error: &Error) -> Result<Report, Error> 
             .extend(topic.gaps().unwrap_or_default().of_topic(name));
     }
     let names: Vec<Str> = mirrors().map(|(name, _)| name.clone()).collect();
-    add_heartbeats(&mut target, &names, &mut report).await;
+    add_heartbeats(&mut target, &names, &[], &mut report).await;
     for (name, positions) in
         marks::probe(&mut target, &topics.into_keys().collect::<Vec<_>>()).await
     {

@@ -22,8 +22,10 @@ use crate::shared::Shared;
 pub(crate) const GROUP: &str = "__milena_mirror";
 /// Below the default of `offset.metadata.max.bytes`.
 const METADATA_BYTES_MAX: usize = 4_000;
-/// The limits of the lists of errors and of groups in a heartbeat.
+/// The limit of each list of errors or groups in a heartbeat.
 const LIST_BYTES_MAX: usize = 1_200;
+/// Stands for the items that do not fit into a list.
+const ELLIPSIS: &str = "…";
 const ITEM_CHARS_MAX: usize = 500;
 const PARTITIONS_PER_REQUEST: usize = 500;
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
@@ -43,7 +45,27 @@ pub(crate) struct Heartbeat {
     pub cut_at: Option<Timestamp>,
     /// The groups that have offsets for the topic in the source, but none from a cut.
     pub groups_without_cut: Vec<String>,
+    /// The source's groups that the stored settings select, and that the process leaves out by its `--groups`.
+    pub omitted_groups: Vec<String>,
+    /// Whether the topic was ever left uncopied for longer than the source keeps its tombstones.
+    pub had_outage: bool,
     pub errors: Vec<String>,
+}
+
+impl Heartbeat {
+    /// Whether the source may have removed a tombstone while no mirror was fetching.
+    pub fn is_overdue(&self, delete_retention_ms: i64, now: Timestamp) -> bool {
+        // The last fetch can be later than the recorded one by as long as the heartbeat was valid.
+        let validity_ms = self.valid_until.0.saturating_sub(self.written_at.0);
+        let limit_ms = delete_retention_ms.saturating_add(validity_ms);
+        let is_late = |seen_at: Timestamp| now.0.saturating_sub(seen_at.0) > limit_ms;
+        self.had_outage || self.source_seen_at.is_some_and(is_late)
+    }
+
+    pub fn may_omit(&self, group: &str) -> bool {
+        let mut names = self.omitted_groups.iter();
+        names.any(|name| name == group || name == ELLIPSIS)
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -72,7 +94,7 @@ pub(crate) fn shortened(items: impl IntoIterator<Item = String>) -> Vec<String> 
         let item: String = item.chars().take(ITEM_CHARS_MAX).collect();
         bytes += json!(item).to_string().len() + 1;
         if bytes > LIST_BYTES_MAX {
-            kept.push("…".into());
+            kept.push(ELLIPSIS.into());
             break;
         }
         kept.push(item);
@@ -103,6 +125,8 @@ impl Entry {
                 source_seen_at: time("source_at"),
                 cut_at: time("cut_at"),
                 groups_without_cut: texts("uncut"),
+                omitted_groups: texts("omitted"),
+                had_outage: beat["outage"] == true,
                 errors: texts("errors"),
             });
         let commits: Vec<(u32, i64)> = serde_json::from_value(json["commits"].clone()).ok()?;
@@ -127,6 +151,12 @@ impl Entry {
                 "uncut": heartbeat.groups_without_cut,
                 "errors": heartbeat.errors,
             });
+            if heartbeat.had_outage {
+                json["heartbeat"]["outage"] = json!(true);
+            }
+            if !heartbeat.omitted_groups.is_empty() {
+                json["heartbeat"]["omitted"] = json!(heartbeat.omitted_groups);
+            }
         }
         let mut bytes = json.to_string().len();
         let commits = self.commits.iter().map(|commit| json!(commit));
@@ -273,6 +303,23 @@ impl Shared<'_> {
         Ok(())
     }
 
+    /// Warns of the compacted topics that may have missed a tombstone during an outage.
+    pub fn outage_warnings(&self) -> Vec<String> {
+        let (ledger, topics) = (self.ledger.borrow(), self.topics.borrow());
+        let overdue = topics.iter().filter(|(name, topic)| {
+            let both = heartbeat(&ledger.entries, name).zip(topic.delete_retention_ms);
+            !topic.is_promoted
+                && both.is_some_and(|(it, ms)| it.is_overdue(ms, Timestamp(now_millis())))
+        });
+        let warnings = overdue.map(|(name, _)| {
+            format!(
+                "{name} was not copied for longer than its delete.retention.ms, so the target may keep keys that the \
+                 source has deleted. Check it with --verify"
+            )
+        });
+        warnings.collect()
+    }
+
     /// It has its own client, so that no other task's timeouts make the mirror look dead.
     pub async fn send_heartbeats(&self) -> Infallible {
         let mut target = self.config.client(Side::Target);
@@ -306,7 +353,15 @@ impl Shared<'_> {
             let errors = shortened(errors.map(|(_, error)| error.clone()));
             let key = (topic.clone(), 0);
             let source_seen_at = self.driver.read(|it| it.progress_of(&key)?.source_seen_at);
+            let retention_ms = self
+                .topics
+                .borrow()
+                .get(topic)
+                .and_then(|it| it.delete_retention_ms);
             ledger.change_heartbeat(topic, |heartbeat| {
+                heartbeat.had_outage |=
+                    retention_ms.is_some_and(|it| heartbeat.is_overdue(it, Timestamp(now)));
+                let source_seen_at = source_seen_at.or(heartbeat.source_seen_at);
                 if heartbeat.errors != errors
                     || turn.is_none_or(|turn| index % turns == turn % turns)
                 {
@@ -339,6 +394,20 @@ mod tests {
     use super::*;
 
     #[test]
+    fn an_outage_counts_once_it_exceeds_the_retention_of_tombstones() {
+        let mut heartbeat = Heartbeat {
+            written_at: Timestamp(100),
+            valid_until: Timestamp(120),
+            source_seen_at: Some(Timestamp(90)),
+            ..Heartbeat::default()
+        };
+        let overdue = [160, 161].map(|now| heartbeat.is_overdue(50, Timestamp(now)));
+        assert_eq!(overdue, [false, true]);
+        heartbeat.had_outage = true;
+        assert!(heartbeat.is_overdue(50, Timestamp(100)));
+    }
+
+    #[test]
     fn an_entry_round_trips_and_fits_into_a_commit() {
         let mut entry = Entry {
             target_end: 7,
@@ -346,8 +415,10 @@ mod tests {
             commits: BTreeMap::from([(hash("billing"), 5)]),
             heartbeat: Some(Heartbeat {
                 cut_at: Some(Timestamp(3)),
+                had_outage: true,
                 errors: shortened(vec!["\"".repeat(400); 9]),
                 groups_without_cut: shortened((0..999).map(|n| format!("group{n}"))),
+                omitted_groups: shortened((0..999).map(|n| format!("other{n}"))),
                 ..Heartbeat::default()
             }),
         };

@@ -10,6 +10,7 @@
 
 mod acls;
 mod catalog;
+mod closing;
 mod configs;
 mod driver;
 mod forced;

@@ -1,4 +1,7 @@
 //! Copies the committed offsets of groups, in consistent cuts. [`Cut`] has the rules.
+//!
+//! An application may delete its input once it has committed it, as Kafka Streams does. So a cut also has the source's
+//! log start offsets, which are read before the groups' offsets, and the target follows them only after its commits.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
@@ -35,11 +38,19 @@ struct Pending {
     taken_at: Timestamp,
     /// Those whose offsets have changed.
     groups: Vec<Group>,
+    log_starts: PartitionOffsets,
     /// Whether all groups could be read.
     is_complete: bool,
     /// The number of partitions that it waits for, and the sum of their positions.
     remaining: (usize, i128),
     advanced_at: Instant,
+}
+
+/// The source's offsets that were last copied for a group.
+struct Copied {
+    commits: Commits,
+    /// The lower offsets that the group got instead, because the target's logs ended there.
+    limited: PartitionOffsets,
 }
 
 /// Which offsets of the target a commit may replace.
@@ -55,8 +66,8 @@ pub(crate) struct OffsetCopier<'a> {
     shared: &'a Shared<'a>,
     pub source: Client,
     pub target: Client,
-    /// The source's offsets that were last copied for each group. While none changes, no cut is taken.
-    copied: BTreeMap<Str, Commits>,
+    /// While no group's offsets differ from these, no cut is taken.
+    copied: BTreeMap<Str, Copied>,
     /// Since when, and into which topics, they count as copied.
     copied_since: (Instant, Vec<Uuid>),
     /// The groups that the source is asked for even if it does not list them.
@@ -155,12 +166,16 @@ impl<'a> OffsetCopier<'a> {
     /// Takes a cut if offsets have changed and none is pending. Returns the time until the next call.
     async fn read_source(&mut self) -> Duration {
         let (shared, taken_at) = (self.shared, Timestamp(now_millis()));
+        let mut log_starts = self.source_log_starts();
         let Listing {
             mut groups,
             mut errors,
+            names,
             ..
         } = self.list(false).await;
         let is_complete = errors.is_empty();
+        let omitted = self.note_omitted_groups(&names);
+        log_starts.retain(|key, _| is_complete && !self.has_cut_of_any(key, &omitted));
         for group in &mut groups {
             group
                 .commits
@@ -168,22 +183,13 @@ impl<'a> OffsetCopier<'a> {
         }
         errors.extend(gaps::unread(&shared.gaps(), &groups));
         self.note_groups_without_cut(&groups);
-        let target_ids: Vec<Uuid> = shared
-            .topics
-            .borrow()
-            .values()
-            .map(|it| it.target_id)
-            .collect();
-        if self.copied_since.0.elapsed() > RECHECK_INTERVAL || self.copied_since.1 != target_ids {
-            (self.copied, self.copied_since) = (BTreeMap::new(), (Instant::now(), target_ids));
-        }
+        self.forget_outdated_copies();
         let size: usize = groups.iter().map(|group| 4 + group.commits.len()).sum();
-        groups.retain(|group| {
-            !group.commits.is_empty() && self.copied.get(&group.id) != Some(&group.commits)
-        });
+        groups.retain(|group| !group.commits.is_empty() && !self.is_copied(group));
         let is_idle = groups.is_empty() && self.pending.is_none();
         if is_idle {
             shared.set_errors("offsets", None);
+            self.release_log_starts(log_starts, &[]);
             for topic in shared.mirrored_topics().iter().filter(|_| is_complete) {
                 shared.ledger.borrow_mut().renew_cut(topic, taken_at);
             }
@@ -198,7 +204,17 @@ impl<'a> OffsetCopier<'a> {
                         .pending
                         .as_ref()
                         .is_some_and(|it| !it.cut.is_void(&cut)) => {}
-                Ok(cut) => self.begin(cut, taken_at, groups, is_complete),
+                Ok(cut) => {
+                    self.pending = Some(Pending {
+                        cut,
+                        taken_at,
+                        groups,
+                        log_starts,
+                        is_complete,
+                        remaining: (0, 0),
+                        advanced_at: Instant::now(),
+                    });
+                }
                 Err(error) => errors.push(format!(
                     "no cut of the groups' offsets can be taken: {error}"
                 )),
@@ -216,15 +232,72 @@ impl<'a> OffsetCopier<'a> {
             .paced(size, CUT_PARTITIONS_PER_INTERVAL, INTERVALS_MAX)
     }
 
-    fn begin(&mut self, cut: Cut, taken_at: Timestamp, groups: Vec<Group>, is_complete: bool) {
-        self.pending = Some(Pending {
-            cut,
-            taken_at,
-            groups,
-            is_complete,
-            remaining: (0, 0),
-            advanced_at: Instant::now(),
+    fn is_copied(&self, group: &Group) -> bool {
+        let copied = self.copied.get(&group.id);
+        copied.is_some_and(|it| it.commits == group.commits)
+    }
+
+    /// A limited offset is outdated once the target's log has grown, although the source's offset has not changed.
+    fn forget_outdated_copies(&mut self) {
+        let topics = self.shared.topics.borrow();
+        let target_ids: Vec<Uuid> = topics.values().map(|it| it.target_id).collect();
+        if self.copied_since.0.elapsed() > RECHECK_INTERVAL || self.copied_since.1 != target_ids {
+            (self.copied, self.copied_since) = (BTreeMap::new(), (Instant::now(), target_ids));
+        }
+        self.shared.driver.read(|replicator| {
+            let has_grown = |(key, offset): (&TopicPartition, &i64)| {
+                replicator.progress_of(key).and_then(|it| it.target_end) > Some(*offset)
+            };
+            self.copied
+                .retain(|_, it| !it.limited.iter().any(has_grown));
         });
+    }
+
+    fn source_log_starts(&self) -> PartitionOffsets {
+        self.shared.driver.read(|replicator| {
+            let copying = replicator
+                .progress()
+                .filter(|it| it.state == State::Copying);
+            copying
+                .filter_map(|it| Some(((it.topic.clone(), it.partition), it.source_start?)))
+                .collect()
+        })
+    }
+
+    /// Lets the target follow these log start offsets, except in the partitions of those `groups` that are not copied.
+    fn release_log_starts(&self, mut log_starts: PartitionOffsets, groups: &[Group]) {
+        for group in groups.iter().filter(|group| !self.is_copied(group)) {
+            for key in group.commits.keys() {
+                log_starts.remove(key);
+            }
+        }
+        for (key, offset) in self.copied.values().flat_map(|it| &it.limited) {
+            if let Some(start) = log_starts.get_mut(key) {
+                *start = (*start).min(*offset);
+            }
+        }
+        self.shared.log_start_limits.borrow_mut().extend(log_starts);
+    }
+
+    /// Records and returns the groups that the stored settings select, but this process does not.
+    fn note_omitted_groups(&self, names: &[Str]) -> Vec<Str> {
+        let selection = self.shared.selection();
+        let omitted: BTreeSet<&Str> = names
+            .iter()
+            .filter(|it| selection.omits_group(it))
+            .collect();
+        let texts = ledger::shortened(omitted.iter().map(|name| name.to_string()));
+        for topic in self.shared.mirrored_topics() {
+            let ledger = &mut *self.shared.ledger.borrow_mut();
+            ledger.change_heartbeat(&topic, |it| it.omitted_groups.clone_from(&texts));
+        }
+        omitted.into_iter().cloned().collect()
+    }
+
+    fn has_cut_of_any(&self, key: &TopicPartition, groups: &[Str]) -> bool {
+        let ledger = self.shared.ledger.borrow();
+        let entry = ledger.entries.get(key);
+        entry.is_some_and(|entry| groups.iter().any(|group| entry.has_group(group)))
     }
 
     fn is_stalled(&self, pending: &Pending) -> bool {
@@ -328,7 +401,8 @@ impl<'a> OffsetCopier<'a> {
         }
         let Some(first) = waiting.first() else {
             shared.set_errors("cut", None);
-            self.commit_cut(&pending.cut, pending.groups).await;
+            self.commit_cut(&pending.cut, &pending.groups).await;
+            self.release_log_starts(pending.log_starts, &pending.groups);
             shared.set_errors("offsets", std::mem::take(&mut self.refusals));
             for topic in shared.mirrored_topics() {
                 if pending.is_complete && pending.cut.contains(&(topic.clone(), 0)) {
@@ -366,6 +440,9 @@ impl<'a> OffsetCopier<'a> {
             .shared
             .driver
             .read(|replicator| match replicator.progress_of(key) {
+                _ if self.shared.blocked_topics.borrow().contains_key(&key.0) => {
+                    "it is not copied. Repair it, or leave it out with --exclude".into()
+                }
                 None => "it is not mirrored".into(),
                 Some(partition) if matches!(partition.state, State::Stopped(_)) => {
                     "it has stopped".into()
@@ -381,7 +458,7 @@ impl<'a> OffsetCopier<'a> {
     }
 
     /// Commits the groups' offsets as far as the cut allows.
-    async fn commit_cut(&mut self, cut: &Cut, groups: Vec<Group>) {
+    async fn commit_cut(&mut self, cut: &Cut, groups: &[Group]) {
         let limit = |key: &TopicPartition| self.shared.driver.read(|it| cut.offset_max(it, key));
         let limits: PartitionOffsets = groups
             .iter()
@@ -389,18 +466,20 @@ impl<'a> OffsetCopier<'a> {
             .filter_map(|key| Some((key.clone(), limit(key)?)))
             .collect();
         let failed = self
-            .commit_groups(&groups, &limits, Replaces::Outdated)
+            .commit_groups(groups, &limits, Replaces::Outdated)
             .await;
-        for group in groups
-            .into_iter()
-            .filter(|group| !failed.contains(&group.id))
-        {
-            if group
-                .commits
-                .keys()
-                .all(|key| limits.contains_key(key) || !cut.contains(key))
-            {
-                self.copied.insert(group.id, group.commits);
+        for group in groups.iter().filter(|group| !failed.contains(&group.id)) {
+            let mut keys = group.commits.keys();
+            if keys.all(|key| limits.contains_key(key) || !cut.contains(key)) {
+                let limited = group.commits.iter().filter_map(|(key, commit)| {
+                    let limit = limits.get(key).filter(|limit| **limit < commit.offset)?;
+                    Some((key.clone(), *limit))
+                });
+                let copied = Copied {
+                    commits: group.commits.clone(),
+                    limited: limited.collect(),
+                };
+                self.copied.insert(group.id.clone(), copied);
             }
         }
     }
@@ -447,10 +526,7 @@ impl<'a> OffsetCopier<'a> {
                 Err(Error::Request(Side::Target, error))
                     if error.code() == Some(ErrorCode::UnknownMemberId) =>
                 {
-                    format!(
-                        "the offsets of group {id} cannot be copied while it has members in the target. Stop them, or \
-                     exclude the group with --groups"
-                    )
+                    describe_members(id)
                 }
                 Err(error) => {
                     failed_nodes.extend(error.is_retriable().then_some(node));
@@ -532,11 +608,22 @@ impl<'a> OffsetCopier<'a> {
             Err(error) if !has_changes && error.code() == Some(ErrorCode::UnknownMemberId) => {}
             Err(error) => return Err(Error::in_target(error)),
         }
+        if has_changes && replaces == Replaces::Mirrored {
+            self.shared
+                .info(format!("Copied the offsets of group {id}"));
+        }
         Ok(ahead)
     }
 }
 
-fn describe_lead(group: &str, (topic, index): &TopicPartition) -> String {
+pub(crate) fn describe_members(group: &str) -> String {
+    format!(
+        "the offsets of group {group} cannot be copied while it has members in the target. Stop them, or exclude the \
+         group with --groups"
+    )
+}
+
+pub(crate) fn describe_lead(group: &str, (topic, index): &TopicPartition) -> String {
     format!(
         "group {group} is further ahead in {topic}-{index} of the target than in the source, so its consumers would \
          skip records when they move. If they have moved already, exclude it with --groups. Otherwise, delete its \

@@ -10,12 +10,13 @@ use milena_protocol::{MetadataRequest, Str};
 
 use crate::catalog::{Action, Catalog};
 use crate::configs::{self, Changes};
-use crate::offsets::OffsetCopier;
+use crate::groups::{self, Group};
+use crate::offsets::{OffsetCopier, describe_lead, describe_members};
 use crate::replicator::{Mode, Replicator, Side, State};
 use crate::session::Session;
 use crate::settings::Purpose;
 use crate::shared::Shared;
-use crate::{Config, Error, gaps};
+use crate::{Config, Error, gaps, ledger};
 
 /// A refusal names at most this many topics.
 const REASONS_MAX: usize = 5;
@@ -47,6 +48,40 @@ impl Session<'_> {
             problems.len(),
             reasons.collect::<Vec<_>>().join(". ")
         )))
+    }
+
+    /// Describes the groups whose offsets in the target a mirror could not replace.
+    async fn find_refused_groups(&mut self, in_source: &[Group]) -> Vec<String> {
+        let (shared, selection) = (self.shared, self.shared.selection());
+        let listing = groups::list(Side::Target, &mut self.target, selection, false).await;
+        let mut errors = listing.errors;
+        let in_target: BTreeMap<&Str, &Group> =
+            listing.groups.iter().map(|it| (&it.id, it)).collect();
+        for group in in_source {
+            let Some(own) = in_target.get(&group.id) else {
+                continue;
+            };
+            if let Err(error) = shared.load_ledger(&mut self.target).await {
+                return vec![ledger::describe_failure(&error)];
+            }
+            let ledger = shared.ledger.borrow();
+            let differing = group.commits.iter().filter_map(|(key, commit)| {
+                let offset = own.commits.get(key).map(|it| it.offset);
+                let is_due = !shared.is_promoted(&key.0) && offset != Some(commit.offset);
+                is_due.then_some((key, commit.offset, offset.unwrap_or(-1)))
+            });
+            let differing = Vec::from_iter(differing);
+            let lead = differing.iter().find(|(key, in_source, offset)| {
+                let entry = ledger.entries.get(*key);
+                offset > in_source && !entry.is_some_and(|it| it.is_mirrored(&group.id, *offset))
+            });
+            errors.extend(match lead {
+                Some((key, ..)) => Some(describe_lead(&group.id, key)),
+                None => (own.has_members() && !differing.is_empty())
+                    .then(|| describe_members(&group.id)),
+            });
+        }
+        errors
     }
 
     /// The topics that cannot be copied, with the reason. The target only validates the changes.
@@ -162,6 +197,7 @@ pub async fn dry_run(config: &Config) -> Result<(Vec<String>, bool), Error> {
         gaps::unread(&report.gaps, &listing.groups),
     ]
     .concat();
+    errors.extend(session.find_refused_groups(&listing.groups).await);
     for group in listing.groups {
         let is_copied = |name: &Str| {
             let action = catalog.topics.get(name).map(|(_, action)| action);

@@ -76,9 +76,31 @@ impl Session<'_> {
         }
         let mut promoted = self.promote_mirrors(&catalog, &mut copier).await?;
         let earlier = self.recheck_promoted(&catalog).await?;
-        add_missing_offsets(&mut copier, &earlier).await?;
+        // If the target lacks any record, a group's results may be among those, so its offsets would skip work.
+        if !earlier.is_empty() && earlier.iter().all(Promoted::is_complete) {
+            self.check_other_promoted().await?;
+            add_missing_offsets(&mut copier, &earlier).await?;
+        }
         promoted.extend(earlier);
         Ok(promoted)
+    }
+
+    /// Fails if a promoted topic that `--topics` leaves out lacks records.
+    async fn check_other_promoted(&mut self) -> Result<(), Error> {
+        let Some(selection) = self.shared.selection().other_promoted() else {
+            return Ok(());
+        };
+        let catalog = Catalog::discover(&selection, &mut self.source, &mut self.target).await?;
+        let others = self.recheck_promoted(&catalog).await?;
+        match others.iter().find(|it| !it.is_complete()) {
+            None => Ok(()),
+            Some(Promoted {
+                topic, partition, ..
+            }) => Err(Error::Refused(format!(
+                "the topics are promoted, but no group's offsets were added, because the promoted {topic}-{partition} \
+                 may lack records of the source. If it has no results of these groups, leave it out with --exclude"
+            ))),
+        }
     }
 
     async fn promote_mirrors(
@@ -114,6 +136,9 @@ impl Session<'_> {
         self.copy_final_state(catalog, copier, &end_offsets).await?;
         self.check_at_rest(copier, &names, Some(&end_offsets))
             .await?;
+        for warning in self.shared.outage_warnings() {
+            self.shared.warn(warning);
+        }
         let mut promoted = set_promoted(&mut self.target, &names).await?;
         for partition in &mut promoted {
             // Producers may already have written more.
@@ -266,7 +291,10 @@ impl Session<'_> {
                     .commit_final(&listing.groups, end_offsets, Replaces::Outdated)
                     .await,
             );
-            errors.extend(self.copy_log_starts(catalog).await);
+            if errors.is_empty() {
+                self.shared.log_start_limits.replace(end_offsets.clone());
+                errors.extend(self.copy_log_starts(catalog).await);
+            }
             errors.extend(self.copy_state(catalog, Timing::Immediately).await);
             match errors.into_iter().next() {
                 Some(error) => reason = error,
@@ -280,15 +308,11 @@ impl Session<'_> {
     }
 }
 
-/// Copies the offsets that an earlier promotion has left out. If the target lacks any record, a group's results may be
-/// among those, so its offsets would skip work.
+/// Copies the offsets that an earlier promotion has left out.
 async fn add_missing_offsets(
     copier: &mut OffsetCopier<'_>,
     promoted: &[Promoted],
 ) -> Result<(), Error> {
-    if promoted.is_empty() || !promoted.iter().all(Promoted::is_complete) {
-        return Ok(());
-    }
     let end_offsets = promoted
         .iter()
         .filter_map(|it| Some(((it.topic.clone(), it.partition), it.copied?)));

@@ -14,7 +14,7 @@ use crate::catalog::{self, Action, Catalog, Listed, Topic};
 use crate::configs::{self, Changes, TopicConfigs};
 use crate::offsets::OffsetCopier;
 use crate::replicator::Side;
-use crate::settings::{Purpose, Selection};
+use crate::settings::{Purpose, Selection, Settings};
 use crate::shared::{Known, SETUP_PAUSE, Shared};
 use crate::topics::{Failures, Timing};
 use crate::{Config, Error, marks};
@@ -93,6 +93,10 @@ impl<'a> Session<'a> {
             .cluster_id
             .unwrap_or_default();
         let selection = Selection::resolve(shared.config, shared.purpose, &cluster_id, &in_target)?;
+        if shared.config.reconfigures && shared.writes {
+            self.store_exclusions(&selection, &cluster_id, &in_target)
+                .await?;
+        }
         if let Some(flags) = selection.inherited() {
             shared.info(format!(
                 "With the settings that the target has stored, this runs as {flags}"
@@ -101,7 +105,37 @@ impl<'a> Session<'a> {
         Ok(shared.selection.get_or_init(|| selection))
     }
 
-    /// Lists the topics, and passes the started ones to the replicator. It changes nothing.
+    /// The rounds see only the selected topics, so the mirrors that `--reconfigure` excludes get their settings here.
+    async fn store_exclusions(
+        &mut self,
+        selection: &Selection,
+        source_cluster: &str,
+        in_target: &BTreeMap<Str, Listed>,
+    ) -> Result<(), Error> {
+        let values = in_target.iter().filter_map(|(name, listed)| {
+            let source = listed.mark().source?;
+            let settings = selection.exclusion(name, listed.settings())?;
+            (source.cluster_id == source_cluster && !listed.has_unknown_format())
+                .then(|| (name.clone(), Some(settings.text())))
+        });
+        let mut failures = marks::set(&mut self.target, MIRROR_SETTINGS, values).await?;
+        failures
+            .pop_first()
+            .map_or(Ok(()), |(_, error)| Err(Error::in_target(error)))
+    }
+
+    /// Another process may have stored `--standby` since this one has started.
+    pub fn settings_for_new_topics(&self, catalog: &Catalog) -> Settings {
+        let mut settings = self.shared.selection().settings.clone();
+        if !self.shared.config.reconfigures || self.is_reconfigured {
+            let copied = catalog.with_action(&Action::Copy);
+            let mut stored = copied.filter_map(|(_, topic)| topic.target.as_ref()?.settings());
+            settings.is_standby |= stored.any(|it| it.is_standby);
+        }
+        settings
+    }
+
+    /// Lists the topics, and passes the started ones to the replicator.
     pub async fn discover(&mut self) -> Result<Catalog, Error> {
         self.check_target().await?;
         let selection = self.resolve_selection().await?;
@@ -141,6 +175,8 @@ impl<'a> Session<'a> {
         for (name, previous) in shared.topics.replace(known) {
             if !target_ids.contains(&previous.target_id) {
                 shared.ledger.borrow_mut().forget(&name);
+                let limits = &mut *shared.log_start_limits.borrow_mut();
+                limits.retain(|(topic, _), _| *topic != name);
             }
         }
         shared.blocked_topics.replace(blocked);

@@ -192,15 +192,18 @@ pub(crate) enum Purpose {
 }
 
 /// What one process works on.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Selection {
     /// The flags combined with the stored settings. New topics store them.
     pub settings: Settings,
     /// False if some marks have no stored mode, and no flag gives one.
     pub is_mode_chosen: bool,
     flags: Settings,
-    /// The mirrors of this source. No stored pattern deselects them.
+    /// The mirrors of this source, unless they were excluded. Another topic's patterns do not deselect them.
     marked: BTreeSet<Str>,
+    promoted: BTreeSet<Str>,
+    /// The stored patterns, which `--groups` may narrow.
+    stored_groups: Vec<Pattern>,
 }
 
 impl Selection {
@@ -215,7 +218,7 @@ impl Selection {
             settings: settings.with_defaults(),
             is_mode_chosen: true,
             flags,
-            marked: BTreeSet::new(),
+            ..Selection::default()
         }
     }
 
@@ -231,16 +234,19 @@ impl Selection {
             settings: flags.clone(),
             is_mode_chosen: true,
             flags,
-            marked: BTreeSet::new(),
+            ..Selection::default()
         };
-        for (name, listed) in in_target.iter().filter(|_| !config.reconfigures) {
+        for (name, listed) in in_target {
             let mark = listed.mark();
             let is_own = mark
                 .source
                 .is_some_and(|it| it.cluster_id == source_cluster);
             if is_own && mark.state >= MirrorState::Started {
                 let is_promoted = mark.state == MirrorState::Promoted;
-                selection.add_stored(name, listed.settings(), is_promoted, purpose);
+                selection.promoted.extend(is_promoted.then(|| name.clone()));
+                if !config.reconfigures {
+                    selection.add_stored(name, listed.settings(), is_promoted, purpose);
+                }
             }
         }
         selection.settings = selection.settings.with_defaults();
@@ -264,7 +270,12 @@ impl Selection {
         is_promoted: bool,
         purpose: Purpose,
     ) {
-        self.marked.insert(name.clone());
+        let is_excluded = stored
+            .as_ref()
+            .is_some_and(|it| any_matches(&it.exclude, name));
+        if !is_excluded || !self.flags.topics.is_empty() {
+            self.marked.insert(name.clone());
+        }
         self.is_mode_chosen &= stored.is_some() || is_promoted || self.flags.is_standby;
         // Excluding a topic must not drop its patterns, which would widen the selection to the default.
         let is_allowed = self.flags.topics.is_empty() || any_matches(&self.flags.topics, name);
@@ -284,11 +295,40 @@ impl Selection {
         if self.flags.groups.is_empty() {
             add_new(&mut settings.groups, &stored.groups);
         }
+        add_new(&mut self.stored_groups, &stored.groups);
         settings.copies_acls |= stored.copies_acls && !is_promoted;
         settings.copies_schemas |= stored.copies_schemas && !is_promoted;
         if stored.copies_schemas {
             add_new(&mut settings.exclude, &Pattern::of_topics(SCHEMAS_TOPIC));
         }
+    }
+
+    /// The promoted topics of this source that only `--topics` leaves out.
+    pub fn other_promoted(&self) -> Option<Selection> {
+        let is_other = |name: &&Str| {
+            !self.flags.topics.is_empty()
+                && !self.has_topic(name)
+                && !any_matches(&self.settings.exclude, name)
+        };
+        let marked: BTreeSet<Str> = self.promoted.iter().filter(is_other).cloned().collect();
+        (!marked.is_empty()).then(|| Selection {
+            marked,
+            ..Selection::default()
+        })
+    }
+
+    /// The settings with which a mirror stays deselected after `--reconfigure --exclude`, if they are new.
+    pub fn exclusion(&self, name: &str, stored: Option<Settings>) -> Option<Settings> {
+        let standby = || Settings {
+            is_standby: true,
+            ..self.settings.clone()
+        };
+        let is_new = !stored
+            .as_ref()
+            .is_some_and(|it| any_matches(&it.exclude, name));
+        let mut settings = stored.unwrap_or_else(standby);
+        add_new(&mut settings.exclude, &self.flags.exclude);
+        (is_new && any_matches(&self.flags.exclude, name)).then_some(settings)
     }
 
     /// The flags that the stored settings amount to, if they differ from the given ones.
@@ -315,6 +355,11 @@ impl Selection {
 
     pub fn has_group(&self, name: &str) -> bool {
         name != ledger::GROUP && any_matches(&self.settings.groups, name)
+    }
+
+    /// Whether only this process's `--groups` leaves the group out.
+    pub fn omits_group(&self, name: &str) -> bool {
+        name != ledger::GROUP && any_matches(&self.stored_groups, name) && !self.has_group(name)
     }
 
     pub fn has_all_groups(&self) -> bool {
@@ -357,7 +402,7 @@ mod tests {
             settings: flags.clone(),
             is_mode_chosen: true,
             flags,
-            marked: BTreeSet::new(),
+            ..Selection::default()
         };
         selection.add_stored(&"a1".into(), stored, false, Purpose::Copy);
         selection.settings = selection.settings.with_defaults();

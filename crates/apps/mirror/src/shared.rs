@@ -15,7 +15,7 @@ use crate::catalog::NOT_STARTED;
 use crate::driver::Driver;
 use crate::gaps::{Gap, Gaps};
 use crate::ledger::{self, Ledger};
-use crate::replicator::{Mode, Progress, Replicator, State, StopReason};
+use crate::replicator::{Mode, PartitionOffsets, Progress, Replicator, State, StopReason};
 use crate::report::UNCOMPARED;
 use crate::schemas::{SchemaCopier, SchemaRound};
 use crate::settings::{Purpose, Selection};
@@ -56,6 +56,8 @@ pub(crate) struct Shared<'a> {
     pub blocked_topics: RefCell<BTreeMap<Str, String>>,
     /// Whether a cut has found a partition that is not mirrored yet.
     pub needs_discovery: Cell<bool>,
+    /// How far the target's log start offsets may rise without passing input whose results or offsets are not copied.
+    pub log_start_limits: RefCell<PartitionOffsets>,
     pub ledger: RefCell<Ledger>,
     /// Held from reading a group's offsets in the target until they are committed.
     pub commit_lock: Mutex<()>,
@@ -82,6 +84,7 @@ impl<'a> Shared<'a> {
             topics: RefCell::default(),
             blocked_topics: RefCell::default(),
             needs_discovery: Cell::new(false),
+            log_start_limits: RefCell::default(),
             ledger: RefCell::default(),
             commit_lock: Mutex::new(()),
             lasting_errors: RefCell::default(),
@@ -211,7 +214,7 @@ impl<'a> Shared<'a> {
                  before they are copied, and deleted keys would stay in the target. Check it with --verify"
             )
         });
-        let mut warnings: Vec<String> = warnings.collect();
+        let mut warnings: Vec<String> = warnings.chain(self.outage_warnings()).collect();
         let shorter = report
             .partitions
             .iter()

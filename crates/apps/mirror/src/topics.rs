@@ -55,10 +55,10 @@ impl Session<'_> {
             .collect();
         failures.extend(self.copy_configs(&names, Timing::BeforeStart).await?);
         names.retain(|name| !failures.contains_key(name));
-        let selection = self.shared.selection();
         let mut start = Changes::from([(MIRROR_STARTED.into(), Some("true".into()))]);
-        if selection.is_mode_chosen {
-            start.insert(MIRROR_SETTINGS.into(), Some(selection.settings.text()));
+        if self.shared.selection().is_mode_chosen {
+            let settings = self.settings_for_new_topics(catalog);
+            start.insert(MIRROR_SETTINGS.into(), Some(settings.text()));
         }
         let started: Vec<_> = names
             .iter()
@@ -381,10 +381,13 @@ impl Session<'_> {
                 .then_some((*name, keeps))
         });
         let keeps: BTreeMap<&Str, bool> = keeps.collect();
+        let limits = self.shared.log_start_limits.borrow();
         self.shared.driver.read(|replicator| {
             let starts = replicator.progress().filter_map(|partition| {
+                let key = (partition.topic.clone(), partition.partition);
                 let offset = partition.next_log_start(*keeps.get(&partition.topic)?)?;
-                Some(((partition.topic.clone(), partition.partition), offset))
+                let offset = offset.min(*limits.get(&key)?);
+                (Some(offset) > partition.target_start).then_some((key, offset))
             });
             starts.collect()
         })

@@ -274,3 +274,148 @@ fn the_last_cut_is_committed_again_while_the_source_is_lost() {
     let offsets = groups.map(|group| committed(&mut target, group));
     assert_eq!(offsets, [Some(1), Some(2)]);
 }
+
+/// Waits until the mirror has recorded the position of the only partition, and the commit of the only group.
+fn wait_for_entry(target: &mut Wire, position: i64, commit: i64) {
+    let request = OffsetFetchRequest {
+        group_id: "__milena_mirror".into(),
+        topics: None,
+        ..Default::default()
+    };
+    until("the position is recorded", || {
+        let response = target.call(&request, 7);
+        let metadata = response.topics.first()?.partitions[0].metadata.clone()?;
+        let entry: Value = serde_json::from_str(&metadata).expect("JSON");
+        (entry["position"] == position && entry["commits"][0][1] == commit).then_some(())
+    });
+}
+
+#[test]
+fn a_limited_offset_follows_the_log_and_a_forced_promotion_closes_the_gap() {
+    let pair = Pair::start(|dir, _| dir);
+    let (mut source, mut target) = pair.wires();
+    source.create_topic("t", 1, &[]);
+    write(&mut source, "t", "a b c");
+    commit(&mut source, "g", 3);
+    delete_records(&pair.source, &pair.dirs[0], 3);
+    let _mirror = pair.mirror("--standby");
+    wait_for_commit(&mut target, "g", 0);
+    write(&mut source, "t", "d");
+    pair.wait_for_offset("t", EARLIEST, 3);
+    assert_eq!(committed(&mut target, "g"), Some(3));
+
+    let mut producer = Producer::start(&pair.source, "txn", TV2, 60_000);
+    producer.send_ok("t", "aborted");
+    assert_eq!(producer.end(false), 0);
+    commit(&mut source, "g", 6);
+    wait_for_entry(&mut target, 6, 4);
+    assert_contains(
+        &pair.run("--promote --force --abandon-source", 0),
+        "t 0 6 6 0",
+    );
+    assert_eq!(committed(&mut target, "g"), Some(6));
+    write(&mut target, "t", "e");
+    assert_eq!(read(&pair.target, "t", 2), "Offset:3 d Offset:6 e");
+}
+
+#[test]
+fn input_is_neither_deleted_nor_skipped_before_its_results_are_copied() {
+    let pair = Pair::start(|dir, _| dir);
+    let (mut source, mut target) = pair.wires();
+    for topic in ["t", "results"] {
+        source.create_topic(topic, 1, &[]);
+    }
+    write(&mut source, "t", "a b c");
+    commit(&mut source, "g", 1);
+    delete_records(&pair.source, &pair.dirs[0], 1);
+    let mut mirror = pair.mirror("");
+    pair.wait_for_offset("t", EARLIEST, 1);
+    assert_eq!(committed(&mut target, "g"), Some(1));
+
+    let mut producer = Producer::start(&pair.source, "txn", TV2, 600_000);
+    producer.send_ok("results", "b");
+    commit(&mut source, "g", 3);
+    delete_records(&pair.source, &pair.dirs[0], 3);
+    write(&mut source, "t", "d");
+    pair.wait_for_status(1, "the cut is held up by results-0");
+    assert_eq!(target.list_offset("t", 0, EARLIEST).2, 1);
+
+    mirror.kill();
+    pair.run("--promote --force --abandon-source", 0);
+    assert_eq!(producer.end(true), 0);
+    assert_contains(
+        &pair.run("--promote --topics t", 1),
+        "the promoted results-0 may lack records",
+    );
+    assert_eq!(committed(&mut target, "g"), Some(1));
+    assert_contains(
+        &pair.run("--promote --topics t --exclude results", 0),
+        "Copied the offsets of group g",
+    );
+}
+
+#[test]
+fn settings_that_another_process_stores_apply_to_new_and_excluded_topics() {
+    let pair = Pair::start(|dir, _| dir);
+    let (mut source, mut target) = pair.wires();
+    for topic in ["t", "scratch"] {
+        source.create_topic(topic, 1, &[]);
+    }
+    write(&mut source, "t", "a b c");
+    let wait_for_setting = |topic: &str, part: &str| {
+        until(part, || {
+            let configs = tool(
+                &pair.target,
+                "kafka-configs",
+                &["--describe", "--topic", topic],
+            );
+            configs.1.contains(part).then_some(())
+        });
+    };
+    let mut first = pair.mirror("");
+    wait_for_setting("t", r#""standby":false"#);
+    let mut once = pair.mirror("--standby");
+    wait_for_setting("t", r#""standby":true"#);
+    once.kill();
+    source.create_topic("new", 1, &[]);
+    wait_for_setting("new", r#""standby":true"#);
+    first.kill();
+
+    run(&pair.source, "kafka-topics", "--delete --topic scratch");
+    source.create_topic("scratch", 1, &[]);
+    write(&mut source, "scratch", "x");
+    let mut once = pair.mirror("--reconfigure --standby --exclude scratch");
+    wait_for_setting("t", r#""exclude":["scratch"]"#);
+    once.kill();
+    commit(&mut source, "g", 2);
+    let _mirror = pair.mirror("");
+    wait_for_commit(&mut target, "g", 2);
+    pair.wait_for_status(0, "The last cut");
+}
+
+#[test]
+fn groups_that_are_not_copied_are_named() {
+    let pair = Pair::start(|dir, _| dir);
+    let (mut source, mut target) = pair.wires();
+    source.create_topic("t", 1, &[]);
+    write(&mut source, "t", "a b c");
+    commit(&mut source, "g", 1);
+    let mut mirror = pair.mirror("--standby");
+    wait_for_commit(&mut target, "g", 1);
+    mirror.kill();
+    commit(&mut target, "g", 3);
+    assert_contains(&pair.run("--dry-run", 1), "group g is further ahead in t-0");
+    commit(&mut target, "g", 1);
+    pair.run("--dry-run", 0);
+    let registries = "--from-registry http://127.0.0.1:1 --to-registry http://127.0.0.1:1/";
+    assert_contains(&pair.run(registries, 2), "are the same registry");
+
+    commit(&mut source, "other", 2);
+    let _mirror = pair.mirror("--groups g");
+    pair.wait_for_status(1, "leaves out these groups: other.");
+    pair.run("--status --groups g", 0);
+    assert_contains(
+        &pair.run("--promote --force --abandon-source", 0),
+        "may start at their auto.offset.reset: other.",
+    );
+}

@@ -154,6 +154,26 @@ fn a_frozen_broker_of_either_cluster_does_not_stop_the_offsets() {
 }
 
 #[test]
+fn a_bootstrap_address_that_never_responds_leaves_time_for_the_others() {
+    let dir = NodeDir::new();
+    let node = dir.start();
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let frozen = listener.local_addr().expect("an address");
+    let properties = dir.path().join("client.properties");
+    std::fs::write(&properties, "default.api.timeout.ms=3000\n").expect("it is written");
+    // Each command shuffles the addresses.
+    let commands = [(); 6].map(|()| {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_milena"));
+        command.args(["mirror", "--promote", "--force", "--to"]);
+        command.arg(format!("{frozen},{}", node.address));
+        Process::start(command.arg("--to-config").arg(&properties))
+    });
+    for command in &commands {
+        command.wait_for("no selected topic of the target is a mirror", TIMEOUT);
+    }
+}
+
+#[test]
 fn new_connections_use_renewed_certificates() {
     let [plain, secure] = free_ports().map(|port| format!("127.0.0.1:{port}"));
     let files = milena_testkit::temp_dir();

@@ -176,6 +176,10 @@ fn action(options: &Options) -> Result<Action, String> {
     if options.count_of(&["from-registry", "to-registry"]) == 1 {
         return Err("--from-registry and --to-registry must be given together".into());
     }
+    let url = |flag| Ok::<_, String>(options.value(flag)?.map(|url| url.trim_end_matches('/')));
+    if options.has("from-registry") && url("from-registry")? == url("to-registry")? {
+        return Err("--from-registry and --to-registry are the same registry".into());
+    }
     let abandons_source = options.has("abandon-source");
     if abandons_source && !options.has("force") {
         return Err("--abandon-source requires --promote --force".into());
