@@ -210,6 +210,8 @@ def times(browser):
     browser.sees("1 record found")
     partition, offset, shown = browser.run("return [...document.querySelectorAll('.records td')].map(e => e.innerText)")[:3]
     assert shown.endswith(" +05:30"), shown
+    cut_off = "const cell = document.querySelector('.records time').parentNode; return cell.scrollWidth - cell.clientWidth"
+    assert browser.run(cut_off) == 0, "the column is too narrow for the zone"
     for entered in (shown, shown.removesuffix(" +05:30")):
         browser.open("/groups/replay/offsets?topic=orders&to=time&at=1h")
         browser.type("at", entered)

@@ -1,6 +1,9 @@
 """A local cluster of three nodes with a console and a schema registry, for the console's test and screenshot."""
 
+import os
 import random
+import re
+import signal
 import socket
 import subprocess
 import tempfile
@@ -81,6 +84,10 @@ class Cluster:
         self.process.terminate()
         self.process.wait()
         self.temporary.cleanup()
+
+    def kill(self, node: int) -> None:
+        pids = re.findall(rf"^Node {node}: .* pid (\d+)", (self.root / "output").read_text(), re.MULTILINE)
+        os.kill(int(pids[0]), signal.SIGKILL)
 
     def tool(self, name, arguments, text=""):
         return run([self.binary, name, "--bootstrap-server", self.bootstrap, *arguments.split()], text)

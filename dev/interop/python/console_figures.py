@@ -11,7 +11,7 @@ import time
 import urllib.request
 
 from confluent_kafka import Producer
-from console import Chromium
+from console import Chromium, reloads_until
 from console_cluster import TIMEOUT_S, Cluster, wait
 
 ORDERS = (40, 30, 20)
@@ -301,6 +301,20 @@ def many_topics(cluster, browser, count):
             page.has_text(f"1–100 of {count:,}")
 
 
+def outage(cluster: Cluster, browser: Chromium) -> None:
+    """A partition without a leader is not left out silently."""
+    cluster.create({"fragile": [[1], [3]]})
+    cluster.kill(3)
+    for path, text in (
+        ("/topics/fragile/records", "1 partition without a leader could not be searched."),
+        ("/topics/fragile/records.jsonl?partition=1", "their partitions have no leader"),
+        ("/groups/replay/offsets?topic=fragile&to=earliest", "leaves out 1 partition without a leader (fragile-1)"),
+    ):
+        reloads_until(browser, path, text)
+    browser.run("document.querySelector('form.destroys button').click()")
+    browser.sees("were reset. Warning: The reset leaves out 1 partition")
+
+
 def with_retry(step, cluster, browser):
     """A page omits the figures that a broker does not return in time, which happens on an overloaded machine."""
     try:
@@ -324,6 +338,7 @@ def main():
             browser.check()
             for count in additional_topics:
                 many_topics(cluster, browser, int(count))
+            outage(cluster, browser)
         finally:
             browser.end()
 

@@ -10,7 +10,7 @@ use milena_protocol::fetch_response::PartitionData;
 use milena_protocol::{FetchRequest, Records, TopicPartition};
 
 /// The last version of Fetch that names topics.
-const FETCH_BY_NAME_VERSION_MAX: i16 = 12;
+pub const FETCH_BY_NAME_VERSION_MAX: i16 = 12;
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// A larger batch is returned only for the first partition of a request.
 const PARTITION_BYTES_MAX: i32 = 32 << 10;

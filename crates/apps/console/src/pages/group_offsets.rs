@@ -13,8 +13,8 @@ use super::records::filter::parse_time;
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
 use crate::parts::{
-    Button, dropdown, field, form, format_count, hidden_field, number_column, pluralize,
-    search_form, table, text_column, time_element,
+    Button, dropdown, error_banner, field, form, format_count, hidden_field, number_column,
+    pluralize, search_form, table, text_column, time_element,
 };
 use crate::queries::{self, OffsetSpec};
 
@@ -33,8 +33,49 @@ const RESET_TARGETS: [(&str, &str); 5] = [
     ("shift", "Shift by"),
 ];
 
-/// The current and the new offset of each partition.
-type ResetPlan = BTreeMap<TopicPartition, (Option<i64>, i64)>;
+struct ResetPlan {
+    /// The current and the new offset of each partition.
+    offsets: BTreeMap<TopicPartition, (Option<i64>, i64)>,
+    /// The partitions that are left out, because they have no leader or had none at the preview.
+    skipped: Vec<TopicPartition>,
+}
+
+impl ResetPlan {
+    /// The new offsets, as `orders:0:17,orders:1:25`. Topic names contain neither separator.
+    fn encode(&self) -> String {
+        let entries = self.offsets.iter();
+        let entries = entries.map(|((topic, id), (_, offset))| format!("{topic}:{id}:{offset}"));
+        entries.collect::<Vec<_>>().join(",")
+    }
+
+    fn warning(&self) -> Option<String> {
+        let (topic, id) = self.skipped.first()?;
+        let partitions = pluralize(self.skipped.len(), "partition");
+        let more = if self.skipped.len() > 1 { ", …" } else { "" };
+        Some(format!(
+            "The reset leaves out {partitions} without a leader ({topic}-{id}{more})."
+        ))
+    }
+}
+
+/// The offsets that the submitted preview showed. A shift, an age or the end would give others by now, such as when the
+/// form is sent twice.
+fn previewed_offsets(
+    ctx: &PageContext,
+) -> Result<Option<BTreeMap<TopicPartition, i64>>, PageError> {
+    let Some(text) = ctx.form.as_ref().and_then(|form| form.get("previewed")) else {
+        return Ok(None);
+    };
+    let entry = |entry: &str| {
+        let (topic, rest) = entry.split_once(':')?;
+        let (id, offset) = rest.split_once(':')?;
+        Some(((Str::copy(topic), id.parse().ok()?), offset.parse().ok()?))
+    };
+    let entries: Option<_> = text.split_terminator(',').map(entry).collect();
+    entries
+        .map(Some)
+        .ok_or_else(|| PageError::bad_request("The preview is invalid. Reload the page."))
+}
 
 async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     let group = ctx.params[0].clone();
@@ -76,8 +117,10 @@ async fn plan_reset(
     committed: &BTreeMap<TopicPartition, i64>,
 ) -> Result<ResetPlan, PageError> {
     let (topic, reset_value) = (ctx.field("topic").to_owned(), ctx.field("at").to_owned());
+    let previewed = previewed_offsets(ctx)?;
     let client = &mut ctx.client;
-    let partitions = partitions_to_reset(client, &topic, committed).await?;
+    let mut partitions = partitions_to_reset(client, &topic, committed).await?;
+    partitions.retain(|partition| target != "shift" || committed.contains_key(partition));
     let start_offsets = queries::offsets(client, &partitions, OffsetSpec::Beginning).await?;
     let end_offsets = queries::offsets(client, &partitions, OffsetSpec::End).await?;
     let number = || -> Result<i64, PageError> {
@@ -122,6 +165,7 @@ async fn plan_reset(
             )));
         }
     };
+    let targets = previewed.unwrap_or(targets);
     let clamp = |(partition, offset): (TopicPartition, i64)| {
         let (begin, end) = (
             *start_offsets.get(&partition)?,
@@ -130,7 +174,12 @@ async fn plan_reset(
         let before = committed.get(&partition).copied();
         Some((partition, (before, offset.clamp(begin, end.max(begin)))))
     };
-    Ok(targets.into_iter().filter_map(clamp).collect())
+    let offsets: BTreeMap<_, _> = targets.into_iter().filter_map(clamp).collect();
+    partitions.retain(|partition| !offsets.contains_key(partition));
+    Ok(ResetPlan {
+        offsets,
+        skipped: partitions,
+    })
 }
 
 /// All partitions of the topic or, without a topic, those with committed offsets. It also loads their leaders.
@@ -199,11 +248,15 @@ fn preview_section(ctx: &PageContext, group: &str, plan: &ResetPlan) -> Markup {
             ("at", formatted_value.trim_end_matches('Z')),
         ],
     );
-    let fields = html! { (hidden_field("topic", topic)) (hidden_field("to", target)) (hidden_field("at", reset_value)) };
+    let fields = html! {
+        (hidden_field("topic", topic)) (hidden_field("to", target)) (hidden_field("at", reset_value))
+        (hidden_field("previewed", &plan.encode()))
+    };
     html! {
         h2 { "Preview" }
         @if let Some(time) = time { p { "The group continues with the first records at or after " (time_element(time)) "." } }
-        (table(&columns, plan.iter().map(row)))
+        @if let Some(warning) = plan.warning() { (error_banner(&PageError::new(503, warning))) }
+        (table(&columns, plan.offsets.iter().map(row)))
         (form(ctx, &path(&["groups", group, TAB]), Button::Destructive("Reset offsets"), fields, html! { div.line { code { (line) } } }))
     }
 }
@@ -223,12 +276,13 @@ async fn apply_reset(
         )));
     }
     let offsets = plan
+        .offsets
         .iter()
         .map(|(partition, (_, after))| (partition.clone(), *after));
     groups::commit(&mut ctx.client, group, &offsets.collect()).await?;
     let notice = format!(
         "The offsets of {} were reset.",
-        pluralize(plan.len(), "partition")
+        pluralize(plan.offsets.len(), "partition")
     );
-    ctx.redirect(notice, &path(&["groups", group]))
+    ctx.redirect_with_warning(&notice, plan.warning(), &path(&["groups", group]))
 }

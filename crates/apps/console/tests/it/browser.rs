@@ -35,6 +35,15 @@ impl Response {
             .collect()
     }
 
+    /// The hidden fields of all forms.
+    pub fn hidden_fields(&self) -> Vec<(&str, &str)> {
+        let inputs = self.text.split(r#"type="hidden" name=""#).skip(1);
+        let fields = inputs.filter_map(|input| input.split_once(r#"" value=""#));
+        fields
+            .filter_map(|(name, rest)| Some((name, rest.split_once('"')?.0)))
+            .collect()
+    }
+
     /// The row whose first cell has this text.
     pub fn row(&self, name: &str) -> Vec<String> {
         let row = self.rows().into_iter().find(|row| row[0] == name);

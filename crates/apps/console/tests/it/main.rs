@@ -236,6 +236,13 @@ fn a_groups_offsets_are_reset_after_a_preview() {
     let listed = browser.get("/groups?find=READ").text;
     assert!(listed.contains("href=\"/groups/readers\""), "{listed}");
 
+    // The button applies the preview, also if it is pressed twice.
+    let plan = browser.get("/groups/readers/offsets?to=shift&at=1");
+    for _ in 0..2 {
+        let set = browser.submit("/groups/readers/offsets", &plan.hidden_fields());
+        assert!(set.text.contains("Lag: 2 records ("), "{}", set.text);
+    }
+
     // A shift is clamped to the end offset.
     let shift =
         browser.submit_with_token("/groups/readers/offsets", &[("to", "shift"), ("at", "9")]);

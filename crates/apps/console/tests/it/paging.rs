@@ -1,5 +1,8 @@
 //! Searches of records that span several pages.
 
+use std::fs::File;
+use std::os::unix::fs::FileExt;
+
 use milena_base::Prng;
 use milena_client::Producer;
 use milena_client::producer::{ProducerConfig, Record};
@@ -68,6 +71,97 @@ fn paging_in_either_direction_yields_each_match_once() {
     let second = browser.get(&second).text;
     assert!(second.contains(r#"name="at" value="""#), "{second}");
     assert!(!second.contains(r#"name="positions""#), "{second}");
+}
+
+/// A console with the topic `t`, in which each of the first two partitions has `count` records of `bytes` each.
+fn start_with_records(partitions: &str, count: usize, bytes: usize) -> (Node, Browser) {
+    let node = Node::start(&[]);
+    let browser = Browser::new(&node.console_url());
+    browser.submit_with_token("/new-topic", &[("topic", "t"), ("partitions", partitions)]);
+    append(&node, count, bytes);
+    (node, browser)
+}
+
+fn append(node: &Node, count: usize, bytes: usize) {
+    let record = |number: usize| Record {
+        topic: "t".into(),
+        partition: Some(number as i32 % 2),
+        key: Some(number.to_string().into()),
+        value: Some("x".repeat(bytes).into()),
+        ..Record::default()
+    };
+    produce(node, (0..2 * count).map(record).collect());
+}
+
+#[test]
+fn a_continued_search_does_not_read_the_newer_records_again() {
+    let (node, browser) = start_with_records("2", 1, 10);
+    append(&node, 1, 10);
+    // Reading the last batch of partition 0 now fails.
+    let segment = node.log_dir().join("t-0/00000000000000000000.log");
+    let segment = File::options().write(true).open(segment).unwrap();
+    let last = segment.metadata().unwrap().len() - 1;
+    segment.write_all_at(b"?", last).unwrap();
+    let page = browser.get("/topics/t/records").text;
+    assert!(page.contains("corrupt"), "{page}");
+    let page = browser.get("/topics/t/records?positions=0:1,1:2").text;
+    assert!(page.contains("3 records found in 3 scanned"), "{page}");
+}
+
+#[test]
+fn batches_that_exceed_the_first_fetch_size_are_found() {
+    let (_node, browser) = start_with_records("2", 4, 300_000);
+    let page = browser.get("/topics/t/records").text;
+    assert!(page.contains("8 records found in 8 scanned"), "{page}");
+}
+
+#[test]
+fn a_partition_that_had_no_leader_is_searched_when_it_returns() {
+    let (_node, browser) = start_with_records("2", 3, 10);
+    for start in ["oldest", "time&at=1h", "offset&at=0"] {
+        let path = format!("/topics/t/records?from={start}&positions=0:3");
+        assert_eq!(
+            keys_of_all_pages(&browser, path),
+            ["1", "3", "5"],
+            "{start}"
+        );
+    }
+}
+
+#[test]
+fn a_search_that_is_too_long_for_a_link_continues_with_a_form() {
+    let (_node, browser) = start_with_records("2", 30, 4000);
+    let first = browser.get(&format!("/topics/t/records?value={}", "x".repeat(4000)));
+    assert_eq!(link_target(&first.text, "Continue"), None);
+    let mut fields = first.hidden_fields();
+    // The first form is that of Download, and the last one that of Continue.
+    let file = browser.submit("/topics/t/records.jsonl", &fields);
+    assert_eq!(file.text.lines().count(), 50);
+    fields.reverse();
+    let second = browser.submit("/topics/t/records", &fields).text;
+    assert!(second.contains("10 records found"), "{second}");
+}
+
+#[test]
+fn the_page_names_what_it_or_its_command_ignores() {
+    let (_node, browser) = start_with_records("2", 3, 10);
+    for (query, expected) in [
+        (
+            "from=offset&at=0:1,1:2&partition=1",
+            "--partition 1 --offset 2 ",
+        ),
+        (
+            "from=time&at=9999-01-01&partition=1",
+            "--partition 1 --offset 3 ",
+        ),
+        ("from=time&at=1h", "The command reads from the beginning"),
+        ("value=x", "The command does not search"),
+        ("from=newest&at=1:00", "choose Offset or Time"),
+        ("from=newest&at=1:00", "6 records found"),
+    ] {
+        let page = browser.get(&format!("/topics/t/records?{query}")).text;
+        assert!(page.contains(expected), "{query}: {page}");
+    }
 }
 
 #[test]

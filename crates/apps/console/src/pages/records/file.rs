@@ -37,6 +37,10 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     let decodes_schemas = part.is_empty() && matches!(ctx.field("as"), "" | "json");
     let search = RecordSearch::begin(ctx.client, ctx.session, &topic, filter).await?;
     let mut search = search.with_schema_decoding(decodes_schemas);
+    if search.positions().is_empty() {
+        let reason = "The records cannot be read, because their partitions have no leader.";
+        return Err(PageError::new(503, reason));
+    }
     if !part.is_empty() {
         return download_key_or_value(&mut search, &name, &part, &start_position).await;
     }

@@ -1,5 +1,7 @@
 //! Parses the start position and the filters of a record search.
 
+use std::collections::BTreeMap;
+
 use milena_base::UtcTime;
 use milena_client::now_millis;
 
@@ -19,12 +21,12 @@ const DAY_MS: i64 = 86_400_000;
 /// Where a search begins.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StartPosition {
-    /// Backwards from the end, or from offsets of single partitions.
-    Newest(Vec<(i32, i64)>),
+    /// Backwards from the end.
+    Newest,
     Oldest,
     Offset(i64),
-    /// Offsets of single partitions, at which a search continues.
-    Offsets(Vec<(i32, i64)>),
+    /// Offsets of single partitions. The others are not read.
+    Offsets(BTreeMap<i32, i64>),
     /// Milliseconds since 1970.
     Time(i64),
     /// From the end, until the page is closed.
@@ -32,11 +34,9 @@ pub enum StartPosition {
 }
 
 impl StartPosition {
-    pub fn partition_offsets(&self) -> &[(i32, i64)] {
-        match self {
-            StartPosition::Newest(offsets) | StartPosition::Offsets(offsets) => offsets,
-            _ => &[],
-        }
+    /// Whether it comes from the field for an offset or a time.
+    pub fn is_entered(&self) -> bool {
+        matches!(self, Self::Offset(_) | Self::Offsets(_) | Self::Time(_))
     }
 }
 
@@ -44,6 +44,8 @@ impl StartPosition {
 #[derive(Clone, Debug)]
 pub struct RecordFilter {
     pub start: StartPosition,
+    /// Where a continued search resumes. A partition that had no leader so far is missing, and begins at `start`.
+    pub positions: BTreeMap<i32, i64>,
     pub partition: Option<i32>,
     pub key: String,
     pub value: String,
@@ -61,13 +63,13 @@ impl RecordFilter {
         };
         let text = |name| ctx.field(name).to_owned();
         // The positions of a continued search are no field of the form, so a new search does not inherit them.
-        let start = match (ctx.field("from"), ctx.field("positions")) {
-            (from, "") => parse_start(from, ctx.field("at"), now_millis())?,
-            ("" | "newest", pairs) => StartPosition::Newest(parse_partition_offsets(pairs)?),
-            (_, pairs) => StartPosition::Offsets(parse_partition_offsets(pairs)?),
+        let positions = match ctx.field("positions") {
+            "" => BTreeMap::new(),
+            pairs => parse_partition_offsets(pairs)?,
         };
         Ok(RecordFilter {
-            start,
+            start: parse_start(ctx.field("from"), ctx.field("at"), now_millis())?,
+            positions,
             partition,
             key: text("key"),
             value: text("value"),
@@ -76,26 +78,10 @@ impl RecordFilter {
         })
     }
 
-    pub fn is_from_the_beginning(&self) -> bool {
-        self.partition.is_none() && !matches!(self.start, StartPosition::Live)
-    }
-
-    /// The partition and offset for the console consumer, if the start can be expressed that way.
-    pub fn start_arguments(&self) -> (String, String) {
-        let Some(partition) = self.partition else {
-            return Default::default();
-        };
-        let offset = match &self.start {
-            StartPosition::Offset(offset) => offset.to_string(),
-            StartPosition::Offsets(all) => all
-                .first()
-                .map_or("0".into(), |(_, offset)| offset.to_string()),
-            StartPosition::Live => "latest".into(),
-            StartPosition::Newest(_) | StartPosition::Oldest | StartPosition::Time(_) => {
-                "earliest".into()
-            }
-        };
-        (partition.to_string(), offset)
+    pub fn has_search_text(&self) -> bool {
+        [&self.key, &self.value, &self.header]
+            .iter()
+            .any(|text| !text.is_empty())
     }
 }
 
@@ -109,18 +95,17 @@ fn parse_start(from: &str, at: &str, now: i64) -> Result<StartPosition, PageErro
                 .map_err(|_| PageError::bad_request(format!("{at:?} is not a valid offset.")))?,
         ),
         "time" => StartPosition::Time(parse_time(at, now)?),
-        // The field may still have the offset or time of an earlier search.
-        _ => StartPosition::Newest(parse_partition_offsets(at).unwrap_or_default()),
+        _ => StartPosition::Newest,
     })
 }
 
 /// `0:17,1:25`: partitions with their offsets.
-fn parse_partition_offsets(text: &str) -> Result<Vec<(i32, i64)>, PageError> {
+fn parse_partition_offsets(text: &str) -> Result<BTreeMap<i32, i64>, PageError> {
     let pair = |pair: &str| {
         let (partition, offset) = pair.split_once(':')?;
         Some((partition.parse().ok()?, offset.parse().ok()?))
     };
-    let pairs: Option<Vec<_>> = text.split(',').map(pair).collect();
+    let pairs: Option<BTreeMap<_, _>> = text.split(',').map(pair).collect();
     pairs.ok_or_else(|| {
         PageError::bad_request(format!("{text:?} is not a list of partition:offset pairs."))
     })
@@ -140,7 +125,8 @@ fn try_parse_time(text: &str, now: i64) -> Option<i64> {
     let units = [("s", 1000), ("m", 60_000), ("h", 3_600_000), ("d", DAY_MS)];
     for (unit, ms) in units {
         if let Some(Ok(number)) = text.strip_suffix(unit).map(str::parse::<i64>) {
-            return now.checked_sub(number.checked_mul(ms)?);
+            // Other tools write an age as -15m. A time in the future would skip every record.
+            return now.checked_sub(number.checked_abs()?.checked_mul(ms)?);
         }
     }
     let (text, zone_minutes) = split_zone(text)?;
@@ -199,6 +185,7 @@ mod tests {
         let now = 1_000_000_000_000;
         for (text, millis) in [
             ("15m", now - 900_000),
+            ("-15m", now - 900_000),
             ("2d", now - 2 * DAY_MS),
             ("951782400123", 951_782_400_123),
             ("2000-02-29 00:00:05", 951_782_405_000),
@@ -231,16 +218,13 @@ mod tests {
     #[test]
     fn start_positions_are_parsed() {
         let read = |kind, at| parse_start(kind, at, 0).ok();
-        assert_eq!(read("", ""), Some(StartPosition::Newest(vec![])));
+        assert_eq!(read("", ""), Some(StartPosition::Newest));
         assert_eq!(read("offset", "17"), Some(StartPosition::Offset(17)));
         assert_eq!(
             read("offset", "0:17,1:25"),
-            Some(StartPosition::Offsets(vec![(0, 17), (1, 25)]))
+            Some(StartPosition::Offsets([(0, 17), (1, 25)].into()))
         );
-        assert_eq!(
-            read("newest", "0:17"),
-            Some(StartPosition::Newest(vec![(0, 17)]))
-        );
+        assert_eq!(read("newest", "2:00"), Some(StartPosition::Newest));
         assert_eq!((read("offset", "x"), read("offset", "0:x")), (None, None));
     }
 }

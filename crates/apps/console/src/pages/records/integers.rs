@@ -31,6 +31,10 @@ impl IntegerParts {
         }
     }
 
+    pub fn is_empty(self) -> bool {
+        !(self.keys || self.values || self.headers)
+    }
+
     /// Replaces these parts with their decimal text. A part that has no integer's size keeps its bytes.
     pub fn decode(self, record: &mut ConsumerRecord) {
         let headers = record.headers.iter_mut();

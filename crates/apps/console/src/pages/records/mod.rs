@@ -12,6 +12,7 @@ pub mod render;
 mod search;
 mod transactions;
 mod unescape;
+mod window_reader;
 
 use std::io;
 
@@ -23,11 +24,12 @@ use super::topic::tabs;
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
 use crate::parts::{
-    dropdown, error_banner, field, format_bytes, format_count, pluralize, search_form,
+    CommandLines, dropdown, error_banner, field, format_bytes, format_count, hidden_field,
+    pluralize, search_form,
 };
 use crate::queries;
 use crate::schemas;
-use filter::{RecordFilter, START_POSITIONS};
+use filter::{RecordFilter, START_POSITIONS, StartPosition};
 use render::{FORMATS, Format};
 use search::{RecordSearch, StopReason};
 
@@ -41,8 +43,10 @@ pub const PAGE: Page = Page {
 const TABLE_START: &str = "<div class=\"scrolls\" tabindex=\"0\"><table class=\"records\"><thead><tr>\
                      <th scope=\"col\" class=\"number\">Partition</th><th scope=\"col\" class=\"number\">Offset</th>\
                      <th scope=\"col\">Time</th><th scope=\"col\">Key</th><th scope=\"col\">Value</th></tr></thead><tbody>";
-/// The offsets of more partitions make a link too long.
+/// Proxies reject much longer links, so the offsets of more partitions are sent as a form.
 const LINK_BYTES_MAX: usize = 4000;
+const IGNORED_ENTRY: &str =
+    "To use the offset or time that you entered, choose Offset or Time under Start at.";
 const TABLE_END: &str = "</tbody></table></div>";
 
 async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
@@ -56,23 +60,29 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     } else {
         ""
     };
-    let (fields, line) = (
-        filter_form(&ctx, &name, &topic),
-        consumer_command(&ctx, &name, &filter, registry),
-    );
-    let (query, title) = (ctx.query.clone(), name.clone());
-    let search = RecordSearch::begin(ctx.client, ctx.session, &topic, filter).await?;
+    let query = ctx.form.as_ref().unwrap_or(&ctx.query).clone();
+    let resume = Resume {
+        query,
+        form_token: ctx.session.form_token.clone(),
+    };
+    let (fields, title) = (filter_form(&ctx, &name, &topic), name.clone());
+    let ignores_entry = !ctx.field("at").is_empty() && !filter.start.is_entered();
+    let search =
+        RecordSearch::begin(ctx.client, ctx.session.clone(), &topic, filter.clone()).await?;
     let search = search.with_schema_decoding(decodes_schemas);
+    let line = consumer_command(&ctx.commands, &name, &filter, &search, registry);
     let head = html! {
         (tabs(&name, TAB))
         div.filters { (fields) }
-        div.toolbar.slim { (line) (download_link(&search, &name, &query)) }
+        @if ignores_entry { (error_banner(&PageError::bad_request(IGNORED_ENTRY))) }
+        div.toolbar.slim { (line) (download_button(&search, &name, &resume)) }
+        (command_limits(&filter))
     };
     let stream =
         move |chunks: ChunkSender| -> std::pin::Pin<Box<dyn Future<Output = io::Result<()>>>> {
             Box::pin(async move {
                 chunks.send(head.into_string()).await?;
-                stream_results(search, &name, format, &query, &chunks).await
+                stream_results(search, &name, format, &resume, &chunks).await
             })
         };
     Ok(PageResponse::Streamed(title, Box::new(stream)))
@@ -82,7 +92,7 @@ async fn stream_results(
     mut search: RecordSearch,
     topic: &str,
     format: Format,
-    query: &Pairs,
+    resume: &Resume,
     chunks: &ChunkSender,
 ) -> io::Result<()> {
     chunks.send(TABLE_START).await?;
@@ -103,7 +113,7 @@ async fn stream_results(
     };
     chunks.send(TABLE_END).await?;
     let footer = match result {
-        Ok(stop_reason) => search_summary(&search, stop_reason, topic, query),
+        Ok(stop_reason) => search_summary(&search, stop_reason, topic, resume),
         Err(error) => error_banner(&error),
     };
     chunks.send(footer.into_string()).await
@@ -133,17 +143,26 @@ fn filter_form(ctx: &PageContext, name: &str, topic: &MetadataResponseTopic) -> 
     search_form(&page, "Show", fields)
 }
 
+/// The console consumer accepts an offset only for a single partition.
 fn consumer_command(
-    ctx: &PageContext,
+    commands: &CommandLines,
     topic: &str,
     filter: &RecordFilter,
+    search: &RecordSearch,
     registry: &str,
 ) -> Markup {
-    let (partition, offset) = filter.start_arguments();
-    let beginning = if filter.is_from_the_beginning() {
-        "yes"
-    } else {
-        ""
+    let partition = filter
+        .partition
+        .map(|id| id.to_string())
+        .unwrap_or_default();
+    let position = filter
+        .partition
+        .and_then(|id| search.positions().remove(&id));
+    let (offset, beginning) = match (&filter.start, position) {
+        (StartPosition::Live, _) => (String::new(), ""),
+        _ if partition.is_empty() => (String::new(), "yes"),
+        (StartPosition::Newest, _) | (_, None) => ("earliest".into(), ""),
+        (_, Some(offset)) => (offset.to_string(), ""),
     };
     let arguments = "--topic {topic}[ --partition {partition}][ --offset {offset}][?beginning  --from-beginning]\
                 [ --schema-registry {registry} --logical-types] --formatter-property print.key=true";
@@ -154,46 +173,72 @@ fn consumer_command(
         ("beginning", beginning),
         ("registry", registry),
     ];
-    ctx.commands
-        .line("kafka-console-consumer", arguments, &values)
+    commands.line("kafka-console-consumer", arguments, &values)
 }
 
-/// The query that continues a search at these offsets.
-fn with_positions(query: &Pairs, positions: String) -> Pairs {
-    let mut query = query.clone();
-    let is_kept = |name: &str| !["positions", "done"].contains(&name);
-    query.0.retain(|(name, _)| is_kept(name));
-    query.0.push(("positions".into(), positions));
-    query
+/// Names the parts of the form for which the console consumer has no option.
+fn command_limits(filter: &RecordFilter) -> Markup {
+    html! {
+        @let ignores_start = filter.start.is_entered() && filter.partition.is_none();
+        @let ignores_filters = filter.has_search_text() || !filter.integers.is_empty();
+        @if ignores_start || ignores_filters {
+            p.soft {
+                @if ignores_start { "The command reads from the beginning, unless you select a partition. " }
+                @if ignores_filters { "The command does not search, and does not decode integers." }
+            }
+        }
+    }
 }
 
-/// The link names the start offsets, so that records that arrive later do not displace those on the page.
-fn download_link(search: &RecordSearch, topic: &str, query: &Pairs) -> Markup {
+/// What is needed to repeat the page's search from other offsets.
+struct Resume {
+    query: Pairs,
+    form_token: String,
+}
+
+impl Resume {
+    fn button(&self, path: &str, positions: String, label: &str, is_download: bool) -> Markup {
+        let mut query = self.query.clone();
+        let is_kept = |name: &str| !["positions", "done", "form-token"].contains(&name);
+        query.0.retain(|(name, _)| is_kept(name));
+        query.0.push(("positions".into(), positions));
+        let link = format!("{path}?{}", query.encode());
+        let title = is_download.then_some("These records as JSON lines");
+        html! {
+            @if link.len() <= LINK_BYTES_MAX {
+                a.button href=(link) download[is_download] title=[title] { (label) }
+            } @else {
+                form method="post" action=(path) {
+                    (hidden_field("form-token", &self.form_token))
+                    @for (name, value) in &query.0 { (hidden_field(name, value)) }
+                    button.second title=[title] { (label) }
+                }
+            }
+        }
+    }
+}
+
+/// It names the start offsets, so that records that arrive later do not displace those on the page.
+fn download_button(search: &RecordSearch, topic: &str, resume: &Resume) -> Markup {
     let Some(start) = search.continuation() else {
         return html! { span.badge.good { "live" } };
     };
-    let pinned_query = with_positions(query, start).encode();
-    let query = if pinned_query.len() <= LINK_BYTES_MAX {
-        pinned_query
-    } else {
-        query.encode()
-    };
     let file = path(&["topics", topic, "records.jsonl"]);
-    html! { a.button href={ (file) "?" (query) } download title="These records as JSON lines" { "Download" } }
+    resume.button(&file, start, "Download", true)
 }
 
-/// The progress of the search, and a link that continues it.
+/// The progress of the search, and a button that continues it.
 fn search_summary(
     search: &RecordSearch,
     stop_reason: StopReason,
     topic: &str,
-    query: &Pairs,
+    resume: &Resume,
 ) -> Markup {
     let scanned = &search.scanned;
     let page = path(&["topics", topic, TAB]);
-    let continuation = search.continuation();
-    let continuation =
-        continuation.map(|start| format!("{page}?{}", with_positions(query, start).encode()));
+    let continuation = search
+        .continuation()
+        .filter(|_| stop_reason != StopReason::Exhausted);
     html! {
         p role="status" {
             (pluralize(scanned.matches, "record")) " found in " (format_count(scanned.records as i64)) " scanned (" (format_bytes(scanned.bytes as i64)) "). "
@@ -205,7 +250,7 @@ fn search_summary(
             }
             @if search.is_unordered { " Partitions that it did not reach may have newer records." }
             @if search.offline_partitions > 0 { " " (pluralize(search.offline_partitions, "partition")) " without a leader could not be searched." }
-            @if let (Some(continuation), StopReason::PageFull | StopReason::ScanLimit) = (continuation, stop_reason) { " " a.button href=(continuation) { "Continue" } }
         }
+        @if let Some(positions) = continuation { (resume.button(&page, positions, "Continue", false)) }
     }
 }

@@ -19,7 +19,7 @@ const CONSUMER_PROPERTIES: [(&str, &str); 4] = [
     ("auto.offset.reset", "earliest"),
 ];
 /// The console runs in the broker's process, so it does not decompress larger records into memory.
-const RECORD_BYTES_MAX: usize = 32 << 20;
+pub const RECORD_BYTES_MAX: usize = 32 << 20;
 /// How often the reader checks whether it has reached the end.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -71,7 +71,7 @@ impl RangeReader {
     }
 
     /// Whether all records of a partition below this offset were returned.
-    pub fn has_reached(&self, partition: &TopicPartition, offset: i64) -> bool {
+    fn has_reached(&self, partition: &TopicPartition, offset: i64) -> bool {
         self.consumer.position(partition) >= Some(offset)
     }
 

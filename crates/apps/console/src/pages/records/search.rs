@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use milena_client::Client;
 use milena_client::consumer::ConsumerRecord;
+use milena_protocol::TopicPartition;
 use milena_protocol::metadata_response::MetadataResponseTopic;
-use milena_protocol::{Str, TopicPartition};
 use milena_registry::resolver::Resolver;
 use tokio::time::Instant;
 
@@ -18,6 +18,8 @@ use super::newest_first::{NewestFirst, Step, WindowScan};
 use super::reader::RangeReader;
 use super::transactions::{TransactionLookup, TransactionOutcome};
 use super::unescape::unescaped;
+use super::window_reader::WindowReader;
+use crate::page::new_client;
 use crate::page_error::PageError;
 use crate::queries::{OffsetSpec, offsets};
 use crate::schemas;
@@ -51,7 +53,6 @@ pub struct ScanStats {
 pub struct RecordSearch {
     session: Arc<Session>,
     filter: RecordFilter,
-    topic: Str,
     direction: Direction,
     deadline: Instant,
     schemas: Option<Resolver>,
@@ -69,13 +70,16 @@ enum Direction {
         /// The offset of each partition's next record.
         positions: BTreeMap<i32, i64>,
     },
-    Backwards(NewestFirst<ConsumerRecord>),
+    Backwards {
+        reader: Box<WindowReader>,
+        merge: NewestFirst<ConsumerRecord>,
+    },
 }
 
 /// The start offset of each partition.
 async fn resolve_start_offsets(
     client: &mut Client,
-    from: &StartPosition,
+    filter: &RecordFilter,
     start_offsets: &BTreeMap<TopicPartition, i64>,
     end_offsets: &BTreeMap<TopicPartition, i64>,
 ) -> Result<BTreeMap<TopicPartition, i64>, PageError> {
@@ -83,26 +87,16 @@ async fn resolve_start_offsets(
         let begin = start_offsets.get(partition).copied().unwrap_or_default();
         (partition.clone(), offset.clamp(begin.min(*end), *end))
     };
-    let offset_of = |all: &[(i32, i64)], partition: &TopicPartition| {
-        let entry = all.iter().find(|(index, _)| *index == partition.1);
-        entry.map(|(_, offset)| *offset)
-    };
-    Ok(match from {
-        StartPosition::Newest(before) => {
-            let backward_start = |(p, end): (&TopicPartition, &i64)| {
-                clamp((p, end), offset_of(before, p).unwrap_or(*end))
-            };
-            end_offsets.iter().map(backward_start).collect()
-        }
+    let mut positions = match &filter.start {
+        StartPosition::Newest | StartPosition::Live => end_offsets.clone(),
         StartPosition::Oldest => start_offsets.clone(),
         StartPosition::Offset(offset) => end_offsets
             .iter()
             .map(|entry| clamp(entry, *offset))
             .collect(),
         StartPosition::Offsets(all) => {
-            let start = |(p, end): (&TopicPartition, &i64)| {
-                clamp((p, end), offset_of(all, p).unwrap_or(*end))
-            };
+            let start =
+                |(p, end): (&TopicPartition, &i64)| clamp((p, end), *all.get(&p.1).unwrap_or(end));
             end_offsets.iter().map(start).collect()
         }
         StartPosition::Time(time) => {
@@ -115,8 +109,11 @@ async fn resolve_start_offsets(
             };
             end_offsets.iter().map(start).collect()
         }
-        StartPosition::Live => end_offsets.clone(),
-    })
+    };
+    let resumed =
+        |(p, end): (&TopicPartition, &i64)| Some(clamp((p, end), *filter.positions.get(&p.1)?));
+    positions.extend(end_offsets.iter().filter_map(resumed));
+    Ok(positions)
 }
 
 impl RecordSearch {
@@ -139,15 +136,18 @@ impl RecordSearch {
         let start_offsets = offsets(&mut client, &partitions, OffsetSpec::Beginning).await?;
         let end_offsets = offsets(&mut client, &partitions, OffsetSpec::End).await?;
         let positions =
-            resolve_start_offsets(&mut client, &filter.start, &start_offsets, &end_offsets).await?;
+            resolve_start_offsets(&mut client, &filter, &start_offsets, &end_offsets).await?;
         let is_live = filter.start == StartPosition::Live;
         let offline_partitions = partitions.len() - positions.len();
-        let direction = if let StartPosition::Newest(_) = filter.start {
+        let direction = if filter.start == StartPosition::Newest {
             let unread = positions.iter().map(|(partition, end)| {
                 let start = start_offsets.get(partition).copied().unwrap_or_default();
                 (partition.1, start..*end)
             });
-            Direction::Backwards(NewestFirst::new(unread.collect()))
+            Direction::Backwards {
+                reader: Box::new(WindowReader::new(new_client(&session), name)),
+                merge: NewestFirst::new(unread.collect()),
+            }
         } else {
             let reader = RangeReader::new(&session, &positions, (!is_live).then_some(end_offsets))?;
             let positions = positions.into_iter();
@@ -159,7 +159,6 @@ impl RecordSearch {
         Ok(RecordSearch {
             session,
             filter,
-            topic: name,
             direction,
             deadline: Instant::now() + if is_live { LIVE_TIMEOUT } else { TIMEOUT },
             schemas: None,
@@ -183,7 +182,7 @@ impl RecordSearch {
         }
         let found = match &self.direction {
             Direction::Forwards { .. } => self.next_forwards().await?,
-            Direction::Backwards(_) => self.next_backwards().await?,
+            Direction::Backwards { .. } => self.next_backwards().await?,
         };
         // A live view must not show records that arrive after its user has logged out.
         if self.session.is_closed() {
@@ -201,16 +200,22 @@ impl RecordSearch {
         self.transactions.outcome(record).await
     }
 
+    /// The current offset in each partition that has a leader.
+    pub fn positions(&self) -> BTreeMap<i32, i64> {
+        match &self.direction {
+            Direction::Forwards { positions, .. } => positions.clone(),
+            Direction::Backwards { merge, .. } => merge.positions(),
+        }
+    }
+
     /// The parameter `positions`, which continues the search at its current offsets. A live view has none.
     pub fn continuation(&self) -> Option<String> {
-        let positions = match &self.direction {
-            _ if self.filter.start == StartPosition::Live => return None,
-            Direction::Forwards { positions, .. } => positions.clone(),
-            Direction::Backwards(merge) => merge.positions(),
-        };
+        if self.filter.start == StartPosition::Live {
+            return None;
+        }
         // A partition that has lost its leader since the previous page keeps its position.
-        let previous = self.filter.start.partition_offsets().iter().copied();
-        let positions: BTreeMap<i32, i64> = previous.chain(positions).collect();
+        let mut positions = self.filter.positions.clone();
+        positions.extend(self.positions());
         let pairs = positions.iter().map(|(id, at)| format!("{id}:{at}"));
         Some(pairs.collect::<Vec<_>>().join(","))
     }
@@ -245,7 +250,7 @@ impl RecordSearch {
     async fn next_backwards(&mut self) -> Result<Result<ConsumerRecord, StopReason>, PageError> {
         loop {
             let is_over_limit = self.is_over_limit();
-            let Direction::Backwards(merge) = &mut self.direction else {
+            let Direction::Backwards { merge, .. } = &mut self.direction else {
                 return Ok(Err(StopReason::Exhausted));
             };
             match merge.step(RECORDS_PER_PAGE - self.scanned.matches) {
@@ -265,17 +270,15 @@ impl RecordSearch {
 
     /// Reads a range of offsets in each of some partitions. A window that the limit interrupts counts as unread.
     async fn read_windows(&mut self, windows: BTreeMap<i32, Range<i64>>) -> Result<(), PageError> {
-        let bounds = |bound: fn(&Range<i64>) -> i64| -> BTreeMap<TopicPartition, i64> {
-            let entry = |(id, window): (&i32, _)| ((self.topic.clone(), *id), bound(window));
-            windows.iter().map(entry).collect()
-        };
-        let (start_offsets, end_offsets) = (bounds(|it| it.start), bounds(|it| it.end));
-        let mut reader = RangeReader::new(&self.session, &start_offsets, Some(end_offsets))?;
         let scans = windows
             .keys()
             .map(|id| (*id, WindowScan::new(RECORDS_PER_PAGE)));
         let mut scans: BTreeMap<i32, WindowScan<ConsumerRecord>> = scans.collect();
+        if let Direction::Backwards { reader, .. } = &mut self.direction {
+            reader.start(windows);
+        }
         while !self.is_over_limit()
+            && let Direction::Backwards { reader, .. } = &mut self.direction
             && let Some(mut record) = reader.next(self.deadline).await?
         {
             self.decode(&mut record).await;
@@ -285,8 +288,8 @@ impl RecordSearch {
             }
         }
         for (id, scan) in scans {
-            if let Direction::Backwards(merge) = &mut self.direction
-                && reader.has_reached(&(self.topic.clone(), id), windows[&id].end)
+            if let Direction::Backwards { reader, merge } = &mut self.direction
+                && reader.is_finished(id)
             {
                 merge.add(id, scan);
             }
