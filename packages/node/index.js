@@ -200,14 +200,20 @@ function required(url, name) {
   return url;
 }
 
+/** @param {NonNullable<import("./types").StartOptions["topics"]>} topics */
+function topicArguments(topics) {
+  const all = typeof topics === "string" ? [topics] : topics;
+  const entries = Symbol.iterator in all ? [...all] : Object.entries(all);
+  return entries.map((entry) => `--topic=${[entry].flat().join(":")}`);
+}
+
 /** @type {typeof import("./types").start} */
 async function start({ nodes = 1, topics = [], port = 0, overrides = {}, timeoutMs = 60_000 } = {}) {
   const settings = Object.entries(overrides).map(([key, value]) => {
     if (value === undefined || value === null) throw new MilenaError(`the override ${key} has no value`);
     return `--override=${key}=${value}`;
   });
-  const named = Array.isArray(topics) ? topics : Object.entries(topics).map((entry) => entry.join(":"));
-  settings.push(...named.map((topic) => `--topic=${topic}`));
+  settings.push(...topicArguments(topics));
   if (port) settings.push(`--client-port=${port}`);
   const supervisor = new Supervisor([`--nodes=${nodes}`, ...settings], timeoutMs);
   try {

@@ -4,7 +4,7 @@ export interface StartOptions {
   /** From 1 to 9. The default is 1. */
   nodes?: number;
   /** The topics to create: their names, or each name with its number of partitions. */
-  topics?: string[] | Record<string, number>;
+  topics?: string | Iterable<string> | Map<string, number> | Record<string, number>;
   /** The client port of node 1 on localhost. Further nodes take the following ones. By default, all ports are free ones. */
   port?: number;
   /** Broker properties, such as `{ "num.partitions": 3 }`. */

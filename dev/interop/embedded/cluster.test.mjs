@@ -83,6 +83,14 @@ test("topics exist at the start on a fixed port", TIMEOUT, async (t) => {
   assert.equal(offsets.toString(), "orders:0:0\norders:1:0\n");
 });
 
+test("topics may be a name, a set or a map", TIMEOUT, async (t) => {
+  for (const topics of ["orders", new Set(["orders"]), new Map([["orders", 1]])]) {
+    const cluster = await startFor(t, { topics });
+    const offsets = execFileSync("kafka-get-offsets.sh", ["--bootstrap-server", cluster.bootstrapServers]);
+    assert.match(offsets.toString(), /^orders:0:0$/m);
+  }
+});
+
 test("calls return under fake timers", TIMEOUT, () => {
   const program = `for (const timers of [globalThis, require("node:timers")]) timers.setTimeout = () => ({});
     require("milena").start({ topics: ["a"] }).then(async (cluster) => {
