@@ -90,6 +90,7 @@ mod tests {
         }
     }
 
+    // Sees: advertised.listeners.dynamic
     #[test]
     fn a_stored_value_applies_only_with_the_key() {
         let port = |extra, stored: &ConfigValues| {

@@ -28,6 +28,7 @@ fn auto_create(broker: &Node, topic: &'static str) -> (usize, usize) {
     })
 }
 
+// Sees: num.partitions, default.replication.factor
 #[test]
 fn keys_that_are_set_on_the_broker_override_the_controllers() {
     let ports = free_ports::<1>();

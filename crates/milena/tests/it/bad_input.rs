@@ -264,6 +264,7 @@ fn random_requests_break_nothing() {
     println!("random requests: {cases} cases, {responded} answered at once");
 }
 
+// Sees: socket.request.max.bytes
 #[test]
 fn frames_beyond_the_limit_are_not_waited_for() {
     let node_dir = NodeDir::new().with("socket.request.max.bytes", "1048576");

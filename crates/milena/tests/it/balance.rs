@@ -253,6 +253,7 @@ fn a_cancellation_stops_a_running_decommission_and_lifts_the_cordon() {
     });
 }
 
+// Sees: log.dirs
 #[test]
 fn an_added_log_directory_is_filled() {
     let node_dir = NodeDir::new();
@@ -392,6 +393,7 @@ fn a_decommission_that_is_refused_after_its_start_lifts_its_cordon() {
     until("the cordon is lifted", || (!is_cordoned()).then_some(()));
 }
 
+// Sees: balancer.mode, balancer.broker.lost.ms, balancer.settle.ms
 #[test]
 fn the_automatic_mode_fills_a_new_broker_and_survives_the_loss_of_its_controller() {
     let fast_settings = [

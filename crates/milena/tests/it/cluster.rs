@@ -88,6 +88,7 @@ pub fn all_caught_up(address: &str, replicas: usize) -> Option<Described> {
 }
 
 /// Runs two controllers, a combined node and a broker.
+// Sees: controller.quorum.voters, process.roles, node.id
 #[test]
 fn a_quorum_survives_the_loss_of_its_active_controller() {
     let ports = free_ports::<3>();
@@ -162,6 +163,7 @@ fn wait_voters(address: &str, ids: &[i32], replicas: usize) -> Described {
 }
 
 /// KIP-853: a second controller is added by the tool, a third joins by itself, the first is removed while it leads.
+// Sees: controller.quorum.bootstrap.servers, controller.quorum.auto.join.enable
 #[test]
 fn a_quorum_grows_and_loses_its_first_leader() {
     let ports = free_ports::<3>();

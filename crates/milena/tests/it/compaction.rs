@@ -144,6 +144,7 @@ fn is_clean(wire: &mut Wire, topic: &str, keys: usize, rounds: usize) -> bool {
     first >= (keys * (rounds - 1)) as i64
 }
 
+// Sees: topic:cleanup.policy, topic:segment.ms
 #[test]
 fn a_compacted_topic_keeps_the_newest_record_of_each_key() {
     let node_dir = node_dir();
@@ -185,6 +186,8 @@ fn a_compacted_topic_keeps_the_newest_record_of_each_key() {
     );
 }
 
+// Sees: topic:min.cleanable.dirty.ratio, topic:min.compaction.lag.ms, topic:max.compaction.lag.ms
+// Sees: topic:delete.retention.ms
 #[test]
 fn topic_config_changes_apply_to_compaction() {
     let node_dir = node_dir();
@@ -244,6 +247,8 @@ fn topic_config_changes_apply_to_compaction() {
     println!("compaction: {} topic keys changed", changes.len() + 1);
 }
 
+// Sees: log.cleaner.enable, log.cleaner.io.max.bytes.per.second, log.cleaner.dedupe.buffer.size
+// Sees: log.cleaner.io.buffer.load.factor, log.cleaner.threads
 #[test]
 fn broker_configs_control_the_cleaner() {
     let node_dir = node_dir()
@@ -333,6 +338,7 @@ fn several_cleaner_threads_compact_all_logs_and_stop_cleanly() {
     }
 }
 
+// Sees: log.cleaner.min.compaction.lag.ms, log.cleaner.delete.retention.ms, log.cleaner.max.compaction.lag.ms
 #[test]
 fn broker_defaults_apply_to_topics_without_overrides() {
     let never = i64::MAX.to_string();
@@ -404,6 +410,7 @@ fn steps(node_dir: &NodeDir) -> u32 {
     steps.parse().expect("a number")
 }
 
+// Sees: log.cleaner.io.buffer.size
 #[test]
 fn a_small_buffer_takes_more_steps() {
     let node_dir = node_dir().with("log.cleaner.io.buffer.size", "1048576");
@@ -428,6 +435,7 @@ fn a_small_buffer_takes_more_steps() {
     });
 }
 
+// Sees: log.retention.ms
 #[test]
 fn the_compact_delete_policy_compacts_and_deletes() {
     let node_dir = node_dir().with("log.retention.check.interval.ms", "20");
@@ -540,6 +548,7 @@ fn connect_to_coordinator(node: &Node) -> Wire {
     wire
 }
 
+// Sees: offsets.topic.segment.bytes
 #[test]
 fn the_offsets_topic_stays_small() {
     const COMMITS: i64 = 900;
@@ -573,6 +582,7 @@ fn the_offsets_topic_stays_small() {
     );
 }
 
+// Sees: transaction.state.log.segment.bytes
 #[test]
 fn the_transaction_state_topic_stays_small() {
     const COUNT: i16 = 300;

@@ -67,6 +67,7 @@ fn header_at(wire: &mut Wire, topic: &str, offset: i64) -> BatchHeader {
     BatchHeader::parse(bytes).expect("a batch")
 }
 
+// Sees: topic:max.message.bytes, topic:compression.type, topic:message.timestamp.type
 #[test]
 fn changed_configs_apply_to_the_next_produce() {
     let node_dir = NodeDir::new();
@@ -130,6 +131,7 @@ fn changed_configs_apply_to_the_next_produce() {
     println!("configs: 1 size, 1 default, {codecs} codecs, 1 timestamp type");
 }
 
+// Sees: topic:retention.ms, log.retention.check.interval.ms
 #[test]
 fn retention_deletes_what_is_too_old() {
     let node_dir = NodeDir::new().with("log.retention.check.interval.ms", "100");

@@ -92,6 +92,7 @@ fn only_a_wrong_password_is_logged_and_with_the_browsers_address() {
     );
 }
 
+// Sees: console.listener
 #[test]
 fn another_broker_applies_host_acls_to_the_browser() {
     let [controller, port] = free_ports();

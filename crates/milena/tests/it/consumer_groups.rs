@@ -141,6 +141,7 @@ fn wait_for_coordinator(wire: &mut Wire) {
     }
 }
 
+// Sees: group.consumer.session.timeout.ms
 #[test]
 fn partitions_have_one_owner_and_move_when_its_session_expires() {
     let node = node_dir().start();
@@ -192,6 +193,7 @@ fn classic_join_under(policy: &str) -> i16 {
     wire.call(&request, 9).error_code
 }
 
+// Sees: group.consumer.migration.policy
 #[test]
 fn the_migration_policy_decides_whether_protocols_mix() {
     let refused = classic_join_under("disabled");
@@ -201,6 +203,7 @@ fn the_migration_policy_decides_whether_protocols_mix() {
     assert_eq!(accepted, ErrorCode::MemberIdRequired.code());
 }
 
+// Sees: group.min.session.timeout.ms, group.max.session.timeout.ms, group.max.size
 #[test]
 fn broker_configs_limit_classic_groups() {
     let node_dir = NodeDir::new()
@@ -240,6 +243,9 @@ fn join(wire: &mut Wire, member: &str, assignor: Option<&str>) -> ConsumerGroupH
     wire.call(&request, 1)
 }
 
+// Sees: group.consumer.max.size, group.consumer.assignors, group.consumer.heartbeat.interval.ms
+// Sees: group.consumer.min.heartbeat.interval.ms, group.consumer.min.session.timeout.ms
+// Sees: group:consumer.heartbeat.interval.ms
 #[test]
 fn broker_configs_limit_groups_and_group_configs_override_them() {
     let node_dir = node_dir()
@@ -298,6 +304,7 @@ fn broker_configs_limit_groups_and_group_configs_override_them() {
     }
 }
 
+// Sees: group.coordinator.rebalance.protocols
 #[test]
 fn the_consumer_protocol_can_be_disabled() {
     let node_dir = NodeDir::new().with("group.coordinator.rebalance.protocols", "classic");

@@ -232,6 +232,7 @@ fn a_cluster_rejects_invalid_admin_requests() {
     println!("refusals: 7");
 }
 
+// Sees: initial.broker.registration.timeout.ms
 #[test]
 fn nodes_with_a_foreign_cluster_or_directory_id_are_rejected() {
     let ports = milena_testkit::free_ports::<3>();

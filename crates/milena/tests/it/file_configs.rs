@@ -40,6 +40,8 @@ fn send(wire: &mut Wire, topic: &str) {
 }
 
 /// By default these files are written every minute, and the high watermarks every five seconds.
+// Sees: log.flush.offset.checkpoint.interval.ms, log.flush.start.offset.checkpoint.interval.ms
+// Sees: replica.high.watermark.checkpoint.interval.ms
 #[test]
 fn checkpoints_are_written_at_the_configured_intervals() {
     let node_dir = NodeDir::new()
@@ -77,6 +79,7 @@ fn checkpoints_are_written_at_the_configured_intervals() {
 }
 
 /// By default, snapshots are taken every hour and retained for a week.
+// Sees: metadata.log.max.snapshot.interval.ms, metadata.max.retention.bytes, metadata.max.retention.ms
 #[test]
 fn metadata_snapshots_are_taken_by_time_and_deleted_by_size_and_age() {
     for (key, other) in [
@@ -139,6 +142,7 @@ fn commit(node_dir: &NodeDir, wire: &mut Wire, metadata: &str) -> ErrorCode {
     code
 }
 
+// Sees: offset.metadata.max.bytes, offsets.topic.compression.codec
 #[test]
 fn offset_metadata_is_limited_and_compressed() {
     let node_dir = NodeDir::new()
@@ -162,6 +166,7 @@ fn offset_metadata_is_limited_and_compressed() {
     assert!((1..5_000).contains(&written), "{written} bytes");
 }
 
+// Sees: group.consumer.min.assignment.interval.ms, group.consumer.max.assignment.interval.ms
 #[test]
 fn the_broker_limits_the_assignment_interval_of_a_group() {
     let node_dir = NodeDir::new()
@@ -177,6 +182,7 @@ fn the_broker_limits_the_assignment_interval_of_a_group() {
     }
 }
 
+// Sees: broker.id
 #[test]
 fn broker_id_is_a_synonym_of_node_id() {
     let node_dir = without(NodeDir::unformatted(), "node.id").with("broker.id", "7");

@@ -29,6 +29,7 @@ fn properties_of_an_older_kafka_start_a_node() {
 }
 
 /// Otherwise a user who may alter configs could read the server's files (CVE-2026-112375).
+// Sees: config.providers
 #[test]
 fn only_the_operators_files_have_config_providers() {
     const CLASS: &str = "org.apache.kafka.common.config.provider.FileConfigProvider";

@@ -91,6 +91,8 @@ fn kilobyte_batch(timestamp: i64) -> bytes::Bytes {
     batch(&[&[b'v'; 1000]], timestamp, Codec::NONE)
 }
 
+// Sees: message.max.bytes, fetch.max.bytes, max.request.partition.size.limit
+// Sees: max.incremental.fetch.session.cache.slots
 #[test]
 fn requests_and_responses_have_size_limits() {
     let node_dir = NodeDir::new()
@@ -135,6 +137,7 @@ fn requests_and_responses_have_size_limits() {
     assert_eq!(page.next_cursor.expect("a third").partition_index, 2);
 }
 
+// Sees: auto.create.topics.enable, delete.topic.enable
 #[test]
 fn auto_creation_and_deletion_can_be_disabled() {
     let node_dir = NodeDir::new()
@@ -168,6 +171,7 @@ fn auto_creation_and_deletion_can_be_disabled() {
     });
 }
 
+// Sees: listeners, advertised.listeners, broker.rack
 #[test]
 fn clients_receive_the_advertised_address_and_rack() {
     let node_dir = NodeDir::new()
@@ -192,6 +196,7 @@ fn clients_receive_the_advertised_address_and_rack() {
     });
 }
 
+// Sees: max.connections.per.ip, max.connections.per.ip.overrides
 #[test]
 fn connections_per_ip_are_limited() {
     let node_dir = NodeDir::new().with("max.connections.per.ip", "2");
@@ -224,6 +229,7 @@ fn connections_per_ip_are_limited() {
     drop(node);
 }
 
+// Sees: max.connections
 #[test]
 fn connections_beyond_the_limit_wait_for_a_free_slot() {
     let listeners = "EXT://127.0.0.1:0,PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0";
@@ -260,6 +266,7 @@ fn the_only_listener_has_the_limit_too() {
 }
 
 /// A client that sends only the length of a large request blocks other large requests, but nothing else.
+// Sees: queued.max.request.bytes
 #[test]
 fn queued_requests_are_limited_to_queued_max_request_bytes() {
     let max_bytes = 1_048_576_i32;
@@ -292,6 +299,7 @@ fn queued_requests_are_limited_to_queued_max_request_bytes() {
     node.stop();
 }
 
+// Sees: connections.max.idle.ms
 #[test]
 fn an_idle_connection_is_closed() {
     let node_dir = NodeDir::new().with("connections.max.idle.ms", "400");
@@ -302,6 +310,7 @@ fn an_idle_connection_is_closed() {
 }
 
 /// Broker keys are the defaults for topics, and topic configs override them.
+// Sees: log.segment.bytes, log.index.size.max.bytes, log.preallocate, topic:segment.bytes, topic:preallocate
 #[test]
 fn segments_and_their_indexes_have_the_configured_sizes() {
     let node_dir = NodeDir::new()
@@ -356,6 +365,8 @@ fn segments_and_their_indexes_have_the_configured_sizes() {
     assert_eq!(log[0].1, 1_048_576);
 }
 
+// Sees: log.message.timestamp.before.max.ms, log.message.timestamp.after.max.ms, log.message.timestamp.type
+// Sees: topic:message.timestamp.before.max.ms, topic:message.timestamp.after.max.ms
 #[test]
 fn record_timestamps_are_validated_or_replaced() {
     let node_dir = NodeDir::new()
@@ -387,6 +398,7 @@ fn record_timestamps_are_validated_or_replaced() {
     assert!(response.log_append_time_ms >= before);
 }
 
+// Sees: log.roll.hours, log.roll.ms
 #[test]
 fn segments_roll_by_record_timestamps() {
     let start = now_ms() - 10 * HOUR_MS;
@@ -417,6 +429,7 @@ pub fn without(mut node_dir: NodeDir, key: &str) -> NodeDir {
     node_dir
 }
 
+// Sees: log.retention.bytes, log.retention.minutes, log.initial.task.delay.ms, log.segment.delete.delay.ms
 #[test]
 fn retention_applies_by_size_and_age() {
     let node_dir = NodeDir::new()
@@ -462,6 +475,7 @@ fn retention_applies_by_size_and_age() {
     });
 }
 
+// Sees: topic:file.delete.delay.ms, topic:internal.segment.bytes
 #[test]
 fn files_of_deleted_segments_stay_for_a_while() {
     let node_dir = NodeDir::new();
@@ -535,6 +549,7 @@ fn compressed_sizes(levels: [(&str, &str); 3]) -> Vec<u64> {
     sizes.to_vec()
 }
 
+// Sees: compression.gzip.level, compression.lz4.level, compression.zstd.level
 #[test]
 fn higher_levels_compress_better() {
     let gzip = "compression.gzip.level";
@@ -551,6 +566,7 @@ fn higher_levels_compress_better() {
     }
 }
 
+// Sees: max.decompressed.message.bytes, topic:max.decompressed.message.bytes
 #[test]
 fn the_decompressed_size_of_a_batch_is_limited() {
     let node_dir = NodeDir::new().with("max.decompressed.message.bytes", "100000");
@@ -568,6 +584,7 @@ fn the_decompressed_size_of_a_batch_is_limited() {
     assert_eq!(wire.produce("own", records, -1).error_code, 0);
 }
 
+// Sees: log.dir, metadata.log.dir
 #[test]
 fn data_and_metadata_use_the_configured_directories() {
     let node_dir = without(NodeDir::unformatted(), "log.dirs");
@@ -586,6 +603,7 @@ fn data_and_metadata_use_the_configured_directories() {
     drop(node);
 }
 
+// Sees: internal.metadata.log.segment.bytes
 #[test]
 fn the_metadata_log_rolls_and_snapshots_by_size() {
     let node_dir = NodeDir::new()
@@ -623,6 +641,7 @@ fn metadata_records(node_dir: &NodeDir) -> String {
     String::from_utf8_lossy(&dumped.stdout).into_owned()
 }
 
+// Sees: controlled.shutdown.enable
 #[test]
 fn a_broker_requests_controlled_shutdown_only_if_enabled() {
     for (value, expected) in [("true", true), ("false", false)] {
@@ -638,6 +657,7 @@ fn a_broker_requests_controlled_shutdown_only_if_enabled() {
     }
 }
 
+// Sees: metadata.max.idle.interval.ms
 #[test]
 fn an_idle_controller_writes_no_ops_only_if_enabled_and_followed() {
     let no_ops = |value: &str, is_followed: bool| {

@@ -128,6 +128,7 @@ fn every_codec_goes_through_an_idempotent_producer_and_a_group() {
     );
 }
 
+// Sees: transaction.state.log.replication.factor
 #[test]
 fn transactions_are_seen_whole_or_not_at_all_and_a_zombie_is_fenced() {
     let node_dir = NodeDir::new()

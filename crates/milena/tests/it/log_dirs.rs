@@ -199,6 +199,7 @@ fn throttle(node: &Node, rate: Option<&str>) {
 
 /// A throttled move reports its progress, survives a kill and a clean shutdown, and is cancelled by a move back or by
 /// topic deletion.
+// Sees: replica.alter.log.dirs.io.max.bytes.per.second
 #[test]
 fn a_move_can_be_watched_and_cancelled() {
     let node_dir = two_dirs();
@@ -261,6 +262,7 @@ fn a_move_can_be_watched_and_cancelled() {
 }
 
 /// If two replicas are moved concurrently, the second waits for the first.
+// Sees: num.replica.alter.log.dirs.threads
 #[test]
 fn concurrent_moves_are_limited_by_the_thread_count() {
     let node_dir = two_dirs()
@@ -293,6 +295,7 @@ fn concurrent_moves_are_limited_by_the_thread_count() {
     node.stop();
 }
 
+// Sees: cordoned.log.dirs
 #[test]
 fn directories_are_chosen_and_refused() {
     let node_dir = two_dirs();
@@ -344,6 +347,7 @@ fn directories_are_chosen_and_refused() {
 
 /// A broker exits if it cannot report a failed directory, because it would remain the leader of lost partitions. It
 /// also exits if it cannot start serving in time.
+// Sees: log.dir.failure.timeout.ms, server.max.startup.time.ms
 #[test]
 fn a_broker_exits_if_it_cannot_reach_a_controller_in_time() {
     let ports = milena_testkit::free_ports::<1>();

@@ -72,6 +72,7 @@ fn librdkafka_logs_in_and_a_wrong_password_is_logged() {
     node_dir.wait_for_log("login refused: wrong password for \"alice\"");
 }
 
+// Sees: listener.security.protocol.map
 #[test]
 fn nothing_is_served_before_a_login() {
     let node_dir = node_dir();

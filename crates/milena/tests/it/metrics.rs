@@ -47,6 +47,7 @@ pub fn produce(node: &Node, count: &str) {
     assert_eq!(status, 0, "{errors}");
 }
 
+// Sees: metrics.listener, metrics.exclude
 #[test]
 fn a_node_exports_metrics_of_its_activity() {
     let node_dir = NodeDir::new().with("metrics.listener", "127.0.0.1:0");
@@ -97,6 +98,7 @@ fn mailboxes_are_described_in_the_metrics_and_after_sigquit() {
     node.stop();
 }
 
+// Sees: metrics.password
 #[test]
 fn metrics_require_the_password() {
     let node_dir = NodeDir::new().with("metrics.listener", "127.0.0.1:0");
@@ -135,6 +137,7 @@ fn idle_connections_do_not_block_the_liveness_probe() {
     assert_eq!(get(&address, "/live", LOCAL).0, 200);
 }
 
+// Sees: metrics.hide.names
 #[test]
 fn hidden_names_need_the_password() {
     for password in ["", "sesame"] {

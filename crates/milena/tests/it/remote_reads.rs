@@ -301,6 +301,7 @@ fn list_offsets_searches_remote_storage() {
     });
 }
 
+// Sees: group:share.auto.offset.reset
 #[test]
 fn a_share_group_starts_by_duration_and_reads_remote_records() {
     let node_dir = tiered(NodeDir::new());
@@ -436,6 +437,7 @@ fn a_corrupt_or_missing_object_is_an_error_that_resets_no_consumer() {
     assert!(count("kafka_server_delayedremotefetchmetrics_expires_total") >= 2.0);
 }
 
+// Sees: remote.log.manager.fetch.max.bytes.per.second
 #[test]
 fn a_spent_fetch_quota_gives_empty_responses() {
     let node_dir = tiered(NodeDir::new())
@@ -448,6 +450,7 @@ fn a_spent_fetch_quota_gives_empty_responses() {
     assert_eq!((throttled.error_code, values(&throttled).len()), (0, 0));
 }
 
+// Sees: topic:remote.log.delete.on.disable
 #[test]
 fn a_tiered_topic_cannot_be_compacted_and_loses_its_remote_part_only_on_request() {
     let node_dir = tiered(NodeDir::new());
@@ -560,6 +563,7 @@ fn a_follower_starts_at_the_local_start_of_its_leader() {
     follower_starts_from_remote_storage("false", "1");
 }
 
+// Sees: follower.fetch.last.tiered.offset.enable
 #[test]
 fn an_empty_follower_can_skip_all_uploaded_records() {
     follower_starts_from_remote_storage("true", "8000");

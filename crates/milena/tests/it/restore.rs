@@ -477,6 +477,7 @@ fn a_running_cluster_is_restored_only_as_a_copy_that_changes_nothing() {
     );
 }
 
+// Sees: remote.storage.backup.interval.ms
 #[test]
 fn outdated_backups_and_those_of_deleted_topics_are_removed() {
     let bucket = tempfile::tempdir().unwrap();

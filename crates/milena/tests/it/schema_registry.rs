@@ -69,6 +69,7 @@ fn run(node: &Node, name: &str, flags: &str) -> String {
     out
 }
 
+// Sees: schema.registry.listener
 #[test]
 fn ids_survive_a_kill_and_compaction() {
     let [port] = free_ports();

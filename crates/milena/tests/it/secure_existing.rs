@@ -16,6 +16,7 @@ use crate::recover_quorum::{milena, properties_file, start_all};
 use crate::wire::Wire;
 
 /// A client keeps its security protocol when it is sent to the leader, so it needs the port of the same listener.
+// Sees: controller.listener.names
 #[test]
 fn controllers_name_the_leader_on_the_listener_of_the_request() {
     let [first, second] = free_ports::<2>();

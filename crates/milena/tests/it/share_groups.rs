@@ -54,6 +54,8 @@ fn heartbeat(wire: &mut Wire, member: &str, epoch: i32) -> ShareGroupHeartbeatRe
     }
 }
 
+// Sees: group.share.max.size, group.share.heartbeat.interval.ms, group.share.min.heartbeat.interval.ms
+// Sees: group.share.min.session.timeout.ms, group:share.heartbeat.interval.ms
 #[test]
 fn broker_configs_limit_share_groups_and_group_configs_override_them() {
     let node_dir = node_dir()
@@ -99,6 +101,7 @@ fn broker_configs_limit_share_groups_and_group_configs_override_them() {
     }
 }
 
+// Sees: group.share.delivery.count.limit
 #[test]
 fn the_tools_drive_a_share_group_as_a_queue() {
     let node = node_dir()

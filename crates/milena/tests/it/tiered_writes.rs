@@ -246,6 +246,7 @@ fn a_snapshot_that_is_ahead_of_the_metadata_topic_is_discarded() {
     assert_eq!(offset(&node.address, EARLIEST), 0);
 }
 
+// Sees: remote.storage.url, remote.storage.upload.max.age.ms, topic:remote.storage.enable
 #[test]
 fn an_idle_segment_is_uploaded_once_its_age_is_limited() {
     let bucket = Bucket::new();
@@ -291,6 +292,7 @@ fn assert_uploads_end_at(node_dir: &NodeDir, address: &str, end: i64) {
     assert_eq!(offset(address, LATEST_TIERED), end - 1);
 }
 
+// Sees: log.local.retention.bytes, log.local.retention.ms, topic:local.retention.ms
 #[test]
 fn local_retention_of_the_broker_or_the_topic_deletes_only_local_copies() {
     for (kind, key) in [
@@ -308,6 +310,7 @@ fn local_retention_of_the_broker_or_the_topic_deletes_only_local_copies() {
     }
 }
 
+// Sees: log.remote.copy.lag.bytes, topic:remote.copy.lag.bytes, topic:remote.copy.lag.ms, log.remote.copy.lag.ms
 #[test]
 fn the_copy_lag_of_the_broker_or_the_topic_delays_uploads() {
     let (_bucket, node_dir, node) = without_local_retention(|node_dir| {
@@ -323,6 +326,7 @@ fn the_copy_lag_of_the_broker_or_the_topic_delays_uploads() {
     wait_for_offset(&node_dir, &node.address, LATEST_TIERED, 3);
 }
 
+// Sees: topic:remote.log.copy.disable
 #[test]
 fn a_topic_uploads_nothing_while_copying_is_disabled() {
     let (_bucket, node_dir, node) = without_local_retention(|node_dir| node_dir);
@@ -343,6 +347,7 @@ fn a_topic_uploads_nothing_while_copying_is_disabled() {
     wait_for_offset(&node_dir, &node.address, LATEST_TIERED, 1);
 }
 
+// Sees: remote.log.metadata.custom.metadata.max.bytes
 #[test]
 fn a_segment_with_too_much_custom_metadata_is_not_recorded() {
     let (_bucket, node_dir, node) = without_local_retention(|node_dir| {
@@ -355,6 +360,7 @@ fn a_segment_with_too_much_custom_metadata_is_not_recorded() {
     assert_eq!(offset(&node.address, LATEST_TIERED), -1);
 }
 
+// Sees: remote.log.metadata.manager.impl.prefix
 #[test]
 fn the_metadata_topic_is_configured_under_the_managers_prefix() {
     let (bucket, node_dir, node) = without_local_retention(|node_dir| {
@@ -401,6 +407,7 @@ fn dump_log_prints_the_metadata_records_as_kafka_does() {
     }
 }
 
+// Sees: topic:retention.bytes, topic:local.retention.bytes
 #[test]
 fn retention_and_delete_records_remove_objects() {
     let (bucket, node_dir, node) = node_with_uploads(|node_dir| node_dir);
@@ -478,6 +485,7 @@ fn disabling_deletes_the_objects_also_across_a_restart() {
     bucket.wait_for(&node_dir, 0..0);
 }
 
+// Sees: remote.storage.deletion.enable
 #[test]
 fn nothing_is_deleted_while_deletion_is_disabled() {
     let (bucket, node_dir, node) =
@@ -500,6 +508,7 @@ fn nothing_is_deleted_while_deletion_is_disabled() {
     bucket.wait_for(&node_dir, 0..0);
 }
 
+// Sees: remote.storage.read.only
 #[test]
 fn a_read_only_cluster_neither_uploads_nor_deletes() {
     let (bucket, node_dir, node) = node_with_uploads(|node_dir| node_dir);
@@ -607,6 +616,7 @@ fn disabling_does_not_delete_what_another_broker_uploads_later() {
     wait_for_metric(&node_dir, "remotedeletelagsegments", 5);
 }
 
+// Sees: remote.log.manager.copy.max.bytes.per.second
 #[test]
 fn the_copy_quota_delays_uploads_until_it_is_raised() {
     let key = "remote.log.manager.copy.max.bytes.per.second";

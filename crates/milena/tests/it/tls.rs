@@ -169,6 +169,7 @@ fn pipelined_requests_and_responses_of_any_size_pass_through_tls() {
     node.stop();
 }
 
+// Sees: ssl.enabled.protocols, ssl.cipher.suites, ssl.truststore.password
 #[test]
 fn configs_restrict_tls_protocols_ciphers_and_hosts() {
     const AES_128: &str = "TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256";
@@ -222,6 +223,7 @@ fn tls_on_a_plain_listener_is_named_in_the_log() {
     node_dir.wait_for_log("it speaks TLS, and this listener does not");
 }
 
+// Sees: ssl.keystore.location
 #[test]
 fn a_certificate_is_reloaded_after_a_config_or_file_change() {
     let authority = Authority::new();
@@ -288,6 +290,7 @@ fn presented(address: &str, client: &ClientTls) -> Option<Vec<u8>> {
     wire.certificate().map(|der| der.to_vec())
 }
 
+// Sees: ssl.truststore.location, ssl.client.auth
 #[test]
 fn a_bad_key_store_does_not_hold_back_a_new_trust_store() {
     let (authority, second, third) = (Authority::new(), Authority::new(), Authority::new());
@@ -315,6 +318,7 @@ fn a_bad_key_store_does_not_hold_back_a_new_trust_store() {
     assert_eq!(presented(&node.address, &alice), None);
 }
 
+// Sees: ssl.allow.ca.changes
 #[test]
 fn the_certificate_and_its_ca_can_change_together() {
     let (first, second) = (Authority::new(), Authority::new());
@@ -341,6 +345,7 @@ fn write_separate_files(authority: &Authority, dir: &Path) {
     fs::write(dir.join("tls.crt"), chain).expect("the file is written");
 }
 
+// Sees: ssl.keystore.key, ssl.keystore.certificate.chain
 #[test]
 fn separate_key_and_certificate_files_are_reloaded() {
     let authority = Authority::new();

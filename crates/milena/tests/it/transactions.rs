@@ -138,6 +138,7 @@ fn a_fenced_producer_can_do_nothing() {
     println!("transactions: 2 fenced, 1 late end");
 }
 
+// Sees: transaction.partition.verification.enable
 #[test]
 fn a_batch_outside_of_its_transaction_is_refused() {
     let node_dir = NodeDir::new();
@@ -182,6 +183,7 @@ fn a_batch_outside_of_its_transaction_is_refused() {
     println!("transactions: 3 refused, 1 hanging");
 }
 
+// Sees: transaction.state.log.num.partitions
 #[test]
 fn a_decided_transaction_is_completed_after_a_crash() {
     let node_dir = fast_rejoining_node().with("transaction.state.log.num.partitions", "1");
@@ -237,6 +239,7 @@ fn cut_last_batch(path: &Path) {
     file.set_len(length).expect("it is cut");
 }
 
+// Sees: transaction.max.timeout.ms
 #[test]
 fn an_open_transaction_ends_after_its_timeout() {
     let node_dir = NodeDir::new()
@@ -266,6 +269,7 @@ fn an_open_transaction_ends_after_its_timeout() {
     println!("transactions: 1 timeout");
 }
 
+// Sees: transactional.id.expiration.ms, transaction.remove.expired.transaction.cleanup.interval.ms
 #[test]
 fn an_unused_transactional_id_expires() {
     let node_dir = NodeDir::new()
@@ -376,6 +380,7 @@ fn active_producers(wire: &mut Wire, topic: &str) -> Vec<i64> {
         .collect()
 }
 
+// Sees: producer.id.expiration.ms, producer.id.expiration.check.interval.ms
 #[test]
 fn an_idle_producer_expires_unless_it_has_an_open_transaction() {
     let node_dir = NodeDir::new()
@@ -404,6 +409,7 @@ fn an_idle_producer_expires_unless_it_has_an_open_transaction() {
     println!("transactions: 2 silent producers forgotten");
 }
 
+// Sees: transaction.two.phase.commit.enable, unstable.api.versions.enable
 #[test]
 fn a_two_phase_transaction_has_no_timeout() {
     let node_dir = NodeDir::new()

@@ -1,10 +1,10 @@
-//! Reports the support level of each configuration key in the table of `config`, and the test that sets it.
+//! Reports the support level of each configuration key in the table of `config`, and the test that sees its effect.
 
 use milena_config::{Key, Scope, Support, keys};
 
+use super::evidence::Evidence;
 use super::table;
 use crate::parts::configs::is_milena_only;
-use milena_xtask::files::TextFile;
 
 pub const SCOPES: &[(Scope, &str)] = &[
     (Scope::Broker, "Broker keys"),
@@ -14,30 +14,13 @@ pub const SCOPES: &[(Scope, &str)] = &[
 ];
 /// Keys that Kafka's authorizer reads, although Kafka's table does not list them.
 const AUTHORIZER_KEYS: &[&str] = &["allow.everyone.if.no.acl.found", "super.users"];
-/// Tests that set keys without running the component that uses them.
-const IGNORED_TESTS: &[&str] = &[
-    "crates/server/broker/tests/it/memory.rs",
-    "crates/apps/client/",
-    "crates/apps/container/",
-    "crates/apps/mirror/",
-    "crates/cluster/controller/src/log_lines.rs",
-    "crates/foundation/config/",
-    "crates/cluster/zk-migration/src/properties/",
-    "crates/cluster/controller/tests/transcripts/configs.txt",
-    "crates/cluster/controller/tests/transcripts/one_node.txt",
-    "dev/interop/",
-    "crates/milena/tests/it/lost_metadata.rs",
-    "crates/milena/tests/it/startup_errors.rs",
-    "crates/milena/tests/it/soak/",
-    "crates/apps/tools/",
-];
 
 const LEGEND: &str = "## Configuration keys
 
 The [configuration reference](docs/configuration-reference.md) has the type, default and meaning of each key.
 
-- **yes**: the key is implemented, and the named test sets it.
-- **partly (untested)**: the key is implemented, but no test sets it by name. A note describes what is missing.
+- **yes**: the key is implemented, and the named test would fail if the key were ignored.
+- **partly (untested)**: the key is implemented, but no test checks that setting it has its effect.
 - **inert**: the key has no effect. These keys are listed in a separate section at the end.
 - **no (refused when set)**: the server does not start if the key has a non-default value.
 - **no (accepted, without effect)**: a topic, group or subscription stores and reports the value, but it has no effect.
@@ -105,8 +88,19 @@ const INERT_REASONS: &[(&str, &str)] = &[
     ),
 ];
 
-/// Notes for keys that no test sets.
+const ONLY_INHERITED: &str = "a test checks only that topics inherit the value";
+
+/// Notes for keys that no test declares, by key suffix.
 const UNTESTED: &[(&str, &str)] = &[
+    ("compression.type", ONLY_INHERITED),
+    ("log.retention.hours", ONLY_INHERITED),
+    ("sasl.oauthbearer.jwt.validator.class", NO_CUSTOM_CLASS),
+    ("ssl.engine.factory.class", NO_CUSTOM_CLASS),
+    ("remote.log.storage.manager.class.name", NO_CUSTOM_CLASS),
+    (
+        "store.type",
+        "the format is detected from the content, regardless of the value",
+    ),
     (
         "controller.quorum.auto.join.voters.max",
         "only the value 3 is tested, which a start with ZooKeeper sets",
@@ -191,21 +185,20 @@ pub fn with_inert_reason(mark: &str, key: &Key) -> String {
     with_reason(mark, INERT_REASONS, key.name)
 }
 
-pub fn section(files: &[TextFile]) -> String {
-    let tests: Vec<TestText> = files.iter().filter_map(test_text).collect();
+pub fn section(evidence: &Evidence) -> String {
     let mut text = LEGEND.to_owned();
     for (scope, title) in SCOPES {
         let all = keys(*scope).iter().filter(|key| !is_own(key)).count();
         let is_listed = |key: &Key| key.support != Support::Inert && !is_own(key);
-        let (served, rows) = rows(*scope, &tests, is_listed);
+        let (served, rows) = rows(*scope, evidence, is_listed);
         let rows = table(&["Key", "Here"], &rows);
         text += &format!("\n### {title}\n\n{served} of Kafka's {all} are implemented.\n\n{rows}");
     }
-    let (_, own) = rows(Scope::Broker, &tests, is_own);
+    let (_, own) = rows(Scope::Broker, evidence, is_own);
     text += &format!("{OWN}\n{}", table(&["Key", "Here"], &own));
     text += INERT;
     for (scope, title) in SCOPES {
-        let (_, rows) = rows(*scope, &tests, |key| key.support == Support::Inert);
+        let (_, rows) = rows(*scope, evidence, |key| key.support == Support::Inert);
         if !rows.is_empty() {
             text += &format!(
                 "\n### {title} without effect\n\n{}",
@@ -219,12 +212,12 @@ pub fn section(files: &[TextFile]) -> String {
 /// Returns a row for each selected key, and the number of implemented keys.
 fn rows(
     scope: Scope,
-    tests: &[TestText],
+    evidence: &Evidence,
     is_selected: impl Fn(&Key) -> bool,
 ) -> (usize, Vec<Vec<String>>) {
     let selected: Vec<&Key> = keys(scope).iter().filter(|key| is_selected(key)).collect();
     let served = selected.iter().filter(|key| key.support == Support::Served);
-    let row = |key: &&Key| vec![format!("`{}`", key.name), status(key, tests)];
+    let row = |key: &&Key| vec![format!("`{}`", key.name), status(key, evidence)];
     (served.count(), selected.iter().map(row).collect())
 }
 
@@ -235,70 +228,16 @@ pub fn refused() -> Vec<String> {
     keys.map(|key| format!("`{}`", key.name)).collect()
 }
 
-fn status(key: &Key, tests: &[TestText]) -> String {
+fn status(key: &Key, evidence: &Evidence) -> String {
     match key.support {
         Support::NotYet if key.scope == Scope::Broker => "no (refused when set)".into(),
         Support::NotYet => "no (accepted, without effect)".into(),
         Support::Inert => with_inert_reason("inert", key),
-        Support::Served => match best_test(key.name, tests) {
+        Support::Served => match evidence.test(key) {
             Some(name) => format!("yes ({name})"),
             None => with_reason("partly (untested)", UNTESTED, key.name),
         },
     }
-}
-
-/// The first test that sets a key. One that expects a rejection seldom sees the key's effect, so it comes last.
-fn best_test(key: &str, tests: &[TestText]) -> Option<String> {
-    let names = tests.iter().filter_map(|test| test.sets(key));
-    names.min_by_key(|name| name.contains("refused") || name.contains("rejected"))
-}
-
-/// The test code of a file.
-struct TestText<'a> {
-    path: &'a str,
-    text: &'a str,
-}
-
-fn test_text(file: &TextFile) -> Option<TestText<'_>> {
-    let path_in_crate = file.path_in_crate()?;
-    if IGNORED_TESTS.iter().any(|path| file.path.starts_with(path)) {
-        return None;
-    }
-    let is_test_file = path_in_crate.starts_with("tests/");
-    let from = match is_test_file {
-        true => 0,
-        false if file.is_rust() => file.text.find("#[cfg(test)]")?,
-        false => return None,
-    };
-    Some(TestText {
-        path: &file.path,
-        text: &file.text[from..],
-    })
-}
-
-impl TestText<'_> {
-    /// Returns the name of a test that sets this key: the nearest test above the match, or else the file.
-    fn sets(&self, key: &str) -> Option<String> {
-        let mut positions = self.text.match_indices(key).map(|(at, _)| at);
-        let at = positions.find(|at| is_set(self.text, *at, key))?;
-        let above = &self.text[..at];
-        let name = above.rfind("#[test]").and_then(|test| {
-            let (_, after) = above[test..].split_once("fn ")?;
-            after.split_once('(').map(|(name, _)| name.to_owned())
-        });
-        Some(match name {
-            Some(name) => format!("`{}` {name}", self.path),
-            None => format!("`{}`", self.path),
-        })
-    }
-}
-
-/// Whether the whole key occurs at `at`, as a string or before `=`.
-fn is_set(text: &str, at: usize, key: &str) -> bool {
-    let inside = |c: char| c.is_alphanumeric() || "._-`".contains(c);
-    let after = &text[at + key.len()..];
-    let closed = after.starts_with(['=', '"']);
-    closed && !text[..at].ends_with(inside)
 }
 
 #[cfg(test)]
@@ -313,21 +252,8 @@ mod tests {
     }
 
     #[test]
-    fn a_test_that_sets_a_key_is_found() {
-        let text = "#[test]\nfn rolls() {\n  set(\"segment.bytes=100\");\n  let other = \"log.retention.ms\";\n}";
-        let test = TestText { path: "p", text };
-        assert_eq!(test.sets("segment.bytes").as_deref(), Some("`p` rolls"));
-        assert_eq!(test.sets("log.retention.ms").as_deref(), Some("`p` rolls"));
-        assert_eq!(test.sets("retention.ms"), None, "part of a longer key");
-        assert_eq!(test.sets("segment.ms"), None);
-    }
-
-    #[test]
-    fn a_test_of_a_rejection_is_named_only_if_there_is_no_other() {
-        let text = "set(\"segment.ms=1\")";
-        let tests = ["refused", "rolls"].map(|path| TestText { path, text });
-        let best = |tests| best_test("segment.ms", tests);
-        assert_eq!(best(&tests).as_deref(), Some("`rolls`"));
-        assert_eq!(best(&tests[..1]).as_deref(), Some("`refused`"));
+    fn a_key_without_a_declaration_is_untested() {
+        let key = keys(Scope::Topic).get("retention.ms").unwrap();
+        assert_eq!(status(key, &Evidence::default()), "partly (untested)");
     }
 }

@@ -2,6 +2,7 @@
 //! that the server uses.
 
 mod configs;
+mod evidence;
 mod reference;
 mod tools;
 
@@ -11,6 +12,8 @@ use milena_broker::requests::served_apis;
 use milena_broker::settings::ListenerKind;
 use milena_protocol::ApiKey;
 use milena_xtask::files;
+
+use evidence::Evidence;
 
 const FILE: &str = "KAFKA.md";
 const INTRODUCTION: &str = "# Compatibility with Apache Kafka 4.4.0
@@ -79,14 +82,14 @@ pub fn run(_: &[String]) -> Result<(), String> {
 }
 
 fn generate() -> Result<String, String> {
-    let files = files::all()?;
+    let evidence = Evidence::collect(&files::all()?)?;
     let parts = [
         INTRODUCTION.to_owned(),
         missing(),
         DIFFERENCES.to_owned(),
         apis(),
         tools::section(),
-        configs::section(&files),
+        configs::section(&evidence),
     ];
     Ok(parts.join("\n"))
 }

@@ -33,6 +33,7 @@ listener.name.plaintext.plain.sasl.jaas.config=org.apache.kafka.common.security.
 listener.name.controller.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required username=node password=node-pw user_node=node-pw;
 ";
 
+// Sees: sasl.mechanism.inter.broker.protocol, sasl.mechanism.controller.protocol
 pub fn run() -> Result<(), String> {
     let mut tools = ToolHost::start(java::KAFKA)?;
     let requirements = java::root().join("dev/interop/usage/requirements.txt");

@@ -30,6 +30,7 @@ done
 keytool -importcert -noprompt -alias ca -file ca.pem -keystore trust.jks -storetype JKS -storepass secret
 ";
 
+// Sees: inter.broker.listener.name
 pub fn run() -> Result<(), String> {
     let cluster = Cluster::start()?;
     let result = cluster.exercise();

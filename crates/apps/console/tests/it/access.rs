@@ -14,6 +14,7 @@ fn can_log_in(node: &Node, form: &str) -> bool {
         == 303
 }
 
+// Sees: console.token
 #[test]
 fn a_configured_token_is_required_on_loopback_and_never_shown() {
     let node = Node::start(&[("console.token", "from the vault")]);
@@ -45,6 +46,7 @@ fn a_configured_token_is_required_on_loopback_and_never_shown() {
     );
 }
 
+// Sees: console.hosts
 #[test]
 fn a_proxy_may_pass_on_or_rewrite_the_host() {
     let node = start_sasl_node_with(&[("console.hosts", "ui.example.com")]);
@@ -73,6 +75,7 @@ fn a_trusted_proxy_may_terminate_tls() {
     assert!(node.try_start_console("0.0.0.0:0").is_ok());
 }
 
+// Sees: console.proxies
 #[test]
 fn host_acls_apply_to_the_address_of_each_request() {
     for (proxies, denied_status) in [("127.0.0.1", 403), ("192.0.2.200", 200)] {
@@ -107,6 +110,7 @@ fn host_acls_apply_to_the_address_of_each_request() {
     }
 }
 
+// Sees: console.login.listener
 #[test]
 fn users_log_in_at_the_client_listener_unless_another_is_chosen() {
     let keys = [

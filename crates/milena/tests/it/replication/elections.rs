@@ -69,6 +69,7 @@ fn an_unclean_election_discards_unreplicated_records() {
 
 /// A leaderless partition with a live replica gets a leader as soon as unclean elections are enabled at any level.
 /// Leadership also returns to the preferred replica automatically.
+// Sees: unclean.leader.election.enable, topic:unclean.leader.election.enable, leader.imbalance.check.interval.seconds
 #[test]
 fn the_controller_elects_by_itself() {
     const TOPIC_RESOURCE: i8 = 2;

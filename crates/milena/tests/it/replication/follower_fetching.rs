@@ -57,6 +57,7 @@ fn read(data: PartitionData) -> Vec<i64> {
     }
 }
 
+// Sees: replica.selector.class
 #[test]
 fn a_consumer_fetches_from_the_replica_in_its_rack() {
     let with_rack = |node_dir: NodeDir| {

@@ -115,6 +115,7 @@ fn in_sync(client: &Client, topic: &str) -> usize {
 
 /// Records reach only the leader, which then dies. They are never readable, and are truncated when it returns.
 /// Meanwhile its follower rejects writes that need two replicas.
+// Sees: topic:min.insync.replicas
 #[test]
 fn records_that_only_the_failed_leader_had_are_truncated() {
     let (diverged, replicated) = ("parted", "both");

@@ -41,6 +41,7 @@ fn all_advance(workload: &Workload) {
     });
 }
 
+// Sees: group.coordinator.threads
 #[test]
 fn sharded_followers_catch_up_and_end_with_identical_logs() {
     let mut cluster = Cluster::start_with(&THREADS);
@@ -139,6 +140,7 @@ fn the_groups_of_sharded_coordinators_survive_a_failover() {
     });
 }
 
+// Sees: num.network.threads, num.io.threads
 #[test]
 fn settings_of_network_threads_are_applied_or_reported() {
     let node_dir = NodeDir::new()

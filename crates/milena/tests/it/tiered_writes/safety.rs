@@ -46,6 +46,7 @@ fn wait_for_error(node: &Node, text: &str) {
     });
 }
 
+// Sees: remote.storage.marker.id
 #[test]
 fn nothing_is_created_in_a_directory_that_is_not_mounted() {
     let (bucket, node_dir, node) = node_with_uploads(|node_dir| node_dir);

@@ -163,6 +163,7 @@ fn line(principal: &str) -> String {
     )
 }
 
+// Sees: sasl.kerberos.principal.to.local.rules
 #[test]
 fn a_ticket_authenticates_its_owner_under_a_short_name() {
     let mut host = Host::new();
@@ -261,6 +262,7 @@ fn tickets_of_kinit_are_renewed_before_they_expire() {
     assert_eq!(poll(1920, 180), (true, 2));
 }
 
+// Sees: sasl.kerberos.ticket.renew.window.factor, sasl.kerberos.min.time.before.relogin
 #[test]
 fn ticket_renewal_and_retry_times_are_configurable() {
     let keys = |key: &str| {

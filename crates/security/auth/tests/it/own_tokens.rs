@@ -70,6 +70,10 @@ fn request(source: &TokenSource, read: &dyn Fn(&Path) -> io::Result<Vec<u8>>) ->
     )
 }
 
+// Sees: sasl.oauthbearer.client.credentials.client.id, sasl.oauthbearer.client.credentials.client.secret
+// Sees: sasl.oauthbearer.jwt.retriever.class, sasl.oauthbearer.assertion.private.key.file
+// Sees: sasl.oauthbearer.assertion.template.file, sasl.oauthbearer.assertion.algorithm
+// Sees: sasl.oauthbearer.assertion.claim.iss
 #[test]
 fn a_token_is_requested_with_a_secret_or_an_assertion() {
     let line = format!("{MODULE} clientId=bob clientSecret=\"a b\" scope=\"x y\";");
@@ -184,6 +188,8 @@ fn next_request(source: &TokenSource, since: u64, step: usize) -> u64 {
     requested_at.expect("it is asked for") - since
 }
 
+// Sees: sasl.login.refresh.window.factor, sasl.login.refresh.window.jitter, sasl.login.refresh.buffer.seconds
+// Sees: sasl.login.refresh.min.period.seconds
 #[test]
 fn the_refresh_time_is_configurable() {
     for (key, value, seconds) in [
@@ -201,6 +207,8 @@ fn the_refresh_time_is_configurable() {
     }
 }
 
+// Sees: sasl.login.connect.timeout.ms, sasl.login.read.timeout.ms, sasl.login.retry.backoff.ms
+// Sees: sasl.login.retry.backoff.max.ms
 #[test]
 fn the_timeout_and_backoff_are_configurable() {
     let source = source(&[
@@ -224,6 +232,9 @@ fn the_timeout_and_backoff_are_configurable() {
     }
 }
 
+// Sees: sasl.oauthbearer.assertion.private.key.passphrase, sasl.oauthbearer.assertion.claim.aud
+// Sees: sasl.oauthbearer.assertion.claim.sub, sasl.oauthbearer.assertion.claim.exp.seconds
+// Sees: sasl.oauthbearer.assertion.claim.nbf.seconds, sasl.oauthbearer.assertion.claim.jti.include
 #[test]
 fn an_assertion_uses_the_configured_claims_and_passphrase() {
     let stores = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tls/tests/stores");
@@ -253,6 +264,7 @@ fn an_assertion_uses_the_configured_claims_and_passphrase() {
     assert!(without_passphrase.begin(Now::default(), &read).is_none());
 }
 
+// Sees: sasl.oauthbearer.token.endpoint.url
 #[test]
 fn a_token_can_be_read_from_a_file() {
     let address = ("sasl.oauthbearer.token.endpoint.url", "file:///token");

@@ -121,6 +121,7 @@ fn scram_accepts_the_nonce_of_older_librdkafka_and_no_other() {
     }
 }
 
+// Sees: connections.max.reauth.ms, sasl.server.max.receive.size, connection.failed.authentication.delay.ms
 #[test]
 fn keys_limit_a_login_and_its_session() {
     let mut host = Host::with(

@@ -95,6 +95,7 @@ fn respond(refresher: &dyn Refresher, body: Vec<u8>, now: Now) {
     refresher.end(Ok(HttpResponse { status: 200, body }), now);
 }
 
+// Sees: sasl.oauthbearer.expected.issuer, sasl.oauthbearer.expected.audience
 #[test]
 fn only_the_issuers_tokens_for_this_cluster_are_accepted() {
     let (issuer, other_issuer) = (Issuer::new(), Issuer::new());
@@ -191,6 +192,7 @@ fn unknown_keys_trigger_at_most_one_fetch_a_minute() {
     log_in(&logins, &token("k1"), now).expect_err("the old one is gone");
 }
 
+// Sees: sasl.oauthbearer.clock.skew.seconds, sasl.oauthbearer.sub.claim.name, sasl.oauthbearer.scope.claim.name
 #[test]
 fn claim_names_and_clock_skew_are_configurable() {
     let issuer = Issuer::new();
@@ -219,6 +221,8 @@ fn claim_names_and_clock_skew_are_configurable() {
     log_in(995, json!(["a"])).expect_err("expired");
 }
 
+// Sees: sasl.oauthbearer.jwks.endpoint.refresh.ms, sasl.oauthbearer.jwks.endpoint.retry.backoff.ms
+// Sees: sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms
 #[test]
 fn the_refresh_interval_and_backoff_are_configurable() {
     let extra = "sasl.oauthbearer.jwks.endpoint.refresh.ms=2000\n\
@@ -279,6 +283,7 @@ fn keys_of_a_file_follow_the_file() {
     }
 }
 
+// Sees: sasl.oauthbearer.allow.unverified.issuer, sasl.oauthbearer.allow.unverified.audience
 #[test]
 fn accepting_any_issuer_or_audience_must_be_explicit() {
     for key in ["jwks.endpoint.url", "expected.issuer", "expected.audience"] {

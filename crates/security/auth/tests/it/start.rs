@@ -72,6 +72,7 @@ fn a_listener_without_users_does_not_start() {
     );
 }
 
+// Sees: sasl.enabled.mechanisms
 #[test]
 fn users_and_mechanisms_change_while_the_node_runs() {
     let key = "listener.name.sasl_plaintext.";

@@ -81,6 +81,7 @@ fn a_token_is_fetched_with_the_proxy_and_trust_store_of_java() {
     assert_eq!(request.body, b"grant_type=client_credentials");
 }
 
+// Sees: sasl.oauthbearer.jwks.endpoint.url
 #[test]
 fn the_request_for_keys_accepts_key_sets_and_has_a_user_agent() {
     let (url, server) = scripted(&[&[OK]]);

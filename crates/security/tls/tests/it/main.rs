@@ -121,6 +121,7 @@ fn plain_client() -> Keys {
     keys("truststore.location=@trust.jks")
 }
 
+// Sees: ssl.keystore.password, ssl.key.password
 #[test]
 fn stores_in_every_format_are_read() {
     // Each store is read once, because deriving a key from its password is slow.
@@ -182,6 +183,7 @@ fn keys_and_certificates_can_be_inline() {
     assert_eq!(handshake(&server, &client, "127.0.0.1"), Ok(None));
 }
 
+// Sees: ssl.endpoint.identification.algorithm, ssl.principal.mapping.rules
 #[test]
 fn self_signed_and_version_1_certificates_are_accepted() {
     // Self-signed certificates: one is marked as a CA and two come from keytool. The host is only in the common name.
@@ -283,6 +285,7 @@ fn issued_by(
     (server, Keys::default().with("truststore.certificates", &ca))
 }
 
+// Sees: ssl.truststore.certificates
 #[test]
 fn dates_names_and_issuers_are_checked_for_every_kind_of_certificate() {
     type Change = fn(&mut CertificateParams);
@@ -509,6 +512,7 @@ fn unusable_settings_are_rejected() {
     );
 }
 
+// Sees: ssl.allow.dn.changes, ssl.allow.san.changes
 #[test]
 fn a_replacement_keeps_its_subject_and_its_hosts() {
     let stores = |names: &[&str], common: &str| {

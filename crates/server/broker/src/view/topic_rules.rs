@@ -199,6 +199,7 @@ mod tests {
         }
     }
 
+    // Sees: log.roll.jitter.ms, log.roll.jitter.hours
     #[test]
     fn partitions_roll_at_different_times() {
         assert!(jitters(&[], &[]).iter().all(|ms| *ms == 0));
@@ -249,6 +250,7 @@ mod tests {
         [by_count, log.is_flush_due_by_time(later.mono)]
     }
 
+    // Sees: log.flush.interval.messages, log.flush.interval.ms, topic:flush.ms
     #[test]
     fn logs_are_flushed_by_count_and_by_age() {
         assert_eq!(is_flush_due(&[], &[]), [false, false]);

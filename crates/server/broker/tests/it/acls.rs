@@ -69,6 +69,7 @@ fn metadata_error_code(node: &mut TestNode) -> i16 {
     send(node, &request).topics[0].error_code
 }
 
+// Sees: authorizer.class.name, allow.everyone.if.no.acl.found
 #[test]
 fn a_topic_without_acls_may_be_open_to_everyone() {
     let mut node = start_with("allow.everyone.if.no.acl.found=true");

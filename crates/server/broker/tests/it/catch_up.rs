@@ -71,6 +71,7 @@ fn catch_up_fetches(node: &TestNode) -> Vec<FetchRequest> {
         .collect()
 }
 
+// Sees: replica.fetch.max.bytes, replica.fetch.response.max.bytes
 #[test]
 fn a_catch_up_fetch_has_the_configured_limits() {
     let mut node =
@@ -82,6 +83,7 @@ fn a_catch_up_fetch_has_the_configured_limits() {
     assert_eq!(first.max_bytes, 40_000_000);
 }
 
+// Sees: follower.replication.throttled.rate, topic:follower.replication.throttled.replicas
 #[test]
 fn a_throttled_catch_up_fetch_fits_into_the_quota() {
     let mut node = start("");
@@ -308,6 +310,7 @@ fn lagging_partitions_take_turns_at_a_linear_cost() {
     assert!(reads < 25 * PARTITIONS as usize, "{reads} reads");
 }
 
+// Sees: leader.replication.throttled.rate, topic:leader.replication.throttled.replicas
 #[test]
 fn a_throttled_follower_gets_its_records_once_the_quota_allows_it() {
     let mut node = start("");

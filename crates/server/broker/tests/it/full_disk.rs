@@ -281,6 +281,7 @@ fn wide_topic_offsets(node: &TestNode) -> (i64, i64) {
     offsets[0]
 }
 
+// Sees: log.dir.reserve.bytes
 #[test]
 fn a_node_with_many_partitions_restarts_on_a_full_disk_and_deletes_a_topic() {
     let (sim, mut node) = full_node_with_many_partitions("-1");
@@ -330,6 +331,7 @@ fn a_log_that_cannot_be_opened_on_a_full_disk_can_be_deleted() {
     assert!(!names.iter().any(|entry| entry.name.starts_with("t-0")));
 }
 
+// Sees: offsets.topic.num.partitions, offsets.topic.replication.factor
 #[test]
 fn a_coordinator_loads_a_partition_whose_log_could_not_be_opened_at_first() {
     let sim = SimDisk::new(1);

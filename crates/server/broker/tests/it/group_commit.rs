@@ -148,6 +148,7 @@ fn partitions_are_synced_independently_and_also_with_acks_0() {
     assert_eq!(high_watermarks(&node), [1, 1]);
 }
 
+// Sees: topic:flush.messages
 #[test]
 fn a_topic_is_not_synced_until_flush_messages_is_set() {
     let (mut node, _) = start("", &[1]);

@@ -150,6 +150,7 @@ pub fn sent_calls(node: &TestNode, api: ApiKey) -> Vec<(u64, u128, &PeerCall)> {
         .collect()
 }
 
+// Sees: replica.fetch.min.bytes, replica.fetch.wait.max.ms, replica.socket.timeout.ms, num.replica.fetchers
 #[test]
 fn replica_fetches_follow_the_replica_fetch_configs() {
     let keys = "
@@ -210,6 +211,9 @@ pub fn fetch_response_bytes(response: &FetchResponse) -> RawResponse {
     RawResponse::new(version, writer.into_bytes().unwrap())
 }
 
+// Sees: controller.quorum.fetch.max.bytes, controller.quorum.fetch.snapshot.max.bytes
+// Sees: controller.quorum.request.timeout.ms, controller.quorum.retry.backoff.ms
+// Sees: controller.quorum.election.backoff.max.ms
 #[test]
 fn raft_requests_follow_the_quorum_configs() {
     let keys = "
@@ -272,6 +276,7 @@ controller.quorum.election.backoff.max.ms=800
     assert_eq!(sent_calls(&node, ApiKey::Vote)[0].0 - resigned_at, 400);
 }
 
+// Sees: security.inter.broker.protocol
 #[test]
 fn brokers_reach_each_other_by_the_listener_of_their_protocol() {
     let config_with = |protocol: &str| {
@@ -316,6 +321,7 @@ fn committed_offset(node: &mut TestNode) -> i64 {
     response.topics[0].partitions[0].committed_offset
 }
 
+// Sees: offsets.retention.minutes, offsets.retention.check.interval.ms
 #[test]
 fn offsets_expire_after_their_retention_when_it_is_checked() {
     let keys = "
@@ -332,6 +338,7 @@ offsets.retention.check.interval.ms=10000
     assert_eq!(committed_offset(&mut node), -1);
 }
 
+// Sees: offsets.commit.timeout.ms, request.timeout.ms
 #[test]
 fn coordinator_writes_time_out_as_configured() {
     let keys = "
@@ -356,6 +363,7 @@ request.timeout.ms=2500
 }
 
 /// The previous transaction's markers do not reach the other broker.
+// Sees: add.partitions.to.txn.retry.backoff.ms, add.partitions.to.txn.retry.backoff.max.ms
 #[test]
 fn concurrent_transactions_is_retried_for_the_configured_time() {
     let keys = "
@@ -418,6 +426,7 @@ fn log_end_offset(node: &mut TestNode, topic: &'static str) -> i64 {
 }
 
 /// Each resolution of a regular expression writes a record.
+// Sees: group.consumer.regex.refresh.interval.ms
 #[test]
 fn a_regex_subscription_is_refreshed_at_the_configured_interval() {
     let mut node = TestNode::start("group.consumer.regex.refresh.interval.ms=20000\n");
@@ -450,6 +459,7 @@ fn a_regex_subscription_is_refreshed_at_the_configured_interval() {
 }
 
 /// The rate is averaged over the retained windows, so an oversized fetch counts until its window expires.
+// Sees: replication.quota.window.num, replication.quota.window.size.seconds
 #[test]
 fn the_replication_quota_uses_the_configured_windows() {
     let keys = "
@@ -507,6 +517,7 @@ replication.quota.window.size.seconds=2
     assert!(fetched_bytes(&mut node) > 5000);
 }
 
+// Sees: log.flush.scheduler.interval.ms
 #[test]
 fn logs_are_flushed_if_the_scheduler_interval_is_set() {
     for (key, flushed) in [("", 0), ("log.flush.scheduler.interval.ms=2000\n", 1)] {
@@ -533,6 +544,7 @@ fn logs_are_flushed_if_the_scheduler_interval_is_set() {
     }
 }
 
+// Sees: metadata.log.segment.bytes, metadata.log.segment.ms
 #[test]
 fn the_metadata_log_rolls_by_the_configured_size_and_age() {
     let disk = SimDisk::new(1);
@@ -558,6 +570,7 @@ metadata.log.segment.ms=60000
     assert_eq!(segments(), 3, "a minute");
 }
 
+// Sees: metadata.log.max.record.bytes.between.snapshots
 #[test]
 fn a_metadata_snapshot_is_written_after_the_configured_bytes() {
     let disk = SimDisk::new(1);
@@ -607,6 +620,7 @@ impl Workers for RecordingWorkers {
     }
 }
 
+// Sees: num.recovery.threads.per.data.dir
 #[test]
 fn logs_are_closed_in_parallel_by_the_recovery_threads() {
     let mut node = TestNode::start("num.recovery.threads.per.data.dir=3\n");
@@ -618,6 +632,7 @@ fn logs_are_closed_in_parallel_by_the_recovery_threads() {
     assert_eq!(workers.0.load(Ordering::Relaxed), 3);
 }
 
+// Sees: offsets.load.buffer.size
 #[test]
 fn offsets_are_loaded_with_the_configured_buffer_size() {
     const COMMITS: u64 = 20;
@@ -642,6 +657,7 @@ fn offsets_are_loaded_with_the_configured_buffer_size() {
     );
 }
 
+// Sees: telemetry.max.bytes
 #[test]
 fn get_telemetry_subscriptions_returns_telemetry_max_bytes() {
     let mut node = TestNode::start("telemetry.max.bytes=700\n");

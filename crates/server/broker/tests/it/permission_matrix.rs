@@ -29,6 +29,7 @@ impl Node for TestNode {
     }
 }
 
+// Sees: super.users
 #[test]
 fn each_api_checks_the_same_acls_as_kafka() {
     let mut node = TestNode::start(

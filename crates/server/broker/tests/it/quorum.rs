@@ -54,6 +54,7 @@ fn has_committed_all(quorum: &Quorum) -> bool {
     raft.high_watermark() == Some(raft.log().end_offset())
 }
 
+// Sees: controller.quorum.append.linger.ms
 #[test]
 fn appends_linger_for_the_configured_time() {
     let mut quorum = elected_quorum(&[("controller.quorum.append.linger.ms", "40")]);

@@ -147,6 +147,7 @@ fn a_producer_is_served_and_then_throttled() {
     assert_eq!(produce(&mut node, connection, 1_000), 0, "it is long ago");
 }
 
+// Sees: quota.window.num, quota.window.size.seconds, controller.quota.window.num, controller.quota.window.size.seconds
 #[test]
 fn quotas_use_the_configured_windows() {
     let keys = "

@@ -194,6 +194,7 @@ fn a_new_topic_is_assigned_to_the_matching_subscriptions_of_every_mailbox() {
     assert_eq!(assigned.len(), GROUP_COUNT);
 }
 
+// Sees: broker.session.timeout.ms
 #[test]
 fn a_dynamic_number_of_fetchers_is_shared_by_the_threads() {
     let mut node = TestNode::start(&format!("{LONG_SESSION_CONFIG}num.replica.fetchers=2"));
@@ -273,6 +274,7 @@ fn seconds_to_clean(threads: usize) -> u64 {
     (1..200).find(is_done).expect("all logs are cleaned")
 }
 
+// Sees: log.cleanup.policy
 #[test]
 fn the_cleaner_threads_share_the_io_rate() {
     let (one_thread_secs, three_threads_secs) = (seconds_to_clean(1), seconds_to_clean(3));

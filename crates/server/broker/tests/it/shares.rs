@@ -332,6 +332,7 @@ fn start_with(extra: &str) -> TestNode {
     TestNode::start(&format!("{CONFIGS}{extra}"))
 }
 
+// Sees: group.share.max.share.sessions
 #[test]
 fn share_session_limit_reached_is_returned_after_max_wait() {
     let mut node = start_with("group.share.max.share.sessions=1\ngroup.share.max.size=1");
@@ -355,6 +356,7 @@ fn share_session_limit_reached_is_returned_after_max_wait() {
     assert_eq!(response.error_code, SESSION_LIMIT_REACHED);
 }
 
+// Sees: group:share.record.lock.duration.ms
 #[test]
 fn a_record_is_held_by_one_member_until_it_is_accepted() {
     let mut node = start();
@@ -522,6 +524,7 @@ fn the_backlog_is_reported_with_and_without_members() {
     );
 }
 
+// Sees: group:errors.deadletterqueue.topic.name, group:errors.deadletterqueue.copy.record.enable
 #[test]
 fn a_rejected_record_goes_to_the_dead_letters() {
     let mut node = start();
@@ -595,6 +598,7 @@ fn released_records_are_delayed_without_blocking_others() {
     assert_eq!(member.fetch(&mut node, &[], 5), [(2, 2, 1)]);
 }
 
+// Sees: group.share.persister.class.name
 #[test]
 fn without_a_persister_a_group_needs_no_stored_state() {
     let mut node = start_with("group.share.persister.class.name=");

@@ -98,6 +98,7 @@ fn start(extra: &str) -> (TestNode, ConnectionId) {
     (node, connection)
 }
 
+// Sees: group.streams.initial.rebalance.delay.ms
 #[test]
 fn tasks_are_assigned_once_internal_topics_are_created() {
     let (mut node, connection) = start("");
@@ -172,6 +173,11 @@ const MISSING_CLIENT_TAGS: i8 = 6;
 const GROUP_MAX_SIZE_REACHED: i16 = 81;
 const INVALID_CONFIG: i16 = 40;
 
+// Sees: group.streams.heartbeat.interval.ms, group.streams.acceptable.recovery.lag
+// Sees: group.streams.task.offset.interval.ms, group.streams.rack.aware.assignment.tags
+// Sees: group.streams.num.standby.replicas, group.streams.max.size, group:streams.heartbeat.interval.ms
+// Sees: group:streams.task.offset.interval.ms, group:streams.acceptable.recovery.lag
+// Sees: group:streams.rack.aware.assignment.tags
 #[test]
 fn heartbeat_responses_reflect_broker_and_group_configs() {
     let (mut node, _) = start(
@@ -236,6 +242,7 @@ group.streams.max.size=2
     );
 }
 
+// Sees: group.streams.session.timeout.ms, group:streams.session.timeout.ms
 #[test]
 fn a_silent_member_frees_its_slot_after_the_session_timeout() {
     let (mut node, _) = start("group.streams.session.timeout.ms=50000\ngroup.streams.max.size=1\n");
@@ -260,6 +267,7 @@ fn a_silent_member_frees_its_slot_after_the_session_timeout() {
     assert_eq!(heartbeat(&mut node, 0, "in").error_code, 0);
 }
 
+// Sees: group:streams.initial.rebalance.delay.ms, group:streams.assignment.interval.ms
 #[test]
 fn assignments_are_delayed_as_the_group_configs_specify() {
     let (mut node, _) = start("");
@@ -292,6 +300,13 @@ fn assignments_are_delayed_as_the_group_configs_specify() {
     );
 }
 
+// Sees: group.streams.min.assignment.interval.ms, group.streams.max.assignment.interval.ms
+// Sees: group.streams.min.heartbeat.interval.ms, group.streams.max.heartbeat.interval.ms
+// Sees: group.streams.min.session.timeout.ms, group.streams.max.session.timeout.ms
+// Sees: group.streams.min.task.offset.interval.ms, group.streams.max.standby.replicas
+// Sees: group.share.min.delivery.count.limit, group.share.max.delivery.count.limit
+// Sees: group.share.min.partition.max.record.locks, group.share.max.partition.max.record.locks
+// Sees: group.share.min.record.lock.duration.ms, group.share.max.record.lock.duration.ms
 #[test]
 fn a_group_sets_its_keys_within_the_brokers_bounds() {
     let (mut node, _) = start(

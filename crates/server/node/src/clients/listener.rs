@@ -322,6 +322,7 @@ mod tests {
         );
     }
 
+    // Sees: socket.send.buffer.bytes, socket.receive.buffer.bytes
     #[test]
     fn buffer_sizes_are_the_system_defaults_unless_set() {
         let configured = options(&[
@@ -348,6 +349,7 @@ mod tests {
         assert!(stream.nodelay().expect("told"), "an answer waits for none");
     }
 
+    // Sees: replica.socket.receive.buffer.bytes
     #[test]
     fn fetchers_have_a_separate_receive_buffer_size() {
         let config = config(&[("replica.socket.receive.buffer.bytes", "20000")]);
@@ -365,6 +367,7 @@ mod tests {
         assert!(receive_buffer_size(PeerChannel::Quorum) > 40_000);
     }
 
+    // Sees: socket.listen.backlog.size
     #[test]
     fn a_short_backlog_limits_pending_connections() {
         let configured = options(&[("socket.listen.backlog.size", "1")]);

@@ -116,6 +116,7 @@ mod tests {
     };
     const LOCALHOST: IpAddr = IpAddr::V4(std::net::Ipv4Addr::LOCALHOST);
 
+    // Sees: max.connection.creation.rate
     #[test]
     fn a_listener_can_have_a_separate_rate() {
         let text = "process.roles=broker,controller\nnode.id=1\ncontroller.quorum.voters=1@h:3\n\

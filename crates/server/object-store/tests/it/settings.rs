@@ -7,6 +7,7 @@ use milena_tiered::storage::CompressionMode;
 
 use crate::{SECRET, config, open_with, s3_lines};
 
+// Sees: remote.log.storage.manager.impl.prefix
 #[test]
 fn the_plugins_keys_take_effect_or_are_named() {
     let keys = concat!(env!("CARGO_MANIFEST_DIR"), "/../../storage/tiered/testdata");

@@ -97,6 +97,7 @@ fn value(page: &str, name: &str) -> Option<f64> {
 }
 
 /// Facts of Apache Kafka's `ClientMetricsManager`.
+// Sees: client-metrics:interval.ms, client-metrics:metrics
 #[test]
 fn a_client_pushes_once_an_interval_and_nothing_after_its_last_push() {
     let (metrics, client) = (subscribed_to_all(), client(1));
@@ -164,6 +165,7 @@ fn a_client_pushes_once_an_interval_and_nothing_after_its_last_push() {
     );
 }
 
+// Sees: client-metrics:match
 #[test]
 fn subscriptions_match_clients_and_changes_apply_immediately() {
     let metrics = ClientMetrics::new(BYTES_MAX, Prng::new(1));

@@ -22,6 +22,7 @@ const ALICE_PRINCIPAL: &str = "User:LICE-A";
 const GSSAPI: &str =
     "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=GSSAPI\nsasl.kerberos.service.name=";
 
+// Sees: sasl.kerberos.service.name
 pub fn run() -> Result<(), String> {
     if let Some(program) = realm::missing() {
         println!(

@@ -30,6 +30,7 @@ rlmm.config.remote.log.metadata.topic.min.isr=1
 ";
 
 /// Swaps a node from Apache Kafka to Milena and back, on the same directories and the same bucket.
+// Sees: remote.log.storage.system.enable
 pub fn run() -> Result<(), String> {
     let bucket = milena_testkit::temp_dir();
     let mut cluster = plugin_cluster(&[(NODE, Kafka, Roles::Both)], bucket.path())?;

@@ -53,6 +53,7 @@ fn stored_record_kinds(node: &mut TestNode) -> String {
     kinds
 }
 
+// Sees: group.share.partition.max.record.locks, group.share.record.lock.duration.ms
 #[test]
 fn broker_configs_limit_record_locks_and_their_duration() {
     let mut node = start_with(
@@ -69,6 +70,7 @@ fn broker_configs_limit_record_locks_and_their_duration() {
     assert_eq!(member.fetch(&mut node, &[], 100), [(0, 99, 2)]);
 }
 
+// Sees: group:share.renew.acknowledge.enable
 #[test]
 fn a_group_may_forbid_to_renew_locks() {
     for (value, is_renewed) in [("true", true), ("false", false)] {
@@ -84,6 +86,7 @@ fn a_group_may_forbid_to_renew_locks() {
     }
 }
 
+// Sees: group:share.isolation.level
 #[test]
 fn read_committed_hides_open_transactions() {
     for (level, expected) in [("read_uncommitted", 1), ("read_committed", 0)] {
@@ -101,6 +104,7 @@ fn read_committed_hides_open_transactions() {
     }
 }
 
+// Sees: errors.deadletterqueue.topic.name.prefix, topic:errors.deadletterqueue.group.enable
 #[test]
 fn dead_letters_go_only_to_topics_that_enable_them() {
     for (name, is_enabled, expected_count) in [
@@ -121,6 +125,7 @@ fn dead_letters_go_only_to_topics_that_enable_them() {
     }
 }
 
+// Sees: errors.deadletterqueue.auto.create.topics.enable
 #[test]
 fn a_dead_letter_topic_is_auto_created_only_if_enabled() {
     for is_allowed in [true, false] {
@@ -134,6 +139,7 @@ fn a_dead_letter_topic_is_auto_created_only_if_enabled() {
     }
 }
 
+// Sees: group.share.min.assignment.interval.ms, group.share.max.assignment.interval.ms
 #[test]
 fn a_groups_assignment_interval_lies_between_the_brokers_bounds() {
     let mut node = start_with(
@@ -146,6 +152,8 @@ fn a_groups_assignment_interval_lies_between_the_brokers_bounds() {
     assert_eq!(accepted, [false, true, true, false]);
 }
 
+// Sees: share.coordinator.snapshot.update.records.per.snapshot, share.coordinator.cold.partition.snapshot.interval.ms
+// Sees: share.coordinator.state.topic.num.partitions, share.coordinator.state.topic.replication.factor
 #[test]
 fn snapshots_are_written_by_update_count_and_for_cold_partitions() {
     let mut node = start_with(
@@ -160,6 +168,7 @@ fn snapshots_are_written_by_update_count_and_for_cold_partitions() {
     assert_eq!(stored_record_kinds(&mut node), before + "S");
 }
 
+// Sees: share.coordinator.state.topic.prune.interval.ms
 #[test]
 fn the_state_topic_is_pruned_at_the_configured_interval() {
     let mut node = start_with(
@@ -178,6 +187,7 @@ fn the_state_topic_is_pruned_at_the_configured_interval() {
     assert_eq!(fetch_error(&mut node), ErrorCode::OffsetOutOfRange.code());
 }
 
+// Sees: share.coordinator.state.topic.compression.codec, share.coordinator.state.topic.segment.bytes
 #[test]
 fn the_state_topic_uses_the_configured_codec_and_segment_size() {
     let mut node = start_with(
@@ -193,6 +203,7 @@ fn the_state_topic_uses_the_configured_codec_and_segment_size() {
     assert_eq!(bytes.map(|bytes| &**bytes), Some("2000000"));
 }
 
+// Sees: share.coordinator.write.timeout.ms
 #[test]
 fn a_state_write_times_out_as_configured() {
     let mut node = start_with(&format!(
@@ -210,6 +221,7 @@ fn a_state_write_times_out_as_configured() {
     );
 }
 
+// Sees: share.coordinator.load.buffer.size
 #[test]
 fn state_is_loaded_with_the_configured_buffer_size() {
     const UPDATE_COUNT: i64 = 20;
