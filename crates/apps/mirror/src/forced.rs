@@ -217,11 +217,10 @@ async fn find_copied(target: &mut Client, names: &[Str], started_at: Timestamp) 
     let threshold = Timestamp(started_at.0 + CLOCK_MARGIN_MS);
     loop {
         let entries = timeout(TIMEOUT, ledger::load(target)).await.ok()?.ok()?;
-        let all = names
+        let live = ledger::live_heartbeats(&entries, started_at);
+        let running: Vec<_> = names
             .iter()
-            .filter_map(|name| Some((name, ledger::heartbeat(&entries, name)?)));
-        let running: Vec<_> = all
-            .filter(|(_, heartbeat)| heartbeat.valid_until > started_at)
+            .filter_map(|name| Some((name, *live.get(name)?)))
             .collect();
         if let Some((name, _)) = running
             .iter()

@@ -75,8 +75,9 @@ async fn add_heartbeats(
     report.time = Timestamp(now_millis());
     report.cut_at = ledger::cut_at(&entries, topics.iter());
     let (mut abandoned, mut errors, mut groups) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
+    let live = ledger::live_heartbeats(&entries, report.time);
     for topic in topics {
-        match ledger::heartbeat(&entries, topic).filter(|it| it.valid_until >= report.time) {
+        match live.get(topic) {
             Some(heartbeat) => {
                 errors.extend(&heartbeat.errors);
                 groups.extend(heartbeat.groups_without_cut.iter().map(String::as_str));

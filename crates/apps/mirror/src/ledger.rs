@@ -40,6 +40,8 @@ const HEARTBEAT_GRACE: Duration = Duration::from_secs(5);
 pub(crate) struct Heartbeat {
     pub written_at: Timestamp,
     pub valid_until: Timestamp,
+    /// The hash of the topics that take turns with this one, and the time by which the next of them is due.
+    rotation: Option<(u32, Timestamp)>,
     pub source_seen_at: Option<Timestamp>,
     /// When the offsets of the last committed cut were read.
     pub cut_at: Option<Timestamp>,
@@ -122,6 +124,10 @@ impl Entry {
             .map(|(written_at, valid_until)| Heartbeat {
                 written_at,
                 valid_until,
+                rotation: beat["topics"]
+                    .as_u64()
+                    .map(|hash| hash as u32)
+                    .zip(time("next")),
                 source_seen_at: time("source_at"),
                 cut_at: time("cut_at"),
                 groups_without_cut: texts("uncut"),
@@ -151,6 +157,10 @@ impl Entry {
                 "uncut": heartbeat.groups_without_cut,
                 "errors": heartbeat.errors,
             });
+            if let Some((topics, next)) = heartbeat.rotation {
+                json["heartbeat"]["topics"] = json!(topics);
+                json["heartbeat"]["next"] = json!(next.0);
+            }
             if heartbeat.had_outage {
                 json["heartbeat"]["outage"] = json!(true);
             }
@@ -184,6 +194,25 @@ pub(crate) async fn load(target: &mut Client) -> Result<Entries, Error> {
 /// The heartbeat of a topic.
 pub(crate) fn heartbeat<'a>(entries: &'a Entries, topic: &Str) -> Option<&'a Heartbeat> {
     entries.get(&(topic.clone(), 0))?.heartbeat.as_ref()
+}
+
+/// The heartbeats of the topics that a mirror is copying. A topic's own heartbeat is valid for minutes if there are many,
+/// so the latest of its rotation shows whether the mirror still runs.
+pub(crate) fn live_heartbeats(entries: &Entries, now: Timestamp) -> BTreeMap<&Str, &Heartbeat> {
+    let all = || {
+        entries
+            .iter()
+            .filter_map(|((topic, _), it)| Some((topic, it.heartbeat.as_ref()?)))
+    };
+    let rotations = all().filter_map(|(_, heartbeat)| heartbeat.rotation);
+    let live: BTreeSet<u32> = rotations
+        .filter(|(_, next)| *next >= now)
+        .map(|(hash, _)| hash)
+        .collect();
+    let is_live = |it: &Heartbeat| {
+        it.valid_until >= now && it.rotation.is_none_or(|(hash, _)| live.contains(&hash))
+    };
+    all().filter(|(_, heartbeat)| is_live(heartbeat)).collect()
 }
 
 /// The time of the oldest of these topics' cuts. `None` if one of them has no cut.
@@ -344,7 +373,12 @@ impl Shared<'_> {
     /// Renews the heartbeats of the topics whose turn it is, or of all.
     fn update_heartbeats(&self, topics: &[Str], turn: Option<usize>, interval: Duration) {
         let (now, turns) = (now_millis(), topics.len().div_ceil(TOPICS_PER_HEARTBEAT));
-        let validity = interval.max(CHECK_INTERVAL) * (3 * turns) as u32 + HEARTBEAT_GRACE;
+        let after = |turns: usize| {
+            let validity = interval.max(CHECK_INTERVAL) * (3 * turns) as u32 + HEARTBEAT_GRACE;
+            Timestamp(now + validity.as_millis() as i64)
+        };
+        let names = Vec::from_iter(topics.iter().map(Str::as_str)).join(",");
+        let rotation = (turns > 1).then(|| (hash(&names), after(1)));
         let (ledger, lasting) = (&mut *self.ledger.borrow_mut(), self.lasting_errors.borrow());
         for (index, topic) in topics.iter().enumerate() {
             let errors = lasting
@@ -366,7 +400,7 @@ impl Shared<'_> {
                     || turn.is_none_or(|turn| index % turns == turn % turns)
                 {
                     heartbeat.written_at = Timestamp(now);
-                    heartbeat.valid_until = Timestamp(now + validity.as_millis() as i64);
+                    (heartbeat.valid_until, heartbeat.rotation) = (after(turns), rotation);
                     (heartbeat.source_seen_at, heartbeat.errors) = (source_seen_at, errors);
                 }
             });
@@ -394,6 +428,37 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_topic_is_live_only_while_its_rotation_continues() {
+        let entry = |(topic, rotation): (&'static str, Option<(u32, i64)>)| {
+            let heartbeat = Heartbeat {
+                valid_until: Timestamp(100),
+                rotation: rotation.map(|(hash, next)| (hash, Timestamp(next))),
+                ..Heartbeat::default()
+            };
+            let entry = Entry {
+                heartbeat: Some(heartbeat),
+                ..Entry::default()
+            };
+            ((Str::from(topic), 0), entry)
+        };
+        let topics = [
+            ("a", Some((1, 10))),
+            ("b", Some((1, 30))),
+            ("c", Some((2, 10))),
+            ("d", None),
+        ];
+        let entries = Entries::from(topics.map(entry));
+        let live = |now| {
+            String::from_iter(
+                live_heartbeats(&entries, Timestamp(now))
+                    .keys()
+                    .map(|it| it.as_str()),
+            )
+        };
+        assert_eq!([10, 20, 31, 101].map(live), ["abcd", "abd", "d", ""]);
+    }
+
+    #[test]
     fn an_outage_counts_once_it_exceeds_the_retention_of_tombstones() {
         let mut heartbeat = Heartbeat {
             written_at: Timestamp(100),
@@ -416,6 +481,7 @@ mod tests {
             heartbeat: Some(Heartbeat {
                 cut_at: Some(Timestamp(3)),
                 had_outage: true,
+                rotation: Some((u32::MAX, Timestamp(4))),
                 errors: shortened(vec!["\"".repeat(400); 9]),
                 groups_without_cut: shortened((0..999).map(|n| format!("group{n}"))),
                 omitted_groups: shortened((0..999).map(|n| format!("other{n}"))),

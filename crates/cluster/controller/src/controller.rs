@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use milena_base::{ApiError, ErrorCode, Instant, Now, Offset, Prng};
-use milena_config::{Layers, NodeConfig, keys};
+use milena_config::{ExtensionKey, Layers, NodeConfig, keys};
 use milena_metadata::{ConfigResource, Image, ReplayError, VersionedRecord};
 use milena_protocol::MetadataRecord;
 use milena_quota::Allowance;
@@ -284,6 +284,9 @@ impl Controller {
                 let fenced = broker.is_some_and(|b| b.fenced);
                 self.heartbeats.register(r.broker_id, fenced);
             }
+            // Milena's keys of topics and groups are stored as broker configs. There can be several for each topic, and
+            // none is a setting of the controller.
+            R::Config(r) if ExtensionKey::parse_stored(&r.name).is_some() => {}
             R::Config(r) if r.resource_type == ConfigResource::BROKER => {
                 self.apply_dynamic_configs()
             }
