@@ -146,6 +146,10 @@ impl<'a> Driver<'a> {
             while let Some(joined) = completed {
                 let (id, route, connection, result) =
                     joined.expect("sending a request does not panic");
+                if connection.as_ref().is_some_and(|it| it.has_timed_out()) {
+                    // The idle connections to that broker are probably dead too, and each would cost another timeout.
+                    connections.retain(|it, _| (it.side, it.node) != (route.side, route.node));
+                }
                 connections.extend(connection.map(|connection| (route, connection)));
                 let result = result.map_err(|error| error.to_string());
                 self.replicator

@@ -399,21 +399,9 @@ impl<'a> OffsetCopier<'a> {
             shared.needs_discovery.set(true);
             return shared.set_errors("cut", None);
         }
-        let Some(first) = waiting.first() else {
-            shared.set_errors("cut", None);
-            self.commit_cut(&pending.cut, &pending.groups).await;
-            self.release_log_starts(pending.log_starts, &pending.groups);
-            shared.set_errors("offsets", std::mem::take(&mut self.refusals));
-            for topic in shared.mirrored_topics() {
-                if pending.is_complete && pending.cut.contains(&(topic.clone(), 0)) {
-                    let ledger = &mut *shared.ledger.borrow_mut();
-                    ledger.change_heartbeat(&topic, |heartbeat| {
-                        heartbeat.cut_at = Some(pending.taken_at)
-                    });
-                }
-            }
-            return;
-        };
+        if waiting.is_empty() {
+            return self.complete(pending).await;
+        }
         let (position, stopped) = shared.driver.read(|replicator| {
             let all = || {
                 waiting
@@ -430,9 +418,27 @@ impl<'a> OffsetCopier<'a> {
         if waiting.len() != pending.remaining.0 || position > pending.remaining.1 {
             (pending.remaining, pending.advanced_at) = ((waiting.len(), position), Instant::now());
         }
-        let blocker = stopped.or(self.is_stalled(&pending).then_some(first));
+        let is_stuck = |key: &&TopicPartition| {
+            shared.has_schema_error() || !shared.driver.read(|it| it.awaits_release_of(key))
+        };
+        let stuck = waiting.iter().find(is_stuck);
+        let blocker = stopped.or(stuck.filter(|_| self.is_stalled(&pending)));
         shared.set_errors("cut", blocker.map(|key| self.describe_blocker(key)));
         self.pending = Some(pending);
+    }
+
+    async fn complete(&mut self, pending: Pending) {
+        let shared = self.shared;
+        shared.set_errors("cut", None);
+        self.commit_cut(&pending.cut, &pending.groups).await;
+        self.release_log_starts(pending.log_starts, &pending.groups);
+        shared.set_errors("offsets", std::mem::take(&mut self.refusals));
+        for topic in shared.mirrored_topics() {
+            if pending.is_complete && pending.cut.contains(&(topic.clone(), 0)) {
+                let ledger = &mut *shared.ledger.borrow_mut();
+                ledger.change_heartbeat(&topic, |it| it.cut_at = Some(pending.taken_at));
+            }
+        }
     }
 
     fn describe_blocker(&self, key: &TopicPartition) -> String {
@@ -599,11 +605,22 @@ impl<'a> OffsetCopier<'a> {
                 None => {}
             }
         }
+        self.write_commits(id, &commits, &current, replaces).await?;
+        Ok(ahead)
+    }
+
+    async fn write_commits(
+        &mut self,
+        id: &Str,
+        commits: &Commits,
+        current: &Commits,
+        replaces: Replaces,
+    ) -> Result<(), Error> {
         let has_changes = commits
             .iter()
             .any(|(key, it)| current.get(key).map(|it| it.offset) != Some(it.offset));
-        match groups::commit(&mut self.target, id, &commits).await {
-            Ok(()) => self.shared.ledger.borrow_mut().add_commits(id, &commits),
+        match groups::commit(&mut self.target, id, commits).await {
+            Ok(()) => self.shared.ledger.borrow_mut().add_commits(id, commits),
             // The offsets are already there, and the members keep them from expiring.
             Err(error) if !has_changes && error.code() == Some(ErrorCode::UnknownMemberId) => {}
             Err(error) => return Err(Error::in_target(error)),
@@ -612,7 +629,7 @@ impl<'a> OffsetCopier<'a> {
             self.shared
                 .info(format!("Copied the offsets of group {id}"));
         }
-        Ok(ahead)
+        Ok(())
     }
 }
 

@@ -15,7 +15,7 @@ use crate::catalog::{Action, Catalog, Listed};
 use crate::leaders::{self, Unreachable};
 use crate::marks::{self, Position};
 use crate::offsets::{OffsetCopier, Replaces};
-use crate::replicator::{Progress, SourceActivity, State, find_activity};
+use crate::replicator::{Progress, Replicator, SourceActivity, State, find_activity};
 use crate::session::Session;
 use crate::settings::Purpose;
 use crate::shared::{SETUP_PAUSE, Shared};
@@ -24,6 +24,8 @@ use crate::{Config, Error, Report, gaps, groups};
 
 /// The source must not grow for at least this long.
 const QUIET_PERIOD: Duration = Duration::from_secs(2);
+/// Records may wait for a check of the schemas this many times `default.api.timeout.ms`.
+const SCHEMA_WAITS_MAX: u32 = 240;
 
 type Offsets = BTreeMap<TopicPartition, i64>;
 
@@ -230,10 +232,17 @@ impl Session<'_> {
         let is_stopped = |partition: &Progress| {
             matches!(partition.state, State::Stopped(_)) || has_grown(partition)
         };
-        let waited = self.shared.driver.wait_until(|replicator| {
+        let is_over = |replicator: &Replicator| {
             replicator.progress().all(is_complete) || replicator.progress().any(is_stopped)
-        });
-        waited.await;
+        };
+        for _ in 0..SCHEMA_WAITS_MAX {
+            if self.shared.driver.wait_until(is_over).await
+                || self.shared.has_schema_error()
+                || !self.shared.driver.read(Replicator::awaits_release)
+            {
+                break;
+            }
+        }
         let report = self.shared.report();
         check_report(&report)?;
         if let Some(partition) = report

@@ -181,6 +181,15 @@ impl<'a> Shared<'a> {
             .insert(task, errors.into_iter().collect());
     }
 
+    /// Whether the last check of the schemas has failed. Otherwise, records that wait for the next one are not stalled,
+    /// although it can take minutes under a rate limit.
+    pub fn has_schema_error(&self) -> bool {
+        self.errors
+            .borrow()
+            .get("schemas")
+            .is_some_and(|errors| !errors.is_empty())
+    }
+
     pub fn report(&self) -> Report {
         let mut report = self.driver.read(|replicator| Report {
             time: Timestamp(now_millis()),

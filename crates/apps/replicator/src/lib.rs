@@ -313,6 +313,12 @@ impl Replicator {
         self.partitions.values().any(Partition::awaits_release)
     }
 
+    pub fn awaits_release_of(&self, key: &TopicPartition) -> bool {
+        self.partitions
+            .get(key)
+            .is_some_and(Partition::awaits_release)
+    }
+
     /// Notes the source's offsets before its schemas are listed. Every record below them has a schema in that list.
     pub fn prepare_release(&mut self) {
         for partition in self.partitions.values_mut() {

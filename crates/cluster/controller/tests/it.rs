@@ -6,5 +6,6 @@ mod it {
     pub mod random;
     pub mod restart;
     pub mod script;
+    pub mod topic_keys;
     pub mod transcripts;
 }

@@ -256,21 +256,22 @@ fn the_last_cut_is_committed_again_while_the_source_is_lost() {
     }
     let mut mirror = pair.mirror("--standby");
     pair.wait_for_status(0, "The last cut");
-    commit(&mut target, "moved-group", 2);
     let mut restart = pair.command("--sync-interval-ms 100");
     pair.source.kill();
     let counts = || groups.map(|group| count_commits(&pair.dirs[1], group));
     let wait_for_refreshes = || {
-        let [waiting, moved] = counts();
+        let [waiting, _] = counts();
         until("the offset is committed twice more", || {
             (counts()[0] >= waiting + 2).then_some(())
         });
-        assert_eq!(counts()[1], moved);
     };
     wait_for_refreshes();
     mirror.kill();
+    commit(&mut target, "moved-group", 2);
+    let [_, moved] = counts();
     let _mirror = Process::start(&mut restart);
     wait_for_refreshes();
+    assert_eq!(counts()[1], moved);
     let offsets = groups.map(|group| committed(&mut target, group));
     assert_eq!(offsets, [Some(1), Some(2)]);
 }
@@ -401,7 +402,7 @@ fn groups_that_are_not_copied_are_named() {
     write(&mut source, "t", "a b c");
     commit(&mut source, "g", 1);
     let mut mirror = pair.mirror("--standby");
-    wait_for_commit(&mut target, "g", 1);
+    pair.wait_for_status(0, "The last cut");
     mirror.kill();
     commit(&mut target, "g", 3);
     assert_contains(&pair.run("--dry-run", 1), "group g is further ahead in t-0");
