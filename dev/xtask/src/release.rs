@@ -100,6 +100,24 @@ impl Platform {
         ))
     }
 
+    /// Fails with instructions unless [`Platform::portable_binary`] has its compilers. Zig replaces gcc there.
+    pub fn check_portable_compilers(&self) -> Result<(), String> {
+        if !has_standard_library(Command::new("rustc"), self.target) {
+            let Platform { arch, target, .. } = self;
+            return Err(format!("linux/{arch} needs `rustup target add {target}`"));
+        }
+        check_zig()
+    }
+
+    /// Fails with instructions unless [`Platform::strip`] can work.
+    pub fn check_strip(&self) -> Result<(), String> {
+        let mut strip = Command::new(format!("{}-strip", self.gnu));
+        strip.arg("--version").output().map(drop).map_err(|_| {
+            let (arch, gnu) = (self.arch, self.gnu.replace('_', "-"));
+            format!("linux/{arch} needs Debian's package binutils-{gnu}")
+        })
+    }
+
     pub fn is_host(&self) -> bool {
         self.target.split('-').next() == Some(std::env::consts::ARCH)
     }

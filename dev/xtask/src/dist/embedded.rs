@@ -39,7 +39,10 @@ pub fn run_wheel(arguments: &[String]) -> Result<(), String> {
     let (binary, dir) = match arguments {
         [flag, binary, dir] if flag == "--binary" => (PathBuf::from(binary), dir),
         [dir] if !dir.starts_with('-') => {
-            run_checked(cargo().args(["build", "--release", "--package=milena"]))?;
+            let mut build = cargo();
+            build.args(["build", "--release", "--package=milena"]);
+            // The user's configuration of cargo may name another directory.
+            run_checked(build.arg("--target-dir").arg(target_dir()))?;
             (target_dir().join("release/milena"), dir)
         }
         _ => return Err("[--binary FILE] DIR".into()),

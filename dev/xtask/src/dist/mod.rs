@@ -10,7 +10,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::release::{Binaries, Platform, check_zig, debug_binary, run_checked, version};
+use crate::release::{Binaries, Platform, debug_binary, run_checked, version};
 use crate::{executable, files, image, macos, package};
 use options::Options;
 
@@ -76,13 +76,13 @@ fn check_prerequisites(options: &Options) -> Result<(), String> {
             ));
         }
     }
-    let is_compiled =
-        |name: &&&str| needs_binaries(options) && !options.prebuilt.contains_key(**name);
-    for name in options.platforms.iter().filter(is_compiled) {
-        let checked = Platform::find(name).map_or_else(
-            |_| macos::check_compilers(),
-            |linux| linux.check_compilers().and_then(|()| check_zig()),
-        );
+    for name in options.platforms.iter().filter(|_| needs_binaries(options)) {
+        let checked = match (Platform::find(name), options.prebuilt.get(name)) {
+            (Ok(linux), Some(_)) => linux.check_strip(),
+            (Ok(linux), None) => linux.check_strip().and(linux.check_portable_compilers()),
+            (Err(_), Some(_)) => Ok(()),
+            (Err(_), None) => macos::check_compilers(),
+        };
         checked.map_err(|reason| format!("{reason}; --platform selects other platforms"))?;
     }
     Ok(())
