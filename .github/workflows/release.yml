@@ -26,10 +26,11 @@ jobs:
       - name: Compare the tag with the version
         run: grep -Fx "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
       - run: rustup toolchain install
+      # Each version of Zig accepts other linker arguments, so these two are only updated together.
       - if: matrix.glibc
         run: |
           python3 -m venv "$RUNNER_TEMP/zig"
-          "$RUNNER_TEMP/zig/bin/pip" install ziglang cargo-zigbuild
+          "$RUNNER_TEMP/zig/bin/pip" install ziglang==0.17.1 cargo-zigbuild==0.24.1
           echo "$RUNNER_TEMP/zig/bin" >> "$GITHUB_PATH"
       - run: >
           ${{ matrix.glibc && 'cargo-zigbuild' || 'cargo' }} rustc --locked --profile dist --package milena --bin milena
