@@ -267,12 +267,29 @@ impl Ledger {
         }
     }
 
+    /// The hashes of the groups that have a mirror's commit.
+    pub fn groups(&self) -> BTreeSet<u32> {
+        let entries = self.entries.values();
+        entries
+            .flat_map(|entry| entry.commits.keys().copied())
+            .collect()
+    }
+
     /// Forgets the commits of deleted groups, and has these entries written again before they expire. A heartbeat in
     /// them keeps its time.
-    pub fn refresh(&mut self, groups: &[Str], is_mirrored: impl Fn(&TopicPartition) -> bool) {
-        let hashes: BTreeSet<u32> = groups.iter().map(|group| hash(group)).collect();
+    ///
+    /// `known` is from before the listing, because a cut can create a group after it.
+    pub fn refresh(
+        &mut self,
+        known: &BTreeSet<u32>,
+        listed: &[Str],
+        is_mirrored: impl Fn(&TopicPartition) -> bool,
+    ) {
+        let listed: BTreeSet<u32> = listed.iter().map(|group| hash(group)).collect();
         for (key, entry) in self.entries.iter_mut().filter(|(key, _)| is_mirrored(key)) {
-            entry.commits.retain(|hash, _| hashes.contains(hash));
+            entry
+                .commits
+                .retain(|hash, _| listed.contains(hash) || !known.contains(hash));
             self.unwritten.insert(key.clone());
         }
     }
@@ -456,6 +473,23 @@ mod tests {
             )
         };
         assert_eq!([10, 20, 31, 101].map(live), ["abcd", "abd", "d", ""]);
+    }
+
+    #[test]
+    fn a_group_that_is_created_during_a_listing_is_not_forgotten() {
+        let (mut ledger, key) = (Ledger::default(), (Str::from("t"), 0));
+        let commit = Commit {
+            offset: 1,
+            metadata: None,
+        };
+        let commits = Commits::from([(key.clone(), commit)]);
+        ledger.add_commits("listed", &commits);
+        ledger.add_commits("deleted", &commits);
+        let known = ledger.groups();
+        ledger.add_commits("new", &commits);
+        ledger.refresh(&known, &["listed".into()], |_| true);
+        let kept = ["listed", "deleted", "new"].map(|group| ledger.entries[&key].has_group(group));
+        assert_eq!(kept, [true, false, true]);
     }
 
     #[test]

@@ -47,6 +47,7 @@ impl Shared<'_> {
             if self.load_ledger(&mut target).await.is_err() {
                 continue;
             }
+            let known = self.ledger.borrow().groups();
             let listing = groups::list(Side::Target, &mut target, &selection, false).await;
             for group in &listing.groups {
                 if self
@@ -76,7 +77,7 @@ impl Shared<'_> {
             }
             self.ledger
                 .borrow_mut()
-                .refresh(&listing.names, is_mirrored);
+                .refresh(&known, &listing.names, is_mirrored);
             // The heartbeats report a failure.
             self.write_ledger(&mut target).await.ok();
         }

@@ -246,7 +246,15 @@ fn count_commits(dir: &NodeDir, group: &str) -> usize {
 
 #[test]
 fn the_last_cut_is_committed_again_while_the_source_is_lost() {
-    let pair = Pair::start(|dir, _| dir);
+    // No other test's node may get the lost source's port.
+    let ports: [u16; 2] = free_ports();
+    let pair = Pair::start(|dir, index| {
+        let listeners = format!(
+            "PLAINTEXT://127.0.0.1:{},CONTROLLER://127.0.0.1:0",
+            ports[index]
+        );
+        dir.with("listeners", &listeners)
+    });
     let (mut source, mut target) = pair.wires();
     source.create_topic("t", 1, &[]);
     write(&mut source, "t", "a b c");
