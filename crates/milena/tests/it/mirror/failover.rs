@@ -246,7 +246,15 @@ fn count_commits(dir: &NodeDir, group: &str) -> usize {
 
 #[test]
 fn the_last_cut_is_committed_again_while_the_source_is_lost() {
-    let pair = Pair::start(|dir, _| dir);
+    // No other test's node may get the lost source's port.
+    let ports: [u16; 2] = free_ports();
+    let pair = Pair::start(|dir, index| {
+        let listeners = format!(
+            "PLAINTEXT://127.0.0.1:{},CONTROLLER://127.0.0.1:0",
+            ports[index]
+        );
+        dir.with("listeners", &listeners)
+    });
     let (mut source, mut target) = pair.wires();
     source.create_topic("t", 1, &[]);
     write(&mut source, "t", "a b c");
@@ -256,21 +264,22 @@ fn the_last_cut_is_committed_again_while_the_source_is_lost() {
     }
     let mut mirror = pair.mirror("--standby");
     pair.wait_for_status(0, "The last cut");
-    commit(&mut target, "moved-group", 2);
     let mut restart = pair.command("--sync-interval-ms 100");
     pair.source.kill();
     let counts = || groups.map(|group| count_commits(&pair.dirs[1], group));
     let wait_for_refreshes = || {
-        let [waiting, moved] = counts();
+        let [waiting, _] = counts();
         until("the offset is committed twice more", || {
             (counts()[0] >= waiting + 2).then_some(())
         });
-        assert_eq!(counts()[1], moved);
     };
     wait_for_refreshes();
     mirror.kill();
+    commit(&mut target, "moved-group", 2);
+    let [_, moved] = counts();
     let _mirror = Process::start(&mut restart);
     wait_for_refreshes();
+    assert_eq!(counts()[1], moved);
     let offsets = groups.map(|group| committed(&mut target, group));
     assert_eq!(offsets, [Some(1), Some(2)]);
 }
@@ -401,7 +410,7 @@ fn groups_that_are_not_copied_are_named() {
     write(&mut source, "t", "a b c");
     commit(&mut source, "g", 1);
     let mut mirror = pair.mirror("--standby");
-    wait_for_commit(&mut target, "g", 1);
+    pair.wait_for_status(0, "The last cut");
     mirror.kill();
     commit(&mut target, "g", 3);
     assert_contains(&pair.run("--dry-run", 1), "group g is further ahead in t-0");
