@@ -266,7 +266,7 @@ public final class Configs {
                 Configs::entry));
             // A broker may hear of a topic later than the client that has created it.
             boolean isMissing = answer.startsWith("UNKNOWN_TOPIC_OR_PARTITION");
-            if (until.isEmpty() && !isMissing || List.of(answer.split("\n")).stream().anyMatch(line -> line.startsWith(until))) break;
+            if (until.isEmpty() ? !isMissing : List.of(answer.split("\n")).stream().anyMatch(line -> line.startsWith(until))) break;
             Thread.sleep(50);
         }
         return answer;
