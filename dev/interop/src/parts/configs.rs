@@ -90,6 +90,7 @@ const MILENA_ONLY: &[&str] = &[
     "balancer.throttle.bytes.per.second",
     "controller.quorum.auto.join.voters.max",
     "controller.quorum.auto.join.voters.odd",
+    "log.cleaner.wait.for.replicas",
     "log.dir.reserve.bytes",
     "remote.storage.backup.generation",
     "remote.storage.backup.interval.ms",

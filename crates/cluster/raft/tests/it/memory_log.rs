@@ -28,6 +28,8 @@ pub struct Disk {
     pub quorum_state: Option<Vec<u8>>,
     /// Whether the next calls of `flush` fail.
     pub fail_flush: bool,
+    /// Whether damage has removed flushed batches.
+    pub has_lost_records: bool,
 }
 
 impl Disk {
@@ -278,6 +280,15 @@ impl ReplicatedLog for MemoryLog {
         let mut disk = self.disk();
         let bytes = disk.downloads.remove(&id).expect("it was downloaded");
         disk.snapshots.insert(id, bytes.freeze());
+        Ok(())
+    }
+
+    fn has_lost_records(&self) -> bool {
+        self.disk().has_lost_records
+    }
+
+    fn set_caught_up(&mut self) -> Result<(), Fault> {
+        self.disk().has_lost_records = false;
         Ok(())
     }
 

@@ -567,6 +567,9 @@ impl<'a> ProduceHandler<'a> {
     ) -> Result<Appended, PartitionError> {
         let (id, acks_all) = (hosted.partition.id, self.acks == -1);
         let partitions = &self.broker.partitions;
+        if partitions.has_requested_fencing() {
+            return Err(ErrorCode::NotLeaderOrFollower.into());
+        }
         let io_guard = partitions.begin_io(hosted);
         let appended = partitions.append_or_reclaim(id, hosted, self.now, append);
         drop(io_guard);

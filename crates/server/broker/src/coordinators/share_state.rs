@@ -168,7 +168,7 @@ impl ShareStateHooks {
     }
 
     /// Followers receive the new log start offset with their next fetch.
-    fn prune_state_log(&self, prune: Prune, out: &mut Outbox) {
+    fn prune_state_log(&self, prune: Prune, now: Now, out: &mut Outbox) {
         let found = self
             .broker
             .partitions
@@ -176,6 +176,12 @@ impl ShareStateHooks {
         let Ok((id, hosted)) = found else {
             return;
         };
+        let Some(_io_guard) = self.broker.partitions.begin_io_unless_stalled(&hosted) else {
+            return;
+        };
+        if let Err(fault) = hosted.flush_snapshots_before(prune.before, now) {
+            return self.broker.partitions.on_fault(fault, out);
+        }
         if let Err(error) = hosted.partition.delete_records(prune.before) {
             let (code, _) = self.broker.partitions.append_error(error, out);
             debug!(
@@ -236,11 +242,11 @@ impl CoordinatorHooks for ShareStateHooks {
         &mut self,
         effect: EffectOf<ShareStateKind>,
         _: &mut ShareDispatcher,
-        _: Now,
+        now: Now,
         out: &mut Outbox,
     ) {
         if let Effect::Task(prune) = effect {
-            self.prune_state_log(prune, out);
+            self.prune_state_log(prune, now, out);
         }
     }
 

@@ -22,6 +22,7 @@ use crate::events::mailbox::Mailbox;
 use crate::events::maintenance::CleanerEvent;
 use crate::events::reply::Outbox;
 use crate::events::shards::{DeliverFn, Sharded, broadcast, shard_prng};
+use crate::partitions::held_tombstones::Observation;
 use crate::partitions::hosted::Hosted;
 
 /// A changed rate takes effect within this time.
@@ -43,6 +44,8 @@ struct Candidate {
     hosted: Arc<Hosted>,
     cleanable: Cleanable,
     high_watermark: Offset,
+    /// Tombstones and markers stay from this offset on.
+    held_from: Offset,
 }
 
 /// The state that all shards share.
@@ -196,12 +199,16 @@ impl Cleaner {
                         stale_dirs.insert(hosted.dir());
                     }
                     max_dirty_ratio = cleanable.dirty_ratio().max(max_dirty_ratio);
-                    if is_due {
+                    let held_from = self.tombstones_held_from(&hosted, now);
+                    let are_released = hosted.held_tombstones().are_released(held_from);
+                    let is_repeatable = cleanable.first_dirty <= cleanable.first_uncleanable;
+                    if is_due || (are_released && is_repeatable) {
                         found.push(Candidate {
                             id,
                             hosted,
                             cleanable,
                             high_watermark,
+                            held_from,
                         });
                     }
                 }
@@ -212,14 +219,37 @@ impl Cleaner {
         for dir in stale_dirs {
             self.write_checkpoint(dir, out);
         }
-        let percent = (100.0 * max_dirty_ratio) as i64;
-        self.broker
-            .view
-            .counts
-            .cleaner
-            .dirtiest_percent
-            .set(percent);
+        let dirtiest_percent = &self.broker.view.counts.cleaner.dirtiest_percent;
+        dirtiest_percent.set((100.0 * max_dirty_ratio) as i64);
         found
+    }
+
+    /// The offset from which another replica may lack the tombstones and markers.
+    fn tombstones_held_from(&self, hosted: &Hosted, now: Now) -> Offset {
+        let (view, partition) = (&self.broker.view, &hosted.partition);
+        // In this order, the image is at least as new as its offset.
+        let (layers, metadata_offset, image) =
+            (view.layers(), view.published_offset(), view.image());
+        let Some(assigned) = image
+            .topics
+            .partition(partition.id.topic_id, partition.id.partition)
+        else {
+            return Offset::ZERO;
+        };
+        let config = layers.current();
+        if assigned.replicas.len() == 1 || !config.get(keys::LOG_CLEANER_WAIT_FOR_REPLICAS) {
+            return Offset::MAX;
+        }
+        let has_no_ops = config.get(keys::METADATA_MAX_IDLE_INTERVAL_MS) > 0;
+        let current = Observation {
+            at: now.mono,
+            high_watermark: partition.high_watermark(),
+            metadata_offset: has_no_ops.then_some(metadata_offset),
+            are_all_in_sync: assigned.replicas.iter().all(|id| assigned.isr.contains(id)),
+        };
+        let retention_ms = partition.with_log(|log| log.options().delete_retention_ms);
+        let retention = Duration::from_millis(retention_ms.unwrap_or(0).max(0) as u64);
+        hosted.held_tombstones().observe(current, retention)
     }
 
     /// Flushes segments that a crash left unflushed, since those are not cleaned. Usually there are none.
@@ -254,13 +284,15 @@ impl Cleaner {
             hosted,
             cleanable,
             high_watermark,
+            held_from,
         } = candidate;
         let options = self.cleaner_options(jobs_max);
         let started = hosted.partition.with_log(|log| {
             contain_panic(|| log.begin_cleaning(&cleanable, high_watermark, now.wall, &options))
         });
         match started {
-            Some(Ok(cleaning)) => {
+            Some(Ok(mut cleaning)) => {
+                cleaning.hold_tombstones_from(held_from);
                 lock(&self.shared.claimed_logs).insert(id, self.owner.index);
                 let dedupe_bytes = options.dedupe_buffer_bytes as i64;
                 self.count_dedupe_bytes(dedupe_bytes);
@@ -377,6 +409,7 @@ impl Cleaner {
             keys = stats.keys,
             records = stats.records_read,
             kept = stats.records_kept,
+            held_for_replicas = stats.held,
             bytes = stats.bytes_read,
             bytes_kept = stats.bytes_written,
             steps = job.steps,
@@ -389,6 +422,7 @@ impl Cleaner {
         let (dir, elapsed) = (job.hosted.dir(), now.mono.since(job.started_at));
         let counts = &self.broker.view.counts.cleaner;
         counts.record_cleaning(elapsed, stats.bytes_read, stats.bytes_written);
+        job.hosted.held_tombstones().record_cleaning(&stats);
         job.hosted.set_cleaned_to(cleaned_to);
         self.write_checkpoint(dir, out);
         // The memory is freed before another shard can start a cleaning in its place.

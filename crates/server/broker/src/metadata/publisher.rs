@@ -101,6 +101,7 @@ impl Publisher {
 
     fn publish(&mut self, delta: &Delta, now: Now, out: &mut Outbox) {
         let image = delta.image();
+        self.depose_leaders(delta);
         self.count_elections(delta);
         self.cached_topic = None;
         self.reconfigure(delta, now, out);
@@ -160,6 +161,25 @@ impl Publisher {
         }
     }
 
+    /// Ends the leaderships that this broker has lost. It comes first, because all other steps may wait for a disk.
+    fn depose_leaders(&self, delta: &Delta) {
+        let node_id = self.node_id().0;
+        for change in delta.partitions() {
+            let Some(old) = change.old else {
+                continue;
+            };
+            let (leader, epoch) = match change.new {
+                Some(new) if new.leader == node_id => continue,
+                Some(new) => (BrokerId(new.leader), new.leader_epoch),
+                None => (BrokerId::NONE, old.leader_epoch + 1),
+            };
+            let id = TopicIdPartition::new(change.topic_id, change.partition);
+            if let Some(hosted) = self.broker.partitions.hosted_if_open(id) {
+                hosted.partition.depose(leader, Epoch(epoch));
+            }
+        }
+    }
+
     fn node_id(&self) -> BrokerId {
         self.broker.view.node()
     }
@@ -212,9 +232,15 @@ impl Publisher {
                     .on_high_watermark_moved(id, &hosted, out);
             }
         } else {
-            let is_new_epoch = assignment.leader_epoch > hosted.partition.role().leader_epoch;
+            let is_new_epoch = || {
+                let published = self.broker.view.image();
+                let before = published.topics.partition(id.topic_id, id.partition);
+                assignment.leader_epoch > hosted.partition.role().leader_epoch
+                    || before.is_some_and(|before| before.leader == self.node_id().0)
+            };
+            let should_truncate = planted(Plant::Kip101) && is_new_epoch();
             hosted.partition.follow(&assignment);
-            if is_new_epoch && planted(Plant::Kip101) {
+            if should_truncate {
                 let partition = &hosted.partition;
                 let position =
                     FetchPosition::from_log(&partition.reader(), assignment.leader_epoch);

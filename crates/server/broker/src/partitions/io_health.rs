@@ -139,8 +139,6 @@ pub struct IoWatchdog {
     partitions: Arc<Partitions>,
     states: Vec<DirState>,
     last_check: Instant,
-    /// Whether this broker asked to be fenced because no directory is responsive.
-    has_requested_fencing: bool,
 }
 
 impl IoWatchdog {
@@ -149,7 +147,6 @@ impl IoWatchdog {
             states: vec![DirState::default(); partitions.dirs.all().len()],
             partitions,
             last_check: Instant::ZERO,
-            has_requested_fencing: false,
         }
     }
 
@@ -209,7 +206,7 @@ impl IoWatchdog {
                 ""
             };
             info!("log directory {path} is responding again{suffix}");
-            if std::mem::take(&mut self.has_requested_fencing) {
+            if (self.partitions.has_requested_fencing).swap(false, Ordering::AcqRel) {
                 out.post(LifecycleEvent::DisksStalled(false));
             }
         } else if blocked_for >= FAILOVER_AFTER && now.mono >= state.next_failover_check {
@@ -243,7 +240,7 @@ impl IoWatchdog {
             let error = std::io::ErrorKind::TimedOut.into();
             return self.partitions.take_offline(&Fault::new(path, error), out);
         }
-        if !std::mem::replace(&mut self.has_requested_fencing, true) {
+        if !(self.partitions.has_requested_fencing).swap(true, Ordering::AcqRel) {
             warn!(
                 "all log directories are unresponsive: other brokers lead the partitions until one recovers"
             );
@@ -253,6 +250,12 @@ impl IoWatchdog {
 }
 
 impl Partitions {
+    /// Whether this broker has given up its leaderships because all its disks hang. The metadata may not show that,
+    /// because the metadata log waits for a disk too.
+    pub(crate) fn has_requested_fencing(&self) -> bool {
+        self.has_requested_fencing.load(Ordering::Acquire)
+    }
+
     /// Whether any log directory is slow.
     pub(crate) fn is_any_slow(&self) -> bool {
         self.has_slow_dir.load(Ordering::Acquire)

@@ -3,8 +3,10 @@
 pub(crate) mod checkpoints;
 mod closing;
 pub(crate) mod dirs;
+pub(crate) mod held_tombstones;
 pub(crate) mod hosted;
 pub(crate) mod io_health;
+mod log_starts;
 pub(crate) mod permit;
 mod reclaim;
 pub(crate) mod recovery_points;
@@ -40,6 +42,8 @@ pub struct Partitions {
     pub(crate) throttles: Throttles,
     /// Whether any log directory is slow.
     has_slow_dir: AtomicBool,
+    /// Whether this broker asked to be fenced because no directory is responsive.
+    has_requested_fencing: AtomicBool,
     workers: OnceLock<Arc<dyn Workers>>,
     stopping: AtomicBool,
 }
@@ -53,6 +57,7 @@ impl Partitions {
             unopened: UnopenedLogs::default(),
             throttles: Throttles::new(&view.settings),
             has_slow_dir: AtomicBool::new(false),
+            has_requested_fencing: AtomicBool::new(false),
             workers: OnceLock::new(),
             stopping: AtomicBool::new(false),
             view,

@@ -308,6 +308,21 @@ impl DiskReserve {
         })
     }
 
+    /// Passes on the result of a sync. After a failure, the next start has to write the cached pages again.
+    fn record_if_failed(&self, synced: io::Result<()>) -> io::Result<()> {
+        let record = || milena_log::record_failed_sync(&*self.disk, &self.dir);
+        if synced.is_err()
+            && let Err(error) = self.create_or_release(WritePurpose::Metadata, record)
+        {
+            error!(
+                "a failed sync could not be recorded: {error}. Mount the file system of {} again before the next \
+                 start, or recovery will accept cached records that are not on the disk",
+                self.dir.display()
+            );
+        }
+        synced
+    }
+
     fn mark_full(&self, reason: impl Display) {
         if !self.is_full.swap(true, Ordering::AcqRel) {
             error!(

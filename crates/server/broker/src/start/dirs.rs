@@ -72,6 +72,8 @@ pub(super) fn lock_dirs(
         if path == &metadata {
             result.metadata_directory_id = id;
             if is_metadata_separate {
+                let repaired = dir.repair_after_failed_sync();
+                repaired.map_err(|fault| StartError(format!("log directory {fault}")))?;
                 result.separate_metadata_dir = Some(dir);
                 continue;
             }

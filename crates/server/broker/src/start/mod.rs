@@ -1,5 +1,6 @@
 //! Assembles a node: locks and checks its directories, opens its quorum replica, and creates its mailboxes.
 
+mod damaged_log;
 mod dirs;
 mod logins;
 mod missing_log;
@@ -203,12 +204,10 @@ fn open_metadata_log(
     disk: Arc<dyn Disk>,
     now: Now,
 ) -> Result<MetadataLog, StartError> {
-    let options = metadata_log_options(config);
-    let log_dir = config.metadata_log_dir();
-    let dir = metadata_log::metadata_partition_dir(log_dir);
+    let dir = metadata_log::metadata_partition_dir(config.metadata_log_dir());
     metadata_log::check_recovery_stop(&*disk, &dir)
         .map_err(|fault| StartError(fault.to_string()))?;
-    let (log, opened) = MetadataLog::open(disk.clone(), log_dir, options, now)
+    let (log, opened) = damaged_log::open(config, &disk, now)
         .map_err(|fault| StartError(format!("the metadata log can't be opened: {fault}")))?;
     // Kafka's format stores the passwords of dynamic configs there in plain text.
     if let Err(error) = disk.make_private(&dir) {

@@ -7,6 +7,7 @@ pub(crate) mod configs;
 mod console;
 mod controller;
 mod creations;
+pub(crate) mod durability;
 pub(crate) mod group_cache;
 pub(crate) mod log_targets;
 pub(crate) mod loggers;

@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use milena_base::{Now, TopicIdPartition, TopicPartition, Uuid, reached};
+use milena_base::{Instant, Now, TopicIdPartition, TopicPartition, Uuid, reached};
+use milena_config::keys;
 use milena_log::names::DirectoryKind;
 use milena_log::{AppendError, Fault, LogOptions};
 use milena_metadata::{Image, Partition as Assigned};
@@ -136,7 +137,7 @@ impl Publisher {
     }
 
     /// Renames directories of partitions that the metadata does not place here.
-    pub(super) fn retire_stray_dirs(&mut self, out: &mut Outbox) {
+    pub(super) fn retire_stray_dirs(&mut self, now: Now, out: &mut Outbox) {
         let broker = self.broker.clone();
         for (dir_index, dir) in broker.partitions.dirs.all().iter().enumerate() {
             let found = match dir.log_dir.partitions() {
@@ -154,7 +155,7 @@ impl Publisher {
                     DirectoryKind::Deleted => out.post(HousekeepingTask::RemoveDir {
                         dir: dir_index,
                         path: entry.path,
-                        due_at: milena_base::Instant::ZERO,
+                        due_at: self.default_removal_time(now),
                     }),
                     DirectoryKind::Future => out.post(MovesEvent::FutureReplicaFound {
                         name: entry.partition,
@@ -165,6 +166,13 @@ impl Publisher {
                 }
             }
         }
+    }
+
+    /// When to remove a deleted directory whose topic's configuration is unknown. As in Kafka, the delay begins again
+    /// after a restart.
+    pub(super) fn default_removal_time(&self, now: Now) -> Instant {
+        let layers = self.broker.view.layers();
+        now.mono + layers.current().millis(keys::LOG_SEGMENT_DELETE_DELAY_MS)
     }
 
     fn retire_if_stray(&mut self, dir_index: usize, name: &TopicPartition, out: &mut Outbox) {

@@ -67,11 +67,10 @@ impl Publisher {
             .retire_partition_dir(dir, name, kind, unique_id)
         {
             Ok(path) if kind == DirectoryKind::Stray => self.stray_dirs.push(path),
-            // It has no readers to wait for.
             Ok(path) => out.post(HousekeepingTask::RemoveDir {
                 dir,
                 path,
-                due_at: now.mono,
+                due_at: self.default_removal_time(now),
             }),
             Err(fault) => partitions.on_fault(fault, out),
         }

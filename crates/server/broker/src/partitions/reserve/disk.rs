@@ -262,11 +262,11 @@ impl File for ReservingFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        self.file.sync_data()
+        self.reserve.record_if_failed(self.file.sync_data())
     }
 
     fn sync_all(&self) -> io::Result<()> {
-        self.file.sync_all()
+        self.reserve.record_if_failed(self.file.sync_all())
     }
 
     fn fd(&self) -> Option<BorrowedFd<'_>> {

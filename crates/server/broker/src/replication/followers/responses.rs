@@ -189,13 +189,15 @@ impl FetchedPartition<'_> {
         self.hosted.traffic.replicated_in.add(fetched_bytes);
         let high_watermark = Offset(data.high_watermark);
         let partitions = &self.broker.partitions;
+        let log_start = Offset(data.log_start_offset);
         let appended = partitions.append_or_reclaim(self.id, self.hosted, now, || {
+            self.hosted.flush_snapshots_before(log_start, now)?;
             self.hosted.partition.append_as_follower(
                 self.leader_epoch,
                 self.fetched_from,
                 &batches,
                 high_watermark,
-                Offset(data.log_start_offset),
+                log_start,
                 now,
             )
         });
