@@ -35,6 +35,7 @@ mod placement;
 mod producer_ids;
 mod quotas;
 mod reassignment;
+mod remote_metadata;
 mod request;
 mod scram;
 mod state;
