@@ -21,6 +21,7 @@ use milena_tools::{commands, err, out};
 const SERVER_START: &str = "kafka-server-start";
 /// Confluent's utility that waits for brokers to be ready.
 const CUB: &str = "cub";
+const RUN_CLASS: &str = "kafka-run-class";
 const BINARY: Binary = Binary {
     run_tool,
     find_old_cluster: milena_node::zookeeper::find_old_cluster,
@@ -28,6 +29,7 @@ const BINARY: Binary = Binary {
 };
 
 fn main() -> ExitCode {
+    milena_node::exit_on_signals_as_first_process();
     if let Err(error) = milena_kerberos::configure(&milena_client::system_properties()) {
         err(format_args!(
             "milena: cannot apply java.security.krb5.conf: {error}\n"
@@ -42,7 +44,9 @@ fn main() -> ExitCode {
         .and_then(|stem| stem.to_str())
         .unwrap_or_default()
         .to_owned();
-    let is_tool = milena_tools::NAMES.contains(&called_as.as_str()) || called_as == CUB;
+    let is_tool = [milena_tools::NAMES, &[CUB, RUN_CLASS]]
+        .concat()
+        .contains(&&*called_as);
     let name = match is_tool {
         true => called_as,
         false if args.is_empty() => SERVER_START.to_owned(),
@@ -79,6 +83,7 @@ fn main() -> ExitCode {
         local::cluster_node::COMMAND => local::cluster_node::start(&args),
         flag if local::is_flag(flag) => server::start([vec![name.into()], args].concat()),
         CUB => cub::start(BINARY, &args),
+        RUN_CLASS => run_class(args),
         tool if milena_tools::NAMES.contains(&tool) => {
             ExitCode::from(run_tool(tool, args).clamp(0, 255) as u8)
         }
@@ -103,6 +108,27 @@ fn run_tool(name: &str, args: Vec<OsString>) -> i32 {
         err(format_args!("Warning: {ignored}\n"));
     }
     milena_tools::run(name, args, milena_node::zookeeper::find_old_cluster)
+}
+
+/// Runs the server or the tool that has this Java class in Apache Kafka.
+fn run_class(mut args: Vec<OsString>) -> ExitCode {
+    const USAGE: &str = "USAGE: kafka-run-class CLASS [ARGUMENT]…\n";
+    let class = args.first().map(|it| it.to_string_lossy().into_owned());
+    let class = class.unwrap_or_default();
+    args.drain(..args.len().min(1));
+    match milena_tools::tool_of_class(&class) {
+        Some(tool) => return ExitCode::from(run_tool(tool, args).clamp(0, 255) as u8),
+        None if class == "kafka.Kafka" => return server::start(args),
+        None if class == "--help" || class == "-h" => {
+            out(USAGE);
+            return ExitCode::SUCCESS;
+        }
+        None if class.is_empty() || class.starts_with('-') => err(USAGE),
+        None => err(format_args!(
+            "Milena has no Java runtime, and {class} is not the class of one of its tools; `milena --help` lists them\n"
+        )),
+    }
+    ExitCode::FAILURE
 }
 
 /// Runs a Milena-specific command.

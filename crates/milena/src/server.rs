@@ -9,6 +9,7 @@ use milena_auth::jaas::JaasFile;
 use milena_base::{Prng, Uuid};
 use milena_config::{NodeConfig, Properties};
 use milena_console::{Console, NodeListener};
+use milena_container::spell_keys;
 use milena_disk::{Disk, OsDisk};
 use milena_node::zookeeper::Membership;
 use milena_node::{Clock, ReadyNode, ServerError};
@@ -165,7 +166,8 @@ fn run(arguments: ServerArguments, log: Log) -> Result<(), String> {
         if let Some(path) = &arguments.file {
             settings::add_sibling_brokers(path, &mut start);
         }
-        let (config, migration) = milena_node::zookeeper::join_cluster(start)?;
+        let (config, migration) = milena_node::zookeeper::join_cluster(start, spell_keys)
+            .map_err(|error| spell_keys(&error.to_string()))?;
         return serve(config, unresolved, Some(migration), log).map_err(|error| error.to_string());
     }
     let (config, warnings) =

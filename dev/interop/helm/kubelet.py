@@ -131,7 +131,7 @@ class Kubelet:
                     self.namespace.send("PATCH", f"services/{name}/status", {"status": {"loadBalancer": {"ingress": [{"hostname": host}]}}})
             for pod in self.running.values():
                 if spec["selector"].items() <= pod.metadata["labels"].items() and (pod.is_ready or spec.get("publishNotReadyAddresses")):
-                    lines.append(f"{pod.address} {pod.name}.{host}" if spec["clusterIP"] == "None" else f"{pod.address} {host}")
+                    lines.append(f"{pod.address} {pod.name}.{host} {pod.name}.{host}." if spec["clusterIP"] == "None" else f"{pod.address} {host}")
         self.machine.set_hosts(lines)
 
     def is_settled(self) -> bool:

@@ -56,6 +56,8 @@ pub struct Shape {
     pub nodes: Vec<Roles>,
     /// KIP-853 voters instead of `controller.quorum.voters`.
     pub dynamic_quorum: bool,
+    /// As in ZooKeeper mode, a controller is configured only with its own address, and learns those of running nodes.
+    pub discovers_controllers: bool,
     /// Partitions of each topic. Every partition has three replicas, two of which must be in sync.
     pub topics: Vec<i32>,
     /// Whether acknowledged writes are durable (`log.flush.interval.messages=1`), so that all nodes may lose power
@@ -472,6 +474,7 @@ fn shape(prng: &mut Prng) -> Shape {
         has_transient_topic: false,
         expires_early: false,
         logs_in: false,
+        discovers_controllers: false,
         threads: Vec::new(),
         mistake: None,
         mirroring: None,

@@ -36,6 +36,7 @@ mod producer_ids;
 mod quotas;
 mod reassignment;
 mod remote_metadata;
+mod reports;
 mod request;
 mod scram;
 mod state;

@@ -32,6 +32,9 @@ pub trait OldCluster {
     /// The number of brokers registered in ZooKeeper, whether old brokers or Milena nodes.
     fn count_brokers(self: Box<Self>) -> Result<usize, AccessError>;
 
+    /// The security protocol and the address of each listener of those brokers.
+    fn broker_endpoints(self: Box<Self>) -> Result<Vec<(String, String)>, AccessError>;
+
     /// Previews the migration without changing anything.
     fn preview(
         &mut self,

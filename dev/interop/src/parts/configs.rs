@@ -91,6 +91,7 @@ const MILENA_ONLY: &[&str] = &[
     "controller.quorum.auto.join.voters.max",
     "controller.quorum.auto.join.voters.odd",
     "log.cleaner.wait.for.replicas",
+    "log.dir.max.bytes",
     "log.dir.reserve.bytes",
     "remote.storage.backup.generation",
     "remote.storage.backup.interval.ms",

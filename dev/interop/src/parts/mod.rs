@@ -25,6 +25,7 @@ mod java;
 mod kafka_python;
 mod kcat;
 mod kerberos;
+mod kubelet;
 mod logs;
 mod metrics;
 mod mirror;
@@ -358,6 +359,11 @@ const MORE_PARTS: &[(&str, &str, Part)] = &[
         "differential-long",
         "the parts `differential` and `differential-cluster` with about 100,000 requests from new seeds",
         differential::run_long,
+    ),
+    (
+        "kubelet",
+        "the image and the chart on real kubelets: new and reused addresses, evictions, full volumes and signals",
+        kubelet::run,
     ),
     (
         "chains-long",

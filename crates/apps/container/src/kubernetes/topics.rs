@@ -53,6 +53,20 @@ pub async fn apply(
     }
 }
 
+/// Sets only the configs, of the topics that exist. [`apply`] repeats that later, and reports any failure.
+pub async fn apply_configs(client: &mut Client, declared: &Value) {
+    let topics = declared.as_array().into_iter().flatten().map(parse);
+    let Ok(existing) = client.metadata("listTopics", None).await else {
+        return;
+    };
+    for topic in topics.filter(|topic| !topic.configs.is_empty()) {
+        let mut names = existing.topics.iter().flat_map(|it| &it.name);
+        if names.any(|name| *name == topic.name) && set_configs(client, &topic).await.is_ok() {
+            log(format_args!("The configs of topic {} are set.", topic.name));
+        }
+    }
+}
+
 /// The chart's schema has checked the types and ranges.
 fn parse(topic: &Value) -> CreatableTopic {
     let number = |key: &str| topic[key].as_i64().unwrap_or(DEFAULT.into());

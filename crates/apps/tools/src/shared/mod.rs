@@ -16,6 +16,7 @@ pub(crate) mod groups;
 pub(crate) mod listeners;
 pub(crate) mod metadata_files;
 pub(crate) mod offsets;
+pub(crate) mod old_flags;
 pub(crate) mod options;
 pub(crate) mod output;
 pub(crate) mod ownership;

@@ -118,6 +118,17 @@ pub fn running_brokers(tree: &mut dyn Tree) -> Result<Vec<(String, String)>, Cod
     Ok(running)
 }
 
+/// The security protocol and the address of each listener of the running brokers, whether old ones or Milena nodes.
+pub fn broker_endpoints(tree: &mut dyn Tree) -> Result<Vec<(String, String)>, Code> {
+    let mut endpoints = Vec::new();
+    for id in tree.children(nodes::BROKER_IDS, false)? {
+        if let Some((data, _)) = tree.get(&format!("{}/{id}", nodes::BROKER_IDS))? {
+            endpoints.extend(nodes::endpoints(&data));
+        }
+    }
+    Ok(endpoints)
+}
+
 /// Checks that all old brokers have stopped, which the migration requires.
 pub(super) fn check_stopped(tree: &mut dyn Tree) -> Result<(), MembershipError> {
     let running = running_brokers(tree)?;

@@ -114,19 +114,36 @@ pub(super) fn to_quorum(
     operation: Operation,
     out: &mut Outbox,
 ) -> Reply {
+    let stored_acls = broker.view.stored_acls();
+    let stored_acls = stored_acls.filter(|_| is_needed_to_catch_up(&request));
     let (request, operation) = (
         QuorumRequest::Quorum(request),
         RequiredAcls::Cluster(operation),
     );
-    let call = new_call(
+    let mut call = new_call(
         &broker.view,
         caller,
         request,
         Some(operation),
         ResponseFilters::default(),
     );
+    if let Some((client, stored_acls)) = call.client.as_mut().zip(stored_acls) {
+        client.caller.authorizer = Some(stored_acls);
+    }
     out.actions.push(broker.view.route(call));
     Reply::Parked
+}
+
+/// Whether a request is part of an election or of the replication of the metadata log.
+fn is_needed_to_catch_up(request: &RaftRequest) -> bool {
+    matches!(
+        request,
+        RaftRequest::Vote(_)
+            | RaftRequest::BeginQuorumEpoch(_)
+            | RaftRequest::EndQuorumEpoch(_)
+            | RaftRequest::Fetch(_)
+            | RaftRequest::FetchSnapshot(_)
+    )
 }
 
 /// A request received on a controller listener is handled locally and never forwarded.

@@ -55,6 +55,8 @@ pub enum LifecycleEvent {
     ControllerReady,
     Registered(Box<BrokerRegistrationResponse>),
     HeartbeatResponse(Box<BrokerHeartbeatResponse>),
+    /// The result of a probe of a broker that has just started.
+    ProbeResponse(PeerResponse),
     /// The error code of this node's controller registration.
     ControllerRegistered(i16),
     /// The broker's view has reached this metadata offset.

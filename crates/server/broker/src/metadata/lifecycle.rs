@@ -20,6 +20,8 @@ use crate::events::metadata::{LifecycleEvent, ToControllerEvent};
 use crate::events::reply::Outbox;
 use crate::metadata::controller_registration::{ControllerRegistrationState, LifecycleCallback};
 use crate::metadata::progress::{ProgressReader, QuorumProgress};
+use crate::metadata::reachability::Reachability;
+use crate::metadata::waiting::StartupWait;
 use crate::monitoring::counters::activity::DiskUse;
 use milena_controller::ControllerRequest;
 
@@ -108,6 +110,9 @@ pub struct Lifecycle {
     /// When a stopping broker no longer waits for a heartbeat response.
     shutdown_deadline: Instant,
     terminated: bool,
+    /// Both are `None` on a controller-only node. The wait ends when clients are served.
+    reachability: Option<Reachability>,
+    startup_wait: Option<StartupWait>,
 }
 
 impl Lifecycle {
@@ -128,6 +133,8 @@ impl Lifecycle {
             progress: None,
             is_rejected: false,
             startup_deadline: deadline(config.map(|registration| registration.startup_time_max)),
+            startup_wait: config.map(|_| StartupWait::new(now.mono)),
+            reachability: None,
             registration,
             controller,
             state: LifecycleState::Starting,
@@ -152,6 +159,11 @@ impl Lifecycle {
             shutdown_deadline: Instant::NEVER,
             terminated: false,
         }
+    }
+
+    pub(crate) fn with_reachability(mut self, reachability: Option<Reachability>) -> Lifecycle {
+        self.reachability = reachability;
+        self
     }
 
     pub fn state(&self) -> LifecycleState {
@@ -213,7 +225,7 @@ impl Lifecycle {
             registration.heartbeat_interval
         };
         self.next_heartbeat = now.mono + interval;
-        let request = BrokerHeartbeatRequest {
+        let mut request = BrokerHeartbeatRequest {
             broker_id: registration.broker_id,
             broker_epoch: self.epoch,
             current_metadata_offset: self.published_offset.load(Ordering::Acquire),
@@ -221,7 +233,11 @@ impl Lifecycle {
             want_shut_down: self.stopping,
             offline_log_dirs: self.failed_dirs.clone(),
             cordoned_log_dirs: self.cordoned_dirs.clone(),
+            ..BrokerHeartbeatRequest::default()
         };
+        if let Some(reachability) = &mut self.reachability {
+            reachability.add_reports(&mut request, now, out);
+        }
         self.failed_dirs_sent = self.failed_dirs.len();
         self.send(out, request.into());
     }
@@ -300,6 +316,9 @@ impl Lifecycle {
             }
             return;
         }
+        if let Some(reachability) = &mut self.reachability {
+            reachability.on_heartbeat_response(response, now);
+        }
         if self.failed_dirs_sent == self.failed_dirs.len() {
             self.dir_report_deadline = Instant::NEVER;
         }
@@ -341,7 +360,7 @@ impl Lifecycle {
     fn start_serving_if_ready(&mut self, out: &mut Outbox) {
         let is_ready = self.state == LifecycleState::Running && self.is_unfenced_in_image;
         if is_ready && !std::mem::replace(&mut self.is_serving, true) {
-            self.startup_deadline = Instant::NEVER;
+            (self.startup_deadline, self.startup_wait) = (Instant::NEVER, None);
             out.post(Action::Unfenced);
         }
     }
@@ -365,6 +384,16 @@ impl Lifecycle {
         }
         self.shutdown_deadline = now.mono + SHUTDOWN_RESPONSE_TIMEOUT;
         self.send_heartbeat(now, out);
+    }
+
+    fn on_controller_ready(&mut self, now: Now, out: &mut Outbox) {
+        if let Some(wait) = &mut self.startup_wait {
+            wait.has_controller = true;
+        }
+        self.register_controller(now, out);
+        if self.state == LifecycleState::Starting && !self.in_flight {
+            self.register(out);
+        }
     }
 
     fn register_controller(&mut self, now: Now, out: &mut Outbox) {
@@ -410,10 +439,10 @@ impl Mailbox for Lifecycle {
     fn step(&mut self, event: LifecycleEvent, now: Now, out: &mut Outbox) {
         self.extend_timeout_on_progress(now);
         match event {
-            LifecycleEvent::ControllerReady => {
-                self.register_controller(now, out);
-                if self.state == LifecycleState::Starting && !self.in_flight {
-                    self.register(out);
+            LifecycleEvent::ControllerReady => self.on_controller_ready(now, out),
+            LifecycleEvent::ProbeResponse(response) => {
+                if let Some(reachability) = &mut self.reachability {
+                    reachability.on_probe_response(&response);
                 }
             }
             LifecycleEvent::Registered(response) => self.on_registered(&response, now, out),
@@ -491,6 +520,9 @@ impl Mailbox for Lifecycle {
                 out.post(Action::Halt(reason.into()));
             }
         }
+        if let Some(wait) = &mut self.startup_wait {
+            wait.report_if_due(self.state, now.mono);
+        }
         if self.shutdown_deadline <= now.mono {
             warn!("no controller responds: the node stops while it may still lead partitions");
             self.state = LifecycleState::Stopped;
@@ -516,7 +548,9 @@ impl Mailbox for Lifecycle {
         if self.progress.is_none() && self.registration_deadline != Instant::NEVER {
             return Instant::ZERO;
         }
+        let report_at = self.startup_wait.as_ref().map(|wait| wait.report_at);
         self.next_heartbeat
+            .min(report_at.unwrap_or(Instant::NEVER))
             .min(self.controller_retry_at)
             .min(self.registration_deadline)
             .min(self.startup_deadline)

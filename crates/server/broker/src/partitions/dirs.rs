@@ -97,6 +97,7 @@ impl Dir {
 /// All log directories, in the order of `log.dirs`.
 pub struct Dirs {
     pub disk: Arc<dyn Disk>,
+    reserves: Arc<ReservingDisk>,
     dirs: Vec<Dir>,
     /// A dedicated metadata log directory, kept for its lock.
     _metadata_dir: Option<LogDir>,
@@ -132,12 +133,19 @@ impl Dirs {
         });
         Dirs {
             dirs: dirs.collect(),
+            reserves: disk.clone(),
             disk,
             _metadata_dir: metadata,
             preferred_dirs: Mutex::default(),
             in_use: AtomicBool::new(false),
             resource_exhaustions: AtomicU64::new(0),
         }
+    }
+
+    /// Whether the log directory or the metadata directory that holds this path is full.
+    pub(crate) fn is_full_at(&self, path: &std::path::Path) -> bool {
+        let reserve = self.reserves.reserve_for(path);
+        reserve.is_some_and(|reserve| reserve.is_full())
     }
 
     pub(crate) fn set_in_use(&self) {

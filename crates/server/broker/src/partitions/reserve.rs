@@ -8,6 +8,7 @@
 //! The reserve is a `Disk` wrapper, so it is transparent to the logs.
 
 mod disk;
+mod limit;
 
 use std::fmt::Display;
 use std::io::{self, ErrorKind};
@@ -21,6 +22,7 @@ use tracing::{error, info};
 
 use crate::stripes::Stripes;
 pub(crate) use disk::ReservingDisk;
+use limit::SizeLimit;
 
 /// The name of the reserve file in a log directory.
 pub const RESERVE_FILE: &str = "full-disk-reserve";
@@ -47,6 +49,8 @@ pub(crate) struct ReserveSize {
     pub bytes: u64,
     /// Whether the reserve grows with the number of partitions, because the key is not set.
     pub grows_with_partitions: bool,
+    /// `log.dir.max.bytes`.
+    pub segment_bytes_max: Option<u64>,
 }
 
 /// What a write is for. The value is the number of eighths of the reserve that it must leave.
@@ -72,6 +76,7 @@ pub(super) struct DiskReserve {
     disk: Arc<dyn Disk>,
     dir: PathBuf,
     size: ReserveSize,
+    limit: Option<SizeLimit>,
     /// The full size of the file.
     bytes: AtomicU64,
     /// Whether some of the empty files are missing.
@@ -92,6 +97,7 @@ impl DiskReserve {
             disk,
             dir,
             size,
+            limit: size.segment_bytes_max.map(SizeLimit::new),
             bytes: AtomicU64::new(size.bytes),
             has_missing_spare_files: AtomicBool::new(false),
             is_full: AtomicBool::new(false),
@@ -371,9 +377,10 @@ impl DiskReserve {
             let reason = format!("no space in {} for records", self.dir.display());
             return Err(io::Error::new(ErrorKind::StorageFull, reason));
         }
-        let result = write();
+        let result = self.check_limit(len).and_then(|()| write());
         match &result {
             Ok(()) => {
+                self.count_written(len);
                 _ = self
                     .written_bytes
                     .get(stripe)
@@ -397,6 +404,7 @@ impl DiskReserve {
     pub(super) fn usage(&self) -> io::Result<SpaceUsage> {
         let (reserved, _guard) = self.lock_file_len();
         let available = self.disk.space(&self.dir)?.free + reserved;
+        let available = available.min(self.bytes_below_limit().saturating_add(self.bytes()));
         Ok(SpaceUsage {
             available,
             shortfall_bytes: (self.bytes() + self.free_bytes_needed()).saturating_sub(available),
@@ -410,7 +418,8 @@ impl DiskReserve {
 
     /// Whether space has been freed. The reserve is restored first.
     fn has_free_space(&self) -> bool {
-        if !self.restore(self.free_bytes_needed()) {
+        let needed = self.free_bytes_needed();
+        if self.bytes_below_limit() < needed || !self.restore(needed) {
             return false;
         }
         self.largest_failed_write.store(0, Ordering::Release);

@@ -45,6 +45,7 @@ use crate::metadata::lifecycle::{Lifecycle, Registration};
 use crate::metadata::progress::QuorumProgress;
 use crate::metadata::publisher::Publisher;
 use crate::metadata::quorum::{Quorum, QuorumParts};
+use crate::metadata::reachability::Reachability;
 use crate::partitions::dirs::Dirs;
 use crate::partitions::reserve::{ReserveSize, ReservingDisk};
 use crate::view::View;
@@ -248,6 +249,7 @@ fn lock_dirs_with_reserves(
     let size = ReserveSize {
         bytes: config.get(keys::LOG_DIR_RESERVE_BYTES).max(0) as u64,
         grows_with_partitions: !config.is_set(keys::LOG_DIR_RESERVE_BYTES),
+        segment_bytes_max: u64::try_from(config.get(keys::LOG_DIR_MAX_BYTES)).ok(),
     };
     let reserving_disk = Arc::new(ReservingDisk::new(disk, &paths, size));
     let disk: Arc<dyn Disk> = reserving_disk.clone();
@@ -495,6 +497,11 @@ fn lifecycle(
         broker.view.shared_published_offset(),
         Box::new(move || QuorumProgress::read(&view.counts.quorum)),
         now,
+    )
+    .with_reachability(
+        config
+            .is_broker()
+            .then(|| Reachability::new(broker.clone())),
     )
 }
 

@@ -457,6 +457,13 @@ impl PeerContext for NodeContext {
         self.broker.view.resolve_peer(peer)
     }
 
+    fn expected_peer(
+        &self,
+        node: Option<milena_base::BrokerId>,
+    ) -> milena_connection::ExpectedPeer {
+        self.broker.view.expected_peer(node)
+    }
+
     fn client_id(&self, channel: PeerChannel) -> String {
         channel.client_id(self.broker.view.node())
     }

@@ -18,7 +18,7 @@ use milena_auth::LocalBroker;
 use milena_broker::mailbox::{LifecycleEvent, Outbox};
 use milena_broker::peers::PeerCall;
 use milena_broker::settings::{ListenerKind, Loggers};
-use milena_broker::start::{HostInfo, Parts, start};
+use milena_broker::start::{HostInfo, Parts, StartError, start};
 use milena_config::{NodeConfig, Properties, keys};
 use milena_connection::Limits;
 use milena_disk::OsDisk;
@@ -118,6 +118,8 @@ pub fn run_with(
     if let Some(membership) = &membership {
         let controllers = membership.controllers.clone();
         parts.broker.view.set_controllers(controllers);
+        let loaded = parts.quorum.authorize_by_stored_acls();
+        loaded.map_err(|fault| StartError(format!("the stored ACLs can't be read: {fault}")))?;
     }
     parts.broker.view.set_loggers(loggers);
     parts.broker.view.set_memory_budget(budget);

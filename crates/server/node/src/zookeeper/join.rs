@@ -10,7 +10,7 @@ use milena_config::NodeConfig;
 use milena_disk::{Disk, OsDisk};
 use milena_web::Sockets;
 use milena_zk_migration::{
-    AccessError, Addresses, Member, MembershipError, NodeStorage, ZooKeeperStart,
+    AccessError, Addresses, ConnectError, Member, MembershipError, NodeStorage, ZooKeeperStart,
 };
 use milena_zookeeper::{Address, Tree, nodes};
 use tokio::signal::unix::{SignalKind, signal};
@@ -19,6 +19,7 @@ use tracing::{info, warn};
 
 use super::Membership;
 use super::client::Client;
+use super::probe::controller_probe;
 use crate::os::clock::Clock;
 use crate::os::{host, limits, thread};
 
@@ -29,6 +30,8 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long running nodes may need to reconnect to a restarted ZooKeeper and register their cluster again.
 const RESTORE_TIMEOUT: Duration = Duration::from_secs(4);
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+/// How often a node logs what it waits for.
+const REPORT_INTERVAL: Duration = Duration::from_secs(4);
 
 /// Exits on SIGTERM and SIGINT until the sender is dropped. A container's first process has no default signal handlers,
 /// and this phase can take a long time.
@@ -63,13 +66,19 @@ pub(super) fn parse_connect_string(start: &ZooKeeperStart) -> Result<Address, Ac
 }
 
 /// Makes a node with `zookeeper.connect` a member of a cluster, and returns its configuration and ZooKeeper session.
-pub fn join_cluster(start: ZooKeeperStart) -> Result<(NodeConfig, Membership), AccessError> {
+/// `spell_keys` rewrites the keys in a log message as the user sets them.
+pub fn join_cluster(
+    start: ZooKeeperStart,
+    spell_keys: fn(&str) -> String,
+) -> Result<(NodeConfig, Membership), AccessError> {
     let address = parse_connect_string(&start)?;
     let seed = limits::seed().map_err(AccessError::Random)?;
     let signal_guard = exit_on_signals().map_err(AccessError::Threads)?;
     let (clock, mut prng) = (Clock::start(), Prng::new(seed));
     let disk: Arc<dyn Disk> = Arc::new(OsDisk);
-    let storage = NodeStorage::open(disk, start.clone(), controller_port, &mut prng)?;
+    let probe = controller_probe(&start);
+    let mut storage = NodeStorage::open(disk, start.clone(), controller_port, probe, &mut prng)?;
+    storage.advertised = start.advertised_addresses(&host::name());
     let client = Client::new(address, &start, clock, prng.next_u64());
     let mut joiner = ClusterJoiner {
         start,
@@ -77,6 +86,7 @@ pub fn join_cluster(start: ZooKeeperStart) -> Result<(NodeConfig, Membership), A
         client,
         clock,
         prng,
+        spell_keys,
     };
     let (member, controllers) = match joiner.storage.member()? {
         Some(_) => joiner.rejoin()?,
@@ -90,6 +100,7 @@ pub fn join_cluster(start: ZooKeeperStart) -> Result<(NodeConfig, Membership), A
         client: joiner.client,
         _signal_guard: signal_guard,
         member,
+        advertised: joiner.storage.advertised,
         controllers,
     };
     Ok((config, membership))
@@ -101,6 +112,7 @@ struct ClusterJoiner {
     client: Client,
     clock: Clock,
     prng: Prng,
+    spell_keys: fn(&str) -> String,
 }
 
 impl ClusterJoiner {
@@ -126,13 +138,36 @@ impl ClusterJoiner {
         member.register(&mut self.client, self.clock.now().wall.0)
     }
 
-    fn join(&mut self) -> Result<(Member, Addresses), AccessError> {
+    fn log_wait(&self, reason: &str) {
+        info!("waiting: {}", (self.spell_keys)(reason));
+    }
+
+    fn await_zookeeper(&mut self) -> Result<(), AccessError> {
         let timeout = self.start.connection_timeout;
-        let connected = self.client.connect(timeout, usize::MAX);
-        connected.map_err(|source| AccessError::NewNodeCannotConnect { timeout, source })?;
+        let deadline = self.clock.now().mono + timeout;
+        loop {
+            let remaining = deadline.since(self.clock.now().mono);
+            let connected = self
+                .client
+                .connect(remaining.min(REPORT_INTERVAL), usize::MAX);
+            match connected {
+                Ok(()) => return Ok(()),
+                Err(error @ ConnectError::Failed { .. }) if remaining > REPORT_INTERVAL => {
+                    self.log_wait(&format!(
+                        "cannot reach ZooKeeper: {error}. Start it, or correct zookeeper.connect"
+                    ));
+                }
+                Err(source) => return Err(AccessError::NewNodeCannotConnect { timeout, source }),
+            }
+        }
+    }
+
+    fn join(&mut self) -> Result<(Member, Addresses), AccessError> {
+        self.await_zookeeper()?;
         self.storage.host = self.local_host();
         let started_at = self.clock.now().mono;
-        let mut last_logged = String::new();
+        let timeout = JOIN_TIMEOUT.max(self.start.session_timeout * 2);
+        let (mut last_logged, mut logged_at) = (String::new(), started_at);
         loop {
             let error = match self.try_join(started_at) {
                 Ok(joined) => {
@@ -145,13 +180,14 @@ impl ClusterJoiner {
                 }
                 Err(error) => self.client.error_with_address(error),
             };
-            if self.clock.now().mono.since(started_at) > JOIN_TIMEOUT {
+            let now = self.clock.now().mono;
+            if now.since(started_at) > timeout {
                 return Err(error);
             }
             let reason = error.to_string();
-            if last_logged != reason {
-                info!("waiting: {reason}");
-                last_logged = reason;
+            if last_logged != reason || now.since(logged_at) >= REPORT_INTERVAL {
+                self.log_wait(&reason);
+                (last_logged, logged_at) = (reason, now);
             }
             std::thread::sleep(RETRY_INTERVAL);
         }

@@ -4,6 +4,7 @@
 mod client;
 mod join;
 mod old_cluster;
+mod probe;
 mod running_node;
 mod security;
 
@@ -36,6 +37,8 @@ pub struct Membership {
     /// Handles signals until the node itself does.
     _signal_guard: tokio::sync::oneshot::Sender<()>,
     member: Member,
+    /// The addresses that the node advertises to clients, if they identify it.
+    advertised: Option<String>,
     pub(crate) controllers: Addresses,
 }
 
@@ -84,10 +87,14 @@ pub(crate) fn start_registration(
     let (stop, stopped) = channel();
     let (exit_guard, exited) = channel();
     let Membership {
-        mut client, member, ..
+        mut client,
+        member,
+        advertised,
+        ..
     } = membership;
     client.request_timeout = REQUEST_TIMEOUT;
-    let mut registration = Registration::new(Box::new(LocalNode(node.broker.clone())), member);
+    let local_node = Box::new(LocalNode(node.broker.clone()));
+    let mut registration = Registration::new(local_node, member, advertised);
     let owner = node.clone();
     let work = move || {
         let mut is_reachable = true;

@@ -9,8 +9,8 @@ use milena_metadata::Image;
 use milena_node_dirs::format::{FormatRequest, Formatted};
 use milena_zk_migration::{
     AccessError, MembershipError, MigratedMetadata, MigrationPreview, OldCluster, Options,
-    ZooKeeperStart, cluster_id, format_manually, preview, record_rollback, running_brokers,
-    write_final_metadata,
+    ZooKeeperStart, broker_endpoints, cluster_id, format_manually, preview, record_rollback,
+    running_brokers, write_final_metadata,
 };
 
 use super::SYNC_INTERVAL;
@@ -66,6 +66,13 @@ impl OldCluster for ZooKeeperCluster {
             .map_err(|code| self.client.error_with_address(code.into()));
         self.client.close();
         Ok(brokers?.len())
+    }
+
+    fn broker_endpoints(mut self: Box<Self>) -> Result<Vec<(String, String)>, AccessError> {
+        let endpoints = broker_endpoints(&mut self.client)
+            .map_err(|code| self.client.error_with_address(code.into()));
+        self.client.close();
+        endpoints
     }
 
     fn preview(
@@ -139,7 +146,7 @@ impl OldCluster for ZooKeeperCluster {
 
     fn enter_cluster(self: Box<Self>) -> Result<(), AccessError> {
         self.client.close();
-        let (_, membership) = join_cluster(self.start)?;
+        let (_, membership) = join_cluster(self.start, str::to_owned)?;
         membership.client.close();
         Ok(())
     }

@@ -3,12 +3,13 @@
 pub(crate) mod flags;
 pub(crate) mod lines;
 
-use std::io::{IsTerminal, Read};
+use std::io::{ErrorKind, IsTerminal, Read};
 use std::time::Duration;
 
 use milena_base::ErrorCode;
 use milena_client::producer::{FailedRecord, ProducerConfig, Record, Sizes};
 use milena_client::{Client, ClientConfig, Error, Producer};
+use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout_at};
 
@@ -22,6 +23,11 @@ use crate::shared::schemas::{self, Encoder};
 const LOGGER: &str = "org.apache.kafka.clients.producer.internals.ErrorLoggingCallback";
 /// The maximum number of lines that the reader thread buffers ahead of the producer.
 const LINES_WAITING_MAX: usize = 1024;
+/// After a signal, the records that were read have this long to be sent. Docker kills a container after ten seconds.
+const STOP_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A line of standard input. The error `Interrupted` ends the input after a signal.
+type Line = std::io::Result<Vec<u8>>;
 
 pub fn main(args: Vec<String>) -> i32 {
     output::finish(&flags::SPEC, run(&args))
@@ -52,8 +58,49 @@ fn run(args: &[String]) -> Result<i32, Stop> {
             failed: FailedRecords::default(),
             is_interactive: std::io::stdin().is_terminal(),
         };
-        produce(record_sender, reader, encoder).await
+        let (sender, lines) = mpsc::channel(LINES_WAITING_MAX);
+        let input = sender.downgrade();
+        let producing = async {
+            spawn_line_reader(sender);
+            produce(record_sender, lines, reader, encoder).await
+        };
+        until_signal(producing, input).await
     })
+}
+
+/// Runs the producer. On SIGINT or SIGTERM, it sends the lines that were read and exits as Kafka's does.
+async fn until_signal(
+    producing: impl Future<Output = Result<i32, Stop>>,
+    input: mpsc::WeakSender<Line>,
+) -> Result<i32, Stop> {
+    let listen = |kind| signal(kind).map_err(|error| format!("cannot handle signals: {error}"));
+    let (sigint, sigterm) = (SignalKind::interrupt(), SignalKind::terminate());
+    let (mut interrupts, mut terminations) = (listen(sigint)?, listen(sigterm)?);
+    let mut next_signal = async || {
+        tokio::select! {
+            _ = interrupts.recv() => sigint,
+            _ = terminations.recv() => sigterm,
+        }
+    };
+    let mut producing = std::pin::pin!(producing);
+    let status = tokio::select! {
+        result = &mut producing => return result,
+        kind = next_signal() => 128 + kind.as_raw_value(),
+    };
+    let give_up = async {
+        let second_signal = async {
+            if let Some(input) = input.upgrade() {
+                let _ = input.send(Err(ErrorKind::Interrupted.into())).await;
+            }
+            next_signal().await
+        };
+        let _ = tokio::time::timeout(STOP_TIMEOUT, second_signal).await;
+    };
+    tokio::select! {
+        result = producing => return result.map(|_| status),
+        () = give_up => output::err("Stopped before all records were acknowledged.\n"),
+    }
+    Ok(status)
 }
 
 fn check_line_reader(options: &Options) -> Result<(), String> {
@@ -71,8 +118,7 @@ fn kafka_exception(message: String) -> String {
 }
 
 /// Reads lines of standard input on a thread, since a read from a terminal blocks.
-fn spawn_line_reader() -> mpsc::Receiver<std::io::Result<Vec<u8>>> {
-    let (sender, receiver) = mpsc::channel(LINES_WAITING_MAX);
+fn spawn_line_reader(sender: mpsc::Sender<Line>) {
     std::thread::spawn(move || {
         let mut splitter = LineSplitter::default();
         let mut buffer = vec![0; 64 * 1024];
@@ -83,7 +129,7 @@ fn spawn_line_reader() -> mpsc::Receiver<std::io::Result<Vec<u8>>> {
                 Ok(count) => splitter.feed(&buffer[..count], |line| {
                     sender.blocking_send(Ok(line)).ok();
                 }),
-                Err(error) if error.kind() == std::io::ErrorKind::Interrupted => {}
+                Err(error) if error.kind() == ErrorKind::Interrupted => {}
                 Err(error) => {
                     sender.blocking_send(Err(error)).ok();
                     return;
@@ -94,7 +140,6 @@ fn spawn_line_reader() -> mpsc::Receiver<std::io::Result<Vec<u8>>> {
             sender.blocking_send(Ok(line)).ok();
         }
     });
-    receiver
 }
 
 /// The producer, and the results of its records.
@@ -110,10 +155,10 @@ struct RecordSender {
 /// Reads lines and sends them as records. At the end, or after an invalid line, it waits for all responses.
 async fn produce(
     mut record_sender: RecordSender,
+    mut lines: mpsc::Receiver<Line>,
     mut reader: LineReader,
     encoder: Option<Encoder>,
 ) -> Result<i32, Stop> {
-    let mut lines = spawn_line_reader();
     let prompting = std::io::stdin().is_terminal() && std::io::stdout().is_terminal();
     let prompt = || {
         if prompting {
@@ -133,6 +178,7 @@ async fn produce(
         }
         let line = match record_sender.next_line(&mut lines).await? {
             Some(Ok(line)) => line,
+            Some(Err(error)) if error.kind() == ErrorKind::Interrupted => break,
             Some(Err(error)) => {
                 result = Err(Stop::Message(format!("standard input: {error}")));
                 break;
@@ -186,10 +232,7 @@ fn to_stop(error: Error) -> Stop {
 
 impl RecordSender {
     /// The next line. Batches are sent while it waits.
-    async fn next_line(
-        &mut self,
-        lines: &mut mpsc::Receiver<std::io::Result<Vec<u8>>>,
-    ) -> Result<Option<std::io::Result<Vec<u8>>>, Stop> {
+    async fn next_line(&mut self, lines: &mut mpsc::Receiver<Line>) -> Result<Option<Line>, Stop> {
         loop {
             if let Ok(line) = lines.try_recv() {
                 return Ok(Some(line));

@@ -1,0 +1,72 @@
+//! Checks what a task needs before it compiles anything, which can take minutes.
+
+use std::path::Path;
+use std::process::Command;
+
+/// A program and its Debian package.
+type Program = (&'static str, &'static str);
+
+const CC: Program = ("cc", "build-essential");
+const PYTHON: Program = ("python3", "python3");
+const GIT: Program = ("git", "git");
+const STRIP: Program = ("strip", "binutils");
+
+/// Tasks that are not listed need only Rust, or check the prerequisites of the parts that their arguments select.
+const TASKS: &[(&str, &[Program])] = &[
+    ("bench", &[CC, PYTHON]),
+    ("check", &[CC, GIT]),
+    ("faults", &[CC, ("make", "make")]),
+    ("fmt", &[GIT]),
+    ("history", &[CC, ("make", "make")]),
+    ("image", &[CC, STRIP, PYTHON, ("mmdebstrap", "mmdebstrap")]),
+    ("lint", &[GIT, PYTHON, ("npm", "npm"), ("go", "golang")]),
+    ("package", &[CC, STRIP, ("dpkg-deb", "dpkg")]),
+    ("soak", &[CC, ("make", "make")]),
+];
+
+/// Fails with one message that names everything that is missing.
+pub fn check(task: &str) -> Result<(), String> {
+    let mut missing = missing_programs(task, is_installed);
+    if task == "image" && !is_root() {
+        missing.push("root, to give the image's files their owners".into());
+    }
+    match (missing.join("; "), task) {
+        (missing, _) if missing.is_empty() => Ok(()),
+        (missing, "image") => Err(format!(
+            "it needs {missing}. With Docker, run `docker build -t milena -f docker/Dockerfile .` instead"
+        )),
+        (missing, _) => Err(format!("it needs {missing}")),
+    }
+}
+
+fn missing_programs(task: &str, is_installed: fn(&str) -> bool) -> Vec<String> {
+    let programs = TASKS.iter().filter(|(name, _)| *name == task);
+    let programs = programs.flat_map(|(_, programs)| *programs);
+    let missing = programs.filter(|(program, _)| !is_installed(program));
+    let describe = |(program, package): &Program| format!("{program} (Debian's package {package})");
+    missing.map(describe).collect()
+}
+
+fn is_installed(program: &str) -> bool {
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    std::env::split_paths(&path).any(|dir| Path::is_file(&dir.join(program)))
+}
+
+fn is_root() -> bool {
+    let id = Command::new("id").arg("-u").output();
+    id.is_ok_and(|id| id.stdout == b"0\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_missing_program_is_named_with_its_package() {
+        let missing = missing_programs("image", |program| program != "mmdebstrap");
+        assert_eq!(missing, ["mmdebstrap (Debian's package mmdebstrap)"]);
+        for (name, _) in TASKS {
+            assert!(crate::TASKS.iter().any(|(task, ..)| task == name), "{name}");
+        }
+    }
+}
