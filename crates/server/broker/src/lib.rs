@@ -108,6 +108,7 @@ pub mod settings {
 pub mod storage {
     pub use crate::events::task::RemoteTask;
     pub use crate::partitions::Partitions;
+    pub use crate::partitions::dir_calls::{DiskThreads, DiskWork};
     pub use crate::partitions::dirs::{Dir, Dirs};
     pub use crate::partitions::hosted::Hosted;
     pub use crate::partitions::io_health::{IoHealth, IoWatchdog};

@@ -77,6 +77,10 @@ impl CheckpointKind {
 pub enum CleanerEvent {
     /// The broker configuration changed, so the next scan may be due earlier.
     Reconfigured,
+    /// A cleaning in another log directory has ended, and this shard has waited for that.
+    Scan {
+        shard: usize,
+    },
     Stop,
 }
 

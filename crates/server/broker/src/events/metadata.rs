@@ -44,6 +44,8 @@ pub enum MetadataEvent {
     Responses(Vec<(ReplyTo, Reply)>),
     /// A lazily opened log failed to open on first access.
     OpenFailed(TopicIdPartition),
+    /// A replica has moved to another log directory.
+    ReplicaMoved(TopicIdPartition),
     /// A snapshot is due: the publisher hands over its image.
     SnapshotDue,
     Stop,

@@ -360,7 +360,9 @@ impl Partitions {
         if partition_counts.is_empty() {
             partition_counts.resize(dirs.len(), 0);
             let open = self.all_open().into_iter().map(|(_, hosted)| hosted.dir());
-            open.chain(self.unopened.dirs())
+            let mut unopened = self.unopened.all();
+            unopened.retain(|id| self.hosted_if_open(*id).is_none());
+            open.chain(unopened.into_iter().filter_map(|id| self.unopened.dir(id)))
                 .for_each(|dir| partition_counts[dir] += 1);
         }
         let online = (0..dirs.len()).filter(|i| !dirs[*i].is_offline());

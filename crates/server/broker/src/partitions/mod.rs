@@ -2,6 +2,7 @@
 
 pub(crate) mod checkpoints;
 mod closing;
+pub(crate) mod dir_calls;
 pub(crate) mod dirs;
 pub(crate) mod held_tombstones;
 pub(crate) mod hosted;
@@ -23,6 +24,7 @@ use milena_base::{ErrorCode, TopicIdPartition};
 
 use crate::stripes::{Stripes, stripe_key};
 use crate::view::View;
+use dir_calls::DirCalls;
 use dirs::Dirs;
 use hosted::Hosted;
 use throttle::Throttles;
@@ -45,6 +47,7 @@ pub struct Partitions {
     /// Whether this broker asked to be fenced because no directory is responsive.
     has_requested_fencing: AtomicBool,
     workers: OnceLock<Arc<dyn Workers>>,
+    dir_calls: DirCalls,
     stopping: AtomicBool,
 }
 
@@ -59,6 +62,7 @@ impl Partitions {
             has_slow_dir: AtomicBool::new(false),
             has_requested_fencing: AtomicBool::new(false),
             workers: OnceLock::new(),
+            dir_calls: DirCalls::default(),
             stopping: AtomicBool::new(false),
             view,
         };

@@ -93,11 +93,10 @@ impl UnopenedLogs {
         slot.as_mut().map(action)
     }
 
-    /// The log directory of each unopened log.
-    pub(crate) fn dirs(&self) -> Vec<usize> {
-        let all = self.all().into_iter();
-        all.filter_map(|id| self.with_log_entry(id, |unopened| unopened.dir))
-            .collect()
+    /// The log directory of a partition in `all`. It does not wait for a log that is being opened.
+    pub(super) fn dir(&self, id: TopicIdPartition) -> Option<usize> {
+        let slots = self.slots.read().expect("no panic while held");
+        slots.get(&id).map(|(dir, _)| *dir)
     }
 }
 
@@ -206,7 +205,9 @@ impl Partitions {
 
     /// The log directory of a partition that this broker holds.
     pub(crate) fn dir_index(&self, id: TopicIdPartition) -> Option<usize> {
+        // In this order, a log that is opened meanwhile is found.
+        let unopened = self.unopened.dir(id);
         let open = self.hosted_if_open(id).map(|hosted| hosted.dir());
-        open.or_else(|| self.unopened.with_log_entry(id, |unopened| unopened.dir))
+        open.or(unopened)
     }
 }

@@ -220,6 +220,7 @@ impl Node {
             node_events,
         };
         let context = NodeContext::new(broker, process, limits(config), senders);
+        threads::disk_threads::NodeDiskThreads::install(&context);
         context.deliver_outbox(out);
         let mailboxes = stages.first.start(&context).map_err(ServerError::Threads)?;
         Ok(Node {
@@ -391,7 +392,8 @@ impl Node {
     fn close(self, peers: &JoinHandle<()>, stopping: &ShutdownProgress) -> Result<(), ServerError> {
         let node = &self.context;
         stopping.set_stage("requests and replication in progress to finish");
-        let blocked_dirs = shutdown::stop_mailboxes(node, self.mailboxes)?;
+        let mut blocked_dirs = shutdown::stop_mailboxes(node, self.mailboxes)?;
+        blocked_dirs.extend(shutdown::wait_for_disk_work(node)?);
         stopping.set_stage("all logs to be flushed to disk");
         shutdown::close_dirs(node, &blocked_dirs)?;
         stopping.set_stage("another controller to take over the quorum");

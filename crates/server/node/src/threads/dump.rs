@@ -24,7 +24,8 @@ pub fn log_threads_on_sigquit() -> io::Result<()> {
             Ok(mut signals) => {
                 let _ = report.send(Ok(()));
                 while signals.recv().await.is_some() {
-                    log_threads();
+                    // A panic is logged, and the next signal is handled again.
+                    let _ = std::panic::catch_unwind(log_threads);
                 }
             }
             Err(error) => drop(report.send(Err(error))),

@@ -1,6 +1,7 @@
 //! One thread per mailbox or shard, and one for the deadlines of parked requests. A mailbox that only sends requests
 //! and handles their responses instead runs as a task on its connections' thread, which avoids a wake-up per response.
 
+pub mod disk_threads;
 pub mod dump;
 pub mod mailbox_threads;
 pub mod network_threads;
