@@ -134,6 +134,25 @@ pub(super) fn to_quorum(
     Reply::Parked
 }
 
+/// The operation on the cluster that a change of the voters requires.
+pub(super) fn voter_change_operation(view: &View, caller: &Caller) -> Operation {
+    if is_node_in_zookeeper_mode(view, caller) {
+        Operation::ClusterAction
+    } else {
+        Operation::Alter
+    }
+}
+
+/// Whether another node sends this request on its own behalf, in ZooKeeper mode. Apache Kafka's brokers need only
+/// CLUSTER_ACTION in that mode, so it must also suffice to become a voter and to create internal topics. That grants
+/// nothing new, because CLUSTER_ACTION permits an Envelope in the name of any principal.
+pub(super) fn is_node_in_zookeeper_mode(view: &View, caller: &Caller) -> bool {
+    view.controllers().is_some()
+        && caller.to.envelope.is_none()
+        && !is_on_broker_listener(view, caller)
+        && caller.may(Operation::ClusterAction, Resource::Cluster)
+}
+
 /// Whether a request is part of an election or of the replication of the metadata log.
 fn is_needed_to_catch_up(request: &RaftRequest) -> bool {
     matches!(
