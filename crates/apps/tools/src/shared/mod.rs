@@ -27,6 +27,7 @@ pub(crate) mod running_nodes;
 pub(crate) mod schemas;
 pub(crate) mod separators;
 pub mod settings;
+pub(crate) mod signals;
 pub(crate) mod streams_topics;
 pub(crate) mod subcommands;
 pub(crate) mod topics;

@@ -9,7 +9,6 @@ use std::time::Duration;
 use milena_base::ErrorCode;
 use milena_client::producer::{FailedRecord, ProducerConfig, Record, Sizes};
 use milena_client::{Client, ClientConfig, Error, Producer};
-use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout_at};
 
@@ -19,12 +18,11 @@ use crate::shared::failed_records::FailedRecords;
 use crate::shared::options::Options;
 use crate::shared::output::{self, Stop, out};
 use crate::shared::schemas::{self, Encoder};
+use crate::shared::signals::StopSignals;
 
 const LOGGER: &str = "org.apache.kafka.clients.producer.internals.ErrorLoggingCallback";
 /// The maximum number of lines that the reader thread buffers ahead of the producer.
 const LINES_WAITING_MAX: usize = 1024;
-/// After a signal, the records that were read have this long to be sent. Docker kills a container after ten seconds.
-const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A line of standard input. The error `Interrupted` ends the input after a signal.
 type Line = std::io::Result<Vec<u8>>;
@@ -73,34 +71,19 @@ async fn until_signal(
     producing: impl Future<Output = Result<i32, Stop>>,
     input: mpsc::WeakSender<Line>,
 ) -> Result<i32, Stop> {
-    let listen = |kind| signal(kind).map_err(|error| format!("cannot handle signals: {error}"));
-    let (sigint, sigterm) = (SignalKind::interrupt(), SignalKind::terminate());
-    let (mut interrupts, mut terminations) = (listen(sigint)?, listen(sigterm)?);
-    let mut next_signal = async || {
-        tokio::select! {
-            _ = interrupts.recv() => sigint,
-            _ = terminations.recv() => sigterm,
-        }
-    };
+    let mut signals = StopSignals::listen();
     let mut producing = std::pin::pin!(producing);
     let status = tokio::select! {
         result = &mut producing => return result,
-        kind = next_signal() => 128 + kind.as_raw_value(),
+        number = signals.next() => 128 + number,
     };
-    let give_up = async {
-        let second_signal = async {
-            if let Some(input) = input.upgrade() {
-                let _ = input.send(Err(ErrorKind::Interrupted.into())).await;
-            }
-            next_signal().await
-        };
-        let _ = tokio::time::timeout(STOP_TIMEOUT, second_signal).await;
+    let end_input = async {
+        if let Some(input) = input.upgrade() {
+            // This fails only if the producer has already ended.
+            let _ = input.send(Err(ErrorKind::Interrupted.into())).await;
+        }
     };
-    tokio::select! {
-        result = producing => return result.map(|_| status),
-        () = give_up => output::err("Stopped before all records were acknowledged.\n"),
-    }
-    Ok(status)
+    tokio::join!(producing, end_input).0.map(|_| status)
 }
 
 fn check_line_reader(options: &Options) -> Result<(), String> {
