@@ -62,6 +62,7 @@ pub fn run(arguments: &[String]) -> Result<(), String> {
     let dir = absolute(dir).map_err(|error| format!("{dir}: {error}"))?;
     let platforms = platforms.unwrap_or_else(|| vec![Platform::host()]);
     platforms.iter().try_for_each(Platform::check_compilers)?;
+    platforms.iter().try_for_each(Platform::check_strip)?;
     for platform in platforms {
         let package = make(&platform.build()?, "xz", &dir)?;
         let shown = package.display();

@@ -3,25 +3,30 @@
 use std::path::Path;
 use std::process::Command;
 
-/// A program and its Debian package.
+/// A program and its Debian package, which is empty for a program that cargo installs.
 type Program = (&'static str, &'static str);
 
-const CC: Program = ("cc", "build-essential");
-const PYTHON: Program = ("python3", "python3");
+const CXX: Program = ("c++", "g++");
 const GIT: Program = ("git", "git");
-const STRIP: Program = ("strip", "binutils");
+const JAVAC: Program = ("javac", "openjdk-17-jdk-headless");
+const MAKE: Program = ("make", "make");
+const MAVEN: Program = ("mvn", "maven");
+const PYTHON: Program = ("python3", "python3");
 
-/// Tasks that are not listed need only Rust, or check the prerequisites of the parts that their arguments select.
+/// Tasks that are not listed need only Rust, or check the prerequisites that their arguments select.
 const TASKS: &[(&str, &[Program])] = &[
-    ("bench", &[CC, PYTHON]),
-    ("check", &[CC, GIT]),
-    ("faults", &[CC, ("make", "make")]),
+    ("book", &[("mdbook", "")]),
+    ("check", &[GIT, CXX, MAKE]),
+    ("faults", &[CXX, MAKE]),
     ("fmt", &[GIT]),
-    ("history", &[CC, ("make", "make")]),
-    ("image", &[CC, STRIP, PYTHON, ("mmdebstrap", "mmdebstrap")]),
-    ("lint", &[GIT, PYTHON, ("npm", "npm"), ("go", "golang")]),
-    ("package", &[CC, STRIP, ("dpkg-deb", "dpkg")]),
-    ("soak", &[CC, ("make", "make")]),
+    ("history", &[CXX, MAKE]),
+    ("image", &[PYTHON, ("mmdebstrap", "mmdebstrap")]),
+    ("interop", &[JAVAC, MAVEN, PYTHON]),
+    ("lint", &[PYTHON, ("npm", "npm"), ("go", "golang")]),
+    ("package", &[("dpkg-deb", "dpkg")]),
+    ("replace", &[JAVAC, MAVEN, PYTHON]),
+    ("soak", &[CXX, MAKE]),
+    ("wheel", &[PYTHON]),
 ];
 
 /// Fails with one message that names everything that is missing.
@@ -43,7 +48,10 @@ fn missing_programs(task: &str, is_installed: fn(&str) -> bool) -> Vec<String> {
     let programs = TASKS.iter().filter(|(name, _)| *name == task);
     let programs = programs.flat_map(|(_, programs)| *programs);
     let missing = programs.filter(|(program, _)| !is_installed(program));
-    let describe = |(program, package): &Program| format!("{program} (Debian's package {package})");
+    let describe = |(program, package): &Program| match *package {
+        "" => format!("{program} (cargo install {program})"),
+        _ => format!("{program} (Debian's package {package})"),
+    };
     missing.map(describe).collect()
 }
 
