@@ -10,6 +10,7 @@ mod node_tls;
 mod panics;
 #[cfg_attr(not(feature = "schema-registry"), path = "no_registry.rs")]
 mod registry;
+mod run_class;
 mod server;
 
 use std::ffi::OsString;
@@ -21,7 +22,6 @@ use milena_tools::{commands, err, out};
 const SERVER_START: &str = "kafka-server-start";
 /// Confluent's utility that waits for brokers to be ready.
 const CUB: &str = "cub";
-const RUN_CLASS: &str = "kafka-run-class";
 const BINARY: Binary = Binary {
     run_tool,
     find_old_cluster: milena_node::zookeeper::find_old_cluster,
@@ -44,9 +44,8 @@ fn main() -> ExitCode {
         .and_then(|stem| stem.to_str())
         .unwrap_or_default()
         .to_owned();
-    let is_tool = [milena_tools::NAMES, &[CUB, RUN_CLASS]]
-        .concat()
-        .contains(&&*called_as);
+    let is_tool = milena_tools::NAMES.contains(&&*called_as)
+        || [CUB, run_class::COMMAND].contains(&&*called_as);
     let name = match is_tool {
         true => called_as,
         false if args.is_empty() => SERVER_START.to_owned(),
@@ -83,7 +82,7 @@ fn main() -> ExitCode {
         local::cluster_node::COMMAND => local::cluster_node::start(&args),
         flag if local::is_flag(flag) => server::start([vec![name.into()], args].concat()),
         CUB => cub::start(BINARY, &args),
-        RUN_CLASS => run_class(args),
+        run_class::COMMAND => run_class::start(args),
         tool if milena_tools::NAMES.contains(&tool) => {
             ExitCode::from(run_tool(tool, args).clamp(0, 255) as u8)
         }
@@ -108,27 +107,6 @@ fn run_tool(name: &str, args: Vec<OsString>) -> i32 {
         err(format_args!("Warning: {ignored}\n"));
     }
     milena_tools::run(name, args, milena_node::zookeeper::find_old_cluster)
-}
-
-/// Runs the server or the tool that has this Java class in Apache Kafka.
-fn run_class(mut args: Vec<OsString>) -> ExitCode {
-    const USAGE: &str = "USAGE: kafka-run-class CLASS [ARGUMENT]…\n";
-    let class = args.first().map(|it| it.to_string_lossy().into_owned());
-    let class = class.unwrap_or_default();
-    args.drain(..args.len().min(1));
-    match milena_tools::tool_of_class(&class) {
-        Some(tool) => return ExitCode::from(run_tool(tool, args).clamp(0, 255) as u8),
-        None if class == "kafka.Kafka" => return server::start(args),
-        None if class == "--help" || class == "-h" => {
-            out(USAGE);
-            return ExitCode::SUCCESS;
-        }
-        None if class.is_empty() || class.starts_with('-') => err(USAGE),
-        None => err(format_args!(
-            "Milena has no Java runtime, and {class} is not the class of one of its tools; `milena --help` lists them\n"
-        )),
-    }
-    ExitCode::FAILURE
 }
 
 /// Runs a Milena-specific command.
@@ -187,6 +165,7 @@ fn help() -> String {
          milena adopt-store -c server.properties      use another remote store, or give up lost segments\n  \
          milena completion SHELL                      the completion script for bash, zsh or fish\n  \
          milena cub kafka-ready                       wait for brokers, as in Confluent's images\n  \
+         milena kafka-run-class CLASS                 the server or the tool that has this class in Apache Kafka\n  \
          milena install-tools DIR                     the tools under Kafka's names\n  \
          milena container                             the entry point of an image\n\nCtrl-C or SIGTERM stops a server.\n\nTools, each with its own --help:\n",
         version(),

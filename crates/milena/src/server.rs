@@ -9,7 +9,6 @@ use milena_auth::jaas::JaasFile;
 use milena_base::{Prng, Uuid};
 use milena_config::{NodeConfig, Properties};
 use milena_console::{Console, NodeListener};
-use milena_container::spell_keys;
 use milena_disk::{Disk, OsDisk};
 use milena_node::zookeeper::Membership;
 use milena_node::{Clock, ReadyNode, ServerError};
@@ -78,7 +77,9 @@ const JMX_PORTS: [&str; 2] = ["JMX_PORT", "KAFKA_JMX_PORT"];
 
 fn warn_of_jmx() {
     let set = JMX_PORTS.iter().find_map(|name| {
-        let port = std::env::var(name).ok().filter(|port| !port.is_empty())?;
+        // Kubernetes sets KAFKA_JMX_PORT to the URL of a Service that is named kafka-jmx.
+        let is_port = |port: &String| !port.is_empty() && !port.contains("://");
+        let port = std::env::var(name).ok().filter(is_port)?;
         Some((name, port))
     });
     if let Some((name, port)) = set {
@@ -166,8 +167,7 @@ fn run(arguments: ServerArguments, log: Log) -> Result<(), String> {
         if let Some(path) = &arguments.file {
             settings::add_sibling_brokers(path, &mut start);
         }
-        let (config, migration) = milena_node::zookeeper::join_cluster(start, spell_keys)
-            .map_err(|error| spell_keys(&error.to_string()))?;
+        let (config, migration) = milena_node::zookeeper::join_cluster(start)?;
         return serve(config, unresolved, Some(migration), log).map_err(|error| error.to_string());
     }
     let (config, warnings) =

@@ -137,7 +137,14 @@ pub fn claim(data: &Path, server: Option<Owner>) -> io::Result<Owner> {
 /// Gives the files in a formatted directory to the server's user. A container that ran as another user wrote them.
 /// Symbolic links are not followed.
 pub fn hand_over(data: &Path, owner: Owner) -> io::Result<()> {
-    let mut dirs = Vec::from_iter(is_formatted(data).then(|| data.to_owned()));
+    if !is_formatted(data) {
+        return Ok(());
+    }
+    // The first directory decides the user, so a later one may belong to another.
+    if fs::symlink_metadata(data).is_ok_and(|stat| stat.is_dir() && stat.uid() != owner.user) {
+        lchown(data, Some(owner.user), None)?;
+    }
+    let mut dirs = vec![data.to_owned()];
     while let Some(dir) = dirs.pop() {
         for entry in fs::read_dir(&dir)? {
             let entry = entry?;
@@ -295,8 +302,9 @@ mod tests {
         std::os::unix::fs::symlink(&other, data.join("link")).unwrap();
         let (user, group) = (USER, GROUP);
         hand_over(&data, Owner { user, group }).unwrap();
-        let owners = [data.join("t-0/0.log"), other].map(|it| fs::metadata(it).unwrap().uid());
-        assert_eq!(owners, [USER, 0]);
+        let paths = [data.join("t-0/0.log"), data, other];
+        let owners = paths.map(|it| fs::metadata(it).unwrap().uid());
+        assert_eq!(owners, [USER, USER, 0]);
     }
 
     #[test]

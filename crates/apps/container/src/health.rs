@@ -13,13 +13,14 @@ use crate::{Binary, configure, cub, file, listeners};
 /// A container is assumed to run only tools if it has not started a server within this time.
 const START_TIMEOUT: Duration = Duration::from_secs(20);
 /// A command line with one of these will start a server, even if it waits for something else first.
-const START_COMMANDS: [&str; 6] = [
+const START_COMMANDS: [&str; 7] = [
     "kafka-server-start",
     "kafka.Kafka",
     "start-kafka.sh",
     "/docker/run",
     "/docker/launch",
     "/kafka/run.sh",
+    "entrypoint.sh /run.sh",
 ];
 /// `/proc` reports times in hundredths of a second.
 const MILLIS_PER_TICK: u64 = 10;
@@ -51,10 +52,14 @@ fn starts_server(command: &str) -> bool {
     let mut tasks = command.split("milena container").skip(1);
     tasks.any(|task| !task.trim_start().starts_with("health"))
         || START_COMMANDS.iter().any(|start| command.contains(start))
-        || matches!(
-            command.split(' ').collect::<Vec<_>>()[..],
-            ["milena" | "/usr/bin/milena", ""]
-        )
+        || is_default_broker(&command)
+}
+
+/// Whether this is `milena` without a command, which may have flags such as `--nodes`.
+fn is_default_broker(command: &str) -> bool {
+    let mut words = command.split_whitespace();
+    matches!(words.next(), Some("milena" | "/usr/bin/milena"))
+        && words.next().is_none_or(|word| word.starts_with("--"))
 }
 
 /// The age of a process. Its start time is the 22nd field of `stat`, and the second one can contain spaces.
@@ -149,6 +154,8 @@ mod tests {
             ("bash\0-c\0sleep 60; start-kafka.sh\0", true),
             ("milena\0container\0", true),
             ("milena\0", true),
+            ("milena\0--nodes\x003\0", true),
+            ("milena\0mirror\0--status\0", false),
             ("milena\0container\0health\0--if-server\0", false),
             ("sh\0-c\0kafka-topics --list; sleep infinity\0", false),
         ] {

@@ -78,6 +78,7 @@ const WRITABLE_DIRS: &[&str] = &[
     "opt/bitnami/kafka/config",
     "opt/kafka/config",
     "opt/kafka/config/kraft",
+    "var/lib/kafka",
     "var/lib/kafka/data",
 ];
 const MOUNT_POINTS: &[&str] = &[

@@ -49,7 +49,7 @@ use std::path::Path;
 use std::process::{Command, ExitCode};
 
 pub use binary::Binary;
-pub use spelling::spell_keys;
+pub use spelling::KeySpelling;
 use variables::Environment;
 
 /// Runs `milena container ARGS`.

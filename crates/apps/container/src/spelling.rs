@@ -3,36 +3,46 @@
 use crate::variables::Image;
 use crate::{configure, detect, ready};
 
-/// The keys that a node names while it waits for its cluster, or when it gives up.
-const KEYS: [&str; 7] = [
+/// The keys that a node names while it waits for its cluster, or when it gives up. A key precedes those that it
+/// contains.
+const KEYS: [&str; 10] = [
+    "broker.id.generation.enable",
+    "initial.broker.registration.timeout.ms",
+    "reserved.broker.max.id",
+    "broker.id",
+    "super.users",
     "zookeeper.connection.timeout.ms",
     "zookeeper.connect",
     "zookeeper.controller.port",
     "zookeeper.forget.cluster",
     "zookeeper.session.timeout.ms",
-    "reserved.broker.max.id",
-    "broker.id",
 ];
 
-/// Replaces these keys with their variables, if the entry point has configured this process from variables.
-pub fn spell_keys(text: &str) -> String {
-    let name = std::env::var(detect::IMAGE).unwrap_or_default();
-    let image = Image::ALL.into_iter().find(|image| image.name() == name);
-    match image.filter(|it| ready::is_container() && configure::uses_variables(*it) == Ok(true)) {
-        Some(image) => as_variables(text, image),
-        None => text.to_owned(),
-    }
-}
+/// How the variables of an image spell keys.
+#[derive(Clone, Copy)]
+pub struct KeySpelling(Image);
 
-fn as_variables(text: &str, image: Image) -> String {
-    let prefix = match image {
-        Image::Bitnami => "KAFKA_CFG_",
-        Image::Wurstmeister | Image::Apache => "KAFKA_",
-    };
-    KEYS.iter().fold(text.to_owned(), |text, key| {
-        let name = key.to_uppercase().replace('.', "_");
-        text.replace(key, &format!("{prefix}{name}"))
-    })
+impl KeySpelling {
+    /// `None` unless the entry point has configured this process from variables.
+    pub fn of_this_process() -> Option<KeySpelling> {
+        let name = std::env::var(detect::IMAGE).ok()?;
+        let image = Image::ALL.into_iter().find(|image| image.name() == name)?;
+        let applies = ready::is_container() && configure::uses_variables(image) == Ok(true);
+        applies.then_some(KeySpelling(image))
+    }
+
+    /// Replaces the keys in a message with their variables.
+    pub fn apply(self, text: &str) -> String {
+        let prefix = match self.0 {
+            Image::Bitnami => "KAFKA_CFG_",
+            Image::Wurstmeister | Image::Apache => "KAFKA_",
+        };
+        let named = KEYS.iter().filter(|key| text.contains(**key));
+        named.fold(text.to_owned(), |text, key| {
+            let name = key.to_uppercase().replace('.', "_");
+            text.replace(key, &format!("{prefix}{name}"))
+        })
+    }
 }
 
 #[cfg(test)]
@@ -45,7 +55,7 @@ mod tests {
             .into_iter()
             .flat_map(|it| KEYS.map(|key| (it, key)))
         {
-            let variable = as_variables(key, image);
+            let variable = KeySpelling(image).apply(key);
             let name = variable.strip_prefix("KAFKA_").unwrap();
             assert_eq!(image.key(name).as_deref(), Some(key));
         }

@@ -36,8 +36,8 @@ mod rollback;
 pub use convert::{MigratedMetadata, OmittedData, Options, unfinished};
 pub use error::{AccessError, ConnectError, StorageError};
 pub use membership::{
-    Addresses, ControllerProbe, Member, MembershipError, NextSync, NodeListener, NodeStorage,
-    Registration, RunningNode, broker_endpoints, cluster_id, format_manually, preview,
+    Addresses, BrokerEndpoints, ControllerProbe, Member, MembershipError, NextSync, NodeListener,
+    NodeStorage, Registration, RunningNode, broker_endpoints, cluster_id, format_manually, preview,
     record_rollback, running_brokers, write_final_metadata,
 };
 pub use old_cluster::{FindOldCluster, MigrationPreview, OldCluster};

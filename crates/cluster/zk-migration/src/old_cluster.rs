@@ -9,6 +9,7 @@ use milena_node_dirs::format::{FormatRequest, Formatted};
 
 use crate::convert::{MigratedMetadata, Options};
 use crate::error::AccessError;
+use crate::membership::BrokerEndpoints;
 use crate::properties::ZooKeeperStart;
 
 /// Connects to the ZooKeeper in a properties file.
@@ -32,8 +33,8 @@ pub trait OldCluster {
     /// The number of brokers registered in ZooKeeper, whether old brokers or Milena nodes.
     fn count_brokers(self: Box<Self>) -> Result<usize, AccessError>;
 
-    /// The security protocol and the address of each listener of those brokers.
-    fn broker_endpoints(self: Box<Self>) -> Result<Vec<(String, String)>, AccessError>;
+    /// The listeners of those brokers.
+    fn broker_endpoints(self: Box<Self>) -> Result<BrokerEndpoints, AccessError>;
 
     /// Previews the migration without changing anything.
     fn preview(

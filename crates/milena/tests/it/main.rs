@@ -51,6 +51,7 @@ mod schema_registry;
 mod secure;
 mod secure_existing;
 mod share_groups;
+mod signals;
 mod slow_requests;
 mod soak;
 mod startup_errors;

@@ -1,5 +1,7 @@
 //! Tests nodes that are configured with only a ZooKeeper address. The ZooKeeper is simulated behind a socket.
 
+mod restarts;
+
 use std::collections::BTreeSet;
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -254,107 +256,6 @@ fn a_new_node_does_not_found_a_cluster_in_a_zookeeper_that_has_just_come_back_em
         metadata(&new.address).cluster_id,
         metadata(&old.address).cluster_id
     );
-}
-
-/// The brokers are not super users. Votes need the ACLs, which are not known to be committed before an election.
-#[test]
-fn a_migrated_cluster_whose_brokers_rely_on_acls_restarts() {
-    const CLUSTER: &str = "264ArAIOSASfhPoEOzGEVA";
-    let acls = ["ClusterAction", "Alter"].map(|operation| {
-        format!(r#"{{"principal":"User:ANONYMOUS","permissionType":"Allow","operation":"{operation}","host":"*"}}"#)
-    });
-    let tree = Tree::default();
-    put(
-        &tree,
-        "/kafka/cluster/id",
-        &format!(r#"{{"version":"1","id":"{CLUSTER}"}}"#),
-    );
-    let acls = format!(r#"{{"version":1,"acls":[{}]}}"#, acls.join(","));
-    put(&tree, "/kafka/kafka-acl/Cluster/kafka-cluster", &acls);
-    let zookeeper = Server::start(&tree, 0);
-    let node_dirs = [1, 2, 3].map(|id| {
-        let authorizer = "kafka.security.authorizer.AclAuthorizer";
-        let node_dir = node_dir(zookeeper.port).with("authorizer.class.name", authorizer);
-        let meta = format!("version=0\nbroker.id={id}\ncluster.id={CLUSTER}\n");
-        std::fs::create_dir_all(node_dir.data()).expect("it is made");
-        std::fs::write(node_dir.data().join("meta.properties"), meta).expect("it is written");
-        node_dir
-    });
-    let start_all = || {
-        node_dirs
-            .each_ref()
-            .map(NodeDir::spawn)
-            .map(|node| node.wait_ready())
-    };
-    let nodes = start_all();
-    until("there are three voters", || {
-        all_caught_up(&nodes[0].address, 3).filter(|quorum| quorum.current_voters.len() == 3)
-    });
-    nodes.into_iter().for_each(|node| node.kill());
-    let nodes = start_all();
-    assert_eq!(describe(&nodes[0].address).current_voters.len(), 3);
-    let denied = milena_base::ErrorCode::TopicAuthorizationFailed;
-    assert_eq!(create(&nodes[0].address, "t"), denied.code());
-}
-
-/// Creates a znode and its parents.
-fn put(tree: &Tree, path: &str, data: &str) {
-    let mut tree = tree.lock().expect("no panic while held");
-    let session = tree.begin_session();
-    let ends = path.match_indices('/').skip(1).map(|(at, _)| at);
-    for end in ends.chain([path.len()]) {
-        let request = Request::Create {
-            path: path[..end].into(),
-            data: (end == path.len()).then(|| data.into()),
-            mode: Mode::Persistent,
-        };
-        // A parent may exist.
-        assert!(tree.call(session, &request).is_ok() || end < path.len());
-    }
-}
-
-#[test]
-fn a_killed_only_node_is_replaced_and_old_tools_find_its_successor() {
-    let tree = Tree::default();
-    let zookeeper = Server::start(&tree, 0);
-    let listeners = format!(
-        "PLAINTEXT://127.0.0.1:{}",
-        milena_testkit::free_ports::<1>()[0]
-    );
-    let [old, new] = [(); 2].map(|()| {
-        node_dir(zookeeper.port)
-            .with("zookeeper.session.timeout.ms", "5000")
-            .with("listeners", &listeners)
-    });
-    let topics = |args: &[&str]| {
-        let mut tool = Command::new(env!("CARGO_BIN_EXE_milena"));
-        let connect = format!("--zookeeper=127.0.0.1:{}/kafka", zookeeper.port);
-        tool.args(["kafka-topics", &connect])
-            .args(args)
-            .output()
-            .expect("it runs")
-    };
-    let killed = old.start();
-    until("the node is registered as the only one", || {
-        let is_recorded = znode(&tree, "/kafka/milena")?.contains("onlynode");
-        znode(&tree, "/kafka/brokers/ids/1001").filter(|_| is_recorded)
-    });
-    killed.kill();
-    let refused = topics(&["--create", "--topic", "lost"]);
-    assert!(String::from_utf8_lossy(&refused.stderr).contains("Nothing was changed"));
-    assert!(!refused.status.success() && znode(&tree, "/kafka/brokers/topics/lost").is_none());
-    let starting = new.spawn();
-    new.wait_for_log("none of its controllers responds");
-    assert!(!new.data().join("meta.properties").exists());
-    tree.lock().expect("no panic while held").end_all_sessions();
-    let node = starting.wait_ready();
-    until("the new node is registered", || {
-        znode(&tree, "/kafka/brokers/ids/1002")
-    });
-    assert!(topics(&["--create", "--topic", "new"]).status.success());
-    until("the topic has a leader", || {
-        has_leader(&node.address, "new").then_some(())
-    });
 }
 
 #[test]

@@ -63,6 +63,12 @@ const IMAGES: &[(&str, &str, &[&str])] = &[
         "chroot --userspec=54321:0 / /etc/kafka/docker/run",
         &[],
     ),
+    (
+        "apache/kafka with `cap_drop: [ALL]`",
+        "/etc/kafka/docker/run",
+        // `env` runs this after the variables. Only entering the root file system needs a capability.
+        &["setpriv", "--bounding-set=-all,+sys_chroot"],
+    ),
 ];
 
 /// The script to run in a started container. It exits at the first failing line.
@@ -159,6 +165,21 @@ const CASES: &[(&str, &str, &[&str], &str)] = &[
         ],
         "cub kafka-ready -z zookeeper:2181 1 60; test -f /kafka/kafka-logs-kafka/meta.properties
          grep -q ' num.partitions=7' <<< $(kafka-configs --bootstrap-server localhost:9092 --describe --all --broker 1001)",
+    ),
+    (
+        "data that root wrote is used by the server's user",
+        "sed 's|/tmp/kraft-combined-logs|var/lib/kafka/data|' etc/kafka/kraft/server.properties > tmp/old
+         usr/bin/milena kafka-storage format -t MkU3OEVBNTcwNTJENDM2Qk -c tmp/old > /dev/null && touch tmp/formatted",
+        &[
+            "CLUSTER_ID=MkU3OEVBNTcwNTJENDM2Qk",
+            "KAFKA_NODE_ID=1",
+            "KAFKA_PROCESS_ROLES=broker,controller",
+            "KAFKA_LISTENERS=PLAINTEXT://:9092,CONTROLLER://:9093",
+            "KAFKA_CONTROLLER_QUORUM_VOTERS=1@localhost:9093",
+            "KAFKA_CONTROLLER_LISTENER_NAMES=CONTROLLER",
+        ],
+        "cub kafka-ready -b localhost:9092 1 15; test -f /tmp/formatted
+         test $(stat -c %u /var/lib/kafka/data/meta.properties) = 1000",
     ),
     (
         "a secret of root keeps its mode, and a list may end with a comma",

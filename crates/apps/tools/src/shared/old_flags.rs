@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use milena_base::address::split_host_port;
+use milena_client::{Client, ClientConfig};
 use milena_config::Properties;
 use milena_zk_migration::{FindOldCluster, ZooKeeperStart};
 
@@ -19,7 +19,8 @@ const BROKER_LIST_TOOLS: [&str; 5] = [
 ];
 /// The tools that accept `--zookeeper`. They act through a broker, because nodes do not read changes from ZooKeeper.
 const ZOOKEEPER_TOOLS: [&str; 2] = ["kafka-configs", "kafka-topics"];
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long each listener has to respond.
+const BROKER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The classes of the tools, without their packages, which have changed between Kafka's releases.
 const CLASSES: &[(&str, &str)] = &[
@@ -70,7 +71,7 @@ pub fn tool_of_class(class: &str) -> Option<&'static str> {
 
 /// Replaces `--broker-list` and `--zookeeper` with `--bootstrap-server`, in the tools that had them.
 pub fn translate(tool: &str, args: &mut Vec<String>, find: FindOldCluster) -> Result<(), String> {
-    if flag(args, BOOTSTRAP_SERVER).is_some() {
+    if flag(args, BOOTSTRAP_SERVER).is_some() || args.iter().any(|arg| arg == "--help") {
         return Ok(());
     }
     if BROKER_LIST_TOOLS.contains(&tool)
@@ -83,9 +84,7 @@ pub fn translate(tool: &str, args: &mut Vec<String>, find: FindOldCluster) -> Re
     {
         let config = flag(args, "--command-config").map(|(_, path)| connect::load(&path));
         let config = config.transpose()?.unwrap_or_default();
-        let protocol = config.get("security.protocol");
-        let protocol = protocol.map_or("PLAINTEXT", |protocol| protocol.trim());
-        let server = find_broker(&connect, protocol, find).map_err(|reason| {
+        let server = find_broker(&connect, &config, find).map_err(|reason| {
             format!(
                 "{reason}. Nothing was changed: with --zookeeper, {tool} acts through a running broker. Start one, \
                  or name it with {BOOTSTRAP_SERVER}"
@@ -106,30 +105,57 @@ fn flag(args: &[String], name: &str) -> Option<(std::ops::Range<usize>, String)>
     })
 }
 
-/// The first listener in ZooKeeper that has this security protocol and accepts a connection.
-fn find_broker(connect: &str, protocol: &str, find: FindOldCluster) -> Result<String, String> {
+/// The first listener in ZooKeeper that a client with this configuration reaches.
+fn find_broker(
+    connect: &str,
+    config: &connect::Properties,
+    find: FindOldCluster,
+) -> Result<String, String> {
     let mut properties = Properties::default();
     properties.set("zookeeper.connect", connect);
     let start = ZooKeeperStart::read(&properties).map_err(|error| error.to_string())?;
     let (start, _) = start.ok_or("--zookeeper names no server")?;
-    let mut endpoints = find(start)?.broker_endpoints()?;
-    endpoints.retain(|(other, _)| other.eq_ignore_ascii_case(protocol));
-    let addresses: Vec<String> = endpoints.into_iter().map(|(_, address)| address).collect();
-    if addresses.is_empty() {
-        return Err(format!(
-            "No broker with a {protocol} listener is registered in the ZooKeeper at {connect}"
-        ));
+    let brokers = find(start)?.broker_endpoints()?;
+    let protocol = config.get("security.protocol");
+    let protocol = protocol.map_or("PLAINTEXT", |protocol| protocol.trim());
+    let mut failures = Vec::new();
+    for (listener_protocol, address) in brokers.endpoints {
+        if listener_protocol.eq_ignore_ascii_case(protocol) {
+            match check_broker(&address, config, brokers.cluster_id.as_deref()) {
+                Ok(()) => return Ok(address),
+                Err(cause) => failures.push(format!("{address} ({cause})")),
+            }
+        }
     }
-    let is_reachable = |address: &&String| {
-        split_host_port(address).is_some_and(|(host, port)| {
-            milena_client::run(milena_client::connect(host, port, CONNECT_TIMEOUT)).is_ok()
-        })
-    };
-    let reachable = addresses.iter().find(is_reachable).cloned();
-    reachable.ok_or_else(|| {
-        let addresses = addresses.join(", ");
-        format!("No broker in the ZooKeeper at {connect} is reachable: {addresses}")
+    Err(if failures.is_empty() {
+        format!("No broker with a {protocol} listener is registered in the ZooKeeper at {connect}")
+    } else {
+        let failures = failures.join(", ");
+        format!("No broker in the ZooKeeper at {connect} is reachable: {failures}")
     })
+}
+
+/// An address such as `localhost:9092` can lead to another cluster from here.
+fn check_broker(
+    address: &str,
+    config: &connect::Properties,
+    cluster_id: Option<&str>,
+) -> Result<(), String> {
+    let mut config = config.clone();
+    config.insert("bootstrap.servers".into(), address.into());
+    let config = ClientConfig::new(&config).map_err(|error| error.to_string())?;
+    let mut client = Client::new(config, connect::seed());
+    let response = milena_client::run(async {
+        tokio::time::timeout(BROKER_TIMEOUT, client.metadata_once(Some(&[]), false)).await
+    });
+    let response = response.map_err(|_| "no response")?;
+    let response = response.map_err(|error| error.to_string())?;
+    match cluster_id.zip(response.cluster_id.as_deref()) {
+        Some((expected, actual)) if expected != actual => {
+            Err(format!("it belongs to cluster {actual}, not {expected}"))
+        }
+        _ => Ok(()),
+    }
 }
 
 #[cfg(test)]

@@ -21,4 +21,4 @@ pub use manual::{cluster_id, format_manually};
 pub use register::{NextSync, NodeListener, Registration, RunningNode};
 pub use rollback::{record_rollback, write_final_metadata};
 pub use storage::NodeStorage;
-pub use takeover::{broker_endpoints, preview, running_brokers};
+pub use takeover::{BrokerEndpoints, broker_endpoints, preview, running_brokers};

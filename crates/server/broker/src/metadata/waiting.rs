@@ -39,11 +39,13 @@ impl StartupWait {
                  their controller ports. If a majority has lost its disks, run `milena recover-quorum`"
             }
             LifecycleState::Starting => {
-                "the controller to register this broker. If that does not end, see the controller's log"
+                "the controller to register this broker. Check that a majority of the voters is running and that this \
+                 node reaches their controller ports, and see the controller's log"
             }
             LifecycleState::CatchingUp | LifecycleState::Fenced | LifecycleState::Running => {
                 return tracing::info!(
-                    "waiting for {seconds} s for the metadata and the logs to be loaded"
+                    "waiting for {seconds} s for the metadata and the logs to be loaded. This needs a majority of the \
+                     voters, and takes longer after a crash"
                 );
             }
             LifecycleState::ShuttingDown | LifecycleState::Stopped => return,

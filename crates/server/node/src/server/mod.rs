@@ -81,7 +81,7 @@ pub fn run(
 pub fn run_with(
     config: NodeConfig,
     unresolved_properties: Properties,
-    membership: Option<zookeeper::Membership>,
+    mut membership: Option<zookeeper::Membership>,
     ready: impl FnOnce(&ReadyNode) + Send + 'static,
     stop: Option<tokio::sync::oneshot::Receiver<()>>,
     loggers: Loggers,
@@ -132,7 +132,8 @@ pub fn run_with(
         files,
         certificates,
     };
-    let node = Node::new(&config, process, parts, &mut out)?;
+    let mut node = Node::new(&config, process, parts, &mut out)?;
+    node.signal_guard = membership.as_mut().and_then(|it| it.signal_guard.take());
     certificate_watch::install_validator(&node.context);
     let register = |membership| zookeeper::start_registration(node.context.clone(), membership);
     let registration = membership
@@ -192,6 +193,7 @@ struct Node {
     requeued_calls: CallSender,
     /// `controlled.shutdown.enable`.
     controlled_shutdown: bool,
+    signal_guard: Option<zookeeper::SignalGuard>,
 }
 
 fn limits(config: &NodeConfig) -> Limits {
@@ -233,6 +235,7 @@ impl Node {
             last_mailboxes: stages.last.start(&context).map_err(ServerError::Threads)?,
             calls: Some(call_receiver),
             controlled_shutdown: config.get(keys::CONTROLLED_SHUTDOWN_ENABLE),
+            signal_guard: None,
             context,
         })
     }
@@ -313,6 +316,7 @@ impl Node {
         stop: Option<tokio::sync::oneshot::Receiver<()>>,
     ) -> Result<bool, ServerError> {
         let mut stop_requested = stop_signal(stop)?;
+        drop(self.signal_guard.take());
         let mut ready = Some(ready);
         loop {
             tokio::select! {

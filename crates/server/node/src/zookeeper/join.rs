@@ -14,12 +14,13 @@ use milena_zk_migration::{
 };
 use milena_zookeeper::{Address, Tree, nodes};
 use tokio::signal::unix::{SignalKind, signal};
-use tokio::sync::oneshot::{Sender, channel};
+use tokio::sync::oneshot::channel;
 use tracing::{info, warn};
 
-use super::Membership;
 use super::client::Client;
 use super::probe::controller_probe;
+use super::wait_log::WaitLog;
+use super::{Membership, SignalGuard};
 use crate::os::clock::Clock;
 use crate::os::{host, limits, thread};
 
@@ -30,12 +31,11 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long running nodes may need to reconnect to a restarted ZooKeeper and register their cluster again.
 const RESTORE_TIMEOUT: Duration = Duration::from_secs(4);
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
-/// How often a node logs what it waits for.
-const REPORT_INTERVAL: Duration = Duration::from_secs(4);
+/// How often the cause of a failing connection is passed to the log.
+const CONNECT_STEP: Duration = Duration::from_millis(500);
 
-/// Exits on SIGTERM and SIGINT until the sender is dropped. A container's first process has no default signal handlers,
-/// and this phase can take a long time.
-fn exit_on_signals() -> std::io::Result<Sender<()>> {
+/// A node that is stopped while it waits for its cluster exits with 0, as a running one does.
+fn exit_on_signals() -> std::io::Result<SignalGuard> {
     let (sender, dropped) = channel();
     let listen = async move {
         let signals = (
@@ -66,11 +66,7 @@ pub(super) fn parse_connect_string(start: &ZooKeeperStart) -> Result<Address, Ac
 }
 
 /// Makes a node with `zookeeper.connect` a member of a cluster, and returns its configuration and ZooKeeper session.
-/// `spell_keys` rewrites the keys in a log message as the user sets them.
-pub fn join_cluster(
-    start: ZooKeeperStart,
-    spell_keys: fn(&str) -> String,
-) -> Result<(NodeConfig, Membership), AccessError> {
+pub fn join_cluster(start: ZooKeeperStart) -> Result<(NodeConfig, Membership), AccessError> {
     let address = parse_connect_string(&start)?;
     let seed = limits::seed().map_err(AccessError::Random)?;
     let signal_guard = exit_on_signals().map_err(AccessError::Threads)?;
@@ -79,6 +75,7 @@ pub fn join_cluster(
     let probe = controller_probe(&start);
     let mut storage = NodeStorage::open(disk, start.clone(), controller_port, probe, &mut prng)?;
     storage.advertised = start.advertised_addresses(&host::name());
+    let wait_log = WaitLog::start(unreachable_reason(&format!("{address}: no response")));
     let client = Client::new(address, &start, clock, prng.next_u64());
     let mut joiner = ClusterJoiner {
         start,
@@ -86,7 +83,7 @@ pub fn join_cluster(
         client,
         clock,
         prng,
-        spell_keys,
+        wait_log: wait_log.map_err(AccessError::Threads)?,
     };
     let (member, controllers) = match joiner.storage.member()? {
         Some(_) => joiner.rejoin()?,
@@ -98,12 +95,16 @@ pub fn join_cluster(
     }
     let membership = Membership {
         client: joiner.client,
-        _signal_guard: signal_guard,
+        signal_guard: Some(signal_guard),
         member,
         advertised: joiner.storage.advertised,
         controllers,
     };
     Ok((config, membership))
+}
+
+fn unreachable_reason(cause: &str) -> String {
+    format!("cannot reach ZooKeeper: {cause}. Start it, or correct zookeeper.connect")
 }
 
 struct ClusterJoiner {
@@ -112,7 +113,7 @@ struct ClusterJoiner {
     client: Client,
     clock: Clock,
     prng: Prng,
-    spell_keys: fn(&str) -> String,
+    wait_log: WaitLog,
 }
 
 impl ClusterJoiner {
@@ -138,24 +139,16 @@ impl ClusterJoiner {
         member.register(&mut self.client, self.clock.now().wall.0)
     }
 
-    fn log_wait(&self, reason: &str) {
-        info!("waiting: {}", (self.spell_keys)(reason));
-    }
-
     fn await_zookeeper(&mut self) -> Result<(), AccessError> {
         let timeout = self.start.connection_timeout;
         let deadline = self.clock.now().mono + timeout;
         loop {
             let remaining = deadline.since(self.clock.now().mono);
-            let connected = self
-                .client
-                .connect(remaining.min(REPORT_INTERVAL), usize::MAX);
-            match connected {
+            match self.client.connect(remaining.min(CONNECT_STEP), usize::MAX) {
                 Ok(()) => return Ok(()),
-                Err(error @ ConnectError::Failed { .. }) if remaining > REPORT_INTERVAL => {
-                    self.log_wait(&format!(
-                        "cannot reach ZooKeeper: {error}. Start it, or correct zookeeper.connect"
-                    ));
+                Err(error @ ConnectError::Failed { .. }) if remaining > CONNECT_STEP => {
+                    let reason = unreachable_reason(&error.to_string());
+                    self.wait_log.set_reason(reason);
                 }
                 Err(source) => return Err(AccessError::NewNodeCannotConnect { timeout, source }),
             }
@@ -167,7 +160,11 @@ impl ClusterJoiner {
         self.storage.host = self.local_host();
         let started_at = self.clock.now().mono;
         let timeout = JOIN_TIMEOUT.max(self.start.session_timeout * 2);
-        let (mut last_logged, mut logged_at) = (String::new(), started_at);
+        self.wait_log.set_reason(format!(
+            "reading the cluster from ZooKeeper at {}, and contacting its controllers. If this does not end, check that \
+             this node reaches them",
+            self.client.address()
+        ));
         loop {
             let error = match self.try_join(started_at) {
                 Ok(joined) => {
@@ -180,15 +177,10 @@ impl ClusterJoiner {
                 }
                 Err(error) => self.client.error_with_address(error),
             };
-            let now = self.clock.now().mono;
-            if now.since(started_at) > timeout {
+            if self.clock.now().mono.since(started_at) > timeout {
                 return Err(error);
             }
-            let reason = error.to_string();
-            if last_logged != reason || now.since(logged_at) >= REPORT_INTERVAL {
-                self.log_wait(&reason);
-                (last_logged, logged_at) = (reason, now);
-            }
+            self.wait_log.set_reason(error.to_string());
             std::thread::sleep(RETRY_INTERVAL);
         }
     }
