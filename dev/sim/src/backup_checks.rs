@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use milena_backup::Error;
-use milena_backup::restore::{Backup, Plan, Target, restore};
+use milena_backup::restore::{Backup, Plan, Progress, Target, restore};
 use milena_base::{Instant, Now, Offset, Timestamp, TopicIdPartition};
 use milena_config::NodeConfig;
 use milena_disk::SimDisk;
@@ -48,13 +48,13 @@ impl Command {
         (disk, config): (&SimDisk, &NodeConfig),
         adjust: impl FnOnce(&mut Target),
     ) -> Result<Plan, Error> {
-        let backups = self.list();
+        let (backups, progress) = (self.list(), Progress::new(|_, _, _| {}));
         self.runtime.run(async {
-            let plan = Plan::read(&self.storage, &backups, backup, config).await?;
+            let plan = Plan::read(&self.storage, &backups, backup, config, &progress).await?;
             let mut target = Target::new(&plan, config, None, false)?;
             adjust(&mut target);
             let disk = Arc::new(disk.clone());
-            restore(&self.storage, &plan, &target, disk, config).await?;
+            restore(&self.storage, &plan, &target, disk, config, &progress).await?;
             Ok(plan)
         })
     }

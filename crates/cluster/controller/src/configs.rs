@@ -22,10 +22,11 @@ use crate::{Controller, RequestContext, remote_metadata};
 pub(crate) const MIN_INSYNC_REPLICAS: &str = keys::MIN_INSYNC_REPLICAS.name();
 const UNCLEAN_LEADER_ELECTION: &str = keys::UNCLEAN_LEADER_ELECTION_ENABLE.name();
 const MARKER_ID: &str = "remote.storage.marker.id";
-/// Brokers, restores and recoveries set these to protect remote storage, so a client may not know that they exist.
-const STORE_GUARDS: [&str; 4] = [
+/// These protect remote storage. Brokers, restores and recoveries set most of them, so a client may not know them.
+const STORE_GUARDS: [&str; 5] = [
     MARKER_ID,
     "remote.storage.backup.generation",
+    "remote.storage.deletion.delay.ms",
     "remote.storage.deletion.enable",
     "remote.storage.read.only",
 ];

@@ -96,6 +96,7 @@ const MILENA_ONLY: &[&str] = &[
     "remote.storage.backup.generation",
     "remote.storage.backup.interval.ms",
     "remote.storage.cache.bytes",
+    "remote.storage.deletion.delay.ms",
     "remote.storage.deletion.enable",
     "remote.storage.marker.id",
     "remote.storage.read.only",

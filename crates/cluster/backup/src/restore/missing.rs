@@ -12,7 +12,6 @@ use milena_tiered::SegmentMetadata;
 use milena_tiered::plan::Retention;
 
 use super::plan::Findings;
-use super::segments::last_epoch;
 
 /// The size of the records that are not uploaded yet is unknown. This many segments allow for it.
 const LOCAL_SEGMENTS: u64 = 2;
@@ -40,7 +39,7 @@ impl RecordedSegment {
             id: segment.id.id,
             start: segment.start_offset,
             end: segment.end_offset,
-            last_epoch: last_epoch(segment),
+            last_epoch: segment.last_epoch(),
             time,
             is_finished: false,
         }
@@ -126,7 +125,7 @@ impl Comparison<'_> {
     pub fn check_end(&self, last: &SegmentMetadata, findings: &mut Findings) {
         // A later offset in an earlier epoch was truncated by an unclean election.
         let missing =
-            self.unexpired(|it| it.end > last.end_offset && it.last_epoch >= last_epoch(last));
+            self.unexpired(|it| it.end > last.end_offset && it.last_epoch >= last.last_epoch());
         if let Some(end) = missing.iter().map(|it| it.end).max() {
             let first = self.log_start.max(last.end_offset + 1);
             findings.losses.push(self.describe_loss(first, end));

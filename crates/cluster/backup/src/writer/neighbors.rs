@@ -42,7 +42,7 @@ impl Neighbors<'_> {
         let earlier = match objects.pop() {
             None => None,
             Some(newest) => match blobs::read_metadata(self.storage, &newest.key).await {
-                Err(error) if error.is_damage() => None,
+                Err(error) if error.is_unreadable() => None,
                 read => Some(read?),
             },
         };

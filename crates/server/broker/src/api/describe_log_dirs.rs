@@ -76,7 +76,7 @@ pub(super) fn handle(
     caller.respond(&DescribeLogDirsResponse {
         results: results.collect(),
         stuck_threads: stuck_threads(broker, caller.now),
-        backup_age_ms: backup.as_ref().map_or(-1, |it| it.age_ms(caller.now.wall)),
+        backup_age_ms: backup.as_ref().map_or(-1, |it| it.age_ms(caller.now.mono)),
         second_writer: backup.and_then(|it| it.second_writer).map(Str::from),
         ..remote_health(broker, caller.now)
     })

@@ -44,6 +44,8 @@ pub enum MetadataEvent {
     Responses(Vec<(ReplyTo, Reply)>),
     /// A lazily opened log failed to open on first access.
     OpenFailed(TopicIdPartition),
+    /// An empty log has been compared with remote storage, so this broker may lead it.
+    EmptyLogResumed(TopicIdPartition),
     /// A snapshot is due: the publisher hands over its image.
     SnapshotDue,
     Stop,

@@ -18,6 +18,7 @@
 
 mod configs;
 mod elections;
+mod empty_logs;
 mod initial;
 mod logs;
 mod preload;
@@ -72,6 +73,7 @@ pub struct Publisher {
     /// The number of partitions in each log directory, once a placement of the current delta has needed it.
     partitions_per_dir: Vec<usize>,
     retries: retry::PendingRetries,
+    empty_logs: BTreeMap<TopicIdPartition, empty_logs::EmptyLog>,
     /// Directories that were set aside since the last log line about them.
     stray_dirs: Vec<PathBuf>,
     /// Replicas that a snapshot no longer assigns to this broker, until their logs are set aside.
@@ -93,6 +95,7 @@ impl Publisher {
             cached_topic: None,
             partitions_per_dir: Vec::new(),
             retries: retry::PendingRetries::default(),
+            empty_logs: BTreeMap::new(),
             stray_dirs: Vec::new(),
             missing_from_snapshot: BTreeSet::new(),
             stopped: false,
@@ -222,8 +225,12 @@ impl Publisher {
         if self.broker.partitions.is_stalled(&hosted) {
             return self.retries.defer_role_change(id, now);
         }
-        let _io_guard = self.broker.partitions.begin_io(&hosted);
+        let partitions = self.broker.partitions.clone();
+        let _io_guard = partitions.begin_io(&hosted);
         self.reconcile_directory(id, &hosted, assigned, out);
+        if self.waits_for_remote_storage(image, &hosted, &assignment, out) {
+            return;
+        }
         if assignment.leader == self.node_id() {
             // The ISR may have shrunk, which can complete parked produce requests.
             if hosted.partition.lead(&assignment, now) {
@@ -265,6 +272,7 @@ impl Publisher {
         {
             return self.retries.defer_role_change(id, now);
         }
+        self.empty_logs.remove(&id);
         let kind = if self.missing_from_snapshot.remove(&id) {
             DirectoryKind::Stray
         } else {
@@ -511,6 +519,7 @@ impl Mailbox for Publisher {
                 return;
             }
             MetadataEvent::OpenFailed(id) => return self.retries.retry_open(id, now),
+            MetadataEvent::EmptyLogResumed(id) => return self.on_empty_log_resumed(id, now, out),
             MetadataEvent::SnapshotDue => {
                 let image = Box::new(self.loader.image().clone());
                 out.post(QuorumEvent::SnapshotImage(image));

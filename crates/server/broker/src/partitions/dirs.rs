@@ -221,7 +221,7 @@ impl Dirs {
         (is_same_topic && !self.dirs[index].is_offline()).then_some(index)
     }
 
-    fn contains_partition(&self, index: usize, partition: &TopicPartition) -> bool {
+    pub(crate) fn contains_partition(&self, index: usize, partition: &TopicPartition) -> bool {
         let path = self.dirs[index].log_dir.partition_path(partition);
         matches!(self.disk.stat(&path), Ok(Some(stat)) if stat.is_dir)
     }

@@ -50,6 +50,8 @@ pub(super) struct TrackedPartition {
     pub expired_bytes: u64,
     pub upload_backoff: Backoff,
     pub delete_backoff: Backoff,
+    /// Delays the next search of the store for segments without records.
+    pub listing_backoff: Backoff,
     /// The segments that existed when this broker found tiering disabled.
     segments_to_purge: Option<BTreeSet<Uuid>>,
     /// How long the last evaluation of retention took.
@@ -175,6 +177,7 @@ impl RemoteLogManager {
                 expired_bytes: 0,
                 upload_backoff: Backoff::default(),
                 delete_backoff: Backoff::default(),
+                listing_backoff: Backoff::default(),
                 segments_to_purge: None,
                 size_computation_time: Duration::ZERO,
             };
@@ -515,6 +518,7 @@ impl RemoteLogManager {
                 .health
                 .record_partition_success(activity, Some(id), now);
         };
+        self.rebuilds.queued.insert(id);
         let name = &view.hosted.partition.name;
         let error =
             format!("{name}: no recorded segment holds offset {offset}, and retention stops there");
@@ -545,6 +549,8 @@ impl RemoteLogManager {
         let Some(tracked) = self.tracked_partitions.get_mut(&id) else {
             return;
         };
+        let delay_ms = self.options.deletion_delay_ms;
+        let entries = entries.filter(|entry| !entry.is_deletion_delayed(delay_ms, now.wall));
         tracked.expired_segments = entries.map(|e| (e.start, e.id, e.size)).collect();
         tracked.expired_bytes = tracked
             .expired_segments

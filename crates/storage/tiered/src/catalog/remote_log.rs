@@ -80,6 +80,13 @@ impl Entry {
         self.state == SegmentState::CopyFinished
     }
 
+    /// Whether the deletion of this segment was recorded less than `delay_ms` ago, so that its objects have to stay.
+    pub fn is_deletion_delayed(&self, delay_ms: i64, now: Timestamp) -> bool {
+        self.state == SegmentState::DeleteStarted
+            && delay_ms > 0
+            && now.0.saturating_sub(self.event_timestamp.0) < delay_ms
+    }
+
     pub fn last_epoch(&self) -> Epoch {
         self.last_epoch
     }

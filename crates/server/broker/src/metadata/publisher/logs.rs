@@ -80,6 +80,7 @@ impl Publisher {
         if opened.log.needs_topic_id_write() {
             report_new_log(id, out);
         }
+        self.note_if_empty(id, &opened.log);
         let (end, committed) = (opened.log.log_end(), opened.high_watermark);
         // A crash after a follower has deleted its segments leaves the same files as a loss.
         if committed > end {

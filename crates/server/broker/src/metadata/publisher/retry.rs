@@ -38,6 +38,11 @@ impl PendingRetries {
         self.retry_at = now.mono + RETRY_BACKOFF;
     }
 
+    pub(super) fn apply_role_now(&mut self, id: TopicIdPartition, now: Now) {
+        self.deferred.insert(id);
+        self.retry_at = now.mono;
+    }
+
     pub(super) fn retry_at(&self) -> Instant {
         if self.failed_opens.is_empty() && self.deferred.is_empty() {
             Instant::NEVER

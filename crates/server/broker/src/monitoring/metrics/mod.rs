@@ -60,7 +60,7 @@ pub fn collect(broker: &Broker, now: Now, sink: &mut dyn Sink) {
     controller::collect(broker, now, sink);
     shares::collect(broker, sink);
     tiering::collect(broker, now.mono, sink);
-    backup::collect(broker, now.wall, sink);
+    backup::collect(broker, now.mono, sink);
     topics::collect(broker, sink);
     groups::collect(broker, now, sink);
     alerts::collect(broker, sink);
