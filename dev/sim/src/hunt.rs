@@ -21,11 +21,16 @@ pub const TIERED: [Plant; 7] = [
 ];
 
 /// The bugs that only plans with backups can detect.
-const BACKUPS: [Plant; 4] = [
+const BACKUPS: [Plant; 9] = [
     Plant::BackupByClusterId,
     Plant::UnnoticedSecondWriter,
     Plant::DeleteBeforeGap,
     Plant::RecoveryDeletes,
+    Plant::EmptyLeaderAtZero,
+    Plant::UnrecordedSegmentsAreLost,
+    Plant::UnverifiedBackup,
+    Plant::UndelayedDeletion,
+    Plant::RestoreListsOnce,
 ];
 
 /// The bugs that only plans with mirrors can detect.

@@ -9,7 +9,7 @@ use milena_tiered::RemoteStorage;
 
 use crate::Error;
 use crate::blobs::Position;
-use crate::layout::Layout;
+use crate::layout::{Layout, list_generations};
 use crate::positions::StoredPositions;
 
 /// A broker's next part lacks a partition that it no longer leads, possibly before the new leader has looked for it.
@@ -27,9 +27,11 @@ pub struct BackedUpLog {
 
 /// The backups of a running cluster.
 pub struct BackedUpLogs {
-    /// The current generation, and then its parent if that is an earlier part of the same history.
+    /// The current generation, and then its ancestors as far as they are earlier parts of the same history.
     layouts: Vec<Layout>,
     positions: BTreeMap<TopicIdPartition, (Timestamp, Position)>,
+    /// Why a broker's offsets cannot be decrypted.
+    missing_key: Option<String>,
 }
 
 impl BackedUpLogs {
@@ -39,16 +41,30 @@ impl BackedUpLogs {
         cluster_id: &str,
         generation: &Generation,
     ) -> Result<BackedUpLogs, Error> {
-        let parent = generation.parent.iter();
-        let parent = parent.filter(|_| generation.origin == Origin::Truncated);
-        let ids = [&generation.id].into_iter().chain(parent);
-        let layouts = Vec::from_iter(ids.map(|id| Layout::new(storage, cluster_id, id)));
-        let mut positions = BTreeMap::new();
+        let mut layouts = vec![Layout::new(storage, cluster_id, &generation.id)];
+        let mut announced = Vec::new();
+        if generation.origin == Origin::Truncated {
+            announced = list_generations(storage, &layouts[0]).await?;
+        }
+        let mut child = Some(generation.clone());
+        while let Some(id) = child.and_then(truncated_parent) {
+            layouts.push(Layout::new(storage, cluster_id, &id));
+            let at = announced.iter().position(|it| it.id == id);
+            child = at.map(|at| announced.swap_remove(at));
+        }
+        let (mut positions, mut missing_key) = (BTreeMap::new(), None);
         for layout in layouts.iter().rev() {
             let stored = StoredPositions::read(storage, layout, RECENT_PARTS).await?;
             positions.extend(stored.latest);
+            // An ancestor is never written again, so it outlives its key pair.
+            let error = stored.unreadable.iter().find(|it| !it.is_damage());
+            missing_key = error.map(Error::to_string);
         }
-        Ok(BackedUpLogs { layouts, positions })
+        Ok(BackedUpLogs {
+            layouts,
+            positions,
+            missing_key,
+        })
     }
 
     pub(crate) fn position(&self, id: TopicIdPartition) -> Option<Position> {
@@ -64,6 +80,8 @@ impl BackedUpLogs {
         let mut log = BackedUpLog::default();
         if let Some(position) = self.position(id) {
             (log.log_start, log.end) = (position.log_start, position.high_watermark);
+        } else if let Some(reason) = &self.missing_key {
+            return Err(Error::MissingKey(reason.clone()));
         }
         for (index, layout) in self.layouts.iter().enumerate() {
             let pieces = layout.pieces_of(storage, id).await?;
@@ -72,4 +90,9 @@ impl BackedUpLogs {
         }
         Ok(log)
     }
+}
+
+fn truncated_parent(generation: Generation) -> Option<String> {
+    let is_truncated = generation.origin == Origin::Truncated;
+    generation.parent.filter(|_| is_truncated)
 }

@@ -20,6 +20,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use milena_base::{Epoch, Offset, Prng, Timestamp, TopicIdPartition, Uuid};
 use milena_metadata::Image;
+use milena_node_dirs::recovery::Generation;
 use milena_tiered::RemoteStorage;
 use milena_tiered::store::ObjectInfo;
 
@@ -305,6 +306,17 @@ pub async fn list(storage: &RemoteStorage, prefix: &str) -> Result<Vec<ObjectInf
     objects.retain(|object| object.key.starts_with(prefix));
     objects.sort_by(|a, b| a.key.cmp(&b.key));
     Ok(objects)
+}
+
+/// The announced generations of the cluster that `layout` belongs to.
+pub async fn list_generations(
+    storage: &RemoteStorage,
+    layout: &Layout,
+) -> Result<Vec<Generation>, Error> {
+    let dir = layout.generations_dir();
+    let objects = list(storage, &dir).await?;
+    let names = objects.iter().filter_map(|it| it.key.strip_prefix(&dir));
+    Ok(names.filter_map(Generation::parse).collect())
 }
 
 /// The leader epoch and the time at which a chain began. The greatest chain is the current one.

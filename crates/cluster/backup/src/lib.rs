@@ -59,6 +59,15 @@ impl Error {
         self.is_damage() || matches!(self, Error::MissingKey(_))
     }
 
+    /// Whether the writer has to replace an object that it has just listed. The store refuses an archived one.
+    fn needs_new_copy(&self) -> bool {
+        let is_refused = matches!(
+            self,
+            Error::Remote(RemoteError::Store(StoreError::Refused(_)))
+        );
+        is_refused || self.is_unreadable()
+    }
+
     fn is_not_found(&self) -> bool {
         matches!(
             self,

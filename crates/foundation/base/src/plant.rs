@@ -77,6 +77,16 @@ pub enum Plant {
     DeleteBeforeGap,
     /// A recovered quorum deletes remote segments according to its older metadata.
     RecoveryDeletes,
+    /// A leader that has lost its log starts at offset 0, although the bucket has its records.
+    EmptyLeaderAtZero,
+    /// Remote segments stay unreadable after `__remote_log_metadata` has lost their records.
+    UnrecordedSegmentsAreLost,
+    /// The backup of an unchanged log is never read back or listed again.
+    UnverifiedBackup,
+    /// The objects of a segment are deleted despite `remote.storage.deletion.delay.ms`.
+    UndelayedDeletion,
+    /// A restore fails if a running cluster replaces an object that it has listed.
+    RestoreListsOnce,
     /// Local retention deletes a segment whose upload has started but is not recorded as finished.
     DeleteBeforeRecorded,
     /// A remote segment counts as part of the log although its leader epochs belong to a truncated history.
@@ -103,7 +113,7 @@ pub enum Plant {
 
 impl Plant {
     /// The plants that run for every change (`.ci/run`) are listed first.
-    pub const ALL: [Plant; 47] = [
+    pub const ALL: [Plant; 52] = [
         Plant::Kip101,
         Plant::Kip279,
         Plant::Kafka7128,
@@ -140,6 +150,11 @@ impl Plant {
         Plant::UnnoticedSecondWriter,
         Plant::DeleteBeforeGap,
         Plant::RecoveryDeletes,
+        Plant::EmptyLeaderAtZero,
+        Plant::UnrecordedSegmentsAreLost,
+        Plant::UnverifiedBackup,
+        Plant::UndelayedDeletion,
+        Plant::RestoreListsOnce,
         Plant::DeleteBeforeRecorded,
         Plant::ForeignLineage,
         Plant::UploadUnstable,
@@ -192,6 +207,11 @@ impl Plant {
             Plant::UnnoticedSecondWriter => "unnoticed-second-writer",
             Plant::DeleteBeforeGap => "delete-before-gap",
             Plant::RecoveryDeletes => "recovery-deletes",
+            Plant::EmptyLeaderAtZero => "empty-leader-at-zero",
+            Plant::UnrecordedSegmentsAreLost => "unrecorded-segments-are-lost",
+            Plant::UnverifiedBackup => "unverified-backup",
+            Plant::UndelayedDeletion => "undelayed-deletion",
+            Plant::RestoreListsOnce => "restore-lists-once",
             Plant::DeleteBeforeRecorded => "delete-before-recorded",
             Plant::ForeignLineage => "foreign-lineage",
             Plant::UploadUnstable => "upload-unstable",

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use milena_admin::configs::{Change, Resource, alter_one};
+use milena_admin::health::pluralize;
 use milena_base::list_offsets::{EARLIEST, EARLIEST_LOCAL, LATEST};
 use milena_base::{BrokerId, Offset, Timestamp, TopicIdPartition, Uuid};
 use milena_client::consumer::{ConsumerConfig, Start, Subscription, TopicPartition};
@@ -42,7 +43,10 @@ pub const SPEC: Spec = Spec {
             "file",
             "Read the client's properties from this file.",
         ),
-        switch("dry-run", "Only list the segments that the store lacks."),
+        switch(
+            "dry-run",
+            "Only list the segments that the store lacks, and the key pairs that the others need.",
+        ),
         switch(
             ACCEPT,
             "Give up missing segments. Those that are still on the brokers' disks are uploaded again. For the others, each log is deleted up to the end of its last gap.",
@@ -96,6 +100,7 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     let losses = Losses { segments, gaps };
     describe(&losses, present_count, unrecorded);
     if options.has("dry-run") {
+        describe_key_pairs(&remote, &shards)?;
         out("Nothing was changed.\n");
         return Ok(0);
     }
@@ -315,6 +320,27 @@ fn describe(losses: &Losses, present: usize, unrecorded: usize) {
             end - 1
         ));
     }
+}
+
+/// Counts the finished segments that each key pair has encrypted.
+fn describe_key_pairs(remote: &Opened, shards: &BTreeMap<i32, Shard>) -> Result<(), String> {
+    if !remote.storage.has_key_pairs() {
+        return Ok(());
+    }
+    let mut counts = BTreeMap::<String, usize>::new();
+    for log in shards.values().flat_map(Shard::logs) {
+        let listing = remote.block_on(remote.storage.list_segments(log.topic(), log.partition()));
+        let listing = listing.map_err(|error| format!("Cannot read the store: {error}."))?;
+        let finished = log.entries(Offset::ZERO).filter(|it| it.is_finished());
+        for pair in finished.filter_map(|it| listing.keys.get(&it.id)?.pair.clone()) {
+            *counts.entry(pair).or_default() += 1;
+        }
+    }
+    for (pair, count) in counts {
+        let segments = pluralize(count, "remote segment", "remote segments");
+        out(format_args!("Key pair {pair} is needed for {segments}.\n"));
+    }
+    Ok(())
 }
 
 /// Deletes each log up to the end of its last gap, and records the deletion of the missing segments.

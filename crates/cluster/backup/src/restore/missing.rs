@@ -102,6 +102,8 @@ pub(super) struct Comparison<'a> {
     pub stored_bytes: u64,
     pub log_start: Offset,
     pub retention: RetentionBounds,
+    /// Whether the operator returns to an earlier time. A later deletion is then a loss.
+    pub is_earlier_time: bool,
 }
 
 impl Comparison<'_> {
@@ -140,7 +142,7 @@ impl Comparison<'_> {
         // Retention stops at the first segment that has not expired.
         segments
             .into_iter()
-            .skip_while(|it| self.retention.has_expired(it))
+            .skip_while(|it| !self.is_earlier_time && self.retention.has_expired(it))
             .collect()
     }
 
@@ -153,7 +155,7 @@ impl Comparison<'_> {
         let (first, last) = (oldest.start.max(self.log_start), end.min(bound));
         let full_bytes_min = self.retention.full_bytes_min;
         let may_be_full = full_bytes_min.is_some_and(|bytes| self.stored_bytes >= bytes);
-        if self.stored_ids.contains(&oldest.id) && !may_be_full {
+        if self.is_earlier_time || self.stored_ids.contains(&oldest.id) && !may_be_full {
             findings.losses.push(self.describe_loss(first, last));
         } else {
             findings.warnings.push(format!(
@@ -195,6 +197,7 @@ mod tests {
             stored_bytes: 100,
             log_start: Offset::ZERO,
             retention: RetentionBounds::default(),
+            is_earlier_time: false,
         };
         adjust(&mut comparison);
         let mut findings = Findings::default();
@@ -247,6 +250,8 @@ mod tests {
         let empty = |it: &Comparison, findings: &mut Findings| it.check_empty(findings);
         assert_eq!(compare(&[0], |_| {}, empty), loss("0 to 39"));
         assert_eq!(compare(&[], |_| {}, empty), WARNING);
+        let earlier = |it: &mut Comparison| it.is_earlier_time = true;
+        assert_eq!(compare(&[], earlier, empty), loss("0 to 39"));
     }
 
     #[test]

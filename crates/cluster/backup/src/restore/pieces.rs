@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use futures_util::future::join_all;
-use milena_base::TopicIdPartition;
+use milena_base::{Plant, TopicIdPartition, planted};
 use milena_tiered::RemoteStorage;
 
 use crate::blobs::Input;
@@ -12,8 +12,10 @@ use crate::{Error, RELISTINGS_MAX};
 
 /// The number of logs that are read at a time.
 pub(super) const CONCURRENT_LOGS: usize = 8;
-/// The number of pieces of a log that are opened at a time. Each holds a download of up to 4 MiB.
-const CONCURRENT_PIECES: usize = 8;
+/// The number of pieces of a log that are opened at a time.
+const CONCURRENT_PIECES: usize = 16;
+/// No further piece of a log is opened once the open ones have this size. Each holds a download of up to 4 MiB.
+const OPENED_BYTES_MAX: u64 = 8 << 20;
 
 pub(super) struct PieceReader<'a> {
     storage: &'a RemoteStorage,
@@ -56,6 +58,12 @@ impl<'a> PieceReader<'a> {
                 (*piece, Input::open(storage, &layout.piece(id, piece)).await)
             };
             let pieces = self.pieces[self.position..].iter().take(CONCURRENT_PIECES);
+            let mut bytes = 0;
+            let pieces = pieces.take_while(|piece| {
+                let fits = bytes < OPENED_BYTES_MAX;
+                bytes += piece.stored_bytes;
+                fits
+            });
             self.opened = join_all(pieces.map(open)).await.into();
             self.position += self.opened.len();
         }
@@ -64,7 +72,7 @@ impl<'a> PieceReader<'a> {
 
     /// Starts again with a newer copy of the log, if a running cluster has written one.
     pub async fn switch_to_newer_copy(&mut self) -> Result<bool, Error> {
-        if self.relistings == RELISTINGS_MAX {
+        if self.relistings == RELISTINGS_MAX || planted(Plant::RestoreListsOnce) {
             return Ok(false);
         }
         let chain = current_chain(&self.layout.pieces_of(self.storage, self.id).await?);

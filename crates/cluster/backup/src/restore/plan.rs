@@ -252,11 +252,14 @@ impl Plan {
         self.find_missing_last_pieces(&all, &later, positions);
         let mut logs = Vec::new();
         for (id, pieces) in all {
+            let log_start = positions.latest.get(&id).map(|(_, it)| it.log_start);
             // A restore rebuilds the topic of remote segments from the segments that it finds.
             if let Some(topic) = self.image.topics.get(id.topic_id)
                 && topic.partitions.contains_key(&id.partition)
                 && *topic.name != *catalog::TOPIC
                 && !self.image.configs.is_tiered(&topic.name)
+                // The last copy of an emptied log is neither replaced nor verified.
+                && pieces.iter().any(|it| Some(it.to) > log_start)
             {
                 logs.push((
                     id,
@@ -447,6 +450,11 @@ impl PartitionPlan {
                 Ok(()) => plan.pieces.push(piece),
                 Err(error) if error.is_damage() => {
                     losses.push(format!("has lost the offsets {from} to {last}: {error}"));
+                }
+                // All pieces of a chain have the same key pair.
+                Err(Error::MissingKey(reason)) => {
+                    losses.push(format!("cannot be read from offset {from} on: {reason}"));
+                    break;
                 }
                 Err(error) => return Err(error),
             }

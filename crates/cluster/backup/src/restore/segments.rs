@@ -10,7 +10,7 @@ use super::missing::{Comparison, RetentionBounds};
 use super::ownership::Ownership;
 use super::plan::Findings;
 use super::{PartitionPlan, Source};
-use crate::Error;
+use crate::{Error, RELISTINGS_MAX};
 
 /// A tiered partition according to the backup.
 #[derive(Clone, Copy)]
@@ -25,11 +25,29 @@ pub(super) struct TieredPartition<'a> {
 }
 
 impl TieredPartition<'_> {
+    /// Segments that a running cluster deletes during a listing look like a gap, so a loss has to be found twice.
     pub async fn read(
         self,
         storage: &RemoteStorage,
         ownership: &Ownership,
     ) -> Result<(TopicIdPartition, PartitionPlan, Findings), Error> {
+        let (mut plan, mut findings) = self.read_once(storage, ownership).await?;
+        let mut previous_losses = Vec::new();
+        for _ in 0..RELISTINGS_MAX {
+            if findings.losses.is_empty() || findings.losses == previous_losses {
+                break;
+            }
+            previous_losses = std::mem::take(&mut findings.losses);
+            (plan, findings) = self.read_once(storage, ownership).await?;
+        }
+        Ok((self.id, plan, findings))
+    }
+
+    async fn read_once(
+        self,
+        storage: &RemoteStorage,
+        ownership: &Ownership,
+    ) -> Result<(PartitionPlan, Findings), Error> {
         let listing = storage.list_segments(self.topic, self.id).await?;
         let mut findings = Findings::default();
         for error in &listing.damaged {
@@ -49,6 +67,7 @@ impl TieredPartition<'_> {
             stored_bytes: segments.iter().map(|it| u64::from(it.size)).sum(),
             log_start: self.log_start,
             retention: self.retention,
+            is_earlier_time: self.as_of.is_some(),
         };
         // The log is the history of the latest leader's last segment. Others may be left from unclean elections.
         segments.sort_by_key(|segment| (segment.last_epoch(), segment.end_offset));
@@ -88,7 +107,7 @@ impl TieredPartition<'_> {
             .filter_map(|it| listing.keys.get(&it.id.id))
             .for_each(|key| findings.add_segment_key(key));
         plan.segments = [segments, deleted].concat();
-        Ok((self.id, plan, findings))
+        Ok((plan, findings))
     }
 
     /// Removes the segments that were not part of the log at the time of the backup. Returns the deleted ones, whose

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use milena_base::{Epoch, Instant, Offset, Timestamp, TopicIdPartition};
+use milena_base::{Epoch, Instant, Offset, Plant, Timestamp, TopicIdPartition, planted};
 use milena_log::{LogReader, ReadError};
 use milena_records::check_replicated;
 use milena_tiered::storage::BlobWriter;
@@ -51,8 +51,10 @@ impl<H: Host> Round<'_, H> {
         let period = self.settings.intervals(INSPECTION_INTERVALS);
         let inspected_at = known.and_then(|it| it.inspected_at);
         let is_empty = end <= leader.reader.log_start();
-        let is_valid =
-            |at: &Instant| now.mono.since(*at) < period && damaged.is_none() && !is_empty;
+        let is_valid = |at: &Instant| {
+            let is_recent = now.mono.since(*at) < period && damaged.is_none();
+            (is_recent || planted(Plant::UnverifiedBackup)) && !is_empty
+        };
         let (mut inspected_at, mut outdated) = (inspected_at.filter(is_valid), Vec::new());
         if !is_empty && (inspected_at.is_none() || known.is_none_or(|it| it.end != end)) {
             let pieces = self.layout.pieces_of(self.storage, id).await?;
@@ -111,7 +113,7 @@ impl<H: Host> Round<'_, H> {
                 Ok(needed) if needed.is_current => {}
                 Ok(needed) if needed.is_available => return Ok(Some(Defect::OldKey)),
                 Ok(_) => return Ok(Some(Defect::RetiredKey)),
-                Err(error) if error.is_damage() => return Ok(Some(Defect::Damage)),
+                Err(error) if error.needs_new_copy() => return Ok(Some(Defect::Damage)),
                 Err(error) => return Err(error),
             }
         }
@@ -216,7 +218,7 @@ fn log_defect(defect: Defect, leader: &LeaderPartition) {
         Defect::MissingObject => {
             "one of its objects is missing. Make sure that no lifecycle rule expires objects"
         }
-        Defect::Damage => "one of its objects is damaged",
+        Defect::Damage => "one of its objects is damaged or archived",
         Defect::RetiredKey => "it needs a key pair that is not configured",
         Defect::OldKey => {
             return info!(

@@ -54,7 +54,7 @@ pub enum TieringEvent {
 pub struct EmptyLeader {
     pub id: TopicIdPartition,
     pub epoch: Epoch,
-    /// Whether this process has created the log, as it does on a replaced disk.
+    /// Whether the directory of the log was missing, as on a replaced disk.
     pub is_new_log: bool,
 }
 

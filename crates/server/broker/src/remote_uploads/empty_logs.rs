@@ -11,8 +11,9 @@ use futures_util::future::join_all;
 use milena_backup::Error;
 use milena_backup::ends::{BackedUpLog, BackedUpLogs};
 use milena_base::{Epoch, Instant, Now, Offset, TopicIdPartition, reached};
+use milena_log::Fault;
 use milena_node_dirs::recovery::{Generation, Origin};
-use milena_records::{ControlType, ValidBatch, filler_batch, marker_batch};
+use milena_records::{ControlType, ValidBatch, closing_marker, marker_batch};
 use milena_replica::fetcher::FetchPosition;
 use milena_replica::{AppendFailure, Partition};
 use milena_tiered::storage::Identity;
@@ -172,7 +173,14 @@ impl RemoteLogManager {
         if io_guard.is_none() {
             return Err("its log directory does not respond".into());
         }
-        match continue_log(partition, epoch, point, now) {
+        // The new first segment has to be durable before the log is no longer in doubt.
+        let log_dir = &partitions.dirs.get(hosted.dir()).log_dir;
+        let dir = log_dir.partition_path(&partition.name);
+        let sync = |()| {
+            let synced = partitions.dirs.disk.sync_dir(&dir);
+            synced.map_err(|error| AppendFailure::Fault(Fault::new(&dir, error)))
+        };
+        match continue_log(partition, epoch, point, now).and_then(sync) {
             Ok(()) => reached("an empty leader continues after the offsets in remote storage"),
             Err(AppendFailure::Rejected(code, reason)) => {
                 return Err(format!("{} {reason}", code.name()));
@@ -217,7 +225,7 @@ fn continue_log(
         partition.start_after_remote(position, remote, now)?;
     }
     let from = partition.reader().log_end();
-    let mut batches = Vec::from_iter((from < point.end).then(|| filler_batch(point.end - 1)));
+    let mut batches = Vec::from_iter((from < point.end).then(|| closing_marker(point.end - 1)));
     batches.extend(abort_markers(partition, now));
     let mut next = from.max(point.end - 1);
     for batch in &mut batches {
@@ -327,6 +335,9 @@ impl Lookup {
                 .await?;
             segments = listing.segments;
         }
+        // This includes an upload that was not recorded as finished, although the log cannot use it.
+        let earlier = segments.iter().filter(|it| it.last_epoch() < leader.epoch);
+        point.end = earlier.fold(point.end, |end, it| end.max(it.end_offset + 1));
         match last_segment(recorded, segments, leader.epoch, point.log_start) {
             Some(last) => {
                 point.remote = Some(self.storage.state_after(&last).await?.0);

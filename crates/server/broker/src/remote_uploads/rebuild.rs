@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use milena_base::{Instant, Now, TopicIdPartition, reached};
+use milena_base::{Instant, Now, Plant, TopicIdPartition, planted, reached};
 use milena_tiered::SegmentState::{CopyFinished, CopyStarted};
 use milena_tiered::catalog::{MetadataRecord, TOPIC};
 use milena_tiered::{RemoteError, SegmentMetadata};
@@ -33,7 +33,12 @@ impl RemoteLogManager {
     pub(super) fn start_rebuilds(&mut self, now: Instant, out: &mut Outbox) {
         // The segments of a second writer can have the same leader epochs.
         let gate = self.storage.gate();
-        if self.rebuilds.queued.is_empty() || !gate.is_verified() || gate.suspension().is_some() {
+        if self.rebuilds.queued.is_empty()
+            || !self.store_check.is_available()
+            || !gate.is_verified()
+            || gate.suspension().is_some()
+            || planted(Plant::UnrecordedSegmentsAreLost)
+        {
             return;
         }
         while self.rebuilds.listing.len() < LISTINGS_MAX

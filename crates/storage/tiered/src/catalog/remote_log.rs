@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use milena_base::{BrokerId, Epoch, Offset, Timestamp, TopicIdPartition, Uuid};
+use milena_base::{BrokerId, Epoch, Offset, Plant, Timestamp, TopicIdPartition, Uuid, planted};
 use milena_log::EpochEntry;
 
 use crate::{SegmentId, SegmentMetadata, SegmentState};
@@ -85,6 +85,7 @@ impl Entry {
         self.state == SegmentState::DeleteStarted
             && delay_ms > 0
             && now.0.saturating_sub(self.event_timestamp.0) < delay_ms
+            && !planted(Plant::UndelayedDeletion)
     }
 
     pub fn last_epoch(&self) -> Epoch {

@@ -33,6 +33,10 @@ impl Shared {
 }
 
 impl RemoteStorage {
+    pub fn has_key_pairs(&self) -> bool {
+        self.0.settings.encryption.is_some()
+    }
+
     /// Downloads only the header of the blob.
     pub async fn key_of_blob(&self, key: &str) -> Result<NeededKey, RemoteError> {
         let wrapped = BlobReader::read_wrapped_key(self.0.clone(), key).await?;

@@ -2,24 +2,35 @@
 //! (`remote_uploads/empty_logs.rs`). Otherwise it would assign the offsets of uploaded and backed-up records again.
 //!
 //! An empty log is no longer in doubt once it is in sync with a leader. The log of a topic that is not tiered is in doubt
-//! only if this process has created it, so that such a topic normally does not depend on the store.
+//! only if its directory was missing, so that such a topic normally does not depend on the store. An empty file in that
+//! directory preserves this across a restart.
 
-use milena_base::{BrokerId, Epoch, Now, Offset, TopicIdPartition, TopicPartition};
+use std::io;
+use std::path::Path;
+
+use milena_base::{BrokerId, Epoch, Now, Offset, Plant, TopicIdPartition, TopicPartition, planted};
 use milena_config::{TopicSettings, keys};
+use milena_disk::OpenMode;
 use milena_log::Log;
 use milena_metadata::Image;
 use milena_replica::Assignment;
+use tracing::warn;
 
 use super::Publisher;
 use crate::events::reply::Outbox;
 use crate::events::tiering::{EmptyLeader, TieringEvent};
 use crate::partitions::hosted::Hosted;
 
+/// The name of that file. Writing `partition.metadata` makes it durable, and until then the log is new anyway.
+const MARKER_FILE: &str = "end-offset-unknown";
+
 /// A log that was empty, and at offset 0, when it was opened.
 pub(super) struct EmptyLog {
     is_new: bool,
+    has_marker: bool,
     /// Whether the mailbox of tiered storage may be changing the log.
     is_waiting: bool,
+    is_resumed: bool,
 }
 
 impl Publisher {
@@ -38,19 +49,67 @@ impl Publisher {
         dir: usize,
         name: &TopicPartition,
     ) -> bool {
-        let exists = || self.broker.partitions.dirs.contains_partition(dir, name);
+        let dirs = &self.broker.partitions.dirs;
+        let is_known = || {
+            dirs.contains_partition(dir, name)
+                && !self.has_marker(&dirs.get(dir).log_dir.partition_path(name))
+        };
         self.broker.remote.storage.is_none()
-            || !settings.remote_storage_enable && (!self.has_backups() || exists())
+            || !settings.remote_storage_enable && (!self.has_backups() || is_known())
+    }
+
+    fn has_marker(&self, dir: &Path) -> bool {
+        let stat = self
+            .broker
+            .partitions
+            .dirs
+            .disk
+            .stat(&dir.join(MARKER_FILE));
+        !matches!(stat, Ok(None))
+    }
+
+    /// Creates or removes the file. A failure is not fatal, because this process has the state in memory.
+    fn set_marker(&self, hosted: &Hosted, exists: bool) {
+        let (dirs, name) = (&self.broker.partitions.dirs, &hosted.partition.name);
+        let dir = dirs.get(hosted.dir()).log_dir.partition_path(name);
+        let path = dir.join(MARKER_FILE);
+        let result = if exists {
+            dirs.disk.open(&path, OpenMode::Create).map(drop)
+        } else {
+            dirs.disk.remove_file(&path)
+        };
+        if let Some(error) = result
+            .err()
+            .filter(|it| it.kind() != io::ErrorKind::NotFound)
+        {
+            warn!("Cannot update {}: {error}", path.display());
+        }
     }
 
     pub(super) fn note_if_empty(&mut self, id: TopicIdPartition, log: &Log) {
-        let is_new = log.needs_topic_id_write();
-        if self.broker.remote.storage.is_some()
-            && log.log_end() == Offset::ZERO
-            && (log.reader().is_tiered() || is_new && self.has_backups())
+        if self.broker.remote.storage.is_none()
+            || log.log_end() > Offset::ZERO
+            || planted(Plant::EmptyLeaderAtZero)
         {
-            let is_waiting = false;
-            self.empty_logs.insert(id, EmptyLog { is_new, is_waiting });
+            return;
+        }
+        let has_marker = self.has_marker(&log.dir());
+        let is_new = has_marker || log.needs_topic_id_write();
+        if log.reader().is_tiered() || is_new && self.has_backups() {
+            let empty = EmptyLog {
+                is_new,
+                has_marker,
+                is_waiting: false,
+                is_resumed: false,
+            };
+            self.empty_logs.insert(id, empty);
+        }
+    }
+
+    fn forget_empty_log(&mut self, hosted: &Hosted) {
+        let log = self.empty_logs.remove(&hosted.partition.id);
+        if log.is_some_and(|log| log.has_marker) {
+            self.set_marker(hosted, false);
         }
     }
 
@@ -74,16 +133,22 @@ impl Publisher {
                 .is_some()
                 || image.topics.id(milena_tiered::catalog::TOPIC).is_some();
             let has_records = hosted.partition.reader().log_end() > Offset::ZERO;
-            !log.is_waiting
-                && (has_records || assignment.leader_epoch == Epoch::ZERO || !is_store_used)
+            let has_lost_nothing =
+                has_records || assignment.leader_epoch == Epoch::ZERO || !is_store_used;
+            log.is_resumed || !log.is_waiting && has_lost_nothing
         } else {
             assignment.leader != BrokerId::NONE && assignment.isr.contains(&node)
         };
-        log.is_waiting = !is_known && assignment.leader == node;
-        if !log.is_waiting {
-            if is_known {
-                self.empty_logs.remove(&id);
-            }
+        if is_known {
+            self.forget_empty_log(hosted);
+            return false;
+        }
+        (log.is_waiting, log.is_resumed) = (assignment.leader == node, false);
+        let is_new_log = log.is_new;
+        if is_new_log && !std::mem::replace(&mut log.has_marker, true) {
+            self.set_marker(hosted, true);
+        }
+        if assignment.leader != node {
             return false;
         }
         hosted.partition.follow(&Assignment {
@@ -93,7 +158,7 @@ impl Publisher {
         out.post(TieringEvent::EmptyLeader(EmptyLeader {
             id,
             epoch: assignment.leader_epoch,
-            is_new_log: log.is_new,
+            is_new_log,
         }));
         true
     }
@@ -105,10 +170,10 @@ impl Publisher {
         out: &mut Outbox,
     ) {
         // If another broker was elected meanwhile, the log is in doubt again.
-        if self.empty_logs.get(&id).is_some_and(|log| log.is_waiting)
+        if let Some(log) = self.empty_logs.get_mut(&id).filter(|log| log.is_waiting)
             && let Some(hosted) = self.broker.partitions.hosted_if_open(id)
         {
-            self.empty_logs.remove(&id);
+            log.is_resumed = true;
             Self::reset_coordinator(&hosted.partition.name.topic, id.partition, out);
             self.retries.apply_role_now(id, now);
         }
