@@ -46,6 +46,8 @@ pub enum MetadataEvent {
     OpenFailed(TopicIdPartition),
     /// A replica has moved to another log directory.
     ReplicaMoved(TopicIdPartition),
+    /// An empty log has been compared with remote storage, so this broker may lead it.
+    EmptyLogResumed(TopicIdPartition),
     /// A snapshot is due: the publisher hands over its image.
     SnapshotDue,
     Stop,
