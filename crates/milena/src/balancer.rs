@@ -56,7 +56,10 @@ impl Node {
     fn watch(&self) {
         while !self.is_stopped.load(Ordering::Relaxed) {
             if catch_unwind(AssertUnwindSafe(|| self.run_if_active())).is_err() {
-                tracing::error!("the automatic balancer panicked, and restarts in {} s", RESTART_DELAY.as_secs());
+                tracing::error!(
+                    "the automatic balancer panicked, and restarts in {} s",
+                    RESTART_DELAY.as_secs()
+                );
                 thread::sleep(RESTART_DELAY);
             }
             thread::sleep(CHECK_INTERVAL);

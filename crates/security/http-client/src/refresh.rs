@@ -28,7 +28,10 @@ pub fn check(refresher: &dyn Refresher) -> Result<(), SaslConfigError> {
 
 /// Starts the work that is due, and returns without waiting for it. If one of the returned tasks panics, the refresher
 /// starts no more work.
-pub fn poll(refresher: &Arc<dyn Refresher>, now: impl Fn() -> Now + Send + 'static) -> Vec<JoinHandle<()>> {
+pub fn poll(
+    refresher: &Arc<dyn Refresher>,
+    now: impl Fn() -> Now + Send + 'static,
+) -> Vec<JoinHandle<()>> {
     let mut tasks = Vec::new();
     if let Some(work) = refresher.clone().work(now()) {
         tasks.push(tokio::task::spawn_blocking(work));

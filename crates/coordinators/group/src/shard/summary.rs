@@ -31,15 +31,17 @@ impl GroupShard {
     ) -> impl Iterator<Item = GroupSummary> + 'a {
         let an_hour_ago = Instant(now.0.saturating_sub(HOUR_NANOS));
         let start = after.map_or(Bound::Unbounded, Bound::Excluded);
-        self.groups.range((start, Bound::Unbounded)).filter_map(move |(id, _)| {
-            let group = self.committed_group(id, committed)?;
-            Some(GroupSummary {
-                id: id.clone(),
-                kind: group.type_name(),
-                state: group.state_name(),
-                members: group.member_count(),
-                rebalances: group.rebalances_since(an_hour_ago),
+        self.groups
+            .range((start, Bound::Unbounded))
+            .filter_map(move |(id, _)| {
+                let group = self.committed_group(id, committed)?;
+                Some(GroupSummary {
+                    id: id.clone(),
+                    kind: group.type_name(),
+                    state: group.state_name(),
+                    members: group.member_count(),
+                    rebalances: group.rebalances_since(an_hour_ago),
+                })
             })
-        })
     }
 }

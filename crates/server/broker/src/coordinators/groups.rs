@@ -469,7 +469,10 @@ fn add_groups(
     let runtime = dispatcher.runtime();
     let (first_index, last_group) = after.unzip();
     let length_max = sampled.groups.len() + STEP_SAMPLED_GROUPS_MAX;
-    for index in runtime.active_shards().filter(|index| Some(*index) >= first_index) {
+    for index in runtime
+        .active_shards()
+        .filter(|index| Some(*index) >= first_index)
+    {
         let Some((shard, committed)) = runtime.loaded_shard(index) else {
             continue;
         };

@@ -2,6 +2,7 @@
 //! requests for share partition state, topic deletion, and pruning of the internal topic.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,7 +14,8 @@ use tracing::debug;
 
 use crate::broker::Broker;
 use crate::coordinators::mailbox::{Coordinator, CoordinatorHooks, EffectOf};
-use crate::events::coordinators::DispatcherOf;
+use crate::events::coordinators::{Deferred, DispatcherOf};
+use crate::events::mailbox::Action;
 use crate::events::reply::Outbox;
 use crate::events::share_state::{
     PeerCallback, ShareStateEvent, ShareStateKind, StateCall, StateResponse,
@@ -166,24 +168,39 @@ impl ShareStateHooks {
             self.send(pending, dispatcher, now, out);
         }
     }
+}
 
-    /// Followers receive the new log start offset with their next fetch.
-    fn prune_state_log(&self, prune: Prune, now: Now, out: &mut Outbox) {
-        let found = self
-            .broker
-            .partitions
-            .find_by_name(topics::SHARE_GROUP_STATE, prune.shard);
-        let Ok((id, hosted)) = found else {
+/// Deletes obsolete records. Followers receive the new log start offset with their next fetch.
+struct Pruning {
+    broker: Broker,
+    prune: Prune,
+}
+
+impl fmt::Debug for Pruning {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Debug::fmt(&self.prune, f)
+    }
+}
+
+impl Deferred for Pruning {
+    fn dir(&self) -> Option<usize> {
+        (self.broker.partitions).dir_of(topics::SHARE_GROUP_STATE, self.prune.shard)
+    }
+
+    fn execute(self: Box<Self>, now: Now, out: &mut Outbox) {
+        let (partitions, prune) = (&self.broker.partitions, self.prune);
+        let Ok((id, hosted)) = partitions.find_by_name(topics::SHARE_GROUP_STATE, prune.shard)
+        else {
             return;
         };
-        let Some(_io_guard) = self.broker.partitions.begin_io_unless_stalled(&hosted) else {
+        let Some(_io_guard) = partitions.begin_io_unless_stalled(&hosted) else {
             return;
         };
         if let Err(fault) = hosted.flush_snapshots_before(prune.before, now) {
-            return self.broker.partitions.on_fault(fault, out);
+            return partitions.on_fault(fault, out);
         }
         if let Err(error) = hosted.partition.delete_records(prune.before) {
-            let (code, _) = self.broker.partitions.append_error(error, out);
+            let (code, _) = partitions.append_error(error, out);
             debug!(
                 partition = prune.shard,
                 "failed to prune old share group state: {}",
@@ -242,11 +259,12 @@ impl CoordinatorHooks for ShareStateHooks {
         &mut self,
         effect: EffectOf<ShareStateKind>,
         _: &mut ShareDispatcher,
-        now: Now,
+        _: Now,
         out: &mut Outbox,
     ) {
         if let Effect::Task(prune) = effect {
-            self.prune_state_log(prune, now, out);
+            let broker = self.broker.clone();
+            out.post(Action::Deferred(Box::new(Pruning { broker, prune })));
         }
     }
 

@@ -42,8 +42,8 @@ pub enum MetadataEvent {
     CaughtUp,
     /// Responses to requests whose records were delivered earlier. They are sent once those records are published.
     Responses(Vec<(ReplyTo, Reply)>),
-    /// A lazily opened log failed to open on first access.
-    OpenFailed(TopicIdPartition),
+    /// A lazily opened log failed to open in the log directory with this index.
+    OpenFailed(TopicIdPartition, usize),
     /// A replica has moved to another log directory.
     ReplicaMoved(TopicIdPartition),
     /// An empty log has been compared with remote storage, so this broker may lead it.

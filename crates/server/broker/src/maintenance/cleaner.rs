@@ -190,8 +190,8 @@ impl Cleaner {
         let mut logs = self.broker.partitions.hosted_in(self.dir);
         logs.retain(|(_, hosted)| hosted.is_compacted() && hosted.dir() == self.dir);
         for (id, hosted) in logs {
-            let is_busy = lock(&self.shared.claims).contains(id)
-                || hosted.future_replica().is_some();
+            let is_busy =
+                lock(&self.shared.claims).contains(id) || hosted.future_replica().is_some();
             let dir = self.broker.partitions.dirs.get(hosted.dir());
             let is_unavailable = dir.is_offline() || dir.health.is_stalled();
             if is_busy || is_unavailable || lock(&self.shared.uncleanable).contains(&id) {

@@ -29,6 +29,7 @@ pub(crate) enum DirCaller {
     Metadata,
     /// The metadata mailbox, while it looks for a replica's directory. This changes no open log.
     Search,
+    InSync,
     MoveSteps,
     MoveRequests,
     Tiering,
@@ -79,7 +80,10 @@ impl Partitions {
         out: &mut Outbox,
         work: impl FnOnce(&mut Outbox) -> T + Send + 'static,
     ) -> DirCall<T> {
-        if dirs.iter().any(|dir| self.dirs.get(*dir).health.is_stalled()) {
+        if dirs
+            .iter()
+            .any(|dir| self.dirs.get(*dir).health.is_stalled())
+        {
             return DirCall::Refused;
         }
         let threads = self.dir_calls.threads.get();

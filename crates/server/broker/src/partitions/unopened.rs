@@ -190,19 +190,6 @@ impl Partitions {
         Hosted::new(partition, rules, dir, cleaned_to, traffic)
     }
 
-    /// The log directory that holds a partition whose log could not be opened, if its `partition.metadata` proves that
-    /// it belongs to this topic.
-    pub(crate) fn find_on_disk(
-        &self,
-        id: TopicIdPartition,
-        name: &TopicPartition,
-    ) -> Option<usize> {
-        self.dirs.all().iter().position(|dir| {
-            let is_usable = !dir.is_offline() && !dir.health.is_stalled();
-            is_usable && dir.log_dir.topic_id_of(name) == Some(id.topic_id)
-        })
-    }
-
     /// The log directory of a partition that this broker holds.
     pub(crate) fn dir_index(&self, id: TopicIdPartition) -> Option<usize> {
         // In this order, a log that is opened meanwhile is found.

@@ -28,6 +28,7 @@ use crate::events::reply::Outbox;
 use crate::events::task::RemoteTask;
 use crate::events::tiering::{EmptyLeader, ResumePoint, TieringEvent};
 use crate::monitoring::counters::tiering::TieringActivity;
+use crate::partitions::Partitions;
 use crate::partitions::hosted::Hosted;
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -118,7 +119,7 @@ impl RemoteLogManager {
                 continue;
             };
             *retry_at = now.mono + RETRY_INTERVAL;
-            let Some(hosted) = self.broker.partitions.hosted(leader.id) else {
+            let Some(hosted) = self.hosted(leader.id) else {
                 continue;
             };
             let result = result.and_then(|point| match &point.ending_generation {
@@ -126,7 +127,7 @@ impl RemoteLogManager {
                     ending_generation = Some(id.clone());
                     Err(format!("the controller has not ended generation {id} yet, which keeps its lost records"))
                 }
-                None => self.resume(&hosted, leader.epoch, &point, now, out),
+                None => self.resume(&hosted, leader.epoch, point, now, out),
             });
             if let Err(reason) = result {
                 let error = format!("{} stays offline, because {reason}", hosted.partition.name);
@@ -159,45 +160,25 @@ impl RemoteLogManager {
 
     fn resume(
         &mut self,
-        hosted: &Hosted,
+        hosted: &Arc<Hosted>,
         epoch: Epoch,
-        point: &ResumePoint,
+        point: ResumePoint,
         now: Now,
         out: &mut Outbox,
     ) -> Result<(), String> {
         if point.end == Offset::ZERO {
             return Ok(());
         }
-        let (partitions, partition) = (&self.broker.partitions, &hosted.partition);
-        let io_guard = partitions.begin_io_unless_stalled(hosted);
-        if io_guard.is_none() {
-            return Err("its log directory does not respond".into());
-        }
-        // The new first segment has to be durable before the log is no longer in doubt.
-        let log_dir = &partitions.dirs.get(hosted.dir()).log_dir;
-        let dir = log_dir.partition_path(&partition.name);
-        let sync = |()| {
-            let synced = partitions.dirs.disk.sync_dir(&dir);
-            synced.map_err(|error| AppendFailure::Fault(Fault::new(&dir, error)))
-        };
-        match continue_log(partition, epoch, point, now).and_then(sync) {
-            Ok(()) => reached("an empty leader continues after the offsets in remote storage"),
-            Err(AppendFailure::Rejected(code, reason)) => {
-                return Err(format!("{} {reason}", code.name()));
-            }
-            Err(AppendFailure::Fault(fault)) => {
-                let reason = fault.to_string();
-                partitions.on_fault(fault, out);
-                return Err(reason);
-            }
-        }
-        drop(io_guard);
         let first_lost = point.remote.as_ref().map_or(point.log_start, |it| it.end);
         let known_loss = match point.end - first_lost {
             ..=0 => String::new(),
             _ => format!("The offsets {first_lost} to {} are lost. ", point.end - 1),
         };
-        let (name, end) = (&partition.name, partition.reader().log_end());
+        let resumed = self.call_on_replica(hosted, out, move |partitions, hosted, out| {
+            continue_durably(partitions, hosted, epoch, &point, now, out)
+        });
+        resumed.ok_or("its log directory does not respond")??;
+        let (name, end) = (&hosted.partition.name, hosted.partition.reader().log_end());
         let loss = format!(
             "The leader of {name} had an empty log, which now continues at offset {end}. {known_loss}Records that were \
              written after its last upload or backup are lost too"
@@ -205,6 +186,35 @@ impl RemoteLogManager {
         self.health.record_loss(loss, now.mono);
         Ok(())
     }
+}
+
+fn continue_durably(
+    partitions: &Partitions,
+    hosted: &Hosted,
+    epoch: Epoch,
+    point: &ResumePoint,
+    now: Now,
+    out: &mut Outbox,
+) -> Result<(), String> {
+    // The new first segment has to be durable before the log is no longer in doubt.
+    let log_dir = &partitions.dirs.get(hosted.dir()).log_dir;
+    let dir = log_dir.partition_path(&hosted.partition.name);
+    let sync = |()| {
+        let synced = partitions.dirs.disk.sync_dir(&dir);
+        synced.map_err(|error| AppendFailure::Fault(Fault::new(&dir, error)))
+    };
+    match continue_log(&hosted.partition, epoch, point, now).and_then(sync) {
+        Ok(()) => reached("an empty leader continues after the offsets in remote storage"),
+        Err(AppendFailure::Rejected(code, reason)) => {
+            return Err(format!("{} {reason}", code.name()));
+        }
+        Err(AppendFailure::Fault(fault)) => {
+            let reason = fault.to_string();
+            partitions.on_fault(fault, out);
+            return Err(reason);
+        }
+    }
+    Ok(())
 }
 
 /// Each step is skipped if an earlier attempt has completed it.

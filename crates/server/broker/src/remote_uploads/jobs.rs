@@ -201,14 +201,14 @@ impl RemoteLogManager {
             now.wall,
         )?;
         let next_base = upload.next_base?;
-        let io_guard = self.broker.partitions.begin_io(&view.hosted);
-        let files = view
-            .hosted
-            .partition
-            .with_log(|log| log.closed_segment(upload.base))?;
-        drop(io_guard);
-        let files = files.map_err(|fault| self.broker.partitions.on_fault(fault, out));
-        let files = files.ok()??;
+        let base = upload.base;
+        let files =
+            self.call_on_replica(&view.hosted, out, move |partitions, hosted, out| {
+                let files = hosted.partition.with_log(|log| log.closed_segment(base))?;
+                files
+                    .map_err(|fault| partitions.on_fault(fault, out))
+                    .ok()?
+            })??;
         // A replica is truncated only as a follower, so the files are those of the view if the epoch is unchanged.
         self.hosted_as_leader(id, epoch)?;
         let segment = SegmentMetadata {

@@ -33,6 +33,9 @@ use crate::events::mailbox::Mailbox;
 use crate::events::reply::Outbox;
 use crate::events::tiering::TieringEvent;
 use crate::monitoring::counters::tiering::{TieringActivity, TieringStats};
+use crate::partitions::Partitions;
+use crate::partitions::dir_calls::DirCaller;
+use crate::partitions::hosted::Hosted;
 use deleted::PendingDeletions;
 use empty_logs::EmptyLogs;
 use health::HealthReporter;
@@ -282,6 +285,20 @@ impl RemoteLogManager {
         }
         self.finish_loading(now, out);
         self.poll_jobs(now, out);
+    }
+
+    /// Runs work that may wait for a replica's log directory. Returns `None` if that does not respond.
+    fn call_on_replica<T: Send + 'static>(
+        &self,
+        hosted: &Arc<Hosted>,
+        out: &mut Outbox,
+        work: impl FnOnce(&Partitions, &Hosted, &mut Outbox) -> T + Send + 'static,
+    ) -> Option<T> {
+        (self.broker.partitions).call_on_replica(DirCaller::Tiering, hosted, out, work)
+    }
+
+    fn hosted(&self, id: TopicIdPartition) -> Option<Arc<Hosted>> {
+        self.broker.partitions.hosted_for(DirCaller::Tiering, id)
     }
 
     fn counts(&self) -> MutexGuard<'_, TieringStats> {

@@ -115,7 +115,10 @@ mod tests {
         };
         let thread = DiskThread::start("test", run, move |out| late.send(out).unwrap()).unwrap();
         let effects = thread.run(Box::new(|out| out.post(Action::BrokerEpoch(1))), 600);
-        assert!(matches!(effects.unwrap().actions[..], [Action::BrokerEpoch(1)]));
+        assert!(matches!(
+            effects.unwrap().actions[..],
+            [Action::BrokerEpoch(1)]
+        ));
         let hang = move |out: &mut Outbox| out.post(Action::BrokerEpoch(blocked.recv().unwrap()));
         assert!(thread.run(Box::new(hang), 1).is_none());
         drop(thread);

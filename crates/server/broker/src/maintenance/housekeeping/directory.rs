@@ -247,7 +247,7 @@ impl DirHousekeeper {
                 Some(_) => {}
                 None => {
                     reached("a log that was left for later does not open");
-                    out.post(MetadataEvent::OpenFailed(id));
+                    out.post(MetadataEvent::OpenFailed(id, self.index));
                 }
             }
             partitions.unopened.remove(id);

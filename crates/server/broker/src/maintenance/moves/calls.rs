@@ -26,15 +26,15 @@ impl Moves {
         dirs: &[usize],
         now: Now,
         out: &mut Outbox,
-        work: impl FnOnce(&mut Moves, &mut Outbox) -> Result<(), ErrorCode>
-        + Send
-        + 'static,
+        work: impl FnOnce(&mut Moves, &mut Outbox) -> Result<(), ErrorCode> + Send + 'static,
     ) -> Option<Result<(), ErrorCode>> {
         if self.overdue.contains_key(&id) {
             return None;
         }
         let current = self.moves.get(&id).cloned();
-        let move_dirs = current.iter().flat_map(|it| [it.hosted.dir(), it.future.dir]);
+        let move_dirs = current
+            .iter()
+            .flat_map(|it| [it.hosted.dir(), it.future.dir]);
         let dirs: BTreeSet<usize> = move_dirs.chain(dirs.iter().copied()).collect();
         let mut part = Moves::new(self.partitions.clone(), self.prng.fork());
         part.moves.extend(current.map(|it| (id, it)));

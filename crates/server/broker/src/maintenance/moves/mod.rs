@@ -128,7 +128,9 @@ impl Moves {
             }
             Ok(())
         };
-        if self.call(DirCaller::MoveSteps, id, &[], now, out, step).is_none()
+        if self
+            .call(DirCaller::MoveSteps, id, &[], now, out, step)
+            .is_none()
             && let Some(dir_move) = self.moves.remove(&id)
         {
             let result = if is_interrupted {

@@ -108,8 +108,16 @@ impl Moves {
         if partitions.dirs.get(dir).is_offline() {
             return Err(ErrorCode::KafkaStorageError);
         }
-        let work = move |moves: &mut Moves, out: &mut Outbox| moves.retarget(id, target_dir, now, out);
-        let result = self.call(DirCaller::MoveRequests, id, &[dir, target_dir], now, out, work);
+        let work =
+            move |moves: &mut Moves, out: &mut Outbox| moves.retarget(id, target_dir, now, out);
+        let result = self.call(
+            DirCaller::MoveRequests,
+            id,
+            &[dir, target_dir],
+            now,
+            out,
+            work,
+        );
         // The client can repeat the request. If the work is overdue, the move may still begin.
         result.unwrap_or(Err(ErrorCode::RequestTimedOut))
     }
@@ -123,7 +131,9 @@ impl Moves {
         out: &mut Outbox,
     ) -> Result<(), ErrorCode> {
         let partitions = self.partitions.clone();
-        let hosted = partitions.hosted(id).ok_or(ErrorCode::ReplicaNotAvailable)?;
+        let hosted = partitions
+            .hosted(id)
+            .ok_or(ErrorCode::ReplicaNotAvailable)?;
         let name = hosted.partition.name.clone();
         let path = partitions.dirs.get(target_dir).log_dir.path().display();
         match hosted.future_replica() {

@@ -7,6 +7,7 @@
 
 use std::io;
 use std::path::Path;
+use std::sync::Arc;
 
 use milena_base::{BrokerId, Epoch, Now, Offset, Plant, TopicIdPartition, TopicPartition, planted};
 use milena_config::{TopicSettings, keys};
@@ -17,8 +18,11 @@ use milena_replica::Assignment;
 use tracing::warn;
 
 use super::Publisher;
+use crate::broker::Broker;
 use crate::events::reply::Outbox;
 use crate::events::tiering::{EmptyLeader, TieringEvent};
+use crate::partitions::dir_calls::DirCaller;
+use crate::partitions::dirs::Dirs;
 use crate::partitions::hosted::Hosted;
 
 /// The name of that file. Writing `partition.metadata` makes it durable, and until then the log is new anyway.
@@ -31,6 +35,11 @@ pub(super) struct EmptyLog {
     /// Whether the mailbox of tiered storage may be changing the log.
     is_waiting: bool,
     is_resumed: bool,
+}
+
+/// Whether a partition's directory has that file, or may have it.
+pub(super) fn has_marker(dirs: &Dirs, dir: &Path) -> bool {
+    !matches!(dirs.disk.stat(&dir.join(MARKER_FILE)), Ok(None))
 }
 
 impl Publisher {
@@ -52,48 +61,40 @@ impl Publisher {
         let dirs = &self.broker.partitions.dirs;
         let is_known = || {
             dirs.contains_partition(dir, name)
-                && !self.has_marker(&dirs.get(dir).log_dir.partition_path(name))
+                && !has_marker(dirs, &dirs.get(dir).log_dir.partition_path(name))
         };
         self.broker.remote.storage.is_none()
             || !settings.remote_storage_enable && (!self.has_backups() || is_known())
     }
 
-    fn has_marker(&self, dir: &Path) -> bool {
-        let stat = self
-            .broker
-            .partitions
-            .dirs
-            .disk
-            .stat(&dir.join(MARKER_FILE));
-        !matches!(stat, Ok(None))
-    }
-
     /// Creates or removes the file. A failure is not fatal, because this process has the state in memory.
-    fn set_marker(&self, hosted: &Hosted, exists: bool) {
+    fn set_marker(&self, hosted: &Hosted, exists: bool, out: &mut Outbox) {
         let (dirs, name) = (&self.broker.partitions.dirs, &hosted.partition.name);
         let dir = dirs.get(hosted.dir()).log_dir.partition_path(name);
-        let path = dir.join(MARKER_FILE);
-        let result = if exists {
-            dirs.disk.open(&path, OpenMode::Create).map(drop)
-        } else {
-            dirs.disk.remove_file(&path)
+        let update = move |broker: &Broker, _: &mut Outbox| {
+            let (disk, path) = (&broker.partitions.dirs.disk, dir.join(MARKER_FILE));
+            let result = if exists {
+                disk.open(&path, OpenMode::Create).map(drop)
+            } else {
+                disk.remove_file(&path)
+            };
+            if let Some(error) = result
+                .err()
+                .filter(|it| it.kind() != io::ErrorKind::NotFound)
+            {
+                warn!("Cannot update {}: {error}", path.display());
+            }
         };
-        if let Some(error) = result
-            .err()
-            .filter(|it| it.kind() != io::ErrorKind::NotFound)
-        {
-            warn!("Cannot update {}: {error}", path.display());
-        }
+        self.call(DirCaller::Metadata, &[hosted.dir()], out, update);
     }
 
-    pub(super) fn note_if_empty(&mut self, id: TopicIdPartition, log: &Log) {
+    pub(super) fn note_if_empty(&mut self, id: TopicIdPartition, log: &Log, has_marker: bool) {
         if self.broker.remote.storage.is_none()
             || log.log_end() > Offset::ZERO
             || planted(Plant::EmptyLeaderAtZero)
         {
             return;
         }
-        let has_marker = self.has_marker(&log.dir());
         let is_new = has_marker || log.needs_topic_id_write();
         if log.reader().is_tiered() || is_new && self.has_backups() {
             let empty = EmptyLog {
@@ -106,10 +107,10 @@ impl Publisher {
         }
     }
 
-    fn forget_empty_log(&mut self, hosted: &Hosted) {
+    fn forget_empty_log(&mut self, hosted: &Hosted, out: &mut Outbox) {
         let log = self.empty_logs.remove(&hosted.partition.id);
         if log.is_some_and(|log| log.has_marker) {
-            self.set_marker(hosted, false);
+            self.set_marker(hosted, false, out);
         }
     }
 
@@ -117,8 +118,9 @@ impl Publisher {
     pub(super) fn waits_for_remote_storage(
         &mut self,
         image: &Image,
-        hosted: &Hosted,
+        hosted: &Arc<Hosted>,
         assignment: &Assignment,
+        now: Now,
         out: &mut Outbox,
     ) -> bool {
         let (id, node) = (hosted.partition.id, self.node_id());
@@ -140,26 +142,27 @@ impl Publisher {
             assignment.leader != BrokerId::NONE && assignment.isr.contains(&node)
         };
         if is_known {
-            self.forget_empty_log(hosted);
+            self.forget_empty_log(hosted, out);
             return false;
         }
         (log.is_waiting, log.is_resumed) = (assignment.leader == node, false);
         let is_new_log = log.is_new;
         if is_new_log && !std::mem::replace(&mut log.has_marker, true) {
-            self.set_marker(hosted, true);
+            self.set_marker(hosted, true, out);
         }
         if assignment.leader != node {
             return false;
         }
-        hosted.partition.follow(&Assignment {
-            leader: BrokerId::NONE,
-            ..assignment.clone()
+        let (hosted, mut assignment) = (hosted.clone(), assignment.clone());
+        assignment.leader = BrokerId::NONE;
+        self.call_or_defer(id, now, out, move |_, out| {
+            hosted.partition.follow(&assignment);
+            out.post(TieringEvent::EmptyLeader(EmptyLeader {
+                id,
+                epoch: assignment.leader_epoch,
+                is_new_log,
+            }));
         });
-        out.post(TieringEvent::EmptyLeader(EmptyLeader {
-            id,
-            epoch: assignment.leader_epoch,
-            is_new_log,
-        }));
         true
     }
 
