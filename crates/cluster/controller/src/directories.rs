@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use milena_base::{ApiError, ErrorCode, TopicIdPartition, Uuid, reached};
+use milena_base::{ApiError, ErrorCode, Plant, TopicIdPartition, Uuid, planted, reached};
 use milena_metadata::{MetadataVersion, Partition};
 use milena_protocol::assign_replicas_to_dirs_request::DirectoryData as RequestDirectory;
 use milena_protocol::assign_replicas_to_dirs_response::{DirectoryData, PartitionData, TopicData};
@@ -146,7 +146,7 @@ impl Controller {
             let is_only_replica = !partition.has_leader() && partition.replicas.len() == 1;
             let moved = is_only_replica.then(|| partition.merge(&record));
             records.push(record, version);
-            if let Some(Ok(moved)) = moved {
+            if let Some(Ok(moved)) = moved.filter(|_| !planted(Plant::OnlyReplicaWaits)) {
                 self.elect_only_replica(key, &moved, records);
             }
         }

@@ -7,6 +7,7 @@ use milena_coordinator::{Marker, Producer, ReplyHandle, ShardOperation};
 use milena_protocol::Str;
 
 use crate::init_producer_id::producer_of;
+use crate::record::TxnRecord;
 use crate::shard::{PostWriteAction, TxnShard};
 use crate::{ShardContext, Write};
 
@@ -75,8 +76,13 @@ impl ShardOperation<TxnShard> for MarkersWritten {
         reached("partitions have a later producer epoch than the coordinator");
         let completed = transaction.to_completed(now_ms);
         let abort = completed.to_final_abort(self.ahead, now_ms);
-        let records = [completed, abort].map(|state| shard.state_record(id.clone(), state));
-        Some(Write::new(records.into()).with_post_write_action(PostWriteAction::Prepared(vec![id])))
+        let completed = shard.state_record(id.clone(), completed);
+        let abort = TxnRecord {
+            transaction: Some(abort),
+            ..completed.clone()
+        };
+        let write = Write::new(vec![completed, abort]);
+        Some(write.with_post_write_action(PostWriteAction::Prepared(vec![id])))
     }
 
     fn reject(self, error: ErrorCode) -> Self::Output {

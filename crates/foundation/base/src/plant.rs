@@ -99,11 +99,27 @@ pub enum Plant {
     SyncCoversLaterAppends,
     /// A follower fetches from its log end offset before the records below it are synced.
     FetchBeforeSync,
+    /// A broker whose log directory hangs goes on leading after another leader was elected.
+    DeposedWhileStalled,
+    /// A local segment is deleted before the record of its upload is flushed.
+    UnflushedUploadRecord,
+    /// The state of a transaction is not flushed although its records are.
+    UnflushedTransactionState,
+    /// Recovery accepts the cached pages of a sync that has failed.
+    TrustedCache,
+    /// Compaction removes a tombstone that an offline replica has not fetched.
+    UnreplicatedTombstone,
+    /// A voter that has lost flushed records takes part in elections.
+    DamagedVoterVotes,
+    /// A restart removes the directories of deleted partitions before their delay has passed.
+    RestartEndsDeleteDelay,
+    /// The only replica of a partition is not elected when it reports a new log directory.
+    OnlyReplicaWaits,
 }
 
 impl Plant {
     /// The plants that run for every change (`.ci/run`) are listed first.
-    pub const ALL: [Plant; 47] = [
+    pub const ALL: [Plant; 55] = [
         Plant::Kip101,
         Plant::Kip279,
         Plant::Kafka7128,
@@ -151,6 +167,14 @@ impl Plant {
         Plant::MirrorKeepsFetchOffset,
         Plant::SyncCoversLaterAppends,
         Plant::FetchBeforeSync,
+        Plant::DeposedWhileStalled,
+        Plant::UnflushedUploadRecord,
+        Plant::UnflushedTransactionState,
+        Plant::TrustedCache,
+        Plant::UnreplicatedTombstone,
+        Plant::DamagedVoterVotes,
+        Plant::RestartEndsDeleteDelay,
+        Plant::OnlyReplicaWaits,
     ];
 
     /// The Kafka issue key, or a description if there is no issue.
@@ -203,6 +227,14 @@ impl Plant {
             Plant::MirrorKeepsFetchOffset => "mirror-keeps-fetch-offset",
             Plant::SyncCoversLaterAppends => "sync-covers-later-appends",
             Plant::FetchBeforeSync => "fetch-before-sync",
+            Plant::DeposedWhileStalled => "deposed-while-stalled",
+            Plant::UnflushedUploadRecord => "unflushed-upload-record",
+            Plant::UnflushedTransactionState => "unflushed-transaction-state",
+            Plant::TrustedCache => "trusted-cache",
+            Plant::UnreplicatedTombstone => "unreplicated-tombstone",
+            Plant::DamagedVoterVotes => "damaged-voter-votes",
+            Plant::RestartEndsDeleteDelay => "restart-ends-delete-delay",
+            Plant::OnlyReplicaWaits => "only-replica-waits",
         }
     }
 }

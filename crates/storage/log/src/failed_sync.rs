@@ -9,6 +9,7 @@
 //! to be durable, because it is needed only as long as the page cache exists.
 
 use std::io;
+use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -28,7 +29,7 @@ pub fn record_failed_sync(disk: &dyn Disk, log_dir: &Path) -> io::Result<()> {
     disk.open(&path, OpenMode::Create).map(drop)
 }
 
-/// Writes and syncs the files of a partition from the segment with the recovery point on.
+/// Writes and syncs the batches of a partition from the recovery point on, with the other files of their segments.
 pub(crate) fn rewrite_from(disk: &dyn Disk, dir: &Path, recovery_point: Offset) -> io::Result<()> {
     let entries = disk.list(dir)?;
     let files = entries.iter().filter_map(|it| FileKind::parse(&it.name));
@@ -37,33 +38,40 @@ pub(crate) fn rewrite_from(disk: &dyn Disk, dir: &Path, recovery_point: Offset) 
     let first = bases.filter(|base| *base <= recovery_point).max();
     for (kind, base) in files.filter(|(_, base)| Some(*base) >= first) {
         let file = disk.open(&kind.path(dir, base), OpenMode::ReadWrite)?;
-        let len = match kind {
-            FileKind::Log => end_of_batches(&file)?,
-            _ => file.len()?,
+        let range = match kind {
+            FileKind::Log => batches_from(&file, recovery_point)?,
+            _ => 0..file.len()?,
         };
-        rewrite(&*file, len)?;
+        rewrite(&*file, range)?;
     }
     Ok(())
 }
 
-/// Recovery truncates the rest, which takes no space if the segment is preallocated.
-fn end_of_batches(file: &Arc<dyn File>) -> io::Result<u64> {
+/// The positions of the batches from this offset on. Recovery truncates what follows them, which takes no space if the
+/// segment is preallocated.
+fn batches_from(file: &Arc<dyn File>, offset: Offset) -> io::Result<Range<u64>> {
     let len = file.len()?.min(i32::MAX as u64) as u32;
-    let mut scan = Scan::large(Arc::clone(file), 0, len);
-    while let Step::Batch(_) = scan.step()? {}
-    Ok(scan.position().into())
+    let (mut scan, mut start) = (Scan::large(Arc::clone(file), 0, len), None);
+    while let Step::Batch(batch) = scan.step()? {
+        if batch.last_offset >= offset {
+            start.get_or_insert(batch.position);
+        }
+    }
+    let end = scan.position();
+    Ok(u64::from(start.unwrap_or(end))..u64::from(end))
 }
 
-fn rewrite(file: &dyn File, len: u64) -> io::Result<()> {
-    if len == 0 {
+fn rewrite(file: &dyn File, range: Range<u64>) -> io::Result<()> {
+    if range.is_empty() {
         return Ok(());
     }
     reached("a file is written again after a failed sync");
     // This reports an earlier failure that no process has seen, which would otherwise fail the second sync.
     let _ = file.sync_data();
-    let mut buffer = vec![0; len.min(CHUNK_BYTES) as usize];
-    for position in (0..len).step_by(CHUNK_BYTES as usize) {
-        let chunk = &mut buffer[..(len - position).min(CHUNK_BYTES) as usize];
+    let end = range.end;
+    let mut buffer = vec![0; (end - range.start).min(CHUNK_BYTES) as usize];
+    for position in range.step_by(CHUNK_BYTES as usize) {
+        let chunk = &mut buffer[..(end - position).min(CHUNK_BYTES) as usize];
         file.read_exact_at(chunk, position)?;
         file.write_all_at(&[chunk], position)?;
     }

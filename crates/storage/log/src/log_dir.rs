@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use milena_base::{Offset, Timestamp, TopicPartition, Uuid, reached};
+use milena_base::{Offset, Plant, Timestamp, TopicPartition, Uuid, planted, reached};
 use milena_disk::{DirLock, Disk, FileSystem, read_all, replace, retryable_if_full};
 
 use crate::checkpoint::{format_offsets, parse_offsets};
@@ -146,7 +146,6 @@ impl LogDir {
         lines.mark_missing(&existing);
         self.partitions_loaded = existing.len();
         self.lines = Mutex::new(lines);
-        self.try_repair()?;
         let marker = self.path.join(clean_shutdown::FILE);
         if let Some(text) = read_text(&*self.disk, &marker)? {
             self.clean = true;
@@ -157,16 +156,16 @@ impl LogDir {
         Ok(())
     }
 
-    /// Writes all data that may not be on the disk again, if a sync of an earlier process has failed. [`LogDir::load`]
-    /// includes this.
-    pub fn repair_after_failed_sync(&mut self) -> Result<(), Fault> {
-        let repaired = self.try_repair();
+    /// Writes all data that may not be on the disk again, if a sync of an earlier process has failed. Call it after
+    /// [`LogDir::load`], and before a log is opened. The writes take no space, so `disk` must not apply a quota.
+    pub fn repair_after_failed_sync(&mut self, disk: &dyn Disk) -> Result<(), Fault> {
+        let repaired = self.try_repair(disk);
         repaired.map_err(|source| Fault::new(&self.path, source))
     }
 
-    fn try_repair(&mut self) -> io::Result<()> {
+    fn try_repair(&mut self, disk: &dyn Disk) -> io::Result<()> {
         let marker = self.path.join(FAILED_SYNC_FILE);
-        if self.disk.stat(&marker)?.is_none() {
+        if self.disk.stat(&marker)?.is_none() || planted(Plant::TrustedCache) {
             return Ok(());
         }
         tracing::warn!(
@@ -184,7 +183,7 @@ impl LogDir {
             };
             if entry.is_dir && matches!(kind, DirectoryKind::Current | DirectoryKind::Future) {
                 let point = self.hints(&partition).recovery_point;
-                failed_sync::rewrite_from(&*self.disk, &self.path.join(&entry.name), point)?;
+                failed_sync::rewrite_from(disk, &self.path.join(&entry.name), point)?;
             }
         }
         self.disk.remove_file(&marker)

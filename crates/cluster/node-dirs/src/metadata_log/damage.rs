@@ -46,6 +46,16 @@ struct Place {
     epoch: Epoch,
 }
 
+impl Place {
+    fn start_of(base: Offset) -> Place {
+        Place {
+            position: 0,
+            offset: base,
+            epoch: Epoch::ZERO,
+        }
+    }
+}
+
 impl Damage {
     /// Checks the segments from `from` on. It changes nothing.
     pub(super) fn find(
@@ -56,37 +66,42 @@ impl Damage {
     ) -> io::Result<Option<Damage>> {
         let mut bases = segment_bases(disk, dir)?;
         bases.retain(|base| *base >= from);
+        let entries = disk.list(dir)?;
+        let snapshots = entries.iter().filter_map(|it| complete_snapshot(&it.name));
+        let snapshot_end = snapshots.fold(Offset::ZERO, |end, id| end.max(id.offset));
         let path = |base: &Offset| FileKind::Log.path(dir, *base);
+        let damage_at = |base: &Offset, end: Place, later: &[Offset]| Damage {
+            segment: path(base),
+            position: end.position,
+            offset: end.offset,
+            flushed_end: (end.offset.max(snapshot_end) < flushed).then_some(flushed),
+            copies: Vec::new(),
+            later_segments: later.iter().map(path).collect(),
+        };
+        let mut last = (Offset::ZERO, Place::start_of(Offset::ZERO));
         for (index, base) in bases.iter().enumerate() {
             let file = disk.open(&path(base), OpenMode::Read)?;
             let (end, later) = (valid_end(&*file, *base)?, &bases[index + 1..]);
-            let is_continued = later.first().is_none_or(|next| *next == end.offset);
-            if end.position == file.len()? && is_continued {
-                continue;
+            // A power failure may bring back only some of the segments that were deleted for a snapshot.
+            let next_bases = end.offset..=end.offset.max(snapshot_end);
+            let is_continued = later.first().is_none_or(|next| next_bases.contains(next));
+            if end.position < file.len()? || !is_continued {
+                return Ok(Some(damage_at(base, end, later)));
             }
-            let entries = disk.list(dir)?;
-            let snapshots = entries.iter().filter_map(|it| complete_snapshot(&it.name));
-            let intact_to = snapshots.map(|id| id.offset).fold(end.offset, Offset::max);
-            return Ok(Some(Damage {
-                segment: path(base),
-                position: end.position,
-                offset: end.offset,
-                flushed_end: (intact_to < flushed).then_some(flushed),
-                copies: Vec::new(),
-                later_segments: later.iter().map(path).collect(),
-            }));
+            last = (*base, end);
         }
-        Ok(None)
+        // All batches are valid, but a file may have lost its end.
+        Ok(Some(damage_at(&last.0, last.1, &[])).filter(|it| it.flushed_end.is_some()))
     }
 
     /// Copies the invalid bytes and everything after them, durably.
     pub(super) fn keep_copies(&mut self, disk: &dyn Disk, now: Timestamp) -> io::Result<()> {
         let later = self.later_segments.iter().map(|path| (path, 0));
         for (path, position) in [(&self.segment, self.position)].into_iter().chain(later) {
-            let source = disk.open(path, OpenMode::Read)?;
-            if position == source.len()? {
+            if disk.stat(path)?.is_none_or(|stat| stat.len == position) {
                 continue;
             }
+            let source = disk.open(path, OpenMode::Read)?;
             let target = path.with_extension(format!("from-{position}.removed-{}", now.0));
             let copied = open_empty(disk, &target).and_then(|to| copy(&*source, position, &*to));
             match copied {
@@ -111,7 +126,7 @@ impl Damage {
             disk.remove_file(path)?;
             disk.sync_dir(dir)?;
         }
-        let file = disk.open(&self.segment, OpenMode::ReadWrite)?;
+        let file = disk.open(&self.segment, OpenMode::Create)?;
         file.set_len(self.position)?;
         file.sync_data()
     }
@@ -119,11 +134,7 @@ impl Damage {
 
 /// The end of the batches that have a valid checksum and continue one another.
 fn valid_end(file: &dyn File, base: Offset) -> io::Result<Place> {
-    let mut end = Place {
-        position: 0,
-        offset: base,
-        epoch: Epoch::ZERO,
-    };
+    let mut end = Place::start_of(base);
     let (len, mut previous) = (file.len()?, end);
     while end.position < len {
         let start = end.position;
@@ -193,8 +204,8 @@ pub(super) fn only_copy_fault(dir: &Path, damage: Option<&Damage>) -> Fault {
         None => format!("damage has removed flushed records from {}", dir.display()),
     };
     Fault::corrupt(format!(
-        "{finding}, and there is no other controller to fetch them from. Nothing was changed. Replace the directory by \
-         a stopped broker's copy or a backup, or accept the loss of those changes; then run milena recover-quorum. See \
-         \"A damaged metadata log\" in docs/durability.md"
+        "{finding}, and there is no other controller to fetch them from. The log was not changed. Replace the \
+         directory by a stopped broker's copy or a backup, or accept the loss of those changes; then run milena \
+         recover-quorum. See \"A damaged metadata log\" in docs/durability.md"
     ))
 }

@@ -18,7 +18,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use milena_base::{Epoch, Now, Offset, TopicPartition, Uuid};
+use milena_base::{Epoch, Now, Offset, Plant, TopicPartition, Uuid, planted};
 use milena_disk::{Disk, read_all};
 use milena_log::{
     AppendError, AppendOrigin, Cleanup, DeletionRequest, Log, LogAppended, LogOptions, LogReader,
@@ -443,7 +443,7 @@ impl ReplicatedLog for MetadataLog {
     }
 
     fn has_lost_records(&self) -> bool {
-        self.has_lost_records
+        self.has_lost_records && !planted(Plant::DamagedVoterVotes)
     }
 
     fn set_caught_up(&mut self) -> Result<(), Fault> {

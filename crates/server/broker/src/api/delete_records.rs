@@ -108,6 +108,5 @@ fn delete_partition_records(
     // Wake the followers' fetches so that they receive the new log start offset.
     broker.waiting.wake(id, out);
     let start = deleted.map_err(|error| broker.partitions.append_error(error, out).0)?;
-    let is_flushed = (hosted.partition).with_log(|log| log.options().flush_messages == 1);
-    Ok((start, (is_flushed == Some(true)).then(|| hosted.dir())))
+    Ok((start, hosted.flushes_each_append().then(|| hosted.dir())))
 }

@@ -10,7 +10,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use milena_base::{Instant, Now, Offset, Prng, TopicIdPartition};
+use milena_base::{Instant, Now, Offset, Plant, Prng, TopicIdPartition, planted};
 use milena_config::keys;
 use milena_coordinator::Owner;
 use milena_log::{CleanError, CleanStep, Cleanable, CleanerOptions, Cleaning, Fault, Log};
@@ -237,7 +237,8 @@ impl Cleaner {
             return Offset::ZERO;
         };
         let config = layers.current();
-        if assigned.replicas.len() == 1 || !config.get(keys::LOG_CLEANER_WAIT_FOR_REPLICAS) {
+        let waits = config.get(keys::LOG_CLEANER_WAIT_FOR_REPLICAS);
+        if assigned.replicas.len() == 1 || !waits || planted(Plant::UnreplicatedTombstone) {
             return Offset::MAX;
         }
         let has_no_ops = config.get(keys::METADATA_MAX_IDLE_INTERVAL_MS) > 0;
@@ -249,7 +250,9 @@ impl Cleaner {
         };
         let retention_ms = partition.with_log(|log| log.options().delete_retention_ms);
         let retention = Duration::from_millis(retention_ms.unwrap_or(0).max(0) as u64);
-        hosted.held_tombstones().observe(current, retention)
+        let mut held = hosted.held_tombstones();
+        held.set_replicas(&assigned.replicas, &assigned.directories);
+        held.observe(current, retention)
     }
 
     /// Flushes segments that a crash left unflushed, since those are not cleaned. Usually there are none.

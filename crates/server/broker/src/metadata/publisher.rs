@@ -17,6 +17,7 @@
 //! caught up (`initial`). Its logs are opened in parallel (`preload`).
 
 mod configs;
+mod deposition;
 mod elections;
 mod initial;
 mod logs;
@@ -158,25 +159,6 @@ impl Publisher {
             }
             out.post(LifecycleEvent::LogsLoaded);
             out.post(HousekeepingTask::LogsLoaded);
-        }
-    }
-
-    /// Ends the leaderships that this broker has lost. It comes first, because all other steps may wait for a disk.
-    fn depose_leaders(&self, delta: &Delta) {
-        let node_id = self.node_id().0;
-        for change in delta.partitions() {
-            let Some(old) = change.old else {
-                continue;
-            };
-            let (leader, epoch) = match change.new {
-                Some(new) if new.leader == node_id => continue,
-                Some(new) => (BrokerId(new.leader), new.leader_epoch),
-                None => (BrokerId::NONE, old.leader_epoch + 1),
-            };
-            let id = TopicIdPartition::new(change.topic_id, change.partition);
-            if let Some(hosted) = self.broker.partitions.hosted_if_open(id) {
-                hosted.partition.depose(leader, Epoch(epoch));
-            }
         }
     }
 

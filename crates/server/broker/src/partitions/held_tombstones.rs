@@ -8,11 +8,12 @@
 //! candidate until later metadata still shows all replicas in the ISR. The wait also lets the other replicas write the
 //! records to their disks.
 //!
-//! The offset is not stored. After a restart, everything is held until all replicas are in sync.
+//! The offset is not stored. After a restart, or if a replica is added or gets another disk, everything is held until
+//! all replicas are in sync.
 
 use std::time::Duration;
 
-use milena_base::{Instant, Offset};
+use milena_base::{Instant, Offset, Uuid};
 use milena_log::CleanStats;
 
 /// The longest wait for the confirmation of a high watermark.
@@ -30,6 +31,9 @@ pub(crate) struct Observation {
 
 #[derive(Debug, Default)]
 pub(crate) struct HeldTombstones {
+    /// The assigned brokers and their log directories.
+    replicas: Vec<i32>,
+    directories: Vec<Uuid>,
     /// All assigned replicas have the records below this offset.
     replicated_end: Offset,
     candidate: Option<Observation>,
@@ -39,6 +43,14 @@ pub(crate) struct HeldTombstones {
 }
 
 impl HeldTombstones {
+    /// A new replica may copy a record and go offline before it reaches the tombstone.
+    pub fn set_replicas(&mut self, replicas: &[i32], directories: &[Uuid]) {
+        if self.replicas != replicas || self.directories != directories {
+            (self.replicas, self.directories) = (replicas.to_vec(), directories.to_vec());
+            (self.replicated_end, self.candidate) = (Offset::ZERO, None);
+        }
+    }
+
     /// Returns the offset from which tombstones and markers have to stay.
     pub fn observe(&mut self, current: Observation, delete_retention: Duration) -> Offset {
         // A tombstone needs up to two confirmations, which should not outlast its retention.
@@ -96,5 +108,7 @@ mod tests {
         assert_eq!(observe(400, 60, 5, true), 30);
         assert_eq!(observe(410, 25, 6, false), 25, "the log was truncated");
         assert_eq!(observe(500, 70, 7, true), 25);
+        held.set_replicas(&[1, 2, 3], &[]);
+        assert_eq!(held.replicated_end, Offset::ZERO);
     }
 }

@@ -35,6 +35,9 @@ const STALLED_AFTER: Duration = Duration::from_secs(2);
 const FAILOVER_AFTER: Duration = Duration::from_secs(30);
 /// How often to check whether other brokers can lead. The check scans all partitions.
 const FAILOVER_CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// How long the metadata may take to show a fencing after its disk responds again. It never does if the request has not
+/// reached the controller.
+const METADATA_CATCH_UP_MAX: Duration = Duration::from_secs(5);
 /// A longer gap between checks means that the whole process was paused, which says nothing about a device.
 const CHECK_GAP_MAX: Duration = Duration::from_secs(1);
 
@@ -139,6 +142,10 @@ pub struct IoWatchdog {
     partitions: Arc<Partitions>,
     states: Vec<DirState>,
     last_check: Instant,
+    /// Whether this broker asked to be fenced because no directory is responsive.
+    has_requested_fencing: bool,
+    /// When to trust the leaderships again, if the metadata has not shown the fencing by then.
+    doubt_ends_at: Instant,
 }
 
 impl IoWatchdog {
@@ -147,6 +154,8 @@ impl IoWatchdog {
             states: vec![DirState::default(); partitions.dirs.all().len()],
             partitions,
             last_check: Instant::ZERO,
+            has_requested_fencing: false,
+            doubt_ends_at: Instant::NEVER,
         }
     }
 
@@ -165,6 +174,10 @@ impl IoWatchdog {
             let started = dir.health.sync_counts.started.load(Ordering::Acquire);
             state.syncs.update(started, completed, was_paused, now.mono);
             self.update_stage(index, now, out);
+        }
+        if now.mono >= self.doubt_ends_at {
+            self.doubt_ends_at = Instant::NEVER;
+            partitions.set_leadership_in_doubt(false);
         }
         let is_any_slow = partitions.dirs.all().iter().any(|dir| dir.health.is_slow());
         partitions
@@ -206,7 +219,8 @@ impl IoWatchdog {
                 ""
             };
             info!("log directory {path} is responding again{suffix}");
-            if (self.partitions.has_requested_fencing).swap(false, Ordering::AcqRel) {
+            if std::mem::take(&mut self.has_requested_fencing) {
+                self.doubt_ends_at = now.mono + METADATA_CATCH_UP_MAX;
                 out.post(LifecycleEvent::DisksStalled(false));
             }
         } else if blocked_for >= FAILOVER_AFTER && now.mono >= state.next_failover_check {
@@ -240,7 +254,9 @@ impl IoWatchdog {
             let error = std::io::ErrorKind::TimedOut.into();
             return self.partitions.take_offline(&Fault::new(path, error), out);
         }
-        if !(self.partitions.has_requested_fencing).swap(true, Ordering::AcqRel) {
+        if !std::mem::replace(&mut self.has_requested_fencing, true) {
+            self.doubt_ends_at = Instant::NEVER;
+            self.partitions.set_leadership_in_doubt(true);
             warn!(
                 "all log directories are unresponsive: other brokers lead the partitions until one recovers"
             );
@@ -250,10 +266,15 @@ impl IoWatchdog {
 }
 
 impl Partitions {
-    /// Whether this broker has given up its leaderships because all its disks hang. The metadata may not show that,
+    /// Whether this broker has given up its leaderships because all its disks hang. The roles may not show that yet,
     /// because the metadata log waits for a disk too.
-    pub(crate) fn has_requested_fencing(&self) -> bool {
-        self.has_requested_fencing.load(Ordering::Acquire)
+    pub(crate) fn is_leadership_in_doubt(&self) -> bool {
+        self.is_leadership_in_doubt.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn set_leadership_in_doubt(&self, is_in_doubt: bool) {
+        self.is_leadership_in_doubt
+            .store(is_in_doubt, Ordering::Release);
     }
 
     /// Whether any log directory is slow.

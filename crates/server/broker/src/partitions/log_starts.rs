@@ -1,25 +1,32 @@
 //! Orders a new log start offset with the other writes that a power failure could undo.
 
 use milena_base::{Now, Offset};
-use milena_log::Fault;
+use milena_log::{Fault, Log};
+use milena_replica::AppendFailure;
 
 use super::Partitions;
 use super::checkpoints::{checkpoint_rows, write_log_starts};
 use super::hosted::Hosted;
-use crate::view::topics;
 
 impl Hosted {
-    /// Flushes the snapshots that replace the records below `start`, before those are deleted. A deletion is durable at
-    /// once, so a power failure would otherwise take both. Only the share coordinator deletes records for this reason.
-    pub(crate) fn flush_snapshots_before(&self, start: Offset, now: Now) -> Result<(), Fault> {
-        let partition = &self.partition;
-        if partition.name.topic != topics::SHARE_GROUP_STATE
-            || start <= partition.reader().log_start()
+    /// Whether the topic has `flush.messages=1`. This takes the partition's lock.
+    pub(crate) fn flushes_each_append(&self) -> bool {
+        let flush_messages = self.partition.with_log(|log| log.options().flush_messages);
+        flush_messages == Some(1)
+    }
+
+    /// Deletes the records below `before`, which later records of the log replace. Those are flushed first, because a
+    /// power failure would otherwise take both. This waits for the disk.
+    pub(crate) fn prune(&self, before: Offset, now: Now) -> Result<(), AppendFailure> {
+        if let Some(flush) = self
+            .partition
+            .with_log(Log::start_flush)
+            .transpose()?
+            .flatten()
         {
-            return Ok(());
+            self.partition.make_durable(&flush, now)?;
         }
-        let flushed = partition.with_log(|log| milena_disk::run_blocking(|| log.flush(now.mono)));
-        flushed.unwrap_or(Ok(()))
+        self.partition.delete_records(before).map(drop)
     }
 }
 
@@ -30,7 +37,7 @@ impl Partitions {
         milena_disk::run_blocking(|| {
             let _io_guard = dir.health.begin_sync();
             let _checkpoint_lock = dir.lock_checkpoints();
-            write_log_starts(&dir.log_dir, &checkpoint_rows(self.all_hosted(), index))
+            write_log_starts(&dir.log_dir, &checkpoint_rows(self.hosted_in(index), index))
         })
     }
 }

@@ -42,8 +42,8 @@ pub struct Partitions {
     pub(crate) throttles: Throttles,
     /// Whether any log directory is slow.
     has_slow_dir: AtomicBool,
-    /// Whether this broker asked to be fenced because no directory is responsive.
-    has_requested_fencing: AtomicBool,
+    /// Whether this broker asked to be fenced, and its metadata does not show the result yet.
+    is_leadership_in_doubt: AtomicBool,
     workers: OnceLock<Arc<dyn Workers>>,
     stopping: AtomicBool,
 }
@@ -57,7 +57,7 @@ impl Partitions {
             unopened: UnopenedLogs::default(),
             throttles: Throttles::new(&view.settings),
             has_slow_dir: AtomicBool::new(false),
-            has_requested_fencing: AtomicBool::new(false),
+            is_leadership_in_doubt: AtomicBool::new(false),
             workers: OnceLock::new(),
             stopping: AtomicBool::new(false),
             view,

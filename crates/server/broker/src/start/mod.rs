@@ -240,7 +240,7 @@ fn load_scram_users(broker: &Broker, log: &MetadataLog) -> Result<bool, StartErr
 /// Wraps the disk so that all further I/O uses the full-disk reserves.
 fn lock_dirs_with_reserves(
     config: &NodeConfig,
-    disk: Arc<dyn Disk>,
+    device: Arc<dyn Disk>,
     prng: &mut Prng,
     now: Now,
 ) -> Result<(Arc<ReservingDisk>, LockedDirs), StartError> {
@@ -251,9 +251,9 @@ fn lock_dirs_with_reserves(
         grows_with_partitions: !config.is_set(keys::LOG_DIR_RESERVE_BYTES),
         segment_bytes_max: u64::try_from(config.get(keys::LOG_DIR_MAX_BYTES)).ok(),
     };
-    let reserving_disk = Arc::new(ReservingDisk::new(disk, &paths, size));
+    let reserving_disk = Arc::new(ReservingDisk::new(device.clone(), &paths, size));
     let disk: Arc<dyn Disk> = reserving_disk.clone();
-    let locked = lock_dirs(config, &disk, prng, now)?;
+    let locked = lock_dirs(config, &disk, &*device, prng, now)?;
     let dirs = locked.dirs.iter().map(|(_, dir)| dir);
     let partitions = dirs.clone().map(|dir| dir.partitions_loaded()).sum();
     for dir in dirs.chain(&locked.separate_metadata_dir) {

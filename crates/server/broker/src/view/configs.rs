@@ -151,17 +151,7 @@ impl View {
             warn!(topic, "ignoring a stored topic config: {}", invalid.0);
         }
         settings.mirror = mirror_mark(image, topic);
-        if settings.flush_messages != 1
-            && durability::is_always_flushed(topic, image, layers.current())
-        {
-            if overrides.contains_key(durability::FLUSH_MESSAGES) {
-                warn!(
-                    topic,
-                    "ignoring flush.messages: other topics depend on this one, so each append is flushed"
-                );
-            }
-            settings.flush_messages = 1;
-        }
+        durability::require_flushes(&mut settings, topic, image, layers.current());
         if settings.remote_storage_enable {
             resolve_tiering_conflicts(&mut settings, topic, layers.current());
         }

@@ -43,6 +43,7 @@ pub(crate) fn log_options(
         segment_index_bytes: settings.segment_index_bytes.max(1) as u32,
         index_interval_bytes: settings.index_interval_bytes.max(0) as u32,
         flush_messages: settings.flush_messages,
+        flushes_transactions: settings.flushes_transactions,
         flush_ms: (settings.flush_ms != i64::MAX).then_some(settings.flush_ms as u64),
         retention_ms: as_limit(settings.retention_ms),
         retention_bytes: as_limit(settings.retention_bytes).map(|bytes| bytes as u64),

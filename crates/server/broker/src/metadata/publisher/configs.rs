@@ -14,7 +14,7 @@ use crate::events::replication::FollowersEvent;
 use crate::events::reply::Outbox;
 use crate::partitions::hosted::Hosted;
 use crate::partitions::unopened::UnopenedLog;
-use crate::view::{durability, topic_rules, topics};
+use crate::view::{durability, topic_rules};
 use crate::waiting::syncs::request_sync;
 
 /// Broker keys that reassignments and drains change, and that no log depends on.
@@ -178,9 +178,9 @@ fn partitions_of_changed_topics(delta: &Delta) -> Vec<TopicIdPartition> {
     let topics = resources.filter_map(|resource| delta.image().topics.named(&resource.name));
     let marked = topics_with_changed_marks(delta).into_iter();
     let topics = topics.chain(marked.filter_map(|id| delta.image().topics.get(id)));
-    let transactions = (delta.image().topics.named(topics::TRANSACTION_STATE))
-        .filter(|_| durability::may_change_transaction_flushes(delta));
-    let ids = topics.chain(transactions).flat_map(|topic| {
+    let dependent = durability::dependent_topics(delta).iter();
+    let topics = topics.chain(dependent.filter_map(|name| delta.image().topics.named(name)));
+    let ids = topics.flat_map(|topic| {
         let indexes = topic.partitions.keys();
         indexes.map(|index| TopicIdPartition::new(topic.id, *index))
     });

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use milena_base::{Instant, Now, TopicIdPartition, TopicPartition, Uuid, reached};
+use milena_base::{Instant, Now, Plant, TopicIdPartition, TopicPartition, Uuid, planted, reached};
 use milena_config::keys;
 use milena_log::names::DirectoryKind;
 use milena_log::{AppendError, Fault, LogOptions};
@@ -171,6 +171,9 @@ impl Publisher {
     /// When to remove a deleted directory whose topic's configuration is unknown. As in Kafka, the delay begins again
     /// after a restart.
     pub(super) fn default_removal_time(&self, now: Now) -> Instant {
+        if planted(Plant::RestartEndsDeleteDelay) {
+            return now.mono;
+        }
         let layers = self.broker.view.layers();
         now.mono + layers.current().millis(keys::LOG_SEGMENT_DELETE_DELAY_MS)
     }

@@ -189,19 +189,22 @@ impl FetchedPartition<'_> {
         self.hosted.traffic.replicated_in.add(fetched_bytes);
         let high_watermark = Offset(data.high_watermark);
         let partitions = &self.broker.partitions;
-        let log_start = Offset(data.log_start_offset);
+        let log_start = self.hosted.partition.reader().log_start();
         let appended = partitions.append_or_reclaim(self.id, self.hosted, now, || {
-            self.hosted.flush_snapshots_before(log_start, now)?;
             self.hosted.partition.append_as_follower(
                 self.leader_epoch,
                 self.fetched_from,
                 &batches,
                 high_watermark,
-                log_start,
+                Offset(data.log_start_offset),
                 now,
             )
         });
         request_sync(self.hosted, out);
+        let has_new_start = self.hosted.partition.reader().log_start() > log_start;
+        if has_new_start && self.hosted.flushes_each_append() {
+            out.post(HousekeepingTask::LogStartRaised(self.hosted.dir()));
+        }
         let lag = appended.map(|result| {
             if let Some(flush) = result.rolled {
                 let partition = self.id;
