@@ -103,6 +103,7 @@ impl Host for Node {
         properties.insert("bootstrap.servers".into(), addresses.join(","));
         let seed = milena_node::seed().unwrap_or_default();
         let mut config = ClientConfig::new(&properties)?;
+        config.verifies_nodes = true;
         node_tls::follow_listener(&mut config, properties, self.broker.clone(), listener);
         Ok(Client::new(config, Prng::new(seed)))
     }

@@ -273,7 +273,9 @@ impl Controller {
             .heartbeats
             .next_state(broker, heartbeat)
             .ok_or_else(|| ApiError::from(ErrorCode::UnknownServerError))?;
-        let awaited_peers = self.reports.on_heartbeat(request, &self.state.image);
+        let awaited_peers = self
+            .reports
+            .on_heartbeat(request, registered_at, &self.state.image);
         let mut records = RecordList::default();
         if current != next {
             self.move_broker(broker, epoch, next, &mut records);

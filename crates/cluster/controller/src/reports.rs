@@ -25,8 +25,14 @@ pub(crate) struct Reports {
 }
 
 impl Reports {
-    /// Records a heartbeat, and returns the peers that its sender still waits for.
-    pub fn on_heartbeat(&mut self, request: &BrokerHeartbeatRequest, image: &Image) -> Vec<i32> {
+    /// Records a heartbeat, and returns the peers that its sender still waits for. `registered_at` is the offset of the
+    /// sender's registration.
+    pub fn on_heartbeat(
+        &mut self,
+        request: &BrokerHeartbeatRequest,
+        registered_at: i64,
+        image: &Image,
+    ) -> Vec<i32> {
         let report = Report {
             metadata_offset: request.current_metadata_offset,
             unreached: request.unreached_brokers.clone(),
@@ -37,7 +43,9 @@ impl Reports {
         if request.awaits_peers {
             let peers = image.cluster.brokers.values().filter(|peer| !peer.fenced);
             let peers = peers.map(|peer| peer.id);
-            awaited.extend(peers.filter(|peer| self.is_awaited(*peer, request)));
+            awaited.extend(
+                peers.filter(|peer| self.is_awaited(*peer, request.broker_id, registered_at)),
+            );
         }
         if awaited.is_empty() {
             self.unreached.remove(&request.broker_id);
@@ -47,14 +55,20 @@ impl Reports {
         awaited
     }
 
-    /// A broker's epoch is the offset of its registration, so an earlier report is about its previous process.
-    fn is_awaited(&self, peer: i32, by: &BrokerHeartbeatRequest) -> bool {
+    /// A report from before the broker's registration is about its previous process.
+    fn is_awaited(&self, peer: i32, broker: i32, registered_at: i64) -> bool {
         let lacks_broker = |report: &Report| {
             report.unreached.as_ref().is_some_and(|unreached| {
-                report.metadata_offset < by.broker_epoch || unreached.contains(&by.broker_id)
+                report.metadata_offset < registered_at || unreached.contains(&broker)
             })
         };
-        peer != by.broker_id && self.latest.get(&peer).is_none_or(lacks_broker)
+        peer != broker && self.latest.get(&peer).is_none_or(lacks_broker)
+    }
+
+    /// The leader of a new partition: the first of its in-sync replicas, preferably one that its peers reach.
+    pub fn first_leader(&self, isr: &[i32]) -> Option<i32> {
+        let reached = isr.iter().find(|id| !self.unreached.contains(id));
+        reached.or(isr.first()).copied()
     }
 
     /// The brokers that should lead only if no other replica can.

@@ -38,7 +38,7 @@ use milena_protocol::{
 };
 
 use crate::login::{SaslSession, SaslStep};
-use crate::peer::{ExpectedPeer, UNVERIFIED_AGE_MIN, VERIFYING_VERSION, suggests_wrong_peer};
+use crate::peer::{ExpectedPeer, Samples, VERIFYING_VERSION};
 use crate::{
     BlockingLoginWork, CallError, InputBuffer, Login, LoginStep, PeerRequest, PeerVersions,
     READ_AHEAD_BYTES, RawResponse, call,
@@ -128,7 +128,7 @@ pub enum Closed {
     Login(String),
     /// The peer is not the expected node (KIP-1242).
     WrongPeer(ExpectedPeer),
-    /// The peer's identity is unverified, and its errors are those of another node.
+    /// The peer keeps returning the errors of another node.
     Suspect,
 }
 
@@ -202,8 +202,7 @@ pub struct Link<W> {
     forwarded_client: Option<Bytes>,
     /// See [`Link::expect_peer`].
     expected_peer: Option<ExpectedPeer>,
-    /// When the connection was opened, if a peer is expected and it could not confirm its identity.
-    unverified_since: Option<Instant>,
+    samples: Samples,
     state: LinkState,
     input: InputBuffer,
     /// Calls that were submitted before the peer's versions were known.
@@ -234,7 +233,7 @@ impl<W> Link<W> {
             session: login.map(SaslSession::new),
             forwarded_client: None,
             expected_peer: None,
-            unverified_since: None,
+            samples: Samples::default(),
             state: LinkState::Closed {
                 until: Instant::ZERO,
             },
@@ -582,8 +581,10 @@ impl<W> Link<W> {
             Some(ResponseRecipient::Caller(waiter)) => {
                 self.last_used_at = Some(now);
                 let response = RawResponse::new(encoded.version, frame);
-                let is_suspect =
-                    self.may_reconnect(now) && suggests_wrong_peer(encoded.api, response.clone());
+                // Closing the connection must fail no other call.
+                let is_suspect = self.expected_peer.is_some()
+                    && self.in_flight.is_empty()
+                    && self.samples.is_wrong_peer(encoded.api, &response, now);
                 self.complete_call(Some(waiter), Ok(response));
                 if is_suspect {
                     return Err(Closed::Suspect);
@@ -601,12 +602,6 @@ impl<W> Link<W> {
             }
             None => Ok(()),
         }
-    }
-
-    /// Whether the peer is unverified, and closing the connection would fail no call.
-    fn may_reconnect(&self, now: Instant) -> bool {
-        let is_old = |since| now.since(since) >= UNVERIFIED_AGE_MIN;
-        self.unverified_since.is_some_and(is_old) && self.in_flight.is_empty()
     }
 
     /// Queues the link's own request ahead of all unsent calls.
@@ -658,8 +653,7 @@ impl<W> Link<W> {
         if response.error_code != ErrorCode::None.code() {
             return Err(Closed::Rejected(ApiKey::ApiVersions, response.error_code));
         }
-        let is_unverified = self.expected_peer.is_some() && version < VERIFYING_VERSION;
-        self.unverified_since = is_unverified.then_some(now);
+        self.samples = Samples::default();
         self.state = LinkState::Open(Arc::new(PeerVersions::new(response)));
         match self.session {
             Some(_) => self.start_login(now),

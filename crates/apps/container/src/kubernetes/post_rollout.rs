@@ -24,8 +24,10 @@ pub fn run(release: &Release) -> Result<(), String> {
     let passwords = passwords(release.environment)?;
     // The restarts come first, because the cluster may not work without them.
     if release.restarts().is_some() {
-        free_full_disks(release)?;
-        restart::run(&workloads)?;
+        let mut is_freed = false;
+        restart::run(&workloads, || {
+            is_freed = is_freed || free_full_disks(release).unwrap_or(false);
+        })?;
     }
     let mut results = vec![
         set_passwords(release, &passwords),
@@ -47,15 +49,16 @@ pub fn run(release: &Release) -> Result<(), String> {
 }
 
 /// Replicas on full disks cannot catch up, so the restarts may wait for a lower retention of the declared topics.
-fn free_full_disks(release: &Release) -> Result<(), String> {
+/// Returns whether their configs are set. A failure is reported when they are set again after the restarts.
+fn free_full_disks(release: &Release) -> Result<bool, String> {
     let declared = &read_declared()?["topics"];
     let mut topics = declared.as_array().into_iter().flatten();
     let has_configs = topics.any(|it| it["config"].as_object().is_some_and(|it| !it.is_empty()));
-    if has_configs && stop_check::has_full_disk(release) {
-        let client = &mut release.broker_client(0..release.brokers()?)?;
-        milena_client::run(topics::apply_configs(client, declared));
+    if !has_configs || !stop_check::has_full_disk(release) {
+        return Ok(false);
     }
-    Ok(())
+    let client = &mut release.broker_client(0..release.brokers()?)?;
+    Ok(milena_client::run(topics::apply_configs(client, declared)))
 }
 
 fn read_declared() -> Result<Value, String> {

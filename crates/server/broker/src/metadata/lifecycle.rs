@@ -17,6 +17,7 @@ use tracing::{info, warn};
 use crate::events::controller_call::ControllerCall;
 use crate::events::mailbox::{Action, Mailbox};
 use crate::events::metadata::{LifecycleEvent, ToControllerEvent};
+use crate::events::peers::PeerResponse;
 use crate::events::reply::Outbox;
 use crate::metadata::controller_registration::{ControllerRegistrationState, LifecycleCallback};
 use crate::metadata::progress::{ProgressReader, QuorumProgress};
@@ -28,8 +29,8 @@ use milena_controller::ControllerRequest;
 /// The backoff after a rejected controller registration.
 const CONTROLLER_RETRY_BACKOFF: Duration = Duration::from_secs(1);
 
-/// The heartbeat interval during controlled shutdown, which waits for other nodes.
-const SHUTDOWN_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
+/// The heartbeat interval while the broker waits for other nodes: to be reached by them, or in controlled shutdown.
+const WAITING_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A stopping broker gives up the controlled shutdown if no heartbeat succeeds for this long. If all nodes are stopped
 /// together, the last one has no quorum, and further waiting would only run into a container's SIGKILL.
@@ -217,10 +218,11 @@ impl Lifecycle {
             return;
         }
         self.heartbeat_pending = false;
-        let interval = if self.stopping {
+        let reachability = self.reachability.as_ref();
+        let interval = if self.stopping || reachability.is_some_and(Reachability::is_waiting) {
             registration
                 .heartbeat_interval
-                .min(SHUTDOWN_HEARTBEAT_INTERVAL)
+                .min(WAITING_HEARTBEAT_INTERVAL)
         } else {
             registration.heartbeat_interval
         };
@@ -345,6 +347,14 @@ impl Lifecycle {
         }
     }
 
+    fn on_probe_response(&mut self, response: PeerResponse, now: Now, out: &mut Outbox) {
+        let reachability = self.reachability.as_mut();
+        let is_reached = reachability.is_some_and(|it| it.on_probe_response(response, now));
+        if is_reached && self.state == LifecycleState::Running {
+            self.send_heartbeat(now, out);
+        }
+    }
+
     fn on_directory_failed(&mut self, id: Uuid, now: Now, out: &mut Outbox) {
         self.failed_dirs.push(id);
         let timeout = self
@@ -440,11 +450,7 @@ impl Mailbox for Lifecycle {
         self.extend_timeout_on_progress(now);
         match event {
             LifecycleEvent::ControllerReady => self.on_controller_ready(now, out),
-            LifecycleEvent::ProbeResponse(response) => {
-                if let Some(reachability) = &mut self.reachability {
-                    reachability.on_probe_response(&response);
-                }
-            }
+            LifecycleEvent::ProbeResponse(response) => self.on_probe_response(response, now, out),
             LifecycleEvent::Registered(response) => self.on_registered(&response, now, out),
             LifecycleEvent::HeartbeatResponse(response) => {
                 self.on_heartbeat_response(&response, now, out)
@@ -535,6 +541,9 @@ impl Mailbox for Lifecycle {
         }
         if now.mono < self.next_heartbeat {
             return;
+        }
+        if let Some(reachability) = &self.reachability {
+            reachability.check_isolation(now, out);
         }
         if self.state == LifecycleState::Starting {
             self.next_heartbeat = Instant::NEVER;

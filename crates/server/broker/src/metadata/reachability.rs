@@ -17,6 +17,7 @@ use milena_metadata::{Broker as Registered, Image};
 use milena_protocol::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
 use tracing::{info, warn};
 
+use super::isolation::{self, Isolation};
 use super::probes::{PROBE_TIMEOUT, probe_request};
 use crate::broker::Broker;
 use crate::events::peers::{PeerAddress, PeerCall, PeerChannel, PeerResponse, Requester};
@@ -42,6 +43,8 @@ pub struct Reachability {
     deadline: Option<Instant>,
     /// The peers that were last logged as awaited.
     logged_peers: Vec<i32>,
+    /// `None` before the first successful heartbeat.
+    isolation: Option<Isolation>,
 }
 
 fn depends_on_dns(host: &str) -> bool {
@@ -60,6 +63,22 @@ impl Reachability {
             probes: BTreeMap::new(),
             deadline: None,
             logged_peers: Vec::new(),
+            isolation: None,
+        }
+    }
+
+    /// Whether this broker is unfenced and waits for its peers.
+    pub fn is_waiting(&self) -> bool {
+        self.deadline.is_some() && self.broker.view.awaits_peers()
+    }
+
+    /// Runs once in each heartbeat interval, even if the previous heartbeat has no response yet.
+    pub fn check_isolation(&self, now: Now, out: &mut Outbox) {
+        let view = &self.broker.view;
+        if let Some(isolation) = &self.isolation
+            && view.settings.peer_logins.can_reach_brokers
+        {
+            isolation.check(view, now, out);
         }
     }
 
@@ -75,6 +94,9 @@ impl Reachability {
         let dirs = &self.broker.partitions.dirs;
         request.is_metadata_disk_full = dirs.is_full_at(&view.settings.metadata_dir);
         request.awaits_peers = view.awaits_peers();
+        if !view.settings.peer_logins.can_reach_brokers {
+            return;
+        }
         let image = view.image();
         self.probes.retain(|id, probe| {
             let peer = image.cluster.broker(*id);
@@ -116,23 +138,33 @@ impl Reachability {
                 probe_request(),
                 now.mono + PROBE_TIMEOUT,
                 Requester::LIFECYCLE,
-                // An epoch is the offset of a registration, so it also identifies the broker.
+                // Each registration has an epoch of its own, so it also identifies the broker.
                 peer.epoch as u64,
             ));
         }
         probe.is_done
     }
 
-    pub fn on_probe_response(&mut self, response: &PeerResponse) {
-        let mut probes = self.probes.values_mut();
-        if let Some(probe) = probes.find(|probe| probe.epoch as u64 == response.call_id) {
-            probe.is_in_flight = false;
-            probe.is_done |= response.result.is_ok();
+    /// Returns whether a peer has been reached, which the controller should learn at once.
+    pub fn on_probe_response(&mut self, response: PeerResponse, now: Now) -> bool {
+        if response.call_id == isolation::CALL_ID {
+            if let Some(isolation) = &mut self.isolation {
+                isolation.on_probe_response(&self.broker.view, response, now);
+            }
+            return false;
         }
+        let mut probes = self.probes.values_mut();
+        let Some(probe) = probes.find(|probe| probe.epoch as u64 == response.call_id) else {
+            return false;
+        };
+        probe.is_in_flight = false;
+        probe.is_done |= response.result.is_ok();
+        response.result.is_ok()
     }
 
     /// Handles a heartbeat response without an error.
     pub fn on_heartbeat_response(&mut self, response: &BrokerHeartbeatResponse, now: Now) {
+        self.isolation = Some(Isolation::in_contact(&self.broker.view, now));
         if !self.broker.view.awaits_peers() || response.is_fenced {
             return;
         }
@@ -144,7 +176,8 @@ impl Reachability {
             }
         } else if is_expired {
             warn!(
-                "brokers {peers:?} have not reached this broker for a minute, and it no longer waits for them: check                  that they resolve its advertised host name to its address"
+                "brokers {peers:?} have not reached this broker for a minute, and it no longer waits for them: check \
+                 that they resolve its advertised host name to its address"
             );
         } else {
             if *peers != self.logged_peers {

@@ -9,6 +9,7 @@
 
 mod disk;
 mod limit;
+mod reclaim;
 
 use std::fmt::Display;
 use std::io::{self, ErrorKind};
@@ -157,6 +158,7 @@ impl DiskReserve {
         if !self.restore(FREE_BYTES_MIN) {
             // Space that a previous process released is still needed for data other than records.
             self.mark_full("cannot allocate the reserve (log.dir.reserve.bytes)");
+            self.reclaim_for_metadata();
         }
         self.has_missing_spare_files.store(true, Ordering::Release);
         let _ = self.restore_spare_files(); // the next new file tries again

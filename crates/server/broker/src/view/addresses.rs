@@ -22,6 +22,8 @@ pub(super) struct Addresses {
     controllers: ArcSwapOption<ControllerAddresses>,
     /// Whether this broker has just started, and some of its peers have not reached it yet.
     awaits_peers: AtomicBool,
+    /// Whether this broker has lost contact with a cluster that may continue without it.
+    is_isolated: AtomicBool,
     /// Whether the warning about a second broker and a missing advertised address has been logged.
     has_warned: AtomicBool,
 }
@@ -45,6 +47,15 @@ impl View {
     pub(crate) fn set_awaits_peers(&self, awaits_peers: bool) {
         let flag = &self.addresses.awaits_peers;
         flag.store(awaits_peers, Ordering::Release);
+    }
+
+    pub(crate) fn is_isolated(&self) -> bool {
+        self.addresses.is_isolated.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn set_isolated(&self, is_isolated: bool) {
+        let flag = &self.addresses.is_isolated;
+        flag.store(is_isolated, Ordering::Release);
     }
 
     /// Whether this broker is the only one. Otherwise it needs a single address that is valid for all clients.

@@ -556,37 +556,37 @@ fn a_peer_that_is_another_node_receives_no_call() {
 }
 
 #[test]
-fn only_an_unverified_peer_is_resolved_again_after_the_errors_of_another_node() {
+fn an_older_peer_is_resolved_again_if_it_keeps_returning_the_errors_of_another_node() {
     use milena_protocol::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
 
-    for is_verified in [true, false] {
-        let mut harness = link_to_node_4();
-        let mut header = harness.next_header();
-        if !is_verified {
-            let mut older = api_versions_response(&[(ApiKey::ApiVersions, 4)]);
-            older.error_code = ErrorCode::UnsupportedVersion.code();
-            header.request_api_version = 0;
-            harness.respond(&header, &older, at_second(0));
-            header = harness.next_header();
-        }
-        let versions = api_versions_response(&[(ApiKey::BrokerHeartbeat, 1)]);
-        harness.respond(&header, &versions, at_second(0));
-        let mut is_closed_after = |code: ErrorCode, second| {
-            let (request, now) = (BrokerHeartbeatRequest::default(), at_second(second));
-            let sent = harness.0.send(&request, 1, at_second(30), Some(1), now);
-            assert!(sent.is_ok());
-            let response = BrokerHeartbeatResponse {
-                error_code: code.code(),
-                ..BrokerHeartbeatResponse::default()
-            };
-            let header = harness.next_header();
-            harness.respond(&header, &response, now);
-            let actions = harness.poll_actions(now);
-            assert!(actions.contains(&"1 answered".to_owned()));
-            actions.iter().any(|action| action.starts_with("close"))
+    let mut harness = link_to_node_4();
+    let mut header = harness.next_header();
+    let mut older = api_versions_response(&[(ApiKey::ApiVersions, 4)]);
+    older.error_code = ErrorCode::UnsupportedVersion.code();
+    header.request_api_version = 0;
+    harness.respond(&header, &older, at_second(0));
+    let header = harness.next_header();
+    assert_eq!(header.request_api_version, 4);
+    let versions = api_versions_response(&[(ApiKey::BrokerHeartbeat, 1)]);
+    harness.respond(&header, &versions, at_second(0));
+    let mut is_closed_after = |code: ErrorCode, second| {
+        let (request, now) = (BrokerHeartbeatRequest::default(), at_second(second));
+        let sent = harness.0.send(&request, 1, at_second(30), Some(1), now);
+        assert!(sent.is_ok());
+        let response = BrokerHeartbeatResponse {
+            error_code: code.code(),
+            ..BrokerHeartbeatResponse::default()
         };
-        assert!(!is_closed_after(ErrorCode::NotController, 1));
-        assert!(!is_closed_after(ErrorCode::None, 6));
-        assert_eq!(is_closed_after(ErrorCode::NotController, 7), !is_verified);
-    }
+        let header = harness.next_header();
+        harness.respond(&header, &response, now);
+        let actions = harness.poll_actions(now);
+        assert!(actions.contains(&"1 answered".to_owned()));
+        actions.iter().any(|action| action.starts_with("close"))
+    };
+    // The first errors are those of a leader change.
+    assert!(!is_closed_after(ErrorCode::NotController, 1));
+    assert!(!is_closed_after(ErrorCode::NotController, 2));
+    assert!(!is_closed_after(ErrorCode::None, 3));
+    assert!(!is_closed_after(ErrorCode::NotController, 5));
+    assert!(is_closed_after(ErrorCode::NotController, 7));
 }

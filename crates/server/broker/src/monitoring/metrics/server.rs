@@ -23,7 +23,8 @@ pub fn is_ready(broker: &Broker) -> bool {
         && !broker.view.awaits_peers()
 }
 
-/// Whether this broker is missing from an ISR, so that stopping another broker could stop writes.
+/// Whether this broker is missing from an ISR, or is isolated and cannot know, so that stopping another broker could stop
+/// writes.
 ///
 /// A partition without a leader does not count, and neither does a replica that a reassignment is adding. If all running
 /// brokers lag, the first one does not count either, so that a load balancer keeps one of them.
@@ -42,7 +43,7 @@ pub fn is_lagging(broker: &Broker) -> bool {
     let running: Vec<i32> = running.collect();
     let is_spared =
         running.iter().min() == Some(&node) && running.iter().all(|id| lagging.contains(id));
-    lagging.contains(&node) && !is_spared
+    broker.view.is_isolated() || lagging.contains(&node) && !is_spared
 }
 
 /// The value of Kafka's `BrokerState`.

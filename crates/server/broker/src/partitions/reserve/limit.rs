@@ -42,13 +42,10 @@ impl DiskReserve {
         limit.bytes_max.saturating_sub(used_bytes)
     }
 
-    /// A partition that cannot be listed is being deleted, or its failure is reported by its own log.
     fn segment_bytes(&self) -> u64 {
-        let list = |dir: &Path| self.disk.list(dir).unwrap_or_default().into_iter();
-        let dirs = list(&self.dir).filter(|entry| entry.is_dir);
-        let dirs = dirs.map(|entry| self.dir.join(entry.name));
+        let dirs = self.subdirectories().into_iter();
         let dirs = dirs.filter(|dir| dir_purpose(dir) == WritePurpose::Partition);
-        let files = dirs.flat_map(|dir| list(&dir));
+        let files = dirs.flat_map(|dir| self.disk.list(&dir).unwrap_or_default());
         let segments = files.filter(|file| is_segment(Path::new(&file.name)));
         segments.map(|segment| segment.len).sum()
     }
