@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use milena_base::{Epoch, Offset, Timestamp, reached};
 use milena_disk::{Disk, File, OpenMode, open_empty};
 use milena_log::names::FileKind;
-use milena_raft::Fault;
+use milena_raft::{Fault, OffsetAndEpoch};
 use milena_records::batches;
 
 use super::snapshots::{complete_snapshot, remove_if_exists};
@@ -62,7 +62,7 @@ impl Damage {
         disk: &dyn Disk,
         dir: &Path,
         from: Offset,
-        flushed: Offset,
+        flushed: OffsetAndEpoch,
     ) -> io::Result<Option<Damage>> {
         let mut bases = segment_bases(disk, dir)?;
         bases.retain(|base| *base >= from);
@@ -74,14 +74,14 @@ impl Damage {
             segment: path(base),
             position: end.position,
             offset: end.offset,
-            flushed_end: (end.offset.max(snapshot_end) < flushed).then_some(flushed),
+            flushed_end: (end.offset.max(snapshot_end) < flushed.offset).then_some(flushed.offset),
             copies: Vec::new(),
             later_segments: later.iter().map(path).collect(),
         };
         let mut last = (Offset::ZERO, Place::start_of(Offset::ZERO));
         for (index, base) in bases.iter().enumerate() {
             let file = disk.open(&path(base), OpenMode::Read)?;
-            let (end, later) = (valid_end(&*file, *base)?, &bases[index + 1..]);
+            let (end, later) = (valid_end(&*file, *base, flushed)?, &bases[index + 1..]);
             // A power failure may bring back only some of the segments that were deleted for a snapshot.
             let next_bases = end.offset..=end.offset.max(snapshot_end);
             let is_continued = later.first().is_none_or(|next| next_bases.contains(next));
@@ -133,7 +133,7 @@ impl Damage {
 }
 
 /// The end of the batches that have a valid checksum and continue one another.
-fn valid_end(file: &dyn File, base: Offset) -> io::Result<Place> {
+fn valid_end(file: &dyn File, base: Offset, flushed: OffsetAndEpoch) -> io::Result<Place> {
     let mut end = Place::start_of(base);
     let (len, mut previous) = (file.len()?, end);
     while end.position < len {
@@ -157,7 +157,9 @@ fn valid_end(file: &dyn File, base: Offset) -> io::Result<Place> {
             break;
         }
     }
-    Ok(end)
+    // No later batch reveals a wrong epoch in the last one, with which this log could win an election.
+    let is_epoch_wrong = end.offset <= flushed.offset && end.epoch > flushed.epoch;
+    Ok(if is_epoch_wrong { previous } else { end })
 }
 
 /// Reads at least the batch at `position`, if its length is possible.

@@ -364,7 +364,8 @@ impl ReplicatedLog for MetadataLog {
 
     fn flush(&mut self, now: Now) -> Result<(), Fault> {
         self.log.flush(now.mono).map_err(log_fault)?;
-        self.flushed.raise_to(self.log.log_end());
+        let (offset, epoch) = (self.end_offset(), self.last_epoch());
+        self.flushed.raise_to(OffsetAndEpoch { offset, epoch });
         Ok(())
     }
 
