@@ -632,7 +632,6 @@ impl<W> Link<W> {
             client_software_name: "milena".into(),
             client_software_version: env!("CARGO_PKG_VERSION").into(),
             forwarded_client: self.forwarded_client.clone(),
-            ..ApiVersionsRequest::default()
         };
         self.send_setup_request(&request, version, ResponseRecipient::ApiVersions, now);
     }

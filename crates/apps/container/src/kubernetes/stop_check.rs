@@ -189,6 +189,7 @@ mod tests {
                 log_dirs: Ok(vec![dir]),
                 remote_failure: None,
                 backup: Default::default(),
+                stuck_threads: None,
             };
             let mut snapshot = cluster(&[0, 1, 2], &[1, 2], lagging_voter);
             snapshot.brokers.insert(2, broker);
