@@ -18,7 +18,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use milena_base::{Epoch, Now, Offset, TopicPartition, Uuid};
+use milena_base::{Epoch, Now, Offset, Plant, TopicPartition, Uuid, planted};
 use milena_disk::{Disk, read_all};
 use milena_log::{
     AppendError, AppendOrigin, Cleanup, DeletionRequest, Log, LogAppended, LogOptions, LogReader,
@@ -364,7 +364,8 @@ impl ReplicatedLog for MetadataLog {
 
     fn flush(&mut self, now: Now) -> Result<(), Fault> {
         self.log.flush(now.mono).map_err(log_fault)?;
-        self.flushed.raise_to(self.log.log_end());
+        let (offset, epoch) = (self.end_offset(), self.last_epoch());
+        self.flushed.raise_to(OffsetAndEpoch { offset, epoch });
         Ok(())
     }
 
@@ -443,7 +444,7 @@ impl ReplicatedLog for MetadataLog {
     }
 
     fn has_lost_records(&self) -> bool {
-        self.has_lost_records
+        self.has_lost_records && !planted(Plant::DamagedVoterVotes)
     }
 
     fn set_caught_up(&mut self) -> Result<(), Fault> {

@@ -2,20 +2,18 @@
 //! requests for share partition state, topic deletion, and pruning of the internal topic.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_base::{BrokerId, ErrorCode, Instant, Now, Prng, Uuid};
+use milena_base::{BrokerId, ErrorCode, Instant, Now, Prng, TopicIdPartition, Uuid};
 use milena_coordinator::{Effect, Response, partition_for};
 use milena_records::Codec;
 use milena_share::{Cluster, Prune, ShareConfig, ShareCoordinator, ShareShared, TopicsRemoved};
-use tracing::debug;
 
 use crate::broker::Broker;
 use crate::coordinators::mailbox::{Coordinator, CoordinatorHooks, EffectOf};
-use crate::events::coordinators::{Deferred, DispatcherOf};
-use crate::events::mailbox::Action;
+use crate::events::coordinators::DispatcherOf;
+use crate::events::maintenance::HousekeepingTask;
 use crate::events::reply::Outbox;
 use crate::events::share_state::{
     PeerCallback, ShareStateEvent, ShareStateKind, StateCall, StateResponse,
@@ -168,46 +166,15 @@ impl ShareStateHooks {
             self.send(pending, dispatcher, now, out);
         }
     }
-}
 
-/// Deletes obsolete records. Followers receive the new log start offset with their next fetch.
-struct Pruning {
-    broker: Broker,
-    prune: Prune,
-}
-
-impl fmt::Debug for Pruning {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Debug::fmt(&self.prune, f)
-    }
-}
-
-impl Deferred for Pruning {
-    fn dir(&self) -> Option<usize> {
-        (self.broker.partitions).dir_of(topics::SHARE_GROUP_STATE, self.prune.shard)
-    }
-
-    fn execute(self: Box<Self>, now: Now, out: &mut Outbox) {
-        let (partitions, prune) = (&self.broker.partitions, self.prune);
-        let Ok((id, hosted)) = partitions.find_by_name(topics::SHARE_GROUP_STATE, prune.shard)
-        else {
-            return;
-        };
-        let Some(_io_guard) = partitions.begin_io_unless_stalled(&hosted) else {
-            return;
-        };
-        if let Err(fault) = hosted.flush_snapshots_before(prune.before, now) {
-            return partitions.on_fault(fault, out);
+    /// Housekeeping does it, because it has to wait for the disk.
+    fn prune_state_log(&self, prune: Prune, out: &mut Outbox) {
+        if let Some(topic_id) = self.broker.view.topic_id(topics::SHARE_GROUP_STATE) {
+            out.post(HousekeepingTask::Prune {
+                partition: TopicIdPartition::new(topic_id, prune.shard),
+                before: prune.before,
+            });
         }
-        if let Err(error) = hosted.partition.delete_records(prune.before) {
-            let (code, _) = partitions.append_error(error, out);
-            debug!(
-                partition = prune.shard,
-                "failed to prune old share group state: {}",
-                code.name()
-            );
-        }
-        self.broker.waiting.wake(id, out);
     }
 }
 
@@ -263,8 +230,7 @@ impl CoordinatorHooks for ShareStateHooks {
         out: &mut Outbox,
     ) {
         if let Effect::Task(prune) = effect {
-            let broker = self.broker.clone();
-            out.post(Action::Deferred(Box::new(Pruning { broker, prune })));
+            self.prune_state_log(prune, out);
         }
     }
 

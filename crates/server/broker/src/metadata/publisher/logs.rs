@@ -1,6 +1,6 @@
 //! Compares the directories on the disk with the metadata, and sets aside those that belong to no assigned partition.
 
-use milena_base::{Instant, Now, TopicIdPartition, TopicPartition, Uuid, reached};
+use milena_base::{Instant, Now, Plant, TopicIdPartition, TopicPartition, Uuid, planted, reached};
 use milena_config::keys;
 use milena_log::names::DirectoryKind;
 use milena_metadata::Partition as Assigned;
@@ -68,6 +68,9 @@ impl Publisher {
     /// When to remove a deleted directory whose topic's configuration is unknown. As in Kafka, the delay begins again
     /// after a restart.
     pub(super) fn default_removal_time(&self, now: Now) -> Instant {
+        if planted(Plant::RestartEndsDeleteDelay) {
+            return now.mono;
+        }
         let layers = self.broker.view.layers();
         now.mono + layers.current().millis(keys::LOG_SEGMENT_DELETE_DELAY_MS)
     }
