@@ -3,7 +3,9 @@
 
 use std::path::PathBuf;
 
-use milena_base::{BrokerId, Instant, Now, Plant, TopicIdPartition, TopicPartition, Uuid, planted};
+use milena_base::{
+    BrokerId, Epoch, Instant, Now, Plant, TopicIdPartition, TopicPartition, Uuid, planted,
+};
 use milena_log::names::DirectoryKind;
 use milena_metadata::{Image, Partition as Assigned};
 use milena_replica::fetcher::FetchPosition;
@@ -83,7 +85,7 @@ impl Publisher {
             let _io_guard = broker.partitions.begin_io(&hosted);
             if assignment.leader != broker.view.node() {
                 follow(&hosted.partition, &assignment, should_truncate, now);
-            } else if hosted.partition.lead(&assignment, now) {
+            } else if lead(broker, &hosted.partition, &assignment, now) {
                 // The ISR may have shrunk, which can complete parked produce requests.
                 broker.waiting.on_high_watermark_moved(id, &hosted, out);
             }
@@ -167,6 +169,18 @@ impl Publisher {
         self.empty_logs.remove(&id);
         self.missing_from_snapshot.remove(&id);
     }
+}
+
+/// Returns whether the high watermark moved.
+fn lead(broker: &Broker, partition: &Partition, assignment: &Assignment, now: Now) -> bool {
+    let has_moved = partition.lead(assignment, now);
+    // If this call is overdue, another leader may have been published while it waited for the partition.
+    let (image, id) = (broker.view.image(), partition.id);
+    let published = image.topics.partition(id.topic_id, id.partition);
+    if let Some(published) = published.filter(|it| it.leader != assignment.leader.0) {
+        partition.depose(BrokerId(published.leader), Epoch(published.leader_epoch));
+    }
+    has_moved
 }
 
 fn follow(partition: &Partition, assignment: &Assignment, should_truncate: bool, now: Now) {
