@@ -89,7 +89,7 @@ pub mod requests {
     pub use crate::stripes::{StripedArc, Stripes};
     pub use crate::telemetry::Telemetry;
     pub use crate::waiting::Waiting;
-    pub use crate::waiting::offload::OffloadQueue;
+    pub use crate::waiting::offload::{OffloadQueue, reject_queued_produce};
 }
 
 /// The node's configuration: listeners, thread counts, quotas, topic rules and log levels.

@@ -183,6 +183,9 @@ impl ConnectionTask {
                 }
             }
             let may_read = self.admit_input(&reader)?;
+            if !may_read && let Some(tls) = &mut self.tls {
+                tls.shrink_read_buffer();
+            }
             let is_head_only = self.memory.reads_head_only();
             let mute_time = self.remaining_mute_time();
             tokio::select! {

@@ -22,7 +22,7 @@ use milena_broker::mailbox::{Action, Outbox, QuorumEvent};
 use milena_broker::monitoring::{DiskUse, RequestKind};
 use milena_broker::peers::{PeerAddress, PeerChannel, PeerResponse};
 use milena_broker::requests::{
-    Caller, ClientConnection, ConnectionId, OffloadQueue, Reply, ReplyTo,
+    Caller, ClientConnection, ConnectionId, OffloadQueue, Reply, ReplyTo, reject_queued_produce,
 };
 use milena_broker::settings::ListenerKind;
 use milena_broker::storage::RemoteTask;
@@ -399,6 +399,24 @@ impl NodeContext {
             };
             if !queue.work.is_empty() && (is_offline || !queue.has_thread) {
                 queue.has_thread |= self.start_offload_thread(*queue_id);
+            }
+        }
+    }
+
+    /// The requests that wait for unresponsive directories may keep a quarter of the request memory. The others are
+    /// rejected, because the remaining directories need that memory.
+    pub fn reject_excess_requests(&self) {
+        let dirs = self.broker.partitions.dirs.all();
+        let Some((pool_bytes, _)) = self.memory.request_memory().filter(|_| dirs.len() > 1) else {
+            return;
+        };
+        let bytes_max = pool_bytes / 4 / (dirs.len() - 1);
+        for index in (0..dirs.len()).filter(|index| dirs[*index].health.is_stalled()) {
+            for (caller, incoming) in self
+                .offload
+                .take_excess(OffloadQueue::Directory(index), bytes_max)
+            {
+                self.send_reply(caller.to, reject_queued_produce(&caller, incoming));
             }
         }
     }

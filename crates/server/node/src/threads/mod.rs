@@ -229,6 +229,7 @@ fn watch(node: &NodeContext, network: &NetworkThreads, runtime: &Handle) {
         };
         node.deliver_outbox(&mut out);
         node.replace_stuck_threads();
+        node.reject_excess_requests();
         node.check_sync_queues();
         if now.mono >= next_stuck_check {
             next_stuck_check = now.mono + STUCK_CHECK_INTERVAL;
