@@ -7,6 +7,7 @@ mod cleaner_panic;
 mod disks;
 mod full_disk;
 mod group_commit;
+mod hung_directories;
 mod keys;
 mod lag_sampler;
 mod large_requests;

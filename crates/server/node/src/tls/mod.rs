@@ -92,7 +92,9 @@ impl TlsSession {
 
     /// Frees most of the read buffer, because the connection is not read for a while.
     pub fn shrink_read_buffer(&mut self) {
-        self.received = BytesMut::from(&self.received[..]);
+        if self.received.len() <= READ_BYTES_MIN {
+            self.received = BytesMut::from(&self.received[..]);
+        }
     }
 
     /// Passes some of the received bytes to the session. If there are none, the session sees the end of the stream.
