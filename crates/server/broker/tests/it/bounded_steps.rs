@@ -273,6 +273,13 @@ fn a_stuck_thread_is_reported_but_needs_a_restart_only_if_no_disk_may_be_the_cau
     assert_eq!(state(began + STUCK_AFTER), (1, true));
     let housekeeping = hang("housekeeping-1", DiskUse::Directory(0));
     assert_eq!(state(began + STUCK_AFTER), (2, false));
+    housekeeping.end_step(began);
+    housekeeping.on_queued(began);
+    assert_eq!(
+        state(began + STUCK_AFTER),
+        (2, true),
+        "between two steps, it waits for no disk"
+    );
     drop(housekeeping);
     node.advance_ms(30_000);
     let response = timed_request(&mut node, 4, &DescribeLogDirsRequest::default()).0;

@@ -32,6 +32,8 @@ const STALLED_READER_CHECKS: u32 = 30 * CHECKS_PER_SECOND;
 const UNCOUNTED_RESPONSE_BYTES_MAX: usize = 64 * 1024;
 /// The receive buffer is checked after this many bytes. Only large reads count, because only they make it grow.
 const RECEIVE_CHECK_BYTES: usize = 128 * 1024;
+/// A connection without a large read for this long takes no share of the receive buffers.
+const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 const LARGE_READ_BYTES_MIN: usize = 8 * 1024;
 
 /// The state of the request that is being received.
@@ -56,6 +58,14 @@ pub enum Awaited {
     SocketSpace,
 }
 
+pub enum MemoryEvent {
+    Reserved(Reservation),
+    /// [`ConnectionMemory::check`] is due.
+    Check,
+    /// [`ConnectionMemory::check_idle`] is due.
+    IdleCheck,
+}
+
 #[derive(Default)]
 pub struct ConnectionMemory {
     request: RequestState,
@@ -69,6 +79,9 @@ pub struct ConnectionMemory {
     checked_bytes: usize,
     bulk_sender: Option<BulkSender>,
     unchecked_received_bytes: usize,
+    idle_timer: Option<Pin<Box<Sleep>>>,
+    /// Whether it has received much since the last idle check.
+    has_received: bool,
 }
 
 impl ConnectionMemory {
@@ -84,7 +97,8 @@ impl ConnectionMemory {
         let Some(bytes) = length.filter(|it| *it > READ_AHEAD_BYTES && !input.has_frame()) else {
             return;
         };
-        if bytes >= RECEIVE_CHECK_BYTES && self.bulk_sender.is_none() {
+        if bytes >= RECEIVE_CHECK_BYTES && self.bulk_sender.as_ref().is_none_or(BulkSender::is_idle)
+        {
             self.unchecked_received_bytes = RECEIVE_CHECK_BYTES; // before a large read makes the buffer grow
         }
         let bytes = bytes as u32;
@@ -171,7 +185,25 @@ impl ConnectionMemory {
         };
         let read_bytes = std::mem::take(&mut self.unchecked_received_bytes);
         let sender = self.bulk_sender.get_or_insert_with(|| buffers.register());
+        self.has_received = true;
         buffers.check(sender, socket, read_bytes)
+    }
+
+    /// `is_reading` is false if bytes may be waiting in the socket.
+    pub fn check_idle(
+        &mut self,
+        pools: &MemoryPools,
+        socket: BorrowedFd<'_>,
+        is_reading: bool,
+    ) -> io::Result<()> {
+        self.idle_timer = None;
+        let is_idle = !std::mem::take(&mut self.has_received)
+            && is_reading
+            && matches!(self.request, RequestState::Unreserved);
+        match (&pools.receive_buffers, &mut self.bulk_sender) {
+            (Some(buffers), Some(sender)) if is_idle => buffers.on_idle(sender, socket),
+            _ => Ok(()),
+        }
     }
 
     /// Records the memory of the responses that did not fit into the socket.
@@ -185,21 +217,38 @@ impl ConnectionMemory {
         self.unread_responses.is_some() && pools.are_responses_over_limit()
     }
 
-    /// Returns the reservation that the connection waits for, or `None` when [`ConnectionMemory::check`] is due.
     /// Cancel-safe: the connection keeps its place in the queue.
-    pub async fn next_event(&mut self) -> Option<Reservation> {
+    pub async fn next_event(&mut self) -> MemoryEvent {
         let holds_memory = self.reservation().is_some() || self.unread_responses.is_some();
         if holds_memory && self.check_timer.is_none() {
             self.check_timer = Some(Box::pin(sleep(CHECK_INTERVAL)));
+        }
+        if self.idle_timer.is_none()
+            && self
+                .bulk_sender
+                .as_ref()
+                .is_some_and(BulkSender::takes_share)
+        {
+            self.idle_timer = Some(Box::pin(sleep(IDLE_CHECK_INTERVAL)));
         }
         poll_fn(|context| {
             if let RequestState::Waiting(queued) = &mut self.request
                 && let Poll::Ready(reservation) = queued.as_mut().poll(context)
             {
-                return Poll::Ready(Some(reservation));
+                return Poll::Ready(MemoryEvent::Reserved(reservation));
             }
-            let timer = self.check_timer.as_mut();
-            timer.map_or(Poll::Pending, |it| it.as_mut().poll(context).map(|()| None))
+            let mut is_due = |timer: &mut Option<Pin<Box<Sleep>>>| {
+                timer
+                    .as_mut()
+                    .is_some_and(|it| it.as_mut().poll(context).is_ready())
+            };
+            if is_due(&mut self.check_timer) {
+                Poll::Ready(MemoryEvent::Check)
+            } else if is_due(&mut self.idle_timer) {
+                Poll::Ready(MemoryEvent::IdleCheck)
+            } else {
+                Poll::Pending
+            }
         })
         .await
     }

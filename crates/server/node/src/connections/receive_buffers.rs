@@ -27,12 +27,24 @@ pub struct ReceiveBuffers {
 
 /// The state of a connection that sends much.
 pub struct BulkSender {
-    _membership: Contribution,
+    /// `None` while it is idle.
+    membership: Option<Contribution>,
     grown: Contribution,
     /// The size to which its buffer is fixed, if it is.
     fixed_at: Option<u64>,
     /// What may still arrive within the window of a buffer that was shrunk.
     advertised_bytes: u64,
+}
+
+impl BulkSender {
+    pub fn is_idle(&self) -> bool {
+        self.membership.is_none()
+    }
+
+    /// Whether [`ReceiveBuffers::on_idle`] could free anything.
+    pub fn takes_share(&self) -> bool {
+        !self.is_idle() || self.grown.amount() > 0
+    }
 }
 
 impl ReceiveBuffers {
@@ -46,7 +58,7 @@ impl ReceiveBuffers {
 
     pub fn register(&self) -> BulkSender {
         BulkSender {
-            _membership: self.senders.add(1),
+            membership: None,
             grown: self.grown_bytes.add(0),
             fixed_at: None,
             advertised_bytes: 0,
@@ -69,12 +81,16 @@ impl ReceiveBuffers {
         socket: BorrowedFd<'_>,
         read_bytes: usize,
     ) -> io::Result<()> {
+        sender.membership.get_or_insert_with(|| self.senders.add(1));
         let allowed = self.allowed_bytes(sender);
         let mut size = sockopt::socket_recv_buffer_size(socket)? as u64;
         sender.advertised_bytes = sender.advertised_bytes.saturating_sub(read_bytes as u64);
         let may_change = sender.fixed_at.is_none_or(|old| allowed >= 2 * old);
         if may_change && size + GROWTH_STEP_BYTES <= allowed {
             if sender.fixed_at.take().is_some() {
+                // Not every system can resume it.
+                let start = size.max(GROWTH_STEP_BYTES / 4);
+                sockopt::set_socket_recv_buffer_size(socket, start as usize / 2)?;
                 platform::resume_receive_buffer_tuning(socket);
             }
         } else if may_change || size > allowed {
@@ -87,6 +103,17 @@ impl ReceiveBuffers {
             .max(sender.advertised_bytes)
             .saturating_sub(SIZE_BYTES_MIN);
         sender.grown = self.grown_bytes.add(grown);
+        Ok(())
+    }
+
+    /// An idle sender takes no share. It keeps the size of its buffer, unless the memory for growth is getting scarce.
+    pub fn on_idle(&self, sender: &mut BulkSender, socket: BorrowedFd<'_>) -> io::Result<()> {
+        sender.membership = None;
+        if sender.grown.amount() > 0 && self.grown_bytes.get() > self.limit_bytes / 4 {
+            sockopt::set_socket_recv_buffer_size(socket, SIZE_BYTES_MIN as usize / 2)?;
+            (sender.fixed_at, sender.advertised_bytes) = (Some(SIZE_BYTES_MIN), 0);
+            sender.grown = self.grown_bytes.add(0);
+        }
         Ok(())
     }
 
@@ -125,6 +152,20 @@ mod tests {
         let senders = [(); 4].map(|()| add_sender(&buffers));
         let is_fixed = senders.each_ref().map(|it| it.0.fixed_at.is_some());
         assert_eq!(is_fixed, [false, false, false, true]);
+    }
+
+    #[test]
+    fn idle_senders_leave_the_memory_to_others() {
+        let buffers = ReceiveBuffers::new(4 * GROWTH_STEP_BYTES);
+        let mut senders = Vec::from_iter((0..100).map(|_| add_sender(&buffers)));
+        assert!(senders[99].0.fixed_at.is_some());
+        for (sender, socket) in &mut senders {
+            buffers.on_idle(sender, socket.as_fd()).unwrap();
+        }
+        assert!(buffers.usage().used_bytes <= GROWTH_STEP_BYTES);
+        let (sender, socket) = &mut senders[99];
+        buffers.check(sender, socket.as_fd(), 0).unwrap();
+        assert_eq!(sender.fixed_at, None);
     }
 
     #[test]

@@ -434,7 +434,15 @@ impl NodeContext {
             thread::lower_priority();
         }
         let activities = &self.broker.view.counts.activities;
-        let activity = activities.register_temporary(&format!("aside {queue_id:?}"), DiskUse::Any);
+        let name = match queue_id {
+            OffloadQueue::Directory(dir) => {
+                let path = self.broker.partitions.dirs.get(dir).log_dir.path();
+                format!("aside {}", path.display())
+            }
+            OffloadQueue::Large(api) => format!("aside {api:?}"),
+            OffloadQueue::Logins => "aside logins".to_owned(),
+        };
+        let activity = activities.register_temporary(&name, DiskUse::Any);
         let mut out = Outbox::default();
         while let Some(work) = self.offload.next_work(queue_id) {
             activity.begin_step(work.label(), self.clock.mono());

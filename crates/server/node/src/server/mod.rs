@@ -90,7 +90,7 @@ pub fn run_with(
     let files = OpenFileBudget::from_limit(limits::raise_open_file_limit());
     milena_disk::set_open_files_max(files.logs);
     let certificates = Certificates::read(&config, unresolved_properties)?;
-    let budget = crate::os::memory::budget().map_err(ServerError::InvalidConfig)?;
+    let budget = crate::os::memory::budget(&config).map_err(ServerError::InvalidConfig)?;
     let remote = remote_storage::open(&config, clock, budget)?;
     let listeners = bind(&config, membership.as_ref())?;
     let host_info = HostInfo {
@@ -264,6 +264,10 @@ impl Node {
         network.spawn(node.guarded(
             NETWORK_THREADS,
             certificate_watch::poll_certificates(node.clone()),
+        ));
+        network.spawn(node.guarded(
+            NETWORK_THREADS,
+            threads::report_network_progress(node.clone()),
         ));
         network.spawn(node.guarded(NETWORK_THREADS, otlp::export_periodically(node.clone())));
         network.spawn(node.guarded(NETWORK_THREADS, auth_refresh::poll_refreshers(node.clone())));

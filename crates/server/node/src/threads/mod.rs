@@ -239,6 +239,17 @@ fn watch(node: &NodeContext, network: &NetworkThreads, runtime: &Handle) {
     }
 }
 
+/// A task of the network threads, which is reported as stuck if none of them runs it.
+pub async fn report_network_progress(node: Arc<NodeContext>) {
+    let activities = &node.broker.view.counts.activities;
+    let activity = activities.register(NETWORK_THREADS, DiskUse::None);
+    loop {
+        let now = node.clock.mono();
+        activity.set_deadline(now + STUCK_CHECK_INTERVAL, now);
+        tokio::time::sleep(STUCK_CHECK_INTERVAL).await;
+    }
+}
+
 /// Logs the changes since the last check, and returns the names of the threads that are stuck now.
 fn log_stuck_threads(
     node: &NodeContext,
