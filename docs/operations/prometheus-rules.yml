@@ -65,6 +65,13 @@ groups:
           severity: warning
         annotations:
           summary: A thread makes no progress.
+      - alert: TombstonesHeld
+        expr: max by (topic, replica) (kafka_log_held_tombstones) > 0
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: Compaction keeps expired tombstones of {{ $labels.topic }} until broker {{ $labels.replica }} is in sync.
       - alert: DiskFillsWithinAWeek
         expr: kafka_log_directory_full_in_days < 7
         for: 1h

@@ -170,7 +170,7 @@ fn storage(id: usize, shape: &Shape) -> Vec<(&'static str, String)> {
     if among_last(shape.second_dirs) {
         settings.push(("log.dirs", format!("/data,{SECOND_DIR}")));
     }
-    if shape.flushed {
+    if shape.flushed && !shape.flushes_by_topic() {
         // This applies to all topics, so that coordinators' acknowledged writes are also durable.
         settings.push(("log.flush.interval.messages", "1".into()));
     }

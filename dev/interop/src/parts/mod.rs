@@ -35,6 +35,7 @@ mod oauth;
 mod offset_mirror;
 mod operations;
 mod package;
+mod power_cuts;
 mod python;
 mod quorum;
 mod quotas;
@@ -114,6 +115,11 @@ const PARTS: &[(&str, &str, Part)] = &[
         "dirs",
         "a node's directories, exchanged between Milena and Apache Kafka after clean shutdowns and kills",
         dirs::run,
+    ),
+    (
+        "power-cuts-short",
+        "three power cuts of one node on ext4, the last during transactions on flushed topics",
+        power_cuts::run_short,
     ),
     (
         "quorum",
@@ -364,6 +370,11 @@ const MORE_PARTS: &[(&str, &str, Part)] = &[
         "kubelet",
         "the image and the chart on real kubelets: new and reused addresses, evictions, full volumes and signals",
         kubelet::run,
+    ),
+    (
+        "power-cuts",
+        "112 power cuts of one and of three nodes under load, on ext4 and XFS, against docs/durability.md",
+        power_cuts::run,
     ),
     (
         "chains-long",

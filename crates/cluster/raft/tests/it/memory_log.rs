@@ -29,7 +29,7 @@ pub struct Disk {
     /// Whether the next calls of `flush` fail.
     pub fail_flush: bool,
     /// Whether damage has removed flushed batches.
-    pub has_lost_records: bool,
+    has_lost_records: bool,
 }
 
 impl Disk {
@@ -39,6 +39,13 @@ impl Disk {
         self.batches.retain(|batch| batch.last < flushed);
         self.downloads.clear();
         self.high_watermark = Offset::ZERO;
+    }
+
+    /// Removes the last batch, although it was flushed.
+    pub fn damage(&mut self) {
+        self.batches.pop();
+        (self.flushed, self.has_lost_records) = (self.end(), true);
+        self.cut_power();
     }
 
     fn end(&self) -> Offset {

@@ -18,6 +18,7 @@ mod permission_matrix;
 #[allow(dead_code, unused_imports)]
 mod permission_table;
 mod permissions;
+mod power;
 mod publisher;
 mod quorum;
 mod quotas;
