@@ -7,10 +7,11 @@
 //!
 //! Syncs are counted separately, because appends to the page cache still complete while a sync hangs. They run on
 //! threads of their own, so they skip the first stage. So does background work that holds no partition's lock, such as
-//! a checkpoint, which takes longer than an append even on a healthy device.
+//! a checkpoint, which takes longer than an append even on a healthy device. While only syncs hang, new records are
+//! still replicated, from and to the directory. Otherwise the failover would lose those that were acknowledged meanwhile.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 use std::time::Duration;
 
 use milena_base::{Instant, Now, TopicIdPartition};
@@ -51,6 +52,8 @@ pub struct IoHealth {
     counts: Stripes<IoCounts>,
     sync_counts: IoCounts,
     stage: AtomicU8,
+    /// Whether other I/O than syncs is slow.
+    blocks_appends: AtomicBool,
 }
 
 #[derive(Default)]
@@ -193,9 +196,11 @@ impl IoWatchdog {
         let blocked_for = now
             .mono
             .since(state.io.busy_since.min(state.syncs.busy_since));
+        let blocks_appends = now.mono.since(state.io.busy_since) >= SLOW_AFTER;
+        (dir.health.blocks_appends).store(blocks_appends, Ordering::Release);
         let stage = if blocked_for >= STALLED_AFTER {
             STALLED
-        } else if now.mono.since(state.io.busy_since) >= SLOW_AFTER {
+        } else if blocks_appends {
             SLOW
         } else {
             RESPONSIVE
@@ -296,6 +301,12 @@ impl Partitions {
     /// Whether a partition's directory is silent, in which case taking its lock might block forever.
     pub(crate) fn is_stalled(&self, hosted: &Hosted) -> bool {
         self.dirs.get(hosted.dir()).health.is_stalled()
+    }
+
+    /// Whether an append in a partition's directory may be waiting for the device, with the lock of its partition.
+    pub(crate) fn blocks_appends(&self, hosted: &Hosted) -> bool {
+        let health = &self.dirs.get(hosted.dir()).health;
+        health.blocks_appends.load(Ordering::Acquire)
     }
 
     /// Like [`Partitions::begin_io`], but returns `None` if the directory is silent.

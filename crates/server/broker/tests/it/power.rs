@@ -11,14 +11,15 @@ use milena_broker::storage::{Hosted, IoWatchdog};
 use milena_disk::{Disk, Op, OpenMode, SimDisk};
 use milena_protocol::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
 use milena_protocol::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
+use milena_protocol::fetch_request::{FetchPartition, FetchTopic};
 use milena_protocol::produce_request::{PartitionProduceData, TopicProduceData};
 use milena_protocol::txn_offset_commit_request::{
     TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
 };
 use milena_protocol::{
     AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, DeleteRecordsRequest, DeleteTopicsRequest,
-    DescribeLogDirsRequest, EndTxnRequest, InitProducerIdRequest, ProduceRequest, Records, Request,
-    TxnOffsetCommitRequest,
+    DescribeLogDirsRequest, EndTxnRequest, FetchRequest, InitProducerIdRequest, ProduceRequest,
+    Records, Request, TxnOffsetCommitRequest,
 };
 use milena_records::{BatchBuilder, Codec, NewRecord};
 
@@ -130,6 +131,40 @@ fn a_leader_whose_sync_hangs_rejects_records_once_it_has_asked_to_be_fenced() {
         let expected = if is_fenced { rejected } else { ErrorCode::None };
         assert_eq!(produce(&mut node, "k", None), expected);
     }
+}
+
+#[test]
+fn a_leader_whose_sync_hangs_still_replicates_new_records() {
+    let mut node = start(&SimDisk::new(1), LONG_SESSION_CONFIG);
+    register_other_broker(&mut node, true);
+    create_topic_on(&mut node, TOPIC, 1, &[1, OTHER_BROKER]);
+    produce(&mut node, "k", None);
+    let partitions = node.parts.broker.partitions.clone();
+    let health = &partitions.dirs.get(0).health;
+    let (watchdog, _hanging) = (
+        &mut IoWatchdog::new(partitions.clone()),
+        health.begin_sync(),
+    );
+    let fetch = FetchRequest {
+        replica_id: OTHER_BROKER,
+        topics: vec![FetchTopic {
+            topic: TOPIC.into(),
+            partitions: vec![FetchPartition {
+                partition_max_bytes: 1000,
+                ..Default::default()
+            }],
+            ..Default::default()
+        }],
+        ..Default::default()
+    };
+    let mut has_records = || {
+        watch(&mut node, watchdog, 3);
+        let data = &send(&mut node, 11, &fetch).responses[0].partitions[0];
+        data.records.as_ref().map_or(0, Records::len) > 0
+    };
+    assert!(has_records() && health.is_stalled());
+    let _blocked_append = health.begin_io();
+    assert!(!has_records());
 }
 
 #[test]
