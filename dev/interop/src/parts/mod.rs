@@ -347,8 +347,8 @@ const MORE_PARTS: &[(&str, &str, Part)] = &[
     ),
     (
         "kubernetes",
-        "the Helm chart's pods under load: upgrades, rollbacks, lost volumes, scaling, CA rotation and declared ACLs",
-        helm::run_all,
+        "the Helm chart on real kubelets: upgrades, rollbacks, lost volumes, scaling, CA rotation and declared ACLs",
+        kubelet::run_scenarios,
     ),
     (
         "differential-cluster",
