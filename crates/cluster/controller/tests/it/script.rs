@@ -164,6 +164,7 @@ impl Script {
                 shown.extend(notices.map(|text| format!("! {text}\n")));
                 shown.concat()
             }
+            "count-no-ops" => self.count_no_ops(),
             "register" => self.register(&args),
             "heartbeat" => self.heartbeat(&args),
             "unregister" => self.unregister(&args),
@@ -718,6 +719,12 @@ impl Script {
             code => error(code, None),
         };
         self.decision_text(&[line], &decision)
+    }
+
+    fn count_no_ops(&mut self) -> String {
+        let decisions = self.harness.advance(Duration::from_secs(1));
+        let count = decisions.iter().filter(|d| is_no_op(d)).count();
+        format!("{count} in a second\n")
     }
 }
 
