@@ -80,19 +80,26 @@ groups:
         annotations:
           summary: Requests to the object store fail.
       - alert: TieringFailing
-        expr: milena_remote_storage_outage_seconds{activity!="backup"} > 900
+        expr: milena_remote_storage_outage_seconds{activity!~"backup|clean_backups|verify_backup"} > 900
         for: 0m
         labels:
           severity: critical
         annotations:
           summary: Segments cannot be uploaded, recorded or deleted.
       - alert: BackupFailing
-        expr: milena_remote_storage_outage_seconds{activity="backup"} > 900
+        expr: milena_remote_storage_outage_seconds{activity=~"backup|clean_backups|verify_backup"} > 900
         for: 0m
         labels:
           severity: warning
         annotations:
           summary: Backups to remote storage fail.
+      - alert: RecordsLost
+        expr: milena_remote_storage_outage_seconds{activity="recover_records"} > 0
+        for: 0m
+        labels:
+          severity: critical
+        annotations:
+          summary: A leader had lost its log, and continues after the offsets in remote storage.
       - alert: BackupOld
         expr: min(milena_backup_age_seconds) > 3 * max(milena_backup_interval_seconds) + 30
         for: 10m
