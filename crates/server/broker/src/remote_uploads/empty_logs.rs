@@ -76,8 +76,11 @@ impl RemoteLogManager {
             let is_loaded = tracked.is_some_and(|it| {
                 it.mode == TieringMode::Leader(leader.epoch) && it.is_metadata_current()
             });
-            if !self.options.may_upload {
-                // A read-only copy must not take over what its original has written since.
+            // A log that was never written to does not depend on the store.
+            let is_unused =
+                is_loaded && !leader.is_new_log && self.metadata_topic.log(id).is_none();
+            // A read-only copy must not take over what its original has written since.
+            if is_unused || !self.options.may_upload {
                 self.stop_waiting(id, now);
                 out.post(MetadataEvent::EmptyLogResumed(id));
             } else if at <= now && (is_loaded || !is_tiered) && queries.len() < LOOKUPS_MAX {
