@@ -9,6 +9,7 @@ mod bytes;
 mod chains;
 pub mod configs;
 mod console;
+mod crashes;
 mod dashboards;
 mod differential;
 mod dirs;
@@ -561,7 +562,7 @@ pub fn run_part(name: &str) -> Result<(), String> {
     if let Some(program) = missing_program(name) {
         return Err(format!("{program} is not installed"));
     }
-    part()
+    crashes::apply(part()).map_err(|reason| format!("{}{reason}", runner::ERROR_PREFIX))
 }
 
 fn find(name: &str) -> Result<&'static (&'static str, &'static str, Part), String> {

@@ -200,7 +200,7 @@ mod tests {
         }
     }
 
-    // Sees: log.roll.jitter.ms, log.roll.jitter.hours
+    // Sees: log.roll.jitter.ms, log.roll.jitter.hours, topic:segment.jitter.ms
     #[test]
     fn partitions_roll_at_different_times() {
         assert!(jitters(&[], &[]).iter().all(|ms| *ms == 0));
@@ -220,6 +220,7 @@ mod tests {
         }
         let overrides = [("segment.jitter.ms", "5000"), ("segment.ms", "1000")];
         let jitters_ms = jitters(&[], &overrides);
+        assert!(jitters_ms.iter().any(|ms| *ms > 0), "{jitters_ms:?}");
         assert!(
             jitters_ms.iter().all(|ms| (0..1_000).contains(ms)),
             "{jitters_ms:?}"
