@@ -38,7 +38,7 @@ use milena_base::{
 use milena_config::TopicSettings;
 use milena_group::{DeletedTopic, TopicsDeleted};
 use milena_metadata::{
-    Delta, Image, LeaderRecoveryState, Loader, Partition as Assigned, PartitionDelta,
+    Delta, LeaderRecoveryState, Loader, Partition as Assigned, PartitionDelta,
 };
 use milena_protocol::Str;
 use milena_replica::Assignment;

@@ -74,6 +74,13 @@ impl UnopenedLogs {
         in_dir.map(|(id, _)| *id).collect()
     }
 
+    /// The log directory of each log that is not open.
+    pub(crate) fn dirs(&self) -> Vec<usize> {
+        let all = self.all().into_iter();
+        all.filter_map(|id| self.with_log_entry(id, |unopened| unopened.dir))
+            .collect()
+    }
+
     fn slot(&self, id: TopicIdPartition) -> Option<UnopenedSlot> {
         if !self.has_any() {
             return None;
