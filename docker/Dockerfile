@@ -14,7 +14,7 @@ RUN apt-get update \
     && rm -rf /var/lib/apt/lists/* \
     && useradd --uid 1000 --gid 0 --no-create-home --shell /bin/bash kafka \
     && groupadd --gid 1000 appuser \
-    && useradd --uid 1000 --non-unique --gid 0 --groups appuser --no-create-home --shell /bin/bash appuser
+    && useradd --uid 1000 --non-unique --gid 0 --groups appuser --home-dir /opt/kafka --no-create-home --shell /bin/bash appuser
 COPY --from=build /source/target/dist/milena /usr/bin/milena
 COPY --from=build /licenses /usr/share/doc/milena
 RUN milena install-tools --image /

@@ -36,21 +36,7 @@ fn main() -> ExitCode {
         ));
         return ExitCode::FAILURE;
     }
-    let mut args = std::env::args_os();
-    let program = args.next().unwrap_or_default();
-    let mut args: Vec<OsString> = args.collect();
-    let called_as = std::path::Path::new(&program)
-        .file_stem()
-        .and_then(|stem| stem.to_str())
-        .unwrap_or_default()
-        .to_owned();
-    let is_tool = milena_tools::NAMES.contains(&&*called_as)
-        || [CUB, run_class::COMMAND].contains(&&*called_as);
-    let name = match is_tool {
-        true => called_as,
-        false if args.is_empty() => SERVER_START.to_owned(),
-        false => args.remove(0).to_string_lossy().into_owned(),
-    };
+    let (name, args) = command_line();
     match name.trim_end_matches(".sh") {
         SERVER_START if args.iter().any(|arg| arg == "--version") => {
             out(format_args!("{}\n", version()));
@@ -99,6 +85,26 @@ fn main() -> ExitCode {
             ExitCode::from(2)
         }
     }
+}
+
+/// The command, which is the program's name or its first argument, and the remaining arguments.
+fn command_line() -> (String, Vec<OsString>) {
+    let mut args = std::env::args_os();
+    let program = args.next().unwrap_or_default();
+    let mut args: Vec<OsString> = args.collect();
+    let called_as = std::path::Path::new(&program)
+        .file_stem()
+        .and_then(|stem| stem.to_str())
+        .unwrap_or_default()
+        .to_owned();
+    let is_tool = milena_tools::NAMES.contains(&&*called_as)
+        || [CUB, run_class::COMMAND].contains(&&*called_as);
+    let name = match is_tool {
+        true => called_as,
+        false if args.is_empty() => SERVER_START.to_owned(),
+        false => args.remove(0).to_string_lossy().into_owned(),
+    };
+    (name, args)
 }
 
 /// Runs one of Kafka's tools, and returns its exit status.

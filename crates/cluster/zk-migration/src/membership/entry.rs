@@ -212,14 +212,14 @@ pub(super) fn may_replace(
     if !tree.children(nodes::RUNNING, false)?.is_empty() {
         return Ok(false);
     }
-    let is_gone =
+    let is_unresponsive =
         |node: &OnlyNode| (new_node.probe)(&cluster.id, node.id, &node.host, node.port).is_err();
     let has_ended = match cluster.state {
         State::Founding => true,
         State::Formatted => false,
         State::Running => {
             new_node.replaces_stopped
-                && only_node::predecessor(cluster, new_node).is_some_and(is_gone)
+                && only_node::predecessor(cluster, new_node).is_some_and(is_unresponsive)
         }
         State::Left => new_node.replaces_stopped,
     };

@@ -19,8 +19,8 @@ const AUTHORIZER: &str = "kafka.security.authorizer.AclAuthorizer";
 fn put(tree: &Tree, path: &str, data: &str) {
     let mut tree = tree.lock().expect("no panic while held");
     let session = tree.begin_session();
-    let ends = path.match_indices('/').skip(1).map(|(at, _)| at);
-    for end in ends.chain([path.len()]) {
+    let slashes = path.match_indices('/').skip(1).map(|(at, _)| at);
+    for end in slashes.chain([path.len()]) {
         let request = Request::Create {
             path: path[..end].into(),
             data: (end == path.len()).then(|| data.into()),

@@ -116,10 +116,7 @@ pub fn run_with(
         milena_http_client::refresh::check(&*refresher)?;
     }
     if let Some(membership) = &membership {
-        let controllers = membership.controllers.clone();
-        parts.broker.view.set_controllers(controllers);
-        let loaded = parts.quorum.authorize_by_stored_acls();
-        loaded.map_err(|fault| StartError(format!("the stored ACLs can't be read: {fault}")))?;
+        enter_zookeeper_mode(&parts, membership)?;
     }
     parts.broker.view.set_loggers(loggers);
     parts.broker.view.set_memory_budget(budget);
@@ -150,6 +147,17 @@ pub fn run_with(
         registration.stop();
     }
     Ok(())
+}
+
+/// Gives the node what it needs to find and elect a leader before it has caught up.
+fn enter_zookeeper_mode(
+    parts: &Parts,
+    membership: &zookeeper::Membership,
+) -> Result<(), StartError> {
+    let controllers = membership.controllers.clone();
+    parts.broker.view.set_controllers(controllers);
+    let loaded = parts.quorum.authorize_by_stored_acls();
+    loaded.map_err(|fault| StartError(format!("the stored ACLs can't be read: {fault}")))
 }
 
 fn bound_port(listener: &Sockets) -> u16 {
