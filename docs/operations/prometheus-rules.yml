@@ -58,6 +58,20 @@ groups:
           severity: warning
         annotations:
           summary: A replica outside the ISR became a leader.
+      - alert: CommittedRecordsTruncated
+        expr: increase(milena_truncations_below_high_watermark_total[15m]) > 0
+        for: 0m
+        labels:
+          severity: critical
+        annotations:
+          summary: A replica removed committed records.
+      - alert: InvariantViolated
+        expr: increase(milena_invariant_violations_total[15m]) > 0
+        for: 0m
+        labels:
+          severity: warning
+        annotations:
+          summary: A check of the node's own state failed.
       - alert: ThreadStuck
         expr: kafka_server_mailbox_stuck > 0
         for: 5m

@@ -47,6 +47,7 @@ const DIFFERENCES: &str = "\
 | `kafka-topics --delete --topic orders.eu` | also deletes `orders-eu` | treats a valid topic name as a literal; `(orders.eu)` is the pattern |
 | A tool lost records, reset no offset or failed to delete records | exits with 0 | exits with 1 |
 | OffsetFetch before version 10 finds an offset with the id of an earlier topic of that name | returns it | returns no offset, as in version 10 |
+| A fetch has less than `fetch.min.bytes`, and another batch exceeds its limits | can wait for more records | responds at once |
 | An idle fetch session | stays until the cache is full | expires after ten minutes; its client opens a new one |
 | A voter reports an endpoint that does not respond | stores it | keeps the previous endpoint, and logs the problem |
 | A current voter is unregistered | succeeds | returns INVALID_REQUEST |
