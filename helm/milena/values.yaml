@@ -162,7 +162,6 @@ scaleDown:
   throttleBytesPerSecond: 52428800
 
 podDisruptionBudget:
-  # Permits an eviction only while all other pods are ready and in sync.
   enabled: true
 
 serviceAccount:

@@ -77,9 +77,9 @@ const LAYERS: &[(&str, &[&str])] = &[
             "completion",
             "commands/*",
             "shared/groups shared/formatter shared/listeners shared/delete_records shared/flat shared/schemas",
-            "shared/old_flags shared/reset_offsets",
+            "shared/reset_offsets",
             "shared/connect shared/api_versions shared/consuming shared/failed_records shared/ownership shared/topics",
-            "shared/signals shared/subcommands",
+            "shared/subcommands",
             "shared/output",
             "shared/*",
         ],
@@ -87,7 +87,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("xtask", &["dist tidy"]),
     (
         "zk-migration",
-        &["old_cluster", "membership", "convert rollback properties"],
+        &["membership old_cluster", "convert rollback properties"],
     ),
 ];
 const LIST: &str = "dev/xtask/upward-arrows.txt";

@@ -8,16 +8,11 @@ use crate::layout::Layout;
 use crate::writer::SoleWriter;
 
 /// A newer backup of the same history is complete.
-#[derive(Clone, Debug)]
-pub struct Superseded(Layout);
+pub struct Superseded<'a>(&'a Layout);
 
-impl Superseded {
-    pub fn by(_newer: &Stored, _: &SoleWriter, layout: &Layout) -> Superseded {
-        Superseded(layout.clone())
-    }
-
-    pub fn layout(&self) -> &Layout {
-        &self.0
+impl<'a> Superseded<'a> {
+    pub fn by(_newer: &Stored, _: &SoleWriter, layout: &'a Layout) -> Superseded<'a> {
+        Superseded(layout)
     }
 
     pub async fn delete(&self, storage: &RemoteStorage, key: &str) -> Result<(), Error> {
@@ -25,7 +20,7 @@ impl Superseded {
     }
 }
 
-impl DeletionProof for Superseded {
+impl DeletionProof for Superseded<'_> {
     fn covers(&self, key: &str) -> bool {
         key.starts_with(self.0.root())
     }

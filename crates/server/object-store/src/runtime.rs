@@ -1,11 +1,9 @@
 //! The threads of tiered storage.
 
-use std::panic::AssertUnwindSafe;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 use std::{fmt, io};
 
-use futures_util::FutureExt;
 use milena_base::Now;
 use milena_tiered::store::{BoxFuture, Runtime};
 use tokio::runtime::{Builder, Handle};
@@ -16,12 +14,10 @@ const WORKERS_MAX: usize = 4;
 const BLOCKING_THREADS_MAX: usize = 16;
 
 type Clock = Box<dyn Fn() -> Now + Send + Sync>;
-type PanicHandler = Arc<OnceLock<Box<dyn Fn() + Send + Sync>>>;
 
 pub(crate) struct Threads {
     runtime: Option<tokio::runtime::Runtime>,
     handle: Handle,
-    pub on_panic: PanicHandler,
 }
 
 impl Threads {
@@ -37,16 +33,12 @@ impl Threads {
         Ok(Threads {
             handle: runtime.handle().clone(),
             runtime: Some(runtime),
-            on_panic: Arc::default(),
         })
     }
 
     pub fn port(&self, clock: Clock) -> Arc<dyn Runtime> {
-        Arc::new(TokioRuntime {
-            handle: self.handle.clone(),
-            clock,
-            on_panic: self.on_panic.clone(),
-        })
+        let handle = self.handle.clone();
+        Arc::new(TokioRuntime { handle, clock })
     }
 
     pub fn block_on<T>(&self, future: impl Future<Output = T>) -> T {
@@ -65,19 +57,11 @@ impl Drop for Threads {
 struct TokioRuntime {
     handle: Handle,
     clock: Clock,
-    on_panic: PanicHandler,
 }
 
 impl Runtime for TokioRuntime {
     fn spawn(&self, task: BoxFuture<'static, ()>) {
-        let on_panic = self.on_panic.clone();
-        self.handle.spawn(async move {
-            if AssertUnwindSafe(task).catch_unwind().await.is_err()
-                && let Some(on_panic) = on_panic.get()
-            {
-                on_panic();
-            }
-        });
+        self.handle.spawn(task);
     }
 
     fn sleep(&self, duration: Duration) -> BoxFuture<'static, ()> {
@@ -105,19 +89,4 @@ impl fmt::Debug for TokioRuntime {
 
 pub(crate) fn random() -> u64 {
     getrandom::u64().expect("the system provides random bytes")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_panic_of_a_task_is_reported() {
-        let threads = Threads::start(|| {}).unwrap();
-        let (sender, panics) = std::sync::mpsc::channel();
-        (threads.on_panic).get_or_init(|| Box::new(move || sender.send(()).unwrap()));
-        let runtime = threads.port(Box::new(Now::default));
-        runtime.spawn(Box::pin(async { panic!("a bug") }));
-        panics.recv_timeout(Duration::from_secs(60)).unwrap();
-    }
 }

@@ -1,4 +1,3 @@
-mod damage;
 mod format;
 mod metadata_log;
 mod power;

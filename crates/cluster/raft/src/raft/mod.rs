@@ -1,7 +1,6 @@
 //! One replica of the quorum: its state, the entry point for events, and role transitions.
 
 mod backoff;
-mod damaged;
 mod describe;
 mod divergence;
 mod election;
@@ -409,7 +408,7 @@ impl Raft {
         if may_be_voter && !self.is_voter() {
             reached("a voter whose removal may not be committed can become candidate");
         }
-        (self.is_voter() || may_be_voter) && !self.abstains()
+        (self.is_voter() || may_be_voter) && !self.is_superseded()
     }
 
     fn end(&self) -> OffsetAndEpoch {

@@ -185,7 +185,7 @@ fn reject_partitions(
     partitions: Vec<OffsetCommitResponsePartition>,
 ) {
     rejected.push(OffsetCommitResponseTopic {
-        name: topic.name.detached(),
+        name: topic.name.clone(),
         topic_id: topic.topic_id,
         partitions,
     });

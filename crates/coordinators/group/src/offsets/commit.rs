@@ -49,8 +49,7 @@ pub(crate) fn commit(
             });
         }
         topics.push(OffsetCommitResponseTopic {
-            // The response waits for the commit, and a slice would keep the whole request in memory.
-            name: topic.name.detached(),
+            name: topic.name.clone(),
             topic_id: topic.topic_id,
             partitions,
         });

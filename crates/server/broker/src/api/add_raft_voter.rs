@@ -3,8 +3,7 @@
 use milena_protocol::AddRaftVoterRequest;
 use milena_raft::RaftRequest;
 
-use super::routing::voter_change_operation;
-use super::{Api, Broker, Caller, Outbox, Reply, ServedOn, to_quorum};
+use super::{Api, Broker, Caller, Operation, Outbox, Reply, ServedOn, to_quorum};
 
 pub(super) const API: Api = Api {
     served_on: ServedOn::Both,
@@ -18,6 +17,5 @@ pub(super) fn handle(
     out: &mut Outbox,
 ) -> Reply {
     let request = RaftRequest::AddRaftVoter(request);
-    let operation = voter_change_operation(&broker.view, caller);
-    to_quorum(broker, caller, request, operation, out)
+    to_quorum(broker, caller, request, Operation::Alter, out)
 }

@@ -2,7 +2,6 @@
 //! committed metadata.
 
 pub(crate) mod controller_registration;
-mod isolation;
 pub(crate) mod lifecycle;
 pub(crate) mod log_ends;
 pub(crate) mod probes;
@@ -10,6 +9,4 @@ pub(crate) mod progress;
 pub(crate) mod publisher;
 pub(crate) mod quorum;
 pub(crate) mod raft_calls;
-pub(crate) mod reachability;
 pub(crate) mod to_controller;
-pub(crate) mod waiting;

@@ -20,15 +20,7 @@ use crate::events::reply::{ConnectionId, Outbox, ReplyTo};
 
 /// Set in the ids of probes, and never in those of the quorum's own calls.
 const PROBE_CALL_ID_FLAG: u64 = 1 << 63;
-pub(super) const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
-
-pub(super) fn probe_request() -> ApiVersionsRequest {
-    ApiVersionsRequest {
-        client_software_name: "milena".into(),
-        client_software_version: env!("CARGO_PKG_VERSION").into(),
-        ..ApiVersionsRequest::default()
-    }
-}
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
 struct ProbeState {
@@ -112,7 +104,11 @@ impl Probes {
         out.call(PeerCall::new(
             PeerAddress::Broker(BrokerId(broker)),
             PeerChannel::Probe,
-            probe_request(),
+            ApiVersionsRequest {
+                client_software_name: "milena".into(),
+                client_software_version: env!("CARGO_PKG_VERSION").into(),
+                ..ApiVersionsRequest::default()
+            },
             now.mono + PROBE_TIMEOUT,
             Requester::QUORUM,
             PROBE_CALL_ID_FLAG | u64::from(broker as u32),

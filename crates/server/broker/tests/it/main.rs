@@ -7,7 +7,6 @@ mod cleaner_panic;
 mod disks;
 mod full_disk;
 mod group_commit;
-mod hung_directories;
 mod keys;
 mod lag_sampler;
 mod large_requests;
@@ -19,7 +18,6 @@ mod permission_matrix;
 #[allow(dead_code, unused_imports)]
 mod permission_table;
 mod permissions;
-mod power;
 mod publisher;
 mod quorum;
 mod quotas;

@@ -3,7 +3,6 @@
 
 use std::collections::HashMap;
 use std::net::{IpAddr, ToSocketAddrs};
-use std::panic::catch_unwind;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
@@ -69,11 +68,10 @@ impl HostNames {
         }
         cache.is_resolving = true;
         drop(cache);
-        let (names, resolve) = (self.clone(), self.resolve);
+        let names = self.clone();
         let resolve_all = move || {
             for host in hosts {
-                // A panic is logged, and counts as a failed lookup.
-                let found = catch_unwind(|| resolve(&host)).unwrap_or_default();
+                let found = (names.resolve)(&host);
                 let mut cache = names.cache();
                 let cached = cache.addresses.entry(host).or_default();
                 if !found.is_empty() {
@@ -85,9 +83,7 @@ impl HostNames {
             cache.resolved_at = Some(Instant::now());
         };
         // If the thread cannot be started, the next connection retries.
-        if thread::try_spawn("names", resolve_all).is_err() {
-            self.cache().is_resolving = false;
-        }
+        self.cache().is_resolving = thread::try_spawn("names", resolve_all).is_ok();
     }
 }
 

@@ -116,13 +116,10 @@ impl MetricsHandler {
         match request.path() {
             "/live" => self.liveness(),
             "/ready" => {
-                let requires_sync = request.query().all("in-sync").any(|it| it == "true");
-                if !metrics::is_ready(&self.node.broker) {
-                    Response::text(503, "not ready")
-                } else if requires_sync && metrics::is_lagging(&self.node.broker) {
-                    Response::text(503, "not in sync")
-                } else {
+                if metrics::is_ready(&self.node.broker) {
                     Response::text(200, "ready")
+                } else {
+                    Response::text(503, "not ready")
                 }
             }
             "/metrics" => self.render_metrics(&request).await,

@@ -2,8 +2,7 @@
 //!
 //! A record stays if it is the newest one of its key. A tombstone (a record without a value) stays for another
 //! `delete.retention.ms`, so that a slow consumer sees the deletion. The time begins with the first cleaning that keeps
-//! the tombstone, which writes the end of the time into the batch (its delete horizon). The owner can keep
-//! tombstones and transaction markers beyond that time, until all replicas have them.
+//! the tombstone, which writes the end of the time into the batch (its delete horizon).
 //!
 //! Messages of formats 0 and 1 become batches of format 2, as in Kafka 4.
 //!
@@ -35,8 +34,6 @@ pub(super) struct CleaningRules {
     pub high_watermark: Offset,
     pub now: Timestamp,
     pub delete_retention_ms: i64,
-    /// Tombstones and markers at and above this offset stay after their delete horizon.
-    pub held_from: Offset,
 }
 
 /// The part of a batch that stays.
@@ -54,8 +51,6 @@ pub(super) struct Counts {
     pub retained: u64,
     /// Records without a key, which a compacted log cannot keep.
     pub keyless: u64,
-    /// Expired tombstones and markers that stay because of [`CleaningRules::held_from`].
-    pub held: u64,
 }
 
 impl CleaningRules {
@@ -82,11 +77,7 @@ impl CleaningRules {
         }
         counts.retained += selected.retained;
         let empty_txn = role.discardable && header.is_control();
-        if self.is_expired(header) && self.is_held(header) {
-            counts.held += selected.tombstones + u64::from(empty_txn);
-        }
-        let new_horizon =
-            (selected.tombstones > 0 || empty_txn) && header.delete_horizon().is_none();
+        let new_horizon = (selected.tombstones || empty_txn) && header.delete_horizon().is_none();
         if selected.retained == records && !new_horizon && !header.is_old() {
             return Ok(RetainedPart::WholeBatch);
         }
@@ -104,15 +95,7 @@ impl CleaningRules {
     /// Whether a batch of no use can be removed now. A transaction marker stays for another `delete.retention.ms` after
     /// the last record of its transaction, so that a slow consumer sees the end of the transaction.
     fn can_be_removed_now(&self, header: &BatchHeader) -> bool {
-        !header.is_control() || (self.is_expired(header) && !self.is_held(header))
-    }
-
-    fn is_expired(&self, header: &BatchHeader) -> bool {
-        header.delete_horizon().is_some_and(|at| at <= self.now)
-    }
-
-    fn is_held(&self, header: &BatchHeader) -> bool {
-        header.last_offset() >= self.held_from
+        !header.is_control() || header.delete_horizon().is_some_and(|at| at <= self.now)
     }
 
     /// Whether the state of the batch's producer would be lost with the batch.
@@ -142,7 +125,7 @@ impl CleaningRules {
             selected.keep.push(keep);
             if keep {
                 selected.retained += 1;
-                selected.tombstones += u64::from(record.value_bytes < 0);
+                selected.tombstones |= record.value_bytes < 0;
             } else if record.key_bytes < 0 {
                 counts.keyless += 1;
             }
@@ -150,10 +133,10 @@ impl CleaningRules {
         Ok(selected)
     }
 
-    /// Whether the record has a key, and is not a tombstone that can be removed.
+    /// Whether the record has a key, and is not a tombstone whose delete horizon has passed.
     fn is_needed(&self, header: &BatchHeader, record: &RecordOutline) -> bool {
-        let is_removable = || self.is_expired(header) && !self.is_held(header);
-        record.key_bytes >= 0 && (record.value_bytes >= 0 || !is_removable())
+        let is_expired = || header.delete_horizon().is_some_and(|at| at <= self.now);
+        record.key_bytes >= 0 && (record.value_bytes >= 0 || !is_expired())
     }
 }
 
@@ -162,7 +145,7 @@ impl CleaningRules {
 struct SelectedRecords {
     keep: Vec<bool>,
     retained: u64,
-    tombstones: u64,
+    tombstones: bool,
 }
 
 fn without_records(header: &BatchHeader, keep_empty: bool) -> RetainedPart {

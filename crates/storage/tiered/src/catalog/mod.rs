@@ -4,7 +4,6 @@
 //! [`Catalog`] holds the logs that are loaded, for readers on other threads.
 
 mod lineage;
-mod rebuild;
 mod record;
 mod remote_log;
 mod shard;

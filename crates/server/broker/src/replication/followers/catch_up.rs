@@ -11,7 +11,6 @@ use crate::broker::Broker;
 use crate::events::mailbox::Mailbox;
 use crate::events::replication::{CatchUpEvent, FollowersEvent};
 use crate::events::reply::Outbox;
-use crate::monitoring::counters::activity::DiskUse;
 
 /// The mailbox that fetches for out-of-sync replicas.
 pub struct CatchUp {
@@ -33,13 +32,12 @@ impl Mailbox for CatchUp {
 
     fn step(&mut self, event: CatchUpEvent, now: Now, out: &mut Outbox) {
         match event {
-            CatchUpEvent::Assigned { leaders, .. } => self.fetcher.follow_all(leaders, now, out),
+            CatchUpEvent::Assigned(all) => self.fetcher.follow_all(all, now, out),
             CatchUpEvent::Reconfigured => self.fetcher.reconfigure(now, out),
             CatchUpEvent::Response(response) => {
-                let partitions = self.fetcher.on_response(response, now, out);
-                if !partitions.is_empty() {
-                    let shard = self.fetcher.owner.index;
-                    out.post(FollowersEvent::CaughtUp { shard, partitions });
+                let caught_up = self.fetcher.on_response(response, now, out);
+                if !caught_up.is_empty() {
+                    out.post(FollowersEvent::CaughtUp(caught_up));
                 }
             }
             CatchUpEvent::Synced { .. } => self.fetcher.send_requests(now, out),
@@ -53,10 +51,6 @@ impl Mailbox for CatchUp {
 
     fn deadline(&self) -> Instant {
         self.fetcher.deadline()
-    }
-
-    fn disk_use(&self) -> DiskUse {
-        DiskUse::Directory(self.fetcher.dir())
     }
 
     fn is_finished(&self) -> bool {
