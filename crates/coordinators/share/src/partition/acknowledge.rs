@@ -79,7 +79,7 @@ impl Deliveries {
             if ack.first < next {
                 return Err(ErrorCode::InvalidRecordState);
             }
-            next = ack.last + 1;
+            next = ack.last.checked_add(1).ok_or(ErrorCode::InvalidRequest)?;
             for part in ack.parts().filter(|part| part.last >= self.start()) {
                 let first = part.first.max(self.start());
                 self.check(member, &Run { first, ..part }, rules)?;

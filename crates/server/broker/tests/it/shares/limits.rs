@@ -250,3 +250,15 @@ fn requests_with_very_many_topics_and_partitions_get_one_result_for_each() {
         1
     );
 }
+
+#[test]
+fn an_acknowledgement_of_the_largest_offset_is_rejected() {
+    let mut node = start();
+    let topic = create_topic(&mut node, "t", &[]);
+    init_group(&mut node, topic, &[]);
+    let mut member = Member::connect(&mut node, "a", topic);
+    produce(&mut node, "t", 1);
+    assert_eq!(member.fetch(&mut node, &[], 5), [(0, 0, 1)]);
+    let error_code = member.acknowledge(&mut node, i64::MAX, i64::MAX, ACCEPT);
+    assert_eq!(error_code, milena_base::ErrorCode::InvalidRequest.code());
+}
