@@ -58,6 +58,20 @@ groups:
           severity: warning
         annotations:
           summary: A replica outside the ISR became a leader.
+      - alert: CommittedRecordsTruncated
+        expr: increase(milena_truncations_below_high_watermark_total[15m]) > 0
+        for: 0m
+        labels:
+          severity: critical
+        annotations:
+          summary: A replica removed committed records.
+      - alert: InvariantViolated
+        expr: increase(milena_invariant_violations_total[15m]) > 0
+        for: 0m
+        labels:
+          severity: warning
+        annotations:
+          summary: A check of the node's own state failed.
       - alert: ThreadStuck
         expr: kafka_server_mailbox_stuck > 0
         for: 5m
@@ -65,6 +79,13 @@ groups:
           severity: warning
         annotations:
           summary: A thread makes no progress.
+      - alert: TombstonesHeld
+        expr: max by (topic, replica) (kafka_log_held_tombstones) > 0
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: Compaction keeps expired tombstones of {{ $labels.topic }} until broker {{ $labels.replica }} is in sync.
       - alert: DiskFillsWithinAWeek
         expr: kafka_log_directory_full_in_days < 7
         for: 1h
@@ -80,19 +101,26 @@ groups:
         annotations:
           summary: Requests to the object store fail.
       - alert: TieringFailing
-        expr: milena_remote_storage_outage_seconds{activity!="backup"} > 900
+        expr: milena_remote_storage_outage_seconds{activity!~"backup|clean_backups|verify_backup"} > 900
         for: 0m
         labels:
           severity: critical
         annotations:
           summary: Segments cannot be uploaded, recorded or deleted.
       - alert: BackupFailing
-        expr: milena_remote_storage_outage_seconds{activity="backup"} > 900
+        expr: milena_remote_storage_outage_seconds{activity=~"backup|clean_backups|verify_backup"} > 900
         for: 0m
         labels:
           severity: warning
         annotations:
           summary: Backups to remote storage fail.
+      - alert: RecordsLost
+        expr: milena_remote_storage_outage_seconds{activity="recover_records"} > 0
+        for: 0m
+        labels:
+          severity: critical
+        annotations:
+          summary: A leader had lost its log, and continues after the offsets in remote storage.
       - alert: BackupOld
         expr: min(milena_backup_age_seconds) > 3 * max(milena_backup_interval_seconds) + 30
         for: 10m

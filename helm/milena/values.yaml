@@ -162,6 +162,7 @@ scaleDown:
   throttleBytesPerSecond: 52428800
 
 podDisruptionBudget:
+  # Permits an eviction only while all other pods are ready and in sync.
   enabled: true
 
 serviceAccount:

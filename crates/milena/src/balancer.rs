@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -18,6 +19,8 @@ use crate::node_tls;
 
 /// While the mode is off, the thread only reads two values in memory this often.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+/// The balancer only acts as a client, so a panic restarts it after this time and does not stop the node.
+const RESTART_DELAY: Duration = Duration::from_secs(60);
 
 /// The balancer's thread. It starts no more moves once this is dropped.
 pub struct Balancer(Arc<AtomicBool>);
@@ -52,10 +55,20 @@ struct Node {
 impl Node {
     fn watch(&self) {
         while !self.is_stopped.load(Ordering::Relaxed) {
-            if self.is_active_controller() && self.settings().mode != Mode::Off {
-                milena_client::run(automatic::run(self));
+            if catch_unwind(AssertUnwindSafe(|| self.run_if_active())).is_err() {
+                tracing::error!(
+                    "the automatic balancer panicked, and restarts in {} s",
+                    RESTART_DELAY.as_secs()
+                );
+                thread::sleep(RESTART_DELAY);
             }
             thread::sleep(CHECK_INTERVAL);
+        }
+    }
+
+    fn run_if_active(&self) {
+        if self.is_active_controller() && self.settings().mode != Mode::Off {
+            milena_client::run(automatic::run(self));
         }
     }
 }
@@ -103,6 +116,7 @@ impl Host for Node {
         properties.insert("bootstrap.servers".into(), addresses.join(","));
         let seed = milena_node::seed().unwrap_or_default();
         let mut config = ClientConfig::new(&properties)?;
+        config.verifies_nodes = true;
         node_tls::follow_listener(&mut config, properties, self.broker.clone(), listener);
         Ok(Client::new(config, Prng::new(seed)))
     }

@@ -5,6 +5,7 @@ use std::io::{IsTerminal, Write, stderr, stdout};
 use std::os::fd::{AsFd, BorrowedFd};
 
 use milena_broker::settings::{Loggers, REQUEST_LOGGER, translate_targets};
+use milena_container::KeySpelling;
 use serde_json::json;
 use tracing::warn;
 use tracing_subscriber::layer::SubscriberExt;
@@ -28,8 +29,10 @@ impl Log {
         let initial_filter = format!("{REQUEST_LOGGER}=warn,{levels}");
         let format = std::env::var(FORMAT).unwrap_or_default();
         let is_json = format == "json";
+        let spelling = KeySpelling::of_this_process();
+        let lines = fmt::layer().with_writer(move || LineWriter(spelling));
         // Reporting internal errors would panic if standard error is closed.
-        let lines = fmt::layer().with_writer(stderr).log_internal_errors(false);
+        let lines = lines.log_internal_errors(false);
         let lines = if is_json {
             lines.json().flatten_event(true).boxed()
         } else {
@@ -65,6 +68,21 @@ impl Log {
         } else {
             |text| print_line(&text)
         }
+    }
+}
+
+/// Writes whole lines to standard error. In a container, it names keys as the user sets them.
+struct LineWriter(Option<KeySpelling>);
+
+impl Write for LineWriter {
+    fn write(&mut self, line: &[u8]) -> std::io::Result<usize> {
+        let spelled = self.0.map(|it| it.apply(&String::from_utf8_lossy(line)));
+        stderr().write_all(spelled.as_ref().map_or(line, String::as_bytes))?;
+        Ok(line.len())
+    }
+
+    fn flush(&mut self) -> std::io::Result<()> {
+        stderr().flush()
     }
 }
 

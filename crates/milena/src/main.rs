@@ -10,6 +10,7 @@ mod node_tls;
 mod panics;
 #[cfg_attr(not(feature = "schema-registry"), path = "no_registry.rs")]
 mod registry;
+mod run_class;
 mod server;
 
 use std::ffi::OsString;
@@ -28,26 +29,14 @@ const BINARY: Binary = Binary {
 };
 
 fn main() -> ExitCode {
+    milena_node::exit_on_signals_as_first_process();
     if let Err(error) = milena_kerberos::configure(&milena_client::system_properties()) {
         err(format_args!(
             "milena: cannot apply java.security.krb5.conf: {error}\n"
         ));
         return ExitCode::FAILURE;
     }
-    let mut args = std::env::args_os();
-    let program = args.next().unwrap_or_default();
-    let mut args: Vec<OsString> = args.collect();
-    let called_as = std::path::Path::new(&program)
-        .file_stem()
-        .and_then(|stem| stem.to_str())
-        .unwrap_or_default()
-        .to_owned();
-    let is_tool = milena_tools::NAMES.contains(&called_as.as_str()) || called_as == CUB;
-    let name = match is_tool {
-        true => called_as,
-        false if args.is_empty() => SERVER_START.to_owned(),
-        false => args.remove(0).to_string_lossy().into_owned(),
-    };
+    let (name, args) = command_line();
     match name.trim_end_matches(".sh") {
         SERVER_START if args.iter().any(|arg| arg == "--version") => {
             out(format_args!("{}\n", version()));
@@ -79,6 +68,7 @@ fn main() -> ExitCode {
         local::cluster_node::COMMAND => local::cluster_node::start(&args),
         flag if local::is_flag(flag) => server::start([vec![name.into()], args].concat()),
         CUB => cub::start(BINARY, &args),
+        run_class::COMMAND => run_class::start(args),
         tool if milena_tools::NAMES.contains(&tool) => {
             ExitCode::from(run_tool(tool, args).clamp(0, 255) as u8)
         }
@@ -95,6 +85,26 @@ fn main() -> ExitCode {
             ExitCode::from(2)
         }
     }
+}
+
+/// The command, which is the program's name or its first argument, and the remaining arguments.
+fn command_line() -> (String, Vec<OsString>) {
+    let mut args = std::env::args_os();
+    let program = args.next().unwrap_or_default();
+    let mut args: Vec<OsString> = args.collect();
+    let called_as = std::path::Path::new(&program)
+        .file_stem()
+        .and_then(|stem| stem.to_str())
+        .unwrap_or_default()
+        .to_owned();
+    let is_tool = milena_tools::NAMES.contains(&&*called_as)
+        || [CUB, run_class::COMMAND].contains(&&*called_as);
+    let name = match is_tool {
+        true => called_as,
+        false if args.is_empty() => SERVER_START.to_owned(),
+        false => args.remove(0).to_string_lossy().into_owned(),
+    };
+    (name, args)
 }
 
 /// Runs one of Kafka's tools, and returns its exit status.
@@ -161,6 +171,7 @@ fn help() -> String {
          milena adopt-store -c server.properties      use another remote store, or give up lost segments\n  \
          milena completion SHELL                      the completion script for bash, zsh or fish\n  \
          milena cub kafka-ready                       wait for brokers, as in Confluent's images\n  \
+         milena kafka-run-class CLASS                 the server or the tool that has this class in Apache Kafka\n  \
          milena install-tools DIR                     the tools under Kafka's names\n  \
          milena container                             the entry point of an image\n\nCtrl-C or SIGTERM stops a server.\n\nTools, each with its own --help:\n",
         version(),

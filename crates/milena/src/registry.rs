@@ -94,6 +94,7 @@ pub fn start(
         .iter()
         .map(|it| (it.advertised.clone(), it.local.clone()));
     client.address_overrides.extend(address_overrides);
+    client.verifies_nodes = true;
     let connector = Connector::from_config(config, own_listeners, ready.broker.clone())?;
     let has_own_tls = config
         .originals()

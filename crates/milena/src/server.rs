@@ -77,7 +77,9 @@ const JMX_PORTS: [&str; 2] = ["JMX_PORT", "KAFKA_JMX_PORT"];
 
 fn warn_of_jmx() {
     let set = JMX_PORTS.iter().find_map(|name| {
-        let port = std::env::var(name).ok().filter(|port| !port.is_empty())?;
+        // Kubernetes sets KAFKA_JMX_PORT to the URL of a Service that is named kafka-jmx.
+        let is_port = |port: &String| !port.is_empty() && !port.contains("://");
+        let port = std::env::var(name).ok().filter(is_port)?;
         Some((name, port))
     });
     if let Some((name, port)) = set {

@@ -1,7 +1,7 @@
-"""A real Kubernetes control plane with RBAC, in the network namespace of the test."""
+"""Requests to Kubernetes, and a real control plane with RBAC."""
 
-import base64
 import json
+import os
 import ssl
 import subprocess
 import time
@@ -26,12 +26,19 @@ def run(*command: str | Path, timeout: float = 120) -> str:
     return done.stdout
 
 
-def until(what: str, condition: Callable[[], object], seconds: float = 600) -> None:
+def until(what: str, condition: Callable[[], object], seconds: float = 600, interval: float = 0.3) -> None:
     deadline = time.monotonic() + seconds
     while not condition():
         if time.monotonic() > deadline:
             raise TimeoutError(f"timed out waiting until {what}")
-        time.sleep(0.3)
+        time.sleep(interval)
+
+
+def isolate_environment(home: Path) -> None:
+    """Keeps the user's proxies, clusters and Helm settings out of the test."""
+    for name in [name for name in os.environ if name.lower().endswith("_proxy") or name.startswith(("HELM_", "KUBE"))]:
+        del os.environ[name]
+    os.environ["HOME"] = str(home)
 
 
 def certificate(directory: Path, common_name: str, names: list[str]) -> None:
@@ -45,7 +52,34 @@ def certificate(directory: Path, common_name: str, names: list[str]) -> None:
     run(*request, "-subj", f"/CN={common_name}", "-CA", ca, "-CAkey", ca_key, *extensions, *files)
 
 
-class ControlPlane:
+class ApiServer:
+    """An administrator's access to a cluster. `credentials` are HTTP headers."""
+
+    def __init__(self, url: str, tls: ssl.SSLContext, credentials: dict[str, str], kubeconfig: Path) -> None:
+        self.url, self.tls, self.credentials, self.kubeconfig = url, tls, credentials, kubeconfig
+
+    def send(self, method: str, path: str, body: Object | None = None) -> Object:
+        media_type = "application/merge-patch+json" if method == "PATCH" else "application/json"
+        headers = self.credentials | {"Content-Type": media_type}
+        data = None if body is None else json.dumps(body).encode()
+        request = urllib.request.Request(self.url + path, data, headers, method=method)
+        try:
+            with urllib.request.urlopen(request, context=self.tls, timeout=60) as response:
+                return dict(json.load(response))
+        except urllib.error.HTTPError as error:
+            kind = LookupError if error.code == 404 else RuntimeError
+            raise kind(f"{method} {path}: {error.read().decode()}") from None
+
+    def find(self, path: str) -> Object | None:
+        try:
+            return self.send("GET", path)
+        except LookupError:
+            return None
+
+
+class ControlPlane(ApiServer):
+    """A control plane without kubelets, in the network namespace of the test."""
+
     def __init__(self, programs: Path, home: Path) -> None:
         self.programs, self.home = programs, home
         run("ip", "link", "set", "lo", "up")
@@ -55,7 +89,8 @@ class ControlPlane:
         pki = home / "pki"
         certificate(pki, "kubernetes", [f"IP:{GATEWAY}"])
         self.ca = (pki / "ca.crt").read_text()
-        self.tls = ssl.create_default_context(cadata=self.ca)
+        tls = ssl.create_default_context(cadata=self.ca)
+        super().__init__(f"https://{GATEWAY}:{PORT}", tls, {"Authorization": f"Bearer {TOKEN}"}, home / "kubeconfig")
         (home / "tokens").write_text(f"{TOKEN},admin,1,system:masters\n")
         etcd = [f"--data-dir={home}/etcd"]
         server = [
@@ -75,8 +110,7 @@ class ControlPlane:
         ]
         self.start("etcd", *etcd)
         self.start("kube-apiserver", *server)
-        self.kubeconfig = home / "kubeconfig"
-        cluster = {"server": f"https://{GATEWAY}:{PORT}", "certificate-authority": f"{pki}/ca.crt"}
+        cluster = {"server": self.url, "certificate-authority": f"{pki}/ca.crt"}
         config = {
             "clusters": [{"name": "test", "cluster": cluster}],
             "users": [{"name": "test", "user": {"token": TOKEN}}],
@@ -113,33 +147,14 @@ class ControlPlane:
         except (OSError, RuntimeError):
             return False
 
-    def send(self, method: str, path: str, body: Object | None = None) -> Object:
-        media_type = "application/merge-patch+json" if method == "PATCH" else "application/json"
-        headers = {"Authorization": f"Bearer {TOKEN}", "Content-Type": media_type}
-        data = None if body is None else json.dumps(body).encode()
-        request = urllib.request.Request(f"https://{GATEWAY}:{PORT}{path}", data, headers, method=method)
-        try:
-            with urllib.request.urlopen(request, context=self.tls, timeout=60) as response:
-                return dict(json.load(response))
-        except urllib.error.HTTPError as error:
-            kind = LookupError if error.code == 404 else RuntimeError
-            raise kind(f"{method} {path}: {error.read().decode()}") from None
-
-    def find(self, path: str) -> Object | None:
-        try:
-            return self.send("GET", path)
-        except LookupError:
-            return None
-
 
 class Namespace:
     """A namespace that enforces the restricted Pod Security Standard."""
 
-    def __init__(self, plane: ControlPlane, name: str) -> None:
+    def __init__(self, plane: ApiServer, name: str) -> None:
         self.plane, self.name = plane, name
         labels = {"pod-security.kubernetes.io/enforce": "restricted"}
         plane.send("POST", "/api/v1/namespaces", {"metadata": {"name": name, "labels": labels}})
-        self.send("POST", "configmaps", {"metadata": {"name": "kube-root-ca.crt"}, "data": {"ca.crt": plane.ca}})
 
     def path(self, resource: str) -> str:
         groups = {"statefulsets": "apis/apps", "jobs": "apis/batch", "networkpolicies": "apis/networking.k8s.io"}
@@ -155,9 +170,15 @@ class Namespace:
     def items(self, resource: str) -> list[Object]:
         return list(self.send("GET", resource)["items"])
 
-    def secret(self, name: str) -> dict[str, str]:
-        data = self.send("GET", f"secrets/{name}")["data"]
-        return {key: base64.b64decode(value).decode() for key, value in data.items()}
+    def is_rolled_out(self, readiness: list[bool]) -> bool:
+        """Whether all pods of the StatefulSets are up to date and ready. `readiness` has an entry for each pod."""
+        sets = self.items("statefulsets")
+        for it in sets:
+            counts = {it["status"].get(key) for key in ["replicas", "readyReplicas", "updatedReplicas"]}
+            if it["status"].get("observedGeneration") != it["metadata"]["generation"] or counts != {it["spec"]["replicas"]}:
+                return False
+        # The status lags behind a pod that has just been deleted.
+        return len(readiness) == sum(it["spec"]["replicas"] for it in sets) and all(readiness)
 
     def set_secret(self, name: str, data: dict[str, str]) -> None:
         if self.find(f"secrets/{name}"):

@@ -1,10 +1,9 @@
-"""Stands in for the kubelet and cluster DNS, and for the volumes and load balancers of a cloud.
+"""Stands in for the kubelet, cluster DNS and volumes where real kubelets cannot run, as in CI.
 
 Kubernetes' own controllers create and delete the pods, and its scheduler places them.
 """
 
 import contextlib
-import shutil
 import threading
 import time
 import traceback
@@ -14,8 +13,6 @@ from pathlib import Path
 from control_plane import Namespace, Object, until
 from pods import Machine, Pod
 
-VOLUMES = 12
-
 
 class Kubelet:
     def __init__(self, machine: Machine, namespace: Namespace) -> None:
@@ -23,21 +20,17 @@ class Kubelet:
         # All pods by their uid, and the last status that was reported for each.
         self.running: dict[str, Pod] = {}
         self.reported: dict[str, tuple[str, bool]] = {}
-        self.hooks: list[Pod] = []
-        # These pods stay pending, as if their image could not be pulled.
-        self.held: set[str] = set()
         self.errors: list[str] = []
         self.is_closed = False
         self.lock = threading.RLock()
-        for index in range(VOLUMES):
-            spec = {"accessModes": ["ReadWriteOnce"], "capacity": {"storage": "100Gi"}, "hostPath": {"path": "/unused"}}
-            namespace.plane.send("POST", "/api/v1/persistentvolumes", {"metadata": {"name": f"{namespace.name}-{index}"}, "spec": spec})
+        spec = {"accessModes": ["ReadWriteOnce"], "capacity": {"storage": "100Gi"}, "hostPath": {"path": "/unused"}}
+        namespace.plane.send("POST", "/api/v1/persistentvolumes", {"metadata": {"name": namespace.name}, "spec": spec})
         self.spawn(self.control)
 
     @property
     def pods(self) -> dict[str, Pod]:
         """The pods of the nodes by name."""
-        return {pod.name: pod for pod in list(self.running.values()) if pod not in self.hooks}
+        return {pod.name: pod for pod in list(self.running.values()) if pod.spec["restartPolicy"] != "Never"}
 
     def spawn(self, target: Callable[..., None], *arguments: object) -> None:
         def guarded() -> None:
@@ -50,19 +43,6 @@ class Kubelet:
 
     def claim(self, name: str) -> Path:
         return self.machine.home / f"{self.namespace.name}-{name}"
-
-    def delete_volume(self, pod: str) -> None:
-        shutil.rmtree(self.claim(f"data-{pod}"))
-        self.namespace.send("DELETE", f"persistentvolumeclaims/data-{pod}")
-
-    def delete(self, name: str, kill: bool = False, with_volume: bool = False) -> None:
-        """Stops a pod and deletes it. Its StatefulSet creates the next one."""
-        with self.lock:
-            pod = self.pods[name]
-            pod.stop(kill)
-            if with_volume:
-                self.delete_volume(name)
-            self.remove(pod.metadata)
 
     def terminate(self, pod: Pod) -> None:
         pod.stop()
@@ -93,7 +73,7 @@ class Kubelet:
         for uid in listed.keys() - self.running.keys():
             if uid not in wanted:
                 self.remove(listed[uid]["metadata"])
-            elif listed[uid]["metadata"]["name"] not in self.held:
+            else:
                 self.start(listed[uid])
         self.publish()
         for uid in listed.keys() & self.running.keys():
@@ -105,8 +85,6 @@ class Kubelet:
         except LookupError:
             # A pod is pending until the sources of its volumes exist.
             return
-        if pod.spec["restartPolicy"] == "Never":
-            self.hooks.append(pod)
         self.running[pod.metadata["uid"]] = pod
         self.spawn(pod.serve)
 
@@ -125,24 +103,13 @@ class Kubelet:
         for service in self.namespace.items("services"):
             name, spec = service["metadata"]["name"], service["spec"]
             host = f"{name}.{self.namespace.name}.svc.cluster.local"
-            if spec["type"] == "LoadBalancer":
-                host = f"{name}.balancer.test"
-                if not service["status"]["loadBalancer"]:
-                    self.namespace.send("PATCH", f"services/{name}/status", {"status": {"loadBalancer": {"ingress": [{"hostname": host}]}}})
             for pod in self.running.values():
                 if spec["selector"].items() <= pod.metadata["labels"].items() and (pod.is_ready or spec.get("publishNotReadyAddresses")):
                     lines.append(f"{pod.address} {pod.name}.{host}" if spec["clusterIP"] == "None" else f"{pod.address} {host}")
         self.machine.set_hosts(lines)
 
     def is_settled(self) -> bool:
-        sets = self.namespace.items("statefulsets")
-        for it in sets:
-            counts = {it["status"].get(key) for key in ["replicas", "readyReplicas", "updatedReplicas"]}
-            if it["status"].get("observedGeneration") != it["metadata"]["generation"] or counts != {it["spec"]["replicas"]}:
-                return False
-        # The status lags behind a pod that has just been deleted.
-        pods = self.pods.values()
-        return len(pods) == sum(it["spec"]["replicas"] for it in sets) and all(pod.is_ready for pod in pods)
+        return self.namespace.is_rolled_out([pod.is_ready for pod in self.pods.values()])
 
     def settle(self) -> None:
         """Waits until all pods are up to date and ready."""

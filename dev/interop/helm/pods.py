@@ -95,41 +95,23 @@ class Pod:
         return directory
 
     def project(self, volume: Object, directory: Path) -> None:
-        """Replaces all files of a volume at once."""
-        sources = volume.get("projected", {}).get("sources", [volume])
-        files = {name: text for source in sources for name, text in self.files(source).items()}
-        if not files:
-            return
-        version = directory / f"..{time.time_ns()}"
-        version.mkdir()
-        for name, text in files.items():
-            (version / name).write_text(text)
-            if not (directory / name).is_symlink():
-                (directory / name).symlink_to(f"..data/{name}")
-        (directory / "..new").symlink_to(version.name)
-        (directory / "..new").rename(directory / "..data")
-
-    def update_volumes(self) -> None:
-        for volume in self.spec["volumes"]:
-            self.project(volume, self.volumes[volume["name"]])
+        for source in volume.get("projected", {}).get("sources", [volume]):
+            for name, text in self.files(source).items():
+                (directory / name).write_text(text)
 
     def files(self, source: Object) -> dict[str, str]:
-        try:
-            if "configMap" in source:
-                return dict(self.namespace.send("GET", f"configmaps/{source['configMap']['name']}")["data"])
-            if "secret" in source:
-                return self.namespace.secret(source["secret"]["secretName"])
-        except LookupError:
-            if not (source.get("configMap") or source["secret"]).get("optional"):
-                raise
+        if config_map := source.get("configMap"):
+            try:
+                return dict(self.namespace.send("GET", f"configmaps/{config_map['name']}")["data"])
+            except LookupError:
+                if not config_map.get("optional"):
+                    raise
         if "serviceAccountToken" in source:
             issued = self.namespace.send("POST", f"serviceaccounts/{self.spec['serviceAccountName']}/token", {"spec": {}})
             return {source["serviceAccountToken"]["path"]: issued["status"]["token"]}
         return {item["path"]: self.value(item) for item in source.get("downwardAPI", {}).get("items", [])}
 
     def value(self, source: Object) -> str:
-        if secret := source.get("secretKeyRef"):
-            return self.namespace.secret(secret["name"])[secret["key"]]
         if "resourceFieldRef" in source:
             # The chart reads only requests.memory, which is the same for a node's container and its init container.
             quantity = str(self.spec["containers"][0].get("resources", {}).get("requests", {}).get("memory", 0))

@@ -2,13 +2,15 @@
 
 import json
 import re
+import ssl
 import subprocess
 import time
+import urllib.request
 from pathlib import Path
 
-from control_plane import Namespace, Object, run, until
+from control_plane import Object, run, until
 from kubelet import Kubelet
-from pods import Machine
+from machines import Kubelets
 
 CHART = Path(__file__).resolve().parents[3] / "helm/milena"
 TOPIC = "load"
@@ -17,18 +19,25 @@ QUICK = {"balancer.settle.ms": 2000, "offsets.topic.num.partitions": 3, "group.i
 CLIENT_KEYS = "request.timeout.ms=8000\nsocket.connection.setup.timeout.ms=3000\n"
 
 
+def http(url: str, headers: dict[str, str], body: object = None, tls: ssl.SSLContext | None = None) -> str:
+    data = None if body is None else json.dumps(body).encode()
+    request = urllib.request.Request(url, data, {"Content-Type": "application/json", **headers})
+    with urllib.request.urlopen(request, timeout=60, context=tls) as response:
+        return str(response.read().decode())
+
+
 class Release:
-    def __init__(self, helm: Path, machine: Machine, namespace: Namespace) -> None:
-        self.program, self.machine, self.namespace = helm, machine, namespace
-        self.kubelet = Kubelet(machine, namespace)
+    def __init__(self, helm: Path, milena: Path, home: Path, kubelet: Kubelet | Kubelets) -> None:
+        self.program, self.milena, self.home, self.kubelet = helm, milena, home, kubelet
+        self.namespace = namespace = kubelet.namespace
         self.chart = CHART
         self.values: Object = {}
         self.domain = f"milena-headless.{namespace.name}.svc.cluster.local"
         self.service = f"milena.{namespace.name}.svc.cluster.local"
         self.bootstrap = f"{self.service}:9092"
-        self.client_file = machine.home / f"{namespace.name}.properties"
+        self.client_file = home / f"{namespace.name}.properties"
         self.client_file.write_text(CLIENT_KEYS)
-        self.acknowledgements = machine.home / f"{namespace.name}.acknowledged"
+        self.acknowledgements = home / f"{namespace.name}.acknowledged"
         self.producer: subprocess.Popen[bytes] | None = None
         self.began = time.monotonic()
 
@@ -38,7 +47,7 @@ class Release:
 
     def apply(self, command: str = "upgrade", *flags: str, **changes: object) -> None:
         """Installs or upgrades the release. The values of a failed upgrade are not kept."""
-        file = self.machine.home / "values.json"
+        file = self.home / "values.json"
         file.write_text(json.dumps(self.values | changes))
         self.helm(command, "milena", self.chart, "--values", file, "--timeout=15m", *flags)
         self.values |= changes
@@ -65,7 +74,7 @@ class Release:
             self.kubelet.delete_volume(f"milena-{ordinal}")
 
     def hook_log(self) -> str:
-        return self.kubelet.hooks[-1].log.read_text() if self.kubelet.hooks else ""
+        return self.kubelet.hooks[-1].read_text() if self.kubelet.hooks else ""
 
     def warnings(self, reason: str) -> list[str]:
         events = self.namespace.items("events?fieldSelector=source%3Dmilena")
@@ -76,7 +85,7 @@ class Release:
         return int(value)
 
     def tool(self, name: str, *words: str) -> str:
-        return run(self.machine.milena, name, "--bootstrap-server", self.bootstrap, "--command-config", self.client_file, *words)
+        return run(self.milena, name, "--bootstrap-server", self.bootstrap, "--command-config", self.client_file, *words)
 
     def quorum(self) -> tuple[str, dict[int, str]]:
         """The cluster id, and the directory id of each voter."""
@@ -87,13 +96,26 @@ class Release:
     def brokers(self) -> dict[int, list[str]]:
         """The host, port, rack and state of each registered broker."""
         flags = ["--bootstrap-server", self.bootstrap, "--config", str(self.client_file), "--include-fenced-brokers"]
-        rows = [line.split() for line in run(self.machine.milena, "kafka-cluster", "list-endpoints", *flags).splitlines()[1:]]
+        rows = [line.split() for line in run(self.milena, "kafka-cluster", "list-endpoints", *flags).splitlines()[1:]]
         return {int(row[0]): row[1:] for row in rows}
 
     def hosts(self) -> set[int]:
         """The brokers that have in-sync replicas of the topic."""
         lists = re.findall(r"Isr: ([\d,]+)", self.tool("kafka-topics", "--describe", "--topic", TOPIC))
         return {int(broker) for brokers in lists for broker in brokers.split(",")}
+
+    def check_web_services(self, headers: dict[str, str], tls: ssl.SSLContext | None = None) -> None:
+        scheme = "https" if tls else "http"
+        # All brokers but one forward the request to the registry's writer.
+        for broker in self.brokers():
+            url = f"{scheme}://milena-{broker}.{self.domain}:8081/subjects/s{broker}/versions"
+            assert json.loads(http(url, headers, {"schema": '"string"'}, tls))["id"] == 1
+        assert "s0" in json.loads(http(f"{scheme}://{self.service}:8081/subjects", headers, tls=tls))
+        page = http(f"{scheme}://{self.service}:9080/login", {}, tls=tls)
+        assert "Milena" in page, page
+
+    def machine_index(self, pod: str) -> int:
+        return int(self.kubelet.pods[pod].spec["nodeName"].removeprefix("machine-"))
 
     def start_load(self, partitions: int, *flags: str) -> None:
         self.tool("kafka-topics", "--create", "--topic", TOPIC, "--partitions", str(partitions), *flags)
@@ -102,7 +124,7 @@ class Release:
     def produce(self) -> None:
         flags = ["--bootstrap-server", self.bootstrap, "--command-config", str(self.client_file), "--topic", TOPIC, "--throughput", "100"]
         with open(self.acknowledgements, "a") as out:
-            self.producer = subprocess.Popen([str(self.machine.milena), "kafka-verifiable-producer", *flags], stdout=out, stderr=subprocess.DEVNULL)
+            self.producer = subprocess.Popen([str(self.milena), "kafka-verifiable-producer", *flags], stdout=out, stderr=subprocess.DEVNULL)
 
     def acknowledged(self) -> dict[str, str]:
         """The value that was acknowledged at each partition and offset."""
@@ -120,7 +142,7 @@ class Release:
         missing = dict(expected)
         flags = ["--bootstrap-server", self.bootstrap, "--command-config", str(self.client_file), "--topic", TOPIC, "--from-beginning"]
         flags += ["--formatter-property", "print.partition=true", "--formatter-property", "print.offset=true"]
-        command = ["timeout", "300", str(self.machine.milena), "kafka-console-consumer", *flags]
+        command = ["timeout", "300", str(self.milena), "kafka-console-consumer", *flags]
         with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True) as consumer:
             try:
                 for line in consumer.stdout or []:

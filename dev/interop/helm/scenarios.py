@@ -1,11 +1,9 @@
-"""Tests the Helm chart: scenarios.py MILENA PROGRAMS SCENARIO...
+"""Tests the Helm chart on real kubelets: scenarios.py MILENA [SCENARIO...]
 
-PROGRAMS is the directory of Helm, etcd and the Kubernetes servers. The test must be the first process of new network,
-mount and PID namespaces, as `cargo xtask interop helm kubernetes` starts it.
+It must run in the network of a cluster from ../kubelet, as `cargo xtask interop kubernetes` starts it.
 """
 
 import base64
-import json
 import os
 import re
 import socket
@@ -15,32 +13,14 @@ import sys
 import tempfile
 import textwrap
 import time
-import urllib.request
+import traceback
+from collections.abc import Callable
 from pathlib import Path
 
 import upgrades
-import values
-from control_plane import ControlPlane, Namespace, certificate, run, until
-from pods import Machine
+from control_plane import Namespace, certificate, isolate_environment, run, until
+from machines import Kubelets, connect
 from release import CHART, CLIENT_KEYS, QUICK, Release
-
-
-def http(url: str, headers: dict[str, str], body: object = None, tls: ssl.SSLContext | None = None) -> str:
-    data = None if body is None else json.dumps(body).encode()
-    request = urllib.request.Request(url, data, {"Content-Type": "application/json", **headers})
-    with urllib.request.urlopen(request, timeout=60, context=tls) as response:
-        return str(response.read().decode())
-
-
-def check_web_services(release: Release, headers: dict[str, str], tls: ssl.SSLContext | None = None) -> None:
-    scheme = "https" if tls else "http"
-    # All brokers but one forward the request to the registry's writer.
-    for broker in release.brokers():
-        url = f"{scheme}://milena-{broker}.{release.domain}:8081/subjects/s{broker}/versions"
-        assert json.loads(http(url, headers, {"schema": '"string"'}, tls))["id"] == 1
-    assert "s0" in json.loads(http(f"{scheme}://{release.service}:8081/subjects", headers, tls=tls))
-    page = http(f"{scheme}://{release.service}:9080/login", {}, tls=tls)
-    assert "Milena" in page, page
 
 
 def replace_volume(release: Release, pod: str, node: int) -> None:
@@ -60,35 +40,11 @@ def scale(release: Release, brokers: int) -> None:
     until("all brokers have replicas", lambda: release.hosts() == everyone)
 
 
-def machine_index(release: Release, pod: str) -> int:
-    return int(release.kubelet.pods[pod].spec["nodeName"].removeprefix("machine-"))
-
-
-def single(release: Release) -> None:
-    enabled = {"enabled": True}
-    namespace = release.namespace
-    namespace.send("POST", "resourcequotas", {"metadata": {"name": "limits"}, "spec": {"hard": {"limits.memory": "64Gi", "limits.cpu": "64"}}})
-    until("the quota applies", lambda: namespace.send("GET", "resourcequotas/limits")["status"].get("used"))
-    release.values = {"resources": {"limits": {"memory": "1Gi", "cpu": "1"}}, "networkPolicy": enabled}
-    release.apply("install", replicas=1, config=QUICK, console=enabled, schemaRegistry=enabled, external={"type": "NodePort"})
-    quorum = release.quorum()
-    port = release.namespace.send("GET", "services/milena-0-external")["spec"]["ports"][0]["nodePort"]
-    assert f"EXTERNAL://10.77.255.{machine_index(release, 'milena-0') + 1}:{port}" in release.tool("kafka-configs", "--describe", "--all", "--broker", "0")
-    check_web_services(release, {})
-    release.start_load(partitions=1)
-    release.passed("install")
-    release.apply(config=QUICK | {"num.partitions": 7}, topics=[{"name": "declared"}])
-    assert "PartitionCount: 7" in release.tool("kafka-topics", "--describe", "--topic", "declared")
-    assert "the only node" in release.warnings("UnsafeRestart")[0]
-    assert release.quorum() == quorum
-    release.passed("upgrade")
-
-
 def combined(release: Release) -> None:
     kubelet = release.kubelet
     release.apply("install", config=QUICK)
     assert release.quorum()[1].keys() == {0, 1, 2}
-    assert [row[2] for _, row in sorted(release.brokers().items())] == [f"zone-{machine_index(release, f'milena-{n}')}" for n in range(3)]
+    assert [row[2] for _, row in sorted(release.brokers().items())] == [f"zone-{release.machine_index(f'milena-{n}')}" for n in range(3)]
     release.start_load(partitions=10)
     release.passed("install")
 
@@ -139,23 +95,23 @@ def lost(release: Release) -> None:
     release.passed("pod 0 with an empty volume, after the cluster's ConfigMap was deleted")
 
     # No other node can report the cluster's id here.
-    with kubelet.lock:
-        kubelet.held = {"milena-1", "milena-2"}
-        kubelet.delete("milena-0", with_volume=True)
-        kubelet.delete("milena-1")
-        kubelet.delete("milena-2")
+    kubelet.hold("milena-0", "milena-1", "milena-2")
+    kubelet.delete("milena-0", with_volume=True)
+    kubelet.delete("milena-1", "milena-2")
+    kubelet.hold("milena-1", "milena-2")
     until("pod 0 joins", lambda: "milena-0" in kubelet.pods and f"Joining cluster {cluster}" in kubelet.pods["milena-0"].log.read_text())
     time.sleep(5)
     assert not kubelet.pods["milena-0"].is_ready
-    kubelet.held = set()
+    kubelet.hold()
     kubelet.settle()
     assert release.quorum()[0] == cluster
     release.passed("pod 0 with an empty volume, alone")
 
 
 def separate(release: Release) -> None:
-    namespace, pki = release.namespace, release.machine.home / "certificate"
-    certificate(pki, "milena", [f"DNS:*.{release.domain}", f"DNS:{release.service}", "DNS:*.balancer.test"])
+    namespace, pki = release.namespace, release.home / "certificate"
+    services = release.kubelet.provide_load_balancers()
+    certificate(pki, "milena", [f"DNS:*.{release.domain}", f"DNS:*.{services}"])
     namespace.set_secret("milena-tls", {name: (pki / name).read_text() for name in ["ca.crt", "tls.crt", "tls.key"]})
 
     def log_in(user: str, password: str) -> None:
@@ -176,16 +132,16 @@ def separate(release: Release) -> None:
     enabled = {"enabled": True}
     security = {"tls": enabled, "auth": {"acls": True, "users": users}, "external": {"type": "LoadBalancer"}}
     controllers = {"separate": True, "nodeSelector": {"kubernetes.io/hostname": "machine-2"}}
-    release.values = {"nodeSelector": {"kubernetes.io/hostname": "machine-0"}}
+    release.values = {"nodeSelector": {"kubernetes.io/hostname": "machine-1"}}
     release.apply("install", config=QUICK, controllers=controllers, console=enabled, schemaRegistry=enabled, **security)
-    assert {("controller" in pod, machine_index(release, pod)) for pod in release.kubelet.pods} == {(False, 0), (True, 2)}
-    release.bootstrap = "milena-external.balancer.test:9095"
+    assert {("controller" in pod, release.machine_index(pod)) for pod in release.kubelet.pods} == {(False, 1), (True, 2)}
+    release.bootstrap = f"milena-external.{services}:9095"
     assert is_refused("app", "first", "authorization") and is_refused("app", "second", "authentication")
     log_in("admin", "a,b=[c]")
     assert release.quorum()[1].keys() == {1000, 1001, 1002}
-    assert release.brokers()[1][0] == "milena-1-external.balancer.test"
+    assert release.brokers()[1][0] == f"milena-1-external.{services}"
     login = {"Authorization": "Basic " + base64.b64encode(b"admin:a,b=[c]").decode()}
-    check_web_services(release, login, ssl.create_default_context(cafile=pki / "ca.crt"))
+    release.check_web_services(login, ssl.create_default_context(cafile=pki / "ca.crt"))
     release.start_load(partitions=8)
     release.passed("install with separate controllers, TLS, users and load balancers")
 
@@ -244,12 +200,12 @@ def growing(release: Release) -> None:
 
 def restored(release: Release) -> None:
     """Restores with the properties of docs/kubernetes.md."""
-    kubelet, milena = release.kubelet, release.machine.milena
+    kubelet, milena = release.kubelet, release.milena
     volumes = [{"name": "bucket", "persistentVolumeClaim": {"claimName": "bucket"}}]
     mounts = [{"name": "bucket", "mountPath": "/bucket"}]
-    bucket = kubelet.claim("bucket")
-    claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
-    release.namespace.send("POST", "persistentvolumeclaims", {"metadata": {"name": "bucket"}, "spec": claim})
+    bucket = release.home / "bucket"
+    bucket.mkdir()
+    kubelet.provide_claim("bucket", bucket)
     storage = {"url": "file:///bucket", "backupIntervalMs": 1000}
     config = QUICK | {"remote.storage.upload.max.age.ms": 1000, "remote.log.manager.task.interval.ms": 500, "remote.log.metadata.topic.num.partitions": 3}
     release.apply("install", config=config, tieredStorage=storage, extraVolumes=volumes, extraVolumeMounts=mounts)
@@ -259,7 +215,7 @@ def restored(release: Release) -> None:
     release.stop_load()
 
     (block,) = re.findall(r"```properties\n(.*?)```", (CHART.parents[1] / "docs/kubernetes.md").read_text(), re.DOTALL)
-    volume, file = release.machine.home / f"{release.namespace.name}-restored", release.machine.home / "restore.properties"
+    volume, file = release.home / f"{release.namespace.name}-restored", release.home / "restore.properties"
     block = textwrap.dedent(block).replace("NAMESPACE", release.namespace.name).replace("/var/lib/milena", str(volume))
     file.write_text(block.replace("s3://bucket/prefix", f"file://{bucket}"))
     ends = sum(int(line.rpartition(":")[2]) for line in release.tool("kafka-get-offsets", "--topic", "load").splitlines())
@@ -272,8 +228,7 @@ def restored(release: Release) -> None:
     release.uninstall(volumes=3)
     release.namespace.send("DELETE", "configmaps/milena-cluster")
     run(milena, "restore", "-c", file, "--brokers", "0,1,2")
-    run("chown", "-R", "1000:1000", volume)
-    volume.rename(kubelet.claim("data-milena-0"))
+    kubelet.provide_claim("data-milena-0", volume)
     release.apply("install")
     new_cluster, voters = release.quorum()
     assert (new_cluster, voters.keys()) == (cluster, {0, 1, 2})
@@ -283,7 +238,7 @@ def restored(release: Release) -> None:
 
 def rotation(release: Release) -> None:
     """Changes the CA twice: in one step, and then with a trust bundle as docs/kubernetes.md describes."""
-    kubelet, namespace, home = release.kubelet, release.namespace, release.machine.home
+    kubelet, namespace, home = release.kubelet, release.namespace, release.home
     for ca in "abc":
         certificate(home / ca, "milena", [f"DNS:*.{release.domain}", f"DNS:{release.service}"])
     (home / "all.crt").write_text("".join((home / ca / "ca.crt").read_text() for ca in "abc"))
@@ -321,7 +276,7 @@ def rotation(release: Release) -> None:
     change("b", "b", has_bundle=False)
     restart("a new CA in one step")
     until("the registry has its new certificate", lambda: all(is_served(8081, "b", "b", broker) for broker in range(3)), 90)
-    check_web_services(release, {}, ssl.create_default_context(cafile=home / "b/ca.crt"))
+    release.check_web_services({}, ssl.create_default_context(cafile=home / "b/ca.crt"))
 
     namespace.send("POST", "configmaps", {"metadata": {"name": "bundle"}, "data": {"cas.pem": (home / "b/ca.crt").read_text()}})
     release.apply(tls={"enabled": True, "trustBundle": {"configMapName": "bundle", "key": "cas.pem"}})
@@ -334,7 +289,7 @@ def rotation(release: Release) -> None:
 
 def declared(release: Release) -> None:
     """Topics and ACLs, on a node without persistence and with an existing account."""
-    namespace, pki = release.namespace, release.machine.home / "declared"
+    namespace, pki = release.namespace, release.home / "declared"
     certificate(pki, "milena", [f"DNS:*.{release.domain}"])
     namespace.set_secret("milena-tls", {name: (pki / name).read_text() for name in ["ca.crt", "tls.crt", "tls.key"]})
     namespace.set_secret("app", {"password": "app"})
@@ -382,53 +337,42 @@ def ephemeral(release: Release) -> None:
     assert release.quorum()[0] == cluster
     release.passed("rolling upgrade without persistent volumes")
     release.stop_load()
-    with kubelet.lock:
-        for pod in list(kubelet.pods):
-            kubelet.delete(pod, kill=True)
+    kubelet.delete(*kubelet.pods, kill=True)
     kubelet.settle()
     new_cluster, voters = release.quorum()
     assert new_cluster != cluster and voters.keys() == {0, 1, 2}
 
 
-ALL = [single, combined, scaling, lost, separate, growing, restored, rotation, declared, ephemeral, *upgrades.SCENARIOS]
+ALL = [combined, scaling, lost, separate, growing, restored, rotation, declared, ephemeral, *upgrades.SCENARIOS]
 SCENARIOS = {it.__name__: it for it in ALL}
 
 
-def print_logs(home: Path, scenario: str) -> None:
-    for log in sorted(home.glob(f"pods/{scenario}-*/log"), key=lambda log: log.stat().st_mtime)[-8:]:
-        print(f"-- {log.parent.name}", *log.read_text().splitlines()[-12:], sep="\n", flush=True)
+def passes(scenario: Callable[[Release], None], milena: Path) -> bool:
+    print(f"{scenario.__name__}:", flush=True)
+    cluster = Path(os.environ["CLUSTER_DIR"])
+    # The machines see this directory too.
+    home = Path(tempfile.mkdtemp(prefix=f"{scenario.__name__}-", dir=cluster))
+    isolate_environment(home)
+    kubelets = Kubelets(cluster, Namespace(connect(cluster), f"{scenario.__name__}-{os.getpid()}"), home)
+    release = Release(Path(os.environ["CLUSTER_TOOLS"]) / "bin/helm", milena, home, kubelets)
+    try:
+        scenario(release)
+    except Exception:  # noqa: BLE001 - the other scenarios still run
+        kubelets.print_logs()
+        traceback.print_exc()
+        return False
+    finally:
+        release.close()
+    return True
 
 
 def main() -> None:
-    if os.getpid() != 1:
-        sys.exit(__doc__)
-    milena, programs = Path(sys.argv[1]).resolve(), Path(sys.argv[2]).resolve()
-    for name in [name for name in os.environ if name.lower().endswith("_proxy") or name.startswith(("HELM_", "KUBE"))]:
-        del os.environ[name]
-    with tempfile.TemporaryDirectory(prefix="milena-helm-") as directory:
-        home = Path(directory)
-        # The files disappear with the mount namespace, however the test ends.
-        run("mount", "-t", "tmpfs", "-o", "mode=755", "tmpfs", home)
-        os.environ["HOME"] = directory
-        try:
-            plane, machine = ControlPlane(programs, home), Machine(milena, home)
-            plane.start_controllers()
-            for name in sys.argv[3:]:
-                print(f"{name}:", flush=True)
-                if name == "values":
-                    values.check(programs / "helm", home)
-                    continue
-                release = Release(programs / "helm", machine, Namespace(plane, name))
-                try:
-                    SCENARIOS[name](release)
-                except BaseException:
-                    print_logs(home, name)
-                    print(*release.kubelet.errors)
-                    raise
-                finally:
-                    release.close()
-        finally:
-            subprocess.run(["umount", "--lazy", home], check=False)
+    names = sys.argv[2:] or list(SCENARIOS)
+    if len(sys.argv) < 2 or "CLUSTER_DIR" not in os.environ or not SCENARIOS.keys() >= set(names):
+        sys.exit(f"{__doc__}\nThe scenarios are {', '.join(SCENARIOS)}.")
+    failed = [name for name in names if not passes(SCENARIOS[name], Path(sys.argv[1]).resolve())]
+    if failed:
+        sys.exit(f"these scenarios failed: {', '.join(failed)}")
 
 
 if __name__ == "__main__":

@@ -15,7 +15,7 @@ def strategy(release: Release) -> str:
 
 
 def take_down(release: Release, pod: str) -> None:
-    release.kubelet.held.add(pod)
+    release.kubelet.hold(*release.kubelet.held, pod)
     release.kubelet.delete(pod)
 
 
@@ -50,10 +50,10 @@ def guarded(release: Release) -> None:
     assert not any(pod.is_stopping for pod in others)
 
     # The hook outlasts Helm's timeout. Pod 0 fails again when pod 2 has been stopped.
-    kubelet.held = {"milena-2"}
+    kubelet.hold("milena-2")
     until("pod 2 has stopped", lambda: "milena-2" not in kubelet.pods)
     take_down(release, "milena-0")
-    kubelet.held = {"milena-0"}
+    kubelet.hold("milena-0")
     until("pod 2 is ready", lambda: "milena-2" in kubelet.pods and kubelet.pods["milena-2"].is_ready)
     others, hooks = list(kubelet.pods.values()), len(kubelet.hooks)
     release.passed("the upgrade waits again in the middle")
@@ -67,7 +67,7 @@ def guarded(release: Release) -> None:
         rollback.result()
     assert updated.is_stopping and "forced" in release.warnings("UnsafeRestart")[0]
     assert "milena/force-restart" not in release.namespace.send("GET", "statefulsets/milena")["metadata"]["annotations"]
-    kubelet.held = set()
+    kubelet.hold()
     kubelet.settle()
     release.passed("the forced rollback")
 
@@ -100,7 +100,7 @@ def orphaned(release: Release) -> None:
     with ThreadPoolExecutor() as pool:
         upgrade = pool.submit(release.apply, replicas=3, storage={"size": "40Gi"})
         wait_for_hook(release, "milena-0 is not ready", hooks)
-        kubelet.held = set()
+        kubelet.hold()
         upgrade.result()
     assert release.hosts() == release.brokers().keys() == {0, 1, 2} and not any(pod.is_stopping for pod in pods)
     release.passed("a scale-down without a StatefulSet")
@@ -122,7 +122,7 @@ def returning(release: Release) -> None:
     with ThreadPoolExecutor() as pool:
         upgrade = pool.submit(release.apply, replicas=3)
         wait_for_hook(release, "Broker 3 is", 0)
-        kubelet.held = set()
+        kubelet.hold()
         until("broker 4 has returned", lambda: "milena-4" in kubelet.pods and kubelet.pods["milena-4"].is_ready)
         release.tool("kafka-topics", "--create", "--topic", TOPIC, "--replica-assignment", "4")
         release.produce()
@@ -138,7 +138,7 @@ def returning(release: Release) -> None:
 
 
 def previous(release: Release) -> None:
-    home, namespace = release.machine.home, release.namespace
+    home, namespace = release.home, release.namespace
     run("git", "-C", CHART.parents[1], "archive", "--output", home / "previous.tar", PREVIOUS_CHART, "helm")
     run("tar", "-xf", home / "previous.tar", "-C", home)
     release.chart = home / "helm/milena"

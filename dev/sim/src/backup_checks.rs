@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use milena_backup::Error;
-use milena_backup::restore::{Backup, Plan, Target, restore};
+use milena_backup::restore::{Backup, Plan, Progress, Target, restore};
 use milena_base::{Instant, Now, Offset, Timestamp, TopicIdPartition};
 use milena_config::NodeConfig;
 use milena_disk::SimDisk;
@@ -37,8 +37,54 @@ impl Command {
     }
 
     pub fn list(&self) -> Vec<Backup> {
-        let listed = self.runtime.run(Backup::list(&self.storage, None));
-        listed.expect("this client has no faults")
+        self.list_as_of(None)
+    }
+
+    fn list_as_of(&self, time: Option<Timestamp>) -> Vec<Backup> {
+        let listed = Backup::list_as_of(&self.storage, None, time);
+        self.runtime.run(listed).expect("this client has no faults")
+    }
+
+    pub fn plan(&self, backup: &Backup, config: &NodeConfig) -> Result<Plan, Error> {
+        let (backups, progress) = (self.list(), Progress::new(|_, _, _| {}));
+        let plan = Plan::read(&self.storage, &backups, backup, config, &progress);
+        self.runtime.run(plan)
+    }
+
+    fn write(
+        &self,
+        plan: &Plan,
+        (disk, config): (&SimDisk, &NodeConfig),
+        adjust: impl FnOnce(&mut Target),
+    ) -> Result<(), Error> {
+        let mut target = Target::new(plan, config, None, false)?;
+        adjust(&mut target);
+        let (disk, progress) = (Arc::new(disk.clone()), Progress::new(|_, _, _| {}));
+        let restored = restore(&self.storage, plan, &target, disk, config, &progress);
+        self.runtime.run(restored)
+    }
+
+    /// The values that a read-only copy gets from a plan.
+    pub fn values_of_copy(
+        &self,
+        plan: &Plan,
+        bucket: &Bucket,
+        config: &NodeConfig,
+    ) -> Result<BTreeSet<u64>, Error> {
+        let (disk, mut restored) = (SimDisk::new(0), BTreeSet::new());
+        self.write(plan, (&disk, config), |it| it.is_read_only = true)?;
+        for (path, bytes) in disk.files(Path::new("/data")) {
+            if path.starts_with(COMPACTED_TOPIC) && path.ends_with(".log") {
+                restored.extend(values(bytes.into(), Offset::ZERO..Offset::MAX));
+            }
+        }
+        if let Some(topic) = plan.image.topics.id(TIERED_TOPIC) {
+            let log = &plan.partitions[&TopicIdPartition::new(topic, 0)];
+            for segment in &log.segments {
+                restored.extend(values(bucket.read(segment)?, log.start..log.end));
+            }
+        }
+        Ok(restored)
     }
 
     /// Restores a generation to an empty disk. `adjust` applies the operator's flags.
@@ -48,15 +94,9 @@ impl Command {
         (disk, config): (&SimDisk, &NodeConfig),
         adjust: impl FnOnce(&mut Target),
     ) -> Result<Plan, Error> {
-        let backups = self.list();
-        self.runtime.run(async {
-            let plan = Plan::read(&self.storage, &backups, backup, config).await?;
-            let mut target = Target::new(&plan, config, None, false)?;
-            adjust(&mut target);
-            let disk = Arc::new(disk.clone());
-            restore(&self.storage, &plan, &target, disk, config).await?;
-            Ok(plan)
-        })
+        let plan = self.plan(backup, config)?;
+        self.write(&plan, (disk, config), adjust)?;
+        Ok(plan)
     }
 }
 
@@ -76,6 +116,8 @@ pub struct BackupChecks {
     seen: BTreeSet<u64>,
     /// Two histories that have diverged.
     pub diverged: Option<[u64; 2]>,
+    /// The time that the restores return to.
+    pub as_of: Option<Timestamp>,
 }
 
 impl BackupChecks {
@@ -86,7 +128,7 @@ impl BackupChecks {
         config: &NodeConfig,
         now: Time,
     ) -> Check {
-        let generations = match restore_all(bucket, config, now) {
+        let generations = match restore_all(bucket, config, now, self.as_of) {
             Ok(generations) => generations,
             Err(error) => return violation("backups-restore", error.to_string()),
         };
@@ -125,23 +167,12 @@ fn restore_all(
     bucket: &Bucket,
     config: &NodeConfig,
     now: Time,
+    as_of: Option<Timestamp>,
 ) -> Result<BTreeMap<String, BTreeSet<u64>>, Error> {
     let (command, mut generations) = (Command::start(bucket, now), BTreeMap::new());
-    for backup in command.list().iter().filter(|it| it.image.is_some()) {
-        let disk = SimDisk::new(0);
-        let plan = command.restore(backup, (&disk, config), |it| it.is_read_only = true)?;
-        let mut restored = BTreeSet::new();
-        for (path, bytes) in disk.files(Path::new("/data")) {
-            if path.starts_with(COMPACTED_TOPIC) && path.ends_with(".log") {
-                restored.extend(values(bytes.into(), Offset::ZERO..Offset::MAX));
-            }
-        }
-        if let Some(topic) = plan.image.topics.id(TIERED_TOPIC) {
-            let log = &plan.partitions[&TopicIdPartition::new(topic, 0)];
-            for segment in &log.segments {
-                restored.extend(values(bucket.read(segment)?, log.start..log.end));
-            }
-        }
+    let backups = command.list_as_of(as_of);
+    for backup in backups.iter().filter(|it| it.image.is_some()) {
+        let restored = command.values_of_copy(&command.plan(backup, config)?, bucket, config)?;
         generations.insert(backup.generation.id.clone(), restored);
     }
     Ok(generations)

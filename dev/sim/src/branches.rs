@@ -54,6 +54,10 @@ const NEVER: &[(&str, &str)] = &[
     ),
     ("many logs are closed together", FEW),
     ("many new logs get their topic's id together", FEW),
+    (
+        "partitions have a later producer epoch than the coordinator",
+        "no plan loses committed records of the transaction log",
+    ),
     ("quorum-state is older than the metadata log", OLDER),
     (
         "the checkpoint of the recovery points is damaged",
@@ -67,10 +71,6 @@ const NEVER: &[(&str, &str)] = &[
     (
         "the leader has lost records that a metadata snapshot of this node holds",
         OLDER,
-    ),
-    (
-        "the only replica leads after a crash",
-        "every partition has three replicas",
     ),
     (
         "two nodes are named as leader of one epoch",

@@ -264,6 +264,10 @@ impl World {
             Kind::CorruptSnapshots => self.corrupt_snapshots(node),
             Kind::Damage { selector, time } => self.damage_objects(selector, time),
             Kind::Copy => self.copy_disk(node),
+            Kind::FailSync { files } => self.fail_sync(node, files),
+            Kind::HangSyncs { time } => self.hang_syncs(node, time),
+            Kind::CorruptMetadata { selector } => self.corrupt_metadata(node, selector),
+            Kind::Reformat { down } => self.reformat(node, down),
             Kind::LyingDisk { time } => self.lie_about_sync(node, time),
             Kind::Blackout {
                 loss,
@@ -397,7 +401,7 @@ impl World {
         // A node with another directory survives, without this directory's data.
         target.unrecovered |= target.config.log_dirs().len() > 1;
         if sync {
-            // The data of the failed fsync is only in the cache, so reboot the machine with the process.
+            // The machine reboots with the process. After `Kind::FailSync`, it keeps its cache.
             target.armed = Some((ExitKind::PowerLoss, SECOND));
             let incarnation = target.incarnation;
             self.schedule_at(self.now + 2 * SECOND, Event::Fail { node, incarnation });

@@ -1,6 +1,8 @@
 //! Runs the plans of [`Mistake`]: several clusters with one cluster id and one bucket. Each is a [`World`] with its own
 //! network, and all advance together. Nodes crash and the store fails meanwhile. [`BackupChecks`] has the invariants.
 
+mod running;
+
 use std::cell::Cell;
 use std::path::Path;
 use std::rc::Rc;
@@ -79,6 +81,10 @@ pub fn run(plan: &Plan, mistake: Mistake, transcript: Transcript) -> Outcome {
         Mistake::StaleSurvivor => run.stale_survivor(),
         Mistake::MissingManifest => run.missing_manifest(),
         Mistake::SecondRestore => run.second_restore(),
+        Mistake::LostLogs => run.lost_logs(),
+        Mistake::ExpiredObjects => run.expired_objects(),
+        Mistake::Undo => run.undo(),
+        Mistake::SlowDrill => run.slow_drill(),
     });
     let result = result.and_then(|()| run.no_false_alarm(mistake));
     run.lose_all();
@@ -208,7 +214,11 @@ impl Run {
     fn no_false_alarm(&self, mistake: Mistake) -> Check {
         let backups = Command::start(&self.bucket, self.now).list();
         let mut origins = backups.iter().map(|backup| backup.generation.origin);
-        match origins.find(|it| matches!(it, Origin::SecondWriter | Origin::Truncated)) {
+        let is_alarm = |origin: &Origin| match origin {
+            Origin::Truncated => mistake != Mistake::LostLogs,
+            origin => *origin == Origin::SecondWriter,
+        };
+        match origins.find(is_alarm) {
             Some(origin) if mistake != Mistake::RunningCopy => {
                 violation("no-false-alarm", format!("a generation is {origin:?}"))
             }

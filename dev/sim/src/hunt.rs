@@ -2,7 +2,7 @@
 
 use milena_base::Plant;
 
-use crate::plan::Plan;
+use crate::plan::{DiskScene, Plan};
 use crate::world::Failure;
 use crate::{Transcript, run};
 
@@ -21,11 +21,16 @@ pub const TIERED: [Plant; 7] = [
 ];
 
 /// The bugs that only plans with backups can detect.
-const BACKUPS: [Plant; 4] = [
+const BACKUPS: [Plant; 9] = [
     Plant::BackupByClusterId,
     Plant::UnnoticedSecondWriter,
     Plant::DeleteBeforeGap,
     Plant::RecoveryDeletes,
+    Plant::EmptyLeaderAtZero,
+    Plant::UnrecordedSegmentsAreLost,
+    Plant::UnverifiedBackup,
+    Plant::UndelayedDeletion,
+    Plant::RestoreListsOnce,
 ];
 
 /// The bugs that only plans with mirrors can detect.
@@ -33,6 +38,18 @@ const MIRRORS: [Plant; 2] = [Plant::MirrorCopiesAborted, Plant::MirrorKeepsFetch
 
 /// The bugs that the plans with slow syncs detect.
 const SYNCS: [Plant; 2] = [Plant::SyncCoversLaterAppends, Plant::FetchBeforeSync];
+
+/// The bugs that a scene about disks detects, each with that scene.
+const DISKS: [(Plant, DiskScene); 8] = [
+    (Plant::DeposedWhileStalled, DiskScene::HungSync),
+    (Plant::UnflushedUploadRecord, DiskScene::Offloads),
+    (Plant::UnflushedTransactionState, DiskScene::Transactions),
+    (Plant::TrustedCache, DiskScene::FailedSync),
+    (Plant::UnreplicatedTombstone, DiskScene::AbsentReplica),
+    (Plant::DamagedVoterVotes, DiskScene::DamagedVoter),
+    (Plant::RestartEndsDeleteDelay, DiskScene::DeletedTopic),
+    (Plant::OnlyReplicaWaits, DiskScene::NewDisk),
+];
 
 /// The result of a search.
 #[derive(Debug)]
@@ -47,6 +64,7 @@ pub enum HuntResult {
 
 /// Searches for a planted bug from the first seed on. A seed that also fails without it does not count.
 pub fn hunt(plant: Plant, is_over: impl Fn() -> bool) -> HuntResult {
+    let disk_scene = DISKS.iter().find(|it| it.0 == plant).map(|it| it.1);
     for seed in 1..=SEEDS_MAX {
         if is_over() {
             return HuntResult::GivenUp(seed - 1);
@@ -55,11 +73,14 @@ pub fn hunt(plant: Plant, is_over: impl Fn() -> bool) -> HuntResult {
             Plan::with_backups(seed)
         } else if MIRRORS.contains(&plant) {
             Plan::with_mirrors(seed)
+        } else if disk_scene.is_some() {
+            Plan::with_disks(seed)
         } else {
             Plan::of_seed(seed)
         };
         if TIERED.contains(&plant) && baseline.shape.tiered.is_none()
             || SYNCS.contains(&plant) && !baseline.shape.has_slow_syncs
+            || disk_scene.is_some() && baseline.shape.disk_scene != disk_scene
         {
             continue;
         }

@@ -20,6 +20,8 @@ mod changes;
 mod clients;
 mod coordinator_checks;
 mod corruption;
+mod disk_checks;
+mod disk_faults;
 mod election_checks;
 mod faults;
 mod histories;

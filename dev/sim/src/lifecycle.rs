@@ -111,7 +111,10 @@ fn config(id: i32, roles: Roles, shape: &Shape) -> Result<NodeConfig, String> {
     set("listeners", listeners.join(","));
     set("controller.listener.names", "CONTROLLER".into());
     let voters = (1..).zip(&shape.nodes).filter(|(_, r)| r.controller);
-    let voters: Vec<i32> = voters.map(|(id, _)| id).collect();
+    let mut voters: Vec<i32> = voters.map(|(id, _)| id).collect();
+    if shape.dynamic_quorum && shape.discovers_controllers && roles.controller {
+        voters = vec![id];
+    }
     if shape.dynamic_quorum {
         let servers = voters.iter().map(|id| format!("n{id}:{CONTROLLER_PORT}"));
         let servers: Vec<String> = servers.collect();
@@ -167,7 +170,7 @@ fn storage(id: usize, shape: &Shape) -> Vec<(&'static str, String)> {
     if among_last(shape.second_dirs) {
         settings.push(("log.dirs", format!("/data,{SECOND_DIR}")));
     }
-    if shape.flushed {
+    if shape.flushed && !shape.flushes_by_topic() {
         // This applies to all topics, so that coordinators' acknowledged writes are also durable.
         settings.push(("log.flush.interval.messages", "1".into()));
     }
@@ -434,12 +437,26 @@ impl World {
             client.start_backups(&live.broker);
         }
         self.nodes[node].live = Some(live);
+        if self.plan.shape.discovers_controllers {
+            self.announce_controllers();
+        }
         self.reset_old_connections(node);
         self.deliver(node, out);
         for slot in slots {
             self.schedule(node, slot);
         }
         self.on_process_start(node);
+    }
+
+    /// Does what ZooKeeper does when a node registers. The entry of a stopped node stays until the next start.
+    fn announce_controllers(&self) {
+        let running = || self.nodes.iter().filter(|node| node.live.is_some());
+        let controllers = running().filter(|node| node.config.is_controller());
+        let addresses = controllers.map(|node| (node.id(), (node.name(), CONTROLLER_PORT)));
+        let addresses: std::collections::BTreeMap<_, _> = addresses.collect();
+        for live in running().flat_map(|node| &node.live) {
+            live.broker.view.set_controllers(addresses.clone());
+        }
     }
 
     /// The machine is reachable again and resets its old connections.

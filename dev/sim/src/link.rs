@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use milena_base::{BrokerId, Instant};
 use milena_broker::peers::{CallError, PeerCall, PeerChannel, ReturnAddress};
-use milena_connection::{Action, Closed, Link, LinkOptions, Login, call};
+use milena_connection::{Action, Closed, ExpectedPeer, Link, LinkOptions, Login, call};
 use milena_protocol::ProduceRequest;
 use milena_protocol::produce_request::{PartitionProduceData, TopicProduceData};
 
@@ -70,7 +70,7 @@ impl ClientLink {
 #[derive(Default)]
 pub struct Links {
     all: BTreeMap<u64, ClientLink>,
-    by_target: BTreeMap<(String, u16, PeerChannel), u64>,
+    by_target: BTreeMap<(String, u16, PeerChannel, Option<BrokerId>), u64>,
 }
 
 impl Links {
@@ -79,15 +79,18 @@ impl Links {
         &mut self,
         (host, port, lane): (String, u16, PeerChannel),
         node: BrokerId,
+        peer: ExpectedPeer,
         login: impl FnOnce() -> Option<Box<dyn Login>>,
     ) -> u64 {
         let next = self.by_target.len() as u64;
         let server = host.strip_prefix('n').and_then(|id| id.parse().ok());
         let server: usize = server.expect("hosts are n1, n2, …");
-        *self.by_target.entry((host, port, lane)).or_insert_with(|| {
+        let target = (host, port, lane, peer.node);
+        *self.by_target.entry(target).or_insert_with(|| {
             let options = lane.link_options(lane.client_id(node));
-            self.all
-                .insert(next, ClientLink::new(options, login(), server - 1, port));
+            let mut link = ClientLink::new(options, login(), server - 1, port);
+            link.link.expect_peer(peer);
+            self.all.insert(next, link);
             next
         })
     }
@@ -108,7 +111,8 @@ impl World {
         };
         let (view, target) = (&live.broker.view, (host.clone(), port, call.channel));
         let login = || view.login_for_peer(&host, call.channel, now);
-        let link = live.links.get_or_create(target, id, login);
+        let peer = view.expected_peer(call.to.node());
+        let link = live.links.get_or_create(target, id, peer, login);
         let initiator = Initiator::Link {
             node,
             incarnation,

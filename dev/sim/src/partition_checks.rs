@@ -22,7 +22,7 @@ use self::replica::{
 };
 use crate::bucket::Bucket;
 use crate::node::{Corruption, Node};
-use crate::plan::{COPY_PREFIX, KEYED_TOPIC, UNCLEAN_TOPIC};
+use crate::plan::{COPY_PREFIX, KEYED_TOPIC, SOLE_TOPIC, UNCLEAN_TOPIC};
 use crate::producers;
 use crate::table::{RetainedRecords, Table, retained_records};
 use crate::tier_checks::TierChecks;
@@ -228,8 +228,8 @@ impl PartitionChecks {
             return Ok(());
         };
         for (id, hosted) in live.broker.partitions.all_open() {
-            if hosted.partition.name.topic == UNCLEAN_TOPIC {
-                continue; // it may lose committed records, so only `tiers` checks it
+            if [UNCLEAN_TOPIC, SOLE_TOPIC].contains(&hosted.partition.name.topic.as_str()) {
+                continue; // they may lose committed records, so only `tiers` checks them
             }
             self.reset_if_recreated((node.index, id), &hosted);
             let role = hosted.partition.role();

@@ -30,6 +30,7 @@ impl World {
             .try_for_each(transaction_checks::check_matches_log);
         self.check(checked);
         let checked = self.elections_end().and_then(|()| self.objects_exist());
+        let checked = checked.and_then(|()| self.deleted_dirs_stay());
         self.check(checked);
         match self.phase {
             Phase::Starting => self.check_started(),
@@ -224,6 +225,7 @@ impl World {
     fn end_checks(&mut self) -> Check {
         self.scaling_is_complete()?;
         self.partition_checks.check_replicas_equal(&self.nodes)?;
+        self.no_replica_revives_a_key()?;
         let ops = self.clients.iter().flat_map(|c| c.actor.history());
         let ops: Vec<Op> = ops.cloned().collect();
         let rules = Rules {

@@ -3,6 +3,7 @@
 
 mod backups;
 mod changes;
+mod disks;
 mod extras;
 mod losses;
 mod mirrors;
@@ -18,6 +19,7 @@ use milena_base::{Plant, Prng};
 use milena_tiered::SegmentState;
 
 pub use backups::Mistake;
+pub use disks::{DiskScene, SOLE_TOPIC};
 pub use mirrors::{COPY_PREFIX, INPUT_TOPIC, Mirroring, Promotion, RESULTS_TOPIC};
 pub use scaling::Scale;
 pub use tiered::{DELETION_REQUESTS, StoreFault, Tiered, UPLOAD_REQUESTS};
@@ -56,6 +58,8 @@ pub struct Shape {
     pub nodes: Vec<Roles>,
     /// KIP-853 voters instead of `controller.quorum.voters`.
     pub dynamic_quorum: bool,
+    /// As in ZooKeeper mode, a controller is configured only with its own address, and learns those of running nodes.
+    pub discovers_controllers: bool,
     /// Partitions of each topic. Every partition has three replicas, two of which must be in sync.
     pub topics: Vec<i32>,
     /// Whether acknowledged writes are durable (`log.flush.interval.messages=1`), so that all nodes may lose power
@@ -114,9 +118,16 @@ pub struct Shape {
     pub mirroring: Option<Mirroring>,
     /// Set if the workload's topics are tiered.
     pub tiered: Option<Tiered>,
+    /// Set if the plan is one of the scenes about disks.
+    pub disk_scene: Option<DiskScene>,
 }
 
 impl Shape {
+    /// Whether [`Shape::flushed`] applies only to the workload's topics.
+    pub fn flushes_by_topic(&self) -> bool {
+        self.disk_scene.is_some_and(DiskScene::flushes_by_topic)
+    }
+
     /// The nodes that are brokers, as indexes.
     fn brokers(&self) -> Vec<usize> {
         let all = 0..self.nodes.len();
@@ -238,6 +249,14 @@ pub enum Kind {
     NoSpace { file: &'static str },
     /// One write or fsync of the node's partitions fails.
     Io { sync: bool },
+    /// The next sync of a file with this in its path fails. The node halts, and restarts with its page cache.
+    FailSync { files: &'static str },
+    /// The syncs in its first log directory do not return.
+    HangSyncs { time: Time },
+    /// It is killed, and restarts after a bit of its metadata log has flipped.
+    CorruptMetadata { selector: u64 },
+    /// Like [`Kind::Replace`], and the disk has a new directory id.
+    Reformat { down: Time },
     /// All I/O in the node's second log directory fails, until the first restart after this time.
     BadDir { time: Time },
     /// Its disk confirms every fsync without storing anything. After `time`, the power fails.
@@ -336,7 +355,7 @@ impl Plan {
         if let Some(plan) = standalone::plan(seed, &shape) {
             return plan;
         }
-        if let Some(plan) = power::plan(seed, &shape) {
+        if let Some(plan) = power::plan(seed, &shape).or_else(|| disks::plan(seed)) {
             return plan;
         }
         if let Some(plan) = scaling::plan(seed, &shape) {
@@ -390,6 +409,7 @@ impl Kind {
             | Kind::Power { down, .. }
             | Kind::Restart { down }
             | Kind::Replace { down }
+            | Kind::Reformat { down }
             | Kind::LoseCheckpoint { down, .. } => *down,
             Kind::Blackout { spread, .. } => *spread,
             Kind::Pause { time }
@@ -400,6 +420,7 @@ impl Kind {
             | Kind::Linger { time }
             | Kind::Slow { time, .. }
             | Kind::DiskFull { time }
+            | Kind::HangSyncs { time }
             | Kind::BadDir { time }
             | Kind::LyingDisk { time }
             | Kind::Store { time, .. }
@@ -409,6 +430,8 @@ impl Kind {
             | Kind::ClockJump { .. }
             | Kind::NoSpace { .. }
             | Kind::Io { .. }
+            | Kind::FailSync { .. }
+            | Kind::CorruptMetadata { .. }
             | Kind::Move { .. }
             | Kind::Voter
             | Kind::Scale(_)
@@ -472,10 +495,12 @@ fn shape(prng: &mut Prng) -> Shape {
         has_transient_topic: false,
         expires_early: false,
         logs_in: false,
+        discovers_controllers: false,
         threads: Vec::new(),
         mistake: None,
         mirroring: None,
         tiered: None,
+        disk_scene: None,
     }
 }
 

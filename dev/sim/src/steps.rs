@@ -9,6 +9,7 @@ use milena_broker::requests::Reply;
 use milena_disk::Op;
 
 use crate::coordinator_checks::commits_own_records;
+use crate::disk_checks::deposed_leaders_stop;
 use crate::node::{
     CATCH_UP, CLEANER, ExitKind, FOLLOWERS, GROUPS, Live, METADATA, NextStep, QUORUM, SHARE_STATE,
     TRANSACTIONS, mailbox_of,
@@ -171,7 +172,10 @@ impl World {
         self.schedule_waiters(node);
         self.end_if_stopped(node);
         match mailbox_of(slot) {
-            METADATA => self.detect_triggers(),
+            METADATA => {
+                self.check(deposed_leaders_stop(&self.nodes[node]));
+                self.detect_triggers();
+            }
             FOLLOWERS | CATCH_UP => {
                 self.detect_follower_ahead(node);
                 self.detect_truncation(node);

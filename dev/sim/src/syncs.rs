@@ -52,7 +52,8 @@ impl World {
         } else {
             SLOW_STAGE_MAX
         };
-        let at = self.now + MICRO + self.prng.below(delay_max);
+        let hangs_until = self.syncs_hang_until.get(&node).copied();
+        let at = hangs_until.unwrap_or(self.now) + MICRO + self.prng.below(delay_max);
         let event = Event::Sync {
             node,
             incarnation: self.nodes[node].incarnation,

@@ -11,6 +11,7 @@ use milena_broker::requests::{Reply, ReplyTo};
 use crate::bucket::Bucket;
 use crate::clients::Client;
 use crate::clients::guest::PublishedAcls;
+use crate::disk_checks::DeletedDirs;
 use crate::election_checks::PendingElections;
 use crate::net::{ConnId, Departure, Host, Initiator, Net, Packet};
 use crate::node::Node;
@@ -94,6 +95,7 @@ pub enum Event {
     ReleaseHeld(Vec<ConnId>),
     RestoreLatency(usize),
     FreeDisk(usize),
+    ResumeSyncs(usize),
     StoreRecovers(usize),
     RepairObjects,
     /// The node's broken disks become usable from its next restart.
@@ -193,6 +195,9 @@ pub struct World {
     /// The number of topics that were deleted and recreated.
     pub recreated_topics: usize,
     pub pending_elections: PendingElections,
+    pub deleted_dirs: DeletedDirs,
+    /// The nodes whose syncs hang.
+    pub syncs_hang_until: BTreeMap<usize, Time>,
     pub digest: Digest,
     pub transcript: Transcript,
     pub failure: Option<Failure>,
@@ -233,6 +238,8 @@ impl World {
             has_corruption: false,
             recreated_topics: 0,
             pending_elections: PendingElections::new(),
+            deleted_dirs: DeletedDirs::new(),
+            syncs_hang_until: BTreeMap::new(),
             digest: Digest::default(),
             transcript,
             failure: None,
@@ -446,6 +453,7 @@ impl World {
             }
             Event::RestoreLatency(node) => self.net.set_slow(node, 1),
             Event::FreeDisk(node) => self.free_disk(node),
+            Event::ResumeSyncs(node) => self.resume_syncs(node),
             Event::StoreRecovers(node) => self.set_store_fault(node, None),
             Event::RepairObjects => self.repair_objects(),
             Event::Repair(node) => self.repair(node),

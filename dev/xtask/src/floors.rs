@@ -77,9 +77,9 @@ const LAYERS: &[(&str, &[&str])] = &[
             "completion",
             "commands/*",
             "shared/groups shared/formatter shared/listeners shared/delete_records shared/flat shared/schemas",
-            "shared/reset_offsets",
+            "shared/old_flags shared/reset_offsets",
             "shared/connect shared/api_versions shared/consuming shared/failed_records shared/ownership shared/topics",
-            "shared/subcommands",
+            "shared/signals shared/subcommands",
             "shared/output",
             "shared/*",
         ],
@@ -87,7 +87,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("xtask", &["dist tidy"]),
     (
         "zk-migration",
-        &["membership old_cluster", "convert rollback properties"],
+        &["old_cluster", "membership", "convert rollback properties"],
     ),
 ];
 const LIST: &str = "dev/xtask/upward-arrows.txt";

@@ -12,7 +12,10 @@ pub fn run(arguments: &[String]) -> Result<(), String> {
     };
     let output = absolute(output).map_err(|error| format!("{output}: {error}"))?;
     let (mut binaries, mut tools) = (Vec::new(), None);
-    for platform in platforms.unwrap_or_else(Platform::all_buildable) {
+    let platforms = platforms.unwrap_or_else(Platform::all_buildable);
+    platforms.iter().try_for_each(Platform::check_compilers)?;
+    platforms.iter().try_for_each(Platform::check_strip)?;
+    for platform in platforms {
         let binary = platform.binary()?;
         if platform.is_host() {
             tools = Some(binary.clone());

@@ -13,6 +13,7 @@ mod history;
 mod interop;
 mod lint;
 mod long_test;
+mod prerequisites;
 mod program;
 mod sim;
 mod soak;
@@ -151,7 +152,7 @@ fn main() -> ExitCode {
         }
         return ExitCode::from(2);
     };
-    match task(&arguments[1..]) {
+    match prerequisites::check(name).and_then(|()| task(&arguments[1..])) {
         Ok(()) => ExitCode::SUCCESS,
         Err(reason) => {
             eprintln!("xtask {name}: {reason}");

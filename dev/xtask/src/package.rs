@@ -60,7 +60,10 @@ pub fn run(arguments: &[String]) -> Result<(), String> {
         _ => return Err("[--platform linux/amd64,linux/arm64] [DIR]".into()),
     };
     let dir = absolute(dir).map_err(|error| format!("{dir}: {error}"))?;
-    for platform in platforms.unwrap_or_else(|| vec![Platform::host()]) {
+    let platforms = platforms.unwrap_or_else(|| vec![Platform::host()]);
+    platforms.iter().try_for_each(Platform::check_compilers)?;
+    platforms.iter().try_for_each(Platform::check_strip)?;
+    for platform in platforms {
         let package = make(&platform.build()?, "xz", &dir)?;
         let shown = package.display();
         println!("package: {shown}: apt-get install {shown}");

@@ -67,6 +67,8 @@ transaction.state.log.min.isr: {{ $inSync }}
 share.coordinator.state.topic.replication.factor: {{ $factor }}
 share.coordinator.state.topic.min.isr: {{ $inSync }}
 balancer.mode: on-join
+{{- /* If a pod without a quorum exited, the kubelet would delay its next start by up to five minutes. */}}
+initial.broker.registration.timeout.ms: "2147483647"
 metrics.listener: ":9404"
 {{- if .Values.metrics.passwordSecretName }}
 metrics.password: ${env:MILENA_METRICS_PASSWORD}

@@ -15,6 +15,7 @@ env:
   {{- end }}
   {{- if include "milena.ephemeral" . }}
   - {name: MILENA_EPHEMERAL, value: "true"}
+  - {name: MILENA_STORAGE_SIZE, value: {{ quote .Values.storage.size }}}
   {{- end }}
   {{- with .Values.external.domain }}
   - {name: MILENA_EXTERNAL_DOMAIN, value: {{ quote . }}}
@@ -138,16 +139,19 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
+          # A pod that is out of sync uses up the PodDisruptionBudget.
           readinessProbe:
-            httpGet: {path: /ready, port: metrics}
-            periodSeconds: 5
+            httpGet: {path: "/ready?in-sync=true", port: metrics}
+            periodSeconds: 2
             timeoutSeconds: 5
+            failureThreshold: 2
         {{- range .Values.extraContainers }}
         - {{ toJson . }}
         {{- end }}
       volumes:
         {{- if include "milena.ephemeral" . }}
-        - {name: data, emptyDir: {sizeLimit: {{ $size }}}}
+        # The node enforces the size. With a sizeLimit, Kubernetes would evict the pod.
+        - {name: data, emptyDir: {}}
         {{- end }}
         - {name: shared, configMap: {name: {{ $name }}-config}}
         - {name: node, emptyDir: {}}

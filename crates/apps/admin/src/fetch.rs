@@ -227,6 +227,7 @@ fn log_dir(dir: DescribeLogDirsResult) -> LogDir {
             partition: TopicPartition::new(topic.name.to_string(), partition.partition_index),
             bytes: partition.partition_size.max(0) as u64,
             pending_upload_bytes: partition.pending_upload_size.try_into().ok(),
+            held_tombstones: partition.held_tombstones.max(0) as u64,
             is_future: partition.is_future_key,
         })
     });

@@ -105,6 +105,8 @@ pub struct StoredReplica {
     pub bytes: u64,
     /// The bytes of closed segments that are not uploaded yet. Only a Milena leader of a tiered partition reports them.
     pub pending_upload_bytes: Option<u64>,
+    /// Expired tombstones and markers that compaction keeps for another replica. Apache Kafka keeps none.
+    pub held_tombstones: u64,
     /// Whether this is the copy that a move between log directories is writing.
     pub is_future: bool,
 }

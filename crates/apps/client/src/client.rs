@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_base::{ErrorCode, Prng, Uuid};
+use milena_base::{BrokerId, ErrorCode, Prng, Uuid};
+use milena_connection::ExpectedPeer;
 use milena_protocol::metadata_request::MetadataRequestTopic;
 use milena_protocol::metadata_response::MetadataResponseTopic;
 use milena_protocol::{
@@ -51,6 +52,8 @@ pub struct Client {
     config: ClientConfig,
     random: Prng,
     nodes: BTreeMap<i32, Node>,
+    /// The cluster to which `nodes` belong.
+    cluster_id: Option<Str>,
     /// −1 while unknown.
     controller: i32,
     /// Keyed by whether the connection is to a coordinator, and by node id. As in Kafka, bootstrap addresses have
@@ -92,6 +95,7 @@ impl Client {
             config,
             random,
             nodes: BTreeMap::new(),
+            cluster_id: None,
             controller: -1,
             connections: BTreeMap::new(),
             topics: BTreeMap::new(),
@@ -199,9 +203,10 @@ impl Client {
                 continue;
             };
             let (address, label) = (node.address.clone(), self.name_of(id));
-            let config = self.config.clone();
+            let (config, expected) = (self.config.clone(), self.expected_peer(id));
             opening.spawn(async move {
-                let open = Connection::open(&address, (&label, true), &config);
+                let (name, security) = ((label.as_str(), true), &config.security);
+                let open = Connection::open_with(&address, name, &config, security, expected);
                 let opened = timeout_at(deadline, open).await;
                 (
                     id,
@@ -274,6 +279,12 @@ impl Client {
         self.open(key, &node.address, &label).await
     }
 
+    fn expected_peer(&self, id: i32) -> Option<ExpectedPeer> {
+        let cluster_id = self.cluster_id.clone()?;
+        let node = Some(BrokerId(id));
+        (self.config.verifies_nodes && id >= 0).then_some(ExpectedPeer { cluster_id, node })
+    }
+
     fn name_of(&self, id: i32) -> String {
         match (id < 0, self.config.controllers) {
             (true, false) => "bootstrap server".to_string(),
@@ -291,7 +302,9 @@ impl Client {
     ) -> Result<Arc<Connection>, Error> {
         // The caller may stop waiting before the attempt fails.
         self.unresponsive.insert(address.clone());
-        let open = Connection::open(address, (label, key.1 >= 0), &self.config);
+        let (config, expected) = (&self.config, self.expected_peer(key.1));
+        let name = (label, key.1 >= 0);
+        let open = Connection::open_with(address, name, config, &config.security, expected);
         let connection = match open.await {
             Ok(connection) => Arc::new(connection),
             Err(error) => return Err(self.diagnose(address, error).await),
@@ -456,6 +469,7 @@ impl Client {
         self.nodes = nodes
             .map(|b| (b.node_id, node(b.node_id, &b.host, b.port, &b.rack)))
             .collect();
+        self.cluster_id = response.cluster_id.as_ref().map(Str::detached);
         self.controller = response.controller_id;
         if request.topics.is_none() {
             self.topics.clear();
@@ -496,6 +510,7 @@ impl Client {
         self.nodes = nodes
             .map(|b| (b.broker_id, node(b.broker_id, &b.host, b.port, &b.rack)))
             .collect();
+        self.cluster_id = Some(response.cluster_id.detached());
         self.controller = response.controller_id;
         Ok(response)
     }

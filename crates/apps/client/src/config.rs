@@ -46,6 +46,9 @@ pub struct ClientConfig {
     /// Addresses to connect to in place of others, for example inside a container with a published port. Certificates
     /// are still verified against the original address.
     pub address_overrides: BTreeMap<Address, Address>,
+    /// Whether a connection to a node must reach that node (KIP-1242). A long-lived client would otherwise stay connected
+    /// to another node that has taken over the address.
+    pub verifies_nodes: bool,
     /// Set by the console only.
     pub forwarding: Option<Forwarding>,
     /// `security.protocol`, `ssl.*` and `sasl.*`.
@@ -74,6 +77,7 @@ impl ClientConfig {
                 .min(read.millis("socket.connection.setup.timeout.max.ms", 30_000)?),
             metadata_age_max: read.millis("metadata.max.age.ms", 300_000)?,
             address_overrides: BTreeMap::new(),
+            verifies_nodes: false,
             forwarding: None,
             security: Security::new(properties)?,
         })

@@ -13,8 +13,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use milena_base::{ErrorCode, Instant};
 use milena_connection::{
-    Action, BlockingLoginWork, CallError, Closed, Link, LinkOptions, PeerVersions, RawResponse,
-    SendError, call,
+    Action, BlockingLoginWork, CallError, Closed, ExpectedPeer, Link, LinkOptions, PeerVersions,
+    RawResponse, SendError, call,
 };
 use milena_protocol::{ApiKey, ApiVersionsRequest, ApiVersionsResponse, Request};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -254,15 +254,16 @@ impl Connection {
         label: (&str, bool),
         config: &ClientConfig,
     ) -> Result<Connection, Error> {
-        Connection::open_with(address, label, config, &config.security).await
+        Connection::open_with(address, label, config, &config.security, None).await
     }
 
-    /// Like `open`, with other security settings than the configured ones.
+    /// Like `open`, with other security settings than the configured ones, or with a node that must be there.
     pub(crate) async fn open_with(
         address: &Address,
         (label, advertised): (&str, bool),
         config: &ClientConfig,
         security: &Security,
+        expected: Option<ExpectedPeer>,
     ) -> Result<Connection, Error> {
         let failed = |reason: String| Error::Connect {
             address: address.to_string(),
@@ -290,7 +291,7 @@ impl Connection {
             },
         })?;
         let (opened, opening) = oneshot::channel();
-        let link = connected_link(config, security, &address.host);
+        let link = connected_link(config, security, &address.host, expected);
         let shared = Arc::new(Shared {
             peer,
             started: tokio::time::Instant::now(),
@@ -420,13 +421,21 @@ impl Connection {
 }
 
 /// Returns the link for a socket that has just been opened.
-fn connected_link<W>(config: &ClientConfig, security: &Security, host: &str) -> Link<W> {
+fn connected_link<W>(
+    config: &ClientConfig,
+    security: &Security,
+    host: &str,
+    expected: Option<ExpectedPeer>,
+) -> Link<W> {
     let options = LinkOptions {
         client_id: config.client_id.clone(),
         ..LinkOptions::default()
     };
     let mut link = Link::new(options, security.login(host));
     link.set_forwarded_client(config.forwarding.as_ref().map(|sign| sign.0()));
+    if let Some(expected) = expected {
+        link.expect_peer(expected);
+    }
     link.on_connected(Instant::ZERO);
     link
 }

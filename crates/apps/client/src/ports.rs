@@ -63,7 +63,7 @@ pub async fn mismatch(address: &Address, config: &ClientConfig) -> Option<Error>
 }
 
 async fn responds(address: &Address, config: &ClientConfig, security: &Security) -> bool {
-    let opened = Connection::open_with(address, ("server", false), config, security).await;
+    let opened = Connection::open_with(address, ("server", false), config, security, None).await;
     opened.is_ok()
 }
 

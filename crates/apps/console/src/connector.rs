@@ -82,6 +82,7 @@ impl ListenerRoute {
             self.node_listener.local.clone(),
         );
         config.address_overrides.insert(advertised, local);
+        config.verifies_nodes = true;
         Ok(config)
     }
 }

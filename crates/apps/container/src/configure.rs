@@ -5,12 +5,12 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use milena_config::{NodeConfig, Properties};
-use milena_zk_migration::ZooKeeperStart;
+use milena_zk_migration::{ZooKeeperStart, trim_lists};
 
 use crate::bitnami::Bitnami;
 use crate::variables::{Environment, Image, Keys, get, overrides};
 use crate::{
-    bitnami_volume, commands, data_dir, defaults, file, ignored, retention, secrets, warn,
+    commands, data_dir, defaults, file, hidden_volumes, ignored, retention, secrets, warn,
     zookeeper,
 };
 
@@ -68,11 +68,12 @@ pub fn user_keys(image: Image, environment: &Environment) -> Result<Keys, String
         keys.extend(image.keys(environment));
     }
     keys.extend(overrides(environment));
+    trim_lists(&mut keys);
     Ok(keys)
 }
 
 /// In bitnami's image, a mounted file disables the variables.
-fn uses_variables(image: Image) -> Result<bool, String> {
+pub fn uses_variables(image: Image) -> Result<bool, String> {
     Ok(file::replacing_variables(image).is_none() || file::user_keys(image)?.is_empty())
 }
 
@@ -129,8 +130,8 @@ fn set_log_dirs(
         }
         keys.insert("log.dirs".into(), dirs);
     }
-    let root = Path::new(bitnami_volume::ROOT);
-    warnings.extend(bitnami_volume::redirect(keys, root, &data_dir::mounts()));
+    let root = Path::new("/");
+    warnings.extend(hidden_volumes::redirect(keys, root, &data_dir::mounts()));
     warnings.extend(data_dir::unused_warnings(&keys["log.dirs"], environment));
     Ok(warnings)
 }

@@ -2,10 +2,9 @@
 
 use std::fs;
 use std::io;
-use std::os::unix::fs::{MetadataExt, chown};
+use std::os::unix::fs::{MetadataExt, chown, lchown};
 use std::path::{Path, PathBuf};
 
-use crate::bitnami_volume;
 use crate::variables::{Environment, Image, Keys, get};
 
 /// The owner of a new directory. Containers on OpenShift run as an arbitrary user with group 0.
@@ -21,7 +20,7 @@ pub struct Owner {
     pub group: u32,
 }
 
-/// Whether this process may switch to another user.
+/// Whether this process runs as root.
 pub fn is_root() -> bool {
     fs::metadata("/proc/self").is_ok_and(|metadata| metadata.uid() == 0)
 }
@@ -104,21 +103,6 @@ fn unused_among(known: &[&str], dirs: &str, mounts: &str) -> Vec<String> {
             ));
         }
     }
-    for dir in used {
-        let path = Path::new(dir);
-        let innermost =
-            enclosing_mounts(path, mounts).max_by_key(|mount| mount.mount_point.as_os_str().len());
-        // A volume at /bitnami has its own warnings.
-        if innermost.is_some_and(|mount| mount.is_anonymous)
-            && has_data_volume(dir, mounts)
-            && !path.starts_with(bitnami_volume::ROOT)
-        {
-            warnings.push(format!(
-                "{dir} is on an anonymous volume that hides a part of your volume, so `compose down` loses its \
-                 data; mount your volume at {dir}"
-            ));
-        }
-    }
     warnings
 }
 
@@ -148,6 +132,36 @@ pub fn claim(data: &Path, server: Option<Owner>) -> io::Result<Owner> {
         chown(dir, Some(owner.user), Some(owner.group))?;
     }
     Ok(owner)
+}
+
+/// Gives the files in a formatted directory to the server's user. A container that ran as another user wrote them.
+/// Symbolic links are not followed.
+pub fn hand_over(data: &Path, owner: Owner) -> io::Result<()> {
+    if !is_formatted(data) {
+        return Ok(());
+    }
+    // The first directory decides the user, so a later one may belong to another.
+    if fs::symlink_metadata(data).is_ok_and(|stat| stat.is_dir() && stat.uid() != owner.user) {
+        lchown(data, Some(owner.user), None)?;
+    }
+    let mut dirs = vec![data.to_owned()];
+    while let Some(dir) = dirs.pop() {
+        for entry in fs::read_dir(&dir)? {
+            let entry = entry?;
+            if entry.file_name() == "lost+found" {
+                continue;
+            }
+            let stat = entry.metadata()?;
+            if stat.uid() != owner.user {
+                lchown(entry.path(), Some(owner.user), None)?;
+            }
+            // Partitions have no subdirectories, so anything deeper is not the server's.
+            if stat.is_dir() && dir == data {
+                dirs.push(entry.path());
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Whether a broker has left data in this directory, or in that of an earlier container.
@@ -271,6 +285,29 @@ mod tests {
     }
 
     #[test]
+    fn data_that_root_wrote_is_handed_over_but_not_the_target_of_a_link() {
+        if !is_root() {
+            return;
+        }
+        let temp = tempfile::tempdir().unwrap();
+        let (data, other) = (temp.path().join("data"), temp.path().join("other"));
+        fs::create_dir_all(data.join("t-0")).unwrap();
+        for path in [
+            data.join("meta.properties"),
+            data.join("t-0/0.log"),
+            other.clone(),
+        ] {
+            fs::write(path, "").unwrap();
+        }
+        std::os::unix::fs::symlink(&other, data.join("link")).unwrap();
+        let (user, group) = (USER, GROUP);
+        hand_over(&data, Owner { user, group }).unwrap();
+        let paths = [data.join("t-0/0.log"), data, other];
+        let owners = paths.map(|it| fs::metadata(it).unwrap().uid());
+        assert_eq!(owners, [USER, USER, 0]);
+    }
+
+    #[test]
     fn data_and_then_a_volume_choose_the_directory() {
         let temp = tempfile::tempdir().unwrap();
         let [first, second] = ["a", "b"].map(|name| temp.path().join(name).display().to_string());
@@ -289,14 +326,11 @@ mod tests {
     }
 
     #[test]
-    fn an_unused_or_hidden_volume_is_reported() {
+    fn an_unused_volume_is_reported() {
         let known = ["/missing/kafka/data"];
         let mount = "2 1 8:1 /volumes/shop/_data /missing/kafka rw";
         assert_eq!(unused_among(&known, known[0], mount), [""; 0]);
         assert_eq!(unused_among(&known, "/missing/kafka/logs", mount), [""; 0]);
         assert!(unused_among(&known, "/other", mount)[0].contains("is not used"));
-        let random = "0f".repeat(32);
-        let mounts = format!("{mount}\n3 2 8:1 /volumes/{random}/_data /missing/kafka/data rw");
-        assert!(unused_among(&known, known[0], &mounts)[0].contains("anonymous volume"));
     }
 }

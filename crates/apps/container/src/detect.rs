@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 
 use crate::variables::{Environment, Image, kafka_variables};
-use crate::{bitnami_volume, configure, data_dir, evidence, file, published};
+use crate::{configure, data_dir, evidence, file, hidden_volumes, published};
 
 /// The variable that overrides the decision.
 pub const IMAGE: &str = "MILENA_IMAGE";
@@ -20,8 +20,7 @@ pub fn image(environment: &Environment) -> Result<Image, String> {
     }
     let mounts = data_dir::mounts();
     let has_bitnami_file = !file::user_files(Image::Bitnami).is_empty();
-    let uses_bitnami =
-        has_bitnami_file || bitnami_volume::is_in_use(Path::new(bitnami_volume::ROOT), &mounts);
+    let uses_bitnami = has_bitnami_file || hidden_volumes::is_bitnami_in_use(&mounts);
     let evidence = |image: Image| {
         let data = PathBuf::from(image.data_dir(&data_dir::host_name(environment)));
         let has_file = !file::user_files(image).is_empty();
@@ -185,7 +184,7 @@ fn uses_log_dirs(
         return true;
     };
     dirs.split(',').map(|dir| Path::new(dir.trim())).any(|dir| {
-        if dir.starts_with(bitnami_volume::ROOT) {
+        if dir.starts_with(hidden_volumes::BITNAMI) {
             !has_bitnami_file
         } else {
             data_dir::has_data(dir) || data_dir::has_volume(dir, mounts)

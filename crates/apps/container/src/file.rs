@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 
 use milena_tools::settings;
 
-use crate::bitnami_volume;
 use crate::variables::{Environment, Image, Keys, get, literal, properties_text};
+use crate::{hidden_volumes, samples};
 
 pub const DIR: &str = "/opt/kafka/config";
 pub const NAME: &str = "server.properties";
@@ -34,12 +34,17 @@ fn paths() -> [PathBuf; 3] {
 }
 
 /// Only the first line identifies our file: tools such as Ansible and Helm write sorted, private files too.
-pub fn is_generated(path: &Path) -> bool {
+fn is_generated(path: &Path) -> bool {
     fs::read(path).is_ok_and(|text| {
         [FIRST_LINE, OLD_FIRST_LINE]
             .iter()
             .any(|line| text.starts_with(line.as_bytes()))
     })
+}
+
+/// Whether the entry point or the image has put this file there.
+pub fn is_ours(path: &Path) -> bool {
+    is_generated(path) || fs::read(path).is_ok_and(|text| samples::is_unchanged(&text))
 }
 
 /// Returns the file that the running server was started with.
@@ -77,7 +82,7 @@ fn is_present(exists: io::Result<bool>) -> bool {
 /// Returns the user's file at the server's path.
 pub fn user_file() -> Option<PathBuf> {
     let [path, ..] = paths();
-    (may_exist(&path) && !is_generated(&path)).then_some(path)
+    (may_exist(&path) && !is_ours(&path)).then_some(path)
 }
 
 /// Returns the user's files at the paths of this image. The first one is used.
@@ -87,14 +92,14 @@ pub fn user_files(image: Image) -> Vec<PathBuf> {
     }
     let paths = image.mounted_files().iter().map(PathBuf::from);
     paths
-        .filter(|path| may_exist(path) && !is_generated(path))
+        .filter(|path| may_exist(path) && !is_ours(path))
         .collect()
 }
 
 /// Returns the file that disables the variables. In bitnami's image, that is one below `/bitnami`.
 pub fn replacing_variables(image: Image) -> Option<PathBuf> {
     let used = user_files(image).into_iter().next();
-    used.filter(|path| path.starts_with(bitnami_volume::ROOT))
+    used.filter(|path| path.starts_with(hidden_volumes::BITNAMI))
 }
 
 /// Fails if bitnami's `KAFKA_MOUNTED_CONF_DIR` names a directory whose file would be ignored, because the node would
@@ -130,6 +135,7 @@ pub fn user_keys(image: Image) -> Result<Keys, String> {
         return Ok(Keys::new());
     };
     let mut keys = read(&path)?;
+    samples::retain_changes(&fs::read(&path).unwrap_or_default(), &mut keys);
     if image == Image::Wurstmeister {
         keys.retain(|key, _| !REPLACED_BY_WURSTMEISTER.contains(&key.as_str()));
     }
@@ -152,7 +158,7 @@ pub fn write_to_first(paths: &[PathBuf], keys: &Keys) -> Result<PathBuf, String>
     let text = FIRST_LINE.to_owned() + &properties_text(keys);
     let mut errors = Vec::new();
     for path in paths {
-        if is_generated(path) {
+        if is_ours(path) {
             // If this fails, so does the creation.
             let _ = fs::remove_file(path);
         }

@@ -7,7 +7,7 @@ use std::path::Path;
 use milena_config::{Scope, Support};
 
 use crate::variables::{self, Environment, Image, Keys, get};
-use crate::{commands, file, log_levels};
+use crate::{commands, file, log_levels, samples};
 
 /// Variables, without `KAFKA_`, that the entry point or the server reads or reports under the rules of every image.
 const HANDLED: &[&str] = &[
@@ -160,7 +160,8 @@ pub fn files(image: Image, environment: &Environment, keys: &Keys) -> Vec<String
     }
     let used = file::user_files(image).into_iter().next();
     if let Some(path) = used.as_ref().filter(|_| image == Image::Wurstmeister) {
-        let file_keys = file::read(path).unwrap_or_default();
+        let mut file_keys = file::read(path).unwrap_or_default();
+        samples::retain_changes(&std::fs::read(path).unwrap_or_default(), &mut file_keys);
         let replaced = file::REPLACED_BY_WURSTMEISTER
             .iter()
             .filter(|key| file_keys.contains_key(**key));
@@ -189,7 +190,7 @@ pub fn files(image: Image, environment: &Environment, keys: &Keys) -> Vec<String
             .any(|known| path.extension() == Some(known.as_ref()));
         if is_config
             && used.as_ref() != Some(&path)
-            && !file::is_generated(&path)
+            && !file::is_ours(&path)
             && !is_referenced(&path)
         {
             let (path, image) = (path.display(), image.name());

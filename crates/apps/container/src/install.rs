@@ -8,7 +8,7 @@ use std::os::unix::fs::{PermissionsExt, chown, symlink};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use crate::{binary, file};
+use crate::{binary, file, samples};
 
 const USAGE: &str = "USAGE: milena install-tools DIR\n       milena install-tools --image ROOT\n       milena install-tools --package ROOT\n";
 /// The tools that are scripts rather than links.
@@ -39,8 +39,12 @@ const START: &str = "#!/bin/sh\nexec /usr/bin/milena container \"$@\"\n";
 /// bitnami's entry point runs the command that follows it.
 const ENTRY_POINT: &str = "#!/bin/sh\nexec \"$@\"\n";
 const ZOOKEEPER: &str = "#!/bin/sh\nexec /usr/bin/milena container zookeeper \"$@\"\n";
+const SETUP: &str = "#!/bin/sh\n# There is nothing to do: run.sh configures the node.\n";
+/// The directory in which wurstmeister's last image has Kafka.
+const VERSIONED_DIR: &str = "/opt/kafka_2.13-2.8.1";
 /// The other scripts of the image.
 const IMAGE_SCRIPTS: &[(&str, &str)] = &[
+    ("opt/bitnami/scripts/kafka/setup.sh", SETUP),
     ("entrypoint.sh", ENTRY_POINT),
     ("opt/bitnami/scripts/kafka/entrypoint.sh", ENTRY_POINT),
     (
@@ -68,9 +72,13 @@ const IMAGE_SCRIPTS: &[(&str, &str)] = &[
 const WRITABLE_DIRS: &[&str] = &[
     "bitnami",
     "bitnami/kafka",
+    "etc/kafka/kraft",
+    "home/appuser",
     "kafka",
     "opt/bitnami/kafka/config",
     "opt/kafka/config",
+    "opt/kafka/config/kraft",
+    "var/lib/kafka",
     "var/lib/kafka/data",
 ];
 const MOUNT_POINTS: &[&str] = &[
@@ -126,6 +134,7 @@ fn link_tools(dir: &Path, program: &Path) -> Result<usize, String> {
     let spellings = |name: &str| [name.to_owned(), format!("{name}.sh")];
     let names: Vec<String> = milena_tools::NAMES
         .iter()
+        .chain(&["kafka-run-class"])
         .flat_map(|n| spellings(n))
         .collect();
     let scripts = SCRIPTS.iter().map(|(name, text)| {
@@ -155,7 +164,7 @@ fn link_tools(dir: &Path, program: &Path) -> Result<usize, String> {
         let _ = fs::remove_file(&plain);
         symlink(name, &plain).map_err(|error| describe(&plain, error))?;
     }
-    Ok(milena_tools::NAMES.len() + scripts.len())
+    Ok(names.len() / 2 + scripts.len())
 }
 
 fn is_link_to(path: &Path, program: &Path) -> bool {
@@ -188,6 +197,7 @@ fn image(root: &Path) -> Result<(), String> {
     for (path, target) in [
         ("/usr/bin/cub", program),
         (file::CONFLUENT_FILE, &server_file),
+        (VERSIONED_DIR, Path::new("kafka")),
     ] {
         let link = root.join(path.trim_start_matches('/'));
         let _ = fs::remove_file(&link);
@@ -202,6 +212,13 @@ fn image(root: &Path) -> Result<(), String> {
             .and_then(|()| chown(&dir, Some(USER), Some(0)))
             .and_then(|()| fs::set_permissions(&dir, Permissions::from_mode(0o775)));
         created.map_err(|error| describe(&dir, error))?;
+    }
+    for (path, text) in samples::FILES {
+        let path = root.join(path);
+        let written = fs::write(&path, text)
+            .and_then(|()| chown(&path, Some(USER), Some(0)))
+            .and_then(|()| fs::set_permissions(&path, Permissions::from_mode(0o664)));
+        written.map_err(|error| describe(&path, error))?;
     }
     Ok(())
 }

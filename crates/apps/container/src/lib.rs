@@ -11,7 +11,6 @@
 
 mod binary;
 mod bitnami;
-mod bitnami_volume;
 mod commands;
 mod configure;
 pub mod cub;
@@ -22,6 +21,7 @@ mod evidence;
 mod file;
 mod format;
 mod health;
+mod hidden_volumes;
 mod ignored;
 pub mod install;
 mod jaas;
@@ -30,11 +30,14 @@ mod launch;
 mod listeners;
 mod log_levels;
 mod prepare;
+mod privileges;
 mod published;
 pub mod ready;
 mod replication;
 mod retention;
+mod samples;
 mod secrets;
+mod spelling;
 mod topics;
 mod usage;
 mod variables;
@@ -46,6 +49,7 @@ use std::path::Path;
 use std::process::{Command, ExitCode};
 
 pub use binary::Binary;
+pub use spelling::KeySpelling;
 use variables::Environment;
 
 /// Runs `milena container ARGS`.
@@ -63,6 +67,7 @@ pub fn start(binary: Binary, args: Vec<OsString>) -> ExitCode {
     let mut environment: Environment = std::env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
         .collect();
+    environment.retain(|name, value| !variables::is_service_variable(name, value));
     let args: Vec<_> = args.iter().map(|arg| arg.to_string_lossy()).collect();
     let args: Vec<&str> = args.iter().map(|arg| &**arg).collect();
     let task = variables::apply_arguments(&args, &mut environment);
@@ -76,6 +81,7 @@ pub fn start(binary: Binary, args: Vec<OsString>) -> ExitCode {
     let result = match task[..] {
         ["create-topics", address] => Ok(exit_code(topics::create(binary, &environment, address))),
         ["health"] => health::check(binary).map(|()| ExitCode::SUCCESS),
+        ["health", "--if-server"] => health::check_if_server(binary).map(|()| ExitCode::SUCCESS),
         ["kubernetes", ref task @ ..] => {
             kubernetes::run(binary, &environment, task).map(|()| ExitCode::SUCCESS)
         }

@@ -1,13 +1,15 @@
 //! The first stage of a start: the steps that may need root. It ends by restarting this program as the server's user.
 
+use std::io::ErrorKind;
 use std::os::unix::fs::chown;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Command, ExitCode};
 
 use crate::data_dir::{self, Owner};
-use crate::variables::{Environment, Image, overrides};
-use crate::{binary, bitnami_volume, commands, configure, detect, file, jaas, published};
+use crate::privileges::{self, Capability};
+use crate::variables::{Environment, Image, Keys, overrides};
+use crate::{binary, commands, configure, detect, file, hidden_volumes, jaas, published, warn};
 
 /// This variable is set from the second stage on. Confluent's scripts in the image test it too.
 pub const PREPARED: &str = "MILENA_CONTAINER_PREPARED";
@@ -19,8 +21,8 @@ pub fn restart(mut environment: Environment, task: &[&str]) -> Result<ExitCode, 
     advertise_published_port(image, &mut environment);
     commands::resolve(&mut environment)?;
     let mut owner = None;
-    if data_dir::is_root() {
-        owner = claim_directories(image, &environment)?.filter(|owner| owner.user != 0);
+    if data_dir::is_root() && Capability::SetUser.is_held() && Capability::SetGroup.is_held() {
+        owner = server_user(image, &environment)?;
     }
     jaas::set_options(image, &mut environment, owner)?;
     if task.first() == Some(&"configure") {
@@ -45,31 +47,63 @@ pub fn restart(mut environment: Environment, task: &[&str]) -> Result<ExitCode, 
     ))
 }
 
-/// Creates the data directories, and returns the user that the server runs as.
-fn claim_directories(image: Image, environment: &Environment) -> Result<Option<Owner>, String> {
+/// Prepares the data directories, and returns the user that the server runs as. `None` keeps root.
+fn server_user(image: Image, environment: &Environment) -> Result<Option<Owner>, String> {
     // The server's user can write the files of the other images, so root must not hand over a directory that they name.
     let mut keys = match image {
         Image::Apache => configure::user_keys(image, environment)?,
         _ => image.keys(environment),
     };
     keys.extend(overrides(environment));
-    keys.insert(
-        "log.dirs".into(),
-        data_dir::log_dirs(&keys, image, environment)?,
-    );
-    bitnami_volume::redirect(
-        &mut keys,
-        Path::new(bitnami_volume::ROOT),
-        &data_dir::mounts(),
-    );
+    let dirs = data_dirs(keys, image, environment)?;
+    let mut owner = None;
+    for dir in &dirs {
+        match data_dir::claim(Path::new(dir), owner) {
+            Ok(claimed) => owner = Some(claimed),
+            // A new directory stays root's.
+            Err(error)
+                if error.kind() == ErrorKind::PermissionDenied && !Capability::Chown.is_held() =>
+            {
+                return Ok(None);
+            }
+            Err(error) => return Err(format!("{dir}: {error}")),
+        }
+    }
+    let Some(owner) = owner.filter(|owner| owner.user != 0) else {
+        return Ok(None);
+    };
+    if let Some(path) = privileges::unreadable_file(image, environment, owner) {
+        let (path, user) = (path.display(), owner.user);
+        warn(&format!(
+            "the server runs as root, because user {user} cannot read {path}; to avoid that, let that user read it"
+        ));
+        return Ok(None);
+    }
+    for dir in &dirs {
+        // The server reports a file that it cannot use, and it may not need this one.
+        if let Err(error) = data_dir::hand_over(Path::new(dir), owner) {
+            let user = owner.user;
+            warn(&format!(
+                "cannot give the files in {dir} to user {user}: {error}"
+            ));
+        }
+    }
+    Ok(Some(owner))
+}
+
+/// The directories of the logs and of the metadata.
+fn data_dirs(
+    mut keys: Keys,
+    image: Image,
+    environment: &Environment,
+) -> Result<Vec<String>, String> {
+    let log_dirs = data_dir::log_dirs(&keys, image, environment)?;
+    keys.insert("log.dirs".into(), log_dirs);
+    hidden_volumes::redirect(&mut keys, Path::new("/"), &data_dir::mounts());
     let metadata = keys.get("metadata.log.dir").map(String::as_str);
     let dirs = keys["log.dirs"].split(',').chain(metadata);
-    let mut owner = None;
-    for dir in dirs.map(str::trim).filter(|dir| !dir.is_empty()) {
-        let claimed = data_dir::claim(Path::new(dir), owner);
-        owner = Some(claimed.map_err(|error| format!("{dir}: {error}"))?);
-    }
-    Ok(owner)
+    let dirs = dirs.map(str::trim).filter(|dir| !dir.is_empty());
+    Ok(dirs.map(str::to_owned).collect())
 }
 
 /// wurstmeister's image advertises the host port that Docker publishes for the container.

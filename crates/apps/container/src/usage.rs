@@ -10,6 +10,7 @@ USAGE: milena container [TASK] [NAME=VALUE]… [--override KEY=VALUE]…
 
 Tasks:
   health              exits with 0 if the running node responds
+  health --if-server  the same, but also in a container that has not started a node within 20 seconds
   dry-run             shows what would be taken over from a cluster with ZooKeeper
   back-to-zookeeper   returns the data to such a cluster
 
@@ -19,7 +20,7 @@ The image's scripts and the Helm chart use the tasks configure, ensure, launch, 
 /// `task` is the command line without its settings.
 pub fn is_valid(task: &[&str]) -> bool {
     match task {
-        [] | ["health" | "launch" | "dry-run"] => true,
+        [] | ["health" | "launch" | "dry-run"] | ["health", "--if-server"] => true,
         [
             "configure" | "ensure" | "create-topics" | "zookeeper",
             operand,

@@ -218,8 +218,7 @@ pub fn get<'a>(map: &'a BTreeMap<String, String>, name: &str) -> Option<&'a str>
 pub fn kafka_variables(environment: &Environment) -> impl Iterator<Item = (&str, &str, &str)> {
     environment.iter().filter_map(|(variable, value)| {
         let name = variable.strip_prefix("KAFKA_")?;
-        let is_link = value.starts_with("tcp://") || is_link_variable(name);
-        (!is_link).then_some((variable.as_str(), name, value.as_str()))
+        (!is_service_variable(variable, value)).then_some((variable.as_str(), name, value.as_str()))
     })
 }
 
@@ -236,11 +235,20 @@ fn relies_on_one_replica(environment: &Environment) -> bool {
             || !replication::indicates_cluster(&Image::Apache.keys(environment)))
 }
 
-/// Docker's links and Kubernetes' services set variables with the address of a container that is named `kafka`.
-fn is_link_variable(name: &str) -> bool {
-    let mut parts = name.split('_');
-    let port = parts.next() == Some("PORT") && parts.next().is_some();
-    port || name.starts_with("SERVICE_") || name == "NAME"
+/// Whether Docker has set this variable for a link, or Kubernetes for a Service, whose name begins with `kafka`. For
+/// `kafka-ui`, these are `KAFKA_UI_SERVICE_HOST`, `KAFKA_UI_PORT_8080_TCP_ADDR` and others.
+pub fn is_service_variable(variable: &str, value: &str) -> bool {
+    let words: Vec<&str> = variable.split('_').collect();
+    let is_number = |word: &str| word.parse::<u16>().is_ok();
+    let names_port = words
+        .windows(3)
+        .any(|words| matches!(words, ["PORT", port, "TCP" | "UDP" | "SCTP"] if is_number(port)));
+    let names_service = words
+        .windows(2)
+        .any(|it| matches!(it, ["SERVICE", "HOST" | "PORT"]));
+    let scheme = value.split_once("://").map(|(scheme, _)| scheme);
+    let is_url = variable.ends_with("_PORT") && matches!(scheme, Some("tcp" | "udp" | "sctp"));
+    words[0] == "KAFKA" && (names_port || names_service || is_url || variable == "KAFKA_NAME")
 }
 
 /// `A_B` is `a.b`, `A__B` is `a_b`, and `A___B` is `a-b`.
@@ -376,6 +384,9 @@ mod tests {
     fn addresses_of_linked_containers_are_not_keys() {
         let linked = "KAFKA_PORT=tcp://10.0.0.1:9092 KAFKA_PORT_9092_TCP_ADDR=10.0.0.1 KAFKA_SERVICE_HOST=10.0.0.1";
         assert_eq!(keys(linked), "");
+        let services = "KAFKA_UI_SERVICE_HOST=a KAFKA_UI_SERVICE_PORT_HTTP=80 KAFKA_UI_PORT=udp://a:80 \
+                        KAFKA_UI_PORT_80_UDP_PROTO=udp KAFKA_SASL_KERBEROS_SERVICE_NAME=k";
+        assert_eq!(keys(services), "sasl.kerberos.service.name=k");
         assert_eq!(
             keys("KAFKA_PORT=9092 KAFKA_CREATE_TOPICS=a:1:1"),
             "port=9092"

@@ -15,9 +15,10 @@ use std::ffi::OsString;
 
 use milena_zk_migration::FindOldCluster;
 
-use shared::output;
+pub use shared::old_flags::tool_of_class;
 pub use shared::output::{command, err, out, version};
 pub use shared::settings;
+use shared::{old_flags, output};
 
 /// Blocks until the process receives SIGINT or SIGTERM.
 pub fn wait_for_stop() -> std::io::Result<()> {
@@ -83,8 +84,8 @@ tools! {
     "kafka-verifiable-share-consumer" => commands::perf::verifiable_share_consumer::main;
 }
 
-/// Runs a tool and returns its exit status. The name is one of [`NAMES`], with or without `.sh`. `kafka-storage` uses
-/// `find` to connect to ZooKeeper.
+/// Runs a tool and returns its exit status. The name is one of [`NAMES`], with or without `.sh`. `find` connects to
+/// a ZooKeeper.
 pub fn run(name: &str, args: Vec<OsString>, find: FindOldCluster) -> i32 {
     let name = name.strip_suffix(".sh").unwrap_or(name);
     let Some(at) = NAMES.iter().position(|known| *known == name) else {
@@ -97,11 +98,15 @@ pub fn run(name: &str, args: Vec<OsString>, find: FindOldCluster) -> i32 {
     let args = args
         .into_iter()
         .map(|arg| arg.to_string_lossy().into_owned());
-    let args: Vec<String> = args.collect();
+    let mut args: Vec<String> = args.collect();
     // Every tool supports this flag, although half of Kafka's tools do not.
     if args == ["--version"] {
         output::out(format_args!("{}\n", version()));
         return 0;
+    }
+    if let Err(reason) = old_flags::translate(name, &mut args, find) {
+        output::err(format_args!("{reason}\n"));
+        return 1;
     }
     MAINS[at](args, find)
 }

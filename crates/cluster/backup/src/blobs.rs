@@ -9,8 +9,8 @@ use milena_base::{Epoch, Offset, Timestamp, TopicIdPartition, Uuid};
 use milena_metadata::{Image, Provenance};
 use milena_protocol::MetadataRecord;
 use milena_records::{LOG_OVERHEAD_BYTES, ValidBatch, check_replicated};
-use milena_tiered::RemoteStorage;
 use milena_tiered::storage::{BlobReader, BlobWriter};
+use milena_tiered::{RemoteError, RemoteStorage, StoreError};
 
 use crate::Error;
 use crate::layout::{Layout, list};
@@ -50,11 +50,29 @@ pub struct Input {
 
 impl Input {
     pub async fn open(storage: &RemoteStorage, key: &str) -> Result<Input, Error> {
+        let blob = match storage.read_blob(key).await {
+            Err(RemoteError::Store(StoreError::Refused(reason)))
+                if !storage.key_of_blob(key).await?.is_available =>
+            {
+                return Err(Error::MissingKey(reason));
+            }
+            opened => opened?,
+        };
         Ok(Input {
             key: key.to_owned(),
-            blob: storage.read_blob(key).await?,
+            blob,
             buffer: BytesMut::new(),
         })
+    }
+
+    pub fn key_pair(&self) -> Option<&str> {
+        self.blob.key_pair()
+    }
+
+    /// Reads and checks the remaining batches of a piece.
+    pub async fn verify(mut self) -> Result<(), Error> {
+        while self.batch().await?.is_some() {}
+        Ok(())
     }
 
     /// Buffers `length` bytes. Returns false if the blob has ended before the first of them.
@@ -214,24 +232,29 @@ impl Heartbeat {
         self,
         storage: &RemoteStorage,
         layout: &Layout,
-        broker: i32,
+        key: &str,
     ) -> Result<(), Error> {
-        let key = format!("{}{broker}", layout.heartbeats_dir());
         let text = format!("{} {}\n", self.time.0, self.period.as_millis());
         ControlObjectProof::of(layout)
-            .write(storage, &key, text)
+            .write(storage, key, text)
             .await
     }
 
-    /// The heartbeats of a generation. A damaged one is `None`: it must not prevent a restore, and a running broker
+    /// The latest heartbeats of a generation. A damaged one is `None`: it must not prevent a restore, and a running broker
     /// replaces it.
     pub async fn all(
         storage: &RemoteStorage,
         layout: &Layout,
     ) -> Result<Vec<Option<Heartbeat>>, Error> {
-        let mut heartbeats = Vec::new();
+        let (mut heartbeats, mut latest) = (Vec::new(), BTreeMap::new());
         for object in list(storage, &layout.heartbeats_dir()).await? {
-            heartbeats.push(match Heartbeat::read(storage, &object.key).await {
+            // A key without a number is read too, because the broker may have been downgraded.
+            let writer = layout.parse_heartbeat(&object.key);
+            let writer = writer.map(|(broker, number)| (broker, number.is_some()));
+            latest.insert(writer, object.key);
+        }
+        for key in latest.values() {
+            heartbeats.push(match Heartbeat::read(storage, key).await {
                 Err(error) if error.is_damage() => None,
                 read => Some(read?),
             });

@@ -8,7 +8,7 @@
 //! | `ID/positions/BROKER-TIME` | The offsets of the partitions that the broker leads |
 //! | `ID/logs/TOPIC_ID/PARTITION/EPOCH-TIME-FROM-TO-EPOCH-TIME` | A [`Piece`] of a log |
 //! | `ID/writers/BROKER.EPOCH.INCARNATION` | The claim of a broker's process to the generation |
-//! | `ID/heartbeats/BROKER` | Shows that the cluster is running |
+//! | `ID/heartbeats/BROKER-NUMBER` | Shows that the cluster is running. The number is optional |
 //!
 //! Format version 1 has one generation, directly below `milena-backup/v1/CLUSTER_ID/`. It has no claims, and its
 //! positions have no time in their keys.
@@ -20,6 +20,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use milena_base::{Epoch, Offset, Prng, Timestamp, TopicIdPartition, Uuid};
 use milena_metadata::Image;
+use milena_node_dirs::recovery::Generation;
 use milena_tiered::RemoteStorage;
 use milena_tiered::store::ObjectInfo;
 
@@ -64,6 +65,8 @@ pub struct Layout {
     cluster: String,
     generation: String,
     root: String,
+    /// The parts of backups that began after this time are ignored.
+    until: Option<Timestamp>,
 }
 
 impl Layout {
@@ -78,7 +81,24 @@ impl Layout {
             cluster,
             generation: generation.to_owned(),
             root,
+            until: None,
         }
+    }
+
+    /// The generation as it was at a time, or as it is now.
+    pub fn as_of(&self, until: Option<Timestamp>) -> Layout {
+        Layout {
+            until,
+            ..self.clone()
+        }
+    }
+
+    pub fn until(&self) -> Option<Timestamp> {
+        self.until
+    }
+
+    fn is_visible(&self, time: Timestamp) -> bool {
+        self.until.is_none_or(|until| time <= until)
     }
 
     pub fn root(&self) -> &str {
@@ -110,7 +130,8 @@ impl Layout {
 
     pub fn parse_metadata(&self, key: &str) -> Option<(Offset, Timestamp)> {
         let (offset, time) = key.strip_prefix(&self.metadata_dir())?.split_once('-')?;
-        Some((Offset(offset.parse().ok()?), Timestamp(time.parse().ok()?)))
+        let (offset, time) = (Offset(offset.parse().ok()?), Timestamp(time.parse().ok()?));
+        self.is_visible(time).then_some((offset, time))
     }
 
     pub fn positions_dir(&self) -> String {
@@ -128,31 +149,35 @@ impl Layout {
         let partial = name.strip_suffix(PARTIAL);
         let name = partial.unwrap_or(name);
         let (broker, time) = name.split_once('-').unwrap_or((name, "0"));
-        Some(Part {
+        let part = Part {
             broker: broker.parse().ok()?,
             time: Timestamp(time.parse().ok()?),
             is_complete: partial.is_none(),
-        })
+        };
+        self.is_visible(part.time).then_some(part)
     }
 
-    /// The time as of which these objects hold the metadata and the part of every broker that leads a partition.
+    /// The time of the object that a restore uses for each component. `objects` is in the order of the keys.
+    pub fn latest_times(&self, objects: &[ObjectInfo]) -> BTreeMap<Component, Timestamp> {
+        let parse = |object: &ObjectInfo| match self.parse_metadata(&object.key) {
+            Some((_, time)) => Some((Component::Metadata, time)),
+            None => {
+                let part = self
+                    .parse_positions(&object.key)
+                    .filter(|it| it.is_complete)?;
+                Some((Component::Broker(part.broker), part.time))
+            }
+        };
+        let mut latest = BTreeMap::new();
+        latest.extend(objects.iter().filter_map(parse));
+        latest
+    }
+
+    /// The time as of which these objects hold all components.
     pub fn complete_at(&self, objects: &[ObjectInfo], image: &Image) -> Option<Timestamp> {
-        let keys = || objects.iter().map(|object| object.key.as_str());
-        let metadata = keys().filter_map(|key| self.parse_metadata(key));
-        let mut time = metadata.map(|(_, time)| time).max()?;
-        let mut parts = BTreeMap::new();
-        for part in keys().filter_map(|key| self.parse_positions(key)) {
-            if part.is_complete {
-                let latest = parts.entry(part.broker).or_insert(part.time);
-                *latest = part.time.max(*latest);
-            }
-        }
-        for topic in image.topics.iter() {
-            for partition in topic.partitions.values().filter(|it| it.has_leader()) {
-                time = time.min(*parts.get(&partition.leader)?);
-            }
-        }
-        Some(time)
+        let latest = self.latest_times(objects);
+        let required = Component::required(image).into_iter();
+        required.map(|it| latest.get(&it).copied()).min()?
     }
 
     pub fn writers_dir(&self) -> String {
@@ -161,6 +186,20 @@ impl Layout {
 
     pub fn heartbeats_dir(&self) -> String {
         format!("{}heartbeats/", self.root)
+    }
+
+    /// The keys of a broker sort by their numbers.
+    pub fn heartbeat(&self, broker: i32, number: u64) -> String {
+        format!("{}{broker}-{number:010}", self.heartbeats_dir())
+    }
+
+    /// The broker and the number.
+    pub fn parse_heartbeat(&self, key: &str) -> Option<(i32, Option<u64>)> {
+        let name = key.strip_prefix(&self.heartbeats_dir())?;
+        match name.split_once('-') {
+            None => Some((name.parse().ok()?, None)),
+            Some((broker, number)) => Some((broker.parse().ok()?, Some(number.parse().ok()?))),
+        }
     }
 
     pub fn logs_dir(&self) -> String {
@@ -200,6 +239,16 @@ impl Layout {
         Ok(pieces)
     }
 
+    /// The pieces of one log.
+    pub async fn pieces_of(
+        &self,
+        storage: &RemoteStorage,
+        id: TopicIdPartition,
+    ) -> Result<Vec<Piece>, Error> {
+        let mut listed = self.pieces(storage, &self.partition_dir(id)).await?;
+        Ok(listed.remove(&id).unwrap_or_default())
+    }
+
     fn parse_piece(&self, object: &ObjectInfo) -> Option<(TopicIdPartition, Piece)> {
         let (topic, rest) = object.key.strip_prefix(&self.logs_dir())?.split_once('/')?;
         let (partition, name) = rest.split_once('/')?;
@@ -219,7 +268,24 @@ impl Layout {
             time: Timestamp(time),
             stored_bytes: object.size,
         };
-        (from < to).then_some((id, piece))
+        (from < to && self.is_visible(piece.time)).then_some((id, piece))
+    }
+}
+
+/// What a complete backup needs a recent object of.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Component {
+    Metadata,
+    Broker(i32),
+}
+
+impl Component {
+    /// The metadata, and the part of every broker that leads a partition.
+    pub fn required(image: &Image) -> BTreeSet<Component> {
+        let partitions = image.topics.iter().flat_map(|it| it.partitions.values());
+        let leaders = partitions.filter(|it| it.has_leader());
+        let brokers = leaders.map(|it| Component::Broker(it.leader));
+        brokers.chain([Component::Metadata]).collect()
     }
 }
 
@@ -242,12 +308,25 @@ pub async fn list(storage: &RemoteStorage, prefix: &str) -> Result<Vec<ObjectInf
     Ok(objects)
 }
 
+/// The announced generations of the cluster that `layout` belongs to.
+pub async fn list_generations(
+    storage: &RemoteStorage,
+    layout: &Layout,
+) -> Result<Vec<Generation>, Error> {
+    let dir = layout.generations_dir();
+    let objects = list(storage, &dir).await?;
+    let names = objects.iter().filter_map(|it| it.key.strip_prefix(&dir));
+    Ok(names.filter_map(Generation::parse).collect())
+}
+
+/// The leader epoch and the time at which a chain began. The greatest chain is the current one.
+pub type Chain = (Epoch, Timestamp);
+
 /// The committed batches of a log from one offset to another. A chain of pieces begins with a copy of the whole log,
 /// and each further piece adds what was appended since.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Piece {
-    /// The leader epoch and the time at which the chain began. The greatest chain is the current one.
-    pub chain: (Epoch, Timestamp),
+    pub chain: Chain,
     pub from: Offset,
     /// The offset after the last record.
     pub to: Offset,
@@ -333,6 +412,7 @@ mod tests {
             cluster: "b/".into(),
             generation: "g".into(),
             root: "b/g/".into(),
+            until: Some(Timestamp(61)),
         };
         let id = TopicIdPartition {
             topic_id: Uuid([9; 16]),
@@ -343,5 +423,6 @@ mod tests {
         assert_eq!(parse(layout.piece(id, &valid)), Some((id, valid)));
         assert_eq!(parse(layout.piece(id, &valid) + ".tmp"), None);
         assert_eq!(parse(layout.piece(id, &piece((2, 50), 8, 8, 61))), None);
+        assert_eq!(parse(layout.piece(id, &piece((2, 50), 8, 12, 62))), None);
     }
 }

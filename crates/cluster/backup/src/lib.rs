@@ -7,11 +7,13 @@
 //! generation, except [`restore::remove`].
 //!
 //! Start at [`writer::run`] and [`restore::Plan`]. `layout.rs` and `blobs.rs` define the format, and `proof.rs` what
-//! may be deleted.
+//! may be deleted. A leader that has lost its log finds in [`ends`] where to continue.
 #![forbid(unsafe_code)]
 
 mod blobs;
+pub mod ends;
 mod layout;
+mod positions;
 mod proof;
 pub mod restore;
 pub mod writer;
@@ -26,6 +28,9 @@ pub enum Error {
     /// The operator has to change something first.
     #[error("{0}")]
     Refused(String),
+    /// An object is encrypted with a key pair that is not configured.
+    #[error("{0}")]
+    MissingKey(String),
     /// A local file cannot be read or written.
     #[error("{0}")]
     Local(String),
@@ -49,6 +54,27 @@ impl Error {
         })
     }
 
+    /// Whether a retry cannot make an object readable.
+    fn is_unreadable(&self) -> bool {
+        self.is_damage() || matches!(self, Error::MissingKey(_))
+    }
+
+    /// Whether the writer has to replace an object that it has just listed. The store refuses an archived one.
+    fn needs_new_copy(&self) -> bool {
+        let is_refused = matches!(
+            self,
+            Error::Remote(RemoteError::Store(StoreError::Refused(_)))
+        );
+        is_refused || self.is_unreadable()
+    }
+
+    fn is_not_found(&self) -> bool {
+        matches!(
+            self,
+            Error::Remote(RemoteError::Store(StoreError::NotFound(_)))
+        )
+    }
+
     /// Whether an object is damaged or missing, as opposed to the store being unavailable.
     fn is_damage(&self) -> bool {
         matches!(
@@ -60,6 +86,8 @@ impl Error {
     }
 }
 
+/// How often a reader lists again because a running cluster has replaced the objects that it was about to read.
+const RELISTINGS_MAX: usize = 10;
 const GROUP_OFFSETS_TOPIC: &str = "__consumer_offsets";
 const SHARE_STATE_TOPIC: &str = "__share_group_state";
 /// This is not backed up. A restore aborts open transactions, so their coordinators must not complete them.

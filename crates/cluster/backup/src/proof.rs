@@ -8,11 +8,16 @@ use crate::layout::Layout;
 use crate::writer::SoleWriter;
 
 /// A newer backup of the same history is complete.
-pub struct Superseded<'a>(&'a Layout);
+#[derive(Clone, Debug)]
+pub struct Superseded(Layout);
 
-impl<'a> Superseded<'a> {
-    pub fn by(_newer: &Stored, _: &SoleWriter, layout: &'a Layout) -> Superseded<'a> {
-        Superseded(layout)
+impl Superseded {
+    pub fn by(_newer: &Stored, _: &SoleWriter, layout: &Layout) -> Superseded {
+        Superseded(layout.clone())
+    }
+
+    pub fn layout(&self) -> &Layout {
+        &self.0
     }
 
     pub async fn delete(&self, storage: &RemoteStorage, key: &str) -> Result<(), Error> {
@@ -20,7 +25,7 @@ impl<'a> Superseded<'a> {
     }
 }
 
-impl DeletionProof for Superseded<'_> {
+impl DeletionProof for Superseded {
     fn covers(&self, key: &str) -> bool {
         key.starts_with(self.0.root())
     }

@@ -273,6 +273,9 @@ impl Controller {
             .heartbeats
             .next_state(broker, heartbeat)
             .ok_or_else(|| ApiError::from(ErrorCode::UnknownServerError))?;
+        let awaited_peers = self
+            .reports
+            .on_heartbeat(request, registered_at, &self.state.image);
         let mut records = RecordList::default();
         if current != next {
             self.move_broker(broker, epoch, next, &mut records);
@@ -293,6 +296,7 @@ impl Controller {
             is_caught_up: request.current_metadata_offset >= registered_at,
             is_fenced: next.is_fenced(),
             should_shut_down: next == BrokerState::ShutdownNow,
+            awaited_peers,
             ..BrokerHeartbeatResponse::default()
         };
         Ok(Decision::records(records).with_response(response))

@@ -17,15 +17,16 @@ use milena_protocol::{alter_configs_response, incremental_alter_configs_response
 
 use crate::decision::{Decision, RecordList};
 use crate::error_text::error_fields;
-use crate::{Controller, RequestContext};
+use crate::{Controller, RequestContext, remote_metadata};
 
 pub(crate) const MIN_INSYNC_REPLICAS: &str = keys::MIN_INSYNC_REPLICAS.name();
 const UNCLEAN_LEADER_ELECTION: &str = keys::UNCLEAN_LEADER_ELECTION_ENABLE.name();
 const MARKER_ID: &str = "remote.storage.marker.id";
-/// Brokers, restores and recoveries set these to protect remote storage, so a client may not know that they exist.
-const STORE_GUARDS: [&str; 4] = [
+/// These protect remote storage. Brokers, restores and recoveries set most of them, so a client may not know them.
+const STORE_GUARDS: [&str; 5] = [
     MARKER_ID,
     "remote.storage.backup.generation",
+    "remote.storage.deletion.delay.ms",
     "remote.storage.deletion.enable",
     "remote.storage.read.only",
 ];
@@ -161,6 +162,7 @@ impl Controller {
                 let resource = ConfigResource::new(key.0, key.1.clone());
                 let current = self.current(&resource);
                 let changes = changes(kind, &current, input)?;
+                remote_metadata::check_configs(&self.state.image, &resource, &current, &changes)?;
                 let new_records = self.alter_resource(&resource, &current, changes, ctx)?;
                 self.check_exists(&resource)?;
                 Ok(new_records)

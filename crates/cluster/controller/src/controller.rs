@@ -13,6 +13,7 @@ use crate::decision::{Decision, RECORDS_PER_BATCH_MAX};
 use crate::heartbeats::Heartbeats;
 use crate::log_comparison::LogComparison;
 use crate::placement::UsableBroker;
+use crate::reports::Reports;
 use crate::state::ControllerState;
 use crate::timers::Timers;
 use crate::tokens::TokenIndex;
@@ -45,6 +46,7 @@ pub struct Controller {
     pub(crate) layers: Layers,
     pub(crate) state: ControllerState,
     pub(crate) heartbeats: Heartbeats,
+    pub(crate) reports: Reports,
     pub(crate) log_comparison: LogComparison,
     pub(crate) tokens: TokenIndex,
     pub(crate) prng: Prng,
@@ -74,6 +76,7 @@ impl Controller {
             latest_voters: Vec::new(),
             bootstrap: options.bootstrap,
             heartbeats: Heartbeats::new(Duration::ZERO, &image, Instant::ZERO),
+            reports: Reports::default(),
             state: ControllerState::new(image, Offset::ZERO),
             log_comparison: LogComparison::default(),
             tokens: TokenIndex::new(None, &Image::default()),
@@ -95,6 +98,7 @@ impl Controller {
     /// Builds the whole state from an image, as after an election.
     fn reset(&mut self, image: Image, next_offset: Offset, now: Instant) {
         self.heartbeats = Heartbeats::new(self.session_timeout(), &image, now);
+        self.reports = Reports::default();
         self.tokens = TokenIndex::new(self.layers.fixed().token_secret(), &image);
         self.state = ControllerState::new(image, next_offset);
         self.start_log_comparison();
@@ -187,7 +191,8 @@ impl Controller {
         self.kraft_version = version;
     }
 
-    /// Sets whether other nodes read the metadata log. The owner calls this before [`Controller::tick`].
+    /// Sets whether other nodes read the metadata log and this node has room for NoOp records. The owner calls this
+    /// before [`Controller::tick`].
     pub fn set_has_followers(&mut self, has_followers: bool) {
         self.has_followers = has_followers;
     }

@@ -213,7 +213,7 @@ impl Controller {
         })
     }
 
-    /// A new partition: all active replicas are in sync, and the first one leads. `None` if no replica is active.
+    /// A new partition: all active replicas are in sync, and one of them leads. `None` if no replica is active.
     pub(crate) fn new_partition(&self, replicas: &[i32]) -> Option<Partition> {
         let active = replicas
             .iter()
@@ -224,7 +224,7 @@ impl Controller {
         Some(Partition {
             replicas: replicas.to_vec(),
             directories: directories.collect(),
-            leader: *isr.first()?,
+            leader: self.reports.first_leader(&isr)?,
             isr,
             ..Partition::default()
         })

@@ -9,7 +9,7 @@ use milena_protocol::{DeleteTopicsRequest, DeleteTopicsResponse, RemoveTopicReco
 
 use crate::decision::{Decision, RecordList};
 use crate::error_text::with_default_text;
-use crate::{Controller, RequestContext};
+use crate::{Controller, RequestContext, remote_metadata};
 
 /// The deduplicated topics of a request, and the errors for invalid entries.
 #[derive(Default)]
@@ -96,7 +96,8 @@ impl Controller {
         for (topic_id, name) in found {
             let topic = self.state.topic(topic_id);
             let partitions = topic.map_or(0, |topic| topic.partitions.len());
-            if let Err(error) = self.charge_quota(partitions) {
+            let checked = remote_metadata::check_deletion(&self.state.image, &name);
+            if let Err(error) = checked.and_then(|()| self.charge_quota(partitions)) {
                 requested.reject(Some(&name), topic_id, error);
                 continue;
             }

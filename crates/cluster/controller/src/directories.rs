@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use milena_base::{ApiError, ErrorCode, TopicIdPartition, Uuid, reached};
-use milena_metadata::MetadataVersion;
+use milena_base::{ApiError, ErrorCode, Plant, TopicIdPartition, Uuid, planted, reached};
+use milena_metadata::{MetadataVersion, Partition};
 use milena_protocol::assign_replicas_to_dirs_request::DirectoryData as RequestDirectory;
 use milena_protocol::assign_replicas_to_dirs_response::{DirectoryData, PartitionData, TopicData};
 use milena_protocol::{AssignReplicasToDirsRequest, AssignReplicasToDirsResponse};
@@ -11,6 +11,7 @@ use milena_protocol::{AssignReplicasToDirsRequest, AssignReplicasToDirsResponse}
 use crate::Controller;
 use crate::brokers::{registration_change, removed};
 use crate::decision::{Decision, RecordList};
+use crate::partition_change::ElectionKind;
 
 impl Controller {
     fn version(&self) -> MetadataVersion {
@@ -142,8 +143,34 @@ impl Controller {
         }
         let change = self.change(key, partition, |c| c.set_directory(broker, directory));
         if let Some((record, version)) = change {
+            let is_only_replica = !partition.has_leader() && partition.replicas.len() == 1;
+            let moved = is_only_replica.then(|| partition.merge(&record));
             records.push(record, version);
+            if let Some(Ok(moved)) = moved.filter(|_| !planted(Plant::OnlyReplicaWaits)) {
+                self.elect_only_replica(key, &moved, records);
+            }
         }
         ErrorCode::None
+    }
+
+    /// A replica on a replaced disk cannot lead when its broker is unfenced, because the metadata still names the old
+    /// directory. The broker reports a new one only if no failed directory can have the log. Partitions with several
+    /// replicas compare their logs instead.
+    fn elect_only_replica(
+        &self,
+        key: TopicIdPartition,
+        partition: &Partition,
+        records: &mut RecordList,
+    ) {
+        let topic = self.state.topic(key.topic_id);
+        let election = self.change(key, partition, |change| {
+            if topic.is_some_and(|topic| self.unclean_enabled(&topic.name)) {
+                change.election = ElectionKind::Unclean;
+            }
+        });
+        if let Some((record, version)) = election {
+            reached("the only replica leads from another log directory");
+            records.push(record, version);
+        }
     }
 }

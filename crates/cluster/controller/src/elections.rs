@@ -56,6 +56,7 @@ impl Controller {
             isr_in_doubt: self.log_comparison.is_isr_in_doubt(key),
         };
         let mut change = PartitionChangeBuilder::new(partition, key.topic_id, key.partition, env);
+        change.unreached = self.reports.unreached();
         edit(&mut change);
         change.build()
     }

@@ -35,6 +35,8 @@ mod placement;
 mod producer_ids;
 mod quotas;
 mod reassignment;
+mod remote_metadata;
+mod reports;
 mod request;
 mod scram;
 mod state;

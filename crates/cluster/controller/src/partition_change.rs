@@ -69,6 +69,8 @@ pub(crate) struct PartitionChangeBuilder<'a> {
     pub longest: Option<i32>,
     /// Brokers that are ineligible because of an unclean shutdown.
     pub unclean_shutdown: Vec<i32>,
+    /// Brokers that their peers cannot reach yet. They are elected only if no other replica is in sync.
+    pub unreached: Vec<i32>,
     directories: BTreeMap<i32, Uuid>,
     elr: Vec<i32>,
 }
@@ -99,6 +101,7 @@ impl<'a> PartitionChangeBuilder<'a> {
             recovery: partition.leader_recovery_state,
             longest: None,
             unclean_shutdown: Vec::new(),
+            unreached: Vec::new(),
             directories: replicas
                 .zip(partition.directories.iter().copied())
                 .collect(),
@@ -199,9 +202,11 @@ impl<'a> PartitionChangeBuilder<'a> {
             leader,
             unclean: true,
         };
-        let preferred = self.replicas.first().copied();
+        let is_reached = |replica: &i32| !self.unreached.contains(replica);
+        let preferred = self.replicas.first().copied().filter(is_reached);
         let first_choice = preferred.filter(|_| self.election == ElectionKind::Preferred);
         let in_order = first_choice.into_iter().chain([self.partition.leader]);
+        let in_order = in_order.chain(self.replicas.iter().copied().filter(is_reached));
         let mut in_order = in_order.chain(self.replicas.iter().copied());
         if let Some(leader) = in_order.find(|r| self.is_in_sync(*r)) {
             return clean(leader);

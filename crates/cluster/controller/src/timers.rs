@@ -16,7 +16,7 @@ const ELR_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Task {
     /// Appends a NoOpRecord to show other nodes that the log is live. A single node skips it, so that its disk can
-    /// idle.
+    /// idle. So does a cluster with a full disk, whose reserve these records would use up.
     WriteNoOp,
     FenceStaleBroker,
     ElectPreferred,
@@ -143,7 +143,7 @@ impl Controller {
         match task {
             Task::WriteNoOp => {
                 let mut records = RecordList::default();
-                if self.has_followers {
+                if self.has_followers && !self.reports.has_full_metadata_disk(&self.state.image) {
                     records.push(NoOpRecord::default(), 0);
                 }
                 (records, false)

@@ -219,6 +219,12 @@ pub trait ReplicatedLog: Send + fmt::Debug {
     /// Makes a downloaded snapshot durable and complete.
     fn freeze_downloaded(&mut self, id: SnapshotId) -> Result<(), Fault>;
 
+    /// Whether damage has removed flushed records, and the log has not caught up with a leader since.
+    fn has_lost_records(&self) -> bool;
+
+    /// Records that the flushed log has all committed records again.
+    fn set_caught_up(&mut self) -> Result<(), Fault>;
+
     /// Records durably that a recovered log must not replace this one, so that the node does not start with it again.
     /// Returns the error with which the node stops.
     fn stop_for_recovery(&mut self) -> Fault;

@@ -24,7 +24,7 @@ pub enum StorageError {
     /// The `meta.properties` files contradict each other or the configuration.
     #[error("{0}")]
     Inconsistent(String),
-    #[error("{} lacks broker.id", file.display())]
+    #[error("{} has no broker id", file.display())]
     MissingBrokerId { file: PathBuf },
     #[error(
         "broker.id={configured}, but the data belongs to broker {stored}: remove broker.id, or configure the correct \

@@ -13,12 +13,13 @@
 //! |---|---|---|
 //! | `node` | `zookeeper/`, and `Membership` in `server/mod.rs` | the socket and the thread |
 //! | `auth` | `client/zookeeper.rs` | the SASL login |
-//! | `tools` | `from_zookeeper.rs`, `back_to_zookeeper.rs`, `migration.rs` | the commands |
+//! | `tools` | `from_zookeeper.rs`, `back_to_zookeeper.rs`, `migration.rs`, `old_flags.rs` | the commands |
 //! | `tools` | `add_sibling_brokers` in `settings.rs` | finds other brokers on the machine |
 //! | `milena`, `container` | the uses of [`ZooKeeperStart`] | choose this way to start |
 //! | `config` | `zookeeper_security.rs` | `zookeeper.*` options, which `KAFKA_OPTS` can set too |
 //! | `node-dirs` | `format/old.rs` | formats a directory of an old broker in place |
 //! | `broker` | `set_controllers` in `view/addresses.rs` | controller addresses from ZooKeeper |
+//! | `broker` | `quorum/stored_acls.rs` | authorizes elections before the ACLs are published |
 //! | `broker` | `OLD_META` in `start/dirs.rs` | recognizes a directory of an old broker |
 //!
 //! While a cluster can still go back, it writes only what old brokers can read. These rules depend on the metadata and
@@ -35,10 +36,10 @@ mod rollback;
 pub use convert::{MigratedMetadata, OmittedData, Options, unfinished};
 pub use error::{AccessError, ConnectError, StorageError};
 pub use membership::{
-    Addresses, Member, MembershipError, NextSync, NodeListener, NodeStorage, Registration,
-    RunningNode, cluster_id, format_manually, preview, record_rollback, running_brokers,
-    write_final_metadata,
+    Addresses, BrokerEndpoints, ControllerProbe, Member, MembershipError, NextSync, NodeListener,
+    NodeStorage, Registration, RunningNode, broker_endpoints, cluster_id, format_manually, preview,
+    record_rollback, running_brokers, write_final_metadata,
 };
 pub use old_cluster::{FindOldCluster, MigrationPreview, OldCluster};
-pub use properties::{ADD_SCRAM, NodeSettings, ZooKeeperStart, listeners_of_old_keys};
+pub use properties::{ADD_SCRAM, NodeSettings, ZooKeeperStart, listeners_of_old_keys, trim_lists};
 pub use rollback::roll_back_dirs;

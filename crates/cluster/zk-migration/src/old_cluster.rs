@@ -9,6 +9,7 @@ use milena_node_dirs::format::{FormatRequest, Formatted};
 
 use crate::convert::{MigratedMetadata, Options};
 use crate::error::AccessError;
+use crate::membership::BrokerEndpoints;
 use crate::properties::ZooKeeperStart;
 
 /// Connects to the ZooKeeper in a properties file.
@@ -31,6 +32,9 @@ pub trait OldCluster {
 
     /// The number of brokers registered in ZooKeeper, whether old brokers or Milena nodes.
     fn count_brokers(self: Box<Self>) -> Result<usize, AccessError>;
+
+    /// The listeners of those brokers.
+    fn broker_endpoints(self: Box<Self>) -> Result<BrokerEndpoints, AccessError>;
 
     /// Previews the migration without changing anything.
     fn preview(

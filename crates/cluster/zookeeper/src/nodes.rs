@@ -55,6 +55,30 @@ pub struct Cluster {
     pub founder: Uuid,
     pub founder_id: i32,
     pub state: State,
+    /// Set while the cluster has only one node, so that it can be replaced even if it was killed.
+    pub only_node: Option<OnlyNode>,
+}
+
+/// The only node of a cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OnlyNode {
+    pub id: i32,
+    /// The addresses that it advertises to clients.
+    pub advertised: String,
+    /// The address of its controller.
+    pub host: String,
+    pub port: u16,
+}
+
+impl OnlyNode {
+    fn read(value: &Value) -> Option<OnlyNode> {
+        Some(OnlyNode {
+            id: value["id"].as_i64()?.try_into().ok()?,
+            advertised: value["advertised"].as_str()?.to_owned(),
+            host: value["host"].as_str()?.to_owned(),
+            port: value["port"].as_u64()?.try_into().ok()?,
+        })
+    }
 }
 
 /// The lifecycle state of a cluster.
@@ -102,13 +126,21 @@ pub struct Running {
 
 impl Cluster {
     pub fn write(&self) -> Vec<u8> {
-        let text = json!({
+        let mut text = json!({
             "version": 1,
             "cluster": self.id,
             "founder": self.founder.to_string(),
             "founderid": self.founder_id,
             "state": self.state.name(),
         });
+        if let Some(node) = &self.only_node {
+            text["onlynode"] = json!({
+                "id": node.id,
+                "advertised": node.advertised,
+                "host": node.host,
+                "port": node.port,
+            });
+        }
         text.to_string().into_bytes()
     }
 
@@ -119,6 +151,7 @@ impl Cluster {
             founder: value["founder"].as_str()?.parse().ok()?,
             founder_id: value["founderid"].as_i64()?.try_into().ok()?,
             state: State::from_name(value["state"].as_str()?)?,
+            only_node: OnlyNode::read(&value["onlynode"]),
         })
     }
 }
@@ -204,6 +237,18 @@ pub fn address(data: &[u8]) -> Option<String> {
                 .map(|(_, address)| address.to_owned())
         }
     }
+}
+
+/// The security protocol and the address of each listener of a broker under [`BROKER_IDS`].
+pub fn endpoints(data: &[u8]) -> Vec<(String, String)> {
+    let value: Value = serde_json::from_slice(data).unwrap_or_default();
+    let endpoint = |endpoint: &Value| {
+        let (name, address) = endpoint.as_str()?.split_once("://")?;
+        let protocol = value["listener_security_protocol_map"][name].as_str();
+        Some((protocol.unwrap_or(name).to_owned(), address.to_owned()))
+    };
+    let all = value["endpoints"].as_array().into_iter().flatten();
+    all.filter_map(endpoint).collect()
 }
 
 /// A broker's listener, as published to tools.
@@ -294,6 +339,7 @@ mod tests {
             founder: Uuid::from_parts(1, 2),
             founder_id: 1001,
             state: State::Founding,
+            only_node: None,
         };
         assert_eq!(Cluster::read(&cluster.write()), Some(cluster));
         let running = Running {

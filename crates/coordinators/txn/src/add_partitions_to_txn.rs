@@ -36,7 +36,12 @@ impl Request<TxnShard> for AddPartitionsToTxnRequest {
     ) {
         let version = context.api_version;
         let (mut results, mut dispatched, mut operations) = (Vec::new(), Vec::new(), Vec::new());
-        for (index, transaction) in transactions(self, version).into_iter().enumerate() {
+        for (index, mut transaction) in transactions(self, version).into_iter().enumerate() {
+            // These wait for the commit, and a slice would keep the whole request in memory.
+            transaction.transactional_id = transaction.transactional_id.detached();
+            for topic in &mut transaction.topics {
+                topic.name = topic.name.detached();
+            }
             let partitions = partitions_of(&transaction.topics);
             let error_result = validate(
                 &transaction,
@@ -185,7 +190,7 @@ impl AddPartitions {
         version: i16,
     ) -> AddPartitions {
         AddPartitions {
-            id: transaction.transactional_id.detached(),
+            id: transaction.transactional_id.clone(),
             producer: Producer {
                 id: transaction.producer_id,
                 epoch: transaction.producer_epoch,

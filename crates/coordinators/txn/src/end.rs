@@ -62,11 +62,15 @@ impl TxnShard {
         }
     }
 
-    /// Aborts all open transactions that have timed out.
-    pub(crate) fn abort_timed_out(&mut self, now_ms: i64) -> Option<Write> {
+    /// Aborts those of these transactions that have timed out.
+    pub(crate) fn abort_timed_out(
+        &self,
+        part: Vec<(&Str, &Transaction)>,
+        now_ms: i64,
+    ) -> Option<Write> {
         let mut records = Vec::new();
         let mut ids = Vec::new();
-        for (id, transaction) in &self.transactions {
+        for (id, transaction) in part {
             if !transaction.is_timed_out(now_ms) {
                 continue;
             }

@@ -12,6 +12,7 @@
 //!   written again, until `CompleteCommit` or `CompleteAbort` is in the log.
 //! - No two producers get the same epoch of a producer id.
 //! - After a timeout, a transaction is aborted with a new epoch, which its producer does not have.
+//! - If a partition has a later epoch than the coordinator, the producer id is retired with an abort in its last epoch.
 #![forbid(unsafe_code)]
 
 mod add_offsets_to_txn;

@@ -37,10 +37,10 @@ pub type Transactions = OrdMap<Str, Transaction>;
 /// The timers of a shard.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Timer {
-    /// Checks for transactions that have timed out.
-    AbortTimedOut,
-    /// Checks for transactional ids that have expired.
-    ExpireIds,
+    /// Checks for transactions that have timed out, from this transactional id on.
+    AbortTimedOut(Str),
+    /// Checks for transactional ids that have expired, from this one on.
+    ExpireIds(Str),
     /// Checks whether a prepared transaction is committed by now, after its write had timed out.
     RecheckPrepared(Str),
 }
@@ -54,6 +54,8 @@ pub enum PostWriteAction {
     Completed(Str),
 }
 
+/// The number of transactional ids that one step of a periodic check visits.
+const STEP_IDS_MAX: usize = 2000;
 /// The delay before rechecking a prepared transaction whose write timed out.
 const PREPARED_RECHECK_DELAY: Duration = Duration::from_secs(1);
 
@@ -140,11 +142,26 @@ impl TxnShard {
         }
     }
 
-    fn expire_ids(&self, now_ms: i64) -> Option<Write> {
+    /// Returns the next transactions of a periodic check, and sets the timer of its next step or its next run.
+    fn next_part(
+        &self,
+        from: Str,
+        timer: fn(Str) -> Timer,
+        context: &mut ShardContext<'_>,
+    ) -> Vec<(&Str, &Transaction)> {
+        let mut rest = self.transactions.range(from..);
+        let part = rest.by_ref().take(STEP_IDS_MAX).collect();
+        match rest.next() {
+            Some((next, _)) => context.continue_later(timer(next.clone())),
+            None => self.schedule(timer(Str::default()), context),
+        }
+        part
+    }
+
+    fn expire_ids(&self, part: Vec<(&Str, &Transaction)>, now_ms: i64) -> Option<Write> {
         let cutoff_ms = now_ms.saturating_sub(self.shared.config.id_expiration_ms);
-        let expired = self
-            .transactions
-            .iter()
+        let expired = part
+            .into_iter()
             .filter(|(_, t)| t.state.may_expire() && t.updated_ms <= cutoff_ms);
         let tombstones = expired.map(|(id, _)| TxnRecord {
             transactional_id: id.clone(),
@@ -160,8 +177,8 @@ impl TxnShard {
 
     fn schedule(&self, timer: Timer, context: &mut ShardContext<'_>) {
         let interval = match timer {
-            Timer::AbortTimedOut => Duration::from_millis(self.shared.config.abort_interval_ms),
-            Timer::ExpireIds => Duration::from_millis(self.shared.config.expire_interval_ms),
+            Timer::AbortTimedOut(_) => Duration::from_millis(self.shared.config.abort_interval_ms),
+            Timer::ExpireIds(_) => Duration::from_millis(self.shared.config.expire_interval_ms),
             Timer::RecheckPrepared(_) => PREPARED_RECHECK_DELAY,
         };
         context.schedule(timer, context.now.mono + interval);
@@ -198,13 +215,13 @@ impl Shard for TxnShard {
 
     fn on_timer(&mut self, timer: Timer, context: &mut ShardContext<'_>) -> Option<Write> {
         match timer {
-            Timer::AbortTimedOut => {
-                self.schedule(Timer::AbortTimedOut, context);
-                self.abort_timed_out(context.now.wall.0)
+            Timer::AbortTimedOut(from) => {
+                let part = self.next_part(from, Timer::AbortTimedOut, context);
+                self.abort_timed_out(part, context.now.wall.0)
             }
-            Timer::ExpireIds => {
-                self.schedule(Timer::ExpireIds, context);
-                self.expire_ids(context.now.wall.0)
+            Timer::ExpireIds(from) => {
+                let part = self.next_part(from, Timer::ExpireIds, context);
+                self.expire_ids(part, context.now.wall.0)
             }
             Timer::RecheckPrepared(id) => {
                 if self.is_committed(&id, context) {
@@ -271,8 +288,8 @@ impl Shard for TxnShard {
     fn end_transaction(&mut self, _producer_id: i64, _committed: bool) {}
 
     fn on_loaded(&mut self, context: &mut ShardContext<'_>) -> Option<Write> {
-        self.schedule(Timer::AbortTimedOut, context);
-        self.schedule(Timer::ExpireIds, context);
+        self.schedule(Timer::AbortTimedOut(Str::default()), context);
+        self.schedule(Timer::ExpireIds(Str::default()), context);
         let prepared = self
             .transactions
             .iter()

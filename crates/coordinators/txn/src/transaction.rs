@@ -207,6 +207,20 @@ impl Transaction {
         next
     }
 
+    /// Prepares an abort in these partitions with the last epoch, which no partition rejects and no producer has.
+    pub(crate) fn to_final_abort(
+        &self,
+        partitions: BTreeSet<TopicPartition>,
+        now_ms: i64,
+    ) -> Transaction {
+        Transaction {
+            producer_epoch: i16::MAX,
+            last_producer_epoch: NO_EPOCH,
+            partitions,
+            ..self.to_prepared(false, 0, None, now_ms)
+        }
+    }
+
     /// Ends the transaction after all markers were written.
     pub(crate) fn to_completed(&self, now_ms: i64) -> Transaction {
         let state = match self.state {

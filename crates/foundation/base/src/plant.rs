@@ -77,6 +77,16 @@ pub enum Plant {
     DeleteBeforeGap,
     /// A recovered quorum deletes remote segments according to its older metadata.
     RecoveryDeletes,
+    /// A leader that has lost its log starts at offset 0, although the bucket has its records.
+    EmptyLeaderAtZero,
+    /// Remote segments stay unreadable after `__remote_log_metadata` has lost their records.
+    UnrecordedSegmentsAreLost,
+    /// The backup of an unchanged log is never read back or listed again.
+    UnverifiedBackup,
+    /// The objects of a segment are deleted despite `remote.storage.deletion.delay.ms`.
+    UndelayedDeletion,
+    /// A restore fails if a running cluster replaces an object that it has listed.
+    RestoreListsOnce,
     /// Local retention deletes a segment whose upload has started but is not recorded as finished.
     DeleteBeforeRecorded,
     /// A remote segment counts as part of the log although its leader epochs belong to a truncated history.
@@ -99,11 +109,27 @@ pub enum Plant {
     SyncCoversLaterAppends,
     /// A follower fetches from its log end offset before the records below it are synced.
     FetchBeforeSync,
+    /// A broker whose log directory hangs goes on leading after another leader was elected.
+    DeposedWhileStalled,
+    /// A local segment is deleted before the record of its upload is flushed.
+    UnflushedUploadRecord,
+    /// The state of a transaction is not flushed although its records are.
+    UnflushedTransactionState,
+    /// Recovery accepts the cached pages of a sync that has failed.
+    TrustedCache,
+    /// Compaction removes a tombstone that an offline replica has not fetched.
+    UnreplicatedTombstone,
+    /// A voter that has lost flushed records takes part in elections.
+    DamagedVoterVotes,
+    /// A restart removes the directories of deleted partitions before their delay has passed.
+    RestartEndsDeleteDelay,
+    /// The only replica of a partition is not elected when it reports a new log directory.
+    OnlyReplicaWaits,
 }
 
 impl Plant {
     /// The plants that run for every change (`.ci/run`) are listed first.
-    pub const ALL: [Plant; 47] = [
+    pub const ALL: [Plant; 60] = [
         Plant::Kip101,
         Plant::Kip279,
         Plant::Kafka7128,
@@ -140,6 +166,11 @@ impl Plant {
         Plant::UnnoticedSecondWriter,
         Plant::DeleteBeforeGap,
         Plant::RecoveryDeletes,
+        Plant::EmptyLeaderAtZero,
+        Plant::UnrecordedSegmentsAreLost,
+        Plant::UnverifiedBackup,
+        Plant::UndelayedDeletion,
+        Plant::RestoreListsOnce,
         Plant::DeleteBeforeRecorded,
         Plant::ForeignLineage,
         Plant::UploadUnstable,
@@ -151,6 +182,14 @@ impl Plant {
         Plant::MirrorKeepsFetchOffset,
         Plant::SyncCoversLaterAppends,
         Plant::FetchBeforeSync,
+        Plant::DeposedWhileStalled,
+        Plant::UnflushedUploadRecord,
+        Plant::UnflushedTransactionState,
+        Plant::TrustedCache,
+        Plant::UnreplicatedTombstone,
+        Plant::DamagedVoterVotes,
+        Plant::RestartEndsDeleteDelay,
+        Plant::OnlyReplicaWaits,
     ];
 
     /// The Kafka issue key, or a description if there is no issue.
@@ -192,6 +231,11 @@ impl Plant {
             Plant::UnnoticedSecondWriter => "unnoticed-second-writer",
             Plant::DeleteBeforeGap => "delete-before-gap",
             Plant::RecoveryDeletes => "recovery-deletes",
+            Plant::EmptyLeaderAtZero => "empty-leader-at-zero",
+            Plant::UnrecordedSegmentsAreLost => "unrecorded-segments-are-lost",
+            Plant::UnverifiedBackup => "unverified-backup",
+            Plant::UndelayedDeletion => "undelayed-deletion",
+            Plant::RestoreListsOnce => "restore-lists-once",
             Plant::DeleteBeforeRecorded => "delete-before-recorded",
             Plant::ForeignLineage => "foreign-lineage",
             Plant::UploadUnstable => "upload-unstable",
@@ -203,6 +247,14 @@ impl Plant {
             Plant::MirrorKeepsFetchOffset => "mirror-keeps-fetch-offset",
             Plant::SyncCoversLaterAppends => "sync-covers-later-appends",
             Plant::FetchBeforeSync => "fetch-before-sync",
+            Plant::DeposedWhileStalled => "deposed-while-stalled",
+            Plant::UnflushedUploadRecord => "unflushed-upload-record",
+            Plant::UnflushedTransactionState => "unflushed-transaction-state",
+            Plant::TrustedCache => "trusted-cache",
+            Plant::UnreplicatedTombstone => "unreplicated-tombstone",
+            Plant::DamagedVoterVotes => "damaged-voter-votes",
+            Plant::RestartEndsDeleteDelay => "restart-ends-delete-delay",
+            Plant::OnlyReplicaWaits => "only-replica-waits",
         }
     }
 }

@@ -60,6 +60,8 @@ pub struct TopicSettings {
     pub flush_messages: i64,
     /// Time after which a flush is due; `i64::MAX` for never.
     pub flush_ms: i64,
+    /// Whether each batch of a transaction makes a flush due. It has no key, and the broker fills it in.
+    pub flushes_transactions: bool,
     pub follower_replication_throttled_replicas: Vec<String>,
     pub leader_replication_throttled_replicas: Vec<String>,
     pub index_interval_bytes: i32,
@@ -170,6 +172,7 @@ impl TopicSettings {
             file_delete_delay_ms: reader.get(keys::topic::FILE_DELETE_DELAY_MS),
             flush_messages: reader.get(keys::topic::FLUSH_MESSAGES),
             flush_ms: reader.get(keys::topic::FLUSH_MS),
+            flushes_transactions: false,
             follower_replication_throttled_replicas: reader
                 .get(keys::topic::FOLLOWER_REPLICATION_THROTTLED_REPLICAS)
                 .to_vec(),

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use milena_base::{Prng, Uuid};
 use milena_config::Properties;
+use rustix::process::{Pid, Signal, kill_process};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
@@ -39,6 +40,8 @@ pub enum Event {
     /// A node has closed its standard output, so it is exiting.
     Exited(u16),
     Signal,
+    /// SIGQUIT.
+    DumpThreads,
 }
 
 /// Runs the cluster until SIGINT or SIGTERM.
@@ -107,12 +110,20 @@ fn forward_signals(options: &Options, events: &UnboundedSender<Event>) -> Result
     let mut kinds = vec![SignalKind::interrupt(), SignalKind::terminate()];
     // A closed terminal ends the parent too. Other clusters must keep ignoring this signal under `nohup`.
     kinds.extend(options.exits_on_stdin_close.then(SignalKind::hangup));
-    for kind in kinds {
+    for kind in kinds.into_iter().chain([SignalKind::quit()]) {
         let mut signals =
             signal(kind).map_err(|error| format!("cannot handle signals: {error}"))?;
         let events = events.clone();
+        let is_quit = kind == SignalKind::quit();
+        let event = move || {
+            if is_quit {
+                Event::DumpThreads
+            } else {
+                Event::Signal
+            }
+        };
         tokio::spawn(async move {
-            while signals.recv().await.is_some() && events.send(Event::Signal).is_ok() {}
+            while signals.recv().await.is_some() && events.send(event()).is_ok() {}
         });
     }
     Ok(())
@@ -272,6 +283,7 @@ impl Cluster {
                 Some(Event::Output(_, line)) if is_started_line(&line) => {}
                 Some(Event::Output(_, line)) => print(&line),
                 Some(Event::Command(_)) => {}
+                Some(Event::DumpThreads) => self.dump_threads(),
                 Some(Event::Exited(node)) => {
                     let status = self.wait(node)?;
                     if starting > 0 {
@@ -285,6 +297,21 @@ impl Cluster {
                 Some(Event::Signal) | None => return Ok(()),
             }
         }
+    }
+
+    /// Makes each running node log its threads.
+    pub fn dump_threads(&mut self) {
+        for child in &mut self.children {
+            if matches!(child.try_wait(), Ok(None)) {
+                // It may exit at any moment.
+                let _ = kill_process(Pid::from_child(child), Signal::QUIT);
+            }
+        }
+        let first = self.dir.log(1);
+        milena_tools::err(format_args!(
+            "The thread dumps are in the nodes' logs, such as {}\n",
+            first.display()
+        ));
     }
 
     fn announce(&self, after: Duration, console: Option<&str>) {

@@ -188,6 +188,7 @@ impl<'a> Session<'a> {
                 self.set_state(node, State::Exited(status));
             }
             Some(Event::Command(command)) => self.commands.push_back(command),
+            Some(Event::DumpThreads) => self.cluster.dump_threads(),
             Some(Event::Signal) | None => self.is_stopping = true,
         }
         Ok(())

@@ -128,3 +128,18 @@ fn a_properties_file_without_a_command_gets_a_hint() {
         "{output}"
     );
 }
+
+#[test]
+fn a_java_class_runs_the_server_or_its_tool() {
+    for (line, expected) in [
+        (
+            "-name kafkaServer -loggc kafka.Kafka --help",
+            "USAGE: kafka-server-start",
+        ),
+        ("kafka.admin.TopicCommand --help", "--replica-assignment"),
+        ("com.example.Main", "no Java runtime"),
+    ] {
+        let (_, output) = run(&format!("kafka-run-class {line}"));
+        assert!(output.contains(expected), "{line}: {output}");
+    }
+}

@@ -1,14 +1,16 @@
-//! Tests the console consumer without incoming records: it reports what is missing, and exits when its output is
-//! closed.
+//! Tests the console consumer: it reports what is missing, exits when its output is closed, and reads all partitions in
+//! turn.
 
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
+use milena_records::Codec;
 use milena_testkit::Process;
 
 use crate::node::{Node, NodeDir};
 use crate::tools::tool;
+use crate::wire::{Wire, batch, produce};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -72,4 +74,27 @@ fn a_consumer_exits_when_its_output_is_closed() {
     drop(reader);
     let status = child.wait().expect("it is our child");
     assert_eq!(status.code(), Some(0));
+}
+
+/// A batch above `max.partition.fetch.bytes` is returned only to the first partition of a request that has records.
+#[test]
+fn a_backlog_beside_an_idle_partition_does_not_starve_another_topic() {
+    let node_dir = NodeDir::new().with("group.initial.rebalance.delay.ms", "0");
+    let node = node_dir.start();
+    let mut wire = Wire::connect(&node.address);
+    for (topic, batches, value) in [("events", 20, &[b'e'; 600][..]), ("images", 1, &[b'i'; 2000])] {
+        tool(&node, "kafka-topics", &["--create", "--topic", topic, "--partitions", "2"]);
+        let mut request = produce(topic, batch(&[value], 1, Codec::NONE), -1);
+        request.topic_data[0].partition_data[0].index = 1;
+        for _ in 0..batches {
+            let response = wire.call(&request, 9);
+            assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
+        }
+    }
+    let line = "--include events|images --from-beginning --max-messages 10 \
+                --command-property max.partition.fetch.bytes=1000";
+    let args: Vec<&str> = line.split(' ').collect();
+    let (status, output, errors) = tool(&node, "kafka-console-consumer", &args);
+    assert_eq!(status, 0, "{errors}");
+    assert!(output.contains('i'), "only events were printed");
 }

@@ -44,6 +44,10 @@ impl Process {
         Process::spawn(Command::new(MILENA).args(line.split(' ')).current_dir(dir))
     }
 
+    pub fn pid(&self) -> Pid {
+        Pid::from_child(&self.child)
+    }
+
     pub fn output(&self) -> String {
         fs::read_to_string(self.output.path()).unwrap()
     }
@@ -67,7 +71,7 @@ impl Process {
     }
 
     fn interrupt(&mut self) {
-        kill_process(Pid::from_child(&self.child), Signal::INT).unwrap();
+        kill_process(self.pid(), Signal::INT).unwrap();
         assert_eq!(self.status(), Some(0));
     }
 }

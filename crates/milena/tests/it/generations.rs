@@ -29,7 +29,7 @@ fn generations(node_dir: &NodeDir) -> Vec<String> {
     ids.map(str::to_owned).collect()
 }
 
-fn wait_for_generations(node_dir: &NodeDir, count: usize) -> Vec<String> {
+pub fn wait_for_generations(node_dir: &NodeDir, count: usize) -> Vec<String> {
     until("the generations are complete", || {
         // A generation can appear between the two listings, so the second one checks that all are complete.
         let ids = generations(node_dir);
@@ -38,13 +38,13 @@ fn wait_for_generations(node_dir: &NodeDir, count: usize) -> Vec<String> {
     })
 }
 
-fn offsets_of_table(node_dir: &NodeDir, args: &[&str]) -> Option<i64> {
+pub fn offsets_of_table(node_dir: &NodeDir, args: &[&str]) -> Option<i64> {
     let (_, printed) = restore(node_dir, &[&["--dry-run"], args].concat());
     row(&printed, "table").map(|(_, offsets, _)| offsets)
 }
 
 /// A node whose compacted topic has 10 records that are backed up.
-fn with_table(bucket: &Path) -> (NodeDir, Node) {
+pub fn with_table(bucket: &Path) -> (NodeDir, Node) {
     let node_dir = with_backups(NodeDir::new(), bucket);
     let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);

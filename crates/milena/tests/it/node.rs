@@ -83,6 +83,10 @@ impl NodeDir {
         self
     }
 
+    pub fn property(&self, key: &str) -> String {
+        self.properties.get(key).expect("it is set").to_owned()
+    }
+
     pub fn with_variable(mut self, name: &'static str, value: &str) -> NodeDir {
         self.variables.push((name, value.to_owned()));
         self

@@ -118,11 +118,11 @@ pub fn files(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     found
 }
 
-fn value(number: i64) -> String {
+pub fn value(number: i64) -> String {
     format!("{number:0200}")
 }
 
-fn record(number: i64) -> bytes::Bytes {
+pub fn record(number: i64) -> bytes::Bytes {
     let (mut builder, value) = (BatchBuilder::new(Codec::NONE), value(number));
     let record = NewRecord {
         timestamp: Timestamp(now_ms()),
@@ -204,7 +204,7 @@ pub fn commit(wire: &mut Wire, group: &str, topic: &str, offset: i64) {
     });
 }
 
-fn committed_offset(wire: &mut Wire, group: &str, topic: &str) -> i64 {
+pub fn committed_offset(wire: &mut Wire, group: &str, topic: &str) -> i64 {
     until("the group is loaded", || {
         let (error, offset) = offset_of_group(wire, group, topic, true);
         (error == 0).then_some(offset)
@@ -219,7 +219,11 @@ pub fn run(node: &Node, name: &str, args: &str) -> String {
 
 /// A node with 30 records in a tiered, a compacted and a plain topic. Some of the tiered ones are only local.
 pub fn filled_node(bucket: &Path) -> (NodeDir, Node) {
-    let node_dir = with_backups(NodeDir::new(), bucket);
+    filled_node_in(NodeDir::new(), bucket)
+}
+
+pub fn filled_node_in(node_dir: NodeDir, bucket: &Path) -> (NodeDir, Node) {
+    let node_dir = with_backups(node_dir, bucket);
     let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     for (topic, configs) in [
@@ -347,7 +351,7 @@ fn a_separate_controller_and_a_broker_with_two_directories_are_restored() {
     node.kill();
     let heartbeat = files(bucket.path())
         .into_keys()
-        .find(|path| path.ends_with("heartbeats/1"));
+        .rfind(|path| path.parent().unwrap().ends_with("heartbeats"));
     fs::write(heartbeat.unwrap(), "0 1000").unwrap();
 
     let ports = free_ports::<1>();
@@ -504,8 +508,9 @@ fn outdated_backups_and_those_of_deleted_topics_are_removed() {
     until("one piece", || (count(&topic_id) == 1).then_some(()));
     run(&node, "kafka-topics", "--delete --topic table");
     until("no piece", || (count(&topic_id) == 0).then_some(()));
-    node.kill();
-    assert!((10..=11).contains(&count("/metadata/")));
+    until("the oldest metadata is deleted", || {
+        (10..=11).contains(&count("/metadata/")).then_some(())
+    });
 }
 
 /// Writes to both topics until `is_stopped`, and returns the acknowledged values by topic and offset.

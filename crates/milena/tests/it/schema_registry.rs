@@ -114,10 +114,27 @@ fn ids_survive_a_kill_and_compaction() {
     );
 }
 
+// Sees: schema.registry.topic, schema.registry.compatibility.level, schema.registry.hosts
+#[test]
+fn the_topic_the_default_level_and_the_host_names_are_configurable() {
+    let [port] = free_ports();
+    let node_dir = with_registry(NodeDir::new(), port)
+        .with("schema.registry.topic", "contracts")
+        .with("schema.registry.compatibility.level", "FULL")
+        .with("schema.registry.hosts", "registry.test");
+    let node = node_dir.start();
+    assert_eq!(register(port, "s", "", "a")["id"], 1);
+    assert_eq!(run(&node, "kafka-topics", "--list").trim(), "contracts");
+    assert_eq!(get(port, "/config")["compatibilityLevel"], "FULL");
+    let status = |host| http(port, "GET /subjects", &format!("Host: {host}\r\n"), "").unwrap().0;
+    assert_eq!(["registry.test", "other.test"].map(status), [200, 421]);
+}
+
+// Sees: schema.registry.group.id
 #[test]
 fn it_is_read_only_on_an_unsafe_topic_and_beside_another_registry() {
     let [port] = free_ports();
-    let node_dir = with_registry(NodeDir::new(), port);
+    let node_dir = with_registry(NodeDir::new(), port).with("schema.registry.group.id", "other");
     let node = node_dir.start();
     run(
         &node,
@@ -138,10 +155,10 @@ fn it_is_read_only_on_an_unsafe_topic_and_beside_another_registry() {
     tool(
         &node,
         "kafka-consumer-groups",
-        &["--describe", "--group", "schema-registry"],
+        &["--describe", "--group", "other"],
     );
     let join = JoinGroupRequest {
-        group_id: "schema-registry".into(),
+        group_id: "other".into(),
         session_timeout_ms: 60_000,
         rebalance_timeout_ms: 60_000,
         protocol_type: "sr".into(),

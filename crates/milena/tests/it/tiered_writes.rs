@@ -231,7 +231,7 @@ fn uploads_resume_after_a_restart_with_or_without_a_snapshot() {
 }
 
 #[test]
-fn a_snapshot_that_is_ahead_of_the_metadata_topic_is_discarded() {
+fn lost_records_of_the_metadata_topic_are_rebuilt_although_a_snapshot_has_them() {
     let (_bucket, node_dir, node) = node_with_uploads(|node_dir| node_dir);
     node.stop();
     for index in 0..3 {
@@ -242,7 +242,9 @@ fn a_snapshot_that_is_ahead_of_the_metadata_topic_is_discarded() {
     }
     let node = node_dir.start();
     node_dir.wait_for_log("no longer has the last record");
-    node_dir.wait_for_log("no recorded segment holds offset 0");
+    node_dir.wait_for_log("They are recorded again");
+    // A search by timestamp reads the first remote segment.
+    wait_for_offset(&node_dir, &node.address, 0, 0);
     assert_eq!(offset(&node.address, EARLIEST), 0);
 }
 

@@ -1,5 +1,7 @@
 //! Tests nodes that are configured with only a ZooKeeper address. The ZooKeeper is simulated behind a socket.
 
+mod restarts;
+
 use std::collections::BTreeSet;
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -16,7 +18,7 @@ use milena_zookeeper::{Mode, Request};
 
 use crate::cluster::{all_caught_up, create, describe, until};
 use crate::node::{NodeDir, TIMEOUT};
-use crate::replication::network::Namespaces;
+use crate::replication::network::{Namespaces, has_run_isolated};
 use crate::wire::Wire;
 
 /// How often its connections poll for triggered watches.
@@ -349,7 +351,7 @@ fn a_new_cluster_begins_with_the_scram_users_of_its_file() {
 #[test]
 fn the_zookeeper_flag_gets_a_hint_to_use_bootstrap_server() {
     let mut tool = Command::new(env!("CARGO_BIN_EXE_milena"));
-    let tool = tool.args(["kafka-topics", "--list", "--zookeeper", "localhost:2181"]);
+    let tool = tool.args(["kafka-acls", "--list", "--zookeeper", "localhost:2181"]);
     let output = tool.output().expect("it runs");
     let stderr = String::from_utf8_lossy(&output.stderr);
     let first = stderr.lines().next().unwrap_or_default();
@@ -422,6 +424,9 @@ fn port_of(node_dir: &NodeDir) -> u16 {
 /// address.
 #[test]
 fn containers_may_all_advertise_the_same_address() {
+    if has_run_isolated("zookeeper::containers_may_all_advertise_the_same_address") {
+        return;
+    }
     let Some(namespaces) = Namespaces::create() else {
         // The test harness captures `eprintln!` but not this, so the skip is visible.
         let notice =

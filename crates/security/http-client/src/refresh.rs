@@ -9,6 +9,7 @@ use std::time::Duration;
 use milena_auth::SaslConfigError;
 use milena_auth::oauth::{HttpRequest, HttpResponse, OAuthError, Refresher};
 use milena_base::Now;
+use tokio::task::JoinHandle;
 
 use crate::{Client, Error, Method, Options, Request, Tls};
 
@@ -25,14 +26,19 @@ pub fn check(refresher: &dyn Refresher) -> Result<(), SaslConfigError> {
     refresher.check(&read)
 }
 
-/// Starts the work that is due, and returns without waiting for it.
-pub fn poll(refresher: &Arc<dyn Refresher>, now: impl Fn() -> Now + Send + 'static) {
+/// Starts the work that is due, and returns without waiting for it. If one of the returned tasks panics, the refresher
+/// starts no more work.
+pub fn poll(
+    refresher: &Arc<dyn Refresher>,
+    now: impl Fn() -> Now + Send + 'static,
+) -> Vec<JoinHandle<()>> {
+    let mut tasks = Vec::new();
     if let Some(work) = refresher.clone().work(now()) {
-        tokio::task::spawn_blocking(work);
+        tasks.push(tokio::task::spawn_blocking(work));
     }
     if let Some(request) = refresher.begin(now(), &read) {
         let refresher = refresher.clone();
-        tokio::spawn(async move {
+        tasks.push(tokio::spawn(async move {
             let response = send(request).await.map_err(|error| match error {
                 Error::UntrustedCertificate => {
                     OAuthError::Transport(format!("{error}: {TRUST_HINT}"))
@@ -40,8 +46,9 @@ pub fn poll(refresher: &Arc<dyn Refresher>, now: impl Fn() -> Now + Send + 'stat
                 other => OAuthError::Transport(other.to_string()),
             });
             refresher.end(response, now());
-        });
+        }));
     }
+    tasks
 }
 
 fn read(path: &Path) -> io::Result<Vec<u8>> {

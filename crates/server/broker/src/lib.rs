@@ -89,7 +89,7 @@ pub mod requests {
     pub use crate::stripes::{StripedArc, Stripes};
     pub use crate::telemetry::Telemetry;
     pub use crate::waiting::Waiting;
-    pub use crate::waiting::offload::OffloadQueue;
+    pub use crate::waiting::offload::{OffloadQueue, reject_queued_produce};
 }
 
 /// The node's configuration: listeners, thread counts, quotas, topic rules and log levels.
@@ -108,6 +108,7 @@ pub mod settings {
 pub mod storage {
     pub use crate::events::task::RemoteTask;
     pub use crate::partitions::Partitions;
+    pub use crate::partitions::dir_calls::{DiskThreads, DiskWork};
     pub use crate::partitions::dirs::{Dir, Dirs};
     pub use crate::partitions::hosted::Hosted;
     pub use crate::partitions::io_health::{IoHealth, IoWatchdog};

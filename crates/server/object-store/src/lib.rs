@@ -81,6 +81,11 @@ impl Opened {
         Ok(opened)
     }
 
+    /// Sets the function that is called if any task of the storage's runtime panics. Only the first call has an effect.
+    pub fn on_panic(&self, handler: impl Fn() + Send + Sync + 'static) {
+        self.threads.on_panic.get_or_init(|| Box::new(handler));
+    }
+
     /// Runs a future of [`Opened::storage`] on this thread, which must not belong to an async runtime.
     pub fn block_on<T>(&self, future: impl Future<Output = T>) -> T {
         self.threads.block_on(future)

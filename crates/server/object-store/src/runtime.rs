@@ -1,9 +1,11 @@
 //! The threads of tiered storage.
 
-use std::sync::Arc;
+use std::panic::AssertUnwindSafe;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use std::{fmt, io};
 
+use futures_util::FutureExt;
 use milena_base::Now;
 use milena_tiered::store::{BoxFuture, Runtime};
 use tokio::runtime::{Builder, Handle};
@@ -14,10 +16,12 @@ const WORKERS_MAX: usize = 4;
 const BLOCKING_THREADS_MAX: usize = 16;
 
 type Clock = Box<dyn Fn() -> Now + Send + Sync>;
+type PanicHandler = Arc<OnceLock<Box<dyn Fn() + Send + Sync>>>;
 
 pub(crate) struct Threads {
     runtime: Option<tokio::runtime::Runtime>,
     handle: Handle,
+    pub on_panic: PanicHandler,
 }
 
 impl Threads {
@@ -33,12 +37,16 @@ impl Threads {
         Ok(Threads {
             handle: runtime.handle().clone(),
             runtime: Some(runtime),
+            on_panic: Arc::default(),
         })
     }
 
     pub fn port(&self, clock: Clock) -> Arc<dyn Runtime> {
-        let handle = self.handle.clone();
-        Arc::new(TokioRuntime { handle, clock })
+        Arc::new(TokioRuntime {
+            handle: self.handle.clone(),
+            clock,
+            on_panic: self.on_panic.clone(),
+        })
     }
 
     pub fn block_on<T>(&self, future: impl Future<Output = T>) -> T {
@@ -57,11 +65,19 @@ impl Drop for Threads {
 struct TokioRuntime {
     handle: Handle,
     clock: Clock,
+    on_panic: PanicHandler,
 }
 
 impl Runtime for TokioRuntime {
     fn spawn(&self, task: BoxFuture<'static, ()>) {
-        self.handle.spawn(task);
+        let on_panic = self.on_panic.clone();
+        self.handle.spawn(async move {
+            if AssertUnwindSafe(task).catch_unwind().await.is_err()
+                && let Some(on_panic) = on_panic.get()
+            {
+                on_panic();
+            }
+        });
     }
 
     fn sleep(&self, duration: Duration) -> BoxFuture<'static, ()> {
@@ -89,4 +105,19 @@ impl fmt::Debug for TokioRuntime {
 
 pub(crate) fn random() -> u64 {
     getrandom::u64().expect("the system provides random bytes")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_panic_of_a_task_is_reported() {
+        let threads = Threads::start(|| {}).unwrap();
+        let (sender, panics) = std::sync::mpsc::channel();
+        (threads.on_panic).get_or_init(|| Box::new(move || sender.send(()).unwrap()));
+        let runtime = threads.port(Box::new(Now::default));
+        runtime.spawn(Box::pin(async { panic!("a bug") }));
+        panics.recv_timeout(Duration::from_secs(60)).unwrap();
+    }
 }

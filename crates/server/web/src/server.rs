@@ -2,6 +2,7 @@
 
 use std::io;
 use std::net::SocketAddr;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -17,6 +18,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::connection::{self, ListenerState};
 use crate::slots::Slots;
+use crate::sockets::Acceptor;
 use crate::{Request, Response, Sockets};
 
 /// The backoff after a failed accept, for example if the process is out of file descriptors.
@@ -129,25 +131,34 @@ fn run(
         handler,
         stopped,
     });
-    tasks.block_on(runtime, async move {
-        tokio::select! {
-            _ = accept(socket, &state) => {}
-            _ = stop.wait_for(|stopped| *stopped) => {}
-        }
-    });
+    let name = state.options.name;
+    let mut listener = match runtime.block_on(async { socket.into_acceptor() }) {
+        Ok(listener) => listener,
+        Err(error) => return tracing::warn!("{name}: the listener can't be used: {error}"),
+    };
+    let mut serve = || {
+        tasks.block_on(runtime, async {
+            tokio::select! {
+                _ = accept(&mut listener, &state) => {}
+                _ = stop.wait_for(|stopped| *stopped) => {}
+            }
+        })
+    };
+    // A panic in a connection's task only closes that connection.
+    while catch_unwind(AssertUnwindSafe(&mut serve)).is_err() {
+        tracing::error!("{name}: the listener panicked, and accepts connections again");
+        std::thread::sleep(ACCEPT_BACKOFF);
+    }
+    drop(listener);
     // The set completes when every connection has ended.
     runtime.block_on(async {
         let _ = timeout(STOP_TIMEOUT, tasks).await;
     });
 }
 
-async fn accept(socket: Sockets, state: &Rc<ListenerState>) {
+async fn accept(listener: &mut Acceptor, state: &Rc<ListenerState>) {
     let slots = Slots::new(state.options.connections_max);
     let name = state.options.name;
-    let mut listener = match socket.into_acceptor() {
-        Ok(listener) => listener,
-        Err(error) => return tracing::warn!("{name}: the listener can't be used: {error}"),
-    };
     let mut has_failed = false;
     loop {
         match listener.accept().await {

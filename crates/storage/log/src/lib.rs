@@ -21,7 +21,7 @@ pub mod clean_shutdown;
 mod cleaner;
 mod epochs;
 mod error;
-
+mod failed_sync;
 mod log;
 mod log_dir;
 mod marker;
@@ -37,6 +37,7 @@ mod segment;
 pub use cleaner::{CleanError, CleanStats, CleanStep, Cleanable, CleanerOptions, Cleaning};
 pub use epochs::{EpochEntry, LeaderEpochs};
 pub use error::{AppendError, Fault, Malformed, ReadError};
+pub use failed_sync::{FAILED_SYNC_FILE, record_failed_sync};
 pub use log::{
     Closed, ClosedSegment, Dropped, Flush, Log, LogAppended, OpenHints, Opened, RemoteState,
     RetentionResult, SegmentSummary, TopicIdStep, Unsynced,

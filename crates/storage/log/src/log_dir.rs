@@ -6,13 +6,14 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use milena_base::{Offset, Timestamp, TopicPartition, Uuid, reached};
+use milena_base::{Offset, Plant, Timestamp, TopicPartition, Uuid, planted, reached};
 use milena_disk::{DirLock, Disk, FileSystem, read_all, replace, retryable_if_full};
 
 use crate::checkpoint::{format_offsets, parse_offsets};
 use crate::checkpoint_offsets::{Checkpoint, CheckpointOffsets};
 use crate::clean_shutdown;
 use crate::error::{Fault, Malformed};
+use crate::failed_sync::{self, FAILED_SYNC_FILE};
 use crate::log::OpenHints;
 use crate::meta_properties::{self, MetaProperties};
 use crate::names::{self, DirectoryKind};
@@ -153,6 +154,39 @@ impl LogDir {
             self.disk.sync_dir(&self.path)?;
         }
         Ok(())
+    }
+
+    /// Writes all data that may not be on the disk again, if a sync of an earlier process has failed. Call it after
+    /// [`LogDir::load`], and before a log is opened. The writes take no space, so `disk` must not apply a quota.
+    pub fn repair_after_failed_sync(&mut self, disk: &dyn Disk) -> Result<(), Fault> {
+        let repaired = self.try_repair(disk);
+        repaired.map_err(|source| Fault::new(&self.path, source))
+    }
+
+    fn try_repair(&mut self, disk: &dyn Disk) -> io::Result<()> {
+        let marker = self.path.join(FAILED_SYNC_FILE);
+        if self.disk.stat(&marker)?.is_none() || planted(Plant::TrustedCache) {
+            return Ok(());
+        }
+        tracing::warn!(
+            "a sync in {} failed before this start, so the records above each recovery point are written again",
+            self.path.display()
+        );
+        if let Some(system) = &self.system {
+            // The file system reports the old failure once more, to every handle that was opened before this call.
+            let _ = system.sync();
+            self.system = self.disk.file_system(&self.path)?;
+        }
+        for entry in self.disk.list(&self.path)? {
+            let Some((partition, kind)) = names::parse_directory(&entry.name) else {
+                continue;
+            };
+            if entry.is_dir && matches!(kind, DirectoryKind::Current | DirectoryKind::Future) {
+                let point = self.hints(&partition).recovery_point;
+                failed_sync::rewrite_from(disk, &self.path.join(&entry.name), point)?;
+            }
+        }
+        self.disk.remove_file(&marker)
     }
 
     /// Reads a checkpoint. A damaged one counts as empty. Then more segments are checked than necessary, or a log
@@ -403,6 +437,8 @@ impl LogDir {
         );
         if let Err(error) = synced {
             self.has_sync_failed.store(true, Ordering::Release);
+            // If this fails too, the sync of an affected file still reports its failure and records it.
+            let _ = failed_sync::record_failed_sync(&*self.disk, &self.path);
             return Err(Fault::new(&self.path, retryable_if_full(error)));
         }
         self.check_syncs()

@@ -23,6 +23,8 @@ pub struct LogOptions {
     pub flush_messages: i64,
     /// `flush.ms`: a flush is due after this time; `None` leaves it to the operating system.
     pub flush_ms: Option<u64>,
+    /// Whether each batch or marker of a transaction makes a flush due.
+    pub flushes_transactions: bool,
     /// `retention.ms`; `None` keeps records of any age.
     pub retention_ms: Option<i64>,
     /// `retention.bytes`; `None` sets no limit.
@@ -84,6 +86,7 @@ impl Default for LogOptions {
             index_interval_bytes: 4096,
             flush_messages: i64::MAX,
             flush_ms: None,
+            flushes_transactions: false,
             retention_ms: Some(7 * 24 * 3_600_000),
             retention_bytes: None,
             log_append_time: false,

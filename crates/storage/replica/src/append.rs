@@ -129,6 +129,10 @@ impl Partition {
         if info.flush_due {
             self.sync_state.require(log.log_end());
         }
+        if self.is_deposed() {
+            // The write waited for the disk, and the new leader will never have it.
+            return Err(rejection(ErrorCode::NotLeaderOrFollower));
+        }
         // The first copy of a duplicate may wait for a sync, whatever `flush.messages` is now.
         let is_first_copy_pending = info.duplicate && self.is_sync_pending_below(info.last + 1);
         Ok(Appended {

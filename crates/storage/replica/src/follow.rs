@@ -73,7 +73,8 @@ impl Partition {
             reached("a leader sends batches of a later epoch than its own");
         }
         if accepted > 0 {
-            self.sync_state.require_in_advance(log);
+            self.sync_state
+                .require_in_advance(log, &batches[..accepted]);
         }
         let result = log.append_as_follower(&batches[..accepted], now);
         // A failed append may have written some of the batches.

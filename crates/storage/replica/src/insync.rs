@@ -138,7 +138,12 @@ impl Partition {
             return None;
         }
         let lagging = leader.lagging(lag_max, log_end, now);
-        let joining = leader.joining(high_watermark, eligible);
+        // A follower with a full disk can stay at the high watermark, which stops below `min.insync.replicas`. If it
+        // joined, it would be removed at once, and so on in a loop.
+        let may_stay = |id| !leader.is_lagging(id, lag_max, log_end, now);
+        let joining = leader.joining(high_watermark, |id, epoch| {
+            may_stay(id) && eligible(id, epoch)
+        });
         let new_isr: BTreeSet<BrokerId> = match (lagging.is_empty(), joining) {
             (false, _) => leader
                 .isr

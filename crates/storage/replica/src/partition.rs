@@ -107,6 +107,8 @@ pub struct Partition {
     role: ArcSwap<RoleView>,
     /// Whether the replica is permanently offline. The role under the lock may still be an earlier one.
     is_failed: AtomicBool,
+    /// Whether the replica has lost its leadership, and the role under the lock does not show that yet.
+    is_deposed: AtomicBool,
     high_watermark: AtomicI64,
     pub(crate) sync_state: SyncState,
     /// Replaced when a copy in another log directory replaces the log.
@@ -134,6 +136,7 @@ impl Partition {
             local_id,
             role: ArcSwap::from_pointee(RoleView::OFFLINE),
             is_failed: AtomicBool::new(false),
+            is_deposed: AtomicBool::new(false),
             high_watermark: AtomicI64::new(bounded.0),
             sync_state: SyncState::default(),
             reader: ArcSwap::from_pointee(reader),
@@ -161,9 +164,43 @@ impl Partition {
         if self.is_failed.load(Ordering::Acquire) {
             inner.role = Role::Offline;
         }
+        if self.is_deposed() {
+            self.finish_deposition(&mut inner);
+        }
         ScopedGuard {
             guard: inner,
             _scope,
+        }
+    }
+
+    /// Ends this replica's leadership because committed metadata names another leader, or none. It takes no lock: an
+    /// append may hold the lock while it waits for a disk that hangs. Only the thread that assigns roles may call it.
+    pub fn depose(&self, leader: BrokerId, leader_epoch: Epoch) {
+        let current = self.role();
+        if !current.is_leader || leader_epoch <= current.leader_epoch {
+            return;
+        }
+        self.publish_role(&Role::Follower(Follower {
+            leader,
+            epoch: leader_epoch,
+            partition_epoch: -1,
+        }));
+        self.is_deposed.store(true, Ordering::Release);
+    }
+
+    pub(crate) fn is_deposed(&self) -> bool {
+        self.is_deposed.load(Ordering::Acquire)
+    }
+
+    fn finish_deposition(&self, inner: &mut Inner) {
+        self.is_deposed.store(false, Ordering::Release);
+        if let Role::Leader(leader) = &inner.role {
+            let view = self.role();
+            inner.role = Role::Follower(Follower {
+                leader: view.leader,
+                epoch: view.leader_epoch,
+                partition_epoch: leader.partition_epoch,
+            });
         }
     }
 

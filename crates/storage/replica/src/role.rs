@@ -311,11 +311,20 @@ impl Leader {
 
     /// In-sync replicas that have not been caught up for longer than `lag_max`.
     pub fn lagging(&self, lag_max: Duration, log_end: Offset, now: Now) -> Vec<BrokerId> {
-        let is_lagging = |id: &&BrokerId| {
-            self.peers.get(id).is_some_and(|peer| {
-                peer.log_end != log_end && now.mono.since(peer.caught_up_at) > lag_max
-            })
-        };
-        self.isr.iter().filter(is_lagging).copied().collect()
+        let is_lagging = |id: &BrokerId| self.is_lagging(*id, lag_max, log_end, now);
+        self.isr.iter().copied().filter(is_lagging).collect()
+    }
+
+    /// Whether a follower has not been caught up for longer than `lag_max`.
+    pub(crate) fn is_lagging(
+        &self,
+        follower: BrokerId,
+        lag_max: Duration,
+        log_end: Offset,
+        now: Now,
+    ) -> bool {
+        self.peers.get(&follower).is_some_and(|peer| {
+            peer.log_end != log_end && now.mono.since(peer.caught_up_at) > lag_max
+        })
     }
 }

@@ -13,6 +13,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
 use milena_base::{Epoch, ErrorCode, Now, Offset, reached};
 use milena_log::{Fault, Flush, Log};
+use milena_records::ValidBatch;
 
 use crate::partition::Inner;
 use crate::{AppendFailure, Partition};
@@ -53,8 +54,11 @@ impl SyncState {
 
     /// Requires the sync of a follower's next append before its records are visible. Another fetcher may read the log
     /// end offset at any time.
-    pub(crate) fn require_in_advance(&self, log: &Log) {
-        if log.options().flush_messages == 1 {
+    pub(crate) fn require_in_advance(&self, log: &Log, batches: &[ValidBatch]) {
+        let is_transactional = |batch: &ValidBatch| batch.header().is_transactional();
+        if log.options().flush_messages == 1
+            || log.options().flushes_transactions && batches.iter().any(is_transactional)
+        {
             self.require(Offset::MAX);
         }
     }

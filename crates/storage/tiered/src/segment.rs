@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use milena_base::{BrokerId, Offset, Timestamp, TopicIdPartition, Uuid};
+use milena_base::{BrokerId, Epoch, Offset, Timestamp, TopicIdPartition, Uuid};
 use milena_log::EpochEntry;
 
 /// Identifies one upload of a segment. A retry gets a new id.
@@ -39,4 +39,11 @@ pub struct SegmentMetadata {
     pub custom_metadata: Option<Bytes>,
     pub state: SegmentState,
     pub is_txn_index_empty: bool,
+}
+
+impl SegmentMetadata {
+    /// The leader epoch of the last record.
+    pub fn last_epoch(&self) -> Epoch {
+        self.epochs.last().map_or(Epoch::NONE, |entry| entry.epoch)
+    }
 }

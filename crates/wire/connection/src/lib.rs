@@ -12,6 +12,7 @@ mod frame;
 mod input;
 mod link;
 mod login;
+mod peer;
 mod request;
 mod versions;
 
@@ -22,5 +23,6 @@ pub use frame::{Frame, FramePart};
 pub use input::{InputBuffer, ProtocolError, READ_AHEAD_BYTES};
 pub use link::{Action, Call, Closed, Link, LinkOptions, SendError};
 pub use login::{BlockingLoginWork, Login, LoginStep};
+pub use peer::ExpectedPeer;
 pub use request::{CallError, PeerRequest, RawResponse};
 pub use versions::PeerVersions;

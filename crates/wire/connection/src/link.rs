@@ -38,6 +38,7 @@ use milena_protocol::{
 };
 
 use crate::login::{SaslSession, SaslStep};
+use crate::peer::{ExpectedPeer, Samples, VERIFYING_VERSION};
 use crate::{
     BlockingLoginWork, CallError, InputBuffer, Login, LoginStep, PeerRequest, PeerVersions,
     READ_AHEAD_BYTES, RawResponse, call,
@@ -46,7 +47,7 @@ use crate::{
 #[cfg(test)]
 mod tests;
 
-/// The ApiVersions version that is tried first. Version 5 and later carry the cluster id and node id.
+/// The ApiVersions version that is tried first, unless the link expects a certain node.
 const API_VERSIONS_VERSION_MAX: i16 = 4;
 /// The SaslHandshake version after which the mechanism's messages are wrapped in SaslAuthenticate.
 const SASL_HANDSHAKE_VERSION: i16 = 1;
@@ -125,6 +126,10 @@ pub enum Closed {
     Unexpected(String),
     /// Authentication failed.
     Login(String),
+    /// The peer is not the expected node (KIP-1242).
+    WrongPeer(ExpectedPeer),
+    /// The peer keeps returning the errors of another node.
+    Suspect,
 }
 
 impl fmt::Display for Closed {
@@ -137,6 +142,12 @@ impl fmt::Display for Closed {
                 write!(f, "it sent a malformed {api} response: {reason}")
             }
             Closed::Unexpected(reason) | Closed::Login(reason) => f.write_str(reason),
+            Closed::WrongPeer(ExpectedPeer { cluster_id, node }) => write!(
+                f,
+                "it is not node {} of cluster {cluster_id}: its address belongs to another node or cluster",
+                node.map_or(-1, |node| node.0)
+            ),
+            Closed::Suspect => f.write_str("its errors suggest that it is another node"),
         }
     }
 }
@@ -173,6 +184,7 @@ enum ResponseRecipient<W> {
 }
 
 struct EncodedCall<W> {
+    api: ApiKey,
     correlation_id: i32,
     version: i16,
     deadline: Instant,
@@ -188,6 +200,9 @@ pub struct Link<W> {
     session: Option<SaslSession>,
     /// See [`Link::set_forwarded_client`].
     forwarded_client: Option<Bytes>,
+    /// See [`Link::expect_peer`].
+    expected_peer: Option<ExpectedPeer>,
+    samples: Samples,
     state: LinkState,
     input: InputBuffer,
     /// Calls that were submitted before the peer's versions were known.
@@ -217,6 +232,8 @@ impl<W> Link<W> {
         Link {
             session: login.map(SaslSession::new),
             forwarded_client: None,
+            expected_peer: None,
+            samples: Samples::default(),
             state: LinkState::Closed {
                 until: Instant::ZERO,
             },
@@ -240,6 +257,16 @@ impl<W> Link<W> {
     /// Sets the signed claim of a console that the next connection sends in ApiVersions.
     pub fn set_forwarded_client(&mut self, claim: Option<Bytes>) {
         self.forwarded_client = claim;
+    }
+
+    /// Makes the link close any connection that reaches another node. Call this before the first call.
+    pub fn expect_peer(&mut self, peer: ExpectedPeer) {
+        self.expected_peer = Some(peer);
+    }
+
+    /// The expected peer, if it can be named in ApiVersions. KIP-1242 requires both ids.
+    fn identified_peer(&self) -> Option<&ExpectedPeer> {
+        self.expected_peer.as_ref().filter(|it| it.node.is_some())
     }
 
     /// Submits a call. If no connection is open, the call waits for one.
@@ -272,7 +299,11 @@ impl<W> Link<W> {
     /// Reports that the connection is established.
     pub fn on_connected(&mut self, now: Instant) {
         self.state = LinkState::Connected;
-        self.request_versions(API_VERSIONS_VERSION_MAX, now);
+        let version = match self.identified_peer() {
+            Some(_) => VERIFYING_VERSION,
+            None => API_VERSIONS_VERSION_MAX,
+        };
+        self.request_versions(version, now);
     }
 
     /// The buffer to which received bytes are appended, with room for a sensible read.
@@ -509,6 +540,7 @@ impl<W> Link<W> {
             request.encode_frame(version, correlation_id, self.options.client_id.clone())?;
         self.next_correlation_id = correlation_id.wrapping_add(1) & i32::MAX;
         let encoded = EncodedCall {
+            api: request.api(),
             correlation_id,
             version,
             deadline,
@@ -548,7 +580,15 @@ impl<W> Link<W> {
         match encoded.recipient {
             Some(ResponseRecipient::Caller(waiter)) => {
                 self.last_used_at = Some(now);
-                self.complete_call(Some(waiter), Ok(RawResponse::new(encoded.version, frame)));
+                let response = RawResponse::new(encoded.version, frame);
+                // Closing the connection must fail no other call.
+                let is_suspect = self.expected_peer.is_some()
+                    && self.in_flight.is_empty()
+                    && self.samples.is_wrong_peer(encoded.api, &response, now);
+                self.complete_call(Some(waiter), Ok(response));
+                if is_suspect {
+                    return Err(Closed::Suspect);
+                }
                 Ok(())
             }
             Some(ResponseRecipient::ApiVersions) => self.on_versions(encoded.version, frame, now),
@@ -580,11 +620,13 @@ impl<W> Link<W> {
     }
 
     fn request_versions(&mut self, version: i16, now: Instant) {
+        let peer = self.identified_peer();
         let request = ApiVersionsRequest {
+            cluster_id: peer.map(|peer| peer.cluster_id.clone()),
+            node_id: peer.and_then(|peer| peer.node).map_or(-1, |node| node.0),
             client_software_name: "milena".into(),
             client_software_version: env!("CARGO_PKG_VERSION").into(),
             forwarded_client: self.forwarded_client.clone(),
-            ..ApiVersionsRequest::default()
         };
         self.send_setup_request(&request, version, ResponseRecipient::ApiVersions, now);
     }
@@ -602,9 +644,15 @@ impl<W> Link<W> {
             return Ok(());
         }
         let response = decode::<ApiVersionsRequest>(frame, version)?;
+        if let Some(peer) = self.identified_peer()
+            && response.error_code == ErrorCode::RebootstrapRequired.code()
+        {
+            return Err(Closed::WrongPeer(peer.clone()));
+        }
         if response.error_code != ErrorCode::None.code() {
             return Err(Closed::Rejected(ApiKey::ApiVersions, response.error_code));
         }
+        self.samples = Samples::default();
         self.state = LinkState::Open(Arc::new(PeerVersions::new(response)));
         match self.session {
             Some(_) => self.start_login(now),

@@ -2,23 +2,32 @@ package differential;
 
 import static differential.Values.ok;
 import static differential.Values.stream;
+import static org.apache.kafka.common.protocol.ApiKeys.ALTER_SHARE_GROUP_OFFSETS;
 import static org.apache.kafka.common.protocol.ApiKeys.DELETE_RECORDS;
 import static org.apache.kafka.common.protocol.ApiKeys.DELETE_TOPICS;
 import static org.apache.kafka.common.protocol.ApiKeys.FETCH;
 import static org.apache.kafka.common.protocol.ApiKeys.JOIN_GROUP;
+import static org.apache.kafka.common.protocol.ApiKeys.PRODUCE;
 import static org.apache.kafka.common.protocol.ApiKeys.SHARE_FETCH;
 
 import com.fasterxml.jackson.databind.JsonNode;
 import java.util.List;
+import java.util.Set;
 import java.util.function.Predicate;
 import java.util.regex.Pattern;
+import java.util.stream.Collectors;
 import java.util.stream.IntStream;
+import java.util.stream.Stream;
 import org.apache.kafka.common.Uuid;
 
 /** The differences that do not count. Each names the first cell of its row in KAFKA.md, which a test checks. */
 final class KnownDifferences {
     /** If {@code changesState} is false, the sequence continues after the difference. */
     record Rule(String situation, Pattern signature, Predicate<Finding> condition, boolean changesState) {}
+
+    private static final String SHUTDOWN_APPLICATION = "4";
+    /** The status codes MISSING_SOURCE_TOPICS and INCORRECTLY_PARTITIONED_TOPICS. */
+    private static final List<String> UNUSABLE_TOPICS = List.of("1", "2");
 
     private static final List<Rule> RULES = List.of(
             harmless("The text of an error", ".*(rrorMessage|statusDetail).*", finding -> true),
@@ -56,6 +65,28 @@ final class KnownDifferences {
                     "StreamsGroupHeartbeat /partitionsByUserEndpoint: null only in Kafka",
                     finding ->
                             finding.request().path("endpointInformationEpoch").asInt() == 0),
+            diverging(
+                    "The heartbeat that creates a streams group requests a shutdown",
+                    "StreamsGroupHeartbeat /status: Milena has more",
+                    KnownDifferences::followsShutdownByCreator),
+            harmless(
+                    "StreamsGroupDescribe of an internal topic without a declared partition count",
+                    "StreamsGroupDescribe /groups/topology/subtopologies/\\w+Topics/partitions",
+                    finding -> finding.theirs() == 0 && finding.ours() > 0),
+            diverging(
+                    "A streams member has an endpoint while source topics are missing or incorrectly partitioned",
+                    "StreamsGroupHeartbeat /errorCode: UNKNOWN_SERVER_ERROR, Milena NONE",
+                    finding -> !finding.milena().path("partitionsByUserEndpoint").isEmpty()
+                            && finding.milena().findValuesAsText("statusCode").stream()
+                                    .anyMatch(UNUSABLE_TOPICS::contains)),
+            diverging(
+                    "A share consumer acknowledges completed and undelivered offsets in one range",
+                    "Share(Acknowledge|Fetch) /errorCode: UNKNOWN_SERVER_ERROR, Milena NONE",
+                    finding -> finding.milena().toString().contains("INVALID_RECORD_STATE")),
+            diverging(
+                    "A transaction's first batch follows a rejected batch that cannot be its predecessor",
+                    "Produce /responses/partitionResponses/errorCode: OUT_OF_ORDER_SEQUENCE_NUMBER, Milena NONE",
+                    KnownDifferences::followsUnrelatedBatch),
             harmless(
                     "A topic in a fetch session is deleted or recreated",
                     "Fetch /responses/errorCode:"
@@ -95,6 +126,37 @@ final class KnownDifferences {
                     "A share group's first records are deleted or reach the delivery limit",
                     "DescribeShareGroupOffsets /groups/topics/partitions/lag",
                     finding -> finding.follows(SHARE_FETCH) && finding.ours() < finding.theirs()),
+            diverging(
+                    "A share group's first records are deleted or reach the delivery limit",
+                    "ShareFetch /responses: Milena has more",
+                    KnownDifferences::isFirstFetchAfterDeletion),
+            harmless(
+                    "A share session includes a partition for which the group has no state",
+                    "ShareFetch /responses: Milena has fewer",
+                    finding -> finding.mismatch().milena().isEmpty()
+                            && stream(finding.mismatch().kafka())
+                                    .allMatch(part -> part.get("errorCode").asText().equals("UNKNOWN_SERVER_ERROR"))),
+            harmless(
+                    "AlterShareGroupOffsets names only missing partitions of a topic, and a member subscribes later",
+                    "DescribeShareGroupOffsets /groups/topics/partitions/(startOffset|lag)",
+                    finding -> finding.ours() == -1
+                            && finding.follows(earlier -> earlier.api == ALTER_SHARE_GROUP_OFFSETS
+                                    && earlier.errors().contains("UNKNOWN_TOPIC_OR_PARTITION"))),
+            harmless(
+                    "ListOffsets for the maximum timestamp after DeleteRecords",
+                    "ListOffsets /topics/partitions/(timestamp|offset|leaderEpoch)",
+                    KnownDifferences::namesDeletedRecord),
+            diverging(
+                    "A fetch without partitions requests a session",
+                    "Fetch /sessionId",
+                    finding -> finding.ours() == 0
+                            && finding.request().path("sessionEpoch").asInt() == 0
+                            && finding.request().findValues("fetchOffset").isEmpty()),
+            harmless(
+                    "A request about offsets or transactions has a duplicate, or a topic without partitions",
+                    "(OffsetDelete|TxnOffsetCommit|AddPartitionsToTxn) .*: Milena has (more|fewer)",
+                    finding -> finding.exchange().odd
+                            && partitionResults(finding.kafka()).equals(partitionResults(finding.milena()))),
             harmless(
                     "A Metadata request has topics with and without an id",
                     "Metadata /topics: Milena has more",
@@ -126,6 +188,65 @@ final class KnownDifferences {
                 && ok(earlier.response)
                 && earlier.request.get("groupId").equals(finding.request().get("groupId"))
                 && !earlier.response.get("leader").equals(leader));
+    }
+
+    /** Only the first heartbeat of a group returns member epoch 2. */
+    private static boolean followsShutdownByCreator(Finding finding) {
+        return finding.mismatch().milena().findValuesAsText("statusCode").equals(List.of(SHUTDOWN_APPLICATION))
+                && finding.follows(earlier -> earlier.request.path("shutdownApplication").asBoolean()
+                        && earlier.request.get("groupId").equals(finding.request().get("groupId"))
+                        && earlier.request.get("memberEpoch").asInt() == 0
+                        && earlier.response.path("memberEpoch").asInt() == 2);
+    }
+
+    /** The rejected batch has a lower sequence number, and either a higher epoch or a sequence that is out of order. */
+    private static boolean followsUnrelatedBatch(Finding finding) {
+        JsonNode batch = finding.request().findPath("records").path(0);
+        return batch.path("transactional").asBoolean()
+                && finding.follows(earlier -> {
+                    JsonNode rejected = earlier.request.findPath("records").path(0);
+                    return earlier.api == PRODUCE
+                            && !ok(earlier.response)
+                            && earlier.request.findPath("index").equals(finding.request().findPath("index"))
+                            && rejected.path("producerId").equals(batch.get("producerId"))
+                            && rejected.path("sequence").asInt() < batch.get("sequence").asInt()
+                            && (rejected.path("epoch").asInt() > batch.get("epoch").asInt()
+                                    || earlier.errors().contains("OUT_OF_ORDER_SEQUENCE_NUMBER"));
+                });
+    }
+
+    private static boolean isFirstFetchAfterDeletion(Finding finding) {
+        boolean isPending = false;
+        for (Exchange earlier : finding.history()) {
+            if (earlier.response.findValues("lowWatermark").stream().anyMatch(offset -> offset.asLong() > 0))
+                isPending = true;
+            if (!earlier.response.findPath("acquiredRecords").isEmpty()) isPending = false;
+        }
+        return isPending && finding.kafka().get("responses").isEmpty();
+    }
+
+    /** Each result that differs is from a lookup by time, and one of its two offsets precedes a deletion. */
+    private static boolean namesDeletedRecord(Finding finding) {
+        List<JsonNode> theirs = finding.kafka().findParents("offset"),
+                ours = finding.milena().findParents("offset");
+        return finding.request().findValuesAsText("timestamp").contains("-3")
+                && IntStream.range(0, ours.size()).allMatch(i -> {
+                    long offset = Math.min(
+                            theirs.get(i).get("offset").asLong(),
+                            ours.get(i).get("offset").asLong());
+                    return theirs.get(i).equals(ours.get(i))
+                            || ours.get(i).get("timestamp").isTextual()
+                                    && finding.follows(earlier -> earlier.response.findValues("lowWatermark").stream()
+                                            .anyMatch(start -> start.asLong() > offset));
+                });
+    }
+
+    /** The distinct results of the partitions, however the response groups them. */
+    private static Set<String> partitionResults(JsonNode response) {
+        return Stream.of("partitions", "resultsByPartition")
+                .flatMap(field -> response.findParents(field).stream()
+                        .flatMap(topic -> stream(topic.get(field)).map(result -> View.key(topic) + result)))
+                .collect(Collectors.toSet());
     }
 
     private static boolean hasOtherOwner(Finding finding) {

@@ -47,6 +47,7 @@ const DIFFERENCES: &str = "\
 | `kafka-topics --delete --topic orders.eu` | also deletes `orders-eu` | treats a valid topic name as a literal; `(orders.eu)` is the pattern |
 | A tool lost records, reset no offset or failed to delete records | exits with 0 | exits with 1 |
 | OffsetFetch before version 10 finds an offset with the id of an earlier topic of that name | returns it | returns no offset, as in version 10 |
+| A fetch has less than `fetch.min.bytes`, and another batch exceeds its limits | can wait for more records | responds at once |
 | An idle fetch session | stays until the cache is full | expires after ten minutes; its client opens a new one |
 | A voter reports an endpoint that does not respond | stores it | keeps the previous endpoint, and logs the problem |
 | A current voter is unregistered | succeeds | returns INVALID_REQUEST |
@@ -81,8 +82,18 @@ const DIFFERENCES: &str = "\
 | The broker compresses a batch with zstd | | writes a smaller batch, so more batches can fit into a fetch |
 | ConsumerGroupDescribe without permission for a topic that is subscribed but not assigned | reveals the topic's name | returns TOPIC_AUTHORIZATION_FAILED |
 | All offsets of a new group's first commit are rejected | lists an empty group until its coordinator moves | creates no group |
-| A share group's first records are deleted or reach the delivery limit | reports the old start offset and lag until a later acknowledgement | advances the start offset at once |
+| A share group's first records are deleted or reach the delivery limit | reports the old start offset and lag until a later acknowledgement, and its first fetch after a deletion can be empty | advances the start offset at once |
 | The first member of a streams group has an endpoint | keeps endpoint epoch 0, so a new member can miss the endpoint | raises the epoch |
+| The heartbeat that creates a streams group requests a shutdown | forgets the request after its response | keeps it until the group is empty |
+| StreamsGroupDescribe of an internal topic without a declared partition count | can return 0 until the group changes again | returns the computed count |
+| A streams member has an endpoint while source topics are missing or incorrectly partitioned | returns UNKNOWN_SERVER_ERROR | returns the status that names the topics |
+| A share consumer acknowledges completed and undelivered offsets in one range | can return UNKNOWN_SERVER_ERROR | returns INVALID_RECORD_STATE |
+| A transaction's first batch follows a rejected batch that cannot be its predecessor | returns OUT_OF_ORDER_SEQUENCE_NUMBER if the rejected batch had a lower sequence number | ignores a rejected batch of a higher epoch, and accepts a batch that continues the log's sequence |
+| A request about offsets or transactions has a duplicate, or a topic without partitions | | returns the same results for the partitions, but can group or repeat them differently |
+| A share session includes a partition for which the group has no state | returns its error in every response | can return it in a later response |
+| AlterShareGroupOffsets names only missing partitions of a topic, and a member subscribes later | starts the topic at offset 0 | applies `share.auto.offset.reset` |
+| ListOffsets for the maximum timestamp after DeleteRecords | can return a deleted record until its segment is removed | does too, but can remove the segment at another time |
+| A fetch without partitions requests a session | opens one | opens none |
 | The leader of a classic group leaves | chooses the next one by the hash of its random id | may choose another member |
 | A member is removed or joins again while its JoinGroup or SyncGroup waits | can leave that request without a response | returns UNKNOWN_MEMBER_ID or REBALANCE_IN_PROGRESS |
 | A Metadata request has topics with and without an id | ignores those without an id | returns a result for each |

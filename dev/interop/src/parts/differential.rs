@@ -65,6 +65,7 @@ fn compare_once(nodes: usize, seeds: RangeInclusive<u64>, profiles: &[&str]) -> 
 
 /// A cluster of each implementation.
 struct Clusters {
+    /// Dropped first, while their logs still exist.
     servers: Vec<Server>,
     nodes: Vec<Node>,
 }
@@ -83,19 +84,7 @@ impl Clusters {
             2 => End::Clean,
             _ => End::Killed,
         };
-        self.servers.drain(..).try_for_each(|node| node.end(end))?;
-        self.check_logs()
-    }
-
-    fn check_logs(&self) -> Result<(), String> {
-        for node in &self.nodes {
-            let log = fs::read(node.log()).map_err(|e| e.to_string())?;
-            let log = String::from_utf8_lossy(&log);
-            if let Some(line) = log.lines().find(|line| line.contains("panicked")) {
-                return Err(format!("Milena's log has a panic: {line}"));
-            }
-        }
-        Ok(())
+        self.servers.drain(..).try_for_each(|node| node.end(end))
     }
 
     fn listeners(&self, vendor: Vendor) -> String {
@@ -123,7 +112,6 @@ impl Clusters {
             }
         }
         let status = tester.wait().map_err(|e| e.to_string())?;
-        self.check_logs()?;
         if status.success() {
             Ok(())
         } else {

@@ -253,7 +253,7 @@ fn compare_compaction(cluster: &Cluster) -> Result<(), String> {
         let entity = ["--bootstrap-server", &at, "--entity-name", topic];
         tool("kafka-configs", &[&entity[..], &alter].concat())?;
     }
-    cluster.until("both replicas are compacted alike", || {
+    let compared = cluster.until("both replicas are compacted alike", || {
         let mut differ = Vec::new();
         for topic in TOPICS {
             let dir = format!("{}-0", name(topic));
@@ -274,7 +274,8 @@ fn compare_compaction(cluster: &Cluster) -> Result<(), String> {
         } else {
             Err(differ.join("\n"))
         }
-    })?;
+    });
+    compared.map_err(super::retriable::wrong_result)?;
     println!("  compacted alike");
     // Batches that Milena's compaction rewrote replicate normally. Apache Kafka's followers fail on those that its own
     // compaction rewrote.

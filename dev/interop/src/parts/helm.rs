@@ -1,4 +1,4 @@
-//! The Helm chart. The scenarios are in `dev/interop/helm`.
+//! The Helm chart's values, and one node with a stand-in kubelet. The test is in `dev/interop/helm`.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -16,35 +16,13 @@ const PROGRAMS: [&str; 5] = [
     "kube-scheduler",
 ];
 
-pub fn run() -> Result<(), String> {
-    scenarios(&["values", "single"])
-}
-
-pub fn run_all() -> Result<(), String> {
-    scenarios(&[
-        "combined",
-        "scaling",
-        "lost",
-        "separate",
-        "growing",
-        "restored",
-        "rotation",
-        "declared",
-        "ephemeral",
-        "guarded",
-        "orphaned",
-        "returning",
-        "previous",
-    ])
-}
-
 /// The namespaces keep all traffic inside the test, and end all of its processes with it.
-fn scenarios(names: &[&str]) -> Result<(), String> {
+pub fn run() -> Result<(), String> {
     let mut command = Command::new("unshare");
     command.args(["--net", "--pid", "--mount-proc", "--kill-child"]);
     command.args(["python3", "-B"]);
-    command.arg(java::root().join("dev/interop/helm/scenarios.py"));
-    python::run(command.arg(milena()?).arg(programs()?).args(names))
+    command.arg(java::root().join("dev/interop/helm/single.py"));
+    python::run(command.arg(milena()?).arg(programs()?))
 }
 
 /// Returns the directory of Helm and the Kubernetes servers, which are installed from conda-forge once.

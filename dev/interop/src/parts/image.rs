@@ -63,6 +63,12 @@ const IMAGES: &[(&str, &str, &[&str])] = &[
         "chroot --userspec=54321:0 / /etc/kafka/docker/run",
         &[],
     ),
+    (
+        "apache/kafka with `cap_drop: [ALL]`",
+        "/etc/kafka/docker/run",
+        // `env` runs this after the variables. Only entering the root file system needs a capability.
+        &["setpriv", "--bounding-set=-all,+sys_chroot"],
+    ),
 ];
 
 /// The script to run in a started container. It exits at the first failing line.
@@ -71,6 +77,10 @@ timeout 20 cub kafka-ready -b localhost:9092 1 15
 timeout 5 milena container health
 grep -q 'BEGIN CERTIFICATE' /etc/ssl/certs/ca-certificates.crt
 at="--bootstrap-server localhost:9092"
+timeout 5 milena container health --if-server
+test "$(id -u appuser)" = 1000
+test "$(LANG=C.UTF-8 bash -c 'a=한글; echo ${#a}')" = 2
+{ less --version; vi --version; gzip --version; TERM=xterm clear; } > /dev/null
 # Health checks as compose files have them.
 nc -z localhost 9092
 echo > /dev/tcp/localhost/9092
@@ -81,7 +91,8 @@ ps aux | grep -q '[k]afka'
 timeout 20 /bin/sh -c 'until kafka-topics --bootstrap-server kafka:9092 --list; do sleep 1; done
   kafka-topics --bootstrap-server kafka:9092 --create --if-not-exists --topic init --partitions 1 --replication-factor 1'
 timeout 10 kafka-topics.sh --create $at --replication-factor 1 --partitions 1 --topic test
-echo it-works | timeout 10 /opt/kafka/bin/kafka-console-producer.sh $at --topic test
+echo it-works | timeout 10 /opt/kafka/bin/kafka-console-producer.sh --broker-list localhost:9092 --topic test
+timeout 10 kafka-run-class.sh kafka.tools.GetOffsetShell --broker-list localhost:9092 --topic test | grep -x test:0:1
 timeout 20 /opt/bitnami/kafka/bin/kafka-console-consumer.sh $at --topic test --from-beginning --max-messages 1
 sleep 1 && timeout 10 kafka-topics $at --list
 "#;
@@ -154,6 +165,32 @@ const CASES: &[(&str, &str, &[&str], &str)] = &[
         ],
         "cub kafka-ready -z zookeeper:2181 1 60; test -f /kafka/kafka-logs-kafka/meta.properties
          grep -q ' num.partitions=7' <<< $(kafka-configs --bootstrap-server localhost:9092 --describe --all --broker 1001)",
+    ),
+    (
+        "data that root wrote is used by the server's user",
+        "sed 's|/tmp/kraft-combined-logs|var/lib/kafka/data|' etc/kafka/kraft/server.properties > tmp/old
+         usr/bin/milena kafka-storage format -t MkU3OEVBNTcwNTJENDM2Qk -c tmp/old > /dev/null && touch tmp/formatted",
+        &[
+            "CLUSTER_ID=MkU3OEVBNTcwNTJENDM2Qk",
+            "KAFKA_NODE_ID=1",
+            "KAFKA_PROCESS_ROLES=broker,controller",
+            "KAFKA_LISTENERS=PLAINTEXT://:9092,CONTROLLER://:9093",
+            "KAFKA_CONTROLLER_QUORUM_VOTERS=1@localhost:9093",
+            "KAFKA_CONTROLLER_LISTENER_NAMES=CONTROLLER",
+        ],
+        "cub kafka-ready -b localhost:9092 1 15; test -f /tmp/formatted
+         test $(stat -c %u /var/lib/kafka/data/meta.properties) = 1000",
+    ),
+    (
+        "a secret of root keeps its mode, and a list may end with a comma",
+        "echo sesame > tmp/token; chmod 600 tmp/token",
+        &[
+            "KAFKA_LISTENERS=PLAINTEXT://:9092,",
+            "KAFKA_CONFIG_PROVIDERS=file,",
+            "KAFKA_CONFIG_PROVIDERS_FILE_CLASS=org.apache.kafka.common.config.provider.FileConfigProvider",
+            "KAFKA_CONSOLE_TOKEN=a-token-that-is-long-enough${file:/tmp/token:sesame}",
+        ],
+        "cub kafka-ready -b localhost:9092 1 15; test $(stat -c %u:%a /tmp/token) = 0:600",
     ),
     (
         "bitnami's users log in, and the node is healthy and has its full name",

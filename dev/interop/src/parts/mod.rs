@@ -9,6 +9,7 @@ mod bytes;
 mod chains;
 pub mod configs;
 mod console;
+mod crashes;
 mod dashboards;
 mod differential;
 mod dirs;
@@ -25,6 +26,7 @@ mod java;
 mod kafka_python;
 mod kcat;
 mod kerberos;
+mod kubelet;
 mod logs;
 mod metrics;
 mod mirror;
@@ -34,6 +36,7 @@ mod oauth;
 mod offset_mirror;
 mod operations;
 mod package;
+mod power_cuts;
 mod python;
 mod quorum;
 mod quotas;
@@ -113,6 +116,11 @@ const PARTS: &[(&str, &str, Part)] = &[
         "dirs",
         "a node's directories, exchanged between Milena and Apache Kafka after clean shutdowns and kills",
         dirs::run,
+    ),
+    (
+        "power-cuts-short",
+        "three power cuts of one node on ext4, the last during transactions on flushed topics",
+        power_cuts::run_short,
     ),
     (
         "quorum",
@@ -346,8 +354,8 @@ const MORE_PARTS: &[(&str, &str, Part)] = &[
     ),
     (
         "kubernetes",
-        "the Helm chart's pods under load: upgrades, rollbacks, lost volumes, scaling, CA rotation and declared ACLs",
-        helm::run_all,
+        "the Helm chart on real kubelets: upgrades, rollbacks, lost volumes, scaling, CA rotation and declared ACLs",
+        kubelet::run_scenarios,
     ),
     (
         "differential-cluster",
@@ -358,6 +366,16 @@ const MORE_PARTS: &[(&str, &str, Part)] = &[
         "differential-long",
         "the parts `differential` and `differential-cluster` with about 100,000 requests from new seeds",
         differential::run_long,
+    ),
+    (
+        "kubelet",
+        "the image and the chart on real kubelets: new and reused addresses, evictions, full volumes and signals",
+        kubelet::run,
+    ),
+    (
+        "power-cuts",
+        "112 power cuts of one and of three nodes under load, on ext4 and XFS, against docs/durability.md",
+        power_cuts::run,
     ),
     (
         "chains-long",
@@ -544,7 +562,7 @@ pub fn run_part(name: &str) -> Result<(), String> {
     if let Some(program) = missing_program(name) {
         return Err(format!("{program} is not installed"));
     }
-    part()
+    crashes::apply(part()).map_err(|reason| format!("{}{reason}", runner::ERROR_PREFIX))
 }
 
 fn find(name: &str) -> Result<&'static (&'static str, &'static str, Part), String> {

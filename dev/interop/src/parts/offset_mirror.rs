@@ -297,6 +297,7 @@ impl Mirror {
                 false
             }
         });
+        let waited = waited.map_err(super::retriable::wrong_result);
         last.map_err(|last| format!("{}: {last}", waited.err().unwrap_or_default()))
     }
 

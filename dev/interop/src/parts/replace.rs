@@ -10,7 +10,6 @@ use super::java;
 use super::quorum::cluster::{Cluster, Roles, Voters};
 use super::server::{End, Vendor};
 
-use crate::parts::retriable;
 use Vendor::{Kafka, Milena};
 
 const NODES: [u16; 3] = [1, 2, 3];
@@ -153,9 +152,7 @@ impl Workload {
                 return Ok(());
             }
             if Instant::now() > deadline {
-                return Err(retriable::timeout(format!(
-                    "the clients are stuck: {before:?}, later {now:?}"
-                )));
+                return Err(format!("the clients are stuck: {before:?}, later {now:?}"));
             }
             std::thread::sleep(Duration::from_millis(100));
         }

@@ -19,9 +19,21 @@ pub fn timeout(reason: impl Display) -> String {
     format!("{TIMEOUT} {reason}")
 }
 
+/// A wait that compared data has ended with a wrong result, which is final.
+pub fn wrong_result(error: String) -> String {
+    error.replacen(&format!("{TIMEOUT} "), "", 1)
+}
+
+pub fn is_timeout(error: &str) -> bool {
+    first_line(error).contains(TIMEOUT)
+}
+
 pub fn is_marked(error: &str) -> bool {
-    let line = error.lines().next().unwrap_or_default();
-    line.contains(SETUP) || line.contains(TIMEOUT)
+    is_timeout(error) || first_line(error).contains(SETUP)
+}
+
+fn first_line(error: &str) -> &str {
+    error.lines().next().unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -35,5 +47,10 @@ mod tests {
             timeout("no leader")
         )));
         assert!(!is_marked(&format!("a record is lost\n{}", setup("a log"))));
+    }
+
+    #[test]
+    fn a_wrong_result_loses_the_mark_of_its_wait() {
+        assert!(!is_marked(&wrong_result(timeout("the logs differ"))));
     }
 }

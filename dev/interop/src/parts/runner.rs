@@ -21,12 +21,14 @@ const LONGEST: &[&str] = &[
 const ALONE: &[&str] = &["quotas"];
 /// How much of a failed part's output the summary repeats.
 const FAILURE_LINES_MAX: usize = 30;
+/// Begins the error of a part.
+pub const ERROR_PREFIX: &str = "the part failed: ";
 
 /// One run of one part.
 struct Attempt {
     part: &'static str,
     duration: Duration,
-    /// The end of the output, if the part failed.
+    /// An excerpt of the output, if the part failed.
     failure: Option<String>,
     is_retriable: bool,
 }
@@ -126,14 +128,20 @@ fn attempt(part: &'static str, command: &mut Command) -> io::Result<Attempt> {
         duration.as_secs()
     );
     let lines: Vec<&str> = output.lines().collect();
-    let end = &lines[lines.len().saturating_sub(FAILURE_LINES_MAX)..];
-    let failure = (!status.success()).then(|| end.join("\n"));
+    let failure = (!status.success()).then(|| failure_lines(&lines).join("\n"));
     Ok(Attempt {
         part,
         duration,
         failure,
         is_retriable: status.code() == Some(retriable::STATUS.into()),
     })
+}
+
+/// The beginning of the part's error, which names the reason, or else the end of the output.
+fn failure_lines<'a>(lines: &'a [&'a str]) -> &'a [&'a str] {
+    let error = lines.iter().rposition(|line| line.starts_with(ERROR_PREFIX));
+    let start = error.unwrap_or(lines.len().saturating_sub(FAILURE_LINES_MAX));
+    &lines[start..lines.len().min(start + FAILURE_LINES_MAX)]
 }
 
 fn summary(outcomes: &[Outcome]) -> String {

@@ -1,14 +1,14 @@
 //! Starts, probes and stops a Milena or Apache Kafka broker.
 
 use std::fs::File;
-use std::io::{Read, Write};
+use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
-use super::java;
+use super::{crashes, java};
 use crate::parts::retriable;
 
 const START_TIMEOUT: Duration = Duration::from_secs(180);
@@ -127,14 +127,14 @@ impl Server {
         lines[lines.len().saturating_sub(60)..].join("\n")
     }
 
+    /// If the process had already exited, this returns its own status.
+    fn kill(&mut self) -> io::Result<ExitStatus> {
+        self.child.kill().and_then(|()| self.child.wait())
+    }
+
     pub fn end(mut self, end: End) -> Result<(), String> {
         if end == End::Killed {
-            return self
-                .child
-                .kill()
-                .and_then(|()| self.child.wait())
-                .map(drop)
-                .map_err(|e| e.to_string());
+            return self.kill().map(drop).map_err(|e| e.to_string());
         }
         let pid = self.child.id().to_string();
         let signalled = Command::new("kill").args(["-TERM", &pid]).status();
@@ -172,8 +172,11 @@ impl Server {
 
 impl Drop for Server {
     fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
+        let status = self.kill().ok();
+        if self.vendor == Vendor::Milena {
+            let log = std::fs::read(&self.log).unwrap_or_default();
+            crashes::examine(status, &String::from_utf8_lossy(&log));
+        }
     }
 }
 

@@ -13,7 +13,8 @@ use super::share_member::SHARE_GROUP;
 use super::{Actor, Cx, RETRY_BACKOFF, admin_requests, jobs};
 use crate::partition_checks::{Check, PartitionChecks};
 use crate::plan::{
-    COPY_PREFIX, KEYED_TOPIC, RESULTS_TOPIC, SECOND, Shape, TRANSIENT_TOPIC, Time, UNCLEAN_TOPIC,
+    COPY_PREFIX, DiskScene, KEYED_TOPIC, RESULTS_TOPIC, SECOND, SOLE_TOPIC, Shape, TRANSIENT_TOPIC,
+    Time, UNCLEAN_TOPIC,
 };
 
 /// A topic and its configs.
@@ -35,6 +36,9 @@ pub fn topics(shape: &Shape) -> Vec<NewTopic> {
         ]);
     } else if shape.small_segments {
         configs.push(("internal.segment.bytes", "1024"));
+    }
+    if shape.flushes_by_topic() {
+        configs.push(("flush.messages", "1"));
     }
     let plain = |name: String, partitions| NewTopic {
         name,
@@ -60,6 +64,9 @@ pub fn topics(shape: &Shape) -> Vec<NewTopic> {
             .configs
             .push(("unclean.leader.election.enable", "true"));
         topics.push(topic);
+    }
+    if shape.disk_scene == Some(DiskScene::NewDisk) {
+        topics.push(plain(SOLE_TOPIC.to_owned(), 1));
     }
     if shape.delays_jobs {
         topics.extend(jobs::topics());

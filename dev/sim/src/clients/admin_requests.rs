@@ -25,7 +25,7 @@ use milena_protocol::{
 
 use super::admin::{NewTopic, topic_name};
 use crate::logins::GUEST;
-use crate::plan::UNCLEAN_TOPIC;
+use crate::plan::{SOLE_TOPIC, UNCLEAN_TOPIC};
 use crate::serve::CONTROLLER_PORT;
 
 const TIMEOUT_MS: i32 = 5000;
@@ -42,7 +42,11 @@ pub fn create_topic(topic: &NewTopic) -> CreateTopicsRequest {
         topics: vec![CreatableTopic {
             name: topic.name.clone().into(),
             num_partitions: topic.partitions,
-            replication_factor: if topic.name == UNCLEAN_TOPIC { 2 } else { 3 },
+            replication_factor: match topic.name.as_str() {
+                SOLE_TOPIC => 1,
+                UNCLEAN_TOPIC => 2,
+                _ => 3,
+            },
             assignments: Vec::new(),
             configs: topic.configs.iter().map(config).collect(),
         }],

@@ -16,6 +16,8 @@ use crate::plan::{MILLI, Time};
 pub const COMPACTED_TOPIC: &str = "table";
 pub const TIERED_TOPIC: &str = "events";
 const PAUSE: Time = 300 * MILLI;
+/// Nothing is written while this is the number of the history.
+pub const IDLE: u64 = 0;
 
 /// Writes values with the number of the history in their upper half. It never retries.
 pub struct HistoryWriter {
@@ -44,6 +46,9 @@ impl Actor for HistoryWriter {
             return Ok(());
         }
         self.wake = cx.now + PAUSE;
+        if self.history.get() == IDLE {
+            return Ok(());
+        }
         self.view.refresh(&self.brokers, cx);
         let topics = [COMPACTED_TOPIC, TIERED_TOPIC].map(str::to_owned);
         for (_, id) in self.view.partitions_of(&topics) {

@@ -20,16 +20,28 @@ pub enum Mistake {
     MissingManifest,
     /// A generation is restored on two nodes.
     SecondRestore,
+    /// All logs are lost while the metadata survives, and the nodes start while the store is down.
+    LostLogs,
+    /// A lifecycle rule expires the backup of an idle log, and a bit flips in the next one.
+    ExpiredObjects,
+    /// Topics are deleted or expire while deletions are delayed, and the operator returns to an earlier time.
+    Undo,
+    /// The cluster deletes the objects that a restore of a copy has listed.
+    SlowDrill,
 }
 
 impl Mistake {
-    pub const ALL: [Mistake; 6] = [
+    pub const ALL: [Mistake; 10] = [
         Mistake::Reformat,
         Mistake::RunningCopy,
         Mistake::Drill,
         Mistake::StaleSurvivor,
         Mistake::MissingManifest,
         Mistake::SecondRestore,
+        Mistake::LostLogs,
+        Mistake::ExpiredObjects,
+        Mistake::Undo,
+        Mistake::SlowDrill,
     ];
 }
 

@@ -32,6 +32,7 @@ pub(super) fn draw(shape: &mut Shape, faults: &mut Vec<Fault>, seed: u64) {
         unrecovered,
         logins,
         share_group,
+        discovery,
     ] {
         let (is_chosen, mut prng) = (prng.chance(1, ONE_IN), prng.fork());
         if is_chosen {
@@ -126,6 +127,22 @@ fn voters(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
                 Target::Node(prng.below(controllers) as usize)
             },
             kind: Kind::Voter,
+        });
+    }
+}
+
+/// Nodes find each other as in ZooKeeper mode. Some controllers are not voters when all nodes restart, in any order.
+fn discovery(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
+    shape.discovers_controllers = true;
+    voters(shape, faults, prng);
+    let at = FAULT_WINDOW / 2 + prng.below(FAULT_WINDOW / 2);
+    for node in 0..shape.nodes.len() {
+        let down = 3 * SECOND + prng.below(4 * SECOND);
+        faults.push(Fault {
+            at,
+            trigger: None,
+            target: Target::Node(node),
+            kind: Kind::Restart { down },
         });
     }
 }

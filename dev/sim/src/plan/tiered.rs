@@ -72,17 +72,7 @@ pub(super) fn plan(seed: u64, shape: &Shape) -> Option<Plan> {
     let scene = SCENES.get((seed % PERIOD).checked_sub(FIRST_SEED)? as usize)?;
     let mut prng = Prng::new(seed ^ 0x7469_6572);
     let mut shape = shape.clone();
-    shape.tiered = Some(Tiered {
-        latency: one_of([MILLI, 10 * MILLI, 40 * MILLI], &mut prng),
-        chunk_bytes: one_of([200, 256 << 10], &mut prng),
-        cache_bytes: one_of([32 << 10, 8 << 20], &mut prng),
-        compresses: prng.chance(1, 4),
-        segment_bytes: one_of(["400", "1024"], &mut prng),
-        local_retention_bytes: one_of(["1", "1200"], &mut prng),
-        rolls_early: prng.chance(1, 3),
-        starts_after_uploads: prng.chance(1, 2),
-        has_unclean_topic: false,
-    });
+    shape.tiered = Some(settings(&mut prng));
     if shape.slow_fetchers > 0 {
         // Otherwise local retention would outrun such a follower for as long as the workload lasts.
         shape.delay = shape.delay.min(2 * MILLI);
@@ -111,6 +101,20 @@ pub(super) fn plan(seed: u64, shape: &Shape) -> Option<Plan> {
         batches: 80 + prng.below(60),
         plant: None,
     })
+}
+
+pub(super) fn settings(prng: &mut Prng) -> Tiered {
+    Tiered {
+        latency: one_of([MILLI, 10 * MILLI, 40 * MILLI], prng),
+        chunk_bytes: one_of([200, 256 << 10], prng),
+        cache_bytes: one_of([32 << 10, 8 << 20], prng),
+        compresses: prng.chance(1, 4),
+        segment_bytes: one_of(["400", "1024"], prng),
+        local_retention_bytes: one_of(["1", "1200"], prng),
+        rolls_early: prng.chance(1, 3),
+        starts_after_uploads: prng.chance(1, 2),
+        has_unclean_topic: false,
+    }
 }
 
 fn one_of<T: Copy, const N: usize>(all: [T; N], prng: &mut Prng) -> T {

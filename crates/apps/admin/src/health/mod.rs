@@ -5,6 +5,7 @@
 
 mod backups;
 mod brokers;
+mod compaction;
 mod disks;
 mod quorum;
 mod racks;
@@ -53,6 +54,7 @@ pub fn check(snapshot: &Snapshot, command: CommandLine<'_>, report: &mut Report)
     brokers::check(snapshot, command, report);
     threads::check(snapshot, report);
     replication::check(snapshot, command, report);
+    compaction::check(snapshot, command, report);
     racks::check(snapshot, command, report);
     reassignments::check(snapshot, command, report);
     strays::check(snapshot, report);

@@ -59,6 +59,18 @@ fn remedy(error: &str) -> &'static str {
     if error.contains("cannot read the local segment") {
         "The store is not at fault: check that broker's disk. Move the partition's leadership to another replica, which \
          uploads its own copy. Without one, delete the damaged records with kafka-delete-records."
+    } else if error.contains("had an empty log") {
+        "The replica that was elected had lost its disk. See \"If all replicas lose their disks\" in \
+         docs/operations/backup.md. This is reported for 15 minutes."
+    } else if error.contains("cannot continue an empty log") {
+        "The partition is served again as soon as the store shows where its log ended. See \"If all replicas lose their \
+         disks\" in docs/operations/backup.md."
+    } else if error.contains("needs the key pair") {
+        "Add that pair to rsm.config.encryption.key.pairs again, and restart the brokers. `milena restore --dry-run` \
+         lists the pairs that are still needed."
+    } else if error.contains("no recorded segment holds") {
+        "The leader looks for these segments in the store, and records them again if they are intact. If the problem \
+         remains, `milena adopt-store --dry-run` shows what the store lacks."
     } else if error.contains("cannot find remote records") {
         "Put the objects back, for example from older versions in the bucket. If they are lost, `milena adopt-store \
          --accept-lost-segments` removes them from their logs. Until then, consumers cannot read past these offsets."

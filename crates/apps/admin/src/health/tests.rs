@@ -424,3 +424,22 @@ fn stuck_threads_are_a_problem() {
     let report = format!("{:?}", run_checks(&snapshot).findings);
     assert!(report.contains("Broker 2 has threads that make no progress (groups: in JoinGroup"));
 }
+
+#[test]
+fn held_tombstones_are_reported_with_the_replica_that_they_wait_for() {
+    let mut snapshot = cluster(3);
+    add_topic(&mut snapshot, "t", ALL, &[1, 2], "2");
+    for broker in [1, 2] {
+        dir(&mut snapshot, broker).replicas.push(StoredReplica {
+            partition: TopicPartition::new("t", 0),
+            held_tombstones: 7,
+            ..StoredReplica::default()
+        });
+    }
+    let mut findings = run_checks(&snapshot).findings.into_iter();
+    let finding = findings.find(|it| it.check == "compaction").unwrap();
+    assert_eq!(
+        finding.message,
+        "1 partition (t-0) has 7 expired tombstones or markers that compaction keeps until broker 3 is in sync."
+    );
+}

@@ -90,27 +90,28 @@ impl Consumer {
         // Only the first partition with records gets a batch that exceeds a limit, so each must come first in turn.
         let mut ordered: Vec<_> = topic_partitions.iter().collect();
         ordered.sort_by_cached_key(|(tp, _)| self.positions.get(*tp).map(|it| it.last_turn));
-        let (mut topics, mut indexes) = (Vec::<FetchTopic>::new(), BTreeMap::new());
+        let mut topics = Vec::<FetchTopic>::new();
         for ((name, partition), offset) in ordered {
             let known = self.client.topic(name);
             let epoch = known
                 .and_then(|t| t.partitions.get(partition))
                 .map_or(-1, |l| l.epoch);
-            let index = *indexes.entry(name).or_insert_with(|| {
-                topics.push(FetchTopic {
-                    topic: name.clone(),
-                    topic_id: known.map_or(Uuid::ZERO, |topic| topic.id),
-                    partitions: Vec::new(),
-                });
-                topics.len() - 1
-            });
-            topics[index].partitions.push(FetchPartition {
+            let fetched = FetchPartition {
                 partition: *partition,
                 current_leader_epoch: epoch,
                 fetch_offset: *offset,
                 partition_max_bytes: self.config.partition_bytes_max,
                 ..Default::default()
-            });
+            };
+            // A topic may be listed several times. Otherwise its idle partitions would keep its busy ones in front.
+            match topics.last_mut() {
+                Some(last) if last.topic == *name => last.partitions.push(fetched),
+                _ => topics.push(FetchTopic {
+                    topic: name.clone(),
+                    topic_id: known.map_or(Uuid::ZERO, |topic| topic.id),
+                    partitions: vec![fetched],
+                }),
+            }
         }
         FetchRequest {
             replica_id: -1,

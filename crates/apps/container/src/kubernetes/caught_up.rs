@@ -1,6 +1,7 @@
 //! The startup probe. `/ready` succeeds as soon as a broker serves requests, but a rolling update must not stop the
 //! next pod until this one is an in-sync replica and a voter again.
 
+use std::net::ToSocketAddrs;
 use std::path::Path;
 use std::time::Duration;
 
@@ -9,10 +10,13 @@ use milena_admin::snapshot::Partition;
 use milena_base::TopicPartition;
 
 use super::founding::Volume;
+use super::init::SERVER_FILE;
 use super::{DATA_DIR, FIRST_CONTROLLER_ID, Release, error_text, quorum};
 
 /// A check has up to three rounds of requests, which together must fit into the timeout of the probe.
 const TIMEOUT: Duration = Duration::from_secs(15);
+/// Twice the time for which Kubernetes caches an address by default.
+const DNS_WAIT_MAX: Duration = Duration::from_secs(60);
 
 pub fn check(release: &Release) -> Result<(), String> {
     let node = release.node()?;
@@ -20,9 +24,30 @@ pub fn check(release: &Release) -> Result<(), String> {
         check_vote(release, node)?;
     }
     if node < FIRST_CONTROLLER_ID {
-        check_replicas(release, node)?;
+        check_replicas(release, node)
+    } else {
+        check_name(&release.host(node))
     }
-    Ok(())
+}
+
+/// Waits until DNS returns this pod's address, because the other nodes could not follow it as the quorum's leader
+/// before. A broker learns from its peers when they reach it, but a separate controller sends no heartbeats.
+fn check_name(host: &str) -> Result<(), String> {
+    let created = std::fs::metadata(SERVER_FILE).and_then(|file| file.modified());
+    let age = created.ok().and_then(|created| created.elapsed().ok());
+    let resolve = |host: &str| -> Vec<_> {
+        let addresses = (host, 0).to_socket_addrs();
+        addresses.into_iter().flatten().collect()
+    };
+    // The pod's own name is in its hosts file. With a final dot, it does not match there.
+    let (own, published) = (resolve(host), resolve(&format!("{host}.")));
+    if age.is_none_or(|age| age >= DNS_WAIT_MAX) || published.iter().any(|it| own.contains(it)) {
+        Ok(())
+    } else {
+        Err(format!(
+            "DNS does not return this pod's address for {host} yet"
+        ))
+    }
 }
 
 fn check_vote(release: &Release, node: i32) -> Result<(), String> {

@@ -19,7 +19,8 @@ use super::{
 use crate::variables::{Keys, get, properties_text};
 use crate::{format, warn};
 
-const SERVER_FILE: &str = "/etc/milena/node/server.properties";
+const SIZE_LIMIT_KEY: &str = "log.dir.max.bytes";
+pub const SERVER_FILE: &str = "/etc/milena/node/server.properties";
 const CLIENT_PORT: u16 = 9092;
 pub const EXTERNAL_PORT: u16 = 9095;
 /// How many brokers are asked for the id of a cluster that has no record.
@@ -141,8 +142,28 @@ fn write_properties(release: &Release, api: &Api, node: i32) -> Result<(), Strin
     keys.extend(rack.map(|rack| ("broker.rack".to_owned(), rack)));
     let shared = format!("{SHARED_DIR}/{}.properties", role(node));
     let shared = fs::read_to_string(&shared).map_err(|error| format!("{shared}: {error}"))?;
-    fs::write(SERVER_FILE, ascii(&shared) + "\n" + &properties_text(&keys))
-        .map_err(|error| format!("{SERVER_FILE}: {error}"))
+    // It comes first, so that the value `config` can override it.
+    let limit = size_limit(release)?.map(|bytes| format!("{SIZE_LIMIT_KEY}={bytes}\n"));
+    let text = limit.unwrap_or_default() + &ascii(&shared) + "\n" + &properties_text(&keys);
+    fs::write(SERVER_FILE, text).map_err(|error| format!("{SERVER_FILE}: {error}"))
+}
+
+/// The size of a volume that the node must enforce itself. Kubernetes would do so by evicting the pod.
+fn size_limit(release: &Release) -> Result<Option<u64>, String> {
+    let size = get(release.environment, "MILENA_STORAGE_SIZE");
+    let bytes = size.map(|size| parse_size(size).ok_or_else(|| format!("{size} is not a size")));
+    bytes.transpose()
+}
+
+/// Parses a quantity that the chart's schema allows, such as `1.5Gi`.
+fn parse_size(size: &str) -> Option<u64> {
+    let (size, base) = size
+        .strip_suffix('i')
+        .map_or((size, 1000_f64), |it| (it, 1024.0));
+    let mut units = ['M', 'G', 'T', 'P'].into_iter().zip(2..);
+    let (number, power) =
+        units.find_map(|(unit, power)| Some((size.strip_suffix(unit)?, power)))?;
+    Some((number.parse::<f64>().ok()? * base.powi(power)) as u64)
 }
 
 /// A ConfigMap holds UTF-8, but a properties file is read as ISO 8859-1.
@@ -261,6 +282,12 @@ mod tests {
     fn a_value_keeps_its_characters() {
         let properties = milena_config::Properties::parse(ascii("a=é€😀").as_bytes()).unwrap();
         assert_eq!(properties.get("a"), Some("é€😀"));
+    }
+
+    #[test]
+    fn sizes_are_decimal_or_binary() {
+        let sizes = ["100Mi", "1.5G", "1K"].map(parse_size);
+        assert_eq!(sizes, [Some(100 << 20), Some(1_500_000_000), None]);
     }
 
     #[test]

@@ -48,6 +48,8 @@ const FIRST_CONTROLLER_ID: i32 = 1000;
 /// founder's claim.
 const FORMAT_VERSION: &str = "1";
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// An unchanged reason to wait is logged again after this time.
+const LOG_INTERVAL: Duration = Duration::from_secs(30);
 /// After this long a task fails, and Kubernetes shows the error. It restarts an init container.
 const RETRY_TIME_MAX: Duration = Duration::from_secs(600);
 
@@ -213,16 +215,16 @@ fn log(message: impl Display) {
     milena_tools::out(format_args!("{message}\n"));
 }
 
-/// Repeats an attempt until it succeeds, and logs each new error.
+/// Repeats an attempt until it succeeds, and logs its errors.
 fn retry<T>(mut attempt: impl FnMut() -> Result<T, String>) -> Result<T, String> {
     let deadline = Instant::now() + RETRY_TIME_MAX;
-    let mut logged = String::new();
+    let (mut logged, mut logged_at) = (String::new(), Instant::now());
     loop {
         match attempt() {
             Err(error) if Instant::now() < deadline => {
-                if error != logged {
+                if error != logged || logged_at.elapsed() >= LOG_INTERVAL {
                     log(format_args!("Waiting: {error}"));
-                    logged = error;
+                    (logged, logged_at) = (error, Instant::now());
                 }
                 std::thread::sleep(RETRY_INTERVAL);
             }

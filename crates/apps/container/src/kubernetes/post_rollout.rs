@@ -11,7 +11,9 @@ use super::api::Api;
 use super::record::{self, Record};
 use super::scale_down::{decommission_if_known, throttle};
 use super::workloads::Workloads;
-use super::{Release, SHARED_DIR, acls, error_text, log, min_isr, quorum, restart, retry, topics};
+use super::{
+    Release, SHARED_DIR, acls, error_text, log, min_isr, quorum, restart, retry, stop_check, topics,
+};
 use crate::variables::Environment;
 
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(10);
@@ -22,7 +24,10 @@ pub fn run(release: &Release) -> Result<(), String> {
     let passwords = passwords(release.environment)?;
     // The restarts come first, because the cluster may not work without them.
     if release.restarts().is_some() {
-        restart::run(&workloads)?;
+        let mut is_freed = false;
+        restart::run(&workloads, || {
+            is_freed = is_freed || free_full_disks(release).unwrap_or(false);
+        })?;
     }
     let mut results = vec![
         set_passwords(release, &passwords),
@@ -41,6 +46,25 @@ pub fn run(release: &Release) -> Result<(), String> {
     } else {
         Err(errors.join("; "))
     }
+}
+
+/// Replicas on full disks cannot catch up, so the restarts may wait for a lower retention of the declared topics.
+/// Returns whether their configs are set. A failure is reported when they are set again after the restarts.
+fn free_full_disks(release: &Release) -> Result<bool, String> {
+    let declared = &read_declared()?["topics"];
+    let mut topics = declared.as_array().into_iter().flatten();
+    let has_configs = topics.any(|it| it["config"].as_object().is_some_and(|it| !it.is_empty()));
+    if !has_configs || !stop_check::has_full_disk(release) {
+        return Ok(false);
+    }
+    let client = &mut release.broker_client(0..release.brokers()?)?;
+    Ok(milena_client::run(topics::apply_configs(client, declared)))
+}
+
+fn read_declared() -> Result<Value, String> {
+    let path = format!("{SHARED_DIR}/declared.json");
+    let declared = std::fs::read(&path).map_err(|error| format!("{path}: {error}"))?;
+    serde_json::from_slice(&declared).map_err(error_text)
 }
 
 fn set_passwords(release: &Release, passwords: &[(&str, &str)]) -> Result<(), String> {
@@ -85,10 +109,7 @@ fn apply_declared(
     workloads: &Workloads,
     record: &Record,
 ) -> Result<[Result<(), String>; 2], String> {
-    let release = workloads.release;
-    let path = format!("{SHARED_DIR}/declared.json");
-    let declared = std::fs::read(&path).map_err(|error| format!("{path}: {error}"))?;
-    let declared: Value = serde_json::from_slice(&declared).map_err(error_text)?;
+    let (release, declared) = (workloads.release, read_declared()?);
     let client = || release.broker_client(0..release.brokers()?);
     let mut warnings = Vec::new();
     let topics = milena_client::run(topics::apply(

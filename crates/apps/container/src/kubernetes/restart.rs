@@ -12,8 +12,11 @@ const WAIT_MAX: Duration = Duration::from_secs(24 * 3600);
 const REPORT_INTERVAL: Duration = Duration::from_secs(120);
 /// A forced restart waits this long for the previous pod, which may be unable to start before the others are replaced.
 const FORCED_WAIT_MAX: Duration = Duration::from_secs(120);
+/// The interval between two attempts to repair the cluster.
+const REPAIR_INTERVAL: Duration = Duration::from_secs(30);
 
-pub fn run(workloads: &Workloads) -> Result<(), String> {
+/// `repair` is called while the restarts wait, because waiting alone may not help.
+pub fn run(workloads: &Workloads, mut repair: impl FnMut()) -> Result<(), String> {
     let sets = retry(|| hold_all(workloads))?;
     let mut restart = Restart {
         workloads,
@@ -23,8 +26,14 @@ pub fn run(workloads: &Workloads) -> Result<(), String> {
         progress_at: Instant::now(),
     };
     let (mut logged, mut reported_at) = (String::new(), Instant::now());
+    let mut repair_at = Instant::now();
     loop {
-        match restart.step() {
+        let step = restart.step();
+        if step.is_err() && Instant::now() >= repair_at {
+            repair();
+            repair_at = Instant::now() + REPAIR_INTERVAL;
+        }
+        match step {
             Ok(Step::Done) => return Ok(()),
             Ok(Step::Superseded) => {
                 return Err("the release was upgraded again, or uninstalled".into());

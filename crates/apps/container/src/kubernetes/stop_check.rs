@@ -5,11 +5,15 @@ use std::time::Duration;
 
 use milena_admin::Snapshot;
 use milena_admin::health::{Report, safe_to_stop};
+use milena_admin::snapshot::{Broker, LogDir};
 
 use super::{CONTROLLER_PORT, FIRST_CONTROLLER_ID, INTERNAL_PORT, Release, error_text};
 
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(15);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// A log directory is full if less than this, and less than a twentieth of it, is free. A node rejects records before
+/// the last byte is used.
+const FULL_BELOW_BYTES: u64 = 16 << 20;
 
 /// Returns what the stop interrupts, if no wait can avoid that. An error is a reason to wait.
 pub fn check(release: &Release, node: i32) -> Result<Option<String>, String> {
@@ -17,9 +21,25 @@ pub fn check(release: &Release, node: i32) -> Result<Option<String>, String> {
     if nodes.len() == 1 {
         return Ok(Some("It is the only node.".into()));
     }
+    verdict(snapshot(release)?, node, &nodes)
+}
+
+fn snapshot(release: &Release) -> Result<Snapshot, String> {
     let mut client = release.broker_client(0..release.brokers()?)?;
-    let snapshot = milena_client::run(Snapshot::take(&mut client, SNAPSHOT_TIMEOUT));
-    verdict(snapshot.map_err(error_text)?, node, &nodes)
+    milena_client::run(Snapshot::take(&mut client, SNAPSHOT_TIMEOUT)).map_err(error_text)
+}
+
+/// Whether a broker responds that its disk is full.
+pub fn has_full_disk(release: &Release) -> bool {
+    snapshot(release).is_ok_and(|snapshot| snapshot.brokers.values().any(is_full))
+}
+
+fn is_full(broker: &Broker) -> bool {
+    let is_full = |dir: &LogDir| {
+        let space = dir.usable_bytes.zip(dir.total_bytes);
+        space.is_some_and(|(usable, total)| usable < FULL_BELOW_BYTES.min(total / 20))
+    };
+    broker.log_dirs.iter().flatten().any(is_full)
 }
 
 /// Whether the node accepts connections from other nodes.
@@ -45,6 +65,13 @@ fn verdict(
     if current.is_empty() {
         return Ok(None);
     }
+    // A full broker stores no records anyway, and its followers may need the same upgrade before they can catch up.
+    if snapshot.brokers.get(&node).is_some_and(is_full) {
+        let mut findings = report(&snapshot, node).findings.into_iter();
+        if !findings.any(|finding| finding.check == "quorum") {
+            return Ok(Some(format!("Its disk is full. {current}")));
+        }
+    }
     assume_caught_up(&mut snapshot, node, nodes);
     if problems(&snapshot, node)? == current {
         Ok(Some(current))
@@ -53,9 +80,14 @@ fn verdict(
     }
 }
 
-fn problems(snapshot: &Snapshot, node: i32) -> Result<String, String> {
+fn report(snapshot: &Snapshot, node: i32) -> Report {
     let mut report = Report::default();
     safe_to_stop(snapshot, node, &mut report);
+    report
+}
+
+fn problems(snapshot: &Snapshot, node: i32) -> Result<String, String> {
+    let report = report(snapshot, node);
     if let Some(unchecked) = report.unchecked.first() {
         return Err(unchecked.reason.clone());
     }
@@ -93,6 +125,11 @@ mod tests {
 
     /// Decides about node 2 of three voters, with one partition whose `min.insync.replicas` is 2.
     fn decide(replicas: &[i32], isr: &[i32], lagging_voter: i32) -> Result<bool, String> {
+        let snapshot = cluster(replicas, isr, lagging_voter);
+        verdict(snapshot, 2, &(0..3).collect()).map(|warning| warning.is_some())
+    }
+
+    fn cluster(replicas: &[i32], isr: &[i32], lagging_voter: i32) -> Snapshot {
         let minimum = DescribeConfigsResourceResult {
             value: Some("2".into()),
             ..Default::default()
@@ -118,7 +155,7 @@ mod tests {
             },
             ..ReplicaState::default()
         };
-        let snapshot = Snapshot {
+        Snapshot {
             cluster_id: String::new(),
             taken_ms: 0,
             brokers: BTreeMap::new(),
@@ -131,8 +168,34 @@ mod tests {
                 ..Quorum::default()
             }),
             features: BTreeMap::new(),
+        }
+    }
+
+    #[test]
+    fn a_full_broker_waits_only_for_the_quorum() {
+        let decide = |usable_bytes, lagging_voter| {
+            let dir = LogDir {
+                total_bytes: Some(1 << 30),
+                usable_bytes: Some(usable_bytes),
+                ..LogDir::default()
+            };
+            let broker = Broker {
+                id: 2,
+                address: milena_client::Address::new("h", 1),
+                rack: None,
+                is_fenced: false,
+                connectivity: Ok(()),
+                configs: Ok(Configs::default()),
+                log_dirs: Ok(vec![dir]),
+                remote_failure: None,
+                backup: Default::default(),
+                stuck_threads: None,
+            };
+            let mut snapshot = cluster(&[0, 1, 2], &[1, 2], lagging_voter);
+            snapshot.brokers.insert(2, broker);
+            verdict(snapshot, 2, &(0..3).collect()).is_ok()
         };
-        verdict(snapshot, 2, &(0..3).collect()).map(|warning| warning.is_some())
+        assert!(decide(0, -1) && !decide(0, 0) && !decide(1 << 29, -1));
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! The thread that replays the topic and appends to it, so that loading a large topic does not block the listener.
 
 use std::io;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,6 +24,9 @@ const RETRY_TIMEOUT: Duration = Duration::from_secs(20);
 const CHECK_LIFETIME: Duration = Duration::from_secs(1);
 /// After this time, a request that waits for replay asks for the end again, in case the topic was replaced.
 const REPLAY_WAIT: Duration = Duration::from_secs(2);
+/// After a panic, the topic is replayed again after this time. A stored record may be the cause, so stopping the process
+/// would stop every node that runs a registry.
+const RESTART_DELAY: Duration = Duration::from_secs(5);
 const QUEUE_LENGTH: usize = 1024;
 
 type Reply<T> = oneshot::Sender<std::result::Result<T, KafkaError>>;
@@ -52,19 +56,26 @@ impl Store {
     pub fn start(settings: Settings) -> io::Result<Store> {
         let empty = Snapshot::new(options(&settings, ""), None, 0);
         let (publisher, snapshots) = watch::channel(Arc::new(empty));
-        let (end_requests, end_queue) = mpsc::channel(QUEUE_LENGTH);
-        let (commands, command_queue) = mpsc::channel(QUEUE_LENGTH);
-        let run = async move {
-            let topic = || Topic::new(settings.client.clone(), &settings.topic);
-            let exists = Notify::new();
-            tokio::select! {
-                () = follow(topic(), &settings, &publisher, &exists) => {}
-                () = serve_end_requests(topic(), end_queue, &exists) => {}
-                () = execute(topic(), &settings, command_queue) => {}
-            }
+        let (end_requests, mut end_queue) = mpsc::channel(QUEUE_LENGTH);
+        let (commands, mut command_queue) = mpsc::channel(QUEUE_LENGTH);
+        let mut run = move || {
+            milena_client::run(async {
+                let topic = || Topic::new(settings.client.clone(), &settings.topic);
+                let exists = Notify::new();
+                tokio::select! {
+                    () = follow(topic(), &settings, &publisher, &exists) => {}
+                    () = serve_end_requests(topic(), &mut end_queue, &exists) => {}
+                    () = execute(topic(), &settings, &mut command_queue) => {}
+                }
+            })
         };
         let thread = std::thread::Builder::new().name("schema-store".into());
-        thread.spawn(move || milena_client::run(run))?;
+        thread.spawn(move || {
+            while catch_unwind(AssertUnwindSafe(&mut run)).is_err() {
+                tracing::error!("the schema registry panicked, and replays its topic again");
+                std::thread::sleep(RESTART_DELAY);
+            }
+        })?;
         Ok(Store {
             snapshots,
             end_requests,
@@ -244,7 +255,7 @@ async fn read_more(
 /// Answers all waiting requests with one ListOffsets request, which is sent after the last of them has arrived.
 async fn serve_end_requests(
     mut topic: Topic,
-    mut queue: mpsc::Receiver<Reply<TopicEnd>>,
+    queue: &mut mpsc::Receiver<Reply<TopicEnd>>,
     exists: &Notify,
 ) {
     let mut waiting = Vec::new();
@@ -272,7 +283,7 @@ async fn serve_end_requests(
     }
 }
 
-async fn execute(mut topic: Topic, settings: &Settings, mut queue: mpsc::Receiver<Command>) {
+async fn execute(mut topic: Topic, settings: &Settings, queue: &mut mpsc::Receiver<Command>) {
     let mut checked_at: Option<Instant> = None;
     while let Some(command) = queue.recv().await {
         match command {

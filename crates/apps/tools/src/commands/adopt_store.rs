@@ -5,6 +5,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use milena_admin::configs::{Change, Resource, alter_one};
+use milena_admin::health::pluralize;
 use milena_base::list_offsets::{EARLIEST, EARLIEST_LOCAL, LATEST};
 use milena_base::{BrokerId, Offset, Timestamp, TopicIdPartition, Uuid};
 use milena_client::consumer::{ConsumerConfig, Start, Subscription, TopicPartition};
@@ -42,7 +43,10 @@ pub const SPEC: Spec = Spec {
             "file",
             "Read the client's properties from this file.",
         ),
-        switch("dry-run", "Only list the segments that the store lacks."),
+        switch(
+            "dry-run",
+            "Only list the segments that the store lacks, and the key pairs that the others need.",
+        ),
         switch(
             ACCEPT,
             "Give up missing segments. Those that are still on the brokers' disks are uploaded again. For the others, each log is deleted up to the end of its last gap.",
@@ -80,12 +84,23 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     let local_starts =
         milena_client::run(all_offsets(&properties, EARLIEST_LOCAL)).map_err(failed)?;
     let shards = milena_client::run(read_metadata(&properties)).map_err(failed)?;
-    let (present, segments) = check_objects(&remote, &shards)?;
+    let (mut present, segments) = check_objects(&remote, &shards)?;
+    let present_count = present.values().map(Vec::len).sum();
     let starts = milena_client::run(all_offsets(&properties, EARLIEST)).map_err(failed)?;
-    let gaps = find_gaps(starts, &local_starts, &present);
+    let mut unrecorded = 0;
+    for (id, (name, _)) in &starts {
+        if find_gap(*id, &starts, &local_starts, &present).is_some() {
+            let found = find_unrecorded(&remote, &shards, &name.0, *id)?;
+            unrecorded += found.len();
+            present.entry(*id).or_default().extend(found);
+        }
+    }
+    let gap = |id: &TopicIdPartition| find_gap(*id, &starts, &local_starts, &present);
+    let gaps = starts.keys().filter_map(gap).collect();
     let losses = Losses { segments, gaps };
-    describe(&losses, present.values().map(Vec::len).sum());
+    describe(&losses, present_count, unrecorded);
     if options.has("dry-run") {
+        describe_key_pairs(&remote, &shards)?;
         out("Nothing was changed.\n");
         return Ok(0);
     }
@@ -237,18 +252,36 @@ async fn all_offsets(properties: &Properties, time: i64) -> Result<Offsets, Erro
     Ok(all.into_iter().filter_map(with_offset).collect())
 }
 
-/// The logs with offsets that are neither on the leader's disk nor in the store.
-fn find_gaps(
-    starts: Offsets,
+/// The log start offset and the end of the last gap, if some offsets are neither on the leader's disk nor in the store.
+fn find_gap(
+    id: TopicIdPartition,
+    starts: &Offsets,
     local_starts: &Offsets,
     present: &Ranges,
-) -> BTreeMap<TopicPartition, (i64, i64)> {
-    let gaps = starts.into_iter().filter_map(|(id, (name, start))| {
-        let ranges = present.get(&id).cloned().unwrap_or_default();
-        let end = end_of_last_gap(ranges, local_starts.get(&id)?.1);
-        (end > start).then_some((name, (start, end)))
-    });
-    gaps.collect()
+) -> Option<(TopicPartition, (i64, i64))> {
+    let (name, start) = starts.get(&id)?;
+    let ranges = present.get(&id).cloned().unwrap_or_default();
+    let end = end_of_last_gap(ranges, local_starts.get(&id)?.1);
+    (end > *start).then(|| (name.clone(), (*start, end)))
+}
+
+/// The offset ranges of the intact segments that the store has, but whose records are lost.
+fn find_unrecorded(
+    remote: &Opened,
+    shards: &BTreeMap<i32, Shard>,
+    topic: &str,
+    id: TopicIdPartition,
+) -> Result<Vec<(i64, i64)>, String> {
+    let listing = remote.block_on(remote.storage.list_segments(topic, id));
+    let listing = listing.map_err(|error| format!("Cannot read the store: {error}."))?;
+    let is_unrecorded = |it: &&SegmentMetadata| {
+        let mut logs = shards.values().filter_map(|shard| shard.log(id));
+        logs.all(|log| log.get(it.start_offset, it.id.id).is_none())
+    };
+    let segments = listing.segments.iter().filter(is_unrecorded);
+    Ok(segments
+        .map(|it| (it.start_offset.0, it.end_offset.0))
+        .collect())
 }
 
 /// The lowest offset from which `ranges` cover everything up to `local_start`.
@@ -264,11 +297,16 @@ fn end_of_last_gap(mut ranges: Vec<(i64, i64)>, local_start: i64) -> i64 {
     ranges.into_iter().fold(local_start, extend)
 }
 
-fn describe(losses: &Losses, present: usize) {
+fn describe(losses: &Losses, present: usize, unrecorded: usize) {
     let recorded = present + losses.segments.len();
     out(format_args!(
         "The store has {present} of {recorded} recorded segments.\n"
     ));
+    if unrecorded > 0 {
+        out(format_args!(
+            "It also has {unrecorded} without a record. Leaders record those that their logs need.\n"
+        ));
+    }
     for (_, segment) in &losses.segments {
         let (id, start, end) = (&segment.id, segment.start_offset, segment.end_offset);
         out(format_args!(
@@ -282,6 +320,27 @@ fn describe(losses: &Losses, present: usize) {
             end - 1
         ));
     }
+}
+
+/// Counts the finished segments that each key pair has encrypted.
+fn describe_key_pairs(remote: &Opened, shards: &BTreeMap<i32, Shard>) -> Result<(), String> {
+    if !remote.storage.has_key_pairs() {
+        return Ok(());
+    }
+    let mut counts = BTreeMap::<String, usize>::new();
+    for log in shards.values().flat_map(Shard::logs) {
+        let listing = remote.block_on(remote.storage.list_segments(log.topic(), log.partition()));
+        let listing = listing.map_err(|error| format!("Cannot read the store: {error}."))?;
+        let finished = log.entries(Offset::ZERO).filter(|it| it.is_finished());
+        for pair in finished.filter_map(|it| listing.keys.get(&it.id)?.pair.clone()) {
+            *counts.entry(pair).or_default() += 1;
+        }
+    }
+    for (pair, count) in counts {
+        let segments = pluralize(count, "remote segment", "remote segments");
+        out(format_args!("Key pair {pair} is needed for {segments}.\n"));
+    }
+    Ok(())
 }
 
 /// Deletes each log up to the end of its last gap, and records the deletion of the missing segments.

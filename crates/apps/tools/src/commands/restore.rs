@@ -1,28 +1,33 @@
 //! `milena restore`: prepares a new cluster from the backup and the remote segments in a bucket.
 
+use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use milena_admin::health::{abbreviated, pluralize};
 use milena_backup::restore::{
-    Backup, PartitionPlan, Plan, Source, Target, choose, remove, restore,
+    Backup, PartitionPlan, Plan, Progress, Source, Step, Target, choose, remove, restore,
 };
 use milena_base::{Timestamp, TopicIdPartition};
 use milena_config::{NodeConfig, keys};
 use milena_disk::OsDisk;
 use milena_metadata::Topic;
 use milena_object_store::Opened;
+use regex_lite::Regex;
 
 use crate::shared::options::{CONFIG_SHORT, HELP, Options, Spec, switch, value};
 use crate::shared::output::{self, Stop, out};
 use crate::shared::ownership::OwnershipGuard;
+use crate::shared::reset_offsets::times::datetime;
 use crate::shared::settings;
 
 const URL: &str = "remote.storage.url";
 const READ_ONLY: &str = keys::REMOTE_STORAGE_READ_ONLY.name();
 /// The restore rebuilds the first of these, and aborts the transactions of the second.
 const NOT_LISTED: [&str; 2] = ["__remote_log_metadata", "__transaction_state"];
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
 pub const SPEC: Spec = Spec {
     about: "Restores a cluster from its bucket after all disks were lost. Run it on one new node with empty directories. \
@@ -62,6 +67,11 @@ pub const SPEC: Spec = Spec {
             "Restore a copy that writes and deletes nothing in the bucket. The original may be running.",
         ),
         value(
+            "as-of",
+            "time",
+            "With --read-only or --dry-run, use the last backup before this time, such as 2026-01-31T12:00:00Z. Without a zone, it is UTC. This needs remote.storage.deletion.delay.ms.",
+        ),
+        value(
             "brokers",
             "ids",
             "The node ids of the new cluster's brokers, separated by commas. The first one receives the logs. By default, this node and the brokers in the backup.",
@@ -97,12 +107,18 @@ fn run(args: &[String]) -> Result<i32, Stop> {
             return Err(format!("--{mode} cannot be combined with --{other}.").into());
         }
     }
+    let as_of = options.value("as-of")?.map(parse_time).transpose()?;
+    if as_of.is_some() && !options.has("read-only") && !options.has("dry-run") {
+        return Err("--as-of restores only a copy, so it needs --read-only."
+            .to_owned()
+            .into());
+    }
     let config = load(path, &options, mode.is_none() && !options.has("dry-run"))?;
     let remote = Opened::offline(&config).map_err(|error| format!("{error}."))?;
     let failed = |error| format!("Cannot restore from {}: {error}.", remote.location);
     let cluster_id = options.value("cluster-id")?;
     let mut backups = remote
-        .block_on(Backup::list(&remote.storage, None))
+        .block_on(Backup::list_as_of(&remote.storage, None, as_of))
         .map_err(failed)?;
     if options.has("list") {
         backups.retain(|backup| cluster_id.is_none_or(|id| id == backup.cluster_id));
@@ -113,14 +129,55 @@ fn run(args: &[String]) -> Result<i32, Stop> {
         }
         remove_generation(&remote, &backups, cluster_id, id)?;
     } else {
+        if as_of.is_some() && backups.iter().all(|it| it.last_backup.is_none()) {
+            return Err(format!(
+                "{} has no backup from {} UTC or before. Backups stay only for remote.storage.deletion.delay.ms.",
+                remote.location,
+                time(as_of)
+            )
+            .into());
+        }
         let backup = choose(&backups, cluster_id, options.value("generation")?);
         let backup = backup
             .inspect_err(|_| list_if_several(&backups))
             .map_err(failed)?;
-        let plan = remote.block_on(Plan::read(&remote.storage, &backups, backup, &config));
-        return restore_plan(&remote, &plan.map_err(failed)?, &config, &options);
+        let progress = print_progress();
+        let plan = Plan::read(&remote.storage, &backups, backup, &config, &progress);
+        let plan = remote.block_on(plan).map_err(failed)?;
+        return restore_plan(&remote, &plan, &config, &options);
     }
     Ok(0)
+}
+
+/// Accepts ISO 8601 with or without milliseconds, and the times that this command prints.
+fn parse_time(text: &str) -> Result<Timestamp, String> {
+    let iso = text.trim().replacen(' ', "T", 1).replace(',', ".");
+    let pattern = r"^(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)(?:\.(\d{1,9}))?(Z|[+-]\d\d(?::\d\d)?)?$";
+    let found = Regex::new(pattern)
+        .expect("it is well formed")
+        .captures(&iso);
+    let millis = found.and_then(|found| {
+        let part = |index| found.get(index).map_or("", |it| it.as_str());
+        datetime(&format!("{}.{:0<3.3}{}", part(1), part(2), part(3))).ok()
+    });
+    let invalid = || format!("--as-of must be a time such as 2026-01-31T12:00:00Z, not {text}.");
+    millis.map(Timestamp).ok_or_else(invalid)
+}
+
+/// Prints a line to standard error every few seconds.
+fn print_progress() -> Progress {
+    let printed_at = Cell::new(Instant::now());
+    Progress::new(move |step, done, total| {
+        if printed_at.get().elapsed() >= PROGRESS_INTERVAL {
+            printed_at.set(Instant::now());
+            let (verb, unit) = match step {
+                Step::ListSegments => ("Checked", "tiered partitions"),
+                Step::VerifyLogs => ("Verified", "objects"),
+                Step::WriteLogs => ("Restored", "objects"),
+            };
+            output::err(format_args!("{verb} {done} of {total} {unit}.\n"));
+        }
+    })
 }
 
 fn restore_plan(
@@ -152,7 +209,8 @@ fn restore_plan(
         remote.storage.gate().open_for_command();
     }
     let _owners = OwnershipGuard::new(config);
-    let restored = restore(&remote.storage, plan, &target, Arc::new(OsDisk), config);
+    let (disk, progress) = (Arc::new(OsDisk), print_progress());
+    let restored = restore(&remote.storage, plan, &target, disk, config, &progress);
     remote.block_on(restored).map_err(failed)?;
     report(plan, &target, config);
     Ok(0)
@@ -233,6 +291,17 @@ fn describe_findings(plan: &Plan, store_warnings: &[String]) {
         );
         out(format_args!(
             "Other generations have uploaded {segments}, which the restore leaves alone.\n"
+        ));
+    }
+    for (pair, used) in &findings.key_pairs {
+        out(format_args!(
+            "Key pair {pair} is needed for {} and {}.\n",
+            pluralize(
+                used.backup_objects,
+                "object of the backup",
+                "objects of the backup"
+            ),
+            pluralize(used.segments, "remote segment", "remote segments")
         ));
     }
     for warning in store_warnings.iter().chain(&findings.warnings) {
@@ -371,5 +440,26 @@ fn report(plan: &Plan, target: &Target, config: &NodeConfig) {
              --bootstrap-server HOST:PORT --alter --entity-type brokers --entity-default --add-config \
              remote.storage.deletion.enable=true\n",
         );
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_time_is_utc_unless_it_has_a_zone() {
+        for (text, millis) in [
+            ("1970-01-01T00:01:00", Some(60_000)),
+            ("1970-01-01T01:01:00+01:00", Some(60_000)),
+            ("1970-01-01T00:01:00.5Z", Some(60_500)),
+            ("1970-01-01T00:01:00.123456Z", Some(60_123)),
+            (&output::timestamp(61_007), Some(61_007)),
+            ("1970-01-01T00:01:00+0100", None),
+            ("1970-13-01T00:01:00Z", None),
+            ("yesterday", None),
+        ] {
+            assert_eq!(parse_time(text).ok(), millis.map(Timestamp), "{text}");
+        }
     }
 }

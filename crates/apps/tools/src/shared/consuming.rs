@@ -4,9 +4,8 @@ use std::io::Write;
 use std::pin::pin;
 use std::task::Poll;
 
-use tokio::signal::unix::{Signal, SignalKind, signal};
-
 use crate::shared::output;
+use crate::shared::signals::StopSignals;
 
 /// Why reading ended.
 pub(crate) enum StopReason {
@@ -32,16 +31,14 @@ pub(crate) fn flush(out: &mut Vec<u8>) -> std::io::Result<()> {
 /// The events that shut the tool down cleanly, even while no records arrive: Ctrl-C, SIGTERM, and a closed standard
 /// output (as with `head`).
 pub(crate) struct Events {
-    signals: Vec<(i32, Signal)>,
+    signals: StopSignals,
     stdout: output::StdoutWatcher,
 }
 
 impl Events {
     pub fn new() -> Events {
-        let kinds = [SignalKind::interrupt(), SignalKind::terminate()];
-        let listen = |kind: SignalKind| Some((kind.as_raw_value(), signal(kind).ok()?));
         Events {
-            signals: kinds.into_iter().filter_map(listen).collect(),
+            signals: StopSignals::listen(),
             stdout: output::StdoutWatcher::new(),
         }
     }
@@ -49,13 +46,12 @@ impl Events {
     /// Returns a pending event without waiting.
     pub async fn pending(&mut self) -> Option<StopReason> {
         let mut closed = pin!(self.stdout.closed());
+        let mut signal = pin!(self.signals.next());
         std::future::poll_fn(|context| {
-            let signals = self.signals.iter_mut();
-            let received = |(number, signal): &mut (i32, Signal)| {
-                let received = signal.poll_recv(context).is_ready();
-                received.then_some(StopReason::Signal(*number))
+            let received = match signal.as_mut().poll(context) {
+                Poll::Ready(number) => Some(StopReason::Signal(number)),
+                Poll::Pending => None,
             };
-            let received = signals.filter_map(received).last();
             let mut is_closed = || closed.as_mut().poll(context).is_ready();
             Poll::Ready(received.or_else(|| is_closed().then_some(StopReason::OutputClosed)))
         })

@@ -29,6 +29,8 @@ pub struct Backup {
     /// A sentence about each metadata backup that was skipped.
     pub warnings: Vec<String>,
     pub(super) layout: Layout,
+    /// The object of `image`.
+    pub(super) metadata_key: Option<String>,
     pub(super) heartbeats: Vec<Option<Heartbeat>>,
     /// Whether a restore has written its logs to a broker. One that ran only on a controller has not.
     has_restored_logs: bool,
@@ -39,6 +41,15 @@ impl Backup {
     pub async fn list(
         storage: &RemoteStorage,
         cluster_id: Option<&str>,
+    ) -> Result<Vec<Backup>, Error> {
+        Backup::list_as_of(storage, cluster_id, None).await
+    }
+
+    /// Like [`Backup::list`], without the backups that began after `time`.
+    pub async fn list_as_of(
+        storage: &RemoteStorage,
+        cluster_id: Option<&str>,
+        time: Option<Timestamp>,
     ) -> Result<Vec<Backup>, Error> {
         let root = format!("{}{ROOT}", storage.key_prefix());
         let mut found: BTreeMap<(String, String), Vec<ObjectInfo>> = BTreeMap::new();
@@ -76,7 +87,7 @@ impl Backup {
             });
             backups.push(Backup {
                 has_restored_logs,
-                ..Backup::read(storage, key.0, generation, &objects).await?
+                ..Backup::read(storage, key.0, generation, &objects, time).await?
             });
         }
         backups.sort_by_key(|it| (it.cluster_id.clone(), it.generation.started));
@@ -88,20 +99,26 @@ impl Backup {
         cluster_id: String,
         generation: Generation,
         objects: &[ObjectInfo],
+        time: Option<Timestamp>,
     ) -> Result<Backup, Error> {
-        let layout = Layout::new(storage, &cluster_id, &generation.id);
+        let layout = Layout::new(storage, &cluster_id, &generation.id).as_of(time);
         // These are read first, so that any later write shows that the cluster is running.
         let heartbeats = Heartbeat::all(storage, &layout).await?;
         let keys = || objects.iter().map(|object| object.key.as_str());
         let metadata = || keys().filter(|key| layout.parse_metadata(key).is_some());
-        let (mut image, mut warnings) = (None, Vec::new());
+        let (mut image, mut metadata_key, mut warnings) = (None, None, Vec::new());
         for key in metadata().rev() {
             match blobs::read_metadata(storage, key).await {
                 Err(error) if error.is_damage() => {
                     warnings.push(format!("Skipped a metadata backup: {error}."));
                 }
+                // This must not prevent the restore of another generation.
+                Err(Error::MissingKey(reason)) => {
+                    warnings.push(format!("Skipped the metadata: {reason}."));
+                    break;
+                }
                 read => {
-                    image = Some(read?);
+                    (image, metadata_key) = (Some(read?), Some(key.to_owned()));
                     break;
                 }
             }
@@ -123,6 +140,7 @@ impl Backup {
                 .filter(|recorded| recorded.id == generation.id)
                 .unwrap_or(generation),
             image,
+            metadata_key,
             bytes: objects.iter().map(|object| object.size).sum(),
             warnings,
             layout,

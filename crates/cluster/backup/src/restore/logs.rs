@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use milena_base::{Epoch, Now, Offset, TopicIdPartition, TopicPartition};
+use futures_util::{StreamExt, TryStreamExt, stream};
+use milena_base::{Epoch, Now, Offset, Timestamp, TopicIdPartition, TopicPartition};
 use milena_disk::Disk;
 use milena_log::{Cleanup, Closed, Log, LogDir, LogOptions, OpenHints, SourceLogStart, Tiering};
 use milena_node_dirs::recovery::EPOCH_STEP;
@@ -14,9 +15,11 @@ use milena_tiered::{RemoteStorage, SegmentMetadata, SegmentState};
 
 use super::assignment::BROKER_EPOCH;
 use super::offsets::StoredOffsets;
-use super::{PartitionPlan, Plan, Source};
+use super::pieces::{CONCURRENT_LOGS, PieceReader};
+use super::{PartitionPlan, Plan, Progress, Source, Step};
 use crate::Error;
 use crate::blobs::Input;
+use crate::layout::Piece;
 
 const SEGMENT_BYTES: u32 = 100 << 20;
 const BATCH_BYTES: usize = 256 << 10;
@@ -28,38 +31,27 @@ pub(super) async fn write_all(
     plan: &Plan,
     disk: &Arc<dyn Disk>,
     dirs: &[LogDir],
+    progress: &Progress,
 ) -> Result<(), Error> {
+    let segments = segments_by_metadata_partition(plan)?;
+    let pieces = plan.partitions.values().map(|it| it.pieces.len());
+    progress.begin(Step::WriteLogs, pieces.sum());
+    let writer = LogWriter {
+        storage,
+        plan,
+        disk,
+        segments,
+        progress,
+    };
+    let write = async |(number, id): (usize, &TopicIdPartition)| {
+        let at = number % dirs.len();
+        writer.write(*id, &dirs[at]).await.map(|log| (at, log))
+    };
+    let writes = stream::iter(plan.partitions.keys().enumerate()).map(write);
+    let mut writes = writes.buffer_unordered(CONCURRENT_LOGS);
     let mut closed: Vec<Vec<(TopicPartition, Closed)>> = dirs.iter().map(|_| Vec::new()).collect();
-    let mut segments = segments_by_metadata_partition(plan)?;
-    for (number, (id, partition)) in plan.partitions.iter().enumerate() {
-        let topic = plan
-            .image
-            .topics
-            .get(id.topic_id)
-            .map_or("", |topic| &topic.name);
-        let name = TopicPartition::new(topic, id.partition);
-        let (at, now) = (number % dirs.len(), storage.runtime().now());
-        let mut log = NewLog::create(disk, &dirs[at], &name, (*id, partition), now)?;
-        let mut stored = StoredOffsets::new(topic, plan);
-        for (at, piece) in partition.pieces.iter().enumerate() {
-            // The lost records may have aborted a transaction, which a later marker would commit.
-            if let Some(before) = partition.pieces[..at]
-                .last()
-                .filter(|it| it.to < piece.from)
-            {
-                log.abort_transactions(before.last_epoch, piece.from, &mut stored)?;
-            }
-            let input = Input::open(storage, &plan.backup.layout.piece(*id, piece)).await?;
-            log.copy(input, &mut stored).await?;
-        }
-        log.abort_transactions(log.epoch, Offset::MAX, &mut stored)?;
-        log.append(stored.corrections())?;
-        if topic == catalog::TOPIC {
-            for segment in segments.remove(&id.partition).unwrap_or_default() {
-                log.append(segment_records(segment)?)?;
-            }
-        }
-        closed[at].push((name, log.close(partition.start)?));
+    while let Some((at, log)) = writes.try_next().await? {
+        closed[at].push(log);
     }
     for (dir, closed) in dirs.iter().zip(&closed) {
         let end_offsets = || closed.iter().map(|(name, log)| (name, log.recovery_point));
@@ -74,6 +66,72 @@ pub(super) async fn write_all(
         marked.map_err(Error::local)?;
     }
     Ok(())
+}
+
+struct LogWriter<'a> {
+    storage: &'a RemoteStorage,
+    plan: &'a Plan,
+    disk: &'a Arc<dyn Disk>,
+    /// The remote segments that each partition of their metadata topic records.
+    segments: BTreeMap<i32, Vec<&'a SegmentMetadata>>,
+    progress: &'a Progress,
+}
+
+impl LogWriter<'_> {
+    async fn write(
+        &self,
+        id: TopicIdPartition,
+        dir: &LogDir,
+    ) -> Result<(TopicPartition, Closed), Error> {
+        let (plan, partition) = (self.plan, &self.plan.partitions[&id]);
+        let topic = plan.image.topics.get(id.topic_id);
+        let topic = topic.map_or("", |topic| &topic.name);
+        let name = TopicPartition::new(topic, id.partition);
+        let mut pieces = PieceReader::new(
+            self.storage,
+            &plan.backup.layout,
+            id,
+            partition.pieces.clone(),
+        );
+        let mut log = loop {
+            let start = pieces.first().map_or(partition.start, |piece| piece.from);
+            let now = self.storage.runtime().now();
+            let mut log = NewLog::create(self.disk, dir, &name, (id, partition), start, now)?;
+            let copied = self.copy(&mut log, &mut pieces, topic).await;
+            if !pieces.must_repeat(&copied).await? {
+                break copied.map(|()| log)?;
+            }
+            log.log.discard();
+            let removed = self.disk.remove_dir_all(&dir.partition_path(&name));
+            removed.map_err(Error::local)?;
+        };
+        if topic == catalog::TOPIC {
+            for segment in self.segments.get(&id.partition).into_iter().flatten() {
+                log.append(segment_records(segment, log.now.wall)?)?;
+            }
+        }
+        Ok((name, log.close(partition.start)?))
+    }
+
+    async fn copy(
+        &self,
+        log: &mut NewLog,
+        pieces: &mut PieceReader<'_>,
+        topic: &str,
+    ) -> Result<(), Error> {
+        let mut stored = StoredOffsets::new(topic, self.plan);
+        let mut previous: Option<Piece> = None;
+        while let Some((piece, input)) = pieces.next().await {
+            // The lost records may have aborted a transaction, which a later marker would commit.
+            if let Some(before) = previous.replace(piece).filter(|it| it.to < piece.from) {
+                log.abort_transactions(before.last_epoch, piece.from, &mut stored)?;
+            }
+            log.copy(input?, &mut stored).await?;
+            self.progress.advance();
+        }
+        log.abort_transactions(log.epoch, Offset::MAX, &mut stored)?;
+        log.append(stored.corrections())
+    }
 }
 
 fn segments_by_metadata_partition(
@@ -101,13 +159,17 @@ fn segments_by_metadata_partition(
     Ok(segments)
 }
 
-fn segment_records(segment: &SegmentMetadata) -> Result<Vec<KeyAndValue>, Error> {
+/// The delay of a deletion starts again.
+fn segment_records(segment: &SegmentMetadata, now: Timestamp) -> Result<Vec<KeyAndValue>, Error> {
     let record = |state| {
-        let record =
-            MetadataRecord::transition(segment, state, segment.broker, segment.event_timestamp);
+        let time = match state {
+            SegmentState::DeleteStarted => now,
+            _ => segment.event_timestamp,
+        };
+        let record = MetadataRecord::transition(segment, state, segment.broker, time);
         Ok((None, Some(record.encode().map_err(Error::local)?)))
     };
-    [SegmentState::CopyStarted, SegmentState::CopyFinished]
+    [SegmentState::CopyStarted, segment.state]
         .into_iter()
         .map(record)
         .collect()
@@ -126,6 +188,7 @@ impl NewLog {
         dir: &LogDir,
         name: &TopicPartition,
         (id, plan): (TopicIdPartition, &PartitionPlan),
+        start: Offset,
         now: Now,
     ) -> Result<NewLog, Error> {
         let tiering = Tiering {
@@ -154,7 +217,6 @@ impl NewLog {
         let (mut log, _) = opened.map_err(Error::local)?;
         log.assign_topic_id(id.topic_id).map_err(Error::local)?;
         log.write_topic_id().map_err(Error::local)?;
-        let start = plan.pieces.first().map_or(plan.start, |piece| piece.from);
         if let Some(state) = &plan.remote_state {
             log.start_after_remote(state, now).map_err(Error::local)?;
         } else if start > Offset::ZERO {

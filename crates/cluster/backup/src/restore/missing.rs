@@ -12,7 +12,6 @@ use milena_tiered::SegmentMetadata;
 use milena_tiered::plan::Retention;
 
 use super::plan::Findings;
-use super::segments::last_epoch;
 
 /// The size of the records that are not uploaded yet is unknown. This many segments allow for it.
 const LOCAL_SEGMENTS: u64 = 2;
@@ -40,7 +39,7 @@ impl RecordedSegment {
             id: segment.id.id,
             start: segment.start_offset,
             end: segment.end_offset,
-            last_epoch: last_epoch(segment),
+            last_epoch: segment.last_epoch(),
             time,
             is_finished: false,
         }
@@ -103,6 +102,8 @@ pub(super) struct Comparison<'a> {
     pub stored_bytes: u64,
     pub log_start: Offset,
     pub retention: RetentionBounds,
+    /// Whether the operator returns to an earlier time. A later deletion is then a loss.
+    pub is_earlier_time: bool,
 }
 
 impl Comparison<'_> {
@@ -126,7 +127,7 @@ impl Comparison<'_> {
     pub fn check_end(&self, last: &SegmentMetadata, findings: &mut Findings) {
         // A later offset in an earlier epoch was truncated by an unclean election.
         let missing =
-            self.unexpired(|it| it.end > last.end_offset && it.last_epoch >= last_epoch(last));
+            self.unexpired(|it| it.end > last.end_offset && it.last_epoch >= last.last_epoch());
         if let Some(end) = missing.iter().map(|it| it.end).max() {
             let first = self.log_start.max(last.end_offset + 1);
             findings.losses.push(self.describe_loss(first, end));
@@ -141,7 +142,7 @@ impl Comparison<'_> {
         // Retention stops at the first segment that has not expired.
         segments
             .into_iter()
-            .skip_while(|it| self.retention.has_expired(it))
+            .skip_while(|it| !self.is_earlier_time && self.retention.has_expired(it))
             .collect()
     }
 
@@ -154,7 +155,7 @@ impl Comparison<'_> {
         let (first, last) = (oldest.start.max(self.log_start), end.min(bound));
         let full_bytes_min = self.retention.full_bytes_min;
         let may_be_full = full_bytes_min.is_some_and(|bytes| self.stored_bytes >= bytes);
-        if self.stored_ids.contains(&oldest.id) && !may_be_full {
+        if self.is_earlier_time || self.stored_ids.contains(&oldest.id) && !may_be_full {
             findings.losses.push(self.describe_loss(first, last));
         } else {
             findings.warnings.push(format!(
@@ -196,6 +197,7 @@ mod tests {
             stored_bytes: 100,
             log_start: Offset::ZERO,
             retention: RetentionBounds::default(),
+            is_earlier_time: false,
         };
         adjust(&mut comparison);
         let mut findings = Findings::default();
@@ -248,6 +250,8 @@ mod tests {
         let empty = |it: &Comparison, findings: &mut Findings| it.check_empty(findings);
         assert_eq!(compare(&[0], |_| {}, empty), loss("0 to 39"));
         assert_eq!(compare(&[], |_| {}, empty), WARNING);
+        let earlier = |it: &mut Comparison| it.is_earlier_time = true;
+        assert_eq!(compare(&[], earlier, empty), loss("0 to 39"));
     }
 
     #[test]

@@ -10,7 +10,9 @@ mod logs;
 mod missing;
 mod offsets;
 mod ownership;
+mod pieces;
 mod plan;
+mod progress;
 mod records;
 mod removal;
 mod segments;
@@ -30,7 +32,8 @@ use milena_tiered::RemoteStorage;
 pub use generations::{Backup, choose};
 pub use liveness::require_stopped;
 pub use offsets::DroppedOffsets;
-pub use plan::{Findings, PartitionPlan, Plan, Source};
+pub use plan::{Findings, KeyPairUse, PartitionPlan, Plan, Source};
+pub use progress::{Progress, Step};
 pub use removal::remove;
 pub use takeover::Takeover;
 
@@ -117,7 +120,11 @@ pub async fn restore(
     target: &Target,
     disk: Arc<dyn Disk>,
     config: &NodeConfig,
+    progress: &Progress,
 ) -> Result<(), Error> {
+    if plan.backup.layout.until().is_some() && !target.is_read_only {
+        return reject("an earlier time can only be restored as a copy, with --read-only");
+    }
     let mut prng = Prng::new(seed(storage));
     let mut dirs = lock_empty_dirs(&disk, config)?;
     let ids: Vec<Uuid> = dirs.iter().map(|_| Uuid::random(&mut prng)).collect();
@@ -143,7 +150,8 @@ pub async fn restore(
         require_stopped(storage, &plan.backups).await?;
     }
     if config.is_broker() {
-        logs::write_all(storage, plan, &disk, &dirs[..config.log_dirs().len()]).await?;
+        let log_dirs = &dirs[..config.log_dirs().len()];
+        logs::write_all(storage, plan, &disk, log_dirs, progress).await?;
     }
     let now = storage.runtime().now().wall;
     if let Some(quorum) = quorum {

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use futures_util::{StreamExt, TryStreamExt, stream};
 use milena_base::{Epoch, Offset, Timestamp, TopicIdPartition, Uuid};
 use milena_node_dirs::recovery::{EPOCH_STEP, Origin};
 use milena_records::Batch;
@@ -11,6 +12,7 @@ use milena_tiered::{RemoteStorage, SegmentMetadata, SegmentState};
 
 use super::Backup;
 use super::missing::RecordedSegment;
+use super::pieces::{CONCURRENT_LOGS, PieceReader};
 use super::records::bounded_records;
 use crate::Error;
 use crate::blobs::Input;
@@ -26,6 +28,10 @@ struct Uploads {
     first_offsets: BTreeMap<TopicIdPartition, Offset>,
     /// The segments whose deletion is not recorded.
     undeleted: BTreeMap<TopicIdPartition, BTreeMap<Uuid, RecordedSegment>>,
+    /// The segments whose deletion has started, but not finished.
+    being_deleted: BTreeSet<Uuid>,
+    /// The key pair of each encrypted object that was read.
+    key_pairs: Vec<String>,
 }
 
 #[derive(Default)]
@@ -59,7 +65,10 @@ impl Ownership {
                 generation.origin == Origin::Upgraded && generation.is_child_of(own_id);
             if generation.id != *own_id && !is_upgrade {
                 let mut uploads = Uploads::default();
-                uploads.read(storage, other).await?;
+                match uploads.read(storage, other).await {
+                    Ok(_) | Err(Error::MissingKey(_)) => {}
+                    Err(error) => return Err(error),
+                }
                 uploads.undeleted.clear();
                 ownership.others.push((uploads, generation.started));
             }
@@ -69,6 +78,15 @@ impl Ownership {
 
     pub fn is_recorded(&self, segment: &SegmentMetadata) -> bool {
         self.uploads.ids.contains(&segment.id.id)
+    }
+
+    /// Whether the cluster had deleted a segment, and only a delay or an interruption has left its objects.
+    pub fn is_deleted(&self, segment: &SegmentMetadata) -> bool {
+        self.uploads.being_deleted.contains(&segment.id.id)
+    }
+
+    pub fn key_pairs(&self) -> &[String] {
+        &self.uploads.key_pairs
     }
 
     /// The own finished uploads of a partition whose deletion is not recorded.
@@ -108,26 +126,60 @@ impl Uploads {
             return Ok(true);
         };
         let (layout, mut is_intact) = (&backup.layout, true);
-        for (id, pieces) in layout.pieces(storage, &layout.topic_dir(topic_id)).await? {
-            let mut end = None;
-            for piece in chain_with_gaps(&pieces) {
-                is_intact &= end
-                    .replace(piece.to)
-                    .map_or(piece.is_first(), |end| end == piece.from);
-                match self.read_piece(storage, &layout.piece(id, &piece)).await {
-                    Err(error) if error.is_damage() => is_intact = false,
-                    read => read?,
-                }
-            }
+        let logs = layout.pieces(storage, &layout.topic_dir(topic_id)).await?;
+        let reads = stream::iter(logs).map(|(id, pieces)| {
+            Uploads::read_log(PieceReader::new(
+                storage,
+                layout,
+                id,
+                chain_with_gaps(&pieces),
+            ))
+        });
+        let mut reads = reads.buffered(CONCURRENT_LOGS);
+        while let Some((uploads, is_log_intact)) = reads.try_next().await? {
+            self.merge(uploads);
+            is_intact &= is_log_intact;
         }
         Ok(is_intact)
     }
 
-    async fn read_piece(&mut self, storage: &RemoteStorage, key: &str) -> Result<(), Error> {
-        let mut input = Input::open(storage, key).await?;
+    /// The uploads in one partition of the metadata topic, and whether its backup is intact.
+    async fn read_log(mut pieces: PieceReader<'_>) -> Result<(Uploads, bool), Error> {
+        loop {
+            let (mut uploads, mut is_intact, mut end) = (Uploads::default(), true, None);
+            while let Some((piece, input)) = pieces.next().await {
+                is_intact &= end
+                    .replace(piece.to)
+                    .map_or(piece.is_first(), |end| end == piece.from);
+                match async { uploads.read_piece(input?).await }.await {
+                    Err(error) if error.is_damage() => is_intact = false,
+                    read => read?,
+                }
+            }
+            if is_intact || !pieces.switch_to_newer_copy().await? {
+                return Ok((uploads, is_intact));
+            }
+        }
+    }
+
+    fn merge(&mut self, other: Uploads) {
+        self.ids.extend(other.ids);
+        self.being_deleted.extend(other.being_deleted);
+        self.key_pairs.extend(other.key_pairs);
+        for (id, offset) in other.first_offsets {
+            let first = self.first_offsets.entry(id).or_insert(offset);
+            *first = offset.min(*first);
+        }
+        for (id, segments) in other.undeleted {
+            self.undeleted.entry(id).or_default().extend(segments);
+        }
+    }
+
+    async fn read_piece(&mut self, mut input: Input) -> Result<(), Error> {
+        self.key_pairs.extend(input.key_pair().map(str::to_owned));
         while let Some(batch) = input.batch().await? {
-            let batch =
-                Batch::parse(batch.to_bytes()).map_err(|reason| Error::corrupt(key, reason))?;
+            let batch = Batch::parse(batch.to_bytes())
+                .map_err(|reason| Error::corrupt(catalog::TOPIC, reason))?;
             let values = bounded_records(catalog::TOPIC, &batch).flatten();
             for value in values.filter_map(|record| record.value) {
                 if let Ok(record) = MetadataRecord::decode(&value) {
@@ -156,8 +208,13 @@ impl Uploads {
                     let segment = undeleted.entry(update.id.id);
                     segment.and_modify(|it| it.is_finished = true);
                 }
-                SegmentState::DeleteStarted | SegmentState::DeleteFinished => {
+                SegmentState::DeleteStarted => {
                     undeleted.remove(&update.id.id);
+                    self.being_deleted.insert(update.id.id);
+                }
+                SegmentState::DeleteFinished => {
+                    undeleted.remove(&update.id.id);
+                    self.being_deleted.remove(&update.id.id);
                 }
             },
             MetadataRecord::PartitionDeleted { .. } => undeleted.clear(),

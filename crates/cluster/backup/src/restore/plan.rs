@@ -3,30 +3,29 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 
-use futures_util::future::try_join_all;
+use futures_util::{StreamExt, TryStreamExt, stream};
 use milena_base::{Epoch, Offset, Timestamp, TopicIdPartition};
 use milena_config::NodeConfig;
 use milena_log::RemoteState;
 use milena_metadata::{ConfigResource, Image};
+use milena_tiered::storage::NeededKey;
 use milena_tiered::{RemoteStorage, SegmentMetadata, catalog};
 
 use super::missing::{RetentionBounds, with_cluster_configs};
 use super::offsets::{DroppedOffsets, StoredOffsets};
 use super::ownership::Ownership;
+use super::pieces::{CONCURRENT_LOGS, PieceReader};
 use super::segments::TieredPartition;
-use super::{Backup, liveness, reject};
-use crate::blobs::{self, Input, Position};
-use crate::layout::{Layout, Piece, VERSION_1, are_related, chain_with_gaps, list};
+use super::{Backup, Progress, Step, liveness, reject};
+use crate::blobs::Position;
+use crate::layout::{Piece, VERSION_1, are_related, chain_with_gaps};
+use crate::positions::StoredPositions;
 use crate::{Error, GROUP_OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
 
 /// The number of tiered partitions that are read at a time. Each takes several requests, one after the other.
 const CONCURRENT_PARTITIONS: usize = 16;
 
-/// The latest position of each partition, with its time.
-type Positions = BTreeMap<TopicIdPartition, (Timestamp, Position)>;
-
-/// For each partition, the high watermark at the last complete backup of its leader.
-type CompleteEndOffsets = BTreeMap<TopicIdPartition, Offset>;
+type PartitionPlans = BTreeMap<TopicIdPartition, PartitionPlan>;
 
 /// What a restore brings back.
 #[derive(Debug)]
@@ -50,11 +49,59 @@ pub struct Findings {
     pub losses: Vec<String>,
     /// The number of remote segments that other generations have uploaded.
     pub foreign_segments: usize,
+    /// The key pairs that the restored cluster needs, by id.
+    pub key_pairs: BTreeMap<String, KeyPairUse>,
+}
+
+/// The objects that are encrypted with one key pair.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct KeyPairUse {
+    pub backup_objects: usize,
+    pub segments: usize,
+    /// Whether the pair is not configured.
+    pub is_missing: bool,
 }
 
 impl Findings {
     pub(super) fn skip_segment(&mut self, error: &dyn Display) {
         self.warnings.push(format!("Skipped a segment: {error}."));
+    }
+
+    pub(super) fn add_segment_key(&mut self, key: &NeededKey) {
+        if let Some(pair) = &key.pair {
+            let used = self.key_pairs.entry(pair.clone()).or_default();
+            used.segments += 1;
+            used.is_missing = !key.is_available;
+        }
+    }
+
+    fn add_backup_key(&mut self, pair: &str) {
+        self.key_pairs
+            .entry(pair.to_owned())
+            .or_default()
+            .backup_objects += 1;
+    }
+
+    fn merge(&mut self, other: Findings) {
+        self.warnings.extend(other.warnings);
+        self.losses.extend(other.losses);
+        self.foreign_segments += other.foreign_segments;
+        for (pair, used) in other.key_pairs {
+            let sum = self.key_pairs.entry(pair).or_default();
+            sum.backup_objects += used.backup_objects;
+            sum.segments += used.segments;
+            sum.is_missing |= used.is_missing;
+        }
+    }
+
+    fn report_missing_key_pairs(&mut self) {
+        let missing = self.key_pairs.iter().filter(|(_, it)| it.is_missing);
+        self.losses.extend(missing.map(|(pair, used)| {
+            format!(
+                "The key pair {pair} is not configured, so {} of the remote segments cannot be read.",
+                used.segments
+            )
+        }));
     }
 }
 
@@ -92,6 +139,7 @@ impl Plan {
         backups: &[Backup],
         backup: &Backup,
         config: &NodeConfig,
+        progress: &Progress,
     ) -> Result<Plan, Error> {
         let Some(image) = backup.image.clone() else {
             let first = backup.warnings.first().map_or("", String::as_str);
@@ -108,7 +156,19 @@ impl Plan {
             backups,
         };
         plan.findings.warnings.clone_from(&backup.warnings);
-        plan.add_partitions(storage, config).await?;
+        if backup.layout.until().is_some() && backup.complete_at.is_none() {
+            let loss = "The bucket has no complete backup from that time or before it.";
+            plan.findings.losses.push(loss.into());
+        }
+        if let Some(key) = &backup.metadata_key
+            && let Ok(NeededKey {
+                pair: Some(pair), ..
+            }) = storage.key_of_blob(key).await
+        {
+            plan.findings.add_backup_key(&pair);
+        }
+        plan.add_partitions(storage, config, progress).await?;
+        plan.findings.report_missing_key_pairs();
         plan.dropped_offsets = plan.read_dropped_offsets(storage).await?;
         let segments = plan.partitions.values().flat_map(|it| &it.segments);
         let last_upload = segments.map(|segment| segment.event_timestamp).max();
@@ -122,75 +182,48 @@ impl Plan {
         Ok(plan)
     }
 
-    /// Reads the newest intact positions of each broker. A partial backup can lack partitions, for example during a
-    /// shutdown, so the newest complete one is read too.
-    async fn positions(
-        &mut self,
-        storage: &RemoteStorage,
-    ) -> Result<(Positions, CompleteEndOffsets), Error> {
-        let layout = &self.backup.layout;
-        let mut files = BTreeMap::new();
-        for object in list(storage, &layout.positions_dir()).await?.iter().rev() {
-            let part = layout.parse_positions(&object.key);
-            let kind = part.map(|part| (part.broker, part.is_complete));
-            let Some(kind) = kind.filter(|kind| !files.contains_key(kind)) else {
-                continue;
-            };
-            match blobs::read_positions(storage, &object.key).await {
-                Err(error) if error.is_damage() => self.findings.warnings.push(format!(
-                    "Deleted records may return, and lost offsets are not counted: {error}."
-                )),
-                read => drop(files.insert(kind, read?)),
-            }
+    async fn positions(&mut self, storage: &RemoteStorage) -> Result<StoredPositions, Error> {
+        let mut positions = StoredPositions::read(storage, &self.backup.layout, 1).await?;
+        for error in &positions.unreadable {
+            self.findings.warnings.push(format!(
+                "Deleted records may return, and lost offsets are not counted: {error}."
+            ));
         }
-        let mut files = Vec::from_iter(files);
-        files.sort_by_key(|(_, (time, _))| *time);
-        let (mut latest, mut end_offsets) = (Positions::new(), CompleteEndOffsets::new());
-        for ((_, is_complete), (time, positions)) in files {
-            // Format version 1 does not show whether a part is complete.
-            if is_complete && self.backup.generation.id != VERSION_1 {
-                end_offsets.extend(positions.iter().map(|(id, it)| (*id, it.high_watermark)));
-            }
-            latest.extend(positions.into_iter().map(|(id, it)| (id, (time, it))));
+        // Format version 1 does not show whether a part is complete.
+        if self.backup.generation.id == VERSION_1 {
+            positions.complete_ends.clear();
         }
-        Ok((latest, end_offsets))
+        Ok(positions)
     }
 
     async fn add_partitions(
         &mut self,
         storage: &RemoteStorage,
         config: &NodeConfig,
+        progress: &Progress,
     ) -> Result<(), Error> {
-        let (positions, end_offsets) = self.positions(storage).await?;
-        let (image, layout) = (self.image.clone(), self.backup.layout.clone());
-        let mut pieces = layout.pieces(storage, &layout.logs_dir()).await?;
-        self.find_missing_last_pieces(&pieces, &positions, &end_offsets);
-        let mut tiered = self.tiered_partitions(storage, &positions, config).await?;
-        for topic in image.topics.iter() {
+        let positions = self.positions(storage).await?;
+        let mut plans = self
+            .backed_up_partitions(storage, &positions, progress)
+            .await?;
+        plans.extend(
+            self.tiered_partitions(storage, &positions, config, progress)
+                .await?,
+        );
+        for topic in self.image.topics.iter() {
             for (index, partition) in &topic.partitions {
                 let id = TopicIdPartition::new(topic.id, *index);
-                let mut plan = PartitionPlan::empty(Epoch(partition.leader_epoch));
-                if let Some(read) = tiered.remove(&id) {
-                    plan = read;
-                // A restore rebuilds the topic of remote segments from the segments that it finds.
-                } else if let Some(pieces) = pieces.remove(&id)
-                    && *topic.name != *catalog::TOPIC
-                {
-                    let name = format!("{}-{index}", topic.name);
-                    let losses = plan.use_pieces(storage, &layout, id, &pieces).await?;
-                    let describe = |loss| format!("The backup of {name} {loss}.");
-                    self.findings
-                        .losses
-                        .extend(losses.into_iter().map(describe));
-                }
-                if let Some((time, position)) = positions.get(&id) {
+                let epoch = Epoch(partition.leader_epoch);
+                let mut plan = plans.remove(&id).unwrap_or(PartitionPlan::empty(epoch));
+                plan.epoch = plan.epoch.max(epoch);
+                if let Some((time, position)) = positions.latest.get(&id) {
                     plan.apply(*time, *position);
                 }
                 self.partitions.insert(id, plan);
             }
         }
         let ids = self.partitions.keys();
-        let unknown = ids.filter(|id| !positions.contains_key(*id)).count();
+        let unknown = ids.filter(|id| !positions.latest.contains_key(*id)).count();
         if unknown > 0 {
             self.findings.warnings.push(format!(
                 "The backup lacks the offsets of {unknown} of the partitions: their deleted records may return, and \
@@ -200,22 +233,78 @@ impl Plan {
         Ok(())
     }
 
-    /// No later piece shows that the last one of a log is missing, but the offsets of a complete backup do.
+    async fn backed_up_partitions(
+        &mut self,
+        storage: &RemoteStorage,
+        positions: &StoredPositions,
+        progress: &Progress,
+    ) -> Result<PartitionPlans, Error> {
+        let layout = self.backup.layout.clone();
+        let mut all = layout
+            .as_of(None)
+            .pieces(storage, &layout.logs_dir())
+            .await?;
+        let mut later = BTreeSet::new();
+        for (id, pieces) in &mut all {
+            let is_later = |piece: &mut Piece| layout.until().is_some_and(|it| piece.time > it);
+            later.extend(pieces.extract_if(.., is_later).map(|it| (*id, it.to)));
+        }
+        self.find_missing_last_pieces(&all, &later, positions);
+        let mut logs = Vec::new();
+        for (id, pieces) in all {
+            let log_start = positions.latest.get(&id).map(|(_, it)| it.log_start);
+            // A restore rebuilds the topic of remote segments from the segments that it finds.
+            if let Some(topic) = self.image.topics.get(id.topic_id)
+                && topic.partitions.contains_key(&id.partition)
+                && *topic.name != *catalog::TOPIC
+                && !self.image.configs.is_tiered(&topic.name)
+                // The last copy of an emptied log is neither replaced nor verified.
+                && pieces.iter().any(|it| Some(it.to) > log_start)
+            {
+                logs.push((
+                    id,
+                    format!("{}-{}", topic.name, id.partition),
+                    chain_with_gaps(&pieces),
+                ));
+            }
+        }
+        progress.begin(Step::VerifyLogs, logs.iter().map(|it| it.2.len()).sum());
+        let verify = async |(id, name, chain): (TopicIdPartition, String, Vec<Piece>)| {
+            let mut pieces = PieceReader::new(storage, &layout, id, chain);
+            loop {
+                let (plan, findings) = PartitionPlan::verify(&name, &mut pieces, progress).await?;
+                if findings.losses.is_empty() || !pieces.switch_to_newer_copy().await? {
+                    return Ok::<_, Error>((id, plan, findings));
+                }
+            }
+        };
+        let mut reads = stream::iter(logs).map(verify).buffered(CONCURRENT_LOGS);
+        let mut plans = PartitionPlans::new();
+        while let Some((id, plan, findings)) = reads.try_next().await? {
+            plans.insert(id, plan);
+            self.findings.merge(findings);
+        }
+        Ok(plans)
+    }
+
+    /// No later piece shows that the last one of a log is missing, but the offsets of a complete backup do. `later` has
+    /// the ends of the pieces after the time to return to, because a backup can be in progress at that time.
     fn find_missing_last_pieces(
         &mut self,
         pieces: &BTreeMap<TopicIdPartition, Vec<Piece>>,
-        positions: &Positions,
-        end_offsets: &CompleteEndOffsets,
+        later: &BTreeSet<(TopicIdPartition, Offset)>,
+        positions: &StoredPositions,
     ) {
-        for (id, end) in end_offsets {
+        for (id, end) in &positions.complete_ends {
             let topic = self.image.topics.get(id.topic_id);
             let Some(topic) = topic.filter(|it| has_log_backup(&self.image, &it.name)) else {
                 continue;
             };
             let chain = chain_with_gaps(pieces.get(id).map_or(&[], Vec::as_slice));
             let found = chain.last().map_or(Offset::ZERO, |last| last.to);
-            let from = found.max(positions[id].1.log_start);
-            if from < *end {
+            let from = found.max(positions.latest[id].1.log_start);
+            let was_in_progress = !chain.is_empty() && later.contains(&(*id, *end));
+            if from < *end && !was_in_progress {
                 let (name, index, last) = (&topic.name, id.partition, *end - 1);
                 self.findings.losses.push(format!(
                     "The backup of {name}-{index} lacks the object with the offsets {from} to {last}."
@@ -227,23 +316,27 @@ impl Plan {
     async fn tiered_partitions(
         &mut self,
         storage: &RemoteStorage,
-        positions: &Positions,
+        positions: &StoredPositions,
         config: &NodeConfig,
-    ) -> Result<BTreeMap<TopicIdPartition, PartitionPlan>, Error> {
+        progress: &Progress,
+    ) -> Result<PartitionPlans, Error> {
         let config = with_cluster_configs(config, &self.image);
-        let now = storage.runtime().now().wall;
-        let (mut partitions, mut plans) = (Vec::new(), BTreeMap::new());
+        let (now, until) = (storage.runtime().now().wall, self.backup.layout.until());
+        let (mut partitions, mut plans) = (Vec::new(), PartitionPlans::new());
         for topic in self.image.topics.iter() {
             if self.image.configs.is_tiered(&topic.name) {
                 let retention = RetentionBounds::for_topic(&self.image, &topic.name, &config, now);
                 partitions.extend(topic.partitions.iter().map(|(index, partition)| {
                     let id = TopicIdPartition::new(topic.id, *index);
+                    let position = positions.latest.get(&id).map(|(_, position)| *position);
+                    let end = position.map_or(Offset::ZERO, |it| it.high_watermark);
                     TieredPartition {
                         topic: &topic.name,
                         id,
                         epoch: Epoch(partition.leader_epoch),
-                        log_start: positions.get(&id).map_or(Offset::ZERO, |it| it.1.log_start),
+                        log_start: position.map_or(Offset::ZERO, |it| it.log_start),
                         retention,
+                        as_of: until.map(|time| (time, end)),
                     }
                 }));
             }
@@ -251,19 +344,18 @@ impl Plan {
         if partitions.is_empty() {
             return Ok(plans);
         }
+        progress.begin(Step::ListSegments, partitions.len());
         let ownership = Ownership::read(storage, &self.backups, &self.backup).await?;
         self.findings.warnings.extend(ownership.warning.clone());
-        for chunk in partitions.chunks(CONCURRENT_PARTITIONS) {
-            let reads: Vec<_> = chunk
-                .iter()
-                .map(|it| it.read(storage, &ownership))
-                .collect();
-            for (id, plan, findings) in try_join_all(reads).await? {
-                plans.insert(id, plan);
-                self.findings.warnings.extend(findings.warnings);
-                self.findings.losses.extend(findings.losses);
-                self.findings.foreign_segments += findings.foreign_segments;
-            }
+        for pair in ownership.key_pairs() {
+            self.findings.add_backup_key(pair);
+        }
+        let reads = stream::iter(partitions).map(|it| it.read(storage, &ownership));
+        let mut reads = reads.buffered(CONCURRENT_PARTITIONS);
+        while let Some((id, plan, findings)) = reads.try_next().await? {
+            plans.insert(id, plan);
+            self.findings.merge(findings);
+            progress.advance();
         }
         Ok(plans)
     }
@@ -272,22 +364,36 @@ impl Plan {
         &self,
         storage: &RemoteStorage,
     ) -> Result<BTreeSet<DroppedOffsets>, Error> {
-        let topic_id = self.image.topics.id(GROUP_OFFSETS_TOPIC);
-        let mut dropped = BTreeSet::new();
-        for (id, partition) in &self.partitions {
-            if Some(id.topic_id) != topic_id {
-                continue;
-            }
+        let read = async |pieces: &mut PieceReader<'_>| {
             let mut stored = StoredOffsets::new(GROUP_OFFSETS_TOPIC, self);
-            for piece in &partition.pieces {
-                let mut input = Input::open(storage, &self.backup.layout.piece(*id, piece)).await?;
+            while let Some((_, input)) = pieces.next().await {
+                let mut input = input?;
                 while let Some(batch) = input.batch().await? {
                     stored.replay(&batch)?;
                 }
             }
-            dropped.extend(stored.dropped());
-        }
-        Ok(dropped)
+            Ok(stored.dropped())
+        };
+        let read_log = async |(id, partition): (&TopicIdPartition, &PartitionPlan)| {
+            let mut pieces =
+                PieceReader::new(storage, &self.backup.layout, *id, partition.pieces.clone());
+            loop {
+                let dropped = read(&mut pieces).await;
+                if !pieces.must_repeat(&dropped).await? {
+                    return dropped;
+                }
+            }
+        };
+        let topic_id = self.image.topics.id(GROUP_OFFSETS_TOPIC);
+        let logs = self
+            .partitions
+            .iter()
+            .filter(|(id, _)| Some(id.topic_id) == topic_id);
+        stream::iter(logs)
+            .map(read_log)
+            .buffered(CONCURRENT_LOGS)
+            .try_concat()
+            .await
     }
 }
 
@@ -299,12 +405,6 @@ fn has_log_backup(image: &Image, topic: &str) -> bool {
     let is_compacted = policy.is_some_and(|policy| policy.contains("compact"));
     topic == SHARE_STATE_TOPIC
         || (is_compacted && ![TRANSACTIONS_TOPIC, catalog::TOPIC].contains(&topic))
-}
-
-async fn verify(storage: &RemoteStorage, key: &str) -> Result<(), Error> {
-    let mut input = Input::open(storage, key).await?;
-    while input.batch().await?.is_some() {}
-    Ok(())
 }
 
 impl PartitionPlan {
@@ -322,18 +422,16 @@ impl PartitionPlan {
         }
     }
 
-    /// Uses the intact pieces, and describes the offsets that are lost.
-    async fn use_pieces(
-        &mut self,
-        storage: &RemoteStorage,
-        layout: &Layout,
-        id: TopicIdPartition,
-        pieces: &[Piece],
-    ) -> Result<Vec<String>, Error> {
-        let epochs = pieces.iter().map(|it| it.chain.0.max(it.last_epoch));
-        self.epoch = epochs.fold(self.epoch, Epoch::max);
+    /// Uses the intact pieces of the log `name`, and describes the offsets that are lost.
+    async fn verify(
+        name: &str,
+        pieces: &mut PieceReader<'_>,
+        progress: &Progress,
+    ) -> Result<(PartitionPlan, Findings), Error> {
+        let (mut plan, mut findings) = (PartitionPlan::empty(Epoch::NONE), Findings::default());
         let (mut losses, mut end) = (Vec::new(), None);
-        for piece in chain_with_gaps(pieces) {
+        while let Some((piece, input)) = pieces.next().await {
+            plan.epoch = plan.epoch.max(piece.chain.0).max(piece.last_epoch);
             let (from, last) = (piece.from, piece.to - 1);
             match end.replace(piece.to) {
                 None if !piece.is_first() => {
@@ -345,19 +443,30 @@ impl PartitionPlan {
                 )),
                 _ => {}
             }
-            match verify(storage, &layout.piece(id, &piece)).await {
-                Ok(()) => self.pieces.push(piece),
+            if let Some(pair) = input.as_ref().ok().and_then(|it| it.key_pair()) {
+                findings.add_backup_key(pair);
+            }
+            match async { input?.verify().await }.await {
+                Ok(()) => plan.pieces.push(piece),
                 Err(error) if error.is_damage() => {
                     losses.push(format!("has lost the offsets {from} to {last}: {error}"));
                 }
+                // All pieces of a chain have the same key pair.
+                Err(Error::MissingKey(reason)) => {
+                    losses.push(format!("cannot be read from offset {from} on: {reason}"));
+                    break;
+                }
                 Err(error) => return Err(error),
             }
+            progress.advance();
         }
-        if let Some((first, last)) = self.pieces.first().zip(self.pieces.last()) {
-            (self.source, self.time) = (Source::Backup, Some(last.time));
-            (self.start, self.end) = (first.from, last.to);
+        if let Some((first, last)) = plan.pieces.first().zip(plan.pieces.last()) {
+            (plan.source, plan.time) = (Source::Backup, Some(last.time));
+            (plan.start, plan.end) = (first.from, last.to);
         }
-        Ok(losses)
+        let describe = |loss| format!("The backup of {name} {loss}.");
+        findings.losses.extend(losses.into_iter().map(describe));
+        Ok((plan, findings))
     }
 
     /// Deleted records stay deleted, and a partition without records continues at its last known offset.

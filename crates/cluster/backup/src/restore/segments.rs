@@ -2,16 +2,15 @@
 
 use std::collections::BTreeSet;
 
-use milena_base::{Epoch, Offset, Plant, TopicIdPartition, planted};
-use milena_log::checkpoint::parse_epochs;
-use milena_log::{LeaderEpochs, RemoteState};
-use milena_tiered::{IndexKind, RemoteStorage, SegmentMetadata};
+use milena_base::{Epoch, Offset, Plant, Timestamp, TopicIdPartition, planted};
+use milena_log::LeaderEpochs;
+use milena_tiered::{RemoteStorage, SegmentMetadata, SegmentState};
 
 use super::missing::{Comparison, RetentionBounds};
 use super::ownership::Ownership;
 use super::plan::Findings;
 use super::{PartitionPlan, Source};
-use crate::Error;
+use crate::{Error, RELISTINGS_MAX};
 
 /// A tiered partition according to the backup.
 #[derive(Clone, Copy)]
@@ -21,25 +20,46 @@ pub(super) struct TieredPartition<'a> {
     pub epoch: Epoch,
     pub log_start: Offset,
     pub retention: RetentionBounds,
+    /// The time to return to, if any, and the high watermark at the last backup before it.
+    pub as_of: Option<(Timestamp, Offset)>,
 }
 
 impl TieredPartition<'_> {
+    /// Segments that a running cluster deletes during a listing look like a gap, so a loss has to be found twice.
     pub async fn read(
         self,
         storage: &RemoteStorage,
         ownership: &Ownership,
     ) -> Result<(TopicIdPartition, PartitionPlan, Findings), Error> {
+        let (mut plan, mut findings) = self.read_once(storage, ownership).await?;
+        let mut previous_losses = Vec::new();
+        for _ in 0..RELISTINGS_MAX {
+            if findings.losses.is_empty() || findings.losses == previous_losses {
+                break;
+            }
+            previous_losses = std::mem::take(&mut findings.losses);
+            (plan, findings) = self.read_once(storage, ownership).await?;
+        }
+        Ok((self.id, plan, findings))
+    }
+
+    async fn read_once(
+        self,
+        storage: &RemoteStorage,
+        ownership: &Ownership,
+    ) -> Result<(PartitionPlan, Findings), Error> {
         let listing = storage.list_segments(self.topic, self.id).await?;
         let mut findings = Findings::default();
         for error in &listing.damaged {
             findings.skip_segment(error);
         }
         // The epochs of other generations are not used again either.
-        let epochs = listing.segments.iter().map(last_epoch);
+        let epochs = listing.segments.iter().map(SegmentMetadata::last_epoch);
         let mut plan = PartitionPlan::empty(epochs.fold(self.epoch, Epoch::max));
         let listed = listing.segments.len();
         let mut segments = self.without_foreign(listing.segments, ownership);
         findings.foreign_segments = listed - segments.len();
+        let deleted = self.remove_deleted_and_later(&mut segments, ownership);
         let comparison = Comparison {
             name: format!("{}-{}", self.topic, self.id.partition),
             recorded: ownership.finished(self.id),
@@ -47,11 +67,12 @@ impl TieredPartition<'_> {
             stored_bytes: segments.iter().map(|it| u64::from(it.size)).sum(),
             log_start: self.log_start,
             retention: self.retention,
+            is_earlier_time: self.as_of.is_some(),
         };
         // The log is the history of the latest leader's last segment. Others may be left from unclean elections.
-        segments.sort_by_key(|segment| (last_epoch(segment), segment.end_offset));
+        segments.sort_by_key(|segment| (segment.last_epoch(), segment.end_offset));
         while let Some(last) = segments.last() {
-            match state_after(storage, last).await {
+            match storage.state_after(last).await.map_err(Error::from) {
                 Ok((state, epochs)) => {
                     (plan.source, plan.time) = (Source::RemoteSegments, Some(last.event_timestamp));
                     plan.end = state.end;
@@ -81,8 +102,27 @@ impl TieredPartition<'_> {
         segments.retain(|segment| {
             segment.end_offset >= start || is_expired(segment) || planted(Plant::DeleteBeforeGap)
         });
-        plan.segments = segments;
-        Ok((self.id, plan, findings))
+        let restored = segments.iter().filter(|it| it.end_offset >= start);
+        restored
+            .filter_map(|it| listing.keys.get(&it.id.id))
+            .for_each(|key| findings.add_segment_key(key));
+        plan.segments = [segments, deleted].concat();
+        Ok((plan, findings))
+    }
+
+    /// Removes the segments that were not part of the log at the time of the backup. Returns the deleted ones, whose
+    /// objects the restored cluster has to remove.
+    fn remove_deleted_and_later(
+        self,
+        segments: &mut Vec<SegmentMetadata>,
+        ownership: &Ownership,
+    ) -> Vec<SegmentMetadata> {
+        if let Some((time, end)) = self.as_of {
+            segments.retain(|it| it.event_timestamp <= time || it.start_offset < end);
+        }
+        let deleted = segments.extract_if(.., |it| ownership.is_deleted(it));
+        let state = SegmentState::DeleteStarted;
+        deleted.map(|it| SegmentMetadata { state, ..it }).collect()
     }
 
     /// A segment that no backup records yet belongs to the history that it continues. `segments` is in ascending order.
@@ -95,7 +135,7 @@ impl TieredPartition<'_> {
         segments.retain(|segment| {
             let (start, end) = (segment.start_offset, segment.end_offset + 1);
             let continues_foreign = foreign_ends.contains(&start) && start != own_end;
-            let is_foreign = ownership.is_foreign(segment, last_epoch(segment), self.epoch)
+            let is_foreign = ownership.is_foreign(segment, segment.last_epoch(), self.epoch)
                 || (continues_foreign && !ownership.is_recorded(segment));
             if is_foreign {
                 foreign_ends.insert(end);
@@ -116,7 +156,7 @@ impl TieredPartition<'_> {
     ) -> Option<String> {
         let older = segments.iter().filter(|segment| {
             (self.log_start..plan.start).contains(&segment.end_offset)
-                && epochs.epoch_for(segment.end_offset) == Some(last_epoch(segment))
+                && epochs.epoch_for(segment.end_offset) == Some(segment.last_epoch())
         });
         let end = older.clone().map(|segment| segment.end_offset).max()?;
         let first = older.map(|segment| segment.start_offset).min()?;
@@ -131,39 +171,12 @@ impl TieredPartition<'_> {
     }
 }
 
-pub(super) fn last_epoch(segment: &SegmentMetadata) -> Epoch {
-    segment
-        .epochs
-        .last()
-        .map_or(Epoch::NONE, |entry| entry.epoch)
-}
-
-async fn state_after(
-    storage: &RemoteStorage,
-    segment: &SegmentMetadata,
-) -> Result<(RemoteState, LeaderEpochs), Error> {
-    let epochs = storage
-        .index(segment, IndexKind::LeaderEpoch)
-        .await?
-        .unwrap_or_default();
-    let producers = storage
-        .index(segment, IndexKind::ProducerSnapshot)
-        .await?
-        .unwrap_or_default();
-    let corrupt = |error| Error::corrupt(&format!("of segment {}", segment.id.id), error);
-    let state = RemoteState::parse(segment.end_offset + 1, &epochs, &producers).map_err(corrupt)?;
-    Ok((
-        state,
-        parse_epochs(&String::from_utf8_lossy(&epochs)).map_err(corrupt)?,
-    ))
-}
-
 /// The lowest offset from which the segments of this history reach `end` without a gap.
 fn contiguous_start(segments: &[SegmentMetadata], epochs: &LeaderEpochs, end: Offset) -> Offset {
     // Two logs that have the same epoch at an offset are equal up to that offset.
     let is_in_history = |segment: &&SegmentMetadata| {
         segment.end_offset < end
-            && epochs.epoch_for(segment.end_offset) == Some(last_epoch(segment))
+            && epochs.epoch_for(segment.end_offset) == Some(segment.last_epoch())
     };
     let mut ranges: Vec<_> = segments
         .iter()
@@ -184,9 +197,9 @@ fn contiguous_start(segments: &[SegmentMetadata], epochs: &LeaderEpochs, end: Of
 
 #[cfg(test)]
 pub(super) mod tests {
-    use milena_base::{BrokerId, Timestamp, Uuid};
+    use milena_base::{BrokerId, Uuid};
     use milena_log::EpochEntry;
-    use milena_tiered::{SegmentId, SegmentState};
+    use milena_tiered::SegmentId;
 
     use super::*;
 

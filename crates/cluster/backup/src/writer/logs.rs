@@ -1,16 +1,19 @@
 //! Backs up a compacted log as a chain of pieces.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
-use milena_base::{Epoch, Offset, Timestamp, TopicIdPartition};
+use milena_base::{Epoch, Instant, Offset, Plant, Timestamp, TopicIdPartition, planted};
 use milena_log::{LogReader, ReadError};
 use milena_records::check_replicated;
 use milena_tiered::storage::BlobWriter;
+use tracing::{info, warn};
 
-use super::{Host, LeaderPartition, Progress, Round};
+use super::cleanup::Outdated;
+use super::{Host, INSPECTION_INTERVALS, LeaderPartition, LogProgress, Progress, Round};
 use crate::Error;
-use crate::blobs::{self, Stored};
-use crate::layout::{Piece, current_chain};
-use crate::proof::Superseded;
+use crate::blobs;
+use crate::layout::{Chain, Piece, chain_with_gaps, current_chain};
 
 const READ_BYTES: u32 = 1 << 20;
 const CHAIN_PIECES_MAX: usize = 500;
@@ -19,9 +22,20 @@ const CHAIN_GROWTH_MIN: u64 = 1 << 20;
 
 /// The result of backing up a log.
 pub(super) enum Outcome {
-    Current,
+    /// With the older chains, and the times at which they were replaced.
+    Current(Vec<(Outdated, Timestamp)>),
     /// The log has lost records that the generation holds, so it must not replace them.
     Truncated,
+}
+
+/// Why a log has to be copied again.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Defect {
+    MissingObject,
+    Damage,
+    RetiredKey,
+    /// The chain can be restored, but a new object would be encrypted differently.
+    OldKey,
 }
 
 impl<H: Host> Round<'_, H> {
@@ -31,48 +45,79 @@ impl<H: Host> Round<'_, H> {
         leader: &LeaderPartition,
         progress: &mut Progress,
     ) -> Result<Outcome, Error> {
-        let (now, end) = (self.now(), leader.high_watermark);
-        let known = progress.get(&id).copied();
-        if end > leader.reader.log_start() && known.is_none_or(|(_, to)| to != end) {
-            let dir = self.layout.partition_dir(id);
-            let mut listed = self.layout.pieces(self.storage, &dir).await?;
-            let pieces = listed.remove(&id).unwrap_or_default();
+        let (now, end) = (self.storage.runtime().now(), leader.high_watermark);
+        let known = progress.logs.get(&id).copied();
+        let damaged = self.writer.damaged.lock().get(&id).copied();
+        let period = self.settings.intervals(INSPECTION_INTERVALS);
+        let inspected_at = known.and_then(|it| it.inspected_at);
+        let is_empty = end <= leader.reader.log_start();
+        let is_valid = |at: &Instant| {
+            let is_recent = now.mono.since(*at) < period && damaged.is_none();
+            (is_recent || planted(Plant::UnverifiedBackup)) && !is_empty
+        };
+        let (mut inspected_at, mut outdated) = (inspected_at.filter(is_valid), Vec::new());
+        if !is_empty && (inspected_at.is_none() || known.is_none_or(|it| it.end != end)) {
+            let pieces = self.layout.pieces_of(self.storage, id).await?;
             let chain = current_chain(&pieces);
-            let (current, stored) = match chain.last() {
+            let mut defect = find_listed_defect(&pieces, &chain, known, damaged);
+            if defect.is_none() && inspected_at.is_none() {
+                defect = self.find_old_key(id, &chain).await?;
+            }
+            progress.is_broken |= defect.is_some_and(|it| it != Defect::OldKey);
+            inspected_at = inspected_at.or(Some(now.mono));
+            let is_sound = defect.is_none();
+            let current = match chain.last() {
                 // The high watermark of a new leader is briefly lower than that of the previous one.
-                Some(last) if last.to >= end && is_prefix_of(last, &leader.reader) => {
-                    (last.chain, None)
+                Some(last)
+                    if (last.to > end || last.to == end && is_sound)
+                        && is_prefix_of(last, &leader.reader) =>
+                {
+                    inspected_at = inspected_at.filter(|_| is_sound);
+                    last.chain
                 }
-                Some(last) if can_extend(&chain, leader, known, now) => {
-                    (last.chain, Some(self.extend(id, leader, last).await?))
+                Some(last) if is_sound && can_extend(&chain, leader, known, now.wall) => {
+                    self.extend(id, leader, last).await?;
+                    last.chain
                 }
                 Some(last) if is_lost(last, leader)? => return Ok(Outcome::Truncated),
-                last => {
-                    let (chain, stored) = self.begin_chain(id, leader, last).await?;
-                    (chain, Some(stored))
+                _ => {
+                    defect.inspect(|defect| log_defect(*defect, leader));
+                    let newest = pieces.iter().max_by_key(|it| (it.chain, it.time));
+                    self.begin_chain(id, leader, newest).await?
                 }
             };
-            if let Some(proof) = stored.and_then(|stored| self.supersede(&stored)) {
-                self.delete_older_chains(id, &pieces, current, &proof)
-                    .await?;
-            }
+            outdated = older_chains(id, &pieces, current);
         }
-        progress.insert(id, (now, end));
-        Ok(Outcome::Current)
+        if damaged.is_some() && (inspected_at.is_some() || is_empty) {
+            self.writer.damaged.lock().remove(&id);
+        }
+        let complete = LogProgress {
+            complete_at: now.wall,
+            end,
+            inspected_at,
+        };
+        progress.logs.insert(id, complete);
+        Ok(Outcome::Current(outdated))
     }
 
-    async fn delete_older_chains(
+    /// A chain is extended only if both of its ends have the current key pair, so the other pieces are not read.
+    async fn find_old_key(
         &self,
         id: TopicIdPartition,
-        pieces: &[Piece],
-        current: (Epoch, Timestamp),
-        proof: &Superseded<'_>,
-    ) -> Result<(), Error> {
-        for piece in pieces.iter().filter(|piece| piece.chain < current) {
+        chain: &[Piece],
+    ) -> Result<Option<Defect>, Error> {
+        let (first, rest) = chain.split_at(chain.len().min(1));
+        for piece in first.iter().chain(rest.last()) {
             let key = self.layout.piece(id, piece);
-            proof.delete(self.storage, &key).await?;
+            match self.storage.key_of_blob(&key).await.map_err(Error::from) {
+                Ok(needed) if needed.is_current => {}
+                Ok(needed) if needed.is_available => return Ok(Some(Defect::OldKey)),
+                Ok(_) => return Ok(Some(Defect::RetiredKey)),
+                Err(error) if error.needs_new_copy() => return Ok(Some(Defect::Damage)),
+                Err(error) => return Err(error),
+            }
         }
-        Ok(())
+        Ok(None)
     }
 
     async fn begin_chain(
@@ -80,17 +125,16 @@ impl<H: Host> Round<'_, H> {
         id: TopicIdPartition,
         leader: &LeaderPartition,
         previous: Option<&Piece>,
-    ) -> Result<((Epoch, Timestamp), Stored), Error> {
+    ) -> Result<Chain, Error> {
         let time = self.time_after(previous);
         let (chain, from) = ((leader.leader_epoch, time), leader.reader.log_start());
-        let (first, stored) = self.write_piece(id, leader, chain, from, time).await?;
+        let first = self.write_piece(id, leader, chain, from, time).await?;
         // During a long copy, the cleaner may have removed records in favor of ones that were appended since.
-        match self.host.leader_partition(id) {
-            Some(leader) if leader.high_watermark > first.to => {
-                Ok((chain, self.extend(id, &leader, &first).await?))
-            }
-            _ => Ok((chain, stored)),
+        let current = self.host.leader_partition(id);
+        if let Some(leader) = current.filter(|it| it.high_watermark > first.to) {
+            self.extend(id, &leader, &first).await?;
         }
+        Ok(chain)
     }
 
     async fn extend(
@@ -98,10 +142,10 @@ impl<H: Host> Round<'_, H> {
         id: TopicIdPartition,
         leader: &LeaderPartition,
         last: &Piece,
-    ) -> Result<Stored, Error> {
+    ) -> Result<Piece, Error> {
         let time = self.time_after(Some(last));
-        let written = self.write_piece(id, leader, last.chain, last.to, time);
-        Ok(written.await?.1)
+        self.write_piece(id, leader, last.chain, last.to, time)
+            .await
     }
 
     /// Times order the chains and identify their first pieces, so they increase even if the clock does not.
@@ -114,10 +158,10 @@ impl<H: Host> Round<'_, H> {
         &self,
         id: TopicIdPartition,
         leader: &LeaderPartition,
-        chain: (Epoch, Timestamp),
+        chain: Chain,
         from: Offset,
         time: Timestamp,
-    ) -> Result<(Piece, Stored), Error> {
+    ) -> Result<Piece, Error> {
         let to = leader.high_watermark;
         let last_epoch = epoch_before(&leader.reader, to);
         let piece = Piece {
@@ -144,8 +188,57 @@ impl<H: Host> Round<'_, H> {
                 "the leader of {partition} changed during its backup"
             )));
         }
-        Ok((piece, blobs::close(blob, written).await?))
+        blobs::close(blob, written).await?;
+        Ok(piece)
     }
+}
+
+fn find_listed_defect(
+    pieces: &[Piece],
+    chain: &[Piece],
+    known: Option<LogProgress>,
+    damaged: Option<Chain>,
+) -> Option<Defect> {
+    let (current, end) = chain.last().map(|last| (last.chain, last.to)).unzip();
+    // An inspected log had a chain up to its end.
+    let is_shorter = known.is_some_and(|it| it.inspected_at.is_some() && Some(it.end) > end);
+    let has_lost_first = pieces.iter().any(|it| Some(it.chain) > current);
+    if is_shorter || has_lost_first || chain_with_gaps(pieces).len() > chain.len() {
+        Some(Defect::MissingObject)
+    } else {
+        damaged
+            .filter(|it| Some(*it) == current)
+            .map(|_| Defect::Damage)
+    }
+}
+
+fn log_defect(defect: Defect, leader: &LeaderPartition) {
+    let partition = leader.reader.partition();
+    let reason = match defect {
+        Defect::MissingObject => {
+            "one of its objects is missing. Make sure that no lifecycle rule expires objects"
+        }
+        Defect::Damage => "one of its objects is damaged or archived",
+        Defect::RetiredKey => "it needs a key pair that is not configured",
+        Defect::OldKey => {
+            return info!(
+                "The backup of {partition} is written again, because the encryption settings have changed."
+            );
+        }
+    };
+    warn!("The backup of {partition} cannot be restored and is written again, because {reason}.");
+}
+
+/// The chains before the current one, each with the beginning of the next.
+fn older_chains(
+    id: TopicIdPartition,
+    pieces: &[Piece],
+    current: Chain,
+) -> Vec<(Outdated, Timestamp)> {
+    let older = pieces.iter().map(|it| it.chain).filter(|it| *it < current);
+    let chains = Vec::from_iter(BTreeSet::from_iter(older.chain([current])));
+    let replaced = |pair: &[Chain]| (Outdated::Chain(id, pair[0]), pair[1].1);
+    chains.windows(2).map(replaced).collect()
 }
 
 fn epoch_before(reader: &LogReader, offset: Offset) -> Epoch {
@@ -175,15 +268,15 @@ fn is_lost(last: &Piece, leader: &LeaderPartition) -> Result<bool, Error> {
 fn can_extend(
     chain: &[Piece],
     leader: &LeaderPartition,
-    known: Option<(Timestamp, Offset)>,
+    known: Option<LogProgress>,
     now: Timestamp,
 ) -> bool {
     let (Some((first, rest)), Some(last)) = (chain.split_first(), chain.last()) else {
         return false;
     };
     let complete_at = known
-        .filter(|(_, to)| *to == last.to)
-        .map_or(last.time, |(time, _)| time);
+        .filter(|it| it.end == last.to)
+        .map_or(last.time, |it| it.complete_at);
     // After that time, the cleaner may have removed a tombstone or a marker that the chain lacks.
     let is_recent = now.0.saturating_sub(complete_at.0) < leader.delete_retention_ms / 2;
     let growth: u64 = rest.iter().map(|piece| piece.stored_bytes).sum();

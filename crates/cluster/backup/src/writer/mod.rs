@@ -4,34 +4,43 @@
 //! A broker writes nothing to a generation that another history has written to. It requests a new generation instead,
 //! so both histories stay restorable.
 
+mod age;
 mod claims;
+mod cleanup;
+mod heartbeats;
 mod logs;
 mod neighbors;
 mod round;
 mod schedule;
+mod verification;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_base::{Epoch, Offset, Timestamp, TopicIdPartition};
+use milena_base::{Epoch, Instant, Offset, Timestamp, TopicIdPartition};
 use milena_disk::Disk;
 use milena_log::LogReader;
 use milena_metadata::Image;
 use milena_node_dirs::recovery::Generation;
-use milena_tiered::RemoteStorage;
+use milena_tiered::{RemoteStorage, catalog};
 
 pub use claims::CHECKPOINT;
 pub(crate) use claims::SoleWriter;
+use cleanup::Cleanup;
 use round::Round;
+use verification::Damaged;
 
-use crate::Error;
-use crate::blobs::Heartbeat;
 use crate::layout::Layout;
+use crate::{Error, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
 
-/// More than one broker writes heartbeats, because a dead broker stays unfenced in a cluster without a quorum.
-const HEARTBEAT_WRITERS: usize = 3;
+/// How often the configuration is read. It is also the shortest backup interval.
+const TICK: Duration = Duration::from_millis(250);
+/// The longest pause of a background task.
+const BACKGROUND_PERIOD_MAX: Duration = Duration::from_secs(10);
+/// The objects of an unchanged log are listed, and their key pair is checked, once in this many backup intervals.
+const INSPECTION_INTERVALS: u32 = 12;
 
 /// The broker that a writer runs in.
 pub trait Host: Send + Sync {
@@ -50,11 +59,19 @@ pub trait Host: Send + Sync {
     /// Requests that the controller record a generation. The result appears in the metadata.
     fn propose(&self, generation: &Generation);
 
-    /// Receives the result of each backup.
-    fn report(&self, result: Result<(), Error>);
+    /// Receives the result of each run of a task.
+    fn report(&self, task: Task, result: Result<(), Error>);
 
     /// Receives the current state, or `None` while backups are disabled.
     fn publish(&self, status: Option<Status>);
+}
+
+/// The tasks of a writer, which fail and recover independently.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Task {
+    Backup,
+    Cleanup,
+    Verification,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -62,14 +79,23 @@ pub struct Settings {
     pub interval: Duration,
     /// Whether outdated backups are deleted.
     pub may_delete: bool,
+    /// How long they stay first.
+    pub deletion_delay: Duration,
+}
+
+impl Settings {
+    fn intervals(self, count: u32) -> Duration {
+        self.interval.max(TICK).saturating_mul(count)
+    }
 }
 
 /// The state of the cluster's backups, as one broker sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Status {
     pub interval: Duration,
-    /// The time of the last complete backup. Without one, the time since which one is expected.
-    pub complete_at: Timestamp,
+    /// The age of the last complete backup that can be restored. Without one, how long one has been expected.
+    pub age: Duration,
+    pub measured_at: Instant,
     /// Describes another cluster that writes to the store. Nothing is deleted while there is one.
     pub second_writer: Option<String>,
 }
@@ -96,10 +122,27 @@ struct Writer<H> {
     host: H,
     storage: Arc<RemoteStorage>,
     identity: Identity,
+    cleanup: Cleanup,
+    damaged: Damaged,
 }
 
-/// For each log, when its backup was last known to be complete, and up to which offset.
-type Progress = BTreeMap<TopicIdPartition, (Timestamp, Offset)>;
+/// What one backup leaves for the next one of its generation.
+#[derive(Default)]
+struct Progress {
+    logs: BTreeMap<TopicIdPartition, LogProgress>,
+    /// The leader epoch in which each log was found to reach the end offset of its backup.
+    compared: BTreeMap<TopicIdPartition, i32>,
+    /// Whether the backup of a log cannot be restored, and no backup has been completed since that was found.
+    is_broken: bool,
+}
+
+#[derive(Clone, Copy)]
+struct LogProgress {
+    /// When the log's backup was last known to be complete, and up to which offset.
+    complete_at: Timestamp,
+    end: Offset,
+    inspected_at: Option<Instant>,
+}
 
 /// The partitions that this broker led at a metadata offset.
 #[derive(Default)]
@@ -123,15 +166,19 @@ impl Leadership {
     }
 }
 
-/// Starts the tasks that write backups and heartbeats. They run until the runtime of `storage` stops.
+/// Starts the tasks that write, verify and clean up backups. They run until the runtime of `storage` stops.
 pub fn run(host: impl Host + 'static, storage: Arc<RemoteStorage>, identity: Identity) {
     let runtime = storage.runtime().clone();
     let writer = Arc::new(Writer {
         host,
         storage,
         identity,
+        cleanup: Cleanup::default(),
+        damaged: Damaged::default(),
     });
-    runtime.spawn(Box::pin(writer.clone().write_heartbeats()));
+    runtime.spawn(Box::pin(heartbeats::run(writer.clone())));
+    runtime.spawn(Box::pin(cleanup::run(writer.clone())));
+    runtime.spawn(Box::pin(verification::run(writer.clone())));
     runtime.spawn(Box::pin(schedule::run(writer)));
 }
 
@@ -152,30 +199,25 @@ impl<H: Host> Writer<H> {
         active.position(|broker| broker.id == self.identity.node)
     }
 
-    async fn write_heartbeats(self: Arc<Self>) {
-        let runtime = self.storage.runtime();
+    /// Pauses a background task, and waits until backups are being written.
+    async fn next_background_step(&self) -> (Settings, Arc<Image>) {
         loop {
-            let mut period = Heartbeat::PERIOD_MIN;
-            if let Some((settings, image)) = self.host.settings().zip(self.host.image())
+            let interval = self.host.settings().map(|it| it.intervals(1));
+            let pause = interval.unwrap_or(Duration::MAX).min(BACKGROUND_PERIOD_MAX);
+            self.storage.runtime().sleep(pause).await;
+            if let Some(state) = self.host.settings().zip(self.host.image())
                 && self.storage.gate().may_write()
-                && let Some(generation) = Generation::from_image(&image)
-                && self
-                    .rank(&image)
-                    .is_some_and(|rank| rank < HEARTBEAT_WRITERS)
             {
-                period = settings
-                    .interval
-                    .clamp(Heartbeat::PERIOD_MIN, Heartbeat::PERIOD_MAX);
-                let (layout, time) = (self.layout(&generation), runtime.now().wall);
-                let heartbeat = Heartbeat { time, period };
-                // The store's own health check reports a failure.
-                let _ = heartbeat
-                    .write(&self.storage, &layout, self.identity.node)
-                    .await;
+                return state;
             }
-            runtime.sleep(period).await;
         }
     }
+}
+
+/// Whether the records of a partition are part of a backup.
+fn is_backed_up(topic: &str, leader: &LeaderPartition) -> bool {
+    [SHARE_STATE_TOPIC, catalog::TOPIC].contains(&topic)
+        || (leader.is_compacted && topic != TRANSACTIONS_TOPIC)
 }
 
 fn leader_partitions(image: &Image, node: i32) -> Vec<(TopicIdPartition, &str)> {

@@ -7,7 +7,7 @@ use milena_tiered::RemoteStorage;
 
 use crate::Error;
 use crate::blobs::{self, Heartbeat};
-use crate::layout::{Layout, VERSION_1, cluster_ids, copy_id, list};
+use crate::layout::{Layout, VERSION_1, cluster_ids, copy_id, list, list_generations};
 use crate::proof::ControlObjectProof;
 
 /// When a cluster begins a generation, its brokers write heartbeats of the previous one for at most this long.
@@ -42,7 +42,7 @@ impl Neighbors<'_> {
         let earlier = match objects.pop() {
             None => None,
             Some(newest) => match blobs::read_metadata(self.storage, &newest.key).await {
-                Err(error) if error.is_damage() => None,
+                Err(error) if error.is_unreadable() => None,
                 read => Some(read?),
             },
         };
@@ -64,19 +64,13 @@ impl Neighbors<'_> {
     pub async fn others(&self, current: &Generation) -> Result<Vec<Generation>, Error> {
         let layout = self.layout(&current.id);
         let dir = layout.generations_dir();
-        let mut others = self.list_generations(&dir).await?;
+        let mut others = list_generations(self.storage, &layout).await?;
         if !others.contains(current) {
             let (signal, key) = (ControlObjectProof::of(&layout), format!("{dir}{current}"));
             signal.write(self.storage, &key, "\n".into()).await?;
         }
         others.retain(|other| other.id != current.id);
         Ok(others)
-    }
-
-    async fn list_generations(&self, dir: &str) -> Result<Vec<Generation>, Error> {
-        let objects = list(self.storage, dir).await?;
-        let names = objects.iter().filter_map(|it| it.key.strip_prefix(dir));
-        Ok(names.filter_map(Generation::parse).collect())
     }
 
     /// The id of this cluster's read-only copies, and that of its original if it is such a copy itself.
@@ -97,9 +91,7 @@ impl Neighbors<'_> {
     ) -> Result<Option<String>, Error> {
         for id in ids {
             let layout = |generation| Layout::new(self.storage, id, generation);
-            let others = self
-                .list_generations(&layout(&current.id).generations_dir())
-                .await?;
+            let others = list_generations(self.storage, &layout(&current.id)).await?;
             for other in &others {
                 if other.is_child_of(&current.id)
                     || self.is_running(&layout(&other.id), Timestamp::NONE).await?

@@ -2,27 +2,31 @@
 
 use milena_base::{Timestamp, TopicIdPartition};
 use milena_metadata::Image;
-use milena_tiered::{RemoteStorage, catalog};
+use milena_node_dirs::recovery::Generation;
+use milena_tiered::RemoteStorage;
 
+use super::cleanup::Outdated;
 use super::logs::Outcome;
-use super::{Host, Progress, SoleWriter, leader_partitions};
+use super::{Host, Progress, Settings, SoleWriter, Writer, is_backed_up, leader_partitions};
+use crate::Error;
 use crate::blobs::{self, Position, Positions, Stored};
+use crate::ends::{BackedUpLogs, RECENT_PARTS};
 use crate::layout::{Layout, Part, list};
+use crate::positions::StoredPositions;
 use crate::proof::Superseded;
-use crate::{Error, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
 
 const METADATA_BACKUPS_RETAINED: usize = 10;
-/// Bounds the work of one backup after a long time without deletions.
-const DELETIONS_MAX: usize = 100;
 
 pub(super) struct Round<'a, H> {
+    pub writer: &'a Writer<H>,
     pub host: &'a H,
     pub storage: &'a RemoteStorage,
+    pub generation: &'a Generation,
     pub layout: &'a Layout,
     pub image: &'a Image,
     pub node: i32,
     pub sole_writer: SoleWriter,
-    pub may_delete: bool,
+    pub settings: Settings,
 }
 
 impl<H: Host> Round<'_, H> {
@@ -30,10 +34,17 @@ impl<H: Host> Round<'_, H> {
         self.storage.runtime().now().wall
     }
 
-    /// The proof that a new object replaces older ones, unless deletions are disabled.
-    pub fn supersede(&self, newer: &Stored) -> Option<Superseded<'_>> {
-        self.may_delete
-            .then(|| Superseded::by(newer, &self.sole_writer, self.layout))
+    fn may_delete(&self) -> bool {
+        self.settings.may_delete && self.storage.gate().may_delete()
+    }
+
+    /// Leaves older objects to the cleanup, unless deletions are disabled.
+    fn supersede(&self, newer: &Stored, outdated: Vec<(Outdated, Timestamp)>) {
+        if self.may_delete() {
+            let proof = Superseded::by(newer, &self.sole_writer, self.layout);
+            let now = self.storage.runtime().now().mono;
+            self.writer.cleanup.add(proof, outdated, now);
+        }
     }
 
     /// Backs up the partitions that this broker leads. A log that fails does not prevent the others. Returns the name
@@ -41,12 +52,20 @@ impl<H: Host> Round<'_, H> {
     pub async fn back_up_partitions(
         &self,
         progress: &mut Progress,
-        earlier_claims: &[String],
+        earlier_claims: Vec<String>,
     ) -> Result<Option<String>, Error> {
         let (time, mut result) = (self.now(), Ok(None));
-        let (mut positions, mut is_complete) = (Positions::new(), true);
-        for (id, topic) in leader_partitions(self.image, self.node) {
-            let Some(leader) = self.host.leader_partition(id) else {
+        let partitions = leader_partitions(self.image, self.node);
+        if let Some(name) = self.find_fallen_end(&partitions, progress).await? {
+            return Ok(Some(name));
+        }
+        let (mut positions, mut is_complete) = (self.leaderless_positions().await?, true);
+        let obsolete = earlier_claims.into_iter().map(Outdated::Obsolete);
+        let mut outdated = Vec::from_iter(obsolete.map(|it| (it, time)));
+        for (id, topic) in partitions {
+            let leader = self.host.leader_partition(id);
+            let compared = progress.compared.get(&id);
+            let Some(leader) = leader.filter(|it| compared == Some(&it.leader_epoch.0)) else {
                 is_complete = false;
                 continue;
             };
@@ -54,10 +73,9 @@ impl<H: Host> Round<'_, H> {
                 log_start: leader.reader.log_start(),
                 high_watermark: leader.high_watermark,
             };
-            let is_state = [SHARE_STATE_TOPIC, catalog::TOPIC].contains(&topic);
-            if is_state || (leader.is_compacted && topic != TRANSACTIONS_TOPIC) {
+            if is_backed_up(topic, &leader) {
                 match self.back_up_log(id, &leader, progress).await {
-                    Ok(Outcome::Current) => {}
+                    Ok(Outcome::Current(chains)) => outdated.extend(chains),
                     Ok(Outcome::Truncated) => return Ok(Some(name(topic, id))),
                     // Each further request to a failing store would take its whole timeout.
                     Err(error @ Error::Remote(_)) => return Err(error),
@@ -66,7 +84,12 @@ impl<H: Host> Round<'_, H> {
             }
             positions.insert(id, position);
         }
-        progress.retain(|id, _| positions.contains_key(id));
+        progress.logs.retain(|id, _| positions.contains_key(id));
+        progress.compared.retain(|id, _| positions.contains_key(id));
+        self.writer
+            .damaged
+            .lock()
+            .retain(|id, _| progress.logs.contains_key(id));
         let part = Part {
             broker: self.node,
             time,
@@ -74,68 +97,113 @@ impl<H: Host> Round<'_, H> {
         };
         let key = self.layout.positions(part);
         let stored = blobs::write_positions(self.storage, &key, time, &positions).await?;
-        if let Some(proof) = self.supersede(&stored) {
-            self.delete_older_parts(part, &proof).await?;
-            for key in earlier_claims.iter().take(DELETIONS_MAX) {
-                proof.delete(self.storage, key).await?;
-            }
+        progress.is_broken &= !part.is_complete;
+        if self.may_delete() {
+            outdated.extend(self.older_parts(part).await?);
         }
+        self.supersede(&stored, outdated);
         result
     }
 
-    /// The last complete part stays until there is another.
-    async fn delete_older_parts(&self, new: Part, proof: &Superseded<'_>) -> Result<(), Error> {
-        let is_replaced = |old: Part| {
-            old.broker == new.broker && old.time != new.time && new.is_complete >= old.is_complete
-        };
-        let mut older = list(self.storage, &self.layout.positions_dir()).await?;
-        older.retain(|it| {
-            self.layout
-                .parse_positions(&it.key)
-                .is_some_and(is_replaced)
-        });
-        for object in older.iter().take(DELETIONS_MAX) {
-            proof.delete(self.storage, &object.key).await?;
+    /// Compares each log that has a new leader epoch with its backed-up offsets, and names one that ends below them.
+    async fn find_fallen_end(
+        &self,
+        partitions: &[(TopicIdPartition, &str)],
+        progress: &mut Progress,
+    ) -> Result<Option<String>, Error> {
+        let mut stored = None;
+        for (id, topic) in partitions {
+            let Some(leader) = self.host.leader_partition(*id) else {
+                continue;
+            };
+            if progress.compared.get(id) == Some(&leader.leader_epoch.0) {
+                continue;
+            }
+            if stored.is_none() {
+                // A part that began after this metadata may be that of a later leader, whose log is longer.
+                let earlier = self.layout.as_of(Some(self.image.provenance.timestamp));
+                stored = Some(StoredPositions::read(self.storage, &earlier, RECENT_PARTS).await?);
+            }
+            let position = stored.as_ref().and_then(|it| it.latest.get(id));
+            if position.is_some_and(|(_, it)| it.high_watermark > leader.reader.log_end()) {
+                return Ok(Some(name(topic, *id)));
+            }
+            progress.compared.insert(*id, leader.leader_epoch.0);
         }
-        Ok(())
+        Ok(None)
+    }
+
+    /// The backed-up offsets of this broker's partitions that have no leader. They are repeated, because the next
+    /// leader may have an empty disk.
+    async fn leaderless_positions(&self) -> Result<Positions, Error> {
+        let mut ids = Vec::new();
+        for topic in self.image.topics.iter() {
+            let partitions = topic.partitions.iter();
+            let leaderless =
+                partitions.filter(|(_, it)| !it.has_leader() && it.replicas.contains(&self.node));
+            ids.extend(leaderless.map(|(index, _)| TopicIdPartition::new(topic.id, *index)));
+        }
+        if ids.is_empty() {
+            return Ok(Positions::new());
+        }
+        let cluster_id = &self.writer.identity.cluster_id;
+        let logs = BackedUpLogs::read(self.storage, cluster_id, self.generation).await?;
+        Ok(ids
+            .into_iter()
+            .filter_map(|id| Some((id, logs.position(id)?)))
+            .collect())
+    }
+
+    /// This broker's parts that a newer one replaces. The last complete part stays until there is another.
+    async fn older_parts(&self, new: Part) -> Result<Vec<(Outdated, Timestamp)>, Error> {
+        let (mut next, mut next_complete) = (new.time, new.is_complete.then_some(new.time));
+        let mut outdated = Vec::new();
+        for object in list(self.storage, &self.layout.positions_dir())
+            .await?
+            .into_iter()
+            .rev()
+        {
+            let old = self.layout.parse_positions(&object.key);
+            let Some(old) = old.filter(|old| old.broker == new.broker && old.time != new.time)
+            else {
+                continue;
+            };
+            let replaced_at = if old.is_complete {
+                next_complete
+            } else {
+                Some(next)
+            };
+            if old.time > new.time {
+                // The clock was set back.
+                outdated.extend(replaced_at.map(|time| (Outdated::Obsolete(object.key), time)));
+                continue;
+            }
+            outdated.extend(replaced_at.map(|time| (Outdated::Positions(object.key), time)));
+            next = old.time;
+            next_complete = old.is_complete.then_some(old.time).or(next_complete);
+        }
+        Ok(outdated)
     }
 
     pub async fn back_up_metadata(&self) -> Result<(), Error> {
         let (time, offset) = (self.now(), self.image.provenance.offset);
-        let mut older = list(self.storage, &self.layout.metadata_dir()).await?;
         let key = self.layout.metadata(offset, time);
-        older
-            .retain(|object| object.key < key && self.layout.parse_metadata(&object.key).is_some());
+        let mut older = Vec::new();
+        for object in list(self.storage, &self.layout.metadata_dir()).await? {
+            let parsed = self.layout.parse_metadata(&object.key);
+            older.extend(
+                parsed
+                    .filter(|_| object.key < key)
+                    .map(|(_, time)| (object.key, time)),
+            );
+        }
         let stored = blobs::write_metadata(self.storage, &key, self.image, time).await?;
-        let Some(proof) = self.supersede(&stored) else {
-            return Ok(());
-        };
-        older.truncate(older.len().saturating_sub(METADATA_BACKUPS_RETAINED - 1));
-        for object in older.iter().take(METADATA_BACKUPS_RETAINED) {
-            self.delete_removed_topics(&object.key, &proof).await?;
-            proof.delete(self.storage, &object.key).await?;
-        }
-        Ok(())
-    }
-
-    /// Deletes the logs of the topics that an earlier backup of this history has and the current metadata does not. A
-    /// topic id that is merely unknown may belong to newer metadata.
-    async fn delete_removed_topics(
-        &self,
-        earlier: &str,
-        proof: &Superseded<'_>,
-    ) -> Result<(), Error> {
-        let earlier = match blobs::read_metadata(self.storage, earlier).await {
-            Err(error) if error.is_damage() => return Ok(()),
-            read => read?,
-        };
-        let mut removed: Vec<_> = earlier.topics.iter().map(|topic| topic.id).collect();
-        removed.retain(|id| self.image.topics.get(*id).is_none());
-        for id in removed {
-            for object in list(self.storage, &self.layout.topic_dir(id)).await? {
-                proof.delete(self.storage, &object.key).await?;
-            }
-        }
+        let count = older.len().saturating_sub(METADATA_BACKUPS_RETAINED - 1);
+        let outdated = older.windows(2).take(count).map(|pair| {
+            let (key, next) = (pair[0].0.clone(), pair[1].0.clone());
+            (Outdated::Metadata { key, next }, pair[1].1)
+        });
+        self.supersede(&stored, outdated.collect());
         Ok(())
     }
 }

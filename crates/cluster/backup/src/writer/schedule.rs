@@ -3,24 +3,23 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_base::{Instant, Now, Timestamp};
+use milena_base::{Instant, Now};
 use milena_metadata::Image;
 use milena_node_dirs::recovery::{Generation, Origin};
 use milena_tiered::catalog;
 use milena_tiered::storage::Identity;
 use tracing::{error, info, warn};
 
+use super::age::{Age, MonoMs, mono_ms};
 use super::claims::Claims;
 use super::neighbors::Neighbors;
 use super::{
-    Host, Leadership, Progress, Round, Settings, Status, Writer, has_tiered_topic,
+    Host, Leadership, Progress, Round, Settings, Status, TICK, Task, Writer, has_tiered_topic,
     leader_partitions,
 };
 use crate::Error;
-use crate::layout::{VERSION_1, list};
+use crate::layout::{Component, VERSION_1, list};
 
-/// How often the configuration is read.
-const TICK: Duration = Duration::from_millis(250);
 /// The longest wait before a failed backup is retried, and between two looks for a second writer.
 const RETRY_INTERVAL: Duration = Duration::from_secs(30);
 /// A broker delays its request for a generation by this much for each broker before it, so that usually one is made.
@@ -52,7 +51,7 @@ struct GenerationState {
     /// The other cluster ids that can share the remote segments. They are looked up once.
     related_ids: Vec<String>,
     second_writer: Option<String>,
-    complete_at: Option<Timestamp>,
+    age: Age,
 }
 
 struct Schedule<H> {
@@ -60,7 +59,7 @@ struct Schedule<H> {
     claims: Claims,
     state: GenerationState,
     /// When backups were enabled in this process.
-    enabled_at: Option<Timestamp>,
+    enabled_at: Option<MonoMs>,
 }
 
 pub(super) fn run<H: Host>(writer: Arc<Writer<H>>) -> impl Future<Output = ()> {
@@ -111,6 +110,7 @@ impl<H: Host> Schedule<H> {
         let is_read_only = self.writer.host.is_read_only();
         let Some(settings) = self.writer.host.settings() else {
             (self.state, self.enabled_at) = (GenerationState::default(), None);
+            self.writer.cleanup.clear();
             // A copy can be made writable between two ticks, and must then look for its original before it deletes.
             let reason = is_read_only.then_some(UNCHECKED);
             self.writer.suspend_deletions(reason);
@@ -124,20 +124,23 @@ impl<H: Host> Schedule<H> {
                 store,
                 ..GenerationState::default()
             };
+            self.writer.cleanup.clear();
         }
         // The broker reports a store that it may not write to.
         if let Some(rank) = self.writer.rank(&image)
             && self.writer.storage.gate().may_write()
             && let Err(error) = self.advance(&image, settings, rank).await
         {
-            self.writer.host.report(Err(error));
+            self.writer.host.report(Task::Backup, Err(error));
         }
         self.publish(settings);
     }
 
     fn publish(&mut self, settings: Settings) {
-        let (state, now) = (&self.state, self.now().wall);
-        let enabled_at = *self.enabled_at.get_or_insert(now);
+        let (state, now) = (&self.state, self.now());
+        let enabled_at = *self.enabled_at.get_or_insert(mono_ms(now));
+        let restorable_at = state.age.complete_at.filter(|_| !state.progress.is_broken);
+        let since = restorable_at.or(state.age.started_at).unwrap_or(enabled_at);
         let unchecked = (state.generation.is_some() && !state.is_checked).then_some(UNCHECKED);
         let reason = state.second_writer.as_deref().or(unchecked);
         self.writer.suspend_deletions(reason);
@@ -147,7 +150,8 @@ impl<H: Host> Schedule<H> {
             generation.filter(|it| it.origin == Origin::SecondWriter && !settings.may_delete);
         self.writer.host.publish(Some(Status {
             interval: settings.interval,
-            complete_at: state.complete_at.unwrap_or(enabled_at),
+            age: Duration::from_millis((mono_ms(now) - since).max(0) as u64),
+            measured_at: now.mono,
             second_writer: state.second_writer.clone().or(split.map(describe_split)),
         }));
     }
@@ -203,7 +207,7 @@ impl<H: Host> Schedule<H> {
         state.is_urgent |= state
             .leadership
             .has_grown(image.provenance.offset, partitions);
-        let wait_max = if state.is_urgent {
+        let wait_max = if state.is_urgent || !self.writer.damaged.lock().is_empty() {
             RETRY_INTERVAL
         } else {
             Duration::MAX
@@ -305,27 +309,29 @@ impl<H: Host> Schedule<H> {
             return Ok(());
         };
         let round = Round {
+            writer: &writer,
             host: &writer.host,
             storage,
+            generation,
             layout,
             image,
             node: writer.identity.node,
             sole_writer,
-            may_delete: settings.may_delete && storage.gate().may_delete(),
+            settings,
         };
         let mut metadata = Ok(());
         if rank == 0 {
             metadata = round.back_up_metadata().await;
         }
         let earlier = self.claims.earlier_keys(layout, image);
-        let partitions = round.back_up_partitions(&mut self.state.progress, &earlier);
+        let partitions = round.back_up_partitions(&mut self.state.progress, earlier);
         let Some(truncated) = metadata.and(partitions.await)? else {
-            writer.host.report(Ok(()));
+            writer.host.report(Task::Backup, Ok(()));
             return Ok(());
         };
         let id = &generation.id;
         warn!(
-            "{truncated} has lost records that are backed up. Generation {id} keeps them, and a new one begins."
+            "{truncated} ends below the offsets of its backup. Generation {id} keeps that backup, and a new one begins."
         );
         self.request(
             self.neighbors().new_generation(Origin::Truncated, Some(id)),
@@ -343,11 +349,11 @@ impl<H: Host> Schedule<H> {
         let (storage, layout) = (&self.writer.storage, self.writer.layout(generation));
         let mut objects = list(storage, &layout.metadata_dir()).await?;
         objects.extend(list(storage, &layout.positions_dir()).await?);
-        let found = layout.complete_at(&objects, image);
-        self.state.complete_at = self
-            .state
-            .complete_at
-            .max(found.or(Some(generation.started)));
+        let (times, required) = (layout.latest_times(&objects), Component::required(image));
+        let now = self.now();
+        self.state
+            .age
+            .update(times, &required, generation.started, now);
         Ok(())
     }
 }

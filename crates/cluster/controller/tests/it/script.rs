@@ -164,6 +164,7 @@ impl Script {
                 shown.extend(notices.map(|text| format!("! {text}\n")));
                 shown.concat()
             }
+            "count-no-ops" => self.count_no_ops(),
             "register" => self.register(&args),
             "heartbeat" => self.heartbeat(&args),
             "unregister" => self.unregister(&args),
@@ -326,10 +327,16 @@ impl Script {
             want_shut_down: args.has("shutdown"),
             offline_log_dirs: offline.iter().map(|name| self.id(name)).collect(),
             cordoned_log_dirs: cordoned.map(|c| c.iter().map(|name| self.id(name)).collect()),
+            unreached_brokers: args.keyed.get("unreached").map(|list| ids(list, ',')),
+            awaits_peers: args.has("awaits"),
+            is_metadata_disk_full: args.has("full"),
         };
         let decision = self.harness.send(request, 2);
         let response: BrokerHeartbeatResponse = response_of(decision.clone());
         let line = match response.error_code {
+            0 if !response.awaited_peers.is_empty() => {
+                format!("awaits {:?}", response.awaited_peers)
+            }
             0 => format!(
                 "caught_up={} fenced={} shut_down={}",
                 response.is_caught_up, response.is_fenced, response.should_shut_down
@@ -712,6 +719,12 @@ impl Script {
             code => error(code, None),
         };
         self.decision_text(&[line], &decision)
+    }
+
+    fn count_no_ops(&mut self) -> String {
+        let decisions = self.harness.advance(Duration::from_secs(1));
+        let count = decisions.iter().filter(|d| is_no_op(d)).count();
+        format!("{count} in a second\n")
     }
 }
 

@@ -3,9 +3,12 @@
 //!
 //! At each start, all batches of the last two segments are checked, even after a clean stop. The reason: a node can
 //! append metadata after its log directories were marked as cleanly stopped. Earlier segments are complete, since a
-//! closed segment is synced before more than the first batches of the next one are written.
+//! closed segment is synced before more than the first batches of the next one are written. `damage` decides what
+//! happens if a batch is invalid.
 
 mod bootstrap;
+mod damage;
+mod flushed;
 mod recovery_stop;
 mod snapshots;
 mod users;
@@ -15,7 +18,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use milena_base::{Epoch, Now, Offset, TopicPartition, Uuid};
+use milena_base::{Epoch, Now, Offset, Plant, TopicPartition, Uuid, planted};
 use milena_disk::{Disk, read_all};
 use milena_log::{
     AppendError, AppendOrigin, Cleanup, DeletionRequest, Log, LogAppended, LogOptions, LogReader,
@@ -28,6 +31,8 @@ use milena_raft::{
 use milena_records::ValidBatch;
 
 pub use bootstrap::{BOOTSTRAP_FILE, bootstrap_records};
+pub use damage::Damage;
+pub(crate) use damage::clear_lost_records;
 pub(crate) use recovery_stop::clear_recovery_stop;
 pub use recovery_stop::{RECOVERY_STOP_FILE, check_recovery_stop};
 pub(crate) use snapshots::complete_snapshot;
@@ -35,6 +40,7 @@ pub use snapshots::remove_part;
 pub use snapshots::{SnapshotWriter, snapshot_file_name};
 pub use users::scram_users;
 
+use flushed::FlushedOffset;
 use snapshots::MetadataSnapshots;
 
 /// The largest size of a `quorum-state` file.
@@ -90,21 +96,56 @@ pub struct MetadataLog {
     log: Log,
     reader: LogReader,
     snapshots: MetadataSnapshots,
+    flushed: FlushedOffset,
+    /// What was removed when the log was opened.
+    damage: Option<Damage>,
+    has_lost_records: bool,
 }
 
 impl MetadataLog {
-    /// Opens the metadata partition in a locked log directory, or creates it. This waits for the disk.
+    /// Opens the metadata partition in a locked log directory, or creates it. This waits for the disk. It fails if
+    /// flushed records are damaged.
     pub fn open(
         disk: Arc<dyn Disk>,
         log_dir: &Path,
         options: MetadataLogOptions,
         now: Now,
     ) -> Result<(MetadataLog, Opened), Fault> {
+        MetadataLog::open_replica(disk, log_dir, options, || false, now)
+    }
+
+    /// Like [`MetadataLog::open`], but removes damaged records if `has_other_copy` returns true. It is called before
+    /// the log is changed.
+    pub fn open_replica(
+        disk: Arc<dyn Disk>,
+        log_dir: &Path,
+        options: MetadataLogOptions,
+        has_other_copy: impl FnOnce() -> bool,
+        now: Now,
+    ) -> Result<(MetadataLog, Opened), Fault> {
         let dir = metadata_partition_dir(log_dir);
-        make_durable_dir(&*disk, log_dir, &dir).map_err(|error| io_fault(&dir, error))?;
+        let io = |error| io_fault(&dir, error);
+        make_durable_dir(&*disk, log_dir, &dir).map_err(io)?;
+        let recovery_point = recovery_point(&*disk, &dir).map_err(io)?;
+        let mut flushed = FlushedOffset::open(&*disk, &dir).map_err(io)?;
+        let mut damage = Damage::find(&*disk, &dir, recovery_point, flushed.get()).map_err(io)?;
+        let loss = damage.as_ref().filter(|it| it.flushed_end.is_some());
+        let has_lost_records =
+            loss.is_some() || damage::has_lost_records(&*disk, &dir).map_err(io)?;
+        if has_lost_records && !has_other_copy() {
+            return Err(damage::only_copy_fault(&dir, loss));
+        }
+        if let Some(damage) = &mut damage {
+            // The copy of a torn tail is not worth a failed start.
+            let kept = damage.keep_copies(&*disk, now.wall);
+            if damage.flushed_end.is_some() {
+                kept.and_then(|()| damage.remove_lost_records(&*disk, &dir))
+                    .map_err(io)?;
+            }
+        }
         let hints = OpenHints {
             clean: false,
-            recovery_point: recovery_point(&*disk, &dir).map_err(|error| io_fault(&dir, error))?,
+            recovery_point,
             log_start: Offset::ZERO,
         };
         let partition = TopicPartition::new(METADATA_TOPIC, 0);
@@ -119,6 +160,7 @@ impl MetadataLog {
         let (mut log, opened) = opened.map_err(log_fault)?;
         log.assign_topic_id(Uuid::METADATA_TOPIC)
             .map_err(append_fault)?;
+        flushed.limit_to(log.log_end()).map_err(io)?;
         let snapshots = MetadataSnapshots::open(Arc::clone(&disk), &dir, log.log_start())?;
         let log = MetadataLog {
             reader: log.reader(),
@@ -126,8 +168,21 @@ impl MetadataLog {
             dir,
             log,
             snapshots,
+            flushed,
+            damage,
+            has_lost_records,
         };
         Ok((log, opened))
+    }
+
+    /// What was removed when the log was opened.
+    pub fn damage(&self) -> Option<&Damage> {
+        self.damage.as_ref()
+    }
+
+    fn limit_flushed_offset(&mut self, end: Offset) -> Result<(), Fault> {
+        let limited = self.flushed.limit_to(end);
+        limited.map_err(|error| io_fault(&self.dir, error))
     }
 
     /// The directory of the partition.
@@ -178,6 +233,12 @@ fn make_durable_dir(disk: &dyn Disk, parent: &Path, dir: &Path) -> io::Result<()
 
 /// The base offset of the second-to-last segment. All earlier segments are complete.
 fn recovery_point(disk: &dyn Disk, dir: &Path) -> io::Result<Offset> {
+    let bases = segment_bases(disk, dir)?;
+    Ok(bases.iter().rev().nth(1).copied().unwrap_or(Offset::ZERO))
+}
+
+/// The base offsets of all segments, in ascending order.
+fn segment_bases(disk: &dyn Disk, dir: &Path) -> io::Result<Vec<Offset>> {
     let mut bases = Vec::new();
     for entry in disk.list(dir)? {
         if let Some((names::FileKind::Log, base)) = names::FileKind::parse(&entry.name) {
@@ -185,7 +246,7 @@ fn recovery_point(disk: &dyn Disk, dir: &Path) -> io::Result<Offset> {
         }
     }
     bases.sort();
-    Ok(bases.iter().rev().nth(1).copied().unwrap_or(Offset::ZERO))
+    Ok(bases)
 }
 
 pub(crate) fn io_fault(path: &Path, source: io::Error) -> Fault {
@@ -262,11 +323,13 @@ impl ReplicatedLog for MetadataLog {
     }
 
     fn truncate_to(&mut self, offset: Offset, now: Now) -> Result<(), Fault> {
+        self.limit_flushed_offset(offset)?;
         self.log.truncate_to(offset, now).map_err(log_fault)?;
         Ok(())
     }
 
     fn clear(&mut self, now: Now) -> Result<(), Fault> {
+        self.limit_flushed_offset(Offset::ZERO)?;
         // With this order, a crash in between leaves a log that begins at its latest snapshot.
         self.log
             .truncate_fully_and_start_at(Offset::ZERO, now)
@@ -281,6 +344,7 @@ impl ReplicatedLog for MetadataLog {
         let epoch = self.reader.latest_epoch().unwrap_or(Epoch::ZERO);
         let is_ahead = id.epoch > epoch || (id.epoch == epoch && id.offset > self.end_offset());
         if is_ahead {
+            self.limit_flushed_offset(id.offset)?;
             self.log
                 .truncate_fully_and_start_at(id.offset, now)
                 .map_err(log_fault)?;
@@ -299,7 +363,10 @@ impl ReplicatedLog for MetadataLog {
     }
 
     fn flush(&mut self, now: Now) -> Result<(), Fault> {
-        self.log.flush(now.mono).map_err(log_fault)
+        self.log.flush(now.mono).map_err(log_fault)?;
+        let (offset, epoch) = (self.end_offset(), self.last_epoch());
+        self.flushed.raise_to(OffsetAndEpoch { offset, epoch });
+        Ok(())
     }
 
     fn read(&self, from: Offset, max_bytes: usize) -> Result<Bytes, Fault> {
@@ -374,6 +441,16 @@ impl ReplicatedLog for MetadataLog {
 
     fn freeze_downloaded(&mut self, id: SnapshotId) -> Result<(), Fault> {
         self.snapshots.freeze_downloaded(id)
+    }
+
+    fn has_lost_records(&self) -> bool {
+        self.has_lost_records && !planted(Plant::DamagedVoterVotes)
+    }
+
+    fn set_caught_up(&mut self) -> Result<(), Fault> {
+        clear_lost_records(&*self.disk, &self.dir)?;
+        self.has_lost_records = false;
+        Ok(())
     }
 
     fn stop_for_recovery(&mut self) -> Fault {

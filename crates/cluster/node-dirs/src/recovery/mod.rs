@@ -26,14 +26,14 @@ use milena_raft::{
 
 use crate::format::{Ensemble, verify};
 use crate::metadata_log::{
-    SnapshotWriter, clear_recovery_stop, io_fault, metadata_partition_dir, read_quorum_state,
-    snapshot_file_name,
+    SnapshotWriter, clear_lost_records, clear_recovery_stop, io_fault, metadata_partition_dir,
+    read_quorum_state, snapshot_file_name,
 };
 
 pub use advance::{EPOCH_STEP, REMOTE_DELETION, REMOTE_READ_ONLY, StoreAccess};
 pub use generation::{GENERATION, Generation, Origin};
 pub use logs::{ListedLog, LogList, StoppedBroker};
-pub use read::LogContents;
+pub use read::{LogContents, read as read_log_contents};
 pub use restore::RestoredQuorum;
 
 const COPY_BYTES: u64 = 1 << 20;
@@ -176,6 +176,7 @@ impl Recovery {
         let disk = self.disk.clone();
         let snapshot = write_snapshot(disk, &self.dir, id, voters.as_ref(), records, now)?;
         clear_recovery_stop(&*self.disk, &self.dir)?;
+        clear_lost_records(&*self.disk, &self.dir)?;
         Ok(Recovered {
             snapshot,
             copy,

@@ -34,7 +34,8 @@ pub struct LogContents {
     pub damage: Option<String>,
 }
 
-pub(super) fn read(disk: &dyn Disk, dir: &Path) -> Result<LogContents, Fault> {
+/// Reads the metadata partition in `dir` up to its first invalid batch.
+pub fn read(disk: &dyn Disk, dir: &Path) -> Result<LogContents, Fault> {
     let entries = disk.list(dir).map_err(|error| io_fault(dir, error))?;
     let snapshots = entries.iter().filter_map(|e| complete_snapshot(&e.name));
     let mut reader = Reader::default();

@@ -380,6 +380,7 @@ impl Raft {
     /// Whether this replica would grant its vote to the candidate.
     fn would_vote(&self, candidate: ReplicaKey, up_to_date: bool, pre_vote: bool) -> bool {
         match &self.role {
+            _ if self.log.has_lost_records() => false,
             Role::Leader(_) => false,
             // A follower with a responsive leader rejects pre-votes.
             Role::Follower(role) => pre_vote && up_to_date && !role.has_fetched,

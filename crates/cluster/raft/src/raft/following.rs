@@ -158,6 +158,7 @@ impl Raft {
                 return Ok(false);
             }
             self.update_high_watermark(Offset(partition.high_watermark), out);
+            self.rejoin_if_caught_up(Offset(partition.high_watermark), now, out)?;
         }
         self.on_leader_response(now);
         Ok(true)

@@ -1,6 +1,7 @@
 //! One replica of the quorum: its state, the entry point for events, and role transitions.
 
 mod backoff;
+mod damaged;
 mod describe;
 mod divergence;
 mod election;
@@ -408,7 +409,7 @@ impl Raft {
         if may_be_voter && !self.is_voter() {
             reached("a voter whose removal may not be committed can become candidate");
         }
-        (self.is_voter() || may_be_voter) && !self.is_superseded()
+        (self.is_voter() || may_be_voter) && !self.abstains()
     }
 
     fn end(&self) -> OffsetAndEpoch {

@@ -137,7 +137,7 @@ impl Raft {
             ),
             ErrorCode::ClusterAuthorizationFailed => format!(
                 "{at} did not authorize this node: its principal must be in super.users there, or have an ACL for \
-                 CLUSTER_ACTION"
+                 CLUSTER_ACTION, and for ALTER to become a voter"
             ),
             _ => return,
         };

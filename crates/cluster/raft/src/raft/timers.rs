@@ -24,7 +24,7 @@ impl Raft {
             }
             // A stopping replica does not become a candidate. It waits for the process to exit.
             _ if self.stopping => Instant::NEVER,
-            Role::Unattached(_) if self.is_superseded() => self.next_bootstrap_fetch(),
+            Role::Unattached(_) if self.abstains() => self.next_bootstrap_fetch(),
             Role::Unattached(role) if self.is_voter() => role.election_at,
             Role::Unattached(role) if self.may_become_candidate() => {
                 role.election_at.min(self.next_bootstrap_fetch())
@@ -124,7 +124,7 @@ impl Raft {
             self.become_prospective(None, now, out)?;
             return Ok(true);
         }
-        if !self.is_voter() || self.is_superseded() {
+        if !self.is_voter() || self.abstains() {
             self.fetch_from_bootstrap(now, out);
         }
         Ok(false)
@@ -208,7 +208,7 @@ impl Raft {
             self.send_end_quorum(now, out);
             return Ok(false);
         }
-        if self.control.voters().is_only(self.config.key()) {
+        if self.control.voters().is_only(self.config.key()) && !self.log.has_lost_records() {
             self.become_candidate(now, out)?;
             return Ok(true);
         }
@@ -269,12 +269,7 @@ impl Raft {
         let is_follower = matches!(self.role, Role::Follower(_));
         let all_acknowledged =
             matches!(&self.role, Role::Resigned(role) if role.unacknowledged.is_empty());
-        if !self.is_voter()
-            || self.is_superseded()
-            || is_only_voter
-            || is_follower
-            || all_acknowledged
-        {
+        if !self.is_voter() || self.abstains() || is_only_voter || is_follower || all_acknowledged {
             self.stopped = true;
             out.push(Effect::Stopped);
         }

@@ -28,6 +28,8 @@ pub struct Disk {
     pub quorum_state: Option<Vec<u8>>,
     /// Whether the next calls of `flush` fail.
     pub fail_flush: bool,
+    /// Whether damage has removed flushed batches.
+    has_lost_records: bool,
 }
 
 impl Disk {
@@ -37,6 +39,13 @@ impl Disk {
         self.batches.retain(|batch| batch.last < flushed);
         self.downloads.clear();
         self.high_watermark = Offset::ZERO;
+    }
+
+    /// Removes the last batch, although it was flushed.
+    pub fn damage(&mut self) {
+        self.batches.pop();
+        (self.flushed, self.has_lost_records) = (self.end(), true);
+        self.cut_power();
     }
 
     fn end(&self) -> Offset {
@@ -278,6 +287,15 @@ impl ReplicatedLog for MemoryLog {
         let mut disk = self.disk();
         let bytes = disk.downloads.remove(&id).expect("it was downloaded");
         disk.snapshots.insert(id, bytes.freeze());
+        Ok(())
+    }
+
+    fn has_lost_records(&self) -> bool {
+        self.disk().has_lost_records
+    }
+
+    fn set_caught_up(&mut self) -> Result<(), Fault> {
+        self.disk().has_lost_records = false;
         Ok(())
     }
 

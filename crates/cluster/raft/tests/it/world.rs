@@ -147,6 +147,7 @@ impl World {
             "move" => _ = self.moved.insert(command.word(0), command.get("port")),
             "copy-disk" => self.copy_disk(command.word(0)),
             "put-back" => self.restore_disk(command.word(0)),
+            "damage" => self.nodes[&command.word(0)].log.disk().damage(),
             "lose-disk" => self.lose_disk(command.word(0)),
             "add-voter" => self.add_voter(command.word(0), command.word(1)),
             "remove-voter" => self.remove_voter(command.word(0), command.word(1)),

@@ -4,17 +4,18 @@
 //!    succeeds: the founder.
 //! 2. The founder formats its disk and then marks the cluster as running. Until then no node serves or joins, so a
 //!    founder that crashes can resume, and one that does not return is replaced.
-//! 3. The other nodes join the running controllers. A node that already has metadata skips these steps and registers
-//!    when ZooKeeper is available.
+//! 3. The other nodes join once a running controller has responded. A node that already has metadata skips these steps
+//!    and registers when ZooKeeper is available.
 //!
 //! Neither the number of nodes nor their start order has to be known.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
 
-use milena_zookeeper::nodes::{self, Cluster, Running, State};
+use milena_zookeeper::nodes::{self, Cluster, OnlyNode, Running, State};
 use milena_zookeeper::{ANY_VERSION, Code, Mode, Request, Response, Tree};
 
-use super::used_ids;
+use super::{only_node, used_ids};
 use crate::error::StorageError;
 
 /// The maximum number of attempts if another node wins a race.
@@ -23,8 +24,11 @@ pub(super) const TRIES_MAX: u32 = 10;
 /// Controller addresses by node id.
 pub type Addresses = BTreeMap<i32, (String, u16)>;
 
+/// Sends a request to a controller, given its cluster id, node id, host and port. An error says why that node did not
+/// respond. ZooKeeper lists a killed node until its session expires.
+pub type ControllerProbe = Rc<dyn Fn(&str, i32, &str, u16) -> Result<(), String>>;
+
 /// A node without metadata.
-#[derive(Clone, Debug)]
 pub struct NewNode {
     /// The node's identity and address. The identity is already stored on disk.
     pub running: Running,
@@ -38,6 +42,9 @@ pub struct NewNode {
     pub lost_cluster_id: Option<String>,
     /// Whether the wait for a stopped single-node cluster has timed out, so that it may be replaced.
     pub replaces_stopped: bool,
+    /// The addresses that the node will advertise to clients, if they are known.
+    pub advertised: Option<String>,
+    pub probe: ControllerProbe,
 }
 
 /// A node of a cluster.
@@ -66,7 +73,7 @@ pub enum MembershipError {
     /// A temporary condition. The caller should retry.
     #[error("{0}")]
     Retriable(String),
-    /// The cluster's only node has shut down cleanly and may restart.
+    /// The cluster's only node has stopped and may restart.
     #[error("{0}")]
     OnlyNodeStopped(String),
     /// The contents of ZooKeeper do not permit the operation.
@@ -195,19 +202,28 @@ pub(super) fn resume_founding(
 }
 
 /// Whether a new cluster may replace this one. None of its nodes may be running, and one of these must hold: it never
-/// served, its only node stopped and did not return, or the operator declared its disks lost.
+/// served, its only node stopped and did not return, or the operator declared its disks lost. A node that was killed is
+/// replaced only by one with its addresses, and not if it has merely lost its connection to ZooKeeper.
 pub(super) fn may_replace(
     tree: &mut dyn Tree,
     new_node: &NewNode,
     cluster: &Cluster,
 ) -> Result<bool, MembershipError> {
+    if !tree.children(nodes::RUNNING, false)?.is_empty() {
+        return Ok(false);
+    }
+    let is_unresponsive =
+        |node: &OnlyNode| (new_node.probe)(&cluster.id, node.id, &node.host, node.port).is_err();
     let has_ended = match cluster.state {
         State::Founding => true,
-        State::Running | State::Formatted => false,
+        State::Formatted => false,
+        State::Running => {
+            new_node.replaces_stopped
+                && only_node::predecessor(cluster, new_node).is_some_and(is_unresponsive)
+        }
         State::Left => new_node.replaces_stopped,
     };
-    let is_declared_lost = new_node.lost_cluster_id.as_ref() == Some(&cluster.id);
-    Ok((has_ended || is_declared_lost) && tree.children(nodes::RUNNING, false)?.is_empty())
+    Ok(has_ended || new_node.lost_cluster_id.as_ref() == Some(&cluster.id))
 }
 
 pub(super) fn join(
@@ -229,16 +245,7 @@ pub(super) fn join(
         )));
     }
     let controllers = read_running(tree)?;
-    if controllers.is_empty() {
-        let reason =
-            format!("it belongs to cluster {id}, and none of that cluster's nodes is running");
-        return Err(match cluster.state {
-            State::Left => MembershipError::OnlyNodeStopped(reason),
-            _ => MembershipError::Retriable(format!(
-                "{reason}. If their disks are lost, set zookeeper.forget.cluster={id} to create a new cluster"
-            )),
-        });
-    }
+    await_controller(new_node, cluster, &controllers)?;
     let node = match new_node.node {
         Some(node) => node,
         None => {
@@ -253,6 +260,36 @@ pub(super) fn join(
         is_founder: false,
         controllers,
     })
+}
+
+/// Succeeds if a controller of the cluster responds. A disk that is bound to a cluster without one could never start.
+fn await_controller(
+    new_node: &NewNode,
+    cluster: &Cluster,
+    controllers: &Addresses,
+) -> Result<(), MembershipError> {
+    let id = &cluster.id;
+    let mut state = "none of that cluster's nodes is running".to_owned();
+    for (node, (host, port)) in controllers {
+        match (new_node.probe)(id, *node, host, *port) {
+            Ok(()) => return Ok(()),
+            Err(cause) => {
+                state = format!(
+                    "none of its controllers responds (node {node} at {host}:{port}: {cause})"
+                );
+            }
+        }
+    }
+    let reason = format!("it belongs to cluster {id}, and {state}");
+    if cluster.state == State::Left || only_node::predecessor(cluster, new_node).is_some() {
+        return Err(MembershipError::OnlyNodeStopped(format!(
+            "{reason}. Start its only node. Otherwise a node without data creates a new cluster after zookeeper.session.timeout.ms"
+        )));
+    }
+    Err(MembershipError::Retriable(format!(
+        "{reason}. Start its nodes, and check that this node reaches their controller ports. If their disks are lost, \
+         set zookeeper.forget.cluster={id} to create a new cluster"
+    )))
 }
 
 /// Takes the next id above `reserved.broker.max.id` from the counter that Apache Kafka's brokers use, and skips the
@@ -369,6 +406,7 @@ impl Member {
             };
             if is_established {
                 self.claim(tree)?;
+                self.revoke_only_node(tree)?;
                 return read_running(tree);
             }
         }
@@ -401,6 +439,7 @@ impl Member {
             founder: self.running.identity,
             founder_id: self.node,
             state,
+            only_node: None,
         };
         let mut requests = vec![match version {
             Some(version) => set(nodes::CLUSTER, cluster.write(), version),

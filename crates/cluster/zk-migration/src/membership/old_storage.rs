@@ -50,6 +50,8 @@ impl NodeStorage {
             reserved_id_max: self.start.reserved_id_max,
             lost_cluster_id: self.start.lost_cluster_id.clone(),
             replaces_stopped: false,
+            advertised: None,
+            probe: self.probe.clone(),
         };
         let join_result = enter(tree, &mut new_node, now.wall.0)?;
         let mut old = OldBroker::default();

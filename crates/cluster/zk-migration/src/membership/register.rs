@@ -52,6 +52,10 @@ pub enum NextSync {
 pub struct Registration {
     node: Box<dyn RunningNode>,
     member: Member,
+    /// The addresses that the node advertises to clients, if they identify it.
+    advertised: Option<String>,
+    /// Whether the node was last recorded as the only one; `None` if that must be written again.
+    is_only_node: Option<bool>,
     /// The ZooKeeper session in which the state below was written.
     session: i64,
     /// The broker registration that was last written.
@@ -65,10 +69,16 @@ pub struct Registration {
 }
 
 impl Registration {
-    pub fn new(node: Box<dyn RunningNode>, member: Member) -> Registration {
+    pub fn new(
+        node: Box<dyn RunningNode>,
+        member: Member,
+        advertised: Option<String>,
+    ) -> Registration {
         Registration {
             node,
             member,
+            advertised,
+            is_only_node: None,
             session: 0,
             written_broker: None,
             published_ids: BTreeSet::new(),
@@ -87,15 +97,17 @@ impl Registration {
         let node = &self.node;
         let has_changed = tree.has_changed();
         if self.session == 0 || self.session != tree.session() {
-            (self.written_broker, self.mirror) = (None, None);
+            (self.written_broker, self.mirror, self.is_only_node) = (None, None, None);
             self.published_ids.clear();
             let controllers = self.member.register(tree, now.wall.0)?;
             self.session = tree.session();
             node.set_controllers(controllers);
         } else if has_changed {
+            self.is_only_node = None;
             node.set_controllers(read_running(tree)?);
         }
         self.publish_ids(tree)?;
+        self.record_only_node(tree)?;
         self.write_broker(tree, now)?;
         self.log_duplicate_address();
         match self.mirror_metadata(tree, has_changed, now)? {
@@ -104,14 +116,41 @@ impl Registration {
         }
     }
 
-    /// Publishes the ids of all brokers. Metadata from before this process's registration may lack some of them.
-    fn publish_ids(&mut self, tree: &mut dyn Tree) -> Result<(), MembershipError> {
-        let node = &self.node;
-        let image = node.image();
+    /// The published metadata, once it has this process's registration. Before that it may lack brokers.
+    fn current_image(&self) -> Option<Arc<Image>> {
+        let image = self.node.image();
         let broker = image.cluster.broker(self.member.node);
-        let is_current = broker.is_some_and(|broker| broker.epoch == node.broker_epoch());
+        let is_current = broker.is_some_and(|broker| broker.epoch == self.node.broker_epoch());
+        is_current.then_some(image)
+    }
+
+    /// Whether a new cluster may replace this one when the node is gone. It may not while a rollback is possible,
+    /// because the tree is the old brokers' only metadata.
+    fn is_replaceable(&self, image: &Image) -> bool {
+        let mut brokers = image.cluster.brokers.keys();
+        brokers.all(|id| *id == self.member.node) && !image.configs.is_migration_unfinished()
+    }
+
+    fn record_only_node(&mut self, tree: &mut dyn Tree) -> Result<(), MembershipError> {
+        let Some(image) = self.current_image() else {
+            return Ok(());
+        };
+        let is_only_node = self.is_replaceable(&image);
+        if self.is_only_node != Some(is_only_node) {
+            let advertised = self.advertised.as_deref().filter(|_| is_only_node);
+            self.member.set_only_node(tree, advertised)?;
+            self.is_only_node = Some(is_only_node);
+        }
+        Ok(())
+    }
+
+    /// Publishes the ids of all brokers.
+    fn publish_ids(&mut self, tree: &mut dyn Tree) -> Result<(), MembershipError> {
+        let Some(image) = self.current_image() else {
+            return Ok(());
+        };
         let mut registered = image.cluster.brokers.keys();
-        if is_current && !registered.all(|id| self.published_ids.contains(id)) {
+        if !registered.all(|id| self.published_ids.contains(id)) {
             let ids = used_ids::from_image(&image);
             used_ids::add(tree, &ids)?;
             self.published_ids = ids;
@@ -216,12 +255,9 @@ impl Registration {
     }
 
     /// Handles a clean shutdown. If this was the only node, the cluster is marked as left, and a new one may claim the
-    /// tree. This is skipped while a rollback is possible, because the tree is the old brokers' only metadata.
+    /// tree.
     pub fn leave(&self, tree: &mut dyn Tree) -> Result<(), MembershipError> {
-        let image = self.node.image();
-        let mut brokers = image.cluster.brokers.keys();
-        let is_only_node = brokers.all(|id| *id == self.member.node);
-        let marks_left = is_only_node && !image.configs.is_migration_unfinished();
+        let marks_left = self.is_replaceable(&self.node.image());
         if marks_left && self.session != 0 && self.session == tree.session() {
             self.member.leave(tree)
         } else {

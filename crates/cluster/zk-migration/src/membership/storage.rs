@@ -14,7 +14,9 @@ use milena_node_dirs::format::{
 use milena_zookeeper::Tree;
 use milena_zookeeper::nodes::Running;
 
-use super::entry::{Addresses, JoinResult, Member, MembershipError, NewNode, belongs_to, enter};
+use super::entry::{
+    Addresses, ControllerProbe, JoinResult, Member, MembershipError, NewNode, belongs_to, enter,
+};
 use super::local_state::LocalState;
 use super::takeover::cluster_id_of;
 use crate::convert::{self, MigratedMetadata};
@@ -30,6 +32,9 @@ pub struct NodeStorage {
     pub(super) local_state: LocalState,
     /// The address at which other nodes reach this one.
     pub host: String,
+    /// See [`ZooKeeperStart::advertised_addresses`].
+    pub advertised: Option<String>,
+    pub(super) probe: ControllerProbe,
     /// The node id generated through ZooKeeper, kept between attempts.
     generated_id: Option<i32>,
     /// The metadata that this node migrated, for the caller to report.
@@ -43,6 +48,7 @@ impl NodeStorage {
         disk: Arc<dyn Disk>,
         start: ZooKeeperStart,
         free_port: impl FnOnce(&ZooKeeperStart, Option<u16>) -> u16,
+        probe: ControllerProbe,
         prng: &mut Prng,
     ) -> Result<NodeStorage, StorageError> {
         // Report configuration errors before contacting ZooKeeper.
@@ -70,6 +76,8 @@ impl NodeStorage {
             metadata_dir: metadata_dir.to_owned(),
             local_state,
             host: String::new(),
+            advertised: None,
+            probe,
             generated_id: None,
             migrated: None,
             disk,
@@ -180,6 +188,8 @@ impl NodeStorage {
             reserved_id_max: self.start.reserved_id_max,
             lost_cluster_id: self.start.lost_cluster_id.clone(),
             replaces_stopped,
+            advertised: self.advertised.clone(),
+            probe: self.probe.clone(),
         };
         let is_fully_formatted = self.load_ensemble()?.empty.is_empty();
         if let Some((cluster_id, node)) = known.filter(|_| is_fully_formatted)

@@ -118,6 +118,28 @@ pub fn running_brokers(tree: &mut dyn Tree) -> Result<Vec<(String, String)>, Cod
     Ok(running)
 }
 
+/// What a tool needs to find a broker.
+pub struct BrokerEndpoints {
+    /// The id that the broker must confirm, because its address may lead to another cluster.
+    pub cluster_id: Option<String>,
+    /// The security protocol and the address of each listener.
+    pub endpoints: Vec<(String, String)>,
+}
+
+/// The listeners of the running brokers, whether old ones or Milena nodes.
+pub fn broker_endpoints(tree: &mut dyn Tree) -> Result<BrokerEndpoints, Code> {
+    let mut endpoints = Vec::new();
+    for id in tree.children(nodes::BROKER_IDS, false)? {
+        if let Some((data, _)) = tree.get(&format!("{}/{id}", nodes::BROKER_IDS))? {
+            endpoints.extend(nodes::endpoints(&data));
+        }
+    }
+    Ok(BrokerEndpoints {
+        cluster_id: read_cluster_id(tree)?,
+        endpoints,
+    })
+}
+
 /// Checks that all old brokers have stopped, which the migration requires.
 pub(super) fn check_stopped(tree: &mut dyn Tree) -> Result<(), MembershipError> {
     let running = running_brokers(tree)?;

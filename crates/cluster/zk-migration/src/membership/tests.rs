@@ -25,6 +25,8 @@ struct Machine {
     disk: SimDisk,
     extra_properties: &'static str,
     seed: u64,
+    /// Whether the controllers of other nodes respond to it.
+    reaches_controllers: bool,
 }
 
 impl Machine {
@@ -33,6 +35,7 @@ impl Machine {
             disk: SimDisk::new(seed),
             extra_properties: "",
             seed,
+            reaches_controllers: true,
         }
     }
 
@@ -45,7 +48,11 @@ impl Machine {
         let start = ZooKeeperStart::read(&properties)?;
         let disk: Arc<dyn Disk> = Arc::new(self.disk.clone());
         let (start, _) = start.expect("it names a ZooKeeper");
-        let mut storage = NodeStorage::open(disk, start, |_, _| 9093, &mut Prng::new(self.seed))?;
+        let (advertised, responds) = (start.advertised_addresses("box"), self.reaches_controllers);
+        let probe = move |_: &str, _, _: &str, _| responds.then_some(()).ok_or("refused".into());
+        let prng = &mut Prng::new(self.seed);
+        let mut storage = NodeStorage::open(disk, start, |_, _| 9093, Rc::new(probe), prng)?;
+        storage.advertised = advertised;
         storage.host = format!("10.0.0.{}", self.seed);
         Ok(storage)
     }
@@ -391,4 +398,61 @@ fn a_stopped_cluster_is_replaced_after_a_timeout() {
         matches!(late, Err(MembershipError::Rejected(_))),
         "{late:?}"
     );
+}
+
+#[test]
+fn a_killed_only_node_is_replaced_by_one_with_its_address() {
+    let zookeeper = zookeeper();
+    let mut client = SimClient::new(&zookeeper);
+    let killed = Machine::new(1).boot(&mut client).expect("it founds");
+    let recorded = killed.set_only_node(&mut client, Some("box:9092"));
+    recorded.expect("it is written");
+    let new_node = |seed, extra_properties, reaches_controllers| Machine {
+        extra_properties,
+        reaches_controllers,
+        ..Machine::new(seed)
+    };
+    let boot = |machine: &Machine, has_waited| {
+        machine.boot_after(&mut SimClient::new(&zookeeper), has_waited)
+    };
+    let successor = new_node(2, "", false);
+    assert!(boot(&successor, true).is_err(), "the session is alive");
+    let formatted = successor.disk.stat("/a/meta.properties".as_ref());
+    assert!(formatted.expect("it is readable").is_none());
+    zookeeper.borrow_mut().end_session(client.session());
+    assert!(boot(&successor, false).is_err(), "it may still restart");
+    assert!(boot(&new_node(3, "", true), true).is_err(), "it responds");
+    let elsewhere = new_node(4, "listeners=PLAINTEXT://other:9092", false);
+    assert!(boot(&elsewhere, true).is_err());
+    let replaced = boot(&successor, true).expect("it founds");
+    assert_ne!(replaced.cluster_id, killed.cluster_id);
+}
+
+#[test]
+fn a_cluster_that_a_second_node_has_joined_is_not_replaced() {
+    for nth in 0..4 {
+        let zookeeper = zookeeper();
+        let first = Machine::new(1).run(&zookeeper);
+        let has_joined = Rc::new(std::cell::Cell::new(false));
+        let flag = has_joined.clone();
+        let hook = move |sent: u32, zookeeper: &Shared| {
+            if sent == nth && !flag.replace(true) {
+                Machine::new(2).run(zookeeper);
+            }
+            Ok(())
+        };
+        let mut client = SimClient::with_hook(&zookeeper, Box::new(hook));
+        let recorded = first.set_only_node(&mut client, Some("box:9092"));
+        recorded.expect("it is written");
+        if !has_joined.get() {
+            Machine::new(2).run(&zookeeper);
+        }
+        zookeeper.borrow_mut().end_all_sessions();
+        let third = Machine {
+            reaches_controllers: false,
+            ..Machine::new(3)
+        };
+        let result = third.boot_after(&mut SimClient::new(&zookeeper), true);
+        assert!(result.is_err(), "{nth}: {result:?}");
+    }
 }

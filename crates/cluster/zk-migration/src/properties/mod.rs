@@ -1,6 +1,7 @@
 //! Converts the properties file of a ZooKeeper-mode broker to that of a KRaft node. ZooKeeper-era keys either keep
 //! their meaning or are listed in a warning.
 
+mod lists;
 mod ports;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,6 +14,8 @@ use milena_config::{
     CONTAINERS, ConfigError, Problem, Properties, Secret, Warning, ZooKeeperSecurity,
     refused_zookeeper_keys,
 };
+
+pub use lists::trim_lists;
 
 /// Names for the controllers' listener; the second one for files that use the first.
 const CONTROLLER_LISTENERS: [&str; 2] = ["CONTROLLER", "QUORUM"];
@@ -169,11 +172,12 @@ impl ZooKeeperStart {
         }
         let mut keys = properties.as_map().clone();
         keys.retain(|key, value| !value.trim().is_empty() || key.ends_with(OFF_IF_EMPTY));
+        trim_lists(&mut keys);
         listeners_of_old_keys(&mut keys);
         let mut warnings = drop_old_keys(&mut keys);
         warnings.extend(drop_quorum_keys(&mut keys));
         let start = ZooKeeperStart {
-            connect: connect.trim().to_owned(),
+            connect: connect.trim().trim_end_matches(',').to_owned(),
             session_timeout: Duration::from_millis(session),
             connection_timeout: Duration::from_millis(connection),
             node: (node >= 0).then_some(node),
@@ -204,6 +208,24 @@ impl ZooKeeperStart {
             .split(',')
             .filter_map(|l| Some(split_listener(l)?.2));
         ports.collect()
+    }
+
+    /// The addresses that the broker advertises to clients, as one text. `None` if a port is chosen at each start.
+    pub fn advertised_addresses(&self, machine_name: &str) -> Option<String> {
+        let advertised = self.keys.get("advertised.listeners").cloned();
+        let advertised = advertised.unwrap_or_else(|| self.listeners());
+        let for_clients = advertised.split(',').filter(|it| !has_name(it, CONTAINERS));
+        let addresses = for_clients.map(|listener| {
+            let (_, host, port) = split_listener(listener).filter(|(.., port)| *port != 0)?;
+            let host = if is_wildcard(host) {
+                machine_name
+            } else {
+                host
+            };
+            Some(format!("{}:{port}", bracket_ipv6(host)))
+        });
+        let addresses: BTreeSet<String> = addresses.collect::<Option<_>>()?;
+        Some(Vec::from_iter(addresses).join(","))
     }
 
     /// The controller's bind address, which is that of the inter-broker listener. `None` means all interfaces.

@@ -185,7 +185,7 @@ fn reject_partitions(
     partitions: Vec<OffsetCommitResponsePartition>,
 ) {
     rejected.push(OffsetCommitResponseTopic {
-        name: topic.name.clone(),
+        name: topic.name.detached(),
         topic_id: topic.topic_id,
         partitions,
     });

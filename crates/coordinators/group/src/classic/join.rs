@@ -95,7 +95,7 @@ impl ClassicGroup {
         if self.pending_join.contains(member_id) {
             if instance_id.is_some() {
                 // Only dynamic members are pending.
-                attempt.reject(member_id, ErrorCode::UnknownServerError, context);
+                attempt.reject(&Str::default(), ErrorCode::UnknownServerError, context);
                 return None;
             }
             return self.add_then_rebalance(attempt, member_id.detached(), context);

@@ -12,7 +12,7 @@ use crate::consumer::assignment::{self, Partitions, ReportedPartitions, is_subse
 use crate::consumer::group::{ConsumerGroup, Subscriptions};
 use crate::consumer::member::{ConsumerMember, LEAVE_STATIC_EPOCH, MemberState};
 use crate::consumer::reconcile::Reconciler;
-use crate::consumer::target::{TargetAssignmentBuilder, is_homogeneous};
+use crate::consumer::target::{TargetAssignmentBuilder, is_homogeneous_after};
 use crate::consumer::{ConsumerGroups, PostWriteAction, ResolveRegexes, Write};
 use crate::context::{ShardContext, Timer, deadline_after_ms, is_assignment_due};
 pub(crate) use crate::kind::JOIN_EPOCH;
@@ -43,8 +43,6 @@ pub(crate) struct MemberChange<'a> {
 pub(crate) struct EpochUpdate {
     /// The group epoch after the change.
     pub(crate) epoch: i32,
-    /// Whether the subscriptions are homogeneous, or `None` if unchanged.
-    homogeneous: Option<bool>,
     pub(crate) subscription_changed: bool,
 }
 
@@ -159,10 +157,9 @@ impl ConsumerGroups {
             regex.is_resolved || self.preferred_assignor_changed(&group, old, new)
         };
         let needs_epoch_bump = needs_epoch_bump || topics_changed;
-        let (epoch, homogeneous) = self.update_epoch(change, old, new, needs_epoch_bump, context);
+        let epoch = self.update_epoch(change, old, new, needs_epoch_bump, context);
         Ok(EpochUpdate {
             epoch,
-            homogeneous,
             subscription_changed: if new.uses_classic_protocol() {
                 needs_epoch_bump
             } else {
@@ -217,21 +214,13 @@ impl ConsumerGroups {
         new: &ConsumerMember,
         needs_epoch_bump: bool,
         context: &ShardContext<'_>,
-    ) -> (i32, Option<bool>) {
+    ) -> i32 {
         let group = change.group.clone();
         if !needs_epoch_bump && !self.has_stale_metadata(&group, context.now) {
-            return (group.epoch, None);
+            return group.epoch;
         }
         let subscriptions = group.subscriptions_after(old, new);
         let hash = self.metadata_hash(&subscriptions);
-        let is_member = group.member(&new.id).is_some()
-            || new
-                .instance_id
-                .as_ref()
-                .is_some_and(|id| group.static_members.contains_key(id));
-        let members = group.members.len() + usize::from(!is_member);
-        let regexes = group.regex_counts_after(Some(old), Some(new));
-        let homogeneous = is_homogeneous(&regexes, &subscriptions, members);
         let mut epoch = group.epoch;
         if needs_epoch_bump || hash != group.metadata_hash {
             epoch += 1;
@@ -243,7 +232,7 @@ impl ConsumerGroups {
             let record = ConsumerRecord::PartitionMetadata(None);
             change.records.push(group.record(record));
         }
-        (epoch, Some(homogeneous))
+        epoch
     }
 
     fn update_target(
@@ -265,13 +254,7 @@ impl ConsumerGroups {
             group: &group,
             topics: &*self.topics,
             epoch,
-            is_homogeneous: epoch_update.homogeneous.unwrap_or_else(|| {
-                is_homogeneous(
-                    &group.regex_counts,
-                    &group.subscriptions,
-                    group.members.len(),
-                )
-            }),
+            is_homogeneous: is_homogeneous_after(&group, old, new),
             assignor: preferred.unwrap_or_else(|| self.default_assignor()),
             now: context.now,
         };

@@ -7,17 +7,24 @@ use milena_protocol::ConsumerGroupTargetAssignmentMetadataValue;
 
 use crate::assignor::{Assignor, GroupSpec, MemberSpec};
 use crate::consumer::assignment::Partitions;
-use crate::consumer::group::{ConsumerGroup, CountsByName, Subscriptions};
+use crate::consumer::group::ConsumerGroup;
 use crate::consumer::member::ConsumerMember;
 use crate::record::{ConsumerRecord, GroupRecord};
 use crate::topics::{TopicIdResolver, Topics};
 
-/// Whether all members have the same subscription, either only by names or only by one regular expression.
-pub(crate) fn is_homogeneous(
-    regexes: &CountsByName,
-    topics: &Subscriptions,
-    members: usize,
+/// Whether all members have the same subscription once this one has joined or changed, either only by names or only by
+/// one regular expression.
+pub(crate) fn is_homogeneous_after(
+    group: &ConsumerGroup,
+    old: &ConsumerMember,
+    new: &ConsumerMember,
 ) -> bool {
+    let instance_id = new.instance_id.as_ref();
+    let is_member = group.member(&new.id).is_some()
+        || instance_id.is_some_and(|id| group.static_members.contains_key(id));
+    let members = group.members.len() + usize::from(!is_member);
+    let topics = group.subscriptions_after(old, new);
+    let regexes = group.regex_counts_after(Some(old), Some(new));
     match regexes.values().next() {
         None => topics.values().all(|topic| topic.names == members),
         Some(&regex_subscribers) => {

@@ -49,7 +49,8 @@ pub(crate) fn commit(
             });
         }
         topics.push(OffsetCommitResponseTopic {
-            name: topic.name.clone(),
+            // The response waits for the commit, and a slice would keep the whole request in memory.
+            name: topic.name.detached(),
             topic_id: topic.topic_id,
             partitions,
         });

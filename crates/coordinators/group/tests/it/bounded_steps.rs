@@ -155,7 +155,7 @@ fn heartbeat(world: &mut World, request: ConsumerGroupHeartbeatRequest) -> (i32,
 fn member_count(world: &World) -> usize {
     let (shard, committed) = world.coordinator.runtime().loaded_shard(0).expect("loaded");
     shard
-        .summaries(&committed, world.now().mono)
+        .summaries(&committed, None, world.now().mono)
         .map(|it| it.members)
         .sum()
 }

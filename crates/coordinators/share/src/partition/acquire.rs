@@ -12,6 +12,8 @@ use super::{Deliveries, DeliveryRules};
 
 /// A response may contain this many bytes of batches without acquired records between two batches that have some.
 const SKIPPED_BYTES_MAX: u64 = 64 * 1024;
+/// A fetch looks for more records beyond this many offsets that it cannot acquire.
+const SKIPPED_OFFSETS_MAX: i64 = 500;
 /// How long the stored start offset may lag after offsets without records were skipped.
 const FLUSH_AFTER: Duration = Duration::from_secs(1);
 
@@ -97,6 +99,24 @@ impl Deliveries {
             }
         }
         None
+    }
+
+    /// How many offsets from `from` on cannot be delivered now, up to the point where `records` others can. A fetch must
+    /// read that much further to fill its response.
+    pub fn unavailable_offsets(&self, from: i64, records: i64) -> i64 {
+        let (mut ready, mut others) = (0, 0);
+        for run in self.runs.within(from.max(self.start()), self.end() - 1) {
+            if ready >= records || others >= SKIPPED_OFFSETS_MAX {
+                break;
+            }
+            let length = run.last - run.first + 1;
+            if run.value.is_ready() {
+                ready += length;
+            } else {
+                others += length;
+            }
+        }
+        others.min(SKIPPED_OFFSETS_MAX)
     }
 
     /// How many records beyond the window may be delivered.

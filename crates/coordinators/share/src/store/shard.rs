@@ -1,6 +1,7 @@
 //! One partition of `__share_group_state`, as a shard of the coordinator runtime.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -56,13 +57,16 @@ pub struct ShareShared {
 /// The share partitions of a shard; a clone is a snapshot.
 pub type States = OrdMap<SharePartition, ShareState>;
 
-/// Names of timers.
+/// The number of share partitions that one step of a periodic search visits.
+const STEP_STATES_MAX: usize = 2000;
+
+/// Names of timers. A search that is in progress has the share partition at which it continues.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Timer {
-    /// The next search for obsolete records.
-    Prune,
+    /// The next search for obsolete records, with the oldest needed offset that it has found.
+    Prune(Option<(SharePartition, Offset)>),
     /// The next search for share partitions whose last snapshot is old.
-    SnapshotCold,
+    SnapshotCold(Option<SharePartition>),
 }
 
 /// A request to delete the records before an offset in a partition of `__share_group_state`.
@@ -138,18 +142,40 @@ impl ShareShard {
         compacted
     }
 
+    /// The next share partitions of a search, and the one that follows them.
+    fn part_from(
+        &self,
+        from: Option<SharePartition>,
+    ) -> (Vec<(&SharePartition, &ShareState)>, Option<SharePartition>) {
+        let start = from.map_or(Bound::Unbounded, Bound::Included);
+        let mut rest = self.states.range((start, Bound::Unbounded));
+        let part = rest.by_ref().take(STEP_STATES_MAX).collect();
+        (part, rest.next().map(|(key, _)| key.clone()))
+    }
+
     /// Rewrites old snapshots, which would otherwise prevent the deletion of the records after them. Once all
     /// snapshots are such rewrites, another round gains nothing.
-    fn snapshot_cold(&self, now_ms: i64) -> Option<Write> {
+    fn snapshot_cold(
+        &self,
+        from: Option<SharePartition>,
+        context: &mut ShardContext<'_>,
+    ) -> Option<Write> {
         let is_cold = |state: &ShareState| state.current.created_ms != state.current.written_ms;
-        if self.states.values().all(is_cold) {
-            return None;
+        let (part, next) = if from.is_none() && self.states.values().all(is_cold) {
+            (Vec::new(), None)
+        } else {
+            self.part_from(from)
+        };
+        match next {
+            Some(_) => context.continue_later(Timer::SnapshotCold(next)),
+            None => self.schedule(Timer::SnapshotCold(None), context),
         }
+        let now_ms = context.now.wall.0;
         let age = self.shared.config.cold_snapshot_interval.as_millis() as i64;
         let is_old = |(_, state): &(&SharePartition, &ShareState)| {
             now_ms.saturating_sub(state.current.written_ms) >= age
         };
-        let mut old: Vec<_> = self.states.iter().filter(is_old).collect();
+        let mut old: Vec<_> = part.into_iter().filter(is_old).collect();
         // If the topic refuses the runtime's batches as too large, write only what fits into one, oldest first.
         let mut remaining = self.shared.cluster.message_bytes_max();
         if remaining < Options::default().batch_bytes_max {
@@ -170,10 +196,24 @@ impl ShareShard {
         (!records.is_empty()).then(|| Write::new(records).non_atomic())
     }
 
-    /// The offset of the oldest snapshot that is still current. No earlier record is needed.
-    fn oldest_needed_offset(&self) -> Offset {
-        let snapshots = self.states.values().map(|state| state.snapshot_at);
-        snapshots.min().unwrap_or(self.deleted_at)
+    /// Searches for the oldest snapshot that is still current. No earlier record is needed. A snapshot that is written
+    /// between two steps has a higher offset than all that were visited.
+    fn prune(
+        &self,
+        progress: Option<(SharePartition, Offset)>,
+        context: &mut ShardContext<'_>,
+    ) -> Option<Write> {
+        let (from, oldest) = progress.unzip();
+        let (part, next) = self.part_from(from);
+        let snapshots = part.iter().map(|(_, state)| state.snapshot_at);
+        let before = snapshots.chain(oldest).min().unwrap_or(self.deleted_at);
+        if let Some(next) = next {
+            context.continue_later(Timer::Prune(Some((next, before))));
+            return None;
+        }
+        self.schedule(Timer::Prune(None), context);
+        // The empty write waits until those snapshots are committed.
+        (before > self.pruned).then(|| Write::new(Vec::new()).with_post_write_action(before))
     }
 
     fn tombstones(&self, is_deleted: impl Fn(&SharePartition) -> bool) -> Option<Write> {
@@ -184,8 +224,8 @@ impl ShareShard {
 
     fn schedule(&self, timer: Timer, context: &mut ShardContext<'_>) {
         let interval = match timer {
-            Timer::Prune => self.shared.config.prune_interval,
-            Timer::SnapshotCold => self.shared.config.cold_snapshot_interval,
+            Timer::Prune(_) => self.shared.config.prune_interval,
+            Timer::SnapshotCold(_) => self.shared.config.cold_snapshot_interval,
         };
         context.schedule(timer, context.now.mono + interval);
     }
@@ -218,15 +258,9 @@ impl Shard for ShareShard {
     }
 
     fn on_timer(&mut self, timer: Timer, context: &mut ShardContext<'_>) -> Option<Write> {
-        self.schedule(timer.clone(), context);
         match timer {
-            Timer::SnapshotCold => self.snapshot_cold(context.now.wall.0),
-            Timer::Prune => {
-                let before = self.oldest_needed_offset();
-                // The empty write waits until those snapshots are committed.
-                (before > self.pruned)
-                    .then(|| Write::new(Vec::new()).with_post_write_action(before))
-            }
+            Timer::SnapshotCold(from) => self.snapshot_cold(from, context),
+            Timer::Prune(progress) => self.prune(progress, context),
         }
     }
 
@@ -272,8 +306,8 @@ impl Shard for ShareShard {
 
     /// Topics may have been deleted while this partition had no leader.
     fn on_loaded(&mut self, context: &mut ShardContext<'_>) -> Option<Write> {
-        self.schedule(Timer::Prune, context);
-        self.schedule(Timer::SnapshotCold, context);
+        self.schedule(Timer::Prune(None), context);
+        self.schedule(Timer::SnapshotCold(None), context);
         let cluster = &self.shared.cluster;
         self.tombstones(|key| !cluster.has_partition(key.topic_id, key.partition))
     }

@@ -19,6 +19,41 @@ use milena_testkit::{Command, check_each};
 use crate::world::{Output, StateRequest, StateResponse, T, U, World};
 
 #[test]
+fn a_search_in_several_steps_keeps_the_oldest_snapshot() {
+    let mut world = World::new(ShareConfig {
+        prune_interval: Duration::from_secs(60),
+        cold_snapshot_interval: Duration::from_secs(300),
+        ..ShareConfig::default()
+    });
+    world.elect();
+    let mut initialize = |group: String| {
+        let topic = initialize::InitializeStateData {
+            topic_id: T,
+            partitions: vec![initialize::PartitionData::default()],
+        };
+        world.request(StateRequest::Initialize(InitializeShareGroupStateRequest {
+            group_id: group.into(),
+            topics: vec![topic],
+        }));
+    };
+    // The oldest snapshot is that of the first key, so only the first step finds it.
+    (0..2100).for_each(|group| initialize(format!("{group:04}")));
+    let pruned = |outputs: Vec<Output>| {
+        Vec::from_iter(outputs.into_iter().filter_map(|output| match output {
+            Output::Prune(prune) => Some(prune.before.0),
+            _ => None,
+        }))
+    };
+    assert_eq!(pruned(world.advance(290_000)), [0; 0]);
+    // Only about a dozen snapshots fit into a batch of this topic, and each step writes one batch.
+    let outputs = world.advance(20_000);
+    let written = outputs
+        .iter()
+        .filter(|it| matches!(it, Output::Appended(_)));
+    assert!((20..40).contains(&written.count()));
+}
+
+#[test]
 fn transcripts() {
     check_each(".", || {
         let mut world = World::new(ShareConfig {

@@ -66,6 +66,7 @@ impl TranscriptRunner {
                 Vec::new()
             }
             "written" => self.world().write_markers(),
+            "first-is-ahead" => self.world().write_markers_with_ahead(1),
             "ids" => {
                 match command.word::<String>(0).as_str() {
                     "none" => self.world().cluster.exhaust_ids(),

@@ -152,9 +152,15 @@ impl World {
 
     /// Writes all pending markers.
     pub fn write_markers(&mut self) -> Vec<Output> {
+        self.write_markers_with_ahead(0)
+    }
+
+    /// The same, if so many partitions of each transaction have a later producer epoch.
+    pub fn write_markers_with_ahead(&mut self, count: usize) -> Vec<Output> {
         let mut outputs = Vec::new();
         for markers in std::mem::take(&mut self.pending_markers) {
-            let written = MarkersWritten::from(&markers);
+            let ahead = markers.partitions.iter().take(count).cloned();
+            let written = MarkersWritten::from(&markers).with_partitions_ahead(ahead.collect());
             let now = self.now();
             self.coordinator.notify(markers.shard, written, now);
             outputs.extend(self.run_effects());

@@ -18,7 +18,7 @@ use milena_base::{Prng, Uuid};
 use milena_testkit::history::{Op, Outcome, Rules, Step, check};
 
 use crate::replication::cluster::Client;
-use crate::replication::network::{Namespaces, Network};
+use crate::replication::network::{Namespaces, Network, has_run_isolated};
 use crate::transactional::{TV1, TV2};
 use faults::Faults;
 use nodes::Nodes;
@@ -165,6 +165,9 @@ fn a_cluster_under_faults_has_no_anomaly() {
 #[test]
 #[ignore = "long: cargo xtask faults"]
 fn many_faults() {
+    if has_run_isolated("history::many_faults") {
+        return;
+    }
     let namespaces = Namespaces::create();
     if namespaces.is_none() {
         println!("no network namespaces: only root may make them; nodes run on loopback");

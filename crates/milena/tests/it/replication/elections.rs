@@ -7,6 +7,7 @@ use milena_protocol::elect_leaders_request::TopicPartitions;
 use super::cluster::{Client, Cluster};
 use super::{in_sync, write};
 use crate::cluster::until;
+use crate::metrics::{LOCAL, address, get};
 
 const TOPIC: &str = "risky";
 const UNCLEAN: i8 = 1;
@@ -31,7 +32,7 @@ fn elect(client: &Client, election_type: i8) -> i16 {
 
 #[test]
 fn an_unclean_election_discards_unreplicated_records() {
-    let mut cluster = Cluster::start();
+    let mut cluster = Cluster::start_with(&[("metrics.listener", "127.0.0.1:0")]);
     let client = cluster.client();
     client.create_topic(TOPIC, &[&[1, 2]], 1);
     assert_eq!(write(&client, TOPIC, 0, 100, -1), 0);
@@ -40,7 +41,8 @@ fn an_unclean_election_discards_unreplicated_records() {
         (in_sync(&client, TOPIC) == 1).then_some(())
     });
     assert_eq!(write(&client, TOPIC, 100, 50, -1), 0);
-    cluster.kill(1);
+    // A clean shutdown stores the high watermark, so the replica knows later that it removes committed records.
+    cluster.stop(1);
     cluster.restart(2);
     let leaderless = || {
         let (partitions, nodes) = client.topic(TOPIC)?;
@@ -59,6 +61,13 @@ fn an_unclean_election_discards_unreplicated_records() {
     assert_eq!(write(&client, TOPIC, 1000, 10, -1), 0);
     cluster.restart(1);
     until("in sync again", || client.all_in_sync(TOPIC));
+    let (_, page) = get(&address(&cluster.node_dirs[0]), "/metrics", LOCAL);
+    for sample in [
+        "milena_truncations_below_high_watermark_total 1",
+        "milena_invariant_violations_total 0",
+    ] {
+        assert!(page.lines().any(|line| line == sample), "{sample}");
+    }
     cluster.kill_all();
     let log = cluster.log(2, TOPIC, 0);
     assert!(cluster.log(1, TOPIC, 0) == log, "the replicas differ");

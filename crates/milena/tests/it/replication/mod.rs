@@ -8,6 +8,7 @@ mod eligible;
 mod follower_fetching;
 mod moves;
 pub mod network;
+mod readiness;
 pub mod records;
 mod shards;
 

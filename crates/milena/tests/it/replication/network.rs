@@ -1,5 +1,6 @@
 //! Runs nodes on loopback, or in separate network namespaces, which requires root. Packets between namespaces can be
-//! dropped in one or both directions.
+//! dropped in one or both directions. The bridge between them is in a namespace too, without a default route, so the
+//! host's network does not change and its firewall does not apply.
 
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -8,6 +9,8 @@ use crate::node::NodeDir;
 
 const BROKER_PORT: u16 = 9092;
 const CONTROLLER_PORT: u16 = 9093;
+/// Set in a test process that has a network namespace of its own.
+const ISOLATED: &str = "MILENA_TEST_ISOLATED";
 
 pub enum Network {
     Loopback,
@@ -29,9 +32,31 @@ fn succeeds(args: &str) -> bool {
     command.status().is_ok_and(|status| status.success())
 }
 
+/// Runs the test with this name in a new process with its own network namespace, and returns whether it did. It does
+/// not in that process itself, or if the user may not create namespaces.
+pub fn has_run_isolated(test: &str) -> bool {
+    if std::env::var_os(ISOLATED).is_some() || !succeeds("unshare --net ip link set lo up") {
+        return false;
+    }
+    let program = std::env::current_exe().expect("the test has a path");
+    let mut command = Command::new("unshare");
+    command.arg("--net").arg(&program).env(ISOLATED, "1");
+    let arguments = [test, "--exact", "--include-ignored"];
+    let listed = Command::new(program).args(arguments).arg("--list").output();
+    let listed = listed.expect("it runs").stdout;
+    assert!(
+        listed.starts_with(test.as_bytes()),
+        "there is no test {test}"
+    );
+    let status = command.args(arguments).arg("--nocapture").status();
+    assert!(status.expect("it runs").success(), "{test} failed");
+    true
+}
+
 impl Namespaces {
-    /// Returns `None` if the user may not create namespaces.
+    /// Returns `None` unless [`has_run_isolated`] started this process.
     pub fn create() -> Option<Namespaces> {
+        std::env::var_os(ISOLATED)?;
         static CREATED: AtomicU32 = AtomicU32::new(0);
         let pid = std::process::id();
         let at = CREATED.fetch_add(1, Ordering::Relaxed);
@@ -40,7 +65,8 @@ impl Namespaces {
             prefix: format!("10.{}.{}", 64 + pid % 128, (pid / 128 + at) % 256),
         };
         let (name, prefix) = (&namespaces.name, &namespaces.prefix);
-        let bridged = succeeds(&format!("ip link add {name} type bridge"))
+        let bridged = succeeds("ip link set lo up")
+            && succeeds(&format!("ip link add {name} type bridge"))
             && succeeds(&format!("ip addr add {prefix}.254/24 dev {name}"))
             && succeeds(&format!("ip link set {name} up"));
         let all = bridged && (1..=3).all(|id| namespaces.add(id));
@@ -71,7 +97,7 @@ impl Namespaces {
         node_dir
     }
 
-    /// Returns a node's address. The id 254 is the host.
+    /// Returns a node's address. The id 254 is the test's own.
     pub fn address(&self, id: usize) -> String {
         format!("{}.{id}", self.prefix)
     }

@@ -1,10 +1,12 @@
 //! Tests that nothing is lost to a wrong store, to missing metadata or to the failure of another partition.
 
+use milena_base::ErrorCode;
 use milena_protocol::CreatePartitionsRequest;
 use milena_protocol::create_partitions_request::CreatePartitionsTopic;
 use milena_records::OldCrc;
 
 use super::*;
+use crate::tools::tool;
 
 impl Bucket {
     /// Replaces the directory with an empty one.
@@ -177,6 +179,22 @@ fn the_metadata_topic_keeps_its_partitions_and_is_searched_in_all_of_them() {
     wait_for_metric(&node_dir, "remotelogmetadatacount", 4);
     delete_topic(&node.address, TOPIC);
     bucket.wait_for(&node_dir, 0..0);
+}
+
+#[test]
+fn the_metadata_topic_is_protected_while_a_topic_is_tiered() {
+    let (_bucket, _node_dir, node) = node_with_uploads(|node_dir| node_dir);
+    let mut wire = Wire::connect(&node.address);
+    let (code, _) = wire.alter_config(TOPIC_CONFIG, METADATA, "retention.ms", Some("1"));
+    assert_eq!(code, ErrorCode::InvalidConfig.code());
+    let (status, printed, errors) = tool(&node, "kafka-topics", &["--delete", "--topic", METADATA]);
+    let printed = printed + &errors;
+    assert!(
+        status == 1 && printed.contains("such as tiered"),
+        "{printed}"
+    );
+    delete_topic(&node.address, TOPIC);
+    delete_topic(&node.address, METADATA);
 }
 
 #[test]

@@ -11,13 +11,14 @@ use milena_protocol::create_topics_response::CreatableTopicResult;
 use milena_protocol::{ApiKey, CreateTopicsRequest, CreateTopicsResponse};
 
 use super::milena_keys::extract_from_new_topics;
+use super::routing::is_node_in_zookeeper_mode;
 use super::{
     Api, Broker, Caller, Operation, Outbox, Reply, RequiredAcls, Resource, ResponseFilters,
     ServedOn,
 };
 use super::{controller_call, remove_unauthorized_for_controller};
 use crate::events::controller_call::ControllerCallback;
-use crate::view::View;
+use crate::view::{View, topics};
 
 pub(super) const API: Api = Api {
     served_on: ServedOn::Both,
@@ -31,8 +32,13 @@ pub(super) fn handle(
     out: &mut Outbox,
 ) -> Reply {
     let filters = extract_from_new_topics(broker, caller, &mut request);
-    let required_acls = Some(RequiredAcls::PerResource(authorize));
-    let call = controller_call(&broker.view, caller, request, required_acls, filters);
+    let are_internal = (request.topics.iter()).all(|topic| topics::is_internal(&topic.name));
+    let required_acls = if are_internal && is_node_in_zookeeper_mode(&broker.view, caller) {
+        RequiredAcls::Cluster(Operation::ClusterAction)
+    } else {
+        RequiredAcls::PerResource(authorize)
+    };
+    let call = controller_call(&broker.view, caller, request, Some(required_acls), filters);
     out.actions.push(broker.view.route(call));
     Reply::Parked
 }

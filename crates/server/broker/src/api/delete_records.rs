@@ -1,4 +1,6 @@
 //! DeleteRecords. v2: flexible. An offset of −1 means the high watermark.
+//!
+//! With `flush.messages=1`, the leader's new log start offset is durable before the response.
 
 use std::collections::BTreeMap;
 
@@ -29,6 +31,8 @@ pub(super) fn handle(
         offsets.extend(partitions.map(|p| ((&topic.name, p.partition_index), Offset(p.offset))));
     }
     let mut topics = Vec::with_capacity(request.topics.len());
+    // The positions in the response that wait for the checkpoint of each log directory.
+    let mut to_flush: BTreeMap<usize, Vec<(usize, usize)>> = BTreeMap::new();
     for topic in &request.topics {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for partition in &topic.partitions {
@@ -45,7 +49,13 @@ pub(super) fn handle(
                 out,
             );
             let (low_watermark, code) = match result {
-                Ok(start) => (start.0, ErrorCode::None),
+                Ok((start, flushed_dir)) => {
+                    if let Some(dir) = flushed_dir {
+                        let position = (topics.len(), partitions.len());
+                        to_flush.entry(dir).or_default().push(position);
+                    }
+                    (start.0, ErrorCode::None)
+                }
                 Err(code) => (-1, code),
             };
             partitions.push(DeleteRecordsPartitionResult {
@@ -61,12 +71,23 @@ pub(super) fn handle(
             });
         }
     }
+    for (dir, positions) in to_flush {
+        if let Err(fault) = broker.partitions.write_log_starts_now(dir) {
+            broker.partitions.on_fault(fault, out);
+            for (topic, partition) in positions {
+                let result = &mut topics[topic].partitions[partition];
+                result.low_watermark = -1;
+                result.error_code = ErrorCode::KafkaStorageError.code();
+            }
+        }
+    }
     caller.respond(&DeleteRecordsResponse {
         topics,
         ..DeleteRecordsResponse::default()
     })
 }
 
+/// Returns the log start offset, and the log directory if the topic is flushed.
 fn delete_partition_records(
     broker: &Broker,
     caller: &Caller,
@@ -74,7 +95,7 @@ fn delete_partition_records(
     index: i32,
     before_offset: Offset,
     out: &mut Outbox,
-) -> Result<Offset, ErrorCode> {
+) -> Result<(Offset, Option<usize>), ErrorCode> {
     caller.authorize(Operation::Delete, Resource::Topic(topic))?;
     let (id, hosted) = broker.partitions.find_by_name(topic, index)?;
     if topics::is_internal(topic) {
@@ -86,5 +107,6 @@ fn delete_partition_records(
     let deleted = hosted.partition.delete_records(before_offset);
     // Wake the followers' fetches so that they receive the new log start offset.
     broker.waiting.wake(id, out);
-    deleted.map_err(|error| broker.partitions.append_error(error, out).0)
+    let start = deleted.map_err(|error| broker.partitions.append_error(error, out).0)?;
+    Ok((start, hosted.flushes_each_append().then(|| hosted.dir())))
 }

@@ -76,7 +76,7 @@ pub(super) fn handle(
     caller.respond(&DescribeLogDirsResponse {
         results: results.collect(),
         stuck_threads: stuck_threads(broker, caller.now),
-        backup_age_ms: backup.as_ref().map_or(-1, |it| it.age_ms(caller.now.wall)),
+        backup_age_ms: backup.as_ref().map_or(-1, |it| it.age_ms(caller.now.mono)),
         second_writer: backup.and_then(|it| it.second_writer).map(Str::from),
         ..remote_health(broker, caller.now)
     })
@@ -165,6 +165,7 @@ fn current_replica(broker: &Broker, hosted: &Hosted) -> DescribeLogDirsPartition
         partition_size: hosted.partition.reader().size_bytes() as i64,
         remote_size: tier_stats.map_or(-1, |tier_stats| tier_stats.remote.bytes as i64),
         pending_upload_size: tier_stats.map_or(-1, |tier_stats| tier_stats.copy_lag.bytes as i64),
+        held_tombstones: hosted.held_tombstones().count() as i64,
         ..DescribeLogDirsPartition::default()
     }
 }

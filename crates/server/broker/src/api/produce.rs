@@ -31,6 +31,7 @@ use crate::events::verification::{
 use crate::partitions::hosted::Hosted;
 use crate::partitions::permit::WritePermit;
 use crate::view::topics;
+use crate::waiting::held_bytes::HeldBytesGuard;
 use crate::waiting::parked::WatchKey;
 use crate::waiting::wakeups::Wakeups;
 use errors::{PartitionError, verification_error};
@@ -118,6 +119,7 @@ struct UnverifiedProduce {
     batches: Vec<UnverifiedBatch>,
     /// The coordinator's results, once it has responded.
     verification_results: VerificationResults,
+    _held_bytes: Option<HeldBytesGuard>,
 }
 
 impl fmt::Debug for UnverifiedProduce {
@@ -156,6 +158,7 @@ impl Deferred for UnverifiedProduce {
             has_failed: failed,
             batches,
             verification_results,
+            _held_bytes,
         } = *self;
         let mut produce = ProduceHandler {
             broker: &broker,
@@ -310,6 +313,12 @@ impl<'a> ProduceHandler<'a> {
             .iter()
             .map(|pending| pending.hosted.partition.name.clone());
         let transactional_id = self.transactional_id.unwrap_or_default().detached();
+        let (view, waiting) = (&self.broker.view, &self.broker.waiting);
+        let pool_bytes = view.memory_budget().request_bytes(view.layers().current());
+        let bytes = self.unverified_batches.iter().map(|it| it.batch.bytes);
+        let bytes_max = pool_bytes.map_or(u64::MAX, |bytes| bytes / 4);
+        let held_bytes = waiting.unverified_bytes.try_hold(bytes.sum(), bytes_max);
+        let may_wait = held_bytes.is_some();
         let verification = VerificationRequest {
             transactional_id: transactional_id.clone(),
             producer_id: first.producer_id(),
@@ -327,12 +336,18 @@ impl<'a> ProduceHandler<'a> {
                 has_failed: self.has_failed,
                 batches: self.unverified_batches,
                 verification_results: VerificationResults::new(),
+                _held_bytes: held_bytes,
             }),
         };
-        self.broker
-            .waiting
-            .hold_connection(self.caller.to.connection);
-        out.post(TxnEvent::Verify(Box::new(verification)));
+        waiting.hold_connection(self.caller.to.connection);
+        if may_wait {
+            out.post(TxnEvent::Verify(Box::new(verification)));
+        } else {
+            // Producers retry after this error.
+            let names = verification.partitions.into_iter();
+            let results = names.map(|name| (name, ErrorCode::CoordinatorNotAvailable));
+            verification.waiter.resume(results.collect(), out);
+        }
         Reply::ParkedBlocking
     }
 
@@ -567,6 +582,9 @@ impl<'a> ProduceHandler<'a> {
     ) -> Result<Appended, PartitionError> {
         let (id, acks_all) = (hosted.partition.id, self.acks == -1);
         let partitions = &self.broker.partitions;
+        if partitions.is_leadership_in_doubt() {
+            return Err(ErrorCode::NotLeaderOrFollower.into());
+        }
         let io_guard = partitions.begin_io(hosted);
         let appended = partitions.append_or_reclaim(id, hosted, self.now, append);
         drop(io_guard);

@@ -3,7 +3,8 @@
 use milena_protocol::RemoveRaftVoterRequest;
 use milena_raft::RaftRequest;
 
-use super::{Api, Broker, Caller, Operation, Outbox, Reply, ServedOn, to_quorum};
+use super::routing::voter_change_operation;
+use super::{Api, Broker, Caller, Outbox, Reply, ServedOn, to_quorum};
 
 pub(super) const API: Api = Api {
     served_on: ServedOn::Both,
@@ -17,5 +18,6 @@ pub(super) fn handle(
     out: &mut Outbox,
 ) -> Reply {
     let request = RaftRequest::RemoveRaftVoter(request);
-    to_quorum(broker, caller, request, Operation::Alter, out)
+    let operation = voter_change_operation(&broker.view, caller);
+    to_quorum(broker, caller, request, operation, out)
 }

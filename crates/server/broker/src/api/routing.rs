@@ -114,19 +114,55 @@ pub(super) fn to_quorum(
     operation: Operation,
     out: &mut Outbox,
 ) -> Reply {
+    let stored_acls = broker.view.stored_acls();
+    let stored_acls = stored_acls.filter(|_| is_needed_to_catch_up(&request));
     let (request, operation) = (
         QuorumRequest::Quorum(request),
         RequiredAcls::Cluster(operation),
     );
-    let call = new_call(
+    let mut call = new_call(
         &broker.view,
         caller,
         request,
         Some(operation),
         ResponseFilters::default(),
     );
+    if let Some((client, stored_acls)) = call.client.as_mut().zip(stored_acls) {
+        client.caller.authorizer = Some(stored_acls);
+    }
     out.actions.push(broker.view.route(call));
     Reply::Parked
+}
+
+/// The operation on the cluster that a change of the voters requires.
+pub(super) fn voter_change_operation(view: &View, caller: &Caller) -> Operation {
+    if is_node_in_zookeeper_mode(view, caller) {
+        Operation::ClusterAction
+    } else {
+        Operation::Alter
+    }
+}
+
+/// Whether another node sends this request on its own behalf, in ZooKeeper mode. Apache Kafka's brokers need only
+/// CLUSTER_ACTION in that mode, so it must also suffice to become a voter and to create internal topics. That grants
+/// nothing new, because CLUSTER_ACTION permits an Envelope in the name of any principal.
+pub(super) fn is_node_in_zookeeper_mode(view: &View, caller: &Caller) -> bool {
+    view.controllers().is_some()
+        && caller.to.envelope.is_none()
+        && !is_on_broker_listener(view, caller)
+        && caller.may(Operation::ClusterAction, Resource::Cluster)
+}
+
+/// Whether a request is part of an election or of the replication of the metadata log.
+fn is_needed_to_catch_up(request: &RaftRequest) -> bool {
+    matches!(
+        request,
+        RaftRequest::Vote(_)
+            | RaftRequest::BeginQuorumEpoch(_)
+            | RaftRequest::EndQuorumEpoch(_)
+            | RaftRequest::Fetch(_)
+            | RaftRequest::FetchSnapshot(_)
+    )
 }
 
 /// A request received on a controller listener is handled locally and never forwarded.

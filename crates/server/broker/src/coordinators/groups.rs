@@ -34,6 +34,9 @@ use crate::view::{View, configs, topics};
 use crate::waiting::Waiting;
 use crate::waiting::parked::WatchKey;
 
+/// The number of groups that one step adds to a lag sample.
+const STEP_SAMPLED_GROUPS_MAX: usize = 2000;
+
 /// One shard of the groups' mailbox.
 pub type Groups = Coordinator<GroupHooks>;
 
@@ -285,21 +288,23 @@ impl Groups {
 }
 
 impl GroupHooks {
-    /// Adds the groups of this mailbox to a sample, and passes it on. The last mailbox reports it.
+    /// Adds some groups of this mailbox to a sample, and passes it on. The last mailbox reports it.
     fn sample_groups(
         &self,
         mut sampled: Box<SampledGroups>,
         include_shares: bool,
+        after: Option<(i32, Str)>,
         dispatcher: &mut DispatcherOf<GroupsKind>,
         now: Now,
         out: &mut Outbox,
     ) {
-        add_groups(dispatcher, &mut sampled, now);
-        let mailbox = self.owner.index + 1;
+        let after = add_groups(dispatcher, &mut sampled, after, now);
+        let mailbox = self.owner.index + usize::from(after.is_none());
         if mailbox < self.owner.count {
             out.post(GroupsEvent::SampleLag {
                 include_shares,
                 mailbox,
+                after,
                 sampled,
             });
         } else {
@@ -360,9 +365,10 @@ impl CoordinatorHooks for GroupHooks {
             }
             GroupsEvent::SampleLag {
                 include_shares,
+                after,
                 sampled,
                 ..
-            } => self.sample_groups(sampled, include_shares, dispatcher, now, out),
+            } => self.sample_groups(sampled, include_shares, after, dispatcher, now, out),
             GroupsEvent::Handoff(handoff) => dispatcher.handle_handoff(handoff, now),
             GroupsEvent::TopicsChanged {
                 names,
@@ -453,15 +459,33 @@ impl CoordinatorHooks for GroupHooks {
     }
 }
 
-/// Adds the committed state of this mailbox's groups to a sample.
-fn add_groups(dispatcher: &DispatcherOf<GroupsKind>, sampled: &mut SampledGroups, now: Now) {
+/// Adds the committed state of this mailbox's next groups to a sample. Returns the last one, unless all are added.
+fn add_groups(
+    dispatcher: &DispatcherOf<GroupsKind>,
+    sampled: &mut SampledGroups,
+    after: Option<(i32, Str)>,
+    now: Now,
+) -> Option<(i32, Str)> {
     let runtime = dispatcher.runtime();
-    for shard in runtime.active_shards() {
-        if let Some((shard, committed)) = runtime.loaded_shard(shard) {
-            sampled.groups.extend(shard.summaries(&committed, now.mono));
-            sampled.offsets.push(committed.offsets);
+    let (first_index, last_group) = after.unzip();
+    let length_max = sampled.groups.len() + STEP_SAMPLED_GROUPS_MAX;
+    for index in runtime
+        .active_shards()
+        .filter(|index| Some(*index) >= first_index)
+    {
+        let Some((shard, committed)) = runtime.loaded_shard(index) else {
+            continue;
+        };
+        let after = last_group.clone().filter(|_| Some(index) == first_index);
+        let summaries = shard.summaries(&committed, after, now.mono);
+        let remaining = length_max - sampled.groups.len();
+        sampled.groups.extend(summaries.take(remaining));
+        if let Some(last) = sampled.groups.get(length_max - 1) {
+            return Some((index, last.id.clone()));
         }
+        sampled.offsets.push(committed.offsets);
     }
+    None
 }
 
 /// Reports the groups of all mailboxes. If `include_shares` is true, share group progress follows.

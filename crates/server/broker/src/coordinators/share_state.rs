@@ -5,15 +5,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_base::{BrokerId, ErrorCode, Instant, Now, Prng, Uuid};
+use milena_base::{BrokerId, ErrorCode, Instant, Now, Prng, TopicIdPartition, Uuid};
 use milena_coordinator::{Effect, Response, partition_for};
 use milena_records::Codec;
 use milena_share::{Cluster, Prune, ShareConfig, ShareCoordinator, ShareShared, TopicsRemoved};
-use tracing::debug;
 
 use crate::broker::Broker;
 use crate::coordinators::mailbox::{Coordinator, CoordinatorHooks, EffectOf};
 use crate::events::coordinators::DispatcherOf;
+use crate::events::maintenance::HousekeepingTask;
 use crate::events::reply::Outbox;
 use crate::events::share_state::{
     PeerCallback, ShareStateEvent, ShareStateKind, StateCall, StateResponse,
@@ -167,24 +167,14 @@ impl ShareStateHooks {
         }
     }
 
-    /// Followers receive the new log start offset with their next fetch.
+    /// Housekeeping does it, because it has to wait for the disk.
     fn prune_state_log(&self, prune: Prune, out: &mut Outbox) {
-        let found = self
-            .broker
-            .partitions
-            .find_by_name(topics::SHARE_GROUP_STATE, prune.shard);
-        let Ok((id, hosted)) = found else {
-            return;
-        };
-        if let Err(error) = hosted.partition.delete_records(prune.before) {
-            let (code, _) = self.broker.partitions.append_error(error, out);
-            debug!(
-                partition = prune.shard,
-                "failed to prune old share group state: {}",
-                code.name()
-            );
+        if let Some(topic_id) = self.broker.view.topic_id(topics::SHARE_GROUP_STATE) {
+            out.post(HousekeepingTask::Prune {
+                partition: TopicIdPartition::new(topic_id, prune.shard),
+                before: prune.before,
+            });
         }
-        self.broker.waiting.wake(id, out);
     }
 }
 

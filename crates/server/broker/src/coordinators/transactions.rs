@@ -68,6 +68,8 @@ struct MarkerWrite {
     remaining_partitions: BTreeSet<TopicPartition>,
     /// Partitions with a marker request in flight.
     in_flight: BTreeSet<TopicPartition>,
+    /// Partitions that have a later producer epoch than the marker.
+    partitions_ahead: BTreeSet<TopicPartition>,
     /// When to retry the failed markers.
     retry_at: Instant,
 }
@@ -142,6 +144,7 @@ impl TxnHooks {
         let task = MarkerWrite {
             remaining_partitions: markers.partitions.clone(),
             in_flight: BTreeSet::new(),
+            partitions_ahead: BTreeSet::new(),
             retry_at: Instant::NEVER,
             markers,
         };
@@ -212,8 +215,15 @@ impl TxnHooks {
         task.in_flight.remove(partition);
         match error {
             ErrorCode::None => _ = task.remaining_partitions.remove(partition),
-            // A newer coordinator or producer epoch has fenced this marker, so retrying is pointless.
-            ErrorCode::TransactionCoordinatorFenced | ErrorCode::InvalidProducerEpoch => {
+            ErrorCode::InvalidProducerEpoch => {
+                warn!(%partition, id = %task.markers.transactional_id,
+                    "the partition has a later producer epoch than this coordinator. Unless another broker has become \
+                     the coordinator, the transaction log has lost records, and the producer will be fenced");
+                task.remaining_partitions.remove(partition);
+                task.partitions_ahead.insert(partition.clone());
+            }
+            // A newer coordinator has fenced this marker, so retrying is pointless.
+            ErrorCode::TransactionCoordinatorFenced => {
                 warn!(%partition, %error, id = %task.markers.transactional_id, "abandoning a fenced transaction marker");
                 self.marker_tasks.remove(&task_id);
                 return;
@@ -231,8 +241,10 @@ impl TxnHooks {
         if !self.marker_tasks.get(&task_id).is_some_and(is_done) {
             return;
         }
-        if let Some(MarkerWrite { markers, .. }) = self.marker_tasks.remove(&task_id) {
-            dispatcher.notify(markers.shard, MarkersWritten::from(&markers), now);
+        if let Some(task) = self.marker_tasks.remove(&task_id) {
+            let (markers, ahead) = (task.markers, task.partitions_ahead);
+            let written = MarkersWritten::from(&markers).with_partitions_ahead(ahead);
+            dispatcher.notify(markers.shard, written, now);
             // A producer that waits for the end of this transaction may begin the next.
             self.verifications.retry_now(&markers.transactional_id, now);
         }

@@ -169,6 +169,8 @@ pub enum GroupsEvent {
     SampleLag {
         include_shares: bool,
         mailbox: usize,
+        /// The last group that this mailbox has added, with its partition of `__consumer_offsets`.
+        after: Option<(i32, Str)>,
         sampled: Box<SampledGroups>,
     },
     /// A part of a request that another mailbox of the group coordinator received, or its result.

@@ -5,7 +5,7 @@ use milena_base::{Instant, Now, TopicIdPartition};
 
 use super::coordinators::{CoordinatorEvent, Deferred, GroupsEvent, OffloadedReply, TxnEvent};
 use super::lag_sampler::LagSamplerEvent;
-use super::metadata::{QuorumEvent, ToControllerEvent};
+use super::metadata::{LifecycleEvent, QuorumEvent, ToControllerEvent};
 use super::peers::{PeerCall, Requester};
 use super::replication::{CatchUpEvent, FollowersEvent};
 use super::reply::Outbox;
@@ -113,6 +113,9 @@ impl Requester {
     });
     pub const TO_CONTROLLER: Requester = Requester::new("ToController", |response| {
         Action::ToController(ToControllerEvent::Response(response))
+    });
+    pub const LIFECYCLE: Requester = Requester::new("Lifecycle", |response| {
+        LifecycleEvent::ProbeResponse(response).into()
     });
     pub const FOLLOWERS: Requester = Requester::new("Followers", |response| {
         Action::Followers(FollowersEvent::Response(response))

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use milena_base::{Instant, TopicIdPartition, TopicPartition};
+use milena_base::{Instant, Offset, TopicIdPartition, TopicPartition};
 use milena_log::Flush;
 use milena_metadata::Image;
 use milena_protocol::AlterReplicaLogDirsRequest;
@@ -17,6 +17,13 @@ pub enum HousekeepingTask {
         partition: TopicIdPartition,
         flush: Flush,
     },
+    /// Snapshots in a coordinator's log replace its records below this offset.
+    Prune {
+        partition: TopicIdPartition,
+        before: Offset,
+    },
+    /// A follower with `flush.messages=1` in the log directory with this index has raised its log start offset.
+    LogStartRaised(usize),
     /// A deleted partition's directory, which was renamed, is to be removed at this time.
     RemoveDir {
         dir: usize,
@@ -77,6 +84,10 @@ impl CheckpointKind {
 pub enum CleanerEvent {
     /// The broker configuration changed, so the next scan may be due earlier.
     Reconfigured,
+    /// A cleaning in another log directory has ended, and this shard has waited for that.
+    Scan {
+        shard: usize,
+    },
     Stop,
 }
 

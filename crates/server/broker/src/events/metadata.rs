@@ -42,8 +42,12 @@ pub enum MetadataEvent {
     CaughtUp,
     /// Responses to requests whose records were delivered earlier. They are sent once those records are published.
     Responses(Vec<(ReplyTo, Reply)>),
-    /// A lazily opened log failed to open on first access.
-    OpenFailed(TopicIdPartition),
+    /// A lazily opened log failed to open in the log directory with this index.
+    OpenFailed(TopicIdPartition, usize),
+    /// A replica has moved to another log directory.
+    ReplicaMoved(TopicIdPartition),
+    /// An empty log has been compared with remote storage, so this broker may lead it.
+    EmptyLogResumed(TopicIdPartition),
     /// A snapshot is due: the publisher hands over its image.
     SnapshotDue,
     Stop,
@@ -55,6 +59,8 @@ pub enum LifecycleEvent {
     ControllerReady,
     Registered(Box<BrokerRegistrationResponse>),
     HeartbeatResponse(Box<BrokerHeartbeatResponse>),
+    /// The result of a probe of a broker that has just started.
+    ProbeResponse(PeerResponse),
     /// The error code of this node's controller registration.
     ControllerRegistered(i16),
     /// The broker's view has reached this metadata offset.

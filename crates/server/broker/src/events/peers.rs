@@ -23,6 +23,8 @@ const CALLS_MAX: usize = 1000;
 const RESPONSE_BYTES_MAX: usize = 100 << 20;
 /// The timeout for connecting, and separately for version negotiation.
 const SETUP_TIMEOUT: Duration = Duration::from_secs(10);
+/// The same for probes. A connection attempt to a stale address must end before the name is resolved again.
+const PROBE_SETUP_TIMEOUT: Duration = Duration::from_secs(3);
 /// The bounds of the exponential reconnect backoff.
 const BACKOFF_MIN: Duration = Duration::from_millis(50);
 const BACKOFF_MAX: Duration = Duration::from_millis(500);
@@ -34,7 +36,7 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(540);
 pub enum PeerChannel {
     /// Votes, fetches and snapshots of the metadata log.
     Quorum,
-    /// Liveness probes of silent brokers.
+    /// Probes of silent brokers, and of those that have just started.
     Probe,
     /// Log end offset queries of the active controller.
     LogEnds,
@@ -108,7 +110,10 @@ impl PeerChannel {
             client_id: Some(client_id.into()),
             response_bytes_max,
             calls_max: CALLS_MAX,
-            setup_timeout: SETUP_TIMEOUT,
+            setup_timeout: match self {
+                PeerChannel::Probe => PROBE_SETUP_TIMEOUT,
+                _ => SETUP_TIMEOUT,
+            },
             backoff_min: BACKOFF_MIN,
             backoff_max: BACKOFF_MAX,
             idle_timeout: IDLE_TIMEOUT,
@@ -123,7 +128,19 @@ pub enum PeerAddress {
     Endpoint {
         host: String,
         port: u16,
+        /// The node that must be there; `None` for a bootstrap server.
+        node: Option<BrokerId>,
     },
+}
+
+impl PeerAddress {
+    /// The node that a connection to this address must reach, if it is known.
+    pub fn node(&self) -> Option<BrokerId> {
+        match self {
+            PeerAddress::Broker(node) => Some(*node),
+            PeerAddress::Endpoint { node, .. } => *node,
+        }
+    }
 }
 
 /// The requesting mailbox, which receives the result as an event.

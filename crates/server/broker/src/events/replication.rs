@@ -16,6 +16,8 @@ pub struct FollowerAssignment {
     pub leader: Option<Leader>,
     /// Whether the metadata counts this broker's replica as in sync.
     pub in_sync: bool,
+    /// The index of the replica's log directory, which selects its shard.
+    pub dir: usize,
 }
 
 #[derive(Debug)]
@@ -23,7 +25,10 @@ pub enum FollowersEvent {
     /// Committed metadata changed these partitions. Their roles are already updated.
     Assigned(Vec<FollowerAssignment>),
     /// These have reached the high watermark of the leader of that epoch.
-    CaughtUp(Vec<(TopicIdPartition, Epoch)>),
+    CaughtUp {
+        shard: usize,
+        partitions: Vec<(TopicIdPartition, Epoch)>,
+    },
     /// The syncs that delay a fetch of this shard have completed.
     Synced {
         shard: usize,
@@ -38,7 +43,10 @@ pub enum FollowersEvent {
 #[derive(Debug)]
 pub enum CatchUpEvent {
     /// The leader to fetch each partition from. `None` removes the partition from this mailbox.
-    Assigned(Vec<(TopicIdPartition, Option<Leader>)>),
+    Assigned {
+        shard: usize,
+        leaders: Vec<(TopicIdPartition, Option<Leader>)>,
+    },
     Synced {
         shard: usize,
     },

@@ -94,25 +94,6 @@ pub(crate) fn broadcast<E>(count: usize, deliver: DeliverFn<'_, E>, event: impl 
     (0..count).for_each(|index| deliver(index, event()));
 }
 
-/// Delivers to each shard the items that concern its partitions, if there are any.
-pub(crate) fn split_by_shard<T, E>(
-    items: Vec<T>,
-    id: fn(&T) -> TopicIdPartition,
-    event: fn(Vec<T>) -> E,
-    count: usize,
-    deliver: DeliverFn<'_, E>,
-) {
-    let mut parts: Vec<Vec<T>> = (0..count).map(|_| Vec::new()).collect();
-    for item in items {
-        parts[shard_of(id(&item), count)].push(item);
-    }
-    for (index, part) in parts.into_iter().enumerate() {
-        if !part.is_empty() {
-            deliver(index, event(part));
-        }
-    }
-}
-
 /// The shard of a partition. Topics start at different shards, because many have only one partition.
 pub(crate) fn shard_of(id: TopicIdPartition, count: usize) -> usize {
     (topic_hash(id) as usize % count + owner_of(id.partition, count)) % count

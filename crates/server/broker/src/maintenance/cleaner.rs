@@ -1,16 +1,19 @@
 //! The log cleaner. It picks the dirtiest compacted log, cleans it incrementally, and maintains the cleaner checkpoint.
 //! It has separate threads, so flushes and retention never wait for it.
 //!
-//! Up to `log.cleaner.threads` logs are cleaned concurrently. A free shard claims the dirtiest partition that no other
-//! has, so a few large logs never queue behind one another. A shard with several cleanings runs them round-robin. A
-//! cleaning's memory is allocated when it starts and freed when it ends.
+//! Up to `log.cleaner.threads` logs are cleaned concurrently. Each log directory has that many shards, and the directories
+//! take turns (`claims`). A free shard claims the dirtiest partition of its directory that no other has, so a few large
+//! logs never queue behind one another. A shard with several cleanings runs them round-robin. A cleaning's memory is
+//! allocated when it starts and freed when it ends.
+
+mod claims;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use milena_base::{Instant, Now, Offset, Prng, TopicIdPartition};
+use milena_base::{Instant, Now, Offset, Plant, Prng, TopicIdPartition, planted};
 use milena_config::keys;
 use milena_coordinator::Owner;
 use milena_log::{CleanError, CleanStep, Cleanable, CleanerOptions, Cleaning, Fault, Log};
@@ -22,10 +25,15 @@ use crate::events::mailbox::Mailbox;
 use crate::events::maintenance::CleanerEvent;
 use crate::events::reply::Outbox;
 use crate::events::shards::{DeliverFn, Sharded, broadcast, shard_prng};
+use crate::monitoring::counters::activity::DiskUse;
+use crate::partitions::held_tombstones::Observation;
 use crate::partitions::hosted::Hosted;
+use claims::Claims;
 
 /// A changed rate takes effect within this time.
 const THROTTLE_PAUSE_SECS_MAX: f64 = 0.5;
+/// The time that a shard leaves another directory to start a cleaning.
+const TURN_DELAY: Duration = Duration::from_millis(100);
 
 /// A log that is being cleaned.
 struct CleaningJob {
@@ -43,15 +51,17 @@ struct Candidate {
     hosted: Arc<Hosted>,
     cleanable: Cleanable,
     high_watermark: Offset,
+    /// Tombstones and markers stay from this offset on.
+    held_from: Offset,
 }
 
 /// The state that all shards share.
-#[derive(Default)]
 struct SharedState {
-    /// Held while a shard scans the logs and claims some, so that no other shard cleans a candidate in between.
-    scan_lock: Mutex<()>,
-    /// The logs that are being cleaned, with the index of their shard.
-    claimed_logs: Mutex<BTreeMap<TopicIdPartition, usize>>,
+    /// Held while a shard scans a directory's logs and claims some, so that no other shard cleans a candidate in between.
+    scan_locks: Vec<Mutex<()>>,
+    claims: Mutex<Claims>,
+    /// The highest dirty ratio in each directory, in percent.
+    dirtiest_percent: Mutex<BTreeMap<usize, i64>>,
     /// Logs that cannot be cleaned. Each is reported once.
     uncleanable: Mutex<BTreeSet<TopicIdPartition>>,
 }
@@ -66,6 +76,8 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 pub struct Cleaner {
     broker: Broker,
     owner: Owner,
+    /// The index of this shard's log directory.
+    dir: usize,
     shared: Arc<SharedState>,
     prng: Prng,
     jobs: VecDeque<CleaningJob>,
@@ -80,12 +92,18 @@ pub struct Cleaner {
 
 impl Cleaner {
     pub fn sharded(broker: &Broker, mut prng: Prng, now: Now) -> Sharded<Cleaner> {
-        let shared = Arc::new(SharedState::default());
+        let dirs = broker.partitions.dirs.all().len();
+        let shared = Arc::new(SharedState {
+            scan_locks: (0..dirs).map(|_| Mutex::default()).collect(),
+            claims: Mutex::new(Claims::new(broker.partitions.clone())),
+            dirtiest_percent: Mutex::default(),
+            uncleanable: Mutex::default(),
+        });
         let shard = |owner| {
             let prng = shard_prng(owner, &mut prng);
             Cleaner::new(broker.clone(), owner, shared.clone(), prng, now)
         };
-        Sharded::new(broker.view.settings.threads.cleaners, shard, route)
+        Sharded::new(dirs * broker.view.settings.threads.cleaners, shard, route)
     }
 
     fn new(
@@ -104,6 +122,7 @@ impl Cleaner {
             } else {
                 Instant::NEVER
             },
+            dir: owner.index % shared.scan_locks.len(),
             broker,
             prng,
             owner,
@@ -129,16 +148,14 @@ impl Cleaner {
         let layers = self.broker.view.layers();
         self.next_scan_at = now.mono + layers.current().millis(keys::LOG_CLEANER_BACKOFF_MS);
         let shard_capacity = jobs_max
-            .div_ceil(self.owner.count)
+            .div_ceil(self.broker.view.settings.threads.cleaners)
             .saturating_sub(self.jobs.len());
         if shard_capacity == 0 {
             return;
         }
         let shared = self.shared.clone();
-        let _scan_guard = lock(&shared.scan_lock);
-        let capacity =
-            shard_capacity.min(jobs_max.saturating_sub(lock(&shared.claimed_logs).len()));
-        if capacity == 0 {
+        let _scan_guard = lock(&shared.scan_locks[self.dir]);
+        if !lock(&shared.claims).has_capacity(self.owner.index, jobs_max) {
             return;
         }
         let mut candidates = self.find_candidates(now, out);
@@ -147,7 +164,7 @@ impl Cleaner {
             let ratio = |candidate: &Candidate| candidate.cleanable.dirty_ratio();
             ratio(b).total_cmp(&ratio(a))
         });
-        for candidate in candidates.into_iter().take(capacity) {
+        for candidate in candidates.into_iter().take(shard_capacity) {
             self.start_cleaning(candidate, jobs_max, now, out);
         }
     }
@@ -158,24 +175,23 @@ impl Cleaner {
         let counts = &self.broker.view.counts.cleaner;
         let uncleanable = lock(&self.shared.uncleanable).clone();
         counts.record_scan(now.mono, uncleanable.iter().filter_map(dir));
+        let dirtiest_percent = lock(&self.shared.dirtiest_percent).values().copied().max();
+        counts.dirtiest_percent.set(dirtiest_percent.unwrap_or(0));
     }
 
     /// The logs that need cleaning. Also corrects checkpoints that are inconsistent with their logs.
     fn find_candidates(&mut self, now: Now, out: &mut Outbox) -> Vec<Candidate> {
         let mut found = Vec::new();
-        let mut stale_dirs = BTreeSet::new();
+        let mut is_checkpoint_stale = false;
         let mut max_dirty_ratio = 0.0;
-        self.broker.partitions.open_all_logs();
         let is_hosted =
             |id: &TopicIdPartition| self.broker.partitions.hosted_if_open(*id).is_some();
         lock(&self.shared.uncleanable).retain(is_hosted);
-        for (id, hosted) in self
-            .broker
-            .partitions
-            .open_partitions_where(Hosted::is_compacted)
-        {
-            let is_busy = lock(&self.shared.claimed_logs).contains_key(&id)
-                || hosted.future_replica().is_some();
+        let mut logs = self.broker.partitions.hosted_in(self.dir);
+        logs.retain(|(_, hosted)| hosted.is_compacted() && hosted.dir() == self.dir);
+        for (id, hosted) in logs {
+            let is_busy =
+                lock(&self.shared.claims).contains(id) || hosted.future_replica().is_some();
             let dir = self.broker.partitions.dirs.get(hosted.dir());
             let is_unavailable = dir.is_offline() || dir.health.is_stalled();
             if is_busy || is_unavailable || lock(&self.shared.uncleanable).contains(&id) {
@@ -193,15 +209,19 @@ impl Cleaner {
                 Some(Ok((cleanable, is_due))) => {
                     if cleanable.is_reset {
                         hosted.set_cleaned_to(cleanable.first_dirty);
-                        stale_dirs.insert(hosted.dir());
+                        is_checkpoint_stale = true;
                     }
                     max_dirty_ratio = cleanable.dirty_ratio().max(max_dirty_ratio);
-                    if is_due {
+                    let held_from = self.tombstones_held_from(&hosted, now);
+                    let are_released = hosted.held_tombstones().are_released(held_from);
+                    let is_repeatable = cleanable.first_dirty <= cleanable.first_uncleanable;
+                    if is_due || (are_released && is_repeatable) {
                         found.push(Candidate {
                             id,
                             hosted,
                             cleanable,
                             high_watermark,
+                            held_from,
                         });
                     }
                 }
@@ -209,17 +229,42 @@ impl Cleaner {
                 Some(Err(error)) => self.on_error(id, &hosted, error, out),
             }
         }
-        for dir in stale_dirs {
-            self.write_checkpoint(dir, out);
+        if is_checkpoint_stale {
+            self.write_checkpoint(out);
         }
-        let percent = (100.0 * max_dirty_ratio) as i64;
-        self.broker
-            .view
-            .counts
-            .cleaner
-            .dirtiest_percent
-            .set(percent);
+        lock(&self.shared.dirtiest_percent).insert(self.dir, (100.0 * max_dirty_ratio) as i64);
         found
+    }
+
+    /// The offset from which another replica may lack the tombstones and markers.
+    fn tombstones_held_from(&self, hosted: &Hosted, now: Now) -> Offset {
+        let (view, partition) = (&self.broker.view, &hosted.partition);
+        // In this order, the image is at least as new as its offset.
+        let (layers, metadata_offset, image) =
+            (view.layers(), view.published_offset(), view.image());
+        let Some(assigned) = image
+            .topics
+            .partition(partition.id.topic_id, partition.id.partition)
+        else {
+            return Offset::ZERO;
+        };
+        let config = layers.current();
+        let waits = config.get(keys::LOG_CLEANER_WAIT_FOR_REPLICAS);
+        if assigned.replicas.len() == 1 || !waits || planted(Plant::UnreplicatedTombstone) {
+            return Offset::MAX;
+        }
+        let has_no_ops = config.get(keys::METADATA_MAX_IDLE_INTERVAL_MS) > 0;
+        let current = Observation {
+            at: now.mono,
+            high_watermark: partition.high_watermark(),
+            metadata_offset: has_no_ops.then_some(metadata_offset),
+            are_all_in_sync: assigned.replicas.iter().all(|id| assigned.isr.contains(id)),
+        };
+        let retention_ms = partition.with_log(|log| log.options().delete_retention_ms);
+        let retention = Duration::from_millis(retention_ms.unwrap_or(0).max(0) as u64);
+        let mut held = hosted.held_tombstones();
+        held.set_replicas(&assigned.replicas, &assigned.directories);
+        held.observe(current, retention)
     }
 
     /// Flushes segments that a crash left unflushed, since those are not cleaned. Usually there are none.
@@ -254,14 +299,21 @@ impl Cleaner {
             hosted,
             cleanable,
             high_watermark,
+            held_from,
         } = candidate;
+        if !lock(&self.shared.claims).claim(id, self.owner.index, jobs_max) {
+            return;
+        }
         let options = self.cleaner_options(jobs_max);
         let started = hosted.partition.with_log(|log| {
             contain_panic(|| log.begin_cleaning(&cleanable, high_watermark, now.wall, &options))
         });
+        if !matches!(started, Some(Ok(_))) {
+            lock(&self.shared.claims).release(id);
+        }
         match started {
-            Some(Ok(cleaning)) => {
-                lock(&self.shared.claimed_logs).insert(id, self.owner.index);
+            Some(Ok(mut cleaning)) => {
+                cleaning.hold_tombstones_from(held_from);
                 let dedupe_bytes = options.dedupe_buffer_bytes as i64;
                 self.count_dedupe_bytes(dedupe_bytes);
                 self.jobs.push_back(CleaningJob {
@@ -299,9 +351,10 @@ impl Cleaner {
         let Some(mut job) = self.jobs.pop_front() else {
             return;
         };
-        let hosted = self.broker.partitions.hosted(job.id);
+        let hosted = self.broker.partitions.hosted_if_open(job.id);
         let is_still_cleanable = hosted.is_some_and(|hosted| Arc::ptr_eq(&hosted, &job.hosted))
             && job.hosted.future_replica().is_none()
+            && job.hosted.dir() == self.dir
             && job.hosted.rules().check.compacted;
         job.steps += 1;
         let step_result = if is_still_cleanable {
@@ -329,21 +382,12 @@ impl Cleaner {
         let rate = config
             .get(keys::LOG_CLEANER_IO_MAX_BYTES_PER_SECOND)
             .max(1.0)
-            * self.io_rate_fraction();
+            * lock(&self.shared.claims).fraction_of(self.owner.index);
         let elapsed = now.mono.since(self.excess_counted_at).as_secs_f64();
         self.excess_bytes = (self.excess_bytes - elapsed * rate).max(0.0) + bytes as f64;
         self.excess_counted_at = now.mono;
         let pause = (self.excess_bytes / rate).min(THROTTLE_PAUSE_SECS_MAX);
         self.next_step_at = now.mono + Duration::from_secs_f64(pause);
-    }
-
-    /// This shard's fraction of the broker's I/O rate, which is its fraction of the cleanings in progress.
-    fn io_rate_fraction(&self) -> f64 {
-        let claimed_logs = lock(&self.shared.claimed_logs);
-        let local = claimed_logs
-            .values()
-            .filter(|shard| **shard == self.owner.index);
-        local.count().max(1) as f64 / claimed_logs.len().max(1) as f64
     }
 
     fn swap_segments(&mut self, mut job: CleaningJob, now: Now, out: &mut Outbox) {
@@ -377,6 +421,7 @@ impl Cleaner {
             keys = stats.keys,
             records = stats.records_read,
             kept = stats.records_kept,
+            held_for_replicas = stats.held,
             bytes = stats.bytes_read,
             bytes_kept = stats.bytes_written,
             steps = job.steps,
@@ -386,17 +431,23 @@ impl Cleaner {
         if stats.keyless > 0 {
             warn!(partition = %name, records = stats.keyless, "records without a key were dropped");
         }
-        let (dir, elapsed) = (job.hosted.dir(), now.mono.since(job.started_at));
+        let elapsed = now.mono.since(job.started_at);
         let counts = &self.broker.view.counts.cleaner;
         counts.record_cleaning(elapsed, stats.bytes_read, stats.bytes_written);
+        job.hosted.held_tombstones().record_cleaning(&stats);
         job.hosted.set_cleaned_to(cleaned_to);
-        self.write_checkpoint(dir, out);
+        self.write_checkpoint(out);
         // The memory is freed before another shard can start a cleaning in its place.
         drop(job.cleaning);
         self.count_dedupe_bytes(-job.dedupe_bytes);
-        lock(&self.shared.claimed_logs).remove(&job.id);
+        let mut claims = lock(&self.shared.claims);
+        claims.release(job.id);
         // There may be more to clean, in this log or another.
         self.next_scan_at = now.mono;
+        if let Some(shard) = claims.next_in_other_dir(self.owner.index) {
+            out.post(CleanerEvent::Scan { shard });
+            self.next_scan_at += TURN_DELAY;
+        }
     }
 
     fn abandon_cleaning(&mut self, job: CleaningJob, error: CleanError, out: &mut Outbox) {
@@ -409,7 +460,7 @@ impl Cleaner {
         } = job;
         let abandoned = cleaning.abandon();
         self.on_error(id, &hosted, error, out);
-        lock(&self.shared.claimed_logs).remove(&id);
+        lock(&self.shared.claims).release(id);
         if let Err(fault) = abandoned {
             self.broker.partitions.on_fault(fault, out);
         }
@@ -438,7 +489,8 @@ impl Cleaner {
         }
     }
 
-    fn write_checkpoint(&self, dir: usize, out: &mut Outbox) {
+    fn write_checkpoint(&self, out: &mut Outbox) {
+        let dir = self.dir;
         let directory = self.broker.partitions.dirs.get(dir);
         if directory.is_offline() {
             return;
@@ -472,7 +524,10 @@ fn contain_panic<T>(work: impl FnOnce() -> Result<T, CleanError>) -> Result<T, C
 }
 
 fn route(event: CleanerEvent, count: usize, deliver: DeliverFn<'_, CleanerEvent>) {
-    broadcast(count, deliver, || event);
+    match event {
+        CleanerEvent::Scan { shard } => deliver(shard, event),
+        CleanerEvent::Reconfigured | CleanerEvent::Stop => broadcast(count, deliver, || event),
+    }
 }
 
 /// The cleanable range of a log, and whether it needs cleaning.
@@ -500,6 +555,8 @@ impl Mailbox for Cleaner {
                         .min(now.mono + layers.current().millis(keys::LOG_CLEANER_BACKOFF_MS));
                 }
             }
+            CleanerEvent::Scan { .. } if self.stopped => {}
+            CleanerEvent::Scan { .. } => self.scan(now, out),
             CleanerEvent::Stop => {
                 for job in std::mem::take(&mut self.jobs) {
                     self.abandon_cleaning(job, CleanError::LogChanged, out);
@@ -527,6 +584,10 @@ impl Mailbox for Cleaner {
         } else {
             self.next_scan_at.min(self.next_step_at)
         }
+    }
+
+    fn disk_use(&self) -> DiskUse {
+        DiskUse::Directory(self.dir)
     }
 
     fn is_finished(&self) -> bool {

@@ -95,15 +95,15 @@ fn route(
     let dirs = 0..partitions.dirs.all().len();
     let mut to_dir = |dir: usize, task| deliver(1 + dir, task);
     match task {
-        HousekeepingTask::Flush { partition, .. } => {
+        HousekeepingTask::Flush { partition, .. } | HousekeepingTask::Prune { partition, .. } => {
             // Otherwise the partition was deleted meanwhile.
             if let Some(dir) = dir_of(&partition) {
                 to_dir(dir, task);
             }
         }
-        HousekeepingTask::RemoveDir { dir, .. } | HousekeepingTask::Run(_, dir) => {
-            to_dir(dir, task)
-        }
+        HousekeepingTask::RemoveDir { dir, .. }
+        | HousekeepingTask::LogStartRaised(dir)
+        | HousekeepingTask::Run(_, dir) => to_dir(dir, task),
         HousekeepingTask::NewLogs(ids) => {
             for dir in dirs {
                 let in_dir = ids.iter().filter(|id| dir_of(id) == Some(dir));

@@ -17,17 +17,20 @@ use tracing::{info, warn};
 use crate::events::controller_call::ControllerCall;
 use crate::events::mailbox::{Action, Mailbox};
 use crate::events::metadata::{LifecycleEvent, ToControllerEvent};
+use crate::events::peers::PeerResponse;
 use crate::events::reply::Outbox;
 use crate::metadata::controller_registration::{ControllerRegistrationState, LifecycleCallback};
 use crate::metadata::progress::{ProgressReader, QuorumProgress};
+use crate::metadata::reachability::Reachability;
+use crate::metadata::waiting::StartupWait;
 use crate::monitoring::counters::activity::DiskUse;
 use milena_controller::ControllerRequest;
 
 /// The backoff after a rejected controller registration.
 const CONTROLLER_RETRY_BACKOFF: Duration = Duration::from_secs(1);
 
-/// The heartbeat interval during controlled shutdown, which waits for other nodes.
-const SHUTDOWN_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
+/// The heartbeat interval while the broker waits for other nodes: to be reached by them, or in controlled shutdown.
+const WAITING_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A stopping broker gives up the controlled shutdown if no heartbeat succeeds for this long. If all nodes are stopped
 /// together, the last one has no quorum, and further waiting would only run into a container's SIGKILL.
@@ -108,6 +111,9 @@ pub struct Lifecycle {
     /// When a stopping broker no longer waits for a heartbeat response.
     shutdown_deadline: Instant,
     terminated: bool,
+    /// Both are `None` on a controller-only node. The wait ends when clients are served.
+    reachability: Option<Reachability>,
+    startup_wait: Option<StartupWait>,
 }
 
 impl Lifecycle {
@@ -128,6 +134,8 @@ impl Lifecycle {
             progress: None,
             is_rejected: false,
             startup_deadline: deadline(config.map(|registration| registration.startup_time_max)),
+            startup_wait: config.map(|_| StartupWait::new(now.mono)),
+            reachability: None,
             registration,
             controller,
             state: LifecycleState::Starting,
@@ -152,6 +160,11 @@ impl Lifecycle {
             shutdown_deadline: Instant::NEVER,
             terminated: false,
         }
+    }
+
+    pub(crate) fn with_reachability(mut self, reachability: Option<Reachability>) -> Lifecycle {
+        self.reachability = reachability;
+        self
     }
 
     pub fn state(&self) -> LifecycleState {
@@ -205,15 +218,16 @@ impl Lifecycle {
             return;
         }
         self.heartbeat_pending = false;
-        let interval = if self.stopping {
+        let reachability = self.reachability.as_ref();
+        let interval = if self.stopping || reachability.is_some_and(Reachability::is_waiting) {
             registration
                 .heartbeat_interval
-                .min(SHUTDOWN_HEARTBEAT_INTERVAL)
+                .min(WAITING_HEARTBEAT_INTERVAL)
         } else {
             registration.heartbeat_interval
         };
         self.next_heartbeat = now.mono + interval;
-        let request = BrokerHeartbeatRequest {
+        let mut request = BrokerHeartbeatRequest {
             broker_id: registration.broker_id,
             broker_epoch: self.epoch,
             current_metadata_offset: self.published_offset.load(Ordering::Acquire),
@@ -221,7 +235,11 @@ impl Lifecycle {
             want_shut_down: self.stopping,
             offline_log_dirs: self.failed_dirs.clone(),
             cordoned_log_dirs: self.cordoned_dirs.clone(),
+            ..BrokerHeartbeatRequest::default()
         };
+        if let Some(reachability) = &mut self.reachability {
+            reachability.add_reports(&mut request, now, out);
+        }
         self.failed_dirs_sent = self.failed_dirs.len();
         self.send(out, request.into());
     }
@@ -300,6 +318,9 @@ impl Lifecycle {
             }
             return;
         }
+        if let Some(reachability) = &mut self.reachability {
+            reachability.on_heartbeat_response(response, now);
+        }
         if self.failed_dirs_sent == self.failed_dirs.len() {
             self.dir_report_deadline = Instant::NEVER;
         }
@@ -326,6 +347,14 @@ impl Lifecycle {
         }
     }
 
+    fn on_probe_response(&mut self, response: PeerResponse, now: Now, out: &mut Outbox) {
+        let reachability = self.reachability.as_mut();
+        let is_reached = reachability.is_some_and(|it| it.on_probe_response(response, now));
+        if is_reached && self.state == LifecycleState::Running {
+            self.send_heartbeat(now, out);
+        }
+    }
+
     fn on_directory_failed(&mut self, id: Uuid, now: Now, out: &mut Outbox) {
         self.failed_dirs.push(id);
         let timeout = self
@@ -341,7 +370,7 @@ impl Lifecycle {
     fn start_serving_if_ready(&mut self, out: &mut Outbox) {
         let is_ready = self.state == LifecycleState::Running && self.is_unfenced_in_image;
         if is_ready && !std::mem::replace(&mut self.is_serving, true) {
-            self.startup_deadline = Instant::NEVER;
+            (self.startup_deadline, self.startup_wait) = (Instant::NEVER, None);
             out.post(Action::Unfenced);
         }
     }
@@ -365,6 +394,16 @@ impl Lifecycle {
         }
         self.shutdown_deadline = now.mono + SHUTDOWN_RESPONSE_TIMEOUT;
         self.send_heartbeat(now, out);
+    }
+
+    fn on_controller_ready(&mut self, now: Now, out: &mut Outbox) {
+        if let Some(wait) = &mut self.startup_wait {
+            wait.has_controller = true;
+        }
+        self.register_controller(now, out);
+        if self.state == LifecycleState::Starting && !self.in_flight {
+            self.register(out);
+        }
     }
 
     fn register_controller(&mut self, now: Now, out: &mut Outbox) {
@@ -410,12 +449,8 @@ impl Mailbox for Lifecycle {
     fn step(&mut self, event: LifecycleEvent, now: Now, out: &mut Outbox) {
         self.extend_timeout_on_progress(now);
         match event {
-            LifecycleEvent::ControllerReady => {
-                self.register_controller(now, out);
-                if self.state == LifecycleState::Starting && !self.in_flight {
-                    self.register(out);
-                }
-            }
+            LifecycleEvent::ControllerReady => self.on_controller_ready(now, out),
+            LifecycleEvent::ProbeResponse(response) => self.on_probe_response(response, now, out),
             LifecycleEvent::Registered(response) => self.on_registered(&response, now, out),
             LifecycleEvent::HeartbeatResponse(response) => {
                 self.on_heartbeat_response(&response, now, out)
@@ -491,6 +526,9 @@ impl Mailbox for Lifecycle {
                 out.post(Action::Halt(reason.into()));
             }
         }
+        if let Some(wait) = &mut self.startup_wait {
+            wait.report_if_due(self.state, now.mono);
+        }
         if self.shutdown_deadline <= now.mono {
             warn!("no controller responds: the node stops while it may still lead partitions");
             self.state = LifecycleState::Stopped;
@@ -504,6 +542,9 @@ impl Mailbox for Lifecycle {
         if now.mono < self.next_heartbeat {
             return;
         }
+        if let Some(reachability) = &self.reachability {
+            reachability.check_isolation(now, out);
+        }
         if self.state == LifecycleState::Starting {
             self.next_heartbeat = Instant::NEVER;
             self.register(out);
@@ -516,7 +557,9 @@ impl Mailbox for Lifecycle {
         if self.progress.is_none() && self.registration_deadline != Instant::NEVER {
             return Instant::ZERO;
         }
+        let report_at = self.startup_wait.as_ref().map(|wait| wait.report_at);
         self.next_heartbeat
+            .min(report_at.unwrap_or(Instant::NEVER))
             .min(self.controller_retry_at)
             .min(self.registration_deadline)
             .min(self.startup_deadline)

@@ -2,6 +2,7 @@
 //! committed metadata.
 
 pub(crate) mod controller_registration;
+mod isolation;
 pub(crate) mod lifecycle;
 pub(crate) mod log_ends;
 pub(crate) mod probes;
@@ -9,4 +10,6 @@ pub(crate) mod progress;
 pub(crate) mod publisher;
 pub(crate) mod quorum;
 pub(crate) mod raft_calls;
+pub(crate) mod reachability;
 pub(crate) mod to_controller;
+pub(crate) mod waiting;

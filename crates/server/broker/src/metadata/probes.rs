@@ -20,7 +20,15 @@ use crate::events::reply::{ConnectionId, Outbox, ReplyTo};
 
 /// Set in the ids of probes, and never in those of the quorum's own calls.
 const PROBE_CALL_ID_FLAG: u64 = 1 << 63;
-const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+pub(super) const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+
+pub(super) fn probe_request() -> ApiVersionsRequest {
+    ApiVersionsRequest {
+        client_software_name: "milena".into(),
+        client_software_version: env!("CARGO_PKG_VERSION").into(),
+        ..ApiVersionsRequest::default()
+    }
+}
 
 #[derive(Debug, Default)]
 struct ProbeState {
@@ -104,11 +112,7 @@ impl Probes {
         out.call(PeerCall::new(
             PeerAddress::Broker(BrokerId(broker)),
             PeerChannel::Probe,
-            ApiVersionsRequest {
-                client_software_name: "milena".into(),
-                client_software_version: env!("CARGO_PKG_VERSION").into(),
-                ..ApiVersionsRequest::default()
-            },
+            probe_request(),
             now.mono + PROBE_TIMEOUT,
             Requester::QUORUM,
             PROBE_CALL_ID_FLAG | u64::from(broker as u32),

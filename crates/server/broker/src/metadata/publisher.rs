@@ -17,11 +17,15 @@
 //! caught up (`initial`). Its logs are opened in parallel (`preload`).
 
 mod configs;
+mod deposition;
 mod elections;
+mod empty_logs;
 mod initial;
 mod logs;
+mod opening;
 mod preload;
 mod retry;
+mod roles;
 mod tiering;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -29,29 +33,25 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use milena_base::{
-    BrokerId, Epoch, Instant, Now, Plant, Prng, TopicIdPartition, TopicPartition, Uuid, planted,
-    reached,
+    BrokerId, Epoch, Instant, Now, Prng, TopicIdPartition, TopicPartition, Uuid, reached,
 };
 use milena_config::TopicSettings;
 use milena_group::{DeletedTopic, TopicsDeleted};
-use milena_log::names::DirectoryKind;
 use milena_metadata::{
-    Delta, Image, LeaderRecoveryState, Loader, Partition as Assigned, PartitionDelta,
+    Delta, LeaderRecoveryState, Loader, Partition as Assigned, PartitionDelta,
 };
 use milena_protocol::Str;
 use milena_replica::Assignment;
-use milena_replica::fetcher::FetchPosition;
 
 use crate::broker::Broker;
 use crate::events::coordinators::{GroupsEvent, LogEvent};
 use crate::events::mailbox::{Action, Mailbox};
-use crate::events::maintenance::{HousekeepingTask, MovesEvent};
+use crate::events::maintenance::HousekeepingTask;
 use crate::events::metadata::{LifecycleEvent, MetadataEvent, QuorumEvent};
 use crate::events::replication::{FollowerAssignment, FollowersEvent, InSyncEvent};
 use crate::events::reply::Outbox;
 use crate::events::share_state::ShareStateEvent;
-use crate::partitions::hosted::Hosted;
-use crate::partitions::unopened::UnopenedLog;
+use crate::partitions::dir_calls::LateResult;
 use crate::view::topics;
 
 /// The mailbox that applies committed metadata to this broker.
@@ -72,8 +72,11 @@ pub struct Publisher {
     /// The number of partitions in each log directory, once a placement of the current delta has needed it.
     partitions_per_dir: Vec<usize>,
     retries: retry::PendingRetries,
+    empty_logs: BTreeMap<TopicIdPartition, empty_logs::EmptyLog>,
     /// Directories that were set aside since the last log line about them.
     stray_dirs: Vec<PathBuf>,
+    /// The results of overdue removals, which may set a directory aside.
+    late_stray_dirs: Vec<LateResult<Option<PathBuf>>>,
     /// Replicas that a snapshot no longer assigns to this broker, until their logs are set aside.
     missing_from_snapshot: BTreeSet<TopicIdPartition>,
     stopped: bool,
@@ -93,7 +96,9 @@ impl Publisher {
             cached_topic: None,
             partitions_per_dir: Vec::new(),
             retries: retry::PendingRetries::default(),
+            empty_logs: BTreeMap::new(),
             stray_dirs: Vec::new(),
+            late_stray_dirs: Vec::new(),
             missing_from_snapshot: BTreeSet::new(),
             stopped: false,
         }
@@ -101,6 +106,7 @@ impl Publisher {
 
     fn publish(&mut self, delta: &Delta, now: Now, out: &mut Outbox) {
         let image = delta.image();
+        self.depose_leaders(delta);
         self.count_elections(delta);
         self.cached_topic = None;
         self.reconfigure(delta, now, out);
@@ -168,119 +174,6 @@ impl Publisher {
         assigned.replicas.contains(&self.node_id().0)
     }
 
-    fn assign_replica(
-        &mut self,
-        image: &Image,
-        id: TopicIdPartition,
-        name: &TopicPartition,
-        assigned: &Assigned,
-        now: Now,
-        out: &mut Outbox,
-    ) {
-        let assignment = to_assignment(assigned);
-        let update_assignment =
-            |unopened: &mut UnopenedLog| unopened.assignment = assignment.clone();
-        if self
-            .broker
-            .partitions
-            .unopened
-            .with_log_entry(id, update_assignment)
-            .is_some()
-        {
-            return;
-        }
-        let hosted = match self.broker.partitions.hosted(id) {
-            Some(hosted) => hosted,
-            None => match self.open_partition(image, id, name, assigned, now, out) {
-                Some(hosted) => hosted,
-                None => return,
-            },
-        };
-        if self.broker.partitions.dirs.get(hosted.dir()).is_offline() {
-            return; // offline until the next restart
-        }
-        if self.broker.partitions.is_stalled(&hosted) {
-            return self.retries.defer_role_change(id, now);
-        }
-        let _io_guard = self.broker.partitions.begin_io(&hosted);
-        self.reconcile_directory(id, &hosted, assigned, out);
-        if assignment.leader == self.node_id() {
-            // The ISR may have shrunk, which can complete parked produce requests.
-            if hosted.partition.lead(&assignment, now) {
-                self.broker
-                    .waiting
-                    .on_high_watermark_moved(id, &hosted, out);
-            }
-        } else {
-            let is_new_epoch = assignment.leader_epoch > hosted.partition.role().leader_epoch;
-            hosted.partition.follow(&assignment);
-            if is_new_epoch && planted(Plant::Kip101) {
-                let partition = &hosted.partition;
-                let position =
-                    FetchPosition::from_log(&partition.reader(), assignment.leader_epoch);
-                let _ = partition.truncate_to(position, partition.high_watermark(), now);
-            }
-        }
-    }
-
-    fn unassign_replica(
-        &mut self,
-        id: TopicIdPartition,
-        name: &TopicPartition,
-        now: Now,
-        out: &mut Outbox,
-    ) {
-        let is_stalled = |hosted: Arc<Hosted>| self.broker.partitions.is_stalled(&hosted);
-        if self
-            .broker
-            .partitions
-            .hosted_if_open(id)
-            .is_some_and(is_stalled)
-        {
-            return self.retries.defer_role_change(id, now);
-        }
-        let kind = if self.missing_from_snapshot.remove(&id) {
-            DirectoryKind::Stray
-        } else {
-            DirectoryKind::Deleted
-        };
-        let is_unopened =
-            self.retries.has_failed_open(id) || self.broker.partitions.dir_index(id).is_some();
-        let Some(hosted) = self.broker.partitions.remove_hosted(id) else {
-            if is_unopened {
-                self.retire_unopened_log(id, name, kind, now, out);
-            }
-            return;
-        };
-        let io_guard = self.broker.partitions.begin_io(&hosted);
-        let delay = hosted
-            .partition
-            .with_log(|log| log.options().file_delete_delay);
-        if let Some(log) = hosted.partition.take_log() {
-            log.discard();
-        }
-        if hosted.future_replica().is_some() {
-            out.post(MovesEvent::RecheckMoves);
-        }
-        let unique_id = Uuid::random(&mut self.prng);
-        match self
-            .broker
-            .partitions
-            .dirs
-            .retire_partition_dir(hosted.dir(), name, kind, unique_id)
-        {
-            Ok(path) if kind == DirectoryKind::Stray => self.stray_dirs.push(path),
-            Ok(path) => out.post(HousekeepingTask::RemoveDir {
-                dir: hosted.dir(),
-                path,
-                due_at: now.mono + delay.unwrap_or_default(),
-            }),
-            Err(fault) => self.broker.partitions.on_fault(fault, out),
-        }
-        drop(io_guard);
-        self.broker.waiting.wake(id, out);
-    }
-
     /// Only a metadata record proves that a replica was deleted or reassigned. A snapshot may also lack it because the
     /// controllers have lost metadata, so its log is set aside instead of deleted.
     fn track_missing_from_snapshot(&mut self, delta: &Delta) {
@@ -346,9 +239,9 @@ impl Publisher {
                 continue;
             }
             let id = TopicIdPartition::new(change.topic_id, change.partition);
-            let hosted = self.broker.partitions.hosted(id);
+            let dir = self.broker.partitions.hosted_if_open(id).map(|it| it.dir());
             let is_dir_online =
-                hosted.is_some_and(|h| !self.broker.partitions.dirs.get(h.dir()).is_offline());
+                dir.is_some_and(|dir| !self.broker.partitions.dirs.get(dir).is_offline());
             let local = change
                 .new
                 .filter(|p| is_dir_online && self.is_assigned_here(p));
@@ -359,6 +252,7 @@ impl Publisher {
                 id,
                 leader,
                 in_sync,
+                dir: dir.unwrap_or_default(),
             });
             let recovering = LeaderRecoveryState::Recovering;
             if local.is_some_and(|p| p.leader_recovery_state == recovering && leader.is_none()) {
@@ -368,6 +262,19 @@ impl Publisher {
         if !assignments.is_empty() {
             out.post(FollowersEvent::Assigned(assignments));
         }
+    }
+
+    /// A follower is fetched by a shard of its log directory.
+    fn on_replica_moved(&self, id: TopicIdPartition, out: &mut Outbox) {
+        let topics = &self.loader.image().topics;
+        let change = topics.get(id.topic_id).map(|topic| PartitionDelta {
+            topic_id: id.topic_id,
+            topic,
+            partition: id.partition,
+            old: None,
+            new: topic.partitions.get(&id.partition),
+        });
+        self.notify_followers(change.as_slice(), out);
     }
 
     /// Notifies the coordinator that owns the partition of its election or resignation.
@@ -484,7 +391,9 @@ impl Mailbox for Publisher {
                 out.replies.extend(responses);
                 return;
             }
-            MetadataEvent::OpenFailed(id) => return self.retries.retry_open(id, now),
+            MetadataEvent::OpenFailed(id, dir) => return self.on_open_failed(id, dir, now),
+            MetadataEvent::ReplicaMoved(id) => return self.on_replica_moved(id, out),
+            MetadataEvent::EmptyLogResumed(id) => return self.on_empty_log_resumed(id, now, out),
             MetadataEvent::SnapshotDue => {
                 let image = Box::new(self.loader.image().clone());
                 out.post(QuorumEvent::SnapshotImage(image));

@@ -4,6 +4,7 @@
 mod appending;
 mod change_log;
 mod metrics;
+mod stored_acls;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::PathBuf;
@@ -29,7 +30,7 @@ use crate::events::peers::PeerResponse;
 use crate::events::reply::{Outbox, ReplyTo};
 use crate::metadata::log_ends::LogEndQueries;
 use crate::metadata::probes::{ProbeResult, Probes};
-use crate::metadata::raft_calls::RaftCalls;
+use crate::metadata::raft_calls::{Discovery, RaftCalls};
 use metrics::MetricsState;
 use milena_node_dirs::metadata_log::{remove_part, write_quorum_state};
 
@@ -175,8 +176,13 @@ impl Quorum {
                 } => {
                     let deadline = now.mono + self.raft.request_timeout();
                     let controllers = self.broker.view.controllers();
+                    let discovery = controllers.as_deref().map(|running| Discovery {
+                        node: self.broker.view.node(),
+                        running,
+                        voters: self.raft.voters(),
+                    });
                     self.raft_calls
-                        .send(to, correlation, request, deadline, &controllers, out);
+                        .send(to, correlation, request, deadline, discovery, out);
                 }
                 Effect::Respond { token, response } => {
                     self.send_raft_response(token, response, out)
@@ -679,8 +685,9 @@ impl Quorum {
         let mut effects = Vec::new();
         self.raft.step(Event::Tick, now, &mut effects)?;
         self.execute_effects(effects, now, out)?;
+        let is_full = self.broker.partitions.dirs.is_full_at(&self.dir);
         self.controller
-            .set_has_followers(self.raft.has_followers(now));
+            .set_has_followers(self.raft.has_followers(now) && !is_full);
         if self.resume_at.is_some_and(|at| at <= now.mono) {
             self.resume_after_disk_full(now, out)?;
         }

@@ -2,13 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use milena_base::Instant;
+use milena_base::{BrokerId, Instant};
 use milena_protocol::{
     AddRaftVoterRequest, ApiKey, ApiVersionsRequest, BeginQuorumEpochRequest,
     EndQuorumEpochRequest, FetchRequest, FetchSnapshotRequest, RemoveRaftVoterRequest,
     UpdateRaftVoterRequest, VoteRequest,
 };
-use milena_raft::{CallError as RaftCallError, Event, Peer, RaftRequest, RaftResponse};
+use milena_raft::{CallError as RaftCallError, Event, Peer, RaftRequest, RaftResponse, VoterSet};
 
 use crate::events::controller_call::QuorumRequest;
 use crate::events::peers::{
@@ -23,6 +23,8 @@ pub(crate) struct RaftCalls {
     in_flight: BTreeMap<u64, InFlightCall>,
     /// Peers that were unreachable at their address from ZooKeeper on the last attempt.
     unreachable_via_zk: BTreeSet<i32>,
+    /// The number of requests to bootstrap servers in ZooKeeper mode. It selects the next server.
+    bootstrap_attempts: usize,
 }
 
 #[derive(Debug)]
@@ -33,34 +35,68 @@ struct InFlightCall {
     is_zk_address: bool,
 }
 
-/// A peer's address according to ZooKeeper. Ids below −1 denote bootstrap peers, which may know the leader.
-fn zk_address(peer: i32, controllers: &ControllerAddresses) -> Option<&(String, u16)> {
-    match usize::try_from(-2 - i64::from(peer)) {
-        Ok(index) => controllers.values().nth(index % controllers.len().max(1)),
-        Err(_) => controllers.get(&peer),
+/// The addresses that a node in ZooKeeper mode knows.
+pub(crate) struct Discovery<'a> {
+    pub node: BrokerId,
+    /// The nodes that are registered in ZooKeeper.
+    pub running: &'a ControllerAddresses,
+    /// The voters in the local log. They are the only source while ZooKeeper is down.
+    pub voters: &'a VoterSet,
+}
+
+impl Discovery<'_> {
+    /// The other nodes that may know the leader. The configured bootstrap servers are only those that were running when
+    /// this node started.
+    fn other_addresses(&self) -> Vec<(String, u16)> {
+        let running = self.running.iter().filter(|(id, _)| **id != self.node.0);
+        let mut addresses: BTreeSet<_> = running.map(|(_, address)| address.clone()).collect();
+        let voters = self.voters.iter().filter(|it| it.key.id != self.node);
+        let endpoints = voters.filter_map(|voter| voter.endpoints.first());
+        addresses.extend(endpoints.map(|endpoint| (endpoint.host.clone(), endpoint.port)));
+        let own = self.running.get(&self.node.0);
+        let others = addresses.into_iter();
+        others.filter(|address| Some(address) != own).collect()
     }
 }
 
 impl RaftCalls {
+    /// The address that replaces raft's own for this request, if any. Bootstrap servers have negative ids.
+    fn discovered_address(
+        &mut self,
+        peer: i32,
+        request: &RaftRequest,
+        discovery: &Discovery<'_>,
+    ) -> Option<(String, u16)> {
+        if peer < 0 {
+            let addresses = discovery.other_addresses();
+            self.bootstrap_attempts = self.bootstrap_attempts.wrapping_add(1);
+            let index = self.bootstrap_attempts.checked_rem(addresses.len())?;
+            return addresses.into_iter().nth(index);
+        }
+        // ApiVersions verifies the endpoint that the voter set will store, so no other address can replace it.
+        // Otherwise either address may be stale, so switch to the other one after a failure.
+        let is_skipped = matches!(request, RaftRequest::ApiVersions(_))
+            || self.unreachable_via_zk.contains(&peer);
+        let address = discovery.running.get(&peer);
+        address.filter(|_| !is_skipped).cloned()
+    }
+
     pub fn send(
         &mut self,
         to: Peer,
         correlation_id: u64,
         request: RaftRequest,
         deadline: Instant,
-        controllers: &ControllerAddresses,
+        discovery: Option<Discovery<'_>>,
         out: &mut Outbox,
     ) {
-        // Either address may be stale, so switch to the other one after a failure.
         let peer = to.id.0;
-        // ApiVersions verifies the endpoint that the voter set will store, so no other address can replace it.
-        let skips_zk_address = matches!(request, RaftRequest::ApiVersions(_))
-            || self.unreachable_via_zk.contains(&peer);
-        let address = zk_address(peer, controllers).filter(|_| !skips_zk_address);
+        let address = discovery.and_then(|it| self.discovered_address(peer, &request, &it));
         let is_zk_address = address.is_some();
-        let (host, port) = address.cloned().unwrap_or((to.host, to.port));
+        let (host, port) = address.unwrap_or((to.host, to.port));
+        let node = (peer >= 0).then_some(to.id);
         let call = PeerCall {
-            to: PeerAddress::Endpoint { host, port },
+            to: PeerAddress::Endpoint { host, port, node },
             channel: PeerChannel::Quorum,
             request: Box::new(QuorumRequest::Quorum(request)),
             version_max: i16::MAX,
@@ -129,4 +165,37 @@ fn decode(api: ApiKey, response: PeerResponse) -> Result<RaftResponse, CallError
         ApiKey::ApiVersions => RaftResponse::ApiVersions(response.decode::<ApiVersionsRequest>()?),
         _ => RaftResponse::FetchSnapshot(response.decode::<FetchSnapshotRequest>()?),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use milena_base::Uuid;
+    use milena_raft::{Endpoint, KRAFT_VERSIONS, ReplicaKey, Voter};
+
+    use super::*;
+
+    #[test]
+    fn a_node_that_started_first_tries_every_address_except_its_own() {
+        let running = [1, 2, 3].map(|id| (id, (format!("n{id}"), 1))).into();
+        let voters = VoterSet::new([3, 4].map(|id| Voter {
+            key: ReplicaKey::new(BrokerId(id), Uuid::ONE),
+            endpoints: vec![Endpoint {
+                name: "CONTROLLER".into(),
+                host: format!("n{id}"),
+                port: 1,
+            }],
+            kraft_versions: KRAFT_VERSIONS,
+        }));
+        let discovery = Discovery {
+            node: BrokerId(1),
+            running: &running,
+            voters: &voters,
+        };
+        let mut calls = RaftCalls::default();
+        let request = RaftRequest::Fetch(FetchRequest::default());
+        let tried = [(); 3].map(|()| calls.discovered_address(-2, &request, &discovery));
+        let mut hosts = tried.map(|address| address.unwrap().0);
+        hosts.sort();
+        assert_eq!(hosts, ["n2", "n3", "n4"]);
+    }
 }

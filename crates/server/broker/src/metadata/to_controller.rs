@@ -117,6 +117,7 @@ impl ToController {
         let to = PeerAddress::Endpoint {
             host: active.host.clone(),
             port: active.port,
+            node: Some(active.node),
         };
         let deadline = call.deadline.min(now.mono + ATTEMPT_TIMEOUT);
         let peer_call = match &call.client {

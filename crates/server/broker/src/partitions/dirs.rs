@@ -97,6 +97,7 @@ impl Dir {
 /// All log directories, in the order of `log.dirs`.
 pub struct Dirs {
     pub disk: Arc<dyn Disk>,
+    reserves: Arc<ReservingDisk>,
     dirs: Vec<Dir>,
     /// A dedicated metadata log directory, kept for its lock.
     _metadata_dir: Option<LogDir>,
@@ -132,12 +133,19 @@ impl Dirs {
         });
         Dirs {
             dirs: dirs.collect(),
+            reserves: disk.clone(),
             disk,
             _metadata_dir: metadata,
             preferred_dirs: Mutex::default(),
             in_use: AtomicBool::new(false),
             resource_exhaustions: AtomicU64::new(0),
         }
+    }
+
+    /// Whether the log directory or the metadata directory that holds this path is full.
+    pub(crate) fn is_full_at(&self, path: &std::path::Path) -> bool {
+        let reserve = self.reserves.reserve_for(path);
+        reserve.is_some_and(|reserve| reserve.is_full())
     }
 
     pub(crate) fn set_in_use(&self) {
@@ -213,9 +221,31 @@ impl Dirs {
         (is_same_topic && !self.dirs[index].is_offline()).then_some(index)
     }
 
-    fn contains_partition(&self, index: usize, partition: &TopicPartition) -> bool {
+    pub(crate) fn contains_partition(&self, index: usize, partition: &TopicPartition) -> bool {
         let path = self.dirs[index].log_dir.partition_path(partition);
         matches!(self.disk.stat(&path), Ok(Some(stat)) if stat.is_dir)
+    }
+
+    /// The one of the `searched` directories that holds a partition's log. `assigned` comes from the metadata. If only a
+    /// future replica exists there, it becomes the log.
+    pub(crate) fn find_partition(
+        &self,
+        partition: &TopicPartition,
+        assigned: Uuid,
+        searched: &[usize],
+    ) -> Result<Option<usize>, Fault> {
+        if self.dirs.len() == 1 {
+            return Ok(None); // there is no choice
+        }
+        let assigned = self.index_of(assigned).filter(|dir| searched.contains(dir));
+        let found = assigned.iter().chain(searched).copied().find(|dir| {
+            let _io_guard = self.dirs[*dir].health.begin_io();
+            self.contains_partition(*dir, partition)
+        });
+        match (found, assigned) {
+            (None, Some(dir)) if self.dirs[dir].log_dir.adopt_future(partition)? => Ok(assigned),
+            _ => Ok(found),
+        }
     }
 
     /// Whether a partition can be nowhere but in this directory.
@@ -305,15 +335,16 @@ impl Dirs {
 }
 
 impl Partitions {
-    /// The directory that holds or will hold a replica's log. `assigned` comes from the metadata. Returns `None` if its
-    /// directory has failed, or all have.
+    /// The directory that holds or will hold a replica's log. `assigned` comes from the metadata, and `found` from
+    /// [`Dirs::find_partition`]. Returns `None` if its directory has failed, or all have.
     pub(crate) fn choose_dir(
         &self,
         partition: &TopicPartition,
         topic: Uuid,
-        assigned: Uuid,
+        (assigned, found): (Uuid, Option<usize>),
+        searched: &[usize],
         partition_counts: &mut Vec<usize>,
-    ) -> Result<Option<usize>, Fault> {
+    ) -> Option<usize> {
         let dirs = &self.dirs;
         let preferred = dirs.take_preferred_dir(partition, topic);
         let is_in_failed_dir =
@@ -321,45 +352,46 @@ impl Partitions {
         let assigned = dirs.index_of(assigned);
         let is_online = |index: &usize| !dirs.get(*index).is_offline();
         if dirs.dirs.len() == 1 {
-            return Ok(Some(0).filter(is_online));
+            return Some(0).filter(is_online);
         }
-        let all = assigned.into_iter().chain(0..dirs.dirs.len());
-        if let Some(existing) = all
-            .filter(is_online)
-            .find(|i| dirs.contains_partition(*i, partition))
-        {
-            return Ok(Some(existing));
+        if assigned.is_some_and(|dir| is_online(&dir) && !searched.contains(&dir)) {
+            return assigned; // the log may be there
         }
-        if let Some(index) = assigned
-            && (!is_online(&index) || dirs.get(index).log_dir.adopt_future(partition)?)
-        {
-            return Ok(Some(index).filter(is_online));
+        if found.is_some() || assigned.is_some_and(|dir| !is_online(&dir)) {
+            return found;
         }
         if is_in_failed_dir && dirs.dirs.iter().any(Dir::is_offline) && !planted(Plant::Kafka16234)
         {
             reached("a replica lies in a directory that has failed");
-            return Ok(None); // a new log would duplicate the one in a directory that may come back
+            return None; // a new log would duplicate the one in a directory that may come back
         }
-        Ok(preferred
+        preferred
             .or(assigned)
-            .or_else(|| self.least_loaded_dir(partition_counts)))
+            .or_else(|| self.least_loaded_dir(searched, partition_counts))
     }
 
-    /// The online directory with the fewest partitions. A stalled or cordoned one is chosen only if there is no other.
+    /// The online directory with the fewest partitions. A cordoned one, or one that is not `usable` now, is chosen only
+    /// if there is no other.
     /// `partition_counts` holds the number of partitions in each directory. If it is empty, they are counted first.
-    fn least_loaded_dir(&self, partition_counts: &mut Vec<usize>) -> Option<usize> {
+    fn least_loaded_dir(
+        &self,
+        usable: &[usize],
+        partition_counts: &mut Vec<usize>,
+    ) -> Option<usize> {
         let dirs = &self.dirs.dirs;
         if partition_counts.is_empty() {
             partition_counts.resize(dirs.len(), 0);
             let open = self.all_open().into_iter().map(|(_, hosted)| hosted.dir());
-            open.chain(self.unopened.dirs())
+            let mut unopened = self.unopened.all();
+            unopened.retain(|id| self.hosted_if_open(*id).is_none());
+            open.chain(unopened.into_iter().filter_map(|id| self.unopened.dir(id)))
                 .for_each(|dir| partition_counts[dir] += 1);
         }
         let online = (0..dirs.len()).filter(|i| !dirs[*i].is_offline());
         online.min_by_key(|i| {
             (
                 dirs[*i].is_cordoned(),
-                dirs[*i].health.is_stalled(),
+                !usable.contains(i),
                 partition_counts[*i],
             )
         })

@@ -8,6 +8,7 @@ use milena_base::Offset;
 use milena_log::{Log, LogReader};
 use milena_replica::Partition;
 
+use super::held_tombstones::HeldTombstones;
 use crate::monitoring::counters::topics::PartitionTraffic;
 use crate::view::topic_rules::TopicRules;
 
@@ -21,6 +22,7 @@ pub struct Hosted {
     future_replica: ArcSwapOption<FutureReplica>,
     /// The cleaner checkpoint, below which the log is clean. −1 if there is none.
     cleaned_to: AtomicI64,
+    held_tombstones: Mutex<HeldTombstones>,
     /// The number of committed records that this follower lacks, as of the last fetch response.
     lag: AtomicI64,
     /// Whether the partition is no longer hosted here.
@@ -42,6 +44,7 @@ impl Hosted {
             dir: AtomicUsize::new(dir),
             future_replica: ArcSwapOption::empty(),
             cleaned_to: AtomicI64::new(cleaned_to.unwrap_or(Offset::NONE).0),
+            held_tombstones: Mutex::default(),
             lag: AtomicI64::new(0),
             is_removed: AtomicBool::new(false),
             traffic,
@@ -83,6 +86,10 @@ impl Hosted {
 
     pub(crate) fn set_cleaned_to(&self, offset: Offset) {
         self.cleaned_to.store(offset.0, Ordering::Release);
+    }
+
+    pub(crate) fn held_tombstones(&self) -> MutexGuard<'_, HeldTombstones> {
+        self.held_tombstones.lock().expect("no panic while held")
     }
 
     pub(crate) fn set_dir(&self, dir: usize) {

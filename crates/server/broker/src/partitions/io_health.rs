@@ -7,10 +7,11 @@
 //!
 //! Syncs are counted separately, because appends to the page cache still complete while a sync hangs. They run on
 //! threads of their own, so they skip the first stage. So does background work that holds no partition's lock, such as
-//! a checkpoint, which takes longer than an append even on a healthy device.
+//! a checkpoint, which takes longer than an append even on a healthy device. While only syncs hang, new records are
+//! still replicated, from and to the directory. Otherwise the failover would lose those that were acknowledged meanwhile.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 use std::time::Duration;
 
 use milena_base::{Instant, Now, TopicIdPartition};
@@ -35,6 +36,9 @@ const STALLED_AFTER: Duration = Duration::from_secs(2);
 const FAILOVER_AFTER: Duration = Duration::from_secs(30);
 /// How often to check whether other brokers can lead. The check scans all partitions.
 const FAILOVER_CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// How long the metadata may take to show a fencing after its disk responds again. It never does if the request has not
+/// reached the controller.
+const METADATA_CATCH_UP_MAX: Duration = Duration::from_secs(5);
 /// A longer gap between checks means that the whole process was paused, which says nothing about a device.
 const CHECK_GAP_MAX: Duration = Duration::from_secs(1);
 
@@ -48,6 +52,8 @@ pub struct IoHealth {
     counts: Stripes<IoCounts>,
     sync_counts: IoCounts,
     stage: AtomicU8,
+    /// Whether other I/O than syncs is slow.
+    blocks_appends: AtomicBool,
 }
 
 #[derive(Default)]
@@ -141,6 +147,8 @@ pub struct IoWatchdog {
     last_check: Instant,
     /// Whether this broker asked to be fenced because no directory is responsive.
     has_requested_fencing: bool,
+    /// When to trust the leaderships again, if the metadata has not shown the fencing by then.
+    doubt_ends_at: Instant,
 }
 
 impl IoWatchdog {
@@ -150,6 +158,7 @@ impl IoWatchdog {
             partitions,
             last_check: Instant::ZERO,
             has_requested_fencing: false,
+            doubt_ends_at: Instant::NEVER,
         }
     }
 
@@ -169,6 +178,10 @@ impl IoWatchdog {
             state.syncs.update(started, completed, was_paused, now.mono);
             self.update_stage(index, now, out);
         }
+        if now.mono >= self.doubt_ends_at {
+            self.doubt_ends_at = Instant::NEVER;
+            partitions.set_leadership_in_doubt(false);
+        }
         let is_any_slow = partitions.dirs.all().iter().any(|dir| dir.health.is_slow());
         partitions
             .has_slow_dir
@@ -183,9 +196,11 @@ impl IoWatchdog {
         let blocked_for = now
             .mono
             .since(state.io.busy_since.min(state.syncs.busy_since));
+        let blocks_appends = now.mono.since(state.io.busy_since) >= SLOW_AFTER;
+        (dir.health.blocks_appends).store(blocks_appends, Ordering::Release);
         let stage = if blocked_for >= STALLED_AFTER {
             STALLED
-        } else if now.mono.since(state.io.busy_since) >= SLOW_AFTER {
+        } else if blocks_appends {
             SLOW
         } else {
             RESPONSIVE
@@ -210,6 +225,7 @@ impl IoWatchdog {
             };
             info!("log directory {path} is responding again{suffix}");
             if std::mem::take(&mut self.has_requested_fencing) {
+                self.doubt_ends_at = now.mono + METADATA_CATCH_UP_MAX;
                 out.post(LifecycleEvent::DisksStalled(false));
             }
         } else if blocked_for >= FAILOVER_AFTER && now.mono >= state.next_failover_check {
@@ -244,6 +260,8 @@ impl IoWatchdog {
             return self.partitions.take_offline(&Fault::new(path, error), out);
         }
         if !std::mem::replace(&mut self.has_requested_fencing, true) {
+            self.doubt_ends_at = Instant::NEVER;
+            self.partitions.set_leadership_in_doubt(true);
             warn!(
                 "all log directories are unresponsive: other brokers lead the partitions until one recovers"
             );
@@ -253,6 +271,17 @@ impl IoWatchdog {
 }
 
 impl Partitions {
+    /// Whether this broker has given up its leaderships because all its disks hang. The roles may not show that yet,
+    /// because the metadata log waits for a disk too.
+    pub(crate) fn is_leadership_in_doubt(&self) -> bool {
+        self.is_leadership_in_doubt.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn set_leadership_in_doubt(&self, is_in_doubt: bool) {
+        self.is_leadership_in_doubt
+            .store(is_in_doubt, Ordering::Release);
+    }
+
     /// Whether any log directory is slow.
     pub(crate) fn is_any_slow(&self) -> bool {
         self.has_slow_dir.load(Ordering::Acquire)
@@ -272,6 +301,12 @@ impl Partitions {
     /// Whether a partition's directory is silent, in which case taking its lock might block forever.
     pub(crate) fn is_stalled(&self, hosted: &Hosted) -> bool {
         self.dirs.get(hosted.dir()).health.is_stalled()
+    }
+
+    /// Whether an append in a partition's directory may be waiting for the device, with the lock of its partition.
+    pub(crate) fn blocks_appends(&self, hosted: &Hosted) -> bool {
+        let health = &self.dirs.get(hosted.dir()).health;
+        health.blocks_appends.load(Ordering::Acquire)
     }
 
     /// Like [`Partitions::begin_io`], but returns `None` if the directory is silent.

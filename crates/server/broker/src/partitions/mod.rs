@@ -2,9 +2,12 @@
 
 pub(crate) mod checkpoints;
 mod closing;
+pub(crate) mod dir_calls;
 pub(crate) mod dirs;
+pub(crate) mod held_tombstones;
 pub(crate) mod hosted;
 pub(crate) mod io_health;
+mod log_starts;
 pub(crate) mod permit;
 mod reclaim;
 pub(crate) mod recovery_points;
@@ -21,6 +24,7 @@ use milena_base::{ErrorCode, TopicIdPartition};
 
 use crate::stripes::{Stripes, stripe_key};
 use crate::view::View;
+use dir_calls::DirCalls;
 use dirs::Dirs;
 use hosted::Hosted;
 use throttle::Throttles;
@@ -40,7 +44,10 @@ pub struct Partitions {
     pub(crate) throttles: Throttles,
     /// Whether any log directory is slow.
     has_slow_dir: AtomicBool,
+    /// Whether this broker asked to be fenced, and its metadata does not show the result yet.
+    is_leadership_in_doubt: AtomicBool,
     workers: OnceLock<Arc<dyn Workers>>,
+    dir_calls: DirCalls,
     stopping: AtomicBool,
 }
 
@@ -53,7 +60,9 @@ impl Partitions {
             unopened: UnopenedLogs::default(),
             throttles: Throttles::new(&view.settings),
             has_slow_dir: AtomicBool::new(false),
+            is_leadership_in_doubt: AtomicBool::new(false),
             workers: OnceLock::new(),
+            dir_calls: DirCalls::default(),
             stopping: AtomicBool::new(false),
             view,
         };

@@ -8,6 +8,8 @@
 //! The reserve is a `Disk` wrapper, so it is transparent to the logs.
 
 mod disk;
+mod limit;
+mod reclaim;
 
 use std::fmt::Display;
 use std::io::{self, ErrorKind};
@@ -21,6 +23,7 @@ use tracing::{error, info};
 
 use crate::stripes::Stripes;
 pub(crate) use disk::ReservingDisk;
+use limit::SizeLimit;
 
 /// The name of the reserve file in a log directory.
 pub const RESERVE_FILE: &str = "full-disk-reserve";
@@ -47,6 +50,8 @@ pub(crate) struct ReserveSize {
     pub bytes: u64,
     /// Whether the reserve grows with the number of partitions, because the key is not set.
     pub grows_with_partitions: bool,
+    /// `log.dir.max.bytes`.
+    pub segment_bytes_max: Option<u64>,
 }
 
 /// What a write is for. The value is the number of eighths of the reserve that it must leave.
@@ -72,6 +77,7 @@ pub(super) struct DiskReserve {
     disk: Arc<dyn Disk>,
     dir: PathBuf,
     size: ReserveSize,
+    limit: Option<SizeLimit>,
     /// The full size of the file.
     bytes: AtomicU64,
     /// Whether some of the empty files are missing.
@@ -92,6 +98,7 @@ impl DiskReserve {
             disk,
             dir,
             size,
+            limit: size.segment_bytes_max.map(SizeLimit::new),
             bytes: AtomicU64::new(size.bytes),
             has_missing_spare_files: AtomicBool::new(false),
             is_full: AtomicBool::new(false),
@@ -151,6 +158,7 @@ impl DiskReserve {
         if !self.restore(FREE_BYTES_MIN) {
             // Space that a previous process released is still needed for data other than records.
             self.mark_full("cannot allocate the reserve (log.dir.reserve.bytes)");
+            self.reclaim_for_metadata();
         }
         self.has_missing_spare_files.store(true, Ordering::Release);
         let _ = self.restore_spare_files(); // the next new file tries again
@@ -308,6 +316,21 @@ impl DiskReserve {
         })
     }
 
+    /// Passes on the result of a sync. After a failure, the next start has to write the cached pages again.
+    fn record_if_failed(&self, synced: io::Result<()>) -> io::Result<()> {
+        let record = || milena_log::record_failed_sync(&*self.disk, &self.dir);
+        if synced.is_err()
+            && let Err(error) = self.create_or_release(WritePurpose::Metadata, record)
+        {
+            error!(
+                "a failed sync could not be recorded: {error}. Mount the file system of {} again before the next \
+                 start, or recovery will accept cached records that are not on the disk",
+                self.dir.display()
+            );
+        }
+        synced
+    }
+
     fn mark_full(&self, reason: impl Display) {
         if !self.is_full.swap(true, Ordering::AcqRel) {
             error!(
@@ -356,9 +379,10 @@ impl DiskReserve {
             let reason = format!("no space in {} for records", self.dir.display());
             return Err(io::Error::new(ErrorKind::StorageFull, reason));
         }
-        let result = write();
+        let result = self.check_limit(len).and_then(|()| write());
         match &result {
             Ok(()) => {
+                self.count_written(len);
                 _ = self
                     .written_bytes
                     .get(stripe)
@@ -382,6 +406,7 @@ impl DiskReserve {
     pub(super) fn usage(&self) -> io::Result<SpaceUsage> {
         let (reserved, _guard) = self.lock_file_len();
         let available = self.disk.space(&self.dir)?.free + reserved;
+        let available = available.min(self.bytes_below_limit().saturating_add(self.bytes()));
         Ok(SpaceUsage {
             available,
             shortfall_bytes: (self.bytes() + self.free_bytes_needed()).saturating_sub(available),
@@ -395,7 +420,8 @@ impl DiskReserve {
 
     /// Whether space has been freed. The reserve is restored first.
     fn has_free_space(&self) -> bool {
-        if !self.restore(self.free_bytes_needed()) {
+        let needed = self.free_bytes_needed();
+        if self.bytes_below_limit() < needed || !self.restore(needed) {
             return false;
         }
         self.largest_failed_write.store(0, Ordering::Release);

@@ -74,6 +74,13 @@ impl UnopenedLogs {
         in_dir.map(|(id, _)| *id).collect()
     }
 
+    /// The log directory of each log that is not open.
+    pub(crate) fn dirs(&self) -> Vec<usize> {
+        let all = self.all().into_iter();
+        all.filter_map(|id| self.with_log_entry(id, |unopened| unopened.dir))
+            .collect()
+    }
+
     fn slot(&self, id: TopicIdPartition) -> Option<UnopenedSlot> {
         if !self.has_any() {
             return None;
@@ -93,11 +100,10 @@ impl UnopenedLogs {
         slot.as_mut().map(action)
     }
 
-    /// The log directory of each unopened log.
-    pub(crate) fn dirs(&self) -> Vec<usize> {
-        let all = self.all().into_iter();
-        all.filter_map(|id| self.with_log_entry(id, |unopened| unopened.dir))
-            .collect()
+    /// The log directory of a partition in `all`. It does not wait for a log that is being opened.
+    pub(super) fn dir(&self, id: TopicIdPartition) -> Option<usize> {
+        let slots = self.slots.read().expect("no panic while held");
+        slots.get(&id).map(|(dir, _)| *dir)
     }
 }
 
@@ -191,22 +197,11 @@ impl Partitions {
         Hosted::new(partition, rules, dir, cleaned_to, traffic)
     }
 
-    /// The log directory that holds a partition whose log could not be opened, if its `partition.metadata` proves that
-    /// it belongs to this topic.
-    pub(crate) fn find_on_disk(
-        &self,
-        id: TopicIdPartition,
-        name: &TopicPartition,
-    ) -> Option<usize> {
-        self.dirs.all().iter().position(|dir| {
-            let is_usable = !dir.is_offline() && !dir.health.is_stalled();
-            is_usable && dir.log_dir.topic_id_of(name) == Some(id.topic_id)
-        })
-    }
-
     /// The log directory of a partition that this broker holds.
     pub(crate) fn dir_index(&self, id: TopicIdPartition) -> Option<usize> {
+        // In this order, a log that is opened meanwhile is found.
+        let unopened = self.unopened.dir(id);
         let open = self.hosted_if_open(id).map(|hosted| hosted.dir());
-        open.or_else(|| self.unopened.with_log_entry(id, |unopened| unopened.dir))
+        open.or(unopened)
     }
 }

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use milena_base::{Epoch, Offset, TopicIdPartition};
 use milena_log::RemoteState;
-use milena_tiered::{IndexKind, RemoteError};
 
 use super::RemoteTier;
 use super::pieces::RemoteReadError;
@@ -24,16 +23,5 @@ pub(crate) async fn download_state_after(
     let segment = log
         .segment_at(epoch, offset)
         .ok_or(RemoteReadError::NoSegment(offset))?;
-    let epochs = storage.index(&segment, IndexKind::LeaderEpoch).await?;
-    let producers = storage.index(&segment, IndexKind::ProducerSnapshot).await?;
-    let end = segment.end_offset + 1;
-    let state = RemoteState::parse(
-        end,
-        &epochs.unwrap_or_default(),
-        &producers.unwrap_or_default(),
-    );
-    Ok(state.map_err(|malformed| RemoteError::Corrupt {
-        key: format!("with the indexes of segment {}", segment.id.id),
-        reason: malformed.0,
-    })?)
+    Ok(storage.state_after(&segment).await?.0)
 }

@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use milena_backup::Error;
-use milena_backup::writer::{self, Host, Identity, LeaderPartition, Settings, Status};
+use milena_backup::writer::{self, Host, Identity, LeaderPartition, Settings, Status, Task};
 use milena_base::TopicIdPartition;
 use milena_config::keys;
 use milena_metadata::{ConfigResource, Image};
@@ -19,6 +19,7 @@ use crate::events::controller_call::ControllerCall;
 use crate::events::mailbox::Action;
 use crate::events::metadata::ToControllerEvent;
 use crate::monitoring::counters::backup::BackupState;
+use crate::monitoring::counters::tiering::TieringActivity;
 
 pub const BACKUP_INTERVAL_KEY: &str = keys::REMOTE_STORAGE_BACKUP_INTERVAL_MS.name();
 
@@ -59,6 +60,7 @@ impl Host for BackupHost {
         (!config.get(keys::REMOTE_STORAGE_READ_ONLY)).then(|| Settings {
             interval: Duration::from_millis(interval),
             may_delete: config.get(keys::REMOTE_STORAGE_DELETION_ENABLE),
+            deletion_delay: config.millis(keys::REMOTE_STORAGE_DELETION_DELAY_MS),
         })
     }
 
@@ -87,31 +89,20 @@ impl Host for BackupHost {
     }
 
     fn propose(&self, generation: &Generation) {
-        let set = |name: &'static str, value: String| AlterableConfig {
-            name: name.into(),
-            value: Some(value.into()),
-            ..AlterableConfig::default()
-        };
-        let mut configs = vec![set(GENERATION, generation.to_string())];
-        if generation.origin == Origin::SecondWriter {
-            configs.push(set(REMOTE_DELETION, "false".into()));
-        }
-        let request = IncrementalAlterConfigsRequest {
-            resources: vec![AlterConfigsResource {
-                resource_type: ConfigResource::BROKER,
-                resource_name: Str::EMPTY,
-                configs,
-            }],
-            validate_only: false,
-        };
+        let request = generation_request(generation);
         let call = Box::new(ControllerCall::internal(request, None));
         (self.post)(ToControllerEvent::Call(call).into());
     }
 
-    fn report(&self, result: Result<(), Error>) {
+    fn report(&self, task: Task, result: Result<(), Error>) {
+        let activity = match task {
+            Task::Backup => TieringActivity::Backup,
+            Task::Cleanup => TieringActivity::CleanBackups,
+            Task::Verification => TieringActivity::VerifyBackup,
+        };
         let result = result.map_err(|error| error.to_string());
         let mut reporter = self.reporter.lock().expect("no panic while held");
-        reporter.report(result, self.storage.runtime().now().mono);
+        reporter.report(activity, result, self.storage.runtime().now().mono);
     }
 
     fn publish(&self, status: Option<Status>) {
@@ -121,8 +112,30 @@ impl Host for BackupHost {
             .backup
             .set(status.map(|status| BackupState {
                 interval: status.interval,
-                last_completed_at: status.complete_at,
+                age: status.age,
+                measured_at: status.measured_at,
                 second_writer: status.second_writer,
             }));
+    }
+}
+
+/// The request that makes the controller record a generation.
+pub(super) fn generation_request(generation: &Generation) -> IncrementalAlterConfigsRequest {
+    let set = |name: &'static str, value: String| AlterableConfig {
+        name: name.into(),
+        value: Some(value.into()),
+        ..AlterableConfig::default()
+    };
+    let mut configs = vec![set(GENERATION, generation.to_string())];
+    if generation.origin == Origin::SecondWriter {
+        configs.push(set(REMOTE_DELETION, "false".into()));
+    }
+    IncrementalAlterConfigsRequest {
+        resources: vec![AlterConfigsResource {
+            resource_type: ConfigResource::BROKER,
+            resource_name: Str::EMPTY,
+            configs,
+        }],
+        validate_only: false,
     }
 }

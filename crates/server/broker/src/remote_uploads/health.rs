@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use milena_base::{Instant, TopicIdPartition};
-use tracing::{info, warn};
+use tracing::{error, info, warn};
 
 use crate::monitoring::counters::tiering::{Outage, TieringActivity};
 use crate::view::View;
@@ -29,10 +29,10 @@ impl BackupReporter {
         BackupReporter(HealthReporter::new(view))
     }
 
-    pub fn report(&mut self, result: Result<(), String>, now: Instant) {
+    pub fn report(&mut self, activity: TieringActivity, result: Result<(), String>, now: Instant) {
         match result {
-            Ok(()) => self.0.record_success(TieringActivity::Backup, now),
-            Err(error) => self.0.record_failure(TieringActivity::Backup, &error, now),
+            Ok(()) => self.0.record_success(activity, now),
+            Err(error) => self.0.record_failure(activity, &error, now),
         }
     }
 }
@@ -79,6 +79,7 @@ impl HealthReporter {
             TieringActivity::Upload,
             TieringActivity::Delete,
             TieringActivity::FindSegments,
+            TieringActivity::Decrypt,
         ] {
             self.clear_failure(activity, partition, now);
         }
@@ -96,11 +97,14 @@ impl HealthReporter {
         }
     }
 
-    pub fn record_failure(&mut self, activity: TieringActivity, error: &str, now: Instant) {
-        let message = format!(
-            "Tiered storage cannot {}: {error}",
-            describe_activity(activity)
-        );
+    /// Reports lost records. No success ends that outage, so it lasts until it is idle.
+    pub fn record_loss(&mut self, message: String, now: Instant) {
+        error!("{message}. See docs/operations/backup.md.");
+        self.record_outage(TieringActivity::RecoverRecords, &message, now);
+    }
+
+    /// Returns when the outage began.
+    fn record_outage(&mut self, activity: TieringActivity, message: &str, now: Instant) -> Instant {
         let mut counts = self.view.counts.tiering.lock();
         let since = counts.health.outage(activity, now).map_or(now, |o| o.since);
         let outage = Outage {
@@ -108,12 +112,20 @@ impl HealthReporter {
             last_failure: now,
         };
         counts.health.outages.insert(activity, outage);
-        counts.health.last_error = Some((now, message.clone()));
+        counts.health.last_error = Some((now, message.to_owned()));
         counts
             .health
             .errors
-            .insert(activity, (now, message.clone()));
-        drop(counts);
+            .insert(activity, (now, message.to_owned()));
+        since
+    }
+
+    pub fn record_failure(&mut self, activity: TieringActivity, error: &str, now: Instant) {
+        let message = format!(
+            "Tiered storage cannot {}: {error}",
+            describe_activity(activity)
+        );
+        let since = self.record_outage(activity, &message, now);
         let logged_at = self.logged_at.get(&activity);
         if logged_at.is_none_or(|at| now.since(*at) >= LOG_INTERVAL) {
             self.logged_at.insert(activity, now);
@@ -153,6 +165,11 @@ fn describe_activity(activity: TieringActivity) -> &'static str {
     match activity {
         TieringActivity::Upload => "upload segments",
         TieringActivity::Backup => "write a backup",
+        TieringActivity::CleanBackups => "delete outdated backups",
+        TieringActivity::VerifyBackup => "verify the backup",
+        TieringActivity::Decrypt => "decrypt remote records",
+        TieringActivity::ResumeLog => "continue an empty log",
+        TieringActivity::RecoverRecords => "recover lost records",
         TieringActivity::Delete => "delete remote segments",
         TieringActivity::VerifyStore => "verify its store",
         TieringActivity::FindSegments => "find remote records",

@@ -1,5 +1,6 @@
 //! Uploads and deletions. Each writes a first record, works in the object store, and writes a last record. A record
-//! counts only once it has been read back.
+//! counts only once it has been read back. If deletions are delayed, one job writes the first record, and a later one
+//! does the rest.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
@@ -200,14 +201,14 @@ impl RemoteLogManager {
             now.wall,
         )?;
         let next_base = upload.next_base?;
-        let io_guard = self.broker.partitions.begin_io(&view.hosted);
-        let files = view
-            .hosted
-            .partition
-            .with_log(|log| log.closed_segment(upload.base))?;
-        drop(io_guard);
-        let files = files.map_err(|fault| self.broker.partitions.on_fault(fault, out));
-        let files = files.ok()??;
+        let base = upload.base;
+        let files =
+            self.call_on_replica(&view.hosted, out, move |partitions, hosted, out| {
+                let files = hosted.partition.with_log(|log| log.closed_segment(base))?;
+                files
+                    .map_err(|fault| partitions.on_fault(fault, out))
+                    .ok()?
+            })??;
         // A replica is truncated only as a follower, so the files are those of the view if the epoch is unchanged.
         self.hosted_as_leader(id, epoch)?;
         let segment = SegmentMetadata {
@@ -323,6 +324,12 @@ impl RemoteLogManager {
     fn state_of(&self, segment: &SegmentMetadata) -> Option<SegmentState> {
         let log = self.metadata_topic.log(segment.id.partition)?;
         Some(log.get(segment.start_offset, segment.id.id)?.state)
+    }
+
+    fn is_deletion_delayed(&self, segment: &SegmentMetadata, now: Now) -> bool {
+        let log = self.metadata_topic.log(segment.id.partition);
+        let entry = log.and_then(|log| log.get(segment.start_offset, segment.id.id));
+        entry.is_some_and(|it| it.is_deletion_delayed(self.options.deletion_delay_ms, now.wall))
     }
 
     /// Whether the segment has reached or passed this state.
@@ -445,7 +452,14 @@ impl RemoteLogManager {
             (CopyStarted, Some(files)) if self.may_continue(&job) => {
                 out.post(self.upload_task(job_id, job.segments[0].clone(), files));
             }
-            (DeleteStarted, _) => out.post(self.deletion_task(job_id, job.segments.clone())),
+            (DeleteStarted, _) => {
+                job.segments
+                    .retain(|segment| !self.is_deletion_delayed(segment, now));
+                if job.segments.is_empty() {
+                    return self.continue_deletions(job.partition, now);
+                }
+                out.post(self.deletion_task(job_id, job.segments.clone()));
+            }
             (CopyFinished, _) if self.state_of(&job.segments[0]) == Some(CopyFinished) => {
                 return self.on_copy_finished(&job);
             }
@@ -623,12 +637,15 @@ impl RemoteLogManager {
     fn on_delete_finished(&mut self, job: &Job, now: Now) {
         debug!(topic = %job.segments[0].id.topic, partition = job.partition.partition,
             segments = job.segments.len(), "Deleted remote segments.");
-        if let Some(tracked) = self.tracked_partitions.get_mut(&job.partition)
+        self.continue_deletions(job.partition, now);
+    }
+
+    fn continue_deletions(&mut self, id: TopicIdPartition, now: Now) {
+        if let Some(tracked) = self.tracked_partitions.get_mut(&id)
             && tracked.delete_backoff.until <= now.mono
         {
             tracked.delete_backoff = Backoff::default();
-            self.deletion_queue
-                .enqueue(job.partition, tracked.delete_backoff);
+            self.deletion_queue.enqueue(id, tracked.delete_backoff);
         }
     }
 

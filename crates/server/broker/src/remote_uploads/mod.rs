@@ -5,13 +5,16 @@
 //! - `tracking` follows each partition's role and configuration, and inspects it periodically.
 //! - `store` checks that the store is the cluster's, and `adoption` makes it so.
 //! - `jobs` takes an upload or a deletion through its records and its work in the object store.
+//! - `empty_logs` continues a log that its leader has lost, and `rebuild` records segments whose records were lost.
 
 mod adoption;
 pub(crate) mod backup;
 mod deleted;
+mod empty_logs;
 pub(crate) mod health;
 mod jobs;
 mod options;
+mod rebuild;
 mod store;
 mod topic;
 mod tracking;
@@ -30,11 +33,16 @@ use crate::events::mailbox::Mailbox;
 use crate::events::reply::Outbox;
 use crate::events::tiering::TieringEvent;
 use crate::monitoring::counters::tiering::{TieringActivity, TieringStats};
+use crate::partitions::Partitions;
+use crate::partitions::dir_calls::DirCaller;
+use crate::partitions::hosted::Hosted;
 use deleted::PendingDeletions;
+use empty_logs::EmptyLogs;
 use health::HealthReporter;
 use jobs::{Job, JobQueue};
 pub(crate) use options::check;
 use options::{Backoff, TieringOptions, TopicOptions};
+use rebuild::Rebuilds;
 use store::StoreCheck;
 use topic::MetadataTopic;
 use tracking::TrackedPartition;
@@ -70,8 +78,22 @@ impl Mailbox for Tiering {
             } => {
                 manager.on_deleted(job_id, count, error, now);
             }
-            TieringEvent::StoreVerified { result, segments } => {
-                manager.on_store_verified(result, segments, now.mono)
+            TieringEvent::StoreVerified {
+                result,
+                segments,
+                key,
+            } => {
+                manager.on_store_verified(result, segments, now.mono);
+                if let Some((segment, key)) = key {
+                    manager.report_key_pair(&segment, &key, now.mono);
+                }
+            }
+            TieringEvent::EmptyLeader(leader) => manager.empty_logs.add(leader),
+            TieringEvent::EmptyLogsLookedUp(results) => {
+                manager.on_empty_logs_looked_up(results, now, out)
+            }
+            TieringEvent::SegmentsListed { id, result } => {
+                manager.on_segments_listed(id, result, now, out)
             }
             TieringEvent::StoreMarked(result) => manager.on_store_marked(result, now.mono, out),
             TieringEvent::Stop => {
@@ -107,6 +129,8 @@ struct RemoteLogManager {
     is_started: bool,
     metadata_topic: MetadataTopic,
     pending_deletions: PendingDeletions,
+    empty_logs: EmptyLogs,
+    rebuilds: Rebuilds,
     tracked_partitions: BTreeMap<TopicIdPartition, TrackedPartition>,
     /// The partitions that wait for a barrier, by shard and barrier.
     loading_partitions: BTreeMap<usize, BTreeMap<u64, TopicIdPartition>>,
@@ -141,6 +165,8 @@ impl RemoteLogManager {
             is_started: false,
             metadata_topic: MetadataTopic::new(broker.clone(), topic_options),
             pending_deletions: PendingDeletions::new(path, &broker.view.settings.cluster_id),
+            empty_logs: EmptyLogs::default(),
+            rebuilds: Rebuilds::default(),
             tracked_partitions: BTreeMap::new(),
             loading_partitions: BTreeMap::new(),
             inspection_timers: BTreeSet::new(),
@@ -208,6 +234,8 @@ impl RemoteLogManager {
         self.apply_changes(now, out);
         self.check_store(now.mono, out);
         self.run_due_inspections(now, out);
+        self.look_up_empty_logs(now.mono, out);
+        self.start_rebuilds(now.mono, out);
         self.start_jobs(now, out);
         self.poll_jobs(now, out);
         self.metadata_topic.send_due_requests(now, out);
@@ -218,7 +246,8 @@ impl RemoteLogManager {
             self.abandoned_upload_backoff.until,
             self.throttled_until,
         ];
-        let wake_times = wake_times.into_iter().filter(|at| *at > now.mono);
+        let wake_times = wake_times.into_iter().chain(self.empty_logs.retry_times());
+        let wake_times = wake_times.filter(|at| *at > now.mono);
         let timer = self.inspection_timers.first().map(|(at, _)| *at);
         let immediate_deadline = self
             .has_pending_work()
@@ -256,6 +285,20 @@ impl RemoteLogManager {
         }
         self.finish_loading(now, out);
         self.poll_jobs(now, out);
+    }
+
+    /// Runs work that may wait for a replica's log directory. Returns `None` if that does not respond.
+    fn call_on_replica<T: Send + 'static>(
+        &self,
+        hosted: &Arc<Hosted>,
+        out: &mut Outbox,
+        work: impl FnOnce(&Partitions, &Hosted, &mut Outbox) -> T + Send + 'static,
+    ) -> Option<T> {
+        (self.broker.partitions).call_on_replica(DirCaller::Tiering, hosted, out, work)
+    }
+
+    fn hosted(&self, id: TopicIdPartition) -> Option<Arc<Hosted>> {
+        self.broker.partitions.hosted_for(DirCaller::Tiering, id)
     }
 
     fn counts(&self) -> MutexGuard<'_, TieringStats> {

@@ -8,7 +8,7 @@ use std::ops::Bound::{Excluded, Unbounded};
 use std::time::Duration;
 
 use milena_base::{Instant, Offset, TopicIdPartition, reached};
-use milena_tiered::storage::Identity;
+use milena_tiered::storage::{Identity, NeededKey};
 use milena_tiered::{SegmentId, SegmentMetadata, StoreError};
 
 use super::RemoteLogManager;
@@ -102,7 +102,7 @@ impl RemoteLogManager {
         let mut samples = Vec::from_iter(self.store_check.missing_segments.values().cloned());
         samples.extend(self.counts().missing_segment.take());
         samples.extend(self.next_sample());
-        let storage = self.storage.clone();
+        let (storage, oldest) = (self.storage.clone(), self.oldest_segment_of_sample());
         out.post(Action::Remote(RemoteTask(Box::pin(async move {
             let (result, mut segments) = (storage.verify().await, Vec::new());
             for segment in samples.into_iter().filter(|_| result.is_ok()) {
@@ -111,8 +111,47 @@ impl RemoteLogManager {
                     segments.push((segment, exists));
                 }
             }
-            TieringEvent::StoreVerified { result, segments }.into()
+            let mut key = None;
+            if let Some(segment) = oldest.filter(|_| result.is_ok())
+                && let Ok(needed) = storage.key_of_segment(&segment).await
+            {
+                key = Some((segment, needed));
+            }
+            TieringEvent::StoreVerified {
+                result,
+                segments,
+                key,
+            }
+            .into()
         }))));
+    }
+
+    /// If any segment of a partition needs a retired key pair, its oldest one usually does.
+    fn oldest_segment_of_sample(&self) -> Option<SegmentMetadata> {
+        let log = self
+            .metadata_topic
+            .log(self.store_check.last_sampled_partition?)?;
+        let oldest = log.entries(Offset::ZERO).find(|it| it.is_finished())?;
+        Some(log.metadata(oldest))
+    }
+
+    pub(super) fn report_key_pair(
+        &mut self,
+        segment: &SegmentMetadata,
+        key: &NeededKey,
+        now: Instant,
+    ) {
+        let (activity, id) = (TieringActivity::Decrypt, segment.id.partition);
+        let missing = key.pair.as_ref().filter(|_| !key.is_available);
+        let Some(pair) = missing.filter(|_| self.is_segment_needed(segment)) else {
+            return self.health.clear_failure(activity, id, now);
+        };
+        let error = format!(
+            "{}-{}: the segment at offset {} needs the key pair {pair}, which is not configured",
+            segment.id.topic, id.partition, segment.start_offset
+        );
+        self.health
+            .record_partition_failure(activity, Some(id), &error, now);
     }
 
     /// A random finished segment of the next partition that this broker leads.

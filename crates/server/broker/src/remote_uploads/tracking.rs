@@ -50,6 +50,8 @@ pub(super) struct TrackedPartition {
     pub expired_bytes: u64,
     pub upload_backoff: Backoff,
     pub delete_backoff: Backoff,
+    /// Delays the next search of the store for segments without records.
+    pub listing_backoff: Backoff,
     /// The segments that existed when this broker found tiering disabled.
     segments_to_purge: Option<BTreeSet<Uuid>>,
     /// How long the last evaluation of retention took.
@@ -175,6 +177,7 @@ impl RemoteLogManager {
                 expired_bytes: 0,
                 upload_backoff: Backoff::default(),
                 delete_backoff: Backoff::default(),
+                listing_backoff: Backoff::default(),
                 segments_to_purge: None,
                 size_computation_time: Duration::ZERO,
             };
@@ -237,8 +240,9 @@ impl RemoteLogManager {
     /// Stops local retention, because the metadata may no longer have the segments that it relied on.
     fn clear_uploaded_offset(&self, id: TopicIdPartition) -> Option<()> {
         let hosted = self.broker.partitions.hosted_if_open(id)?;
-        let _io_guard = self.broker.partitions.begin_io_unless_stalled(&hosted)?;
-        hosted.partition.with_log(|log| log.set_uploaded(None))
+        self.call_on_replica(&hosted, &mut Outbox::default(), |_, hosted, _| {
+            hosted.partition.with_log(|log| log.set_uploaded(None))
+        })?
     }
 
     /// Activates the partitions whose barriers are reached.
@@ -342,7 +346,7 @@ impl RemoteLogManager {
         id: TopicIdPartition,
         epoch: Epoch,
     ) -> Option<Arc<Hosted>> {
-        let hosted = self.broker.partitions.hosted(id)?;
+        let hosted = self.hosted(id)?;
         hosted
             .partition
             .leader_for(epoch.0)
@@ -363,25 +367,14 @@ impl RemoteLogManager {
         if self.has_unrecorded_purge(id) {
             return None;
         }
-        let (partitions, remote) = (self.broker.partitions.clone(), self.remote_log(id));
-        let hosted = partitions.hosted(id)?;
-        let io_guard = partitions.begin_io_unless_stalled(&hosted)?;
-        // The lock keeps a truncation from coming between the computation and its use.
+        let (hosted, remote) = (self.hosted(id)?, self.remote_log(id));
+        let local_start = hosted.partition.reader().local_start();
+        let deletable_from = Some(local_start).filter(|it| self.may_delete_local_copies(id, *it));
+        let known = remote.clone();
         let (mut local, highest_remote, unknown_epochs_below) =
-            hosted.partition.with_log(|log| {
-                let unknown_epochs_below = restore_epochs(&hosted, log, &remote);
-                log.cover_with_epochs();
-                let local = local_log(&hosted, log);
-                let uploaded = plan::uploaded(&remote, &local);
-                let trusted =
-                    uploaded.filter(|_| self.may_delete_local_copies(id, local.local_start));
-                log.set_uploaded(trusted.as_ref().map(|proof| proof as _));
-                (
-                    local,
-                    uploaded.map(|it| it.highest_remote()),
-                    unknown_epochs_below,
-                )
-            })?;
+            self.call_on_replica(&hosted, out, move |_, hosted, _| {
+                set_uploaded(hosted, &known, deletable_from)
+            })??;
         if let Some(offset) = unknown_epochs_below {
             let error = format!(
                 "{}: its leader-epoch-checkpoint was lost, and the remote metadata does not determine the epochs below \
@@ -407,13 +400,16 @@ impl RemoteLogManager {
             first_retained.log_start() > local.log_start && !self.metadata_topic.is_deleted(id);
         if has_expired && self.raise_log_start(&hosted, first_retained, out) {
             reached("a leader raises the log start to its first remote segment");
-            local = hosted.partition.with_log(|log| local_log(&hosted, log))?;
+            local = self.call_on_replica(&hosted, out, |_, hosted, _| {
+                hosted.partition.with_log(|log| local_log(hosted, log))
+            })??;
         }
-        let segments = hosted.partition.reader().segment_summaries();
-        let segments = segments
-            .map_err(|fault| partitions.on_fault(fault, out))
-            .ok()?;
-        drop(io_guard);
+        let segments = self.call_on_replica(&hosted, out, |partitions, hosted, out| {
+            let segments = hosted.partition.reader().segment_summaries();
+            segments
+                .map_err(|fault| partitions.on_fault(fault, out))
+                .ok()
+        })??;
         self.publish_tier_stats(id, plan::backlog(&segments, &local, highest_remote));
         Some(LeaderView {
             hosted,
@@ -445,8 +441,11 @@ impl RemoteLogManager {
     }
 
     /// Returns whether the log start is now at least that of the proof.
-    fn raise_log_start(&self, hosted: &Hosted, proof: ExpiredBelow, out: &mut Outbox) -> bool {
-        let is_raised = hosted.partition.raise_log_start(&proof).is_ok();
+    fn raise_log_start(&self, hosted: &Arc<Hosted>, proof: ExpiredBelow, out: &mut Outbox) -> bool {
+        let is_raised = self.call_on_replica(hosted, out, move |_, hosted, _| {
+            hosted.partition.raise_log_start(&proof).is_ok()
+        });
+        let is_raised = is_raised == Some(true);
         if is_raised {
             info!(partition = %hosted.partition.name, log_start = proof.log_start().0,
                 "Raised the log start offset, because earlier remote segments have expired or are deleted.");
@@ -515,6 +514,7 @@ impl RemoteLogManager {
                 .health
                 .record_partition_success(activity, Some(id), now);
         };
+        self.rebuilds.queued.insert(id);
         let name = &view.hosted.partition.name;
         let error =
             format!("{name}: no recorded segment holds offset {offset}, and retention stops there");
@@ -523,17 +523,18 @@ impl RemoteLogManager {
     }
 
     /// Closes the active segment if its records have waited for `remote.storage.upload.max.age.ms`.
-    fn roll_if_old(&self, hosted: &Hosted, now: Now, out: &mut Outbox) {
+    fn roll_if_old(&self, hosted: &Arc<Hosted>, now: Now, out: &mut Outbox) {
         let Some(age_ms) = self.options.upload_age_ms_max else {
             return;
         };
-        let _io_guard = self.broker.partitions.begin_io(hosted);
-        let rolled = hosted
-            .partition
-            .with_log(|log| log.roll_if_older(age_ms, now));
-        if let Some(Err(fault)) = rolled {
-            self.broker.partitions.on_fault(fault, out);
-        }
+        self.call_on_replica(hosted, out, move |partitions, hosted, out| {
+            let rolled = hosted
+                .partition
+                .with_log(|log| log.roll_if_older(age_ms, now));
+            if let Some(Err(fault)) = rolled {
+                partitions.on_fault(fault, out);
+            }
+        });
     }
 
     fn set_expired_segments<'a>(
@@ -545,6 +546,8 @@ impl RemoteLogManager {
         let Some(tracked) = self.tracked_partitions.get_mut(&id) else {
             return;
         };
+        let delay_ms = self.options.deletion_delay_ms;
+        let entries = entries.filter(|entry| !entry.is_deletion_delayed(delay_ms, now.wall));
         tracked.expired_segments = entries.map(|e| (e.start, e.id, e.size)).collect();
         tracked.expired_bytes = tracked
             .expired_segments
@@ -621,6 +624,27 @@ impl RemoteLogManager {
             self.metadata_topic.write(None, values.collect());
         }
     }
+}
+
+/// Sets the limit of local retention, unless the log has segments below `deletable_from`. Returns the log, its highest
+/// remote offset, and the offset below which its leader epochs are unknown.
+fn set_uploaded(
+    hosted: &Hosted,
+    remote: &RemoteLog,
+    deletable_from: Option<Offset>,
+) -> Option<(LocalLog, Option<Offset>, Option<Offset>)> {
+    // The lock keeps a truncation from coming between the computation and its use.
+    hosted.partition.with_log(|log| {
+        let unknown_epochs_below = restore_epochs(hosted, log, remote);
+        log.cover_with_epochs();
+        let local = local_log(hosted, log);
+        let uploaded = plan::uploaded(remote, &local);
+        let may_delete = deletable_from.is_some_and(|offset| offset <= local.local_start);
+        let trusted = uploaded.filter(|_| may_delete);
+        log.set_uploaded(trusted.as_ref().map(|proof| proof as _));
+        let highest_remote = uploaded.map(|it| it.highest_remote());
+        (local, highest_remote, unknown_epochs_below)
+    })
 }
 
 /// Rebuilds the leader epochs of a lost checkpoint. Returns the offset below which they remain unknown, if any.

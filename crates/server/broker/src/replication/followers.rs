@@ -2,8 +2,8 @@
 //! [`CatchUp`], which returns each one when it reaches the leader's high watermark. It is not fetched again until this
 //! mailbox resumes it, so it rejoins the ISR only through this mailbox's fetches, which large responses never delay.
 //!
-//! Both mailboxes are sharded by partition in the same way, so a replica always passes between the same two shards. All
-//! fetchers of a shard share its thread, because appends only write to the page cache.
+//! Both mailboxes are sharded by log directory and partition in the same way, so a replica passes between two shards
+//! with the same index. All fetchers of a shard share its thread, because appends only write to the page cache.
 
 mod catch_up;
 mod remote_start;
@@ -23,6 +23,7 @@ use crate::broker::Broker;
 use crate::events::mailbox::Mailbox;
 use crate::events::replication::{CatchUpEvent, FollowerAssignment, FollowersEvent, Leader};
 use crate::events::reply::Outbox;
+use crate::monitoring::counters::activity::DiskUse;
 pub use catch_up::CatchUp;
 use replica_fetcher::{FetcherRole, ReplicaFetcher};
 
@@ -74,7 +75,10 @@ impl Followers {
             .filter_map(|f| self.out_of_sync.apply_assignment(*f))
             .collect();
         if !catch_up_updates.is_empty() {
-            out.post(CatchUpEvent::Assigned(catch_up_updates));
+            out.post(CatchUpEvent::Assigned {
+                shard: self.fetcher.owner.index,
+                leaders: catch_up_updates,
+            });
         }
         let in_sync_leader = |f: FollowerAssignment| (f.id, f.leader.filter(|_| f.in_sync));
         self.follow_all(assignments.into_iter().map(in_sync_leader), now, out);
@@ -111,7 +115,7 @@ impl Mailbox for Followers {
     fn step(&mut self, event: FollowersEvent, now: Now, out: &mut Outbox) {
         match event {
             FollowersEvent::Assigned(all) => self.assign(all, now, out),
-            FollowersEvent::CaughtUp(caught_up) => self.on_caught_up(caught_up, now, out),
+            FollowersEvent::CaughtUp { partitions, .. } => self.on_caught_up(partitions, now, out),
             FollowersEvent::Reconfigured => {
                 self.fetcher.reconfigure(now, out);
                 out.post(CatchUpEvent::Reconfigured);
@@ -130,6 +134,10 @@ impl Mailbox for Followers {
 
     fn deadline(&self) -> Instant {
         self.fetcher.deadline()
+    }
+
+    fn disk_use(&self) -> DiskUse {
+        DiskUse::Directory(self.fetcher.dir())
     }
 
     fn is_finished(&self) -> bool {
@@ -154,6 +162,7 @@ mod tests {
             id: ID,
             leader,
             in_sync,
+            dir: 0,
         }
     }
 

@@ -21,12 +21,15 @@ use crate::events::mailbox::Mailbox;
 use crate::events::replication::InSyncEvent;
 use crate::events::reply::Outbox;
 use crate::monitoring::counters::activity::DiskUse;
+use crate::partitions::dir_calls::{DirCall, DirCaller, LateResult};
 use crate::partitions::hosted::Hosted;
 use crate::view::View;
 
 /// The retry backoff after no response or a top-level error (50 ms, as in Kafka).
 const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+/// How often the results of overdue calls are checked.
+const LATE_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Routes the response to this mailbox, with the number of its request.
 #[derive(Debug)]
@@ -42,6 +45,15 @@ impl ControllerCallback for AlterPartitionCallback {
 
 type Proposals = BTreeMap<TopicIdPartition, IsrProposal>;
 
+/// What follows from a call on a partition.
+#[derive(Default)]
+struct Outcome {
+    /// The proposal to send.
+    proposal: Option<IsrProposal>,
+    /// Until when the high watermark waits for a follower.
+    waits_until: Option<Instant>,
+}
+
 pub struct InSync {
     broker: Broker,
     queued: Proposals,
@@ -53,6 +65,9 @@ pub struct InSync {
     request_number: u64,
     send_not_before: Instant,
     next_full_check_at: Instant,
+    /// The calls that still wait for the lock of a partition, which an append holds while its directory hangs.
+    overdue: Vec<(TopicIdPartition, LateResult<Outcome>)>,
+    check_overdue_at: Instant,
     stopped: bool,
 }
 
@@ -67,46 +82,72 @@ impl InSync {
             request_number: 0,
             send_not_before: Instant::ZERO,
             next_full_check_at,
+            overdue: Vec::new(),
+            check_overdue_at: Instant::ZERO,
             stopped: false,
         }
     }
 
-    fn check_isr(&mut self, id: TopicIdPartition, now: Now, out: &mut Outbox) {
-        let Some(hosted) = self.broker.partitions.hosted(id) else {
-            return;
-        };
-        if self.broker.partitions.is_slow(&hosted) {
-            return; // the next sweep or fetch retries
+    /// Runs work that locks a partition. Returns `None` if it was refused. Overdue work has an empty outcome for now.
+    fn call(
+        &mut self,
+        hosted: Arc<Hosted>,
+        out: &mut Outbox,
+        work: impl FnOnce(&Broker, &Hosted, &mut Outbox) -> Outcome + Send + 'static,
+    ) -> Option<Outcome> {
+        let (partitions, broker) = (&self.broker.partitions, self.broker.clone());
+        if partitions.is_slow(&hosted) {
+            return None;
         }
-        let image = self.broker.view.image();
-        let is_eligible = |broker: BrokerId, epoch: i64| {
-            let registration = image.cluster.broker(broker.0);
-            registration.is_some_and(|b| {
-                let is_live = !b.fenced && !b.in_controlled_shutdown;
-                (is_live || planted(Plant::Kip841)) && (epoch == -1 || epoch == b.epoch)
-            })
+        let (id, dir) = (hosted.partition.id, hosted.dir());
+        let work = move |out: &mut Outbox| work(&broker, &hosted, out);
+        match partitions.call_in_dirs(DirCaller::InSync, &[dir], out, work) {
+            DirCall::Done(outcome) => Some(outcome),
+            DirCall::Refused => None,
+            DirCall::Overdue(late) => {
+                self.overdue.push((id, late));
+                Some(Outcome::default())
+            }
+        }
+    }
+
+    fn check_overdue(&mut self, now: Now, out: &mut Outbox) {
+        self.check_overdue_at = now.mono + LATE_CHECK_INTERVAL;
+        for (id, late) in std::mem::take(&mut self.overdue) {
+            match late.take() {
+                Some(outcome) => self.on_outcome(id, outcome, now, out),
+                None => self.overdue.push((id, late)),
+            }
+        }
+    }
+
+    /// If the directory does not respond, the next full check or fetch repeats this.
+    fn check_isr(&mut self, id: TopicIdPartition, now: Now, out: &mut Outbox) {
+        let work = move |broker: &Broker, hosted: &Hosted, out: &mut Outbox| {
+            check_partition(broker, hosted, now, out)
         };
-        let lag_max = self.broker.view.settings.replica_lag_time_max;
-        let proposal = hosted.partition.propose_isr(lag_max, is_eligible, now);
-        if let Some(proposal) = proposal {
+        if let Some(hosted) = self.broker.partitions.hosted_if_open(id)
+            && let Some(outcome) = self.call(hosted, out, work)
+        {
+            self.on_outcome(id, outcome, now, out);
+        }
+    }
+
+    fn on_outcome(&mut self, id: TopicIdPartition, outcome: Outcome, now: Now, out: &mut Outbox) {
+        if let Some(proposal) = outcome.proposal {
             if proposal.isr.len() > proposal.isr_size_before {
                 self.wake_out_of_sync_followers(id, now, out);
             }
-            self.queued.insert(id, proposal);
-            return;
+            let epochs = |it: &IsrProposal| (it.leader_epoch, it.partition_epoch);
+            let queued = self.queued.get(&id);
+            if queued.is_none_or(|queued| epochs(queued) <= epochs(&proposal)) {
+                self.queued.insert(id, proposal);
+            }
         }
-        let waits = hosted
-            .partition
-            .wait_for_followers(lag_max, is_eligible, now);
-        if let Some(until) = waits.until
+        if let Some(until) = outcome.waits_until
             && self.follower_waits.insert((until, id))
         {
             self.wake_out_of_sync_followers(id, now, out);
-        }
-        if waits.high_watermark_moved {
-            self.broker
-                .waiting
-                .on_high_watermark_moved(id, &hosted, out);
         }
     }
 
@@ -157,7 +198,7 @@ impl InSync {
         }
         let broker = &self.broker;
         let is_still_leader = |id: &TopicIdPartition, proposal: &IsrProposal| {
-            let hosted = broker.partitions.hosted(*id);
+            let hosted = broker.partitions.hosted_if_open(*id);
             let role = hosted.and_then(|h| h.partition.leader_view().ok());
             role.is_some_and(|role| role.leader_epoch == proposal.leader_epoch)
         };
@@ -194,67 +235,34 @@ impl InSync {
             }
         }
         for (id, proposal) in proposals {
-            let Some(hosted) = self.broker.partitions.hosted(id) else {
+            let Some(hosted) = self.broker.partitions.hosted_if_open(id) else {
                 continue;
             };
-            match results
-                .get(&id)
-                .filter(|_| !self.broker.partitions.is_slow(&hosted))
-            {
-                Some(data) => self.apply_result(id, &hosted, proposal, data, now, out),
+            match results.get(&id) {
+                Some(data) => self.on_result(hosted, proposal, (*data).clone(), now, out),
                 None => self.retry(BTreeMap::from([(id, proposal)]), now),
             }
         }
     }
 
-    fn apply_result(
+    fn on_result(
         &mut self,
-        id: TopicIdPartition,
-        hosted: &Hosted,
+        hosted: Arc<Hosted>,
         proposal: IsrProposal,
-        data: &PartitionResult,
+        data: PartitionResult,
         now: Now,
         out: &mut Outbox,
     ) {
-        let code = ErrorCode::from_code(data.error_code).unwrap_or(ErrorCode::UnknownServerError);
-        let partition = &hosted.partition.name;
-        let counts = &self.broker.view.counts.isr;
-        match code {
-            ErrorCode::None if data.isr.len() > proposal.isr_size_before => {
-                counts.expands.increment()
-            }
-            ErrorCode::None if data.isr.len() < proposal.isr_size_before => {
-                counts.shrinks.increment()
-            }
-            ErrorCode::None => {}
-            _ => counts.failed.increment(),
-        }
-        let result = match code {
-            ErrorCode::None => {
-                info!(%partition, isr = ?data.isr, partition_epoch = data.partition_epoch, "in-sync replicas");
-                IsrResult::Committed {
-                    leader_epoch: Epoch(data.leader_epoch),
-                    partition_epoch: data.partition_epoch,
-                    isr: data.isr.iter().map(|id| BrokerId(*id)).collect(),
-                }
-            }
-            code => {
-                info!(%partition, "a change of the in-sync replicas was refused: {}", code.name());
-                IsrResult::Failed(code)
-            }
+        let (id, sent, is_committed) =
+            (hosted.partition.id, proposal.clone(), data.error_code == 0);
+        let work = move |broker: &Broker, hosted: &Hosted, out: &mut Outbox| Outcome {
+            proposal: apply_result(broker, hosted, &sent, &data, out).then_some(sent),
+            waits_until: None,
         };
-        let (high_watermark_moved, should_retry) =
-            hosted.partition.on_isr_result(&proposal, &result);
-        // Wake waiters even if the high watermark did not move, because a produce may have been waiting for removed
-        // replicas.
-        if high_watermark_moved {
-            self.broker.waiting.on_high_watermark_moved(id, hosted, out);
-        } else {
-            self.broker.waiting.wake(id, out);
-        }
-        if should_retry {
+        let outcome = self.call(hosted, out, work);
+        if outcome.is_none_or(|outcome| outcome.proposal.is_some()) {
             self.retry(BTreeMap::from([(id, proposal)]), now);
-        } else if code.is_none() {
+        } else if is_committed {
             self.check_isr(id, now, out);
         }
     }
@@ -277,6 +285,75 @@ impl InSync {
 
 fn error_name(code: i16) -> &'static str {
     ErrorCode::from_code(code).map_or("an unknown error", ErrorCode::name)
+}
+
+fn check_partition(broker: &Broker, hosted: &Hosted, now: Now, out: &mut Outbox) -> Outcome {
+    let (image, partition) = (broker.view.image(), &hosted.partition);
+    let is_eligible = |follower: BrokerId, epoch: i64| {
+        let registration = image.cluster.broker(follower.0);
+        registration.is_some_and(|b| {
+            let is_live = !b.fenced && !b.in_controlled_shutdown;
+            (is_live || planted(Plant::Kip841)) && (epoch == -1 || epoch == b.epoch)
+        })
+    };
+    let lag_max = broker.view.settings.replica_lag_time_max;
+    let mut outcome = Outcome {
+        proposal: partition.propose_isr(lag_max, is_eligible, now),
+        waits_until: None,
+    };
+    if outcome.proposal.is_none() {
+        let waits = partition.wait_for_followers(lag_max, is_eligible, now);
+        outcome.waits_until = waits.until;
+        if waits.high_watermark_moved {
+            broker
+                .waiting
+                .on_high_watermark_moved(partition.id, hosted, out);
+        }
+    }
+    outcome
+}
+
+/// Returns whether the proposal has to be sent again.
+fn apply_result(
+    broker: &Broker,
+    hosted: &Hosted,
+    proposal: &IsrProposal,
+    data: &PartitionResult,
+    out: &mut Outbox,
+) -> bool {
+    let id = hosted.partition.id;
+    let code = ErrorCode::from_code(data.error_code).unwrap_or(ErrorCode::UnknownServerError);
+    let partition = &hosted.partition.name;
+    let counts = &broker.view.counts.isr;
+    match code {
+        ErrorCode::None if data.isr.len() > proposal.isr_size_before => counts.expands.increment(),
+        ErrorCode::None if data.isr.len() < proposal.isr_size_before => counts.shrinks.increment(),
+        ErrorCode::None => {}
+        _ => counts.failed.increment(),
+    }
+    let result = match code {
+        ErrorCode::None => {
+            info!(%partition, isr = ?data.isr, partition_epoch = data.partition_epoch, "in-sync replicas");
+            IsrResult::Committed {
+                leader_epoch: Epoch(data.leader_epoch),
+                partition_epoch: data.partition_epoch,
+                isr: data.isr.iter().map(|id| BrokerId(*id)).collect(),
+            }
+        }
+        code => {
+            info!(%partition, "a change of the in-sync replicas was refused: {}", code.name());
+            IsrResult::Failed(code)
+        }
+    };
+    let (high_watermark_moved, should_retry) = hosted.partition.on_isr_result(proposal, &result);
+    // Wake waiters even if the high watermark did not move, because a produce may have been waiting for removed
+    // replicas.
+    if high_watermark_moved {
+        broker.waiting.on_high_watermark_moved(id, hosted, out);
+    } else {
+        broker.waiting.wake(id, out);
+    }
+    should_retry
 }
 
 fn alter_partition_request(view: &View, proposals: &Proposals) -> AlterPartitionRequest {
@@ -330,6 +407,7 @@ impl Mailbox for InSync {
             self.check_all_partitions(now, out);
         }
         self.expire_follower_waits(now, out);
+        self.check_overdue(now, out);
         if self
             .in_flight
             .as_ref()
@@ -350,7 +428,13 @@ impl Mailbox for InSync {
             .follower_waits
             .first()
             .map_or(Instant::NEVER, |(until, _)| *until);
-        due.min(follower_waits).min(self.next_full_check_at)
+        let overdue = self
+            .overdue
+            .first()
+            .map_or(Instant::NEVER, |_| self.check_overdue_at);
+        due.min(follower_waits)
+            .min(overdue)
+            .min(self.next_full_check_at)
     }
 
     fn disk_use(&self) -> DiskUse {

@@ -360,11 +360,13 @@ impl WaitingFetch {
             let rules = leader.rules();
             let next = leader.with_deliveries(|deliveries, rules| {
                 deliveries.advance_log_start(log_start, now);
-                deliveries.next_fetch_offset(&rules.deliveries, now)
+                let from = deliveries.next_fetch_offset(&rules.deliveries, now)?;
+                Some((from, deliveries.unavailable_offsets(from, records_max)))
             });
-            let Some(from) = next.flatten() else {
+            let Some((from, unavailable)) = next.flatten() else {
                 return Ok(None);
             };
+            scan_max = scan_max.max(records_max + unavailable);
             let request = self.partition_read(leader, from, bytes_read, rules.read_from());
             let (read, remote) = match WaitingFetch::read(permit, leader, request, now, out) {
                 Ok(read) => read,

@@ -29,10 +29,11 @@ pub(super) struct LockedDirs {
 }
 
 /// Locks every log directory, checks that all belong to this node and to one cluster, and loads them. Nothing is
-/// written until all checks pass.
+/// written until all checks pass. `device` is `disk` without its reserves and limits.
 pub(super) fn lock_dirs(
     config: &NodeConfig,
     disk: &Arc<dyn Disk>,
+    device: &dyn Disk,
     prng: &mut Prng,
     now: Now,
 ) -> Result<LockedDirs, StartError> {
@@ -72,11 +73,14 @@ pub(super) fn lock_dirs(
         if path == &metadata {
             result.metadata_directory_id = id;
             if is_metadata_separate {
+                let repaired = dir.repair_after_failed_sync(device);
+                repaired.map_err(|fault| StartError(format!("log directory {fault}")))?;
                 result.separate_metadata_dir = Some(dir);
                 continue;
             }
         }
-        if let Err(fault) = dir.load() {
+        let loaded = dir.load();
+        if let Err(fault) = loaded.and_then(|()| dir.repair_after_failed_sync(device)) {
             if path == &metadata || !is_disk_failure(&fault) {
                 return fail(format!("a log directory can't be read: {fault}"));
             }

@@ -1,5 +1,6 @@
 //! Assembles a node: locks and checks its directories, opens its quorum replica, and creates its mailboxes.
 
+mod damaged_log;
 mod dirs;
 mod logins;
 mod missing_log;
@@ -44,6 +45,7 @@ use crate::metadata::lifecycle::{Lifecycle, Registration};
 use crate::metadata::progress::QuorumProgress;
 use crate::metadata::publisher::Publisher;
 use crate::metadata::quorum::{Quorum, QuorumParts};
+use crate::metadata::reachability::Reachability;
 use crate::partitions::dirs::Dirs;
 use crate::partitions::reserve::{ReserveSize, ReservingDisk};
 use crate::view::View;
@@ -203,12 +205,10 @@ fn open_metadata_log(
     disk: Arc<dyn Disk>,
     now: Now,
 ) -> Result<MetadataLog, StartError> {
-    let options = metadata_log_options(config);
-    let log_dir = config.metadata_log_dir();
-    let dir = metadata_log::metadata_partition_dir(log_dir);
+    let dir = metadata_log::metadata_partition_dir(config.metadata_log_dir());
     metadata_log::check_recovery_stop(&*disk, &dir)
         .map_err(|fault| StartError(fault.to_string()))?;
-    let (log, opened) = MetadataLog::open(disk.clone(), log_dir, options, now)
+    let (log, opened) = damaged_log::open(config, &disk, now)
         .map_err(|fault| StartError(format!("the metadata log can't be opened: {fault}")))?;
     // Kafka's format stores the passwords of dynamic configs there in plain text.
     if let Err(error) = disk.make_private(&dir) {
@@ -240,7 +240,7 @@ fn load_scram_users(broker: &Broker, log: &MetadataLog) -> Result<bool, StartErr
 /// Wraps the disk so that all further I/O uses the full-disk reserves.
 fn lock_dirs_with_reserves(
     config: &NodeConfig,
-    disk: Arc<dyn Disk>,
+    device: Arc<dyn Disk>,
     prng: &mut Prng,
     now: Now,
 ) -> Result<(Arc<ReservingDisk>, LockedDirs), StartError> {
@@ -249,10 +249,11 @@ fn lock_dirs_with_reserves(
     let size = ReserveSize {
         bytes: config.get(keys::LOG_DIR_RESERVE_BYTES).max(0) as u64,
         grows_with_partitions: !config.is_set(keys::LOG_DIR_RESERVE_BYTES),
+        segment_bytes_max: u64::try_from(config.get(keys::LOG_DIR_MAX_BYTES)).ok(),
     };
-    let reserving_disk = Arc::new(ReservingDisk::new(disk, &paths, size));
+    let reserving_disk = Arc::new(ReservingDisk::new(device.clone(), &paths, size));
     let disk: Arc<dyn Disk> = reserving_disk.clone();
-    let locked = lock_dirs(config, &disk, prng, now)?;
+    let locked = lock_dirs(config, &disk, &*device, prng, now)?;
     let dirs = locked.dirs.iter().map(|(_, dir)| dir);
     let partitions = dirs.clone().map(|dir| dir.partitions_loaded()).sum();
     for dir in dirs.chain(&locked.separate_metadata_dir) {
@@ -496,6 +497,11 @@ fn lifecycle(
         broker.view.shared_published_offset(),
         Box::new(move || QuorumProgress::read(&view.counts.quorum)),
         now,
+    )
+    .with_reachability(
+        config
+            .is_broker()
+            .then(|| Reachability::new(broker.clone())),
     )
 }
 

@@ -17,8 +17,7 @@ use milena_metadata::{Image, Loader, Provenance};
 use milena_protocol::MetadataRecord;
 use milena_raft::{Fault, ReplicatedLog, walk};
 
-use super::{StartError, fail, metadata_log_options};
-use milena_node_dirs::metadata_log::MetadataLog;
+use super::{StartError, damaged_log, fail};
 
 /// The read size for the metadata log.
 const READ_BYTES: usize = 8 << 20;
@@ -152,8 +151,7 @@ fn format_command(config: &NodeConfig, locked: &[LogDir]) -> String {
 
 /// Loads the metadata from the local disk. Uncommitted records are included, as the best information available.
 fn load_local_image(config: &NodeConfig, disk: &Arc<dyn Disk>, now: Now) -> Result<Image, Fault> {
-    let options = metadata_log_options(config);
-    let (log, _) = MetadataLog::open(disk.clone(), config.metadata_log_dir(), options, now)?;
+    let (log, _) = damaged_log::open(config, disk, now)?;
     let mut loader = Loader::default();
     let mut next = log.start_offset();
     if let Some(id) = log.latest_snapshot() {

@@ -2,25 +2,32 @@
 
 use std::sync::Arc;
 
-use milena_auth::{AuthorizerOptions, Principal, StandardAuthorizer, jaas, listener_key};
+use milena_auth::{
+    Authorizer, AuthorizerOptions, Principal, StandardAuthorizer, jaas, listener_key,
+};
 use milena_config::{BrokerKey, keys};
 use milena_config::{NodeConfig, SecurityProtocol};
 use milena_metadata::Image;
 use tracing::{info, warn};
 
 use super::View;
+use crate::stripes::StripedArc;
 
 /// Builds the authorizer from `authorizer.class.name`. Without one, every operation is allowed.
 pub(super) fn authorizer(config: &NodeConfig) -> Option<Arc<StandardAuthorizer>> {
     if !config.has_authorizer() {
         return None;
     }
-    let authorizer = StandardAuthorizer::new(AuthorizerOptions {
-        super_users: config.super_users(),
-        allow_if_no_acl: config.get(keys::ALLOW_EVERYONE_IF_NO_ACL_FOUND),
-    });
+    let authorizer = without_acls(config);
     warn_if_not_super_user(config, &authorizer);
     Some(Arc::new(authorizer))
+}
+
+fn without_acls(config: &NodeConfig) -> StandardAuthorizer {
+    StandardAuthorizer::new(AuthorizerOptions {
+        super_users: config.super_users(),
+        allow_if_no_acl: config.get(keys::ALLOW_EVERYONE_IF_NO_ACL_FOUND),
+    })
 }
 
 /// Warns if a principal that this node uses toward other nodes is not a super user. Without ACLs it cannot join them,
@@ -70,6 +77,21 @@ fn node_principal(
 }
 
 impl View {
+    /// Sets the ACLs of the metadata on this node's disk. Called at most once, at startup.
+    pub(crate) fn set_stored_acls(&self, image: &Image) {
+        let authorizer = without_acls(self.layers().fixed());
+        authorizer.publish(&image.security.acls);
+        let authorizer: Arc<dyn Authorizer> = Arc::new(authorizer);
+        let result = self.stored_acls.set(StripedArc::new(authorizer));
+        assert!(result.is_ok(), "a node reads its stored ACLs once");
+    }
+
+    /// The authorizer with the stored ACLs, until the committed ones are published.
+    pub(crate) fn stored_acls(&self) -> Option<StripedArc<dyn Authorizer>> {
+        let is_waiting = !self.authorizer.as_ref()?.is_ready();
+        self.stored_acls.get().filter(|_| is_waiting).cloned()
+    }
+
     pub(super) fn publish_acls(&self, image: &Image) {
         let is_first = self.image.load().provenance.offset.0 < 0;
         match &self.authorizer {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use arc_swap::ArcSwap;
+use arc_swap::ArcSwapOption;
 use milena_config::CONTAINERS;
 use milena_metadata::Broker;
 use milena_protocol::Str;
@@ -18,7 +18,12 @@ pub type ControllerAddresses = BTreeMap<i32, (String, u16)>;
 
 #[derive(Default)]
 pub(super) struct Addresses {
-    controllers: ArcSwap<ControllerAddresses>,
+    /// `None` unless the node is in ZooKeeper mode.
+    controllers: ArcSwapOption<ControllerAddresses>,
+    /// Whether this broker has just started, and some of its peers have not reached it yet.
+    awaits_peers: AtomicBool,
+    /// Whether this broker has lost contact with a cluster that may continue without it.
+    is_isolated: AtomicBool,
     /// Whether the warning about a second broker and a missing advertised address has been logged.
     has_warned: AtomicBool,
 }
@@ -26,11 +31,31 @@ pub(super) struct Addresses {
 impl View {
     /// Sets the running controllers' addresses from ZooKeeper. Those in the quorum's own records may all be stale.
     pub fn set_controllers(&self, controllers: ControllerAddresses) {
-        self.addresses.controllers.store(Arc::new(controllers));
+        self.addresses
+            .controllers
+            .store(Some(Arc::new(controllers)));
     }
 
-    pub(crate) fn controllers(&self) -> Arc<ControllerAddresses> {
+    pub(crate) fn controllers(&self) -> Option<Arc<ControllerAddresses>> {
         self.addresses.controllers.load_full()
+    }
+
+    pub(crate) fn awaits_peers(&self) -> bool {
+        self.addresses.awaits_peers.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn set_awaits_peers(&self, awaits_peers: bool) {
+        let flag = &self.addresses.awaits_peers;
+        flag.store(awaits_peers, Ordering::Release);
+    }
+
+    pub(crate) fn is_isolated(&self) -> bool {
+        self.addresses.is_isolated.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn set_isolated(&self, is_isolated: bool) {
+        let flag = &self.addresses.is_isolated;
+        flag.store(is_isolated, Ordering::Release);
     }
 
     /// Whether this broker is the only one. Otherwise it needs a single address that is valid for all clients.

@@ -14,7 +14,7 @@ use milena_tiered::disabled::LocalRetention;
 use milena_tiered::storage::Access;
 use tracing::warn;
 
-use super::{View, topic_rules};
+use super::{View, durability, topic_rules};
 
 /// A resource's own configs.
 pub(crate) type Overrides = BTreeMap<String, String>;
@@ -151,6 +151,7 @@ impl View {
             warn!(topic, "ignoring a stored topic config: {}", invalid.0);
         }
         settings.mirror = mirror_mark(image, topic);
+        durability::require_flushes(&mut settings, topic, image, layers.current());
         if settings.remote_storage_enable {
             resolve_tiering_conflicts(&mut settings, topic, layers.current());
         }

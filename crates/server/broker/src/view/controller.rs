@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use milena_auth::oauth::Refresher;
-use milena_base::Now;
-use milena_connection::Login;
+use milena_base::{BrokerId, Now};
+use milena_connection::{ExpectedPeer, Login};
 use milena_controller::ControllerRequest;
 
 use super::View;
@@ -75,10 +75,16 @@ impl View {
             .collect()
     }
 
+    /// The identity that a connection to this node must confirm.
+    pub fn expected_peer(&self, node: Option<BrokerId>) -> ExpectedPeer {
+        let cluster_id = self.settings.cluster_id.clone().into();
+        ExpectedPeer { cluster_id, node }
+    }
+
     /// A peer's host and port according to the published metadata.
     pub fn resolve_peer(&self, peer: &PeerAddress) -> Option<(String, u16)> {
         match peer {
-            PeerAddress::Endpoint { host, port } => Some((host.clone(), *port)),
+            PeerAddress::Endpoint { host, port, .. } => Some((host.clone(), *port)),
             PeerAddress::Broker(_) if !self.settings.peer_logins.can_reach_brokers => None,
             PeerAddress::Broker(id) => {
                 let image = self.image();

@@ -7,6 +7,7 @@ pub(crate) mod configs;
 mod console;
 mod controller;
 mod creations;
+pub(crate) mod durability;
 pub(crate) mod group_cache;
 pub(crate) mod log_targets;
 pub(crate) mod loggers;
@@ -70,6 +71,8 @@ pub struct View {
     /// Set if the I/O layer uses certificates.
     certificate_check: OnceLock<CheckCertificates>,
     bootstrap_users: OnceLock<Security>,
+    /// Set only in ZooKeeper mode; see [`View::stored_acls`].
+    stored_acls: OnceLock<StripedArc<dyn Authorizer>>,
     pub(crate) topic_creations: PendingCreations,
     pub quotas: Quotas,
     /// This node's metrics.
@@ -101,6 +104,7 @@ impl View {
             rejection_log_limit: milena_base::LogLimit::new(64, milena_base::WhenFull::Skip),
             certificate_check: OnceLock::new(),
             bootstrap_users: OnceLock::new(),
+            stored_acls: OnceLock::new(),
             topic_creations: PendingCreations::default(),
             counts: Counts::default(),
             addresses: Addresses::default(),

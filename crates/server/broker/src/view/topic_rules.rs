@@ -43,6 +43,7 @@ pub(crate) fn log_options(
         segment_index_bytes: settings.segment_index_bytes.max(1) as u32,
         index_interval_bytes: settings.index_interval_bytes.max(0) as u32,
         flush_messages: settings.flush_messages,
+        flushes_transactions: settings.flushes_transactions,
         flush_ms: (settings.flush_ms != i64::MAX).then_some(settings.flush_ms as u64),
         retention_ms: as_limit(settings.retention_ms),
         retention_bytes: as_limit(settings.retention_bytes).map(|bytes| bytes as u64),
@@ -199,7 +200,7 @@ mod tests {
         }
     }
 
-    // Sees: log.roll.jitter.ms, log.roll.jitter.hours
+    // Sees: log.roll.jitter.ms, log.roll.jitter.hours, topic:segment.jitter.ms
     #[test]
     fn partitions_roll_at_different_times() {
         assert!(jitters(&[], &[]).iter().all(|ms| *ms == 0));
@@ -219,6 +220,7 @@ mod tests {
         }
         let overrides = [("segment.jitter.ms", "5000"), ("segment.ms", "1000")];
         let jitters_ms = jitters(&[], &overrides);
+        assert!(jitters_ms.iter().any(|ms| *ms > 0), "{jitters_ms:?}");
         assert!(
             jitters_ms.iter().all(|ms| (0..1_000).contains(ms)),
             "{jitters_ms:?}"

@@ -2,6 +2,7 @@
 //! particular API.
 
 pub(crate) mod follower_wakeups;
+pub(crate) mod held_bytes;
 pub(crate) mod offload;
 pub(crate) mod parked;
 pub(crate) mod producer_ids;
@@ -37,6 +38,7 @@ pub struct Waiting {
     fetch_now_times: Stripes<AtomicU64>,
     pub(crate) sessions: FetchSessions,
     pub(crate) producer_ids: Arc<ProducerIds>,
+    pub(crate) unverified_bytes: held_bytes::HeldBytes,
 }
 
 impl Waiting {
@@ -50,6 +52,7 @@ impl Waiting {
                 prng.fork(),
             ),
             producer_ids: Arc::new(ProducerIds::new(partitions.view.clone())),
+            unverified_bytes: held_bytes::HeldBytes::default(),
             partitions,
             waiters: Waiters::default(),
             fetch_now_times: Stripes::default(),

@@ -2,12 +2,13 @@
 //! directory, those whose response grows with the cluster, and Kerberos logins. Only the first bytes of a request are
 //! inspected.
 
-use milena_base::TopicIdPartition;
+use milena_base::{ErrorCode, TopicIdPartition};
 use milena_connection::IncomingRequest;
-use milena_protocol::{ApiKey, Message, ProduceRequest};
+use milena_protocol::{ApiKey, ErrorResponse, Message, ProduceRequest};
 
 use super::Waiting;
 use crate::events::caller::Caller;
+use crate::events::reply::Reply;
 
 /// A request with this many bytes of names takes a millisecond or more.
 const INLINE_REQUEST_BYTES_MAX: usize = 4 * 1024;
@@ -37,6 +38,17 @@ impl OffloadQueue {
             ),
             OffloadQueue::Directory(_) | OffloadQueue::Logins => false,
         }
+    }
+}
+
+/// The response to a Produce request that was removed from the queue of an unresponsive directory.
+pub fn reject_queued_produce(caller: &Caller, incoming: IncomingRequest) -> Reply {
+    match ProduceRequest::from_bytes(incoming.body, incoming.version) {
+        Ok(request) if request.acks != 0 && request.mirror_data.is_empty() => {
+            let response = request.error_response(ErrorCode::RequestTimedOut);
+            caller.to.respond(&response, Vec::new())
+        }
+        _ => Reply::Close("a log directory of its Produce request does not respond".into()),
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use milena_base::{ErrorCode, Offset, Timestamp};
-use milena_broker::mailbox::{Action, CoordinatorEvent, DirJob, HousekeepingTask};
+use milena_broker::mailbox::{Action, CoordinatorEvent, DirJob, HousekeepingTask, LagSamplerEvent};
 use milena_broker::monitoring::metrics::liveness;
 use milena_broker::monitoring::{DiskUse, STUCK_AFTER, WorkLabel};
 use milena_broker::requests::OffloadQueue;
@@ -146,14 +146,14 @@ fn a_checkpoint_counts_as_a_sync_which_does_not_make_its_directory_slow() {
 }
 
 /// Commits partitions of `t`, and returns the error code.
-fn commit(node: &mut TestNode, group: &'static str, partitions: i32) -> i16 {
+fn commit(node: &mut TestNode, group: &str, partitions: i32) -> i16 {
     let partition = |partition_index| offset_commit_request::OffsetCommitRequestPartition {
         partition_index,
         committed_metadata: Some("m".repeat(4000).into()),
         ..Default::default()
     };
     let request = OffsetCommitRequest {
-        group_id: group.into(),
+        group_id: Str::copy(group),
         generation_id_or_member_epoch: -1,
         topics: vec![offset_commit_request::OffsetCommitRequestTopic {
             name: "t".into(),
@@ -202,6 +202,50 @@ fn other_groups_are_served_while_a_partition_is_loaded() {
 }
 
 #[test]
+fn a_lag_sample_adds_the_groups_in_steps() {
+    const GROUPS: usize = 2100;
+    let mut node = start(&SimDisk::new(1), "/data", "");
+    create_topic_on(&mut node, "t", 1, &[1]);
+    create_topic_on(&mut node, "__consumer_offsets", 3, &[1]);
+    (0..GROUPS).for_each(|group| assert_eq!(commit(&mut node, &group.to_string(), 1), 0));
+    node.holds = |action| matches!(action, Action::Groups(CoordinatorEvent::KindSpecific(_)));
+    node.post(LagSamplerEvent::MetricsRequested);
+    node.advance_ms(10);
+    assert_eq!((0..10).take_while(|_| node.run_held()).count(), 2);
+    let snapshot = node.parts.broker.lag_samples.newest().unwrap();
+    assert_eq!(snapshot.groups.len(), GROUPS);
+    assert_eq!(snapshot.group_positions(node.now).count(), GROUPS);
+}
+
+#[test]
+fn transactional_ids_expire_in_steps() {
+    let keys = "transactional.id.expiration.ms=1\ntransaction.remove.expired.transaction.cleanup.interval.ms=60000";
+    let mut node = start(&SimDisk::new(1), "/data", keys);
+    create_topic_on(&mut node, "__transaction_state", 1, &[1]);
+    for id in 0..2100 {
+        let request = InitProducerIdRequest {
+            transactional_id: Some(id.to_string().into()),
+            transaction_timeout_ms: 1000,
+            ..Default::default()
+        };
+        assert!((0..5).any(|_| timed_request(&mut node, 4, &request).0.error_code == 0));
+    }
+    let mut counts = Vec::from_iter((0..60_000).map(|_| {
+        node.advance_ms(1);
+        let (shard, _) = node
+            .parts
+            .transactions
+            .coordinator()
+            .runtime()
+            .loaded_shard(0)
+            .unwrap();
+        shard.transactions().len()
+    }));
+    counts.dedup();
+    assert_eq!(counts, [2100, 100, 0]);
+}
+
+#[test]
 fn large_requests_of_clients_have_normal_priority() {
     let is_low = |api| OffloadQueue::Large(api).has_low_priority();
     assert!(
@@ -229,6 +273,13 @@ fn a_stuck_thread_is_reported_but_needs_a_restart_only_if_no_disk_may_be_the_cau
     assert_eq!(state(began + STUCK_AFTER), (1, true));
     let housekeeping = hang("housekeeping-1", DiskUse::Directory(0));
     assert_eq!(state(began + STUCK_AFTER), (2, false));
+    housekeeping.end_step(began);
+    housekeeping.on_queued(began);
+    assert_eq!(
+        state(began + STUCK_AFTER),
+        (2, true),
+        "between two steps, it waits for no disk"
+    );
     drop(housekeeping);
     node.advance_ms(30_000);
     let response = timed_request(&mut node, 4, &DescribeLogDirsRequest::default()).0;

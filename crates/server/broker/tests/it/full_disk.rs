@@ -306,6 +306,38 @@ fn a_node_with_many_partitions_restarts_on_a_full_disk_and_deletes_a_topic() {
 }
 
 #[test]
+fn a_node_whose_reserve_is_used_up_restarts_and_deletes_a_topic() {
+    let (sim, node) = full_node_with_many_partitions("-1");
+    drop(node);
+    sim.kill();
+    let reserve = sim.open(Path::new("/data/full-disk-reserve"), OpenMode::ReadWrite);
+    reserve.unwrap().set_len(0).unwrap();
+    let space = sim.space(Path::new("/data")).unwrap();
+    sim.set_quota(Some(space.total - space.free));
+    let mut node = node_with_small_reserve(&sim);
+    assert_eq!(wide_topic_offsets(&node), (0, 1));
+    delete_topic(&mut node, "fill");
+    node.advance_ms(2_000);
+    assert!(try_produce(&mut node, "wide", 1));
+}
+
+// Sees: log.dir.max.bytes
+#[test]
+fn a_size_limit_acts_like_a_full_disk() {
+    let sim = Arc::new(SimDisk::new(1));
+    let mut node = TestNode::start_on(sim, Path::new("/data"), "log.dir.max.bytes=1048576\n");
+    assert_eq!(create_topic(&mut node, "kept", &[]), 0);
+    let ring = [(RETENTION_ON_FULL, "true")];
+    assert_eq!(create_topic(&mut node, "ring", &ring), 0);
+    assert!(try_produce(&mut node, "kept", 20));
+    assert!(try_produce(&mut node, "ring", 300));
+    assert!(log_start(&mut node, "ring") > 200);
+    assert_eq!(set_retention_on_full(&mut node, "ring", None), 0);
+    assert!(!try_produce(&mut node, "kept", 100));
+    assert_eq!(log_start(&mut node, "kept"), 0);
+}
+
+#[test]
 fn retention_frees_a_full_disk_with_many_partitions() {
     let (_sim, mut node) = full_node_with_many_partitions("1000");
     node.advance_ms(30_000);

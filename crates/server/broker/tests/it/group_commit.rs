@@ -10,7 +10,7 @@ use milena_base::{Epoch, ErrorCode, Offset, Timestamp};
 use milena_broker::mailbox::{Action, Outbox};
 use milena_broker::peers::{CallError, PeerCall, RawResponse};
 use milena_broker::requests::ConnectionId;
-use milena_broker::storage::LogSync;
+use milena_broker::storage::{IoWatchdog, LogSync};
 use milena_disk::{Op, SimDisk};
 use milena_protocol::fetch_response::{FetchableTopicResponse, PartitionData};
 use milena_protocol::offset_commit_request::{
@@ -330,4 +330,22 @@ fn a_follower_continues_without_a_partition_whose_sync_is_slow() {
     sync(&mut node);
     node.advance_ms(1000);
     assert_eq!(fetch_positions(&node)[1], [(0, 1), (1, 1)]);
+}
+
+#[test]
+fn a_follower_whose_sync_hangs_still_appends_the_records_of_other_topics() {
+    let (mut node, _) = start("", &[OTHER_BROKER, 1]);
+    let partitions = node.parts.broker.partitions.clone();
+    let health = &partitions.dirs.get(0).health;
+    let (mut watchdog, _hanging) = (IoWatchdog::new(partitions.clone()), health.begin_sync());
+    for _ in 0..6 {
+        node.advance_ms(500);
+        watchdog.check(node.now, &mut Outbox::default());
+    }
+    assert!(health.is_stalled());
+    node.peer_responder = respond_with_first_records;
+    node.advance_ms(2000);
+    let all = partitions.all_open().into_iter();
+    let ends = all.map(|(_, hosted)| hosted.partition.offsets().log_end.0);
+    assert_eq!(Vec::from_iter(ends), [1, 1]);
 }

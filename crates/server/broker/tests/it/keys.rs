@@ -1,6 +1,10 @@
 //! Tests the effect of individual configuration keys, as seen by clients and other nodes. Each test sets keys and
 //! advances time.
 
+mod failures;
+mod groups;
+mod logs;
+
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
@@ -211,6 +215,26 @@ pub fn fetch_response_bytes(response: &FetchResponse) -> RawResponse {
     RawResponse::new(version, writer.into_bytes().unwrap())
 }
 
+/// Announces the other node as the quorum's leader, and returns the connection.
+fn follow_other_voter(node: &mut TestNode) -> ConnectionId {
+    node.listener = CONTROLLER_LISTENER;
+    let connection = node.connect();
+    let elected = begin_quorum_epoch_request::PartitionData {
+        leader_id: OTHER_BROKER,
+        leader_epoch: 5,
+        ..Default::default()
+    };
+    let request = BeginQuorumEpochRequest {
+        topics: vec![begin_quorum_epoch_request::TopicData {
+            topic_name: "__cluster_metadata".into(),
+            partitions: vec![elected],
+        }],
+        ..Default::default()
+    };
+    node.request(connection, 0, &request);
+    connection
+}
+
 // Sees: controller.quorum.fetch.max.bytes, controller.quorum.fetch.snapshot.max.bytes
 // Sees: controller.quorum.request.timeout.ms, controller.quorum.retry.backoff.ms
 // Sees: controller.quorum.election.backoff.max.ms
@@ -227,21 +251,7 @@ controller.quorum.election.backoff.max.ms=800
     let mut node =
         TestNode::start_without_waiting(Arc::new(SimDisk::new(1)), Path::new(DATA_DIR), keys);
     node.peer_responder = respond_with_snapshot_id;
-    node.listener = CONTROLLER_LISTENER;
-    let connection = node.connect();
-    let elected = begin_quorum_epoch_request::PartitionData {
-        leader_id: OTHER_BROKER,
-        leader_epoch: 5,
-        ..Default::default()
-    };
-    let request = BeginQuorumEpochRequest {
-        topics: vec![begin_quorum_epoch_request::TopicData {
-            topic_name: "__cluster_metadata".into(),
-            partitions: vec![elected],
-        }],
-        ..Default::default()
-    };
-    node.request(connection, 0, &request);
+    let connection = follow_other_voter(&mut node);
     node.advance_ms(100);
     let (_, timeout_ms, fetch) = sent_calls(&node, ApiKey::Fetch)[0];
     assert_eq!(

@@ -7,6 +7,7 @@ mod cleaner_panic;
 mod disks;
 mod full_disk;
 mod group_commit;
+mod hung_directories;
 mod keys;
 mod lag_sampler;
 mod large_requests;
@@ -18,6 +19,7 @@ mod permission_matrix;
 #[allow(dead_code, unused_imports)]
 mod permission_table;
 mod permissions;
+mod power;
 mod publisher;
 mod quorum;
 mod quotas;

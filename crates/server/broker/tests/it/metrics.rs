@@ -10,10 +10,10 @@ use crate::test_node::TestNode;
 
 /// A sink that collects all metrics and rejects what Prometheus would.
 #[derive(Default)]
-struct CollectedMetrics {
+pub struct CollectedMetrics {
     family: String,
     families: BTreeSet<String>,
-    series: BTreeMap<String, f64>,
+    pub series: BTreeMap<String, f64>,
 }
 
 impl Sink for CollectedMetrics {
@@ -35,7 +35,7 @@ impl Sink for CollectedMetrics {
     }
 }
 
-fn collect_metrics(node: &TestNode) -> CollectedMetrics {
+pub fn collect_metrics(node: &TestNode) -> CollectedMetrics {
     let mut page = CollectedMetrics::default();
     metrics::collect(&node.parts.broker, node.now, &mut page);
     page

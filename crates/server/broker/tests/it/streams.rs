@@ -300,6 +300,22 @@ fn assignments_are_delayed_as_the_group_configs_specify() {
     );
 }
 
+// Sees: group.streams.assignment.interval.ms, group:streams.num.standby.replicas
+#[test]
+fn standby_tasks_are_assigned_after_the_brokers_assignment_interval() {
+    let (mut node, _) = start("group.streams.assignment.interval.ms=9000\n");
+    let key = "streams.num.standby.replicas";
+    assert_eq!(configure_group(&mut node, key, "1"), 0);
+    heartbeat(&mut node, 0, "in");
+    node.advance_ms(8000);
+    let delayed = heartbeat_as(&mut node, "n", 0, "in");
+    assert!(statuses(&delayed).contains(&ASSIGNMENT_DELAYED));
+    node.advance_ms(1100);
+    let assigned = heartbeat_as(&mut node, "n", delayed.member_epoch, "in");
+    let standby = assigned.standby_tasks.unwrap_or_default();
+    assert_eq!(standby.len(), 1, "{standby:?}");
+}
+
 // Sees: group.streams.min.assignment.interval.ms, group.streams.max.assignment.interval.ms
 // Sees: group.streams.min.heartbeat.interval.ms, group.streams.max.heartbeat.interval.ms
 // Sees: group.streams.min.session.timeout.ms, group.streams.max.session.timeout.ms

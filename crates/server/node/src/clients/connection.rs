@@ -28,11 +28,10 @@ use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::time::{Instant, sleep};
 use tracing::{debug, warn};
 
-use crate::clients::memory::{Awaited, ConnectionMemory};
+use crate::clients::memory::{Awaited, ConnectionMemory, MemoryEvent};
 use crate::clients::request_log::LoggedRequest;
 use crate::clients::request_times::RequestTimes;
 use crate::clients::transmit::{SendQueue, WriteOutcome};
-use crate::connections::memory::Reservation;
 use crate::connections::{SequencedReply, Traffic};
 use crate::context::NodeContext;
 use crate::context::offload::OffloadedWork;
@@ -182,7 +181,7 @@ impl ConnectionTask {
                     NextConnectionStep::Wait => {}
                 }
             }
-            let may_read = self.admit_input(&reader)?;
+            let may_read = self.admit_input_or_pause(&reader)?;
             let is_head_only = self.memory.reads_head_only();
             let mute_time = self.remaining_mute_time();
             tokio::select! {
@@ -207,7 +206,7 @@ impl ConnectionTask {
                     }
                 }
                 event = self.memory.next_event() => {
-                    if self.on_memory_event(event, may_read, &blocker).is_break() {
+                    if self.on_memory_event(event, may_read, &blocker, &writer)?.is_break() {
                         return Ok(());
                     }
                 }
@@ -245,6 +244,14 @@ impl ConnectionTask {
         Ok(())
     }
 
+    fn admit_input_or_pause(&mut self, reader: &ReadHalf<'_>) -> io::Result<bool> {
+        let may_read = self.admit_input(reader)?;
+        if !may_read && let Some(tls) = &mut self.tls {
+            tls.shrink_read_buffer();
+        }
+        Ok(may_read)
+    }
+
     /// Requests the memory for the next read, and returns whether to read now. Requests of the quorum never wait for
     /// memory. Neither do logins, which have a deadline and a size limit of their own.
     fn admit_input(&mut self, reader: &ReadHalf<'_>) -> io::Result<bool> {
@@ -265,15 +272,25 @@ impl ConnectionTask {
     /// Takes a reservation, or checks whether the client has stalled. Breaks if the connection must be closed.
     fn on_memory_event(
         &mut self,
-        reservation: Option<Reservation>,
+        event: MemoryEvent,
         is_reading: bool,
         blocker: &SendBlocker,
-    ) -> ControlFlow<()> {
+        writer: &WriteHalf<'_>,
+    ) -> io::Result<ControlFlow<()>> {
         let input = &mut self.connection.input;
-        if let Some(reservation) = reservation {
-            self.memory.on_reserved(reservation, input);
-            self.had_activity = true;
-            return ControlFlow::Continue(());
+        match event {
+            MemoryEvent::Reserved(reservation) => {
+                self.memory.on_reserved(reservation, input);
+                self.had_activity = true;
+                return Ok(ControlFlow::Continue(()));
+            }
+            MemoryEvent::IdleCheck => {
+                let socket = writer.as_ref().as_fd();
+                self.memory
+                    .check_idle(&self.node.memory, socket, is_reading)?;
+                return Ok(ControlFlow::Continue(()));
+            }
+            MemoryEvent::Check => {}
         }
         let awaited = match blocker {
             SendBlocker::Socket => Awaited::SocketSpace,
@@ -281,10 +298,10 @@ impl ConnectionTask {
             _ => Awaited::Nothing,
         };
         let Some(reason) = self.memory.check(&self.node.memory, input, awaited) else {
-            return ControlFlow::Continue(());
+            return Ok(ControlFlow::Continue(()));
         };
         self.log_protocol_error(&ProtocolError::Request(reason.into()));
-        ControlFlow::Break(())
+        Ok(ControlFlow::Break(()))
     }
 
     fn start_syncs(&mut self) {

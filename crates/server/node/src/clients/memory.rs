@@ -1,7 +1,8 @@
 //! One connection's use of the memory pools: when it may read a large request, and when it has held memory for too long.
 //!
-//! Scarce memory only delays a client. A connection is closed only if its client has stopped sending or reading, and
-//! others need the memory that it holds. Time in which the node does not read never counts against the client.
+//! Scarce memory only delays a client. A connection is closed only if its client has stopped sending or reading, or sends
+//! very slowly, and others need the memory for bytes that it has sent. Time in which the node does not read never counts
+//! against the client.
 
 use std::future::poll_fn;
 use std::io;
@@ -17,17 +18,22 @@ use crate::connections::memory::{Contribution, MemoryPools, PendingReservation, 
 use crate::connections::receive_buffers::BulkSender;
 
 /// Checks are counted instead of time, so that a pause of the node itself is not taken for a stalled client.
-const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+const CHECKS_PER_SECOND: u32 = 4;
 /// A client makes progress if it sends or reads this much.
 const PROGRESS_BYTES_MIN: usize = 16 * 1024;
 /// This leaves the clients that wait enough of their request timeout, which is 30 s by default.
-const STALLED_SENDER_CHECKS: u32 = 10;
+const STALLED_SENDER_CHECKS: u32 = 10 * CHECKS_PER_SECOND;
+/// After that time, a sender below this rate is closed if its memory is needed and it cannot be paused.
+const SENDER_BYTES_PER_SECOND_MIN: usize = 100_000;
 /// A consumer may not read while it processes records, and unread responses delay no other client.
-const STALLED_READER_CHECKS: u32 = 30;
+const STALLED_READER_CHECKS: u32 = 30 * CHECKS_PER_SECOND;
 /// Unread responses up to this size are part of a connection's own memory.
 const UNCOUNTED_RESPONSE_BYTES_MAX: usize = 64 * 1024;
 /// The receive buffer is checked after this many bytes. Only large reads count, because only they make it grow.
 const RECEIVE_CHECK_BYTES: usize = 128 * 1024;
+/// A connection without a large read for this long takes no share of the receive buffers.
+const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 const LARGE_READ_BYTES_MIN: usize = 8 * 1024;
 
 /// The state of the request that is being received.
@@ -40,6 +46,8 @@ enum RequestState {
     ReadingHead,
     Waiting(PendingReservation),
     Reserved(Reservation),
+    /// It has memory only for the bytes that had arrived. One more is read, which shows that the client still sends.
+    Paused(Reservation),
 }
 
 /// What a connection waits for from its client.
@@ -50,6 +58,14 @@ pub enum Awaited {
     SocketSpace,
 }
 
+pub enum MemoryEvent {
+    Reserved(Reservation),
+    /// [`ConnectionMemory::check`] is due.
+    Check,
+    /// [`ConnectionMemory::check_idle`] is due.
+    IdleCheck,
+}
+
 #[derive(Default)]
 pub struct ConnectionMemory {
     request: RequestState,
@@ -58,8 +74,14 @@ pub struct ConnectionMemory {
     /// The bytes transferred and the checks made since the client last made progress.
     transferred_bytes: usize,
     stalled_checks: u32,
+    /// The checks during which the node has waited for this request, and the bytes that it had at the last one.
+    request_checks: u32,
+    checked_bytes: usize,
     bulk_sender: Option<BulkSender>,
     unchecked_received_bytes: usize,
+    idle_timer: Option<Pin<Box<Sleep>>>,
+    /// Whether it has received much since the last idle check.
+    has_received: bool,
 }
 
 impl ConnectionMemory {
@@ -75,7 +97,17 @@ impl ConnectionMemory {
         let Some(bytes) = length.filter(|it| *it > READ_AHEAD_BYTES && !input.has_frame()) else {
             return;
         };
+        if bytes >= RECEIVE_CHECK_BYTES && self.bulk_sender.as_ref().is_none_or(BulkSender::is_idle)
+        {
+            self.unchecked_received_bytes = RECEIVE_CHECK_BYTES; // before a large read makes the buffer grow
+        }
         let bytes = bytes as u32;
+        self.request = match std::mem::take(&mut self.request) {
+            RequestState::Paused(reservation) if input.pending_bytes() > self.checked_bytes => {
+                RequestState::Waiting(reservation.resume())
+            }
+            other => other,
+        };
         if matches!(self.request, RequestState::Unreserved) {
             let Some(pool) = pools.pool_for(bytes, false) else {
                 return;
@@ -85,19 +117,26 @@ impl ConnectionMemory {
                 None => RequestState::ReadingHead,
             };
         }
-        if self.reads_head_only()
+        if matches!(self.request, RequestState::ReadingHead)
             && let Some(head) = input.frame_head()
             && let Some(pool) = pools.pool_for(bytes, is_from_broker(head))
         {
             self.request = RequestState::Waiting(pool.reserve(bytes));
-            self.unchecked_received_bytes = RECEIVE_CHECK_BYTES;
+            self.unchecked_received_bytes = self.unchecked_received_bytes.max(RECEIVE_CHECK_BYTES);
         }
     }
 
     pub fn on_reserved(&mut self, reservation: Reservation, input: &mut InputBuffer) {
         input.allocate_frame();
         self.request = RequestState::Reserved(reservation);
-        (self.transferred_bytes, self.stalled_checks) = (0, 0);
+        self.checked_bytes = input.pending_bytes();
+    }
+
+    fn reservation(&self) -> Option<&Reservation> {
+        match &self.request {
+            RequestState::Reserved(it) | RequestState::Paused(it) => Some(it),
+            _ => None,
+        }
     }
 
     pub fn is_waiting(&self) -> bool {
@@ -105,12 +144,18 @@ impl ConnectionMemory {
     }
 
     pub fn reads_head_only(&self) -> bool {
-        matches!(self.request, RequestState::ReadingHead)
+        matches!(
+            self.request,
+            RequestState::ReadingHead | RequestState::Paused(_)
+        )
     }
 
     /// Moves the reservation to the buffer of the request that has arrived.
     pub fn on_request(&mut self, incoming: &mut IncomingRequest, input: &mut InputBuffer) {
-        if let RequestState::Reserved(reservation) = std::mem::take(&mut self.request) {
+        if let RequestState::Reserved(reservation) | RequestState::Paused(reservation) =
+            std::mem::take(&mut self.request)
+        {
+            (self.request_checks, self.stalled_checks) = (0, 0);
             incoming.body = reservation.attach_to(std::mem::take(&mut incoming.body));
             // These would keep the buffer alive without its reservation.
             incoming.client_id = incoming.client_id.take().map(|id| id.detached());
@@ -138,9 +183,27 @@ impl ConnectionMemory {
         let Some(buffers) = pools.receive_buffers.as_ref().filter(|_| is_due) else {
             return Ok(());
         };
-        self.unchecked_received_bytes = 0;
+        let read_bytes = std::mem::take(&mut self.unchecked_received_bytes);
         let sender = self.bulk_sender.get_or_insert_with(|| buffers.register());
-        buffers.check(sender, socket)
+        self.has_received = true;
+        buffers.check(sender, socket, read_bytes)
+    }
+
+    /// `is_reading` is false if bytes may be waiting in the socket.
+    pub fn check_idle(
+        &mut self,
+        pools: &MemoryPools,
+        socket: BorrowedFd<'_>,
+        is_reading: bool,
+    ) -> io::Result<()> {
+        self.idle_timer = None;
+        let is_idle = !std::mem::take(&mut self.has_received)
+            && is_reading
+            && matches!(self.request, RequestState::Unreserved);
+        match (&pools.receive_buffers, &mut self.bulk_sender) {
+            (Some(buffers), Some(sender)) if is_idle => buffers.on_idle(sender, socket),
+            _ => Ok(()),
+        }
     }
 
     /// Records the memory of the responses that did not fit into the socket.
@@ -154,22 +217,38 @@ impl ConnectionMemory {
         self.unread_responses.is_some() && pools.are_responses_over_limit()
     }
 
-    /// Returns the reservation that the connection waits for, or `None` when [`ConnectionMemory::check`] is due.
     /// Cancel-safe: the connection keeps its place in the queue.
-    pub async fn next_event(&mut self) -> Option<Reservation> {
-        let holds_memory =
-            matches!(self.request, RequestState::Reserved(_)) || self.unread_responses.is_some();
+    pub async fn next_event(&mut self) -> MemoryEvent {
+        let holds_memory = self.reservation().is_some() || self.unread_responses.is_some();
         if holds_memory && self.check_timer.is_none() {
             self.check_timer = Some(Box::pin(sleep(CHECK_INTERVAL)));
+        }
+        if self.idle_timer.is_none()
+            && self
+                .bulk_sender
+                .as_ref()
+                .is_some_and(BulkSender::takes_share)
+        {
+            self.idle_timer = Some(Box::pin(sleep(IDLE_CHECK_INTERVAL)));
         }
         poll_fn(|context| {
             if let RequestState::Waiting(queued) = &mut self.request
                 && let Poll::Ready(reservation) = queued.as_mut().poll(context)
             {
-                return Poll::Ready(Some(reservation));
+                return Poll::Ready(MemoryEvent::Reserved(reservation));
             }
-            let timer = self.check_timer.as_mut();
-            timer.map_or(Poll::Pending, |it| it.as_mut().poll(context).map(|()| None))
+            let mut is_due = |timer: &mut Option<Pin<Box<Sleep>>>| {
+                timer
+                    .as_mut()
+                    .is_some_and(|it| it.as_mut().poll(context).is_ready())
+            };
+            if is_due(&mut self.check_timer) {
+                Poll::Ready(MemoryEvent::Check)
+            } else if is_due(&mut self.idle_timer) {
+                Poll::Ready(MemoryEvent::IdleCheck)
+            } else {
+                Poll::Pending
+            }
         })
         .await
     }
@@ -186,7 +265,7 @@ impl ConnectionMemory {
             Awaited::Nothing => 0,
             _ => self.stalled_checks.saturating_add(1),
         };
-        let is_contended = matches!(&self.request, RequestState::Reserved(it) if it.is_contended());
+        let is_contended = self.reservation().is_some_and(Reservation::is_contended);
         match awaited {
             // So little has arrived that the connection can keep it without a reservation.
             Awaited::RequestBytes if is_contended && input.frame_head().is_none() => {
@@ -194,10 +273,14 @@ impl ConnectionMemory {
                 self.request = RequestState::ReadingHead;
                 None
             }
-            Awaited::RequestBytes => (is_contended && self.stalled_checks > STALLED_SENDER_CHECKS)
-                .then_some(
+            Awaited::RequestBytes
+                if is_contended && self.stalled_checks > STALLED_SENDER_CHECKS =>
+            {
+                Some(
                     "the client stopped in the middle of a request, and others wait for its memory",
-                ),
+                )
+            }
+            Awaited::RequestBytes => self.check_sender(input, is_contended),
             Awaited::SocketSpace => {
                 let is_needed = is_contended || self.must_drain(pools);
                 (is_needed && self.stalled_checks > STALLED_READER_CHECKS).then_some(
@@ -206,6 +289,36 @@ impl ConnectionMemory {
             }
             Awaited::Nothing => None,
         }
+    }
+
+    /// Pauses a request that would keep its memory from others for more than another second.
+    fn check_sender(
+        &mut self,
+        input: &mut InputBuffer,
+        is_contended: bool,
+    ) -> Option<&'static str> {
+        self.reservation()?;
+        self.request_checks = self.request_checks.saturating_add(1);
+        let RequestState::Reserved(reservation) = &mut self.request else {
+            return None;
+        };
+        let arrived = input.pending_bytes();
+        let received = arrived.saturating_sub(std::mem::replace(&mut self.checked_bytes, arrived));
+        let missing = (4 + input.next_frame_length()?).saturating_sub(arrived);
+        if !is_contended || received * CHECKS_PER_SECOND as usize >= missing {
+            return None;
+        }
+        if reservation.pause(missing) {
+            input.detach_pending();
+            if let RequestState::Reserved(reservation) = std::mem::take(&mut self.request) {
+                self.request = RequestState::Paused(reservation);
+            }
+            return None;
+        }
+        let seconds = (self.request_checks / CHECKS_PER_SECOND) as usize;
+        (self.request_checks > STALLED_SENDER_CHECKS
+            && arrived < seconds * SENDER_BYTES_PER_SECOND_MIN)
+            .then_some("the client sends a request too slowly, and others wait for its memory")
     }
 }
 
@@ -308,17 +421,46 @@ mod tests {
     #[test]
     fn only_a_stalled_sender_whose_memory_is_needed_is_closed() {
         let pools = pools();
-        let [mut stalled, mut slow, mut muted, _other] = fill(&pools, READ_AHEAD_BYTES);
+        let [mut stalled, mut muted, _second, _third] = fill(&pools, READ_AHEAD_BYTES);
         assert!(!stalled.is_closed(&pools, Awaited::RequestBytes, 100, 0));
         let mut waiting = Sender::begin(&pools, MIB, READ_AHEAD_BYTES, false);
-        assert!(!slow.is_closed(&pools, Awaited::RequestBytes, 100, 2000));
         assert!(!muted.is_closed(&pools, Awaited::Nothing, 100, 0));
         assert!(!waiting.is_closed(&pools, Awaited::RequestBytes, 100, 0));
         assert!(stalled.is_closed(&pools, Awaited::RequestBytes, 1, 0));
         drop(stalled);
         assert!(waiting.may_read());
-        let _next = Sender::begin(&pools, 2 * MIB, READ_AHEAD_BYTES, false);
-        assert!(!waiting.is_closed(&pools, Awaited::RequestBytes, STALLED_SENDER_CHECKS, 0));
+    }
+
+    #[test]
+    fn a_slow_sender_keeps_only_what_has_arrived_and_queues_for_the_rest() {
+        let pools = pools();
+        let used = || pools.usage()[0].used_bytes as usize;
+        let [mut slow, mut fast, _second, _third] = fill(&pools, READ_AHEAD_BYTES);
+        let mut waiting = Sender::begin(&pools, MIB, READ_AHEAD_BYTES, false);
+        fast.input.buffer().put_bytes(0, 500_000);
+        assert!(!fast.is_closed(&pools, Awaited::RequestBytes, 1, 0));
+        assert!(fast.may_read() && !waiting.may_read());
+        assert!(!slow.is_closed(&pools, Awaited::RequestBytes, 1, 0));
+        assert!(waiting.may_read() && !slow.may_read());
+        assert_eq!(used(), (7 << 20) + READ_AHEAD_BYTES);
+        slow.memory.admit(&pools, &mut slow.input, |_| false);
+        assert!(slow.memory.reads_head_only());
+        slow.input.head_buffer().put_u8(0);
+        slow.memory.admit(&pools, &mut slow.input, |_| false);
+        assert!(slow.memory.is_waiting() && !slow.may_read());
+        drop(waiting);
+        assert!(slow.may_read());
+        assert_eq!(used(), 8 << 20);
+    }
+
+    #[test]
+    fn a_slow_sender_is_closed_only_if_paused_requests_hold_half_of_the_pool() {
+        let pools = pools();
+        let mut senders = fill(&pools, 1_500_000);
+        let _waiting = [(); 2].map(|()| Sender::begin(&pools, 2 * MIB, READ_AHEAD_BYTES, false));
+        let are_closed = (senders.each_mut())
+            .map(|it| it.is_closed(&pools, Awaited::RequestBytes, 100, PROGRESS_BYTES_MIN));
+        assert_eq!(are_closed, [false, false, true, true]);
     }
 
     #[test]
@@ -338,11 +480,11 @@ mod tests {
             [(); 3].map(|()| Sender::begin(&pools, 1, 0, false));
         stalled.memory.set_unread_responses(&pools, 5 << 20);
         consumer.memory.set_unread_responses(&pools, 10_000);
-        assert!(!stalled.is_closed(&pools, Awaited::SocketSpace, 100, 0));
+        assert!(!stalled.is_closed(&pools, Awaited::SocketSpace, 200, 0));
         slow.memory.set_unread_responses(&pools, 5 << 20);
         assert!(slow.memory.must_drain(&pools) && !consumer.memory.must_drain(&pools));
-        assert!(!slow.is_closed(&pools, Awaited::SocketSpace, 100, 1000));
-        assert!(!consumer.is_closed(&pools, Awaited::SocketSpace, 100, 0));
+        assert!(!slow.is_closed(&pools, Awaited::SocketSpace, 200, 1000));
+        assert!(!consumer.is_closed(&pools, Awaited::SocketSpace, 200, 0));
         assert!(stalled.is_closed(&pools, Awaited::SocketSpace, 1, 0));
     }
 }

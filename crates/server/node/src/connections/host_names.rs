@@ -3,6 +3,7 @@
 
 use std::collections::HashMap;
 use std::net::{IpAddr, ToSocketAddrs};
+use std::panic::catch_unwind;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
@@ -68,10 +69,11 @@ impl HostNames {
         }
         cache.is_resolving = true;
         drop(cache);
-        let names = self.clone();
+        let (names, resolve) = (self.clone(), self.resolve);
         let resolve_all = move || {
             for host in hosts {
-                let found = (names.resolve)(&host);
+                // A panic is logged, and counts as a failed lookup.
+                let found = catch_unwind(|| resolve(&host)).unwrap_or_default();
                 let mut cache = names.cache();
                 let cached = cache.addresses.entry(host).or_default();
                 if !found.is_empty() {
@@ -83,7 +85,9 @@ impl HostNames {
             cache.resolved_at = Some(Instant::now());
         };
         // If the thread cannot be started, the next connection retries.
-        self.cache().is_resolving = thread::try_spawn("names", resolve_all).is_ok();
+        if thread::try_spawn("names", resolve_all).is_err() {
+            self.cache().is_resolving = false;
+        }
     }
 }
 

@@ -2,8 +2,9 @@
 //! ends when the last slice of its buffer is dropped. Small requests fit in a connection's read-ahead buffer and never
 //! wait.
 //!
-//! A request takes at most a quarter of a pool, so that one slow sender cannot block the others. Larger requests are
-//! read one at a time, in a pool of their own. As in Kafka, clients' requests thus take at most
+//! If others wait, a slow sender is paused: it keeps only the memory for what has arrived, and queues again for the rest.
+//! Paused requests hold at most half of a pool, and a request takes at most a quarter, so the first in the queue can
+//! always complete. Larger requests are read one at a time, in a pool of their own. As in Kafka, clients' requests thus take at most
 //! `queued.max.request.bytes` and `socket.request.max.bytes` together.
 
 use std::pin::Pin;
@@ -43,6 +44,12 @@ pub struct Contribution {
     amount: u64,
 }
 
+impl Contribution {
+    pub fn amount(&self) -> u64 {
+        self.amount
+    }
+}
+
 impl Drop for Contribution {
     fn drop(&mut self) {
         self.total.0.fetch_sub(self.amount, Ordering::Relaxed);
@@ -56,6 +63,8 @@ pub struct RequestPool {
     /// The least that a request takes from `free`.
     permits_min: u32,
     free: Arc<Semaphore>,
+    /// The memory that paused requests may still keep.
+    pausable: Arc<Semaphore>,
     used_bytes: Total,
     waiting: Total,
 }
@@ -71,6 +80,11 @@ impl RequestPool {
             limit_bytes,
             permits_min,
             free: Arc::new(Semaphore::new(permits)),
+            pausable: Arc::new(Semaphore::new(if permits_min == 0 {
+                permits / 2
+            } else {
+                0
+            })),
             used_bytes: Total::default(),
             waiting: Total::default(),
         })
@@ -81,7 +95,7 @@ impl RequestPool {
     }
 
     /// Fails if too little is free, or if other requests wait.
-    pub fn try_reserve(&self, bytes: u32) -> Option<Reservation> {
+    pub fn try_reserve(self: &Arc<Self>, bytes: u32) -> Option<Reservation> {
         let permit = (self.free.clone()).try_acquire_many_owned(bytes.max(self.permits_min));
         Some(self.reservation(permit.ok()?, bytes))
     }
@@ -95,11 +109,12 @@ impl RequestPool {
         })
     }
 
-    fn reservation(&self, permit: OwnedSemaphorePermit, bytes: u32) -> Reservation {
+    fn reservation(self: &Arc<Self>, permit: OwnedSemaphorePermit, bytes: u32) -> Reservation {
         Reservation {
-            _permit: permit,
-            _used: self.used_bytes.add(bytes.into()),
-            waiting: self.waiting.clone(),
+            permit,
+            used: self.used_bytes.add(bytes.into()),
+            pool: self.clone(),
+            pause: None,
         }
     }
 
@@ -115,15 +130,46 @@ impl RequestPool {
 
 /// The memory of one request.
 pub struct Reservation {
-    _permit: OwnedSemaphorePermit,
-    _used: Contribution,
-    waiting: Total,
+    permit: OwnedSemaphorePermit,
+    used: Contribution,
+    pool: Arc<RequestPool>,
+    /// While it is paused: its part of `pausable`, and the bytes that it has returned.
+    pause: Option<(OwnedSemaphorePermit, u32)>,
 }
 
 impl Reservation {
     /// Whether other requests wait for memory of the same pool.
     pub fn is_contended(&self) -> bool {
-        self.waiting.get() > 0
+        self.pool.waiting.get() > 0
+    }
+
+    /// Returns the memory of the bytes that have not arrived. Fails if paused requests hold too much already.
+    pub fn pause(&mut self, missing_bytes: usize) -> bool {
+        let kept = self.permit.num_permits().saturating_sub(missing_bytes) as u32;
+        let Ok(paused) = self
+            .pool
+            .pausable
+            .clone()
+            .try_acquire_many_owned(kept.max(1))
+        else {
+            return false;
+        };
+        drop(self.permit.split(missing_bytes));
+        self.used = self.pool.used_bytes.add(kept.into());
+        self.pause = Some((paused, missing_bytes as u32));
+        true
+    }
+
+    /// Queues for the memory that [`Reservation::pause`] has returned.
+    pub fn resume(mut self) -> PendingReservation {
+        Box::pin(async move {
+            if let Some((_paused, missing_bytes)) = self.pause.take() {
+                let rest = self.pool.reserve(missing_bytes).await;
+                self.permit.merge(rest.permit);
+                self.used = self.pool.used_bytes.add(self.permit.num_permits() as u64);
+            }
+            self
+        })
     }
 
     /// Returns the same bytes, which keep the reservation until their last slice is dropped.

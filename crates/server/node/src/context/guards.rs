@@ -25,15 +25,20 @@ impl NodeContext {
         thread: &str,
         task: F,
     ) -> impl Future<Output = ()> + use<F> {
+        guard_task(task, self.panic_handler(thread))
+    }
+
+    /// Returns the function to call after a task of the named thread has panicked.
+    pub fn panic_handler(self: &Arc<NodeContext>, thread: &str) -> impl Fn() + Send + Sync + use<> {
         let (node, thread) = (Arc::downgrade(self), thread.to_owned());
-        guard_task(task, move || {
+        move || {
             if let Some(node) = node
                 .upgrade()
                 .filter(|it| !it.broker.partitions.is_stopping())
             {
                 node.halt_after_panic(&thread);
             }
-        })
+        }
     }
 
     pub(super) fn halt_after_panic(&self, thread: &str) {

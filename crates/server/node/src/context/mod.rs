@@ -22,7 +22,7 @@ use milena_broker::mailbox::{Action, Outbox, QuorumEvent};
 use milena_broker::monitoring::{DiskUse, RequestKind};
 use milena_broker::peers::{PeerAddress, PeerChannel, PeerResponse};
 use milena_broker::requests::{
-    Caller, ClientConnection, ConnectionId, OffloadQueue, Reply, ReplyTo,
+    Caller, ClientConnection, ConnectionId, OffloadQueue, Reply, ReplyTo, reject_queued_produce,
 };
 use milena_broker::settings::ListenerKind;
 use milena_broker::storage::RemoteTask;
@@ -403,6 +403,24 @@ impl NodeContext {
         }
     }
 
+    /// The requests that wait for unresponsive directories may keep a quarter of the request memory. The others are
+    /// rejected, because the remaining directories need that memory.
+    pub fn reject_excess_requests(&self) {
+        let dirs = self.broker.partitions.dirs.all();
+        let Some((pool_bytes, _)) = self.memory.request_memory().filter(|_| dirs.len() > 1) else {
+            return;
+        };
+        let bytes_max = pool_bytes / 4 / (dirs.len() - 1);
+        for index in (0..dirs.len()).filter(|index| dirs[*index].health.is_stalled()) {
+            for (caller, incoming) in self
+                .offload
+                .take_excess(OffloadQueue::Directory(index), bytes_max)
+            {
+                self.send_reply(caller.to, reject_queued_produce(&caller, incoming));
+            }
+        }
+    }
+
     fn start_offload_thread(&self, queue_id: OffloadQueue) -> bool {
         let Some(node) = self.to_arc() else {
             return false; // the node is stopping
@@ -416,7 +434,15 @@ impl NodeContext {
             thread::lower_priority();
         }
         let activities = &self.broker.view.counts.activities;
-        let activity = activities.register_temporary(&format!("aside {queue_id:?}"), DiskUse::Any);
+        let name = match queue_id {
+            OffloadQueue::Directory(dir) => {
+                let path = self.broker.partitions.dirs.get(dir).log_dir.path();
+                format!("aside {}", path.display())
+            }
+            OffloadQueue::Large(api) => format!("aside {api:?}"),
+            OffloadQueue::Logins => "aside logins".to_owned(),
+        };
+        let activity = activities.register_temporary(&name, DiskUse::Any);
         let mut out = Outbox::default();
         while let Some(work) = self.offload.next_work(queue_id) {
             activity.begin_step(work.label(), self.clock.mono());
@@ -455,6 +481,13 @@ impl PeerContext for NodeContext {
 
     fn resolve(&self, peer: &PeerAddress) -> Option<(String, u16)> {
         self.broker.view.resolve_peer(peer)
+    }
+
+    fn expected_peer(
+        &self,
+        node: Option<milena_base::BrokerId>,
+    ) -> milena_connection::ExpectedPeer {
+        self.broker.view.expected_peer(node)
     }
 
     fn client_id(&self, channel: PeerChannel) -> String {

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use milena_broker::monitoring::WorkLabel;
 use milena_broker::requests::{Caller, Deferred, OffloadQueue, OffloadedReply};
-use milena_connection::IncomingRequest;
+use milena_connection::{IncomingRequest, READ_AHEAD_BYTES};
 
 /// An idle thread exits after this time.
 const IDLE_THREAD_TIMEOUT: Duration = Duration::from_secs(5);
@@ -48,6 +48,32 @@ impl OffloadThreads {
 
     pub fn queued_count(&self) -> usize {
         self.queues().values().map(|queue| queue.work.len()).sum()
+    }
+
+    /// Removes the large requests of a queue, except for the oldest ones that fit into `bytes_max`.
+    pub(super) fn take_excess(
+        &self,
+        queue_id: OffloadQueue,
+        bytes_max: usize,
+    ) -> Vec<(Caller, IncomingRequest)> {
+        let (mut queues, mut excess, mut bytes) = (self.queues(), Vec::new(), 0);
+        let Some(queue) = queues.get_mut(&queue_id) else {
+            return excess;
+        };
+        for work in std::mem::take(&mut queue.work) {
+            match work {
+                OffloadedWork::Request(request) if request.1.body.len() > READ_AHEAD_BYTES => {
+                    bytes += request.1.body.len();
+                    if bytes > bytes_max {
+                        excess.push(*request);
+                    } else {
+                        queue.work.push_back(OffloadedWork::Request(request));
+                    }
+                }
+                other => queue.work.push_back(other),
+            }
+        }
+        excess
     }
 
     /// The next work item, or `None` if the thread should exit.

@@ -116,10 +116,13 @@ impl MetricsHandler {
         match request.path() {
             "/live" => self.liveness(),
             "/ready" => {
-                if metrics::is_ready(&self.node.broker) {
-                    Response::text(200, "ready")
-                } else {
+                let requires_sync = request.query().all("in-sync").any(|it| it == "true");
+                if !metrics::is_ready(&self.node.broker) {
                     Response::text(503, "not ready")
+                } else if requires_sync && metrics::is_lagging(&self.node.broker) {
+                    Response::text(503, "not in sync")
+                } else {
+                    Response::text(200, "ready")
                 }
             }
             "/metrics" => self.render_metrics(&request).await,

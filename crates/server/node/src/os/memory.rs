@@ -5,16 +5,19 @@ use std::fs;
 use std::path::Path;
 
 use milena_broker::settings::MemoryBudget;
-use tracing::info;
+use milena_config::NodeConfig;
+use tracing::{info, warn};
 
 use super::platform;
 
 const VARIABLE: &str = "MILENA_MEMORY_BYTES";
+/// The pools have minimum sizes, which an idle node and a smaller budget cannot hold.
+const BUDGET_BYTES_MIN: u64 = 64 << 20;
 /// glibc keeps up to this much freed memory for each thread that has been busy.
 const RETAINED_BYTES_PER_THREAD: u64 = 64 << 20;
 
 /// Returns the budget, or the reason why the variable is invalid.
-pub fn budget() -> Result<MemoryBudget, String> {
+pub fn budget(config: &NodeConfig) -> Result<MemoryBudget, String> {
     let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
     let container = control_group_limit(Path::new("/sys/fs/cgroup"), &groups);
     let sources = [
@@ -28,7 +31,15 @@ pub fn budget() -> Result<MemoryBudget, String> {
         return Ok(MemoryBudget::UNLIMITED);
     };
     info!("the memory budget is {} MiB, from {source}", bytes >> 20);
-    Ok(MemoryBudget(bytes))
+    let budget = MemoryBudget(bytes);
+    if bytes < BUDGET_BYTES_MIN {
+        warn!("{source} is {bytes} bytes, but the node needs about {BUDGET_BYTES_MIN} under load");
+    } else if let Some(requests) = budget.request_bytes(config).filter(|it| *it >= bytes) {
+        warn!(
+            "queued.max.request.bytes={requests} lets requests exceed the memory budget of {bytes} bytes"
+        );
+    }
+    Ok(budget)
 }
 
 /// Makes the allocator return freed memory sooner if it could otherwise keep more than a quarter of the budget. That

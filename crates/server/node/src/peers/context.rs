@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use milena_base::BrokerId;
 use milena_broker::peers::{PeerAddress, PeerCall, PeerChannel, PeerResponse};
-use milena_connection::Login;
+use milena_connection::{ExpectedPeer, Login};
 use milena_tls::ClientTls;
 use tokio::sync::mpsc::UnboundedSender;
 
@@ -16,6 +17,9 @@ pub trait PeerContext: Send + Sync + 'static {
 
     /// Host and port of a peer.
     fn resolve(&self, peer: &PeerAddress) -> Option<(String, u16)>;
+
+    /// The identity that a connection to this node must confirm.
+    fn expected_peer(&self, node: Option<BrokerId>) -> ExpectedPeer;
 
     fn client_id(&self, channel: PeerChannel) -> String;
 
@@ -47,8 +51,8 @@ pub enum LinkEvent {
     Sent(usize),
 }
 
-/// Host, port and lane of a connection.
-pub type LinkTarget = (String, u16, PeerChannel);
+/// Host, port and lane of a connection, and the node that it must reach.
+pub type LinkTarget = (String, u16, PeerChannel, Option<BrokerId>);
 
 /// The channel for calls to other nodes. Sending `None` closes all connections.
 pub type CallSender = UnboundedSender<Option<PeerCall>>;

@@ -15,7 +15,7 @@ use tokio::net::tcp::ReadHalf;
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::sync::oneshot;
 use tokio_rustls::TlsConnector;
-use tracing::{debug, info};
+use tracing::{debug, info, warn};
 
 use super::context::{CallSender, LinkEvent, LinkTarget, PeerContext};
 use crate::os::clock::{Clock, sleep_until};
@@ -32,12 +32,15 @@ pub async fn serve(
     mut calls: UnboundedReceiver<PeerCall>,
 ) {
     let options = target.2.link_options(context.client_id(target.2));
+    let mut link = Link::new(options, None);
+    link.expect_peer(context.expected_peer(target.3));
     let task = LinkTask {
         clock: context.clock(),
-        link: Link::new(options, None),
+        link,
         socket: Socket::None,
         pending_login_step: None,
         has_logged_status: false,
+        has_logged_wrong_peer: false,
         is_open: false,
         context,
         target,
@@ -60,6 +63,8 @@ struct LinkTask {
     pending_login_step: Option<oneshot::Receiver<Result<LoginStep, String>>>,
     /// Whether this peer's current reachability has been logged.
     has_logged_status: bool,
+    /// Whether a wrong peer was logged since the last successful connection.
+    has_logged_wrong_peer: bool,
     /// Whether it is counted as open.
     is_open: bool,
 }
@@ -101,6 +106,7 @@ impl LinkTask {
                 Action::Connect => self.connect(),
                 Action::Opened(_) => {
                     (self.has_logged_status, self.is_open) = (true, true);
+                    self.has_logged_wrong_peer = false;
                     self.context
                         .record_link_event(self.target.2, LinkEvent::Opened);
                 }
@@ -113,6 +119,12 @@ impl LinkTask {
                     self.context.on_response(requester.into_response(result));
                 }
                 Action::Close(Closed::Idle) => return false,
+                Action::Close(reason @ Closed::WrongPeer(_)) if !self.has_logged_wrong_peer => {
+                    self.disconnect();
+                    self.has_logged_wrong_peer = true;
+                    let (host, port, channel, _) = &self.target;
+                    warn!("closed the connection to {host}:{port} ({channel:?}): {reason}");
+                }
                 Action::Close(reason) => {
                     self.disconnect();
                     self.log_disconnect(&reason);
@@ -123,7 +135,7 @@ impl LinkTask {
     }
 
     fn connect(&mut self) {
-        let (host, port, channel) = self.target.clone();
+        let (host, port, channel, _) = self.target.clone();
         let options = self.context.socket_options(channel);
         let tls = self.context.tls(channel);
         // Certificates and logins may have changed since the last connection.
@@ -181,7 +193,7 @@ impl LinkTask {
     }
 
     fn log_disconnect(&mut self, reason: &dyn std::fmt::Display) {
-        let (host, port, channel) = &self.target;
+        let (host, port, channel, _) = &self.target;
         let peer = format_args!("{host}:{port} ({channel:?})");
         if std::mem::replace(&mut self.has_logged_status, true) {
             debug!(peer, "connection ended: {reason}")

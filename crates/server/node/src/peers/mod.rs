@@ -27,7 +27,7 @@ pub async fn dispatch(
             context.on_response(call.complete(Err(CallError::Unknown)));
             continue;
         };
-        let target = (host, port, call.channel);
+        let target = (host, port, call.channel, call.to.node());
         match links.entry(target) {
             Entry::Occupied(mut entry) => {
                 if let Err(unsent) = entry.get().send(call) {
@@ -76,7 +76,7 @@ mod tests {
     use std::time::Duration;
 
     use milena_broker::peers::{PeerAddress, PeerChannel, PeerResponse, Requester};
-    use milena_connection::{Frame, Login};
+    use milena_connection::{ExpectedPeer, Frame, Login};
     use milena_protocol::api_versions_response::ApiVersion;
     use milena_protocol::{
         ApiKey, ApiVersionsResponse, DescribeQuorumRequest, DescribeQuorumResponse, VoteRequest,
@@ -101,9 +101,14 @@ mod tests {
 
         fn resolve(&self, peer: &PeerAddress) -> Option<(String, u16)> {
             match peer {
-                PeerAddress::Endpoint { host, port } => Some((host.clone(), *port)),
+                PeerAddress::Endpoint { host, port, .. } => Some((host.clone(), *port)),
                 PeerAddress::Broker(_) => None,
             }
+        }
+
+        fn expected_peer(&self, node: Option<milena_base::BrokerId>) -> ExpectedPeer {
+            let cluster_id = "c".into();
+            ExpectedPeer { cluster_id, node }
         }
 
         fn client_id(&self, _channel: PeerChannel) -> String {
@@ -181,7 +186,8 @@ mod tests {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
         let port = listener.local_addr().unwrap().port();
         let host = "127.0.0.1".to_owned();
-        (listener, PeerAddress::Endpoint { host, port })
+        let node = Some(milena_base::BrokerId(2));
+        (listener, PeerAddress::Endpoint { host, port, node })
     }
 
     /// Reads a request's API, version and correlation id. Returns `None` if the connection closed.

@@ -11,7 +11,14 @@ pub async fn poll_refreshers(node: Arc<NodeContext>) {
         // A config change may add refreshers.
         for refresher in &node.broker.view.refreshers() {
             let clock = node.clock;
-            milena_http_client::refresh::poll(refresher, move || clock.now());
+            for task in milena_http_client::refresh::poll(refresher, move || clock.now()) {
+                let on_panic = node.panic_handler("login");
+                tokio::spawn(async move {
+                    if task.await.is_err_and(|error| error.is_panic()) {
+                        on_panic();
+                    }
+                });
+            }
         }
         sleep(milena_http_client::refresh::POLL_INTERVAL).await;
     }

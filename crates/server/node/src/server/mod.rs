@@ -18,7 +18,7 @@ use milena_auth::LocalBroker;
 use milena_broker::mailbox::{LifecycleEvent, Outbox};
 use milena_broker::peers::PeerCall;
 use milena_broker::settings::{ListenerKind, Loggers};
-use milena_broker::start::{HostInfo, Parts, start};
+use milena_broker::start::{HostInfo, Parts, StartError, start};
 use milena_config::{NodeConfig, Properties, keys};
 use milena_connection::Limits;
 use milena_disk::OsDisk;
@@ -81,7 +81,7 @@ pub fn run(
 pub fn run_with(
     config: NodeConfig,
     unresolved_properties: Properties,
-    membership: Option<zookeeper::Membership>,
+    mut membership: Option<zookeeper::Membership>,
     ready: impl FnOnce(&ReadyNode) + Send + 'static,
     stop: Option<tokio::sync::oneshot::Receiver<()>>,
     loggers: Loggers,
@@ -90,7 +90,7 @@ pub fn run_with(
     let files = OpenFileBudget::from_limit(limits::raise_open_file_limit());
     milena_disk::set_open_files_max(files.logs);
     let certificates = Certificates::read(&config, unresolved_properties)?;
-    let budget = crate::os::memory::budget().map_err(ServerError::InvalidConfig)?;
+    let budget = crate::os::memory::budget(&config).map_err(ServerError::InvalidConfig)?;
     let remote = remote_storage::open(&config, clock, budget)?;
     let listeners = bind(&config, membership.as_ref())?;
     let host_info = HostInfo {
@@ -116,8 +116,7 @@ pub fn run_with(
         milena_http_client::refresh::check(&*refresher)?;
     }
     if let Some(membership) = &membership {
-        let controllers = membership.controllers.clone();
-        parts.broker.view.set_controllers(controllers);
+        enter_zookeeper_mode(&parts, membership)?;
     }
     parts.broker.view.set_loggers(loggers);
     parts.broker.view.set_memory_budget(budget);
@@ -130,7 +129,8 @@ pub fn run_with(
         files,
         certificates,
     };
-    let node = Node::new(&config, process, parts, &mut out)?;
+    let mut node = Node::new(&config, process, parts, &mut out)?;
+    node.signal_guard = membership.as_mut().and_then(|it| it.signal_guard.take());
     certificate_watch::install_validator(&node.context);
     let register = |membership| zookeeper::start_registration(node.context.clone(), membership);
     let registration = membership
@@ -147,6 +147,17 @@ pub fn run_with(
         registration.stop();
     }
     Ok(())
+}
+
+/// Gives the node what it needs to find and elect a leader before it has caught up.
+fn enter_zookeeper_mode(
+    parts: &Parts,
+    membership: &zookeeper::Membership,
+) -> Result<(), StartError> {
+    let controllers = membership.controllers.clone();
+    parts.broker.view.set_controllers(controllers);
+    let loaded = parts.quorum.authorize_by_stored_acls();
+    loaded.map_err(|fault| StartError(format!("the stored ACLs can't be read: {fault}")))
 }
 
 fn bound_port(listener: &Sockets) -> u16 {
@@ -190,6 +201,7 @@ struct Node {
     requeued_calls: CallSender,
     /// `controlled.shutdown.enable`.
     controlled_shutdown: bool,
+    signal_guard: Option<zookeeper::SignalGuard>,
 }
 
 fn limits(config: &NodeConfig) -> Limits {
@@ -218,6 +230,7 @@ impl Node {
             node_events,
         };
         let context = NodeContext::new(broker, process, limits(config), senders);
+        threads::disk_threads::NodeDiskThreads::install(&context);
         context.deliver_outbox(out);
         let mailboxes = stages.first.start(&context).map_err(ServerError::Threads)?;
         Ok(Node {
@@ -231,6 +244,7 @@ impl Node {
             last_mailboxes: stages.last.start(&context).map_err(ServerError::Threads)?,
             calls: Some(call_receiver),
             controlled_shutdown: config.get(keys::CONTROLLED_SHUTDOWN_ENABLE),
+            signal_guard: None,
             context,
         })
     }
@@ -258,6 +272,10 @@ impl Node {
         network.spawn(node.guarded(
             NETWORK_THREADS,
             certificate_watch::poll_certificates(node.clone()),
+        ));
+        network.spawn(node.guarded(
+            NETWORK_THREADS,
+            threads::report_network_progress(node.clone()),
         ));
         network.spawn(node.guarded(NETWORK_THREADS, otlp::export_periodically(node.clone())));
         network.spawn(node.guarded(NETWORK_THREADS, auth_refresh::poll_refreshers(node.clone())));
@@ -311,6 +329,7 @@ impl Node {
         stop: Option<tokio::sync::oneshot::Receiver<()>>,
     ) -> Result<bool, ServerError> {
         let mut stop_requested = stop_signal(stop)?;
+        drop(self.signal_guard.take());
         let mut ready = Some(ready);
         loop {
             tokio::select! {
@@ -389,7 +408,8 @@ impl Node {
     fn close(self, peers: &JoinHandle<()>, stopping: &ShutdownProgress) -> Result<(), ServerError> {
         let node = &self.context;
         stopping.set_stage("requests and replication in progress to finish");
-        let blocked_dirs = shutdown::stop_mailboxes(node, self.mailboxes)?;
+        let mut blocked_dirs = shutdown::stop_mailboxes(node, self.mailboxes)?;
+        blocked_dirs.extend(shutdown::wait_for_disk_work(node)?);
         stopping.set_stage("all logs to be flushed to disk");
         shutdown::close_dirs(node, &blocked_dirs)?;
         stopping.set_stage("another controller to take over the quorum");

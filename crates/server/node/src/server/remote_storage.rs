@@ -51,15 +51,16 @@ pub fn open(
 
 pub fn start_background_tasks(remote: &Opened, node: &Arc<NodeContext>) {
     let (storage, location) = (&remote.storage, remote.location.clone());
+    remote.on_panic(node.panic_handler("remote"));
     let runtime = storage.runtime();
     let backup_node = node.clone();
     start_backups(&node.broker, move |action| {
         backup_node.dispatch_action(action)
     });
     let maintenance = run_maintenance(storage.clone(), node.clone());
-    runtime.spawn(Box::pin(node.guarded("remote", maintenance)));
+    runtime.spawn(Box::pin(maintenance));
     let probes = probe_periodically(storage.clone(), node.clone(), location);
-    runtime.spawn(Box::pin(node.guarded("remote", probes)));
+    runtime.spawn(Box::pin(probes));
 }
 
 async fn run_maintenance(storage: Arc<RemoteStorage>, node: Arc<NodeContext>) {

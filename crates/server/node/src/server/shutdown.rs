@@ -78,10 +78,25 @@ pub fn stop_mailboxes(
             );
             return Err(ServerError::Halted);
         };
-        warn_of_unclosed_dir(node, dir);
         blocked_dirs.insert(dir);
     }
     Ok(blocked_dirs)
+}
+
+/// Waits for the overdue disk work of the stopped mailboxes. Returns the log directories in which some is still blocked.
+pub fn wait_for_disk_work(node: &NodeContext) -> Result<Vec<usize>, ServerError> {
+    let (partitions, deadline) = (&node.broker.partitions, node.clock.mono() + STUCK_AFTER);
+    let is_stalled = |dir: &usize| partitions.dirs.get(*dir).health.is_stalled();
+    loop {
+        let calls = partitions.dirs_of_running_calls();
+        if node.has_halted() {
+            return Err(ServerError::Halted);
+        }
+        if calls.iter().all(|dirs| dirs.iter().any(is_stalled)) || node.clock.mono() >= deadline {
+            return Ok(calls.concat());
+        }
+        sleep(POLL_INTERVAL);
+    }
 }
 
 /// Closes all other log directories, each on a thread of its own.
@@ -90,6 +105,9 @@ pub fn close_dirs(
     blocked_dirs: &BTreeSet<usize>,
 ) -> Result<(), ServerError> {
     let (dirs, mut threads) = (&node.broker.partitions.dirs, Vec::new());
+    for dir in blocked_dirs {
+        warn_of_unclosed_dir(node, *dir);
+    }
     for dir in (0..dirs.all().len()).filter(|dir| !blocked_dirs.contains(dir)) {
         let close = move |node: &NodeContext| {
             node.guard("closing", || {

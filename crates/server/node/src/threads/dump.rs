@@ -1,12 +1,12 @@
 //! Logs what each thread and mailbox is doing when the process receives SIGQUIT, which makes a JVM print its threads.
 
 use std::future::Ready;
-use std::io;
+use std::io::{self, Write};
 use std::sync::mpsc::channel;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use tokio::signal::unix::{SignalKind, signal};
-use tracing::warn;
+use tracing::{Level, enabled, error, warn};
 
 use crate::context::NodeContext;
 use crate::os::{platform, thread};
@@ -24,7 +24,8 @@ pub fn log_threads_on_sigquit() -> io::Result<()> {
             Ok(mut signals) => {
                 let _ = report.send(Ok(()));
                 while signals.recv().await.is_some() {
-                    log_threads();
+                    // A panic is logged, and the next signal is handled again.
+                    let _ = std::panic::catch_unwind(log_threads);
                 }
             }
             Err(error) => drop(report.send(Err(error))),
@@ -64,8 +65,15 @@ fn log_threads() {
         ));
     }
     lines.extend(platform::describe_threads());
-    for line in lines {
-        warn!("thread dump: {line}");
+    let lines = lines.iter().map(|line| format!("thread dump: {line}"));
+    for line in lines.chain(["end of the thread dump".to_owned()]) {
+        // The operator has requested it, so a log level must not hide it.
+        if enabled!(Level::WARN) {
+            warn!("{line}");
+        } else if enabled!(Level::ERROR) {
+            error!("{line}");
+        } else {
+            let _ = writeln!(io::stderr(), "{line}");
+        }
     }
-    warn!("end of the thread dump");
 }

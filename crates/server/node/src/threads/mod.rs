@@ -1,6 +1,7 @@
 //! One thread per mailbox or shard, and one for the deadlines of parked requests. A mailbox that only sends requests
 //! and handles their responses instead runs as a task on its connections' thread, which avoids a wake-up per response.
 
+pub mod disk_threads;
 pub mod dump;
 pub mod mailbox_threads;
 pub mod network_threads;
@@ -228,12 +229,24 @@ fn watch(node: &NodeContext, network: &NetworkThreads, runtime: &Handle) {
         };
         node.deliver_outbox(&mut out);
         node.replace_stuck_threads();
+        node.reject_excess_requests();
         node.check_sync_queues();
         if now.mono >= next_stuck_check {
             next_stuck_check = now.mono + STUCK_CHECK_INTERVAL;
             stuck = log_stuck_threads(node, &stuck, now.mono);
         }
         activity.end_step(node.clock.mono());
+    }
+}
+
+/// A task of the network threads, which is reported as stuck if none of them runs it.
+pub async fn report_network_progress(node: Arc<NodeContext>) {
+    let activities = &node.broker.view.counts.activities;
+    let activity = activities.register(NETWORK_THREADS, DiskUse::None);
+    loop {
+        let now = node.clock.mono();
+        activity.set_deadline(now + STUCK_CHECK_INTERVAL, now);
+        tokio::time::sleep(STUCK_CHECK_INTERVAL).await;
     }
 }
 

@@ -9,7 +9,7 @@ use std::io::{self, BufRead, IoSlice, Write};
 use std::pin::pin;
 use std::task::{Context, Poll, ready};
 
-use bytes::{Buf, BytesMut};
+use bytes::{Buf, BufMut, BytesMut};
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 use tokio::net::tcp::ReadHalf;
@@ -86,7 +86,15 @@ impl TlsSession {
         if !self.received.try_reclaim(capacity) {
             self.received = BytesMut::with_capacity(capacity);
         }
-        pin!(socket.read_buf(&mut self.received)).poll(context)
+        let mut limited = (&mut self.received).limit(capacity);
+        pin!(socket.read_buf(&mut limited)).poll(context)
+    }
+
+    /// Frees most of the read buffer, because the connection is not read for a while.
+    pub fn shrink_read_buffer(&mut self) {
+        if self.received.len() <= READ_BYTES_MIN {
+            self.received = BytesMut::from(&self.received[..]);
+        }
     }
 
     /// Passes some of the received bytes to the session. If there are none, the session sees the end of the stream.

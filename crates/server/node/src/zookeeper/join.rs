@@ -10,15 +10,17 @@ use milena_config::NodeConfig;
 use milena_disk::{Disk, OsDisk};
 use milena_web::Sockets;
 use milena_zk_migration::{
-    AccessError, Addresses, Member, MembershipError, NodeStorage, ZooKeeperStart,
+    AccessError, Addresses, ConnectError, Member, MembershipError, NodeStorage, ZooKeeperStart,
 };
 use milena_zookeeper::{Address, Tree, nodes};
 use tokio::signal::unix::{SignalKind, signal};
-use tokio::sync::oneshot::{Sender, channel};
+use tokio::sync::oneshot::channel;
 use tracing::{info, warn};
 
-use super::Membership;
 use super::client::Client;
+use super::probe::controller_probe;
+use super::wait_log::WaitLog;
+use super::{Membership, SignalGuard};
 use crate::os::clock::Clock;
 use crate::os::{host, limits, thread};
 
@@ -29,10 +31,11 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long running nodes may need to reconnect to a restarted ZooKeeper and register their cluster again.
 const RESTORE_TIMEOUT: Duration = Duration::from_secs(4);
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+/// How often the cause of a failing connection is passed to the log.
+const CONNECT_STEP: Duration = Duration::from_millis(500);
 
-/// Exits on SIGTERM and SIGINT until the sender is dropped. A container's first process has no default signal handlers,
-/// and this phase can take a long time.
-fn exit_on_signals() -> std::io::Result<Sender<()>> {
+/// A node that is stopped while it waits for its cluster exits with 0, as a running one does.
+fn exit_on_signals() -> std::io::Result<SignalGuard> {
     let (sender, dropped) = channel();
     let listen = async move {
         let signals = (
@@ -69,7 +72,10 @@ pub fn join_cluster(start: ZooKeeperStart) -> Result<(NodeConfig, Membership), A
     let signal_guard = exit_on_signals().map_err(AccessError::Threads)?;
     let (clock, mut prng) = (Clock::start(), Prng::new(seed));
     let disk: Arc<dyn Disk> = Arc::new(OsDisk);
-    let storage = NodeStorage::open(disk, start.clone(), controller_port, &mut prng)?;
+    let probe = controller_probe(&start);
+    let mut storage = NodeStorage::open(disk, start.clone(), controller_port, probe, &mut prng)?;
+    storage.advertised = start.advertised_addresses(&host::name());
+    let wait_log = WaitLog::start(unreachable_reason(&format!("{address}: no response")));
     let client = Client::new(address, &start, clock, prng.next_u64());
     let mut joiner = ClusterJoiner {
         start,
@@ -77,6 +83,7 @@ pub fn join_cluster(start: ZooKeeperStart) -> Result<(NodeConfig, Membership), A
         client,
         clock,
         prng,
+        wait_log: wait_log.map_err(AccessError::Threads)?,
     };
     let (member, controllers) = match joiner.storage.member()? {
         Some(_) => joiner.rejoin()?,
@@ -88,11 +95,16 @@ pub fn join_cluster(start: ZooKeeperStart) -> Result<(NodeConfig, Membership), A
     }
     let membership = Membership {
         client: joiner.client,
-        _signal_guard: signal_guard,
+        signal_guard: Some(signal_guard),
         member,
+        advertised: joiner.storage.advertised,
         controllers,
     };
     Ok((config, membership))
+}
+
+fn unreachable_reason(cause: &str) -> String {
+    format!("cannot reach ZooKeeper: {cause}. Start it, or correct zookeeper.connect")
 }
 
 struct ClusterJoiner {
@@ -101,6 +113,7 @@ struct ClusterJoiner {
     client: Client,
     clock: Clock,
     prng: Prng,
+    wait_log: WaitLog,
 }
 
 impl ClusterJoiner {
@@ -126,13 +139,32 @@ impl ClusterJoiner {
         member.register(&mut self.client, self.clock.now().wall.0)
     }
 
-    fn join(&mut self) -> Result<(Member, Addresses), AccessError> {
+    fn await_zookeeper(&mut self) -> Result<(), AccessError> {
         let timeout = self.start.connection_timeout;
-        let connected = self.client.connect(timeout, usize::MAX);
-        connected.map_err(|source| AccessError::NewNodeCannotConnect { timeout, source })?;
+        let deadline = self.clock.now().mono + timeout;
+        loop {
+            let remaining = deadline.since(self.clock.now().mono);
+            match self.client.connect(remaining.min(CONNECT_STEP), usize::MAX) {
+                Ok(()) => return Ok(()),
+                Err(error @ ConnectError::Failed { .. }) if remaining > CONNECT_STEP => {
+                    let reason = unreachable_reason(&error.to_string());
+                    self.wait_log.set_reason(reason);
+                }
+                Err(source) => return Err(AccessError::NewNodeCannotConnect { timeout, source }),
+            }
+        }
+    }
+
+    fn join(&mut self) -> Result<(Member, Addresses), AccessError> {
+        self.await_zookeeper()?;
         self.storage.host = self.local_host();
         let started_at = self.clock.now().mono;
-        let mut last_logged = String::new();
+        let timeout = JOIN_TIMEOUT.max(self.start.session_timeout * 2);
+        self.wait_log.set_reason(format!(
+            "reading the cluster from ZooKeeper at {}, and contacting its controllers. If this does not end, check that \
+             this node reaches them",
+            self.client.address()
+        ));
         loop {
             let error = match self.try_join(started_at) {
                 Ok(joined) => {
@@ -145,14 +177,10 @@ impl ClusterJoiner {
                 }
                 Err(error) => self.client.error_with_address(error),
             };
-            if self.clock.now().mono.since(started_at) > JOIN_TIMEOUT {
+            if self.clock.now().mono.since(started_at) > timeout {
                 return Err(error);
             }
-            let reason = error.to_string();
-            if last_logged != reason {
-                info!("waiting: {reason}");
-                last_logged = reason;
-            }
+            self.wait_log.set_reason(error.to_string());
             std::thread::sleep(RETRY_INTERVAL);
         }
     }

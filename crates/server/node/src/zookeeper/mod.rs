@@ -4,8 +4,10 @@
 mod client;
 mod join;
 mod old_cluster;
+mod probe;
 mod running_node;
 mod security;
+mod wait_log;
 
 use std::sync::Arc;
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
@@ -30,12 +32,16 @@ const FAST_SYNC_INTERVAL: Duration = Duration::from_millis(50);
 /// The request timeout of a running node, and the total timeout at shutdown.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// Ends the process on SIGTERM and SIGINT until it is dropped. The node must handle them by then, or they are lost.
+pub(crate) type SignalGuard = tokio::sync::oneshot::Sender<()>;
+
 /// A member of a cluster, and its session.
 pub struct Membership {
     client: Client,
-    /// Handles signals until the node itself does.
-    _signal_guard: tokio::sync::oneshot::Sender<()>,
+    pub(crate) signal_guard: Option<SignalGuard>,
     member: Member,
+    /// The addresses that the node advertises to clients, if they identify it.
+    advertised: Option<String>,
     pub(crate) controllers: Addresses,
 }
 
@@ -84,10 +90,14 @@ pub(crate) fn start_registration(
     let (stop, stopped) = channel();
     let (exit_guard, exited) = channel();
     let Membership {
-        mut client, member, ..
+        mut client,
+        member,
+        advertised,
+        ..
     } = membership;
     client.request_timeout = REQUEST_TIMEOUT;
-    let mut registration = Registration::new(Box::new(LocalNode(node.broker.clone())), member);
+    let local_node = Box::new(LocalNode(node.broker.clone()));
+    let mut registration = Registration::new(local_node, member, advertised);
     let owner = node.clone();
     let work = move || {
         let mut is_reachable = true;

@@ -8,9 +8,9 @@ use milena_disk::{Disk, OsDisk};
 use milena_metadata::Image;
 use milena_node_dirs::format::{FormatRequest, Formatted};
 use milena_zk_migration::{
-    AccessError, MembershipError, MigratedMetadata, MigrationPreview, OldCluster, Options,
-    ZooKeeperStart, cluster_id, format_manually, preview, record_rollback, running_brokers,
-    write_final_metadata,
+    AccessError, BrokerEndpoints, MembershipError, MigratedMetadata, MigrationPreview, OldCluster,
+    Options, ZooKeeperStart, broker_endpoints, cluster_id, format_manually, preview,
+    record_rollback, running_brokers, write_final_metadata,
 };
 
 use super::SYNC_INTERVAL;
@@ -66,6 +66,13 @@ impl OldCluster for ZooKeeperCluster {
             .map_err(|code| self.client.error_with_address(code.into()));
         self.client.close();
         Ok(brokers?.len())
+    }
+
+    fn broker_endpoints(mut self: Box<Self>) -> Result<BrokerEndpoints, AccessError> {
+        let endpoints = broker_endpoints(&mut self.client)
+            .map_err(|code| self.client.error_with_address(code.into()));
+        self.client.close();
+        endpoints
     }
 
     fn preview(

@@ -2,7 +2,8 @@
 //!
 //! A record stays if it is the newest one of its key. A tombstone (a record without a value) stays for another
 //! `delete.retention.ms`, so that a slow consumer sees the deletion. The time begins with the first cleaning that keeps
-//! the tombstone, which writes the end of the time into the batch (its delete horizon).
+//! the tombstone, which writes the end of the time into the batch (its delete horizon). The owner can keep
+//! tombstones and transaction markers beyond that time, until all replicas have them.
 //!
 //! Messages of formats 0 and 1 become batches of format 2, as in Kafka 4.
 //!
@@ -34,6 +35,8 @@ pub(super) struct CleaningRules {
     pub high_watermark: Offset,
     pub now: Timestamp,
     pub delete_retention_ms: i64,
+    /// Tombstones and markers at and above this offset stay after their delete horizon.
+    pub held_from: Offset,
 }
 
 /// The part of a batch that stays.
@@ -51,6 +54,8 @@ pub(super) struct Counts {
     pub retained: u64,
     /// Records without a key, which a compacted log cannot keep.
     pub keyless: u64,
+    /// Expired tombstones and markers that stay because of [`CleaningRules::held_from`].
+    pub held: u64,
 }
 
 impl CleaningRules {
@@ -77,7 +82,11 @@ impl CleaningRules {
         }
         counts.retained += selected.retained;
         let empty_txn = role.discardable && header.is_control();
-        let new_horizon = (selected.tombstones || empty_txn) && header.delete_horizon().is_none();
+        if self.is_expired(header) && self.is_held(header) {
+            counts.held += selected.tombstones + u64::from(empty_txn);
+        }
+        let new_horizon =
+            (selected.tombstones > 0 || empty_txn) && header.delete_horizon().is_none();
         if selected.retained == records && !new_horizon && !header.is_old() {
             return Ok(RetainedPart::WholeBatch);
         }
@@ -95,7 +104,15 @@ impl CleaningRules {
     /// Whether a batch of no use can be removed now. A transaction marker stays for another `delete.retention.ms` after
     /// the last record of its transaction, so that a slow consumer sees the end of the transaction.
     fn can_be_removed_now(&self, header: &BatchHeader) -> bool {
-        !header.is_control() || header.delete_horizon().is_some_and(|at| at <= self.now)
+        !header.is_control() || (self.is_expired(header) && !self.is_held(header))
+    }
+
+    fn is_expired(&self, header: &BatchHeader) -> bool {
+        header.delete_horizon().is_some_and(|at| at <= self.now)
+    }
+
+    fn is_held(&self, header: &BatchHeader) -> bool {
+        header.last_offset() >= self.held_from
     }
 
     /// Whether the state of the batch's producer would be lost with the batch.
@@ -125,7 +142,7 @@ impl CleaningRules {
             selected.keep.push(keep);
             if keep {
                 selected.retained += 1;
-                selected.tombstones |= record.value_bytes < 0;
+                selected.tombstones += u64::from(record.value_bytes < 0);
             } else if record.key_bytes < 0 {
                 counts.keyless += 1;
             }
@@ -133,10 +150,10 @@ impl CleaningRules {
         Ok(selected)
     }
 
-    /// Whether the record has a key, and is not a tombstone whose delete horizon has passed.
+    /// Whether the record has a key, and is not a tombstone that can be removed.
     fn is_needed(&self, header: &BatchHeader, record: &RecordOutline) -> bool {
-        let is_expired = || header.delete_horizon().is_some_and(|at| at <= self.now);
-        record.key_bytes >= 0 && (record.value_bytes >= 0 || !is_expired())
+        let is_removable = || self.is_expired(header) && !self.is_held(header);
+        record.key_bytes >= 0 && (record.value_bytes >= 0 || !is_removable())
     }
 }
 
@@ -145,7 +162,7 @@ impl CleaningRules {
 struct SelectedRecords {
     keep: Vec<bool>,
     retained: u64,
-    tombstones: bool,
+    tombstones: u64,
 }
 
 fn without_records(header: &BatchHeader, keep_empty: bool) -> RetainedPart {

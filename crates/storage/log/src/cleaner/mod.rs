@@ -111,6 +111,10 @@ pub struct CleanStats {
     pub records_kept: u64,
     /// Records without a key, which were removed.
     pub keyless: u64,
+    /// Expired tombstones and markers that were kept ([`Cleaning::hold_tombstones_from`]), and the offset after the
+    /// last of them.
+    pub held: u64,
+    pub held_end: Offset,
     pub segments_before: u64,
     pub segments_after: u64,
 }
@@ -187,6 +191,7 @@ impl Log {
             high_watermark,
             now,
             delete_retention_ms: self.options.delete_retention_ms,
+            held_from: Offset::MAX,
         };
         let dirty = cleanable.first_dirty..cleanable.first_uncleanable;
         let mut cleaning = Cleaning {
@@ -212,6 +217,12 @@ impl Log {
 impl Cleaning {
     pub fn stats(&self) -> CleanStats {
         self.stats
+    }
+
+    /// Keeps the tombstones and transaction markers at and above `offset`, even after `delete.retention.ms`. A replica
+    /// that never fetches one keeps the records that it deletes or aborts. Call this before the first step.
+    pub fn hold_tombstones_from(&mut self, offset: Offset) {
+        self.rules.held_from = offset;
     }
 
     /// Reads about one buffer, and writes the records that stay. It needs no lock.
@@ -462,6 +473,10 @@ impl Cleaning {
         self.stats.records_read += counts.read;
         self.stats.records_kept += counts.retained;
         self.stats.keyless += counts.keyless;
+        if counts.held > 0 {
+            self.stats.held += counts.held;
+            self.stats.held_end = batch.header().next_offset();
+        }
         let bytes = match retained_part {
             RetainedPart::Nothing => return Ok(()),
             RetainedPart::WholeBatch => batch.bytes().clone(),

@@ -362,6 +362,9 @@ impl Log {
     }
 
     fn apply(&mut self, batch: &ProducerBatch) -> Option<CompletedTxn> {
+        if batch.transactional {
+            self.transactional_end = batch.last_offset + 1;
+        }
         let ended = self.producers.apply(batch)?;
         self.producers.complete(&ended);
         Some(ended)

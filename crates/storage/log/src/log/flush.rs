@@ -208,10 +208,12 @@ impl Log {
         Ok(())
     }
 
-    /// Whether `flush.messages` requires a flush. An append that reports this can be acknowledged when the recovery
-    /// point is above its records.
+    /// Whether `flush.messages` or a transaction requires a flush. An append that reports this can be acknowledged when
+    /// the recovery point is above its records.
     pub fn is_flush_due(&self) -> bool {
-        self.log_end() - self.recovery_point() >= self.options.flush_messages
+        let (flushed, end) = (self.recovery_point(), self.log_end());
+        end - flushed >= self.options.flush_messages
+            || self.options.flushes_transactions && flushed < self.transactional_end.min(end)
     }
 
     /// Whether `flush.ms` requires a flush.

@@ -156,6 +156,8 @@ pub struct Log {
     pub(crate) reported_future: Option<Offset>,
     /// The lowest offset to which the log was truncated since the last call of [`Log::cleanable`].
     pub(crate) truncated_to: Option<Offset>,
+    /// No batch at or above this offset belongs to a transaction.
+    pub(crate) transactional_end: Offset,
     /// Why the log accepts no more records.
     pub(crate) broken: Option<String>,
 }

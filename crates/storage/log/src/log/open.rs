@@ -604,6 +604,7 @@ struct Parts {
 impl Parts {
     fn into_log(self, options: LogOptions, now: Instant) -> Log {
         Log {
+            transactional_end: self.shared.log_end(),
             shared: self.shared,
             active: self.active,
             appender: Appender::new(self.now.wall),

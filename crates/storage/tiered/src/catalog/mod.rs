@@ -4,6 +4,7 @@
 //! [`Catalog`] holds the logs that are loaded, for readers on other threads.
 
 mod lineage;
+mod rebuild;
 mod record;
 mod remote_log;
 mod shard;

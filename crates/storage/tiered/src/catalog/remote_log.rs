@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use milena_base::{BrokerId, Epoch, Offset, Timestamp, TopicIdPartition, Uuid};
+use milena_base::{BrokerId, Epoch, Offset, Plant, Timestamp, TopicIdPartition, Uuid, planted};
 use milena_log::EpochEntry;
 
 use crate::{SegmentId, SegmentMetadata, SegmentState};
@@ -78,6 +78,14 @@ impl Entry {
 
     pub fn is_finished(&self) -> bool {
         self.state == SegmentState::CopyFinished
+    }
+
+    /// Whether the deletion of this segment was recorded less than `delay_ms` ago, so that its objects have to stay.
+    pub fn is_deletion_delayed(&self, delay_ms: i64, now: Timestamp) -> bool {
+        self.state == SegmentState::DeleteStarted
+            && delay_ms > 0
+            && now.0.saturating_sub(self.event_timestamp.0) < delay_ms
+            && !planted(Plant::UndelayedDeletion)
     }
 
     pub fn last_epoch(&self) -> Epoch {

@@ -107,6 +107,10 @@ impl KeyRing {
         self.pairs.contains_key(&wrapped.pair)
     }
 
+    pub(crate) fn is_active(&self, wrapped: &WrappedKey) -> bool {
+        self.active == wrapped.pair
+    }
+
     pub(crate) fn unwrap_key(
         &self,
         wrapped: &WrappedKey,

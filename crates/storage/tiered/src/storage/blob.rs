@@ -22,6 +22,8 @@ const FRAME_BYTES: usize = 1 << 20;
 const STORED_BYTES_MAX: usize = FRAME_BYTES + FRAME_BYTES / 16;
 const HEADER_JSON_BYTES_MAX: usize = 16 << 10;
 const DOWNLOAD_BYTES: u64 = 4 << 20;
+/// Enough for the magic bytes, the version and the first frame.
+const HEADER_DOWNLOAD_BYTES: u64 = HEADER_JSON_BYTES_MAX as u64 + 16;
 const LAST: u32 = 1 << 31;
 
 fn context(number: u64, is_last: bool) -> Vec<u8> {
@@ -111,21 +113,49 @@ pub struct BlobReader {
     shared: Arc<Shared>,
     object: String,
     key: Option<DataKey>,
+    key_pair: Option<String>,
     /// Downloaded bytes that are not yet parsed, and the position after them.
     buffer: Bytes,
     position: u64,
+    download_bytes: u64,
     frames: u64,
     is_finished: bool,
 }
 
 impl BlobReader {
     pub(super) async fn open(shared: Arc<Shared>, object: &str) -> Result<BlobReader, RemoteError> {
+        let (mut reader, wrapped) = BlobReader::read_header(shared, object, DOWNLOAD_BYTES).await?;
+        reader.key = reader.shared.data_key(object, wrapped.as_ref())?;
+        reader.key_pair = wrapped.as_ref().map(WrappedKey::pair);
+        Ok(reader)
+    }
+
+    /// The id of the key pair, if the blob is encrypted.
+    pub fn key_pair(&self) -> Option<&str> {
+        self.key_pair.as_deref()
+    }
+
+    pub(super) async fn read_wrapped_key(
+        shared: Arc<Shared>,
+        object: &str,
+    ) -> Result<Option<WrappedKey>, RemoteError> {
+        let header = BlobReader::read_header(shared, object, HEADER_DOWNLOAD_BYTES).await?;
+        Ok(header.1)
+    }
+
+    async fn read_header(
+        shared: Arc<Shared>,
+        object: &str,
+        download_bytes: u64,
+    ) -> Result<(BlobReader, Option<WrappedKey>), RemoteError> {
         let mut reader = BlobReader {
             shared,
             object: object.to_owned(),
             key: None,
+            key_pair: None,
             buffer: Bytes::new(),
             position: 0,
+            download_bytes,
             frames: 0,
             is_finished: false,
         };
@@ -140,8 +170,7 @@ impl BlobReader {
             serde_json::from_slice::<Value>(&header).or_else(|_| invalid("its header is not JSON"));
         let wrapped =
             reader.checked(header.and_then(|it| WrappedKey::from_json(&it["encryption"])))?;
-        reader.key = reader.shared.data_key(object, wrapped.as_ref())?;
-        Ok(reader)
+        Ok((reader, wrapped))
     }
 
     /// The next verified piece, of at most 1 MiB, or `None` at the end. After an error, open the blob again.
@@ -185,7 +214,7 @@ impl BlobReader {
 
     async fn take(&mut self, length: usize) -> Result<Bytes, RemoteError> {
         if self.buffer.len() < length {
-            let range = self.position..self.position + DOWNLOAD_BYTES;
+            let range = self.position..self.position + self.download_bytes;
             let more = self.shared.store.get_range(&self.object, range).await?;
             self.position += more.len() as u64;
             self.buffer = [&self.buffer[..], &more].concat().into();

@@ -11,6 +11,7 @@ mod cache;
 mod download;
 mod extent;
 mod gate;
+mod key_pairs;
 mod loans;
 mod objects;
 mod read;
@@ -31,7 +32,11 @@ use std::sync::{Arc, Mutex};
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use milena_base::{Instant, Offset, Timestamp, TopicIdPartition};
-use milena_log::{AbortedTxn, ClosedSegment, FoundOffset, TXN_ENTRY_BYTES, parse_txn_index};
+use milena_log::checkpoint::parse_epochs;
+use milena_log::{
+    AbortedTxn, ClosedSegment, FoundOffset, LeaderEpochs, Malformed, RemoteState, TXN_ENTRY_BYTES,
+    parse_txn_index,
+};
 
 use crate::catalog::SegmentDeletion;
 pub use crate::objects::IndexKind;
@@ -43,6 +48,7 @@ use crate::{SegmentMetadata, StoreError};
 pub use blob::{BlobReader, BlobWriter};
 use cache::Cache;
 pub use gate::{Access, Gate, Identity, MARKER_DIRECTORY, MARKER_ID};
+pub use key_pairs::NeededKey;
 pub use objects::{DeletionProof, Objects};
 pub use settings::{CompressionMode, ReadLimits, StorageSettings};
 pub use slices::Slices;
@@ -100,6 +106,8 @@ pub struct Listing {
     pub damaged: Vec<RemoteError>,
     /// The ids of all segments that have an object, with or without a manifest.
     pub stored_ids: std::collections::BTreeSet<milena_base::Uuid>,
+    /// The key pairs of the encrypted ones among `segments`, by segment id.
+    pub keys: std::collections::BTreeMap<milena_base::Uuid, NeededKey>,
 }
 
 /// The use of the cache.
@@ -256,6 +264,23 @@ impl RemoteStorage {
         self.0.index(segment, kind).await
     }
 
+    /// The leader epochs and the producers with which a log continues after a segment.
+    pub async fn state_after(
+        &self,
+        segment: &SegmentMetadata,
+    ) -> Result<(RemoteState, LeaderEpochs), RemoteError> {
+        let epochs = self.index(segment, IndexKind::LeaderEpoch).await?;
+        let producers = self.index(segment, IndexKind::ProducerSnapshot).await?;
+        let (epochs, producers) = (epochs.unwrap_or_default(), producers.unwrap_or_default());
+        let corrupt = |malformed: Malformed| RemoteError::Corrupt {
+            key: format!("with the indexes of segment {}", segment.id.id),
+            reason: malformed.0,
+        };
+        let state = RemoteState::parse(segment.end_offset + 1, &epochs, &producers);
+        let epochs = parse_epochs(&String::from_utf8_lossy(&epochs));
+        Ok((state.map_err(corrupt)?, epochs.map_err(corrupt)?))
+    }
+
     /// The transactions whose abort markers are in this segment.
     pub async fn aborted(&self, segment: &SegmentMetadata) -> Result<Vec<AbortedTxn>, RemoteError> {
         if segment.is_txn_index_empty {
@@ -309,7 +334,12 @@ impl RemoteStorage {
         listing.stored_ids.extend(ids);
         while let Some(result) = reads.next().await {
             match result {
-                Ok(segment) => listing.segments.push(segment),
+                Ok((segment, key)) => {
+                    if key.pair.is_some() {
+                        listing.keys.insert(segment.id.id, key);
+                    }
+                    listing.segments.push(segment);
+                }
                 Err(error @ RemoteError::Corrupt { .. }) => listing.damaged.push(error),
                 // The segment was deleted after the listing.
                 Err(RemoteError::Store(StoreError::NotFound(_))) => {}
@@ -323,7 +353,7 @@ impl RemoteStorage {
         &self,
         key: &str,
         size_of: &(dyn Fn(String) -> Option<u64> + Sync),
-    ) -> Result<SegmentMetadata, RemoteError> {
+    ) -> Result<(SegmentMetadata, NeededKey), RemoteError> {
         let corrupt = |reason| self.0.corrupt(key, reason);
         let bytes = self.0.store.get(key, MANIFEST_BYTES_MAX).await?;
         let (manifest, segment) = Manifest::parse_with_segment(&bytes).map_err(corrupt)?;
@@ -337,7 +367,7 @@ impl RemoteStorage {
             let reason = "the objects that it describes are missing or truncated";
             return Err(corrupt(Invalid(reason.into())));
         }
-        Ok(segment)
+        Ok((segment, self.0.needed_key(manifest.encryption.as_ref())))
     }
 
     /// Starts a blob under a key that has never been used, and that includes the prefix. It is compressed, and

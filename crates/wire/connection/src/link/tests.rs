@@ -522,3 +522,71 @@ fn a_login_that_waits_for_external_work_times_out() {
     harness.0.resume_login(work.run(), end);
     assert!(harness.next_request().is_none(), "it comes too late");
 }
+
+/// A link that expects node 4, and has sent ApiVersions at second 0.
+fn link_to_node_4() -> Harness {
+    let mut harness = Harness(Link::new(options(), None));
+    harness.0.expect_peer(crate::ExpectedPeer {
+        cluster_id: "c".into(),
+        node: Some(milena_base::BrokerId(4)),
+    });
+    harness.0.on_connected(at_second(0));
+    harness
+}
+
+#[test]
+fn a_peer_that_is_another_node_receives_no_call() {
+    use milena_protocol::{ApiVersionsRequest, ApiVersionsResponse, Reader};
+
+    let mut harness = link_to_node_4();
+    let call = heartbeat_call(1, at_second(30));
+    harness.0.call(call, at_second(0));
+    let (header, body) = harness.next_request().unwrap();
+    let request = ApiVersionsRequest::decode(&mut Reader::new(body), header.request_api_version);
+    let request = request.unwrap();
+    assert_eq!((request.cluster_id, request.node_id), (Some("c".into()), 4));
+    let rejection = ApiVersionsResponse {
+        error_code: ErrorCode::RebootstrapRequired.code(),
+        ..ApiVersionsResponse::default()
+    };
+    harness.respond(&header, &rejection, at_second(0));
+    let actions = harness.poll_actions(at_second(0));
+    assert!(actions[0].starts_with("close: it is not node 4 of cluster c"));
+    assert_eq!(actions[1..], ["1 Unreachable"]);
+}
+
+#[test]
+fn an_older_peer_is_resolved_again_if_it_keeps_returning_the_errors_of_another_node() {
+    use milena_protocol::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
+
+    let mut harness = link_to_node_4();
+    let mut header = harness.next_header();
+    let mut older = api_versions_response(&[(ApiKey::ApiVersions, 4)]);
+    older.error_code = ErrorCode::UnsupportedVersion.code();
+    header.request_api_version = 0;
+    harness.respond(&header, &older, at_second(0));
+    let header = harness.next_header();
+    assert_eq!(header.request_api_version, 4);
+    let versions = api_versions_response(&[(ApiKey::BrokerHeartbeat, 1)]);
+    harness.respond(&header, &versions, at_second(0));
+    let mut is_closed_after = |code: ErrorCode, second| {
+        let (request, now) = (BrokerHeartbeatRequest::default(), at_second(second));
+        let sent = harness.0.send(&request, 1, at_second(30), Some(1), now);
+        assert!(sent.is_ok());
+        let response = BrokerHeartbeatResponse {
+            error_code: code.code(),
+            ..BrokerHeartbeatResponse::default()
+        };
+        let header = harness.next_header();
+        harness.respond(&header, &response, now);
+        let actions = harness.poll_actions(now);
+        assert!(actions.contains(&"1 answered".to_owned()));
+        actions.iter().any(|action| action.starts_with("close"))
+    };
+    // The first errors are those of a leader change.
+    assert!(!is_closed_after(ErrorCode::NotController, 1));
+    assert!(!is_closed_after(ErrorCode::NotController, 2));
+    assert!(!is_closed_after(ErrorCode::None, 3));
+    assert!(!is_closed_after(ErrorCode::NotController, 5));
+    assert!(is_closed_after(ErrorCode::NotController, 7));
+}

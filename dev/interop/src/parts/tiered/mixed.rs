@@ -74,10 +74,11 @@ fn fill(cluster: &Cluster, topics: &mut [Topic; 2]) -> Result<i64, String> {
             .values
             .extend((0..8).map(|at| format!("{}-{at}", outcome(at))));
         // The last marker is written after the commit has returned.
-        cluster.until("all four transactions have their markers", || {
+        let marked = cluster.until("all four transactions have their markers", || {
             let end = topic.offset(cluster, LATEST)?;
             Ok((end == topic.values.len() as i64 + 4).then_some(()))
-        })?;
+        });
+        marked.map_err(crate::parts::retriable::wrong_result)?;
         topic.wait_only_remote(cluster)?;
     }
     let now = SystemTime::now().duration_since(UNIX_EPOCH);

@@ -3,7 +3,7 @@
 pub(crate) mod flags;
 pub(crate) mod lines;
 
-use std::io::{IsTerminal, Read};
+use std::io::{ErrorKind, IsTerminal, Read};
 use std::time::Duration;
 
 use milena_base::ErrorCode;
@@ -18,10 +18,14 @@ use crate::shared::failed_records::FailedRecords;
 use crate::shared::options::Options;
 use crate::shared::output::{self, Stop, out};
 use crate::shared::schemas::{self, Encoder};
+use crate::shared::signals::StopSignals;
 
 const LOGGER: &str = "org.apache.kafka.clients.producer.internals.ErrorLoggingCallback";
 /// The maximum number of lines that the reader thread buffers ahead of the producer.
 const LINES_WAITING_MAX: usize = 1024;
+
+/// A line of standard input. The error `Interrupted` ends the input after a signal.
+type Line = std::io::Result<Vec<u8>>;
 
 pub fn main(args: Vec<String>) -> i32 {
     output::finish(&flags::SPEC, run(&args))
@@ -52,8 +56,34 @@ fn run(args: &[String]) -> Result<i32, Stop> {
             failed: FailedRecords::default(),
             is_interactive: std::io::stdin().is_terminal(),
         };
-        produce(record_sender, reader, encoder).await
+        let (sender, lines) = mpsc::channel(LINES_WAITING_MAX);
+        let input = sender.downgrade();
+        let producing = async {
+            spawn_line_reader(sender);
+            produce(record_sender, lines, reader, encoder).await
+        };
+        until_signal(producing, input).await
     })
+}
+
+/// Runs the producer. On SIGINT or SIGTERM, it sends the lines that were read and exits as Kafka's does.
+async fn until_signal(
+    producing: impl Future<Output = Result<i32, Stop>>,
+    input: mpsc::WeakSender<Line>,
+) -> Result<i32, Stop> {
+    let mut signals = StopSignals::listen();
+    let mut producing = std::pin::pin!(producing);
+    let status = tokio::select! {
+        result = &mut producing => return result,
+        number = signals.next() => 128 + number,
+    };
+    let end_input = async {
+        if let Some(input) = input.upgrade() {
+            // This fails only if the producer has already ended.
+            let _ = input.send(Err(ErrorKind::Interrupted.into())).await;
+        }
+    };
+    tokio::join!(producing, end_input).0.map(|_| status)
 }
 
 fn check_line_reader(options: &Options) -> Result<(), String> {
@@ -71,8 +101,7 @@ fn kafka_exception(message: String) -> String {
 }
 
 /// Reads lines of standard input on a thread, since a read from a terminal blocks.
-fn spawn_line_reader() -> mpsc::Receiver<std::io::Result<Vec<u8>>> {
-    let (sender, receiver) = mpsc::channel(LINES_WAITING_MAX);
+fn spawn_line_reader(sender: mpsc::Sender<Line>) {
     std::thread::spawn(move || {
         let mut splitter = LineSplitter::default();
         let mut buffer = vec![0; 64 * 1024];
@@ -83,7 +112,7 @@ fn spawn_line_reader() -> mpsc::Receiver<std::io::Result<Vec<u8>>> {
                 Ok(count) => splitter.feed(&buffer[..count], |line| {
                     sender.blocking_send(Ok(line)).ok();
                 }),
-                Err(error) if error.kind() == std::io::ErrorKind::Interrupted => {}
+                Err(error) if error.kind() == ErrorKind::Interrupted => {}
                 Err(error) => {
                     sender.blocking_send(Err(error)).ok();
                     return;
@@ -94,7 +123,6 @@ fn spawn_line_reader() -> mpsc::Receiver<std::io::Result<Vec<u8>>> {
             sender.blocking_send(Ok(line)).ok();
         }
     });
-    receiver
 }
 
 /// The producer, and the results of its records.
@@ -110,10 +138,10 @@ struct RecordSender {
 /// Reads lines and sends them as records. At the end, or after an invalid line, it waits for all responses.
 async fn produce(
     mut record_sender: RecordSender,
+    mut lines: mpsc::Receiver<Line>,
     mut reader: LineReader,
     encoder: Option<Encoder>,
 ) -> Result<i32, Stop> {
-    let mut lines = spawn_line_reader();
     let prompting = std::io::stdin().is_terminal() && std::io::stdout().is_terminal();
     let prompt = || {
         if prompting {
@@ -133,6 +161,7 @@ async fn produce(
         }
         let line = match record_sender.next_line(&mut lines).await? {
             Some(Ok(line)) => line,
+            Some(Err(error)) if error.kind() == ErrorKind::Interrupted => break,
             Some(Err(error)) => {
                 result = Err(Stop::Message(format!("standard input: {error}")));
                 break;
@@ -186,10 +215,7 @@ fn to_stop(error: Error) -> Stop {
 
 impl RecordSender {
     /// The next line. Batches are sent while it waits.
-    async fn next_line(
-        &mut self,
-        lines: &mut mpsc::Receiver<std::io::Result<Vec<u8>>>,
-    ) -> Result<Option<std::io::Result<Vec<u8>>>, Stop> {
+    async fn next_line(&mut self, lines: &mut mpsc::Receiver<Line>) -> Result<Option<Line>, Stop> {
         loop {
             if let Ok(line) = lines.try_recv() {
                 return Ok(Some(line));

@@ -8,11 +8,12 @@ use milena_admin::Snapshot;
 use milena_admin::snapshot::Quorum;
 use milena_client::{Address, Client, ClientConfig, Connection, Error, port_mismatch};
 use milena_protocol::Request;
+use milena_protocol::describe_transactions_response::TransactionState;
 use tokio::net::lookup_host;
 use tokio::task::JoinSet;
 use tokio::time::{Duration, Instant, timeout_at};
 
-use super::checks::{quorums, transactions};
+use super::checks::{quorums, stuck_transactions, transactions};
 use super::metrics::Metrics;
 use super::probe::{self, Probe};
 use crate::shared::connect::{self, Properties};
@@ -38,6 +39,8 @@ pub struct Cluster {
     pub probes: BTreeMap<i32, Probe>,
     /// Transactions that have been open for too long and that no coordinator knows.
     pub hanging: Probed<Vec<OpenTransaction>>,
+    /// Transactions that are decided but do not end.
+    pub stuck_transactions: Probed<Vec<TransactionState>>,
 }
 
 impl Cluster {
@@ -111,7 +114,11 @@ pub async fn inspect(settings: Settings) -> Result<Cluster, Error> {
         quorums::describe_others(&snapshot, &bootstrap, &settings.config, deadline)
     );
     let probes: BTreeMap<i32, Probe> = probes.into_iter().collect();
-    let hanging = transactions::confirm(&snapshot, &probes, Instant::now() + PROBE_TIMEOUT).await;
+    let deadline = Instant::now() + PROBE_TIMEOUT;
+    let (hanging, stuck_transactions) = tokio::join!(
+        transactions::confirm(&snapshot, &probes, deadline),
+        stuck_transactions::find(&snapshot, &probes, deadline)
+    );
     Ok(Cluster {
         bootstrap,
         bootstrap_ips,
@@ -119,6 +126,7 @@ pub async fn inspect(settings: Settings) -> Result<Cluster, Error> {
         other_quorums,
         probes,
         hanging,
+        stuck_transactions,
     })
 }
 
@@ -231,6 +239,7 @@ impl Cluster {
             other_quorums: Vec::new(),
             probes: (1..=nodes).map(|id| (id, probe())).collect(),
             hanging: Ok(Vec::new()),
+            stuck_transactions: Ok(Vec::new()),
         }
     }
 

@@ -7,11 +7,11 @@ use std::time::Duration;
 use milena_client::consumer::{ConsumerConfig, ConsumerRecord, Subscription, TopicPartition};
 use milena_client::{Client, ClientConfig, Consumer, Error};
 use milena_protocol::Str;
-use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::timeout;
 
 use super::{json, to_stop};
 use crate::shared::output::{self, Stop, out};
+use crate::shared::signals::StopSignals;
 use crate::shared::subcommands::{Arg, Command, Parsed, Tool, arg};
 use crate::shared::{connect, flat};
 
@@ -160,9 +160,7 @@ fn properties(parsed: &Parsed) -> Result<connect::Properties, Stop> {
 }
 
 async fn consume(mut consumer: Consumer, plan: &Plan) -> Result<(), Stop> {
-    let signals = [SignalKind::interrupt(), SignalKind::terminate()].map(signal);
-    let [mut interrupt, mut terminate] =
-        signals.map(|s| s.expect("signal handlers can be installed"));
+    let mut signals = StopSignals::listen();
     let stdout = output::StdoutWatcher::new();
     print_event("startup_complete", &[]);
     let mut assigned = BTreeSet::new();
@@ -174,8 +172,7 @@ async fn consume(mut consumer: Consumer, plan: &Plan) -> Result<(), Stop> {
             let mut polling = pin!(consumer.poll(Duration::from_millis(100), records_max));
             let polled = tokio::select! {
                 batch = &mut polling => Some(batch),
-                _ = interrupt.recv() => None,
-                _ = terminate.recv() => None,
+                _ = signals.next() => None,
                 () = stdout.closed() => None,
             };
             stopped = polled.is_none();

@@ -5,11 +5,11 @@ use std::time::{Duration, Instant};
 use milena_client::producer::{ProducerConfig, Record};
 use milena_client::{Client, ClientConfig, Error, Producer};
 use milena_protocol::Str;
-use tokio::signal::unix::{SignalKind, signal};
 
 use super::{json, to_stop};
 use crate::shared::exceptions::exception;
 use crate::shared::output::{self, Stop, out};
+use crate::shared::signals::StopSignals;
 use crate::shared::subcommands::{Arg, Command, Parsed, Tool, arg};
 use crate::shared::{connect, flat};
 
@@ -187,9 +187,7 @@ fn print_results(producer: &mut Producer, plan: &Plan) -> u64 {
 }
 
 async fn produce(mut producer: Producer, plan: &Plan) -> Result<(), Stop> {
-    let signals = [SignalKind::interrupt(), SignalKind::terminate()].map(signal);
-    let [mut interrupt, mut terminate] =
-        signals.map(|s| s.expect("signal handlers can be installed"));
+    let mut signals = StopSignals::listen();
     let start = Instant::now();
     out(json::line(
         milena_client::now_millis(),
@@ -223,8 +221,7 @@ async fn produce(mut producer: Producer, plan: &Plan) -> Result<(), Stop> {
         };
         let result = tokio::select! {
             result = send => result,
-            _ = interrupt.recv() => break,
-            _ = terminate.recv() => break,
+            _ = signals.next() => break,
         };
         if let Err(error) = result {
             sent = index + 1;

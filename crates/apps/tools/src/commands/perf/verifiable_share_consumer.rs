@@ -9,11 +9,11 @@ use milena_client::share::{AckResult, Acknowledge, Delivery, ShareConfig};
 use milena_client::{Client, ClientConfig, ShareConsumer, Target};
 use milena_protocol::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use milena_protocol::{IncrementalAlterConfigsRequest, Str};
-use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::timeout;
 
 use super::{json, to_stop};
 use crate::shared::output::{self, Stop, out};
+use crate::shared::signals::StopSignals;
 use crate::shared::subcommands::{Arg, Command, Parsed, Tool, arg};
 use crate::shared::{connect, flat};
 
@@ -193,9 +193,7 @@ async fn set_reset(client: &mut Client, group: &Str, reset: &str) -> Result<(), 
 type PatternPositions = BTreeMap<(TopicPartition, i64), usize>;
 
 async fn consume(mut consumer: ShareConsumer, plan: &Plan) -> Result<(), Stop> {
-    let signals = [SignalKind::interrupt(), SignalKind::terminate()].map(signal);
-    let [mut interrupt, mut terminate] =
-        signals.map(|s| s.expect("signal handlers can be installed"));
+    let mut signals = StopSignals::listen();
     let stdout = output::StdoutWatcher::new();
     let mut positions = PatternPositions::new();
     let mut acknowledged = 0;
@@ -205,8 +203,7 @@ async fn consume(mut consumer: ShareConsumer, plan: &Plan) -> Result<(), Stop> {
             let mut polling = pin!(consumer.poll(Duration::from_millis(500)));
             let polled = tokio::select! {
                 batch = &mut polling => Some(batch),
-                _ = interrupt.recv() => None,
-                _ = terminate.recv() => None,
+                _ = signals.next() => None,
                 () = stdout.closed() => None,
             };
             stopped = polled.is_none();

@@ -23,7 +23,8 @@ impl PartitionReader<'_> {
         let partitions = &self.waiting.partitions;
         let throttles = &partitions.throttles;
         let partition = &hosted.partition;
-        if partitions.is_slow(hosted) {
+        let is_cached = || follower_fetch.offset >= partition.high_watermark();
+        if partitions.is_slow(hosted) && (partitions.blocks_appends(hosted) || !is_cached()) {
             // Recording a fetch takes the partition lock, which an append to a stalled disk may be holding.
             (read.bytes_max, read.at_least_one) = (0, false);
             return Ok((permit.read(partition, read)?, NextRead::Always));

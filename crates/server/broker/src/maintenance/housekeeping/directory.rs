@@ -8,10 +8,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_base::{Instant, Now, TopicIdPartition, reached};
+use milena_base::{Instant, Now, Offset, TopicIdPartition, reached};
 use milena_log::{Fault, Flush, Log, LogDir, RetentionResult, TopicIdStep, remove_files};
 use milena_replica::AppendFailure;
-use tracing::{info, warn};
+use tracing::{debug, info, warn};
 
 use super::checkpoints::Checkpoints;
 use super::flushes::FlushQueue;
@@ -150,6 +150,12 @@ impl DirHousekeeper {
                 }
             }
             HousekeepingTask::Flush { partition, flush } => self.queue_flush(partition, flush, out),
+            HousekeepingTask::Prune { partition, before } => {
+                self.prune(partition, before, now, out)
+            }
+            HousekeepingTask::LogStartRaised(_) => {
+                self.request(DirJob::Checkpoint(CheckpointKind::LogStarts), out)
+            }
             HousekeepingTask::RemoveDir { path, due_at, .. } => {
                 self.pending_dir_removals.insert((due_at, path));
                 self.schedule(DirJob::RemoveDirs, due_at);
@@ -229,6 +235,24 @@ impl DirHousekeeper {
         !self.flushes.is_empty()
     }
 
+    /// Followers receive the new log start offset with their next fetch. After a failure, the coordinator's next request
+    /// covers these records too.
+    fn prune(&self, id: TopicIdPartition, before: Offset, now: Now, out: &mut Outbox) {
+        let partitions = &self.broker.partitions;
+        let hosted = partitions.hosted_if_open(id);
+        let Some(hosted) = hosted.filter(|it| it.partition.role().is_leader) else {
+            return;
+        };
+        if let Err(error) = hosted.prune(before, now) {
+            let (code, _) = partitions.append_error(error, out);
+            debug!(partition = %hosted.partition.name, "failed to prune old records: {}", code.name());
+        }
+        // The flush may have moved it, and this also wakes the followers' fetches.
+        self.broker
+            .waiting
+            .on_high_watermark_moved(id, &hosted, out);
+    }
+
     /// Opens some of the remaining logs. Those that fail to open are left to the publisher.
     fn open_lazy_logs(&mut self, now: Now, out: &mut Outbox) -> bool {
         let partitions = self.broker.partitions.clone();
@@ -247,7 +271,7 @@ impl DirHousekeeper {
                 Some(_) => {}
                 None => {
                     reached("a log that was left for later does not open");
-                    out.post(MetadataEvent::OpenFailed(id));
+                    out.post(MetadataEvent::OpenFailed(id, self.index));
                 }
             }
             partitions.unopened.remove(id);

@@ -4,6 +4,7 @@
 //! Both Milena and Apache Kafka can resume after a crash at any step, because the new directory keeps its `-future`
 //! suffix until the old one is renamed to `-delete`.
 
+mod calls;
 mod recovery;
 mod request;
 mod unconfirmed;
@@ -23,11 +24,14 @@ use tracing::{info, warn};
 
 use crate::events::mailbox::Mailbox;
 use crate::events::maintenance::{HousekeepingTask, MovesEvent};
+use crate::events::metadata::MetadataEvent;
 use crate::events::reply::Outbox;
 use crate::partitions::Partitions;
+use crate::partitions::dir_calls::DirCaller;
 use crate::partitions::hosted::FutureReplica;
 use crate::partitions::hosted::Hosted;
 use crate::partitions::recovery_points::LoweredRecoveryPoints;
+use calls::{LateMove, RECHECK_INTERVAL};
 use unconfirmed::UnconfirmedAssignments;
 
 /// How much is copied in one step.
@@ -41,6 +45,7 @@ const THROTTLED_BACKOFF: Duration = Duration::from_millis(100);
 /// How often the new directory is reported to the controller again.
 const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 
+#[derive(Clone)]
 struct ReplicaMove {
     hosted: Arc<Hosted>,
     future: Arc<FutureReplica>,
@@ -67,6 +72,9 @@ pub struct Moves {
     partitions: Arc<Partitions>,
     prng: Prng,
     moves: BTreeMap<TopicIdPartition, ReplicaMove>,
+    /// The moves that a disk thread still works on. They are not in `moves`.
+    overdue: BTreeMap<TopicIdPartition, LateMove>,
+    check_overdue_at: Instant,
     next_sequence: u64,
     /// The time until which copying is throttled.
     throttled_until: Instant,
@@ -80,6 +88,8 @@ impl Moves {
             partitions,
             prng,
             moves: BTreeMap::new(),
+            overdue: BTreeMap::new(),
+            check_overdue_at: Instant::ZERO,
             next_sequence: 0,
             throttled_until: Instant::ZERO,
             unconfirmed_assignments: UnconfirmedAssignments::default(),
@@ -106,10 +116,41 @@ impl Moves {
     }
 
     fn run_move_step(&mut self, id: TopicIdPartition, now: Now, out: &mut Outbox) {
-        let Some(mut dir_move) = self.moves.remove(&id) else {
+        let Some(dir_move) = self.moves.get(&id) else {
             return;
         };
-        match self.step_move(id, &mut dir_move, now, out) {
+        let is_offline = |dir| self.partitions.dirs.get(dir).is_offline();
+        let is_interrupted = is_offline(dir_move.hosted.dir()) || is_offline(dir_move.future.dir);
+        let step = move |moves: &mut Moves, out: &mut Outbox| {
+            if let Some(mut dir_move) = moves.moves.remove(&id) {
+                let result = moves.step_move(id, &mut dir_move, now, out);
+                moves.on_step_result(id, dir_move, result, now, out);
+            }
+            Ok(())
+        };
+        if self
+            .call(DirCaller::MoveSteps, id, &[], now, out, step)
+            .is_none()
+            && let Some(dir_move) = self.moves.remove(&id)
+        {
+            let result = if is_interrupted {
+                StepResult::Interrupted
+            } else {
+                StepResult::ContinueAt(now.mono + RECHECK_INTERVAL)
+            };
+            self.on_step_result(id, dir_move, result, now, out);
+        }
+    }
+
+    fn on_step_result(
+        &mut self,
+        id: TopicIdPartition,
+        mut dir_move: ReplicaMove,
+        result: StepResult,
+        now: Now,
+        out: &mut Outbox,
+    ) {
+        match result {
             StepResult::ContinueAt(next) => {
                 dir_move.next_step_at = next;
                 self.moves.insert(id, dir_move);
@@ -131,10 +172,10 @@ impl Moves {
         let partitions = self.partitions.clone();
         let image = partitions.view.image();
         let current_dir = |id| {
-            let hosted = partitions.hosted(id)?;
-            let is_reportable = hosted.future_replica().is_none()
-                && !partitions.dirs.get(hosted.dir()).is_offline();
-            is_reportable.then(|| hosted.dir())
+            let hosted = partitions.hosted_if_open(id);
+            let is_moving = hosted.is_some_and(|hosted| hosted.future_replica().is_some());
+            let dir = partitions.dir_index(id);
+            dir.filter(|dir| !is_moving && !partitions.dirs.get(*dir).is_offline())
         };
         let supports_assignment = image.metadata_version().supports_directory_assignment();
         let is_confirmed = |id: TopicIdPartition| {
@@ -162,7 +203,7 @@ impl Moves {
         out: &mut Outbox,
     ) -> StepResult {
         let partitions = self.partitions.clone();
-        let current = partitions.hosted(id);
+        let current = partitions.hosted_if_open(id);
         if !current.is_some_and(|hosted| Arc::ptr_eq(&hosted, &dir_move.hosted)) {
             return StepResult::Cancelled;
         }
@@ -298,6 +339,7 @@ impl Moves {
         hosted.set_future_replica(None);
         let dir = dirs.get(to).log_dir.path().display();
         info!(partition = %name, "moved to {dir}");
+        out.post(MetadataEvent::ReplicaMoved(hosted.partition.id));
         self.schedule_dir_removal(from, deleted_path, &old, now, out);
         StepResult::Done
     }
@@ -381,6 +423,7 @@ impl Mailbox for Moves {
 
     /// Runs one step of the active move that has waited longest.
     fn tick(&mut self, now: Now, out: &mut Outbox) {
+        self.check_overdue(now);
         if self.unconfirmed_assignments.deadline() <= now.mono {
             self.report_directories(now, out);
         }
@@ -403,7 +446,9 @@ impl Mailbox for Moves {
 
     fn deadline(&self) -> Instant {
         let next = self.moves.values().map(|dir_move| dir_move.next_step_at);
-        next.min()
+        let overdue = (!self.overdue.is_empty()).then_some(self.check_overdue_at);
+        next.chain(overdue)
+            .min()
             .unwrap_or(Instant::NEVER)
             .min(self.unconfirmed_assignments.deadline())
     }

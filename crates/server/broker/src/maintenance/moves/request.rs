@@ -16,6 +16,7 @@ use tracing::{info, warn};
 use super::Moves;
 use crate::events::caller::Caller;
 use crate::events::reply::Outbox;
+use crate::partitions::dir_calls::DirCaller;
 use crate::partitions::hosted::Hosted;
 
 /// The longest name that a directory may have.
@@ -95,8 +96,7 @@ impl Moves {
         }
         let topic = partitions.view.topic_id(&name.topic);
         let id = topic.map(|topic| TopicIdPartition::new(topic, name.partition));
-        let hosted = id.and_then(|id| Some((id, partitions.hosted(id)?)));
-        let Some((id, hosted)) = hosted else {
+        let Some((id, dir)) = id.and_then(|id| Some((id, partitions.dir_index(id)?))) else {
             partitions
                 .dirs
                 .set_preferred_dir(name.clone(), topic, target_dir);
@@ -105,9 +105,37 @@ impl Moves {
                 _ => ErrorCode::UnknownTopicOrPartition,
             });
         };
-        if partitions.dirs.get(hosted.dir()).is_offline() {
+        if partitions.dirs.get(dir).is_offline() {
             return Err(ErrorCode::KafkaStorageError);
         }
+        let work =
+            move |moves: &mut Moves, out: &mut Outbox| moves.retarget(id, target_dir, now, out);
+        let result = self.call(
+            DirCaller::MoveRequests,
+            id,
+            &[dir, target_dir],
+            now,
+            out,
+            work,
+        );
+        // The client can repeat the request. If the work is overdue, the move may still begin.
+        result.unwrap_or(Err(ErrorCode::RequestTimedOut))
+    }
+
+    /// Cancels a move to another directory, and starts one to `target_dir` unless the replica is there.
+    fn retarget(
+        &mut self,
+        id: TopicIdPartition,
+        target_dir: usize,
+        now: Now,
+        out: &mut Outbox,
+    ) -> Result<(), ErrorCode> {
+        let partitions = self.partitions.clone();
+        let hosted = partitions
+            .hosted(id)
+            .ok_or(ErrorCode::ReplicaNotAvailable)?;
+        let name = hosted.partition.name.clone();
+        let path = partitions.dirs.get(target_dir).log_dir.path().display();
         match hosted.future_replica() {
             Some(future) if future.dir == target_dir => return Ok(()),
             Some(_) => {

@@ -19,6 +19,10 @@ impl UnconfirmedAssignments {
         self.0.insert(id, Instant::ZERO);
     }
 
+    pub fn append(&mut self, other: UnconfirmedAssignments) {
+        self.0.extend(other.0);
+    }
+
     /// Returns the assignments that are due. `is_confirmed` returns true for those that are confirmed or obsolete.
     pub fn take_due(
         &mut self,

@@ -3,18 +3,19 @@
 use std::collections::BTreeSet;
 
 use milena_base::{Now, TopicIdPartition, Uuid};
-use milena_config::{ExtensionKey, MirrorMark};
+use milena_config::{ExtensionKey, MirrorMark, TopicSettings};
 use milena_metadata::{ConfigResource, Delta, Image};
 use milena_tiered::disabled::TieringDisabled;
 use tracing::warn;
 
 use super::Publisher;
+use crate::broker::Broker;
 use crate::events::maintenance::CleanerEvent;
 use crate::events::replication::FollowersEvent;
 use crate::events::reply::Outbox;
 use crate::partitions::hosted::Hosted;
 use crate::partitions::unopened::UnopenedLog;
-use crate::view::topic_rules;
+use crate::view::{durability, topic_rules};
 use crate::waiting::syncs::request_sync;
 
 /// Broker keys that reassignments and drains change, and that no log depends on.
@@ -74,72 +75,69 @@ impl Publisher {
     }
 
     /// Does nothing if this broker has no replica of the partition. A log that is not open yet stays closed.
-    fn reconfigure_partition(
+    pub(super) fn reconfigure_partition(
         &mut self,
         image: &Image,
         id: TopicIdPartition,
         now: Now,
         out: &mut Outbox,
     ) {
-        let Some(topic) = image.topics.get(id.topic_id) else {
+        let topic = image.topics.get(id.topic_id);
+        let Some(topic) = topic.filter(|_| self.broker.partitions.dir_index(id).is_some()) else {
             return;
         };
-        let partitions = self.broker.partitions.clone();
-        let update_settings =
-            |log: &mut UnopenedLog| log.settings = self.cached_topic_settings(image, &topic.name);
-        if partitions
-            .unopened
-            .with_log_entry(id, update_settings)
-            .is_some()
-        {
-            return;
-        }
-        match partitions.hosted_if_open(id) {
-            Some(hosted) if partitions.is_stalled(&hosted) => {
-                self.retries.defer_role_change(id, now)
-            }
-            Some(hosted) => self.apply_topic_settings(image, id, &hosted, out),
-            None => {}
-        }
-    }
-
-    pub(super) fn apply_topic_settings(
-        &mut self,
-        image: &Image,
-        id: TopicIdPartition,
-        hosted: &Hosted,
-        out: &mut Outbox,
-    ) {
-        let settings = self.cached_topic_settings(image, &hosted.partition.name.topic);
-        if hosted
-            .partition
-            .set_min_insync(settings.min_insync_replicas)
-        {
-            self.broker.waiting.on_high_watermark_moved(id, hosted, out);
-        }
-        hosted.set_rules(topic_rules::rules(&settings, id.partition, self.node_id()));
-        hosted.partition.set_mirror_state(settings.mirror.state);
-        let options = self.broker.view.log_options(&settings, id);
-        let name = &hosted.partition.name;
-        let resource = ConfigResource::topic(&name.topic);
+        let settings = self.cached_topic_settings(image, &topic.name);
+        let resource = ConfigResource::topic(&topic.name);
         let stored = image.configs.value(&resource, "remote.storage.enable");
         let disabled = TieringDisabled::prove(&settings, stored.map(|value| value.as_str()));
-        let is_tiered = hosted.partition.with_log(|log| {
-            if let Some(proof) = &disabled {
-                log.disable_tiering(proof);
+        self.call_or_defer(id, now, out, move |broker, out| {
+            let update = |log: &mut UnopenedLog| log.settings = settings.clone();
+            if broker
+                .partitions
+                .unopened
+                .with_log_entry(id, update)
+                .is_none()
+                && let Some(hosted) = broker.partitions.hosted_if_open(id)
+            {
+                apply_topic_settings(broker, &hosted, &settings, disabled, out);
             }
-            log.set_options(options);
-            log.options().tiering.is_some()
         });
-        hosted.partition.require_sync_if_due();
-        request_sync(hosted, out);
-        if !settings.remote_storage_enable && is_tiered == Some(true) {
-            warn!(
-                partition = %name,
-                "the topic is no longer tiered, but its config does not record that, so its remote records are kept: \
-                 set remote.storage.enable=true to read them, or remote.log.delete.on.disable=true to delete them"
-            );
+    }
+}
+
+fn apply_topic_settings(
+    broker: &Broker,
+    hosted: &Hosted,
+    settings: &TopicSettings,
+    disabled: Option<TieringDisabled>,
+    out: &mut Outbox,
+) {
+    let (partition, id) = (&hosted.partition, hosted.partition.id);
+    if partition.set_min_insync(settings.min_insync_replicas) {
+        broker.waiting.on_high_watermark_moved(id, hosted, out);
+    }
+    hosted.set_rules(topic_rules::rules(
+        settings,
+        id.partition,
+        broker.view.node(),
+    ));
+    partition.set_mirror_state(settings.mirror.state);
+    let options = broker.view.log_options(settings, id);
+    let is_tiered = partition.with_log(|log| {
+        if let Some(proof) = &disabled {
+            log.disable_tiering(proof);
         }
+        log.set_options(options);
+        log.options().tiering.is_some()
+    });
+    partition.require_sync_if_due();
+    request_sync(hosted, out);
+    if !settings.remote_storage_enable && is_tiered == Some(true) {
+        warn!(
+            partition = %partition.name,
+            "the topic is no longer tiered, but its config does not record that, so its remote records are kept: \
+             set remote.storage.enable=true to read them, or remote.log.delete.on.disable=true to delete them"
+        );
     }
 }
 
@@ -178,6 +176,8 @@ fn partitions_of_changed_topics(delta: &Delta) -> Vec<TopicIdPartition> {
     let topics = resources.filter_map(|resource| delta.image().topics.named(&resource.name));
     let marked = topics_with_changed_marks(delta).into_iter();
     let topics = topics.chain(marked.filter_map(|id| delta.image().topics.get(id)));
+    let dependent = durability::dependent_topics(delta).iter();
+    let topics = topics.chain(dependent.filter_map(|name| delta.image().topics.named(name)));
     let ids = topics.flat_map(|topic| {
         let indexes = topic.partitions.keys();
         indexes.map(|index| TopicIdPartition::new(topic.id, *index))

@@ -31,7 +31,7 @@ impl Publisher {
         }
         let full_delta = Delta::between(&Image::default(), self.loader.image());
         self.publish(&full_delta, now, out);
-        self.retire_stray_dirs(out);
+        self.retire_stray_dirs(now, out);
         let offset = self.loader.image().provenance.offset.0;
         info!(offset, "metadata caught up");
     }

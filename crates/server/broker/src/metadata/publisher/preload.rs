@@ -38,7 +38,7 @@ impl Publisher {
                 index.filter(|index| broker.partitions.dirs.is_only_possible_dir(*index, &name))
             {
                 let settings = self.cached_topic_settings(delta.image(), &name.topic);
-                if assigned.replicas.len() == 1 {
+                if assigned.replicas.len() == 1 && self.may_open_lazily(&settings, index, &name) {
                     let unopened = UnopenedLog {
                         name,
                         dir: index,

@@ -1,45 +1,98 @@
 //! Retries opening logs that failed for lack of space, so that a briefly full disk needs no restart. Changes to
 //! partitions in an unresponsive directory are retried in the same way.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::mem;
 use std::time::Duration;
 
-use milena_base::{Instant, Now, TopicIdPartition, TopicPartition, Uuid, reached};
-use milena_log::names::DirectoryKind;
+use milena_base::{Instant, Now, TopicIdPartition, TopicPartition, reached};
 use milena_metadata::PartitionDelta;
 
 use super::Publisher;
-use crate::events::maintenance::HousekeepingTask;
+use super::opening::OpenedLog;
 use crate::events::reply::Outbox;
+use crate::partitions::dir_calls::LateResult;
 
 const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
 pub(super) struct PendingRetries {
-    failed_opens: BTreeSet<TopicIdPartition>,
-    /// Partitions whose logs are open but whose roles could not be applied.
-    deferred: BTreeSet<TopicIdPartition>,
+    /// The replicas whose metadata has to be applied again.
+    pending: BTreeSet<TopicIdPartition>,
+    /// Those of them that may have been elected while they could not lead.
+    late_elections: BTreeSet<TopicIdPartition>,
+    /// The directories in which a log has failed to open, or is still being opened. It must not be created elsewhere.
+    open_dirs: BTreeMap<TopicIdPartition, usize>,
+    pub late_opens: BTreeMap<TopicIdPartition, LateResult<OpenedLog>>,
+    /// The replicas that are still to be removed, with their log directories.
+    removals: BTreeMap<TopicIdPartition, (TopicPartition, usize)>,
+    dirs_with_removals: BTreeSet<usize>,
     retry_at: Instant,
 }
 
 impl PendingRetries {
-    pub(super) fn retry_open(&mut self, id: TopicIdPartition, now: Now) {
+    /// `dir` is the directory in which opening was attempted, if any.
+    pub(super) fn retry_open(&mut self, id: TopicIdPartition, dir: Option<usize>, now: Now) {
         reached("a log is to be opened again later");
-        self.failed_opens.insert(id);
-        self.retry_at = now.mono + RETRY_BACKOFF;
+        self.open_dirs.extend(dir.map(|dir| (id, dir)));
+        self.defer_election(id, true, now);
     }
 
-    pub(super) fn has_failed_open(&self, id: TopicIdPartition) -> bool {
-        self.failed_opens.contains(&id)
+    pub(super) fn open_dir(&self, id: TopicIdPartition) -> Option<usize> {
+        self.open_dirs.get(&id).copied()
+    }
+
+    pub(super) fn end_open(&mut self, id: TopicIdPartition) {
+        self.open_dirs.remove(&id);
+        self.late_opens.remove(&id);
     }
 
     pub(super) fn defer_role_change(&mut self, id: TopicIdPartition, now: Now) {
-        self.deferred.insert(id);
-        self.retry_at = now.mono + RETRY_BACKOFF;
+        if self.retry_at() == Instant::NEVER {
+            self.retry_at = now.mono + RETRY_BACKOFF;
+        }
+        self.pending.insert(id);
+    }
+
+    pub(super) fn defer_election(&mut self, id: TopicIdPartition, is_new_epoch: bool, now: Now) {
+        self.late_elections.extend(is_new_epoch.then_some(id));
+        self.defer_role_change(id, now);
+    }
+
+    pub(super) fn apply_role_now(&mut self, id: TopicIdPartition, now: Now) {
+        self.pending.insert(id);
+        self.retry_at = now.mono;
+    }
+
+    pub(super) fn defer_removal(
+        &mut self,
+        id: TopicIdPartition,
+        name: &TopicPartition,
+        dir: usize,
+        now: Now,
+    ) {
+        self.defer_role_change(id, now);
+        self.removals.insert(id, (name.clone(), dir));
+        self.dirs_with_removals.insert(dir);
+    }
+
+    /// Such a directory gets no new log, because a recreated topic would find the files of the deleted one.
+    pub(super) fn has_removal_in(&self, dir: usize) -> bool {
+        self.dirs_with_removals.contains(&dir)
+    }
+
+    /// Drops the retries of a replica. Returns the directory in which they have left files, if any.
+    pub(super) fn forget(&mut self, id: TopicIdPartition) -> Option<usize> {
+        let removal_dir = self.removals.remove(&id).map(|(_, dir)| dir);
+        let dir = self.open_dir(id).or(removal_dir);
+        self.end_open(id);
+        self.pending.remove(&id);
+        self.late_elections.remove(&id);
+        dir
     }
 
     pub(super) fn retry_at(&self) -> Instant {
-        if self.failed_opens.is_empty() && self.deferred.is_empty() {
+        if self.pending.is_empty() {
             Instant::NEVER
         } else {
             self.retry_at
@@ -48,78 +101,56 @@ impl PendingRetries {
 }
 
 impl Publisher {
-    /// Removes a replica whose log could not be opened. On a full disk, its deletion is the way to free space.
-    pub(super) fn retire_unopened_log(
-        &mut self,
-        id: TopicIdPartition,
-        name: &TopicPartition,
-        kind: DirectoryKind,
-        now: Now,
-        out: &mut Outbox,
-    ) {
-        let partitions = &self.broker.partitions;
-        let Some(dir) = partitions.find_on_disk(id, name) else {
-            return;
-        };
-        let unique_id = Uuid::random(&mut self.prng);
-        match partitions
-            .dirs
-            .retire_partition_dir(dir, name, kind, unique_id)
-        {
-            Ok(path) if kind == DirectoryKind::Stray => self.stray_dirs.push(path),
-            // It has no readers to wait for.
-            Ok(path) => out.post(HousekeepingTask::RemoveDir {
-                dir,
-                path,
-                due_at: now.mono,
-            }),
-            Err(fault) => partitions.on_fault(fault, out),
+    pub(super) fn on_open_failed(&mut self, id: TopicIdPartition, dir: usize, now: Now) {
+        let assigned = (self.loader.image().topics).partition(id.topic_id, id.partition);
+        if assigned.is_some_and(|assigned| self.is_assigned_here(assigned)) {
+            self.retries.retry_open(id, Some(dir), now);
         }
     }
 
-    /// Retries the role changes that are waiting for disk space.
     pub(super) fn retry_due(&mut self, now: Now, out: &mut Outbox) {
         if now.mono < self.retries.retry_at() {
             return;
         }
-        let image = self.loader.image().clone();
-        let mut applied = Vec::new();
-        let deferred = std::mem::take(&mut self.retries.deferred);
-        let ids = std::mem::take(&mut self.retries.failed_opens);
-        for id in deferred.union(&ids).copied() {
-            let hosted = self.broker.partitions.hosted(id);
-            let topic = image.topics.get(id.topic_id);
+        let (image, ids) = (
+            self.loader.image().clone(),
+            mem::take(&mut self.retries.pending),
+        );
+        let local = |publisher: &Publisher, id: TopicIdPartition| {
             let assigned = image.topics.partition(id.topic_id, id.partition);
-            let local = assigned.filter(|assigned| self.is_assigned_here(assigned));
-            let (Some(topic), Some(assigned)) = (topic, local) else {
-                if let Some(hosted) = hosted {
-                    self.unassign_replica(id, &hosted.partition.name, now, out);
-                }
+            let assigned = assigned.filter(|assigned| publisher.is_assigned_here(assigned));
+            image.topics.get(id.topic_id).zip(assigned)
+        };
+        // As in a delta, removals come first.
+        self.retries.dirs_with_removals.clear();
+        for (id, (name, _)) in self.retries.removals.clone() {
+            match local(self, id) {
+                Some(_) => drop(self.retries.removals.remove(&id)),
+                None => self.unassign_replica(id, &name, now, out),
+            }
+        }
+        let mut applied = Vec::new();
+        for id in ids {
+            let Some((topic, assigned)) = local(self, id) else {
                 continue;
             };
-            match &hosted {
-                Some(_) if !deferred.contains(&id) => continue,
-                Some(hosted) if !self.broker.partitions.is_stalled(hosted) => {
-                    self.apply_topic_settings(&image, id, hosted, out);
-                }
-                _ => {}
-            }
+            self.reconfigure_partition(&image, id, now, out);
             let name = TopicPartition::new(topic.name.as_str(), id.partition);
             self.assign_replica(&image, id, &name, assigned, now, out);
-            let was_missing = hosted.is_none();
-            let hosted = self.broker.partitions.hosted(id);
-            if hosted.is_some_and(|hosted| !self.broker.partitions.is_stalled(&hosted)) {
-                if was_missing {
-                    Self::reset_coordinator(topic.name.as_str(), id.partition, out);
-                }
-                applied.push(PartitionDelta {
-                    topic_id: id.topic_id,
-                    topic,
-                    partition: id.partition,
-                    old: None,
-                    new: Some(assigned),
-                });
+            if self.retries.pending.contains(&id) || self.broker.partitions.dir_index(id).is_none()
+            {
+                continue;
             }
+            if self.retries.late_elections.remove(&id) {
+                Self::reset_coordinator(topic.name.as_str(), id.partition, out);
+            }
+            applied.push(PartitionDelta {
+                topic_id: id.topic_id,
+                topic,
+                partition: id.partition,
+                old: None,
+                new: Some(assigned),
+            });
         }
         self.partitions_per_dir.clear();
         self.notify_role_changes(applied.into_iter(), now, out);

@@ -3,19 +3,20 @@
 use std::sync::Mutex;
 use std::time::Duration;
 
-use milena_base::Timestamp;
+use milena_base::Instant;
 
 #[derive(Clone, Debug)]
 pub(crate) struct BackupState {
     pub interval: Duration,
-    /// The time of the last complete backup. Without one, the time since which one is expected.
-    pub last_completed_at: Timestamp,
+    /// The age of the last complete backup. Without one, how long one has been expected.
+    pub age: Duration,
+    pub measured_at: Instant,
     pub second_writer: Option<String>,
 }
 
 impl BackupState {
-    pub fn age_ms(&self, now: Timestamp) -> i64 {
-        now.0.saturating_sub(self.last_completed_at.0).max(0)
+    pub fn age_ms(&self, now: Instant) -> i64 {
+        (self.age + now.since(self.measured_at)).as_millis() as i64
     }
 }
 

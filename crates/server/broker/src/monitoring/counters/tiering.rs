@@ -43,7 +43,15 @@ pub(crate) enum TieringActivity {
     VerifyStore,
     /// Finding the segments and objects of records that are only in remote storage.
     FindSegments,
+    /// Having the key pairs of remote segments.
+    Decrypt,
     Backup,
+    CleanBackups,
+    VerifyBackup,
+    /// Finding out where the empty log of an elected leader continues.
+    ResumeLog,
+    /// Such a log had records.
+    RecoverRecords,
 }
 
 #[derive(Clone, Copy, Debug)]

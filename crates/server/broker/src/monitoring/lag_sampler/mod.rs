@@ -25,6 +25,7 @@ use crate::events::peers::PeerResponse;
 use crate::events::reply::Outbox;
 use crate::monitoring::lag::load::{LoadHistory, SAMPLE_INTERVAL};
 use crate::monitoring::lag::{EndOffsetHistory, LagSnapshot, SharePosition};
+use crate::partitions::dir_calls::DirCaller;
 use leaders::LeaderQueries;
 
 /// Metrics are usually scraped at least once a minute. Sampling stops after three minutes without a scrape.
@@ -156,6 +157,7 @@ impl LagSampler {
         out.post(GroupsEvent::SampleLag {
             include_shares,
             mailbox: 0,
+            after: None,
             sampled: Box::default(),
         });
     }
@@ -223,7 +225,7 @@ impl LagSampler {
     }
 
     fn record_local_end(&self, id: TopicIdPartition, end_history: &mut EndOffsetHistory, now: Now) {
-        if let Some(hosted) = self.broker.partitions.hosted(id) {
+        if let Some(hosted) = self.broker.partitions.hosted_for(DirCaller::LagSampler, id) {
             end_history.record(hosted.partition.high_watermark().0, now.wall.0);
         }
     }

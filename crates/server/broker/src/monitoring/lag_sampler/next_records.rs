@@ -13,6 +13,7 @@ use crate::broker::Broker;
 use crate::events::reply::Outbox;
 use crate::monitoring::lag::next_record::{NextRecordSearch, SearchRead, SearchStep};
 use crate::monitoring::lag::{LagSnapshot, PartitionOffset};
+use crate::partitions::dir_calls::DirCaller;
 use crate::partitions::hosted::Hosted;
 use crate::remote_reads::reads::{ConsumerRead, RemoteRead};
 
@@ -86,11 +87,20 @@ pub(super) fn look_up_next_records(
         }
     }
     for (id, position) in local.into_iter().take(LOCAL_LOOKUPS_MAX) {
-        if let Some(hosted) = broker.partitions.hosted(id) {
-            snapshot.continue_record_search(&position, |next| {
-                search_local_log(broker, &hosted, next, now, out)
-            });
-        }
+        let Some(hosted) = broker.partitions.hosted_for(DirCaller::LagSampler, id) else {
+            continue;
+        };
+        snapshot.continue_record_search(&position, |next| {
+            let (owner, dir, mut search) = (broker.clone(), hosted.dir(), *next);
+            let work = move |out: &mut Outbox| {
+                let timestamp = search_local_log(&owner, &hosted, &mut search, now, out);
+                (search, timestamp)
+            };
+            let (search, timestamp) =
+                (broker.partitions).call_in_dir(DirCaller::LagSampler, dir, out, work)?;
+            *next = search;
+            timestamp
+        });
     }
     for ((leader, lookup), positions) in remote {
         calls.request_next_records((leader, lookup), positions, snapshot, now, out);

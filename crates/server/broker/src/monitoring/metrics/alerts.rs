@@ -1,8 +1,10 @@
-//! Early warnings that Apache Kafka does not export: expiring certificates, filling disks and lost dead letters.
+//! Early warnings that Apache Kafka does not export: expiring certificates, filling disks, lost dead letters, and
+//! tombstones that wait for a replica.
 
 use milena_metrics::{Family, Kind, Label, Sink};
 
 use crate::broker::Broker;
+use crate::partitions::hosted::Hosted;
 
 static CERTIFICATE_EXPIRY: Family = Family::without_bean(
     Kind::Gauge,
@@ -30,8 +32,40 @@ static COMMITTED_TRUNCATIONS: Family = Family::without_bean(
     "milena_truncations_below_high_watermark_total",
     "Truncations that removed committed records from a replica. The server log names the partitions.",
 );
+static HELD_TOMBSTONES: Family = Family::without_bean(
+    Kind::Gauge,
+    "kafka_log_held_tombstones",
+    "Expired tombstones and transaction markers that compaction keeps until this replica is in sync again.",
+);
+
+/// One series for each replica that a partition waits for.
+fn collect_held_tombstones(broker: &Broker, sink: &mut dyn Sink) {
+    let (image, mut series) = (broker.view.image(), Vec::new());
+    for (id, hosted) in broker
+        .partitions
+        .open_partitions_where(Hosted::is_compacted)
+    {
+        let count = hosted.held_tombstones().count();
+        let assigned = image.topics.partition(id.topic_id, id.partition);
+        if let Some(assigned) = assigned.filter(|_| count > 0) {
+            let absent = (assigned.replicas.iter()).filter(|id| !assigned.isr.contains(id));
+            series.extend(absent.map(|replica| (hosted.partition.name.clone(), *replica, count)));
+        }
+    }
+    if !series.is_empty() && sink.family(&HELD_TOMBSTONES) {
+        for (name, replica, count) in series {
+            let labels = [
+                ("topic", Label::Text(&name.topic)),
+                ("partition", Label::Number(name.partition.into())),
+                ("replica", Label::Number(replica.into())),
+            ];
+            sink.series(&labels, count as f64);
+        }
+    }
+}
 
 pub(super) fn collect(broker: &Broker, sink: &mut dyn Sink) {
+    collect_held_tombstones(broker, sink);
     sink.single(
         &INVARIANT_VIOLATIONS,
         milena_base::invariant_violations() as f64,

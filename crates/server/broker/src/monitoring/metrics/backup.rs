@@ -1,6 +1,6 @@
 //! The age of the cluster's backups. Every broker that writes backups reports it.
 
-use milena_base::Timestamp;
+use milena_base::Instant;
 use milena_metrics::{Family, Kind, Sink};
 
 use crate::broker::Broker;
@@ -21,7 +21,7 @@ static SECOND_WRITER: Family = Family::without_bean(
     "1 if another cluster with this cluster's id writes to the remote storage.",
 );
 
-pub(super) fn collect(broker: &Broker, now: Timestamp, sink: &mut dyn Sink) {
+pub(super) fn collect(broker: &Broker, now: Instant, sink: &mut dyn Sink) {
     let Some(state) = broker.view.counts.backup.get() else {
         return;
     };

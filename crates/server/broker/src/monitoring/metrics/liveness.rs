@@ -16,8 +16,10 @@ pub struct Liveness {
 
 pub fn liveness(broker: &Broker, now: Instant) -> Liveness {
     let (stuck, partitions) = (broker.view.counts.activities.stuck(now), &broker.partitions);
-    // A thread that does no I/O can still wait for one that does.
-    let may_wait_for_disk = stuck.iter().any(|it| it.disk_use != DiskUse::None)
+    // A thread that does no I/O, or is between two steps, can still wait for one that does.
+    let may_wait_for_disk = stuck
+        .iter()
+        .any(|it| it.disk_use != DiskUse::None && it.work.is_some())
         || partitions.unopened.has_any()
         || !partitions.dirs.stalled_dirs().is_empty();
     Liveness {

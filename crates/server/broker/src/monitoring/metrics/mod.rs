@@ -35,7 +35,7 @@ use milena_metrics::Sink;
 use crate::broker::Broker;
 pub use groups::needs_lag_sample;
 pub use liveness::{Liveness, liveness};
-pub use server::is_ready;
+pub use server::{is_lagging, is_ready};
 
 /// Collects all metrics. This never blocks requests: expensive values are computed from copies, without holding locks.
 pub fn collect(broker: &Broker, now: Now, sink: &mut dyn Sink) {
@@ -60,7 +60,7 @@ pub fn collect(broker: &Broker, now: Now, sink: &mut dyn Sink) {
     controller::collect(broker, now, sink);
     shares::collect(broker, sink);
     tiering::collect(broker, now.mono, sink);
-    backup::collect(broker, now.wall, sink);
+    backup::collect(broker, now.mono, sink);
     topics::collect(broker, sink);
     groups::collect(broker, now, sink);
     alerts::collect(broker, sink);

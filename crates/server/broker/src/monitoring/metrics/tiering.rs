@@ -179,7 +179,7 @@ static LOADING_PARTITIONS: Family = Family::without_bean(
     "Tiered partitions that wait for their remote segment metadata.",
 );
 
-const ACTIVITIES: [(TieringActivity, &str); 7] = [
+const ACTIVITIES: [(TieringActivity, &str); 12] = [
     (TieringActivity::Backup, "backup"),
     (TieringActivity::Upload, "upload"),
     (TieringActivity::Delete, "delete"),
@@ -187,6 +187,11 @@ const ACTIVITIES: [(TieringActivity, &str); 7] = [
     (TieringActivity::WriteMetadata, "write_metadata"),
     (TieringActivity::VerifyStore, "verify_store"),
     (TieringActivity::FindSegments, "find_segments"),
+    (TieringActivity::Decrypt, "decrypt"),
+    (TieringActivity::CleanBackups, "clean_backups"),
+    (TieringActivity::VerifyBackup, "verify_backup"),
+    (TieringActivity::ResumeLog, "resume_log"),
+    (TieringActivity::RecoverRecords, "recover_records"),
 ];
 
 pub(super) fn collect(broker: &Broker, now: Instant, sink: &mut dyn Sink) {

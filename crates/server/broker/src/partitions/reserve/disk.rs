@@ -92,12 +92,12 @@ fn file_name(path: &Path) -> &str {
     name.unwrap_or_default()
 }
 
-fn is_segment(path: &Path) -> bool {
+pub(super) fn is_segment(path: &Path) -> bool {
     file_name(path).contains(".log")
 }
 
 /// The use of a partition's directory.
-fn dir_purpose(dir: &Path) -> WritePurpose {
+pub(super) fn dir_purpose(dir: &Path) -> WritePurpose {
     match file_name(dir).rsplit_once('-').unwrap_or_default().0 {
         METADATA_TOPIC => WritePurpose::Metadata,
         milena_tiered::catalog::TOPIC => WritePurpose::Coordination,
@@ -143,11 +143,19 @@ impl Disk for ReservingDisk {
     }
 
     fn remove_file(&self, path: &Path) -> io::Result<()> {
-        self.disk.remove_file(path)
+        let removed = self.disk.remove_file(path);
+        if let Some(reserve) = self.reserve_for(path).filter(|_| is_segment(path)) {
+            reserve.on_shrunk();
+        }
+        removed
     }
 
     fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
-        self.disk.remove_dir_all(path)
+        let removed = self.disk.remove_dir_all(path);
+        if let Some(reserve) = self.reserve_for(path) {
+            reserve.on_shrunk();
+        }
+        removed
     }
 
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
@@ -193,7 +201,9 @@ impl Disk for ReservingDisk {
     }
 
     fn space(&self, path: &Path) -> io::Result<Space> {
-        self.disk.space(path)
+        let space = self.disk.space(path)?;
+        let reserve = self.reserve_for(path);
+        Ok(reserve.map_or(space, |reserve| reserve.limit_space(space)))
     }
 
     fn lock(&self, path: &Path) -> io::Result<Box<dyn DirLock>> {
@@ -253,8 +263,12 @@ impl File for ReservingFile {
             largest_len.fetch_max(self.file.len()?, Ordering::AcqRel);
         }
         let purpose = self.purpose.min(WritePurpose::Maintenance);
-        self.reserve
-            .write_or_release(purpose, || self.file.set_len(len))
+        let truncate = || self.file.set_len(len);
+        let truncated = self.reserve.write_or_release(purpose, truncate);
+        if self.purpose == WritePurpose::Records {
+            self.reserve.on_shrunk();
+        }
+        truncated
     }
 
     fn len(&self) -> io::Result<u64> {
@@ -262,11 +276,11 @@ impl File for ReservingFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        self.file.sync_data()
+        self.reserve.record_if_failed(self.file.sync_data())
     }
 
     fn sync_all(&self) -> io::Result<()> {
-        self.file.sync_all()
+        self.reserve.record_if_failed(self.file.sync_all())
     }
 
     fn fd(&self) -> Option<BorrowedFd<'_>> {
@@ -298,6 +312,7 @@ mod tests {
         let size = ReserveSize {
             bytes,
             grows_with_partitions: true,
+            segment_bytes_max: None,
         };
         ReservingDisk::new(Arc::new(sim.clone()), &["/data".into()], size)
     }
@@ -310,6 +325,32 @@ mod tests {
         let disk = reserving_disk(&sim, RESERVE);
         disk.allocate_reserve(Path::new("/data"), 0);
         (sim, disk)
+    }
+
+    #[test]
+    fn a_directory_at_its_size_limit_is_full_until_segments_are_removed() {
+        let (sim, dir) = (SimDisk::new(1), Path::new("/data"));
+        let size = ReserveSize {
+            bytes: RESERVE,
+            grows_with_partitions: false,
+            segment_bytes_max: Some(QUOTA),
+        };
+        let start = || ReservingDisk::new(Arc::new(sim.clone()), &[dir.into()], size);
+        let create = |disk: &ReservingDisk, path: &str| {
+            sim.create_dir_all(dir.join(path).parent().unwrap())
+                .unwrap();
+            disk.open(&dir.join(path), OpenMode::Create).unwrap()
+        };
+        assert_eq!(fill_disk(&*create(&start(), "t-0/0.log")), QUOTA);
+        let disk = start();
+        disk.allocate_reserve(dir, 0);
+        let next = create(&disk, "t-0/1.log");
+        assert_eq!(fill_disk(&*next), 0, "a restart measures the directory");
+        assert_eq!(disk.space(dir).unwrap().free, 0);
+        let offsets = create(&disk, "__consumer_offsets-0/0.log");
+        offsets.write_all_at(&[&[1; 100]], 0).unwrap();
+        disk.remove_file(&dir.join("t-0/0.log")).unwrap();
+        assert_eq!(fill_disk(&*next), QUOTA);
     }
 
     fn is_reserve_intact(sim: &SimDisk) -> bool {

@@ -1,5 +1,6 @@
 //! Accesses the shards that this broker leads. A broker may be unable to connect to its own advertised address.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -10,6 +11,8 @@ use milena_records::ValidBatch;
 use super::{FETCH_WAIT, MetadataTopic, SHARD_FETCH_BYTES_MAX, ShardQuery};
 use crate::events::reply::Outbox;
 use crate::events::tiering::TieringEvent;
+use crate::partitions::Partitions;
+use crate::partitions::dir_calls::DirCaller;
 use crate::partitions::hosted::Hosted;
 use crate::waiting::parked::{Parked, ParkedSlot, WatchKey};
 
@@ -17,8 +20,9 @@ impl MetadataTopic {
     fn hosted(&self, index: usize) -> Result<Arc<Hosted>, ErrorCode> {
         let partitions = &self.broker.partitions;
         let id = TopicIdPartition::new(self.id.unwrap_or_default(), index as i32);
-        let hosted = partitions.find(id)?;
-        if partitions.is_stalled(&hosted) {
+        let hosted = partitions.hosted_for(DirCaller::Tiering, id);
+        let hosted = hosted.ok_or_else(|| self.broker.view.not_hosted_error(id))?;
+        if partitions.is_unresponsive(DirCaller::Tiering, hosted.dir()) {
             return Err(ErrorCode::KafkaStorageError);
         }
         Ok(hosted)
@@ -33,12 +37,17 @@ impl MetadataTopic {
         out: &mut Outbox,
     ) -> Result<(), ErrorCode> {
         let hosted = self.hosted(index)?;
-        let io_guard = self.broker.partitions.begin_io(&hosted);
-        let partition = &hosted.partition;
-        let appended = partition.append_as_leader(batch, true, AppendOrigin::Client, now);
-        drop(io_guard);
-        let appended = self.broker.waiting.on_appended(&hosted, appended, out);
-        appended.map(drop).map_err(|(code, _)| code)
+        let (broker, dir) = (self.broker.clone(), hosted.dir());
+        let append = move |out: &mut Outbox| {
+            let io_guard = broker.partitions.begin_io(&hosted);
+            let partition = &hosted.partition;
+            let appended = partition.append_as_leader(batch, true, AppendOrigin::Client, now);
+            drop(io_guard);
+            let appended = broker.waiting.on_appended(&hosted, appended, out);
+            appended.map(drop).map_err(|(code, _)| code)
+        };
+        let result = (self.broker.partitions).call_in_dir(DirCaller::Tiering, dir, out, append);
+        result.unwrap_or(Err(ErrorCode::RequestTimedOut))
     }
 
     pub(super) fn look_up_local(&self, query: ShardQuery) -> Result<Offset, ErrorCode> {
@@ -91,27 +100,41 @@ impl MetadataTopic {
         if query.offset >= offsets.high_watermark {
             return Ok(Bytes::new());
         }
-        let _io_guard = self.broker.partitions.begin_io(&hosted);
-        let (reader, bound) = (hosted.partition.reader(), offsets.high_watermark);
-        let slice = match reader.read(query.offset, SHARD_FETCH_BYTES_MAX, bound, true) {
-            Ok(slice) => slice,
-            Err(ReadError::Fault(fault)) => {
-                self.broker.partitions.on_fault(fault, out);
-                return Err(ErrorCode::KafkaStorageError);
-            }
-            Err(_) => return Err(ErrorCode::KafkaStorageError),
-        };
-        let bytes = slice
-            .file
-            .as_ref()
-            .map_or(Ok(Vec::new()), |file| file.read());
-        let bytes = bytes.map_err(|_| ErrorCode::KafkaStorageError)?;
-        Ok(bytes.into())
+        let range = query.offset..offsets.high_watermark;
+        let bytes = (self.broker.partitions).call_on_replica(
+            DirCaller::Tiering,
+            &hosted,
+            out,
+            move |partitions, hosted, out| read(partitions, hosted, range, out),
+        );
+        bytes.flatten().ok_or(ErrorCode::KafkaStorageError)
     }
 
     pub fn on_readable(&mut self) {
         self.leaders_being_fetched.remove(&self.broker.view.node());
     }
+}
+
+fn read(
+    partitions: &Partitions,
+    hosted: &Hosted,
+    range: Range<Offset>,
+    out: &mut Outbox,
+) -> Option<Bytes> {
+    let reader = hosted.partition.reader();
+    let slice = match reader.read(range.start, SHARD_FETCH_BYTES_MAX, range.end, true) {
+        Ok(slice) => slice,
+        Err(ReadError::Fault(fault)) => {
+            partitions.on_fault(fault, out);
+            return None;
+        }
+        Err(_) => return None,
+    };
+    let bytes = slice
+        .file
+        .as_ref()
+        .map_or(Ok(Vec::new()), |file| file.read());
+    bytes.ok().map(Bytes::from)
 }
 
 /// Waits until a high watermark passes its offset.

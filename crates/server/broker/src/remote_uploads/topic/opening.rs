@@ -145,9 +145,9 @@ impl MetadataTopic {
             ("min.insync.replicas", min_isr.to_string()),
             ("remote.storage.enable", "false".to_owned()),
             ("unclean.leader.election.enable", "false".to_owned()),
+            // Milena flushes the topic in any case, but Apache Kafka's brokers need the key.
+            ("flush.messages", "1".to_owned()),
         ];
-        // Without other replicas, a power failure could lose a record after its local segment was deleted.
-        let flush = (replication == 1).then(|| ("flush.messages", "1".to_owned()));
         let config = |(name, value): (&'static str, String)| CreatableTopicConfig {
             name: name.into(),
             value: Some(value.into()),
@@ -156,7 +156,7 @@ impl MetadataTopic {
             name: TOPIC.into(),
             num_partitions: options.partitions as i32,
             replication_factor: replication,
-            configs: configs.into_iter().chain(flush).map(config).collect(),
+            configs: configs.into_iter().map(config).collect(),
             ..CreatableTopic::default()
         };
         if let Some(request) = creation_request_for(view, [topic], now) {

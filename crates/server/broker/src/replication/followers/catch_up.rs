@@ -11,6 +11,7 @@ use crate::broker::Broker;
 use crate::events::mailbox::Mailbox;
 use crate::events::replication::{CatchUpEvent, FollowersEvent};
 use crate::events::reply::Outbox;
+use crate::monitoring::counters::activity::DiskUse;
 
 /// The mailbox that fetches for out-of-sync replicas.
 pub struct CatchUp {
@@ -32,12 +33,13 @@ impl Mailbox for CatchUp {
 
     fn step(&mut self, event: CatchUpEvent, now: Now, out: &mut Outbox) {
         match event {
-            CatchUpEvent::Assigned(all) => self.fetcher.follow_all(all, now, out),
+            CatchUpEvent::Assigned { leaders, .. } => self.fetcher.follow_all(leaders, now, out),
             CatchUpEvent::Reconfigured => self.fetcher.reconfigure(now, out),
             CatchUpEvent::Response(response) => {
-                let caught_up = self.fetcher.on_response(response, now, out);
-                if !caught_up.is_empty() {
-                    out.post(FollowersEvent::CaughtUp(caught_up));
+                let partitions = self.fetcher.on_response(response, now, out);
+                if !partitions.is_empty() {
+                    let shard = self.fetcher.owner.index;
+                    out.post(FollowersEvent::CaughtUp { shard, partitions });
                 }
             }
             CatchUpEvent::Synced { .. } => self.fetcher.send_requests(now, out),
@@ -51,6 +53,10 @@ impl Mailbox for CatchUp {
 
     fn deadline(&self) -> Instant {
         self.fetcher.deadline()
+    }
+
+    fn disk_use(&self) -> DiskUse {
+        DiskUse::Directory(self.fetcher.dir())
     }
 
     fn is_finished(&self) -> bool {

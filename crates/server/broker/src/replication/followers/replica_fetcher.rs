@@ -55,7 +55,7 @@ pub(super) struct ReplicaFetcher {
     role: FetcherRole,
     /// Whether the fetch wait time is shortened.
     pub uses_short_wait: bool,
-    owner: Owner,
+    pub owner: Owner,
     /// The number of fetchers for each leader, in all shards together.
     fetchers_per_leader: u16,
     slots: BTreeMap<FetcherId, FetcherSlot>,
@@ -68,13 +68,18 @@ impl ReplicaFetcher {
         ReplicaFetcher {
             role,
             uses_short_wait: role == FetcherRole::CatchUp,
-            fetchers_per_leader: fetcher_count(&broker.view),
+            fetchers_per_leader: fetcher_count(&broker.view, owner),
             broker,
             slots: BTreeMap::new(),
             followed_partitions: BTreeMap::new(),
             owner,
             call_ids: CallIds::new(owner),
         }
+    }
+
+    /// The log directory of this shard's partitions.
+    pub fn dir(&self) -> usize {
+        self.owner.index % self.broker.partitions.dirs.all().len()
     }
 
     /// Sets the leader to fetch each partition from. `None` stops fetching it.
@@ -134,7 +139,7 @@ impl ReplicaFetcher {
 
     /// Redistributes the partitions if the configured number of fetchers has changed.
     pub fn reconfigure(&mut self, now: Now, out: &mut Outbox) {
-        let fetchers = fetcher_count(&self.broker.view);
+        let fetchers = fetcher_count(&self.broker.view, self.owner);
         if fetchers != self.fetchers_per_leader {
             let followed = self.followed_partitions.clone();
             followed.keys().for_each(|id| self.follow(*id, None, now));
@@ -336,8 +341,10 @@ impl ReplicaFetcher {
     }
 }
 
-fn fetcher_count(view: &View) -> u16 {
-    view.settings.threads.fetchers(view.layers().current()) as u16
+/// Each shard has at least one fetcher.
+fn fetcher_count(view: &View, owner: Owner) -> u16 {
+    let configured = view.settings.threads.fetchers(view.layers().current());
+    configured.max(owner.count) as u16
 }
 
 fn log_state(

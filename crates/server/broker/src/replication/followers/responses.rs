@@ -22,6 +22,7 @@ use crate::events::peers::CallError;
 use crate::events::reply::Outbox;
 use crate::partitions::Partitions;
 use crate::partitions::hosted::Hosted;
+use crate::partitions::io_health::IoGuard;
 use crate::partitions::recovery_points::LoweredRecoveryPoints;
 use crate::waiting::syncs::request_sync;
 
@@ -89,7 +90,7 @@ fn on_partition_data(
     };
     let action = fetcher.on_partition_result(id, result, now.mono);
     let hosted = broker.partitions.hosted(id)?;
-    let io_guard = broker.partitions.begin_io_unless_stalled(&hosted);
+    let io_guard = begin_io_for(&broker.partitions, &hosted, action);
     let (leader_epoch, outcome) = match action {
         FollowerAction::Nothing => return None,
         FollowerAction::Append { leader_epoch, .. }
@@ -135,6 +136,24 @@ fn on_partition_data(
     };
     fetcher.on_action_done(id, leader_epoch, outcome, now.mono);
     Some((leader_epoch, outcome))
+}
+
+/// Returns `None` if the action has to wait for the disk. A hanging sync does not delay an append, but it defers a change
+/// of the role.
+fn begin_io_for<'a>(
+    partitions: &'a Partitions,
+    hosted: &Hosted,
+    action: FollowerAction,
+) -> Option<IoGuard<'a>> {
+    let epoch = hosted.partition.role().leader_epoch;
+    match action {
+        FollowerAction::Append { leader_epoch, .. }
+            if leader_epoch == epoch && !partitions.blocks_appends(hosted) =>
+        {
+            Some(partitions.begin_io(hosted))
+        }
+        _ => partitions.begin_io_unless_stalled(hosted),
+    }
 }
 
 /// Logs what a truncation removed.
@@ -189,6 +208,7 @@ impl FetchedPartition<'_> {
         self.hosted.traffic.replicated_in.add(fetched_bytes);
         let high_watermark = Offset(data.high_watermark);
         let partitions = &self.broker.partitions;
+        let log_start = self.hosted.partition.reader().log_start();
         let appended = partitions.append_or_reclaim(self.id, self.hosted, now, || {
             self.hosted.partition.append_as_follower(
                 self.leader_epoch,
@@ -200,6 +220,10 @@ impl FetchedPartition<'_> {
             )
         });
         request_sync(self.hosted, out);
+        let has_new_start = self.hosted.partition.reader().log_start() > log_start;
+        if has_new_start && self.hosted.flushes_each_append() {
+            out.post(HousekeepingTask::LogStartRaised(self.hosted.dir()));
+        }
         let lag = appended.map(|result| {
             if let Some(flush) = result.rolled {
                 let partition = self.id;

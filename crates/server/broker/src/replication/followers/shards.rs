@@ -1,37 +1,70 @@
-//! Divides the followed partitions between shards. A partition's shard never changes while the node runs, so only one
-//! thread appends to it. Each shard has its own fetchers, and thus its own connections and fetch sessions.
+//! Divides the followed partitions between shards. Shard `n` serves the log directory `n % dirs`, so a device that is slow
+//! or hangs delays no replica on another. Each shard has its own fetchers, and thus its own connections and fetch sessions.
+//!
+//! A partition changes its shard only after a move to another directory. If both shards fetch it for a moment, the log
+//! rejects the records that do not begin at its end.
 
 use milena_base::TopicIdPartition;
 use milena_coordinator::Owner;
 
 use super::{CatchUp, Followers};
 use crate::broker::Broker;
-use crate::events::replication::{CatchUpEvent, FollowersEvent};
+use crate::events::replication::{CatchUpEvent, FollowerAssignment, FollowersEvent};
 use crate::events::shards::{
-    DeliverFn, Sharded, broadcast, shard_of_call_id, split_by_shard, topic_hash,
+    DeliverFn, Sharded, broadcast, shard_of, shard_of_call_id, topic_hash,
 };
 
 impl Followers {
     pub fn sharded(broker: &Broker) -> Sharded<Followers> {
         let shard = |owner| Followers::new(broker.clone(), owner);
-        Sharded::new(broker.view.settings.threads.followers, shard, route)
+        let dirs = broker.partitions.dirs.all().len();
+        Sharded::new(shard_count(broker), shard, move |event, count, deliver| {
+            route(event, count, dirs, deliver);
+        })
     }
 }
 
 impl CatchUp {
     pub fn sharded(broker: &Broker) -> Sharded<CatchUp> {
         let shard = |owner| CatchUp::new(broker.clone(), owner);
-        let count = broker.view.settings.threads.followers;
-        Sharded::new(count, shard, route_catch_up)
+        Sharded::new(shard_count(broker), shard, route_catch_up)
     }
 }
 
-fn route(event: FollowersEvent, count: usize, deliver: DeliverFn<'_, FollowersEvent>) {
+fn shard_count(broker: &Broker) -> usize {
+    let threads = broker.view.settings.threads.followers;
+    threads.next_multiple_of(broker.partitions.dirs.all().len())
+}
+
+/// The shards of the other directories receive an assignment without a leader, because the replica may have moved.
+fn split_assignments(
+    all: Vec<FollowerAssignment>,
+    count: usize,
+    dirs: usize,
+    deliver: DeliverFn<'_, FollowersEvent>,
+) {
+    let mut parts = vec![Vec::new(); count];
+    for assignment in all {
+        let first_shard = shard_of(assignment.id, count / dirs) * dirs;
+        for dir in 0..dirs {
+            parts[first_shard + dir].push(FollowerAssignment {
+                leader: assignment.leader.filter(|_| dir == assignment.dir),
+                ..assignment
+            });
+        }
+    }
+    for (shard, part) in parts.into_iter().enumerate() {
+        if !part.is_empty() {
+            deliver(shard, FollowersEvent::Assigned(part));
+        }
+    }
+}
+
+fn route(event: FollowersEvent, count: usize, dirs: usize, deliver: DeliverFn<'_, FollowersEvent>) {
     use FollowersEvent::{Assigned, CaughtUp, Reconfigured, Response, Stop, Synced};
     match event {
-        Synced { shard } => deliver(shard, Synced { shard }),
-        Assigned(all) => split_by_shard(all, |assignment| assignment.id, Assigned, count, deliver),
-        CaughtUp(all) => split_by_shard(all, |(id, _)| *id, CaughtUp, count, deliver),
+        Synced { shard } | CaughtUp { shard, .. } => deliver(shard, event),
+        Assigned(all) => split_assignments(all, count, dirs, deliver),
         Response(response) => deliver(
             shard_of_call_id(response.call_id, count),
             Response(response),
@@ -44,8 +77,7 @@ fn route(event: FollowersEvent, count: usize, deliver: DeliverFn<'_, FollowersEv
 fn route_catch_up(event: CatchUpEvent, count: usize, deliver: DeliverFn<'_, CatchUpEvent>) {
     use CatchUpEvent::{Assigned, Reconfigured, Response, Stop, Synced};
     match event {
-        Synced { shard } => deliver(shard, Synced { shard }),
-        Assigned(all) => split_by_shard(all, |(id, _)| *id, Assigned, count, deliver),
+        Synced { shard } | Assigned { shard, .. } => deliver(shard, event),
         Response(response) => deliver(
             shard_of_call_id(response.call_id, count),
             Response(response),
@@ -71,7 +103,6 @@ mod tests {
     use milena_base::Uuid;
 
     use super::*;
-    use crate::events::shards::shard_of;
 
     #[test]
     fn every_fetcher_is_used_and_belongs_to_one_shard() {

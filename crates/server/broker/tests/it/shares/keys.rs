@@ -70,6 +70,24 @@ fn broker_configs_limit_record_locks_and_their_duration() {
     assert_eq!(member.fetch(&mut node, &[], 100), [(0, 99, 2)]);
 }
 
+// Sees: group:share.partition.max.record.locks, group:share.delivery.count.limit
+#[test]
+fn group_configs_limit_record_locks_and_deliveries() {
+    let mut node = start();
+    let configs = [
+        ("share.partition.max.record.locks", "100"),
+        ("share.delivery.count.limit", "2"),
+    ];
+    let mut member = connect_member(&mut node, &configs);
+    produce(&mut node, "t", 100);
+    produce(&mut node, "t", 1);
+    for delivery in [1, 2] {
+        assert_eq!(member.fetch(&mut node, &[], 500), [(0, 99, delivery)]);
+        assert_eq!(member.acknowledge(&mut node, 0, 99, RELEASE), 0);
+    }
+    assert_eq!(member.fetch(&mut node, &[], 500), [(100, 100, 1)]);
+}
+
 // Sees: group:share.renew.acknowledge.enable
 #[test]
 fn a_group_may_forbid_to_renew_locks() {

@@ -252,6 +252,18 @@ fn requests_with_very_many_topics_and_partitions_get_one_result_for_each() {
 }
 
 #[test]
+fn records_in_flight_do_not_count_toward_the_limit_of_a_fetch() {
+    let mut node = start();
+    let topic = create_topic(&mut node, "t", &[]);
+    init_group(&mut node, topic, &[]);
+    let mut member = Member::connect(&mut node, "a", topic);
+    (0..8).for_each(|_| produce(&mut node, "t", 1));
+    assert_eq!(member.fetch(&mut node, &[], 5), [(0, 4, 1)]);
+    assert_eq!(member.acknowledge(&mut node, 0, 0, RELEASE), 0);
+    assert_eq!(member.fetch(&mut node, &[], 3), [(0, 0, 2), (5, 6, 1)]);
+}
+
+#[test]
 fn an_acknowledgement_of_the_largest_offset_is_rejected() {
     let mut node = start();
     let topic = create_topic(&mut node, "t", &[]);

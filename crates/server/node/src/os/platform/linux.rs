@@ -28,7 +28,18 @@ pub fn limit_unsent_bytes(socket: BorrowedFd<'_>, bytes: i32) {
 /// Lets the kernel size a receive buffer again after its size was set. Before Linux 5.14, it stays fixed.
 pub fn resume_receive_buffer_tuning(socket: BorrowedFd<'_>) {
     const SO_BUF_LOCK: i32 = 72;
-    set_option(socket, libc::SOL_SOCKET, SO_BUF_LOCK, 0);
+    const SOCK_SNDBUF_LOCK: i32 = 1;
+    let (mut locks, mut length) = (0i32, size_of::<i32>() as libc::socklen_t);
+    let (fd, pointer) = (socket.as_raw_fd(), (&raw mut locks).cast());
+    // SAFETY: the pointer and the length describe `locks`, which outlives the call.
+    unsafe { libc::getsockopt(fd, libc::SOL_SOCKET, SO_BUF_LOCK, pointer, &raw mut length) };
+    // `socket.send.buffer.bytes` stays in effect.
+    set_option(
+        socket,
+        libc::SOL_SOCKET,
+        SO_BUF_LOCK,
+        locks & SOCK_SNDBUF_LOCK,
+    );
 }
 
 /// Sets an option that the kernel may lack. The socket also works without it.

@@ -13,6 +13,7 @@ pub mod properties;
 pub mod quorums;
 pub mod remote_storage;
 pub mod services;
+pub mod stuck_transactions;
 mod timestamps;
 pub mod transactions;
 
@@ -32,6 +33,7 @@ pub fn check_cluster(cluster: &Cluster, command: CommandLine<'_>, report: &mut R
     disks::check(cluster, report);
     certificates::check(cluster, report);
     transactions::check(cluster, command, report);
+    stuck_transactions::check(cluster, command, report);
     timestamps::check(cluster, report);
     files::check(cluster, report);
     groups::check(cluster, report);

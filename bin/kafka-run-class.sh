@@ -1,0 +1,6 @@
+#!/bin/sh
+here=$(dirname "$0")
+export MILENA_SCRIPTS="$here"
+bin=${MILENA_BIN:-$here/../target/release/milena}
+[ -x "$bin" ] || bin=milena
+exec "$bin" kafka-run-class "$@"

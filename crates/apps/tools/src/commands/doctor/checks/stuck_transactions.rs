@@ -1,0 +1,139 @@
+//! Stuck transactional ids: the outcome of their transaction is decided, but its markers are not written. Their
+//! producers receive CONCURRENT_TRANSACTIONS until then.
+
+use std::collections::BTreeMap;
+
+use milena_admin::Snapshot;
+use milena_admin::health::{CommandLine, Report, abbreviated, pluralize};
+use milena_client::{Connection, Error};
+use milena_protocol::describe_transactions_response::TransactionState;
+use milena_protocol::{DescribeTransactionsRequest, ListTransactionsRequest};
+use tokio::time::{Duration, Instant, sleep};
+
+use crate::commands::doctor::cluster::{Cluster, Probed, call};
+use crate::commands::doctor::probe::Probe;
+use crate::shared::transactions::partitions_of;
+
+const SUBJECT: &str = "transactions";
+const PREPARED: [&str; 2] = ["PrepareCommit", "PrepareAbort"];
+/// A younger transaction is not reported, unless its timeout has passed.
+const AGE_MS_MIN: i32 = 60_000;
+/// Markers usually take milliseconds, so a transaction that is merely ending has changed after this time.
+const RECHECK_DELAY: Duration = Duration::from_millis(300);
+
+/// Returns the old transactions that stay in a prepared state.
+pub async fn find(
+    snapshot: &Snapshot,
+    probes: &BTreeMap<i32, Probe>,
+    deadline: Instant,
+) -> Probed<Vec<TransactionState>> {
+    if !snapshot.topics.contains_key("__transaction_state") {
+        return Ok(Vec::new());
+    }
+    let mut stuck = prepared(probes, deadline).await?;
+    stuck.retain(|state| is_old(state, snapshot.taken_ms));
+    if !stuck.is_empty() {
+        sleep(RECHECK_DELAY).await;
+        let later = prepared(probes, deadline).await?;
+        stuck.retain(|state| later.contains(state));
+    }
+    Ok(stuck)
+}
+
+fn is_old(state: &TransactionState, now_ms: i64) -> bool {
+    let age_ms = now_ms.saturating_sub(state.transaction_start_time_ms);
+    age_ms > i64::from(state.transaction_timeout_ms.min(AGE_MS_MIN))
+}
+
+/// Other checks report the brokers that have no connection.
+async fn prepared(
+    probes: &BTreeMap<i32, Probe>,
+    deadline: Instant,
+) -> Probed<Vec<TransactionState>> {
+    let mut found = Vec::new();
+    for connection in probes.values().filter_map(|it| it.connection.as_ref()) {
+        found.extend(prepared_at(connection, deadline).await?);
+    }
+    Ok(found)
+}
+
+async fn prepared_at(connection: &Connection, deadline: Instant) -> Probed<Vec<TransactionState>> {
+    let request = ListTransactionsRequest {
+        duration_filter: -1,
+        state_filters: PREPARED.map(Into::into).into(),
+        ..Default::default()
+    };
+    let listed = call(connection, &request, deadline).await?;
+    Error::check(listed.error_code, None).map_err(|error| error.to_string())?;
+    if listed.transaction_states.is_empty() {
+        return Ok(Vec::new());
+    }
+    let ids = listed.transaction_states.into_iter();
+    let request = DescribeTransactionsRequest {
+        transactional_ids: ids.map(|state| state.transactional_id).collect(),
+    };
+    let mut states = call(connection, &request, deadline)
+        .await?
+        .transaction_states;
+    states.retain(|state| PREPARED.contains(&state.transaction_state.as_str()));
+    Ok(states)
+}
+
+pub fn check(cluster: &Cluster, command: CommandLine<'_>, report: &mut Report) {
+    let stuck = match &cluster.stuck_transactions {
+        Ok(stuck) => stuck,
+        Err(reason) => return report.not_checked(SUBJECT, reason),
+    };
+    let Some(first) = stuck.first() else {
+        return;
+    };
+    let ids = stuck.iter().map(|state| {
+        let (id, state) = (&state.transactional_id, &state.transaction_state);
+        format!("{id} in {state}")
+    });
+    let partitions = stuck.iter().flat_map(partitions_of);
+    let describe = format!("describe --transactional-id {}", first.transactional_id);
+    report.problem(
+        SUBJECT,
+        format!(
+            "{} stuck ({}): the markers for {} are not written, so no new transaction can begin.",
+            pluralize(stuck.len(), "transactional id is", "transactional ids are"),
+            abbreviated(ids),
+            abbreviated(partitions)
+        ),
+        format!(
+            "Give these partitions a leader and enough in-sync replicas; `{}` lists them. If the coordinator is an \
+             Apache Kafka broker that logs fenced markers, use another transactional id.",
+            command("kafka-transactions", &describe)
+        ),
+    );
+}
+
+#[cfg(test)]
+mod tests {
+    use milena_protocol::describe_transactions_response::TopicData;
+
+    use super::*;
+
+    #[test]
+    fn an_old_prepared_transaction_is_reported_with_its_partitions() {
+        let state = TransactionState {
+            transactional_id: "app".into(),
+            transaction_state: "PrepareAbort".into(),
+            transaction_timeout_ms: 900_000,
+            transaction_start_time_ms: 1000,
+            topics: vec![TopicData {
+                topic: "payments".into(),
+                partitions: vec![3],
+            }],
+            ..Default::default()
+        };
+        assert!(!is_old(&state, 61_000) && is_old(&state, 61_001));
+        let (mut cluster, mut report) = (Cluster::healthy(1), Report::default());
+        cluster.stuck_transactions = Ok(vec![state]);
+        check(&cluster, &|tool, _| tool.to_owned(), &mut report);
+        let expected =
+            "1 transactional id is stuck (app in PrepareAbort): the markers for payments-3 are not";
+        assert!(report.findings[0].message.starts_with(expected));
+    }
+}

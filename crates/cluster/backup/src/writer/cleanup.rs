@@ -1,0 +1,239 @@
+//! Deletes outdated backups in the background, so that no backup waits for it.
+//!
+//! An object stays for `remote.storage.deletion.delay.ms` after it was replaced, and long enough for a restore that is
+//! reading it. The keys show when it was replaced, so a new process or leader continues the delay.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use futures_util::future::try_join_all;
+use milena_base::{Instant, Now, Timestamp, TopicIdPartition};
+use milena_metadata::Image;
+use milena_tiered::RemoteStorage;
+
+use super::{Host, Settings, Task, Writer};
+use crate::Error;
+use crate::blobs;
+use crate::layout::{Chain, current_chain, list};
+use crate::proof::Superseded;
+
+/// Without a delay, an outdated object stays for this many backup intervals, up to [`GRACE_MAX`].
+const GRACE_INTERVALS: u32 = 10;
+const GRACE_MAX: Duration = Duration::from_secs(3600);
+const CONCURRENT_DELETIONS: usize = 8;
+/// A few objects that cannot be deleted do not stop a pass, but a failing store does.
+const FAILURES_MAX: usize = 8;
+
+/// Something that a newer backup has replaced.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Outdated {
+    /// An object without data, or with a time in the future that hides newer ones. It is not delayed.
+    Obsolete(String),
+    Positions(String),
+    /// A backup of the metadata, with the next one. The logs of the topics that only it has are deleted with it.
+    Metadata {
+        key: String,
+        next: String,
+    },
+    Chain(TopicIdPartition, Chain),
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Replacement {
+    time: Timestamp,
+    found_at: Instant,
+}
+
+impl Replacement {
+    fn is_due(self, outdated: &Outdated, settings: Settings, now: Now) -> bool {
+        let waited = now.mono.since(self.found_at);
+        // A clock that was wrong must not keep an object forever.
+        let age_ms = now.wall.0.saturating_sub(self.time.0).max(0);
+        let is_delay_over =
+            Duration::from_millis(age_ms as u64).max(waited) >= settings.deletion_delay;
+        let grace = settings.intervals(GRACE_INTERVALS).min(GRACE_MAX);
+        match outdated {
+            Outdated::Obsolete(_) => true,
+            // Several newer ones were retained first.
+            Outdated::Metadata { .. } => is_delay_over,
+            Outdated::Positions(_) | Outdated::Chain(..) => is_delay_over && waited >= grace,
+        }
+    }
+}
+
+#[derive(Debug, Default)]
+struct Queue {
+    proof: Option<Superseded>,
+    outdated: BTreeMap<Outdated, Replacement>,
+}
+
+/// What waits to be deleted. Backups find it again in their listings if it is forgotten.
+#[derive(Debug, Default)]
+pub(super) struct Cleanup(Mutex<Queue>);
+
+impl Cleanup {
+    fn lock(&self) -> MutexGuard<'_, Queue> {
+        self.0.lock().expect("no panic while held")
+    }
+
+    /// Each object comes with the time at which it was replaced.
+    pub fn add(&self, proof: Superseded, found: Vec<(Outdated, Timestamp)>, found_at: Instant) {
+        let mut queue = self.lock();
+        queue.proof = Some(proof);
+        for (outdated, time) in found {
+            queue
+                .outdated
+                .entry(outdated)
+                .or_insert(Replacement { time, found_at });
+        }
+    }
+
+    /// Forgets everything, because the generation or the store has changed.
+    pub fn clear(&self) {
+        *self.lock() = Queue::default();
+    }
+
+    fn due(&self, settings: Settings, now: Now) -> Option<(Superseded, Vec<Outdated>)> {
+        let queue = self.lock();
+        let due = queue
+            .outdated
+            .iter()
+            .filter(|(outdated, it)| it.is_due(outdated, settings, now));
+        Some((
+            queue.proof.clone()?,
+            due.map(|(outdated, _)| outdated.clone()).collect(),
+        ))
+    }
+}
+
+pub(super) async fn run<H: Host>(writer: Arc<Writer<H>>) {
+    let (storage, cleanup) = (&*writer.storage, &writer.cleanup);
+    loop {
+        let (settings, image) = writer.next_background_step().await;
+        let Some((proof, due)) = cleanup.due(settings, storage.runtime().now()) else {
+            continue;
+        };
+        let (mut errors, mut is_metadata_stuck) = (Vec::new(), false);
+        for outdated in &due {
+            let is_queued = cleanup.lock().outdated.contains_key(outdated);
+            if !is_queued || !storage.gate().may_delete() || errors.len() == FAILURES_MAX {
+                break;
+            }
+            // The deletion of older metadata has to read the next one.
+            let is_metadata = matches!(outdated, Outdated::Metadata { .. });
+            if is_metadata && is_metadata_stuck {
+                continue;
+            }
+            match delete(storage, &proof, outdated, &image).await {
+                Ok(()) => _ = cleanup.lock().outdated.remove(outdated),
+                Err(error) => {
+                    is_metadata_stuck |= is_metadata;
+                    errors.push(error);
+                }
+            }
+        }
+        let result = errors.pop().map_or(Ok(()), Err);
+        writer.host.report(Task::Cleanup, result);
+    }
+}
+
+async fn delete(
+    storage: &RemoteStorage,
+    proof: &Superseded,
+    outdated: &Outdated,
+    image: &Image,
+) -> Result<(), Error> {
+    match outdated {
+        Outdated::Obsolete(key) | Outdated::Positions(key) => proof.delete(storage, key).await,
+        Outdated::Metadata { key, next } => {
+            match delete_removed_topics(storage, proof, [key, next], image).await {
+                Err(error) if !error.is_unreadable() => Err(error),
+                _ => proof.delete(storage, key).await,
+            }
+        }
+        Outdated::Chain(id, chain) => {
+            let layout = proof.layout();
+            let pieces = layout.pieces_of(storage, *id).await?;
+            // The newer copy may have been lost since.
+            if current_chain(&pieces)
+                .first()
+                .is_none_or(|it| it.chain <= *chain)
+            {
+                return Ok(());
+            }
+            let old = pieces.iter().filter(|it| it.chain == *chain);
+            delete_all(
+                storage,
+                proof,
+                old.map(|it| layout.piece(*id, it)).collect(),
+            )
+            .await
+        }
+    }
+}
+
+async fn delete_all(
+    storage: &RemoteStorage,
+    proof: &Superseded,
+    keys: Vec<String>,
+) -> Result<(), Error> {
+    for chunk in keys.chunks(CONCURRENT_DELETIONS) {
+        let deletions: Vec<_> = chunk.iter().map(|key| proof.delete(storage, key)).collect();
+        try_join_all(deletions).await?;
+    }
+    Ok(())
+}
+
+/// Deletes the logs of the topics that were removed between two backups of the metadata. A topic id that is merely
+/// unknown may belong to newer metadata.
+async fn delete_removed_topics(
+    storage: &RemoteStorage,
+    proof: &Superseded,
+    [earlier, next]: [&String; 2],
+    current: &Image,
+) -> Result<(), Error> {
+    let earlier = blobs::read_metadata(storage, earlier).await?;
+    let mut removed = Vec::from_iter(earlier.topics.iter().map(|topic| topic.id));
+    removed.retain(|id| current.topics.get(*id).is_none());
+    if removed.is_empty() {
+        return Ok(());
+    }
+    let next = blobs::read_metadata(storage, next).await?;
+    removed.retain(|id| next.topics.get(*id).is_none());
+    for id in removed {
+        let objects = list(storage, &proof.layout().topic_dir(id)).await?;
+        delete_all(
+            storage,
+            proof,
+            objects.into_iter().map(|it| it.key).collect(),
+        )
+        .await?;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_delay_counts_from_the_replacement_and_the_grace_period_from_its_discovery() {
+        let is_due = |delay_ms, replaced_ms, waited_ms| {
+            let settings = Settings {
+                interval: Duration::from_secs(1),
+                may_delete: true,
+                deletion_delay: Duration::from_millis(delay_ms),
+            };
+            let replacement = Replacement {
+                time: Timestamp(replaced_ms),
+                found_at: Instant::ZERO,
+            };
+            let now = Now::from_millis(waited_ms, 100_000);
+            replacement.is_due(&Outdated::Positions(String::new()), settings, now)
+        };
+        assert!(!is_due(0, 0, 9_999) && is_due(0, 100_000, 10_000));
+        assert!(!is_due(60_000, 40_001, 10_000) && is_due(60_000, 40_000, 10_000));
+        assert!(!is_due(60_000, i64::MAX, 59_999) && is_due(60_000, i64::MAX, 60_000));
+    }
+}

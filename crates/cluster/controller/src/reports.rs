@@ -1,0 +1,85 @@
+//! What brokers report in Milena's additional heartbeat fields. This state is in memory only.
+//!
+//! A broker that returns at a new address cannot be reached by its peers until their DNS answers expire. If it led
+//! partitions meanwhile, their followers could not fetch and writes would stall. It therefore sets `AwaitsPeers` until
+//! no peer is left that has not reached it, or until its own timeout.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use milena_metadata::Image;
+use milena_protocol::BrokerHeartbeatRequest;
+
+#[derive(Debug)]
+struct Report {
+    metadata_offset: i64,
+    /// `None` for a broker that does not check its peers, such as an Apache Kafka broker.
+    unreached: Option<Vec<i32>>,
+    is_metadata_disk_full: bool,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Reports {
+    latest: BTreeMap<i32, Report>,
+    /// The brokers that some peer has not reached yet.
+    unreached: BTreeSet<i32>,
+}
+
+impl Reports {
+    /// Records a heartbeat, and returns the peers that its sender still waits for. `registered_at` is the offset of the
+    /// sender's registration.
+    pub fn on_heartbeat(
+        &mut self,
+        request: &BrokerHeartbeatRequest,
+        registered_at: i64,
+        image: &Image,
+    ) -> Vec<i32> {
+        let report = Report {
+            metadata_offset: request.current_metadata_offset,
+            unreached: request.unreached_brokers.clone(),
+            is_metadata_disk_full: request.is_metadata_disk_full,
+        };
+        self.latest.insert(request.broker_id, report);
+        let mut awaited = Vec::new();
+        if request.awaits_peers {
+            let peers = image.cluster.brokers.values().filter(|peer| !peer.fenced);
+            let peers = peers.map(|peer| peer.id);
+            awaited.extend(
+                peers.filter(|peer| self.is_awaited(*peer, request.broker_id, registered_at)),
+            );
+        }
+        if awaited.is_empty() {
+            self.unreached.remove(&request.broker_id);
+        } else {
+            self.unreached.insert(request.broker_id);
+        }
+        awaited
+    }
+
+    /// A report from before the broker's registration is about its previous process.
+    fn is_awaited(&self, peer: i32, broker: i32, registered_at: i64) -> bool {
+        let lacks_broker = |report: &Report| {
+            report.unreached.as_ref().is_some_and(|unreached| {
+                report.metadata_offset < registered_at || unreached.contains(&broker)
+            })
+        };
+        peer != broker && self.latest.get(&peer).is_none_or(lacks_broker)
+    }
+
+    /// The leader of a new partition: the first of its in-sync replicas, preferably one that its peers reach.
+    pub fn first_leader(&self, isr: &[i32]) -> Option<i32> {
+        let reached = isr.iter().find(|id| !self.unreached.contains(id));
+        reached.or(isr.first()).copied()
+    }
+
+    /// The brokers that should lead only if no other replica can.
+    pub fn unreached(&self) -> Vec<i32> {
+        self.unreached.iter().copied().collect()
+    }
+
+    /// Whether a running broker stores the metadata log on a full disk.
+    pub fn has_full_metadata_disk(&self, image: &Image) -> bool {
+        let is_running = |id: i32| image.cluster.broker(id).is_some_and(|it| !it.fenced);
+        let mut reports = self.latest.iter();
+        reports.any(|(id, report)| report.is_metadata_disk_full && is_running(*id))
+    }
+}

@@ -1,0 +1,42 @@
+//! Keeps a voter that has lost flushed records out of elections.
+//!
+//! The quorum may have committed those records with this voter and only one other. If it voted with its shorter log, a
+//! candidate without the records could win. So it acts as an observer until it has reached the high watermark of a
+//! leader. That covers everything that it has acknowledged, because it never follows a leader of an earlier epoch.
+
+use milena_base::{Now, Offset, reached};
+
+use super::Raft;
+use crate::log::Fault;
+use crate::message::Effect;
+
+impl Raft {
+    /// Whether this replica does not become a candidate even if it is a voter, and looks for a leader instead.
+    pub(super) fn abstains(&self) -> bool {
+        self.is_superseded() || self.log.has_lost_records()
+    }
+
+    /// Takes part in elections again if the log has reached the high watermark that the leader has just reported.
+    pub(super) fn rejoin_if_caught_up(
+        &mut self,
+        high_watermark: Offset,
+        now: Now,
+        out: &mut Vec<Effect>,
+    ) -> Result<(), Fault> {
+        if !self.log.has_lost_records() {
+            return Ok(());
+        }
+        // The fetch offset is lower while the leader may have a different log.
+        let end = self.log.end_offset();
+        if self.fetch_offset() < end || !(Offset(1)..=end).contains(&high_watermark) {
+            return Ok(());
+        }
+        reached("a replica with a damaged metadata log has caught up");
+        self.log.flush(now)?;
+        self.log.set_caught_up()?;
+        out.push(Effect::Notice(format!(
+            "the damaged metadata log was repaired from the leader, up to offset {end}"
+        )));
+        Ok(())
+    }
+}

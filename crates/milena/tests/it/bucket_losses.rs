@@ -1,0 +1,159 @@
+//! Losses in a cluster that keeps running: of logs, of the objects of a backup, and of a key pair.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use milena_base::ErrorCode;
+
+use crate::cluster::until;
+use crate::generations::{offsets_of_table, wait_for_generations, with_table};
+use crate::node::{Node, NodeDir};
+use crate::recover_quorum::{milena, properties_file};
+use crate::restore::{
+    assert_restore_fails, files, filled_node, filled_node_in, read, record, restore, restore_ok,
+    row, value, wait_for_backup, with_backups, write,
+};
+use crate::wire::Wire;
+
+const KEYS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../storage/tiered/testdata");
+
+fn wait_for_doctor(node: &Node, text: &str) {
+    until(text, || {
+        let (_, printed) = milena(&["doctor", "--bootstrap-server", &node.address]);
+        printed.contains(text).then_some(())
+    });
+}
+
+fn pieces_of_table(bucket: &Path, node: &Node) -> impl Fn() -> Vec<PathBuf> + use<> {
+    let id = Wire::connect(&node.address).topic_id("table").to_string();
+    let bucket = bucket.to_owned();
+    move || {
+        let paths = files(&bucket).into_keys();
+        Vec::from_iter(paths.filter(|path| path.to_string_lossy().contains(&id)))
+    }
+}
+
+#[test]
+fn lost_logs_stay_offline_without_the_bucket_and_then_continue_after_it() {
+    let root = tempfile::tempdir().unwrap();
+    let [bucket, away] = ["bucket", "away"].map(|name| root.path().join(name));
+    fs::create_dir(&bucket).unwrap();
+    let (node_dir, node) = filled_node(&bucket);
+    Wire::connect(&node.address).create_topic("intact", 1, &[]);
+    wait_for_backup(&bucket);
+    node.stop();
+    let metadata = ["__remote_log_metadata-0", "__remote_log_metadata-1"];
+    for name in ["tiered-0", "table-0", "plain-0"].iter().chain(&metadata) {
+        fs::remove_dir_all(node_dir.data().join(name)).unwrap();
+    }
+    fs::rename(&bucket, &away).unwrap();
+    fs::create_dir(&bucket).unwrap();
+
+    // The second process finds the directories that the first one has created.
+    node_dir.start().stop();
+    let node = node_dir.start();
+    node_dir.wait_for_log("stays offline");
+    let mut wire = Wire::connect(&node.address);
+    write(&mut wire, "intact", 0..1);
+    for topic in ["tiered", "table", "plain"] {
+        let code = wire.produce(topic, record(0), -1).error_code;
+        assert_eq!(code, ErrorCode::NotLeaderOrFollower.code(), "{topic}");
+    }
+
+    fs::remove_dir(&bucket).unwrap();
+    fs::rename(&away, &bucket).unwrap();
+    for topic in ["tiered", "table", "plain"] {
+        until("a leader", || {
+            (wire.list_offset(topic, 0, -1).0 == 0).then_some(())
+        });
+        write(&mut wire, topic, 30..32);
+    }
+    let expected = Vec::from_iter((0..28).chain(30..32).map(value));
+    assert_eq!(read(&mut wire, "tiered").0, expected);
+    node_dir.wait_for_log("continues at offset 30. The offsets 28 to 29 are lost");
+    wait_for_doctor(&node, "had an empty log");
+    let ids = wait_for_generations(&node_dir, 2);
+    for (id, offsets) in ids.iter().zip([30, 2]) {
+        until("the generation has its records", || {
+            (offsets_of_table(&node_dir, &["--generation", id]) == Some(offsets)).then_some(())
+        });
+    }
+}
+
+#[test]
+fn a_new_generation_begins_before_a_backed_up_end_offset_falls() {
+    let bucket = tempfile::tempdir().unwrap();
+    let node_dir = with_backups(NodeDir::new(), bucket.path());
+    let node = node_dir.start();
+    let mut wire = Wire::connect(&node.address);
+    wire.create_topic("plain", 1, &[]);
+    write(&mut wire, "plain", 0..10);
+    wait_for_backup(bucket.path());
+    node.kill();
+    let segment = node_dir.partition_file("plain", ".log");
+    let bytes = fs::read(&segment).unwrap();
+    fs::write(&segment, &bytes[..4 * record(0).len()]).unwrap();
+
+    let _node = node_dir.start();
+    let ids = wait_for_generations(&node_dir, 2);
+    for (id, end) in ids.iter().zip([10, 4]) {
+        let printed = restore_ok(&node_dir, &["--dry-run", "--generation", id]);
+        assert_eq!(row(&printed, "plain"), Some(("empty".into(), 0, end)));
+    }
+}
+
+#[test]
+fn an_expired_object_of_an_unchanged_log_is_written_again() {
+    let bucket = tempfile::tempdir().unwrap();
+    let (node_dir, node) = with_table(bucket.path());
+    let pieces = pieces_of_table(bucket.path(), &node);
+    pieces().iter().for_each(|it| fs::remove_file(it).unwrap());
+    node_dir.wait_for_log("The backup of table-0 cannot be restored and is written again");
+    until("the new copy", || {
+        (offsets_of_table(&node_dir, &[]) == Some(10)).then_some(())
+    });
+}
+
+/// The first pair is the current one. They differ only in their ids.
+fn with_key_pairs(mut node_dir: NodeDir, ids: &[&str]) -> NodeDir {
+    let prefix = "rsm.config.encryption";
+    for id in ids {
+        for half in ["public", "private"] {
+            let key = format!("{prefix}.key.pairs.{id}.{half}.key.file");
+            node_dir = node_dir.with(&key, &format!("{KEYS}/{half}.pem"));
+        }
+    }
+    node_dir
+        .with(&format!("{prefix}.enabled"), "true")
+        .with(&format!("{prefix}.key.pair.id"), ids[0])
+        .with(&format!("{prefix}.key.pairs"), &ids.join(","))
+}
+
+#[test]
+fn after_a_key_rotation_only_remote_segments_need_the_old_pair() {
+    let bucket = tempfile::tempdir().unwrap();
+    let node_dir = with_key_pairs(NodeDir::new(), &["old"]);
+    let (node_dir, node) = filled_node_in(node_dir, bucket.path());
+    wait_for_backup(bucket.path());
+    node.stop();
+
+    let node_dir = with_key_pairs(node_dir, &["new", "old"]);
+    let node = node_dir.start();
+    until("the backup is written again", || {
+        let (_, printed) = restore(&node_dir, &["--dry-run"]);
+        let line = "Key pair old is needed for 0 objects of the backup and 14 remote segments";
+        printed.contains(line).then_some(())
+    });
+    let file = properties_file(&node_dir);
+    let address = ["--bootstrap-server", &node.address];
+    let (_, printed) = milena(&[&["adopt-store", "--dry-run", "-c", &file], &address[..]].concat());
+    let line = "Key pair old is needed for 14 remote segments";
+    assert!(printed.contains(line), "{printed}");
+    node.stop();
+
+    let node_dir = with_key_pairs(node_dir, &["new"]);
+    assert_eq!(offsets_of_table(&node_dir, &[]), Some(30));
+    let loss = "Loss: The key pair old is not configured";
+    assert_restore_fails(&node_dir, &["--dry-run"], loss);
+    wait_for_doctor(&node_dir.start(), "needs the key pair old");
+}

@@ -1,0 +1,184 @@
+//! Keeps a replica that may have lost its whole log from leading, until remote storage shows where that log continues
+//! (`remote_uploads/empty_logs.rs`). Otherwise it would assign the offsets of uploaded and backed-up records again.
+//!
+//! An empty log is no longer in doubt once it is in sync with a leader. The log of a topic that is not tiered is in doubt
+//! only if its directory was missing, so that such a topic normally does not depend on the store. An empty file in that
+//! directory preserves this across a restart.
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use milena_base::{BrokerId, Epoch, Now, Offset, Plant, TopicIdPartition, TopicPartition, planted};
+use milena_config::{TopicSettings, keys};
+use milena_disk::OpenMode;
+use milena_log::Log;
+use milena_metadata::Image;
+use milena_replica::Assignment;
+use tracing::warn;
+
+use super::Publisher;
+use crate::broker::Broker;
+use crate::events::reply::Outbox;
+use crate::events::tiering::{EmptyLeader, TieringEvent};
+use crate::partitions::dir_calls::DirCaller;
+use crate::partitions::dirs::Dirs;
+use crate::partitions::hosted::Hosted;
+
+/// The name of that file. Writing `partition.metadata` makes it durable, and until then the log is new anyway.
+const MARKER_FILE: &str = "end-offset-unknown";
+
+/// A log that was empty, and at offset 0, when it was opened.
+pub(super) struct EmptyLog {
+    is_new: bool,
+    has_marker: bool,
+    /// Whether the mailbox of tiered storage may be changing the log.
+    is_waiting: bool,
+    is_resumed: bool,
+}
+
+/// Whether a partition's directory has that file, or may have it.
+pub(super) fn has_marker(dirs: &Dirs, dir: &Path) -> bool {
+    !matches!(dirs.disk.stat(&dir.join(MARKER_FILE)), Ok(None))
+}
+
+impl Publisher {
+    fn has_backups(&self) -> bool {
+        let layers = self.broker.view.layers();
+        layers
+            .current()
+            .get(keys::REMOTE_STORAGE_BACKUP_INTERVAL_MS)
+            >= 0
+    }
+
+    /// A log that is opened lazily takes its role without the check of this module.
+    pub(super) fn may_open_lazily(
+        &self,
+        settings: &TopicSettings,
+        dir: usize,
+        name: &TopicPartition,
+    ) -> bool {
+        let dirs = &self.broker.partitions.dirs;
+        let is_known = || {
+            dirs.contains_partition(dir, name)
+                && !has_marker(dirs, &dirs.get(dir).log_dir.partition_path(name))
+        };
+        self.broker.remote.storage.is_none()
+            || !settings.remote_storage_enable && (!self.has_backups() || is_known())
+    }
+
+    /// Creates or removes the file. A failure is not fatal, because this process has the state in memory.
+    fn set_marker(&self, hosted: &Hosted, exists: bool, out: &mut Outbox) {
+        let (dirs, name) = (&self.broker.partitions.dirs, &hosted.partition.name);
+        let dir = dirs.get(hosted.dir()).log_dir.partition_path(name);
+        let update = move |broker: &Broker, _: &mut Outbox| {
+            let (disk, path) = (&broker.partitions.dirs.disk, dir.join(MARKER_FILE));
+            let result = if exists {
+                disk.open(&path, OpenMode::Create).map(drop)
+            } else {
+                disk.remove_file(&path)
+            };
+            if let Some(error) = result
+                .err()
+                .filter(|it| it.kind() != io::ErrorKind::NotFound)
+            {
+                warn!("Cannot update {}: {error}", path.display());
+            }
+        };
+        self.call(DirCaller::Metadata, &[hosted.dir()], out, update);
+    }
+
+    pub(super) fn note_if_empty(&mut self, id: TopicIdPartition, log: &Log, has_marker: bool) {
+        if self.broker.remote.storage.is_none()
+            || log.log_end() > Offset::ZERO
+            || planted(Plant::EmptyLeaderAtZero)
+        {
+            return;
+        }
+        let is_new = has_marker || log.needs_topic_id_write();
+        if log.reader().is_tiered() || is_new && self.has_backups() {
+            let empty = EmptyLog {
+                is_new,
+                has_marker,
+                is_waiting: false,
+                is_resumed: false,
+            };
+            self.empty_logs.insert(id, empty);
+        }
+    }
+
+    fn forget_empty_log(&mut self, hosted: &Hosted, out: &mut Outbox) {
+        let log = self.empty_logs.remove(&hosted.partition.id);
+        if log.is_some_and(|log| log.has_marker) {
+            self.set_marker(hosted, false, out);
+        }
+    }
+
+    /// Returns true if the replica is elected but must not lead yet. It then has no leader.
+    pub(super) fn waits_for_remote_storage(
+        &mut self,
+        image: &Image,
+        hosted: &Arc<Hosted>,
+        assignment: &Assignment,
+        now: Now,
+        out: &mut Outbox,
+    ) -> bool {
+        let (id, node) = (hosted.partition.id, self.node_id());
+        let Some(log) = self.empty_logs.get_mut(&id) else {
+            return false;
+        };
+        let is_known = if assignment.leader == node {
+            let layers = self.broker.view.layers();
+            let is_store_used = layers
+                .current()
+                .get(keys::REMOTE_STORAGE_MARKER_ID)
+                .is_some()
+                || image.topics.id(milena_tiered::catalog::TOPIC).is_some();
+            let has_records = hosted.partition.reader().log_end() > Offset::ZERO;
+            let has_lost_nothing =
+                has_records || assignment.leader_epoch == Epoch::ZERO || !is_store_used;
+            log.is_resumed || !log.is_waiting && has_lost_nothing
+        } else {
+            assignment.leader != BrokerId::NONE && assignment.isr.contains(&node)
+        };
+        if is_known {
+            self.forget_empty_log(hosted, out);
+            return false;
+        }
+        (log.is_waiting, log.is_resumed) = (assignment.leader == node, false);
+        let is_new_log = log.is_new;
+        if is_new_log && !std::mem::replace(&mut log.has_marker, true) {
+            self.set_marker(hosted, true, out);
+        }
+        if assignment.leader != node {
+            return false;
+        }
+        let (hosted, mut assignment) = (hosted.clone(), assignment.clone());
+        assignment.leader = BrokerId::NONE;
+        self.call_or_defer(id, now, out, move |_, out| {
+            hosted.partition.follow(&assignment);
+            out.post(TieringEvent::EmptyLeader(EmptyLeader {
+                id,
+                epoch: assignment.leader_epoch,
+                is_new_log,
+            }));
+        });
+        true
+    }
+
+    pub(super) fn on_empty_log_resumed(
+        &mut self,
+        id: TopicIdPartition,
+        now: Now,
+        out: &mut Outbox,
+    ) {
+        // If another broker was elected meanwhile, the log is in doubt again.
+        if let Some(log) = self.empty_logs.get_mut(&id).filter(|log| log.is_waiting)
+            && let Some(hosted) = self.broker.partitions.hosted_if_open(id)
+        {
+            log.is_resumed = true;
+            Self::reset_coordinator(&hosted.partition.name.topic, id.partition, out);
+            self.retries.apply_role_now(id, now);
+        }
+    }
+}

@@ -1,0 +1,250 @@
+//! Chooses the directory of a replica, and opens or creates its log.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use milena_base::{Now, TopicIdPartition, TopicPartition, Uuid, reached};
+use milena_log::names::DirectoryKind;
+use milena_log::{AppendError, Fault, LogOptions};
+use milena_metadata::{Image, Partition as Assigned};
+use tracing::warn;
+
+use super::Publisher;
+use super::empty_logs::has_marker;
+use super::preload::OpenResult;
+use crate::broker::Broker;
+use crate::events::mailbox::Action;
+use crate::events::maintenance::{HousekeepingTask, MovesEvent};
+use crate::events::reply::Outbox;
+use crate::partitions::dir_calls::{DirCall, DirCaller};
+use crate::partitions::dirs::Dirs;
+use crate::partitions::hosted::Hosted;
+
+pub(super) struct OpenedLog {
+    result: OpenResult,
+    /// The leftovers of another topic with the same name, which were set aside.
+    stray_dir: Option<PathBuf>,
+    /// See `empty_logs`.
+    has_marker: bool,
+}
+
+impl Publisher {
+    pub(super) fn open_partition(
+        &mut self,
+        image: &Image,
+        id: TopicIdPartition,
+        name: &TopicPartition,
+        assigned: &Assigned,
+        now: Now,
+        out: &mut Outbox,
+    ) -> Option<Arc<Hosted>> {
+        let partitions = self.broker.partitions.clone();
+        let assigned_dir = assigned.directory(self.node_id().0).unwrap_or(Uuid::ZERO);
+        let settings = self.cached_topic_settings(image, &name.topic);
+        let options = self.broker.view.log_options(&settings, id);
+        let dir = self.choose_dir(id, name, assigned_dir, now, out)?;
+        let is_reported = assigned_dir == partitions.dirs.get(dir).id;
+        let Some(opened) = self.open_in_dir(dir, id, name, options, now, out) else {
+            // If the directory fails, the controller can then elect another leader.
+            if !is_reported && self.retries.late_opens.contains_key(&id) {
+                partitions.report_directory(id, dir, out);
+            }
+            return None;
+        };
+        self.retries.end_open(id);
+        self.stray_dirs.extend(opened.stray_dir);
+        let log = opened.result;
+        let log = log.map_err(|fault| self.on_open_fault(id, Some(dir), fault, now, out));
+        let log = log.ok()?;
+        if log.log.needs_topic_id_write() {
+            report_new_log(id, out);
+        }
+        self.note_if_empty(id, &log.log, opened.has_marker);
+        let (end, committed) = (log.log.log_end(), log.high_watermark);
+        // A crash after a follower has deleted its segments leaves the same files as a loss.
+        if committed > end {
+            warn!(partition = %name,
+                "The log ends at offset {end}, but had committed records up to {committed}. Either the disk has lost \
+                 records, or the broker crashed while this follower was replacing its log, for example to start from \
+                 remote storage.");
+            self.has_lost_records = true;
+        }
+        let hosted = Arc::new(partitions.new_hosted(id, name, dir, log, &settings));
+        partitions.add_hosted(id, hosted.clone());
+        if let Some(size) = self.partitions_per_dir.get_mut(dir) {
+            *size += 1;
+        }
+        if !is_reported {
+            out.post(MovesEvent::ReportDirectory(id));
+        }
+        Some(hosted)
+    }
+
+    fn on_open_fault(
+        &mut self,
+        id: TopicIdPartition,
+        dir: Option<usize>,
+        fault: Fault,
+        now: Now,
+        out: &mut Outbox,
+    ) {
+        if fault.is_transient() {
+            self.retries.retry_open(id, dir, now);
+        }
+        self.broker.partitions.on_fault(fault, out);
+    }
+
+    /// Whether no log may be opened in this directory now.
+    fn is_blocked(&self, dir: usize) -> bool {
+        self.published_once
+            && (self.retries.has_removal_in(dir)
+                || (self.broker.partitions).is_unresponsive(DirCaller::Metadata, dir))
+    }
+
+    /// Returns `None` if the replica's directory has failed, or if this is retried.
+    ///
+    /// Blocked directories are not searched. All existing logs were found at startup, so only an earlier attempt can
+    /// have left files there, and its directory is remembered.
+    fn choose_dir(
+        &mut self,
+        id: TopicIdPartition,
+        name: &TopicPartition,
+        assigned: Uuid,
+        now: Now,
+        out: &mut Outbox,
+    ) -> Option<usize> {
+        let partitions = self.broker.partitions.clone();
+        let is_online = |dir: &usize| !partitions.dirs.get(*dir).is_offline();
+        let is_opening = self.retries.late_opens.contains_key(&id);
+        let attempted = self.retries.open_dir(id);
+        if let Some(dir) = attempted.filter(|dir| is_opening || is_online(dir)) {
+            return Some(dir);
+        }
+        let online = (0..partitions.dirs.all().len()).filter(is_online);
+        let usable = Vec::from_iter(online.filter(|dir| !self.is_blocked(*dir)));
+        let (searched, partition) = (usable.clone(), name.clone());
+        let search = move |broker: &Broker, _: &mut Outbox| {
+            (broker.partitions.dirs).find_partition(&partition, assigned, &searched)
+        };
+        match self.call(DirCaller::Search, &usable, out, search) {
+            DirCall::Done(Ok(found)) => {
+                let counts = &mut self.partitions_per_dir;
+                return partitions.choose_dir(
+                    name,
+                    id.topic_id,
+                    (assigned, found),
+                    &usable,
+                    counts,
+                );
+            }
+            DirCall::Done(Err(fault)) => self.on_open_fault(id, None, fault, now, out),
+            DirCall::Refused | DirCall::Overdue(_) => self.retries.retry_open(id, None, now),
+        }
+        None
+    }
+
+    /// Returns `None` if this is retried.
+    fn open_in_dir(
+        &mut self,
+        dir: usize,
+        id: TopicIdPartition,
+        name: &TopicPartition,
+        options: LogOptions,
+        now: Now,
+        out: &mut Outbox,
+    ) -> Option<OpenedLog> {
+        if let Some(late) = self.retries.late_opens.get(&id) {
+            let Some(mut opened) = late.take() else {
+                self.retries.retry_open(id, None, now);
+                return None;
+            };
+            if let Ok(log) = &mut opened.result {
+                log.log.set_options(options);
+            }
+            return Some(opened);
+        }
+        if self.is_blocked(dir) {
+            self.retries.retry_open(id, None, now);
+            return None;
+        }
+        let preloaded = self.preloaded.remove(&id).filter(|it| it.0 == dir);
+        let opening = Opening {
+            dir,
+            id,
+            name: name.clone(),
+            options,
+            unique_id: Uuid::random(&mut self.prng),
+            now,
+        };
+        // A recovery can take long on a healthy device, so only the creation of a log is registered as I/O.
+        let is_new = self.published_once && self.retries.open_dir(id).is_none();
+        let open = move |broker: &Broker, _: &mut Outbox| {
+            let (dirs, mut stray_dir) = (&broker.partitions.dirs, None);
+            let _io_guard = is_new.then(|| dirs.get(dir).health.begin_io());
+            let result = opening.run(dirs, preloaded.map(|it| it.1), &mut stray_dir);
+            let has_marker = broker.remote.storage.is_some()
+                && result
+                    .as_ref()
+                    .is_ok_and(|it| has_marker(dirs, &it.log.dir()));
+            OpenedLog {
+                result,
+                stray_dir,
+                has_marker,
+            }
+        };
+        match self.call(DirCaller::Metadata, &[dir], out, open) {
+            DirCall::Done(opened) => return Some(opened),
+            DirCall::Refused => self.retries.retry_open(id, None, now),
+            DirCall::Overdue(late) => {
+                self.retries.late_opens.insert(id, late);
+                self.retries.retry_open(id, Some(dir), now);
+            }
+        }
+        None
+    }
+}
+
+struct Opening {
+    dir: usize,
+    id: TopicIdPartition,
+    name: TopicPartition,
+    options: LogOptions,
+    unique_id: Uuid,
+    now: Now,
+}
+
+impl Opening {
+    /// Opens or creates the log. Leftovers of another topic with the same name are set aside.
+    fn run(
+        self,
+        dirs: &Dirs,
+        preloaded: Option<OpenResult>,
+        stray_dir: &mut Option<PathBuf>,
+    ) -> OpenResult {
+        let open = || dirs.open(self.dir, &self.name, self.options.clone(), self.now);
+        let mut opened = preloaded.unwrap_or_else(open)?;
+        match opened.log.assign_topic_id(self.id.topic_id) {
+            Ok(()) => return Ok(opened),
+            Err(AppendError::Fault(fault)) => return Err(fault),
+            Err(AppendError::Refused(..)) => {
+                reached("a directory of another topic of the name is set aside");
+            }
+        }
+        drop(opened);
+        let kind = DirectoryKind::Stray;
+        *stray_dir = Some(dirs.retire_partition_dir(self.dir, &self.name, kind, self.unique_id)?);
+        let mut opened = open()?;
+        let assigned = opened.log.assign_topic_id(self.id.topic_id);
+        let path = opened.log.dir();
+        assigned.map_err(|error| Fault::new(&path, std::io::Error::other(error.to_string())))?;
+        Ok(opened)
+    }
+}
+
+/// Batches the log with earlier ones, because each post wakes a thread.
+fn report_new_log(id: TopicIdPartition, out: &mut Outbox) {
+    match out.actions.last_mut() {
+        Some(Action::Housekeeping(HousekeepingTask::NewLogs(ids))) => ids.push(id),
+        _ => out.post(HousekeepingTask::NewLogs(vec![id])),
+    }
+}

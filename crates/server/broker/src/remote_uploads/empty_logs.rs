@@ -1,0 +1,383 @@
+//! Continues a log that its elected leader has lost, after the highest offset that the store knows.
+//!
+//! A tiered log keeps its remote segments. Any other log starts at that offset, and a new generation of backups begins
+//! first if the current one has its records. The partition has no leader meanwhile, also while the store cannot tell.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use milena_backup::Error;
+use milena_backup::ends::{BackedUpLog, BackedUpLogs};
+use milena_base::{Epoch, Instant, Now, Offset, TopicIdPartition, reached};
+use milena_log::Fault;
+use milena_node_dirs::recovery::{Generation, Origin};
+use milena_records::{ControlType, ValidBatch, closing_marker, marker_batch};
+use milena_replica::fetcher::FetchPosition;
+use milena_replica::{AppendFailure, Partition};
+use milena_tiered::storage::Identity;
+use milena_tiered::{RemoteLog, RemoteStorage, SegmentMetadata};
+
+use super::RemoteLogManager;
+use super::backup::generation_request;
+use super::tracking::TieringMode;
+use crate::events::mailbox::Action;
+use crate::events::metadata::MetadataEvent;
+use crate::events::reply::Outbox;
+use crate::events::task::RemoteTask;
+use crate::events::tiering::{EmptyLeader, ResumePoint, TieringEvent};
+use crate::monitoring::counters::tiering::TieringActivity;
+use crate::partitions::Partitions;
+use crate::partitions::hosted::Hosted;
+
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// The number of logs that are looked up at once.
+const LOOKUPS_MAX: usize = 32;
+
+#[derive(Debug, Default)]
+pub(super) struct EmptyLogs {
+    /// Each with the time of its next lookup.
+    waiting: BTreeMap<TopicIdPartition, (EmptyLeader, Instant)>,
+    is_looking_up: bool,
+    /// The generation that was last requested. A repeated request must not begin another one.
+    proposal: Option<Generation>,
+}
+
+impl EmptyLogs {
+    pub fn add(&mut self, leader: EmptyLeader) {
+        self.waiting.insert(leader.id, (leader, Instant::ZERO));
+    }
+
+    pub fn retry_times(&self) -> impl Iterator<Item = Instant> {
+        self.waiting.values().map(|(_, at)| *at)
+    }
+}
+
+/// An empty log, with its recorded segments if it is tiered.
+type Query = (EmptyLeader, Option<RemoteLog>);
+
+impl RemoteLogManager {
+    pub(super) fn look_up_empty_logs(&mut self, now: Instant, out: &mut Outbox) {
+        if self.empty_logs.is_looking_up || self.empty_logs.waiting.is_empty() {
+            return;
+        }
+        let (image, mut queries) = (self.broker.view.image(), Vec::new());
+        for (leader, at) in Vec::from_iter(self.empty_logs.waiting.values().copied()) {
+            let id = leader.id;
+            let assigned = image.topics.partition(id.topic_id, id.partition);
+            let topic = image.topics.get(id.topic_id);
+            let is_elected = assigned.is_some_and(|it| it.leader_epoch <= leader.epoch.0);
+            let Some(topic) = topic.filter(|_| is_elected) else {
+                self.stop_waiting(id, now);
+                continue;
+            };
+            let is_tiered = image.configs.is_tiered(&topic.name);
+            let tracked = self.tracked_partitions.get(&id);
+            let is_loaded = tracked.is_some_and(|it| {
+                it.mode == TieringMode::Leader(leader.epoch) && it.is_metadata_current()
+            });
+            // A log that was never written to does not depend on the store.
+            let is_unused =
+                is_loaded && !leader.is_new_log && self.metadata_topic.log(id).is_none();
+            // A read-only copy must not take over what its original has written since.
+            if is_unused || !self.options.may_upload {
+                self.stop_waiting(id, now);
+                out.post(MetadataEvent::EmptyLogResumed(id));
+            } else if at <= now && (is_loaded || !is_tiered) && queries.len() < LOOKUPS_MAX {
+                queries.push((leader, is_tiered.then(|| self.remote_log(id))));
+            }
+        }
+        if queries.is_empty() {
+            return;
+        }
+        self.empty_logs.is_looking_up = true;
+        let lookup = Lookup {
+            storage: self.storage.clone(),
+            cluster_id: self.broker.view.settings.cluster_id.clone(),
+            generation: Generation::from_image(&image),
+        };
+        out.post(Action::Remote(RemoteTask(Box::pin(async move {
+            TieringEvent::EmptyLogsLookedUp(lookup.run(queries).await).into()
+        }))));
+    }
+
+    fn stop_waiting(&mut self, id: TopicIdPartition, now: Instant) {
+        self.empty_logs.waiting.remove(&id);
+        self.health
+            .clear_failure(TieringActivity::ResumeLog, id, now);
+    }
+
+    pub(super) fn on_empty_logs_looked_up(
+        &mut self,
+        results: Vec<(EmptyLeader, Result<ResumePoint, String>)>,
+        now: Now,
+        out: &mut Outbox,
+    ) {
+        self.empty_logs.is_looking_up = false;
+        let mut ending_generation = None;
+        for (leader, result) in results {
+            let waiting = self.empty_logs.waiting.get_mut(&leader.id);
+            let Some((_, retry_at)) = waiting.filter(|it| it.0 == leader) else {
+                continue;
+            };
+            *retry_at = now.mono + RETRY_INTERVAL;
+            let Some(hosted) = self.hosted(leader.id) else {
+                continue;
+            };
+            let result = result.and_then(|point| match &point.ending_generation {
+                Some(id) => {
+                    ending_generation = Some(id.clone());
+                    Err(format!("the controller has not ended generation {id} yet, which keeps its lost records"))
+                }
+                None => self.resume(&hosted, leader.epoch, point, now, out),
+            });
+            if let Err(reason) = result {
+                let error = format!("{} stays offline, because {reason}", hosted.partition.name);
+                let (activity, id) = (TieringActivity::ResumeLog, Some(leader.id));
+                self.health
+                    .record_partition_failure(activity, id, &error, now.mono);
+            } else {
+                self.stop_waiting(leader.id, now.mono);
+                out.post(MetadataEvent::EmptyLogResumed(leader.id));
+            }
+        }
+        if let Some(id) = ending_generation {
+            self.end_generation(&id, now, out);
+        }
+    }
+
+    fn end_generation(&mut self, id: &str, now: Now, out: &mut Outbox) {
+        let current = Generation::from_image(&self.broker.view.image());
+        if current.is_some_and(|current| current.id == id) {
+            let proposal = &mut self.empty_logs.proposal;
+            proposal.take_if(|it| !it.is_child_of(id));
+            let next = proposal.get_or_insert_with(|| {
+                Generation::new(self.prng.next_u64(), Origin::Truncated, Some(id), now.wall)
+            });
+            self.broker
+                .view
+                .call_controller(generation_request(next), None, out);
+        }
+    }
+
+    fn resume(
+        &mut self,
+        hosted: &Arc<Hosted>,
+        epoch: Epoch,
+        point: ResumePoint,
+        now: Now,
+        out: &mut Outbox,
+    ) -> Result<(), String> {
+        if point.end == Offset::ZERO {
+            return Ok(());
+        }
+        let first_lost = point.remote.as_ref().map_or(point.log_start, |it| it.end);
+        let known_loss = match point.end - first_lost {
+            ..=0 => String::new(),
+            _ => format!("The offsets {first_lost} to {} are lost. ", point.end - 1),
+        };
+        let resumed = self.call_on_replica(hosted, out, move |partitions, hosted, out| {
+            continue_durably(partitions, hosted, epoch, &point, now, out)
+        });
+        resumed.ok_or("its log directory does not respond")??;
+        let (name, end) = (&hosted.partition.name, hosted.partition.reader().log_end());
+        let loss = format!(
+            "The leader of {name} had an empty log, which now continues at offset {end}. {known_loss}Records that were \
+             written after its last upload or backup are lost too"
+        );
+        self.health.record_loss(loss, now.mono);
+        Ok(())
+    }
+}
+
+fn continue_durably(
+    partitions: &Partitions,
+    hosted: &Hosted,
+    epoch: Epoch,
+    point: &ResumePoint,
+    now: Now,
+    out: &mut Outbox,
+) -> Result<(), String> {
+    // The new first segment has to be durable before the log is no longer in doubt.
+    let log_dir = &partitions.dirs.get(hosted.dir()).log_dir;
+    let dir = log_dir.partition_path(&hosted.partition.name);
+    let sync = |()| {
+        let synced = partitions.dirs.disk.sync_dir(&dir);
+        synced.map_err(|error| AppendFailure::Fault(Fault::new(&dir, error)))
+    };
+    match continue_log(&hosted.partition, epoch, point, now).and_then(sync) {
+        Ok(()) => reached("an empty leader continues after the offsets in remote storage"),
+        Err(AppendFailure::Rejected(code, reason)) => {
+            return Err(format!("{} {reason}", code.name()));
+        }
+        Err(AppendFailure::Fault(fault)) => {
+            let reason = fault.to_string();
+            partitions.on_fault(fault, out);
+            return Err(reason);
+        }
+    }
+    Ok(())
+}
+
+/// Each step is skipped if an earlier attempt has completed it.
+fn continue_log(
+    partition: &Partition,
+    epoch: Epoch,
+    point: &ResumePoint,
+    now: Now,
+) -> Result<(), AppendFailure> {
+    let position = FetchPosition::from_log(&partition.reader(), epoch);
+    let Some(remote) = &point.remote else {
+        if position.offset < point.end {
+            partition.restart_at(position, point.end, now)?;
+        }
+        return Ok(());
+    };
+    if position.offset < remote.end {
+        partition.start_after_remote(position, remote, now)?;
+    }
+    let from = partition.reader().log_end();
+    let mut batches = Vec::from_iter((from < point.end).then(|| closing_marker(point.end - 1)));
+    batches.extend(abort_markers(partition, now));
+    let mut next = from.max(point.end - 1);
+    for batch in &mut batches {
+        batch.stamp(next, epoch, None);
+        next = next + 1;
+    }
+    let appended = partition.append_as_follower(epoch, from, &batches, next, point.log_start, now);
+    appended.map(drop)
+}
+
+/// The markers of the open transactions are lost, so these would hold back the last stable offset forever.
+fn abort_markers(partition: &Partition, now: Now) -> Vec<ValidBatch> {
+    let markers = partition.with_log(|log| {
+        let open = log
+            .active_producers()
+            .filter(|it| it.txn_first_offset.is_some());
+        Vec::from_iter(open.map(|it| {
+            let coordinator_epoch = it.coordinator_epoch.max(0);
+            let marker = marker_batch(
+                ControlType::Abort,
+                it.producer_id,
+                it.producer_epoch,
+                coordinator_epoch,
+                now.wall,
+            );
+            marker.expect("a marker is small")
+        }))
+    });
+    markers.unwrap_or_default()
+}
+
+struct Lookup {
+    storage: Arc<RemoteStorage>,
+    cluster_id: String,
+    generation: Option<Generation>,
+}
+
+impl Lookup {
+    async fn run(self, queries: Vec<Query>) -> Vec<(EmptyLeader, Result<ResumePoint, String>)> {
+        let backups = self.read_backups().await.map_err(|error| error.to_string());
+        let lookups: Vec<_> = queries
+            .iter()
+            .map(|query| self.look_up(query, &backups))
+            .collect();
+        let results = join_all(lookups).await;
+        queries
+            .iter()
+            .map(|(leader, _)| *leader)
+            .zip(results)
+            .collect()
+    }
+
+    async fn look_up(
+        &self,
+        query: &Query,
+        backups: &Result<Option<BackedUpLogs>, String>,
+    ) -> Result<ResumePoint, String> {
+        let found = self
+            .find_resume_point(query, backups.as_ref()?.as_ref())
+            .await;
+        found.map_err(|error| error.to_string())
+    }
+
+    /// A directory that is not mounted would look like a store that knows nothing.
+    async fn verify_store(&self) -> Result<(), Error> {
+        if self.storage.gate().identity() != Identity::Unknown {
+            self.storage.verify().await?;
+        }
+        Ok(())
+    }
+
+    async fn read_backups(&self) -> Result<Option<BackedUpLogs>, Error> {
+        let Some(generation) = &self.generation else {
+            return Ok(None);
+        };
+        self.verify_store().await?;
+        let logs = BackedUpLogs::read(&self.storage, &self.cluster_id, generation).await?;
+        Ok(Some(logs))
+    }
+
+    async fn find_resume_point(
+        &self,
+        (leader, recorded): &Query,
+        backups: Option<&BackedUpLogs>,
+    ) -> Result<ResumePoint, Error> {
+        let backed_up = match backups {
+            Some(backups) => backups.find(&self.storage, leader.id).await?,
+            None => BackedUpLog::default(),
+        };
+        let generation = self.generation.as_ref().filter(|_| backed_up.has_records);
+        let mut point = ResumePoint {
+            log_start: backed_up.log_start,
+            remote: None,
+            end: backed_up.end,
+            ending_generation: generation.map(|it| it.id.clone()),
+        };
+        let Some(recorded) = recorded else {
+            return Ok(point);
+        };
+        let mut segments = Vec::new();
+        // The records of the segments may have been lost together with the log.
+        if leader.is_new_log || point.end > Offset::ZERO {
+            self.verify_store().await?;
+            let listing = self
+                .storage
+                .list_segments(recorded.topic(), leader.id)
+                .await?;
+            segments = listing.segments;
+        }
+        // This includes an upload that was not recorded as finished, although the log cannot use it.
+        let earlier = segments.iter().filter(|it| it.last_epoch() < leader.epoch);
+        point.end = earlier.fold(point.end, |end, it| end.max(it.end_offset + 1));
+        match last_segment(recorded, segments, leader.epoch, point.log_start) {
+            Some(last) => {
+                point.remote = Some(self.storage.state_after(&last).await?.0);
+                point.end = point.end.max(last.end_offset + 1);
+            }
+            None => {
+                point.log_start = point.log_start.max(recorded.deleted_below());
+                point.end = point.end.max(point.log_start);
+            }
+        }
+        Ok(point)
+    }
+}
+
+/// The last segment of the latest earlier leader. Others may be left from unclean elections, and one of a later epoch
+/// belongs to a copy of the cluster.
+fn last_segment(
+    recorded: &RemoteLog,
+    mut segments: Vec<SegmentMetadata>,
+    epoch: Epoch,
+    log_start: Offset,
+) -> Option<SegmentMetadata> {
+    segments.retain(|it| recorded.get(it.start_offset, it.id.id).is_none());
+    let finished = recorded.entries(log_start).filter(|it| it.is_finished());
+    segments.extend(finished.map(|it| recorded.metadata(it)));
+    segments.retain(|it| it.last_epoch() < epoch && it.end_offset >= log_start);
+    segments
+        .into_iter()
+        .max_by_key(|it| (it.last_epoch(), it.end_offset))
+}

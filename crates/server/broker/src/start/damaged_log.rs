@@ -1,0 +1,63 @@
+//! Opens the metadata log, and decides whether damaged records can be fetched from another controller.
+
+use std::sync::Arc;
+
+use milena_base::Now;
+use milena_config::NodeConfig;
+use milena_disk::Disk;
+use milena_log::Opened;
+use milena_node_dirs::metadata_log::{Damage, MetadataLog, metadata_partition_dir};
+use milena_node_dirs::recovery::read_log_contents;
+use milena_raft::{Fault, ReplicatedLog};
+use tracing::{error, warn};
+
+use super::metadata_log_options;
+
+/// Opens the log and reports what was removed from it.
+pub(super) fn open(
+    config: &NodeConfig,
+    disk: &Arc<dyn Disk>,
+    now: Now,
+) -> Result<(MetadataLog, Opened), Fault> {
+    let (dir, options) = (config.metadata_log_dir(), metadata_log_options(config));
+    let has_other_copy = || has_other_voter(config, &**disk);
+    let (log, opened) = MetadataLog::open_replica(disk.clone(), dir, options, has_other_copy, now)?;
+    if let Some(damage) = log.damage() {
+        log_damage(damage);
+    }
+    if log.has_lost_records() && config.is_controller() {
+        error!(
+            "the metadata log has lost flushed records, so this controller takes no part in elections until it has \
+             caught up with a leader. If the other controllers cannot elect one, run milena recover-quorum"
+        );
+    }
+    Ok((log, opened))
+}
+
+/// The damaged records may have added voters, so the configuration counts as well as the intact part of the log.
+fn has_other_voter(config: &NodeConfig, disk: &dyn Disk) -> bool {
+    let is_other = |id| id != config.node_id();
+    let contents = || read_log_contents(disk, &metadata_partition_dir(config.metadata_log_dir()));
+    !config.is_controller()
+        || config.voters().iter().any(|voter| is_other(voter.id))
+        || config.bootstrap_servers().len() > 1
+        || contents().is_ok_and(|it| it.voters.is_some_and(|set| set.ids().any(is_other)))
+}
+
+fn log_damage(damage: &Damage) {
+    let (segment, position, offset) = (damage.segment.display(), damage.position, damage.offset);
+    let copies = Vec::from_iter(damage.copies.iter().map(|path| path.display().to_string()));
+    let copies = copies.join(", ");
+    match damage.flushed_end {
+        Some(end) => error!(
+            %copies,
+            "{segment} is damaged at byte {position}: the flushed records from offset {offset} to {end} were removed, \
+             and will be fetched from the leader. Check the disk"
+        ),
+        None => warn!(
+            %copies,
+            "the metadata log was truncated at offset {offset}, byte {position} of {segment}. No removed record was \
+             known to be flushed, which is expected after a power failure"
+        ),
+    }
+}

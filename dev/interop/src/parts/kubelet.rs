@@ -1,0 +1,81 @@
+//! The image and the Helm chart on real kubelets. The cluster and the checks are in `dev/interop/kubelet`, and the
+//! scenarios in `dev/interop/helm`.
+
+use std::process::Command;
+
+use milena_xtask::release::run_checked;
+
+use super::server::milena;
+use super::{image, java};
+
+/// Selects checks or scenarios by their names, separated by spaces.
+const SELECTED: &str = "MILENA_KUBELET_CHECKS";
+/// The prefix of the cluster's directories. Its disks need direct I/O, which a file system in memory lacks.
+const HOME: &str = "/var/tmp/milena-kubelet";
+
+pub fn run() -> Result<(), String> {
+    let checks = selected().map_or_else(all_checks, Ok)?;
+    with_cluster(|| {
+        let has_failed = |check: &String| {
+            println!("  {check}");
+            run_checked(&mut script(&format!("checks/{check}"))).is_err()
+        };
+        match Vec::from_iter(checks.into_iter().filter(has_failed)).join(", ") {
+            failed if failed.is_empty() => Ok(()),
+            failed => Err(format!("these checks failed: {failed}")),
+        }
+    })
+}
+
+pub fn run_scenarios() -> Result<(), String> {
+    with_cluster(|| {
+        let mut command = Command::new(format!("{}/bin/inside-uncached", cluster_dir()));
+        command.args(["python3", "-B"]);
+        command.arg(java::root().join("dev/interop/helm/scenarios.py"));
+        run_checked(command.arg(milena()?).args(selected().unwrap_or_default()))
+    })
+}
+
+/// Builds the image, and runs a test while a cluster with that image is up.
+fn with_cluster(test: impl FnOnce() -> Result<(), String>) -> Result<(), String> {
+    if !image::is_root() {
+        return Ok(());
+    }
+    let temp_dir = milena_testkit::temp_dir();
+    let _lock = java::lock("kubelet")?;
+    let (binary, archive) = (milena()?, temp_dir.path().join("milena.tar"));
+    let mut build = Command::new(java::root().join("docker/image"));
+    build.arg("--debug").arg("--binary").arg(&binary);
+    run_checked(build.arg("--tools").arg(&binary).arg(&archive))?;
+    let result = run_checked(script("cluster").arg("up").arg(&archive)).and_then(|()| test());
+    let removed = run_checked(script("cluster").arg("down"));
+    result.and(removed)
+}
+
+fn selected() -> Option<Vec<String>> {
+    let names = std::env::var(SELECTED).ok()?;
+    Some(names.split_whitespace().map(str::to_owned).collect())
+}
+
+fn all_checks() -> Result<Vec<String>, String> {
+    let dir = java::root().join("dev/interop/kubelet/checks");
+    let entries = std::fs::read_dir(&dir).map_err(|error| format!("{}: {error}", dir.display()))?;
+    let names = entries.flatten().map(|entry| entry.file_name());
+    let mut names: Vec<String> = names.map(|name| name.display().to_string()).collect();
+    names.sort();
+    Ok(names)
+}
+
+/// The directory is this process's own, so a cluster that the user has started is not taken down.
+fn cluster_dir() -> String {
+    format!("{HOME}-{}", std::process::id())
+}
+
+fn script(name: &str) -> Command {
+    let mut command = Command::new(java::root().join("dev/interop/kubelet").join(name));
+    let tools = std::env::var("CLUSTER_TOOLS").unwrap_or_else(|_| format!("{HOME}-tools"));
+    command.env("CLUSTER_DIR", cluster_dir());
+    command.env("CLUSTER_TOOLS", tools);
+    command.current_dir(java::root());
+    command
+}

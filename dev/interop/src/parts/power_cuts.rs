@@ -1,0 +1,34 @@
+//! Power cuts on real file systems. The load and the checks are in `dev/interop/python/power_cuts.py`.
+
+use std::process::Command;
+
+use super::server::milena;
+use super::{examples, image, java};
+
+/// The script's exit status on a machine that cannot create namespaces or mount an image.
+const UNSUPPORTED: i32 = 3;
+
+pub fn run_short() -> Result<(), String> {
+    run_script(&[
+        "--file-systems=ext4",
+        "--scenes=one-transactions",
+        "--rounds=1",
+    ])
+}
+
+pub fn run() -> Result<(), String> {
+    run_script(&[])
+}
+
+fn run_script(args: &[&str]) -> Result<(), String> {
+    if !image::is_root() {
+        return Ok(());
+    }
+    let mut script = Command::new(examples::python()?);
+    script.arg(java::root().join("dev/interop/python/power_cuts.py"));
+    let status = script.args(args).env("MILENA_BIN", milena()?).status();
+    match status.map_err(|error| format!("power_cuts.py: {error}"))? {
+        status if status.success() || status.code() == Some(UNSUPPORTED) => Ok(()),
+        status => Err(format!("power_cuts.py: {status}")),
+    }
+}

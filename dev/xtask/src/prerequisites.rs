@@ -1,0 +1,80 @@
+//! Checks what a task needs before it compiles anything, which can take minutes.
+
+use std::path::Path;
+use std::process::Command;
+
+/// A program and its Debian package, which is empty for a program that cargo installs.
+type Program = (&'static str, &'static str);
+
+const CXX: Program = ("c++", "g++");
+const GIT: Program = ("git", "git");
+const JAVAC: Program = ("javac", "openjdk-17-jdk-headless");
+const MAKE: Program = ("make", "make");
+const MAVEN: Program = ("mvn", "maven");
+const PYTHON: Program = ("python3", "python3");
+
+/// Tasks that are not listed need only Rust, or check the prerequisites that their arguments select.
+const TASKS: &[(&str, &[Program])] = &[
+    ("book", &[("mdbook", "")]),
+    ("check", &[GIT, CXX, MAKE]),
+    ("faults", &[CXX, MAKE]),
+    ("fmt", &[GIT]),
+    ("history", &[CXX, MAKE]),
+    ("image", &[PYTHON, ("mmdebstrap", "mmdebstrap")]),
+    ("interop", &[JAVAC, MAVEN, PYTHON]),
+    ("lint", &[PYTHON, ("npm", "npm"), ("go", "golang")]),
+    ("package", &[("dpkg-deb", "dpkg")]),
+    ("replace", &[JAVAC, MAVEN, PYTHON]),
+    ("soak", &[CXX, MAKE]),
+    ("wheel", &[PYTHON]),
+];
+
+/// Fails with one message that names everything that is missing.
+pub fn check(task: &str) -> Result<(), String> {
+    let mut missing = missing_programs(task, is_installed);
+    if task == "image" && !is_root() {
+        missing.push("root, to give the image's files their owners".into());
+    }
+    match (missing.join("; "), task) {
+        (missing, _) if missing.is_empty() => Ok(()),
+        (missing, "image") => Err(format!(
+            "it needs {missing}. With Docker, run `docker build -t milena -f docker/Dockerfile .` instead"
+        )),
+        (missing, _) => Err(format!("it needs {missing}")),
+    }
+}
+
+fn missing_programs(task: &str, is_installed: fn(&str) -> bool) -> Vec<String> {
+    let programs = TASKS.iter().filter(|(name, _)| *name == task);
+    let programs = programs.flat_map(|(_, programs)| *programs);
+    let missing = programs.filter(|(program, _)| !is_installed(program));
+    let describe = |(program, package): &Program| match *package {
+        "" => format!("{program} (cargo install {program})"),
+        _ => format!("{program} (Debian's package {package})"),
+    };
+    missing.map(describe).collect()
+}
+
+fn is_installed(program: &str) -> bool {
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    std::env::split_paths(&path).any(|dir| Path::is_file(&dir.join(program)))
+}
+
+fn is_root() -> bool {
+    let id = Command::new("id").arg("-u").output();
+    id.is_ok_and(|id| id.stdout == b"0\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_missing_program_is_named_with_its_package() {
+        let missing = missing_programs("image", |program| program != "mmdebstrap");
+        assert_eq!(missing, ["mmdebstrap (Debian's package mmdebstrap)"]);
+        for (name, _) in TASKS {
+            assert!(crate::TASKS.iter().any(|(task, ..)| task == name), "{name}");
+        }
+    }
+}
