@@ -2,9 +2,10 @@
 //! directory, those whose response grows with the cluster, and Kerberos logins. Only the first bytes of a request are
 //! inspected.
 
-use milena_base::{ErrorCode, TopicIdPartition};
+use milena_base::{ErrorCode, Offset, TopicIdPartition};
 use milena_connection::IncomingRequest;
-use milena_protocol::{ApiKey, ErrorResponse, Message, ProduceRequest};
+use milena_protocol::produce_response::{PartitionProduceResponse, TopicProduceResponse};
+use milena_protocol::{ApiKey, Message, ProduceRequest, ProduceResponse};
 
 use super::Waiting;
 use crate::events::caller::Caller;
@@ -45,10 +46,32 @@ impl OffloadQueue {
 pub fn reject_queued_produce(caller: &Caller, incoming: IncomingRequest) -> Reply {
     match ProduceRequest::from_bytes(incoming.body, incoming.version) {
         Ok(request) if request.acks != 0 && request.mirror_data.is_empty() => {
-            let response = request.error_response(ErrorCode::RequestTimedOut);
-            caller.to.respond(&response, Vec::new())
+            caller.to.respond(&timed_out(request), Vec::new())
         }
         _ => Reply::Close("a log directory of its Produce request does not respond".into()),
+    }
+}
+
+fn timed_out(request: ProduceRequest) -> ProduceResponse {
+    let partition_response = |index| PartitionProduceResponse {
+        index,
+        error_code: ErrorCode::RequestTimedOut.code(),
+        base_offset: Offset::NONE.0,
+        log_start_offset: Offset::NONE.0,
+        ..PartitionProduceResponse::default()
+    };
+    let responses = request.topic_data.into_iter().map(|topic| {
+        let indexes = topic.partition_data.iter().map(|partition| partition.index);
+        TopicProduceResponse {
+            partition_responses: indexes.map(partition_response).collect(),
+            name: topic.name,
+            topic_id: topic.topic_id,
+            ..TopicProduceResponse::default()
+        }
+    });
+    ProduceResponse {
+        responses: responses.collect(),
+        ..ProduceResponse::default()
     }
 }
 
