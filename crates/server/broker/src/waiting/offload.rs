@@ -66,7 +66,6 @@ fn timed_out(request: ProduceRequest) -> ProduceResponse {
             partition_responses: indexes.map(partition_response).collect(),
             name: topic.name,
             topic_id: topic.topic_id,
-            ..TopicProduceResponse::default()
         }
     });
     ProduceResponse {
