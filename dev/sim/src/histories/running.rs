@@ -152,7 +152,7 @@ impl Run {
     fn leader(&self, id: TopicIdPartition) -> Option<Arc<Hosted>> {
         let nodes = self.clusters[0].world.nodes.iter();
         let mut replicas =
-            nodes.filter_map(|node| node.live.as_ref()?.broker.partitions.hosted_if_open(id));
+            nodes.filter_map(|node| node.live.as_ref()?.broker.partitions.hosted(id));
         replicas.find(|hosted| hosted.partition.role().is_leader)
     }
 
