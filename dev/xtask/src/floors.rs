@@ -67,7 +67,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("replica", &["fetcher role"]),
     ("schemas", &["schema", "avro json_schema protobuf"]),
     ("share", &["partition store"]),
-    ("sim", &["clients", "partition_checks", "plan"]),
+    ("sim", &["histories", "clients", "partition_checks", "plan"]),
     ("node-dirs", &["recovery", "format", "metadata_log"]),
     ("telemetry", &["clients", "otlp"]),
     ("tiered", &["plan storage", "catalog objects", "store"]),

@@ -346,6 +346,6 @@ fn a_follower_whose_sync_hangs_still_appends_the_records_of_other_topics() {
     node.peer_responder = respond_with_first_records;
     node.advance_ms(2000);
     let all = partitions.all_open().into_iter();
-    let ends = all.map(|(_, hosted)| hosted.partition.offsets().log_end.0);
-    assert_eq!(Vec::from_iter(ends), [1, 1]);
+    let end_offsets = all.map(|(_, hosted)| hosted.partition.offsets().log_end.0);
+    assert_eq!(Vec::from_iter(end_offsets), [1, 1]);
 }

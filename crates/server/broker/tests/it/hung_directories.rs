@@ -179,8 +179,12 @@ fn a_late_removal_never_takes_the_files_of_a_recreated_topic() {
             .count()
     });
     assert_eq!(current, [4, 0]);
-    let ends = replicas(&node, TOPIC).into_iter();
-    assert!(ends.map(|it| it.partition.reader().log_end().0).eq([20; 4]));
+    let end_offsets = replicas(&node, TOPIC).into_iter();
+    assert!(
+        end_offsets
+            .map(|it| it.partition.reader().log_end().0)
+            .eq([20; 4])
+    );
 }
 
 #[test]

@@ -105,7 +105,7 @@ fn watch(node: &mut TestNode, watchdog: &mut IoWatchdog, seconds: u64) -> Outbox
 }
 
 #[test]
-fn a_leader_whose_sync_hangs_rejects_records_once_it_has_asked_to_be_fenced() {
+fn a_leader_whose_sync_hangs_rejects_records_once_it_has_requested_fencing() {
     for is_fenced in [true, false] {
         let keys = format!("{LONG_SESSION_CONFIG}replica.lag.time.max.ms=600000");
         let mut node = start(&SimDisk::new(1), &keys);
@@ -271,13 +271,13 @@ fn transactions_are_flushed_only_while_a_topic_is() {
     transact_without_syncs(&mut node);
     configure(&mut node, "flush.messages", "1");
     transact(&mut node);
-    let ends = |node: &TestNode| {
+    let end_offsets = |node: &TestNode| {
         let topics = [TOPIC, "__transaction_state", "__consumer_offsets"];
         topics.map(|topic| hosted(node, topic).partition.offsets().last_stable)
     };
-    let before = ends(&node);
+    let before = end_offsets(&node);
     let mut node = restart_after_power_cut(node, &disk, COORDINATORS);
-    assert_eq!(ends(&node), before);
+    assert_eq!(end_offsets(&node), before);
     configure(&mut node, "flush.messages", "1000");
     transact_without_syncs(&mut node);
 }
