@@ -90,13 +90,13 @@ fn a_broker_whose_address_leads_to_another_one_is_not_ready_and_leads_only_if_it
     let leader = |topic| client.leader(topic, 0).map(|(leader, _)| leader);
     assert_eq!([leader("shared"), leader("own")], [Some(1), Some(3)]);
     let elect = ["--election-type", "preferred", "--all-topic-partitions"];
-    assert_ne!(tool(cluster.node(1), "leader-election", &elect).0, 0);
+    assert_ne!(tool(cluster.node(1), "kafka-leader-election", &elect).0, 0);
     assert_eq!(get(&metrics(&cluster), READY, LOCAL).0, 503);
 
     target.store(ports[2], Ordering::Release);
     cluster.node_dirs[2].wait_for_log("all other brokers reach this one");
     until("it is the preferred leader", || {
-        tool(cluster.node(1), "leader-election", &elect);
+        tool(cluster.node(1), "kafka-leader-election", &elect);
         leader("shared").filter(|leader| *leader == 3)
     });
     assert_eq!(get(&metrics(&cluster), READY, LOCAL).0, 200);
