@@ -313,7 +313,8 @@ fn cached_records_of_a_failed_sync_are_written_again() {
     let mut node = node_with_flushed_topic(&disk, keys);
     assert_eq!(produce(&mut node, "k", None), ErrorCode::None);
     disk.fail(Op::Sync, "t-0/0", ErrorKind::Other, 1);
-    node.holds = |action| matches!(action, Action::Halt(_));
+    // A process that halts does not report the directory to the controller.
+    node.holds = |action| matches!(action, Action::Halt(_) | Action::Lifecycle(_));
     let failed = produce(&mut node, "k", Some(&[7; 13_000]));
     assert_eq!(failed, ErrorCode::KafkaStorageError);
     drop(node);

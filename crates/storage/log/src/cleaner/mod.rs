@@ -284,7 +284,7 @@ impl Cleaning {
 
     /// The log is clean below this offset: the map has every key up to here.
     fn cleaned_to(&self) -> Offset {
-        self.first_dirty.max(self.newest.latest() + 1)
+        self.newest.latest() + 1
     }
 
     fn begin_mapping(&self) -> io::Result<Mapping> {

@@ -40,9 +40,10 @@ impl NewestRecords {
         self.map.entries()
     }
 
-    /// The first pass has read all records up to this offset; −1 for none.
+    /// This cleaning or an earlier one has mapped all records up to this offset. A cleaning without dirty records
+    /// therefore still removes expired tombstones.
     pub(super) fn latest(&self) -> Offset {
-        self.map.latest()
+        self.map.latest().max(self.first_dirty + -1)
     }
 
     pub(super) fn set_latest(&mut self, offset: Offset) {

@@ -43,6 +43,17 @@ pub fn clean(
     now: i64,
     options: &CleanerOptions,
 ) -> Result<(Offset, CleanStats), CleanError> {
+    clean_holding(log, cleaned_to, now, options, Offset::MAX)
+}
+
+/// Like [`clean`], but keeps the tombstones and markers from `held_from` on.
+pub fn clean_holding(
+    log: &mut Log,
+    cleaned_to: Option<Offset>,
+    now: i64,
+    options: &CleanerOptions,
+    held_from: Offset,
+) -> Result<(Offset, CleanStats), CleanError> {
     let now = at(now);
     let high_watermark = log.log_end();
     log.on_high_watermark(high_watermark);
@@ -51,6 +62,7 @@ pub fn clean(
         .cleanable(cleaned_to, high_watermark, now.wall)
         .map_err(CleanError::Fault)?;
     let mut cleaning = log.begin_cleaning(&cleanable, high_watermark, now.wall, options)?;
+    cleaning.hold_tombstones_from(held_from);
     for _ in 0..100_000 {
         match cleaning.step()? {
             CleanStep::Worked { .. } => {}

@@ -10,7 +10,7 @@ use milena_records::{
     check_replicated,
 };
 
-use super::{clean, cleaner, compacted};
+use super::{clean, clean_holding, cleaner, compacted};
 use crate::harness::*;
 
 /// A batch with these keys and values. The value `-` stands for a tombstone.
@@ -161,6 +161,29 @@ fn a_tombstone_stays_until_its_delete_horizon() {
     put(&mut log, &[("x", "3")]);
     clean(&mut log, Some(to), 3_000, &cleaner()).expect("it is cleaned");
     assert_eq!(dump(&log), ["0..1 b=1@1", "4..4 x=2@4", "5..5 x=3@5"]);
+}
+
+#[test]
+fn held_tombstones_and_markers_are_removed_without_new_records_once_they_are_released() {
+    let (_fixture, mut log) = new_log();
+    put(&mut log, &[("a", "-")]);
+    put(&mut log, &[("b", "-")]);
+    put_as_producer(&mut log, 1, 0, true, &[("c", "aborted")]);
+    end_txn(&mut log, 1, false);
+    roll(&mut log);
+    put_as_producer(&mut log, 1, 1, true, &[("x", "1")]);
+    let (to, _) = clean(&mut log, None, 2_000, &cleaner()).expect("it is cleaned");
+    // The marker's time begins with the cleaning after the one that removed its records.
+    clean(&mut log, Some(to), 2_000, &cleaner()).expect("it is cleaned");
+    // The offset from which they are held, and the numbers of held and of remaining records.
+    for (held_from, expected) in [(0, 3), (1, 2), (3, 1), (4, 0)] {
+        let cleaned = clean_holding(&mut log, Some(to), 9_000, &cleaner(), Offset(held_from));
+        let (end, stats) = cleaned.expect("it is cleaned");
+        assert_eq!(
+            (end, stats.held, stats.records_kept),
+            (to, expected, expected)
+        );
+    }
 }
 
 #[test]
