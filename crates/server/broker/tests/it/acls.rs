@@ -251,3 +251,87 @@ fn tokens_for_other_users_require_an_acl() {
     );
     assert_eq!(send_forwarded(&mut node, &alice, &renew).error_code, 0);
 }
+
+/// How a request reaches the controller.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Route {
+    BrokerListener,
+    ControllerListener,
+    Envelope,
+}
+
+fn send_by<R: Request>(node: &mut TestNode, user: &str, route: Route, request: &R) -> R::Response {
+    log_in_as(node, user);
+    node.listener = match route {
+        Route::BrokerListener => 0,
+        Route::ControllerListener => CONTROLLER_LISTENER,
+        Route::Envelope => return send_forwarded(node, &Principal::user(user), request),
+    };
+    send(node, request)
+}
+
+/// Whether the user may add a voter and remove one.
+fn may_change_voters(node: &mut TestNode, user: &str, route: Route) -> [bool; 2] {
+    let added = send_by(node, user, route, &AddRaftVoterRequest::default());
+    let removed = send_by(node, user, route, &RemoveRaftVoterRequest::default());
+    [added.error_code, removed.error_code].map(|code| code != ClusterAuthorizationFailed.code())
+}
+
+/// The number of these topics that the user may create in one request.
+fn creatable_count(node: &mut TestNode, user: &str, route: Route, names: &[&str]) -> usize {
+    let topic = |name: &&str| create_topics_request::CreatableTopic {
+        name: Str::copy(name),
+        num_partitions: 1,
+        replication_factor: 1,
+        ..Default::default()
+    };
+    let request = CreateTopicsRequest {
+        topics: names.iter().map(topic).collect(),
+        validate_only: true,
+        ..Default::default()
+    };
+    let topics = send_by(node, user, route, &request).topics;
+    topics.iter().filter(|topic| topic.error_code == 0).count()
+}
+
+#[test]
+fn cluster_action_changes_voters_and_creates_internal_topics_only_between_nodes_in_zookeeper_mode()
+{
+    const INTERNAL: &str = "__transaction_state";
+    let mut node = start();
+    let cluster_acl = |principal, operation: AclOperation| create_acls_request::AclCreation {
+        resource_type: ResourceType::Cluster.code(),
+        resource_name: "kafka-cluster".into(),
+        resource_pattern_type: PatternType::Literal.code(),
+        operation: operation.code(),
+        ..read_acl_for(principal)
+    };
+    let creations = vec![
+        cluster_acl("User:node", AclOperation::ClusterAction),
+        cluster_acl("User:admin", AclOperation::Alter),
+        cluster_acl("User:admin", AclOperation::Create),
+    ];
+    send(&mut node, &CreateAclsRequest { creations });
+    let node = &mut node;
+    for is_zookeeper_mode in [false, true] {
+        if is_zookeeper_mode {
+            node.parts.broker.view.set_controllers(Default::default());
+        }
+        for route in [
+            Route::BrokerListener,
+            Route::ControllerListener,
+            Route::Envelope,
+        ] {
+            let is_peer = is_zookeeper_mode && route == Route::ControllerListener;
+            for (user, may) in [("node", is_peer), ("admin", true), ("bob", false)] {
+                let case = format!("{user}, {route:?}, ZooKeeper mode: {is_zookeeper_mode}");
+                assert_eq!(may_change_voters(node, user, route), [may; 2], "{case}");
+                let count = creatable_count(node, user, route, &[INTERNAL]);
+                assert_eq!(count, usize::from(may), "{case}");
+            }
+            for names in [&["other"][..], &[INTERNAL, "other"]] {
+                assert_eq!(creatable_count(node, "node", route, names), 0, "{route:?}");
+            }
+        }
+    }
+}
