@@ -13,7 +13,7 @@ use milena_protocol::alter_partition_reassignments_request::{
 
 use super::cluster::Cluster;
 use super::network::Network;
-use super::{in_sync, write};
+use super::{in_sync, write, write_at};
 use crate::cluster::until;
 use crate::metrics::{LOCAL, address, get};
 use crate::node::NodeDir;
@@ -90,7 +90,10 @@ fn a_broker_whose_address_leads_to_another_one_is_not_ready_and_leads_only_if_it
     let leader = |topic| client.leader(topic, 0).map(|(leader, _)| leader);
     assert_eq!([leader("shared"), leader("own")], [Some(1), Some(3)]);
     let elect = ["--election-type", "preferred", "--all-topic-partitions"];
-    assert_ne!(tool(cluster.node(1), "kafka-leader-election", &elect).0, 0);
+    let (status, out, err) = tool(cluster.node(1), "kafka-leader-election", &elect);
+    let output = out + &err;
+    assert!(status == 1 && output.contains("shared-0"), "{output}");
+    assert_eq!(leader("shared"), Some(1));
     assert_eq!(get(&metrics(&cluster), READY, LOCAL).0, 503);
 
     target.store(ports[2], Ordering::Release);
@@ -100,7 +103,10 @@ fn a_broker_whose_address_leads_to_another_one_is_not_ready_and_leads_only_if_it
         leader("shared").filter(|leader| *leader == 3)
     });
     assert_eq!(get(&metrics(&cluster), READY, LOCAL).0, 200);
-    assert_eq!(write(&client, "shared", 0, 10, -1), 0);
+    let own_address = format!("127.0.0.1:{}", ports[2]);
+    until("its followers fetch from it", || {
+        (write_at(&own_address, "shared", 0, 10, -1) == 0).then_some(())
+    });
 }
 
 /// The metrics address of a node's latest process.
