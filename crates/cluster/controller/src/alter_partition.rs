@@ -60,12 +60,17 @@ impl Controller {
         let partition = self.state.partition(key);
         let partition = partition.ok_or(ErrorCode::UnknownTopicOrPartition)?;
         let recovery = self.check_alter(broker, partition, requested, isr)?;
+        let ids: Vec<i32> = isr.iter().map(|state| state.broker_id).collect();
+        if self.adds_demoted(key, partition, &ids) {
+            reached("a demoted broker is kept out of the ISR");
+            return Err(ErrorCode::IneligibleReplica);
+        }
         let unclean_enabled = self.unclean_enabled(&topic.name);
         let change = self.change(key, partition, |change| {
             if unclean_enabled {
                 change.election = ElectionKind::Unclean;
             }
-            change.isr = isr.iter().map(|state| state.broker_id).collect();
+            change.isr = ids;
             change.recovery = recovery;
         });
         let Some((record, version)) = change else {

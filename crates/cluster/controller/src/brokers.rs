@@ -262,9 +262,10 @@ impl Controller {
             .get(&broker)
             .copied()
             .unwrap_or(epoch);
+        self.record_health(request, now);
         let heartbeat = Heartbeat {
             fence: request.want_fence,
-            shut_down: request.want_shut_down,
+            shut_down: request.want_shut_down && !self.delays_shutdown(broker, now),
             metadata_offset: request.current_metadata_offset,
             registered_at,
             has_leaderships: self.state.index.leads_any(broker),
@@ -297,6 +298,7 @@ impl Controller {
             is_fenced: next.is_fenced(),
             should_shut_down: next == BrokerState::ShutdownNow,
             awaited_peers,
+            enforces_demotions: true,
             ..BrokerHeartbeatResponse::default()
         };
         Ok(Decision::records(records).with_response(response))

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use milena_base::{ApiError, ErrorCode};
 use milena_config::alter::{self, AlterOp, ConfigChanges, ResourceType};
 use milena_config::keys;
-use milena_metadata::ConfigResource;
+use milena_metadata::{ConfigResource, DEMOTED_BROKERS, DEMOTION_STATE};
 use milena_protocol::create_topics_request::CreatableTopic;
 use milena_protocol::create_topics_response::CreatableTopicConfigs;
 use milena_protocol::{
@@ -84,7 +84,8 @@ impl Controller {
         Decision::records(records).with_response(response).atomic()
     }
 
-    /// Legacy AlterConfigs: keys that are missing from the request are deleted, except [`STORE_GUARDS`].
+    /// Legacy AlterConfigs: keys that are missing from the request are deleted, except [`STORE_GUARDS`] and the
+    /// demotions.
     pub(crate) fn alter_configs(
         &self,
         request: &AlterConfigsRequest,
@@ -105,7 +106,8 @@ impl Controller {
             |kind, current, values| {
                 let mut changes = alter::replace(kind, current, &values);
                 changes.retain(|(key, value)| {
-                    value.is_some() || !STORE_GUARDS.contains(&key.as_str())
+                    let mut kept = STORE_GUARDS.iter().chain(&[DEMOTED_BROKERS, DEMOTION_STATE]);
+                    value.is_some() || !kept.any(|it| it == key)
                 });
                 Ok(changes)
             },

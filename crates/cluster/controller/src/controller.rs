@@ -10,6 +10,7 @@ use milena_protocol::MetadataRecord;
 use milena_quota::Allowance;
 
 use crate::decision::{Decision, RECORDS_PER_BATCH_MAX};
+use crate::demotions::{DemotionState, Succession};
 use crate::heartbeats::Heartbeats;
 use crate::log_comparison::LogComparison;
 use crate::placement::UsableBroker;
@@ -47,6 +48,8 @@ pub struct Controller {
     pub(crate) state: ControllerState,
     pub(crate) heartbeats: Heartbeats,
     pub(crate) reports: Reports,
+    pub(crate) demotions: DemotionState,
+    pub(crate) succession: Succession,
     pub(crate) log_comparison: LogComparison,
     pub(crate) tokens: TokenIndex,
     pub(crate) prng: Prng,
@@ -77,6 +80,8 @@ impl Controller {
             bootstrap: options.bootstrap,
             heartbeats: Heartbeats::new(Duration::ZERO, &image, Instant::ZERO),
             reports: Reports::default(),
+            demotions: DemotionState::default(),
+            succession: Succession::default(),
             state: ControllerState::new(image, Offset::ZERO),
             log_comparison: LogComparison::default(),
             tokens: TokenIndex::new(None, &Image::default()),
@@ -102,6 +107,7 @@ impl Controller {
         self.tokens = TokenIndex::new(self.layers.fixed().token_secret(), &image);
         self.state = ControllerState::new(image, next_offset);
         self.start_log_comparison();
+        self.start_demotions();
         self.stopping_broker = None;
         self.apply_dynamic_configs();
     }
@@ -141,6 +147,9 @@ impl Controller {
         self.timers = Timers::start(self, now.mono);
         if self.log_comparison.is_needed() {
             self.timers.compare_logs_at(now.mono);
+        }
+        if self.has_demotions() {
+            self.timers.review_demotions();
         }
         self.activation(in_transaction)
     }
@@ -277,6 +286,7 @@ impl Controller {
         use MetadataRecord as R;
         self.state.replay(record, offset)?;
         self.schedule_comparison_after(record);
+        self.replay_for_demotions(record);
         self.tokens.replay(record);
         match record {
             R::RegisterBroker(r) => {

@@ -221,13 +221,15 @@ impl Controller {
             .filter(|r| self.state.is_active(*r));
         let isr: Vec<i32> = active.collect();
         let directories = replicas.iter().map(|r| self.state.default_directory(*r));
-        Some(Partition {
+        let mut partition = Partition {
             replicas: replicas.to_vec(),
             directories: directories.collect(),
-            leader: self.reports.first_leader(&isr)?,
             isr,
             ..Partition::default()
-        })
+        };
+        let handicaps = self.handicaps(&partition);
+        partition.leader = *partition.isr.iter().min_by_key(|id| handicaps.get(*id))?;
+        Some(partition)
     }
 
     pub(crate) fn push_partition(

@@ -1,5 +1,7 @@
 //! Leader elections, triggered by a broker or log directory state change, a request, or a timer.
 
+use std::collections::BTreeMap;
+
 use milena_base::{ApiError, ErrorCode, TopicIdPartition};
 use milena_metadata::Partition;
 use milena_protocol::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
@@ -8,7 +10,7 @@ use milena_protocol::{ElectLeadersRequest, ElectLeadersResponse, PartitionChange
 use crate::Controller;
 use crate::decision::{Decision, RecordList};
 use crate::error_text::{error_fields, with_default_text};
-use crate::partition_change::{ChangeEnv, ElectionKind, PartitionChangeBuilder};
+use crate::partition_change::{ChangeEnv, ElectionKind, Handicap, PartitionChangeBuilder};
 
 /// The maximum number of leader changes per timer run.
 pub(crate) const ELECTIONS_PER_TICK_MAX: usize = 1000;
@@ -56,9 +58,19 @@ impl Controller {
             isr_in_doubt: self.log_comparison.is_isr_in_doubt(key),
         };
         let mut change = PartitionChangeBuilder::new(partition, key.topic_id, key.partition, env);
-        change.unreached = self.reports.unreached();
+        change.handicaps = self.handicaps(partition);
         edit(&mut change);
         change.build()
+    }
+
+    /// The brokers that should lead this partition only if no other replica can.
+    pub(crate) fn handicaps(&self, partition: &Partition) -> BTreeMap<i32, Handicap> {
+        let demotions = &self.demotions.stored;
+        let manual = demotions.manual.iter().map(|id| (*id, Handicap::Maintenance));
+        let unreached = self.reports.unreached().map(|id| (id, Handicap::Unreached));
+        let sick = demotions.enforced().filter(|it| it.applies_to(partition));
+        let sick = sick.map(|it| (it.broker, Handicap::Sick));
+        manual.chain(unreached).chain(sick).collect()
     }
 
     /// Changes leaders and ISRs after a broker event (Kafka's `generateLeaderAndIsrUpdates`).

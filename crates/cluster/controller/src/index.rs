@@ -171,6 +171,10 @@ impl Index {
         self.by_leader.contains_key(&broker)
     }
 
+    pub fn led_by(&self, broker: i32) -> impl Iterator<Item = TopicIdPartition> + '_ {
+        self.by_leader.get(&broker).into_iter().flatten().copied()
+    }
+
     pub fn leaderless(&self) -> Vec<TopicIdPartition> {
         self.leaderless.iter().copied().collect()
     }

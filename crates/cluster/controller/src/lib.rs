@@ -20,6 +20,8 @@ mod create_partitions;
 mod create_topics;
 mod decision;
 mod delete_topics;
+mod demotions;
+mod diagnosis;
 mod directories;
 mod elections;
 mod error_responses;
@@ -45,6 +47,8 @@ mod tokens;
 
 pub use controller::{Controller, Options};
 pub use decision::{Decision, RECORDS_PER_BATCH_MAX};
+pub use demotions::demotion_delay;
+pub use diagnosis::{HEALTH_WINDOW, is_suspicious};
 pub use log_comparison::{LogEnd, LogEndQuery, QueriedPartition};
 pub use log_lines::{LogLine, list_items};
 pub use request::{ControllerRequest, ControllerResponse, RequestContext};

@@ -7,7 +7,7 @@ use std::fmt::Display;
 use milena_base::acl::{AclOperation, PatternType, Permission, ResourceType};
 use milena_base::{TopicIdPartition, Uuid};
 use milena_config::Scope;
-use milena_metadata::{ConfigResource, LeaderRecoveryState, NO_LEADER, NO_LEADER_CHANGE};
+use milena_metadata::{ConfigResource, DEMOTION_STATE, Demotion, Demotions, LeaderRecoveryState, NO_LEADER, NO_LEADER_CHANGE};
 use milena_protocol::{
     AccessControlEntryRecord, BrokerRegistrationChangeRecord, ClientQuotaRecord, ConfigRecord,
     DelegationTokenRecord, MetadataRecord, PartitionChangeRecord, PartitionRecord, Str,
@@ -25,7 +25,7 @@ const PARTITIONS_NAMED_MAX: usize = 5;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogLine {
     pub text: String,
-    /// Whether records may be lost.
+    /// Whether records may be lost, or a broker is sick.
     pub is_warning: bool,
 }
 
@@ -69,6 +69,7 @@ struct ChangeLog {
     by_leader: BTreeMap<i32, Partitions>,
     unclean: Partitions,
     reassigned: Vec<String>,
+    demotions: Vec<LogLine>,
 }
 
 impl ChangeLog {
@@ -86,6 +87,7 @@ impl ChangeLog {
                 let name = name.unwrap_or_default();
                 self.deleted.push(format!("{name} (id {})", r.topic_id));
             }
+            R::Config(r) if *r.name == *DEMOTION_STATE => self.demotions = demotion_lines(state, r),
             R::Config(r) => self.config(r),
             R::ClientQuota(r) => self.quotas.push(quota(r)),
             R::UserScramCredential(r) => self.users.push(format!("{} set", r.name)),
@@ -213,7 +215,7 @@ impl ChangeLog {
                 NO_LEADER => format!("no leader for {}", by_topic(partitions)),
                 leader => format!("broker {leader} leads {}", by_topic(partitions)),
             });
-        let mut lines = Vec::new();
+        let mut lines = self.demotions;
         let mut add_line = |label: &str, items: Vec<String>| {
             if !items.is_empty() {
                 let text = format!("{label}: {}", list_items(&items));
@@ -251,6 +253,28 @@ impl ChangeLog {
         }
         lines
     }
+}
+
+fn demotion_lines(state: &ControllerState, record: &ConfigRecord) -> Vec<LogLine> {
+    let old = Demotions::read(&state.image.configs).automatic;
+    let new: Option<Demotion> = record.value.as_ref().and_then(|text| text.parse().ok());
+    let ended = old.filter(|old| new.as_ref().is_none_or(|new| new.broker != old.broker));
+    let ended = ended.map(|old| LogLine {
+        text: format!("broker {} is no longer considered sick", old.broker),
+        is_warning: false,
+    });
+    let current = new.map(|new| {
+        let status = match (new.is_enforced, &new.stopping[..]) {
+            (false, _) => "sick, but broker.demotion.mode=report does not demote it".to_owned(),
+            (true, []) => "demoted".to_owned(),
+            (true, ids) => format!("demoted, but may replace the stopping brokers {ids:?} in ISRs"),
+        };
+        LogLine {
+            text: format!("broker {} is {status}: {}", new.broker, new.evidence()),
+            is_warning: true,
+        }
+    });
+    ended.into_iter().chain(current).collect()
 }
 
 /// Describes an ACL. Names are quoted because clients choose them.

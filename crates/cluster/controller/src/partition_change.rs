@@ -39,6 +39,16 @@ pub(crate) enum ElectionKind {
     Unclean,
 }
 
+/// Why a broker should not lead, from the mildest reason to the strongest.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Handicap {
+    /// The operator has demoted it.
+    Maintenance,
+    /// Its peers cannot reach it yet. It keeps the leaderships that it has.
+    Unreached,
+    Sick,
+}
+
 /// The cluster state that a partition change depends on.
 pub(crate) struct ChangeEnv<'a> {
     /// Whether the broker is active (or will be), and the replica's log directory is online.
@@ -69,8 +79,8 @@ pub(crate) struct PartitionChangeBuilder<'a> {
     pub longest: Option<i32>,
     /// Brokers that are ineligible because of an unclean shutdown.
     pub unclean_shutdown: Vec<i32>,
-    /// Brokers that their peers cannot reach yet. They are elected only if no other replica is in sync.
-    pub unreached: Vec<i32>,
+    /// Brokers that are elected only if no better replica is in sync.
+    pub handicaps: BTreeMap<i32, Handicap>,
     directories: BTreeMap<i32, Uuid>,
     elr: Vec<i32>,
 }
@@ -101,7 +111,7 @@ impl<'a> PartitionChangeBuilder<'a> {
             recovery: partition.leader_recovery_state,
             longest: None,
             unclean_shutdown: Vec::new(),
-            unreached: Vec::new(),
+            handicaps: BTreeMap::new(),
             directories: replicas
                 .zip(partition.directories.iter().copied())
                 .collect(),
@@ -202,13 +212,7 @@ impl<'a> PartitionChangeBuilder<'a> {
             leader,
             unclean: true,
         };
-        let is_reached = |replica: &i32| !self.unreached.contains(replica);
-        let preferred = self.replicas.first().copied().filter(is_reached);
-        let first_choice = preferred.filter(|_| self.election == ElectionKind::Preferred);
-        let in_order = first_choice.into_iter().chain([self.partition.leader]);
-        let in_order = in_order.chain(self.replicas.iter().copied().filter(is_reached));
-        let mut in_order = in_order.chain(self.replicas.iter().copied());
-        if let Some(leader) = in_order.find(|r| self.is_in_sync(*r)) {
+        if let Some(leader) = self.best_in_sync() {
             return clean(leader);
         }
         if let Some(leader) = self.last_known_leader() {
@@ -224,6 +228,20 @@ impl<'a> PartitionChangeBuilder<'a> {
             (Some(only), None) if self.election == ElectionKind::Unclean => unclean(only),
             _ => clean(NO_LEADER),
         }
+    }
+
+    /// Among equals, this is the preferred replica if the election asks for it, and otherwise the current leader.
+    fn best_in_sync(&self) -> Option<i32> {
+        let current = self.partition.leader;
+        let handicap = |replica: &i32| {
+            let handicap = self.handicaps.get(replica);
+            handicap.filter(|it| **it != Handicap::Unreached || *replica != current)
+        };
+        let preferred = self.replicas.first().copied();
+        let first_choice = preferred.filter(|_| self.election == ElectionKind::Preferred);
+        let in_order = first_choice.into_iter().chain([current]);
+        let in_order = in_order.chain(self.replicas.iter().copied());
+        in_order.filter(|r| self.is_in_sync(*r)).min_by_key(handicap)
     }
 
     fn is_in_sync(&self, replica: i32) -> bool {

@@ -65,15 +65,9 @@ impl Reports {
         peer != broker && self.latest.get(&peer).is_none_or(lacks_broker)
     }
 
-    /// The leader of a new partition: the first of its in-sync replicas, preferably one that its peers reach.
-    pub fn first_leader(&self, isr: &[i32]) -> Option<i32> {
-        let reached = isr.iter().find(|id| !self.unreached.contains(id));
-        reached.or(isr.first()).copied()
-    }
-
     /// The brokers that should lead only if no other replica can.
-    pub fn unreached(&self) -> Vec<i32> {
-        self.unreached.iter().copied().collect()
+    pub fn unreached(&self) -> impl Iterator<Item = i32> + '_ {
+        self.unreached.iter().copied()
     }
 
     /// Whether a running broker stores the metadata log on a full disk.

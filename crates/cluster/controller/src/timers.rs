@@ -26,6 +26,8 @@ enum Task {
     RemoveExpiredTokens,
     /// After a migration from ZooKeeper: turns eligible leader replicas on.
     EnableElr,
+    /// Demotes and restores brokers: after a suspicious heartbeat, and after any change during a demotion.
+    ReviewDemotions,
 }
 
 /// When each task is due. There are no tasks while the controller is not active.
@@ -55,6 +57,7 @@ impl Timers {
                 Some(config.millis(keys::UNCLEAN_LEADER_ELECTION_INTERVAL_MS)),
             ),
             (Task::CompareLogs, Some(Duration::MAX)),
+            (Task::ReviewDemotions, Some(Duration::MAX)),
             (
                 Task::RemoveExpiredTokens,
                 config
@@ -80,6 +83,11 @@ impl Timers {
     /// Checks the partitions without a leader as soon as possible.
     pub fn compare_logs_at(&mut self, now: Instant) {
         self.run_at(Task::CompareLogs, now);
+    }
+
+    /// Reviews the demotions as soon as possible.
+    pub fn review_demotions(&mut self) {
+        self.run_at(Task::ReviewDemotions, Instant::ZERO);
     }
 
     fn run_at(&mut self, task_to_run: Task, now: Instant) {
@@ -160,6 +168,7 @@ impl Controller {
             Task::CompareLogs => self.compare_logs(now),
             Task::RemoveExpiredTokens => self.remove_expired_tokens(wall),
             Task::EnableElr => (self.elr_after_migration(), false),
+            Task::ReviewDemotions => self.review_demotions(now),
         }
     }
 }

@@ -17,6 +17,7 @@ mod changes;
 mod cluster;
 mod configs;
 mod delta;
+mod demotions;
 mod error;
 mod features;
 mod image;
@@ -31,6 +32,7 @@ pub use changes::Changes;
 pub use cluster::{Broker, Cluster, ControllerNode, Endpoint, VersionRange};
 pub use configs::{ConfigResource, Configs, MIGRATION_UNFINISHED, REMOTE_ENABLE};
 pub use delta::{Delta, PartitionDelta};
+pub use demotions::{Cause, DEMOTED_BROKERS, DEMOTION_STATE, Demotion, Demotions};
 pub use error::{Loss, ReplayError};
 pub use features::{
     ELR_VERSION, FEATURES, Feature, FeatureLevel, Features, GROUP_VERSION, KRAFT_VERSION,

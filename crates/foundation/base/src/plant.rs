@@ -125,11 +125,15 @@ pub enum Plant {
     RestartEndsDeleteDelay,
     /// The only replica of a partition is not elected when it reports a new log directory.
     OnlyReplicaWaits,
+    /// A demoted broker leaves an ISR that then has fewer than `min.insync.replicas` members.
+    DemotionBelowMinIsr,
+    /// A demoted broker stays out of an ISR that has fallen below `min.insync.replicas`.
+    DemotedNeverRejoins,
 }
 
 impl Plant {
     /// The plants that run for every change (`.ci/run`) are listed first.
-    pub const ALL: [Plant; 60] = [
+    pub const ALL: [Plant; 62] = [
         Plant::Kip101,
         Plant::Kip279,
         Plant::Kafka7128,
@@ -190,6 +194,8 @@ impl Plant {
         Plant::DamagedVoterVotes,
         Plant::RestartEndsDeleteDelay,
         Plant::OnlyReplicaWaits,
+        Plant::DemotionBelowMinIsr,
+        Plant::DemotedNeverRejoins,
     ];
 
     /// The Kafka issue key, or a description if there is no issue.
@@ -255,6 +261,8 @@ impl Plant {
             Plant::DamagedVoterVotes => "damaged-voter-votes",
             Plant::RestartEndsDeleteDelay => "restart-ends-delete-delay",
             Plant::OnlyReplicaWaits => "only-replica-waits",
+            Plant::DemotionBelowMinIsr => "demotion-below-min-isr",
+            Plant::DemotedNeverRejoins => "demoted-never-rejoins",
         }
     }
 }

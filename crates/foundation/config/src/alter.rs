@@ -374,6 +374,20 @@ fn check_broker_record(
         "min.insync.replicas" if context.elr_enabled && value.is_none() => {
             reject("Cluster-level min.insync.replicas cannot be removed while ELR is enabled.")
         }
+        "broker.demotion.state" if startup_only::is_new_value(current, key, value) => {
+            reject("Only the controller sets broker.demotion.state. Use milena demote instead.")
+        }
+        "demoted.brokers" if !name.is_empty() && value.is_some() => {
+            reject("demoted.brokers can only be set for the whole cluster, with --entity-default.")
+        }
+        "demoted.brokers" => {
+            let ids = java::split_list(value.unwrap_or_default());
+            let is_id = |id: &str| id.is_empty() || id.parse::<i32>().is_ok_and(|id| id >= 0);
+            if ids.iter().all(|id| is_id(id)) {
+                return Ok(());
+            }
+            reject("demoted.brokers must be a list of broker ids.")
+        }
         "cordoned.log.dirs" if !context.cordoned_log_dirs_supported => reject(
             "The cordoned.log.dirs configuration value cannot be set because it requires \
              metadata.version >= 4.3-IV0",

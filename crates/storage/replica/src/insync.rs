@@ -114,6 +114,19 @@ impl Partition {
         }
     }
 
+    /// The in-sync followers that hold back the high watermark. One that has not fetched in this leader epoch does not
+    /// count, because it may still be creating its log.
+    pub fn holding_back(&self) -> Vec<BrokerId> {
+        let inner = self.lock();
+        let high_watermark = self.high_watermark();
+        match &inner.role {
+            Role::Leader(leader) if high_watermark < self.reader().log_end() => {
+                leader.followers_at(high_watermark)
+            }
+            Role::Leader(_) | Role::Follower(_) | Role::Offline => Vec::new(),
+        }
+    }
+
     /// The next change of the ISR, if one is due: replicas that lag leave, one replica that has caught up joins, or a
     /// leader after an unclean election reports that it has recovered.
     ///

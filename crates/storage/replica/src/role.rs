@@ -275,6 +275,13 @@ impl Leader {
         readable.map(|(id, peer)| (*id, peer.log_end)).collect()
     }
 
+    /// The in-sync followers whose last fetch in this leader epoch was not beyond `offset`.
+    pub(crate) fn followers_at(&self, offset: Offset) -> Vec<BrokerId> {
+        let peers = self.peers.iter();
+        let found = peers.filter(|(id, peer)| self.isr.contains(id) && peer.fetched && peer.log_end <= offset);
+        found.map(|(id, _)| *id).collect()
+    }
+
     /// The first follower that can join the ISR and that is `eligible`, given its broker epoch.
     pub(crate) fn joining(
         &self,

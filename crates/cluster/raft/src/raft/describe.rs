@@ -13,6 +13,17 @@ use crate::role::Role;
 use crate::voters::Voter;
 
 impl Raft {
+    /// Whether this replica leads, and the other voters that have recently caught up could elect a leader without it.
+    pub fn has_successors(&self, now: Now) -> bool {
+        let Role::Leader(leader) = &self.role else {
+            return false;
+        };
+        let age_ms_max = (self.config.fetch_timeout * 3 / 2).as_millis() as i64;
+        let others = leader.voter_states().filter(|it| !leader.is_local(it));
+        let caught_up = others.filter(|it| now.wall.0 - it.last_caught_up.0 <= age_ms_max);
+        caught_up.count() >= self.control.voters().majority()
+    }
+
     /// The leader's view of the quorum. Other replicas return NOT_LEADER_OR_FOLLOWER.
     pub fn describe_quorum(
         &mut self,

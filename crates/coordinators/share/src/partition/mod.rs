@@ -68,6 +68,8 @@ pub struct Deliveries {
     retry_at: Instant,
     /// When the last successful write started. No other leader had taken over by then.
     confirmed_at: Option<Instant>,
+    /// Until then, the previous leader may still deliver records.
+    predecessor_lease_end: Instant,
     /// A fetch waits for the next successful write.
     awaits_confirmation: bool,
     dead_letters: Vec<DeadLetter>,
@@ -100,6 +102,7 @@ impl Deliveries {
             flush_at: Instant::NEVER,
             retry_at: Instant::ZERO,
             confirmed_at: None,
+            predecessor_lease_end: Instant::ZERO,
             awaits_confirmation: false,
             dead_letters: Vec::new(),
             needs_wakeup: false,

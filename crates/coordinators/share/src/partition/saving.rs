@@ -95,14 +95,21 @@ impl Deliveries {
     /// group has accepted on its successor. The share coordinator fences the writes of such a leader. A busy partition
     /// writes all the time and never waits here.
     pub fn confirm(&mut self, lease: Duration, now: Now) -> bool {
-        if self.confirmed_at.is_some_and(|at| now.mono < at + lease) {
+        let earliest = self.predecessor_lease_end.max(now.mono);
+        if earliest == now.mono && self.confirmed_at.is_some_and(|at| now.mono < at + lease) {
             return true;
         }
         self.awaits_confirmation = true;
         if self.writing.is_none() {
-            self.flush_at = self.flush_at.min(self.retry_at.max(now.mono));
+            self.flush_at = self.flush_at.min(self.retry_at.max(earliest));
         }
         false
+    }
+
+    /// Confirms nothing for one `lease`, because the previous leader is alive and may not know that it was replaced.
+    /// Reading the state has fenced its writes, so it cannot renew its own lease.
+    pub fn await_predecessor(&mut self, lease: Duration, now: Now) {
+        self.predecessor_lease_end = now.mono + lease;
     }
 
     /// Whether all changes are stored.

@@ -1,5 +1,7 @@
 //! DescribeCluster (KIP-700). v1: brokers or controllers. v2: fenced brokers too.
 
+mod health;
+
 use milena_base::ErrorCode;
 use milena_protocol::describe_cluster_response::{DescribeClusterBroker, LoadSample};
 use milena_protocol::{DescribeClusterRequest, DescribeClusterResponse};
@@ -24,34 +26,21 @@ pub(super) fn handle(
     out: &mut Outbox,
 ) -> Reply {
     let kind = broker.view.listener_kind(caller.listener);
+    if request.probing_broker_id >= 0
+        && kind == ListenerKind::Broker
+        && broker.view.monitors_health()
+        && caller.may(Operation::ClusterAction, Resource::Cluster)
+    {
+        return caller.respond(&health::probe_response(&broker.view, &request));
+    }
     // As in Kafka, a controller requires `ALTER` on the cluster.
     if kind == ListenerKind::Controller
         && let Err(code) = caller.authorize(Operation::Alter, Resource::Cluster)
     {
         return reject(caller, code, "Cluster authorization failed.".into());
     }
-    let requested_kind = match request.endpoint_type {
-        BROKER_ENDPOINT_TYPE => ListenerKind::Broker,
-        CONTROLLER_ENDPOINT_TYPE => ListenerKind::Controller,
-        other => {
-            let reason = format!("Unsupported endpoint type {other}");
-            return reject(caller, ErrorCode::UnsupportedEndpointType, reason);
-        }
-    };
-    if requested_kind != kind {
-        let [actual, requested] = [kind, requested_kind].map(|kind| match kind {
-            ListenerKind::Broker => "BROKER",
-            ListenerKind::Controller => "CONTROLLER",
-        });
-        let code = match caller.version() {
-            // Version 0 does not support MISMATCHED_ENDPOINT_TYPE.
-            0 => ErrorCode::InvalidRequest,
-            _ => ErrorCode::MismatchedEndpointType,
-        };
-        let reason = format!(
-            "The request was sent to an endpoint of type {actual}, but we wanted an endpoint of type {requested}"
-        );
-        return reject(caller, code, reason);
+    if let Some(rejection) = reject_endpoint_type(caller, request.endpoint_type, kind) {
+        return rejection;
     }
     let mut response = DescribeClusterResponse {
         endpoint_type: request.endpoint_type,
@@ -66,6 +55,9 @@ pub(super) fn handle(
             }
         }
         out.post(LagSamplerEvent::HistoryRequested);
+    }
+    if request.include_demotions && caller.may(Operation::Describe, Resource::Cluster) {
+        response.demotions = health::demotions(&broker.view);
     }
     let listener = broker.view.listener_name(caller.listener);
     match kind {
@@ -86,6 +78,34 @@ pub(super) fn handle(
             };
     }
     caller.respond(&response)
+}
+
+/// Rejects a request for another kind of endpoint than the listener is.
+fn reject_endpoint_type(caller: &Caller, endpoint_type: i8, kind: ListenerKind) -> Option<Reply> {
+    let requested_kind = match endpoint_type {
+        BROKER_ENDPOINT_TYPE => ListenerKind::Broker,
+        CONTROLLER_ENDPOINT_TYPE => ListenerKind::Controller,
+        other => {
+            let reason = format!("Unsupported endpoint type {other}");
+            return Some(reject(caller, ErrorCode::UnsupportedEndpointType, reason));
+        }
+    };
+    if requested_kind != kind {
+        let [actual, requested] = [kind, requested_kind].map(|kind| match kind {
+            ListenerKind::Broker => "BROKER",
+            ListenerKind::Controller => "CONTROLLER",
+        });
+        let code = match caller.version() {
+            // Version 0 does not support MISMATCHED_ENDPOINT_TYPE.
+            0 => ErrorCode::InvalidRequest,
+            _ => ErrorCode::MismatchedEndpointType,
+        };
+        let reason = format!(
+            "The request was sent to an endpoint of type {actual}, but we wanted an endpoint of type {requested}"
+        );
+        return Some(reject(caller, code, reason));
+    }
+    None
 }
 
 /// The empty topic name stands for the whole broker.

@@ -160,7 +160,7 @@ impl Page<'_> {
     }
 
     fn partition_row(&self, index: i32, partition: &milena_metadata::Partition) -> PartitionRow {
-        let code = leader_error(self.image, self.listener, partition);
+        let code = leader_error(self.image, self.listener, partition.leader);
         PartitionRow {
             error_code: code.code(),
             partition_index: index,

@@ -516,6 +516,9 @@ impl PartitionReader<'_> {
             hosted.traffic.fetches.increment();
         }
         let partitions = &self.waiting.partitions;
+        if partitions.view.is_replaced(&hosted.partition) {
+            return Err(ErrorCode::NotLeaderOrFollower);
+        }
         let read = match &self.fetch.client {
             FetchClient::Follower(follower, epoch) => {
                 let follower_fetch = FollowerFetch {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use milena_base::ErrorCode;
+use milena_base::{ErrorCode, TopicIdPartition};
 use milena_protocol::find_coordinator_response::Coordinator;
 use milena_protocol::{
     FindCoordinatorRequest, FindCoordinatorResponse, Str, authorization_message,
@@ -199,7 +199,8 @@ fn locate_coordinator(
     let count = topic.partitions.len() as i32;
     let index = milena_coordinator::partition_for(key, count);
     let partition = topic.partitions.get(&index).ok_or(unavailable)?;
-    let leader = image.cluster.broker(partition.leader).ok_or(unavailable)?;
+    let (leader, _) = view.current_leader(TopicIdPartition::new(topic.id, index), partition);
+    let leader = image.cluster.broker(leader).ok_or(unavailable)?;
     if leader.fenced {
         return Err(unavailable);
     }

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use milena_base::{ErrorCode, Uuid};
+use milena_base::{ErrorCode, TopicIdPartition, Uuid};
 use milena_protocol::{FetchResponse, ProduceResponse, Str, fetch_response, produce_response};
 
 use super::Caller;
@@ -88,13 +88,14 @@ impl<'a> Leaders<'a> {
     fn find(&mut self, topic_id: Uuid, index: i32) -> Option<(i32, i32)> {
         let image = self.view.image();
         let partition = image.topics.partition(topic_id, index)?;
-        if let Some(broker) = image.cluster.broker(partition.leader)
+        let leader = (self.view).current_leader(TopicIdPartition::new(topic_id, index), partition);
+        if let Some(broker) = image.cluster.broker(leader.0)
             && !broker.fenced
             && let Some((host, port)) = self.view.endpoint(broker, self.caller)
         {
             let endpoint = (host, port.into(), broker.rack.clone());
             self.endpoints.insert(broker.id, endpoint);
         }
-        Some((partition.leader, partition.leader_epoch))
+        Some(leader)
     }
 }

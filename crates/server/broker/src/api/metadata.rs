@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use milena_base::{ErrorCode, Uuid};
+use milena_base::{ErrorCode, TopicIdPartition, Uuid};
 use milena_coordinator::TopicAuthorizer;
 use milena_metadata::{Image, Partition, Topic};
 use milena_protocol::metadata_request::MetadataRequestTopic;
@@ -203,7 +203,7 @@ impl MetadataView<'_> {
             topic_id: topic.id,
             is_internal: topics::is_internal(&topic.name),
             partitions: partitions
-                .map(|(index, partition)| self.partition(*index, partition))
+                .map(|(index, partition)| self.partition(TopicIdPartition::new(topic.id, *index), partition))
                 .collect(),
             topic_authorized_operations: self.authorized_operations(&topic.name),
         }
@@ -217,16 +217,17 @@ impl MetadataView<'_> {
         }
     }
 
-    fn partition(&self, index: i32, partition: &Partition) -> MetadataResponsePartition {
-        let code = leader_error(self.image, self.listener, partition);
+    fn partition(&self, id: TopicIdPartition, partition: &Partition) -> MetadataResponsePartition {
+        let (leader, leader_epoch) = self.node.current_leader(id, partition);
+        let code = leader_error(self.image, self.listener, leader);
         MetadataResponsePartition {
             error_code: code.code(),
-            partition_index: index,
+            partition_index: id.partition,
             leader_id: match code {
-                ErrorCode::None => partition.leader,
+                ErrorCode::None => leader,
                 _ => -1,
             },
-            leader_epoch: partition.leader_epoch,
+            leader_epoch,
             replica_nodes: partition.replicas.clone(),
             isr_nodes: partition.isr.clone(),
             offline_replicas: offline_replicas(self.image, self.listener, partition),
@@ -235,9 +236,8 @@ impl MetadataView<'_> {
 }
 
 /// The error to return if the partition's leader is not available on this listener.
-pub(super) fn leader_error(image: &Image, listener: &str, partition: &Partition) -> ErrorCode {
-    let leader = image.cluster.broker(partition.leader);
-    match leader.filter(|broker| !broker.fenced) {
+pub(super) fn leader_error(image: &Image, listener: &str, leader: i32) -> ErrorCode {
+    match image.cluster.broker(leader).filter(|broker| !broker.fenced) {
         None => ErrorCode::LeaderNotAvailable,
         Some(broker) if !broker.listeners.contains_key(listener) => ErrorCode::ListenerNotFound,
         Some(_) => ErrorCode::None,

@@ -582,7 +582,7 @@ impl<'a> ProduceHandler<'a> {
     ) -> Result<Appended, PartitionError> {
         let (id, acks_all) = (hosted.partition.id, self.acks == -1);
         let partitions = &self.broker.partitions;
-        if partitions.is_leadership_in_doubt() {
+        if partitions.is_leadership_in_doubt() || partitions.view.is_replaced(&hosted.partition) {
             return Err(ErrorCode::NotLeaderOrFollower.into());
         }
         let io_guard = partitions.begin_io(hosted);

@@ -5,7 +5,7 @@ use milena_base::{Instant, Now, TopicIdPartition};
 
 use super::coordinators::{CoordinatorEvent, Deferred, GroupsEvent, OffloadedReply, TxnEvent};
 use super::lag_sampler::LagSamplerEvent;
-use super::metadata::{LifecycleEvent, QuorumEvent, ToControllerEvent};
+use super::metadata::{HealthEvent, LifecycleEvent, QuorumEvent, ToControllerEvent};
 use super::peers::{PeerCall, Requester};
 use super::replication::{CatchUpEvent, FollowersEvent};
 use super::reply::Outbox;
@@ -116,6 +116,9 @@ impl Requester {
     });
     pub const LIFECYCLE: Requester = Requester::new("Lifecycle", |response| {
         LifecycleEvent::ProbeResponse(response).into()
+    });
+    pub const HEALTH: Requester = Requester::new("Health", |response| {
+        LifecycleEvent::Health(HealthEvent::Response(response)).into()
     });
     pub const FOLLOWERS: Requester = Requester::new("Followers", |response| {
         Action::Followers(FollowersEvent::Response(response))

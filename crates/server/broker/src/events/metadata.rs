@@ -1,5 +1,8 @@
 //! The events of the mailboxes in `metadata/`.
 
+use std::collections::BTreeMap;
+use std::time::Duration;
+
 use milena_base::{BrokerId, Offset, TopicIdPartition, Uuid};
 use milena_connection::Reply;
 use milena_metadata::{Image, Provenance};
@@ -61,6 +64,7 @@ pub enum LifecycleEvent {
     HeartbeatResponse(Box<BrokerHeartbeatResponse>),
     /// The result of a probe of a broker that has just started.
     ProbeResponse(PeerResponse),
+    Health(HealthEvent),
     /// The error code of this node's controller registration.
     ControllerRegistered(i16),
     /// The broker's view has reached this metadata offset.
@@ -84,6 +88,14 @@ pub enum LifecycleEvent {
     Stop,
     /// The node is stopping, and no more requests are sent.
     Terminate,
+}
+
+#[derive(Debug)]
+pub enum HealthEvent {
+    /// The result of a probe.
+    Response(PeerResponse),
+    /// The followers that hold back a high watermark, each with the longest time for which it has done so.
+    ReplicationStalls(BTreeMap<i32, Duration>),
 }
 
 /// The node whose controller is active.

@@ -38,6 +38,8 @@ pub enum PeerChannel {
     Quorum,
     /// Probes of silent brokers, and of those that have just started.
     Probe,
+    /// The probes with which brokers measure the links between them.
+    Health,
     /// Log end offset queries of the active controller.
     LogEnds,
     /// Registrations and heartbeats to the active controller.
@@ -76,6 +78,7 @@ impl PeerChannel {
             | PeerChannel::Forwarding => node.to_string(),
             PeerChannel::Fetch(fetcher) => format!("broker-{node}-fetcher-{fetcher}"),
             PeerChannel::CatchUp(fetcher) => format!("broker-{node}-catch-up-{fetcher}"),
+            PeerChannel::Health => format!("broker-{node}-health"),
             PeerChannel::Markers => format!("broker-{node}-txn-marker-sender"),
             PeerChannel::Verification => format!("broker-{node}-add-partitions-to-txn"),
             PeerChannel::ShareState => format!("broker-{node}-share-state"),
@@ -111,7 +114,7 @@ impl PeerChannel {
             response_bytes_max,
             calls_max: CALLS_MAX,
             setup_timeout: match self {
-                PeerChannel::Probe => PROBE_SETUP_TIMEOUT,
+                PeerChannel::Probe | PeerChannel::Health => PROBE_SETUP_TIMEOUT,
                 _ => SETUP_TIMEOUT,
             },
             backoff_min: BACKOFF_MIN,

@@ -61,6 +61,10 @@ pub enum InSyncEvent {
     CheckIsr(TopicIdPartition),
     /// A log directory is no longer slow. Meanwhile, followers' fetches were parked without its records.
     DirectoryResponsive,
+    /// A demoted broker may be allowed to rejoin.
+    DemotionsChanged,
+    /// Requests the followers that hold back a high watermark.
+    FindStalls,
     /// The response to the AlterPartition request with this number.
     Response(u64, Box<AlterPartitionResponse>),
     Stop,

@@ -14,12 +14,14 @@ use milena_protocol::{
 };
 use tracing::{info, warn};
 
+use crate::broker::Broker;
 use crate::events::controller_call::ControllerCall;
 use crate::events::mailbox::{Action, Mailbox};
 use crate::events::metadata::{LifecycleEvent, ToControllerEvent};
 use crate::events::peers::PeerResponse;
 use crate::events::reply::Outbox;
 use crate::metadata::controller_registration::{ControllerRegistrationState, LifecycleCallback};
+use crate::metadata::health::HealthMonitor;
 use crate::metadata::progress::{ProgressReader, QuorumProgress};
 use crate::metadata::reachability::Reachability;
 use crate::metadata::waiting::StartupWait;
@@ -111,7 +113,8 @@ pub struct Lifecycle {
     /// When a stopping broker no longer waits for a heartbeat response.
     shutdown_deadline: Instant,
     terminated: bool,
-    /// Both are `None` on a controller-only node. The wait ends when clients are served.
+    /// These are `None` on a controller-only node. The wait ends when clients are served.
+    health: Option<HealthMonitor>,
     reachability: Option<Reachability>,
     startup_wait: Option<StartupWait>,
 }
@@ -136,6 +139,7 @@ impl Lifecycle {
             startup_deadline: deadline(config.map(|registration| registration.startup_time_max)),
             startup_wait: config.map(|_| StartupWait::new(now.mono)),
             reachability: None,
+            health: None,
             registration,
             controller,
             state: LifecycleState::Starting,
@@ -162,8 +166,10 @@ impl Lifecycle {
         }
     }
 
-    pub(crate) fn with_reachability(mut self, reachability: Option<Reachability>) -> Lifecycle {
-        self.reachability = reachability;
+    /// Adds a broker's checks of its peers and disks.
+    pub(crate) fn with_monitors(mut self, broker: Option<&Broker>) -> Lifecycle {
+        self.reachability = broker.cloned().map(Reachability::new);
+        self.health = broker.cloned().map(HealthMonitor::new);
         self
     }
 
@@ -239,6 +245,9 @@ impl Lifecycle {
         };
         if let Some(reachability) = &mut self.reachability {
             reachability.add_reports(&mut request, now, out);
+        }
+        if let Some(health) = &mut self.health {
+            health.add_reports(&mut request, now.mono);
         }
         self.failed_dirs_sent = self.failed_dirs.len();
         self.send(out, request.into());
@@ -320,6 +329,9 @@ impl Lifecycle {
         }
         if let Some(reachability) = &mut self.reachability {
             reachability.on_heartbeat_response(response, now);
+        }
+        if let Some(health) = &self.health {
+            health.on_heartbeat_response(response.enforces_demotions);
         }
         if self.failed_dirs_sent == self.failed_dirs.len() {
             self.dir_report_deadline = Instant::NEVER;
@@ -451,6 +463,11 @@ impl Mailbox for Lifecycle {
         match event {
             LifecycleEvent::ControllerReady => self.on_controller_ready(now, out),
             LifecycleEvent::ProbeResponse(response) => self.on_probe_response(response, now, out),
+            LifecycleEvent::Health(event) => {
+                if let Some(health) = &mut self.health {
+                    health.step(event, now, out);
+                }
+            }
             LifecycleEvent::Registered(response) => self.on_registered(&response, now, out),
             LifecycleEvent::HeartbeatResponse(response) => {
                 self.on_heartbeat_response(&response, now, out)
@@ -471,6 +488,9 @@ impl Mailbox for Lifecycle {
                 let cordons_changed = cordoned_dirs != self.cordoned_dirs;
                 self.cordoned_dirs = cordoned_dirs;
                 self.is_unfenced_in_image = is_unfenced;
+                if let Some(health) = &mut self.health {
+                    health.on_published(now.mono);
+                }
                 self.start_serving_if_ready(out);
                 let is_caught_up = offset >= self.registered_at_offset;
                 let needs_heartbeat = match self.state {
@@ -539,6 +559,10 @@ impl Mailbox for Lifecycle {
             self.controller_retry_at = Instant::NEVER;
             self.register_controller(now, out);
         }
+        let is_report_due = self.health.as_mut().is_some_and(|it| it.tick(now, out));
+        if is_report_due && !self.in_flight && self.state == LifecycleState::Running {
+            self.send_heartbeat(now, out);
+        }
         if now.mono < self.next_heartbeat {
             return;
         }
@@ -560,6 +584,7 @@ impl Mailbox for Lifecycle {
         let report_at = self.startup_wait.as_ref().map(|wait| wait.report_at);
         self.next_heartbeat
             .min(report_at.unwrap_or(Instant::NEVER))
+            .min(self.health.as_ref().map_or(Instant::NEVER, HealthMonitor::deadline))
             .min(self.controller_retry_at)
             .min(self.registration_deadline)
             .min(self.startup_deadline)
@@ -577,194 +602,4 @@ impl Mailbox for Lifecycle {
 }
 
 #[cfg(test)]
-mod tests {
-    use milena_base::BrokerId;
-
-    use super::*;
-
-    fn lifecycle() -> Lifecycle {
-        let registration = Registration {
-            broker_id: 1,
-            cluster_id: "c".into(),
-            incarnation: Uuid::ONE,
-            listeners: Vec::new(),
-            features: Vec::new(),
-            rack: None,
-            log_dirs: Vec::new(),
-            previous_broker_epoch: -1,
-            heartbeat_interval: Duration::from_secs(2),
-            registration_timeout: Duration::from_secs(60),
-            startup_time_max: Duration::from_secs(600),
-            dir_failure_timeout: Duration::from_secs(30),
-        };
-        let controller =
-            ControllerRegistrationState::new(BrokerId(1), Uuid::ONE, Vec::new(), Vec::new());
-        Lifecycle::new(
-            Some(registration),
-            Some(controller),
-            Arc::default(),
-            Box::new(QuorumProgress::default),
-            Now::default(),
-        )
-    }
-
-    fn registration_error(code: ErrorCode) -> LifecycleEvent {
-        LifecycleEvent::Registered(Box::new(BrokerRegistrationResponse {
-            error_code: code.code(),
-            ..BrokerRegistrationResponse::default()
-        }))
-    }
-
-    #[test]
-    fn a_broker_halts_if_it_is_not_registered_in_time() {
-        let (mut lifecycle, mut out, now) = (lifecycle(), Outbox::default(), Now::default());
-        lifecycle.step(LifecycleEvent::ControllerReady, now, &mut out);
-        out = Outbox::default();
-        assert!(lifecycle.deadline() <= now.mono + Duration::from_secs(60));
-        lifecycle.tick(Now::from_millis(59_000, 0), &mut out);
-        assert!(
-            !out.actions
-                .iter()
-                .any(|action| matches!(action, Action::Halt(_)))
-        );
-        lifecycle.tick(Now::from_millis(60_000, 0), &mut out);
-        assert!(
-            out.actions
-                .iter()
-                .any(|action| matches!(action, Action::Halt(_)))
-        );
-    }
-
-    /// The second at which a broker halts within ten minutes, if `progress` gives the quorum's state at each second.
-    fn halt_second(code: ErrorCode, progress: fn(i64) -> QuorumProgress) -> Option<i64> {
-        let (mut lifecycle, second) = (lifecycle(), Arc::new(AtomicI64::new(0)));
-        let clock = second.clone();
-        lifecycle.read_progress = Box::new(move || progress(clock.load(Ordering::Relaxed)));
-        (0..600).find(|at| {
-            second.store(*at, Ordering::Relaxed);
-            let (mut out, now) = (Outbox::default(), Now::from_millis(*at as u64 * 1000, 0));
-            lifecycle.step(registration_error(code), now, &mut out);
-            lifecycle.tick(now, &mut out);
-            out.actions
-                .iter()
-                .any(|action| matches!(action, Action::Halt(_)))
-        })
-    }
-
-    #[test]
-    fn a_broker_that_makes_progress_does_not_give_up() {
-        let electing = |second: i64| QuorumProgress {
-            epoch: second.min(100) / 20,
-            ..QuorumProgress::default()
-        };
-        let replaying = |second: i64| QuorumProgress {
-            epoch: 1,
-            metadata_positions: [0, 0, second],
-        };
-        let (timeout, duplicate) = (
-            ErrorCode::RequestTimedOut,
-            ErrorCode::DuplicateBrokerRegistration,
-        );
-        assert_eq!(halt_second(timeout, electing), Some(160));
-        assert_eq!(halt_second(duplicate, electing), Some(160));
-        assert_eq!(halt_second(timeout, replaying), None);
-        assert_eq!(halt_second(duplicate, replaying), Some(60));
-    }
-
-    /// The incarnation id and previous broker epoch of the last registration sent.
-    fn last_registration(out: &mut Outbox) -> (Uuid, i64) {
-        match out.actions.pop() {
-            Some(Action::ToController(ToControllerEvent::Call(call))) => match call.request {
-                crate::events::controller_call::QuorumRequest::Controller(request, _) => {
-                    match *request {
-                        ControllerRequest::BrokerRegistration(request) => {
-                            (request.incarnation_id, request.previous_broker_epoch)
-                        }
-                        other => panic!("{other:?}"),
-                    }
-                }
-                other => panic!("{other:?}"),
-            },
-            other => panic!("{other:?}"),
-        }
-    }
-
-    #[test]
-    fn a_broker_that_lost_records_after_a_clean_shutdown_registers_as_unclean() {
-        let (mut out, now, new_incarnation) =
-            (Outbox::default(), Now::default(), Uuid::from_parts(1, 2));
-        for is_reported_first in [true, false] {
-            let mut lifecycle = lifecycle();
-            lifecycle
-                .registration
-                .as_mut()
-                .unwrap()
-                .previous_broker_epoch = 5;
-            lifecycle.step(LifecycleEvent::ControllerReady, now, &mut out);
-            assert_eq!(last_registration(&mut out), (Uuid::ONE, 5));
-            let registered = LifecycleEvent::Registered(Box::new(BrokerRegistrationResponse {
-                broker_epoch: 9,
-                ..BrokerRegistrationResponse::default()
-            }));
-            let records_lost = LifecycleEvent::RecordsLost(new_incarnation);
-            let (first, next) = if is_reported_first {
-                (records_lost, registered)
-            } else {
-                (registered, records_lost)
-            };
-            lifecycle.step(first, now, &mut out);
-            lifecycle.step(next, now, &mut out);
-            lifecycle.tick(now, &mut out);
-            // The controller now has epoch 9 instead of the marker's epoch 5.
-            assert_eq!(last_registration(&mut out), (new_incarnation, 5));
-        }
-    }
-
-    #[test]
-    fn a_stopping_broker_waits_only_while_a_controller_responds() {
-        let (mut lifecycle, mut out, now) = (lifecycle(), Outbox::default(), Now::default());
-        let is_approved = |out: &Outbox| {
-            out.actions
-                .iter()
-                .any(|action| matches!(action, Action::ShutdownApproved))
-        };
-        lifecycle.step(LifecycleEvent::ControllerReady, now, &mut out);
-        let registered = BrokerRegistrationResponse {
-            broker_epoch: 9,
-            ..BrokerRegistrationResponse::default()
-        };
-        lifecycle.step(
-            LifecycleEvent::Registered(Box::new(registered)),
-            now,
-            &mut out,
-        );
-        lifecycle.step(LifecycleEvent::Stop, now, &mut out);
-        let not_approved = LifecycleEvent::HeartbeatResponse(Box::default());
-        lifecycle.step(not_approved, Now::from_millis(1_000, 0), &mut out);
-        lifecycle.tick(Now::from_millis(3_999, 0), &mut out);
-        assert!(!is_approved(&out));
-        assert!(lifecycle.deadline() <= Now::from_millis(4_000, 0).mono);
-        lifecycle.tick(Now::from_millis(4_000, 0), &mut out);
-        assert!(is_approved(&out));
-    }
-
-    #[test]
-    fn an_unregistered_broker_stops_immediately() {
-        let (mut lifecycle, mut out, now) = (lifecycle(), Outbox::default(), Now::default());
-        lifecycle.step(LifecycleEvent::ControllerReady, now, &mut out);
-        lifecycle.step(
-            registration_error(ErrorCode::DuplicateBrokerRegistration),
-            now,
-            &mut out,
-        );
-        assert_eq!(lifecycle.state(), LifecycleState::Starting);
-        assert!(lifecycle.deadline() > now.mono && lifecycle.deadline() < Instant::NEVER);
-        out = Outbox::default();
-        lifecycle.step(LifecycleEvent::Stop, now, &mut out);
-        assert!(matches!(out.actions[..], [Action::ShutdownApproved]));
-        // A late response changes nothing.
-        lifecycle.step(registration_error(ErrorCode::None), now, &mut out);
-        assert_eq!(lifecycle.state(), LifecycleState::Stopped);
-        assert_eq!(out.actions.len(), 1);
-    }
-}
+mod tests;

@@ -2,6 +2,7 @@
 //! committed metadata.
 
 pub(crate) mod controller_registration;
+pub(crate) mod health;
 mod isolation;
 pub(crate) mod lifecycle;
 pub(crate) mod log_ends;

@@ -137,7 +137,11 @@ impl Publisher {
         }
         self.preloaded.clear();
         self.partitions_per_dir.clear();
+        let demotions = self.broker.view.stored_demotions();
         self.broker.view.set_image(image.clone());
+        if demotions.enforced().is_some() && demotions != self.broker.view.stored_demotions() {
+            out.post(InSyncEvent::DemotionsChanged);
+        }
         self.notify_role_changes(delta.partitions(), now, out);
         self.notify_groups(delta, out);
         self.notify_tiering(delta, out);

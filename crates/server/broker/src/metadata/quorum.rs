@@ -688,6 +688,7 @@ impl Quorum {
         let is_full = self.broker.partitions.dirs.is_full_at(&self.dir);
         self.controller
             .set_has_followers(self.raft.has_followers(now) && !is_full);
+        (self.controller).set_has_successors(self.raft.has_successors(now));
         if self.resume_at.is_some_and(|at| at <= now.mono) {
             self.resume_after_disk_full(now, out)?;
         }
@@ -697,6 +698,7 @@ impl Quorum {
         {
             self.append(decision, None, now, out)?;
         }
+        self.resign_if_sick(now, out)?;
         if self.active_epoch.is_some() {
             self.run_log_end_queries(now, out)?;
         }

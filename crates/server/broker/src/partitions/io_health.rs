@@ -51,6 +51,10 @@ const STALLED: u8 = 2;
 pub struct IoHealth {
     counts: Stripes<IoCounts>,
     sync_counts: IoCounts,
+    /// The syncs that appends wait for. They are also in `sync_counts`.
+    awaited_sync_counts: IoCounts,
+    /// Since when appends or their syncs have been in progress with none completing. Zero if none is.
+    writes_blocked_since: AtomicU64,
     stage: AtomicU8,
     /// Whether other I/O than syncs is slow.
     blocks_appends: AtomicBool,
@@ -80,6 +84,25 @@ impl IoHealth {
     pub fn begin_sync(&self) -> IoGuard<'_> {
         self.sync_counts.started.fetch_add(1, Ordering::Release);
         IoGuard(&self.sync_counts)
+    }
+
+    /// Registers a sync that appends wait for.
+    pub fn begin_awaited_sync(&self) -> [IoGuard<'_>; 2] {
+        let counts = &self.awaited_sync_counts;
+        counts.started.fetch_add(1, Ordering::Release);
+        [self.begin_sync(), IoGuard(counts)]
+    }
+
+    /// Since when producers have been waiting for the device, as of the watchdog's last check. Background syncs do not
+    /// count, because flushing a whole segment takes seconds on a healthy device.
+    pub(crate) fn writes_blocked_since(&self) -> Option<Instant> {
+        let since = Instant(self.writes_blocked_since.load(Ordering::Acquire));
+        (since != Instant::ZERO).then_some(since)
+    }
+
+    /// A number that grows with each append.
+    pub(crate) fn started_io(&self) -> u64 {
+        self.sum_counter(|counts| &counts.started)
     }
 
     /// A number that grows with each completed call of [`IoHealth::begin_sync`].
@@ -136,6 +159,7 @@ impl IoProgress {
 struct DirState {
     io: IoProgress,
     syncs: IoProgress,
+    awaited_syncs: IoProgress,
     /// When to check again whether other brokers can lead.
     next_failover_check: Instant,
 }
@@ -176,6 +200,13 @@ impl IoWatchdog {
             let completed = dir.health.completed_syncs();
             let started = dir.health.sync_counts.started.load(Ordering::Acquire);
             state.syncs.update(started, completed, was_paused, now.mono);
+            let counts = &dir.health.awaited_sync_counts;
+            let completed = counts.completed.load(Ordering::Acquire);
+            let started = counts.started.load(Ordering::Acquire);
+            (state.awaited_syncs).update(started, completed, was_paused, now.mono);
+            let since = state.io.busy_since.min(state.awaited_syncs.busy_since);
+            let since = if since < now.mono { since.0 } else { 0 };
+            (dir.health.writes_blocked_since).store(since, Ordering::Release);
             self.update_stage(index, now, out);
         }
         if now.mono >= self.doubt_ends_at {

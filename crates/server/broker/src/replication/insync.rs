@@ -3,6 +3,8 @@
 //!
 //! One request is in flight at a time, and later changes are batched into the next.
 
+mod stalls;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -68,6 +70,7 @@ pub struct InSync {
     /// The calls that still wait for the lock of a partition, which an append holds while its directory hangs.
     overdue: Vec<(TopicIdPartition, LateResult<Outcome>)>,
     check_overdue_at: Instant,
+    stalls: stalls::Stalls,
     stopped: bool,
 }
 
@@ -84,6 +87,7 @@ impl InSync {
             next_full_check_at,
             overdue: Vec::new(),
             check_overdue_at: Instant::ZERO,
+            stalls: stalls::Stalls::default(),
             stopped: false,
         }
     }
@@ -289,12 +293,13 @@ fn error_name(code: i16) -> &'static str {
 
 fn check_partition(broker: &Broker, hosted: &Hosted, now: Now, out: &mut Outbox) -> Outcome {
     let (image, partition) = (broker.view.image(), &hosted.partition);
+    let min_isr = hosted.rules().min_isr;
     let is_eligible = |follower: BrokerId, epoch: i64| {
         let registration = image.cluster.broker(follower.0);
         registration.is_some_and(|b| {
             let is_live = !b.fenced && !b.in_controlled_shutdown;
             (is_live || planted(Plant::Kip841)) && (epoch == -1 || epoch == b.epoch)
-        })
+        }) && !broker.view.is_kept_out_of_isr(follower, partition.id, min_isr)
     };
     let lag_max = broker.view.settings.replica_lag_time_max;
     let mut outcome = Outcome {
@@ -394,6 +399,8 @@ impl Mailbox for InSync {
         match event {
             InSyncEvent::CheckIsr(id) => self.check_isr(id, now, out),
             InSyncEvent::DirectoryResponsive => self.wake_all_followers(now, out),
+            InSyncEvent::DemotionsChanged => self.check_all_partitions(now, out),
+            InSyncEvent::FindStalls => self.stalls.scan(&self.broker.partitions, now.mono, out),
             // A late response to an earlier request would end a proposal that the controller can still commit.
             InSyncEvent::Response(number, _) if number != self.request_number => {}
             InSyncEvent::Response(_, response) => self.on_response(&response, now, out),

@@ -31,6 +31,7 @@ use crate::partitions::Partitions;
 use crate::partitions::hosted::Hosted;
 use crate::remote_reads::lookups::{LookupOutcome, RemoteLookup};
 use crate::remote_reads::reads::RemoteReads;
+use crate::view::View;
 use crate::waiting::Waiting;
 use crate::waiting::parked::{Parked, ParkedSlot, WaiterId, WatchKey};
 
@@ -595,14 +596,13 @@ impl ShareLeader {
         self.post(LeaderEvent::DeadLetterWritten(dead_letter), out);
     }
 
-    /// Whether records may be delivered; see [`Deliveries::confirm`]. A silent broker is replaced when its session
-    /// expires, so the lease is half a session. A partition without followers has no successor.
+    /// Whether records may be delivered; see [`Deliveries::confirm`]. A partition without followers has no successor.
     pub fn is_leadership_confirmed(&self, now: Now) -> bool {
         // Acquisitions are not stored, so they would be lost when the state is unloaded.
         if self.inner().is_closing {
             return false;
         }
-        let lease = self.waiting.partitions.view.settings.broker_session_timeout / 2;
+        let lease = lease(&self.waiting.partitions);
         !self.hosted.partition.role().isr_may_change
             || self.with_deliveries(|deliveries, _| deliveries.confirm(lease, now)) == Some(true)
     }
@@ -613,7 +613,8 @@ impl ShareLeader {
         let hosted = partitions.hosted_if_open(self.id);
         let hosted = hosted.ok_or_else(|| partitions.view.not_hosted_error(self.id))?;
         let epoch = hosted.partition.leader_view()?.leader_epoch;
-        if epoch == self.epoch && Arc::ptr_eq(&hosted, &self.hosted) {
+        let is_replaced = partitions.view.is_replaced(&hosted.partition);
+        if epoch == self.epoch && Arc::ptr_eq(&hosted, &self.hosted) && !is_replaced {
             Ok(())
         } else {
             Err(ErrorCode::NotLeaderOrFollower)
@@ -670,7 +671,24 @@ pub(super) fn load_deliveries(
     let batches = Batches::new(read.state_batches.iter().map(Into::into), start);
     let dead = RecordCount::from_wire(read.dead_records, read.first_dead);
     let rules = &rules.deliveries;
-    Ok(Deliveries::load(start, &batches, dead, rules, now))
+    let mut deliveries = Deliveries::load(start, &batches, dead, rules, now);
+    if may_follow_demoted_leader(&partitions.view, log.0.partition.id) {
+        deliveries.await_predecessor(lease(partitions), now);
+    }
+    Ok(deliveries)
+}
+
+/// A silent broker is fenced when its session expires, so the lease is half a session.
+fn lease(partitions: &Partitions) -> Duration {
+    partitions.view.settings.broker_session_timeout / 2
+}
+
+/// A demotion does not wait for the session, so the demoted broker may still hold its lease.
+fn may_follow_demoted_leader(view: &View, id: TopicIdPartition) -> bool {
+    let (image, demotions) = (view.image(), view.stored_demotions());
+    let partition = image.topics.partition(id.topic_id, id.partition);
+    let demotion = demotions.enforced().filter(|it| it.broker != view.node().0);
+    demotion.zip(partition).is_some_and(|(demotion, partition)| demotion.applies_to(partition))
 }
 
 /// The start offset of a group that has never read the partition.

@@ -7,6 +7,7 @@ pub(crate) mod configs;
 mod console;
 mod controller;
 mod creations;
+pub(crate) mod demotions;
 pub(crate) mod durability;
 pub(crate) mod group_cache;
 pub(crate) mod log_targets;
@@ -33,6 +34,7 @@ use milena_protocol::Str;
 
 use addresses::Addresses;
 use creations::PendingCreations;
+use demotions::DemotionView;
 use loggers::Loggers;
 use logins::CurrentLogins;
 use memory::MemoryBudget;
@@ -78,6 +80,7 @@ pub struct View {
     /// This node's metrics.
     pub counts: Counts,
     addresses: Addresses,
+    demotions: DemotionView,
 }
 
 impl View {
@@ -108,6 +111,7 @@ impl View {
             topic_creations: PendingCreations::default(),
             counts: Counts::default(),
             addresses: Addresses::default(),
+            demotions: DemotionView::default(),
         }
     }
 
@@ -210,8 +214,10 @@ impl View {
             self.quotas.set(&image.quotas);
         }
         self.publish_acls(&image);
+        self.publish_demotions(&image);
         self.image.store(Arc::new(image));
         self.set_published_offset(offset);
+        self.expire_moved_leaders();
     }
 
     /// The offset of the last committed record that the image reflects. No-op records can put it ahead of the image's

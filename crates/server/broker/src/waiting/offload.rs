@@ -127,7 +127,13 @@ impl Waiting {
             let dir = self.partitions.dirs.get(*dir);
             dir.health.is_slow() && !dir.is_offline()
         };
-        let slow_dir_of = |id| Some(self.partitions.hosted_if_open(id)?.dir()).filter(is_slow);
+        // A request for a partition that another broker leads is rejected without waiting for the disk.
+        let slow_dir_of = |id| {
+            let hosted = self.partitions.hosted_if_open(id)?;
+            let replica = &hosted.partition;
+            let leads = replica.role().is_leader && !self.partitions.view.is_replaced(replica);
+            Some(hosted.dir()).filter(|dir| leads && is_slow(dir))
+        };
         let mirrored = request.mirror_data.iter().flat_map(|topic| {
             let indexes = topic.partitions.iter().map(|data| data.index);
             indexes.map(|index| TopicIdPartition::new(topic.topic_id, index))

@@ -33,6 +33,10 @@ impl PartitionReader<'_> {
             throttles.leader_allowed_bytes(hosted, follower_fetch.follower, self.fetch.caller.now);
         read.bytes_max = allowed_bytes.min(read.bytes_max as usize) as u32;
         read.at_least_one &= allowed_bytes > 0;
+        let is_kept_out = || {
+            let min_isr = hosted.rules().min_isr;
+            (partitions.view).is_kept_out_of_isr(follower_fetch.follower, id, min_isr)
+        };
         let mut result = match self.pass {
             ReadPass::Retry => permit.read(partition, read)?,
             ReadPass::First => {
@@ -47,7 +51,7 @@ impl PartitionReader<'_> {
                         .record_change(id, PartitionChange::HighWatermark, wakeups);
                     notify_coordinator(hosted, out);
                 }
-                if update.may_join {
+                if update.may_join && !is_kept_out() {
                     out.post(InSyncEvent::CheckIsr(id));
                 }
                 result
@@ -67,8 +71,9 @@ impl PartitionReader<'_> {
                 is_in_sync && !has_backlog && follower_fetch.offset >= result.high_watermark;
         }
         let next = match self.next_read(&result) {
-            // An out-of-sync follower may become eligible for the ISR without a change of the partition.
-            NextRead::OnChange if !is_in_sync => NextRead::NextRequest,
+            // An out-of-sync follower may become eligible for the ISR without a change of the partition. The end of a
+            // demotion has its own check, so that its partitions are not read with every fetch.
+            NextRead::OnChange if !is_in_sync && !is_kept_out() => NextRead::NextRequest,
             NextRead::Always | NextRead::Backlog if allowed_bytes == 0 => NextRead::AfterThrottle,
             next => next,
         };

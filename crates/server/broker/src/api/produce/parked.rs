@@ -57,7 +57,8 @@ impl PendingAppend {
 
     /// The result of the append, or `None` while it is pending.
     fn outcome(&self, partitions: &Partitions, expired: bool) -> Option<ErrorCode> {
-        let Some(hosted) = partitions.hosted(self.partition) else {
+        let hosted = partitions.hosted(self.partition);
+        let Some(hosted) = hosted.filter(|it| !partitions.view.is_replaced(&it.partition)) else {
             return Some(ErrorCode::NotLeaderOrFollower);
         };
         match self.progress(&hosted.partition) {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use milena_base::{Now, TopicIdPartition, Uuid};
 use milena_config::{ExtensionKey, MirrorMark, TopicSettings};
-use milena_metadata::{ConfigResource, Delta, Image};
+use milena_metadata::{ConfigResource, DEMOTED_BROKERS, DEMOTION_STATE, Delta, Image};
 use milena_tiered::disabled::TieringDisabled;
 use tracing::warn;
 
@@ -18,8 +18,10 @@ use crate::partitions::unopened::UnopenedLog;
 use crate::view::{durability, topic_rules};
 use crate::waiting::syncs::request_sync;
 
-/// Broker keys that reassignments and drains change, and that no log depends on.
-const KEYS_WITHOUT_EFFECT_ON_LOGS: [&str; 4] = [
+/// Broker keys that reassignments, drains and demotions change, and that no log depends on.
+const KEYS_WITHOUT_EFFECT_ON_LOGS: [&str; 6] = [
+    DEMOTED_BROKERS,
+    DEMOTION_STATE,
     "leader.replication.throttled.rate",
     "follower.replication.throttled.rate",
     "replica.alter.log.dirs.io.max.bytes.per.second",

@@ -8,7 +8,7 @@ use milena_base::{Epoch, ErrorCode, Now, reached};
 use milena_controller::{Decision, RECORDS_PER_BATCH_MAX};
 use milena_metadata::{Image, VersionedRecord};
 use milena_raft::{AppendError, Event, Fault, batches_of};
-use tracing::error;
+use tracing::{error, warn};
 
 use super::{ParkedResponse, Quorum};
 use crate::events::controller_call::ControllerCall;
@@ -159,6 +159,17 @@ impl Quorum {
         if let Some(call) = call {
             call.reject(code, out);
         }
+    }
+
+    /// Leaves the demotion of this node's own broker to another controller, whose work the same fault does not delay.
+    pub(super) fn resign_if_sick(&mut self, now: Now, out: &mut Outbox) -> Result<(), Fault> {
+        let Some(epoch) = self.active_epoch.filter(|_| self.controller.take_resignation()) else {
+            return Ok(());
+        };
+        warn!("this node's broker is sick, so its controller resigns");
+        let mut effects = Vec::new();
+        self.raft.step(Event::Resign(epoch), now, &mut effects)?;
+        self.execute_effects(effects, now, out)
     }
 
     /// Appends the controller's first records of its epoch, based on everything appended earlier.

@@ -8,6 +8,7 @@ mod alerts;
 mod backup;
 mod broker_topics;
 mod controller;
+mod demotions;
 mod followers;
 mod groups;
 mod liveness;
@@ -58,6 +59,7 @@ pub fn collect(broker: &Broker, now: Now, sink: &mut dyn Sink) {
     quorum::collect(broker, now, sink);
     mailboxes::collect(broker, now.mono, sink);
     controller::collect(broker, now, sink);
+    demotions::collect(broker, sink);
     shares::collect(broker, sink);
     tiering::collect(broker, now.mono, sink);
     backup::collect(broker, now.mono, sink);

@@ -10,7 +10,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use milena_base::Instant;
 use milena_connection::IncomingRequest;
-use milena_protocol::{ApiKey, FetchRequest, Message};
+use milena_protocol::{ApiKey, DescribeClusterRequest, FetchRequest, Message};
 use milena_quota::{Allowance, Bucket, ExpiringMap, Rate, Windows};
 
 use super::settings::Settings;
@@ -236,8 +236,15 @@ impl Quotas {
 
 fn is_inter_node(caller: &Caller, incoming: &IncomingRequest) -> bool {
     let is_fetch = incoming.api == ApiKey::Fetch;
-    (TIME_QUOTA_EXEMPT_APIS.contains(&incoming.api) || is_fetch && is_follower_fetch(incoming))
+    // A throttled probe would look like a sick broker.
+    let is_probe = incoming.api == ApiKey::DescribeCluster && is_health_probe(incoming);
+    (TIME_QUOTA_EXEMPT_APIS.contains(&incoming.api) || is_fetch && is_follower_fetch(incoming) || is_probe)
         && caller.may(Operation::ClusterAction, Resource::Cluster)
+}
+
+fn is_health_probe(incoming: &IncomingRequest) -> bool {
+    let request = DescribeClusterRequest::from_bytes(incoming.body.clone(), incoming.version);
+    request.is_ok_and(|request| request.probing_broker_id >= 0)
 }
 
 fn is_follower_fetch(incoming: &IncomingRequest) -> bool {

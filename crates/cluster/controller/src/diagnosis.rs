@@ -1,0 +1,262 @@
+//! Finds the one sick broker in what the brokers report about their disks and about each other. This state is in
+//! memory only.
+//!
+//! A report about a peer describes the link between two brokers, and does not show which end is at fault: a leader with
+//! a slow disk sees lagging followers, and a broker that loses packets sees slow peers. A broker is therefore sick only
+//! if most of its links are bad, and at least two, while the brokers at their other ends have good links among
+//! themselves. If all brokers are slow, or the network is split in half, none is sick.
+//!
+//! Each measure has two thresholds. A link between them is neither bad nor good, so brokers that slow down together
+//! do not accuse the one that happens to cross a threshold first.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use milena_base::{Instant, Uuid};
+use milena_metadata::{Broker, Cause, Image};
+use milena_protocol::BrokerHeartbeatRequest;
+use milena_protocol::broker_heartbeat_request::{LogDirHealth, PeerHealth};
+
+/// The period that a report covers.
+pub const HEALTH_WINDOW: Duration = Duration::from_secs(4);
+
+/// Only reports up to this age can accuse a broker. A broker that notices trouble reports four times a second.
+const EVIDENCE_AGE_MAX: Duration = Duration::from_millis(1500);
+const WITNESSES_MIN: usize = 2;
+
+/// The milliseconds at which a measure is no longer good, and at which it is bad.
+struct Thresholds {
+    doubtful: i32,
+    bad: i32,
+}
+
+const STALLED: Thresholds = Thresholds {
+    doubtful: 600,
+    bad: 2500,
+};
+const DELAYED: Thresholds = Thresholds {
+    doubtful: 500,
+    bad: 1200,
+};
+/// Longer than [`STALLED`], so that a broker can first report which of its disks is the reason.
+const REPLICATION_STALLED: Thresholds = Thresholds {
+    doubtful: 1000,
+    bad: 3000,
+};
+const FULL_MS_MIN: i32 = 1000;
+
+fn is_good(peer: &PeerHealth) -> bool {
+    peer.stalled_ms.max(peer.disk_stalled_ms) < STALLED.doubtful
+        && peer.delayed_ms < DELAYED.doubtful
+        && peer.replication_stalled_ms < REPLICATION_STALLED.doubtful
+}
+
+fn is_dir_good(dir: &LogDirHealth) -> bool {
+    dir.stalled_ms < STALLED.doubtful && dir.full_ms == 0
+}
+
+fn dir_fault(dir: &LogDirHealth) -> Option<Cause> {
+    if dir.full_ms >= FULL_MS_MIN {
+        return Some(Cause::FullDisk);
+    }
+    (dir.stalled_ms >= STALLED.bad).then_some(Cause::SlowDisk)
+}
+
+/// Whether a report may soon lead to a demotion, so that the controller should receive it early.
+pub fn is_suspicious(peers: &[PeerHealth], dirs: &[LogDirHealth]) -> bool {
+    !peers.iter().all(is_good) || !dirs.iter().all(is_dir_good)
+}
+
+/// A sick broker and the evidence. The fields are those of a `Demotion`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Finding {
+    pub broker: i32,
+    pub cause: Cause,
+    pub witnesses: Vec<i32>,
+    pub directories: Vec<Uuid>,
+}
+
+#[derive(Debug)]
+struct Report {
+    broker_epoch: i64,
+    received_at: Instant,
+    peers: BTreeMap<i32, PeerHealth>,
+    dirs: Vec<LogDirHealth>,
+    demotion_delay: Duration,
+    min_isr: usize,
+}
+
+/// The latest report of each broker that takes part. Apache Kafka's brokers and older ones send none.
+#[derive(Debug, Default)]
+pub(crate) struct HealthReports(BTreeMap<i32, Report>);
+
+impl HealthReports {
+    pub fn on_heartbeat(&mut self, request: &BrokerHeartbeatRequest, now: Instant) {
+        let Some(peers) = &request.peer_health else {
+            self.0.remove(&request.broker_id);
+            return;
+        };
+        let report = Report {
+            broker_epoch: request.broker_epoch,
+            received_at: now,
+            peers: peers.iter().map(|it| (it.broker_id, it.clone())).collect(),
+            dirs: request.log_dir_health.clone(),
+            demotion_delay: Duration::from_millis(request.demotion_delay_ms.max(0) as u64),
+            min_isr: request.min_insync_replicas.max(0) as usize,
+        };
+        self.0.insert(request.broker_id, report);
+    }
+
+    pub fn remove(&mut self, broker: i32) {
+        self.0.remove(&broker);
+    }
+
+    /// The longest timeout that an operator has set on a broker.
+    pub fn demotion_delay(&self) -> Duration {
+        let delays = self.0.values().map(|report| report.demotion_delay);
+        delays.max().unwrap_or_default()
+    }
+
+    /// The largest default of `min.insync.replicas` among the brokers.
+    pub fn min_isr(&self) -> usize {
+        self.0.values().map(|it| it.min_isr).max().unwrap_or(0)
+    }
+
+    /// Evaluates the reports of the active brokers that are at most `age_max` old.
+    pub fn diagnose<'a>(&'a self, image: &'a Image, age_max: Duration, now: Instant) -> Diagnosis<'a> {
+        let is_valid = |(id, report): &(&i32, &Report)| {
+            let broker = image.cluster.broker(**id);
+            broker.is_some_and(|it| it.is_active() && it.epoch == report.broker_epoch)
+                && now.since(report.received_at) <= age_max
+        };
+        let reports = self.0.iter().filter(is_valid);
+        Diagnosis {
+            reports: reports.map(|(id, report)| (*id, report)).collect(),
+            image,
+            now,
+        }
+    }
+}
+
+/// The health of the cluster at one moment.
+pub(crate) struct Diagnosis<'a> {
+    reports: BTreeMap<i32, &'a Report>,
+    image: &'a Image,
+    now: Instant,
+}
+
+impl Diagnosis<'_> {
+    /// A broker's own report comes first, because it can name a single log directory.
+    pub fn sick_broker(&self) -> Option<Finding> {
+        let ids = || self.active_brokers().map(|broker| broker.id);
+        let own = ids().find_map(|id| self.self_reported(id));
+        own.or_else(|| ids().find_map(|id| self.witnessed(id)))
+    }
+
+    /// Whether a broker reports healthy disks, and at least half of its links are good. The others may lead to another
+    /// sick broker.
+    pub fn is_healthy(&self, broker: i32) -> bool {
+        let peers = self.peers_of(broker);
+        let good = peers.iter().filter(|id| self.is_link_good(broker, **id));
+        self.has_good_disks(broker) && good.count() * 2 >= peers.len()
+    }
+
+    fn active_brokers(&self) -> impl Iterator<Item = &Broker> {
+        let brokers = self.image.cluster.brokers.values();
+        brokers.map(|it| &**it).filter(|it| it.is_active())
+    }
+
+    fn recent_report(&self, broker: i32) -> Option<&Report> {
+        let report = self.reports.get(&broker).copied();
+        report.filter(|it| self.now.since(it.received_at) <= EVIDENCE_AGE_MAX)
+    }
+
+    fn has_good_disks(&self, broker: i32) -> bool {
+        let report = self.reports.get(&broker);
+        report.is_some_and(|it| it.dirs.iter().all(is_dir_good))
+    }
+
+    /// A broker's faulty log directories, if most other brokers have none.
+    fn self_reported(&self, broker: i32) -> Option<Finding> {
+        let dirs = self.recent_report(broker)?.dirs.iter();
+        let faults: BTreeMap<Uuid, Cause> = dirs
+            .filter_map(|dir| Some((dir.directory_id, dir_fault(dir)?)))
+            .collect();
+        let cause = *faults.values().min()?;
+        let others = self.reports.keys().filter(|id| **id != broker);
+        let is_healthy = |id: &&i32| self.recent_report(**id).is_some() && self.has_good_disks(**id);
+        if others.filter(is_healthy).count() * 2 < self.reports.len() {
+            return None;
+        }
+        let mut online = self.image.cluster.broker(broker)?.directories.iter();
+        let is_whole_broker = online.all(|id| faults.contains_key(id));
+        Some(Finding {
+            broker,
+            cause,
+            witnesses: Vec::new(),
+            directories: faults.into_keys().filter(|_| !is_whole_broker).collect(),
+        })
+    }
+
+    fn witnessed(&self, broker: i32) -> Option<Finding> {
+        let peers = self.peers_of(broker);
+        let faults = peers.iter().filter_map(|peer| {
+            let cause = self.link_fault(broker, *peer)?;
+            self.is_credible(*peer, broker).then_some((*peer, cause))
+        });
+        let faults: BTreeMap<i32, Cause> = faults.collect();
+        let cause = *faults.values().min()?;
+        (faults.len() >= WITNESSES_MIN && faults.len() * 2 > peers.len()).then(|| Finding {
+            broker,
+            cause,
+            witnesses: faults.into_keys().collect(),
+            directories: Vec::new(),
+        })
+    }
+
+    /// Whether a witness is alive, has healthy disks, and has mostly good links to brokers other than the suspect.
+    fn is_credible(&self, witness: i32, suspect: i32) -> bool {
+        let mut peers = self.peers_of(witness);
+        peers.retain(|id| *id != suspect);
+        let good = peers.iter().filter(|id| self.is_link_good(witness, **id));
+        self.recent_report(witness).is_some()
+            && self.has_good_disks(witness)
+            && good.count() * 2 > peers.len()
+    }
+
+    /// The active brokers that a broker probes or is probed by.
+    fn peers_of(&self, broker: i32) -> Vec<i32> {
+        let ids = self.active_brokers().map(|it| it.id);
+        let is_linked = |id: &i32| self.seen(broker, *id).or(self.seen(*id, broker)).is_some();
+        ids.filter(is_linked).collect()
+    }
+
+    fn seen(&self, reporter: i32, peer: i32) -> Option<&PeerHealth> {
+        self.reports.get(&reporter)?.peers.get(&peer)
+    }
+
+    fn is_link_good(&self, a: i32, b: i32) -> bool {
+        [self.seen(a, b), self.seen(b, a)].into_iter().flatten().all(is_good)
+    }
+
+    /// What is wrong with a link, assuming that the suspect is at fault. Short delays count only in both directions,
+    /// because a busy broker responds late, but still receives the responses of others in time.
+    fn link_fault(&self, suspect: i32, peer: i32) -> Option<Cause> {
+        let recent = |reporter, about| self.recent_report(reporter)?.peers.get(&about);
+        let (inbound, outbound) = (recent(peer, suspect), recent(suspect, peer));
+        let is_stalled = |it: &PeerHealth| it.stalled_ms >= STALLED.bad;
+        let is_delayed = |it: &PeerHealth| it.delayed_ms >= DELAYED.bad || is_stalled(it);
+        let lags = |it: &PeerHealth| it.replication_stalled_ms >= REPLICATION_STALLED.bad;
+        if inbound.is_some_and(|it| it.disk_stalled_ms >= STALLED.bad) {
+            Some(Cause::SlowDisk)
+        } else if inbound.is_some_and(is_stalled) {
+            Some(Cause::Unresponsive)
+        } else if outbound.is_some_and(is_stalled) {
+            Some(Cause::CutOff)
+        } else if inbound.is_some_and(is_delayed) && outbound.is_some_and(is_delayed) {
+            Some(Cause::PacketLoss)
+        } else {
+            (inbound.is_some_and(lags) || outbound.is_some_and(lags)).then_some(Cause::SlowFollower)
+        }
+    }
+}

@@ -1,0 +1,67 @@
+//! Finds the followers that hold back a high watermark, for this broker's health reports.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use milena_base::{Epoch, Instant, Offset, TopicIdPartition};
+
+use crate::events::metadata::{HealthEvent, LifecycleEvent};
+use crate::events::reply::Outbox;
+use crate::partitions::Partitions;
+use crate::partitions::dir_calls::DirCaller;
+use crate::partitions::hosted::Hosted;
+
+/// The most partitions that one scan locks. A follower that has stopped holds back all of its partitions.
+const INSPECTIONS_MAX: usize = 64;
+/// After a longer gap between scans, this broker itself was stalled.
+const SCAN_GAP_MAX: Duration = Duration::from_millis(1500);
+
+/// The leader partitions with uncommitted records, and since when each has had the same high watermark.
+#[derive(Default)]
+pub(super) struct Stalls {
+    since: BTreeMap<(TopicIdPartition, Epoch, Offset), Instant>,
+    scanned_at: Instant,
+}
+
+impl Stalls {
+    pub fn scan(&mut self, partitions: &Partitions, now: Instant, out: &mut Outbox) {
+        let mut previous = std::mem::take(&mut self.since);
+        if now.since(std::mem::replace(&mut self.scanned_at, now)) > SCAN_GAP_MAX {
+            previous.clear();
+        }
+        let mut stalled = Vec::new();
+        for (id, hosted) in partitions.open_partitions_where(has_uncommitted_records) {
+            let partition = &hosted.partition;
+            let key = (id, partition.role().leader_epoch, partition.high_watermark());
+            let since = previous.get(&key).copied().unwrap_or(now);
+            self.since.insert(key, since);
+            if since < now && !partitions.is_slow(&hosted) && has_enough_in_sync(partitions, &hosted) {
+                stalled.push((since, hosted));
+            }
+        }
+        stalled.sort_by_key(|(since, _)| *since);
+        let mut followers = BTreeMap::new();
+        for (since, hosted) in stalled.into_iter().take(INSPECTIONS_MAX) {
+            let dir = hosted.dir();
+            let inspect = move |_: &mut Outbox| hosted.partition.holding_back();
+            let found = partitions.call_in_dir(DirCaller::InSync, dir, out, inspect);
+            for follower in found.unwrap_or_default() {
+                followers.entry(follower.0).or_insert(now.since(since));
+            }
+        }
+        out.post(LifecycleEvent::Health(HealthEvent::ReplicationStalls(followers)));
+    }
+}
+
+fn has_uncommitted_records(hosted: &Hosted) -> bool {
+    let partition = &hosted.partition;
+    partition.role().isr_may_change && partition.high_watermark() < partition.reader().log_end()
+}
+
+/// Below `min.insync.replicas`, the high watermark stops through no fault of the remaining followers.
+fn has_enough_in_sync(partitions: &Partitions, hosted: &Hosted) -> bool {
+    let (image, id) = (partitions.view.borrow_image(), hosted.partition.id);
+    let assigned = image.topics.partition(id.topic_id, id.partition);
+    let min_isr = hosted.rules().min_isr.max(1) as usize;
+    assigned.is_some_and(|it| it.isr.len() >= min_isr.min(it.replicas.len()))
+}
