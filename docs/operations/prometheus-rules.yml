@@ -30,6 +30,13 @@ groups:
           severity: critical
         annotations:
           summary: Partitions reject writes with acks=all.
+      - alert: BrokerSick
+        expr: milena_broker_sick > 0
+        for: 0m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Broker {{ $labels.broker }} is sick: {{ $labels.cause }}."
       - alert: LogDirectoryOffline
         expr: kafka_log_logmanager_offlinelogdirectorycount > 0
         for: 1m

@@ -57,6 +57,7 @@ fn main() -> ExitCode {
         "container" => milena_container::start(BINARY, args),
         "balance" => run_command(commands::balance::balance, &args),
         "decommission" => run_command(commands::balance::decommission, &args),
+        "demote" => run_command(commands::demote::main, &args),
         "mirror" => run_command(commands::mirror::main, &args),
         "adopt-store" => run_command(commands::adopt_store::main, &args),
         "certs" => run_command(commands::certs::main, &args),
@@ -163,6 +164,7 @@ fn help() -> String {
          milena doctor                                find problems of a node or a cluster, and how to fix them\n  \
          milena balance                               spread replicas and leaders evenly over the brokers\n  \
          milena decommission --broker N               drain a broker and remove it from the cluster\n  \
+         milena demote --broker N                     move a broker's leaderships away, for maintenance\n  \
          milena mirror --from HOST:PORT --to …        copy any Kafka cluster, with the same offsets\n  \
          milena secure                                certificates, an admin and configurations for a secure cluster\n  \
          milena certs                                 which certificates nodes use, and when they expire\n  \

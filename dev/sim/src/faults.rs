@@ -88,6 +88,13 @@ impl World {
             Target::Node(node) => (node < self.nodes.len()).then_some(node),
             Target::Controller => self.controller(),
             Target::Triggered => None,
+            Target::NotSick => {
+                let sick = self.patient.as_ref()?.node;
+                let mut brokers = self.nodes.iter().filter(|node| node.config.is_broker());
+                brokers
+                    .find(|node| node.index != sick)
+                    .map(|node| node.index)
+            }
             Target::LeaderOf(topic) => self.resolve_target(Target::Leader(first_of(topic)?)),
             Target::FollowerOf(topic) => self.resolve_target(Target::Follower(first_of(topic)?)),
             Target::Leader(number) => usize::try_from(chosen(number)?.leader - 1).ok(),
@@ -238,7 +245,7 @@ impl World {
         }
     }
 
-    fn isolate(&mut self, node: usize, peers: Peers, cut: Cut, time: Time) {
+    pub fn isolate(&mut self, node: usize, peers: Peers, cut: Cut, time: Time) {
         let nodes = self.nodes.len();
         let others = match peers {
             Peers::All => 0..nodes + self.clients.len(),
@@ -266,6 +273,7 @@ impl World {
             Kind::Copy => self.copy_disk(node),
             Kind::FailSync { files } => self.fail_sync(node, files),
             Kind::HangSyncs { time } => self.hang_syncs(node, time),
+            Kind::Sick { symptom, time } => self.fall_sick(node, symptom, time),
             Kind::CorruptMetadata { selector } => self.corrupt_metadata(node, selector),
             Kind::Reformat { down } => self.reformat(node, down),
             Kind::LyingDisk { time } => self.lie_about_sync(node, time),
@@ -287,7 +295,7 @@ impl World {
         }
     }
 
-    fn stall(&mut self, node: usize, mailboxes: &[usize], time: Time) {
+    pub fn stall(&mut self, node: usize, mailboxes: &[usize], time: Time) {
         let Some(live) = &mut self.nodes[node].live else {
             return;
         };
@@ -350,7 +358,7 @@ impl World {
         }
     }
 
-    fn fill_disk(&mut self, node: usize, time: Time) {
+    pub fn fill_disk(&mut self, node: usize, time: Time) {
         let target = &mut self.nodes[node];
         let space = target
             .disk

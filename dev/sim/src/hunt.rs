@@ -2,7 +2,7 @@
 
 use milena_base::Plant;
 
-use crate::plan::{DiskScene, Plan};
+use crate::plan::{DiskScene, Plan, SickScene};
 use crate::world::Failure;
 use crate::{Transcript, run};
 
@@ -51,6 +51,12 @@ const DISKS: [(Plant, DiskScene); 8] = [
     (Plant::OnlyReplicaWaits, DiskScene::NewDisk),
 ];
 
+/// The same for the scenes about a sick broker.
+const SICKNESS: [(Plant, SickScene); 2] = [
+    (Plant::DemotionBelowMinIsr, SickScene::AllRequired),
+    (Plant::DemotedNeverRejoins, SickScene::SecondFailure),
+];
+
 /// The result of a search.
 #[derive(Debug)]
 pub enum HuntResult {
@@ -65,6 +71,7 @@ pub enum HuntResult {
 /// Searches for a planted bug from the first seed on. A seed that also fails without it does not count.
 pub fn hunt(plant: Plant, is_over: impl Fn() -> bool) -> HuntResult {
     let disk_scene = DISKS.iter().find(|it| it.0 == plant).map(|it| it.1);
+    let sick_scene = SICKNESS.iter().find(|it| it.0 == plant).map(|it| it.1);
     for seed in 1..=SEEDS_MAX {
         if is_over() {
             return HuntResult::GivenUp(seed - 1);
@@ -75,12 +82,15 @@ pub fn hunt(plant: Plant, is_over: impl Fn() -> bool) -> HuntResult {
             Plan::with_mirrors(seed)
         } else if disk_scene.is_some() {
             Plan::with_disks(seed)
+        } else if sick_scene.is_some() {
+            Plan::with_sickness(seed)
         } else {
             Plan::of_seed(seed)
         };
         if TIERED.contains(&plant) && baseline.shape.tiered.is_none()
             || SYNCS.contains(&plant) && !baseline.shape.has_slow_syncs
             || disk_scene.is_some() && baseline.shape.disk_scene != disk_scene
+            || sick_scene.is_some() && baseline.shape.sick_scene != sick_scene
         {
             continue;
         }

@@ -42,6 +42,7 @@ pub mod quorum_checks;
 mod scaling;
 mod serve;
 pub mod shrink;
+mod sickness;
 mod steps;
 mod syncs;
 mod table;

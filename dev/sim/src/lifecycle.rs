@@ -133,9 +133,12 @@ fn config(id: i32, roles: Roles, shape: &Shape) -> Result<NodeConfig, String> {
         set(key, value.into());
     }
     let logins = if shape.logs_in { logins::KEYS } else { &[] };
-    for (key, value) in TIMES.iter().chain(logins) {
+    let is_default = |key| shape.sick_scene.is_some() && DEFAULT_IN_SICK_SCENES.contains(key);
+    for (key, value) in TIMES.iter().chain(logins).filter(|it| !is_default(&it.0)) {
         set(key, (*value).into());
     }
+    let mode = if shape.demotes { "act" } else { "off" };
+    set("broker.demotion.mode", mode.into());
     for (key, value) in shape.mistake.iter().flat_map(|_| backups(shape)) {
         set(key, value.into());
     }
@@ -255,6 +258,13 @@ const SHARE_GROUPS: &[(&str, &str)] = &[
     ("group.share.min.heartbeat.interval.ms", "1000"),
     ("group.share.heartbeat.interval.ms", "1000"),
     ("group.share.initialize.retry.interval.ms", "1000"),
+];
+
+/// A demotion does not undercut the first two if they are set.
+const DEFAULT_IN_SICK_SCENES: [&str; 3] = [
+    "broker.session.timeout.ms",
+    "replica.lag.time.max.ms",
+    "broker.heartbeat.interval.ms",
 ];
 
 /// Shorter than Kafka's, so that more happens in a run.

@@ -10,6 +10,12 @@ use milena_connection::Connection;
 
 use crate::plan::{MILLI, Shape, Time};
 
+/// A lossy host loses one packet in this many.
+const LOSS_PERIOD: u64 = 5;
+/// The first retransmission timeout. It doubles with each further loss.
+const RETRANSMISSION: Time = 200 * MILLI;
+const RETRANSMISSIONS_MAX: u32 = 3;
+
 /// A machine on the network: nodes first, then clients.
 pub type Host = usize;
 pub type ConnId = u64;
@@ -77,6 +83,10 @@ pub struct Net {
     /// Directions in which nothing arrives.
     blocked: BTreeSet<(Host, Host)>,
     slow: BTreeMap<Host, u64>,
+    /// The hosts that cannot reach one listener of a node.
+    blocked_listeners: BTreeSet<(Host, Host, usize)>,
+    /// The hosts that lose a part of the packets to them.
+    lossy: BTreeSet<Host>,
     pub sent: u64,
 }
 
@@ -98,6 +108,8 @@ impl Net {
             next: 1,
             blocked: BTreeSet::new(),
             slow: BTreeMap::new(),
+            blocked_listeners: BTreeSet::new(),
+            lossy: BTreeSet::new(),
             sent: 0,
         }
     }
@@ -153,7 +165,14 @@ impl Net {
         let spike = self.spikes > 0 && self.prng.chance(1, self.spikes);
         let factor = if spike { 1 + self.prng.below(100) } else { 1 };
         let slow = |host| self.slow.get(&host).copied().unwrap_or(1);
-        (base * factor * slow(from).max(slow(to))).min(3_000 * MILLI)
+        let mut delay = (base * factor * slow(from).max(slow(to))).min(3_000 * MILLI);
+        for losses in 0..RETRANSMISSIONS_MAX {
+            if !self.lossy.contains(&to) || !self.prng.chance(1, LOSS_PERIOD) {
+                break;
+            }
+            delay += RETRANSMISSION << losses;
+        }
+        delay
     }
 
     pub fn is_blocked(&self, from: Host, to: Host) -> bool {
@@ -169,6 +188,20 @@ impl Net {
         if from != to {
             self.blocked.insert((from, to));
         }
+    }
+
+    pub fn block_listener(&mut self, from: Host, server: Host, listener: usize) {
+        self.blocked_listeners.insert((from, server, listener));
+    }
+
+    pub fn lose_packets(&mut self, host: Host) {
+        self.lossy.insert(host);
+    }
+
+    /// Ends a host's packet loss and blocked listeners. [`Net::unblock`] releases the held parcels.
+    pub fn repair(&mut self, host: Host) {
+        self.lossy.remove(&host);
+        (self.blocked_listeners).retain(|(from, server, _)| *from != host && *server != host);
     }
 
     pub fn set_slow(&mut self, host: Host, factor: u64) {
@@ -189,8 +222,9 @@ impl Net {
         } else {
             (conn.server, conn.from)
         };
+        let listener = (conn.from, conn.server, conn.listener);
         let delay = self.delay(from, to);
-        let blocked = self.is_blocked(from, to);
+        let blocked = self.is_blocked(from, to) || self.blocked_listeners.contains(&listener);
         let conn = self.conns.get_mut(&id)?;
         let direction = if to_server {
             &mut conn.up

@@ -31,6 +31,8 @@ impl World {
         self.check(checked);
         let checked = self.elections_end().and_then(|()| self.objects_exist());
         let checked = checked.and_then(|()| self.deleted_dirs_stay());
+        let checked = checked.and_then(|()| self.only_the_sick_are_demoted());
+        let checked = checked.and_then(|()| self.writes_resume());
         self.check(checked);
         match self.phase {
             Phase::Starting => self.check_started(),

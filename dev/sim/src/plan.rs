@@ -10,6 +10,7 @@ mod mirrors;
 mod power;
 mod scaling;
 mod scenes;
+mod sickness;
 mod standalone;
 mod tiered;
 
@@ -22,6 +23,7 @@ pub use backups::Mistake;
 pub use disks::{DiskScene, SOLE_TOPIC};
 pub use mirrors::{COPY_PREFIX, INPUT_TOPIC, Mirroring, Promotion, RESULTS_TOPIC};
 pub use scaling::Scale;
+pub use sickness::{SickScene, Symptom};
 pub use tiered::{DELETION_REQUESTS, StoreFault, Tiered, UPLOAD_REQUESTS};
 
 /// Virtual time in nanoseconds since the run began.
@@ -120,6 +122,10 @@ pub struct Shape {
     pub tiered: Option<Tiered>,
     /// Set if the plan is one of the scenes about disks.
     pub disk_scene: Option<DiskScene>,
+    /// Whether brokers probe each other, and the controller demotes a sick one.
+    pub demotes: bool,
+    /// Set if the plan is one of the scenes about a sick broker. They have the default timeouts.
+    pub sick_scene: Option<SickScene>,
 }
 
 impl Shape {
@@ -163,6 +169,8 @@ pub enum Target {
     FollowerOf(&'static str),
     /// The node where the trigger occurred.
     Triggered,
+    /// A broker other than the one that fell sick first.
+    NotSick,
 }
 
 /// The direction that is blocked.
@@ -253,6 +261,8 @@ pub enum Kind {
     FailSync { files: &'static str },
     /// The syncs in its first log directory do not return.
     HangSyncs { time: Time },
+    /// It keeps running, but slows down its partitions.
+    Sick { symptom: Symptom, time: Time },
     /// It is killed, and restarts after a bit of its metadata log has flipped.
     CorruptMetadata { selector: u64 },
     /// Like [`Kind::Replace`], and the disk has a new directory id.
@@ -358,6 +368,9 @@ impl Plan {
         if let Some(plan) = power::plan(seed, &shape).or_else(|| disks::plan(seed)) {
             return plan;
         }
+        if let Some(plan) = sickness::plan(seed) {
+            return plan;
+        }
         if let Some(plan) = scaling::plan(seed, &shape) {
             return plan;
         }
@@ -421,6 +434,7 @@ impl Kind {
             | Kind::Slow { time, .. }
             | Kind::DiskFull { time }
             | Kind::HangSyncs { time }
+            | Kind::Sick { time, .. }
             | Kind::BadDir { time }
             | Kind::LyingDisk { time }
             | Kind::Store { time, .. }
@@ -501,6 +515,8 @@ fn shape(prng: &mut Prng) -> Shape {
         mirroring: None,
         tiered: None,
         disk_scene: None,
+        demotes: false,
+        sick_scene: None,
     }
 }
 

@@ -16,10 +16,11 @@ use crate::election_checks::PendingElections;
 use crate::net::{ConnId, Departure, Host, Initiator, Net, Packet};
 use crate::node::Node;
 use crate::partition_checks::{Check, PartitionChecks, Violation};
-use crate::plan::{Plan, SECOND, Time};
+use crate::plan::{Plan, SECOND, Symptom, Time};
 use crate::power_checks::PowerChecks;
 use crate::quorum_checks::QuorumChecks;
 use crate::scaling::Scaling;
+use crate::sickness::Patient;
 use crate::syncs::SyncStage;
 use crate::transcript::Transcript;
 use crate::triggers::Triggers;
@@ -96,6 +97,9 @@ pub enum Event {
     RestoreLatency(usize),
     FreeDisk(usize),
     ResumeSyncs(usize),
+    /// The next stall of a sick node, which stays sick until that time.
+    Stall(usize, Symptom, Time),
+    RepairNetwork(usize),
     StoreRecovers(usize),
     RepairObjects,
     /// The node's broken disks become usable from its next restart.
@@ -198,6 +202,7 @@ pub struct World {
     pub deleted_dirs: DeletedDirs,
     /// The nodes whose syncs hang.
     pub syncs_hang_until: BTreeMap<usize, Time>,
+    pub patient: Option<Patient>,
     pub digest: Digest,
     pub transcript: Transcript,
     pub failure: Option<Failure>,
@@ -240,6 +245,7 @@ impl World {
             pending_elections: PendingElections::new(),
             deleted_dirs: DeletedDirs::new(),
             syncs_hang_until: BTreeMap::new(),
+            patient: None,
             digest: Digest::default(),
             transcript,
             failure: None,
@@ -454,6 +460,8 @@ impl World {
             Event::RestoreLatency(node) => self.net.set_slow(node, 1),
             Event::FreeDisk(node) => self.free_disk(node),
             Event::ResumeSyncs(node) => self.resume_syncs(node),
+            Event::Stall(node, symptom, until) => self.begin_stall(node, symptom, until),
+            Event::RepairNetwork(node) => self.repair_network(node),
             Event::StoreRecovers(node) => self.set_store_fault(node, None),
             Event::RepairObjects => self.repair_objects(),
             Event::Repair(node) => self.repair(node),

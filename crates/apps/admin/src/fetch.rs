@@ -65,11 +65,17 @@ impl Snapshot {
             .filter_map(|topic| topic.name.clone().filter(|_| has_topic_configs))
             .collect();
         let early_deadline = Instant::now() + timeout / 2;
-        let (default_configs, topic_configs, brokers) = tokio::join!(
+        let (default_configs, topic_configs, mut brokers) = tokio::join!(
             broker_configs(&entry, String::new(), early_deadline),
             topic_configs(&entry, names, early_deadline),
             brokers(client, cluster.brokers, early_deadline),
         );
+        for demotion in cluster.demotions.into_iter().flatten() {
+            if let Some(broker) = brokers.get_mut(&demotion.broker_id) {
+                // A broker can be both sick and demoted by the operator.
+                broker.demotion.get_or_insert(demotion);
+            }
+        }
         let open = reconnect_if_closed(client, &entry, deadline).await;
         let (reassignments, quorum) =
             tokio::join!(ongoing(&open, deadline), quorum(&open, deadline));
@@ -102,6 +108,7 @@ async fn describe_cluster(
     let request = DescribeClusterRequest {
         endpoint_type: BROKER_ENDPOINTS,
         include_fenced_brokers: lists_fenced_brokers(&entry),
+        include_demotions: true,
         ..Default::default()
     };
     // If this broker is frozen, the connection is closed in time to try another broker.
@@ -186,6 +193,7 @@ async fn broker(
         configs,
         remote_failure: log_dirs.as_ref().ok().and_then(remote_failure),
         stuck_threads: log_dirs.as_ref().ok().and_then(stuck_threads),
+        demotion: None,
         backup: log_dirs.as_ref().map(backup).unwrap_or_default(),
         log_dirs: log_dirs.map(|response| response.results.into_iter().map(log_dir).collect()),
     }

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use milena_base::TopicPartition;
 use milena_client::{Address, Error};
+pub use milena_protocol::describe_cluster_response::DemotedBroker;
 pub use milena_protocol::describe_quorum_response::{Node as QuorumNode, ReplicaState};
 
 use crate::configs::Configs;
@@ -65,6 +66,8 @@ pub struct Broker {
     pub backup: BackupHealth,
     /// Describes the threads that make no progress. Apache Kafka never reports any.
     pub stuck_threads: Option<String>,
+    /// Why the broker is demoted or reported as sick. Apache Kafka never reports that.
+    pub demotion: Option<DemotedBroker>,
 }
 
 /// What a broker that writes backups reports.
@@ -172,6 +175,10 @@ impl Snapshot {
             .is_some_and(|broker| !broker.is_fenced)
     }
 
+    pub fn is_demoted(&self, broker: i32) -> bool {
+        self.brokers.get(&broker).is_some_and(Broker::is_demoted)
+    }
+
     /// The replicas in all log directories that could be fetched.
     pub fn stored_replicas(&self) -> impl Iterator<Item = (i32, &LogDir, &StoredReplica)> {
         self.brokers.values().flat_map(|broker| {
@@ -201,6 +208,11 @@ impl Snapshot {
 }
 
 impl Broker {
+    /// Whether it leads a partition only if no other replica can.
+    pub fn is_demoted(&self) -> bool {
+        self.demotion.as_ref().is_some_and(|it| it.is_enforced)
+    }
+
     /// Whether all log directories that are online are cordoned. False if they could not be fetched.
     pub fn is_cordoned(&self) -> bool {
         let mut online = self

@@ -106,7 +106,9 @@ impl Controller {
             |kind, current, values| {
                 let mut changes = alter::replace(kind, current, &values);
                 changes.retain(|(key, value)| {
-                    let mut kept = STORE_GUARDS.iter().chain(&[DEMOTED_BROKERS, DEMOTION_STATE]);
+                    let mut kept = STORE_GUARDS
+                        .iter()
+                        .chain(&[DEMOTED_BROKERS, DEMOTION_STATE]);
                     value.is_some() || !kept.any(|it| it == key)
                 });
                 Ok(changes)

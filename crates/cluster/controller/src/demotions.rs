@@ -41,7 +41,10 @@ const RESIGNATION_INTERVAL_MIN: Duration = Duration::from_secs(30);
 
 /// The longest timeout for slow or silent brokers that a configuration sets. No broker is demoted sooner.
 pub fn demotion_delay(config: &NodeConfig) -> Duration {
-    let (lag, session) = (keys::REPLICA_LAG_TIME_MAX_MS, keys::BROKER_SESSION_TIMEOUT_MS);
+    let (lag, session) = (
+        keys::REPLICA_LAG_TIME_MAX_MS,
+        keys::BROKER_SESSION_TIMEOUT_MS,
+    );
     let lag = config.is_set(lag).then(|| config.millis(lag));
     let session = config.is_set(session).then(|| config.millis(session));
     lag.max(session).unwrap_or_default()
@@ -148,7 +151,13 @@ impl Controller {
                     && !without.excludes(partition, &partition.isr, self.isr_floor(key))
             })
         };
-        if !self.state.index.in_isr(broker).into_iter().any(needs_demoted) {
+        if !self
+            .state
+            .index
+            .in_isr(broker)
+            .into_iter()
+            .any(needs_demoted)
+        {
             return false;
         }
         reached("a controlled shutdown waits for a demoted broker");
@@ -157,7 +166,12 @@ impl Controller {
     }
 
     /// Whether an ISR that a leader proposes adds the demoted broker without need.
-    pub(crate) fn adds_demoted(&self, key: TopicIdPartition, partition: &Partition, isr: &[i32]) -> bool {
+    pub(crate) fn adds_demoted(
+        &self,
+        key: TopicIdPartition,
+        partition: &Partition,
+        isr: &[i32],
+    ) -> bool {
         self.demotions.stored.enforced().is_some_and(|demotion| {
             isr.contains(&demotion.broker)
                 && !partition.isr.contains(&demotion.broker)
@@ -174,7 +188,10 @@ impl Controller {
         let configs = &self.state.image.configs;
         let own = configs.value(&ConfigResource::topic(&topic.name), MIN_INSYNC_REPLICAS);
         let own = own.and_then(|value| value.trim().parse().ok());
-        own.unwrap_or_else(|| self.effective_min_isr(topic).max(self.demotions.reports.min_isr()))
+        own.unwrap_or_else(|| {
+            self.effective_min_isr(topic)
+                .max(self.demotions.reports.min_isr())
+        })
     }
 
     /// Updates the stored demotion if necessary, and otherwise enforces it. Returns `true` if there may be more to do.
@@ -232,7 +249,9 @@ impl Controller {
         let previous = demotions.suspect.take();
         let finding = finding?;
         let previous = previous.filter(|(id, _)| *id == finding.broker);
-        let (_, since) = *demotions.suspect.insert(previous.unwrap_or((finding.broker, now)));
+        let (_, since) = *demotions
+            .suspect
+            .insert(previous.unwrap_or((finding.broker, now)));
         let delay = demotion_delay(self.layers.fixed()).max(demotions.reports.demotion_delay());
         (now.since(since) >= delay).then_some(finding)
     }
@@ -255,12 +274,15 @@ impl Controller {
         demotions.healthy_since = diagnosis.is_healthy(demotion.broker).then_some(since);
         let has_recovered = |since| now.since(since) >= probation(demotion.count);
         let broker = self.state.broker(demotion.broker);
-        let is_over = broker.is_none_or(|it| it.epoch != demotion.broker_epoch || it.fenced && has_finding)
+        let is_over = broker
+            .is_none_or(|it| it.epoch != demotion.broker_epoch || it.fenced && has_finding)
             || demotions.healthy_since.is_some_and(has_recovered);
         if is_over {
             reached("a demotion ends");
             demotions.healthy_since = None;
-            demotions.history.insert(demotion.broker, (demotion.count, now));
+            demotions
+                .history
+                .insert(demotion.broker, (demotion.count, now));
         }
         is_over
     }
@@ -301,7 +323,9 @@ impl Controller {
             if removed.is_none() && !stored.brokers().any(|id| id == partition.leader) {
                 continue;
             }
-            let change = self.change(key, partition, |it| it.isr.retain(|id| Some(*id) != removed));
+            let change = self.change(key, partition, |it| {
+                it.isr.retain(|id| Some(*id) != removed)
+            });
             if let Some((record, version)) = change {
                 records.push(record, version);
             }

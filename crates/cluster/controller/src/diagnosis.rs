@@ -123,7 +123,12 @@ impl HealthReports {
     }
 
     /// Evaluates the reports of the active brokers that are at most `age_max` old.
-    pub fn diagnose<'a>(&'a self, image: &'a Image, age_max: Duration, now: Instant) -> Diagnosis<'a> {
+    pub fn diagnose<'a>(
+        &'a self,
+        image: &'a Image,
+        age_max: Duration,
+        now: Instant,
+    ) -> Diagnosis<'a> {
         let is_valid = |(id, report): &(&i32, &Report)| {
             let broker = image.cluster.broker(**id);
             broker.is_some_and(|it| it.is_active() && it.epoch == report.broker_epoch)
@@ -184,7 +189,8 @@ impl Diagnosis<'_> {
             .collect();
         let cause = *faults.values().min()?;
         let others = self.reports.keys().filter(|id| **id != broker);
-        let is_healthy = |id: &&i32| self.recent_report(**id).is_some() && self.has_good_disks(**id);
+        let is_healthy =
+            |id: &&i32| self.recent_report(**id).is_some() && self.has_good_disks(**id);
         if others.filter(is_healthy).count() * 2 < self.reports.len() {
             return None;
         }
@@ -236,7 +242,10 @@ impl Diagnosis<'_> {
     }
 
     fn is_link_good(&self, a: i32, b: i32) -> bool {
-        [self.seen(a, b), self.seen(b, a)].into_iter().flatten().all(is_good)
+        [self.seen(a, b), self.seen(b, a)]
+            .into_iter()
+            .flatten()
+            .all(is_good)
     }
 
     /// What is wrong with a link, assuming that the suspect is at fault. Short delays count only in both directions,

@@ -66,7 +66,10 @@ impl Controller {
     /// The brokers that should lead this partition only if no other replica can.
     pub(crate) fn handicaps(&self, partition: &Partition) -> BTreeMap<i32, Handicap> {
         let demotions = &self.demotions.stored;
-        let manual = demotions.manual.iter().map(|id| (*id, Handicap::Maintenance));
+        let manual = demotions
+            .manual
+            .iter()
+            .map(|id| (*id, Handicap::Maintenance));
         let unreached = self.reports.unreached().map(|id| (id, Handicap::Unreached));
         let sick = demotions.enforced().filter(|it| it.applies_to(partition));
         let sick = sick.map(|it| (it.broker, Handicap::Sick));

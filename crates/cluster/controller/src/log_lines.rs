@@ -7,7 +7,10 @@ use std::fmt::Display;
 use milena_base::acl::{AclOperation, PatternType, Permission, ResourceType};
 use milena_base::{TopicIdPartition, Uuid};
 use milena_config::Scope;
-use milena_metadata::{ConfigResource, DEMOTION_STATE, Demotion, Demotions, LeaderRecoveryState, NO_LEADER, NO_LEADER_CHANGE};
+use milena_metadata::{
+    ConfigResource, DEMOTION_STATE, Demotion, Demotions, LeaderRecoveryState, NO_LEADER,
+    NO_LEADER_CHANGE,
+};
 use milena_protocol::{
     AccessControlEntryRecord, BrokerRegistrationChangeRecord, ClientQuotaRecord, ConfigRecord,
     DelegationTokenRecord, MetadataRecord, PartitionChangeRecord, PartitionRecord, Str,

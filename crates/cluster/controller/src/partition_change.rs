@@ -241,7 +241,9 @@ impl<'a> PartitionChangeBuilder<'a> {
         let first_choice = preferred.filter(|_| self.election == ElectionKind::Preferred);
         let in_order = first_choice.into_iter().chain([current]);
         let in_order = in_order.chain(self.replicas.iter().copied());
-        in_order.filter(|r| self.is_in_sync(*r)).min_by_key(handicap)
+        in_order
+            .filter(|r| self.is_in_sync(*r))
+            .min_by_key(handicap)
     }
 
     fn is_in_sync(&self, replica: i32) -> bool {

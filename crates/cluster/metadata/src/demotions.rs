@@ -85,7 +85,8 @@ impl Demotion {
     /// Whether the broker stays out of this partition's ISR, which has the members `isr`.
     pub fn excludes(&self, partition: &Partition, isr: &[i32], min_isr: usize) -> bool {
         let remains = |id: &&i32| **id != self.broker && !self.stopping.contains(id);
-        self.applies_to(partition) && isr.iter().filter(remains).count() >= min_isr.max(ISR_SIZE_MIN)
+        self.applies_to(partition)
+            && isr.iter().filter(remains).count() >= min_isr.max(ISR_SIZE_MIN)
     }
 
     /// The evidence, as a clause about the broker.
@@ -107,8 +108,10 @@ impl Demotion {
 
     /// Returns `None` for a text that is malformed or has another version.
     fn parse(text: &str) -> Option<Demotion> {
-        let fields: BTreeMap<&str, &str> =
-            text.split(';').filter_map(|it| it.split_once('=')).collect();
+        let fields: BTreeMap<&str, &str> = text
+            .split(';')
+            .filter_map(|it| it.split_once('='))
+            .collect();
         let field = |name: &str| fields.get(name).copied();
         field("version").filter(|version| *version == FORMAT_VERSION)?;
         let cause = field("cause")?;
@@ -207,7 +210,10 @@ mod tests {
         assert_eq!(demotion.directories, [Uuid::from_parts(7, 7)]);
         assert_eq!(demotion.to_string(), STORED);
         assert_eq!(Demotion::parse(&format!("{STORED};new=1")), Some(demotion));
-        assert_eq!(Demotion::parse(&STORED.replace("version=1", "version=2")), None);
+        assert_eq!(
+            Demotion::parse(&STORED.replace("version=1", "version=2")),
+            None
+        );
         assert_eq!(Demotion::parse(&STORED.replace("1:3", "x")), None);
     }
 }

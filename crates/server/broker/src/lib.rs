@@ -42,7 +42,8 @@ pub mod mailbox {
         CheckpointKind, CleanerEvent, DirJob, HousekeepingTask, MovesEvent,
     };
     pub use crate::events::metadata::{
-        ActiveController, HealthEvent, LifecycleEvent, MetadataEvent, QuorumEvent, ToControllerEvent,
+        ActiveController, HealthEvent, LifecycleEvent, MetadataEvent, QuorumEvent,
+        ToControllerEvent,
     };
     pub use crate::events::replication::{
         CatchUpEvent, FollowerAssignment, FollowersEvent, InSyncEvent,

@@ -278,7 +278,8 @@ impl Leader {
     /// The in-sync followers whose last fetch in this leader epoch was not beyond `offset`.
     pub(crate) fn followers_at(&self, offset: Offset) -> Vec<BrokerId> {
         let peers = self.peers.iter();
-        let found = peers.filter(|(id, peer)| self.isr.contains(id) && peer.fetched && peer.log_end <= offset);
+        let found = peers
+            .filter(|(id, peer)| self.isr.contains(id) && peer.fetched && peer.log_end <= offset);
         found.map(|(id, _)| *id).collect()
     }
 

@@ -4,6 +4,7 @@ mod backups;
 mod invariants;
 mod mirrors;
 mod scaling;
+mod sickness;
 mod tiered;
 
 use std::collections::BTreeSet;

@@ -76,6 +76,10 @@ pub(super) fn decide(state: &State, settings: &Settings, stable_for: Duration) -
         Some(id) => return Decision::Hold(format!("broker {id} is offline")),
         None => Goal::Balance,
     };
+    let demoted = snapshot.live_brokers().find(|broker| broker.is_demoted());
+    if let Some(broker) = demoted.filter(|_| goal == Goal::Balance) {
+        return Decision::Hold(format!("broker {} is demoted", broker.id));
+    }
     let mut lagging = snapshot
         .partitions()
         .filter(|(.., partition)| partition.isr.len() < partition.replicas.len());

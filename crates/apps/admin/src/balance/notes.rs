@@ -31,6 +31,7 @@ fn excluded_brokers(state: &State, goal: &Goal, plan: &Plan) -> Vec<String> {
     let note = |id: i32| {
         let reason = match broker_state(state, id) {
             BrokerState::Available => return None,
+            BrokerState::Offline if state.snapshot.is_demoted(id) => "is demoted",
             BrokerState::Offline => "is offline",
             BrokerState::Cordoned if state.snapshot.brokers.contains_key(&id) => "is cordoned",
             BrokerState::Cordoned => "is not registered",

@@ -178,6 +178,8 @@ pub(super) fn broker_state(state: &State, id: i32) -> BrokerState {
         None => BrokerState::Offline,
         Some(broker) if broker.is_fenced => BrokerState::Offline,
         Some(broker) if is_draining(broker) => BrokerState::Cordoned,
+        // It keeps its replicas, and receives no others.
+        Some(broker) if broker.is_demoted() => BrokerState::Offline,
         Some(broker) if broker.log_dirs.is_ok() && usable_dirs(broker).next().is_none() => {
             BrokerState::Offline
         }

@@ -53,6 +53,7 @@ fn cluster(brokers: i32, assignment: &[&[i32]]) -> Snapshot {
             log_dirs: Ok(vec![dir]),
             remote_failure: None,
             stuck_threads: None,
+            demotion: None,
             backup: Default::default(),
         }
     };

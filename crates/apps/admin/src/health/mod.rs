@@ -6,6 +6,7 @@
 mod backups;
 mod brokers;
 mod compaction;
+mod demotions;
 mod disks;
 mod quorum;
 mod racks;
@@ -52,6 +53,7 @@ pub fn command_line(program: &str, options: &str, arguments: &str) -> String {
 pub fn check(snapshot: &Snapshot, command: CommandLine<'_>, report: &mut Report) {
     quorum::check(snapshot, command, report);
     brokers::check(snapshot, command, report);
+    demotions::check(snapshot, command, report);
     threads::check(snapshot, report);
     replication::check(snapshot, command, report);
     compaction::check(snapshot, command, report);

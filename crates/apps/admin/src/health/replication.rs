@@ -236,7 +236,7 @@ fn leader_imbalance(snapshot: &Snapshot, command: CommandLine<'_>, report: &mut 
         let preferred = partition
             .replicas
             .first()
-            .filter(|id| partition.isr.contains(id));
+            .filter(|id| partition.isr.contains(id) && !snapshot.is_demoted(**id));
         preferred
             .zip(partition.leader)
             .is_some_and(|(preferred, leader)| *preferred != leader)

@@ -40,6 +40,7 @@ fn cluster(nodes: i32) -> Snapshot {
         log_dirs: Ok(vec![dir.clone()]),
         remote_failure: None,
         stuck_threads: None,
+        demotion: None,
         backup: Default::default(),
     };
     let voter = |replica_id| ReplicaState {
@@ -441,5 +442,40 @@ fn held_tombstones_are_reported_with_the_replica_that_they_wait_for() {
     assert_eq!(
         finding.message,
         "1 partition (t-0) has 7 expired tombstones or markers that compaction keeps until broker 3 is in sync."
+    );
+}
+
+#[test]
+fn a_demotion_is_reported_with_its_evidence() {
+    let demotion = |cause: &'static str, is_enforced| crate::snapshot::DemotedBroker {
+        broker_id: 1,
+        cause: cause.into(),
+        evidence: "its disk is full".into(),
+        is_enforced,
+    };
+    let mut snapshot = cluster(3);
+    add_topic(&mut snapshot, "t", &[2, 1, 3], &[2, 1, 3], "2");
+    for (demotion, message) in [
+        (
+            demotion("full-disk", true),
+            "Broker 1 is demoted, because its disk is full.",
+        ),
+        (
+            demotion("full-disk", false),
+            "Broker 1 may be delaying writes, because its disk is full.",
+        ),
+        (
+            demotion("manual", true),
+            "Broker 1 is demoted for maintenance",
+        ),
+    ] {
+        broker(&mut snapshot, 1).demotion = Some(demotion);
+        assert_findings(&run_checks(&snapshot), &[message]);
+    }
+    // No election is recommended for the partitions that it has given up.
+    add_topic(&mut snapshot, "t", &[1, 2, 3], &[2, 1, 3], "2");
+    assert_findings(
+        &run_checks(&snapshot),
+        &["Broker 1 is demoted for maintenance"],
     );
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use maud::{Markup, html};
 use milena_admin::Snapshot;
+use milena_admin::demotion::MANUAL;
 use milena_admin::snapshot::{Broker, LogDir};
 
 use crate::load::{LoadHistory, SAMPLE_INTERVAL_SECONDS};
@@ -75,6 +76,10 @@ pub fn brokers_table(snapshot: &Snapshot, load: &LoadHistory) -> Markup {
 pub fn broker_state(broker: &Broker) -> Markup {
     html! {
         @if broker.is_fenced { span.bad { "fenced" } }
+        @else if let Some(demotion) = &broker.demotion {
+            span.bad[*demotion.cause != *MANUAL] { @if demotion.is_enforced { "demoted" } @else { "sick" } }
+            " " span.soft { "(" (demotion.evidence.as_str()) ")" }
+        }
         @else if broker.connectivity.is_err() { span.bad { "unreachable" } }
         @else if broker.is_cordoned() { "cordoned" }
         @else { span.good { "online" } }

@@ -17,6 +17,7 @@ pub(crate) mod console_share_consumer;
 pub(crate) mod consumer_groups;
 pub(crate) mod delegation_tokens;
 pub(crate) mod delete_records;
+pub mod demote;
 pub mod doctor;
 pub(crate) mod dump_log;
 pub(crate) mod features;

@@ -39,6 +39,8 @@ pub struct Harness {
     pub unresponsive: BTreeSet<i32>,
     /// Messages for the operator.
     pub notices: Vec<String>,
+    /// The log lines about all decisions.
+    pub log: Vec<String>,
     epoch: i32,
 }
 
@@ -99,6 +101,7 @@ impl Harness {
             logs_differ: false,
             unresponsive: BTreeSet::new(),
             notices: Vec::new(),
+            log: Vec::new(),
             epoch: 0,
         }
     }
@@ -222,6 +225,8 @@ impl Harness {
 
     /// Appends the records as the quorum would, commits them, and checks the state after each batch.
     fn append(&mut self, decision: &Decision) {
+        let lines = self.controller.log_lines(&decision.records);
+        self.log.extend(lines.into_iter().map(|line| line.text));
         let mut batch = Vec::new();
         for (record, version) in &decision.records {
             let bytes = record.encode(*version).expect("a record fits its version");

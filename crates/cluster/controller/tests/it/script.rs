@@ -1,6 +1,7 @@
 //! The commands of a transcript, one on each line, and the text of their results.
 
 mod acls;
+mod health;
 mod replicas;
 mod security;
 
@@ -23,6 +24,8 @@ pub struct Script {
     last_epoch: BTreeMap<i32, i64>,
     /// The HMACs of delegation tokens, in creation order.
     tokens: Vec<bytes::Bytes>,
+    /// What each broker reports about its peers and disks.
+    health: BTreeMap<i32, BrokerHeartbeatRequest>,
 }
 
 /// The arguments of a command: `key=value` pairs and positional arguments.
@@ -130,6 +133,7 @@ impl Script {
             names: BTreeMap::new(),
             last_epoch: BTreeMap::new(),
             tokens: Vec::new(),
+            health: BTreeMap::new(),
         }
     }
 
@@ -199,7 +203,7 @@ impl Script {
                 self.harness.unresponsive = ids(rest, ' ').into_iter().collect();
                 String::new()
             }
-            other => panic!("no command {other}"),
+            other => self.health_command(other, &args),
         }
     }
 
@@ -330,6 +334,7 @@ impl Script {
             unreached_brokers: args.keyed.get("unreached").map(|list| ids(list, ',')),
             awaits_peers: args.has("awaits"),
             is_metadata_disk_full: args.has("full"),
+            ..self.health.get(&broker_id).cloned().unwrap_or_default()
         };
         let decision = self.harness.send(request, 2);
         let response: BrokerHeartbeatResponse = response_of(decision.clone());

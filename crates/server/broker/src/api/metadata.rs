@@ -203,7 +203,9 @@ impl MetadataView<'_> {
             topic_id: topic.id,
             is_internal: topics::is_internal(&topic.name),
             partitions: partitions
-                .map(|(index, partition)| self.partition(TopicIdPartition::new(topic.id, *index), partition))
+                .map(|(index, partition)| {
+                    self.partition(TopicIdPartition::new(topic.id, *index), partition)
+                })
                 .collect(),
             topic_authorized_operations: self.authorized_operations(&topic.name),
         }

@@ -95,7 +95,8 @@ impl HealthMonitor {
         if !view.monitors_health() {
             self.neighbors.clear();
         }
-        let is_registered = |id, epoch| image.cluster.broker(id).is_some_and(|it| it.epoch == epoch);
+        let is_registered =
+            |id, epoch| image.cluster.broker(id).is_some_and(|it| it.epoch == epoch);
         self.peers.retain(|id, peer| is_registered(*id, peer.epoch));
         for (id, peer) in &mut self.peers {
             if !self.neighbors.contains(&(*id, peer.epoch)) {
@@ -194,7 +195,12 @@ impl HealthMonitor {
     fn send_probes(&mut self, now: Instant, out: &mut Outbox) {
         let view = &self.broker.view;
         for &(id, epoch) in &self.neighbors {
-            if !self.peers.entry(id).or_insert_with(|| Peer::new(epoch)).poll(now) {
+            if !self
+                .peers
+                .entry(id)
+                .or_insert_with(|| Peer::new(epoch))
+                .poll(now)
+            {
                 continue;
             }
             let request = DescribeClusterRequest {
@@ -205,7 +211,14 @@ impl HealthMonitor {
             let (to, deadline) = (PeerAddress::Broker(BrokerId(id)), now + PROBE_TIMEOUT);
             // Each registration has an epoch of its own, so it also identifies the broker.
             let (channel, call_id) = (PeerChannel::Health, epoch as u64);
-            out.call(PeerCall::new(to, channel, request, deadline, Requester::HEALTH, call_id));
+            out.call(PeerCall::new(
+                to,
+                channel,
+                request,
+                deadline,
+                Requester::HEALTH,
+                call_id,
+            ));
         }
     }
 

@@ -584,7 +584,11 @@ impl Mailbox for Lifecycle {
         let report_at = self.startup_wait.as_ref().map(|wait| wait.report_at);
         self.next_heartbeat
             .min(report_at.unwrap_or(Instant::NEVER))
-            .min(self.health.as_ref().map_or(Instant::NEVER, HealthMonitor::deadline))
+            .min(
+                self.health
+                    .as_ref()
+                    .map_or(Instant::NEVER, HealthMonitor::deadline),
+            )
             .min(self.controller_retry_at)
             .min(self.registration_deadline)
             .min(self.startup_deadline)

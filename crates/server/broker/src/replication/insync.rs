@@ -299,7 +299,9 @@ fn check_partition(broker: &Broker, hosted: &Hosted, now: Now, out: &mut Outbox)
         registration.is_some_and(|b| {
             let is_live = !b.fenced && !b.in_controlled_shutdown;
             (is_live || planted(Plant::Kip841)) && (epoch == -1 || epoch == b.epoch)
-        }) && !broker.view.is_kept_out_of_isr(follower, partition.id, min_isr)
+        }) && !broker
+            .view
+            .is_kept_out_of_isr(follower, partition.id, min_isr)
     };
     let lag_max = broker.view.settings.replica_lag_time_max;
     let mut outcome = Outcome {

@@ -688,7 +688,9 @@ fn may_follow_demoted_leader(view: &View, id: TopicIdPartition) -> bool {
     let (image, demotions) = (view.image(), view.stored_demotions());
     let partition = image.topics.partition(id.topic_id, id.partition);
     let demotion = demotions.enforced().filter(|it| it.broker != view.node().0);
-    demotion.zip(partition).is_some_and(|(demotion, partition)| demotion.applies_to(partition))
+    demotion
+        .zip(partition)
+        .is_some_and(|(demotion, partition)| demotion.applies_to(partition))
 }
 
 /// The start offset of a group that has never read the partition.

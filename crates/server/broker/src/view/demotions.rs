@@ -61,7 +61,11 @@ impl View {
     pub(super) fn expire_moved_leaders(&self) {
         let moved = &self.demotions.moved_leaders;
         let published = self.published_offset().0;
-        if moved.load().as_ref().is_some_and(|it| it.offset <= published) {
+        if moved
+            .load()
+            .as_ref()
+            .is_some_and(|it| it.offset <= published)
+        {
             moved.store(None);
         }
     }
@@ -83,7 +87,12 @@ impl View {
     }
 
     /// Whether a demotion keeps a follower out of a partition's ISR.
-    pub(crate) fn is_kept_out_of_isr(&self, follower: BrokerId, id: TopicIdPartition, min_isr: i32) -> bool {
+    pub(crate) fn is_kept_out_of_isr(
+        &self,
+        follower: BrokerId,
+        id: TopicIdPartition,
+        min_isr: i32,
+    ) -> bool {
         let stored = self.demotions.stored.load();
         let Some(demotion) = stored.enforced().filter(|it| it.broker == follower.0) else {
             return false;
@@ -107,7 +116,9 @@ impl View {
 
     pub(crate) fn set_own_health(&self, disk_stalled_ms: i32, is_alert: bool) {
         let demotions = &self.demotions;
-        demotions.disk_stalled_ms.store(disk_stalled_ms, Ordering::Relaxed);
+        demotions
+            .disk_stalled_ms
+            .store(disk_stalled_ms, Ordering::Relaxed);
         demotions.is_alert.store(is_alert, Ordering::Relaxed);
     }
 
@@ -129,13 +140,17 @@ impl View {
     }
 
     /// The newest known leader of a partition of the published metadata.
-    pub(crate) fn current_leader(&self, id: TopicIdPartition, partition: &Partition) -> LeaderAndEpoch {
+    pub(crate) fn current_leader(
+        &self,
+        id: TopicIdPartition,
+        partition: &Partition,
+    ) -> LeaderAndEpoch {
         let published = (partition.leader, partition.leader_epoch);
         self.leader_after(id, published.1).unwrap_or(published)
     }
 
     /// Whether a replica has the role of leader, although a peer has named its successor.
-    pub(crate) fn is_replaced(&self, replica: &milena_replica::Partition) -> bool {
+    pub fn is_replaced(&self, replica: &milena_replica::Partition) -> bool {
         self.leader_after(replica.id, -1).is_some_and(|(_, epoch)| {
             let role = replica.role();
             role.is_leader && role.leader_epoch.0 < epoch

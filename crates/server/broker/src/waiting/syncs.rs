@@ -74,7 +74,12 @@ impl Waiting {
         if sync.hosted.partition.role().offline {
             return self.abandon_sync(sync, out);
         }
-        let io_guard = self.partitions.dirs.get(sync.dir()).health.begin_awaited_sync();
+        let io_guard = self
+            .partitions
+            .dirs
+            .get(sync.dir())
+            .health
+            .begin_awaited_sync();
         let completed = sync.prepare().run();
         drop(io_guard);
         self.finish_sync(completed, now, out)

@@ -6,7 +6,10 @@ use milena_protocol::{DescribeClusterRequest, DescribeClusterResponse, Str};
 
 use crate::view::View;
 
-pub(super) fn probe_response(view: &View, request: &DescribeClusterRequest) -> DescribeClusterResponse {
+pub(super) fn probe_response(
+    view: &View,
+    request: &DescribeClusterRequest,
+) -> DescribeClusterResponse {
     let (disk_stalled_ms, is_alert) = view.own_health();
     let mut response = DescribeClusterResponse {
         disk_stalled_ms,

@@ -36,7 +36,9 @@ impl DiskHealth {
         LogDirHealth {
             directory_id: dir.id,
             stalled_ms: millis(self.waits.stalled(STALL_MIN, now)),
-            full_ms: self.full_since.map_or(0, |since| millis(now.since(since)).max(1)),
+            full_ms: self
+                .full_since
+                .map_or(0, |since| millis(now.since(since)).max(1)),
         }
     }
 }

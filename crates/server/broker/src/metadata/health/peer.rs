@@ -79,7 +79,12 @@ impl Peer {
         self.waits.has_recent_delay(now)
     }
 
-    pub fn report(&self, broker_id: i32, replication_stall: Duration, now: Instant) -> Option<PeerHealth> {
+    pub fn report(
+        &self,
+        broker_id: i32,
+        replication_stall: Duration,
+        now: Instant,
+    ) -> Option<PeerHealth> {
         self.is_measured.then(|| PeerHealth {
             broker_id,
             stalled_ms: millis(self.waits.stalled(STALL_MIN, now)),

@@ -23,7 +23,12 @@ impl Parked for WakeReplaced {
     }
 }
 
-pub(super) fn adopt_moved_leaders(broker: &Broker, response: &DescribeClusterResponse, now: Now, out: &mut Outbox) {
+pub(super) fn adopt_moved_leaders(
+    broker: &Broker,
+    response: &DescribeClusterResponse,
+    now: Now,
+    out: &mut Outbox,
+) {
     let view = &broker.view;
     if response.metadata_offset <= view.known_leaders_offset() {
         return;
@@ -36,18 +41,22 @@ pub(super) fn adopt_moved_leaders(broker: &Broker, response: &DescribeClusterRes
     for current in &response.moved_leaders {
         let id = TopicIdPartition::new(current.topic_id, current.partition_index);
         let topic = image.topics.get(id.topic_id);
-        let Some((topic, published)) = topic.zip(image.topics.partition(id.topic_id, id.partition)) else {
+        let Some((topic, published)) = topic.zip(image.topics.partition(id.topic_id, id.partition))
+        else {
             continue;
         };
         if current.leader_epoch <= published.leader_epoch {
             continue;
         }
-        moved.leaders.insert(id, (current.leader_id, current.leader_epoch));
+        moved
+            .leaders
+            .insert(id, (current.leader_id, current.leader_epoch));
         if view.current_leader(id, published).0 == view.node().0 {
             lost.push(id);
             let (shard, epoch) = (id.partition, Some(Epoch(current.leader_epoch)));
             let resigned = LogEvent::Resigned { shard, epoch };
-            out.actions.extend(topics::coordinator_action(&topic.name, resigned));
+            out.actions
+                .extend(topics::coordinator_action(&topic.name, resigned));
         }
     }
     view.set_moved_leaders(moved);

@@ -63,7 +63,8 @@ impl Waits {
     pub fn delayed(&self, now: Instant) -> Duration {
         let limit = self.delay_limit();
         let pairs = self.0.iter().zip(self.0.iter().skip(1));
-        let ends = pairs.filter(|(a, b)| a.length() >= limit && b.is_complete && b.length() < limit);
+        let ends =
+            pairs.filter(|(a, b)| a.length() >= limit && b.is_complete && b.length() < limit);
         if ends.count() < SEPARATE_DELAYS_MIN {
             return Duration::ZERO;
         }
@@ -73,7 +74,10 @@ impl Waits {
     /// Whether a delayed wait has completed within the last half of the window.
     pub fn has_recent_delay(&self, now: Instant) -> bool {
         let limit = self.delay_limit();
-        let mut recent = self.0.iter().filter(|it| now.since(it.end) < HEALTH_WINDOW / 2);
+        let mut recent = self
+            .0
+            .iter()
+            .filter(|it| now.since(it.end) < HEALTH_WINDOW / 2);
         recent.any(|wait| wait.is_complete && wait.length() >= limit)
     }
 
@@ -119,6 +123,9 @@ mod tests {
     #[test]
     fn only_the_recent_part_of_a_stall_counts() {
         assert_eq!(worst([1, 60_000, 1]), (4000, 0));
-        assert_eq!(worst([&[1, 2000][..], &[1; 100], &[2000]].concat()), (2000, 0));
+        assert_eq!(
+            worst([&[1, 2000][..], &[1; 100], &[2000]].concat()),
+            (2000, 0)
+        );
     }
 }

@@ -97,14 +97,13 @@ fn a_broker_that_makes_progress_does_not_give_up() {
 fn last_registration(out: &mut Outbox) -> (Uuid, i64) {
     match out.actions.pop() {
         Some(Action::ToController(ToControllerEvent::Call(call))) => match call.request {
-            crate::events::controller_call::QuorumRequest::Controller(request, _) => {
-                match *request {
-                    ControllerRequest::BrokerRegistration(request) => {
-                        (request.incarnation_id, request.previous_broker_epoch)
-                    }
-                    other => panic!("{other:?}"),
+            crate::events::controller_call::QuorumRequest::Controller(request, _) => match *request
+            {
+                ControllerRequest::BrokerRegistration(request) => {
+                    (request.incarnation_id, request.previous_broker_epoch)
                 }
-            }
+                other => panic!("{other:?}"),
+            },
             other => panic!("{other:?}"),
         },
         other => panic!("{other:?}"),

@@ -163,7 +163,10 @@ impl Quorum {
 
     /// Leaves the demotion of this node's own broker to another controller, whose work the same fault does not delay.
     pub(super) fn resign_if_sick(&mut self, now: Now, out: &mut Outbox) -> Result<(), Fault> {
-        let Some(epoch) = self.active_epoch.filter(|_| self.controller.take_resignation()) else {
+        let Some(epoch) = self
+            .active_epoch
+            .filter(|_| self.controller.take_resignation())
+        else {
             return Ok(());
         };
         warn!("this node's broker is sick, so its controller resigns");

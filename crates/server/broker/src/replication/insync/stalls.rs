@@ -32,10 +32,17 @@ impl Stalls {
         let mut stalled = Vec::new();
         for (id, hosted) in partitions.open_partitions_where(has_uncommitted_records) {
             let partition = &hosted.partition;
-            let key = (id, partition.role().leader_epoch, partition.high_watermark());
+            let key = (
+                id,
+                partition.role().leader_epoch,
+                partition.high_watermark(),
+            );
             let since = previous.get(&key).copied().unwrap_or(now);
             self.since.insert(key, since);
-            if since < now && !partitions.is_slow(&hosted) && has_enough_in_sync(partitions, &hosted) {
+            if since < now
+                && !partitions.is_slow(&hosted)
+                && has_enough_in_sync(partitions, &hosted)
+            {
                 stalled.push((since, hosted));
             }
         }
@@ -49,7 +56,9 @@ impl Stalls {
                 followers.entry(follower.0).or_insert(now.since(since));
             }
         }
-        out.post(LifecycleEvent::Health(HealthEvent::ReplicationStalls(followers)));
+        out.post(LifecycleEvent::Health(HealthEvent::ReplicationStalls(
+            followers,
+        )));
     }
 }
 

@@ -238,7 +238,9 @@ fn is_inter_node(caller: &Caller, incoming: &IncomingRequest) -> bool {
     let is_fetch = incoming.api == ApiKey::Fetch;
     // A throttled probe would look like a sick broker.
     let is_probe = incoming.api == ApiKey::DescribeCluster && is_health_probe(incoming);
-    (TIME_QUOTA_EXEMPT_APIS.contains(&incoming.api) || is_fetch && is_follower_fetch(incoming) || is_probe)
+    (TIME_QUOTA_EXEMPT_APIS.contains(&incoming.api)
+        || is_fetch && is_follower_fetch(incoming)
+        || is_probe)
         && caller.may(Operation::ClusterAction, Resource::Cluster)
 }
 

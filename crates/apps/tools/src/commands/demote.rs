@@ -1,0 +1,126 @@
+//! `milena demote`: its flags and its output. Crate `admin` has the logic.
+
+use milena_admin::demotion;
+use milena_admin::health::{abbreviated, pluralize};
+use milena_client::{Client, Error};
+
+use crate::shared::options::{
+    BOOTSTRAP_SERVER, COMMAND_CONFIG, HELP, Options, Spec, switch, value,
+};
+use crate::shared::output::{Stop, err, out};
+use crate::shared::{connect, progress};
+
+const FAILED: i32 = 1;
+const USAGE_ERROR: i32 = 2;
+
+const SPEC: Spec = Spec {
+    about: "Moves a broker's leaderships to other in-sync replicas, for maintenance. The broker stays in sync, and leads \
+            only where no other replica can, also after a restart. The exit status is 0 on success, 1 on failure, and 2 \
+            for an invalid command line.",
+    flags: &[
+        HELP,
+        BOOTSTRAP_SERVER,
+        COMMAND_CONFIG,
+        value("broker", "id", "The broker to demote."),
+        switch(
+            "undo",
+            "End the broker's demotion, also an automatic one, and return its leaderships.",
+        ),
+        switch("status", "List the demoted brokers with the reasons."),
+    ],
+};
+
+#[derive(Clone, Copy)]
+enum Command {
+    Demote(i32),
+    Undo(i32),
+    Status,
+}
+
+/// Runs `milena demote` and returns its exit status.
+pub fn main(args: &[String]) -> i32 {
+    let (command, mut client) = match prepare(args) {
+        Ok(prepared) => prepared,
+        Err(Stop::Status(status)) => return status,
+        Err(Stop::Usage(message) | Stop::Message(message)) => {
+            err(format_args!("{message}\n"));
+            return USAGE_ERROR;
+        }
+    };
+    match progress::run(command.run(&mut client)) {
+        Ok(()) => 0,
+        Err(error) => {
+            let text = error.to_string();
+            err(format_args!("Error: {}.\n", text.trim_end_matches('.')));
+            FAILED
+        }
+    }
+}
+
+fn prepare(args: &[String]) -> Result<(Command, Client), Stop> {
+    let options = SPEC.parse(args)?;
+    if options.has("help") {
+        out(format_args!("{}\n{}", SPEC.about, SPEC.usage()));
+        return Err(Stop::Status(0));
+    }
+    let command = Command::parse(&options)?;
+    let client = connect::open(&connect::properties_from_flags(&options)?)?;
+    Ok((command, client))
+}
+
+impl Command {
+    fn parse(options: &Options) -> Result<Command, String> {
+        options.reject_operands()?;
+        options.require(&["bootstrap-server"])?;
+        options.exclude("status", &["broker", "undo"])?;
+        if options.has("status") {
+            return Ok(Command::Status);
+        }
+        options.require(&["broker"])?;
+        let id = options.number::<i32>("broker")?.filter(|id| *id >= 0);
+        let id = id.ok_or("--broker must be the id of a broker.")?;
+        Ok(if options.has("undo") {
+            Command::Undo(id)
+        } else {
+            Command::Demote(id)
+        })
+    }
+
+    async fn run(self, client: &mut Client) -> Result<(), Error> {
+        match self {
+            Command::Demote(id) => match &demotion::demote(client, id).await?[..] {
+                [] => out(format_args!(
+                    "Broker {id} is demoted and leads no partition.\n"
+                )),
+                kept => out(format_args!(
+                    "Broker {id} is demoted. It still leads {}, which no other broker can lead at present: {}.\n",
+                    pluralize(kept.len(), "partition", "partitions"),
+                    abbreviated(kept)
+                )),
+            },
+            Command::Undo(id) if demotion::undo(client, id).await? => {
+                out(format_args!("Broker {id} is no longer demoted.\n"));
+            }
+            Command::Undo(id) => out(format_args!("Broker {id} is not demoted.\n")),
+            Command::Status => print_status(client).await?,
+        }
+        Ok(())
+    }
+}
+
+async fn print_status(client: &mut Client) -> Result<(), Error> {
+    let demotions = demotion::list(client).await?;
+    if demotions.is_empty() {
+        out("No broker is demoted.\n");
+    }
+    for demotion in demotions {
+        let state = if demotion.is_enforced {
+            "demoted"
+        } else {
+            "sick, but not demoted"
+        };
+        let (id, evidence) = (demotion.broker_id, demotion.evidence);
+        out(format_args!("Broker {id} is {state}: {evidence}.\n"));
+    }
+    Ok(())
+}

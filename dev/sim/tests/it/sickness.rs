@@ -1,0 +1,32 @@
+//! Runs a few of the scenes with a sick broker, as a short version of `cargo xtask sim --sick`.
+
+use milena_sim::plan::{Plan, SickScene, Symptom};
+use milena_sim::{Transcript, run};
+
+/// Runs the first plan with this scene, which must reach these branches.
+fn check(scene: SickScene, branches: &[&str]) {
+    let mut plans = (0..).map(Plan::with_sickness);
+    let plan = plans
+        .find(|plan| plan.shape.sick_scene == Some(scene))
+        .unwrap();
+    let (seed, outcome) = (plan.seed, run(&plan, Transcript::default()));
+    assert_eq!(
+        outcome.failure, None,
+        "cargo xtask sim --sick --seed {seed}"
+    );
+    for branch in branches {
+        assert!(outcome.reached.contains(branch), "seed {seed}: {branch}");
+    }
+}
+
+#[test]
+fn a_broker_that_loses_packets_is_demoted_and_returns() {
+    let branches = ["a sick broker is demoted", "a demotion ends"];
+    check(SickScene::One(Symptom::PacketLoss), &branches);
+}
+
+#[test]
+fn a_broker_whose_metadata_disk_hangs_learns_from_its_peers_that_it_was_replaced() {
+    let branches = ["a broker learns from a peer that it was replaced"];
+    check(SickScene::One(Symptom::HungDisk(true)), &branches);
+}
