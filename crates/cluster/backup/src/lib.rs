@@ -7,11 +7,11 @@
 //! generation, except [`restore::remove`].
 //!
 //! Start at [`writer::run`] and [`restore::Plan`]. `layout.rs` and `blobs.rs` define the format, and `proof.rs` what
-//! may be deleted. A leader that has lost its log finds in [`ends`] where to continue.
+//! may be deleted. A leader that has lost its log finds in [`end_offsets`] where to continue.
 #![forbid(unsafe_code)]
 
 mod blobs;
-pub mod ends;
+pub mod end_offsets;
 mod layout;
 mod positions;
 mod proof;

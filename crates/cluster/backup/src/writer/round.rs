@@ -10,7 +10,7 @@ use super::logs::Outcome;
 use super::{Host, Progress, Settings, SoleWriter, Writer, is_backed_up, leader_partitions};
 use crate::Error;
 use crate::blobs::{self, Position, Positions, Stored};
-use crate::ends::{BackedUpLogs, RECENT_PARTS};
+use crate::end_offsets::{BackedUpLogs, RECENT_PARTS};
 use crate::layout::{Layout, Part, list};
 use crate::positions::StoredPositions;
 use crate::proof::Superseded;

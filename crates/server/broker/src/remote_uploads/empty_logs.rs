@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use milena_backup::Error;
-use milena_backup::ends::{BackedUpLog, BackedUpLogs};
+use milena_backup::end_offsets::{BackedUpLog, BackedUpLogs};
 use milena_base::{Epoch, Instant, Now, Offset, TopicIdPartition, reached};
 use milena_log::Fault;
 use milena_node_dirs::recovery::{Generation, Origin};
