@@ -48,6 +48,11 @@ fn expired_records_and_deleted_topics_stay_in_the_bucket_for_the_delay() {
     until("clients no longer see the records", || {
         (wire.list_offset("tiered", 0, EARLIEST).2 >= 28).then_some(())
     });
+    // The segment with the last two records is uploaded only now, without the leader epochs of the expired ones.
+    write(&mut wire, "tiered", 30..31);
+    until("the next segment expires", || {
+        (wire.list_offset("tiered", 0, EARLIEST).2 >= 30).then_some(())
+    });
     node.kill();
     let node = node_dir.start();
     // Without the delay, only ten backups of the metadata would stay.
@@ -62,9 +67,9 @@ fn expired_records_and_deleted_topics_stay_in_the_bucket_for_the_delay() {
     assert_restore_fails(&copy, &too_early, "has no backup from");
     restore_ok(&copy, &["--read-only", "--as-of", &time]);
     let earlier = copy.start();
-    for (topic, end) in [("tiered", 28), ("table", 30)] {
+    for topic in ["tiered", "table"] {
         let (values, _) = read(&mut Wire::connect(&earlier.address), topic);
-        assert_eq!(values[..end], Vec::from_iter((0..end as i64).map(value)));
+        assert_eq!(values, Vec::from_iter((0..30).map(value)), "{topic}");
     }
 
     let altered = Wire::connect(&node.address).alter_config(4, "", DELAY, Some("0"));

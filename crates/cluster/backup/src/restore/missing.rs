@@ -110,9 +110,12 @@ impl Comparison<'_> {
     /// Reports the segments before `start`, where the restored log begins.
     pub fn check_start(&self, start: Offset, epochs: &LeaderEpochs, findings: &mut Findings) {
         // If the last segment's epochs do not cover an offset, that offset was deleted before its upload.
-        if start > self.log_start && epochs.epoch_for(start - 1).is_some() {
+        let is_deleted = epochs.epoch_for(start - 1).is_none();
+        if start > self.log_start && (self.is_earlier_time || !is_deleted) {
             let missing = self.unexpired(|it| {
-                it.start < start && epochs.epoch_for(it.end) == Some(it.last_epoch)
+                let is_in_history = |epoch| epoch == it.last_epoch;
+                let epoch = epochs.epoch_for(it.end);
+                it.start < start && epoch.map_or(self.is_earlier_time, is_in_history)
             });
             self.report_first(&missing, start - 1, findings);
         }
@@ -243,6 +246,8 @@ mod tests {
         assert_eq!(compare(&[1], delete(15), start_check(0)), loss("15 to 19"));
         assert_eq!(compare(&[1], delete(20), start_check(0)), NO_FINDINGS);
         assert_eq!(compare(&[0, 1], |_| {}, start_check(20)), NO_FINDINGS);
+        let earlier = |it: &mut Comparison| it.is_earlier_time = true;
+        assert_eq!(compare(&[], earlier, start_check(20)), loss("0 to 19"));
     }
 
     #[test]

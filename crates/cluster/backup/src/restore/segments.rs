@@ -1,9 +1,11 @@
 //! Finds the remote segments of a tiered partition's log.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 
 use milena_base::{Epoch, Offset, Plant, Timestamp, TopicIdPartition, planted};
-use milena_log::LeaderEpochs;
+use milena_log::{LeaderEpochs, RemoteState};
+use milena_tiered::plan::earlier_epochs;
 use milena_tiered::{RemoteStorage, SegmentMetadata, SegmentState};
 
 use super::missing::{Comparison, RetentionBounds};
@@ -72,7 +74,7 @@ impl TieredPartition<'_> {
         // The log is the history of the latest leader's last segment. Others may be left from unclean elections.
         segments.sort_by_key(|segment| (segment.last_epoch(), segment.end_offset));
         while let Some(last) = segments.last() {
-            match storage.state_after(last).await.map_err(Error::from) {
+            match self.state_after(storage, last, &segments).await {
                 Ok((state, epochs)) => {
                     (plan.source, plan.time) = (Source::RemoteSegments, Some(last.event_timestamp));
                     plan.end = state.end;
@@ -110,6 +112,24 @@ impl TieredPartition<'_> {
         Ok((plan, findings))
     }
 
+    /// A segment has the leader epochs from the log start offset at its upload. If that offset has risen since the time
+    /// to return to, the earlier segments supply the other epochs.
+    async fn state_after(
+        self,
+        storage: &RemoteStorage,
+        last: &SegmentMetadata,
+        segments: &[SegmentMetadata],
+    ) -> Result<(RemoteState, LeaderEpochs), Error> {
+        let (mut state, mut epochs) = storage.state_after(last).await?;
+        if let Some(earliest) = epochs.earliest().filter(|_| self.as_of.is_some()) {
+            for entry in earlier_epochs(segments, earliest, self.log_start) {
+                state.add_earlier_epoch(entry);
+                epochs.learn(entry.epoch, entry.start_offset);
+            }
+        }
+        Ok((state, epochs))
+    }
+
     /// Removes the segments that were not part of the log at the time of the backup. Returns the deleted ones, whose
     /// objects the restored cluster has to remove.
     fn remove_deleted_and_later(
@@ -118,7 +138,7 @@ impl TieredPartition<'_> {
         ownership: &Ownership,
     ) -> Vec<SegmentMetadata> {
         if let Some((time, end)) = self.as_of {
-            segments.retain(|it| it.event_timestamp <= time || it.start_offset < end);
+            remove_later(segments, time, self.log_start..end);
         }
         let deleted = segments.extract_if(.., |it| ownership.is_deleted(it));
         let state = SegmentState::DeleteStarted;
@@ -169,6 +189,24 @@ impl TieredPartition<'_> {
             plan.start - 1
         ))
     }
+}
+
+/// Keeps a segment that was uploaded after `time` only if it has some of the `offsets` that the log had then, and
+/// continues the other segments. DeleteRecords can remove records before their upload, and the log would have to start
+/// after that gap. `segments` is in ascending order.
+fn remove_later(segments: &mut Vec<SegmentMetadata>, time: Timestamp, offsets: Range<Offset>) {
+    let uploaded = segments.iter().filter(|it| it.event_timestamp <= time);
+    let uploaded_end = uploaded.map(|it| it.end_offset + 1).max();
+    let mut end = uploaded_end.filter(|end| *end > offsets.start);
+    segments.retain(|it| {
+        if it.event_timestamp <= time {
+            return true;
+        }
+        let continues = end.is_none_or(|end| it.start_offset <= end);
+        let is_kept = continues && it.start_offset < offsets.end;
+        end = end.max(is_kept.then_some(it.end_offset + 1));
+        is_kept
+    });
 }
 
 /// The lowest offset from which the segments of this history reach `end` without a gap.
@@ -228,6 +266,23 @@ pub(super) mod tests {
             state: SegmentState::CopyFinished,
             is_txn_index_empty: true,
         }
+    }
+
+    #[test]
+    fn a_later_upload_is_restored_only_if_it_continues_the_log_of_that_time() {
+        let kept_starts = |later_starts: &[i64], offsets: Range<i64>| {
+            let later = later_starts.iter().map(|start| SegmentMetadata {
+                event_timestamp: Timestamp(1),
+                ..segment(*start, start + 9, 1)
+            });
+            let mut segments = Vec::from_iter([segment(0, 9, 1)].into_iter().chain(later));
+            let offsets = Offset(offsets.start)..Offset(offsets.end);
+            remove_later(&mut segments, Timestamp(0), offsets);
+            Vec::from_iter(segments.iter().map(|it| it.start_offset.0))
+        };
+        assert_eq!(kept_starts(&[10, 20, 30], 0..25), [0, 10, 20]);
+        assert_eq!(kept_starts(&[20, 30], 0..35), [0]);
+        assert_eq!(kept_starts(&[20, 30], 15..35), [0, 20, 30]);
     }
 
     #[test]

@@ -76,6 +76,11 @@ impl RemoteState {
             producers: parse_snapshot(producer_snapshot)?,
         })
     }
+
+    /// Adds the leader epoch of an earlier record. The log then starts at that record.
+    pub fn add_earlier_epoch(&mut self, entry: EpochEntry) {
+        self.epochs.learn(entry.epoch, entry.start_offset);
+    }
 }
 
 /// The offsets of a tiered log that its writer shares with readers.

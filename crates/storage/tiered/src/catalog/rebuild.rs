@@ -17,12 +17,7 @@ impl RemoteLog {
         epochs: &LeaderEpochs,
         offsets: Range<Offset>,
     ) -> Vec<SegmentMetadata> {
-        let mut combined = self.clone();
-        for segment in stored {
-            if self.get(segment.start_offset, segment.id.id).is_none() {
-                combined.put(Entry::new(segment));
-            }
-        }
+        let combined = self.with_unrecorded(stored);
         let (mut next, mut chosen) = (offsets.start, Vec::new());
         while let Some(unknown) = self.first_unknown(epochs, next..offsets.end) {
             if let Some((entry, end)) = combined.readable_segment_at(epochs, unknown) {
@@ -36,6 +31,17 @@ impl RemoteLog {
             }
         }
         chosen
+    }
+
+    /// This log, and the `stored` segments that it lacks.
+    pub(crate) fn with_unrecorded(&self, stored: &[SegmentMetadata]) -> RemoteLog {
+        let mut combined = self.clone();
+        for segment in stored {
+            if self.get(segment.start_offset, segment.id.id).is_none() {
+                combined.put(Entry::new(segment));
+            }
+        }
+        combined
     }
 }
 

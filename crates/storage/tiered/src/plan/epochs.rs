@@ -1,11 +1,13 @@
 //! Rebuilds the leader epochs of remote records after a replica has lost their checkpoint.
 
+use std::ops::Range;
+
 use milena_base::{Epoch, Offset};
 use milena_log::EpochEntry;
 
 use super::LocalLog;
-use crate::RemoteLog;
 use crate::catalog::Entry;
+use crate::{RemoteLog, SegmentMetadata};
 
 /// The leader epochs below those that a replica knows.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -19,22 +21,48 @@ pub struct LostEpochs {
 /// Follows the remote segments backward from the first known epoch. It never guesses between two histories.
 pub fn lost_epochs(remote: &RemoteLog, local: &LocalLog) -> LostEpochs {
     let earliest = local.epochs.earliest();
-    let mut first = earliest.map_or(local.local_start, |entry| entry.start_offset);
-    let mut known = earliest.map(|entry| entry.epoch);
+    let first = earliest.map_or(local.local_start, |entry| entry.start_offset);
+    let known = earliest.map(|entry| entry.epoch);
+    follow_backward(remote, local.log_start..first, known)
+}
+
+/// Like [`lost_epochs`], for the `segments` of one partition that are listed in the store. Returns the epochs from
+/// `earliest` back to `log_start`.
+pub fn earlier_epochs(
+    segments: &[SegmentMetadata],
+    earliest: EpochEntry,
+    log_start: Offset,
+) -> Vec<EpochEntry> {
+    let offsets = log_start..earliest.start_offset;
+    let Some(first) = segments.first().filter(|_| !offsets.is_empty()) else {
+        return Vec::new();
+    };
+    let remote = RemoteLog::empty(first.id.topic.clone(), first.id.partition);
+    let remote = remote.with_unrecorded(segments);
+    follow_backward(&remote, offsets, Some(earliest.epoch)).found
+}
+
+/// The epochs of `offsets`, if the record after them has the epoch `known`.
+fn follow_backward(
+    remote: &RemoteLog,
+    offsets: Range<Offset>,
+    mut known: Option<Epoch>,
+) -> LostEpochs {
+    let (log_start, mut first) = (offsets.start, offsets.end);
     let mut found: Vec<EpochEntry> = Vec::new();
-    while first > local.log_start
+    while first > log_start
         && let Some(before) = epoch_before(remote, first, known)
     {
-        (first, known) = (before.start_offset.max(local.log_start), Some(before.epoch));
+        (first, known) = (before.start_offset.max(log_start), Some(before.epoch));
         found.pop_if(|later| later.epoch == before.epoch);
         found.push(EpochEntry {
             start_offset: first,
             ..before
         });
     }
-    let mut below = finished(remote, local.log_start, first);
+    let mut below = finished(remote, log_start, first);
     let has_records = |entry: &Entry| entry.epoch_at(entry.end.min(first - 1)).is_some();
-    let is_incomplete = first > local.log_start && below.any(has_records);
+    let is_incomplete = first > log_start && below.any(has_records);
     LostEpochs {
         found,
         unknown_below: is_incomplete.then_some(first),

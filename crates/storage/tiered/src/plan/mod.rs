@@ -14,7 +14,7 @@ use milena_log::{LeaderEpochs, LogStartProof, UploadProof};
 
 use crate::{RemoteLog, SegmentState};
 pub use copy::{Backlog, CopyLag, backlog, next_upload, segment_epochs};
-pub use epochs::{LostEpochs, lost_epochs};
+pub use epochs::{LostEpochs, earlier_epochs, lost_epochs};
 pub use expire::{Expiry, Retention, expire};
 
 /// The state of a replica's log.
