@@ -186,6 +186,7 @@ async fn broker(
         configs,
         remote_failure: log_dirs.as_ref().ok().and_then(remote_failure),
         stuck_threads: log_dirs.as_ref().ok().and_then(stuck_threads),
+        memory_wait_ms: log_dirs.as_ref().map_or(0, |it| it.memory_wait_ms),
         backup: log_dirs.as_ref().map(backup).unwrap_or_default(),
         log_dirs: log_dirs.map(|response| response.results.into_iter().map(log_dir).collect()),
     }

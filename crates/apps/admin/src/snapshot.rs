@@ -65,6 +65,8 @@ pub struct Broker {
     pub backup: BackupHealth,
     /// Describes the threads that make no progress. Apache Kafka never reports any.
     pub stuck_threads: Option<String>,
+    /// The longest recent wait of a request for memory. It is 0 for short waits, and for Apache Kafka.
+    pub memory_wait_ms: i64,
 }
 
 /// What a broker that writes backups reports.

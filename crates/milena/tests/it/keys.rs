@@ -291,6 +291,10 @@ fn queued_requests_are_limited_to_queued_max_request_bytes() {
         9,
     );
     assert!(matches!(small.outcome(WAIT_TIMEOUT), Outcome::Response(_)));
+    node_dir.wait_for_log("large requests have waited for memory");
+    let findings = crate::doctor::doctor(&["--bootstrap-server", &node.address]).0;
+    let is_about_memory = |it: &crate::doctor::Finding| it.text.contains("waited for memory");
+    assert!(findings.iter().any(is_about_memory), "{findings:?}");
     drop(silent);
     assert!(matches!(
         waiting.outcome(WAIT_TIMEOUT),

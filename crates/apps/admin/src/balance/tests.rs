@@ -53,6 +53,7 @@ fn cluster(brokers: i32, assignment: &[&[i32]]) -> Snapshot {
             log_dirs: Ok(vec![dir]),
             remote_failure: None,
             stuck_threads: None,
+            memory_wait_ms: 0,
             backup: Default::default(),
         }
     };

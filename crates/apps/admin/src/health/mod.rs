@@ -7,6 +7,7 @@ mod backups;
 mod brokers;
 mod compaction;
 mod disks;
+mod memory;
 mod quorum;
 mod racks;
 mod reassignments;
@@ -53,6 +54,7 @@ pub fn check(snapshot: &Snapshot, command: CommandLine<'_>, report: &mut Report)
     quorum::check(snapshot, command, report);
     brokers::check(snapshot, command, report);
     threads::check(snapshot, report);
+    memory::check(snapshot, report);
     replication::check(snapshot, command, report);
     compaction::check(snapshot, command, report);
     racks::check(snapshot, command, report);

@@ -40,6 +40,7 @@ fn cluster(nodes: i32) -> Snapshot {
         log_dirs: Ok(vec![dir.clone()]),
         remote_failure: None,
         stuck_threads: None,
+        memory_wait_ms: 0,
         backup: Default::default(),
     };
     let voter = |replica_id| ReplicaState {
@@ -423,6 +424,20 @@ fn stuck_threads_are_a_problem() {
     broker(&mut snapshot, 2).stuck_threads = Some("groups: in JoinGroup for 41.000 s".into());
     let report = format!("{:?}", run_checks(&snapshot).findings);
     assert!(report.contains("Broker 2 has threads that make no progress (groups: in JoinGroup"));
+}
+
+#[test]
+fn a_wait_for_memory_is_a_problem_if_it_is_long() {
+    let mut snapshot = cluster(3);
+    broker(&mut snapshot, 2).memory_wait_ms = 1200;
+    broker(&mut snapshot, 3).memory_wait_ms = 10_000;
+    let findings = run_checks(&snapshot).findings;
+    let levels = Vec::from_iter(findings.iter().map(|it| it.level));
+    assert_eq!(levels, [Level::Advice, Level::Problem]);
+    assert_eq!(
+        findings[1].message,
+        "Large requests to broker 3 have recently waited for memory, for up to 10 s."
+    );
 }
 
 #[test]

@@ -190,6 +190,7 @@ mod tests {
                 remote_failure: None,
                 backup: Default::default(),
                 stuck_threads: None,
+                memory_wait_ms: 0,
             };
             let mut snapshot = cluster(&[0, 1, 2], &[1, 2], lagging_voter);
             snapshot.brokers.insert(2, broker);

@@ -1,5 +1,5 @@
 //! DescribeLogDirs (KIP-113). v4: total and usable bytes. v5: whether the directory is cordoned. Milena's tagged fields
-//! report the state of tiered storage, and stuck threads.
+//! report the state of tiered storage, stuck threads, and waits for memory.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -73,9 +73,11 @@ pub(super) fn handle(
         }
     });
     let backup = broker.view.counts.backup.get();
+    let memory_wait = broker.view.counts.memory_wait_seconds.max(caller.now.mono);
     caller.respond(&DescribeLogDirsResponse {
         results: results.collect(),
         stuck_threads: stuck_threads(broker, caller.now),
+        memory_wait_ms: memory_wait.map_or(0, |seconds| (seconds * 1000.0) as i64),
         backup_age_ms: backup.as_ref().map_or(-1, |it| it.age_ms(caller.now.mono)),
         second_writer: backup.and_then(|it| it.second_writer).map(Str::from),
         ..remote_health(broker, caller.now)

@@ -7,9 +7,11 @@
 //! always complete. Larger requests are read one at a time, in a pool of their own. As in Kafka, clients' requests thus take at most
 //! `queued.max.request.bytes` and `socket.request.max.bytes` together.
 
+use std::collections::BTreeMap;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use milena_broker::monitoring::PoolUsage;
@@ -66,7 +68,41 @@ pub struct RequestPool {
     /// The memory that paused requests may still keep.
     pausable: Arc<Semaphore>,
     used_bytes: Total,
-    waiting: Total,
+    waiting: WaitingRequests,
+}
+
+/// When each request in a pool's queue began to wait, in the order of arrival.
+#[derive(Default)]
+struct WaitingRequests(Mutex<BTreeMap<u64, Instant>>);
+
+/// An entry of [`WaitingRequests`], which is removed when this is dropped.
+struct WaitingRequest<'a>(&'a WaitingRequests, u64);
+
+impl WaitingRequests {
+    fn entries(&self) -> MutexGuard<'_, BTreeMap<u64, Instant>> {
+        self.0.lock().expect("no panic while held")
+    }
+
+    fn add(&self) -> WaitingRequest<'_> {
+        let mut entries = self.entries();
+        let key = entries.last_key_value().map_or(0, |(last, _)| last + 1);
+        entries.insert(key, Instant::now());
+        WaitingRequest(self, key)
+    }
+
+    fn count(&self) -> u64 {
+        self.entries().len() as u64
+    }
+
+    fn longest_wait(&self) -> Option<Duration> {
+        self.entries().values().next().map(Instant::elapsed)
+    }
+}
+
+impl Drop for WaitingRequest<'_> {
+    fn drop(&mut self) {
+        self.0.entries().remove(&self.1);
+    }
 }
 
 /// A place in the queue of a pool.
@@ -86,7 +122,7 @@ impl RequestPool {
                 0
             })),
             used_bytes: Total::default(),
-            waiting: Total::default(),
+            waiting: WaitingRequests::default(),
         })
     }
 
@@ -103,7 +139,7 @@ impl RequestPool {
     pub fn reserve(self: &Arc<Self>, bytes: u32) -> PendingReservation {
         let pool = self.clone();
         Box::pin(async move {
-            let _waiting = pool.waiting.add(1);
+            let _waiting = pool.waiting.add();
             let permit = (pool.free.clone()).acquire_many_owned(bytes.max(pool.permits_min));
             pool.reservation(permit.await.expect("the semaphore is never closed"), bytes)
         })
@@ -123,7 +159,7 @@ impl RequestPool {
             name: self.name,
             limit_bytes: self.limit_bytes,
             used_bytes: self.used_bytes.get(),
-            waiting: Some(self.waiting.get()),
+            waiting: Some(self.waiting.count()),
         }
     }
 }
@@ -140,7 +176,7 @@ pub struct Reservation {
 impl Reservation {
     /// Whether other requests wait for memory of the same pool.
     pub fn is_contended(&self) -> bool {
-        self.pool.waiting.get() > 0
+        self.pool.waiting.count() > 0
     }
 
     /// Returns the memory of the bytes that have not arrived. Fails if paused requests hold too much already.
@@ -248,10 +284,20 @@ impl MemoryPools {
         Some((usage.limit_bytes as usize, free as usize))
     }
 
-    pub fn usage(&self) -> Vec<PoolUsage> {
+    fn request_pools(&self) -> impl Iterator<Item = &Arc<RequestPool>> {
         let requests = self.requests.iter();
-        let requests =
-            requests.flat_map(|it| [it, &self.oversized_requests, &self.inter_broker_requests]);
+        requests.flat_map(|it| [it, &self.oversized_requests, &self.inter_broker_requests])
+    }
+
+    /// The longest wait for memory that has not ended, and its pool.
+    pub fn longest_wait(&self) -> Option<(Duration, PoolUsage)> {
+        let pools = self.request_pools();
+        let waits = pools.filter_map(|pool| Some((pool.waiting.longest_wait()?, pool.usage())));
+        waits.max_by_key(|(wait, _)| *wait)
+    }
+
+    pub fn usage(&self) -> Vec<PoolUsage> {
+        let requests = self.request_pools();
         let responses = PoolUsage {
             name: "responses",
             limit_bytes: self.response_bytes_max,

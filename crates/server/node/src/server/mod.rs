@@ -237,7 +237,7 @@ impl Node {
             requeued_calls: context.senders.calls.clone(),
             node_events: event_receiver,
             mailboxes,
-            expiration_thread: threads::spawn_expiration_thread(
+            expiration_thread: threads::expiration::spawn_expiration_thread(
                 context.clone(),
                 expiration_wakeups,
             ),

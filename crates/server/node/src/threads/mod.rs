@@ -3,7 +3,9 @@
 
 pub mod disk_threads;
 pub mod dump;
+pub mod expiration;
 pub mod mailbox_threads;
+mod memory_waits;
 pub mod network_threads;
 mod respawn;
 
@@ -27,6 +29,7 @@ use crate::context::mailbox_monitor::{MailboxMonitor, Queued};
 use crate::context::shared_mailbox::SharedMailbox;
 use crate::os::clock::sleep_until;
 use crate::os::thread::{STACK_BYTES, spawn};
+use crate::threads::memory_waits::MemoryWaits;
 use crate::threads::network_threads::NetworkThreads;
 
 /// The name of the network threads.
@@ -203,6 +206,7 @@ fn watch(node: &NodeContext, network: &NetworkThreads, runtime: &Handle) {
         .activities
         .register("watch", DiskUse::None);
     let mut io_watchdog = IoWatchdog::new(node.broker.partitions.clone());
+    let mut memory_waits = MemoryWaits::default();
     let (mut out, mut idle_checks) = (Outbox::default(), 0);
     let (mut stuck, mut next_stuck_check) = (BTreeSet::new(), Instant::ZERO);
     loop {
@@ -231,6 +235,7 @@ fn watch(node: &NodeContext, network: &NetworkThreads, runtime: &Handle) {
         node.replace_stuck_threads();
         node.reject_excess_requests();
         node.check_sync_queues();
+        memory_waits.check(node, now.mono);
         if now.mono >= next_stuck_check {
             next_stuck_check = now.mono + STUCK_CHECK_INTERVAL;
             stuck = log_stuck_threads(node, &stuck, now.mono);
@@ -265,38 +270,4 @@ fn log_stuck_threads(
         info!("the {name} thread makes progress again");
     }
     names
-}
-
-/// Completes expired parked requests. The thread is woken only for a deadline earlier than its next one.
-pub fn spawn_expiration_thread(node: Arc<NodeContext>, wakeups: Receiver<bool>) -> JoinHandle<()> {
-    spawn("waiters", move || {
-        node.guard("waiters", || expire_parked_requests(&node, &wakeups))
-    })
-}
-
-fn expire_parked_requests(node: &NodeContext, wakeups: &Receiver<bool>) {
-    // A fetch that expires reads its logs once more.
-    let activity = node
-        .broker
-        .view
-        .counts
-        .activities
-        .register("waiters", DiskUse::Any);
-    let mut out = Outbox::default();
-    loop {
-        let deadline = node.broker.waiting.deadline().unwrap_or(Instant::NEVER);
-        activity.set_deadline(deadline, node.clock.mono());
-        if matches!(
-            next_event(node, wakeups, deadline),
-            None | Some(Some(false))
-        ) {
-            return;
-        }
-        let now = node.clock.now();
-        activity.begin_step(WorkLabel::of(&format_args!("Expire")), now.mono);
-        activity.set_deadline(Instant::NEVER, now.mono);
-        node.broker.waiting.expire(now, &mut out);
-        node.deliver_outbox(&mut out);
-        activity.end_step(node.clock.mono());
-    }
 }

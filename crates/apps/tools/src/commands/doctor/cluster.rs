@@ -209,6 +209,7 @@ impl Cluster {
             log_dirs: Ok(Vec::new()),
             remote_failure: None,
             stuck_threads: None,
+            memory_wait_ms: 0,
             backup: Default::default(),
         };
         let probe = || Probe {

@@ -84,6 +84,9 @@ impl PendingRetries {
     /// Drops the retries of a replica. Returns the directory in which they have left files, if any.
     pub(super) fn forget(&mut self, id: TopicIdPartition) -> Option<usize> {
         let removal_dir = self.removals.remove(&id).map(|(_, dir)| dir);
+        if self.removals.is_empty() {
+            self.dirs_with_removals.clear();
+        }
         let dir = self.open_dir(id).or(removal_dir);
         self.end_open(id);
         self.pending.remove(&id);

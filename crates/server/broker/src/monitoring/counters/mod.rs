@@ -20,6 +20,8 @@ pub(crate) mod tiering;
 pub(crate) mod topics;
 pub(crate) mod waits;
 
+use milena_metrics::WindowedStat;
+
 use activity::Activities;
 use backup::BackupCounts;
 use certificates::CertificateCounts;
@@ -52,6 +54,8 @@ pub struct Counts {
     pub(crate) cleaner: CleanerCounts,
     pub machine: SystemCounts,
     pub activities: Activities,
+    /// The long waits of requests for memory, which `node` samples.
+    pub memory_wait_seconds: WindowedStat,
     pub(crate) quorum_mailbox: MailboxCounts,
     pub(crate) metadata_mailbox: MailboxCounts,
     pub(crate) shares: ShareCounts,
