@@ -295,8 +295,10 @@ pub fn run() -> Result<(), String> {
     time_first_record(&root)
 }
 
-/// Runs the classic Compose file's entry point once ZooKeeper is up, and records the start time.
-const TIMED_START: &str = "until echo srvr | nc -N zookeeper 2181 | grep -q Mode; do sleep .1; done
+/// Runs the classic Compose file's entry point once ZooKeeper is up, and records the start time. A ZooKeeper 3.4
+/// that is still starting may never close a connection, so `nc` needs a timeout.
+const TIMED_START: &str =
+    "until echo srvr | nc -N -w 1 zookeeper 2181 | grep -q Mode; do sleep .1; done
 date +%s%3N > /tmp/begun; exec start-kafka.sh";
 
 const FIRST_RECORD: &str = r#"set -e
