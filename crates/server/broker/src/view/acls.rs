@@ -93,7 +93,13 @@ impl View {
     }
 
     pub(super) fn publish_acls(&self, image: &Image) {
-        let is_first = self.image.load().provenance.offset.0 < 0;
+        // A new quorum commits its control records before the bootstrap records, which hold the ACLs of a migrated
+        // cluster. An image without them would allow everything with `allow.everyone.if.no.acl.found`.
+        let is_bootstrapped = |image: &Image| image.features.metadata_version().is_some();
+        if !is_bootstrapped(image) {
+            return;
+        }
+        let is_first = !is_bootstrapped(&self.image.load());
         match &self.authorizer {
             Some(authorizer) => {
                 authorizer.publish(&image.security.acls);
