@@ -54,6 +54,11 @@ fn error_of(response: &RaftResponse) -> Option<i16> {
     if error != 0 { Some(error) } else { partition }
 }
 
+/// The position of a bootstrap server in the configured list; `None` for a node id.
+fn bootstrap_index(peer: BrokerId) -> Option<usize> {
+    usize::try_from(-2 - peer.0).ok()
+}
+
 impl Raft {
     pub(super) fn on_response(
         &mut self,
@@ -113,14 +118,21 @@ impl Raft {
         Ok(())
     }
 
+    /// Records that the caller sent a request for a bootstrap server to another address, so that notices name that one.
+    pub fn set_bootstrap_address(&mut self, server: BrokerId, address: (String, u16)) {
+        let index = bootstrap_index(server);
+        if let Some(configured) = index.and_then(|at| self.config.bootstrap.get_mut(at)) {
+            *configured = address;
+        }
+    }
+
     /// Reports a peer that belongs to another cluster, votes with another directory, or does not authorize this node.
     /// Only the operator can fix these problems.
     fn report_foreign_peer(&self, from: BrokerId, response: &RaftResponse, out: &mut Vec<Effect>) {
         let Some(error) = error_of(response).and_then(ErrorCode::from_code) else {
             return;
         };
-        let named = usize::try_from(-2 - from.0).ok();
-        let at = match named.and_then(|at| self.config.bootstrap.get(at).cloned()) {
+        let at = match bootstrap_index(from).and_then(|at| self.config.bootstrap.get(at).cloned()) {
             Some((host, port)) => format!("{host}:{port}"),
             None => match self.voter_peer(from) {
                 Some(peer) => format!("node {from} at {}:{}", peer.host, peer.port),
@@ -137,7 +149,7 @@ impl Raft {
             ),
             ErrorCode::ClusterAuthorizationFailed => format!(
                 "{at} did not authorize this node: its principal must be in super.users there, or have an ACL for \
-                 CLUSTER_ACTION, and for ALTER to become a voter"
+                 CLUSTER_ACTION. Without a ZooKeeper, it also needs ALTER to become a voter"
             ),
             _ => return,
         };

@@ -292,9 +292,12 @@ impl ZooKeeperStart {
         let servers = settings.controllers.iter();
         let servers = servers.map(|(host, port)| format!("{}:{port}", bracket_ipv6(host)));
         let local_host = if host.is_empty() { "localhost" } else { &host };
-        let mut servers: Vec<String> = servers.chain([format!("{local_host}:{port}")]).collect();
+        let own = format!("{local_host}:{port}");
+        let mut servers: Vec<String> = servers.filter(|server| *server != own).collect();
         servers.sort();
         servers.dedup();
+        // The list must not be empty, but the first request should go to another node.
+        servers.push(own);
         keys.remove("broker.id");
         for (key, value) in [
             ("process.roles", "broker,controller".to_owned()),

@@ -47,12 +47,17 @@ fn allow(tree: &Tree, resource: &str, operations: &[&str]) {
     put(tree, &format!("/kafka/kafka-acl/{resource}"), &acls);
 }
 
-/// Whether the controller at this port authorizes a Vote and a DescribeQuorum request.
+/// Whether the controller at this port authorizes a Vote and a DescribeQuorum request. A node that has no ACLs yet
+/// denies with UNKNOWN_SERVER_ERROR, as Apache Kafka does.
 fn authorizes(port: u16) -> [bool; 2] {
     let mut wire = Wire::connect(&format!("127.0.0.1:{port}"));
     let vote = wire.call(&VoteRequest::default(), 0).error_code;
     let describe = wire.call(&DescribeQuorumRequest::default(), 0).error_code;
-    [vote, describe].map(|code| code != ErrorCode::ClusterAuthorizationFailed.code())
+    let denials = [
+        ErrorCode::ClusterAuthorizationFailed,
+        ErrorCode::UnknownServerError,
+    ];
+    [vote, describe].map(|code| denials.iter().all(|denial| code != denial.code()))
 }
 
 fn topics(zookeeper: &Server, line: &str) -> Output {
@@ -87,6 +92,9 @@ fn a_migrated_cluster_whose_brokers_rely_on_a_cluster_action_acl_restarts() {
     });
     let nodes = node_dirs.each_ref().map(NodeDir::spawn);
     let nodes = nodes.map(|node| node.wait_ready());
+    for log in node_dirs.iter().map(NodeDir::log) {
+        assert!(log.contains("ACLs are now enforced acls=3"), "{log}");
+    }
     let quorum = until("there are three voters", || {
         all_caught_up(&nodes[0].address, 3).filter(|quorum| quorum.current_voters.len() == 3)
     });
@@ -114,16 +122,23 @@ fn a_migrated_cluster_whose_brokers_rely_on_a_cluster_action_acl_restarts() {
 fn a_node_without_metadata_denies_votes() {
     let zookeeper = Server::start(&Tree::default(), 0);
     let secured = || node_dir(zookeeper.port).with("authorizer.class.name", AUTHORIZER);
-    let founder = secured();
+    // The second node's own address is the first in alphabetical order.
+    let mut ports = milena_testkit::free_ports::<2>();
+    ports.sort_by_key(u16::to_string);
+    let [port, founder_port] = ports;
+    let founder = secured().with("zookeeper.controller.port", &founder_port.to_string());
     let _founder = founder.start();
-    let [port] = milena_testkit::free_ports();
     // The founder has no ACL for it, so it never receives the metadata.
     let second = secured()
         .with("allow.everyone.if.no.acl.found", "true")
         .with("zookeeper.controller.port", &port.to_string());
     let _second = second.spawn();
-    second.wait_for_log("did not authorize this node");
+    second.wait_for_log(&format!(":{founder_port} did not authorize this node"));
     assert_eq!(authorizes(port), [false, false]);
+    second.wait_for_log("based on rule AuthorizerNotReady");
+    let log = second.log();
+    let blames_itself = log.contains(&format!(":{port} did not authorize"));
+    assert!(!blames_itself && !log.contains("request = Fetch"), "{log}");
 }
 
 #[test]

@@ -77,6 +77,9 @@ impl StandardAuthorizer {
         if self.is_super_user(request.principal) {
             return "SuperUser".into();
         }
+        if !self.is_ready() {
+            return "AuthorizerNotReady".into();
+        }
         match self.rule(request) {
             Rule::Allowed(id) | Rule::Denied(id) => {
                 let index = self.index.load();

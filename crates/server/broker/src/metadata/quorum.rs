@@ -181,8 +181,11 @@ impl Quorum {
                         running,
                         voters: self.raft.voters(),
                     });
-                    self.raft_calls
-                        .send(to, correlation, request, deadline, discovery, out);
+                    let (peer, calls) = (to.id, &mut self.raft_calls);
+                    let address = calls.send(to, correlation, request, deadline, discovery, out);
+                    if let Some(address) = address {
+                        self.raft.set_bootstrap_address(peer, address);
+                    }
                 }
                 Effect::Respond { token, response } => {
                     self.send_raft_response(token, response, out)

@@ -81,6 +81,7 @@ impl RaftCalls {
         address.filter(|_| !is_skipped).cloned()
     }
 
+    /// Returns the address that replaced raft's own, if any.
     pub fn send(
         &mut self,
         to: Peer,
@@ -89,11 +90,11 @@ impl RaftCalls {
         deadline: Instant,
         discovery: Option<Discovery<'_>>,
         out: &mut Outbox,
-    ) {
+    ) -> Option<(String, u16)> {
         let peer = to.id.0;
         let address = discovery.and_then(|it| self.discovered_address(peer, &request, &it));
         let is_zk_address = address.is_some();
-        let (host, port) = address.unwrap_or((to.host, to.port));
+        let (host, port) = address.clone().unwrap_or((to.host, to.port));
         let node = (peer >= 0).then_some(to.id);
         let call = PeerCall {
             to: PeerAddress::Endpoint { host, port, node },
@@ -111,6 +112,7 @@ impl RaftCalls {
         };
         self.in_flight.insert(correlation_id, sent);
         out.call(call);
+        address
     }
 
     /// Converts a response to a raft event. Returns `None` if the request is no longer pending.
