@@ -155,5 +155,7 @@ fn after_a_key_rotation_only_remote_segments_need_the_old_pair() {
     assert_eq!(offsets_of_table(&node_dir, &[]), Some(30));
     let loss = "Loss: The key pair old is not configured";
     assert_restore_fails(&node_dir, &["--dry-run"], loss);
+    let printed = restore_ok(&node_dir, &["--dry-run", "--accept-loss"]);
+    assert_eq!(row(&printed, "tiered"), Some(("empty".into(), 0, 30)));
     wait_for_doctor(&node_dir.start(), "needs the key pair old");
 }

@@ -562,13 +562,21 @@ fn segments_of_an_unknown_topic_are_kept() {
 #[test]
 fn a_deleted_metadata_topic_is_recreated_and_no_object_is_deleted() {
     let (bucket, node_dir, node) = node_with_uploads(|node_dir| node_dir);
+    let deletion = "remote.storage.deletion.enable";
+    alter(&node.address, BROKER_CONFIG, deletion, "false");
     node.stop();
     let node = node_dir.start();
+    // The metadata topic can be deleted only while no topic is tiered.
+    delete_topic(&node.address, TOPIC);
     delete_topic(&node.address, METADATA);
+    alter(&node.address, BROKER_CONFIG, deletion, "true");
+    Wire::connect(&node.address).create_topic(TOPIC, 1, &CONFIGS);
     node_dir.wait_for_log("to an earlier metadata topic");
     produce(&node.address, 1);
-    wait_for_offset(&node_dir, &node.address, LATEST_TIERED, 5);
-    assert_eq!(bucket.segments(), Some(Vec::from_iter(0..6)));
+    wait_for_offset(&node_dir, &node.address, EARLIEST_LOCAL, 1);
+    // The segments of the deleted topic are neither deleted nor recorded again.
+    assert_eq!(offset(&node.address, LATEST_TIERED), 0);
+    assert_eq!(bucket.segments(), Some(vec![0, 0, 1, 2, 3, 4]));
 }
 
 #[test]

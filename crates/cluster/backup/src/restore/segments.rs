@@ -74,6 +74,12 @@ impl TieredPartition<'_> {
         // The log is the history of the latest leader's last segment. Others may be left from unclean elections.
         segments.sort_by_key(|segment| (segment.last_epoch(), segment.end_offset));
         while let Some(last) = segments.last() {
+            // The log cannot continue after a segment whose indexes cannot be decrypted.
+            if let Some(key) = listing.keys.get(&last.id.id).filter(|it| !it.is_available) {
+                findings.add_segment_key(key);
+                segments.pop();
+                continue;
+            }
             match self.state_after(storage, last, &segments).await {
                 Ok((state, epochs)) => {
                     (plan.source, plan.time) = (Source::RemoteSegments, Some(last.event_timestamp));
@@ -95,21 +101,21 @@ impl TieredPartition<'_> {
             Some(last) => comparison.check_end(last, &mut findings),
             None => comparison.check_empty(&mut findings),
         }
-        // The restored cluster deletes every recorded segment below its log start. That takes proof that the original
-        // had expired the segment, so one that merely precedes a gap is not recorded and stays in the bucket.
-        let is_expired = |segment: &SegmentMetadata| {
-            segment.end_offset < self.log_start && ownership.is_recorded(segment)
-        };
         let start = plan.start.max(self.log_start);
-        segments.retain(|segment| {
-            segment.end_offset >= start || is_expired(segment) || planted(Plant::DeleteBeforeGap)
-        });
+        segments.retain(|it| it.end_offset >= start || self.has_expired(it, ownership));
         let restored = segments.iter().filter(|it| it.end_offset >= start);
         restored
             .filter_map(|it| listing.keys.get(&it.id.id))
             .for_each(|key| findings.add_segment_key(key));
         plan.segments = [segments, deleted].concat();
         Ok((plan, findings))
+    }
+
+    /// The restored cluster deletes every recorded segment below its log start. That takes proof that the original had
+    /// expired the segment, so one that merely precedes a gap is not recorded and stays in the bucket.
+    fn has_expired(self, segment: &SegmentMetadata, ownership: &Ownership) -> bool {
+        segment.end_offset < self.log_start && ownership.is_recorded(segment)
+            || planted(Plant::DeleteBeforeGap)
     }
 
     /// A segment has the leader epochs from the log start offset at its upload. If that offset has risen since the time
