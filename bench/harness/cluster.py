@@ -68,6 +68,8 @@ class Setup:
     production_jvm: bool = True
     # Further lines of the properties file. `{root}` stands for the cluster's directory.
     properties: str = ""
+    # Further environment variables of the nodes.
+    variables: tuple[tuple[str, str], ...] = ()
     # The release of Apache Kafka, unless the command line names one.
     kafka: str = "4.4.0"
     # If true, Apache Kafka cannot run with this setup, and only Milena is measured.
@@ -146,6 +148,7 @@ class Cluster(ProcessGroup):
         self.resources = contextlib.ExitStack()
         self._runs_kafka = broker.is_kafka and not setup.milena_nodes
         self._environment = self.sync_delay.environment if setup.delays_syncs else dict(os.environ)
+        self._environment.update(setup.variables)
         if broker.name == "before":
             self._environment["MILENA_BIN"] = broker.build
         root.mkdir(parents=True)

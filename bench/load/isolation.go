@@ -62,7 +62,10 @@ func isolation(ctx context.Context) map[string]any {
 	member := newSubscriber(dial(), bystanderGroup, *topic, []string{"bystander"})
 	member.heartbeat()
 	stopProducer, stopMember := longestWait(produceOne), longestWait(func() { member.heartbeat() })
+	before := serverCPU()
+	time.Sleep(time.Second)
 	start, cpu := time.Now(), serverCPU()
+	backgroundCPU = cpu - before
 	perform()
 	elapsed := time.Since(start).Seconds()
 	result := map[string]any{"secs": elapsed, "producer_wait": stopProducer(), "group_wait": stopMember()}

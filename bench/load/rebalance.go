@@ -85,12 +85,15 @@ func waitSettled(epoch int32, group []*consumer, partitions int) {
 	}
 }
 
-// waitQuiet waits until the server does next to nothing: what comes before must not count.
+// backgroundCPU is the server's CPU time per second for a load that continues during waitQuiet.
+var backgroundCPU float64
+
+// waitQuiet waits until the server does next to nothing else: what comes before must not count.
 func waitQuiet() {
 	for deadline := time.Now().Add(settleWithin); time.Now().Before(deadline); {
 		before := serverCPU()
 		time.Sleep(time.Second)
-		if serverCPU()-before < .1 {
+		if serverCPU()-before < .1+1.5*backgroundCPU {
 			return
 		}
 	}

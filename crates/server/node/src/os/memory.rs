@@ -13,8 +13,10 @@ use super::platform;
 const VARIABLE: &str = "MILENA_MEMORY_BYTES";
 /// The pools have minimum sizes, which an idle node and a smaller budget cannot hold.
 const BUDGET_BYTES_MIN: u64 = 64 << 20;
-/// glibc keeps up to this much freed memory for each thread that has been busy.
-const RETAINED_BYTES_PER_THREAD: u64 = 64 << 20;
+/// glibc keeps up to this much freed memory in each arena. By default, every busy thread has its own.
+const RETAINED_BYTES_PER_ARENA: u64 = 64 << 20;
+const DEFAULT_ARENAS_PER_CORE: u64 = 8;
+const ARENAS_MIN: u64 = 2;
 
 /// Returns the budget, or the reason why the variable is invalid.
 pub fn budget(config: &NodeConfig) -> Result<MemoryBudget, String> {
@@ -45,10 +47,28 @@ pub fn budget(config: &NodeConfig) -> Result<MemoryBudget, String> {
 /// Makes the allocator return freed memory sooner if it could otherwise keep more than a quarter of the budget. That
 /// costs page faults for large requests.
 pub fn tune_allocator(budget: MemoryBudget, threads: usize) {
-    let is_configured = std::env::var("GLIBC_TUNABLES").is_ok_and(|it| it.contains("glibc.malloc"));
-    if !is_configured && threads as u64 * RETAINED_BYTES_PER_THREAD > budget.0 / 4 {
+    if !is_allocator_configured() && threads as u64 * RETAINED_BYTES_PER_ARENA > budget.0 / 4 {
         platform::return_freed_memory_early();
     }
+}
+
+/// Limits the allocator's arenas. Request buffers move between threads, and each arena stays at its own peak, because
+/// small allocations lie between the freed buffers. This must be called before the node starts its threads.
+pub fn limit_arenas(budget: MemoryBudget, cores: usize) {
+    let is_configured = is_allocator_configured() || std::env::var_os("MALLOC_ARENA_MAX").is_some();
+    if let Some(arenas) = arenas_max(budget, cores).filter(|_| !is_configured) {
+        platform::limit_arenas(arenas);
+    }
+}
+
+/// Returns `None` if glibc's own limit is low enough.
+fn arenas_max(budget: MemoryBudget, cores: usize) -> Option<i32> {
+    let arenas = (budget.0 / 4 / RETAINED_BYTES_PER_ARENA).max(ARENAS_MIN);
+    (arenas < cores as u64 * DEFAULT_ARENAS_PER_CORE).then_some(arenas as i32)
+}
+
+fn is_allocator_configured() -> bool {
+    std::env::var("GLIBC_TUNABLES").is_ok_and(|it| it.contains("glibc.malloc"))
 }
 
 fn configured_bytes() -> Result<Option<u64>, String> {
@@ -97,6 +117,14 @@ fn control_group_limit(root: &Path, groups: &str) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_arenas_keep_at_most_a_quarter_of_the_budget() {
+        let arenas =
+            [64 << 20, 512 << 20, 2 << 30, 4 << 30].map(|it| arenas_max(MemoryBudget(it), 2));
+        assert_eq!(arenas, [Some(2), Some(2), Some(8), None]);
+        assert_eq!(arenas_max(MemoryBudget::UNLIMITED, 256), None);
+    }
 
     #[test]
     fn the_lowest_limit_of_a_group_and_its_parents_applies() {

@@ -91,6 +91,7 @@ pub fn run_with(
     milena_disk::set_open_files_max(files.logs);
     let certificates = Certificates::read(&config, unresolved_properties)?;
     let budget = crate::os::memory::budget(&config).map_err(ServerError::InvalidConfig)?;
+    crate::os::memory::limit_arenas(budget, limits::cores());
     let remote = remote_storage::open(&config, clock, budget)?;
     let listeners = bind(&config, membership.as_ref())?;
     let host_info = HostInfo {

@@ -63,6 +63,16 @@ pub fn return_freed_memory_early() {
     }
 }
 
+/// Makes glibc's threads share this many arenas. Those that exist already remain in use.
+#[cfg_attr(not(target_env = "gnu"), allow(unused_variables))]
+pub fn limit_arenas(count: i32) {
+    #[cfg(target_env = "gnu")]
+    // SAFETY: `mallopt` only sets a parameter, under the allocator's lock.
+    unsafe {
+        libc::mallopt(libc::M_ARENA_MAX, count);
+    }
+}
+
 /// Sends at most `length` bytes of a file without copying them. Returns 0 at the end of the file.
 pub fn send_file(
     socket: BorrowedFd<'_>,

@@ -33,6 +33,9 @@ pub const fn resume_receive_buffer_tuning(_socket: BorrowedFd<'_>) {}
 #[cfg_attr(test, allow(dead_code))]
 pub const fn return_freed_memory_early() {}
 
+#[cfg_attr(test, allow(dead_code))]
+pub const fn limit_arenas(_count: i32) {}
+
 /// Sends at most `length` bytes of a file through a buffer. Returns 0 at the end of the file.
 pub fn send_file(
     socket: BorrowedFd<'_>,
