@@ -307,18 +307,28 @@ fn a_node_with_many_partitions_restarts_on_a_full_disk_and_deletes_a_topic() {
 
 #[test]
 fn a_node_whose_reserve_is_used_up_restarts_and_deletes_a_topic() {
-    let (sim, node) = full_node_with_many_partitions("-1");
-    drop(node);
-    sim.kill();
-    let reserve = sim.open(Path::new("/data/full-disk-reserve"), OpenMode::ReadWrite);
-    reserve.unwrap().set_len(0).unwrap();
-    let space = sim.space(Path::new("/data")).unwrap();
-    sim.set_quota(Some(space.total - space.free));
-    let mut node = node_with_small_reserve(&sim);
-    assert_eq!(wide_topic_offsets(&node), (0, 1));
-    delete_topic(&mut node, "fill");
-    node.advance_ms(2_000);
-    assert!(try_produce(&mut node, "wide", 1));
+    for is_clean in [true, false] {
+        let (sim, node) = full_node_with_many_partitions("-1");
+        // The indexes of such small segments take space only after a stop.
+        sim.set_quota(None);
+        node.parts.broker.partitions.close(node.now);
+        drop(node);
+        sim.kill();
+        assert!(is_marked_clean(&sim, "/data"));
+        if !is_clean {
+            sim.remove_file(Path::new("/data/.kafka_cleanshutdown"))
+                .unwrap();
+        }
+        let reserve = sim.open(Path::new("/data/full-disk-reserve"), OpenMode::ReadWrite);
+        reserve.unwrap().set_len(0).unwrap();
+        let space = sim.space(Path::new("/data")).unwrap();
+        sim.set_quota(Some(space.total - space.free));
+        let mut node = node_with_small_reserve(&sim);
+        assert_eq!(wide_topic_offsets(&node), (0, 1));
+        delete_topic(&mut node, "fill");
+        node.advance_ms(2_000);
+        assert!(try_produce(&mut node, "wide", 1));
+    }
 }
 
 // Sees: log.dir.max.bytes
@@ -359,6 +369,7 @@ fn a_log_that_cannot_be_opened_on_a_full_disk_can_be_deleted() {
     let mut node = node_with_small_reserve(&sim);
     assert!(node.parts.broker.partitions.all_open().is_empty());
     delete_topic(&mut node, "t");
+    node.advance_ms(1_000); // log.segment.delete.delay.ms
     let names = sim.list(Path::new("/data")).unwrap();
     assert!(!names.iter().any(|entry| entry.name.starts_with("t-0")));
 }
