@@ -24,8 +24,8 @@ static GLOBAL: &StatsAlloc<System> = &INSTRUMENTED_SYSTEM;
 
 /// One allocation for the response.
 const HEARTBEAT_ALLOCATIONS_MAX: usize = 1;
-/// The keys, records, bytes and results of three offsets, plus the batch.
-const COMMIT_ALLOCATIONS_MAX: usize = 33;
+/// The keys, records, bytes and results of three offsets, plus the batch and the response's copy of the topic name.
+const COMMIT_ALLOCATIONS_MAX: usize = 34;
 
 struct SingleTopicMetadata;
 

@@ -37,7 +37,7 @@ pub struct StateBatch {
 }
 
 impl StateBatch {
-    /// Whether the offsets form a valid range.
+    /// Whether the offsets form a valid range. The offset after it must exist too, because merging computes it.
     pub fn is_valid(&self) -> bool {
         0 <= self.first && self.first <= self.last && self.last < i64::MAX
     }

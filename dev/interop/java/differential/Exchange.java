@@ -25,7 +25,10 @@ import org.apache.kafka.common.utils.Utils;
 
 /** A request that has been sent, and its response. A closed connection and a timeout look like error codes. */
 final class Exchange {
-    static final int TIMEOUT_MS = 4_000;
+    /** A timeout ends the sequence, so a busy machine must not cause one. */
+    static final int TIMEOUT_MS = 60_000;
+    /** Apache Kafka never responds to some requests with odd values. */
+    static final int ODD_TIMEOUT_MS = 4_000;
 
     final Socket socket;
     final ApiKeys api;

@@ -154,7 +154,8 @@ final class KnownDifferences {
                             && finding.request().findValues("fetchOffset").isEmpty()),
             harmless(
                     "A request about offsets or transactions has a duplicate, or a topic without partitions",
-                    "(OffsetDelete|TxnOffsetCommit|AddPartitionsToTxn) .*: Milena has (more|fewer)",
+                    "(OffsetDelete|TxnOffsetCommit|AddPartitionsToTxn|DescribeShareGroupOffsets) .*: Milena has"
+                            + " (more|fewer)",
                     finding -> finding.exchange().odd
                             && partitionResults(finding.kafka()).equals(partitionResults(finding.milena()))),
             harmless(

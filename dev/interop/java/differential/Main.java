@@ -74,22 +74,37 @@ public final class Main {
         }
     }
 
+    /** If a race ends the sequence, it is played again more slowly, so that its later steps are compared too. */
     private void compare(Sequence sequence) {
-        var run = new Run(kafka, milena, 1);
-        try (run) {
-            run.play(sequence.steps);
+        Run run = play(sequence, 1);
+        if (!confirmDifferences(sequence, run) && run.diverged && !run.differences.isEmpty()) {
+            run = play(sequence, 4);
+            confirmDifferences(sequence, run);
         }
         tally.add(run);
+    }
+
+    private Run play(Sequence sequence, int slowness) {
+        try (var run = new Run(kafka, milena, slowness)) {
+            run.play(sequence.steps);
+            return run;
+        }
+    }
+
+    /** Returns whether one of the run's differences is confirmed. */
+    private boolean confirmDifferences(Sequence sequence, Run run) {
+        boolean isConfirmed = false;
         for (Difference difference : run.differences.values()) {
             String signature = difference.signature();
             if (sequence.isOdd && !verdicts.containsKey(signature)) signature += " [odd]";
-            if (counts.merge(signature, 1, Integer::sum) > ATTEMPTS_MAX || CONFIRMED.equals(verdicts.get(signature)))
-                continue;
-            record(
-                    signature,
-                    new Confirmation(kafka, milena, difference.signature()).confirm(sequence.steps, difference.step()),
-                    sequence);
+            int count = counts.merge(signature, 1, Integer::sum);
+            if (count <= ATTEMPTS_MAX && !CONFIRMED.equals(verdicts.get(signature))) {
+                var confirmation = new Confirmation(kafka, milena, difference.signature());
+                record(signature, confirmation.confirm(sequence.steps, difference.step()), sequence);
+            }
+            isConfirmed |= CONFIRMED.equals(verdicts.get(signature));
         }
+        return isConfirmed;
     }
 
     /** A restart is slow, so all sequences share one. Those that differ are replayed once, more slowly and unshortened. */
@@ -129,6 +144,7 @@ public final class Main {
     private void record(String signature, Difference confirmed, Sequence sequence) {
         verdicts.put(signature, confirmed == null ? UNSTABLE : CONFIRMED);
         if (confirmed != null) confirmed.print(sequence.origin);
+        else System.out.printf("Not confirmed: %s (%s)%n", signature, sequence.origin);
     }
 
     /** Returns whether no difference is confirmed. */

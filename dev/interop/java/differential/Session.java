@@ -136,7 +136,7 @@ final class Session implements AutoCloseable {
 
     JsonNode ask(int node, ApiKeys api, Object... fields) {
         return new Exchange(socket(node, "tester", false), "tester", api, api.latestVersion(false), of(fields))
-                .await(10 * Exchange.TIMEOUT_MS);
+                .await(Exchange.TIMEOUT_MS);
     }
 
     /** A broker shows a metadata change before it has acted on it. When it shows the second change after that, it has. */

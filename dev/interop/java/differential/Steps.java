@@ -33,7 +33,8 @@ abstract class Steps {
     }
 
     JsonNode call(ApiKeys api, int version, Object... fields) {
-        return session.send(false, api, version, of(fields)).await(Exchange.TIMEOUT_MS);
+        Exchange exchange = session.send(false, api, version, of(fields));
+        return exchange.await(exchange.odd ? Exchange.ODD_TIMEOUT_MS : Exchange.TIMEOUT_MS);
     }
 
     JsonNode callAny(ApiKeys api, Object... fields) {

@@ -80,6 +80,9 @@ impl Deliveries {
                 return Err(ErrorCode::InvalidRecordState);
             }
             next = ack.last.checked_add(1).ok_or(ErrorCode::InvalidRequest)?;
+            if self.start() < self.end() && ack.last >= self.end() {
+                return Err(ErrorCode::InvalidRequest);
+            }
             for part in ack.parts().filter(|part| part.last >= self.start()) {
                 let first = part.first.max(self.start());
                 self.check(member, &Run { first, ..part }, rules)?;
@@ -101,9 +104,6 @@ impl Deliveries {
     fn check(&self, member: &Str, part: &Run<i8>, rules: &DeliveryRules) -> Result<(), ErrorCode> {
         if self.start() == self.end() {
             return Err(ErrorCode::InvalidRecordState);
-        }
-        if part.last >= self.end() {
-            return Err(ErrorCode::InvalidRequest);
         }
         let is_held = |run: Run<Cell>| match run.value {
             Cell::Acquired { lock, .. } => self.locks.get(lock).member == *member,

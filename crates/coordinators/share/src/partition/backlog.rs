@@ -32,7 +32,8 @@ impl RecordCount {
     }
 
     pub(crate) fn add(&mut self, first: i64, last: i64) {
-        self.records += last - first + 1;
+        // The count may come from a request.
+        self.records = self.records.saturating_add(last - first + 1);
         self.first = Some(self.first.map_or(first, |before| before.min(first)));
     }
 }

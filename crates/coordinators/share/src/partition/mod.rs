@@ -85,6 +85,8 @@ impl Deliveries {
         rules: &DeliveryRules,
         now: Now,
     ) -> Deliveries {
+        // An operator can set any start offset, but the length of the window must not overflow.
+        let start = start.max(0);
         let mut loaded = Deliveries {
             runs: Runs::new(start),
             locks: Locks::default(),

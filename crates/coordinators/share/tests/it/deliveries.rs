@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use milena_base::{Now, Prng};
+use milena_base::{ErrorCode, Now, Prng};
 use milena_config::ReleaseDelays;
 use milena_protocol::Str;
 use milena_share::{
@@ -671,4 +671,24 @@ fn a_repeatedly_failing_batch_is_delivered_in_halves_and_then_record_by_record()
         );
     }
     assert_eq!(deliveries.start(), 100);
+}
+
+#[test]
+fn the_range_of_an_acknowledgement_is_checked_before_its_member() {
+    let (rules, now) = (DeliveryRules::default(), Now::default());
+    let dead = RecordCount::default();
+    let mut deliveries = Deliveries::load(0, &Batches::default(), dead, &rules, now);
+    assert_eq!(acquire(&mut deliveries, &rules, 1, now).records, 100);
+    for (first, error) in [
+        (98, ErrorCode::InvalidRecordState),
+        (99, ErrorCode::InvalidRequest),
+    ] {
+        let ack = Acknowledgement {
+            first,
+            last: first + 1,
+            types: &[acknowledge_type::ACCEPT, acknowledge_type::RELEASE],
+        };
+        let result = deliveries.acknowledge(&Str::from("b"), &[ack], &rules, now);
+        assert_eq!(result, Err(error));
+    }
 }

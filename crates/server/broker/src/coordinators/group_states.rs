@@ -287,10 +287,11 @@ fn empty_result_callback<T>(
 
 /// `end` is the partition's end offset, if the lag is to be computed.
 fn share_progress(summary: &Summary, end: Option<Offset>) -> ShareProgress {
-    let completed = summary.start_offset + i64::from(summary.delivery_complete_count);
+    // An operator can set any start offset.
+    let completed = (summary.start_offset).saturating_add(summary.delivery_complete_count.into());
     ShareProgress {
         start_offset: summary.start_offset,
         leader_epoch: summary.leader_epoch,
-        lag: end.map_or(-1, |end| end.0 - completed),
+        lag: end.map_or(-1, |end| end.0.saturating_sub(completed)),
     }
 }

@@ -274,3 +274,85 @@ fn an_acknowledgement_of_the_largest_offset_is_rejected() {
     let error_code = member.acknowledge(&mut node, i64::MAX, i64::MAX, ACCEPT);
     assert_eq!(error_code, milena_base::ErrorCode::InvalidRequest.code());
 }
+
+/// Stores a start offset, and archived records together with the highest counts. Returns the write's error code.
+fn store_state(node: &mut TestNode, topic: Uuid, start_offset: i64, archived: (i64, i64)) -> i16 {
+    use write_share_group_state_request::{PartitionData, StateBatch, WriteStateData};
+    let (connection, mut reset) = (node.connect(), initialize_state_request(topic));
+    reset.topics[0].partitions[0].start_offset = start_offset;
+    let response = node.request(connection, 0, &reset);
+    assert_eq!(response.results[0].partitions[0].error_code, 0);
+    let batch = StateBatch {
+        first_offset: archived.0,
+        last_offset: archived.1,
+        delivery_state: 4,
+        delivery_count: i16::MAX,
+        ..Default::default()
+    };
+    let partition = PartitionData {
+        state_epoch: 1,
+        start_offset,
+        delivery_complete_count: i32::MAX,
+        dead_records: i64::MAX,
+        state_batches: vec![batch],
+        ..Default::default()
+    };
+    let request = WriteShareGroupStateRequest {
+        group_id: GROUP.into(),
+        topics: vec![WriteStateData {
+            topic_id: topic,
+            partitions: vec![partition],
+        }],
+    };
+    node.request(connection, 1, &request).results[0].partitions[0].error_code
+}
+
+#[test]
+fn offsets_at_the_ends_of_their_range_do_not_overflow() {
+    use describe_share_group_offsets_request::{
+        DescribeShareGroupOffsetsRequestGroup, DescribeShareGroupOffsetsRequestTopic,
+    };
+    const MAX: i64 = i64::MAX;
+    const INVALID_REQUEST: i16 = 42;
+    let group = DescribeShareGroupOffsetsRequestGroup {
+        group_id: GROUP.into(),
+        topics: Some(vec![DescribeShareGroupOffsetsRequestTopic {
+            topic_name: "t".into(),
+            partitions: vec![0],
+        }]),
+    };
+    let describe = DescribeShareGroupOffsetsRequest {
+        groups: vec![group],
+    };
+    for (start, archived, error, acquired) in [
+        (0, (1, MAX), INVALID_REQUEST, vec![(0, 2, 1)]),
+        (0, (i64::MIN, 1), INVALID_REQUEST, vec![(0, 2, 1)]),
+        (0, (0, MAX - 1), 0, vec![]),
+        (i64::MIN, (1, MAX - 1), 0, vec![(0, 0, 1)]),
+        (-2, (0, 0), 0, vec![(1, 2, 1)]),
+        (MAX, (MAX - 1, MAX - 1), 0, vec![]),
+    ] {
+        let mut node = start_with("share.coordinator.snapshot.update.records.per.snapshot=1");
+        let topic = create_topic(&mut node, "t", &[]);
+        init_group(&mut node, topic, &[]);
+        produce(&mut node, "t", 3);
+        assert_eq!(store_state(&mut node, topic, start, archived), error);
+        let connection = node.connect();
+        // The offsets topic is created on first lookup.
+        let find = FindCoordinatorRequest {
+            coordinator_keys: vec![GROUP.into()],
+            ..Default::default()
+        };
+        node.request(connection, 6, &find);
+        node.advance_ms(1000);
+        let response = node.request(connection, 1, &describe);
+        let described = &response.groups[0].topics[0].partitions[0];
+        assert_eq!((described.error_code, described.start_offset), (0, start));
+        let mut member = Member::connect(&mut node, "a", topic);
+        let fetched = member.fetch(&mut node, &[], 5);
+        assert_eq!(fetched, acquired, "{start} {archived:?}");
+        for (first, last, _) in fetched {
+            assert_eq!(member.acknowledge(&mut node, first, last, REJECT), 0);
+        }
+    }
+}
