@@ -68,6 +68,8 @@ pub struct Broker {
     pub stuck_threads: Option<String>,
     /// Why the broker is demoted or reported as sick. Apache Kafka never reports that.
     pub demotion: Option<DemotedBroker>,
+    /// The longest recent wait of a request for memory. It is 0 for short waits, and for Apache Kafka.
+    pub memory_wait_ms: i64,
 }
 
 /// What a broker that writes backups reports.

@@ -54,6 +54,7 @@ fn cluster(brokers: i32, assignment: &[&[i32]]) -> Snapshot {
             remote_failure: None,
             stuck_threads: None,
             demotion: None,
+            memory_wait_ms: 0,
             backup: Default::default(),
         }
     };

@@ -8,6 +8,7 @@ mod brokers;
 mod compaction;
 mod demotions;
 mod disks;
+mod memory;
 mod quorum;
 mod racks;
 mod reassignments;
@@ -55,6 +56,7 @@ pub fn check(snapshot: &Snapshot, command: CommandLine<'_>, report: &mut Report)
     brokers::check(snapshot, command, report);
     demotions::check(snapshot, command, report);
     threads::check(snapshot, report);
+    memory::check(snapshot, report);
     replication::check(snapshot, command, report);
     compaction::check(snapshot, command, report);
     racks::check(snapshot, command, report);

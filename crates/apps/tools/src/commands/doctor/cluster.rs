@@ -210,6 +210,7 @@ impl Cluster {
             remote_failure: None,
             stuck_threads: None,
             demotion: None,
+            memory_wait_ms: 0,
             backup: Default::default(),
         };
         let probe = || Probe {
