@@ -79,6 +79,7 @@ pub(crate) struct Finding {
 #[derive(Debug)]
 struct Report {
     broker_epoch: i64,
+    metadata_offset: i64,
     received_at: Instant,
     peers: BTreeMap<i32, PeerHealth>,
     dirs: Vec<LogDirHealth>,
@@ -98,6 +99,7 @@ impl HealthReports {
         };
         let report = Report {
             broker_epoch: request.broker_epoch,
+            metadata_offset: request.current_metadata_offset,
             received_at: now,
             peers: peers.iter().map(|it| (it.broker_id, it.clone())).collect(),
             dirs: request.log_dir_health.clone(),
@@ -237,8 +239,11 @@ impl Diagnosis<'_> {
         ids.filter(is_linked).collect()
     }
 
+    /// A report from before the peer's registration is about its previous process.
     fn seen(&self, reporter: i32, peer: i32) -> Option<&PeerHealth> {
-        self.reports.get(&reporter)?.peers.get(&peer)
+        let report = self.reports.get(&reporter)?;
+        let is_current = report.metadata_offset >= self.image.cluster.broker(peer)?.epoch;
+        report.peers.get(&peer).filter(|_| is_current)
     }
 
     fn is_link_good(&self, a: i32, b: i32) -> bool {
@@ -251,7 +256,7 @@ impl Diagnosis<'_> {
     /// What is wrong with a link, assuming that the suspect is at fault. Short delays count only in both directions,
     /// because a busy broker responds late, but still receives the responses of others in time.
     fn link_fault(&self, suspect: i32, peer: i32) -> Option<Cause> {
-        let recent = |reporter, about| self.recent_report(reporter)?.peers.get(&about);
+        let recent = |reporter, about| self.recent_report(reporter).and(self.seen(reporter, about));
         let (inbound, outbound) = (recent(peer, suspect), recent(suspect, peer));
         let is_stalled = |it: &PeerHealth| it.stalled_ms >= STALLED.bad;
         let is_delayed = |it: &PeerHealth| it.delayed_ms >= DELAYED.bad || is_stalled(it);

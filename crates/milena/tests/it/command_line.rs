@@ -112,6 +112,7 @@ fn every_command_rejects_an_unknown_argument() {
         "secure --nodes localhost surplus",
         "certs --bootstrap-server invalid surplus",
         "decommission --broker 4 surplus",
+        "demote --broker 4 surplus",
     ] {
         let (status, output) = run(line);
         assert!(matches!(status, Some(1 | 2)), "{line}: {status:?}");

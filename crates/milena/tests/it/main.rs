@@ -17,6 +17,7 @@ mod console_commands;
 mod console_consumer;
 mod consumer_groups;
 mod controllers;
+mod demotion;
 mod diagnosis;
 mod doctor;
 mod doctor_remedies;

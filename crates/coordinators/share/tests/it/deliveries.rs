@@ -654,6 +654,24 @@ fn a_lease_counts_from_the_start_of_a_successful_write() {
 }
 
 #[test]
+fn the_successor_of_a_demoted_leader_waits_for_the_end_of_its_lease() {
+    let (rules, lease) = (DeliveryRules::default(), Duration::from_secs(4));
+    let at = |seconds: u64| Now::from_millis(seconds * 1000, 0);
+    let (batches, dead) = (Batches::default(), RecordCount::default());
+    let mut deliveries = Deliveries::load(0, &batches, dead, &rules, at(0));
+    deliveries.await_predecessor(lease, at(0));
+    deliveries.write_start(at(0));
+    let write = deliveries.next_write(at(0)).expect("the start is stored");
+    deliveries.on_write_complete(write.number, true, &rules, at(1));
+    assert!(!deliveries.confirm(lease, at(3)), "despite the write");
+    assert_eq!(deliveries.next_write(at(3)), None);
+    let write = deliveries.next_write(at(4)).expect("the lease has ended");
+    deliveries.on_write_complete(write.number, true, &rules, at(4));
+    assert!(deliveries.take_wakeup(), "the fetch looks again");
+    assert!(deliveries.confirm(lease, at(4)));
+}
+
+#[test]
 fn a_repeatedly_failing_batch_is_delivered_in_halves_and_then_record_by_record() {
     let (rules, now) = (DeliveryRules::default(), Now::default());
     let mut deliveries =

@@ -139,7 +139,7 @@ impl HealthMonitor {
         let is_suspicious = is_suspicious(&self.peer_reports(now.mono), &dirs);
         let has_delays = self.peers.values().any(|it| it.has_recent_delay(now.mono));
         let view = &self.broker.view;
-        let is_undecided = view.demotions().is_some_and(|it| it.automatic.is_none());
+        let is_undecided = self.is_undecided();
         let stalled_ms = dirs.iter().map(|dir| dir.stalled_ms).min().unwrap_or(0);
         view.set_own_health(stalled_ms, has_delays || is_suspicious && is_undecided);
         let is_alerted = now.mono < self.alerted_until;
@@ -157,12 +157,22 @@ impl HealthMonitor {
         is_undecided && (is_suspicious || is_alerted) && now.mono >= self.next_report
     }
 
+    /// Whether the controller could act on a new finding. The demotion of a fenced broker gives way to one.
+    fn is_undecided(&self) -> bool {
+        let view = &self.broker.view;
+        let is_fenced = |id| view.image().cluster.broker(id).is_none_or(|it| it.fenced);
+        let demotions = view.demotions();
+        demotions.is_some_and(|all| all.automatic.as_ref().is_none_or(|it| is_fenced(it.broker)))
+    }
+
     pub fn add_reports(&mut self, request: &mut BrokerHeartbeatRequest, now: Instant) {
         let view = &self.broker.view;
         if !view.monitors_health() {
             return;
         }
         let layers = view.layers();
+        // The reports must not be older than the request's metadata offset.
+        self.on_published(now);
         self.discard_after_pause(now);
         self.next_report = now + REPORT_INTERVAL;
         request.peer_health = Some(self.peer_reports(now));

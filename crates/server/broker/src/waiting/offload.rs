@@ -23,6 +23,8 @@ pub enum OffloadQueue {
     Directory(usize),
     /// The queue of one API's requests whose responses grow with the cluster.
     Large(ApiKey),
+    /// The queue of requests that no longer wait for a directory, because their partitions have other leaders.
+    Released,
     /// The queue of Kerberos logins, whose library reads files.
     Logins,
 }
@@ -37,7 +39,7 @@ impl OffloadQueue {
                 api,
                 Metadata | ListOffsets | OffsetFetch | OffsetForLeaderEpoch
             ),
-            OffloadQueue::Directory(_) | OffloadQueue::Logins => false,
+            OffloadQueue::Directory(_) | OffloadQueue::Released | OffloadQueue::Logins => false,
         }
     }
 }

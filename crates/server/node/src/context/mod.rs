@@ -395,7 +395,7 @@ impl NodeContext {
         for (queue_id, queue) in self.offload.queues().iter_mut() {
             let is_offline = match queue_id {
                 OffloadQueue::Directory(dir) => self.broker.partitions.dirs.get(*dir).is_offline(),
-                OffloadQueue::Large(_) | OffloadQueue::Logins => false,
+                OffloadQueue::Large(_) | OffloadQueue::Released | OffloadQueue::Logins => false,
             };
             if !queue.work.is_empty() && (is_offline || !queue.has_thread) {
                 queue.has_thread |= self.start_offload_thread(*queue_id);
@@ -421,6 +421,22 @@ impl NodeContext {
         }
     }
 
+    /// Moves the requests whose partitions have other leaders out of the queues of unresponsive directories, so that
+    /// their clients are sent on.
+    pub fn release_queued_requests(&self) {
+        let dirs = self.broker.partitions.dirs.all();
+        for index in (0..dirs.len()).filter(|index| dirs[*index].health.is_stalled()) {
+            let queue_id = OffloadQueue::Directory(index);
+            let is_released = |caller: &Caller, incoming: &IncomingRequest| {
+                self.broker.waiting.offload_queue(caller, incoming) != Some(queue_id)
+            };
+            for request in self.offload.take_requests(queue_id, is_released) {
+                let work = OffloadedWork::Request(Box::new(request));
+                self.offload(OffloadQueue::Released, work);
+            }
+        }
+    }
+
     fn start_offload_thread(&self, queue_id: OffloadQueue) -> bool {
         let Some(node) = self.to_arc() else {
             return false; // the node is stopping
@@ -440,6 +456,7 @@ impl NodeContext {
                 format!("aside {}", path.display())
             }
             OffloadQueue::Large(api) => format!("aside {api:?}"),
+            OffloadQueue::Released => "aside released".to_owned(),
             OffloadQueue::Logins => "aside logins".to_owned(),
         };
         let activity = activities.register_temporary(&name, DiskUse::Any);

@@ -56,24 +56,33 @@ impl OffloadThreads {
         queue_id: OffloadQueue,
         bytes_max: usize,
     ) -> Vec<(Caller, IncomingRequest)> {
-        let (mut queues, mut excess, mut bytes) = (self.queues(), Vec::new(), 0);
+        let mut bytes = 0;
+        self.take_requests(queue_id, |_, incoming| {
+            let is_large = incoming.body.len() > READ_AHEAD_BYTES;
+            bytes += if is_large { incoming.body.len() } else { 0 };
+            is_large && bytes > bytes_max
+        })
+    }
+
+    /// Removes the requests of a queue that match, from the oldest to the newest.
+    pub(super) fn take_requests(
+        &self,
+        queue_id: OffloadQueue,
+        mut matches: impl FnMut(&Caller, &IncomingRequest) -> bool,
+    ) -> Vec<(Caller, IncomingRequest)> {
+        let (mut queues, mut taken) = (self.queues(), Vec::new());
         let Some(queue) = queues.get_mut(&queue_id) else {
-            return excess;
+            return taken;
         };
         for work in std::mem::take(&mut queue.work) {
             match work {
-                OffloadedWork::Request(request) if request.1.body.len() > READ_AHEAD_BYTES => {
-                    bytes += request.1.body.len();
-                    if bytes > bytes_max {
-                        excess.push(*request);
-                    } else {
-                        queue.work.push_back(OffloadedWork::Request(request));
-                    }
+                OffloadedWork::Request(request) if matches(&request.0, &request.1) => {
+                    taken.push(*request);
                 }
                 other => queue.work.push_back(other),
             }
         }
-        excess
+        taken
     }
 
     /// The next work item, or `None` if the thread should exit.

@@ -41,6 +41,8 @@ const IDLE_CHECKS_MAX: u32 = 5;
 const IDLE_SLEEP_MAX: Duration = Duration::from_secs(1);
 /// How often the watchdog looks for stuck threads.
 const STUCK_CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// How often the requests that wait for an unresponsive directory are decoded to find those with other leaders.
+const RELEASE_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A mailbox that only one thread steps.
 pub struct OwnedMailbox<M> {
@@ -209,6 +211,7 @@ fn watch(node: &NodeContext, network: &NetworkThreads, runtime: &Handle) {
     let mut memory_waits = MemoryWaits::default();
     let (mut out, mut idle_checks) = (Outbox::default(), 0);
     let (mut stuck, mut next_stuck_check) = (BTreeSet::new(), Instant::ZERO);
+    let mut next_release = Instant::ZERO;
     loop {
         let is_idle = idle_checks >= IDLE_CHECKS_MAX;
         let sleep = if is_idle {
@@ -234,6 +237,10 @@ fn watch(node: &NodeContext, network: &NetworkThreads, runtime: &Handle) {
         node.deliver_outbox(&mut out);
         node.replace_stuck_threads();
         node.reject_excess_requests();
+        if now.mono >= next_release {
+            next_release = now.mono + RELEASE_INTERVAL;
+            node.release_queued_requests();
+        }
         node.check_sync_queues();
         memory_waits.check(node, now.mono);
         if now.mono >= next_stuck_check {
