@@ -22,7 +22,7 @@ fn start_cluster() -> (Vec<NodeDir>, Vec<Node>) {
     let small = node_dirs.remove(1).with("log.dir.max.bytes", "1000");
     node_dirs.insert(1, small);
     let nodes = start(&node_dirs);
-    client(&nodes).create_topic(TOPIC, &[&[2, 3, 1], &[2]], 2);
+    client(&nodes).create_topic(TOPIC, &[&[2, 3, 1]], 2);
     (node_dirs, nodes)
 }
 
@@ -31,7 +31,7 @@ fn client(nodes: &[Node]) -> Client {
     Client::new(std::sync::Arc::new(addresses.collect::<Vec<_>>().into()))
 }
 
-/// Waits until every node shows this leader and ISR for the replicated partition.
+/// Waits until every node shows this leader and ISR for the topic.
 fn wait_for_state(nodes: &[Node], leader: i32, isr: &[i32]) {
     for node in nodes.chunks(1) {
         until(&format!("broker {leader} leads {isr:?}"), || {
@@ -52,6 +52,7 @@ fn write(node: &Node, count: i64) -> i16 {
 #[test]
 fn milena_demote_moves_leaderships_and_returns_them() {
     let (_node_dirs, nodes) = start_cluster();
+    client(&nodes).create_topic("single", &[&[2]], 1);
     let demote = |flags: &str| run(&nodes[0], &format!("demote {flags}"));
     let (status, _, error) = tool(&nodes[0], "demote", &["--broker", "7"]);
     assert!(status == 1 && error.contains("not registered"), "{error}");
@@ -59,7 +60,7 @@ fn milena_demote_moves_leaderships_and_returns_them() {
 
     assert_eq!(
         demote("--broker 2"),
-        "Broker 2 is demoted. It still leads 1 partition, which no other broker can lead at present: orders-1.\n"
+        "Broker 2 is demoted. It still leads 1 partition, which no other broker can lead at present: single-0.\n"
     );
     wait_for_state(&nodes, 3, &[1, 2, 3]);
     assert_eq!(write(&nodes[2], 1), 0);
