@@ -14,6 +14,7 @@ use milena_protocol::{
 };
 use tracing::{info, warn};
 
+use crate::broker::Broker;
 use crate::events::controller_call::ControllerCall;
 use crate::events::mailbox::{Action, Mailbox};
 use crate::events::metadata::{LifecycleEvent, ToControllerEvent};
@@ -134,7 +135,7 @@ impl Lifecycle {
             progress: None,
             is_rejected: false,
             startup_deadline: deadline(config.map(|registration| registration.startup_time_max)),
-            startup_wait: config.map(|_| StartupWait::new(now.mono)),
+            startup_wait: None,
             reachability: None,
             registration,
             controller,
@@ -162,8 +163,12 @@ impl Lifecycle {
         }
     }
 
-    pub(crate) fn with_reachability(mut self, reachability: Option<Reachability>) -> Lifecycle {
-        self.reachability = reachability;
+    /// Adds the parts that read the broker's state, unless this is a controller-only node.
+    pub(crate) fn with_broker(mut self, broker: &Broker, now: Now) -> Lifecycle {
+        if self.registration.is_some() {
+            self.reachability = Some(Reachability::new(broker.clone()));
+            self.startup_wait = Some(StartupWait::new(broker.clone(), now.mono));
+        }
         self
     }
 

@@ -10,6 +10,6 @@ pub(crate) mod progress;
 pub(crate) mod publisher;
 pub(crate) mod quorum;
 pub(crate) mod raft_calls;
-pub(crate) mod reachability;
+mod reachability;
 pub(crate) mod to_controller;
 pub(crate) mod waiting;

@@ -6,21 +6,23 @@ use milena_base::Instant;
 use tracing::warn;
 
 use super::lifecycle::LifecycleState;
+use crate::broker::Broker;
 
 /// A healthy start is over by then, even if it includes an election.
 const FIRST_REPORT_DELAY: Duration = Duration::from_secs(4);
 const REPORT_INTERVAL: Duration = Duration::from_secs(15);
 
-#[derive(Debug)]
 pub(super) struct StartupWait {
+    broker: Broker,
     started_at: Instant,
     pub report_at: Instant,
     pub has_controller: bool,
 }
 
 impl StartupWait {
-    pub fn new(now: Instant) -> StartupWait {
+    pub fn new(broker: Broker, now: Instant) -> StartupWait {
         StartupWait {
+            broker,
             started_at: now,
             report_at: now + FIRST_REPORT_DELAY,
             has_controller: false,
@@ -33,7 +35,12 @@ impl StartupWait {
         }
         self.report_at = now + REPORT_INTERVAL;
         let seconds = now.since(self.started_at).as_secs();
+        let (dirs, settings) = (&self.broker.partitions.dirs, &self.broker.view.settings);
         let cause = match state {
+            LifecycleState::ShuttingDown | LifecycleState::Stopped => return,
+            _ if dirs.is_reserve_used_up_at(&settings.metadata_dir) => {
+                "space for the metadata log. Enlarge its disk, or remove files that do not belong to the node"
+            }
             LifecycleState::Starting if !self.has_controller => {
                 "the quorum to elect a controller. Start a majority of the voters, and check that this node reaches \
                  their controller ports. If a majority has lost its disks, run `milena recover-quorum`"
@@ -48,7 +55,6 @@ impl StartupWait {
                      voters, and takes longer after a crash"
                 );
             }
-            LifecycleState::ShuttingDown | LifecycleState::Stopped => return,
         };
         warn!("waiting for {seconds} s for {cause}");
     }

@@ -148,6 +148,12 @@ impl Dirs {
         reserve.is_some_and(|reserve| reserve.is_full())
     }
 
+    /// Whether that directory has had no room even for the metadata log since it became full.
+    pub(crate) fn is_reserve_used_up_at(&self, path: &std::path::Path) -> bool {
+        let reserve = self.reserves.reserve_for(path);
+        reserve.is_some_and(|reserve| reserve.is_used_up())
+    }
+
     pub(crate) fn set_in_use(&self) {
         self.in_use.store(true, Ordering::Release);
     }

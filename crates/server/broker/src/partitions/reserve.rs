@@ -84,6 +84,8 @@ pub(super) struct DiskReserve {
     has_missing_spare_files: AtomicBool,
     /// Records are refused until there is room.
     is_full: AtomicBool,
+    /// Whether even a write to the metadata log has failed since the disk became full.
+    is_used_up: AtomicBool,
     /// The size of the largest write that failed for lack of space.
     largest_failed_write: AtomicU64,
     /// Bytes of all records that were written.
@@ -102,6 +104,7 @@ impl DiskReserve {
             bytes: AtomicU64::new(size.bytes),
             has_missing_spare_files: AtomicBool::new(false),
             is_full: AtomicBool::new(false),
+            is_used_up: AtomicBool::new(false),
             largest_failed_write: AtomicU64::new(0),
             written_bytes: Stripes::default(),
             file_len: Mutex::new(None),
@@ -114,6 +117,10 @@ impl DiskReserve {
 
     pub(super) fn is_full(&self) -> bool {
         self.is_full.load(Ordering::Acquire)
+    }
+
+    pub(super) fn is_used_up(&self) -> bool {
+        self.is_used_up.load(Ordering::Acquire)
     }
 
     fn free_bytes(&self) -> u64 {
@@ -347,7 +354,18 @@ impl DiskReserve {
         purpose: WritePurpose,
         work: impl Fn() -> io::Result<T>,
     ) -> io::Result<T> {
-        self.retry_while_full(work, || self.release_chunk(purpose))
+        let result = self.retry_while_full(work, || self.release_chunk(purpose));
+        if purpose == WritePurpose::Metadata
+            && result.as_ref().is_err_and(is_full)
+            && !self.is_used_up.swap(true, Ordering::AcqRel)
+        {
+            error!(
+                "the reserve in {} is used up, so this node cannot store metadata changes, not even the deletion of a \
+                 topic. Enlarge the disk, or remove files that do not belong to the node",
+                self.dir.display()
+            );
+        }
+        result
     }
 
     /// Repeats a write that finds the disk full for as long as `release` frees something.
@@ -425,6 +443,7 @@ impl DiskReserve {
             return false;
         }
         self.largest_failed_write.store(0, Ordering::Release);
+        self.is_used_up.store(false, Ordering::Release);
         if self.is_full.swap(false, Ordering::AcqRel) {
             let dir = self.dir.display();
             info!("space is available again in {dir}: accepting records");

@@ -45,7 +45,6 @@ use crate::metadata::lifecycle::{Lifecycle, Registration};
 use crate::metadata::progress::QuorumProgress;
 use crate::metadata::publisher::Publisher;
 use crate::metadata::quorum::{Quorum, QuorumParts};
-use crate::metadata::reachability::Reachability;
 use crate::partitions::dirs::Dirs;
 use crate::partitions::reserve::{ReserveSize, ReservingDisk};
 use crate::view::View;
@@ -498,11 +497,7 @@ fn lifecycle(
         Box::new(move || QuorumProgress::read(&view.counts.quorum)),
         now,
     )
-    .with_reachability(
-        config
-            .is_broker()
-            .then(|| Reachability::new(broker.clone())),
-    )
+    .with_broker(broker, now)
 }
 
 fn controller_registration(

@@ -415,6 +415,52 @@ mod tests {
         milena_disk::replace(&disk, Path::new("/data/meta.properties"), &[1; 8192]).unwrap();
     }
 
+    /// Fills the disk and its reserve beside a log with two segments, and returns the disk of the next process.
+    fn restart_without_reserve(sim: &SimDisk, index_bytes: usize) -> ReservingDisk {
+        let create = |path: &str| sim.open(&Path::new("/data").join(path), OpenMode::Create);
+        sim.create_dir_all(Path::new("/data/__cluster_metadata-0"))
+            .unwrap();
+        create(RESERVE_FILE).unwrap().set_len(0).unwrap();
+        for name in ["0.log", "0.index", "9.index", "9.timeindex", "9.txnindex"] {
+            let file = create(&format!("t-0/{name}")).unwrap();
+            file.write_all_at(&[&vec![1; index_bytes]], 0).unwrap();
+        }
+        fill_disk(&*create("t-0/9.log").unwrap());
+        let disk = reserving_disk(sim, RESERVE);
+        disk.allocate_reserve(Path::new("/data"), 0);
+        disk
+    }
+
+    fn append_metadata(disk: &ReservingDisk) -> io::Result<()> {
+        let path = Path::new("/data/__cluster_metadata-0/0.log");
+        let file = disk.open(path, OpenMode::Create)?;
+        file.write_all_at(&[&[1; 8192]], file.len()?)
+    }
+
+    #[test]
+    fn a_start_without_a_reserve_removes_the_indexes_of_active_segments() {
+        let (sim, _) = disks();
+        let disk = restart_without_reserve(&sim, 4096);
+        append_metadata(&disk).unwrap();
+        let files = sim.list(Path::new("/data/t-0")).unwrap().into_iter();
+        let mut names: Vec<String> = files.map(|file| file.name).collect();
+        names.sort();
+        assert_eq!(names, ["0.index", "0.log", "9.log", "9.txnindex"]);
+    }
+
+    #[test]
+    fn a_reserve_is_used_up_from_a_failed_metadata_write_until_space_is_freed() {
+        let (sim, _) = disks();
+        let disk = restart_without_reserve(&sim, 0);
+        let reserve = disk.reserve_for(Path::new("/data")).unwrap();
+        assert!(reserve.is_full() && !reserve.is_used_up());
+        assert!(is_full(&append_metadata(&disk).unwrap_err()));
+        assert!(reserve.is_used_up());
+        sim.set_quota(Some(2 * QUOTA));
+        reserve.resize_for(0);
+        assert!(!reserve.is_used_up());
+    }
+
     /// Writes a block to each of many files, and returns how many were written.
     fn write_many_files(disk: &ReservingDisk, dir: &str) -> usize {
         let dir = Path::new("/data").join(dir);
