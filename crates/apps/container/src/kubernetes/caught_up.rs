@@ -1,6 +1,7 @@
 //! The startup probe. `/ready` succeeds as soon as a broker serves requests, but a rolling update must not stop the
 //! next pod until this one is an in-sync replica and a voter again.
 
+use std::collections::BTreeMap;
 use std::net::ToSocketAddrs;
 use std::path::Path;
 use std::time::Duration;
@@ -72,13 +73,29 @@ fn check_replicas(release: &Release, node: i32) -> Result<(), String> {
         return Err(format!("broker {node} is fenced"));
     }
     let moves = snapshot.reassignments.as_ref().map_err(error_text)?;
-    let lagging = snapshot.partitions().filter(|(topic, index, partition)| {
-        let ongoing = moves.get(&TopicPartition::new(*topic, *index));
-        is_lagging(node, partition, ongoing.map_or(&[], |it| &it.adding))
-    });
-    match lagging.count() {
-        0 => Ok(()),
-        count => Err(format!("replicas that are not in sync yet: {count}")),
+    let lagging_replicas = |broker: i32| {
+        let lagging = snapshot.partitions().filter(|(topic, index, partition)| {
+            let ongoing = moves.get(&TopicPartition::new(*topic, *index));
+            is_lagging(broker, partition, ongoing.map_or(&[], |it| &it.adding))
+        });
+        lagging.count()
+    };
+    let running = snapshot.brokers.keys().filter(|id| snapshot.is_live(**id));
+    verdict(
+        node,
+        &running.map(|id| (*id, lagging_replicas(*id))).collect(),
+    )
+}
+
+/// `lagging` has the number of lagging replicas of each running broker. If all of them lag, as with full volumes, the
+/// first one passes, as it does in the readiness probe. Otherwise, the Service would have no endpoint.
+fn verdict(node: i32, lagging: &BTreeMap<i32, usize>) -> Result<(), String> {
+    let is_spared = lagging.keys().next() == Some(&node) && lagging.values().all(|it| *it > 0);
+    match lagging.get(&node) {
+        Some(count) if *count > 0 && !is_spared => {
+            Err(format!("replicas that are not in sync yet: {count}"))
+        }
+        _ => Ok(()),
     }
 }
 
@@ -93,6 +110,16 @@ fn is_lagging(node: i32, partition: &Partition, adding: &[i32]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_first_broker_starts_if_all_of_them_lag() {
+        let passing = |lagging: [usize; 3]| {
+            let lagging = (0..).zip(lagging).collect();
+            [0, 1, 2].map(|node| verdict(node, &lagging).is_ok())
+        };
+        assert_eq!(passing([4, 4, 4]), [true, false, false]);
+        assert_eq!(passing([4, 0, 4]), [false, true, false]);
+    }
 
     #[test]
     fn only_an_established_replica_with_a_leader_delays_the_start() {
