@@ -6,12 +6,12 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 use crate::node::{Node, NodeDir, TIMEOUT};
 use crate::tools::tool;
 
-/// The metrics address from the node's log.
+/// The metrics address from the node's log. Each start can choose another port, so the last one applies.
 pub fn address(node_dir: &NodeDir) -> String {
     let prefix = "metrics are served on ";
     node_dir.wait_for_log(prefix);
     let log = node_dir.log();
-    let (_, rest) = log.split_once(prefix).expect("it was waited for");
+    let (_, rest) = log.rsplit_once(prefix).expect("it was waited for");
     rest.lines().next().expect("a line").trim().to_owned()
 }
 
