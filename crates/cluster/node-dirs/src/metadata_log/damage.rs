@@ -5,6 +5,7 @@
 //! leaves a file, which keeps it out of elections until it has fetched them again.
 
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use milena_base::{Epoch, Offset, Timestamp, reached};
@@ -33,6 +34,8 @@ pub struct Damage {
     pub offset: Offset,
     /// The end of the flushed records, if some of them are lost. `None` for a torn tail.
     pub flushed_end: Option<Offset>,
+    /// Whether a snapshot covers the first invalid batch.
+    pub is_in_snapshot: bool,
     /// The files with the removed bytes. There are none if a torn tail did not fit on the disk.
     pub copies: Vec<PathBuf>,
     later_segments: Vec<PathBuf>,
@@ -75,13 +78,15 @@ impl Damage {
             position: end.position,
             offset: end.offset,
             flushed_end: (end.offset.max(snapshot_end) < flushed.offset).then_some(flushed.offset),
+            is_in_snapshot: end.offset < snapshot_end,
             copies: Vec::new(),
             later_segments: later.iter().map(path).collect(),
         };
         let mut last = (Offset::ZERO, Place::start_of(Offset::ZERO));
         for (index, base) in bases.iter().enumerate() {
             let file = disk.open(&path(base), OpenMode::Read)?;
-            let (end, later) = (valid_end(&*file, *base, flushed)?, &bases[index + 1..]);
+            let end = valid_end(&*file, Place::start_of(*base), flushed)?;
+            let later = &bases[index + 1..];
             // A power failure may bring back only some of the segments that were deleted for a snapshot.
             let next_bases = end.offset..=end.offset.max(snapshot_end);
             let is_continued = later.first().is_none_or(|next| next_bases.contains(next));
@@ -116,12 +121,16 @@ impl Damage {
         Ok(())
     }
 
-    /// Records the loss, and then truncates the log. Recovery alone would accept a damaged offset or leader epoch,
-    /// which the checksum does not cover.
+    /// Records the loss, and then truncates the log.
     pub(super) fn remove_lost_records(&self, disk: &dyn Disk, dir: &Path) -> io::Result<()> {
         reached("flushed records of the metadata log are damaged");
         disk.open(&dir.join(RECORDS_LOST_FILE), OpenMode::Create)?;
         disk.sync_dir(dir)?;
+        self.truncate(disk, dir)
+    }
+
+    /// Recovery alone would accept a damaged offset or leader epoch, which the checksum does not cover.
+    pub(super) fn truncate(&self, disk: &dyn Disk, dir: &Path) -> io::Result<()> {
         for path in self.later_segments.iter().rev() {
             disk.remove_file(path)?;
             disk.sync_dir(dir)?;
@@ -132,9 +141,41 @@ impl Damage {
     }
 }
 
-/// The end of the batches that have a valid checksum and continue one another.
-fn valid_end(file: &dyn File, base: Offset, flushed: OffsetAndEpoch) -> io::Result<Place> {
-    let mut end = Place::start_of(base);
+/// The positions of a segment's valid batches. If a batch that the snapshot covers is damaged, they begin after the
+/// snapshot.
+pub(crate) fn valid_positions(
+    file: &dyn File,
+    base: Offset,
+    snapshot: OffsetAndEpoch,
+    flushed: OffsetAndEpoch,
+) -> io::Result<Range<u64>> {
+    let end = valid_end(file, Place::start_of(base), flushed)?;
+    if end.offset >= snapshot.offset {
+        return Ok(0..end.position);
+    }
+    // The length of the damaged batch may be wrong, so the search is for the base offset.
+    let (len, pattern) = (file.len()?, snapshot.offset.0.to_be_bytes());
+    for from in (end.position..len).step_by(READ_BYTES as usize) {
+        let mut bytes = vec![0; (READ_BYTES + pattern.len() as u64 - 1).min(len - from) as usize];
+        file.read_exact_at(&mut bytes, from)?;
+        let windows = (from..).zip(bytes.windows(pattern.len()));
+        for (position, _) in windows.filter(|(_, window)| *window == pattern) {
+            let start = Place {
+                position,
+                offset: snapshot.offset,
+                epoch: snapshot.epoch,
+            };
+            let resumed = valid_end(file, start, flushed)?;
+            if resumed.position > position {
+                return Ok(position..resumed.position);
+            }
+        }
+    }
+    Ok(0..end.position)
+}
+
+/// The end of the batches from this place on that have a valid checksum and continue one another.
+fn valid_end(file: &dyn File, mut end: Place, flushed: OffsetAndEpoch) -> io::Result<Place> {
     let (len, mut previous) = (file.len()?, end);
     while end.position < len {
         let start = end.position;

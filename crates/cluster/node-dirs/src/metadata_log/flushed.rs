@@ -31,12 +31,7 @@ impl FlushedOffset {
             Err(error) if is_full(&error) => None,
             opened => Some(opened?),
         };
-        let mut bytes = format(OffsetAndEpoch::default()).into_bytes();
-        if let Some(file) = &file {
-            let len = file.read_at(&mut bytes, 0)?;
-            bytes.truncate(len);
-        }
-        let end = parse(&bytes).unwrap_or_default();
+        let end = file.as_deref().map(read).transpose()?.unwrap_or_default();
         Ok(FlushedOffset { file, end })
     }
 
@@ -63,6 +58,20 @@ impl FlushedOffset {
         }
         Ok(())
     }
+}
+
+/// Like [`FlushedOffset::get`], without creating the file.
+pub(crate) fn read_flushed_offset(disk: &dyn Disk, dir: &Path) -> io::Result<OffsetAndEpoch> {
+    match disk.open(&dir.join(FILE), OpenMode::Read) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(OffsetAndEpoch::default()),
+        opened => read(&*opened?),
+    }
+}
+
+fn read(file: &dyn File) -> io::Result<OffsetAndEpoch> {
+    let mut bytes = format(OffsetAndEpoch::default()).into_bytes();
+    let len = file.read_at(&mut bytes, 0)?;
+    Ok(parse(&bytes[..len]).unwrap_or_default())
 }
 
 /// All lines have the same length.

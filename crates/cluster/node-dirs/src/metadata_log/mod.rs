@@ -32,7 +32,8 @@ use milena_records::ValidBatch;
 
 pub use bootstrap::{BOOTSTRAP_FILE, bootstrap_records};
 pub use damage::Damage;
-pub(crate) use damage::clear_lost_records;
+pub(crate) use damage::{clear_lost_records, valid_positions};
+pub(crate) use flushed::read_flushed_offset;
 pub(crate) use recovery_stop::clear_recovery_stop;
 pub use recovery_stop::{RECOVERY_STOP_FILE, check_recovery_stop};
 pub(crate) use snapshots::complete_snapshot;
@@ -141,6 +142,8 @@ impl MetadataLog {
             if damage.flushed_end.is_some() {
                 kept.and_then(|()| damage.remove_lost_records(&*disk, &dir))
                     .map_err(io)?;
+            } else if damage.is_in_snapshot {
+                damage.truncate(&*disk, &dir).map_err(io)?;
             }
         }
         let hints = OpenHints {

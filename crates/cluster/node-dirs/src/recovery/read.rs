@@ -1,10 +1,11 @@
 //! Reads a metadata log without changing it. Opening it as a node does would truncate a damaged segment before the
 //! operator has confirmed anything.
 
+use std::ops::Range;
 use std::path::Path;
 
 use bytes::{Bytes, BytesMut};
-use milena_base::Timestamp;
+use milena_base::{Offset, Timestamp};
 use milena_disk::{Disk, File, OpenMode};
 use milena_log::names::FileKind;
 use milena_metadata::{Image, Loader, Provenance};
@@ -14,7 +15,9 @@ use milena_raft::{
     SnapshotId, VoterSet, walk,
 };
 
-use crate::metadata_log::{complete_snapshot, io_fault, snapshot_file_name};
+use crate::metadata_log::{
+    complete_snapshot, io_fault, read_flushed_offset, snapshot_file_name, valid_positions,
+};
 
 /// The base offset and the length that precede each batch.
 const PREFIX_BYTES: usize = 12;
@@ -34,7 +37,7 @@ pub struct LogContents {
     pub damage: Option<String>,
 }
 
-/// Reads the metadata partition in `dir` up to its first invalid batch.
+/// Reads the metadata partition in `dir` up to its first invalid batch that the latest snapshot does not cover.
 pub fn read(disk: &dyn Disk, dir: &Path) -> Result<LogContents, Fault> {
     let entries = disk.list(dir).map_err(|error| io_fault(dir, error))?;
     let snapshots = entries.iter().filter_map(|e| complete_snapshot(&e.name));
@@ -51,8 +54,9 @@ pub fn read(disk: &dyn Disk, dir: &Path) -> Result<LogContents, Fault> {
     segments.sort();
     // Segments that the snapshot covers completely are not needed, so damage in them does not matter.
     let covered = segments.partition_point(|(base, _)| *base <= reader.contents.end.offset);
-    for (_, path) in &segments[covered.saturating_sub(1)..] {
-        reader.contents.damage = for_each_batch(disk, path, |batch| reader.batch(batch))?;
+    let flushed = read_flushed_offset(disk, dir).map_err(|error| io_fault(dir, error))?;
+    for (base, path) in &segments[covered.saturating_sub(1)..] {
+        reader.contents.damage = reader.segment(disk, path, *base, flushed)?;
         if reader.contents.damage.is_some() {
             break;
         }
@@ -71,7 +75,10 @@ impl Reader {
     fn snapshot(&mut self, disk: &dyn Disk, dir: &Path, id: SnapshotId) -> Result<(), Fault> {
         let path = dir.join(snapshot_file_name(id));
         let (mut image, mut is_complete) = (Image::default(), false);
-        let damage = for_each_batch(disk, &path, |batch| {
+        let io = |error| io_fault(&path, error);
+        let file = disk.open(&path, OpenMode::Read).map_err(io)?;
+        let positions = 0..file.len().map_err(io)?;
+        let damage = for_each_batch(&*file, &path, positions, |batch| {
             is_complete = batch.control.contains(&ControlRecord::SnapshotFooter);
             self.control(&batch.control);
             for record in decode(&batch.values)? {
@@ -88,6 +95,27 @@ impl Reader {
         Ok(())
     }
 
+    /// Loads the valid batches of a segment, and returns a description of what follows them.
+    fn segment(
+        &mut self,
+        disk: &dyn Disk,
+        path: &Path,
+        base: Offset,
+        flushed: OffsetAndEpoch,
+    ) -> Result<Option<String>, Fault> {
+        let (end, io) = (self.contents.end, |error| io_fault(path, error));
+        if base > end.offset {
+            return Ok(Some(format!(
+                "the metadata log lacks the offsets {} to {}",
+                end.offset,
+                base - 1
+            )));
+        }
+        let file = disk.open(path, OpenMode::Read).map_err(io)?;
+        let positions = valid_positions(&*file, base, end, flushed).map_err(io)?;
+        for_each_batch(&*file, path, positions, |batch| self.batch(batch))
+    }
+
     fn batch(&mut self, batch: &MetadataBatch) -> Result<(), Fault> {
         let end = self.contents.end;
         if batch.last_offset < end.offset || batch.epoch < end.epoch {
@@ -95,9 +123,8 @@ impl Reader {
         }
         if batch.base_offset > end.offset {
             return Err(corrupt(format!(
-                "the metadata log lacks the offsets {} to {}",
-                end.offset,
-                batch.base_offset - 1
+                "the batch at offset {} of the metadata log has an earlier epoch than the records before it",
+                end.offset
             )));
         }
         let last = Provenance {
@@ -131,17 +158,18 @@ impl Reader {
     }
 }
 
-/// Passes on the batches of a file up to the first invalid one, and returns a description of that one.
+/// Passes on the batches at these positions up to the first invalid one. Returns a description of that one, or of what
+/// follows the positions.
 fn for_each_batch(
-    disk: &dyn Disk,
+    file: &dyn File,
     path: &Path,
+    positions: Range<u64>,
     mut visit: impl FnMut(&MetadataBatch) -> Result<(), Fault>,
 ) -> Result<Option<String>, Fault> {
     let io = |error| io_fault(path, error);
-    let file = disk.open(path, OpenMode::Read).map_err(io)?;
-    let (mut position, len) = (0, file.len().map_err(io)?);
+    let (mut position, len) = (positions.start, file.len().map_err(io)?);
     while position < len {
-        let bytes = batch_at(&*file, position, len).map_err(io)?;
+        let bytes = batch_at(file, position, positions.end).map_err(io)?;
         let size = bytes.len() as u64;
         let Some(Ok(batch)) = walk(bytes).next() else {
             let path = path.display();

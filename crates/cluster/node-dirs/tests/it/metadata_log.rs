@@ -45,7 +45,7 @@ fn the_log_works_on_a_real_file_system() {
         for i in 0..50 {
             replica.append(&[value(i)], at(epoch)).unwrap();
         }
-        assert_eq!(replica.values().len(), 6 + 50 * epoch as usize);
+        assert_eq!(replica.values().unwrap().len(), 6 + 50 * epoch as usize);
         if epoch == 2 {
             replica.snapshot(at(epoch)).unwrap();
         }
@@ -59,7 +59,7 @@ fn each_start_leads_a_new_epoch_and_loses_nothing() {
     for epoch in 1..6 {
         let mut replica = Replica::open(&disk, dir, 2000, at(epoch)).unwrap();
         let written = 10 * (epoch as usize - 1);
-        let values = replica.values();
+        let values = replica.values().unwrap();
         assert_eq!(values.len(), 6 + written);
         assert!(values[6..].iter().enumerate().all(|(i, v)| *v == value(i)));
         assert_eq!(replica.active.unwrap().0, epoch as i32);
@@ -85,7 +85,7 @@ fn snapshots_replace_the_log_prefix() {
         ids.push(replica.snapshot(at(round)).unwrap());
     }
     assert_eq!(replica.raft.log().snapshots()[1..], ids);
-    let before = replica.values();
+    let before = replica.values().unwrap();
     let keep_two = Retention {
         bytes_max: -1,
         age_ms_max: 1,
@@ -109,11 +109,11 @@ fn snapshots_replace_the_log_prefix() {
         "{:?}",
         files(&disk)
     );
-    assert_eq!(replica.values(), before);
+    assert_eq!(replica.values().unwrap(), before);
     drop(replica);
 
     let replica = Replica::open(&disk, dir, 1000, at(200_000)).unwrap();
-    assert_eq!(replica.values(), before);
+    assert_eq!(replica.values().unwrap(), before);
     assert_eq!(replica.raft.voters().len(), 1, "known from the snapshot");
 }
 
@@ -188,7 +188,7 @@ fn a_full_disk_is_not_fatal() {
     assert!(matches!(result, Err(AppendError::Full(_))), "{result:?}");
     sim.set_quota(None);
     replica.append(&[value(1)], at(2)).unwrap();
-    let values = replica.values();
+    let values = replica.values().unwrap();
     assert_eq!(values[6..], [value(0), value(1)]);
     assert_eq!(replica.committed, Offset(3));
 }

@@ -70,7 +70,8 @@ struct Acknowledged {
 fn run_node(sim: &SimDisk, acknowledged: &mut Acknowledged, clock: u64) -> Result<(), Fault> {
     let disk = disk_of(sim);
     let mut replica = Replica::open(&disk, Path::new(DIR), 1500, at(clock))?;
-    check(&replica, acknowledged, sim);
+    // A failed write of `flushed-offset` is not an error, so this read can be the first call that shows the cut.
+    check(replica.values()?, acknowledged, sim);
     let epoch = replica.active.expect("a lone voter is active at once");
     assert!(
         acknowledged.epochs.insert(epoch),
@@ -103,8 +104,7 @@ fn run_node(sim: &SimDisk, acknowledged: &mut Acknowledged, clock: u64) -> Resul
     Ok(())
 }
 
-fn check(replica: &Replica, acknowledged: &mut Acknowledged, sim: &SimDisk) {
-    let mut values = replica.values();
+fn check(mut values: Vec<Bytes>, acknowledged: &mut Acknowledged, sim: &SimDisk) {
     values.drain(..6);
     let unacknowledged = values.len() - acknowledged.values.len();
     assert!(
@@ -144,7 +144,8 @@ fn a_running_node_survives_power_cuts() {
             sim.power_cut();
             // Cut the power again during recovery.
             sim.crash_at(point % 23 + 1);
-            let _ = run_node(&sim, &mut acknowledged, 1_000_000);
+            run_node(&sim, &mut acknowledged, 1_000_000).unwrap_err();
+            assert!(sim.crashed().is_some(), "only the cut may cause an error");
             sim.power_cut();
             run_node(&sim, &mut acknowledged, 2_000_000)
                 .unwrap_or_else(|fault| panic!("point {point}, outcome {outcome}: {fault}"));

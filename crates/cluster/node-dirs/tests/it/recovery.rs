@@ -152,6 +152,59 @@ fn a_damaged_log_is_reported_and_not_truncated() {
     assert_eq!(sim.files(Path::new(PARTITION)), before);
 }
 
+/// Adds a batch that sets a cluster-wide key.
+fn set_key(replica: &mut Replica, value: usize) {
+    let record = broker_config("", "key", &value.to_string());
+    replica.append(&[record.encode(0).unwrap()], at(9)).unwrap();
+}
+
+/// The checksum does not cover the offset and the leader epoch of a batch.
+#[test]
+fn a_sole_voter_recovers_from_any_damaged_byte_and_loses_nothing_if_a_snapshot_covers_it() {
+    let (intact, name) = (stopped_controller(), "00000000000000000000.log");
+    let len = || intact.files(Path::new(PARTITION))[name].len() as u64;
+    let open = |sim: &SimDisk| Replica::open(&shared(sim), Path::new("/data"), 1 << 20, at(9));
+    let (mut replica, start) = (open(&intact).unwrap(), len());
+    let mut ends = Vec::new();
+    for value in 0..5 {
+        set_key(&mut replica, value);
+        ends.push(len());
+        if value == 1 {
+            replica.snapshot(at(9)).unwrap();
+        }
+    }
+    drop(replica);
+    for position in start..len() {
+        let (sim, segment) = (intact.fork(1), Path::new(PARTITION).join(name));
+        sim.flip_bit(&segment, position, 6).unwrap();
+        assert!(open(&sim).is_err(), "{position}");
+        recover(&sim, 5).unwrap_or_else(|error| panic!("{position}: {error}"));
+        let replica = open(&sim).unwrap_or_else(|error| panic!("{position}: {error}"));
+        assert!(replica.active.unwrap().0 > EPOCH_STEP, "{position}");
+        drop(replica);
+        let batch = ends.partition_point(|end| *end <= position);
+        let expected = if batch <= 1 { 4 } else { batch - 1 };
+        let configs = image_of(&sim).configs;
+        let value = configs.value(&ConfigResource::default_broker(), "key");
+        assert_eq!(value.unwrap().as_str(), expected.to_string(), "{position}");
+    }
+}
+
+#[test]
+fn a_missing_segment_is_reported_as_damage() {
+    let sim = stopped_controller();
+    let mut replica = Replica::open(&shared(&sim), Path::new("/data"), 400, at(9)).unwrap();
+    (0..20).for_each(|value| set_key(&mut replica, value));
+    drop(replica);
+    let names = sim.files(Path::new(PARTITION)).into_keys();
+    let second = names.filter(|name| name.ends_with(".log")).nth(1).unwrap();
+    sim.remove_file(&Path::new(PARTITION).join(second)).unwrap();
+    let recovery = Recovery::inspect(shared(&sim), &config("")).unwrap();
+    let damage = recovery.contents.damage.unwrap();
+    assert!(damage.contains("lacks the offsets"), "{damage}");
+    assert_eq!(recovery.contents.image.topics.len(), 1);
+}
+
 #[test]
 fn other_static_voters_are_rejected() {
     let config = config("controller.quorum.voters=1@restored:9093,2@other:9093");

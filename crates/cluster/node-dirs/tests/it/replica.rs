@@ -138,7 +138,7 @@ impl Replica {
             offset: self.committed,
             epoch: self.raft.log().last_epoch(),
         };
-        let values = self.values();
+        let values = self.values()?;
         let mut builder = self.raft.begin_snapshot(id, now.wall, now.wall).unwrap();
         let mut writer = SnapshotWriter::create(Arc::clone(&self.disk), &self.partition, id)?;
         for value in values {
@@ -155,20 +155,20 @@ impl Replica {
     }
 
     /// All committed values, from the latest snapshot and the log after it.
-    pub fn values(&self) -> Vec<Bytes> {
+    pub fn values(&self) -> Result<Vec<Bytes>, Fault> {
         let log = self.raft.log();
         let mut values = Vec::new();
         let mut next = log.start_offset();
         if let Some(id) = log.latest_snapshot() {
-            let size = log.snapshot_size(id).unwrap().unwrap() as usize;
-            for batch in walk(log.read_snapshot(id, 0, size).unwrap()) {
+            let size = log.snapshot_size(id)?.unwrap() as usize;
+            for batch in walk(log.read_snapshot(id, 0, size)?) {
                 values.extend(batch.unwrap().values);
             }
             next = id.offset;
         }
         while next < self.committed {
             let before = next;
-            for batch in walk(log.read(next, 1 << 16).unwrap()) {
+            for batch in walk(log.read(next, 1 << 16)?) {
                 let batch = batch.unwrap();
                 if batch.base_offset >= next {
                     values.extend(batch.values);
@@ -177,7 +177,7 @@ impl Replica {
             }
             assert!(next > before, "the log has no batch at {before}");
         }
-        values
+        Ok(values)
     }
 }
 

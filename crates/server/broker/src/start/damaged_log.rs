@@ -54,6 +54,11 @@ fn log_damage(damage: &Damage) {
             "{segment} is damaged at byte {position}: the flushed records from offset {offset} to {end} were removed, \
              and will be fetched from the leader. Check the disk"
         ),
+        None if damage.is_in_snapshot => warn!(
+            %copies,
+            "{segment} is invalid from byte {position} on, so the metadata log was truncated at offset {offset}. A \
+             snapshot has all removed records that were known to be flushed"
+        ),
         None => warn!(
             %copies,
             "the metadata log was truncated at offset {offset}, byte {position} of {segment}. No removed record was \
