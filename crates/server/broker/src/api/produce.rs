@@ -595,7 +595,9 @@ impl<'a> ProduceHandler<'a> {
         }
         let waiting = &self.broker.waiting;
         let appended = waiting.record_append(hosted, appended, &mut self.wakeups, out)?;
-        let awaits_commit = acks_all && !hosted.partition.is_committed(&appended);
+        // Only the followers' fetches show that a broker without current metadata is still the leader.
+        let needs_followers = acks_all || partitions.is_metadata_stalled(self.now.mono);
+        let awaits_commit = needs_followers && !hosted.partition.is_committed(&appended);
         if awaits_commit || appended.awaits_sync {
             self.pending_appends.push(PendingAppend {
                 partition: id,

@@ -738,17 +738,22 @@ impl Mailbox for Quorum {
         if self.committed_loader.is_some() {
             self.drop_committed_metadata_loader();
         }
-        let mut result = self.handle(event, now, out);
-        self.events_since_flush += 1;
-        if self.events_since_flush >= EVENTS_BEFORE_FLUSH_MAX {
-            result = result.and_then(|()| self.flush_if_needed(now, out));
-        }
+        let partitions = self.broker.partitions.clone();
+        let result = partitions.run_metadata_step(now.mono, || {
+            self.handle(event, now, out)?;
+            self.events_since_flush += 1;
+            if self.events_since_flush >= EVENTS_BEFORE_FLUSH_MAX {
+                self.flush_if_needed(now, out)?;
+            }
+            Ok(())
+        });
         self.update_metrics(now);
         self.halt_on_fault(result, out);
     }
 
     fn tick(&mut self, now: Now, out: &mut Outbox) {
-        let result = self.on_tick(now, out);
+        let partitions = self.broker.partitions.clone();
+        let result = partitions.run_metadata_step(now.mono, || self.on_tick(now, out));
         self.update_peer_metrics(now);
         self.update_metrics(now);
         self.halt_on_fault(result, out);

@@ -282,6 +282,20 @@ impl Partitions {
             .store(is_in_doubt, Ordering::Release);
     }
 
+    /// Runs a step of the quorum's mailbox, which may wait for the disk of the metadata log.
+    pub fn run_metadata_step<T>(&self, now: Instant, step: impl FnOnce() -> T) -> T {
+        let stalls_at = &self.metadata_stalls_at;
+        stalls_at.store((now + STALLED_AFTER).0, Ordering::Release);
+        let result = step();
+        stalls_at.store(Instant::NEVER.0, Ordering::Release);
+        result
+    }
+
+    /// Whether the metadata log has been waiting for its disk, so that this broker would not learn of another leader.
+    pub(crate) fn is_metadata_stalled(&self, now: Instant) -> bool {
+        now.0 >= self.metadata_stalls_at.load(Ordering::Acquire)
+    }
+
     /// Whether any log directory is slow.
     pub(crate) fn is_any_slow(&self) -> bool {
         self.has_slow_dir.load(Ordering::Acquire)

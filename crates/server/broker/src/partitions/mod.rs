@@ -17,7 +17,7 @@ pub(crate) mod unopened;
 pub(crate) mod workers;
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, RwLock, RwLockWriteGuard};
 
 use milena_base::{ErrorCode, TopicIdPartition};
@@ -46,6 +46,8 @@ pub struct Partitions {
     has_slow_dir: AtomicBool,
     /// Whether this broker asked to be fenced, and its metadata does not show the result yet.
     is_leadership_in_doubt: AtomicBool,
+    /// The instant from which the quorum's step in progress counts as stalled.
+    metadata_stalls_at: AtomicU64,
     workers: OnceLock<Arc<dyn Workers>>,
     dir_calls: DirCalls,
     stopping: AtomicBool,
@@ -61,6 +63,7 @@ impl Partitions {
             throttles: Throttles::new(&view.settings),
             has_slow_dir: AtomicBool::new(false),
             is_leadership_in_doubt: AtomicBool::new(false),
+            metadata_stalls_at: AtomicU64::new(milena_base::Instant::NEVER.0),
             workers: OnceLock::new(),
             dir_calls: DirCalls::default(),
             stopping: AtomicBool::new(false),

@@ -70,8 +70,8 @@ fn hosted(node: &TestNode, topic: &str) -> Arc<Hosted> {
         .1
 }
 
-/// Sends a record with `acks=1`.
-fn produce(node: &mut TestNode, key: &str, value: Option<&[u8]>) -> ErrorCode {
+/// A record with `acks=1`.
+fn produce_request(node: &TestNode, key: &str, value: Option<&[u8]>) -> ProduceRequest {
     let mut builder = BatchBuilder::new(Codec::NONE);
     let record = NewRecord {
         timestamp: Timestamp(node.now.wall.0),
@@ -81,17 +81,38 @@ fn produce(node: &mut TestNode, key: &str, value: Option<&[u8]>) -> ErrorCode {
     };
     builder.append(record).unwrap();
     let records = Some(Records::Bytes(builder.build().to_bytes()));
-    let request = ProduceRequest {
+    ProduceRequest {
         acks: 1,
+        timeout_ms: 1000,
         topic_data: vec![TopicProduceData {
             name: TOPIC.into(),
             partition_data: vec![PartitionProduceData { index: 0, records }],
             ..Default::default()
         }],
         ..Default::default()
-    };
+    }
+}
+
+fn produce(node: &mut TestNode, key: &str, value: Option<&[u8]>) -> ErrorCode {
+    let request = produce_request(node, key, value);
     let code = send(node, 9, &request).responses[0].partition_responses[0].error_code;
     ErrorCode::from_code(code).unwrap()
+}
+
+fn follower_fetch(fetch_offset: i64) -> FetchRequest {
+    FetchRequest {
+        replica_id: OTHER_BROKER,
+        topics: vec![FetchTopic {
+            topic: TOPIC.into(),
+            partitions: vec![FetchPartition {
+                fetch_offset,
+                partition_max_bytes: 1000,
+                ..Default::default()
+            }],
+            ..Default::default()
+        }],
+        ..Default::default()
+    }
 }
 
 /// Runs the watchdog for some seconds, and returns its effects without running them.
@@ -145,18 +166,7 @@ fn a_leader_whose_sync_hangs_still_replicates_new_records() {
         &mut IoWatchdog::new(partitions.clone()),
         health.begin_sync(),
     );
-    let fetch = FetchRequest {
-        replica_id: OTHER_BROKER,
-        topics: vec![FetchTopic {
-            topic: TOPIC.into(),
-            partitions: vec![FetchPartition {
-                partition_max_bytes: 1000,
-                ..Default::default()
-            }],
-            ..Default::default()
-        }],
-        ..Default::default()
-    };
+    let fetch = follower_fetch(0);
     let mut has_records = || {
         watch(&mut node, watchdog, 3);
         let data = &send(&mut node, 11, &fetch).responses[0].partitions[0];
@@ -165,6 +175,38 @@ fn a_leader_whose_sync_hangs_still_replicates_new_records() {
     assert!(has_records() && health.is_stalled());
     let _blocked_append = health.begin_io();
     assert!(!has_records());
+}
+
+/// Such a leader does not learn that it was replaced, but its followers stop fetching.
+#[test]
+fn a_leader_whose_metadata_log_hangs_acknowledges_only_replicated_records() {
+    let mut node = start(&SimDisk::new(1), LONG_SESSION_CONFIG);
+    register_other_broker(&mut node, true);
+    create_topic_on(&mut node, TOPIC, 1, &[1, OTHER_BROKER]);
+    let (partitions, connection) = (node.parts.broker.partitions.clone(), node.connect());
+    let request = produce_request(&node, "k", None);
+    let code = |node: &mut TestNode, sequence| {
+        let response = node.response::<ProduceRequest>(connection, sequence, 9)?;
+        ErrorCode::from_code(response.responses[0].partition_responses[0].error_code)
+    };
+    let send_after_hang = |node: &mut TestNode, millis| {
+        let began = node.now.mono;
+        node.advance_ms(millis);
+        partitions.run_metadata_step(began, || node.send(connection, 9, &request))
+    };
+    let early = send_after_hang(&mut node, 1900);
+    assert_eq!(code(&mut node, early), Some(ErrorCode::None));
+    let replicated = send_after_hang(&mut node, 2000);
+    assert_eq!(code(&mut node, replicated), None);
+    send(&mut node, 11, &follower_fetch(2));
+    assert_eq!(code(&mut node, replicated), Some(ErrorCode::None));
+    let unreplicated = send_after_hang(&mut node, 2000);
+    node.advance_ms(1000);
+    assert_eq!(
+        code(&mut node, unreplicated),
+        Some(ErrorCode::RequestTimedOut)
+    );
+    assert_eq!(produce(&mut node, "k", None), ErrorCode::None);
 }
 
 #[test]
