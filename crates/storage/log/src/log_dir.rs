@@ -224,6 +224,11 @@ impl LogDir {
         self.clean
     }
 
+    /// Treats the last stop as a crash, because files of active segments were removed since.
+    pub fn require_recovery(&mut self) {
+        (self.clean, self.broker_epoch) = (false, None);
+    }
+
     /// The broker epoch from the last clean stop; `None` after a crash.
     pub fn clean_broker_epoch(&self) -> Option<i64> {
         self.broker_epoch

@@ -145,23 +145,25 @@ impl DiskReserve {
         self.size.bytes + (chunks * CHUNK_BYTES).min(total / DISK_FRACTION_DIVISOR)
     }
 
-    /// Creates the reserve, once the directory is known to belong to this node.
-    fn allocate(&self, partitions: usize) {
+    /// Creates the reserve, once the directory is known to belong to this node. Returns whether indexes were removed.
+    fn allocate(&self, partitions: usize) -> bool {
         let bytes = self.size_for_partitions(partitions);
         self.set_bytes(bytes);
         if bytes == 0 {
             let _ = self.disk.remove_file(&self.path());
             (0..SPARE_INODE_FILES)
                 .for_each(|index| _ = self.disk.remove_file(&self.spare_file_path(index)));
-            return;
+            return false;
         }
+        let mut has_removed_indexes = false;
         if !self.restore(FREE_BYTES_MIN) {
             // Space that a previous process released is still needed for data other than records.
             self.mark_full("cannot allocate the reserve (log.dir.reserve.bytes)");
-            self.reclaim_for_metadata();
+            has_removed_indexes = self.reclaim_for_metadata();
         }
         self.has_missing_spare_files.store(true, Ordering::Release);
         let _ = self.restore_spare_files(); // the next new file tries again
+        has_removed_indexes
     }
 
     /// Adapts the reserve to the number of partitions, and restores it if space was freed. It grows only into free

@@ -253,12 +253,17 @@ fn lock_dirs_with_reserves(
     };
     let reserving_disk = Arc::new(ReservingDisk::new(device.clone(), &paths, size));
     let disk: Arc<dyn Disk> = reserving_disk.clone();
-    let locked = lock_dirs(config, &disk, &*device, prng, now)?;
-    let dirs = locked.dirs.iter().map(|(_, dir)| dir);
-    let partitions = dirs.clone().map(|dir| dir.partitions_loaded()).sum();
-    for dir in dirs.chain(&locked.separate_metadata_dir) {
-        if !dir.is_failed() {
-            reserving_disk.allocate_reserve(dir.path(), partitions);
+    let mut locked = lock_dirs(config, &disk, &*device, prng, now)?;
+    let partitions = locked
+        .dirs
+        .iter()
+        .map(|(_, dir)| dir.partitions_loaded())
+        .sum();
+    let dirs = locked.dirs.iter_mut().map(|(_, dir)| dir);
+    for dir in dirs.chain(&mut locked.separate_metadata_dir) {
+        if !dir.is_failed() && reserving_disk.allocate_reserve(dir.path(), partitions) {
+            dir.require_recovery();
+            locked.clean_shutdown_epoch = -1;
         }
     }
     Ok((reserving_disk, locked))

@@ -319,16 +319,35 @@ fn a_node_whose_reserve_is_used_up_restarts_and_deletes_a_topic() {
             sim.remove_file(Path::new("/data/.kafka_cleanshutdown"))
                 .unwrap();
         }
-        let reserve = sim.open(Path::new("/data/full-disk-reserve"), OpenMode::ReadWrite);
-        reserve.unwrap().set_len(0).unwrap();
-        let space = sim.space(Path::new("/data")).unwrap();
-        sim.set_quota(Some(space.total - space.free));
+        use_up_reserve(&sim);
         let mut node = node_with_small_reserve(&sim);
         assert_eq!(wide_topic_offsets(&node), (0, 1));
         delete_topic(&mut node, "fill");
         node.advance_ms(2_000);
         assert!(try_produce(&mut node, "wide", 1));
     }
+}
+
+#[test]
+fn a_node_whose_reserve_is_used_up_restarts_with_the_space_of_a_deleted_topic() {
+    let (sim, mut node) = full_node_with_many_partitions("-1");
+    drop(node);
+    sim.kill();
+    let deleted = "/data/fill-0.0123456789abcdef0123456789abcdef-delete";
+    sim.set_quota(None);
+    sim.rename(Path::new("/data/fill-0"), Path::new(deleted))
+        .unwrap();
+    use_up_reserve(&sim);
+    node = node_with_small_reserve(&sim);
+    assert_eq!(wide_topic_offsets(&node), (0, 1));
+    assert!(try_produce(&mut node, "wide", 1));
+}
+
+fn use_up_reserve(sim: &SimDisk) {
+    let reserve = sim.open(Path::new("/data/full-disk-reserve"), OpenMode::ReadWrite);
+    reserve.unwrap().set_len(0).unwrap();
+    let space = sim.space(Path::new("/data")).unwrap();
+    sim.set_quota(Some(space.total - space.free));
 }
 
 // Sees: log.dir.max.bytes

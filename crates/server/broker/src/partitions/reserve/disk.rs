@@ -33,11 +33,10 @@ impl ReservingDisk {
         ReservingDisk { disk, reserves }
     }
 
-    /// Creates the reserve of a directory that belongs to this node, which has so many partitions.
-    pub fn allocate_reserve(&self, dir: &Path, partitions: usize) {
-        if let Some(reserve) = self.reserve_for(dir) {
-            reserve.allocate(partitions);
-        }
+    /// Creates the reserve of a directory that belongs to this node, which has so many partitions. Returns whether its
+    /// logs need recovery, because indexes were removed to make room.
+    pub fn allocate_reserve(&self, dir: &Path, partitions: usize) -> bool {
+        (self.reserve_for(dir)).is_some_and(|reserve| reserve.allocate(partitions))
     }
 
     pub(in crate::partitions) fn reserve_for(&self, path: &Path) -> Option<&Arc<DiskReserve>> {

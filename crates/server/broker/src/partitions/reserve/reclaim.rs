@@ -1,12 +1,14 @@
 //! Makes room for the metadata log of a starting node whose reserve is used up.
 //!
 //! Without it, the node can neither vote nor register, so it never reaches the point at which retention or the deletion
-//! of a topic could free space. The offset and time indexes of active segments can be spared: recovery rebuilds them,
-//! and keeps them in memory while the disk is full. A log whose older segments lack theirs would not open.
+//! of a topic could free space. Deleted partitions can be spared, and so can the offset and time indexes of active
+//! segments: recovery after a crash rebuilds them, and keeps them in memory while the disk is full. A log whose older
+//! segments lack theirs would not open.
 
 use std::cmp::Reverse;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
+use milena_log::names::{DirectoryKind, parse_directory};
 use tracing::warn;
 
 use super::disk::dir_purpose;
@@ -15,18 +17,24 @@ use super::{DiskReserve, WritePurpose};
 const INDEX_SUFFIXES: [&str; 2] = [".index", ".timeindex"];
 
 impl DiskReserve {
-    /// If less than half of the metadata log's share of the reserve is left, removes indexes until it is whole again.
-    /// No log may be open yet.
-    pub(super) fn reclaim_for_metadata(&self) {
+    /// If less than half of the metadata log's share of the reserve is left, removes files until it is whole again.
+    /// No log may be open yet. Returns whether indexes were removed.
+    pub(super) fn reclaim_for_metadata(&self) -> bool {
         let share = self.min_reserve_for(WritePurpose::Maintenance);
         let reserved = self.lock_file_len().0;
         let available = || reserved + self.free_bytes();
         let dirs = self.subdirectories();
         let has_metadata = |dir: &PathBuf| dir_purpose(dir) == WritePurpose::Metadata;
         if available() >= share / 2 || !dirs.iter().any(has_metadata) {
-            return;
+            return false;
         }
-        let partitions = dirs.into_iter();
+        let (deleted, partitions): (Vec<_>, Vec<_>) =
+            dirs.into_iter().partition(|it| is_deleted(it));
+        for dir in deleted.iter().take_while(|_| available() < share) {
+            // Housekeeping tries again, and reports a failure.
+            let _ = self.disk.remove_dir_all(dir);
+        }
+        let partitions = partitions.into_iter();
         let partitions = partitions.filter(|dir| dir_purpose(dir) == WritePurpose::Partition);
         let mut segments: Vec<_> = partitions.filter_map(|it| self.last_segment(it)).collect();
         segments.sort_by_key(|segment| Reverse(segment.len));
@@ -45,6 +53,7 @@ impl DiskReserve {
             self.dir.display(),
             available()
         );
+        count > 0
     }
 
     /// A directory that cannot be listed is being deleted, or its failure is reported by its own log.
@@ -61,6 +70,14 @@ impl DiskReserve {
         let (name, len) = segments.max()?;
         Some(LastSegment { dir, name, len })
     }
+}
+
+fn is_deleted(dir: &Path) -> bool {
+    let name = dir.file_name().and_then(|name| name.to_str());
+    matches!(
+        name.and_then(parse_directory),
+        Some((_, DirectoryKind::Deleted))
+    )
 }
 
 struct LastSegment {
