@@ -284,10 +284,26 @@ pub fn handle(
     if incoming.unsupported_version {
         return api_versions::respond_unsupported_version(caller);
     }
+    if would_mislead(broker, caller, incoming.api) {
+        return Reply::Close("this broker's disks hang, so its metadata is out of date".into());
+    }
     match broker.view.quotas.throttle_time_ms(caller, &incoming) {
         0 => dispatch(broker, caller, incoming, out),
         ms => dispatch(broker, &caller.with_throttle_time(ms), incoming, out),
     }
+}
+
+/// Whether this broker has given up its leaderships, but would still name itself as their leader and coordinator. Clients
+/// would keep using it, whereas a closed connection makes them ask another broker. Requests for a diagnosis are served.
+fn would_mislead(broker: &Broker, caller: &Caller, key: ApiKey) -> bool {
+    use ApiKey::{ApiVersions, DescribeConfigs, DescribeLogDirs, SaslAuthenticate, SaslHandshake};
+    broker.partitions.is_leadership_in_doubt()
+        && broker.partitions.is_metadata_stalled(caller.now.mono)
+        && broker.view.listener_kind(caller.listener) == ListenerKind::Broker
+        && !matches!(
+            key,
+            ApiVersions | SaslHandshake | SaslAuthenticate | DescribeConfigs | DescribeLogDirs
+        )
 }
 
 fn is_quick(key: ApiKey) -> bool {

@@ -7,6 +7,8 @@ use std::sync::Arc;
 
 use milena_base::{ErrorCode, Offset, Timestamp};
 use milena_broker::mailbox::{Action, Outbox};
+use milena_broker::monitoring::metrics::is_ready;
+use milena_broker::requests::Reply;
 use milena_broker::storage::{Hosted, IoWatchdog};
 use milena_disk::{Disk, Op, OpenMode, SimDisk};
 use milena_protocol::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
@@ -18,8 +20,8 @@ use milena_protocol::txn_offset_commit_request::{
 };
 use milena_protocol::{
     AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, DeleteRecordsRequest, DeleteTopicsRequest,
-    DescribeLogDirsRequest, EndTxnRequest, FetchRequest, InitProducerIdRequest, ProduceRequest,
-    Records, Request, TxnOffsetCommitRequest,
+    DescribeLogDirsRequest, EndTxnRequest, FetchRequest, InitProducerIdRequest, MetadataRequest,
+    ProduceRequest, Records, Request, TxnOffsetCommitRequest,
 };
 use milena_records::{BatchBuilder, Codec, NewRecord};
 
@@ -207,6 +209,39 @@ fn a_leader_whose_metadata_log_hangs_acknowledges_only_replicated_records() {
         Some(ErrorCode::RequestTimedOut)
     );
     assert_eq!(produce(&mut node, "k", None), ErrorCode::None);
+}
+
+#[test]
+fn a_broker_that_cannot_learn_of_its_fencing_sends_its_clients_away() {
+    let keys = format!("{LONG_SESSION_CONFIG}replica.lag.time.max.ms=600000");
+    let mut node = start(&SimDisk::new(1), &keys);
+    register_other_broker(&mut node, true);
+    create_topic_on(&mut node, TOPIC, 1, &[1, OTHER_BROKER]);
+    let (partitions, began) = (node.parts.broker.partitions.clone(), node.now.mono);
+    let watchdog = &mut IoWatchdog::new(partitions.clone());
+    let _hanging = partitions.dirs.get(0).health.begin_sync();
+    let are_closed = |node: &mut TestNode| {
+        let connection = node.connect();
+        let outboxes = [
+            node.handle(connection, 9, &MetadataRequest::default()),
+            node.handle(connection, 11, &follower_fetch(0)),
+            node.handle(connection, 4, &DescribeLogDirsRequest { topics: None }),
+        ];
+        outboxes.map(|out| matches!(out.replies.last(), Some((_, Reply::Close(_)))))
+    };
+    watch(&mut node, watchdog, 29);
+    assert_eq!(
+        partitions.run_metadata_step(began, || are_closed(&mut node)),
+        [false; 3]
+    );
+    assert!(is_ready(&node.parts.broker));
+    watch(&mut node, watchdog, 2);
+    assert_eq!(
+        partitions.run_metadata_step(began, || are_closed(&mut node)),
+        [true, true, false]
+    );
+    assert!(!is_ready(&node.parts.broker));
+    assert_eq!(are_closed(&mut node), [false; 3]);
 }
 
 #[test]

@@ -20,6 +20,7 @@ pub fn is_ready(broker: &Broker) -> bool {
     broker_state(broker) == 3
         && !broker.partitions.unopened.has_any()
         && !broker.partitions.is_stopping()
+        && !broker.partitions.is_leadership_in_doubt()
         && !broker.view.awaits_peers()
 }
 
