@@ -255,7 +255,7 @@ fn the_last_cut_is_committed_again_while_the_source_is_lost() {
         );
         dir.with("listeners", &listeners)
     });
-    let (mut source, mut target) = pair.wires();
+    let (mut source, _) = pair.wires();
     source.create_topic("t", 1, &[]);
     write(&mut source, "t", "a b c");
     let groups = ["waiting-group", "moved-group"];
@@ -275,6 +275,10 @@ fn the_last_cut_is_committed_again_while_the_source_is_lost() {
     };
     wait_for_refreshes();
     mirror.kill();
+    // Otherwise a request that the killed mirror has sent could overwrite the next commit.
+    pair.target.stop();
+    let node = pair.dirs[1].start();
+    let mut target = Wire::connect(&node.address);
     commit(&mut target, "moved-group", 2);
     let [_, moved] = counts();
     let _mirror = Process::start(&mut restart);

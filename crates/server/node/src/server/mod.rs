@@ -33,7 +33,7 @@ use crate::observe::{metrics, otlp};
 use crate::os::clock::Clock;
 use crate::os::limits::OpenFileBudget;
 use crate::os::socket::SocketOptions;
-use crate::os::{limits, thread};
+use crate::os::{limits, memory, thread};
 use crate::peers::{self, CallSender};
 use crate::server::local_broker::InProcessBroker;
 use crate::server::stopping::ShutdownProgress;
@@ -90,8 +90,8 @@ pub fn run_with(
     let files = OpenFileBudget::from_limit(limits::raise_open_file_limit());
     milena_disk::set_open_files_max(files.logs);
     let certificates = Certificates::read(&config, unresolved_properties)?;
-    let budget = crate::os::memory::budget(&config).map_err(ServerError::InvalidConfig)?;
-    crate::os::memory::limit_arenas(budget, limits::cores());
+    let budget = memory::budget(&config).map_err(ServerError::InvalidConfig)?;
+    memory::limit_arenas(budget, limits::cores());
     let remote = remote_storage::open(&config, clock, budget)?;
     let listeners = bind(&config, membership.as_ref())?;
     let host_info = HostInfo {
@@ -121,10 +121,8 @@ pub fn run_with(
     }
     parts.broker.view.set_loggers(loggers);
     parts.broker.view.set_memory_budget(budget);
-    parts
-        .broker
-        .partitions
-        .set_workers(Arc::new(threads::LogThreads));
+    let workers = Arc::new(threads::LogThreads);
+    parts.broker.partitions.set_workers(workers);
     let process = ProcessResources {
         clock,
         files,
@@ -257,7 +255,7 @@ impl Node {
         stop: Option<tokio::sync::oneshot::Receiver<()>>,
     ) -> Result<(), ServerError> {
         let thread_count = self.context.broker.view.settings.threads.network;
-        crate::os::memory::tune_allocator(
+        memory::tune_allocator(
             self.context.broker.view.memory_budget(),
             thread_count + 1,
         );
