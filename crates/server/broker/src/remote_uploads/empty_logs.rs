@@ -243,7 +243,7 @@ fn continue_log(
     let mut next = from.max(point.end - 1);
     for batch in &mut batches {
         batch.stamp(next, epoch, None);
-        next = next + 1;
+        next += 1;
     }
     let appended = partition.append_as_follower(epoch, from, &batches, next, point.log_start, now);
     appended.map(drop)
