@@ -137,7 +137,7 @@ impl Lifecycle {
             progress: None,
             is_rejected: false,
             startup_deadline: deadline(config.map(|registration| registration.startup_time_max)),
-            startup_wait: config.map(|_| StartupWait::new(now.mono)),
+            startup_wait: None,
             reachability: None,
             health: None,
             registration,
@@ -166,10 +166,13 @@ impl Lifecycle {
         }
     }
 
-    /// Adds a broker's checks of its peers and disks.
-    pub(crate) fn with_monitors(mut self, broker: Option<&Broker>) -> Lifecycle {
-        self.reachability = broker.cloned().map(Reachability::new);
-        self.health = broker.cloned().map(HealthMonitor::new);
+    /// Adds the parts that read the broker's state, unless this is a controller-only node.
+    pub(crate) fn with_broker(mut self, broker: &Broker, now: Now) -> Lifecycle {
+        if self.registration.is_some() {
+            self.reachability = Some(Reachability::new(broker.clone()));
+            self.health = Some(HealthMonitor::new(broker.clone()));
+            self.startup_wait = Some(StartupWait::new(broker.clone(), now.mono));
+        }
         self
     }
 

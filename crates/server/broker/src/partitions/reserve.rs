@@ -84,6 +84,8 @@ pub(super) struct DiskReserve {
     has_missing_spare_files: AtomicBool,
     /// Records are refused until there is room.
     is_full: AtomicBool,
+    /// Whether even a write to the metadata log has failed since the disk became full.
+    is_used_up: AtomicBool,
     /// The size of the largest write that failed for lack of space.
     largest_failed_write: AtomicU64,
     /// Bytes of all records that were written.
@@ -102,6 +104,7 @@ impl DiskReserve {
             bytes: AtomicU64::new(size.bytes),
             has_missing_spare_files: AtomicBool::new(false),
             is_full: AtomicBool::new(false),
+            is_used_up: AtomicBool::new(false),
             largest_failed_write: AtomicU64::new(0),
             written_bytes: Stripes::default(),
             file_len: Mutex::new(None),
@@ -114,6 +117,10 @@ impl DiskReserve {
 
     pub(super) fn is_full(&self) -> bool {
         self.is_full.load(Ordering::Acquire)
+    }
+
+    pub(super) fn is_used_up(&self) -> bool {
+        self.is_used_up.load(Ordering::Acquire)
     }
 
     fn free_bytes(&self) -> u64 {
@@ -145,23 +152,25 @@ impl DiskReserve {
         self.size.bytes + (chunks * CHUNK_BYTES).min(total / DISK_FRACTION_DIVISOR)
     }
 
-    /// Creates the reserve, once the directory is known to belong to this node.
-    fn allocate(&self, partitions: usize) {
+    /// Creates the reserve, once the directory is known to belong to this node. Returns whether indexes were removed.
+    fn allocate(&self, partitions: usize) -> bool {
         let bytes = self.size_for_partitions(partitions);
         self.set_bytes(bytes);
         if bytes == 0 {
             let _ = self.disk.remove_file(&self.path());
             (0..SPARE_INODE_FILES)
                 .for_each(|index| _ = self.disk.remove_file(&self.spare_file_path(index)));
-            return;
+            return false;
         }
+        let mut has_removed_indexes = false;
         if !self.restore(FREE_BYTES_MIN) {
             // Space that a previous process released is still needed for data other than records.
             self.mark_full("cannot allocate the reserve (log.dir.reserve.bytes)");
-            self.reclaim_for_metadata();
+            has_removed_indexes = self.reclaim_for_metadata();
         }
         self.has_missing_spare_files.store(true, Ordering::Release);
         let _ = self.restore_spare_files(); // the next new file tries again
+        has_removed_indexes
     }
 
     /// Adapts the reserve to the number of partitions, and restores it if space was freed. It grows only into free
@@ -347,7 +356,18 @@ impl DiskReserve {
         purpose: WritePurpose,
         work: impl Fn() -> io::Result<T>,
     ) -> io::Result<T> {
-        self.retry_while_full(work, || self.release_chunk(purpose))
+        let result = self.retry_while_full(work, || self.release_chunk(purpose));
+        if purpose == WritePurpose::Metadata
+            && result.as_ref().is_err_and(is_full)
+            && !self.is_used_up.swap(true, Ordering::AcqRel)
+        {
+            error!(
+                "the reserve in {} is used up, so this node cannot store metadata changes, not even the deletion of a \
+                 topic. Enlarge the disk, or remove files that do not belong to the node",
+                self.dir.display()
+            );
+        }
+        result
     }
 
     /// Repeats a write that finds the disk full for as long as `release` frees something.
@@ -425,6 +445,7 @@ impl DiskReserve {
             return false;
         }
         self.largest_failed_write.store(0, Ordering::Release);
+        self.is_used_up.store(false, Ordering::Release);
         if self.is_full.swap(false, Ordering::AcqRel) {
             let dir = self.dir.display();
             info!("space is available again in {dir}: accepting records");
