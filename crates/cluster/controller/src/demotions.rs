@@ -309,7 +309,7 @@ impl Controller {
         let (stored, index) = (&self.demotions.stored, &self.state.index);
         let sick = stored.enforced().map(|it| index.in_isr(it.broker));
         let mut keys = sick.unwrap_or_default();
-        keys.extend(stored.manual.iter().flat_map(|id| index.led_by(*id)));
+        keys.extend(stored.manual.iter().flat_map(|id| index.with_leader(*id)));
         keys.sort_unstable();
         keys.dedup();
         for key in keys {

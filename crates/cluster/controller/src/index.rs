@@ -171,7 +171,7 @@ impl Index {
         self.by_leader.contains_key(&broker)
     }
 
-    pub fn led_by(&self, broker: i32) -> impl Iterator<Item = TopicIdPartition> + '_ {
+    pub fn with_leader(&self, broker: i32) -> impl Iterator<Item = TopicIdPartition> + '_ {
         self.by_leader.get(&broker).into_iter().flatten().copied()
     }
 

@@ -207,9 +207,8 @@ fn the_backlog_of_an_in_sync_follower_is_not_assumed_to_be_in_the_page_cache() {
     assert!(!is_just_written(&mut node, &follower, &request));
 }
 
-#[test]
-fn a_follower_is_woken_when_a_slow_directory_responds_again() {
-    let mut node = start();
+/// Runs `meanwhile` while an append blocks the log directory.
+fn with_slow_directory<T>(node: &mut TestNode, meanwhile: impl FnOnce(&mut TestNode) -> T) -> T {
     let partitions = node.parts.broker.partitions.clone();
     let mut watchdog = milena_broker::storage::IoWatchdog::new(partitions.clone());
     let mut check = |node: &mut TestNode| {
@@ -219,10 +218,32 @@ fn a_follower_is_woken_when_a_slow_directory_responds_again() {
         node.run_outbox(out);
     };
     let io_guard = partitions.dirs.get(0).health.begin_io();
-    (0..3).for_each(|_| check(&mut node));
-    produce(&mut node);
-    let follower = Fetcher::park(&mut node, OTHER_BROKER, false);
+    (0..3).for_each(|_| check(node));
+    let result = meanwhile(node);
     drop(io_guard);
-    check(&mut node);
+    check(node);
+    result
+}
+
+#[test]
+fn a_follower_is_woken_when_a_slow_directory_responds_again() {
+    let mut node = start();
+    let follower = with_slow_directory(&mut node, |node| {
+        produce(node);
+        Fetcher::park(node, OTHER_BROKER, false)
+    });
     assert_eq!(follower.response(&mut node), Some((WRITTEN, 0)));
+}
+
+#[test]
+fn a_position_that_arrives_while_the_directory_is_slow_is_recorded_with_the_next_fetch() {
+    let mut node = start();
+    let mut follower = Fetcher::park(&mut node, OTHER_BROKER, true);
+    let (connection, sequence) = produce(&mut node);
+    assert_eq!(follower.response(&mut node), Some((WRITTEN, 0)));
+    with_slow_directory(&mut node, |node| follower.send(node, WRITTEN, 1));
+    assert_eq!(follower.response(&mut node), Some((0, 0)));
+    follower.send(&mut node, 0, 0);
+    let response = node.response::<ProduceRequest>(connection, sequence, PRODUCE_VERSION);
+    assert!(response.is_some(), "the records are committed");
 }

@@ -63,9 +63,9 @@ impl Waits {
     pub fn delayed(&self, now: Instant) -> Duration {
         let limit = self.delay_limit();
         let pairs = self.0.iter().zip(self.0.iter().skip(1));
-        let ends =
+        let recoveries =
             pairs.filter(|(a, b)| a.length() >= limit && b.is_complete && b.length() < limit);
-        if ends.count() < SEPARATE_DELAYS_MIN {
+        if recoveries.count() < SEPARATE_DELAYS_MIN {
             return Duration::ZERO;
         }
         self.stalled(limit, now)
