@@ -82,8 +82,15 @@ fn a_backlog_beside_an_idle_partition_does_not_starve_another_topic() {
     let node_dir = NodeDir::new().with("group.initial.rebalance.delay.ms", "0");
     let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
-    for (topic, batches, value) in [("events", 20, &[b'e'; 600][..]), ("images", 1, &[b'i'; 2000])] {
-        tool(&node, "kafka-topics", &["--create", "--topic", topic, "--partitions", "2"]);
+    for (topic, batches, value) in [
+        ("events", 20, &[b'e'; 600][..]),
+        ("images", 1, &[b'i'; 2000]),
+    ] {
+        tool(
+            &node,
+            "kafka-topics",
+            &["--create", "--topic", topic, "--partitions", "2"],
+        );
         let mut request = produce(topic, batch(&[value], 1, Codec::NONE), -1);
         request.topic_data[0].partition_data[0].index = 1;
         for _ in 0..batches {

@@ -126,7 +126,11 @@ fn the_topic_the_default_level_and_the_host_names_are_configurable() {
     assert_eq!(register(port, "s", "", "a")["id"], 1);
     assert_eq!(run(&node, "kafka-topics", "--list").trim(), "contracts");
     assert_eq!(get(port, "/config")["compatibilityLevel"], "FULL");
-    let status = |host| http(port, "GET /subjects", &format!("Host: {host}\r\n"), "").unwrap().0;
+    let status = |host| {
+        http(port, "GET /subjects", &format!("Host: {host}\r\n"), "")
+            .unwrap()
+            .0
+    };
     assert_eq!(["registry.test", "other.test"].map(status), [200, 421]);
 }
 

@@ -139,7 +139,9 @@ fn attempt(part: &'static str, command: &mut Command) -> io::Result<Attempt> {
 
 /// The beginning of the part's error, which names the reason, or else the end of the output.
 fn failure_lines<'a>(lines: &'a [&'a str]) -> &'a [&'a str] {
-    let error = lines.iter().rposition(|line| line.starts_with(ERROR_PREFIX));
+    let error = lines
+        .iter()
+        .rposition(|line| line.starts_with(ERROR_PREFIX));
     let start = error.unwrap_or(lines.len().saturating_sub(FAILURE_LINES_MAX));
     &lines[start..lines.len().min(start + FAILURE_LINES_MAX)]
 }

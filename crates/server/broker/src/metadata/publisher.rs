@@ -37,9 +37,7 @@ use milena_base::{
 };
 use milena_config::TopicSettings;
 use milena_group::{DeletedTopic, TopicsDeleted};
-use milena_metadata::{
-    Delta, LeaderRecoveryState, Loader, Partition as Assigned, PartitionDelta,
-};
+use milena_metadata::{Delta, LeaderRecoveryState, Loader, Partition as Assigned, PartitionDelta};
 use milena_protocol::Str;
 use milena_replica::Assignment;
 

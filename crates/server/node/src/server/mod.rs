@@ -255,10 +255,7 @@ impl Node {
         stop: Option<tokio::sync::oneshot::Receiver<()>>,
     ) -> Result<(), ServerError> {
         let thread_count = self.context.broker.view.settings.threads.network;
-        memory::tune_allocator(
-            self.context.broker.view.memory_budget(),
-            thread_count + 1,
-        );
+        memory::tune_allocator(self.context.broker.view.memory_budget(), thread_count + 1);
         let network =
             NetworkRuntime::start(NETWORK_THREADS, thread_count).map_err(ServerError::Threads)?;
         threads::spawn_watchdog(

@@ -132,7 +132,8 @@ fn write(brokers: &Brokers, shape: Shape) -> Result<Log, String> {
     };
     brokers
         .cluster
-        .until(&format!("{} is ready", shape.topic), is_ready).map_err(super::retriable::wrong_result)?;
+        .until(&format!("{} is ready", shape.topic), is_ready)
+        .map_err(super::retriable::wrong_result)?;
     Ok(Log { shape, expected })
 }
 
