@@ -45,7 +45,6 @@ use crate::metadata::lifecycle::{Lifecycle, Registration};
 use crate::metadata::progress::QuorumProgress;
 use crate::metadata::publisher::Publisher;
 use crate::metadata::quorum::{Quorum, QuorumParts};
-use crate::metadata::reachability::Reachability;
 use crate::partitions::dirs::Dirs;
 use crate::partitions::reserve::{ReserveSize, ReservingDisk};
 use crate::view::View;
@@ -253,12 +252,17 @@ fn lock_dirs_with_reserves(
     };
     let reserving_disk = Arc::new(ReservingDisk::new(device.clone(), &paths, size));
     let disk: Arc<dyn Disk> = reserving_disk.clone();
-    let locked = lock_dirs(config, &disk, &*device, prng, now)?;
-    let dirs = locked.dirs.iter().map(|(_, dir)| dir);
-    let partitions = dirs.clone().map(|dir| dir.partitions_loaded()).sum();
-    for dir in dirs.chain(&locked.separate_metadata_dir) {
-        if !dir.is_failed() {
-            reserving_disk.allocate_reserve(dir.path(), partitions);
+    let mut locked = lock_dirs(config, &disk, &*device, prng, now)?;
+    let partitions = locked
+        .dirs
+        .iter()
+        .map(|(_, dir)| dir.partitions_loaded())
+        .sum();
+    let dirs = locked.dirs.iter_mut().map(|(_, dir)| dir);
+    for dir in dirs.chain(&mut locked.separate_metadata_dir) {
+        if !dir.is_failed() && reserving_disk.allocate_reserve(dir.path(), partitions) {
+            dir.require_recovery();
+            locked.clean_shutdown_epoch = -1;
         }
     }
     Ok((reserving_disk, locked))
@@ -498,11 +502,7 @@ fn lifecycle(
         Box::new(move || QuorumProgress::read(&view.counts.quorum)),
         now,
     )
-    .with_reachability(
-        config
-            .is_broker()
-            .then(|| Reachability::new(broker.clone())),
-    )
+    .with_broker(broker, now)
 }
 
 fn controller_registration(
