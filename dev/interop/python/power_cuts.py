@@ -27,7 +27,14 @@ import time
 import traceback
 from pathlib import Path
 
-from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition, admin
+from confluent_kafka import (
+    Consumer,
+    KafkaError,
+    KafkaException,
+    Producer,
+    TopicPartition,
+    admin,
+)
 
 BINARY = os.environ.get("MILENA_BIN", os.path.abspath("target/release/milena"))
 SHUTDOWN, NO_LOG_FLUSH = 0x8004587D, 2  # the same ioctl on ext4 and XFS
@@ -189,10 +196,15 @@ class Node:
         return "serves on" in text
 
 
+def are_ready(nodes):
+    """Asks every node, so that one that has ended is reported while another still starts."""
+    return {node.is_ready() for node in nodes} == {True}
+
+
 def start(nodes):
     for node in random.sample(nodes, len(nodes)):
         node.start()
-    eventually("the nodes serve", lambda: all([node.is_ready() for node in nodes]))
+    eventually("the nodes serve", lambda: are_ready(nodes))
 
 
 def send(nodes, number):
@@ -320,7 +332,8 @@ class Load:
                 time.sleep(0.1)
                 producer = client(Producer, self.servers, enable_idempotence=True, linger_ms=0)
                 producer.produce(topic, b"x", "k", headers={"name": str(number)},
-                                 on_delivery=lambda error, _: error or self.note("topic", topic, "written", number))
+                                 on_delivery=lambda error, _, fact=(topic, "written", number):
+                                 error or self.note("topic", *fact))
                 producer.flush()
             existing ^= {topic}
             results(cluster.create_acls([acl(admin.AclBinding, f"User:{number}")]))
@@ -401,7 +414,7 @@ class Promises:
 
     def check_transactions(self):
         for owner in "ab":  # ends the open transactions
-            eventually("transactions begin again", lambda: [
+            eventually("transactions begin again", lambda owner=owner: [
                 client(Producer, self.servers, transactional_id=owner).init_transactions(20)])
         logs = read(self.servers, list(itertools.product(TRANSACTIONAL, range(PARTITIONS))), "read_committed")
         visible = collections.Counter(int(name) for log in logs.values() for _, name in log.values())
@@ -440,10 +453,14 @@ class Promises:
         require(self.acls <= stored, f"the ACLs of {self.acls - stored} are lost")
 
 
+def wait_for_facts(journal, words):
+    eventually("the clients are served", lambda: all(word in journal.read_text() for word in words))
+
+
 def check_replicas(nodes):
     for topic, partition in itertools.product(["events", "payments", "ledger"], range(PARTITIONS)):
-        def content(node):
-            return b"".join(path.read_bytes() for path in sorted(node.data.glob(f"{topic}-{partition}/*.log")))
+        def content(node, pattern=f"{topic}-{partition}/*.log"):
+            return b"".join(path.read_bytes() for path in sorted(node.data.glob(pattern)))
         eventually(f"the replicas of {topic}-{partition} are equal", lambda: len(set(map(content, nodes))) == 1)
 
 
@@ -508,9 +525,9 @@ def play(folder, nodes, scene, rounds, counts):
             load = subprocess.Popen(command, stdout=facts, stderr=errors)
         try:
             awaited = ['"record"', '"acl"'] + ['"committed"'] * are_transactions_promised
-            eventually("the clients are served", lambda: all(word in journal.read_text() for word in awaited))
+            wait_for_facts(journal, awaited)
             time.sleep(random.uniform(0.5, 3))
-            require(all([node.is_ready() for node in nodes]), "a node does not serve")
+            require(are_ready(nodes), "a node does not serve")
             counts["cuts"] += interrupt(victims, moment)
             if not is_all_promised:  # the manual says to restart the clients
                 load.kill()
@@ -598,7 +615,7 @@ if __name__ == "__main__":
     except Unsupported as error:
         print(f"not run: {error}")
         sys.exit(3)
-    except Exception as error:
+    except Exception as error:  # noqa: BLE001, because Python would exit with 1, which means a violation
         traceback.print_exc()
         print(f"the test could not run: {error}")
         sys.exit(2)
