@@ -188,22 +188,24 @@ impl<H: Host> Round<'_, H> {
     pub async fn back_up_metadata(&self) -> Result<(), Error> {
         let (time, offset) = (self.now(), self.image.provenance.offset);
         let key = self.layout.metadata(offset, time);
-        let mut older = Vec::new();
+        let (mut older, mut outdated) = (Vec::new(), Vec::new());
         for object in list(self.storage, &self.layout.metadata_dir()).await? {
-            let parsed = self.layout.parse_metadata(&object.key);
-            older.extend(
-                parsed
-                    .filter(|_| object.key < key)
-                    .map(|(_, time)| (object.key, time)),
-            );
+            match self.layout.parse_metadata(&object.key) {
+                Some((_, time)) if object.key < key => older.push((object.key, time)),
+                // The clock was set back. That object has the same contents, and would hide the newer ones.
+                Some((same, later)) if same == offset && later > time => {
+                    outdated.push((Outdated::Obsolete(object.key), time));
+                }
+                _ => {}
+            }
         }
         let stored = blobs::write_metadata(self.storage, &key, self.image, time).await?;
         let count = older.len().saturating_sub(METADATA_BACKUPS_RETAINED - 1);
-        let outdated = older.windows(2).take(count).map(|pair| {
+        outdated.extend(older.windows(2).take(count).map(|pair| {
             let (key, next) = (pair[0].0.clone(), pair[1].0.clone());
             (Outdated::Metadata { key, next }, pair[1].1)
-        });
-        self.supersede(&stored, outdated.collect());
+        }));
+        self.supersede(&stored, outdated);
         Ok(())
     }
 }
