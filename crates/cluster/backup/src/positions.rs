@@ -2,12 +2,16 @@
 
 use std::collections::BTreeMap;
 
+use futures_util::future::try_join_all;
 use milena_base::{Offset, Timestamp, TopicIdPartition};
 use milena_tiered::RemoteStorage;
 
-use crate::blobs::{self, Position};
+use crate::blobs::{self, Position, Positions};
 use crate::layout::{Layout, list};
 use crate::{Error, RELISTINGS_MAX};
+
+/// The number of objects that are read at a time. A large cluster has hundreds, and a new leader waits for them.
+const CONCURRENT_READS: usize = 16;
 
 /// The offsets in a generation.
 #[derive(Debug, Default)]
@@ -42,29 +46,22 @@ impl StoredPositions {
         layout: &Layout,
         count: usize,
     ) -> Result<StoredPositions, Error> {
-        let (mut stored, mut parts) = (StoredPositions::default(), Vec::new());
-        let mut counts = BTreeMap::new();
-        for object in list(storage, &layout.positions_dir()).await?.iter().rev() {
-            let Some(part) = layout.parse_positions(&object.key) else {
-                continue;
-            };
-            let read = counts.entry((part.broker, part.is_complete)).or_insert(0);
-            if *read == count {
-                continue;
+        let mut series = BTreeMap::<_, Vec<String>>::new();
+        for object in list(storage, &layout.positions_dir()).await? {
+            if let Some(part) = layout.parse_positions(&object.key) {
+                let keys = series.entry((part.broker, part.is_complete)).or_default();
+                keys.push(object.key);
             }
-            match blobs::read_positions(storage, &object.key).await {
-                Ok((time, positions)) => {
-                    *read += 1;
-                    parts.push((time, part.is_complete, positions));
-                }
-                Err(error) if error.is_unreadable() => {
-                    // The broker's older parts need that key pair too.
-                    if !error.is_damage() {
-                        *read = count;
-                    }
-                    stored.unreadable.push(error);
-                }
-                Err(error) => return Err(error),
+        }
+        let (mut stored, mut parts) = (StoredPositions::default(), Vec::new());
+        for chunk in Vec::from_iter(series).chunks(CONCURRENT_READS) {
+            let reads: Vec<_> = chunk
+                .iter()
+                .map(|((_, is_complete), keys)| read_newest(storage, keys, *is_complete, count))
+                .collect();
+            for (intact, unreadable) in try_join_all(reads).await? {
+                parts.extend(intact);
+                stored.unreadable.extend(unreadable);
             }
         }
         parts.sort_by_key(|(time, is_complete, _)| (*time, *is_complete));
@@ -78,4 +75,30 @@ impl StoredPositions {
         }
         Ok(stored)
     }
+}
+
+/// Reads the last `count` intact objects of `keys`, and returns them with the errors of those that it has skipped.
+async fn read_newest(
+    storage: &RemoteStorage,
+    keys: &[String],
+    is_complete: bool,
+    count: usize,
+) -> Result<(Vec<(Timestamp, bool, Positions)>, Vec<Error>), Error> {
+    let (mut intact, mut unreadable) = (Vec::new(), Vec::new());
+    for key in keys.iter().rev() {
+        match blobs::read_positions(storage, key).await {
+            Ok((time, positions)) => intact.push((time, is_complete, positions)),
+            Err(error) if error.is_damage() => unreadable.push(error),
+            // The broker's older parts need that key pair too.
+            Err(error) if error.is_unreadable() => {
+                unreadable.push(error);
+                break;
+            }
+            Err(error) => return Err(error),
+        }
+        if intact.len() == count {
+            break;
+        }
+    }
+    Ok((intact, unreadable))
 }
