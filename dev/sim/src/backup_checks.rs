@@ -46,7 +46,7 @@ impl Command {
     }
 
     pub fn plan(&self, backup: &Backup, config: &NodeConfig) -> Result<Plan, Error> {
-        let (backups, progress) = (self.list(), Progress::new(|_, _, _| {}));
+        let (backups, progress) = (self.list(), Progress::new(drop));
         let plan = Plan::read(&self.storage, &backups, backup, config, &progress);
         self.runtime.run(plan)
     }
@@ -59,7 +59,7 @@ impl Command {
     ) -> Result<(), Error> {
         let mut target = Target::new(plan, config, None, false)?;
         adjust(&mut target);
-        let (disk, progress) = (Arc::new(disk.clone()), Progress::new(|_, _, _| {}));
+        let (disk, progress) = (Arc::new(disk.clone()), Progress::new(drop));
         let restored = restore(&self.storage, plan, &target, disk, config, &progress);
         self.runtime.run(restored)
     }

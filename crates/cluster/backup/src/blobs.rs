@@ -69,9 +69,11 @@ impl Input {
         self.blob.key_pair()
     }
 
-    /// Reads and checks the remaining batches of a piece.
-    pub async fn verify(mut self) -> Result<(), Error> {
-        while self.batch().await?.is_some() {}
+    /// Reads and checks the remaining batches of a piece, and passes the size of each to `count`.
+    pub async fn verify(mut self, count: impl Fn(usize)) -> Result<(), Error> {
+        while let Some(batch) = self.batch().await? {
+            count(batch.len());
+        }
         Ok(())
     }
 

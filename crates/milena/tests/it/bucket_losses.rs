@@ -100,6 +100,36 @@ fn a_new_generation_begins_before_a_backed_up_end_offset_falls() {
         let printed = restore_ok(&node_dir, &["--dry-run", "--generation", id]);
         assert_eq!(row(&printed, "plain"), Some(("empty".into(), 0, end)));
     }
+    let listed = restore_ok(&node_dir, &["--list"]);
+    let (_, rest) = listed.rsplit_once("Last backup:").unwrap();
+    let time = rest.lines().next().unwrap();
+    for (id, is_continued) in ids.iter().zip([true, false]) {
+        let args = ["--dry-run", "--generation", id, "--as-of", time];
+        let printed = restore_ok(&node_dir, &args);
+        assert_eq!(printed.contains("can be much older"), is_continued);
+    }
+}
+
+#[test]
+fn backups_from_before_a_clock_was_set_back_do_not_hide_newer_ones() {
+    let bucket = tempfile::tempdir().unwrap();
+    let (_node_dir, _node) = with_table(bucket.path());
+    let objects = files(bucket.path());
+    let hiding = ["metadata", "positions"].map(|dir| {
+        let is_part = |path: &Path| path.parent().unwrap().ends_with(dir);
+        let parts = objects.iter().filter(|(path, _)| is_part(path));
+        let mut parts = parts.filter_map(|(path, bytes)| {
+            let (start, time) = path.to_str()?.rsplit_once('-')?;
+            let later = time.parse::<i64>().ok()? + 3_600_000;
+            Some((PathBuf::from(format!("{start}-{later:020}")), bytes))
+        });
+        let (path, bytes) = parts.next_back().unwrap();
+        fs::write(&path, bytes).unwrap();
+        path
+    });
+    until("the objects with future times are deleted", || {
+        hiding.iter().all(|path| !path.exists()).then_some(())
+    });
 }
 
 #[test]

@@ -11,7 +11,7 @@ use crate::node::{Node, NodeDir};
 use crate::recover_quorum::properties_file;
 use crate::restore::{
     assert_restore_fails, commit, committed_offset, empty_node, files, filled_node_in, read,
-    restore_ok, row, run, value, wait_for_backup, write,
+    restore, restore_ok, row, run, value, wait_for_backup, write,
 };
 use crate::wire::Wire;
 
@@ -65,7 +65,14 @@ fn expired_records_and_deleted_topics_stay_in_the_bucket_for_the_delay() {
     assert_restore_fails(&copy, &["--as-of", &time], "needs --read-only");
     let too_early = ["--dry-run", "--as-of", "2001-01-01T00:00:00Z"];
     assert_restore_fails(&copy, &too_early, "has no backup from");
-    restore_ok(&copy, &["--read-only", "--as-of", &time]);
+    let too_late = ["--dry-run", "--as-of", "2999-01-01T00:00:00"];
+    assert_restore_fails(&copy, &too_late, "is in the future");
+    let args = ["--read-only", "--as-of", &time];
+    let (succeeded, printed) = restore(&node_dir, &args);
+    let is_refused_first = printed.contains("an existing node") && !printed.contains("TOPIC");
+    assert!(!succeeded && is_refused_first, "{printed}");
+    let printed = restore_ok(&copy, &args);
+    assert!(printed.contains("Next, start this node."), "{printed}");
     let earlier = copy.start();
     for topic in ["tiered", "table"] {
         let (values, _) = read(&mut Wire::connect(&earlier.address), topic);

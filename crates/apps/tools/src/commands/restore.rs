@@ -8,7 +8,8 @@ use std::time::{Duration, Instant};
 
 use milena_admin::health::{abbreviated, pluralize};
 use milena_backup::restore::{
-    Backup, PartitionPlan, Plan, Progress, Source, Step, Target, choose, remove, restore,
+    Backup, PartitionPlan, Plan, Progress, Source, Step, StepProgress, Target, choose, remove,
+    require_empty_dirs, restore,
 };
 use milena_base::{Timestamp, TopicIdPartition};
 use milena_config::{NodeConfig, keys};
@@ -28,6 +29,8 @@ const READ_ONLY: &str = keys::REMOTE_STORAGE_READ_ONLY.name();
 /// The restore rebuilds the first of these, and aborts the transactions of the second.
 const NOT_LISTED: [&str; 2] = ["__remote_log_metadata", "__transaction_state"];
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
+/// The brokers' clocks may be this far ahead of this machine's.
+const CLOCK_SKEW_MS_MAX: i64 = 60_000;
 
 pub const SPEC: Spec = Spec {
     about: "Restores a cluster from its bucket after all disks were lost. Run it on one new node with empty directories. \
@@ -107,15 +110,14 @@ fn run(args: &[String]) -> Result<i32, Stop> {
             return Err(format!("--{mode} cannot be combined with --{other}.").into());
         }
     }
-    let as_of = options.value("as-of")?.map(parse_time).transpose()?;
-    if as_of.is_some() && !options.has("read-only") && !options.has("dry-run") {
-        return Err("--as-of restores only a copy, so it needs --read-only."
-            .to_owned()
-            .into());
-    }
-    let config = load(path, &options, mode.is_none() && !options.has("dry-run"))?;
+    let writes_node = mode.is_none() && !options.has("dry-run");
+    let config = load(path, &options, writes_node)?;
     let remote = Opened::offline(&config).map_err(|error| format!("{error}."))?;
     let failed = |error| format!("Cannot restore from {}: {error}.", remote.location);
+    let as_of = as_of(&options, remote.storage.runtime().now().wall)?;
+    if writes_node {
+        require_empty_dirs(&OsDisk, &config).map_err(failed)?;
+    }
     let cluster_id = options.value("cluster-id")?;
     let mut backups = remote
         .block_on(Backup::list_as_of(&remote.storage, None, as_of))
@@ -149,6 +151,23 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     Ok(0)
 }
 
+fn as_of(options: &Options, now: Timestamp) -> Result<Option<Timestamp>, Stop> {
+    let as_of = options.value("as-of")?.map(parse_time).transpose()?;
+    if as_of.is_some() && !options.has("read-only") && !options.has("dry-run") {
+        let reason = "--as-of restores only a copy, so it needs --read-only.";
+        return Err(reason.to_owned().into());
+    }
+    // A local time east of UTC would silently restore the state after the mistake.
+    if as_of.is_some_and(|it| it.0 > now.0 + CLOCK_SKEW_MS_MAX) {
+        return Err(format!(
+            "--as-of is in the future: it is now {} UTC. A time without a zone is UTC.",
+            time(Some(now))
+        )
+        .into());
+    }
+    Ok(as_of)
+}
+
 /// Accepts ISO 8601 with or without milliseconds, and the times that this command prints.
 fn parse_time(text: &str) -> Result<Timestamp, String> {
     let iso = text.trim().replacen(' ', "T", 1).replace(',', ".");
@@ -167,17 +186,21 @@ fn parse_time(text: &str) -> Result<Timestamp, String> {
 /// Prints a line to standard error every few seconds.
 fn print_progress() -> Progress {
     let printed_at = Cell::new(Instant::now());
-    Progress::new(move |step, done, total| {
+    Progress::new(move |progress| {
         if printed_at.get().elapsed() >= PROGRESS_INTERVAL {
             printed_at.set(Instant::now());
-            let (verb, unit) = match step {
-                Step::ListSegments => ("Checked", "tiered partitions"),
-                Step::VerifyLogs => ("Verified", "objects"),
-                Step::WriteLogs => ("Restored", "objects"),
-            };
-            output::err(format_args!("{verb} {done} of {total} {unit}.\n"));
+            output::err(format_args!("{}\n", describe_progress(progress)));
         }
     })
+}
+
+fn describe_progress(progress: StepProgress) -> String {
+    let (done, total, mebibytes) = (progress.done, progress.total, progress.bytes >> 20);
+    match progress.step {
+        Step::ListSegments => format!("Checked {done} of {total} tiered partitions."),
+        Step::VerifyLogs => format!("Verified {done} of {total} objects, {mebibytes} MiB."),
+        Step::WriteLogs => format!("Restored {done} of {total} objects, {mebibytes} MiB."),
+    }
 }
 
 fn restore_plan(
@@ -429,16 +452,18 @@ fn report(plan: &Plan, target: &Target, config: &NodeConfig) {
             "Run the same command on one controller and on the first of --brokers before you start either.\n",
         );
     }
+    if target.is_read_only && config.is_controller() && target.brokers == [node.0] {
+        return out("Next, start this node. It changes nothing in the bucket.\n");
+    }
     out(format_args!(
         "Next:\n  1. Format every other node: milena kafka-storage format -c server.properties -t {id} \
-         --no-initial-controllers\n  2. Start all nodes, and add controllers with kafka-metadata-quorum add-controller.\n  \
-         3. Restart producers and consumers.\n"
+         --no-initial-controllers\n  2. Start all nodes, and add controllers with kafka-metadata-quorum add-controller.\n"
     ));
     if !target.is_read_only {
         out(
-            "  4. When you have checked the topics, allow deletions in the bucket again:\n     milena kafka-configs \
-             --bootstrap-server HOST:PORT --alter --entity-type brokers --entity-default --add-config \
-             remote.storage.deletion.enable=true\n",
+            "  3. Restart producers and consumers.\n  4. When you have checked the topics, allow deletions in the \
+             bucket again:\n     milena kafka-configs --bootstrap-server HOST:PORT --alter --entity-type brokers \
+             --entity-default --add-config remote.storage.deletion.enable=true\n",
         );
     }
 }

@@ -126,7 +126,7 @@ impl LogWriter<'_> {
             if let Some(before) = previous.replace(piece).filter(|it| it.to < piece.from) {
                 log.abort_transactions(before.last_epoch, piece.from, &mut stored)?;
             }
-            log.copy(input?, &mut stored).await?;
+            log.copy(input?, &mut stored, self.progress).await?;
             self.progress.advance();
         }
         log.abort_transactions(log.epoch, Offset::MAX, &mut stored)?;
@@ -231,8 +231,10 @@ impl NewLog {
         &mut self,
         mut input: Input,
         stored: &mut StoredOffsets<'_>,
+        progress: &Progress,
     ) -> Result<(), Error> {
         while let Some(batch) = input.batch().await? {
+            progress.add_bytes(batch.len());
             // A piece begins with the whole batch that contains its first offset.
             if batch.header().next_offset() <= self.log.log_end() {
                 continue;

@@ -18,7 +18,7 @@ mod removal;
 mod segments;
 mod takeover;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use milena_base::{Prng, Uuid};
@@ -33,7 +33,7 @@ pub use generations::{Backup, choose};
 pub use liveness::require_stopped;
 pub use offsets::DroppedOffsets;
 pub use plan::{Findings, KeyPairUse, PartitionPlan, Plan, Source};
-pub use progress::{Progress, Step};
+pub use progress::{Progress, Step, StepProgress};
 pub use removal::remove;
 pub use takeover::Takeover;
 
@@ -190,26 +190,45 @@ fn seed(storage: &RemoteStorage) -> u64 {
     u64::from_be_bytes(bytes)
 }
 
-/// The log directories in their configured order, and then the metadata directory if it is another one.
+/// Finds a directory that is in use before the whole backup is read. It changes nothing, and [`restore`] checks again.
+pub fn require_empty_dirs(disk: &dyn Disk, config: &NodeConfig) -> Result<(), Error> {
+    let exists = |path: &&PathBuf| matches!(disk.stat(path), Ok(Some(_)));
+    let paths = dir_paths(config);
+    let mut existing = paths.iter().filter(exists);
+    existing.try_for_each(|path| require_empty(disk, path))
+}
+
 fn lock_empty_dirs(disk: &Arc<dyn Disk>, config: &NodeConfig) -> Result<Vec<LogDir>, Error> {
+    let lock = |path: &PathBuf| {
+        let dir = LogDir::lock(disk.clone(), path).map_err(Error::local)?;
+        require_empty(&**disk, path).map(|()| dir)
+    };
+    dir_paths(config).iter().map(lock).collect()
+}
+
+/// The log directories in their configured order, and then the metadata directory if it is another one.
+fn dir_paths(config: &NodeConfig) -> Vec<PathBuf> {
     let mut paths: Vec<PathBuf> = config.log_dirs().to_vec();
     if !paths.iter().any(|path| path == config.metadata_log_dir()) {
         paths.push(config.metadata_log_dir().to_owned());
     }
-    let lock = |path: &PathBuf| {
-        let dir = LogDir::lock(disk.clone(), path).map_err(Error::local)?;
-        let entries = disk.list(path).map_err(Error::local)?;
-        match entries
-            .iter()
-            .find(|entry| ![".lock", "lost+found"].contains(&&*entry.name))
-        {
-            Some(entry) => reject(format!(
-                "{} contains {}, but a restore needs empty, unformatted directories",
-                path.display(),
-                entry.name
-            )),
-            None => Ok(dir),
-        }
-    };
-    paths.iter().map(lock).collect()
+    paths
+}
+
+fn require_empty(disk: &dyn Disk, path: &Path) -> Result<(), Error> {
+    let failed = |error| Error::Local(format!("cannot list {}: {error}", path.display()));
+    let entries = disk.list(path).map_err(failed)?;
+    let mut names = entries.iter().map(|entry| &*entry.name);
+    match names.find(|name| ![".lock", "lost+found"].contains(name)) {
+        // The operator may have named the properties of a running node, and must not be led to empty its directory.
+        Some(_) if entries.iter().any(|it| &*it.name == "meta.properties") => reject(format!(
+            "{} belongs to an existing node, but a restore needs empty, unformatted directories",
+            path.display()
+        )),
+        Some(name) => reject(format!(
+            "{} contains {name}, but a restore needs empty, unformatted directories",
+            path.display()
+        )),
+        None => Ok(()),
+    }
 }

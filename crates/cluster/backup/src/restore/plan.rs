@@ -160,6 +160,8 @@ impl Plan {
             let loss = "The bucket has no complete backup from that time or before it.";
             plan.findings.losses.push(loss.into());
         }
+        let warning = describe_successor(&plan.backups, backup);
+        plan.findings.warnings.extend(warning);
         if let Some(key) = &backup.metadata_key
             && let Ok(NeededKey {
                 pair: Some(pair), ..
@@ -397,6 +399,17 @@ impl Plan {
     }
 }
 
+/// An earlier generation keeps its last backup, so it can have one from long before the time to return to.
+fn describe_successor(backups: &[Backup], backup: &Backup) -> Option<String> {
+    let (until, id) = (backup.layout.until()?, &backup.generation.id);
+    let mut generations = backups.iter().map(|it| &it.generation);
+    let next = generations.find(|it| it.is_child_of(id) && it.started <= until)?;
+    Some(format!(
+        "Generation {} had already continued generation {id} at that time, so this backup can be much older.",
+        next.id
+    ))
+}
+
 /// Whether a backup certainly includes the records of a topic. The defaults in the brokers' files are not known here.
 fn has_log_backup(image: &Image, topic: &str) -> bool {
     let policy = image
@@ -446,7 +459,7 @@ impl PartitionPlan {
             if let Some(pair) = input.as_ref().ok().and_then(|it| it.key_pair()) {
                 findings.add_backup_key(pair);
             }
-            match async { input?.verify().await }.await {
+            match async { input?.verify(|bytes| progress.add_bytes(bytes)).await }.await {
                 Ok(()) => plan.pieces.push(piece),
                 Err(error) if error.is_damage() => {
                     losses.push(format!("has lost the offsets {from} to {last}: {error}"));

@@ -13,29 +13,58 @@ pub enum Step {
     WriteLogs,
 }
 
-/// Passes the current step, the completed work and the total work to a function.
+/// The completed and the total work of a step.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct StepProgress {
+    pub step: Step,
+    pub done: usize,
+    pub total: usize,
+    /// The size of the batches that were read. One object can hold a whole log.
+    pub bytes: u64,
+}
+
+impl StepProgress {
+    fn new(step: Step, total: usize) -> StepProgress {
+        StepProgress {
+            step,
+            done: 0,
+            total,
+            bytes: 0,
+        }
+    }
+}
+
+/// Passes each change to a function.
 pub struct Progress {
-    report: Box<dyn Fn(Step, usize, usize)>,
-    state: Cell<(Step, usize, usize)>,
+    report: Box<dyn Fn(StepProgress)>,
+    state: Cell<StepProgress>,
 }
 
 impl Progress {
-    pub fn new(report: impl Fn(Step, usize, usize) + 'static) -> Progress {
+    pub fn new(report: impl Fn(StepProgress) + 'static) -> Progress {
         Progress {
             report: Box::new(report),
-            state: Cell::new((Step::ListSegments, 0, 0)),
+            state: Cell::new(StepProgress::new(Step::ListSegments, 0)),
         }
     }
 
     pub(super) fn begin(&self, step: Step, total: usize) {
-        self.state.set((step, 0, total));
+        self.state.set(StepProgress::new(step, total));
     }
 
     /// The total grows if a log has to be read again.
     pub(super) fn advance(&self) {
-        let (step, done, total) = self.state.get();
-        let (done, total) = (done + 1, total.max(done + 1));
-        self.state.set((step, done, total));
-        (self.report)(step, done, total);
+        self.update(|it| (it.done, it.total) = (it.done + 1, it.total.max(it.done + 1)));
+    }
+
+    pub(super) fn add_bytes(&self, bytes: usize) {
+        self.update(|it| it.bytes += bytes as u64);
+    }
+
+    fn update(&self, change: impl FnOnce(&mut StepProgress)) {
+        let mut state = self.state.get();
+        change(&mut state);
+        self.state.set(state);
+        (self.report)(state);
     }
 }

@@ -58,7 +58,7 @@ async fn verify<H: Host>(writer: &Writer<H>, image: &Image) -> Result<(), Error>
         }
         for piece in current_chain(&layout.pieces_of(storage, id).await?) {
             let key = layout.piece(id, &piece);
-            match async { Input::open(storage, &key).await?.verify().await }.await {
+            match async { Input::open(storage, &key).await?.verify(drop).await }.await {
                 Err(error) if error.needs_new_copy() => {
                     writer.damaged.lock().insert(id, piece.chain);
                     break;
