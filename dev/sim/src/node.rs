@@ -17,7 +17,7 @@ use crate::bucket::BucketClient;
 use crate::coordinator_checks::CoordinatedPartition;
 use crate::link::Links;
 use crate::losses::{DiskCopy, LostCheckpoint};
-use crate::plan::{MILLI, SHARDS_MAX, Time};
+use crate::plan::{MILLI, Time};
 
 /// Milliseconds since 1970 at virtual time zero.
 pub const WALL_AT_ZERO: i64 = 1_795_440_000_000;
@@ -25,7 +25,6 @@ pub const WALL_AT_ZERO: i64 = 1_795_440_000_000;
 pub const RATE_ONE: u64 = 1000;
 
 pub const MAILBOXES: usize = NAMES.len();
-const SLOTS: usize = MAILBOXES * SHARDS_MAX;
 pub const QUORUM: usize = Index::Quorum as usize;
 pub const METADATA: usize = Index::Metadata as usize;
 pub const GROUPS: usize = Index::Groups as usize;
@@ -200,7 +199,7 @@ pub struct Slot {
 pub struct Live {
     pub broker: Broker,
     mailboxes: Mailboxes,
-    pub slots: [Slot; SLOTS],
+    pub slots: Vec<Slot>,
     pub waiters_at: Time,
     pub links: Links,
     pub bucket: Option<BucketClient>,
@@ -218,11 +217,15 @@ impl Live {
             idle_ticks: 0,
             is_finished: false,
         };
-        let (broker, mailboxes) = Mailboxes::of(parts);
+        let (broker, mut mailboxes) = Mailboxes::of(parts);
+        // Some mailboxes have shards for each log directory.
+        let has_shard =
+            |shard: &usize| (0..MAILBOXES).any(|it| mailboxes.get(slot_of(it, *shard)).is_some());
+        let shards = (0..).take_while(has_shard).count();
         Live {
             broker,
             mailboxes,
-            slots: [slot; SLOTS],
+            slots: vec![slot; shards * MAILBOXES],
             waiters_at: Time::MAX,
             links: Links::default(),
             bucket,
@@ -287,7 +290,7 @@ impl Live {
 
     /// The slots of all mailboxes and their shards.
     pub fn slots_in_use(&mut self) -> Vec<usize> {
-        let slots = (0..SLOTS).filter(|slot| self.mailboxes.get(*slot).is_some());
+        let slots = (0..self.slots.len()).filter(|slot| self.mailboxes.get(*slot).is_some());
         slots.collect()
     }
 

@@ -38,9 +38,6 @@ pub const TRANSIENT_TOPIC: &str = "passing";
 /// A tiered topic of one partition with two replicas, which allows unclean elections.
 pub const UNCLEAN_TOPIC: &str = "unclean";
 
-/// The maximum number of shards of a mailbox.
-pub const SHARDS_MAX: usize = 3;
-
 /// Faults start within this time after the topics are created.
 const FAULT_WINDOW: Time = 25 * SECOND;
 

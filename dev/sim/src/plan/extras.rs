@@ -3,8 +3,8 @@
 use milena_base::Prng;
 
 use super::{
-    FAULT_WINDOW, Fault, Kind, MILLI, PAST_REQUEST_TIMEOUT, SECOND, SHARDS_MAX, Shape, Target,
-    Time, Trigger, changes, losses,
+    FAULT_WINDOW, Fault, Kind, MILLI, PAST_REQUEST_TIMEOUT, SECOND, Shape, Target, Time, Trigger,
+    changes, losses,
 };
 use crate::node::{LIFECYCLE, METADATA};
 
@@ -51,7 +51,7 @@ pub(super) fn shards(shape: &mut Shape, prng: &mut Prng) {
             "log.cleaner.threads",
             "group.coordinator.threads",
         ];
-        let count = |key| (key, 2 + prng.below(SHARDS_MAX as u64 - 1) as usize);
+        let count = |key| (key, 2 + prng.below(2) as usize);
         shape.threads = keys.map(count).into();
     }
 }
