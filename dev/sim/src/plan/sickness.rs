@@ -150,7 +150,11 @@ fn scene_plan(scene: SickScene, prng: &mut Prng) -> Plan {
     let (at, time) = (ONSET + prng.below(SECOND), DURATION);
     let sick = |symptom| fault(at, target, Kind::Sick { symptom, time });
     let faults = match scene {
-        SickScene::One(symptom) => vec![sick(symptom)],
+        // The first broker to start can lead all partitions, and then has no witnesses of its fetches.
+        SickScene::One(symptom) => vec![
+            fault(ONSET / 2, Target::Node(0), Kind::Elect),
+            sick(symptom),
+        ],
         SickScene::SecondFailure => vec![sick(Symptom::PacketLoss), second_failure(at, prng)],
         SickScene::AllRequired => {
             let (topic, key, value) = ("t0", "min.insync.replicas", "3");
