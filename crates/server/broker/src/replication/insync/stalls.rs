@@ -41,6 +41,7 @@ impl Stalls {
             self.since.insert(key, since);
             if since < now
                 && !partitions.is_slow(&hosted)
+                && !partitions.view.is_replaced(partition)
                 && has_enough_in_sync(partitions, &hosted)
             {
                 stalled.push((since, hosted));
