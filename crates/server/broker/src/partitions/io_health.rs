@@ -140,13 +140,22 @@ struct DirState {
     next_failover_check: Instant,
 }
 
+/// Why a broker has asked to be fenced.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum FencingCause {
+    /// No log directory is responsive.
+    Directories,
+    MetadataLog,
+}
+
 /// Monitors all directories. The I/O layer drives it, because it owns the clock.
 pub struct IoWatchdog {
     partitions: Arc<Partitions>,
     states: Vec<DirState>,
     last_check: Instant,
-    /// Whether this broker asked to be fenced because no directory is responsive.
-    has_requested_fencing: bool,
+    fencing_cause: Option<FencingCause>,
+    /// When a stalled metadata log next leads to a check whether other brokers can lead.
+    metadata_failover_at: Option<Instant>,
     /// When to trust the leaderships again, if the metadata has not shown the fencing by then.
     doubt_ends_at: Instant,
 }
@@ -157,7 +166,8 @@ impl IoWatchdog {
             states: vec![DirState::default(); partitions.dirs.all().len()],
             partitions,
             last_check: Instant::ZERO,
-            has_requested_fencing: false,
+            fencing_cause: None,
+            metadata_failover_at: None,
             doubt_ends_at: Instant::NEVER,
         }
     }
@@ -178,6 +188,7 @@ impl IoWatchdog {
             state.syncs.update(started, completed, was_paused, now.mono);
             self.update_stage(index, now, out);
         }
+        self.check_metadata_log(was_paused, now, out);
         if now.mono >= self.doubt_ends_at {
             self.doubt_ends_at = Instant::NEVER;
             partitions.set_leadership_in_doubt(false);
@@ -224,15 +235,48 @@ impl IoWatchdog {
                 ""
             };
             info!("log directory {path} is responding again{suffix}");
-            if std::mem::take(&mut self.has_requested_fencing) {
-                self.doubt_ends_at = now.mono + METADATA_CATCH_UP_MAX;
-                out.post(LifecycleEvent::DisksStalled(false));
-            }
+            self.end_fencing(FencingCause::Directories, now, out);
         } else if blocked_for >= FAILOVER_AFTER && now.mono >= state.next_failover_check {
             state.next_failover_check = now.mono + FAILOVER_CHECK_INTERVAL;
             if !dir.is_offline() && self.has_failover_candidate(index) {
                 self.fail_over(index, out);
             }
+        }
+    }
+
+    /// The directories may not show this hang: the metadata log can have its own disk, and housekeeping can be blocked
+    /// in a sync that is not counted.
+    fn check_metadata_log(&mut self, was_paused: bool, now: Now, out: &mut Outbox) {
+        if !self.partitions.is_metadata_stalled(now.mono) {
+            self.metadata_failover_at = None;
+            return self.end_fencing(FencingCause::MetadataLog, now, out);
+        }
+        let due_at = self.metadata_failover_at.filter(|_| !was_paused);
+        let due_at = due_at.unwrap_or(now.mono + (FAILOVER_AFTER - STALLED_AFTER));
+        self.metadata_failover_at = Some(due_at);
+        if now.mono < due_at || self.fencing_cause.is_some() {
+            return;
+        }
+        self.metadata_failover_at = Some(now.mono + FAILOVER_CHECK_INTERVAL);
+        if (0..self.states.len()).any(|index| self.has_failover_candidate(index)) {
+            warn!(
+                "the metadata log is unresponsive: other brokers lead the partitions until it recovers"
+            );
+            self.request_fencing(FencingCause::MetadataLog, out);
+        }
+    }
+
+    fn request_fencing(&mut self, cause: FencingCause, out: &mut Outbox) {
+        (self.fencing_cause, self.doubt_ends_at) = (Some(cause), Instant::NEVER);
+        self.partitions.set_leadership_in_doubt(true);
+        out.post(LifecycleEvent::DisksStalled(true));
+    }
+
+    /// Does nothing if the fencing has another cause.
+    fn end_fencing(&mut self, cause: FencingCause, now: Now, out: &mut Outbox) {
+        if self.fencing_cause.take_if(|it| *it == cause).is_some() {
+            self.doubt_ends_at = now.mono + METADATA_CATCH_UP_MAX;
+            out.post(LifecycleEvent::DisksStalled(false));
         }
     }
 
@@ -259,13 +303,11 @@ impl IoWatchdog {
             let error = std::io::ErrorKind::TimedOut.into();
             return self.partitions.take_offline(&Fault::new(path, error), out);
         }
-        if !std::mem::replace(&mut self.has_requested_fencing, true) {
-            self.doubt_ends_at = Instant::NEVER;
-            self.partitions.set_leadership_in_doubt(true);
+        if self.fencing_cause.is_none() {
             warn!(
                 "all log directories are unresponsive: other brokers lead the partitions until one recovers"
             );
-            out.post(LifecycleEvent::DisksStalled(true));
+            self.request_fencing(FencingCause::Directories, out);
         }
     }
 }

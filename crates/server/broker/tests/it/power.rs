@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use milena_base::{ErrorCode, Offset, Timestamp};
 use milena_broker::mailbox::{Action, Outbox};
@@ -242,6 +243,43 @@ fn a_broker_that_cannot_learn_of_its_fencing_sends_its_clients_away() {
     );
     assert!(!is_ready(&node.parts.broker));
     assert_eq!(are_closed(&mut node), [false; 3]);
+}
+
+#[test]
+fn a_broker_is_fenced_while_only_its_metadata_log_hangs() {
+    let keys = format!("{LONG_SESSION_CONFIG}replica.lag.time.max.ms=600000");
+    let mut node = start(&SimDisk::new(1), &keys);
+    register_other_broker(&mut node, true);
+    create_topic_on(&mut node, TOPIC, 1, &[1, OTHER_BROKER]);
+    let (partitions, began) = (node.parts.broker.partitions.clone(), node.now);
+    let watchdog = &mut IoWatchdog::new(partitions.clone());
+    // No mailbox may run meanwhile, because the quorum's next step would end the hang.
+    let fencing = partitions.run_metadata_step(began.mono, || {
+        let mut out = Outbox::default();
+        for seconds in 1..=30 {
+            assert!(out.is_empty(), "{seconds}");
+            node.now.mono = began.mono + Duration::from_secs(seconds);
+            watchdog.check(node.now, &mut out);
+        }
+        out
+    });
+    let is_fenced = |node: &TestNode| {
+        node.parts
+            .broker
+            .view
+            .image()
+            .cluster
+            .broker(1)
+            .unwrap()
+            .fenced
+    };
+    node.run_outbox(fencing);
+    node.advance_ms(3000);
+    assert!(is_fenced(&node));
+    let unfencing = watch(&mut node, watchdog, 1);
+    node.run_outbox(unfencing);
+    node.advance_ms(3000);
+    assert!(!is_fenced(&node));
 }
 
 #[test]
