@@ -182,8 +182,13 @@ pub(crate) fn compress(bytes: &[u8]) -> io::Result<Vec<u8>> {
 }
 
 pub(crate) fn decompress(frame: &[u8], bytes_max: usize) -> Result<Vec<u8>, Invalid> {
+    // Most objects of a backup are far below the limit, which would otherwise be allocated and cleared for each.
+    let declared = zstd::zstd_safe::get_frame_content_size(frame)
+        .ok()
+        .flatten();
+    let length = declared.map_or(bytes_max, |it| it.min(bytes_max as u64) as usize);
     let mut bytes = Vec::new();
-    decompress_into(frame, bytes_max, &mut bytes)?;
+    decompress_into(frame, length, &mut bytes)?;
     Ok(bytes)
 }
 
@@ -217,6 +222,16 @@ mod tests {
         assert_eq!(index.original(&(3..4)), 786_432..1_042_384);
         assert!(ChunkIndex::decode(262_144, 2_000_000, text).is_err());
         assert!(ChunkIndex::decode(1, i32::MAX as u32, text).is_err());
+    }
+
+    #[test]
+    fn only_the_declared_size_is_allocated_and_the_limit_applies() {
+        for length in [0, 100] {
+            let bytes = decompress(&compress(&vec![7; length]).unwrap(), 1 << 20).unwrap();
+            assert_eq!(bytes, vec![7; length]);
+            assert!(bytes.capacity() < 1024);
+        }
+        assert!(decompress(&compress(&[7; 100]).unwrap(), 99).is_err());
     }
 
     proptest::proptest! {
