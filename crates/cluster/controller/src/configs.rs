@@ -17,7 +17,7 @@ use milena_protocol::{alter_configs_response, incremental_alter_configs_response
 
 use crate::decision::{Decision, RecordList};
 use crate::error_text::error_fields;
-use crate::{Controller, RequestContext, remote_metadata};
+use crate::{Controller, RequestContext, backup_generations, remote_metadata};
 
 pub(crate) const MIN_INSYNC_REPLICAS: &str = keys::MIN_INSYNC_REPLICAS.name();
 const UNCLEAN_LEADER_ELECTION: &str = keys::UNCLEAN_LEADER_ELECTION_ENABLE.name();
@@ -25,7 +25,7 @@ const MARKER_ID: &str = "remote.storage.marker.id";
 /// These protect remote storage. Brokers, restores and recoveries set most of them, so a client may not know them.
 const STORE_GUARDS: [&str; 5] = [
     MARKER_ID,
-    "remote.storage.backup.generation",
+    backup_generations::GENERATION,
     "remote.storage.deletion.delay.ms",
     "remote.storage.deletion.enable",
     "remote.storage.read.only",
@@ -163,6 +163,7 @@ impl Controller {
                 let current = self.current(&resource);
                 let changes = changes(kind, &current, input)?;
                 remote_metadata::check_configs(&self.state.image, &resource, &current, &changes)?;
+                backup_generations::check(&current, &changes)?;
                 let new_records = self.alter_resource(&resource, &current, changes, ctx)?;
                 self.check_exists(&resource)?;
                 Ok(new_records)

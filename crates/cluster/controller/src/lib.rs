@@ -12,6 +12,7 @@
 mod acls;
 mod activation;
 mod alter_partition;
+mod backup_generations;
 mod brokers;
 mod configs;
 mod controller;

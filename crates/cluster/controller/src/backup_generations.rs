@@ -1,0 +1,61 @@
+//! Lets only the first of several brokers begin the next generation of backups. A slow controller receives a request from
+//! each, and a replaced generation would look like the history of another cluster.
+
+use milena_base::{ApiError, ErrorCode};
+use milena_config::alter::{ConfigChanges, ConfigValues};
+
+pub(crate) const GENERATION: &str = "remote.storage.backup.generation";
+
+/// Refuses a generation that does not continue the current one. Its broker finds the current one in the metadata.
+pub(crate) fn check(current: &ConfigValues, changes: &ConfigChanges) -> Result<(), ApiError> {
+    let change = changes.iter().find(|(key, _)| key == GENERATION);
+    let new = change.and_then(|(_, value)| parse(value.as_ref()?));
+    let current = current.get(GENERATION).and_then(|value| parse(value));
+    let Some(([id, origin, parent, _], [current_id, ..])) = new.zip(current) else {
+        return Ok(());
+    };
+    // The request of a broker that has found a second writer also disables deletions, so it must not fail.
+    if id == current_id || parent == current_id || origin == "second-writer" {
+        return Ok(());
+    }
+    Err(ApiError::new(
+        ErrorCode::InvalidConfig,
+        format!("Generation {id} does not continue the current generation {current_id}."),
+    ))
+}
+
+/// The id, the origin, the parent's id and the time.
+fn parse(value: &str) -> Option<[&str; 4]> {
+    let parts: [&str; 4] = Vec::from_iter(value.split('.')).try_into().ok()?;
+    (parts[0].len() == 16).then_some(parts)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_successor_replaces_a_generation() {
+        const FIRST: &str = "000000000000000a.founded.none.1";
+        const RIVAL: &str = "000000000000000b.founded.none.2";
+        const CHILD: &str = "000000000000000c.truncated.000000000000000a.3";
+        const SIBLING: &str = "000000000000000d.truncated.000000000000000a.4";
+        const SPLIT: &str = "000000000000000e.second-writer.000000000000000a.5";
+        for (current, new, is_accepted) in [
+            (None, Some(FIRST), true),
+            (Some("invalid"), Some(FIRST), true),
+            (Some(FIRST), Some(FIRST), true),
+            (Some(FIRST), None, true),
+            (Some(FIRST), Some(RIVAL), false),
+            (Some(FIRST), Some(CHILD), true),
+            (Some(CHILD), Some(SIBLING), false),
+            (Some(CHILD), Some(FIRST), false),
+            (Some(CHILD), Some(SPLIT), true),
+        ] {
+            let values = ConfigValues::from_iter(current.map(|it| (GENERATION.into(), it.into())));
+            let changes = vec![(GENERATION.to_owned(), new.map(str::to_owned))];
+            let result = check(&values, &changes);
+            assert_eq!(result.is_ok(), is_accepted, "{current:?} to {new:?}");
+        }
+    }
+}
