@@ -93,12 +93,12 @@ def _producer(topic: str, records: int) -> list[str]:
 
 def saturated(nodes: Nodes, _victim: int, seconds: int) -> None:
     """No node is sick: producers write as fast as they can, during rolling restarts and a throttled reassignment."""
-    deadline = time.monotonic() + seconds
     limits = ("retention.bytes=100000000", "segment.bytes=50000000", "file.delete.delay.ms=100")
     configs = itertools.chain.from_iterable(("--config", limit) for limit in limits)
     tool("kafka-topics", "--create", "--topic", "load", "--replica-assignment", ASSIGNMENT, *configs)
     tool("kafka-topics", "--create", "--topic", "moved", "--replica-assignment", 1)
     tools.run(_producer("moved", 5000))
+    deadline = time.monotonic() + seconds
     producers = [subprocess.Popen(_producer("load", 10**9), stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) for _ in range(2)]
     try:
         for node in itertools.cycle(NODES):

@@ -150,11 +150,7 @@ fn scene_plan(scene: SickScene, prng: &mut Prng) -> Plan {
     let (at, time) = (ONSET + prng.below(SECOND), DURATION);
     let sick = |symptom| fault(at, target, Kind::Sick { symptom, time });
     let faults = match scene {
-        // The first broker to start can lead all partitions, and then has no witnesses of its fetches.
-        SickScene::One(symptom) => vec![
-            fault(ONSET / 2, Target::Node(0), Kind::Elect),
-            sick(symptom),
-        ],
+        SickScene::One(symptom) => after_election(sick(symptom)).into(),
         SickScene::SecondFailure => vec![sick(Symptom::PacketLoss), second_failure(at, prng)],
         SickScene::AllRequired => {
             let (topic, key, value) = ("t0", "min.insync.replicas", "3");
@@ -192,6 +188,17 @@ fn scene_plan(scene: SickScene, prng: &mut Prng) -> Plan {
         batches: BATCHES,
         plant: None,
     }
+}
+
+/// The first broker to start can lead all partitions, and then has no witnesses of its fetches. The others are elected
+/// only once their peers have reached them, which takes up to two heartbeats.
+fn after_election(mut sickness: Fault) -> [Fault; 2] {
+    let election = fault(sickness.at + SECOND, Target::Node(0), Kind::Elect);
+    sickness.at += 2 * SECOND;
+    if let Kind::Sick { time, .. } = &mut sickness.kind {
+        *time -= 2 * SECOND;
+    }
+    [election, sickness]
 }
 
 fn second_failure(onset: Time, prng: &mut Prng) -> Fault {
