@@ -70,11 +70,8 @@ impl PartitionReader<'_> {
             slice.is_just_written =
                 is_in_sync && !has_backlog && follower_fetch.offset >= result.high_watermark;
         }
-        // The first pass records no position while the directory is slow, and the high watermark may be waiting for it.
-        let may_be_unrecorded =
-            matches!(self.pass, ReadPass::Retry) && follower_fetch.offset > result.high_watermark;
         let next = match self.next_read(&result) {
-            NextRead::OnChange if may_be_unrecorded => NextRead::NextRequest,
+            NextRead::OnChange if self.may_be_unrecorded(&result) => NextRead::NextRequest,
             // An out-of-sync follower may become eligible for the ISR without a change of the partition. The end of a
             // demotion has its own check, so that its partitions are not read with every fetch.
             NextRead::OnChange if !is_in_sync && !is_kept_out() => NextRead::NextRequest,
@@ -82,5 +79,10 @@ impl PartitionReader<'_> {
             next => next,
         };
         Ok((result, next))
+    }
+
+    /// The first pass records no position while the directory is slow, and the high watermark may be waiting for it.
+    fn may_be_unrecorded(&self, result: &ReadResult) -> bool {
+        matches!(self.pass, ReadPass::Retry) && self.parameters.offset > result.high_watermark.0
     }
 }
