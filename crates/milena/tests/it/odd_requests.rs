@@ -24,6 +24,17 @@ use crate::wire::{Outcome, RESPONSE_TIMEOUT, Wire, batch, produce};
 /// INVALID_REQUEST.
 const INVALID: i16 = 42;
 
+fn records_to_delete(partitions: &[i32]) -> DeleteRecordsTopic {
+    let partition = |index: &i32| DeleteRecordsPartition {
+        partition_index: *index,
+        offset: 0,
+    };
+    DeleteRecordsTopic {
+        name: "t".into(),
+        partitions: partitions.iter().map(partition).collect(),
+    }
+}
+
 #[test]
 fn an_old_version_rejects_features_of_later_versions() {
     let [port, controller] = free_ports();
@@ -108,13 +119,10 @@ fn duplicate_request_entries_get_one_response_entry() {
         .collect();
     assert_eq!(codes, [[INVALID]]);
     let delete = DeleteRecordsRequest {
-        topics: vec![DeleteRecordsTopic {
-            name: "t".into(),
-            partitions: vec![DeleteRecordsPartition::default(); 2],
-        }],
+        topics: vec![records_to_delete(&[0, 0]), records_to_delete(&[1])],
         timeout_ms: 10_000,
     };
-    assert_eq!(wire.call(&delete, 2).topics[0].partitions.len(), 1);
+    assert_eq!(wire.call(&delete, 2).topics[0].partitions.len(), 2);
     let topic = AlterReplicaLogDirTopic {
         name: "t".into(),
         partitions: vec![0, 0],

@@ -158,6 +158,19 @@ final class KnownDifferences {
                             + " (more|fewer)",
                     finding -> finding.exchange().odd
                             && partitionResults(finding.kafka()).equals(partitionResults(finding.milena()))),
+            diverging(
+                    "A transaction's first batch follows the duplicate of a batch of an earlier transaction",
+                    "Produce /responses/partitionResponses/errorCode: OUT_OF_ORDER_SEQUENCE_NUMBER, Milena NONE",
+                    KnownDifferences::followsDuplicate),
+            harmless(
+                    "DescribeTopicPartitions has a cursor near the highest partition index",
+                    "DescribeTopicPartitions /(topics|nextCursor).*",
+                    finding -> finding.kafka().at("/nextCursor/partitionIndex").asInt() < 0),
+            harmless(
+                    "DescribeTopicPartitions names an invalid topic",
+                    "DescribeTopicPartitions /(topics|nextCursor).*",
+                    finding -> finding.kafka().toString().contains("UNKNOWN_SERVER_ERROR")
+                            && finding.milena().toString().contains("INVALID_TOPIC_EXCEPTION")),
             harmless(
                     "A Metadata request has topics with and without an id",
                     "Metadata /topics: Milena has more",
@@ -214,6 +227,24 @@ final class KnownDifferences {
                             && (rejected.path("epoch").asInt() > batch.get("epoch").asInt()
                                     || earlier.errors().contains("OUT_OF_ORDER_SEQUENCE_NUMBER"));
                 });
+    }
+
+    /** The last two accepted batches of this producer and partition have the same sequence, and this one follows them. */
+    private static boolean followsDuplicate(Finding finding) {
+        JsonNode batch = finding.request().findPath("records").path(0);
+        List<JsonNode> accepted = finding.history().stream()
+                .filter(earlier -> earlier.api == PRODUCE
+                        && ok(earlier.response)
+                        && earlier.request.findPath("index").equals(finding.request().findPath("index")))
+                .map(earlier -> earlier.request.findPath("records").path(0))
+                .filter(earlier -> earlier.path("producerId").equals(batch.get("producerId")))
+                .toList();
+        int count = accepted.size();
+        if (count < 2 || !batch.path("transactional").asBoolean()) return false;
+        JsonNode last = accepted.get(count - 1);
+        int next = last.path("sequence").asInt() + last.path("last").asInt() + 1;
+        return last.path("sequence").equals(accepted.get(count - 2).path("sequence"))
+                && batch.path("sequence").asInt() == next;
     }
 
     private static boolean isFirstFetchAfterDeletion(Finding finding) {

@@ -21,9 +21,10 @@ pub(super) const API: Api = Api {
 pub(super) fn handle(
     broker: &Broker,
     caller: &Caller,
-    request: DeleteRecordsRequest,
+    mut request: DeleteRecordsRequest,
     out: &mut Outbox,
 ) -> Reply {
+    merge_duplicate_topics(&mut request);
     // If a partition is listed twice, the last offset applies and the response lists it once.
     let mut offsets = BTreeMap::new();
     for topic in &request.topics {
@@ -85,6 +86,19 @@ pub(super) fn handle(
         topics,
         ..DeleteRecordsResponse::default()
     })
+}
+
+/// The response lists each topic once.
+fn merge_duplicate_topics(request: &mut DeleteRecordsRequest) {
+    let mut positions = BTreeMap::new();
+    for topic in std::mem::take(&mut request.topics) {
+        let end = request.topics.len();
+        let position = *positions.entry(topic.name.clone()).or_insert(end);
+        match request.topics.get_mut(position) {
+            Some(first) => first.partitions.extend(topic.partitions),
+            None => request.topics.push(topic),
+        }
+    }
 }
 
 /// Returns the log start offset, and the log directory if the topic is flushed.

@@ -1,9 +1,12 @@
 //! DeleteTopics. v3: TOPIC_DELETION_DISABLED. v5: THROTTLING_QUOTA_EXCEEDED (KIP-599) and error messages. v6: topic
 //! ids.
 
+use std::collections::BTreeMap;
+
+use milena_base::{ErrorCode, Uuid};
 use milena_controller::ControllerRequest;
 use milena_metadata::Image;
-use milena_protocol::DeleteTopicsRequest;
+use milena_protocol::{DeleteTopicsRequest, DeleteTopicsResponse, Str};
 
 use super::{
     Api, Broker, Caller, Operation, Outbox, Reply, RequiredAcls, Resource, ResponseFilters,
@@ -40,30 +43,30 @@ fn authorize(
     let ControllerRequest::DeleteTopics(request) = request else {
         return;
     };
-    // Reporting an unknown topic name requires `DESCRIBE`. An unknown topic id is reported to any client.
-    let authorize_topic = |name: &str| {
-        let operation = match image.topics.named(name) {
-            Some(_) => Operation::Delete,
-            None => Operation::Describe,
-        };
-        if caller.may(Operation::Delete, Resource::Cluster) {
-            Ok(())
-        } else {
-            caller.authorize(operation, Resource::Topic(name))
+    if caller.may(Operation::Delete, Resource::Cluster) {
+        return;
+    }
+    // Any other result for a name reveals whether the topic exists, so `DESCRIBE` must not be denied.
+    let authorize_name = |name: &str| {
+        if image.topics.named(name).is_some() {
+            caller.authorize(Operation::Delete, Resource::Topic(name))?;
         }
+        caller.authorize(Operation::Describe, Resource::Topic(name))
     };
+    // An unknown topic id is reported to any client.
+    let authorize_id = |id| match image.topics.get(id) {
+        Some(topic) => caller.authorize(Operation::Delete, Resource::Topic(&topic.name)),
+        None => Ok(()),
+    };
+    let names = describable_names(caller, image, request);
     remove_unauthorized_for_controller(
         caller,
         request,
         |request| &mut request.topics,
         |response| &mut response.responses,
-        |topic| {
-            let by_id = image.topics.get(topic.topic_id).map(|topic| &topic.name);
-            topic
-                .name
-                .as_ref()
-                .or(by_id)
-                .map_or(Ok(()), |name| authorize_topic(name))
+        |topic| match &topic.name {
+            Some(name) => authorize_name(name),
+            None => authorize_id(topic.topic_id),
         },
         filters,
     );
@@ -72,7 +75,32 @@ fn authorize(
         request,
         |request| &mut request.topic_names,
         |response| &mut response.responses,
-        |name| authorize_topic(name),
+        |name| authorize_name(name),
         filters,
     );
+    filters.add(move |response: &mut DeleteTopicsResponse| {
+        let denied = ErrorCode::TopicAuthorizationFailed.code();
+        for result in &mut response.responses {
+            if result.error_code == denied && result.name.is_none() {
+                result.name = names.get(&result.topic_id).cloned();
+            }
+        }
+    });
+}
+
+/// The names of the requested topic ids that the client may learn even if it may not delete the topics.
+fn describable_names(
+    caller: &Caller,
+    image: &Image,
+    request: &DeleteTopicsRequest,
+) -> BTreeMap<Uuid, Str> {
+    let mut names = BTreeMap::new();
+    for id in request.topics.iter().map(|topic| topic.topic_id) {
+        if let Some(topic) = image.topics.get(id)
+            && caller.may(Operation::Describe, Resource::Topic(&topic.name))
+        {
+            names.insert(id, topic.name.clone());
+        }
+    }
+    names
 }

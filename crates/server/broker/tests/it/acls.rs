@@ -335,3 +335,42 @@ fn cluster_action_changes_voters_and_creates_internal_topics_only_between_nodes_
         }
     }
 }
+
+#[test]
+fn a_deletion_by_name_needs_describe_and_a_denied_one_by_id_names_the_topic() {
+    let mut node = start();
+    let acl =
+        |user, operation: AclOperation, permission: Permission| create_acls_request::AclCreation {
+            operation: operation.code(),
+            permission_type: permission.code(),
+            ..read_acl_for(user)
+        };
+    let creations = vec![
+        read_acl_for("User:alice"),
+        acl("User:bob", AclOperation::Delete, Permission::Allow),
+        acl("User:bob", AclOperation::Describe, Permission::Deny),
+    ];
+    send(&mut node, &CreateAclsRequest { creations });
+    let all_topics = MetadataRequest {
+        topics: None,
+        ..Default::default()
+    };
+    let id = send(&mut node, &all_topics).topics[0].topic_id;
+    let mut delete = |user, name: Option<&str>, topic_id| {
+        log_in_as(&mut node, user);
+        let name = name.map(Str::copy);
+        let request = DeleteTopicsRequest {
+            topics: vec![delete_topics_request::DeleteTopicState { name, topic_id }],
+            timeout_ms: 30_000,
+            ..Default::default()
+        };
+        let result = send(&mut node, &request).responses.remove(0);
+        (result.error_code, result.name)
+    };
+    let (denied, name) = (TopicAuthorizationFailed.code(), Some(Str::from("orders")));
+    assert_eq!(delete("carol", None, id), (denied, None));
+    assert_eq!(delete("alice", None, id), (denied, name.clone()));
+    let no_id = Default::default();
+    assert_eq!(delete("bob", Some("orders"), no_id), (denied, name.clone()));
+    assert_eq!(delete("bob", None, id), (0, name));
+}
