@@ -58,13 +58,34 @@ pub(crate) struct DemotionState {
     reports: HealthReports,
     /// The sick broker, and since when it has been.
     suspect: Option<(i32, Instant)>,
-    /// Since when the demoted broker has been healthy.
-    healthy_since: Option<Instant>,
+    recovery: Recovery,
     /// The count of each broker's last demotion, and when it ended.
     history: BTreeMap<i32, (u32, Instant)>,
     /// The brokers whose shutdown needs the demoted one, and until when it is delayed.
     stopping: BTreeMap<i32, Instant>,
     should_resign: bool,
+}
+
+/// How long the demoted broker has been healthy since it was last sick or fenced. Doubtful reports only pause this time,
+/// because they would not have demoted it, and a busy machine causes them every few seconds.
+#[derive(Debug, Default)]
+struct Recovery {
+    healthy_for: Duration,
+    /// The time of the last review, if the broker was healthy then.
+    healthy_at: Option<Instant>,
+}
+
+impl Recovery {
+    fn record(&mut self, is_healthy: bool, now: Instant) {
+        let previous = std::mem::replace(&mut self.healthy_at, is_healthy.then_some(now));
+        if let Some(previous) = previous.filter(|_| is_healthy) {
+            self.healthy_for += now.since(previous);
+        }
+    }
+
+    fn has_lasted(&self, time: Duration) -> bool {
+        self.healthy_at.is_some() && self.healthy_for >= time
+    }
 }
 
 /// Whether a sick controller can hand over to another voter. It outlives the controller's epoch.
@@ -105,7 +126,7 @@ impl Controller {
             R::Config(r) if r.resource_type == ConfigResource::BROKER => {
                 let stored = Demotions::read(&self.state.image.configs);
                 if stored.automatic.is_none() {
-                    demotions.healthy_since = None;
+                    demotions.recovery = Recovery::default();
                     demotions.stopping.clear();
                 }
                 demotions.stored = stored;
@@ -266,20 +287,26 @@ impl Controller {
         }
     }
 
-    /// A demotion ends after its probation, and with a restart. That of a fenced broker gives way to another finding.
+    /// A demotion ends after its probation, and with a restart. It gives way to another finding if the broker is fenced
+    /// or has completed the shortest probation.
     fn is_over(&mut self, demotion: &Demotion, has_finding: bool, now: Instant) -> bool {
         let (age_max, demotions) = (self.session_timeout(), &mut self.demotions);
-        let diagnosis = demotions.reports.diagnose(&self.state.image, age_max, now);
-        let since = demotions.healthy_since.unwrap_or(now);
-        demotions.healthy_since = diagnosis.is_healthy(demotion.broker).then_some(since);
-        let has_recovered = |since| now.since(since) >= probation(demotion.count);
+        let is_sick = demotions.suspect.is_some_and(|it| it.0 == demotion.broker);
+        if is_sick || !self.state.is_active(demotion.broker) {
+            demotions.recovery = Recovery::default();
+        } else {
+            let diagnosis = demotions.reports.diagnose(&self.state.image, age_max, now);
+            let is_healthy = diagnosis.is_healthy(demotion.broker);
+            demotions.recovery.record(is_healthy, now);
+        }
+        let required = probation(if has_finding { 1 } else { demotion.count });
         let broker = self.state.broker(demotion.broker);
         let is_over = broker
             .is_none_or(|it| it.epoch != demotion.broker_epoch || it.fenced && has_finding)
-            || demotions.healthy_since.is_some_and(has_recovered);
+            || demotions.recovery.has_lasted(required);
         if is_over {
             reached("a demotion ends");
-            demotions.healthy_since = None;
+            demotions.recovery = Recovery::default();
             demotions
                 .history
                 .insert(demotion.broker, (demotion.count, now));
@@ -338,6 +365,8 @@ impl Controller {
         let demotion = self.demotions.stored.enforced()?;
         let mut isr = partition.isr.clone();
         isr.retain(|id| self.state.is_active(*id) && self.state.has_online_replica(partition, *id));
+        // Until a broker's first heartbeat, a new controller does not know its `min.insync.replicas`.
+        isr.retain(|id| self.demotions.reports.has_heartbeat(*id));
         let is_removable = demotion.excludes(partition, &isr, self.isr_floor(key))
             || planted(Plant::DemotionBelowMinIsr);
         (is_removable && partition.isr.contains(&demotion.broker)).then_some(demotion.broker)

@@ -87,14 +87,14 @@ struct Report {
     min_isr: usize,
 }
 
-/// The latest report of each broker that takes part. Apache Kafka's brokers and older ones send none.
+/// The report in each broker's latest heartbeat. Apache Kafka's brokers and older ones send none.
 #[derive(Debug, Default)]
-pub(crate) struct HealthReports(BTreeMap<i32, Report>);
+pub(crate) struct HealthReports(BTreeMap<i32, Option<Report>>);
 
 impl HealthReports {
     pub fn on_heartbeat(&mut self, request: &BrokerHeartbeatRequest, now: Instant) {
         let Some(peers) = &request.peer_health else {
-            self.0.remove(&request.broker_id);
+            self.0.insert(request.broker_id, None);
             return;
         };
         let report = Report {
@@ -106,22 +106,28 @@ impl HealthReports {
             demotion_delay: Duration::from_millis(request.demotion_delay_ms.max(0) as u64),
             min_isr: request.min_insync_replicas.max(0) as usize,
         };
-        self.0.insert(request.broker_id, report);
+        self.0.insert(request.broker_id, Some(report));
     }
 
     pub fn remove(&mut self, broker: i32) {
         self.0.remove(&broker);
     }
 
+    /// Whether this controller has received a heartbeat since the broker registered.
+    pub fn has_heartbeat(&self, broker: i32) -> bool {
+        self.0.contains_key(&broker)
+    }
+
     /// The longest timeout that an operator has set on a broker.
     pub fn demotion_delay(&self) -> Duration {
-        let delays = self.0.values().map(|report| report.demotion_delay);
+        let delays = self.0.values().flatten().map(|it| it.demotion_delay);
         delays.max().unwrap_or_default()
     }
 
     /// The largest default of `min.insync.replicas` among the brokers.
     pub fn min_isr(&self) -> usize {
-        self.0.values().map(|it| it.min_isr).max().unwrap_or(0)
+        let reports = self.0.values().flatten();
+        reports.map(|it| it.min_isr).max().unwrap_or(0)
     }
 
     /// Evaluates the reports of the active brokers that are at most `age_max` old.
@@ -131,14 +137,16 @@ impl HealthReports {
         age_max: Duration,
         now: Instant,
     ) -> Diagnosis<'a> {
-        let is_valid = |(id, report): &(&i32, &Report)| {
-            let broker = image.cluster.broker(**id);
+        let is_valid = |(id, report): &(i32, &Report)| {
+            let broker = image.cluster.broker(*id);
             broker.is_some_and(|it| it.is_active() && it.epoch == report.broker_epoch)
                 && now.since(report.received_at) <= age_max
         };
-        let reports = self.0.iter().filter(is_valid);
+        let latest = self.0.iter();
+        let reports = latest.filter_map(|(id, report)| Some((*id, report.as_ref()?)));
         Diagnosis {
-            reports: reports.map(|(id, report)| (*id, report)).collect(),
+            reports: reports.filter(is_valid).collect(),
+            heartbeats: self,
             image,
             now,
         }
@@ -148,6 +156,7 @@ impl HealthReports {
 /// The health of the cluster at one moment.
 pub(crate) struct Diagnosis<'a> {
     reports: BTreeMap<i32, &'a Report>,
+    heartbeats: &'a HealthReports,
     image: &'a Image,
     now: Instant,
 }
@@ -161,11 +170,15 @@ impl Diagnosis<'_> {
     }
 
     /// Whether a broker reports healthy disks, and at least half of its links are good. The others may lead to another
-    /// sick broker.
+    /// sick broker. If it has stopped reporting, only its links count.
     pub fn is_healthy(&self, broker: i32) -> bool {
+        let sends_no_reports = matches!(self.heartbeats.0.get(&broker), Some(None));
         let peers = self.peers_of(broker);
-        let good = peers.iter().filter(|id| self.is_link_good(broker, **id));
-        self.has_good_disks(broker) && good.count() * 2 >= peers.len()
+        // A peer that has restarted reports nothing about a broker that it cannot reach.
+        let is_good =
+            |id: &&i32| self.seen(**id, broker).is_some() && self.is_link_good(broker, **id);
+        let good = peers.iter().filter(is_good);
+        (sends_no_reports || self.has_good_disks(broker)) && good.count() * 2 >= peers.len()
     }
 
     fn active_brokers(&self) -> impl Iterator<Item = &Broker> {
@@ -185,8 +198,11 @@ impl Diagnosis<'_> {
 
     /// A broker's faulty log directories, if most other brokers have none.
     fn self_reported(&self, broker: i32) -> Option<Finding> {
+        // Older metadata versions register no directories.
+        let online = &self.image.cluster.broker(broker)?.directories;
         let dirs = self.recent_report(broker)?.dirs.iter();
         let faults: BTreeMap<Uuid, Cause> = dirs
+            .filter(|dir| online.is_empty() || online.contains(&dir.directory_id))
             .filter_map(|dir| Some((dir.directory_id, dir_fault(dir)?)))
             .collect();
         let cause = *faults.values().min()?;
@@ -196,8 +212,7 @@ impl Diagnosis<'_> {
         if others.filter(is_healthy).count() * 2 < self.reports.len() {
             return None;
         }
-        let mut online = self.image.cluster.broker(broker)?.directories.iter();
-        let is_whole_broker = online.all(|id| faults.contains_key(id));
+        let is_whole_broker = online.iter().all(|id| faults.contains_key(id));
         Some(Finding {
             broker,
             cause,

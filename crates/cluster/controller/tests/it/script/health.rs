@@ -17,6 +17,7 @@ impl Script {
             "healthy" => self.healthy(&ids(args.positional[0], ',')),
             "reports" => self.reports(args),
             "silent" => drop(self.health.remove(&args.positional[0].parse().unwrap())),
+            "no-reports" => self.no_reports(args),
             "successors" => self.harness.controller.set_has_successors(true),
             "run" => return self.run(args),
             other => panic!("no command {other}"),
@@ -73,6 +74,18 @@ impl Script {
                 (peer.disk_stalled_ms, peer.replication_stalled_ms) =
                     (number("disk"), number("replication"));
             }
+        }
+    }
+
+    /// `no-reports 2`: its heartbeats have none. `no-reports 3 about=2`: they omit these peers.
+    fn no_reports(&mut self, args: &Args) {
+        let id: i32 = args.positional[0].parse().unwrap();
+        let peers = &mut self.health.get_mut(&id).unwrap().peer_health;
+        match (args.keyed.get("about"), peers.as_mut()) {
+            (Some(about), Some(peers)) => {
+                peers.retain(|it| !ids(about, ',').contains(&it.broker_id))
+            }
+            _ => *peers = None,
         }
     }
 
