@@ -9,9 +9,11 @@ use milena_broker::mailbox::{Action, Mailbox, MetadataEvent, Outbox, Publisher};
 use milena_broker::start::{HostInfo, Parts, start};
 use milena_config::{NodeConfig, Properties};
 use milena_disk::{Disk, SimDisk};
-use milena_metadata::Provenance;
+use milena_metadata::{ConfigResource, DEMOTION_STATE, Provenance};
 use milena_node_dirs::format::{FormatRequest, format};
-use milena_protocol::{MetadataRecord, PartitionRecord, RemoveTopicRecord, TopicRecord};
+use milena_protocol::{
+    ConfigRecord, MetadataRecord, PartitionRecord, RemoveTopicRecord, TopicRecord,
+};
 
 use crate::keys::{create_topic_on, set_config};
 use crate::replica::{CLUSTER, at};
@@ -79,6 +81,41 @@ fn a_log_is_deleted_by_a_record_but_only_marked_stray_by_a_snapshot() {
         let mut names = entries.iter().map(|entry| &entry.name);
         let name = names.find(|name| name.starts_with("again-0")).unwrap();
         assert!(name.ends_with(suffix), "{name}");
+    }
+}
+
+#[test]
+fn a_higher_min_insync_replicas_checks_at_once_whether_the_isr_needs_the_demoted_broker() {
+    let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1));
+    let mut publisher = Publisher::new(start_on(&disk).broker, None, Prng::new(1));
+    let config =
+        |resource_type, resource: &'static str, name: &'static str, value: &'static str| {
+            MetadataRecord::from(ConfigRecord {
+                resource_type,
+                resource_name: resource.into(),
+                name: name.into(),
+                value: Some(value.into()),
+            })
+        };
+    let batch = |offset, records| MetadataEvent::Batch {
+        records,
+        last_record: Provenance {
+            offset: milena_base::Offset(offset),
+            ..Provenance::default()
+        },
+    };
+    let demotion = "version=1;broker=2;epoch=1;enforced=true;cause=slow-disk;witnesses=;directories=;count=1;stopping=";
+    let mut records = topic_records(Uuid::from_parts(1, 1)).to_vec();
+    records.push(config(ConfigResource::BROKER, "", DEMOTION_STATE, demotion));
+    for event in [batch(2, records), MetadataEvent::CaughtUp] {
+        publisher.step(event, at(1), &mut Outbox::default());
+    }
+    for (offset, value, expects_check) in [(3, "3", true), (4, "2", false)] {
+        let change = config(ConfigResource::TOPIC, "again", "min.insync.replicas", value);
+        let mut out = Outbox::default();
+        publisher.step(batch(offset, vec![change]), at(1), &mut out);
+        let has_check = out.actions.iter().any(|it| matches!(it, Action::InSync(_)));
+        assert_eq!(has_check, expects_check, "{value}");
     }
 }
 

@@ -11,7 +11,7 @@ use tracing::warn;
 use super::Publisher;
 use crate::broker::Broker;
 use crate::events::maintenance::CleanerEvent;
-use crate::events::replication::FollowersEvent;
+use crate::events::replication::{FollowersEvent, InSyncEvent};
 use crate::events::reply::Outbox;
 use crate::partitions::hosted::Hosted;
 use crate::partitions::unopened::UnopenedLog;
@@ -118,11 +118,18 @@ fn apply_topic_settings(
     if partition.set_min_insync(settings.min_insync_replicas) {
         broker.waiting.on_high_watermark_moved(id, hosted, out);
     }
+    let min_isr_before = hosted.rules().min_isr;
     hosted.set_rules(topic_rules::rules(
         settings,
         id.partition,
         broker.view.node(),
     ));
+    // The ISR may now need the demoted broker, whose fetches do not read an unchanged partition.
+    if hosted.rules().min_isr > min_isr_before
+        && broker.view.stored_demotions().enforced().is_some()
+    {
+        out.post(InSyncEvent::CheckIsr(id));
+    }
     partition.set_mirror_state(settings.mirror.state);
     let options = broker.view.log_options(settings, id);
     let is_tiered = partition.with_log(|log| {
