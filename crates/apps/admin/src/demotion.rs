@@ -17,6 +17,8 @@ const DEMOTED_BROKERS: &str = "demoted.brokers";
 const DEMOTION_STATE: &str = "broker.demotion.state";
 /// The cause of a demotion by the operator.
 pub const MANUAL: &str = "manual";
+/// The cause of a demotion for lack of space.
+pub(crate) const FULL_DISK: &str = "full-disk";
 
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);

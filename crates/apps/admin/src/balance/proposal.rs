@@ -10,7 +10,9 @@ use super::log_dirs::{self, DirMove, capacity, usable_dirs};
 use super::marks::is_draining;
 use super::status::{Status, Transfer};
 use super::{DEFAULT_THROTTLE, Failure, State, estimate, name, notes, obsolete_moves};
+use crate::demotion::FULL_DISK;
 use crate::reassignments::Reassignment;
+use crate::snapshot::Broker;
 use crate::throttles::FOLLOWER_RATE;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -172,14 +174,16 @@ pub(super) fn rate(state: &State, requested: Option<u64>) -> u64 {
 }
 
 pub(super) fn broker_state(state: &State, id: i32) -> BrokerState {
+    let is_full = |broker: &Broker| broker.demotion.iter().any(|it| *it.cause == *FULL_DISK);
     match state.snapshot.brokers.get(&id) {
         // The controller rejects an unregistered broker in a reassignment, as it does a cordoned one.
         None if state.snapshot.lists_fenced_brokers => BrokerState::Cordoned,
         None => BrokerState::Offline,
         Some(broker) if broker.is_fenced => BrokerState::Offline,
         Some(broker) if is_draining(broker) => BrokerState::Cordoned,
-        // It keeps its replicas, and receives no others.
-        Some(broker) if broker.is_demoted() => BrokerState::Offline,
+        // It keeps its replicas, and receives no others. A full one stays demoted until replicas move away, and its
+        // capacity keeps others out.
+        Some(broker) if broker.is_demoted() && !is_full(broker) => BrokerState::Offline,
         Some(broker) if broker.log_dirs.is_ok() && usable_dirs(broker).next().is_none() => {
             BrokerState::Offline
         }

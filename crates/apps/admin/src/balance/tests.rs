@@ -687,3 +687,23 @@ fn continuous_takes_over_a_command_whose_target_is_lost() {
         );
     }
 }
+
+#[test]
+fn replicas_leave_a_demoted_broker_only_if_it_is_full() {
+    for (cause, is_relieved) in [("full-disk", true), ("slow-disk", false)] {
+        let mut snapshot = cluster(4, &[&[2, 3, 1][..]; 4]);
+        (0..4).for_each(|index| partition(&mut snapshot, index).isr = vec![2, 3]);
+        dirs(&mut snapshot, 1)[0].usable_bytes = Some(0);
+        snapshot.brokers.get_mut(&1).unwrap().demotion = Some(crate::snapshot::DemotedBroker {
+            broker_id: 1,
+            cause: cause.into(),
+            is_enforced: true,
+            ..Default::default()
+        });
+        let moves = propose(&state(&snapshot), &Goal::Balance, None)
+            .unwrap()
+            .moves;
+        let leaves = moves.iter().any(|it| it.to.iter().all(|id| id.0 != 1));
+        assert_eq!(leaves, is_relieved, "{cause}");
+    }
+}
