@@ -14,7 +14,8 @@ fn check(scene: SickScene, branches: &[&str]) {
         outcome.failure, None,
         "cargo xtask sim --sick --seed {seed}"
     );
-    for branch in branches {
+    // Only a build with plants records branches. The scene's invariants apply in every build.
+    for branch in branches.iter().filter(|_| cfg!(feature = "plants")) {
         assert!(outcome.reached.contains(branch), "seed {seed}: {branch}");
     }
 }
