@@ -94,10 +94,16 @@ impl ShardOperation<TxnShard> for EndTxn {
                 let write = Write::new(vec![record]).respond(reply_handle, Ok(producer));
                 Some(write.with_post_write_action(PostWriteAction::Prepared(vec![self.id])))
             }
-            Err(error) => {
-                context.reply(reply_handle, Err(error));
-                None
-            }
+            Err(error) => match self.possibly_stale_state(shard) {
+                Some(state) => {
+                    let record = shard.state_record(self.id, state);
+                    Some(Write::new(vec![record]).respond(reply_handle, Err(error)))
+                }
+                None => {
+                    context.reply(reply_handle, Err(error));
+                    None
+                }
+            },
         }
     }
 
@@ -107,6 +113,23 @@ impl ShardOperation<TxnShard> for EndTxn {
 }
 
 impl EndTxn {
+    /// The stored state, if another coordinator may have begun the transaction that this request commits.
+    ///
+    /// With KIP-890, a partition's leader begins the transaction, and can know of a new coordinator before the producer
+    /// and the old coordinator do. INVALID_TXN_STATE would end the producer, so the state is written again first. Only
+    /// the current coordinator can commit that record.
+    fn possibly_stale_state(&self, shard: &TxnShard) -> Option<Transaction> {
+        let transaction = shard.transactions.get(&self.id)?;
+        let is_next_commit = self.committed
+            && self.client_version >= EPOCH_BUMP_MIN_VERSION
+            && producer_of(transaction) == self.producer;
+        let is_idle = matches!(
+            transaction.state,
+            State::Empty | State::CompleteCommit | State::CompleteAbort
+        );
+        (is_next_commit && is_idle).then(|| transaction.clone())
+    }
+
     /// The producer's id and epoch after the request, and the transaction if it changes.
     fn transition(
         &self,

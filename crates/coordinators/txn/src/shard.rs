@@ -97,7 +97,7 @@ impl TxnShard {
     pub(crate) fn state_record(&self, id: Str, transaction: Transaction) -> TxnRecord {
         let before = self.transactions.get(&id);
         milena_base::invariant!(
-            before.is_none_or(|before| transaction.may_follow(before)),
+            before.is_none_or(|before| transaction == *before || transaction.may_follow(before)),
             "the transaction of {id} changes from {before:?} to {transaction:?}"
         );
         TxnRecord {
