@@ -102,8 +102,6 @@ public final class Groups {
     private ConsumerGroup group = null;
     /** The member of the last heartbeat, as it is by then. */
     private ConsumerGroupMember changing = null;
-    /** What the members subscribe to is looked at with the next heartbeat, also where that changes nothing. */
-    private boolean isStale = true;
     /** Targets that change in this step. */
     private final Map<String, Assignment> ours = new TreeMap<>();
     private final Map<String, Assignment> theirs = new TreeMap<>();
@@ -128,7 +126,6 @@ public final class Groups {
             case "topic" -> {
                 Uuid id = new Uuid(Long.parseLong(words[2]), Long.parseLong(words[3]));
                 image.put(new Topic(words[1], id, Integer.parseInt(words[4])));
-                isStale |= group.subscribedTopicNames().containsKey(words[1]);
             }
             case "member" -> member(words);
             case "leave" -> {
@@ -151,7 +148,6 @@ public final class Groups {
         LogContext log = new LogContext();
         group = new ConsumerGroup(log, new SnapshotRegistry(log), "g");
         changing = null;
-        isStale = true;
         count("groups");
     }
 
@@ -159,7 +155,7 @@ public final class Groups {
         return word.equals("-") ? Optional.empty() : Optional.of(word);
     }
 
-    /** member ID INSTANCE ASSIGNOR TOPICS assign|late|keep */
+    /** member ID INSTANCE ASSIGNOR TOPICS assign|keep */
     private void member(String[] words) {
         String id = words[1];
         Optional<String> instance = text(words[2]);
@@ -180,9 +176,8 @@ public final class Groups {
             .build();
         List<CoordinatorRecord> records = new ArrayList<>();
         if (!words[5].equals("keep")) {
-            records = assign(old, updated, words[5].equals("late") && !isStale);
+            records = assign(old, updated);
         }
-        isStale = false;
         if (replaces) {
             Assignment target = group.targetAssignment(replaced.memberId());
             group.removeMember(replaced.memberId());
@@ -207,14 +202,15 @@ public final class Groups {
         return new ConsumerGroupMember.Builder(member).updateWith(value).build();
     }
 
-    private List<CoordinatorRecord> assign(ConsumerGroupMember old, ConsumerGroupMember updated, boolean late) {
+    private List<CoordinatorRecord> assign(ConsumerGroupMember old, ConsumerGroupMember updated) {
         Map<String, SubscriptionCount> names = group.computeSubscribedTopicNames(old, updated);
         Map<String, Integer> regexes = group.computeSubscribedRegularExpressions(old, updated);
         int members = group.numMembers();
         if (!group.hasMember(updated.memberId()) && !group.hasStaticMember(updated.instanceId())) {
             members++;
         }
-        SubscriptionType type = late ? group.subscriptionType() : ConsumerGroup.subscriptionType(regexes, names, members);
+        // Without a new group epoch, Kafka's coordinator leaves this member out of the type. KAFKA.md lists the difference.
+        SubscriptionType type = ConsumerGroup.subscriptionType(regexes, names, members);
         String assignor = group.computePreferredServerAssignor(old, updated).orElse(fallback);
         UpdatedMembersAndTargetAssignmentView<ConsumerGroupMember, Assignment> view =
             new UpdatedMembersAndTargetAssignmentView<>(

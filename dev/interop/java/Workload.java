@@ -12,17 +12,20 @@ import org.apache.kafka.common.serialization.*;
 /**
  * Apache Kafka's own clients at work, all in this process: an idempotent producer, a transactional one of which every
  * seventh transaction is aborted, and two members of a group that read what is committed. Arguments: bootstrap servers,
- * a topic for each producer, records a second. Standard input: "progress" or "end". Standard output: a line for each.
+ * a topic for each producer, records a second. Standard input: "progress", "mixed" or "end". Standard output: a line for each.
  * Every value is sent once, so that a value at two offsets was appended twice.
  */
 public final class Workload {
     static final String GROUP = "workers";
     static final int IN_A_TRANSACTION = 10;
+    static final int RESTARTS_MAX = 2;
     static final long PATIENCE_MS = 90_000;
 
     static String bootstrap, plain, transactional;
     static int perSecond;
     static volatile boolean ends, closes;
+    /** Whether the cluster has Apache Kafka nodes. Just after losing its partition, their coordinator can fail a commit. */
+    static volatile boolean isMixed;
     static final Set<String> acked = ConcurrentHashMap.newKeySet();
     static final Set<String> aborted = ConcurrentHashMap.newKeySet();
     static final Set<String> read = ConcurrentHashMap.newKeySet();
@@ -42,6 +45,9 @@ public final class Workload {
         for (String line = in.readLine(); line != null; line = in.readLine()) {
             if (line.equals("progress")) {
                 System.out.println("sent " + sent + " committed " + committed + " read " + read.size());
+            } else if (line.equals("mixed")) {
+                isMixed = true;
+                System.out.println(line);
             } else if (line.equals("end")) {
                 ends = true;
                 for (Thread thread : producers) thread.join();
@@ -97,6 +103,16 @@ public final class Workload {
     }
 
     static void produceInTransactions() throws Exception {
+        for (int restarts = 0; !ends; restarts++) {
+            try { produceInTransactions("t" + restarts + "-"); }
+            catch (ProducerFencedException | InvalidTxnStateException why) {
+                if (!isMixed || restarts == RESTARTS_MAX) throw why;
+                System.err.println("the transactional producer restarts: " + why);
+            }
+        }
+    }
+
+    static void produceInTransactions(String prefix) throws Exception {
         try (KafkaProducer<String, String> producer = producer("mover")) {
             producer.initTransactions();
             for (long number = 0, n = 0; !ends; number++) {
@@ -105,8 +121,8 @@ public final class Workload {
                 try {
                     producer.beginTransaction();
                     for (int i = 0; i < IN_A_TRANSACTION; i++, n++) {
-                        values.add("t" + n);
-                        producer.send(new ProducerRecord<>(transactional, (String) null, "t" + n));
+                        values.add(prefix + n);
+                        producer.send(new ProducerRecord<>(transactional, (String) null, prefix + n));
                     }
                     producer.flush();
                     if (commits) commit(producer); else producer.abortTransaction();
@@ -114,6 +130,10 @@ public final class Workload {
                     System.err.println("a transaction is aborted: " + why);
                     commits = false;
                     producer.abortTransaction();
+                } catch (ProducerFencedException | InvalidTxnStateException why) {
+                    // The next producer aborts the transaction, so no reader may see it.
+                    aborted.addAll(values);
+                    throw why;
                 }
                 (commits ? acked : aborted).addAll(values);
                 if (commits) committed.addAndGet(values.size());

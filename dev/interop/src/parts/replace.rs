@@ -127,6 +127,12 @@ impl Workload {
         Ok([number("sent")?, number("committed")?, number("read")?])
     }
 
+    /// Lets the transactional producer restart after a fatal error, which Apache Kafka's coordinator can return when it
+    /// is replaced. The rejected transaction must still be invisible.
+    fn expect_kafka_nodes(&mut self) -> Result<(), String> {
+        self.request("mixed").map(drop)
+    }
+
     /// Stops the clients and returns their summary, or fails if a record was lost or duplicated.
     pub(super) fn end(&mut self) -> Result<String, String> {
         let line = self.request("end")?;
@@ -198,6 +204,7 @@ fn replace_under_load(
     load: &Load,
     started_at: Instant,
 ) -> Result<(), String> {
+    workload.expect_kafka_nodes()?;
     workload.wait_for_progress(load.between)?;
     for vendor in [Milena, Kafka] {
         for id in NODES {

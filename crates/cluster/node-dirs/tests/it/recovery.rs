@@ -165,10 +165,10 @@ fn a_sole_voter_recovers_from_any_damaged_byte_and_loses_nothing_if_a_snapshot_c
     let len = || intact.files(Path::new(PARTITION))[name].len() as u64;
     let open = |sim: &SimDisk| Replica::open(&shared(sim), Path::new("/data"), 1 << 20, at(9));
     let (mut replica, start) = (open(&intact).unwrap(), len());
-    let mut ends = Vec::new();
+    let mut end_positions = Vec::new();
     for value in 0..5 {
         set_key(&mut replica, value);
-        ends.push(len());
+        end_positions.push(len());
         if value == 1 {
             replica.snapshot(at(9)).unwrap();
         }
@@ -182,7 +182,7 @@ fn a_sole_voter_recovers_from_any_damaged_byte_and_loses_nothing_if_a_snapshot_c
         let replica = open(&sim).unwrap_or_else(|error| panic!("{position}: {error}"));
         assert!(replica.active.unwrap().0 > EPOCH_STEP, "{position}");
         drop(replica);
-        let batch = ends.partition_point(|end| *end <= position);
+        let batch = end_positions.partition_point(|end| *end <= position);
         let expected = if batch <= 1 { 4 } else { batch - 1 };
         let configs = image_of(&sim).configs;
         let value = configs.value(&ConfigResource::default_broker(), "key");

@@ -251,13 +251,8 @@ impl History {
                 topics.join(",")
             }
         );
-        let epochs = self.driver.epochs;
-        let target = match self.send_heartbeat(request)? {
-            true if self.driver.epochs > epochs => "assign",
-            // The member's epoch is stale, so its changes are ignored.
-            true => "late",
-            false => "keep",
-        };
+        let has_new_target = self.send_heartbeat(request)?;
+        let target = if has_new_target { "assign" } else { "keep" };
         writeln!(out, "{line} {target}")?;
         self.write_members(out)?;
         for (member, topics) in self.driver.recorded.drain(..) {

@@ -90,8 +90,6 @@ pub struct Driver {
     pub written: Vec<String>,
     /// The number of computed target assignments.
     pub computed: usize,
-    /// The number of group epoch bumps.
-    pub epochs: usize,
 }
 
 impl Driver {
@@ -122,7 +120,6 @@ impl Driver {
             recorded: Vec::new(),
             written: Vec::new(),
             computed: 0,
-            epochs: 0,
         };
         let epoch = Epoch(1);
         driver.step(Event::Elected { shard: 0, epoch });
@@ -221,7 +218,6 @@ impl Driver {
                 return self.written.push(key_fields.member_id.to_string());
             }
             Key::ConsumerGroupTargetAssignmentMetadata(_) => return self.computed += 1,
-            Key::ConsumerGroupMetadata(_) => return self.epochs += 1,
             Key::ConsumerGroupTargetAssignmentMember(key_fields) => {
                 key_fields.member_id.to_string()
             }
