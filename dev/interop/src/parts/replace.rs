@@ -129,7 +129,7 @@ impl Workload {
 
     /// Lets the transactional producer restart after a fatal error, which Apache Kafka's coordinator can return when it
     /// is replaced. The rejected transaction must still be invisible.
-    fn expect_kafka_nodes(&mut self) -> Result<(), String> {
+    pub(super) fn expect_kafka_nodes(&mut self) -> Result<(), String> {
         self.request("mixed").map(drop)
     }
 

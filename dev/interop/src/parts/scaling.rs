@@ -64,6 +64,7 @@ fn replace_kafka() -> Result<(), String> {
         add_controller(&cluster, id)?;
     }
     let mut workload = start_workload(&cluster, &[1, 2, 3, 4])?;
+    workload.expect_kafka_nodes()?;
     for id in [4, 5, 6] {
         cluster.format(id, Voters::Discovered)?;
         cluster.launch(id)?;

@@ -332,7 +332,10 @@ fn offsets_at_the_ends_of_their_range_do_not_overflow() {
         (-2, (0, 0), 0, vec![(1, 2, 1)]),
         (MAX, (MAX - 1, MAX - 1), 0, vec![]),
     ] {
-        let mut node = start_with("share.coordinator.snapshot.update.records.per.snapshot=1");
+        let mut node = start_with(
+            "share.coordinator.snapshot.update.records.per.snapshot=1\n\
+             offsets.topic.replication.factor=1\noffsets.topic.num.partitions=1",
+        );
         let topic = create_topic(&mut node, "t", &[]);
         init_group(&mut node, topic, &[]);
         produce(&mut node, "t", 3);
