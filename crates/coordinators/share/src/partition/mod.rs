@@ -288,7 +288,11 @@ impl Deliveries {
     /// Updates the locks, counters and index when consecutive runs are replaced by others.
     fn account(&mut self, before: &[Run<Cell>], after: &[Run<Cell>]) {
         self.snapshot_bytes += snapshot_bytes(after) - snapshot_bytes(before);
-        // Additions come first, because a lock is dropped as soon as it has no records.
+        // A run can be so long that counting it twice would overflow.
+        for run in before {
+            self.count(run.value, -run.len());
+        }
+        // Locks are held before they are released, because a lock is dropped as soon as it has no records.
         for run in after {
             self.count(run.value, run.len());
             if let Some(lock) = run.value.lock() {
@@ -299,7 +303,6 @@ impl Deliveries {
             }
         }
         for run in before {
-            self.count(run.value, -run.len());
             if let Some(lock) = run.value.lock() {
                 self.locks.release(lock, run.len());
             }
