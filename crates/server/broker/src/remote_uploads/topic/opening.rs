@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use milena_base::{BrokerId, Epoch, Instant, Now, Uuid};
+use milena_base::{BrokerId, Epoch, Instant, Now, Plant, Uuid, planted};
 use milena_controller::ControllerResponse;
 use milena_protocol::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use milena_tiered::catalog::snapshot::{self, Origin};
@@ -138,6 +138,8 @@ impl MetadataTopic {
                 options.replication_key
             );
         }
+        let is_flushed = !planted(Plant::UnflushedUploadRecord);
+        let flush_messages = if is_flushed { 1 } else { i64::MAX };
         let configs = [
             ("cleanup.policy", "delete".to_owned()),
             ("retention.ms", options.retention_ms.to_string()),
@@ -146,7 +148,7 @@ impl MetadataTopic {
             ("remote.storage.enable", "false".to_owned()),
             ("unclean.leader.election.enable", "false".to_owned()),
             // Milena flushes the topic in any case, but Apache Kafka's brokers need the key.
-            ("flush.messages", "1".to_owned()),
+            ("flush.messages", flush_messages.to_string()),
         ];
         let config = |(name, value): (&'static str, String)| CreatableTopicConfig {
             name: name.into(),
