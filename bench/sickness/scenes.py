@@ -11,7 +11,16 @@ from functools import partial
 
 from harness import BenchError, tools
 
-from .nodes import ASSIGNMENT, BROKER_PORT, CONTROLLER_PORT, NODES, SERVERS, Nodes, shell, tool
+from .nodes import (
+    ASSIGNMENT,
+    BROKER_PORT,
+    CONTROLLER_PORT,
+    NODES,
+    SERVERS,
+    Nodes,
+    shell,
+    tool,
+)
 
 Scene = Callable[[Nodes, int, int], None]
 
