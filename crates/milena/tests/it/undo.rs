@@ -91,6 +91,7 @@ fn expired_records_and_deleted_topics_stay_in_the_bucket_for_the_delay() {
 /// The manual's command with these words, with its placeholders replaced.
 fn manual_command(words: &str, replacements: &[(&str, &str)]) -> Command {
     let text = MANUAL.replace("\\\n", "");
+    let text = text.replace("kafka-topics.sh", "milena kafka-topics");
     let mut lines = text.lines().map(str::trim);
     let line = lines.find(|it| it.starts_with("milena ") && it.contains(words));
     let mut command = Command::new(env!("CARGO_BIN_EXE_milena"));
