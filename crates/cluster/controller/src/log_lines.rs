@@ -260,7 +260,7 @@ impl ChangeLog {
 
 fn demotion_lines(state: &ControllerState, record: &ConfigRecord) -> Vec<LogLine> {
     let old = Demotions::read(&state.image.configs).automatic;
-    let new: Option<Demotion> = record.value.as_ref().and_then(|text| text.parse().ok());
+    let new = record.value.as_deref().and_then(Demotion::parse);
     let ended = old.filter(|old| new.as_ref().is_none_or(|new| new.broker != old.broker));
     let ended = ended.map(|old| LogLine {
         text: format!("broker {} is no longer considered sick", old.broker),

@@ -107,7 +107,7 @@ impl Demotion {
     }
 
     /// Returns `None` for a text that is malformed or has another version.
-    fn parse(text: &str) -> Option<Demotion> {
+    pub fn parse(text: &str) -> Option<Demotion> {
         let fields: BTreeMap<&str, &str> = text
             .split(';')
             .filter_map(|it| it.split_once('='))
@@ -144,14 +144,6 @@ impl Display for Demotion {
             self.count,
             join(&self.stopping, ":"),
         )
-    }
-}
-
-impl FromStr for Demotion {
-    type Err = ();
-
-    fn from_str(text: &str) -> Result<Demotion, ()> {
-        Demotion::parse(text).ok_or(())
     }
 }
 
