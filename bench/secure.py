@@ -23,15 +23,15 @@ def certificate(directory: str, key: str) -> str:
     return paths[2]
 
 
-def listener(pem: str) -> str:
-    """The properties of a listener called TLS."""
+def listener(pem: str, name: str = "tls") -> str:
+    """The TLS properties of a listener."""
     keys = {
         "ssl.keystore.type": "PEM",
         "ssl.keystore.location": pem,
         "ssl.enabled.protocols": PROTOCOL,
         "ssl.cipher.suites": CIPHER,
     }
-    return "".join(f"listener.name.tls.{key}={value}\n" for key, value in keys.items())
+    return "".join(f"listener.name.{name}.{key}={value}\n" for key, value in keys.items())
 
 
 def authorizer() -> str:

@@ -21,8 +21,10 @@ from .processes import ProcessGroup
 
 CLUSTER_ID = "AAAAAAAAQACAAAAAAAAAAQ"
 # The offsets of a node's ports from the cluster's base port plus the node id.
-TLS_PORT, PROXIED_PORT, PROXY_PORT, CONTROLLER_PORT = 20, 30, 40, 50
-PORT_OFFSETS = (0, TLS_PORT, PROXIED_PORT, PROXY_PORT, CONTROLLER_PORT)
+SCRAM_PORT, TLS_PORT, PROXIED_PORT, PROXY_PORT, CONTROLLER_PORT = 10, 20, 30, 40, 50
+PORT_OFFSETS = (0, SCRAM_PORT, TLS_PORT, PROXIED_PORT, PROXY_PORT, CONTROLLER_PORT)
+PROTOCOLS = "CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,PROXIED:PLAINTEXT,TLS:SSL,SCRAM:SASL_SSL"
+SCRAM_MECHANISM, SCRAM_MODULE = "SCRAM-SHA-512", "org.apache.kafka.common.security.scram.ScramLoginModule"
 API_VERSIONS = struct.pack(">ihhih", 10, 18, 0, 1, -1)
 # The flags of Kafka's start scripts.
 JVM_FLAGS = [
@@ -48,10 +50,10 @@ PRODUCTION_HEAP_GIB = 6
 
 @dataclass(frozen=True)
 class Broker:
-    """`name` is `milena`, `kafka`, or `before` with another Milena binary as `build`."""
+    """`name` is `milena`, `kafka`, or `before` with another build of Milena as `binary`."""
 
     name: str
-    build: str = ""
+    binary: str = ""
 
     @property
     def is_kafka(self) -> bool:
@@ -64,6 +66,8 @@ class Setup:
 
     nodes: int = 1
     inter_broker_tls: bool = False
+    # If true, the nodes have a further listener with TLS and SCRAM.
+    scram: bool = False
     # If false, the JVM gets only the flags and the 1 GiB heap of Kafka's start scripts.
     production_jvm: bool = True
     # Further lines of the properties file. `{root}` stands for the cluster's directory.
@@ -150,7 +154,7 @@ class Cluster(ProcessGroup):
         self._environment = self.sync_delay.environment if setup.delays_syncs else dict(os.environ)
         self._environment.update(setup.variables)
         if broker.name == "before":
-            self._environment["MILENA_BIN"] = broker.build
+            self._environment["MILENA_BIN"] = broker.binary
         root.mkdir(parents=True)
         self._server = self._server_command()
         for node in self.nodes:
@@ -164,6 +168,8 @@ class Cluster(ProcessGroup):
         offsets = {"PLAINTEXT": 0, "CONTROLLER": CONTROLLER_PORT}
         if self.pem:
             offsets["TLS"] = TLS_PORT
+        if self.setup.scram:
+            offsets["SCRAM"] = SCRAM_PORT
         if self.setup.proxied:
             offsets["PROXIED"] = proxied_offset
         return ",".join(f"{name}://{self.address(node, offset)}" for name, offset in offsets.items())
@@ -177,7 +183,7 @@ class Cluster(ProcessGroup):
             "controller.quorum.voters": voters,
             "listeners": self._listeners(node, PROXIED_PORT),
             "controller.listener.names": "CONTROLLER",
-            "listener.security.protocol.map": "CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,PROXIED:PLAINTEXT,TLS:SSL",
+            "listener.security.protocol.map": PROTOCOLS,
             "inter.broker.listener.name": "TLS" if self.setup.inter_broker_tls else "PLAINTEXT",
             "log.dirs": self.data(node),
             "offsets.topic.replication.factor": replicas,
@@ -196,8 +202,12 @@ class Cluster(ProcessGroup):
         if self.setup.inter_broker_tls:
             settings["listener.name.tls.ssl.truststore.type"] = "PEM"
             settings["listener.name.tls.ssl.truststore.location"] = Path(self.pem).with_name("certificate.pem")
+        if self.setup.scram:
+            settings["listener.name.scram.sasl.enabled.mechanisms"] = SCRAM_MECHANISM
+            settings[f"listener.name.scram.{SCRAM_MECHANISM.lower()}.sasl.jaas.config"] = f"{SCRAM_MODULE} required;"
         text = "".join(f"{key}={value}\n" for key, value in settings.items())
         text += secure.listener(self.pem) if self.pem else ""
+        text += secure.listener(self.pem, "scram") if self.setup.scram else ""
         return text + self.setup.properties.replace("{root}", str(self.root))
 
     def _format(self, node: int, cluster_id: str) -> None:

@@ -30,11 +30,20 @@ def _read_files(paths: Iterator[Path]) -> Iterator[tuple[str, str]]:
             continue  # The thread has exited.
 
 
+def _thread_counters(cluster: Cluster, key: str) -> dict[str, float]:
+    paths = (path for pid in cluster.pids for path in Path(f"/proc/{pid}/task").glob("*/status"))
+    pattern = re.compile(rf"^{key}:\s+(\d+)", re.MULTILINE)
+    return {name: sum(map(int, pattern.findall(status))) for name, status in _read_files(paths)}
+
+
 def wake_ups(cluster: Cluster) -> dict[str, float]:
     """How often each thread of the nodes has blocked, and therefore had to be woken up."""
-    paths = (path for pid in cluster.pids for path in Path(f"/proc/{pid}/task").glob("*/status"))
-    pattern = re.compile(r"^voluntary_ctxt_switches:\s+(\d+)", re.MULTILINE)
-    return {name: int(pattern.findall(status)[0]) for name, status in _read_files(paths)}
+    return _thread_counters(cluster, "voluntary_ctxt_switches")
+
+
+def context_switches(cluster: Cluster) -> dict[str, float]:
+    """How often each thread of the nodes has blocked or was preempted."""
+    return _thread_counters(cluster, "(?:non)?voluntary_ctxt_switches")
 
 
 def replica_fetches(cluster: Cluster) -> dict[str, float]:

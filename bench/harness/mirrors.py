@@ -38,7 +38,7 @@ class Mirror(ProcessGroup):
 
     def _milena_command(self) -> list[str]:
         clusters = ["--from", self.source.bootstrap(PROXY_PORT), "--to", self.target.bootstrap()]
-        return [self.source.broker.build or tools.milena(), "mirror", *clusters, "--topics", self.topic]
+        return [self.source.broker.binary or tools.milena(), "mirror", *clusters, "--topics", self.topic]
 
     def _mirror_maker_command(self) -> list[str]:
         settings = {

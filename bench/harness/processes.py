@@ -1,12 +1,23 @@
 """Observes the resource usage of running processes."""
 
 import contextlib
+import ctypes
+import os
 import re
 import signal
+import socket
+import struct
 import subprocess
 import time
 from collections.abc import Iterator
 from pathlib import Path
+
+from . import BenchError
+
+# Python's library has no names for these.
+PIDFD_GETFD, SO_ATTACH_FILTER = 438, 26
+# A classic BPF program with the single instruction `ret #0`.
+DROP_EVERY_PACKET = struct.pack("HBBI", 6, 0, 0, 0)
 
 
 class ProcessGroup:
@@ -52,6 +63,41 @@ class ProcessGroup:
 
     def disk_read_bytes(self) -> int:
         return self._counter("io", "read_bytes")
+
+
+def idle_cores_s() -> float:
+    """The average time for which the cores that this process may use have been idle."""
+    cores = {f"cpu{core}" for core in os.sched_getaffinity(0)}
+    lines = (line.split() for line in Path("/proc/stat").read_text().splitlines())
+    ticks = sum(int(fields[4]) + int(fields[5]) for fields in lines if fields[0] in cores)
+    return ticks / os.sysconf("SC_CLK_TCK") / len(cores)
+
+
+def _copy_sockets(pid: int) -> Iterator[socket.socket]:
+    libc, pidfd = ctypes.CDLL(None, use_errno=True), os.pidfd_open(pid)
+    try:
+        for path in Path(f"/proc/{pid}/fd").iterdir():
+            if path.is_socket():
+                if (copy := libc.syscall(PIDFD_GETFD, pidfd, int(path.name), 0)) < 0:
+                    raise BenchError(f"cannot access a node's sockets: {os.strerror(ctypes.get_errno())}")
+                yield socket.socket(fileno=copy)
+    finally:
+        os.close(pidfd)
+
+
+def silence(process: subprocess.Popen) -> None:
+    """Makes a child process behave like a machine that has lost power, until it is killed.
+
+    The kernel would still accept connections and acknowledge data for a process that is merely suspended, so each of
+    its sockets also gets a filter that drops all packets.
+    """
+    process.send_signal(signal.SIGSTOP)
+    os.waitid(os.P_PID, process.pid, os.WSTOPPED)
+    program = ctypes.create_string_buffer(DROP_EVERY_PACKET)
+    for copy in _copy_sockets(process.pid):
+        with copy:
+            if copy.family in (socket.AF_INET, socket.AF_INET6):
+                copy.setsockopt(socket.SOL_SOCKET, SO_ATTACH_FILTER, struct.pack("HP", 1, ctypes.addressof(program)))
 
 
 @contextlib.contextmanager

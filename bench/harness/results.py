@@ -14,9 +14,15 @@ PUBLISHED = BENCH / "results.json"
 # Medians that differ by less than this factor are a tie.
 TIE = 1.05
 
+# The `commit` of a Milena binary, and its Cargo `profile`.
+Build = dict[str, str]
+
 
 class Results:
-    """`rows[NAME]` has the `context` of its run, and by broker its `rounds`, `warm_up` and `floors`, or an `error`."""
+    """`rows[NAME]` has the `context` of its run, and by broker its `rounds`, `warm_up` and `floors`, or an `error`.
+
+    A context includes the keys of Milena's `Build`, and has that of another build as `before`.
+    """
 
     def __init__(self, path: Path | None) -> None:
         self.path = path

@@ -10,6 +10,8 @@ STABLE_ROUNDS = 3
 STABLE_SPREAD = 0.10
 # A JVM that compiles all the time can also have a constant cost, so its compiler threads must be nearly idle too.
 JIT_SHARE_MAX = 0.05
+# Above this share, a round can hardly be one of three stable ones, so an intense round after it loses nothing.
+INTENSE_JIT_SHARE_MIN = 2 * JIT_SHARE_MAX
 
 
 @dataclass(frozen=True)
@@ -35,8 +37,12 @@ def warm_up(
     available_s: float,
     counted_rounds: int,
     clock: Callable[[], float] = time.monotonic,
+    run_intense_round: Callable[[], object] | None = None,
 ) -> WarmUp:
-    """Runs one round, and more until they are stable. The counted rounds must fit into `available_s` as well."""
+    """Runs one round, and more until they are stable. The counted rounds must fit into `available_s` as well.
+
+    A JVM compiles a method after a number of calls, so intense rounds shorten its warm-up. They never count as stable.
+    """
     begun = clock()
     rounds: list[Figures] = []
     while True:
@@ -45,3 +51,5 @@ def warm_up(
         took, spent = clock() - before, clock() - begun
         if is_stable(rounds) or spent + took > min(seconds_max, available_s - counted_rounds * took):
             return WarmUp(len(rounds), spent, is_stable(rounds), took)
+        if run_intense_round and rounds[-1]["jit_share"] > INTENSE_JIT_SHARE_MIN:
+            run_intense_round()

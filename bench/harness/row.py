@@ -1,5 +1,6 @@
 """What a row of the benchmark consists of, and the operations that its rounds can use."""
 
+import enum
 import itertools
 import json
 import tempfile
@@ -9,7 +10,7 @@ from dataclasses import dataclass
 
 from . import BenchError, tools
 from .cluster import TLS_PORT, Cluster, Setup
-from .processes import ProcessGroup
+from .processes import ProcessGroup, idle_cores_s
 
 # The figures of one round, by the keys of metrics.
 Figures = dict[str, float]
@@ -24,8 +25,18 @@ class Metric:
     title: str
     unit: str
     higher_is_better: bool = False
-    # If false, the figure only explains others. It gets no ratio, and counts as neither a win nor a loss.
+    # If false, the figure only explains others, and gets no ratio.
     is_compared: bool = True
+
+
+class Fairness(enum.Enum):
+    """When a row's load permits a ratio to Apache Kafka."""
+
+    ALWAYS = enum.auto()
+    # The rate is fixed, but it may be too high for this machine.
+    WITH_SPARE_CPU = enum.auto()
+    # Several JVMs receive as much load as they can take, so the figures mostly show how they compete for the cores.
+    NEVER = enum.auto()
 
 
 CPU_PER_GB = Metric("cpu_per_gb", "CPU per GB", "s")
@@ -41,7 +52,7 @@ RESIDENT = Metric("rss_mb", "resident memory", "MiB")
 
 
 class Session:
-    """One row on one cluster. `scale` multiplies the amount of work in a round."""
+    """One row on one cluster, or several with the same fixture. `scale` multiplies the amount of work in a round."""
 
     def __init__(self, cluster: Cluster, scale: float) -> None:
         self.cluster, self.scale = cluster, scale
@@ -87,12 +98,17 @@ class Session:
             self.topics.pop()
 
     def measure(self, work: Callable[[], Figures], processes: ProcessGroup | None = None) -> Figures:
-        """Adds the CPU time and memory of the brokers, or of `processes`, to the figures of `work`."""
+        """Adds the CPU time and memory of the brokers, or of `processes`, to the figures of `work`.
+
+        `busy_share` is the share of the time in which the cores were not idle, whichever process used them.
+        """
         processes = processes or self.cluster
         processes.reset_peak()
         jit, cpu = processes.jit_cpu(), processes.cpu()
+        idle, begun = idle_cores_s(), time.monotonic()
         figures = work()
         cpu = processes.cpu() - cpu
+        figures.update(busy_share=max(0, 1 - (idle_cores_s() - idle) / (time.monotonic() - begun)))
         figures.update(cpu=cpu, jit_share=max(0, processes.jit_cpu() - jit) / cpu)
         figures.update(rss_mb=processes.resident_mib(), peak_mb=processes.peak_mib())
         if figures.get("gb"):
@@ -178,10 +194,15 @@ class Row:
     prepare: Callable[[Session], None] | None = None
     # Runs once after the last round.
     finish: Callable[[Session], None] | None = None
+    # Consecutive rows with the same fixture share one session, so `prepare` and `finish` run once for all of them.
+    fixture: str = ""
     # If true, rounds are repeated without counting until the broker's CPU time is stable.
     warm_up: bool = True
     # A shorter round of the same load for the warm-up, if the counted round is long.
     warm_up_round: Callable[[Session], Figures] | None = None
+    # The same requests at a higher rate. It runs between the rounds of a warm-up while the JVMs compile a lot.
+    intense_round: Callable[[Session], object] | None = None
+    fairness: Fairness = Fairness.ALWAYS
     # The most rounds that make sense, for a row that is slow or that changes the cluster permanently.
     rounds_max: int | None = None
     # The expected time for both brokers on two cores, including warm-up. A suite divides its time in this proportion.

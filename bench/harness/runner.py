@@ -13,14 +13,15 @@ import tempfile
 import time
 from collections.abc import Sequence
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 import secure
 
-from . import PROJECT, BenchError, report, rounds, tools
+from . import BenchError, report, rounds, tools
 from .cluster import Broker, Cluster, Setup, free_base_port
-from .results import Results
+from .results import Build, Results
 from .row import Figures, Row, Session
 
 # The expected time to format and start one node of each broker.
@@ -28,6 +29,10 @@ START_S = 8
 # With a time limit, Milena's part of a row's time, if it is compared with Apache Kafka. Its rounds are shorter, and it
 # needs few of them to be stable.
 MILENA_SHARE = 0.35
+# Milena has no compiler. If its rounds still differ after this time, the machine is the cause.
+MILENA_WARM_UP_S_MAX = 25
+# The figures that are stored beside a row's metrics.
+CIRCUMSTANCES = ("jit_share", "busy_share")
 # What a broker that misbehaves can cause, also by unexpected output. It fails one row instead of the whole run.
 FAILURES = (BenchError, OSError, LookupError, ValueError, ArithmeticError, StopIteration, subprocess.SubprocessError)
 
@@ -43,6 +48,8 @@ class Options:
     warm_up_max_s: float
     # The time for all rows together.
     seconds_max: float | None
+    # The builds of `milena` and `before`, if they are known.
+    builds: dict[str, Build]
 
 
 def expected_seconds(rows: Sequence[Row]) -> int:
@@ -59,6 +66,8 @@ class Runner:
         self.clusters: list[Cluster] = []
         self.services = contextlib.ExitStack()
         self.setup: Setup | None = None
+        # The sessions that the previous row has left for this one.
+        self.sessions: dict[str, Session] = {}
         self.context = _context(options)
         self.deadline = None if options.seconds_max is None else time.monotonic() + options.seconds_max
 
@@ -97,7 +106,7 @@ class Runner:
         seconds = None
         if self.deadline is not None:
             seconds = (self.deadline - time.monotonic()) * row.seconds / expected_seconds(remaining)
-        brokers = _RowRun(row, self.options, self.clusters).measure(seconds)
+        brokers = self._measure(row, remaining[1:], seconds)
         today = datetime.datetime.now(datetime.UTC).date().isoformat()
         context = {**self.context, "date": today, **({"kafka": row.setup.kafka} if "kafka" in brokers else {})}
         self.results.rows[row.name] = {"context": context, "brokers": brokers}
@@ -107,6 +116,17 @@ class Runner:
         if has_failed:
             self._stop_clusters()  # Their state is unknown.
         return not has_failed
+
+    def _measure(self, row: Row, following: Sequence[Row], seconds: float | None) -> dict[str, dict[str, Any]]:
+        new_sessions = {cluster.broker.name: Session(cluster, self.options.scale) for cluster in self.clusters}
+        run = _RowRun(row, self.options, self.sessions or new_sessions)
+        run.measure(seconds, is_prepared=bool(self.sessions))
+        self.sessions = {}
+        if row.fixture and following and following[0].fixture == row.fixture:
+            self.sessions = run.sessions
+        else:
+            run.clean_up()
+        return run.measured
 
     def _start_clusters(self, setup: Setup) -> None:
         if setup == self.setup:
@@ -135,43 +155,48 @@ class Runner:
             for directory in filter(Path.is_dir, cluster.root.iterdir()):
                 shutil.rmtree(directory, ignore_errors=True)
         self.services.close()
-        self.clusters, self.setup = [], None
+        self.clusters, self.setup, self.sessions = [], None, {}
 
 
 class _RowRun:
     """The rounds of one row. A broker that fails runs no further rounds."""
 
-    def __init__(self, row: Row, options: Options, clusters: Sequence[Cluster]) -> None:
+    def __init__(self, row: Row, options: Options, sessions: dict[str, Session]) -> None:
         self.row, self.warm_up_max_s = row, options.warm_up_max_s
         self.round_count = min(options.rounds, row.rounds_max or options.rounds)
-        self.sessions = {cluster.broker.name: Session(cluster, options.scale) for cluster in clusters}
+        self.sessions = sessions
         self.measured: dict[str, dict[str, Any]] = {name: {"rounds": []} for name in self.sessions}
 
-    def measure(self, seconds: float | None) -> dict[str, dict[str, Any]]:
+    def measure(self, seconds: float | None, is_prepared: bool) -> None:
         names = list(self.sessions)
         end = None if seconds is None else time.monotonic() + seconds
-        # Milena is last in `names`. It warms up first, so that the other broker gets all the remaining time.
+        # Apache Kafka is first in `names`. It warms up last, so that it gets all the remaining time.
         for name in reversed(names):
             share = 1 if name == names[0] else MILENA_SHARE if "kafka" in names else 0.5
             own_end = None if end is None else time.monotonic() + (end - time.monotonic()) * share
-            reserved_s = self._warm_up(name, own_end)
+            reserved_s = self._warm_up(name, own_end, is_prepared)
             end = None if end is None else end - reserved_s
         for index in range(self.round_count):
             for name in names if index % 2 == 0 else reversed(names):
                 self._count_round(name)
-        for name in names:
-            self._clean_up(name)
-        return self.measured
 
-    def _warm_up(self, name: str, end: float | None) -> float:
+    def _warm_up(self, name: str, end: float | None, is_prepared: bool) -> float:
         """Returns the expected time of the broker's counted rounds."""
+        session, intense = self.sessions[name], self.row.intense_round
+        seconds_max = self.warm_up_max_s if name == "kafka" else min(self.warm_up_max_s, MILENA_WARM_UP_S_MAX)
         try:
-            if self.row.prepare:
-                self.row.prepare(self.sessions[name])
+            if self.row.prepare and not is_prepared:
+                self.row.prepare(session)
             if not self.row.warm_up:
                 return 0
             available_s = math.inf if end is None else end - time.monotonic()
-            warm = rounds.warm_up(lambda: self._round(name), self.warm_up_max_s, available_s, self.round_count)
+            warm = rounds.warm_up(
+                partial(self._round, name),
+                seconds_max,
+                available_s,
+                self.round_count,
+                run_intense_round=partial(intense, session) if intense else None,
+            )
         except FAILURES as error:
             self.measured[name]["error"] = _describe(error)
             return 0
@@ -204,11 +229,11 @@ class _RowRun:
         except FAILURES as error:
             measured["error"] = _describe(error)
             return
-        keys = [metric.key for metric in self.row.metrics] + [key for key in ("jit_share",) if key in figures]
+        keys = [metric.key for metric in self.row.metrics] + [key for key in CIRCUMSTANCES if key in figures]
         measured["rounds"].append({key: _rounded(figures[key]) for key in keys})
 
-    def _clean_up(self, name: str) -> None:
-        if "error" not in self.measured[name]:
+    def clean_up(self) -> None:
+        for name in (name for name, measured in self.measured.items() if "error" not in measured):
             try:
                 if self.row.finish:
                     self.row.finish(self.sessions[name])
@@ -228,16 +253,14 @@ def _describe(error: Exception) -> str:
 def _context(options: Options) -> dict[str, Any]:
     """Describes the machine and the programs."""
     models = re.findall(r"^model name\s*: (.*)", Path("/proc/cpuinfo").read_text(), re.MULTILINE)
-    git = ["git", "-C", str(PROJECT), "rev-parse", "--short=8", "HEAD"]
-    commit = (
-        subprocess.run(git, capture_output=True, text=True, check=False).stdout.strip() if shutil.which("git") else ""
-    )
-    context = {
+    context: dict[str, Any] = {
         "cpu": models[0] if models else os.uname().machine,
         "cores": len(os.sched_getaffinity(0)),
-        "commit": commit or "unknown",
+        **options.builds.get("milena", {"commit": "unknown"}),
         "scale": options.scale,
     }
+    if any(broker.name == "before" for broker in options.brokers):
+        context["before"] = options.builds.get("before", {"commit": "unknown"})
     if any(broker.is_kafka for broker in options.brokers):
         context["java"] = tools.run(["java", "--version"]).split()[1]
     return context

@@ -43,7 +43,8 @@ def _rust_program(package: str, name: str) -> Path:
     target = CACHE / f"{package}-{source_hash(BENCH / package)}"
     program = target / "release" / name
     if not program.exists():
-        subprocess.run(["cargo", "build", "-q", "--locked", "--release", "--target-dir", target], cwd=BENCH / package, check=True)
+        command = ["cargo", "build", "-q", "--locked", "--release", "--target-dir", str(target)]
+        subprocess.run(command, cwd=BENCH / package, check=True)
     return program
 
 
@@ -78,6 +79,11 @@ def milena() -> str:
 def floor() -> Path:
     """The program that measures the unavoidable work for the batches of a topic."""
     return _rust_program("floor", "floor")
+
+
+def messages() -> Path:
+    """The program that measures the unavoidable work for many small requests."""
+    return _rust_program("floor", "messages")
 
 
 def run(command: Sequence[object], timeout_s: float = 300, environment: dict[str, str] | None = None) -> str:

@@ -21,6 +21,11 @@ class Suite:
 
 # Rows with the same setup are adjacent, so that they share running brokers.
 SUITES = {
+    "small": Suite(
+        minutes=22,
+        rows=("small-1000", "small-200", "small-counts", "small-streams", "small-secure"),
+        warm_up_s=600,
+    ),
     "readme": Suite(
         minutes=14,
         rows=(
@@ -47,8 +52,15 @@ SUITES = {
     ),
     # Three JVMs on two cores need over four minutes to warm up.
     "replicated": Suite(
-        minutes=12,
-        rows=("replicated", "replicated-counts", "replicated-latency", "replicated-1000", "failover-leader"),
+        minutes=13,
+        rows=(
+            "replicated",
+            "replicated-counts",
+            "replicated-latency",
+            "replicated-1000",
+            "failover-leader",
+            "failover-silent",
+        ),
         warm_up_s=280,
     ),
     "replicated-tls": Suite(minutes=6.5, rows=("replicated-tls",), warm_up_s=280),
@@ -65,6 +77,7 @@ SUITES = {
 }
 # The order of the tables. Other sections follow.
 SECTIONS = (
+    "Many small requests",
     "Small JSON records",
     "Records of 1 KiB",
     "Sustained writes",

@@ -1,5 +1,6 @@
 """Three nodes with a delay between the brokers, as between zones or regions. Clients are not delayed."""
 
+import dataclasses
 import time
 from collections.abc import Sequence
 from functools import partial
@@ -7,7 +8,7 @@ from functools import partial
 from .. import BenchError
 from ..cluster import Setup
 from ..processes import suspended
-from ..row import GB, Figures, Metric, Row, Session
+from ..row import GB, Fairness, Figures, Metric, Row, Session
 from .replication import ALL_IN_SYNC, PROBE_RATE
 from .throughput import JSON_RECORD_BYTES
 
@@ -81,7 +82,8 @@ def measure_loads(session: Session, round_trip_ms: float) -> Figures:
 def distant_row(round_trip_ms: int, seconds: int) -> Row:
     name, title = f"distant-{round_trip_ms}ms", f"{round_trip_ms} ms per round trip"
     run = partial(measure_loads, round_trip_ms=round_trip_ms)
-    return Row(name, SECTION, title, METRICS, run, SETUP, create_latency_topic, rounds_max=3, seconds=seconds)
+    row = Row(name, SECTION, title, METRICS, run, SETUP, create_latency_topic, rounds_max=3, seconds=seconds)
+    return dataclasses.replace(row, fairness=Fairness.NEVER)
 
 
 ROWS = [distant_row(2, seconds=340), distant_row(50, seconds=140)]

@@ -3,12 +3,24 @@
 import os
 import signal
 import time
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
 from .. import BenchError, counters, tools
 from ..cluster import Setup
-from ..row import CPU_PER_MILLION, GB, P50, P99, Figures, Metric, Row, Session
+from ..processes import silence
+from ..row import (
+    CPU_PER_MILLION,
+    GB,
+    P50,
+    P99,
+    Fairness,
+    Figures,
+    Metric,
+    Row,
+    Session,
+)
 from . import latency
 from .throughput import (
     PER_GB,
@@ -68,30 +80,35 @@ def produce_sparsely(session: Session) -> Figures:
     return session.produce("spread", session.prepared, many_partitions(session), **batches, **pace)
 
 
-def failover(session: Session, kills_controller: bool, kills_leader: bool) -> Figures:
-    """Kills a node, and measures the time until a partition acknowledges a record and returns it."""
+def failover(session: Session, is_controller: bool = False, is_leader: bool = True, is_silent: bool = False) -> Figures:
+    """Kills or silences a node, and measures the time until a partition acknowledges a record and returns it."""
     cluster, topic = session.cluster, session.topic(6)
     tools.wait_until("all replicas are in sync", lambda: cluster.is_in_sync(topic))
     active = cluster.active_controller()
-    victim = active if kills_controller else active % len(cluster.nodes) + 1
+    victim = active if is_controller else active % len(cluster.nodes) + 1
     survivor = victim % len(cluster.nodes) + 1
     # The probe would try to create the topic for partition 0.
     leaders = {index: leader for index, leader in cluster.leaders(topic).items() if index > 0}
-    partition = next(index for index, leader in leaders.items() if (leader == victim) == kills_leader)
-    killed = time.time()
+    partition = next(index for index, leader in leaders.items() if (leader == victim) == is_leader)
+    probe = [tools.probe(), "ready", cluster.address(survivor), 60, f"{topic}:{partition}"]
+    failed = time.time()
+    if is_silent:
+        silence(cluster.processes[victim])
+        probe.append(cluster.address(victim))
+    else:
+        cluster.processes[victim].kill()
+    resumed = float(tools.run(probe))
     cluster.processes[victim].kill()
-    resumed = float(tools.run([tools.probe(), "ready", cluster.address(survivor), 60, f"{topic}:{partition}"]))
     cluster.processes[victim].wait()
     cluster.launch(victim)
     cluster.await_node(victim)
     tools.wait_until("the node is in sync again", lambda: cluster.is_in_sync(topic, survivor), pause_s=0.2)
-    return {"resumed_s": resumed - killed}
+    return {"resumed_s": resumed - failed}
 
 
-def failover_row(name: str, title: str, kills_controller: bool, kills_leader: bool, headline: bool = False) -> Row:
-    run = partial(failover, kills_controller=kills_controller, kills_leader=kills_leader)
+def failover_row(name: str, title: str, run: Callable[[Session], Figures], headline: bool = False) -> Row:
     keys = (RESUMED.key,) if headline else ()
-    return Row(name, SECTION, title, (RESUMED,), run, THREE, warm_up=False, seconds=110, headline=keys)
+    return Row(name, SECTION, title, (RESUMED,), run, THREE, warm_up=False, rounds_max=3, seconds=80, headline=keys)
 
 
 def catch_up(session: Session) -> Figures:
@@ -125,8 +142,8 @@ ROWS = [
         THREE,
         # It is the first row of its cluster, so it also warms up the code that all rows share.
         seconds=360,
+        fairness=Fairness.NEVER,
         floor=Session.floor,
-        headline=("cpu_per_gb",),
     ),
     Row(
         "replicated-counts",
@@ -137,6 +154,7 @@ ROWS = [
         THREE,
         rounds_max=3,
         seconds=45,
+        fairness=Fairness.NEVER,
     ),
     Row(
         f"replicated-{MANY_PARTITIONS}",
@@ -151,6 +169,7 @@ ROWS = [
         THREE,
         prepare=create_many_partitions,
         seconds=130,
+        fairness=Fairness.WITH_SPARE_CPU,
         headline=("cpu_per_million",),
     ),
     Row(
@@ -161,7 +180,7 @@ ROWS = [
         partial(produce_small_batches, size_gb=SIZE_GB),
         Setup(nodes=3, inter_broker_tls=True),
         seconds=115,
-        headline=("cpu_per_gb",),
+        fairness=Fairness.NEVER,
     ),
     Row(
         "replicated-latency",
@@ -172,11 +191,17 @@ ROWS = [
         THREE,
         prepare=latency.create_topic,
         seconds=70,
+        fairness=Fairness.WITH_SPARE_CPU,
         headline=("e2e_p99",),
     ),
-    failover_row("failover-leader", "A partition's leader is killed", False, True, headline=True),
-    failover_row("failover-controller", "The active controller is killed", True, False),
-    failover_row("failover-both", "A node that is leader and active controller is killed", True, True),
+    failover_row("failover-leader", "A partition's leader is killed", failover, headline=True),
+    failover_row("failover-silent", "A leader's machine goes silent", partial(failover, is_silent=True), headline=True),
+    failover_row(
+        "failover-controller", "The active controller is killed", partial(failover, is_controller=True, is_leader=False)
+    ),
+    failover_row(
+        "failover-both", "A node that is leader and active controller is killed", partial(failover, is_controller=True)
+    ),
     Row(
         "catch-up",
         SECTION,
@@ -186,5 +211,6 @@ ROWS = [
         THREE,
         prepare=latency.create_topic,
         warm_up=False,
+        fairness=Fairness.NEVER,
     ),
 ]

@@ -7,7 +7,7 @@ from functools import partial
 
 from .. import BenchError, stores, tools
 from ..cluster import Setup
-from ..row import CPU_PER_GB, GB, THROUGHPUT, Figures, Metric, Row, Session
+from ..row import CPU_PER_GB, GB, THROUGHPUT, Fairness, Figures, Metric, Row, Session
 from .latency import COLD_MB_PER_S, PROBE_S, probe
 from .throughput import JSON_RECORD_BYTES
 
@@ -157,6 +157,7 @@ ROWS = [
         prepare=create_latency_topics,
         rounds_max=3,
         seconds=70,
+        fairness=Fairness.WITH_SPARE_CPU,
     ),
     Row(
         "tiered-reader",
@@ -173,6 +174,7 @@ ROWS = [
         FILESYSTEM,
         prepare=create_reader_topics,
         seconds=100,
+        fairness=Fairness.WITH_SPARE_CPU,
     ),
     Row(
         "tiered-memory",

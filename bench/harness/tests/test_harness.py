@@ -1,13 +1,26 @@
 import itertools
 import math
+import socket
+import subprocess
+import sys
 import tempfile
 import unittest
 from pathlib import Path
 from xml.etree import ElementTree
 
-from .. import BENCH, PROJECT, BenchError, chart, counters, report, rounds, tools
+from .. import (
+    BENCH,
+    PROJECT,
+    BenchError,
+    chart,
+    counters,
+    processes,
+    report,
+    rounds,
+    tools,
+)
 from ..results import PUBLISHED, Comparison, Results, Summary, number
-from ..row import CPU_PER_GB, THROUGHPUT, Metric
+from ..row import CPU_PER_GB, THROUGHPUT, Fairness, Metric
 from ..rows import SUITES, catalog
 
 
@@ -27,12 +40,37 @@ def measured(*costs, stable=True):
     return {"rounds": [{"cpu_per_gb": cost, "MBps": 100 / cost} for cost in costs], "warm_up": {"stable": stable}}
 
 
+def paced(cost, busy_share=0.5, stable=True):
+    figures = dict.fromkeys(("cpu_per_million", "e2e_p50", "e2e_p99", "ack_p50", "ack_p99"), cost)
+    return {"rounds": [{**figures, "busy_share": busy_share}] * 5, "warm_up": {"stable": stable}}
+
+
+def recorded(**brokers_by_row):
+    """Returns the rows and their results. In a row's name, `_` stands for `-`."""
+    results = Results(None)
+    for name, brokers in brokers_by_row.items():
+        context = {"date": "D", "cores": 2, "cpu": "C", "commit": "M", "kafka": "K", "java": "J"}
+        results.rows[name.replace("_", "-")] = {"context": context, "brokers": brokers}
+    return [row for row in catalog() if row.name in results.rows], results
+
+
 class WarmUpTest(unittest.TestCase):
     def test_it_ends_after_three_similar_rounds(self):
         self.assertEqual(warm_up([16, 9, 6, 5.2, 5, 5.1, 1]), (6, True))
 
     def test_a_busy_compiler_is_not_stable(self):
         self.assertEqual(warm_up(itertools.repeat(5), jit_share=0.3, seconds_max=8), (8, False))
+
+    def test_intense_rounds_run_only_while_the_compiler_is_busy(self):
+        shares, events = iter([0.4, 0.2, 0.04, 0.04, 0.04]), []
+
+        def run_round():
+            events.append(next(shares))
+            return {"cpu": 5, "jit_share": events[-1]}
+
+        warm = rounds.warm_up(run_round, 100, math.inf, 5, lambda: 0, lambda: events.append("intense"))
+        self.assertEqual(events, [0.4, "intense", 0.2, "intense", 0.04, 0.04, 0.04])
+        self.assertEqual((warm.rounds, warm.is_stable), (5, True))
 
     def test_it_leaves_time_for_the_counted_rounds(self):
         self.assertEqual(warm_up(itertools.cycle([1, 2]), available_s=12), (7, False))
@@ -93,6 +131,64 @@ class CountersTest(unittest.TestCase):
         self.assertEqual(counters.sent_segments(sockets, [11]), {"127.0.0.1:1 127.0.0.1:9": 40})
 
 
+class SilenceTest(unittest.TestCase):
+    def test_a_silent_process_neither_accepts_nor_refuses_connections(self):
+        code = "import socket; s = socket.create_server(('127.0.0.1', 0)); print(s.getsockname()[1]); input()"
+        pipe = subprocess.PIPE
+        with subprocess.Popen([sys.executable, "-uc", code], stdin=pipe, stdout=pipe) as server:
+            try:
+                address = ("127.0.0.1", int(server.stdout.readline()))
+                socket.create_connection(address, 60).close()
+                try:
+                    processes.silence(server)
+                except (BenchError, PermissionError) as error:
+                    self.skipTest(f"this environment does not permit it: {error}")
+                self.assertRaises(TimeoutError, socket.create_connection, address, 0.3)
+            finally:
+                server.kill()
+
+
+class FairnessTest(unittest.TestCase):
+    def test_a_ratio_needs_a_warm_jvm_and_spare_cpu(self):
+        unrecorded = paced(900)
+        del unrecorded["rounds"][0]["busy_share"]
+        for kafka, milena, cells in (
+            (paced(900), paced(300), "900 µs | 300 µs | 3.0×"),
+            (paced(900), paced(300, stable=False), "900 µs | 300 µs † | 3.0×"),
+            (paced(900, stable=False), paced(300), "900 µs † | 300 µs | –"),
+            (paced(900, busy_share=0.9), paced(300), "900 µs ‡ | 300 µs | –"),
+            (paced(900), paced(300, busy_share=0.9), "900 µs ‡ | 300 µs | –"),
+            (unrecorded, paced(300), "900 µs | 300 µs | –"),
+        ):
+            brokers = {"kafka": kafka, "milena": milena}
+            rows, results = recorded(small_1000=brokers)
+            details = report.details(rows, results).replace(" (900–900)", "").replace(" (300–300)", "")
+            self.assertIn(f"CPU per record | {cells} |", details)
+            has_ratio = cells.endswith("×")
+            self.assertEqual("small-1000" in report.summary(rows, results), has_ratio)
+            self.assertEqual(isinstance(report.chart_line(rows[0], rows[0].metrics[0], brokers)[1], str), not has_ratio)
+
+    def test_no_cluster_is_compared_regardless_of_its_load(self):
+        for row in catalog():
+            if row.setup.nodes == 3 and not row.name.startswith(("failover-", "memory-budget")):
+                self.assertNotEqual(row.fairness, Fairness.ALWAYS, row.name)
+
+    def test_each_row_has_its_build_and_its_date(self):
+        brokers = {"kafka": paced(900), "milena": paced(300)}
+        rows, results = recorded(small_1000=brokers, small_200=brokers, small_secure=brokers)
+        results.rows["small-200"]["context"].update(date="E", commit="N", profile="release")
+        text = report.details(rows, results)
+        self.assertIn("- `small-200`: E on 2 cores (C), Milena N (`release` profile), Apache Kafka K, Java J.", text)
+        self.assertIn("- All other rows: D on 2 cores (C), Milena M, Apache Kafka K, Java J.", text)
+
+    def test_an_earlier_build_has_its_own_table(self):
+        rows, results = recorded(small_1000={"kafka": paced(900), "before": paced(600), "milena": paced(300)})
+        results.rows["small-1000"]["context"]["before"] = {"commit": "B", "profile": "release"}
+        kafka, before = report.details(rows, results).split("### Against Milena B (`release` profile)")
+        self.assertIn("| 900 µs (900–900) | 300 µs (300–300) | 3.0× |", kafka)
+        self.assertIn("| 600 µs (600–600) | 300 µs (300–300) | 2.0× |", before)
+
+
 class ReportTest(unittest.TestCase):
     def test_a_table_shows_ranges_and_caveats(self):
         results = Results(None)
@@ -100,8 +196,8 @@ class ReportTest(unittest.TestCase):
         brokers = {"kafka": measured(5, 6, 9, stable=False), "milena": measured(2, 2, 3)}
         results.rows["produce-1k"] = {"context": context, "brokers": brokers}
         text = report.details([row for row in catalog() if row.name == "produce-1k"], results)
-        self.assertIn("(3 rounds) | 6.00 s (5.00–9.00) † | 2.00 s (2.00–3.00) | 3.0× |", text)
-        self.assertIn(report.UNSTABLE_NOTE, text)
+        self.assertIn("(3 rounds) | 6.00 s (5.00–9.00) † | 2.00 s (2.00–3.00) | – |", text)
+        self.assertIn(report.NOTES[report.UNSTABLE], text)
 
     def test_both_brokers_are_compared_with_the_floor(self):
         steps = dict.fromkeys(report.FLOOR_STEPS, 0)
@@ -110,15 +206,9 @@ class ReportTest(unittest.TestCase):
         results = Results(None)
         results.rows["produce-1k"] = {"brokers": brokers}
         rows = [row for row in catalog() if row.name == "produce-1k"]
-        self.assertIn("| 0.500 | – | – | – | 1.000 | – | 1.500 | 4.0× | 2.0× |", report.floors(rows, results)[-1])
+        self.assertIn("| 0.500 | – | – | – | 1.000 | – | – | 1.500 | 4.0× | 2.0× |", report.floors(rows, results)[-1])
         brokers["milena"]["error"] = "lost"
         self.assertEqual(report.floors(rows, results), [])
-
-    def test_a_bar_is_marked_if_a_broker_was_not_stable(self):
-        row = catalog()[0]
-        for stable in (True, False):
-            label = report.bar_label(row, CPU_PER_GB, {"kafka": measured(5, stable=stable), "milena": measured(2)})
-            self.assertEqual(label.endswith(report.UNSTABLE), not stable)
 
     def test_a_row_can_be_without_apache_kafka(self):
         results = Results(None)
@@ -148,10 +238,11 @@ class ReportTest(unittest.TestCase):
         milena = {**measured(3), "floors": [{"receive": 0.5, "write": 1, "send": 0.5}]}
         results.rows["replicated"] = {"brokers": {"kafka": measured(8), "milena": milena}}
         rows = [row for row in catalog() if row.name == "replicated"]
-        self.assertIn("| 1.000 | 0.500 | 2.000 | 4.0× | 1.5× |", report.floors(rows, results)[-1])
+        self.assertIn("| 1.000 | 0.500 | – | 2.000 | – | 1.5× |", report.floors(rows, results)[-1])
 
     def test_the_chart_has_a_bar_for_each_ratio(self):
-        drawn = chart.svg([("a < b", Comparison(0.2, "worse")), ("c", Comparison(200, "better"))])
+        drawn = chart.svg([("a < b", Comparison(0.2, "worse")), ("c", Comparison(200, "better")), ("d", "1 s, 2 s")])
+        self.assertIn(">1 s, 2 s<", drawn)
         _, loss, gain = ElementTree.fromstring(drawn).findall("{*}rect")
         self.assertAlmostEqual(float(loss.get("x")) + float(loss.get("width")), float(gain.get("x")), delta=0.2)
 
@@ -168,10 +259,9 @@ class ReportTest(unittest.TestCase):
         results = Results(PUBLISHED)
         rows = [row for row in catalog() if row.name in results.rows]
         text = report.summary(rows, results)
-        self.assertEqual(text.count("\n| "), len(report.README_METRICS))
+        self.assertNotIn("| – |", text)
         details = report.details(rows, results)
-        self.assertEqual("(worse)" in text, "(worse)" in details)
-        self.assertIn(f"ties {details.count('(tie)')} and loses {details.count('(worse)')}.", text)
+        self.assertEqual("(worse)" in text, "(worse)" in details.split("### Against Milena")[0])
 
     def test_the_catalog_is_consistent(self):
         names = [row.name for row in catalog()]

@@ -51,7 +51,8 @@ fn benchmark(name: &str, arguments: &[String]) -> Result<(), String> {
 /// Measures `binary`, or else a new build.
 fn compare(binary: Option<&Path>, arguments: &[String]) -> Result<(), String> {
     // A comparison with another build of Milena needs no JVM.
-    let is_milena_only = arguments.iter().any(|argument| argument == "--against");
+    let has = |flag: &str| arguments.iter().any(|argument| argument == flag);
+    let is_milena_only = has("--against") && !has("--with-kafka");
     let needed = &NEEDED[..if is_milena_only {
         NEEDED_WITHOUT_KAFKA
     } else {
@@ -63,12 +64,13 @@ fn compare(binary: Option<&Path>, arguments: &[String]) -> Result<(), String> {
     {
         return Err(format!("bench needs {program} on the path"));
     }
-    let binary = match binary {
-        Some(path) => path
-            .canonicalize()
-            .map_err(|error| format!("{}: {error}", path.display()))?,
-        None => build()?,
+    let Some(path) = binary else {
+        let arguments = [&["--build=HEAD,dist".to_owned()], arguments].concat();
+        return run_script("bench/compare", &build()?, &arguments);
     };
+    let binary = path
+        .canonicalize()
+        .map_err(|error| format!("{}: {error}", path.display()))?;
     run_script("bench/compare", &binary, arguments)
 }
 

@@ -1,5 +1,5 @@
-//! `cargo xtask lint`: runs ruff, mypy, ESLint, tsc and go vet on the code that is newer than these checks, and the
-//! tests of the benchmark harness and of the wheel's builder.
+//! `cargo xtask lint`: runs ruff, mypy, ESLint, tsc and go vet on the code that is newer than these checks, javac
+//! on the benchmark's Java clients, and the tests of the benchmark harness and of the wheel's builder.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -31,6 +31,10 @@ pub fn run(_: &[String]) -> Result<(), String> {
         .filter(|file| is_python(&file.path, &file.text));
     lint_python(&python.map(|file| &*file.path).collect::<Vec<_>>())?;
     lint_javascript()?;
+    // The harness compiles them with all warnings as errors.
+    let compile = "from harness import applications; applications.command()";
+    let mut python = Command::new("python3");
+    run_checked(python.args(["-c", compile]).env("PYTHONPATH", "bench"))?;
     for dir in ["bench", "packages/python"] {
         let tests = ["-m", "unittest", "discover", "-s", dir, "-t", dir];
         run_checked(Command::new("python3").args(tests))?;

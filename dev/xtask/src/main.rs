@@ -49,7 +49,7 @@ const TASKS: &[(&str, &str, Task)] = &[
     ),
     (
         "lint",
-        "runs ruff, mypy, ESLint, tsc and go vet on new Python, JavaScript and Go code",
+        "runs ruff, mypy, ESLint, tsc, go vet and javac on new Python, JavaScript, Go and benchmark code",
         lint::run,
     ),
     (

@@ -22,7 +22,10 @@ const TASKS: &[(&str, &[Program])] = &[
     ("history", &[CXX, MAKE]),
     ("image", &[PYTHON, ("mmdebstrap", "mmdebstrap")]),
     ("interop", &[JAVAC, MAVEN, PYTHON]),
-    ("lint", &[PYTHON, ("npm", "npm"), ("go", "golang")]),
+    (
+        "lint",
+        &[JAVAC, MAVEN, PYTHON, ("npm", "npm"), ("go", "golang")],
+    ),
     ("package", &[("dpkg-deb", "dpkg")]),
     ("replace", &[JAVAC, MAVEN, PYTHON]),
     ("soak", &[CXX, MAKE]),
