@@ -64,7 +64,7 @@ impl Deliveries {
     /// one is needed.
     ///
     /// Errors: INVALID_RECORD_STATE if the member does not hold all of the records, and INVALID_REQUEST if some
-    /// follow the records that are in flight.
+    /// follow the batches that are in flight.
     pub fn acknowledge(
         &mut self,
         member: &Str,
@@ -75,12 +75,13 @@ impl Deliveries {
         self.expire(rules, now);
         let mut parts = Vec::new();
         let mut next = i64::MIN;
+        let in_flight_end = self.end().max(self.batch_end);
         for ack in acks {
             if ack.first < next {
                 return Err(ErrorCode::InvalidRecordState);
             }
             next = ack.last.checked_add(1).ok_or(ErrorCode::InvalidRequest)?;
-            if self.start() < self.end() && ack.last >= self.end() {
+            if self.start() < in_flight_end && ack.last >= in_flight_end {
                 return Err(ErrorCode::InvalidRequest);
             }
             for part in ack.parts().filter(|part| part.last >= self.start()) {
@@ -102,7 +103,7 @@ impl Deliveries {
     }
 
     fn check(&self, member: &Str, part: &Run<i8>, rules: &DeliveryRules) -> Result<(), ErrorCode> {
-        if self.start() == self.end() {
+        if part.last >= self.end() {
             return Err(ErrorCode::InvalidRecordState);
         }
         let is_held = |run: Run<Cell>| match run.value {

@@ -163,6 +163,7 @@ impl Deliveries {
                 let first_index = acquisition.batches.map_or(index, |(first, _)| first);
                 acquisition.batches = Some((first_index, index));
                 acquisition.skipped_bytes = 0;
+                self.batch_end = self.batch_end.max(batch.last + 1);
             } else if acquisition.records > 0 {
                 acquisition.skipped_bytes += u64::from(batch.bytes);
             }

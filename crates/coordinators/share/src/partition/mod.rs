@@ -46,6 +46,8 @@ pub use saving::{DeadLetter, StateWrite};
 pub struct Deliveries {
     /// The window, from the start offset to the first record that no fetch has reached.
     runs: Runs<Cell>,
+    /// The end of the last batch from which records were acquired. A strict record limit can end the window before it.
+    batch_end: i64,
     locks: Locks,
     index: DueIndex,
     clock: TickClock,
@@ -91,6 +93,7 @@ impl Deliveries {
         let start = start.max(0);
         let mut loaded = Deliveries {
             runs: Runs::new(start),
+            batch_end: start,
             locks: Locks::default(),
             index: DueIndex::default(),
             clock: TickClock::default(),

@@ -710,3 +710,33 @@ fn the_range_of_an_acknowledgement_is_checked_before_its_member() {
         assert_eq!(result, Err(error));
     }
 }
+
+#[test]
+fn the_rest_of_a_partly_acquired_batch_is_in_flight_but_not_held() {
+    let (rules, now) = (DeliveryRules::default(), Now::default());
+    let dead = RecordCount::default();
+    let mut deliveries = Deliveries::load(0, &Batches::default(), dead, &rules, now);
+    let member = Str::from("a");
+    let request = AcquireRequest {
+        member: &member,
+        records_max: 2,
+        batch_size: 2,
+        is_strict: true,
+    };
+    let acquisition = deliveries.acquire(&request, 0, &[batch(0, 9, false)], &rules, now);
+    assert_eq!(acquisition.records, 2);
+    for (last, error) in [
+        (2, Some(ErrorCode::InvalidRecordState)),
+        (9, Some(ErrorCode::InvalidRecordState)),
+        (10, Some(ErrorCode::InvalidRequest)),
+        (1, None),
+    ] {
+        let ack = Acknowledgement {
+            first: 0,
+            last,
+            types: &[acknowledge_type::ACCEPT],
+        };
+        let result = deliveries.acknowledge(&member, &[ack], &rules, now);
+        assert_eq!(result.err(), error, "up to {last}");
+    }
+}

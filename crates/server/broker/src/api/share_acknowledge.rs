@@ -193,7 +193,12 @@ pub(super) fn validate_batches<'a>(
             .and_then(|()| check_ack_batches(&batches, caller.version() >= 2 && is_renew))
         {
             Err(code) => errors.push((id, code)),
-            Ok(()) if batches.is_empty() => {}
+            Ok(()) if batches.is_empty() => {
+                let image = broker.view.image();
+                if image.topics.partition(id.topic_id, id.partition).is_none() {
+                    errors.push((id, ErrorCode::UnknownTopicOrPartition));
+                }
+            }
             Ok(()) => {
                 let ack_batches = batches.iter().map(|batch| Acknowledgement {
                     first: batch.first,

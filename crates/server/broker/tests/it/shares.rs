@@ -23,6 +23,7 @@ const GROUP: &str = "g";
 const ACCEPT: i8 = 1;
 const RELEASE: i8 = 2;
 const REJECT: i8 = 3;
+const UNKNOWN_PARTITION: i16 = 3;
 const SESSION_LIMIT_REACHED: i16 = 133;
 
 /// A share group's member, as the broker sees it.
@@ -354,6 +355,33 @@ fn share_session_limit_reached_is_returned_after_max_wait() {
         .response::<ShareFetchRequest>(b.connection, sequence, 1)
         .unwrap();
     assert_eq!(response.error_code, SESSION_LIMIT_REACHED);
+}
+
+#[test]
+fn a_missing_partition_is_reported_even_without_acknowledgements() {
+    let mut node = start();
+    let topic = create_topic(&mut node, "t", &[]);
+    init_group(&mut node, topic, &[]);
+    let mut a = Member::connect(&mut node, "a", topic);
+    assert_eq!(a.fetch(&mut node, &[], 5), []);
+    let partitions = [0, 9].map(|partition_index| acknowledge::AcknowledgePartition {
+        partition_index,
+        acknowledgement_batches: Vec::new(),
+    });
+    let request = ShareAcknowledgeRequest {
+        group_id: Some(GROUP.into()),
+        member_id: Some(a.id.clone()),
+        share_session_epoch: a.epoch,
+        topics: vec![acknowledge::AcknowledgeTopic {
+            topic_id: topic,
+            partitions: partitions.into(),
+        }],
+        ..Default::default()
+    };
+    let response = node.request(a.connection, 1, &request);
+    let results = response.responses[0].partitions.iter();
+    let results = results.map(|result| (result.partition_index, result.error_code));
+    assert_eq!(results.collect::<Vec<_>>(), [(9, UNKNOWN_PARTITION)]);
 }
 
 // Sees: group:share.record.lock.duration.ms
