@@ -71,7 +71,8 @@ struct JoinOperation {
 impl ShardOperation<GroupShard> for JoinOperation {
     type Output = JoinGroupResponse;
 
-    /// A client without a member id creates the group that it joins. The group is written immediately.
+    /// A client without a member id creates the group that it joins, even if it is refused. The group is written
+    /// immediately.
     fn decide(
         self,
         shard: &mut GroupShard,
@@ -127,10 +128,6 @@ fn create_and_join(
     let mut group = ClassicGroup::new(id.clone(), Some(context.now.wall.0));
     let write = group.join(attempt, context);
     debug_assert!(write.is_none(), "a first rebalance waits");
-    if group.members.is_empty() && group.pending_join.is_empty() {
-        // The first member was refused: the group is not recorded.
-        return None;
-    }
     let mut records = Vec::new();
     let replaced = shard.remove_group(&id);
     let replaced = replaced.filter(|group| !matches!(group, Group::Classic(_)));
