@@ -59,7 +59,9 @@ pub(super) fn handle(
             let key = (topic.name.clone(), index);
             let found = match duplicates.contains(&key) {
                 true if !rejected_duplicates.insert(key) => continue,
-                true => Err(ErrorCode::InvalidRequest),
+                true => caller
+                    .authorize_describe(&topic.name)
+                    .and(Err(ErrorCode::InvalidRequest)),
                 false => look_up_offset(
                     &broker.partitions,
                     caller,

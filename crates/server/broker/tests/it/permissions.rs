@@ -184,10 +184,13 @@ fn check_offset_apis(check: &mut DenialChecker) {
         name: TOPIC.into(),
         partitions: vec![Default::default()],
     });
-    let request = request_with!(ListOffsetsRequest {
-        topics: vec![topic]
-    });
-    check.rejects(BROKERS, request, &[TopicAuthorizationFailed]);
+    // The permission is checked before duplicates.
+    for count in [1, 2] {
+        let request = request_with!(ListOffsetsRequest {
+            topics: vec![topic.clone(); count]
+        });
+        check.rejects(BROKERS, request, &[TopicAuthorizationFailed]);
+    }
     let topic = request_with!(offset_for_leader_epoch_request::OffsetForLeaderTopic {
         topic: TOPIC.into(),
         partitions: vec![Default::default()],
