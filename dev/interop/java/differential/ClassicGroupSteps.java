@@ -2,6 +2,7 @@ package differential;
 
 import static differential.Values.map;
 import static differential.Values.of;
+import static org.apache.kafka.common.protocol.ApiKeys.CONSUMER_GROUP_DESCRIBE;
 import static org.apache.kafka.common.protocol.ApiKeys.DESCRIBE_GROUPS;
 import static org.apache.kafka.common.protocol.ApiKeys.HEARTBEAT;
 import static org.apache.kafka.common.protocol.ApiKeys.JOIN_GROUP;
@@ -14,6 +15,7 @@ import java.util.ArrayList;
 import java.util.Comparator;
 import java.util.List;
 import java.util.function.Consumer;
+import java.util.stream.Stream;
 import org.apache.kafka.clients.consumer.ConsumerPartitionAssignor.Assignment;
 import org.apache.kafka.clients.consumer.ConsumerPartitionAssignor.Subscription;
 import org.apache.kafka.clients.consumer.internals.ConsumerProtocol;
@@ -23,6 +25,7 @@ import org.apache.kafka.common.utils.Utils;
 
 /** The classic group protocol. */
 final class ClassicGroupSteps extends GroupSteps {
+    private boolean hasOneDynamicMember;
 
     ClassicGroupSteps(Session session) {
         super(session);
@@ -31,6 +34,17 @@ final class ClassicGroupSteps extends GroupSteps {
     /** A consumer group gives its classic members random ids, and assigns to dynamic members in the order of their ids. */
     void oneDynamicMember() {
         for (String group : names("g", "h")) member(group, "c", 1).instance = "k";
+        hasOneDynamicMember = true;
+    }
+
+    /** An odd request can still add a second dynamic member with a random id. */
+    private long dynamicMembers(String group) {
+        return Stream.of(DESCRIBE_GROUPS, CONSUMER_GROUP_DESCRIBE)
+                .map(api -> session.ask(api, "groups", List.of(group), "groupIds", List.of(group)))
+                .flatMap(response -> response.findParents("memberId").stream())
+                .filter(member -> !member.hasNonNull("groupInstanceId") && !member.hasNonNull("instanceId"))
+                .filter(member -> !member.get("memberId").asText().startsWith("~"))
+                .count();
     }
 
     /** Sends a request that the broker may hold, on its own connection. */
@@ -48,7 +62,8 @@ final class ClassicGroupSteps extends GroupSteps {
     void join() {
         Member member = member("c");
         if (percent(20)) member.topics = some(this::topic);
-        if (percent(member.instance == null ? 3 : 25)) member.id = "";
+        boolean keepsId = hasOneDynamicMember && member.instance == null;
+        if (percent(member.instance == null ? 3 : 25) && !keepsId) member.id = "";
         join(member, percent(85) ? List.of("range") : pick(List.of("range", "sticky"), List.of("sticky")));
     }
 
@@ -81,6 +96,7 @@ final class ClassicGroupSteps extends GroupSteps {
                     usually("consumer", "connect", ""),
                     "protocols",
                     map(usually(protocols, List.of()), name -> of("name", name, "metadata", subscription)));
+            session.isUnpredictable |= hasOneDynamicMember && dynamicMembers(member.group) > 1;
             if (!persists
                     || member.waiting.response == null
                     || !member.waiting.errors().contains("MEMBER_ID_REQUIRED")) return;

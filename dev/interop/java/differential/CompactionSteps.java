@@ -2,14 +2,10 @@ package differential;
 
 import static differential.Values.map;
 import static org.apache.kafka.common.protocol.ApiKeys.FETCH;
-import static org.apache.kafka.common.protocol.ApiKeys.PRODUCE;
 
 import java.util.List;
 import java.util.stream.IntStream;
 import org.apache.kafka.common.TopicPartition;
-import org.apache.kafka.common.compress.Compression;
-import org.apache.kafka.common.record.internal.MemoryRecords;
-import org.apache.kafka.common.record.internal.SimpleRecord;
 
 /** Rolls and compacts the segments of one topic. */
 final class CompactionSteps extends Steps {
@@ -59,18 +55,6 @@ final class CompactionSteps extends Steps {
 
     /** Appends a record with a fixed key, and returns its offset. */
     private long append(int index) {
-        var records =
-                MemoryRecords.withRecords(Compression.NONE, new SimpleRecord(timestamp(), new byte[] {9}, new byte[1]));
-        return call(
-                        PRODUCE,
-                        11,
-                        "acks",
-                        -1,
-                        "timeoutMs",
-                        3000,
-                        "topicData",
-                        List.of(topic(prefix + "a", null, List.of(partition(index, "records", records)))))
-                .findPath("baseOffset")
-                .asLong(-1);
+        return new ProduceSteps(session).appendRecord(new TopicPartition(prefix + "a", index), timestamp(), (byte) 9);
     }
 }

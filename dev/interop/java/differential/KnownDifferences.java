@@ -3,6 +3,7 @@ package differential;
 import static differential.Values.ok;
 import static differential.Values.stream;
 import static org.apache.kafka.common.protocol.ApiKeys.ALTER_SHARE_GROUP_OFFSETS;
+import static org.apache.kafka.common.protocol.ApiKeys.CONSUMER_GROUP_HEARTBEAT;
 import static org.apache.kafka.common.protocol.ApiKeys.DELETE_RECORDS;
 import static org.apache.kafka.common.protocol.ApiKeys.DELETE_TOPICS;
 import static org.apache.kafka.common.protocol.ApiKeys.FETCH;
@@ -11,12 +12,16 @@ import static org.apache.kafka.common.protocol.ApiKeys.PRODUCE;
 import static org.apache.kafka.common.protocol.ApiKeys.SHARE_FETCH;
 
 import com.fasterxml.jackson.databind.JsonNode;
+import java.util.HashMap;
 import java.util.List;
+import java.util.Map;
 import java.util.Set;
+import java.util.function.Function;
 import java.util.function.Predicate;
 import java.util.regex.Pattern;
 import java.util.stream.Collectors;
 import java.util.stream.IntStream;
+import java.util.stream.LongStream;
 import java.util.stream.Stream;
 import org.apache.kafka.common.Uuid;
 
@@ -94,6 +99,10 @@ final class KnownDifferences {
                             + " UNKNOWN_TOPIC_ID",
                     finding -> finding.request().path("sessionEpoch").asInt() > 0 && finding.follows(DELETE_TOPICS)),
             diverging(
+                    "The response that opens a fetch session has records",
+                    "Fetch /responses(?!.*rrorCode).*",
+                    KnownDifferences::differsOnlyInLimitedPartitions),
+            diverging(
                     "Another principal uses a fetch session",
                     "Fetch /errorCode: .*, Milena FETCH_SESSION_ID_NOT_FOUND",
                     KnownDifferences::hasOtherOwner),
@@ -109,6 +118,10 @@ final class KnownDifferences {
                     "ListOffsets by time after DeleteRecords or compaction",
                     "ListOffsets /topics/partitions/(timestamp|offset|leaderEpoch)",
                     KnownDifferences::missesRecord),
+            harmless(
+                    "A producer's rejected or duplicate batch would begin a new segment",
+                    "Fetch /responses/records: Milena has (more|fewer)",
+                    KnownDifferences::followsRollWithoutAppend),
             diverging(
                     "The broker compresses a batch with zstd",
                     "Fetch /responses(/records)?: Milena has more",
@@ -130,6 +143,15 @@ final class KnownDifferences {
                     "A share group's first records are deleted or reach the delivery limit",
                     "ShareFetch /responses: Milena has more",
                     KnownDifferences::isFirstFetchAfterDeletion),
+            diverging(
+                    "A share group's first records are deleted or reach the delivery limit",
+                    "ShareFetch /responses(: Milena has fewer|/acknowledgeErrorCode: INVALID_RECORD_STATE, Milena NONE)"
+                            + "|ShareAcknowledge /responses/partitions/errorCode: INVALID_RECORD_STATE, Milena NONE",
+                    KnownDifferences::repeatsAcknowledgementAfterDeletion),
+            diverging(
+                    "A member without topics joins a consumer group whose assignment is pending",
+                    "ConsumerGroup(Describe /groups/members/targetAssignment|Heartbeat /assignment).*",
+                    KnownDifferences::followsJoinWithoutTopics),
             harmless(
                     "A share session includes a partition for which the group has no state",
                     "ShareFetch /responses: Milena has fewer",
@@ -154,8 +176,8 @@ final class KnownDifferences {
                             && finding.request().findValues("fetchOffset").isEmpty()),
             harmless(
                     "A request about offsets or transactions has a duplicate, or a topic without partitions",
-                    "(OffsetDelete|TxnOffsetCommit|AddPartitionsToTxn|DescribeShareGroupOffsets) .*: Milena has"
-                            + " (more|fewer)",
+                    "(OffsetDelete|TxnOffsetCommit|AddPartitionsToTxn|DescribeShareGroupOffsets|ListOffsets) .*:"
+                            + " Milena has (more|fewer)",
                     finding -> finding.exchange().odd
                             && partitionResults(finding.kafka()).equals(partitionResults(finding.milena()))),
             diverging(
@@ -213,38 +235,44 @@ final class KnownDifferences {
                         && earlier.response.path("memberEpoch").asInt() == 2);
     }
 
-    /** The rejected batch has a lower sequence number, and either a higher epoch or a sequence that is out of order. */
+    /** The rejected batch has a lower sequence number, and a higher epoch, a wrong sequence, or one that the log has. */
     private static boolean followsUnrelatedBatch(Finding finding) {
-        JsonNode batch = finding.request().findPath("records").path(0);
-        return batch.path("transactional").asBoolean()
-                && finding.follows(earlier -> {
-                    JsonNode rejected = earlier.request.findPath("records").path(0);
-                    return earlier.api == PRODUCE
-                            && !ok(earlier.response)
-                            && earlier.request.findPath("index").equals(finding.request().findPath("index"))
-                            && rejected.path("producerId").equals(batch.get("producerId"))
-                            && rejected.path("sequence").asInt() < batch.get("sequence").asInt()
-                            && (rejected.path("epoch").asInt() > batch.get("epoch").asInt()
-                                    || earlier.errors().contains("OUT_OF_ORDER_SEQUENCE_NUMBER"));
-                });
+        JsonNode batch = batch(finding.exchange());
+        return lowerBatches(finding)
+                        .anyMatch(earlier -> !ok(earlier.response)
+                                && (batch(earlier).path("epoch").asInt() > batch.get("epoch").asInt()
+                                        || earlier.errors().contains("OUT_OF_ORDER_SEQUENCE_NUMBER")))
+                || sincePredecessor(finding).anyMatch(earlier -> !ok(earlier.response));
     }
 
-    /** The last two accepted batches of this producer and partition have the same sequence, and this one follows them. */
     private static boolean followsDuplicate(Finding finding) {
-        JsonNode batch = finding.request().findPath("records").path(0);
-        List<JsonNode> accepted = finding.history().stream()
+        return sincePredecessor(finding).anyMatch(earlier -> ok(earlier.response));
+    }
+
+    /** The requests of {@link #lowerBatches} after the accepted batch whose sequence this one continues. */
+    private static Stream<Exchange> sincePredecessor(Finding finding) {
+        JsonNode batch = batch(finding.exchange());
+        Predicate<JsonNode> precedes = earlier -> earlier.get("epoch").equals(batch.get("epoch"))
+                && earlier.get("sequence").asInt() + earlier.get("last").asInt() + 1
+                        == batch.get("sequence").asInt();
+        return lowerBatches(finding)
+                .dropWhile(earlier -> !ok(earlier.response) || !precedes.test(batch(earlier)))
+                .skip(1);
+    }
+
+    /** If the request has a transactional batch, the earlier ones of its producer and partition with a lower sequence. */
+    private static Stream<Exchange> lowerBatches(Finding finding) {
+        JsonNode batch = batch(finding.exchange());
+        if (!batch.path("transactional").asBoolean()) return Stream.empty();
+        return finding.history().stream()
                 .filter(earlier -> earlier.api == PRODUCE
-                        && ok(earlier.response)
-                        && earlier.request.findPath("index").equals(finding.request().findPath("index")))
-                .map(earlier -> earlier.request.findPath("records").path(0))
-                .filter(earlier -> earlier.path("producerId").equals(batch.get("producerId")))
-                .toList();
-        int count = accepted.size();
-        if (count < 2 || !batch.path("transactional").asBoolean()) return false;
-        JsonNode last = accepted.get(count - 1);
-        int next = last.path("sequence").asInt() + last.path("last").asInt() + 1;
-        return last.path("sequence").equals(accepted.get(count - 2).path("sequence"))
-                && batch.path("sequence").asInt() == next;
+                        && earlier.request.findPath("index").equals(finding.request().findPath("index"))
+                        && batch(earlier).path("producerId").equals(batch.get("producerId"))
+                        && batch(earlier).path("sequence").asInt() < batch.get("sequence").asInt());
+    }
+
+    private static JsonNode batch(Exchange produce) {
+        return produce.request.findPath("records").path(0);
     }
 
     private static boolean isFirstFetchAfterDeletion(Finding finding) {
@@ -255,6 +283,48 @@ final class KnownDifferences {
             if (!earlier.response.findPath("acquiredRecords").isEmpty()) isPending = false;
         }
         return isPending && finding.kafka().get("responses").isEmpty();
+    }
+
+    /**
+     * The record at the new log start offset was already acknowledged, and this request includes it or a later one that
+     * was too. Milena ignores them, because they precede its start offset.
+     */
+    private static boolean repeatsAcknowledgementAfterDeletion(Finding finding) {
+        long logStart = finding.history().stream()
+                .flatMap(earlier -> earlier.response.findValues("lowWatermark").stream())
+                .mapToLong(JsonNode::asLong)
+                .max()
+                .orElse(0);
+        long first = Math.max(logStart, finding.request().findPath("firstOffset").asLong());
+        return logStart > 0
+                && finding.exchange().errors().equals(List.of("INVALID_RECORD_STATE"))
+                && acknowledges(finding.exchange(), first)
+                && LongStream.rangeClosed(logStart, first)
+                        .allMatch(offset -> finding.follows(
+                                earlier -> earlier.errors().isEmpty() && acknowledges(earlier, offset)));
+    }
+
+    private static boolean acknowledges(Exchange exchange, long offset) {
+        return stream(exchange.request.findPath("acknowledgementBatches"))
+                .anyMatch(range -> range.get("firstOffset").asLong() <= offset
+                        && offset <= range.get("lastOffset").asLong());
+    }
+
+    /** The join changed no subscription, and it was the first heartbeat after a leave or a new regular expression. */
+    private static boolean followsJoinWithoutTopics(Finding finding) {
+        Map<JsonNode, Boolean> isPending = new HashMap<>();
+        for (Exchange earlier : finding.history()) {
+            if (earlier.api != CONSUMER_GROUP_HEARTBEAT || !ok(earlier.response)) continue;
+            JsonNode request = earlier.request;
+            int epoch = request.get("memberEpoch").asInt();
+            boolean hasRegex = !request.path("subscribedTopicRegex").asText("").isEmpty();
+            if (epoch == 0
+                    && !hasRegex
+                    && request.path("subscribedTopicNames").isEmpty()
+                    && isPending.getOrDefault(request.get("groupId"), false)) return true;
+            isPending.put(request.get("groupId"), epoch < 0 || hasRegex);
+        }
+        return false;
     }
 
     /** Each result that differs is from a lookup by time, and one of its two offsets precedes a deletion. */
@@ -281,6 +351,25 @@ final class KnownDifferences {
                 .collect(Collectors.toSet());
     }
 
+    /** The order of a session decides only which partition may exceed its limit with one batch. */
+    private static boolean differsOnlyInLimitedPartitions(Finding finding) {
+        int id = finding.request().path("sessionId").asInt();
+        List<Exchange> fetches = finding.history().stream()
+                .filter(earlier -> id != 0 && earlier.response.path("sessionId").asInt() == id)
+                .toList();
+        Set<JsonNode> limited = fetches.stream()
+                .flatMap(fetch -> fetch.request.findParents("partitionMaxBytes").stream())
+                .filter(partition -> partition.get("partitionMaxBytes").asInt() < 1 << 20)
+                .map(partition -> partition.get("partition"))
+                .collect(Collectors.toSet());
+        Function<JsonNode, List<JsonNode>> others = response -> stream(response.get("responses"))
+                .filter(partition -> !limited.contains(partition.get("partitionIndex")))
+                .toList();
+        return fetches.size() > 1
+                && fetches.get(0).response.findValues("records").stream().anyMatch(records -> !records.isEmpty())
+                && others.apply(finding.kafka()).equals(others.apply(finding.milena()));
+    }
+
     private static boolean hasOtherOwner(Finding finding) {
         int id = finding.request().path("sessionId").asInt();
         return finding.follows(earlier -> earlier.api == FETCH
@@ -303,6 +392,18 @@ final class KnownDifferences {
         return IntStream.range(0, ours.size())
                 .allMatch(i -> ours.get(i).path("records").isEmpty()
                         || ours.get(i).path("abortedTransactions").equals(theirs.get(i).path("abortedTransactions")));
+    }
+
+    /** One response only ends earlier, and a probe has found that Apache Kafka rolled a segment of such a partition. */
+    private static boolean followsRollWithoutAppend(Finding finding) {
+        List<JsonNode> partitions = finding.request().findValues("partition");
+        return (finding.mismatch().kafka().isEmpty() || finding.mismatch().milena().isEmpty())
+                && finding.history().stream()
+                        .filter(probe -> probe.api == FETCH && probe.sender.equals(ProduceSteps.SEGMENT_PROBE))
+                        .filter(probe -> partitions.contains(probe.request.findPath("partition")))
+                        .anyMatch(probe -> probe.response.findValues("base").size() == 1
+                                && probe.response.findPath("base").asLong()
+                                        <= probe.request.findPath("fetchOffset").asLong());
     }
 
     private static boolean missesRecord(Finding finding) {

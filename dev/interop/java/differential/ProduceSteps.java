@@ -1,9 +1,11 @@
 package differential;
 
+import static differential.Values.PAST_MS;
 import static differential.Values.STARTED_MS;
 import static differential.Values.map;
 import static differential.Values.of;
 import static differential.Values.ok;
+import static org.apache.kafka.common.protocol.ApiKeys.FETCH;
 import static org.apache.kafka.common.protocol.ApiKeys.PRODUCE;
 
 import com.fasterxml.jackson.databind.JsonNode;
@@ -14,9 +16,12 @@ import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.compress.Compression;
 import org.apache.kafka.common.record.TimestampType;
 import org.apache.kafka.common.record.internal.MemoryRecords;
+import org.apache.kafka.common.record.internal.SimpleRecord;
 
 /** Appends records, with and without a producer id. */
 final class ProduceSteps extends Steps {
+    /** The sender of the requests that show whether a batch rolled its segment although it was not appended. */
+    static final String SEGMENT_PROBE = "probe";
 
     ProduceSteps(Session session) {
         super(session);
@@ -62,13 +67,32 @@ final class ProduceSteps extends Steps {
                         target.topic(),
                         topicId(target.topic()),
                         List.of(partition(target.partition(), "records", records)))));
-        if (ok(response))
-            session.ends.merge(
-                    target,
-                    response.findPath("baseOffset").asLong()
-                            + records.firstBatch().countOrNull(),
-                    Math::max);
+        long base = response.findPath("baseOffset").asLong(-1);
+        boolean isAppended = base >= session.ends.getOrDefault(target, 0L);
+        if (ok(response)) session.ends.merge(target, base + records.firstBatch().countOrNull(), Math::max);
+        if (!isAppended && records.firstBatch().hasProducerId() && session.rollingTopics.contains(target.topic()))
+            probeSegment(target);
         return ok(response);
+    }
+
+    /** Appends a record that rolls no segment, and fetches it with its predecessor. A fetch ends with its segment. */
+    private void probeSegment(TopicPartition target) {
+        String actor = session.actor;
+        session.actor = SEGMENT_PROBE;
+        long offset = appendRecord(target, PAST_MS, (byte) 8);
+        Object position = partition(target.partition(), "fetchOffset", offset - 1, "partitionMaxBytes", 1 << 20);
+        if (offset > 0) call(FETCH, 12, "topics", List.of(topic(target.topic(), null, List.of(position))));
+        session.actor = actor;
+    }
+
+    /** Returns the offset of the record, or -1. */
+    long appendRecord(TopicPartition target, long timestamp, byte key) {
+        var records =
+                MemoryRecords.withRecords(Compression.NONE, new SimpleRecord(timestamp, new byte[] {key}, new byte[1]));
+        Object data = topic(target.topic(), null, List.of(partition(target.partition(), "records", records)));
+        return call(PRODUCE, 11, "acks", -1, "timeoutMs", 3000, "topicData", List.of(data))
+                .findPath("baseOffset")
+                .asLong(-1);
     }
 
     void produce() {

@@ -41,6 +41,7 @@ final class Run implements AutoCloseable {
         for (Step step : steps) {
             if (diverged) return;
             List<Exchange> ours = milena.play(step), theirs = kafka.play(step);
+            diverged = kafka.session.isUnpredictable && milena.session.isUnpredictable;
             for (int i = 0; i < Math.min(ours.size(), theirs.size()); i++)
                 open.add(new Pair(theirs.get(i), ours.get(i)));
             if (open.stream().anyMatch(pair -> !pair.kafka.ready())) kafka.session.pause();
@@ -70,8 +71,8 @@ final class Run implements AutoCloseable {
             open.remove(pair);
             compare(
                     pair.kafka,
-                    kafka.session.view.of("", pair.kafka.await(500)),
-                    milena.session.view.of("", pair.milena.await(500)));
+                    kafka.session.view.ofResponse(pair.kafka.await(500)),
+                    milena.session.view.ofResponse(pair.milena.await(500)));
         }
     }
 

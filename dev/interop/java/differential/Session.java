@@ -23,6 +23,7 @@ import com.fasterxml.jackson.databind.JsonNode;
 import java.net.Socket;
 import java.util.ArrayList;
 import java.util.HashMap;
+import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
@@ -55,10 +56,15 @@ final class Session implements AutoCloseable {
     final Map<TopicPartition, JsonNode> partitions = new HashMap<>();
 
     final Map<TopicPartition, Long> ends = new HashMap<>();
+    /** The topics whose segments roll within a sequence. */
+    final Set<String> rollingTopics = new HashSet<>();
+
     final Map<Integer, Producer> producers = new HashMap<>();
     final Map<String, Member> members = new TreeMap<>();
     private final Map<String, Socket> sockets = new HashMap<>();
     boolean usedAcls;
+    /** Whether the next responses depend on the order of random ids. */
+    boolean isUnpredictable;
 
     // The state of the current step.
     Step step;

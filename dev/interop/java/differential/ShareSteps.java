@@ -26,15 +26,17 @@ final class ShareSteps extends GroupSteps {
         super(session);
     }
 
-    /** Each member has a topic to itself, because the assignor's choice depends on topic ids. */
+    /** Each member has a topic to itself, and no other id joins, because the assignor's choice depends on topic ids. */
     void shareHeartbeat() {
         int index = pick(0, 0, 1);
         Member member = member(group(), "s", index);
         boolean joins = percent(5) || member.epoch <= 0, leaves = percent(25) && !joins;
-        int epoch = stale(member.epoch);
+        int staleEpoch = stale(member.epoch);
         List<String> topics =
                 usually(index == 1 ? names("b") : percent(20) ? names("a", "c.d") : names("a"), List.of(), null);
         member.id = member.name;
+        String id = usually(member.id, "", "unknown");
+        int epoch = usually(joins ? 0 : leaves ? -1 : staleEpoch, -2);
         onHeartbeatResponse(
                 member,
                 callAny(
@@ -42,9 +44,9 @@ final class ShareSteps extends GroupSteps {
                         "groupId",
                         member.group,
                         "memberId",
-                        usually(member.id, "", "unknown"),
+                        epoch == 0 && id.equals("unknown") ? member.id : id,
                         "memberEpoch",
-                        usually(joins ? 0 : leaves ? -1 : epoch, -2),
+                        epoch,
                         "rackId",
                         usually(null, "", "rack"),
                         "subscribedTopicNames",

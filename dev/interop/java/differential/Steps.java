@@ -47,6 +47,7 @@ abstract class Steps {
     }
 
     void set(int type, String name, String... settings) {
+        if (settings[0].startsWith("segment.ms")) session.rollingTopics.add(name);
         change(
                 INCREMENTAL_ALTER_CONFIGS,
                 1,

@@ -18,6 +18,7 @@ import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
+import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 import java.util.stream.Collectors;
 import java.util.stream.LongStream;
@@ -69,6 +70,19 @@ final class View {
         return aliases.computeIfAbsent(id, unused -> kind + "#" + counts.merge(kind, 1, Integer::sum));
     }
 
+    /** A member id is numbered when its member receives it, because lists of members are in a random order. */
+    JsonNode ofResponse(JsonNode response) {
+        String id = response.path("memberId").asText().replace(prefix, "");
+        Matcher generated = MEMBER_ID.matcher(id);
+        if (generated.matches()) alias(generated.group(1), id);
+        else if (id.length() == 22) alias("member", id);
+        return of("", response);
+    }
+
+    private String memberAlias(String kind, String id) {
+        return aliases.getOrDefault(id, kind + "#new");
+    }
+
     JsonNode of(String field, JsonNode node) {
         if (node.isObject()) {
             ObjectNode object = JSON.createObjectNode();
@@ -104,12 +118,12 @@ final class View {
                     ? ""
                     : aliases.getOrDefault(node.asText(), "unknown");
         if ((field.equals("memberId") || field.equals("leader"))
-                && node.asText().length() == 22) return alias("member", node.asText());
+                && node.asText().length() == 22) return memberAlias("member", node.asText());
         if (hidesGroupEpochs && number > 0 && field.matches("(member|group|assignment)Epoch")) return "hidden";
         if (node.isTextual())
             return MEMBER_ID
                     .matcher(node.asText().replace(prefix, ""))
-                    .replaceAll(id -> alias(id.group(1), id.group()));
+                    .replaceAll(id -> memberAlias(id.group(1), id.group()));
         if (node.isBinary()) return protocolBytes(((BinaryNode) node).binaryValue());
         if (field.endsWith("roducerId") && number > 0) return alias("producer", node.asText());
         // Apache Kafka names a random broker as the controller.

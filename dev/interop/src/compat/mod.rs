@@ -75,10 +75,12 @@ const DIFFERENCES: &str = "\
 | The text of an error | | is often worded differently |
 | A request with a value that client libraries do not send | can return UNKNOWN_SERVER_ERROR, close the connection, or not respond | returns a specific error, or a result |
 | A topic in a fetch session is deleted or recreated | returns the error for the topic's former name, such as INCONSISTENT_TOPIC_ID | returns UNKNOWN_TOPIC_ID, as both do outside of a session |
+| The response that opens a fetch session has records | reads the same partitions first again, so the others wait for one more fetch | reads the other partitions first, as both do after later responses |
 | Another principal uses a fetch session | allows it | returns FETCH_SESSION_ID_NOT_FOUND |
 | DeleteRecords passes the start of an open transaction | reports a last stable offset below the log start offset | reports the log start offset |
 | A `read_committed` fetch returns no batch of a partition | can list aborted transactions, or return null | returns an empty list |
 | ListOffsets by time after DeleteRecords or compaction | can miss the record | finds it |
+| A producer's rejected or duplicate batch would begin a new segment | rolls the segment, at whose end a fetch stops | leaves the log unchanged |
 | The broker compresses a batch with zstd | | writes a smaller batch, so more batches can fit into a fetch |
 | ConsumerGroupDescribe without permission for a topic that is subscribed but not assigned | reveals the topic's name | returns TOPIC_AUTHORIZATION_FAILED |
 | All offsets of a new group's first commit are rejected | lists an empty group until its coordinator moves | creates no group |
