@@ -14,6 +14,7 @@ from pathlib import Path
 
 from . import BenchError
 
+COMPILER_PRIORITY_STEPS = 10
 # Python's library has no names for these.
 PIDFD_GETFD, SO_ATTACH_FILTER = 438, 26
 # A classic BPF program with the single instruction `ret #0`.
@@ -35,16 +36,38 @@ class ProcessGroup:
         # This is the clock id that clock_getcpuclockid(3) returns. Its resolution is finer than that of /proc.
         return sum(time.clock_gettime((~pid << 3) | 2) for pid in self.pids)
 
-    def jit_cpu(self) -> float:
-        """The CPU seconds of the JVMs' running compiler threads."""
-        nanoseconds = 0
+    def _compiler_threads(self) -> dict[int, int]:
+        """The CPU nanoseconds of each running compiler thread of the JVMs, by its id."""
+        threads = {}
         for thread in (thread for pid in self.pids for thread in Path(f"/proc/{pid}/task").iterdir()):
             try:
                 if "CompilerThre" in (thread / "comm").read_text():
-                    nanoseconds += int((thread / "schedstat").read_text().split()[0])
+                    threads[int(thread.name)] = int((thread / "schedstat").read_text().split()[0])
             except OSError:
                 continue  # The thread has exited.
-        return nanoseconds / 1e9
+        return threads
+
+    def jit_cpu(self) -> float:
+        """The CPU seconds of the JVMs' running compiler threads."""
+        return sum(self._compiler_threads().values()) / 1e9
+
+    def _renice_compilers(self, niceness: int) -> None:
+        for thread in self._compiler_threads():
+            with contextlib.suppress(PermissionError, ProcessLookupError):
+                os.setpriority(os.PRIO_PROCESS, thread, niceness)
+
+    @contextlib.contextmanager
+    def preferring_compilers(self) -> Iterator[None]:
+        """Raises the priority of the compiler threads, if that is permitted.
+
+        A cold JVM saturates the cores, and its compilers then get only about a quarter of its CPU time.
+        """
+        normal = os.getpriority(os.PRIO_PROCESS, 0)
+        self._renice_compilers(normal - COMPILER_PRIORITY_STEPS)
+        try:
+            yield
+        finally:
+            self._renice_compilers(normal)
 
     def _counter(self, file: str, name: str) -> int:
         texts = (Path(f"/proc/{pid}/{file}").read_text() for pid in self.pids)

@@ -190,13 +190,14 @@ class _RowRun:
             if not self.row.warm_up:
                 return 0
             available_s = math.inf if end is None else end - time.monotonic()
-            warm = rounds.warm_up(
-                partial(self._round, name),
-                seconds_max,
-                available_s,
-                self.round_count,
-                run_intense_round=partial(intense, session) if intense else None,
-            )
+            with session.cluster.preferring_compilers():
+                warm = rounds.warm_up(
+                    partial(self._round, name),
+                    seconds_max,
+                    available_s,
+                    self.round_count,
+                    run_intense_round=partial(intense, session) if intense else None,
+                )
         except FAILURES as error:
             self.measured[name]["error"] = _describe(error)
             return 0

@@ -31,7 +31,7 @@ fn parse<T: std::str::FromStr>(text: &str) -> io::Result<T> {
     text.parse().map_err(invalid)
 }
 
-/// A node prints its port, reads all three ports, and prints its times when its input is closed.
+/// A node prints its port, reads all three ports, and prints its CPU seconds when its input is closed.
 fn measure(rate: u32, seconds: u32, scratch: &str) -> io::Result<()> {
     let mut command = Command::new(std::env::current_exe()?);
     command.args(["node", scratch]);
@@ -47,16 +47,13 @@ fn measure(rate: u32, seconds: u32, scratch: &str) -> io::Result<()> {
     let ports = ports.iter().map(|port| parse(port));
     // The connections stay open until the nodes have exited.
     let _connections = clients::run(&ports.collect::<io::Result<Vec<_>>>()?, rate, seconds)?;
-    let (mut total, mut write) = (0.0, 0.0);
+    let mut total = 0.0;
     for node in &mut nodes {
         drop(node.stdin.take());
-        let line = read_line(node)?;
-        let (own_total, own_write) = line.split_once(' ').unwrap_or_default();
-        total += parse::<f64>(own_total)?;
-        write += parse::<f64>(own_write)?;
+        total += parse::<f64>(&read_line(node)?)?;
         node.wait()?;
     }
-    println!("{{\"write\": {write}, \"messages\": {}}}", total - write);
+    println!("{{\"messages\": {total}}}");
     Ok(())
 }
 

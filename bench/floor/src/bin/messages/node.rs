@@ -7,7 +7,7 @@ use std::mem::MaybeUninit;
 use std::net::TcpListener;
 use std::ops::Range;
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use rustix::event::epoll::{self, Event, EventData, EventFlags};
 use rustix::time::{ClockId, clock_gettime};
@@ -57,25 +57,19 @@ pub fn run(scratch: &Path) -> io::Result<()> {
         epoll::add(&poller, &peer.connection.stream, data, EventFlags::IN)?;
     }
     let (begun, mut events) = (cpu(), [MaybeUninit::<Event>::uninit(); 16]);
-    let mut writing = Duration::ZERO;
     loop {
         for event in epoll::wait(&poller, &mut events, None)?.0 {
             let index = event.data.u64();
             if index == INPUT {
-                println!(
-                    "{} {}",
-                    (cpu() - begun).as_secs_f64(),
-                    writing.as_secs_f64()
-                );
+                println!("{}", (cpu() - begun).as_secs_f64());
                 return Ok(());
             }
             match node.handle(index as usize) {
-                Ok(time) => writing += time,
                 // Another node has exited, which it does only after the last record.
                 Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
                     epoll::delete(&poller, &node.peers[index as usize].connection.stream)?;
                 }
-                Err(error) => return Err(error),
+                handled => handled?,
             }
         }
         node.respond()?;
@@ -125,13 +119,12 @@ fn create_logs(directory: &Path) -> io::Result<Vec<File>> {
 }
 
 impl Node {
-    /// Reads a peer's messages, and returns the time that their writes took.
-    fn handle(&mut self, index: usize) -> io::Result<Duration> {
-        let (peer, mut writing) = (&mut self.peers[index], Duration::ZERO);
+    fn handle(&mut self, index: usize) -> io::Result<()> {
+        let peer = &mut self.peers[index];
         for partitions in peer.connection.receive()? {
             match peer.role {
                 Some(Role::Producer) => {
-                    writing += append(&self.logs, &partitions)?;
+                    append(&self.logs, &partitions)?;
                     let first = self.batches.len();
                     self.batches.extend(partitions);
                     self.produces.push_back((index, first..self.batches.len()));
@@ -140,12 +133,12 @@ impl Node {
                     (peer.confirmed, peer.has_pending_fetch) = (peer.sent, true);
                 }
                 None => {
-                    writing += append(&self.logs, &partitions)?;
+                    append(&self.logs, &partitions)?;
                     peer.connection.send(&wire::FETCH_REQUEST, &partitions)?;
                 }
             }
         }
-        Ok(writing)
+        Ok(())
     }
 
     /// Completes the requests that need not wait any longer.
@@ -179,11 +172,9 @@ impl Node {
     }
 }
 
-/// Returns the elapsed time, because reading a CPU clock would add a system call to each write.
-fn append(logs: &[File], partitions: &[u8]) -> io::Result<Duration> {
-    let begun = Instant::now();
+fn append(logs: &[File], partitions: &[u8]) -> io::Result<()> {
     for &partition in partitions {
         (&logs[usize::from(partition)]).write_all(&[7; wire::BATCH_BYTES])?;
     }
-    Ok(begun.elapsed())
+    Ok(())
 }
