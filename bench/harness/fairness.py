@@ -3,15 +3,18 @@
 import statistics
 from typing import Any
 
-from .row import Fairness, Row
+from .row import Fairness, Metric, Row
 
 # On busier cores, requests wait for a core and merge, so latency and CPU time describe the machine's overload.
 BUSY_SHARE_MAX = 0.8
+MEMORY_UNITS = ("KiB", "MiB")
 
 
-def is_warm(measured: dict[str, Any]) -> bool:
-    """A row without a warm-up, such as one about startup, does not need one."""
-    return bool(measured.get("warm_up", {}).get("stable", True))
+def is_warm(name: str, measured: dict[str, Any], metric: Metric) -> bool:
+    """Without a warm-up, a JVM is only good enough for memory, startup and failover."""
+    if "warm_up" in measured:
+        return bool(measured["warm_up"]["stable"])
+    return name != "kafka" or metric.is_cold or metric.unit in MEMORY_UNITS
 
 
 def busy_share(measured: dict[str, Any]) -> float | None:
@@ -26,10 +29,10 @@ def is_saturated(row: Row, brokers: dict[str, Any]) -> bool:
     return row.fairness == Fairness.NEVER
 
 
-def permits_ratio(row: Row, brokers: dict[str, Any]) -> bool:
+def permits_ratio(row: Row, brokers: dict[str, Any], metric: Metric) -> bool:
     if row.fairness == Fairness.WITH_SPARE_CPU and any(busy_share(measured) is None for measured in _compared(brokers)):
         return False
-    return is_warm(brokers["kafka"]) and not is_saturated(row, brokers)
+    return is_warm("kafka", brokers["kafka"], metric) and not is_saturated(row, brokers)
 
 
 def _compared(brokers: dict[str, Any]) -> list[dict[str, Any]]:

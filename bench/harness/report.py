@@ -16,7 +16,7 @@ HEADER = ["| Measurement | Apache Kafka | Milena | Ratio |", "|---|---|---|---|"
 NO_RESULTS = "No results are recorded. `cargo xtask bench --suite readme` measures them."
 UNSTABLE, SATURATED = "†", "‡"
 NOTES = {
-    UNSTABLE: "The warm-up ended before this broker's CPU time was stable. For Apache Kafka, the ratio is omitted.",
+    UNSTABLE: "This broker's CPU time was not yet stable. For Apache Kafka, the ratio is omitted.",
     SATURATED: f"The load had no fixed rate, or kept the cores over {fairness.BUSY_SHARE_MAX * 100:.0f} % busy, so the "
     "ratio is omitted.",
 }
@@ -37,25 +37,27 @@ README_METRICS = (
 FLOOR_STEPS = ("receive", "decrypt", "checksum", "decompress", "write", "send", "messages")
 
 
-def _cell(measured: dict[str, Any], metric: Metric, with_range: bool) -> str:
+def _cell(name: str, measured: dict[str, Any], metric: Metric, with_range: bool) -> str:
     summary = Summary.of(measured, metric)
     if summary is None:
         return "failed"
     text = f"{number(summary.median)} {metric.unit}".strip()
     if with_range and len(measured["rounds"]) > 1:
         text += f" ({number(summary.low)}–{number(summary.high)})"
-    return text if fairness.is_warm(measured) else f"{text} {UNSTABLE}"
+    return text if fairness.is_warm(name, measured, metric) else f"{text} {UNSTABLE}"
 
 
 def _cells(row: Row, brokers: dict[str, Any], metric: Metric, with_range: bool) -> dict[str, str]:
-    cells = {name: _cell(measured, metric, with_range) for name, measured in brokers.items()}
+    cells = {name: _cell(name, measured, metric, with_range) for name, measured in brokers.items()}
     if "kafka" in cells and fairness.is_saturated(row, brokers):
         cells["kafka"] += f" {SATURATED}"
     return cells
 
 
 def _compare(row: Row, brokers: dict[str, Any], metric: Metric, other: str = "kafka") -> Comparison | None:
-    if not {"milena", other} <= set(brokers) or (other == "kafka" and not fairness.permits_ratio(row, brokers)):
+    if not {"milena", other} <= set(brokers):
+        return None
+    if other == "kafka" and not fairness.permits_ratio(row, brokers, metric):
         return None
     return Comparison.of(Summary.of(brokers[other], metric), Summary.of(brokers["milena"], metric), metric)
 
@@ -167,7 +169,8 @@ def floors(rows: Sequence[Row], results: Results) -> list[str]:
         brokers, metric = results.rows[row.name]["brokers"], row.metrics[0]
         if floor := _floor(brokers):
             total = sum(floor.values())
-            kafka = _floor_multiple(brokers["kafka"], metric, total) if fairness.permits_ratio(row, brokers) else "–"
+            is_fair = fairness.permits_ratio(row, brokers, metric)
+            kafka = _floor_multiple(brokers["kafka"], metric, total) if is_fair else "–"
             costs = [f"{cost:.{3 if total < 10 else 1}f}" if cost else "–" for cost in (*floor.values(), total)]
             label, milena = f"`{row.name}`: {metric.title} ({metric.unit})", brokers["milena"]
             lines.append("| " + " | ".join([label, *costs, kafka, _floor_multiple(milena, metric, total)]) + " |")

@@ -27,6 +27,8 @@ class Metric:
     higher_is_better: bool = False
     # If false, the figure only explains others, and gets no ratio.
     is_compared: bool = True
+    # If true, it is the time of a start or of a failover, which is comparable without a warm-up.
+    is_cold: bool = False
 
 
 class Fairness(enum.Enum):
@@ -47,7 +49,7 @@ P50 = Metric("e2e_p50", "end-to-end p50", "ms")
 P99 = Metric("e2e_p99", "end-to-end p99", "ms")
 CPU = Metric("cpu", "CPU", "s")
 DURATION = Metric("secs", "duration", "s")
-READY = Metric("ready_s", "time until ready", "s")
+READY = Metric("ready_s", "time until ready", "s", is_cold=True)
 RESIDENT = Metric("rss_mb", "resident memory", "MiB")
 
 

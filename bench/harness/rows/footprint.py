@@ -1,6 +1,7 @@
 """Startup, memory, and the cost of many partitions and connections."""
 
 import contextlib
+import dataclasses
 import re
 import resource
 import signal
@@ -166,7 +167,7 @@ ROWS = [
         "first-record",
         SECTION,
         "Cold start until a consumer group has read its first record",
-        (DURATION,),
+        (dataclasses.replace(DURATION, is_cold=True),),
         first_record,
         DEFAULT_JVM,
         warm_up=False,
@@ -200,7 +201,7 @@ ROWS = [
         "offsets-1m",
         SECTION,
         "Restart with a million committed offsets",
-        (Metric("loaded_s", "time until all are loaded", "s"), READY, CPU, RESIDENT),
+        (Metric("loaded_s", "time until all are loaded", "s", is_cold=True), READY, CPU, RESIDENT),
         load_offsets,
         DEFAULT_JVM,
         commit_offsets,

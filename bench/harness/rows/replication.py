@@ -43,7 +43,7 @@ COUNTS = (
     Metric("system_calls", "system calls per MB", ""),
     Metric("wake_ups", "wake-ups per MB", ""),
 )
-RESUMED = Metric("resumed_s", "time until writes resume", "s")
+RESUMED = Metric("resumed_s", "time until writes resume", "s", is_cold=True)
 
 
 def count_events(session: Session) -> Figures:
@@ -140,8 +140,7 @@ ROWS = [
         PER_GB,
         partial(produce_small_batches, size_gb=SIZE_GB),
         THREE,
-        # It is the first row of its cluster, so it also warms up the code that all rows share.
-        seconds=360,
+        seconds=160,
         fairness=Fairness.NEVER,
         floor=Session.floor,
     ),
@@ -190,7 +189,8 @@ ROWS = [
         partial(latency.probe, rate=PROBE_RATE),
         THREE,
         prepare=latency.create_topic,
-        seconds=70,
+        # It is the first row of its suite that can have a ratio, so it gets most of the warm-up.
+        seconds=270,
         fairness=Fairness.WITH_SPARE_CPU,
         headline=("e2e_p99",),
     ),

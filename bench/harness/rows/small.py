@@ -135,10 +135,10 @@ def plain_row(rate: int, seconds: int) -> Row:
 
 ROWS = [
     # It is the first row of its cluster, so it also warms up the code that all rows share.
-    plain_row(HIGH_RATE, seconds=560),
-    plain_row(LOW_RATE, seconds=130),
+    plain_row(HIGH_RATE, seconds=540),
+    plain_row(LOW_RATE, seconds=160),
     dataclasses.replace(
-        small_row("small-counts", "The same loads, counted per record", HIGH_RATE, seconds=60),
+        small_row("small-counts", "The same loads, counted per record", HIGH_RATE, seconds=70),
         metrics=COUNTS,
         round=lambda session: session.measure(partial(count_events, session)),
         fixture="small",
@@ -146,7 +146,7 @@ ROWS = [
         headline=(),
     ),
     dataclasses.replace(
-        small_row("small-streams", f"{LOW_RATE} per second through exactly-once Kafka Streams", LOW_RATE, seconds=220),
+        small_row("small-streams", f"{LOW_RATE} per second through exactly-once Kafka Streams", LOW_RATE, seconds=230),
         prepare=open_streams,
     ),
     dataclasses.replace(

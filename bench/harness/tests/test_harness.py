@@ -168,6 +168,14 @@ class FairnessTest(unittest.TestCase):
             self.assertEqual("small-1000" in report.summary(rows, results), has_ratio)
             self.assertEqual(isinstance(report.chart_line(rows[0], rows[0].metrics[0], brokers)[1], str), not has_ratio)
 
+    def test_without_a_warm_up_only_startup_and_memory_have_a_ratio(self):
+        keys = ("ready_s", "cpu_per_gb", "rss_mb")
+        brokers = {name: {"rounds": [dict.fromkeys(keys, cost)]} for name, cost in (("kafka", 6), ("milena", 2))}
+        text = report.details(*recorded(cold_start=brokers))
+        self.assertIn("ready (1 round) | 6.00 s | 2.00 s | 3.0× |", text)
+        self.assertIn("first 100 MB (1 round) | 6.00 s † | 2.00 s | – |", text)
+        self.assertIn("after 100 MB (1 round) | 6.00 MiB | 2.00 MiB | 3.0× |", text)
+
     def test_no_cluster_is_compared_regardless_of_its_load(self):
         for row in catalog():
             if row.setup.nodes == 3 and not row.name.startswith(("failover-", "memory-budget")):
