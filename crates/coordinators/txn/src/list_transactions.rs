@@ -99,15 +99,15 @@ struct Filter {
 }
 
 impl Filter {
-    /// The filter, and the names of unknown states.
+    /// The filter, and the distinct names of unknown states.
     ///
     /// Errors: INVALID_REGULAR_EXPRESSION.
     fn parse(request: &ListTransactionsRequest) -> Result<(Filter, Vec<Str>), ErrorCode> {
-        let (mut states, mut unknown_states) = (BTreeSet::new(), Vec::new());
+        let (mut states, mut unknown_states) = (BTreeSet::new(), BTreeSet::new());
         for name in &request.state_filters {
             match State::from_name(name) {
                 Some(state) => _ = states.insert(state),
-                None => unknown_states.push(name.clone()),
+                None => _ = unknown_states.insert(name.clone()),
             }
         }
         let pattern = request.transactional_id_pattern.as_deref();
@@ -121,7 +121,7 @@ impl Filter {
             duration_ms: request.duration_filter,
             pattern: pattern.map_err(|_| ErrorCode::InvalidRegularExpression)?,
         };
-        Ok((filter, unknown_states))
+        Ok((filter, unknown_states.into_iter().collect()))
     }
 
     fn matches(&self, id: &str, transaction: &Transaction, now_ms: i64) -> bool {
