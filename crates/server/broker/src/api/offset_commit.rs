@@ -8,6 +8,9 @@ use super::{
 };
 use super::{authorize_topic, remove_unauthorized, to_coordinator};
 
+/// The first version that names topics by id.
+const TOPIC_ID_VERSION_MIN: i16 = 10;
+
 pub(super) const API: Api = Api {
     served_on: ServedOn::Brokers,
     is_quick: true,
@@ -30,7 +33,13 @@ pub(super) fn handle(
         |response| &mut response.topics,
         |topic| {
             let name_or_id = (&topic.name, topic.topic_id);
-            authorize_topic(caller, &broker.view, Operation::Read, name_or_id)
+            authorize_topic(
+                caller,
+                &broker.view,
+                Operation::Read,
+                name_or_id,
+                TOPIC_ID_VERSION_MIN,
+            )
         },
         &mut filters,
     );

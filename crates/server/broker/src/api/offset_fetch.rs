@@ -18,6 +18,9 @@ use super::{authorize_topic, to_coordinator};
 use crate::events::lag_sampler::LagSamplerEvent;
 use crate::view::View;
 
+/// The first version that names topics by id.
+const TOPIC_ID_VERSION_MIN: i16 = 10;
+
 pub(super) const API: Api = Api {
     served_on: ServedOn::Brokers,
     is_quick: true,
@@ -125,7 +128,9 @@ fn hide_topics(
         ($topics:expr, $fetches_all:expr, $id:expr) => {
             $topics.retain_mut(|topic| {
                 let named = (&topic.name, $id(topic));
-                let Err(code) = authorize_topic(caller, view, Operation::Describe, named) else {
+                let operation = Operation::Describe;
+                let result = authorize_topic(caller, view, operation, named, TOPIC_ID_VERSION_MIN);
+                let Err(code) = result else {
                     return true;
                 };
                 for partition in &mut topic.partitions {

@@ -199,17 +199,19 @@ pub(super) fn may_request_tokens(view: &View, caller: &Caller) -> bool {
     !caller.principal.by_token && (caller.to.envelope.is_some() || is_authenticated)
 }
 
-/// Authorizes an operation on a topic given by name or id. An unknown id is reported later, to any client.
+/// Authorizes an operation on a topic given by name or, from `id_version_min` on, by id. An unknown id is reported
+/// later, to any client.
 pub(super) fn authorize_topic(
     caller: &Caller,
     view: &View,
     operation: Operation,
     (name, id): (&Str, Uuid),
+    id_version_min: i16,
 ) -> Result<(), ErrorCode> {
     if caller.authorizer.is_none() {
         return Ok(());
     }
-    let name = if name.is_empty() {
+    let name = if name.is_empty() && caller.version() >= id_version_min {
         view.topic_name(id)
     } else {
         Some(name.clone())

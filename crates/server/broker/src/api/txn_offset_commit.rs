@@ -35,29 +35,17 @@ pub(super) fn handle(
     if let Err(code) = authorize(caller, &request) {
         return caller.reject(&request, code);
     }
-    let mut filters = ResponseFilters::default();
-    remove_unauthorized(
-        caller,
-        &mut request,
-        |request| &mut request.topics,
-        |response| &mut response.topics,
-        |topic| {
-            let name_or_id = (&topic.name, topic.topic_id);
-            authorize_topic(caller, &broker.view, Operation::Read, name_or_id)
-        },
-        &mut filters,
-    );
+    let filters = remove_unauthorized_topics(&broker.view, caller, &mut request);
     let unknown = UnknownPartitions::of(&broker.view, &request, caller.version());
-    if !unknown.has_known {
-        let mut response = unknown.error_response(&request, ErrorCode::None);
+    // An empty group id must not open a transaction. Unknown partitions keep their own error.
+    if !unknown.has_known || request.group_id.is_empty() {
+        let mut response = unknown.error_response(&request, ErrorCode::InvalidGroupId);
         filters.apply(&mut response, out);
         return caller.respond(&response);
     }
     let txn_support = TxnSupport::for_offset_commit(caller.version());
     let index = broker.view.offsets_partition(&request.group_id);
-    // The group coordinator rejects an empty id, which must not open a transaction.
-    let needs_verification =
-        broker.view.verifies_transactions(txn_support) && !request.group_id.is_empty();
+    let needs_verification = broker.view.verifies_transactions(txn_support);
     let verification = if needs_verification {
         begin_verification(broker, &request, index)
     } else {
@@ -101,6 +89,32 @@ fn authorize(caller: &Caller, request: &TxnOffsetCommitRequest) -> Result<(), Er
     let id = Resource::TransactionalId(&request.transactional_id);
     caller.authorize(Operation::Write, id)?;
     caller.authorize(Operation::Read, Resource::Group(&request.group_id))
+}
+
+fn remove_unauthorized_topics(
+    view: &View,
+    caller: &Caller,
+    request: &mut TxnOffsetCommitRequest,
+) -> ResponseFilters {
+    let mut filters = ResponseFilters::default();
+    remove_unauthorized(
+        caller,
+        request,
+        |request| &mut request.topics,
+        |response| &mut response.topics,
+        |topic| {
+            let name_or_id = (&topic.name, topic.topic_id);
+            authorize_topic(
+                caller,
+                view,
+                Operation::Read,
+                name_or_id,
+                TOPIC_ID_VERSION_MIN,
+            )
+        },
+        &mut filters,
+    );
+    filters
 }
 
 fn begin_verification(

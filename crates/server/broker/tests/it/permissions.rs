@@ -30,6 +30,15 @@ impl Authorizer for DenyAll {
     }
 }
 
+#[derive(Debug)]
+struct DenyTopics;
+
+impl Authorizer for DenyTopics {
+    fn allows(&self, _: &Principal, _: IpAddr, _: Operation, resource: Resource<'_>) -> bool {
+        !matches!(resource, Resource::Topic(_))
+    }
+}
+
 /// Sends requests and checks their error codes.
 struct DenialChecker {
     node: TestNode,
@@ -133,6 +142,41 @@ fn a_client_without_permissions_is_rejected_by_every_api() {
     let served = kinds.into_iter().flat_map(served_apis);
     let served: BTreeSet<ApiKey> = served.map(|(api, ..)| api).collect();
     assert_eq!(check.tested_apis, served, "every API has its row here");
+}
+
+#[test]
+fn an_empty_topic_name_is_authorized_like_any_other() {
+    let mut check = deny_all_checker();
+    check.node.authorizer = Some(Arc::new(DenyTopics));
+    let topic = request_with!(txn_offset_commit_request::TxnOffsetCommitRequestTopic {
+        partitions: vec![Default::default()],
+    });
+    let request = request_with!(TxnOffsetCommitRequest {
+        topics: vec![topic]
+    });
+    check.rejects_at_version(BROKERS, 5, request.clone(), &[TopicAuthorizationFailed]);
+    check.rejects_at_version(BROKERS, 6, request, &[ErrorCode::UnknownTopicId]);
+}
+
+#[test]
+fn a_transactional_commit_without_a_group_still_reports_its_unknown_partitions() {
+    use txn_offset_commit_request::{TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic};
+    let mut check = deny_all_checker();
+    check.node.authorizer = None;
+    let partitions = [0, 9]
+        .map(|partition_index| request_with!(TxnOffsetCommitRequestPartition { partition_index }));
+    let topic = request_with!(TxnOffsetCommitRequestTopic {
+        name: TOPIC.into(),
+        partitions: partitions.into(),
+    });
+    let request = request_with!(TxnOffsetCommitRequest {
+        topics: vec![topic]
+    });
+    let codes = [
+        ErrorCode::InvalidGroupId,
+        ErrorCode::UnknownTopicOrPartition,
+    ];
+    check.rejects_at_version(BROKERS, 5, request, &codes);
 }
 
 fn check_record_apis(check: &mut DenialChecker) {
