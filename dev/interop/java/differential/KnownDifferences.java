@@ -12,6 +12,7 @@ import static org.apache.kafka.common.protocol.ApiKeys.PRODUCE;
 import static org.apache.kafka.common.protocol.ApiKeys.SHARE_FETCH;
 
 import com.fasterxml.jackson.databind.JsonNode;
+import java.util.Collections;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
@@ -89,7 +90,7 @@ final class KnownDifferences {
                     "Share(Acknowledge|Fetch) /errorCode: UNKNOWN_SERVER_ERROR, Milena NONE",
                     finding -> finding.milena().toString().contains("INVALID_RECORD_STATE")),
             diverging(
-                    "A transaction's first batch follows a rejected batch that cannot be its predecessor",
+                    "A batch follows a rejected transactional batch that cannot be its predecessor",
                     "Produce /responses/partitionResponses/errorCode: OUT_OF_ORDER_SEQUENCE_NUMBER, Milena NONE",
                     KnownDifferences::followsUnrelatedBatch),
             harmless(
@@ -194,6 +195,18 @@ final class KnownDifferences {
                     finding -> finding.kafka().toString().contains("UNKNOWN_SERVER_ERROR")
                             && finding.milena().toString().contains("INVALID_TOPIC_EXCEPTION")),
             harmless(
+                    "An unauthorized request names a topic twice, by both name and id, or by an illegal name",
+                    "(CreateTopics|CreatePartitions|DeleteTopics|DescribeProducers) .*errorCode:"
+                            + " INVALID_(REQUEST|TOPIC_EXCEPTION), Milena TOPIC_AUTHORIZATION_FAILED",
+                    finding -> finding.exchange().odd),
+            harmless(
+                    "An unauthorized request names a topic twice, by both name and id, or by an illegal name",
+                    "(CreateTopics|CreatePartitions|DeleteTopics) /\\w+: Milena has more",
+                    finding -> finding.exchange().odd
+                            && errorCodes(finding.kafka()).equals(List.of("INVALID_REQUEST"))
+                            && errorCodes(finding.milena())
+                                    .equals(Collections.nCopies(2, "TOPIC_AUTHORIZATION_FAILED"))),
+            harmless(
                     "A Metadata request has topics with and without an id",
                     "Metadata /topics: Milena has more",
                     finding -> finding.request().findValuesAsText("topicId").contains(Uuid.ZERO_UUID.toString())
@@ -218,6 +231,10 @@ final class KnownDifferences {
                 .orElse(null);
     }
 
+    private static List<String> errorCodes(JsonNode response) {
+        return response.findValuesAsText("errorCode");
+    }
+
     private static boolean hasNewLeader(Finding finding) {
         JsonNode leader = finding.exchange().response.path("leader");
         return finding.follows(earlier -> earlier.api == JOIN_GROUP
@@ -240,7 +257,9 @@ final class KnownDifferences {
         JsonNode batch = batch(finding.exchange());
         return lowerBatches(finding)
                         .anyMatch(earlier -> !ok(earlier.response)
-                                && (batch(earlier).path("epoch").asInt() > batch.get("epoch").asInt()
+                                && isTransactional(earlier)
+                                && (!isTransactional(finding.exchange())
+                                        || batch(earlier).path("epoch").asInt() > batch.get("epoch").asInt()
                                         || earlier.errors().contains("OUT_OF_ORDER_SEQUENCE_NUMBER")))
                 || sincePredecessor(finding).anyMatch(earlier -> !ok(earlier.response));
     }
@@ -249,7 +268,7 @@ final class KnownDifferences {
         return sincePredecessor(finding).anyMatch(earlier -> ok(earlier.response));
     }
 
-    /** The requests of {@link #lowerBatches} after the accepted batch whose sequence this one continues. */
+    /** The transactional ones of {@link #lowerBatches} after the accepted batch whose sequence this one continues. */
     private static Stream<Exchange> sincePredecessor(Finding finding) {
         JsonNode batch = batch(finding.exchange());
         Predicate<JsonNode> precedes = earlier -> earlier.get("epoch").equals(batch.get("epoch"))
@@ -257,18 +276,22 @@ final class KnownDifferences {
                         == batch.get("sequence").asInt();
         return lowerBatches(finding)
                 .dropWhile(earlier -> !ok(earlier.response) || !precedes.test(batch(earlier)))
-                .skip(1);
+                .skip(1)
+                .filter(KnownDifferences::isTransactional);
     }
 
-    /** If the request has a transactional batch, the earlier ones of its producer and partition with a lower sequence. */
+    /** The earlier requests of this batch's producer and partition with a lower sequence. */
     private static Stream<Exchange> lowerBatches(Finding finding) {
         JsonNode batch = batch(finding.exchange());
-        if (!batch.path("transactional").asBoolean()) return Stream.empty();
         return finding.history().stream()
                 .filter(earlier -> earlier.api == PRODUCE
                         && earlier.request.findPath("index").equals(finding.request().findPath("index"))
                         && batch(earlier).path("producerId").equals(batch.get("producerId"))
                         && batch(earlier).path("sequence").asInt() < batch.get("sequence").asInt());
+    }
+
+    private static boolean isTransactional(Exchange produce) {
+        return batch(produce).path("transactional").asBoolean();
     }
 
     private static JsonNode batch(Exchange produce) {
@@ -280,7 +303,7 @@ final class KnownDifferences {
         for (Exchange earlier : finding.history()) {
             if (earlier.response.findValues("lowWatermark").stream().anyMatch(offset -> offset.asLong() > 0))
                 isPending = true;
-            if (!earlier.response.findPath("acquiredRecords").isEmpty()) isPending = false;
+            if (!ShareSteps.acquiredRanges(earlier.response).isEmpty()) isPending = false;
         }
         return isPending && finding.kafka().get("responses").isEmpty();
     }

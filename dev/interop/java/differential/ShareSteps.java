@@ -174,7 +174,7 @@ final class ShareSteps extends GroupSteps {
                         List.of(partition(usually(0, 1, 9), "acknowledgementBatches", batches)))));
         member.sessionEpoch = response.get("errorCode").asText().equals("NONE") ? epoch + 1 : 0;
         if (epoch == -1) member.acquired.clear();
-        for (JsonNode range : response.findPath("acquiredRecords")) {
+        for (JsonNode range : acquiredRanges(response)) {
             long[] previous = member.acquired.isEmpty() ? null : member.acquired.get(member.acquired.size() - 1);
             long first = range.get("firstOffset").asLong(),
                     last = range.get("lastOffset").asLong();
@@ -182,5 +182,12 @@ final class ShareSteps extends GroupSteps {
             else member.acquired.add(new long[] {first, last});
         }
         if (epoch <= 0) session.pause();
+    }
+
+    /** The partitions of a response are in hash order, and only one has records. */
+    static List<JsonNode> acquiredRanges(JsonNode response) {
+        return response.findValues("acquiredRecords").stream()
+                .flatMap(Values::stream)
+                .toList();
     }
 }

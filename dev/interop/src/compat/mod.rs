@@ -90,7 +90,7 @@ const DIFFERENCES: &str = "\
 | StreamsGroupDescribe of an internal topic without a declared partition count | can return 0 until the group changes again | returns the computed count |
 | A streams member has an endpoint while source topics are missing or incorrectly partitioned | returns UNKNOWN_SERVER_ERROR | returns the status that names the topics |
 | A share consumer acknowledges completed and undelivered offsets in one range | can return UNKNOWN_SERVER_ERROR | returns INVALID_RECORD_STATE |
-| A transaction's first batch follows a rejected batch that cannot be its predecessor | returns OUT_OF_ORDER_SEQUENCE_NUMBER if the rejected batch had a lower sequence number | ignores a rejected batch of a higher epoch, and accepts a batch that continues the log's sequence |
+| A batch follows a rejected transactional batch that cannot be its predecessor | returns OUT_OF_ORDER_SEQUENCE_NUMBER if the rejected batch had a lower sequence number | ignores a rejected batch of a higher epoch, and accepts a batch that continues the log's sequence or is not transactional |
 | A request about offsets or transactions has a duplicate, or a topic without partitions | | returns the same results for the partitions, but can group or repeat them differently |
 | A share session includes a partition for which the group has no state | returns its error in every response | can return it in a later response |
 | AlterShareGroupOffsets names only missing partitions of a topic, and a member subscribes later | starts the topic at offset 0 | applies `share.auto.offset.reset` |
@@ -103,6 +103,7 @@ const DIFFERENCES: &str = "\
 | A transaction's first batch follows the duplicate of a batch of an earlier transaction | returns OUT_OF_ORDER_SEQUENCE_NUMBER | accepts it if it continues the log's sequence |
 | DescribeTopicPartitions has a cursor near the highest partition index | overflows, returns a negative cursor and omits the later topics | continues with the next topic |
 | DescribeTopicPartitions names an invalid topic | returns UNKNOWN_SERVER_ERROR for all topics | returns INVALID_TOPIC_EXCEPTION for that topic, and describes the others |
+| An unauthorized request names a topic twice, by both name and id, or by an illegal name | can return INVALID_REQUEST or INVALID_TOPIC_EXCEPTION | checks the permission first, and returns TOPIC_AUTHORIZATION_FAILED for each entry |
 | A Metadata request has topics with and without an id | ignores those without an id | returns a result for each |
 | A Produce request names a partition twice | keeps only the last batch | appends both |
 | A client without a client id | has no client id quota | has the default client id quota |
