@@ -116,7 +116,9 @@ fn a_replica_that_missed_the_recreation_starts_the_new_log_at_0() {
     until("both are in sync", || client.all_in_sync(TOPIC));
     cluster.stop(1);
     let leader = until("the other leads", || {
-        client.leader(TOPIC, 0).filter(|(leader, _)| *leader == 2)
+        client
+            .serving_leader(TOPIC, 0)
+            .filter(|(leader, _)| *leader == 2)
     });
     assert_eq!(offset_range(&mut Wire::connect(&leader.1)), (0, 8));
     let log = cluster.node_dirs[1].log();

@@ -581,7 +581,7 @@ fn three_nodes_under_load_are_restored_up_to_the_reported_offsets() {
             client.all_in_sync(topic)?;
             (client.topic(topic)?.0[0].replica_nodes == replicas).then_some(())
         });
-        let (_, address) = until("a leader", || client.leader(topic, 0));
+        let (_, address) = until("a leader", || client.serving_leader(topic, 0));
         let (_, records) = read(&mut Wire::connect(&address), topic);
         let reported = row(&printed, topic).unwrap().1;
         assert!(

@@ -247,6 +247,14 @@ impl Client {
         nodes.get(&leader).map(|at| (leader, at.clone()))
     }
 
+    /// The leader, once it serves offset lookups. Other nodes may name it before it has applied its election.
+    pub fn serving_leader(&self, topic: &str, partition: i32) -> Option<(i32, String)> {
+        const LATEST: i64 = -1;
+        let (leader, address) = self.leader(topic, partition)?;
+        let (error_code, ..) = Wire::try_connect(&address)?.list_offset(topic, partition, LATEST);
+        (error_code == 0).then_some((leader, address))
+    }
+
     /// Returns `Some` if all nodes report every replica of every partition as in sync.
     pub fn all_in_sync(&self, topic: &str) -> Option<()> {
         let is_in_sync = |p: &MetadataResponsePartition| {

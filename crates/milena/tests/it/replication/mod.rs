@@ -99,8 +99,13 @@ const NOT_ENOUGH_REPLICAS: i16 = 19;
 
 /// Produces to the current leader of the topic's partition 0 and returns the error code.
 fn write(client: &Client, topic: &str, first: i64, count: i64, acks: i16) -> i16 {
-    let (_, leader) = until("a leader", || client.leader(topic, 0));
-    write_at(&leader, topic, first, count, acks)
+    const NOT_LEADER_OR_FOLLOWER: i16 = 6;
+    // Another node may name the new leader before that one has applied its election.
+    until("a leader that accepts its role", || {
+        let (_, leader) = client.leader(topic, 0)?;
+        let code = write_at(&leader, topic, first, count, acks);
+        (code != NOT_LEADER_OR_FOLLOWER).then_some(code)
+    })
 }
 
 fn write_at(leader: &str, topic: &str, first: i64, count: i64, acks: i16) -> i16 {
