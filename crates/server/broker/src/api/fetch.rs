@@ -99,6 +99,7 @@ pub(super) fn handle(
         fetch_now_at: client.fetch_now_at(&broker.waiting),
         client,
         quota,
+        wake_count: context.wake_count(),
         context,
         remote_reads: remote_reads.clone(),
     };
@@ -228,6 +229,8 @@ struct Fetch {
     /// The consumer's quota, if it has one.
     quota: Option<ClientQuota>,
     context: FetchContext,
+    /// That of the session before the first read.
+    wake_count: Option<u64>,
     remote_reads: StripedArc<RemoteReads>,
 }
 
@@ -249,6 +252,12 @@ impl Parked for Fetch {
             let reply = self.respond(slot.waiting, attempt);
             out.replies.push((self.caller.to, reply));
         }
+    }
+
+    fn may_have_missed_event(&self, waiting: &Waiting) -> bool {
+        self.wake_count.is_none()
+            || self.context.wake_count() != self.wake_count
+            || self.client.fetch_now_at(waiting) != self.fetch_now_at
     }
 
     fn operation(&self) -> Option<DelayedOperation> {

@@ -43,6 +43,11 @@ pub(crate) trait Parked: Send + Sync {
     /// Responds if the request is complete or has expired. It must call [`ParkedSlot::unpark`] first.
     fn try_complete(&self, slot: &ParkedSlot<'_>, out: &mut Outbox);
 
+    /// Whether one of its events may have occurred between its last check and the moment when it was parked.
+    fn may_have_missed_event(&self, _waiting: &Waiting) -> bool {
+        true
+    }
+
     /// The kind of delayed operation, if Kafka has metrics for it.
     fn operation(&self) -> Option<DelayedOperation> {
         None
@@ -113,7 +118,9 @@ impl Waiting {
     ) {
         let parked: Arc<dyn Parked> = Arc::new(parked);
         let id = self.park_without_recheck(parked.clone(), connection, watch_keys, deadline, out);
-        self.try_complete(id, &*parked, false, out);
+        if parked.may_have_missed_event(self) {
+            self.try_complete(id, &*parked, false, out);
+        }
     }
 
     /// Delays a response until this time, so that a client that retries immediately causes little load.

@@ -77,6 +77,13 @@ impl FetchContext {
         }
     }
 
+    /// How often a change has woken the session, or `None` without one. While it stays the same, a read finds no records
+    /// that an earlier one has missed.
+    pub fn wake_count(&self) -> Option<u64> {
+        let (_, session) = self.session.as_ref()?;
+        Some(lock(session).wake_count)
+    }
+
     /// Marks all partitions for reauthorization if the authorization inputs changed since the session's last fetch.
     pub fn set_auth_state(&self, auth_state: FetchAuthState) {
         let Some((_, session)) = &self.session else {
@@ -199,9 +206,8 @@ impl WatchTable {
         };
         let mut affected: Vec<_> = watches.extract_if(.., |w| w.is_woken_by(change)).collect();
         self.count -= affected.len();
-        if watches.is_empty() {
-            self.by_partition.remove(&id);
-        } else if change == PartitionChange::HighWatermark {
+        // An empty list stays until the next sweep, because the next fetch usually watches the partition again.
+        if change == PartitionChange::HighWatermark {
             affected.extend_from_slice(watches);
         }
         affected
@@ -282,8 +288,10 @@ impl FetchSessions {
         let watches = lock(self.watch_tables.get(stripe_key(id))).take(id, change);
         let session_ids = watches.iter().filter_map(|watch| {
             let (session, key) = (watch.session.upgrade()?, watch.key.upgrade()?);
-            lock(&*session).mark_changed(&key);
-            watch.is_woken_by(change).then_some(watch.session_id)
+            let (mut session, is_woken) = (lock(&*session), watch.is_woken_by(change));
+            session.mark_changed(&key);
+            session.wake_count += u64::from(is_woken);
+            is_woken.then_some(watch.session_id)
         });
         session_ids.collect()
     }

@@ -178,6 +178,8 @@ pub(super) struct Session {
     pub uses_topic_ids: bool,
     /// The authorization inputs of the last fetch, or `None` without an authorizer.
     pub auth_state: Option<FetchAuthState>,
+    /// The number of changes that would have woken a parked fetch.
+    pub wake_count: u64,
     partitions: BTreeMap<Arc<FetchKey>, CachedPartition>,
     queues: ReadQueues,
     /// When throttled partitions are read again.
@@ -193,6 +195,7 @@ impl Session {
             full_scan_at,
             uses_topic_ids,
             auth_state: None,
+            wake_count: 0,
             partitions: BTreeMap::new(),
             queues: ReadQueues::default(),
             throttled_until: now,

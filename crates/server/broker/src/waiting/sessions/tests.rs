@@ -244,3 +244,21 @@ fn only_long_idle_sessions_are_evicted() {
     assert_ne!(open(Instant::from_millis(120_001)).session_id(), 0);
     assert_eq!(sessions.stats().sessions, 1);
 }
+
+#[test]
+fn only_the_changes_that_wake_a_session_are_counted() {
+    let sessions = sessions();
+    let context = sessions.open(&request(0, 0, &[0]), 13, owner(), Instant(0));
+    let context = context.unwrap();
+    for (change, count) in [
+        (PartitionChange::LogEnd, 0),
+        (PartitionChange::HighWatermark, 1),
+        (PartitionChange::Any, 2),
+    ] {
+        simulate_read(&sessions, &context, 5);
+        sessions.mark_changed(id(0), change);
+        assert_eq!(context.wake_count(), Some(count), "{change:?}");
+    }
+    let sessionless = sessions.open(&request(0, -1, &[0]), 13, owner(), Instant(0));
+    assert_eq!(sessionless.unwrap().wake_count(), None);
+}
