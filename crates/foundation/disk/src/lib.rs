@@ -18,6 +18,7 @@ mod private;
 mod replace;
 mod sim;
 mod slice;
+mod tail;
 
 pub use conformance::disk_conformance;
 pub use error::{DiskError, Op, is_exhausted, is_full, retryable_if_full};

@@ -12,6 +12,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use milena_base::Timestamp;
 use rustix::fs::statvfs;
 
+use crate::tail::Tail;
 use crate::{
     Advice, DirEntry, DirLock, Disk, DiskError, File, FileSystem, Op, OpenFiles, OpenMode, Space,
     Stat, open_files, os_lock, platform, private,
@@ -67,7 +68,8 @@ impl Disk for OsDisk {
             platform::disable_access_time(&file);
         }
         let path = path.to_path_buf();
-        Ok(Arc::new(OsFile { file, path }))
+        let tail = Tail::default();
+        Ok(Arc::new(OsFile { file, path, tail }))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
@@ -185,6 +187,7 @@ fn with_context(op: Op, path: &Path) -> impl Fn(io::Error) -> io::Error + '_ {
 struct OsFile {
     file: fs::File,
     path: PathBuf,
+    tail: Tail,
 }
 
 impl OsFile {
@@ -257,18 +260,26 @@ impl File for OsFile {
         Ok(())
     }
 
+    fn read_from_memory(&self, buf: &mut [u8], position: u64) -> bool {
+        self.tail.read(buf, position)
+            || platform::read_cached(&self.file, buf, position) == Ok(buf.len())
+    }
+
     fn write_all_at(&self, parts: &[&[u8]], position: u64) -> io::Result<()> {
         let total: usize = parts.iter().map(|part| part.len()).sum();
         let mut written = 0;
         while written < total {
             written += self
                 .write_some(parts, written, position + written as u64)
+                .inspect_err(|_| self.tail.clear())
                 .map_err(with_context(Op::Write, &self.path))?;
         }
+        self.tail.on_written(parts, position);
         Ok(())
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
+        self.tail.clear();
         self.file
             .set_len(len)
             .map_err(with_context(Op::SetLen, &self.path))

@@ -143,6 +143,12 @@ pub trait File: Send + Sync + Debug {
     /// Fills `buf`. `UnexpectedEof` if the file ends before.
     fn read_exact_at(&self, buf: &mut [u8], position: u64) -> io::Result<()>;
 
+    /// Fills `buf` if that needs no device, and returns whether it did. Other readers of recent bytes are expected, so
+    /// the file may keep its next small writes in memory.
+    fn read_from_memory(&self, _buf: &mut [u8], _position: u64) -> bool {
+        false
+    }
+
     /// Writes all parts one after another, beginning at `position`. A gap before `position` reads as zeros.
     fn write_all_at(&self, parts: &[&[u8]], position: u64) -> io::Result<()>;
 

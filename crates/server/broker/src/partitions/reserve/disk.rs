@@ -242,6 +242,10 @@ impl File for ReservingFile {
         self.file.read_exact_at(buf, position)
     }
 
+    fn read_from_memory(&self, buf: &mut [u8], position: u64) -> bool {
+        self.file.read_from_memory(buf, position)
+    }
+
     fn write_all_at(&self, parts: &[&[u8]], position: u64) -> io::Result<()> {
         let write = || self.file.write_all_at(parts, position);
         let len = parts.iter().map(|part| part.len() as u64).sum();
