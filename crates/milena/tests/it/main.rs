@@ -41,6 +41,7 @@ mod mirror;
 mod monitoring_files;
 mod node;
 mod odd_requests;
+mod parked_responses;
 mod quotas;
 mod recover_quorum;
 mod recovery;

@@ -24,11 +24,12 @@ const REAUTH_INTERVAL_MIN: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub struct Session {
     principal: ArcSwap<Principal>,
-    software: OnceLock<Software>,
+    /// The optional parts are boxed, because every idle connection has a session.
+    software: OnceLock<Box<Software>>,
     /// Set if a console opened the connection on behalf of a user.
-    forwarded: OnceLock<ForwardedClient>,
+    forwarded: OnceLock<Box<ForwardedClient>>,
     /// `None` on a listener without SASL.
-    login: Option<Login>,
+    login: Option<Box<Login>>,
 }
 
 /// The client's software name and version from ApiVersions.
@@ -127,7 +128,7 @@ impl Session {
             principal: ArcSwap::from_pointee(Principal::ANONYMOUS),
             software: OnceLock::new(),
             forwarded: OnceLock::new(),
-            login: Some(Login {
+            login: Some(Box::new(Login {
                 logins,
                 expires_at: AtomicU64::new(0),
                 state: Mutex::new(State {
@@ -137,7 +138,7 @@ impl Session {
                     raw: false,
                     reauthenticated_at: None,
                 }),
-            }),
+            })),
         }
     }
 
@@ -149,11 +150,12 @@ impl Session {
     /// connection already has a claim, its login has begun, or its principal is another user.
     pub fn forward(&self, client: ForwardedClient) -> bool {
         let Some(login) = &self.login else {
-            return self.principal().name() == client.user && self.forwarded.set(client).is_ok();
+            return self.principal().name() == client.user
+                && self.forwarded.set(client.into()).is_ok();
         };
         let (mut state, address) = (login.state(), client.address);
-        let is_set =
-            matches!(state.stage, Stage::AwaitingHandshake) && self.forwarded.set(client).is_ok();
+        let is_set = matches!(state.stage, Stage::AwaitingHandshake)
+            && self.forwarded.set(client.into()).is_ok();
         if is_set {
             state.peer = address;
         }
@@ -168,9 +170,11 @@ impl Session {
     /// Records the client's software. Only the first call has an effect.
     pub fn set_software(&self, name: &str, version: &str) {
         let truncate = |text: &str| text[..text.floor_char_boundary(SOFTWARE_BYTES_MAX)].to_owned();
-        self.software.get_or_init(|| Software {
-            name: truncate(name),
-            version: truncate(version),
+        self.software.get_or_init(|| {
+            Box::new(Software {
+                name: truncate(name),
+                version: truncate(version),
+            })
         });
     }
 

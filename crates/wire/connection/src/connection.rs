@@ -104,6 +104,13 @@ pub struct Connection {
     mute: Option<MuteState>,
 }
 
+/// All that has to be kept of a connection while nothing is in flight.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct IdleState {
+    next_sequence: u64,
+    read_ahead_bytes: usize,
+}
+
 /// The state of a throttled client, whose requests are not read (KIP-219).
 #[derive(Clone, Copy, Default)]
 struct MuteState {
@@ -125,6 +132,27 @@ impl Connection {
             output_bytes: 0,
             blocking_requests: 0,
             mute: None,
+        }
+    }
+
+    /// Continues a connection from its [`Connection::idle_state`].
+    pub fn resume(limits: Limits, state: IdleState) -> Connection {
+        let mut connection = Connection::new(limits);
+        connection.first_sequence = state.next_sequence;
+        (connection.input).set_read_ahead_bytes(state.read_ahead_bytes);
+        connection
+    }
+
+    /// Whether the connection only waits for the first byte of its next request.
+    pub fn is_idle(&self) -> bool {
+        self.response_slots.is_empty() && self.input.pending_bytes() == 0 && self.accepts_input()
+    }
+
+    /// Only valid while [`Connection::is_idle`].
+    pub fn idle_state(&self) -> IdleState {
+        IdleState {
+            next_sequence: self.first_sequence,
+            read_ahead_bytes: self.input.read_ahead_bytes(),
         }
     }
 
@@ -324,6 +352,11 @@ impl Connection {
             }
         }
         None
+    }
+
+    /// The size on the wire of the responses that [`Connection::poll_transmit`] has not returned yet.
+    pub fn output_bytes(&self) -> usize {
+        self.output_bytes
     }
 
     /// The memory of the responses that [`Connection::poll_transmit`] has not returned yet.

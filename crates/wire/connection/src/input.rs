@@ -70,6 +70,15 @@ impl InputBuffer {
         }
     }
 
+    /// The room for the next read between frames. It follows the size of the last ones.
+    pub(crate) fn read_ahead_bytes(&self) -> usize {
+        self.read_ahead_bytes
+    }
+
+    pub(crate) fn set_read_ahead_bytes(&mut self, bytes: usize) {
+        self.read_ahead_bytes = bytes.clamp(READ_AHEAD_BYTES_MIN, READ_AHEAD_BYTES);
+    }
+
     /// Changes the largest accepted length prefix, starting with the next frame.
     pub fn set_frame_bytes_max(&mut self, frame_bytes_max: usize) {
         self.frame_bytes_max = frame_bytes_max;

@@ -17,7 +17,7 @@ mod request;
 mod versions;
 
 pub use connection::{
-    Connection, ExpectedFrame, IncomingRequest, Limits, NextConnectionStep, Reply,
+    Connection, ExpectedFrame, IdleState, IncomingRequest, Limits, NextConnectionStep, Reply,
 };
 pub use frame::{Frame, FramePart};
 pub use input::{InputBuffer, ProtocolError, READ_AHEAD_BYTES};

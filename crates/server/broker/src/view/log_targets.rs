@@ -73,7 +73,7 @@ const MOVED_MODULES: &[(&str, &str)] = &[
     ("milena_node::otlp", "milena_node::observe::otlp"),
     ("milena_node::process", "milena_node::os::platform"),
     ("milena_node::request_times", "milena_node::clients::request_times"),
-    ("milena_node::respawn", "milena_node::threads::respawn"),
+    ("milena_node::respawn", "milena_node::threads::network_threads"),
     ("milena_node::shared_mailbox", "milena_node::context::shared_mailbox"),
     ("milena_node::standby_threads", "milena_node::threads::network_threads"),
     ("milena_node::stopping", "milena_node::server::stopping"),

@@ -10,6 +10,7 @@ use tokio::time::sleep;
 use tracing::info;
 
 use crate::context::NodeContext;
+use crate::threads::network_threads;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(300);
 
@@ -37,10 +38,13 @@ pub async fn close_excess_connections(node: Arc<NodeContext>) {
             }),
         };
         if closed > 0 {
-            info!(
-                closed,
-                "connections closed: there are more than max.connections={max_connections}"
-            );
+            // This task runs on the polling thread, which must not wait for the log.
+            network_threads::spawn(async move {
+                info!(
+                    closed,
+                    "connections closed: there are more than max.connections={max_connections}"
+                );
+            });
         }
     }
 }

@@ -1,5 +1,6 @@
 //! Accepts connections on one listener.
 
+use std::future::poll_fn;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -13,9 +14,10 @@ use tokio::net::TcpStream;
 use tokio::time::Instant;
 use tracing::{debug, warn};
 
-use crate::clients::connection::{ClientPeer, serve};
+use crate::clients::connection::ClientPeer;
 use crate::clients::excess::is_protected_listener;
-use crate::connections::ConnectionHandles;
+use crate::clients::shared;
+use crate::connections::Traffic;
 use crate::connections::admission::{
     AdmissionError, ConnectionPermit, Limits, override_host_names,
 };
@@ -102,9 +104,8 @@ async fn start_connection(
     network_threads::spawn(async move {
         let login_deadline = Instant::now() + LOGIN_TIMEOUT;
         if let Some(accepted) = accept_tls(stream, address, listener, &node).await {
-            serve_accepted(accepted, address, listener, login_deadline, node).await;
+            serve_accepted(accepted, address, listener, login_deadline, node, permit);
         }
-        drop(permit);
     });
 }
 
@@ -127,8 +128,13 @@ async fn accept_tls(
         .layers()
         .current()
         .uses_sasl(view.listener_name(listener));
-    // Boxed, since it is large and not needed any more when requests are served.
-    let reason = match Box::pin(handshake::accept(stream, &tls, has_sasl)).await {
+    // Boxed, since it is large and plaintext connections do not need it.
+    let mut handshake = Box::pin(handshake::accept(stream, &tls, has_sasl));
+    let handshake = poll_fn(|context| {
+        network_threads::share_work();
+        handshake.as_mut().poll(context)
+    });
+    let reason = match handshake.await {
         Ok(accepted) => return Some(accepted),
         Err(HandshakeError::Closed) => return None,
         Err(HandshakeError::Failed(reason)) => reason,
@@ -142,29 +148,27 @@ async fn accept_tls(
     None
 }
 
-async fn serve_accepted(
+/// Hands the connection to a task of its own, which is much smaller than that of a handshake.
+fn serve_accepted(
     accepted: AcceptedConnection,
     address: SocketAddr,
     listener: usize,
     login_deadline: Instant,
     node: Arc<NodeContext>,
+    permit: ConnectionPermit,
 ) {
-    let ConnectionHandles {
-        id,
-        replies,
-        traffic,
-    } = node.connections.open(listener);
+    let traffic = Traffic::default();
     traffic.last_request.set(node.clock.now().mono);
     let view = &node.broker.view;
     let session = view.begin_session(listener, address.ip(), accepted.certificate_name);
-    let login_deadline = session.has_login().then_some(login_deadline);
-    if accepted.tls.is_some() && login_deadline.is_none() {
+    let has_login = session.has_login();
+    if accepted.tls.is_some() && !has_login {
         traffic.logins.add(1); // by the handshake
     }
     // This fails only for a closed connection, for which the address does not matter.
     let local_address = accepted.stream.local_addr().unwrap_or(address);
     let client = ClientConnection {
-        connection: id,
+        connection: node.connections.next_id(),
         host: address.ip(),
         port: address.port(),
         local_address: local_address.ip().to_canonical(),
@@ -172,12 +176,15 @@ async fn serve_accepted(
         session,
     };
     let peer = ClientPeer {
-        address,
+        stream: accepted.stream,
+        tls: accepted.tls,
+        node,
         client,
-        login_deadline,
-        traffic,
+        has_login_deadline: has_login,
+        is_login_pending: has_login,
+        had_activity: false,
     };
-    serve(accepted.stream, accepted.tls, peer, node, replies).await;
+    shared::spawn(peer, traffic, permit, login_deadline);
 }
 
 /// Rejects a connection whose address exceeds its rate. It is closed after a delay, so that the client does not
@@ -306,20 +313,6 @@ mod tests {
             .enable_all()
             .build();
         runtime.expect("a runtime").block_on(task)
-    }
-
-    /// Every connection holds its task's future and 32 slots for responses, however idle it is.
-    #[test]
-    fn an_idle_connection_is_small() {
-        fn future_bytes<A, B, C, D, E, F>(_: fn(A, B, C, D, E) -> F) -> usize {
-            size_of::<F>()
-        }
-        let task = future_bytes(serve_accepted);
-        assert!(task <= 2560, "{task}");
-        assert_eq!(
-            size_of::<crate::connections::SequencedReply>(),
-            size_of::<usize>()
-        );
     }
 
     // Sees: socket.send.buffer.bytes, socket.receive.buffer.bytes

@@ -4,11 +4,10 @@
 //! very slowly, and others need the memory for bytes that it has sent. Time in which the node does not read never counts
 //! against the client.
 
-use std::future::poll_fn;
 use std::io;
 use std::os::fd::BorrowedFd;
 use std::pin::Pin;
-use std::task::Poll;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use milena_connection::{IncomingRequest, InputBuffer, READ_AHEAD_BYTES};
@@ -217,8 +216,15 @@ impl ConnectionMemory {
         self.unread_responses.is_some() && pools.are_responses_over_limit()
     }
 
-    /// Cancel-safe: the connection keeps its place in the queue.
-    pub async fn next_event(&mut self) -> MemoryEvent {
+    /// Whether this holds nothing that a new one would lack.
+    pub fn is_idle(&self) -> bool {
+        matches!(self.request, RequestState::Unreserved)
+            && self.unread_responses.is_none()
+            && self.bulk_sender.is_none()
+            && self.unchecked_received_bytes == 0
+    }
+
+    pub fn poll_event(&mut self, context: &mut Context<'_>) -> Poll<MemoryEvent> {
         let holds_memory = self.reservation().is_some() || self.unread_responses.is_some();
         if holds_memory && self.check_timer.is_none() {
             self.check_timer = Some(Box::pin(sleep(CHECK_INTERVAL)));
@@ -231,26 +237,23 @@ impl ConnectionMemory {
         {
             self.idle_timer = Some(Box::pin(sleep(IDLE_CHECK_INTERVAL)));
         }
-        poll_fn(|context| {
-            if let RequestState::Waiting(queued) = &mut self.request
-                && let Poll::Ready(reservation) = queued.as_mut().poll(context)
-            {
-                return Poll::Ready(MemoryEvent::Reserved(reservation));
-            }
-            let mut is_due = |timer: &mut Option<Pin<Box<Sleep>>>| {
-                timer
-                    .as_mut()
-                    .is_some_and(|it| it.as_mut().poll(context).is_ready())
-            };
-            if is_due(&mut self.check_timer) {
-                Poll::Ready(MemoryEvent::Check)
-            } else if is_due(&mut self.idle_timer) {
-                Poll::Ready(MemoryEvent::IdleCheck)
-            } else {
-                Poll::Pending
-            }
-        })
-        .await
+        if let RequestState::Waiting(queued) = &mut self.request
+            && let Poll::Ready(reservation) = queued.as_mut().poll(context)
+        {
+            return Poll::Ready(MemoryEvent::Reserved(reservation));
+        }
+        let mut is_due = |timer: &mut Option<Pin<Box<Sleep>>>| {
+            timer
+                .as_mut()
+                .is_some_and(|it| it.as_mut().poll(context).is_ready())
+        };
+        if is_due(&mut self.check_timer) {
+            Poll::Ready(MemoryEvent::Check)
+        } else if is_due(&mut self.idle_timer) {
+            Poll::Ready(MemoryEvent::IdleCheck)
+        } else {
+            Poll::Pending
+        }
     }
 
     /// Returns the reason if the connection must be closed.
@@ -324,7 +327,7 @@ impl ConnectionMemory {
 
 #[cfg(test)]
 mod tests {
-    use std::task::{Context, Waker};
+    use std::task::Waker;
 
     use bytes::BufMut;
     use milena_broker::settings::MemoryBudget;

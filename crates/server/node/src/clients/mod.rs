@@ -2,8 +2,10 @@
 
 mod connection;
 pub mod excess;
+mod inbox;
 pub mod listener;
 mod memory;
 mod request_log;
 mod request_times;
+mod shared;
 mod transmit;

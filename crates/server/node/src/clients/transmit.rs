@@ -11,7 +11,6 @@ use milena_connection::{Frame, FramePart};
 use milena_disk::FileSlice;
 use tokio::io::Interest;
 use tokio::net::TcpStream;
-use tokio::net::tcp::WriteHalf;
 
 use crate::os::platform;
 use crate::tls::{ENCRYPT_BYTES_MAX, TlsSession};
@@ -27,6 +26,9 @@ const SENDFILE_BYTES_MAX: u32 = 1024 * 1024;
 /// slice, above all in a Fetch response with many partitions.
 const SENDFILE_BYTES_MIN: u32 = 16 * 1024;
 
+/// A frame up to this size is sent from one buffer, also by a thread that does not serve its connection.
+pub const SMALL_FRAME_BYTES_MAX: usize = SENDFILE_BYTES_MIN as usize;
+
 thread_local! {
     /// The bytes that are encrypted at once. Each thread keeps the buffer, so that a piece costs no allocation and no
     /// zeroing. It holds bytes of other connections, so only the part that was just written may be sent.
@@ -40,6 +42,30 @@ pub enum WriteOutcome {
     SocketFull,
     /// The next bytes are not in the page cache: another thread has to read them before the next write.
     NotCached(FileSlice),
+}
+
+/// Replaces the parts of a small frame with one buffer, if its file slices can be read without waiting for a device.
+pub fn load_small_frame(frame: &mut Frame) {
+    let length = frame.wire_length();
+    if frame.parts.len() < 2 || length > SMALL_FRAME_BYTES_MAX {
+        return;
+    }
+    let mut loaded = Vec::with_capacity(length);
+    for part in &frame.parts {
+        match part {
+            FramePart::Bytes(bytes) => loaded.extend_from_slice(bytes),
+            FramePart::Slice(slice) => {
+                let start = loaded.len();
+                loaded.resize(start + part.len(), 0);
+                let is_read = (slice.file).read_from_memory(&mut loaded[start..], slice.position);
+                if !is_read || !slice.still_valid() {
+                    return;
+                }
+            }
+        }
+    }
+    frame.parts.clear();
+    frame.parts.push(FramePart::Bytes(loaded.into()));
 }
 
 /// The unsent rest of the frames that were loaded.
@@ -75,7 +101,8 @@ impl SendQueue {
         }
     }
 
-    pub fn push_frame(&mut self, frame: Frame) {
+    pub fn push_frame(&mut self, mut frame: Frame) {
+        load_small_frame(&mut frame);
         self.memory_bytes = self.memory_bytes() + frame.memory_bytes();
         self.bytes += frame.wire_length();
         self.parts
@@ -85,19 +112,19 @@ impl SendQueue {
     /// Writes until everything is sent, the socket is full, or a disk read would block.
     ///
     /// Fails with `ConnectionAborted`, without sending any of it, if a file slice was truncated after it was selected.
-    pub fn write(&mut self, socket: &WriteHalf<'_>) -> io::Result<WriteOutcome> {
+    pub fn write(&mut self, socket: &TcpStream) -> io::Result<WriteOutcome> {
         self.read_small_slices()?;
         if self.leading_bytes().count() == self.parts.len() {
             return self.write_parts(socket);
         }
         // Otherwise each of the several writes would end a TCP segment, which wakes the receiver.
-        platform::set_corked(socket.as_ref().as_fd(), true)?;
+        platform::set_corked(socket.as_fd(), true)?;
         let outcome = self.write_parts(socket);
-        platform::set_corked(socket.as_ref().as_fd(), false)?;
+        platform::set_corked(socket.as_fd(), false)?;
         outcome
     }
 
-    fn write_parts(&mut self, socket: &WriteHalf<'_>) -> io::Result<WriteOutcome> {
+    fn write_parts(&mut self, socket: &TcpStream) -> io::Result<WriteOutcome> {
         loop {
             self.read_small_slices()?;
             if let Some(slice) = self.take_uncached_slice() {
@@ -232,7 +259,7 @@ impl SendQueue {
         Ok(())
     }
 
-    fn write_bytes(&self, socket: &WriteHalf<'_>) -> io::Result<usize> {
+    fn write_bytes(&self, socket: &TcpStream) -> io::Result<usize> {
         if let (Some(FramePart::Bytes(single_part)), 1) = (self.parts.front(), self.parts.len()) {
             return socket.try_write(single_part);
         }
@@ -286,18 +313,18 @@ fn check_slice_valid(slice: &FileSlice) -> io::Result<()> {
 }
 
 /// Sends at most `length` bytes of the slice.
-fn send_slice(socket: &WriteHalf<'_>, slice: &FileSlice, length: usize) -> io::Result<usize> {
+fn send_slice(socket: &TcpStream, slice: &FileSlice, length: usize) -> io::Result<usize> {
     check_slice_valid(slice)?;
     let Some(fd) = slice.file.fd() else {
         return copy_slice(socket, slice, length);
     };
-    socket.as_ref().try_io(Interest::WRITABLE, || {
-        platform::send_file(socket.as_ref().as_fd(), fd, slice.position, length)
+    socket.try_io(Interest::WRITABLE, || {
+        platform::send_file(socket.as_fd(), fd, slice.position, length)
     })
 }
 
 /// For files without a descriptor (records from remote storage, or a simulated disk under a real socket).
-fn copy_slice(socket: &WriteHalf<'_>, slice: &FileSlice, length: usize) -> io::Result<usize> {
+fn copy_slice(socket: &TcpStream, slice: &FileSlice, length: usize) -> io::Result<usize> {
     let mut buffer = vec![0; length.min(64 * 1024)];
     slice.file.read_exact_at(&mut buffer, slice.position)?;
     socket.try_write(&buffer)
@@ -359,13 +386,12 @@ mod tests {
             .enable_io()
             .build();
         runtime.unwrap().block_on(async {
-            let mut stream = TcpStream::connect(address).await.unwrap();
+            let stream = TcpStream::connect(address).await.unwrap();
             sockopt::set_socket_send_buffer_size(&stream, 64 * 1024).unwrap();
-            let (_, writer) = stream.split();
             for _ in 0..expected.len() {
-                writer.writable().await.unwrap();
-                let outcome = queue.write(&writer).unwrap();
-                assert!(!sockopt::tcp_cork(writer.as_ref()).unwrap());
+                stream.writable().await.unwrap();
+                let outcome = queue.write(&stream).unwrap();
+                assert!(!sockopt::tcp_cork(&stream).unwrap());
                 if matches!(outcome, WriteOutcome::AllSent) {
                     break;
                 }

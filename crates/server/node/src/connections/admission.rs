@@ -147,7 +147,7 @@ impl ConnectionAdmission {
         }
         *per_listener += 1;
         counts.controller_connections += 1;
-        Ok(self.new_permit(PermitKind::Quorum(listener)))
+        Ok(self.new_permit(PermitKind::Quorum(listener as u32)))
     }
 
     /// Counts a refused connection that stays open briefly. Returns `None` if it must be closed now.
@@ -160,8 +160,8 @@ impl ConnectionAdmission {
     }
 
     fn new_permit(&self, kind: PermitKind) -> ConnectionPermit {
-        let admission = self.clone();
-        ConnectionPermit { admission, kind }
+        let counts = self.counts.clone();
+        ConnectionPermit { counts, kind }
     }
 
     /// Counts a connection until its permit is dropped.
@@ -187,31 +187,31 @@ impl ConnectionAdmission {
         counts.total += 1;
         counts.per_listener.insert(listener, per_listener + 1);
         counts.per_address.insert(address, per_address + 1);
-        Ok(self.new_permit(PermitKind::Client(address, listener)))
+        Ok(self.new_permit(PermitKind::Client(address, listener as u32)))
     }
 }
 
 /// Counts as a connection until it is dropped.
 pub struct ConnectionPermit {
-    admission: ConnectionAdmission,
+    counts: Arc<Mutex<ConnectionCounts>>,
     kind: PermitKind,
 }
 
 enum PermitKind {
     /// A client's address and listener.
-    Client(IpAddr, usize),
+    Client(IpAddr, u32),
     /// A controller's listener.
-    Quorum(usize),
+    Quorum(u32),
     Rejected,
 }
 
 impl Drop for ConnectionPermit {
     fn drop(&mut self) {
-        let mut counts = self.admission.counts();
+        let mut counts = self.counts.lock().expect("no panic while held");
         let (address, listener) = match self.kind {
-            PermitKind::Client(address, listener) => (address, listener),
+            PermitKind::Client(address, listener) => (address, listener as usize),
             PermitKind::Quorum(listener) => {
-                *counts.per_listener.entry(listener).or_default() -= 1;
+                *counts.per_listener.entry(listener as usize).or_default() -= 1;
                 return counts.controller_connections -= 1;
             }
             PermitKind::Rejected => return counts.rejected -= 1,

@@ -14,13 +14,13 @@ use milena_base::Instant;
 use milena_broker::monitoring::ListenerTraffic;
 use milena_broker::requests::{ConnectionId, Reply, ReplyTo, Stripes};
 use milena_metrics::SingleWriterCounter;
-use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
-/// A reply and the sequence number of its request, sent to the connection's task. It is boxed because every
-/// connection's channel allocates 32 slots in advance.
-pub type SequencedReply = Box<(u64, Reply)>;
+use crate::os::thread::has_low_priority;
 
-/// One connection's traffic counters. Only its own task updates them.
+/// A thread sends its replies to this many connections itself. It leaves the others to their tasks, which run in parallel.
+const DIRECT_SENDS_MAX: usize = 8;
+
+/// One connection's traffic counters. Only the thread that holds its state updates them.
 #[derive(Debug, Default)]
 pub struct Traffic {
     pub bytes_in: SingleWriterCounter,
@@ -46,26 +46,36 @@ impl LastRequestTime {
     }
 }
 
-struct OpenConnection {
-    replies: UnboundedSender<SequencedReply>,
-    listener: usize,
-    traffic: Arc<Traffic>,
+/// What other threads can do with a connection.
+pub trait OpenConnection: Send + Sync {
+    fn listener(&self) -> usize;
+
+    fn traffic(&self) -> &Traffic;
+
+    /// Queues the reply to a request. If it returns true, the caller has to call [`OpenConnection::flush`].
+    fn enqueue(&self, sequence: u64, reply: Reply) -> bool;
+
+    /// Sends the queued replies if `may_send` is set and that needs no waiting. Otherwise it wakes the connection's task.
+    fn flush(&self, may_send: bool);
+
+    /// Ends the connection's task.
+    fn close(&self);
 }
 
 /// A `HashMap` is fine: nothing depends on its order, and this process generates the ids.
 #[derive(Default)]
 struct ConnectionTable {
-    open: HashMap<ConnectionId, OpenConnection>,
+    open: HashMap<ConnectionId, Arc<dyn OpenConnection>>,
     /// The traffic of closed connections, by listener.
     closed_traffic: HashMap<usize, ListenerTraffic>,
 }
 
 impl ConnectionTable {
-    fn close(&mut self, id: ConnectionId) {
-        if let Some(connection) = self.open.remove(&id) {
-            let totals = self.closed_traffic.entry(connection.listener).or_default();
-            add_connection_traffic(totals, &connection.traffic);
-        }
+    fn remove(&mut self, id: ConnectionId) -> Option<Arc<dyn OpenConnection>> {
+        let connection = self.open.remove(&id)?;
+        let totals = self.closed_traffic.entry(connection.listener());
+        add_connection_traffic(totals.or_default(), connection.traffic());
+        Some(connection)
     }
 }
 
@@ -77,30 +87,14 @@ pub struct Connections {
     last_id: AtomicU64,
 }
 
-/// The handles for a new connection's task.
-pub struct ConnectionHandles {
-    pub id: ConnectionId,
-    /// Responses from other threads arrive here.
-    pub replies: UnboundedReceiver<SequencedReply>,
-    pub traffic: Arc<Traffic>,
-}
-
 impl Connections {
-    pub fn open(&self, listener: usize) -> ConnectionHandles {
-        let id = ConnectionId(1 + self.last_id.fetch_add(1, Ordering::Relaxed));
-        let (sender, replies) = unbounded_channel();
-        let traffic = Arc::new(Traffic::default());
-        let open = OpenConnection {
-            replies: sender,
-            listener,
-            traffic: traffic.clone(),
-        };
-        write_lock(self.tables.get(id.0)).open.insert(id, open);
-        ConnectionHandles {
-            id,
-            replies,
-            traffic,
-        }
+    pub fn next_id(&self) -> ConnectionId {
+        ConnectionId(1 + self.last_id.fetch_add(1, Ordering::Relaxed))
+    }
+
+    pub fn open(&self, id: ConnectionId, connection: Arc<dyn OpenConnection>) {
+        let mut table = write_lock(self.tables.get(id.0));
+        table.open.insert(id, connection);
     }
 
     /// Records a failed TLS handshake.
@@ -126,7 +120,8 @@ impl Connections {
     }
 
     pub fn close(&self, id: ConnectionId) {
-        write_lock(self.tables.get(id.0)).close(id);
+        let removed = write_lock(self.tables.get(id.0)).remove(id);
+        removed.iter().for_each(|connection| connection.close());
     }
 
     /// Closes up to `count` connections of these listeners, longest idle first.
@@ -138,8 +133,8 @@ impl Connections {
         let mut longest_idle = Vec::new();
         for table in self.tables.iter().map(read_lock) {
             let open = table.open.iter();
-            let open = open.filter(|(_, open)| is_eligible_listener(open.listener));
-            longest_idle.extend(open.map(|(id, open)| (open.traffic.last_request.get(), *id)));
+            let open = open.filter(|(_, open)| is_eligible_listener(open.listener()));
+            longest_idle.extend(open.map(|(id, open)| (open.traffic().last_request.get(), *id)));
         }
         longest_idle.sort_unstable();
         longest_idle.truncate(count);
@@ -147,21 +142,31 @@ impl Connections {
         longest_idle.len()
     }
 
-    /// Drops every connection's sender, which ends its task.
+    /// Ends the task of every connection.
     pub fn close_all(&self) {
         for table in self.tables.iter() {
-            write_lock(table).open.clear();
+            let open = std::mem::take(&mut write_lock(table).open);
+            open.values().for_each(|connection| connection.close());
         }
     }
 
+    /// Replies to one connection share a write. Those to closed connections are dropped.
     pub fn send_replies(&self, replies: impl Iterator<Item = (ReplyTo, Reply)>) {
-        for (reply_to, reply) in replies {
-            let table = read_lock(self.tables.get(reply_to.connection.0));
-            if let Some(open) = table.open.get(&reply_to.connection) {
-                // The receiver is gone if the connection has closed meanwhile.
-                let _ = open.replies.send(Box::new((reply_to.sequence, reply)));
-            }
-        }
+        let receivers = replies.filter_map(|(to, reply)| {
+            let table = read_lock(self.tables.get(to.connection.0));
+            let open = table.open.get(&to.connection)?;
+            open.enqueue(to.sequence, reply).then(|| open.clone())
+        });
+        let receivers: Vec<_> = receivers.collect();
+        // A connection's task would have to wait while a thread of low priority that sends for it is preempted.
+        let direct_sends = if has_low_priority() {
+            0
+        } else {
+            DIRECT_SENDS_MAX
+        };
+        let (direct, others) = receivers.split_at(direct_sends.min(receivers.len()));
+        others.iter().for_each(|open| open.flush(false));
+        direct.iter().for_each(|open| open.flush(true));
     }
 
     /// The traffic of each listener, including closed connections.
@@ -172,8 +177,8 @@ impl Connections {
                 add_totals(&mut by_listener[*listener], closed);
             }
             for open in table.open.values() {
-                let totals = &mut by_listener[open.listener];
-                add_connection_traffic(totals, &open.traffic);
+                let totals = &mut by_listener[open.listener()];
+                add_connection_traffic(totals, open.traffic());
                 totals.connections += 1;
             }
         }
@@ -213,13 +218,37 @@ fn add_connection_traffic(totals: &mut ListenerTraffic, traffic: &Traffic) {
 mod tests {
     use super::*;
 
+    #[derive(Default)]
+    struct TestConnection(Traffic);
+
+    impl OpenConnection for TestConnection {
+        fn listener(&self) -> usize {
+            1
+        }
+
+        fn traffic(&self) -> &Traffic {
+            &self.0
+        }
+
+        fn enqueue(&self, _sequence: u64, _reply: Reply) -> bool {
+            false
+        }
+
+        fn flush(&self, _may_send: bool) {}
+
+        fn close(&self) {}
+    }
+
     #[test]
     fn listener_traffic_includes_closed_connections() {
         let connections = Connections::default();
-        let (first, second) = (connections.open(1), connections.open(1));
-        first.traffic.bytes_in.add(10);
-        second.traffic.bytes_in.add(5);
-        connections.close(first.id);
+        let [first, second] = [10, 5].map(|bytes| {
+            let (id, connection) = (connections.next_id(), TestConnection::default());
+            connection.0.bytes_in.add(bytes);
+            connections.open(id, Arc::new(connection));
+            id
+        });
+        connections.close(first);
         let actual = connections.traffic(2);
         let expected = ListenerTraffic {
             connections: 1,
@@ -228,6 +257,6 @@ mod tests {
             ..ListenerTraffic::default()
         };
         assert_eq!(actual, [ListenerTraffic::default(), expected]);
-        assert!(connections.contains(second.id) && !connections.contains(first.id));
+        assert!(connections.contains(second) && !connections.contains(first));
     }
 }

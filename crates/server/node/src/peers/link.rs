@@ -18,7 +18,7 @@ use tokio_rustls::TlsConnector;
 use tracing::{debug, info, warn};
 
 use super::context::{CallSender, LinkEvent, LinkTarget, PeerContext};
-use crate::os::clock::{Clock, sleep_until};
+use crate::os::clock::{Alarm, Clock};
 use crate::os::thread::try_spawn;
 use crate::tls::TlsSession;
 use crate::tls::handshake::describe_handshake_error;
@@ -76,6 +76,7 @@ impl LinkTask {
     }
 
     async fn serve(&mut self, calls: &mut UnboundedReceiver<PeerCall>) {
+        let mut alarm = Alarm::new(self.clock);
         while self.run_actions() {
             self.record_transferred_bytes();
             let deadline = self.link.deadline();
@@ -94,7 +95,7 @@ impl LinkTask {
                     self.pending_login_step = None;
                     self.link.resume_login(step, self.clock.now().mono);
                 }
-                () = sleep_until(self.clock, deadline) => {}
+                () = alarm.sleep_until(deadline) => {}
             }
         }
     }

@@ -258,31 +258,11 @@ impl Node {
         memory::tune_allocator(self.context.broker.view.memory_budget(), thread_count + 1);
         let network =
             NetworkRuntime::start(NETWORK_THREADS, thread_count).map_err(ServerError::Threads)?;
-        threads::spawn_watchdog(
-            self.context.clone(),
-            network.threads.clone(),
-            network.runtime.handle().clone(),
-        );
-        let node = &self.context;
-        threads::dump::register(node, &network.threads);
-        network.spawn(node.guarded(
-            NETWORK_THREADS,
-            certificate_watch::poll_certificates(node.clone()),
-        ));
-        network.spawn(node.guarded(
-            NETWORK_THREADS,
-            threads::report_network_progress(node.clone()),
-        ));
-        network.spawn(node.guarded(NETWORK_THREADS, otlp::export_periodically(node.clone())));
-        network.spawn(node.guarded(NETWORK_THREADS, auth_refresh::poll_refreshers(node.clone())));
-        network.spawn(node.guarded(
-            NETWORK_THREADS,
-            excess::close_excess_connections(node.clone()),
-        ));
+        threads::spawn_watchdog(self.context.clone(), network.threads.clone());
+        threads::dump::register(&self.context, &network.threads);
+        start_background_tasks(&self.context, &network).map_err(ServerError::Threads)?;
         let peers = self.start_listeners_and_peers(&network, listeners)?;
-        let halted = network
-            .runtime
-            .block_on(self.serve_until_stopped(ready, stop))?;
+        let halted = network.block_on(self.serve_until_stopped(ready, stop))?;
         let stopping = ShutdownProgress::begin("connections to close");
         self.context.broker.partitions.begin_shutdown();
         self.context.connections.close_all();
@@ -420,6 +400,24 @@ impl Node {
 }
 
 type StopSignal = std::pin::Pin<Box<dyn Future<Output = &'static str> + Send>>;
+
+/// Starts the periodic tasks that end with the network threads.
+fn start_background_tasks(
+    node: &Arc<NodeContext>,
+    network: &NetworkRuntime,
+) -> std::io::Result<()> {
+    let progress = threads::report_network_progress(node.clone());
+    network.spawn_nonblocking(node.guarded(NETWORK_THREADS, progress));
+    let excess = excess::close_excess_connections(node.clone());
+    network.spawn_nonblocking(node.guarded(NETWORK_THREADS, excess));
+    // These read key stores and other files, which may hang.
+    let certificates = certificate_watch::poll_certificates(node.clone());
+    network.spawn_on_own_thread("certificates", node.guarded("certificates", certificates))?;
+    let credentials = auth_refresh::poll_refreshers(node.clone());
+    network.spawn_on_own_thread("credentials", node.guarded("credentials", credentials))?;
+    let export = otlp::export_periodically(node.clone());
+    network.spawn_on_own_thread("otlp", node.guarded("otlp", export))
+}
 
 /// Completes when the node is to stop.
 fn stop_signal(

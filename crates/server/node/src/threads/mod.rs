@@ -7,7 +7,6 @@ pub mod expiration;
 pub mod mailbox_threads;
 mod memory_waits;
 pub mod network_threads;
-mod respawn;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -20,7 +19,6 @@ use milena_base::Instant;
 use milena_broker::mailbox::{Mailbox, Outbox, TickOrder};
 use milena_broker::monitoring::{DiskUse, WorkLabel};
 use milena_broker::storage::{IoWatchdog, Workers};
-use tokio::runtime::Handle;
 use tokio::sync::mpsc::UnboundedReceiver;
 use tracing::{info, warn};
 
@@ -190,17 +188,13 @@ impl Workers for LogThreads {
 }
 
 /// Monitors the network threads and the log directories, checking frequently while requests are executing.
-pub fn spawn_watchdog(
-    node: Arc<NodeContext>,
-    network: Arc<NetworkThreads>,
-    runtime: Handle,
-) -> JoinHandle<()> {
+pub fn spawn_watchdog(node: Arc<NodeContext>, network: Arc<NetworkThreads>) -> JoinHandle<()> {
     spawn("watch", move || {
-        node.guard("watch", || watch(&node, &network, &runtime))
+        node.guard("watch", || watch(&node, &network))
     })
 }
 
-fn watch(node: &NodeContext, network: &NetworkThreads, runtime: &Handle) {
+fn watch(node: &NodeContext, network: &Arc<NetworkThreads>) {
     let activity = node
         .broker
         .view
@@ -227,8 +221,8 @@ fn watch(node: &NodeContext, network: &NetworkThreads, runtime: &Handle) {
         activity.set_deadline(now.mono + IDLE_SLEEP_MAX, now.mono);
         // Mark slow directories first, so that the requests that are unblocked next avoid them.
         let has_pending_io = io_watchdog.check(now, &mut out);
-        network.set_limit(node.broker.view.request_threads());
-        let is_busy = network.check_blocked_threads(runtime).is_busy;
+        let limit = node.broker.view.request_threads();
+        let is_busy = network.check_blocked_threads(limit).is_busy;
         idle_checks = if is_busy || has_pending_io {
             0
         } else {

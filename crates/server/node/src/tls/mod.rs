@@ -90,6 +90,11 @@ impl TlsSession {
         pin!(socket.read_buf(&mut limited)).poll(context)
     }
 
+    /// Whether a read may return something although the socket is empty.
+    pub fn has_input(&self) -> bool {
+        !self.received.is_empty() || !self.session.wants_read()
+    }
+
     /// Frees most of the read buffer, because the connection is not read for a while.
     pub fn shrink_read_buffer(&mut self) {
         if self.received.len() <= READ_BYTES_MIN {

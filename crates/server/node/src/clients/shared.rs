@@ -1,0 +1,208 @@
+//! The part of a connection that other threads reach: its inbox of replies, and its state while its task waits.
+//!
+//! The thread that completes a parked request sends a small response itself, because waking the connection's task costs
+//! more than the write. It never waits for the task or for a disk: whatever it cannot do at once is left to the task.
+
+use std::future::poll_fn;
+use std::io;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::pin::{Pin, pin};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use milena_broker::requests::Reply;
+use tokio::net::TcpStream;
+use tokio::time::{Instant, Sleep, sleep};
+
+use crate::clients::connection::{ClientPeer, ConnectionTask, IdleConnection};
+use crate::clients::inbox::Inbox;
+use crate::connections::admission::ConnectionPermit;
+use crate::connections::{OpenConnection, Traffic};
+use crate::os::socket::close_gracefully;
+use crate::threads::network_threads;
+
+enum State {
+    /// Nothing is in flight, so it needs no buffers and queues.
+    Idle(IdleConnection),
+    Active(Box<ConnectionTask>),
+    Closed,
+}
+
+impl State {
+    fn activate(&mut self) -> Option<&mut ConnectionTask> {
+        if matches!(self, State::Idle(_)) {
+            *self = self.take_task().map_or(State::Closed, State::Active);
+        }
+        match self {
+            State::Active(task) => Some(task),
+            State::Idle(_) | State::Closed => None,
+        }
+    }
+
+    fn take_task(&mut self) -> Option<Box<ConnectionTask>> {
+        match std::mem::replace(self, State::Closed) {
+            State::Idle(idle) => Some(Box::new(idle.into_task())),
+            State::Active(task) => Some(task),
+            State::Closed => None,
+        }
+    }
+
+    fn shrink_if_idle(&mut self) {
+        if matches!(self, State::Active(task) if task.is_idle())
+            && let Some(task) = self.take_task()
+        {
+            *self = State::Idle(task.into_idle());
+        }
+    }
+}
+
+struct SharedConnection {
+    listener: usize,
+    traffic: Traffic,
+    inbox: Inbox,
+    /// The task holds this lock while it is polled, which includes the execution of requests.
+    state: Mutex<State>,
+}
+
+impl OpenConnection for SharedConnection {
+    fn listener(&self) -> usize {
+        self.listener
+    }
+
+    fn traffic(&self) -> &Traffic {
+        &self.traffic
+    }
+
+    fn enqueue(&self, sequence: u64, reply: Reply) -> bool {
+        self.inbox.push(sequence, reply)
+    }
+
+    fn flush(&self, may_send: bool) {
+        // A panic poisons the state, which ends the task.
+        let send = || catch_unwind(AssertUnwindSafe(|| self.send_replies())).unwrap_or(false);
+        if !(may_send && send()) {
+            self.inbox.wake_task();
+        }
+    }
+
+    fn close(&self) {
+        self.inbox.close();
+    }
+}
+
+impl SharedConnection {
+    /// Returns whether the task has nothing left to do.
+    fn send_replies(&self) -> bool {
+        let Ok(mut state) = self.state.try_lock() else {
+            return false;
+        };
+        let State::Active(task) = &mut *state else {
+            return false;
+        };
+        let is_done = task.send_for_waiting_task(&self.inbox, &self.traffic);
+        if is_done {
+            state.shrink_if_idle();
+        }
+        is_done
+    }
+
+    fn poll(&self, context: &mut Context<'_>, idle_timer: Pin<&mut Sleep>) -> Poll<io::Result<()>> {
+        let Ok(mut state) = self.state.lock() else {
+            return Poll::Ready(Err(io::Error::other("a response broke an invariant")));
+        };
+        let Some(task) = state.activate() else {
+            return Poll::Ready(Ok(()));
+        };
+        let poll = task.poll(context, &self.inbox, &self.traffic, idle_timer);
+        if poll.is_pending() {
+            state.shrink_if_idle();
+        }
+        poll
+    }
+
+    fn take_task(&self) -> Option<Box<ConnectionTask>> {
+        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        state.take_task()
+    }
+}
+
+/// The task's reference to its connection.
+struct OwnedConnection {
+    shared: Arc<SharedConnection>,
+    _permit: ConnectionPermit,
+}
+
+impl OwnedConnection {
+    /// Returns the socket if the client should get time to read the last response.
+    fn finish(&self, result: io::Result<()>) -> Option<TcpStream> {
+        self.shared.take_task()?.finish(result)
+    }
+}
+
+/// This matters after a panic, so that the last request's effects on others, such as responses to parked requests, are
+/// still delivered.
+impl Drop for OwnedConnection {
+    fn drop(&mut self) {
+        if let Some(mut task) = self.shared.take_task() {
+            task.leave_node();
+        }
+    }
+}
+
+/// Spawns the task that serves a connection until it closes.
+pub fn spawn(
+    peer: ClientPeer,
+    traffic: Traffic,
+    permit: ConnectionPermit,
+    login_deadline: Instant,
+) {
+    let (node, id) = (peer.node.clone(), peer.client.connection);
+    let first_check = peer.first_check(login_deadline);
+    let shared = Arc::new(SharedConnection {
+        listener: peer.client.listener,
+        traffic,
+        inbox: Inbox::default(),
+        state: Mutex::new(State::Idle(IdleConnection::new(peer))),
+    });
+    node.connections.open(id, shared.clone());
+    let owned = OwnedConnection {
+        shared,
+        _permit: permit,
+    };
+    network_threads::spawn(serve(owned, first_check));
+}
+
+/// Unlike an `async fn`, the block holds its arguments only once.
+#[expect(clippy::manual_async_fn)]
+fn serve(owned: OwnedConnection, first_check: Duration) -> impl Future<Output = ()> {
+    async move {
+        let closing = {
+            let result = {
+                let (mut idle_timer, shared) = (pin!(sleep(first_check)), &*owned.shared);
+                poll_fn(move |context| shared.poll(context, idle_timer.as_mut())).await
+            };
+            // Boxed, so that its buffer is not part of every connection's task.
+            owned.finish(result).map(close_gracefully).map(Box::pin)
+        };
+        if let Some(closing) = closing {
+            closing.await;
+        }
+        drop(owned);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Every connection holds these, however idle it is.
+    #[test]
+    fn an_idle_connection_is_small() {
+        fn result_bytes<A, B, F>(_: fn(A, B) -> F) -> usize {
+            size_of::<F>()
+        }
+        let (task, shared) = (result_bytes(serve), size_of::<SharedConnection>());
+        assert!(task <= 208 && shared <= 296, "{task} and {shared}");
+    }
+}

@@ -1,0 +1,141 @@
+//! What each network thread is doing, as the thread `watch` sees it.
+
+use std::sync::atomic::{AtomicBool, AtomicI16, AtomicU64, Ordering};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::Duration;
+
+use milena_protocol::ApiKey;
+
+use crate::threads::CHECK_INTERVAL;
+
+const NO_API: i16 = -1;
+
+/// Whether a network thread serves a connection. Only the thread itself changes it.
+pub(super) struct ThreadActivity {
+    /// Grows by one when a turn begins and when it ends, so it is odd while the thread is busy.
+    transition_count: AtomicU64,
+    /// The API of its latest request in this turn.
+    api_key: AtomicI16,
+}
+
+impl ThreadActivity {
+    pub(super) fn set_api(&self, api: ApiKey) {
+        self.api_key.store(api.code(), Ordering::Relaxed);
+    }
+
+    pub(super) fn clear_api(&self) {
+        self.api_key.store(NO_API, Ordering::Relaxed);
+    }
+
+    pub(super) fn is_busy(&self) -> bool {
+        self.transition_count.load(Ordering::Relaxed) % 2 == 1
+    }
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ThreadStatus {
+    /// Whether a connection is being served, or was since the last check.
+    pub is_busy: bool,
+    /// The number of threads that are in the same turn as at the last check.
+    pub blocked: usize,
+}
+
+struct WatchedThread {
+    activity: Weak<ThreadActivity>,
+    last_count: u64,
+    /// The number of consecutive checks that found the thread in the same turn.
+    blocked_checks: u32,
+}
+
+#[derive(Default)]
+struct WatchdogState {
+    threads: Vec<WatchedThread>,
+    has_stopped: bool,
+}
+
+#[derive(Default)]
+pub(super) struct Watchdog {
+    state: Mutex<WatchdogState>,
+    /// The thread `watch` sleeps until a turn begins.
+    is_asleep: AtomicBool,
+    wakeup: Condvar,
+}
+
+impl Watchdog {
+    fn state(&self) -> MutexGuard<'_, WatchdogState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Watches a thread until the result is dropped.
+    pub(super) fn register(&self) -> Arc<ThreadActivity> {
+        let activity = Arc::new(ThreadActivity {
+            transition_count: AtomicU64::new(0),
+            api_key: AtomicI16::new(NO_API),
+        });
+        self.state().threads.push(WatchedThread {
+            activity: Arc::downgrade(&activity),
+            last_count: 0,
+            blocked_checks: 0,
+        });
+        activity
+    }
+
+    /// Records that a thread has become busy, or has ceased to be.
+    pub(super) fn toggle_busy(&self, activity: &ThreadActivity) {
+        let next = activity.transition_count.load(Ordering::Relaxed) + 1;
+        activity.transition_count.store(next, Ordering::Relaxed);
+        if self.is_asleep.load(Ordering::Relaxed) {
+            let _state = self.state();
+            self.is_asleep.store(false, Ordering::Relaxed);
+            self.wakeup.notify_all();
+        }
+    }
+
+    pub(super) fn executing(&self) -> Vec<(Option<ApiKey>, Duration)> {
+        let describe = |watched: &WatchedThread| {
+            let activity = watched.activity.upgrade().filter(|it| it.is_busy())?;
+            let api = ApiKey::from_code(activity.api_key.load(Ordering::Relaxed));
+            Some((api, CHECK_INTERVAL * watched.blocked_checks))
+        };
+        self.state().threads.iter().filter_map(describe).collect()
+    }
+
+    pub(super) fn check(&self) -> ThreadStatus {
+        let mut status = ThreadStatus::default();
+        self.state().threads.retain_mut(|watched| {
+            let Some(activity) = watched.activity.upgrade() else {
+                return false;
+            };
+            let count = activity.transition_count.load(Ordering::Relaxed);
+            let (is_busy, has_progressed) = (count % 2 == 1, count != watched.last_count);
+            watched.last_count = count;
+            status.is_busy |= is_busy || has_progressed;
+            if is_busy && !has_progressed {
+                status.blocked += 1;
+                watched.blocked_checks = watched.blocked_checks.saturating_add(1);
+            } else {
+                watched.blocked_checks = 0;
+            }
+            true
+        });
+        status
+    }
+
+    /// Returns `false` after [`Watchdog::stop`].
+    pub(super) fn sleep(&self, duration: Duration, wakes_on_turn: bool) -> bool {
+        let state = self.state();
+        self.is_asleep.store(wakes_on_turn, Ordering::Relaxed);
+        let keeps_sleeping = |state: &mut WatchdogState| {
+            !state.has_stopped && (!wakes_on_turn || self.is_asleep.load(Ordering::Relaxed))
+        };
+        let woken = (self.wakeup).wait_timeout_while(state, duration, keeps_sleeping);
+        let (state, _) = woken.unwrap_or_else(PoisonError::into_inner);
+        self.is_asleep.store(false, Ordering::Relaxed);
+        !state.has_stopped
+    }
+
+    pub(super) fn stop(&self) {
+        self.state().has_stopped = true;
+        self.wakeup.notify_all();
+    }
+}
