@@ -17,6 +17,8 @@ struct State {
     /// `None` until the task has been polled.
     task: Option<Waker>,
     is_closed: bool,
+    /// Whether the task has found its state locked by a sender.
+    is_task_locked_out: bool,
 }
 
 impl Inbox {
@@ -53,6 +55,16 @@ impl Inbox {
     pub fn wake_task(&self) {
         let task = self.state().task.clone();
         task.into_iter().for_each(Waker::wake);
+    }
+
+    /// Makes the sender that holds the connection's state wake the task. The task has to try the lock once more.
+    pub fn on_locked_out(&self) {
+        self.state().is_task_locked_out = true;
+    }
+
+    /// Whether the task has to be woken, for a sender that has released the connection's state.
+    pub fn take_locked_out(&self) -> bool {
+        std::mem::take(&mut self.state().is_task_locked_out)
     }
 
     pub fn close(&self) {

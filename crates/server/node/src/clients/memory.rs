@@ -15,6 +15,7 @@ use tokio::time::{Sleep, sleep};
 
 use crate::connections::memory::{Contribution, MemoryPools, PendingReservation, Reservation};
 use crate::connections::receive_buffers::BulkSender;
+use crate::connections::send_queues::SendQueueLimit;
 
 /// Checks are counted instead of time, so that a pause of the node itself is not taken for a stalled client.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
@@ -81,6 +82,7 @@ pub struct ConnectionMemory {
     idle_timer: Option<Pin<Box<Sleep>>>,
     /// Whether it has received much since the last idle check.
     has_received: bool,
+    pub send_queue_limit: SendQueueLimit,
 }
 
 impl ConnectionMemory {
@@ -221,6 +223,7 @@ impl ConnectionMemory {
         matches!(self.request, RequestState::Unreserved)
             && self.unread_responses.is_none()
             && self.bulk_sender.is_none()
+            && matches!(self.send_queue_limit, SendQueueLimit::Short)
             && self.unchecked_received_bytes == 0
     }
 

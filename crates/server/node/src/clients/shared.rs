@@ -7,7 +7,7 @@ use std::future::poll_fn;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::{Pin, pin};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError, TryLockError};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -81,7 +81,7 @@ impl OpenConnection for SharedConnection {
     fn flush(&self, may_send: bool) {
         // A panic poisons the state, which ends the task.
         let send = || catch_unwind(AssertUnwindSafe(|| self.send_replies())).unwrap_or(false);
-        if !(may_send && send()) {
+        if !(may_send && send()) || self.inbox.take_locked_out() {
             self.inbox.wake_task();
         }
     }
@@ -108,8 +108,18 @@ impl SharedConnection {
     }
 
     fn poll(&self, context: &mut Context<'_>, idle_timer: Pin<&mut Sleep>) -> Poll<io::Result<()>> {
-        let Ok(mut state) = self.state.lock() else {
-            return Poll::Ready(Err(io::Error::other("a response broke an invariant")));
+        // A sender is often preempted by the client that its write has woken, and this thread serves others too.
+        let mut locked = self.state.try_lock();
+        if matches!(locked, Err(TryLockError::WouldBlock)) {
+            self.inbox.on_locked_out();
+            locked = self.state.try_lock();
+        }
+        let mut state = match locked {
+            Ok(state) => state,
+            Err(TryLockError::WouldBlock) => return Poll::Pending,
+            Err(TryLockError::Poisoned(_)) => {
+                return Poll::Ready(Err(io::Error::other("a response broke an invariant")));
+            }
         };
         let Some(task) = state.activate() else {
             return Poll::Ready(Ok(()));

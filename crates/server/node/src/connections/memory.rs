@@ -20,6 +20,7 @@ use milena_config::{NodeConfig, keys};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::receive_buffers::ReceiveBuffers;
+use super::send_queues::LongSendQueues;
 
 /// The memory for the large requests of other brokers. A quarter of it fits a Fetch request for 200,000 partitions.
 const INTER_BROKER_BYTES: u64 = 32 << 20;
@@ -239,6 +240,7 @@ pub struct MemoryPools {
     response_bytes_max: u64,
     /// `None` if `socket.receive.buffer.bytes` applies.
     pub receive_buffers: Option<ReceiveBuffers>,
+    pub long_send_queues: LongSendQueues,
 }
 
 impl MemoryPools {
@@ -256,6 +258,7 @@ impl MemoryPools {
             response_bytes: Total::default(),
             response_bytes_max: budget.response_bytes(),
             receive_buffers: budget.receive_buffer_bytes(config).map(ReceiveBuffers::new),
+            long_send_queues: LongSendQueues::new(config, budget),
         }
     }
 

@@ -5,6 +5,7 @@ pub mod connection_rates;
 pub mod host_names;
 pub mod memory;
 pub mod receive_buffers;
+pub mod send_queues;
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -17,7 +17,7 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The bytes that a slow reader can leave queued in a send buffer that the system sizes. Unlike a fixed buffer, this does
 /// not limit the bytes in flight to a distant one.
-const UNSENT_BYTES_MAX: i32 = 128 * 1024;
+pub const UNSENT_BYTES_MAX: i32 = 128 * 1024;
 
 /// Socket options, applied only if they differ from Kafka's defaults. The system's own defaults are better: its buffers
 /// grow on demand, which a fixed 100 KiB would prevent, and its backlog is longer.

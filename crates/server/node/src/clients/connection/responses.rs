@@ -2,6 +2,7 @@
 
 use std::future::Future;
 use std::io;
+use std::os::fd::AsFd;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
@@ -125,7 +126,7 @@ impl ConnectionTask {
             };
             (self.memory).on_transfer(unsent_bytes - self.send_queue.unsent_bytes());
             match sent {
-                WriteOutcome::AllSent => {}
+                WriteOutcome::AllSent => self.memory.send_queue_limit.on_all_sent(),
                 WriteOutcome::SocketFull => return Ok(SendBlocker::Socket),
                 WriteOutcome::NotCached(slice) => {
                     let read = network_threads::read_uncached(move || slice.read_into_cache());
@@ -154,7 +155,14 @@ impl ConnectionTask {
         if self.send_queue.is_empty() {
             // Requests without a response have just completed.
             self.record_sent_responses();
+            return false;
         }
-        !self.send_queue.is_empty()
+        let (queues, socket) = (
+            &self.peer.node.memory.long_send_queues,
+            self.peer.stream.as_fd(),
+        );
+        let bytes = self.send_queue.unsent_bytes();
+        (self.memory.send_queue_limit).before_responses(queues, socket, bytes);
+        true
     }
 }
