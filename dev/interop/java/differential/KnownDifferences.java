@@ -148,7 +148,7 @@ final class KnownDifferences {
                     "A share group's first records are deleted or reach the delivery limit",
                     "ShareFetch /responses(: Milena has fewer|/acknowledgeErrorCode: INVALID_RECORD_STATE, Milena NONE)"
                             + "|ShareAcknowledge /responses/partitions/errorCode: INVALID_RECORD_STATE, Milena NONE",
-                    KnownDifferences::repeatsAcknowledgementAfterDeletion),
+                    KnownDifferences::acknowledgesBeforeStartOffset),
             diverging(
                     "A member without topics joins a consumer group whose assignment is pending",
                     "ConsumerGroup(Describe /groups/members/targetAssignment|Heartbeat /assignment).*",
@@ -185,6 +185,10 @@ final class KnownDifferences {
                     "A transaction's first batch follows the duplicate of a batch of an earlier transaction",
                     "Produce /responses/partitionResponses/errorCode: OUT_OF_ORDER_SEQUENCE_NUMBER, Milena NONE",
                     KnownDifferences::followsDuplicate),
+            diverging(
+                    "A first batch in `transaction.version` 2 follows a rejected one of an earlier epoch and version",
+                    "Produce /responses/partitionResponses/errorCode: NONE, Milena OUT_OF_ORDER_SEQUENCE_NUMBER",
+                    KnownDifferences::followsOlderProtocol),
             harmless(
                     "DescribeTopicPartitions has a cursor near the highest partition index",
                     "DescribeTopicPartitions /(topics|nextCursor).*",
@@ -282,12 +286,29 @@ final class KnownDifferences {
 
     /** The earlier requests of this batch's producer and partition with a lower sequence. */
     private static Stream<Exchange> lowerBatches(Finding finding) {
-        JsonNode batch = batch(finding.exchange());
+        int sequence = batch(finding.exchange()).path("sequence").asInt();
+        return producerBatches(finding)
+                .filter(earlier -> batch(earlier).get("sequence").asInt() < sequence);
+    }
+
+    private static Stream<Exchange> producerBatches(Finding finding) {
         return finding.history().stream()
                 .filter(earlier -> earlier.api == PRODUCE
                         && earlier.request.findPath("index").equals(finding.request().findPath("index"))
-                        && batch(earlier).path("producerId").equals(batch.get("producerId"))
-                        && batch(earlier).path("sequence").asInt() < batch.get("sequence").asInt());
+                        && batch(earlier).path("producerId").equals(batch(finding.exchange()).get("producerId")));
+    }
+
+    /** Produce implies `transaction.version` 2 from version 12 on. */
+    private static boolean followsOlderProtocol(Finding finding) {
+        JsonNode batch = batch(finding.exchange());
+        return finding.exchange().version >= 12
+                && isTransactional(finding.exchange())
+                && batch.get("sequence").asInt() > 0
+                && producerBatches(finding)
+                        .anyMatch(earlier -> earlier.version < 12
+                                && isTransactional(earlier)
+                                && !ok(earlier.response)
+                                && batch(earlier).get("epoch").asInt() < batch.get("epoch").asInt());
     }
 
     private static boolean isTransactional(Exchange produce) {
@@ -309,16 +330,16 @@ final class KnownDifferences {
     }
 
     /**
-     * The record at the new log start offset was already acknowledged, and this request includes it or a later one that
-     * was too. Milena ignores them, because they precede its start offset.
+     * The range begins with a deleted record, or with one of the acknowledged records that directly follow those. Milena
+     * ignores them, because they precede its start offset.
      */
-    private static boolean repeatsAcknowledgementAfterDeletion(Finding finding) {
+    private static boolean acknowledgesBeforeStartOffset(Finding finding) {
         long logStart = finding.history().stream()
                 .flatMap(earlier -> earlier.response.findValues("lowWatermark").stream())
                 .mapToLong(JsonNode::asLong)
                 .max()
                 .orElse(0);
-        long first = Math.max(logStart, finding.request().findPath("firstOffset").asLong());
+        long first = finding.request().findPath("firstOffset").asLong();
         return logStart > 0
                 && finding.exchange().errors().equals(List.of("INVALID_RECORD_STATE"))
                 && acknowledges(finding.exchange(), first)
@@ -419,7 +440,7 @@ final class KnownDifferences {
 
     /** One response only ends earlier, and a probe has found that Apache Kafka rolled a segment of such a partition. */
     private static boolean followsRollWithoutAppend(Finding finding) {
-        List<JsonNode> partitions = finding.request().findValues("partition");
+        List<JsonNode> partitions = finding.kafka().findValues("partitionIndex");
         return (finding.mismatch().kafka().isEmpty() || finding.mismatch().milena().isEmpty())
                 && finding.history().stream()
                         .filter(probe -> probe.api == FETCH && probe.sender.equals(ProduceSteps.SEGMENT_PROBE))

@@ -84,7 +84,7 @@ const DIFFERENCES: &str = "\
 | The broker compresses a batch with zstd | | writes a smaller batch, so more batches can fit into a fetch |
 | ConsumerGroupDescribe without permission for a topic that is subscribed but not assigned | reveals the topic's name | returns TOPIC_AUTHORIZATION_FAILED |
 | All offsets of a new group's first commit are rejected | lists an empty group until its coordinator moves | creates no group |
-| A share group's first records are deleted or reach the delivery limit | reports the old start offset and lag until a later acknowledgement, and its first fetch after a deletion can be empty | advances the start offset at once |
+| A share group's first records are deleted or reach the delivery limit | reports the old start offset and lag, and checks acknowledgements against it, until a later acknowledgement, and its first fetch after a deletion can be empty | advances the start offset at once |
 | The first member of a streams group has an endpoint | keeps endpoint epoch 0, so a new member can miss the endpoint | raises the epoch |
 | The heartbeat that creates a streams group requests a shutdown | forgets the request after its response | keeps it until the group is empty |
 | StreamsGroupDescribe of an internal topic without a declared partition count | can return 0 until the group changes again | returns the computed count |
@@ -101,6 +101,7 @@ const DIFFERENCES: &str = "\
 | A member without topics joins a consumer group whose assignment is pending | can give it partitions that it does not consume | gives it none |
 | A commit reaches a coordinator that does not yet know that it was replaced | can return INVALID_TXN_STATE or PRODUCER_FENCED, which end the producer | returns a retriable error |
 | A transaction's first batch follows the duplicate of a batch of an earlier transaction | returns OUT_OF_ORDER_SEQUENCE_NUMBER | accepts it if it continues the log's sequence |
+| A first batch in `transaction.version` 2 follows a rejected one of an earlier epoch and version | can accept a sequence number above 0, which fails the retry of its predecessor | returns OUT_OF_ORDER_SEQUENCE_NUMBER |
 | DescribeTopicPartitions has a cursor near the highest partition index | overflows, returns a negative cursor and omits the later topics | continues with the next topic |
 | DescribeTopicPartitions names an invalid topic | returns UNKNOWN_SERVER_ERROR for all topics | returns INVALID_TOPIC_EXCEPTION for that topic, and describes the others |
 | An unauthorized request names a topic twice, by both name and id, or by an illegal name | can return INVALID_REQUEST or INVALID_TOPIC_EXCEPTION | checks the permission first, and returns TOPIC_AUTHORIZATION_FAILED for each entry |
