@@ -86,6 +86,10 @@ final class KnownDifferences {
                             && finding.milena().findValuesAsText("statusCode").stream()
                                     .anyMatch(UNUSABLE_TOPICS::contains)),
             diverging(
+                    "Share records are delivered in smaller groups after half of their delivery limit",
+                    "ShareFetch /responses/acquiredRecords: Milena has fewer",
+                    KnownDifferences::isolatesSooner),
+            diverging(
                     "A share consumer acknowledges completed and undelivered offsets in one range",
                     "Share(Acknowledge|Fetch) /errorCode: UNKNOWN_SERVER_ERROR, Milena NONE",
                     finding -> finding.milena().toString().contains("INVALID_RECORD_STATE")),
@@ -464,5 +468,13 @@ final class KnownDifferences {
                         .anyMatch(group -> group.findValues("subscribedTopicNames").stream()
                                 .flatMap(Values::stream)
                                 .anyMatch(name -> !group.findValues("topicName").contains(name)));
+    }
+
+    /** Milena delivers records too, and lacks only some that are delivered for at least the third time. */
+    private static boolean isolatesSooner(Finding finding) {
+        return finding.mismatch().milena().isEmpty()
+                && finding.milena().findValues("acquiredRecords").stream().anyMatch(records -> !records.isEmpty())
+                && stream(finding.mismatch().kafka())
+                        .allMatch(delivery -> delivery.asText().matches("\\d+x([3-9]|\\d\\d)"));
     }
 }
