@@ -121,7 +121,7 @@ pub struct ConnectionTask {
 }
 
 /// One call of [`ConnectionTask::poll`].
-struct Turn<'a, 'b> {
+struct TurnContext<'a, 'b> {
     context: &'a mut Context<'b>,
     inbox: &'a Inbox,
     traffic: &'a Traffic,
@@ -178,7 +178,7 @@ impl ConnectionTask {
         traffic: &Traffic,
         mut idle_timer: Pin<&mut Sleep>,
     ) -> Poll<io::Result<()>> {
-        let turn = &mut Turn {
+        let turn = &mut TurnContext {
             context,
             inbox,
             traffic,
@@ -201,7 +201,7 @@ impl ConnectionTask {
     }
 
     /// Executes the requests that have arrived, and sends the responses that are complete.
-    fn make_progress(&mut self, turn: &mut Turn<'_, '_>) -> io::Result<NextConnectionStep> {
+    fn make_progress(&mut self, turn: &mut TurnContext<'_, '_>) -> io::Result<NextConnectionStep> {
         self.execute_requests(turn);
         self.execute_pipelined(turn)?;
         if !matches!(self.blocker, SendBlocker::Disk(_)) {
@@ -222,7 +222,7 @@ impl ConnectionTask {
     /// Handles the first event that has occurred. Breaks if the connection must be closed.
     fn poll_event(
         &mut self,
-        turn: &mut Turn<'_, '_>,
+        turn: &mut TurnContext<'_, '_>,
         idle_timer: Pin<&mut Sleep>,
     ) -> Poll<io::Result<ControlFlow<()>>> {
         let may_read = self.admit_input_or_pause()?;
@@ -265,7 +265,7 @@ impl ConnectionTask {
 
     /// Reads once. An idle connection has no buffer: one is allocated when the socket is readable, and freed if nothing
     /// arrived.
-    fn poll_read(&mut self, turn: &mut Turn<'_, '_>) -> Poll<io::Result<usize>> {
+    fn poll_read(&mut self, turn: &mut TurnContext<'_, '_>) -> Poll<io::Result<usize>> {
         let buffer = if self.memory.reads_head_only() {
             InputBuffer::head_buffer
         } else {
@@ -299,7 +299,7 @@ impl ConnectionTask {
 
     /// Executes the next requests if they are in the socket already, so that several responses share one write. A write
     /// wakes the client, which can cost more than appending a small batch. This never waits for the client.
-    fn execute_pipelined(&mut self, turn: &mut Turn<'_, '_>) -> io::Result<()> {
+    fn execute_pipelined(&mut self, turn: &mut TurnContext<'_, '_>) -> io::Result<()> {
         for _ in 0..PIPELINED_READS_MAX {
             let input = &self.connection.input;
             let is_small =
@@ -461,7 +461,7 @@ impl ConnectionTask {
     }
 
     /// Executes every request that has arrived and may run.
-    fn execute_requests(&mut self, turn: &mut Turn<'_, '_>) {
+    fn execute_requests(&mut self, turn: &mut TurnContext<'_, '_>) {
         while let Some(incoming) = self.next_request() {
             let is_brief = matches!(incoming.api, ApiKey::Produce | ApiKey::Fetch)
                 && incoming.body.len() <= BRIEF_REQUEST_BYTES_MAX;

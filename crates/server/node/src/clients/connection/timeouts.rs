@@ -10,7 +10,7 @@ use milena_config::keys;
 use tokio::time::{Instant, Sleep, sleep};
 use tracing::warn;
 
-use super::{ClientPeer, ConnectionTask, Turn};
+use super::{ClientPeer, ConnectionTask, TurnContext};
 use crate::connections::Traffic;
 use crate::tls::handshake::LOGIN_TIMEOUT;
 
@@ -36,7 +36,7 @@ impl ConnectionTask {
     /// Checks the connection when the timer is due. Breaks if it must be closed.
     pub(super) fn poll_idle_timer(
         &mut self,
-        turn: &mut Turn<'_, '_>,
+        turn: &mut TurnContext<'_, '_>,
         mut timer: Pin<&mut Sleep>,
     ) -> Poll<ControlFlow<()>> {
         ready!(timer.as_mut().poll(turn.context));

@@ -1,6 +1,6 @@
 //! The queue of ready connections, and the roles of the network threads: running a task, polling, or sleeping.
 //!
-//! Every thread that is not asleep returns to the queue and then to polling, so no event is lost if nobody is called.
+//! Every thread that is not asleep returns to the queue and then to polling, so no event needs a call to be handled.
 //! Calling another thread only keeps the events from waiting for the running tasks.
 
 use std::cell::{Cell, OnceCell};

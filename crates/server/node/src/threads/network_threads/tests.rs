@@ -77,14 +77,14 @@ fn as_many_tasks_run_at_a_time_as_the_limit_allows() {
     for limit in [2 * CONCURRENCY, 1, CONCURRENCY] {
         let threads = &network.threads;
         pool::set_limit(threads, limit, 0);
-        let (running, most) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
+        let (running, running_max) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
         let (done, all_done) = channel::<()>();
         for _ in 0..50 {
-            let (running, most, done) = (running.clone(), most.clone(), done.clone());
+            let (running, running_max, done) = (running.clone(), running_max.clone(), done.clone());
             network.spawn(async move {
-                most.fetch_max(running.fetch_add(1, Ordering::SeqCst) + 1, Ordering::SeqCst);
+                running_max.fetch_max(running.fetch_add(1, Ordering::SeqCst) + 1, Ordering::SeqCst);
                 let deadline = Instant::now() + TEST_TIMEOUT;
-                while most.load(Ordering::SeqCst) < limit && Instant::now() < deadline {
+                while running_max.load(Ordering::SeqCst) < limit && Instant::now() < deadline {
                     share_work();
                     std::thread::sleep(Duration::from_millis(1));
                 }
@@ -96,7 +96,7 @@ fn as_many_tasks_run_at_a_time_as_the_limit_allows() {
         drop(done);
         let result = all_done.recv_timeout(TEST_TIMEOUT);
         assert_eq!(result, Err(RecvTimeoutError::Disconnected));
-        assert_eq!(most.load(Ordering::SeqCst), limit);
+        assert_eq!(running_max.load(Ordering::SeqCst), limit);
     }
 }
 
