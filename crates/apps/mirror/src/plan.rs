@@ -2,6 +2,7 @@
 //! run with swapped clusters must not set any.
 
 use std::collections::BTreeMap;
+use std::mem::discriminant;
 
 use milena_base::acl::AclOperation;
 use milena_client::{Client, Target};
@@ -37,6 +38,15 @@ impl Session<'_> {
         let problems = self.find_problems(catalog).await?;
         if problems.is_empty() {
             return Ok(!actions().any(|action| matches!(action, Action::Wait(_))));
+        }
+        // Another mirror may have created or marked a topic since `catalog` was read, which fails the validation.
+        let current = self.discover().await?;
+        let has_changed = |name: &Str| {
+            let [before, now] = [catalog, &current].map(|it| Some(&it.topics.get(name)?.1));
+            before.map(discriminant) != now.map(discriminant)
+        };
+        if problems.keys().any(has_changed) {
+            return Ok(false);
         }
         let reasons = problems.iter().take(REASONS_MAX);
         let reasons = reasons.map(|(name, reason)| {
