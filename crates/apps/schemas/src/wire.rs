@@ -1,5 +1,8 @@
 //! Confluent's framing of a key or value: a zero byte, a big-endian schema id, and the payload.
 
+use milena_base::varint;
+pub(crate) use milena_base::varint::write_signed as write_long;
+
 use crate::error::{Result, bad_data};
 
 /// The record headers that can carry the schema's identity instead of the prefix. If one is present, the whole key
@@ -43,15 +46,9 @@ pub fn join(id: i32, payload: &[u8]) -> Vec<u8> {
 
 /// Reads a zigzag varint, which Avro's numbers and Protobuf's message indexes use.
 pub(crate) fn read_long(input: &mut &[u8]) -> Result<i64> {
-    let mut value = 0u64;
-    for shift in (0..64).step_by(7) {
-        let byte = take(input, 1)?[0];
-        value |= u64::from(byte & 0x7f) << shift;
-        if byte < 0x80 {
-            return Ok((value >> 1) as i64 ^ -((value & 1) as i64));
-        }
-    }
-    Err(bad_data("a varint is longer than 10 bytes"))
+    let value = varint::read(varint::LONG_BYTES, || take(input, 1).map(|byte| byte[0]))?;
+    let value = value.ok_or_else(|| bad_data("a varint is longer than 10 bytes"))?;
+    Ok(varint::unzigzag(value))
 }
 
 pub(crate) fn read_size(input: &mut &[u8]) -> Result<usize> {
@@ -62,13 +59,4 @@ pub(crate) fn take<'a>(input: &mut &'a [u8], count: usize) -> Result<&'a [u8]> {
     input
         .split_off(..count)
         .ok_or_else(|| bad_data("the record is truncated"))
-}
-
-pub(crate) fn write_long(out: &mut Vec<u8>, value: i64) {
-    let mut rest = ((value << 1) ^ (value >> 63)) as u64;
-    while rest >= 0x80 {
-        out.push(rest as u8 | 0x80);
-        rest >>= 7;
-    }
-    out.push(rest as u8);
 }

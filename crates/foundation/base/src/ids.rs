@@ -2,7 +2,9 @@
 //! wire's plain integers is `.0` and the constructor.
 
 use std::fmt;
+use std::num::ParseIntError;
 use std::ops::{Add, AddAssign, Sub};
+use std::str::FromStr;
 
 use crate::Uuid;
 
@@ -73,11 +75,35 @@ impl fmt::Display for Epoch {
 }
 
 /// A node's id (`node.id`), regardless of its roles. −1 means none or unknown.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct BrokerId(pub i32);
 
 impl BrokerId {
     pub const NONE: BrokerId = BrokerId(-1);
+
+    /// Converts a list of a message or a record.
+    pub fn from_wire(ids: &[i32]) -> Vec<BrokerId> {
+        ids.iter().copied().map(BrokerId).collect()
+    }
+
+    pub fn to_wire(ids: &[BrokerId]) -> Vec<i32> {
+        ids.iter().map(|id| id.0).collect()
+    }
+}
+
+/// The bare number, so that a list of replicas reads `[1, 2]` in messages, as in Kafka's.
+impl fmt::Debug for BrokerId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}
+
+impl FromStr for BrokerId {
+    type Err = ParseIntError;
+
+    fn from_str(text: &str) -> Result<BrokerId, ParseIntError> {
+        text.parse().map(BrokerId)
+    }
 }
 
 impl fmt::Display for BrokerId {

@@ -1,6 +1,6 @@
-//! Basic types shared by all crates: offsets, epochs, ids, error codes, time, seeded randomness, ACL enums, SCRAM key
-//! derivation, the delegation token secret, and Java's hash map order. This crate has no policy, performs no I/O and
-//! reads no clock.
+//! Basic types shared by all crates: offsets, epochs, ids, error codes, time, seeded randomness, varints, ACL enums,
+//! SCRAM key derivation, the delegation token secret, and Kafka's and Java's hashes. This crate has no policy, performs
+//! no I/O and reads no clock.
 #![forbid(unsafe_code)]
 
 pub mod acl;
@@ -14,6 +14,7 @@ pub mod java;
 pub mod list_offsets;
 mod log_limit;
 mod mirror;
+mod murmur2;
 pub mod percent;
 mod plant;
 mod prng;
@@ -23,6 +24,7 @@ mod time;
 mod token;
 mod utc;
 mod uuid;
+pub mod varint;
 
 pub use api_error::ApiError;
 pub use digest::Digest;
@@ -31,6 +33,7 @@ pub use ids::{BrokerId, Epoch, Offset, TopicIdPartition, TopicPartition};
 pub use invariant::{invariant_violations, report_violation};
 pub use log_limit::{LogLimit, WhenFull};
 pub use mirror::MirrorState;
+pub use murmur2::murmur2;
 pub use plant::{Plant, plant, planted};
 pub use prng::Prng;
 pub use reached::{reached, take_reached};

@@ -4,6 +4,7 @@ use std::io::{self, BufWriter, Write};
 
 use serde_json::{Value, json};
 
+use crate::filter::glob_matches;
 use crate::{Bean, Family, Label, Sink};
 
 /// An MBean query in the syntax of Java's `ObjectName`, including the wildcards `*` and `?`.
@@ -80,31 +81,6 @@ fn parts(list: &str) -> impl Iterator<Item = &str> {
         is_quoted ^= c == '"';
         c == ',' && !is_quoted
     })
-}
-
-/// `*` matches any text, and `?` any single character.
-fn glob_matches(pattern: &str, text: &str) -> bool {
-    let (pattern, text) = (pattern.as_bytes(), text.as_bytes());
-    let (mut at, mut seen) = (0, 0);
-    // The position of the last `*`, and how much it has matched so far.
-    let mut star = None;
-    while seen < text.len() {
-        match pattern.get(at) {
-            Some(b'*') => {
-                star = Some((at, seen));
-                at += 1;
-            }
-            Some(c) if *c == b'?' || *c == text[seen] => (at, seen) = (at + 1, seen + 1),
-            _ => {
-                let Some((star_at, consumed)) = star else {
-                    return false;
-                };
-                star = Some((star_at, consumed + 1));
-                (at, seen) = (star_at + 1, consumed + 1);
-            }
-        }
-    }
-    pattern[at..].iter().all(|c| *c == b'*')
 }
 
 /// Writes `{"bean":"kafka.server:type=…","attribute":"Value","value":1}` for each series that Kafka shows by JMX.

@@ -12,28 +12,36 @@ pub struct FamilyFilter {
 
 impl FamilyFilter {
     pub fn includes(&self, name: &str) -> bool {
-        let is_in = |masks: &[String]| masks.iter().any(|mask| glob_matches(mask, name));
+        // Here, `?` stands for itself, and no name contains one.
+        let matches = |mask: &String| !mask.contains('?') && glob_matches(mask, name);
+        let is_in = |masks: &[String]| masks.iter().any(matches);
         (self.only.is_empty() || is_in(&self.only)) && !is_in(&self.except)
     }
 }
 
-fn glob_matches(mask: &str, name: &str) -> bool {
-    let Some((head, rest)) = mask.split_once('*') else {
-        return mask == name;
-    };
-    let Some(name) = name.strip_prefix(head) else {
-        return false;
-    };
-    let mut pieces: Vec<&str> = rest.split('*').collect();
-    let tail = pieces.pop().unwrap_or_default();
-    let mut remaining = name;
-    for piece in pieces {
-        let Some(at) = remaining.find(piece) else {
-            return false;
-        };
-        remaining = &remaining[at + piece.len()..];
+/// `*` matches any text, and `?` any single character.
+pub(crate) fn glob_matches(pattern: &str, text: &str) -> bool {
+    let (pattern, text) = (pattern.as_bytes(), text.as_bytes());
+    let (mut at, mut seen) = (0, 0);
+    // The position of the last `*`, and how much it has matched so far.
+    let mut star = None;
+    while seen < text.len() {
+        match pattern.get(at) {
+            Some(b'*') => {
+                star = Some((at, seen));
+                at += 1;
+            }
+            Some(c) if *c == b'?' || *c == text[seen] => (at, seen) = (at + 1, seen + 1),
+            _ => {
+                let Some((star_at, consumed)) = star else {
+                    return false;
+                };
+                star = Some((star_at, consumed + 1));
+                (at, seen) = (star_at + 1, consumed + 1);
+            }
+        }
     }
-    remaining.ends_with(tail)
+    pattern[at..].iter().all(|c| *c == b'*')
 }
 
 /// Forwards the families that a [`FamilyFilter`] includes. The others need not be computed.
@@ -71,5 +79,6 @@ mod tests {
         assert!(!includes(&["*_log_*size"], &[], "kafka_log_log_sizes"));
         assert!(!includes(&["kafka_*"], &["*_size"], "kafka_log_log_size"));
         assert!(!includes(&["ab*ba"], &[], "aba"), "nothing counts twice");
+        assert!(includes(&[], &["a?a"], "aba"), "only a star is a wildcard");
     }
 }

@@ -1,5 +1,7 @@
 //! Transaction markers. A marker is the only record of a control batch with a producer id.
 
+use milena_base::varint;
+
 use crate::producers::EndMarker;
 
 const ABORT: i16 = 0;
@@ -36,17 +38,8 @@ impl<'a> RecordReader<'a> {
         Some(head)
     }
 
-    /// A zigzag-encoded number of at most ten bytes.
     fn varint(&mut self) -> Option<i64> {
-        let mut raw = 0u64;
-        for shift in (0..70).step_by(7) {
-            let byte = self.take(1)?[0];
-            raw |= u64::from(byte & 0x7f).checked_shl(shift)?;
-            if byte & 0x80 == 0 {
-                return Some((raw >> 1) as i64 ^ -((raw & 1) as i64));
-            }
-        }
-        None
+        varint::take(&mut self.bytes, varint::LONG_BYTES).map(varint::unzigzag)
     }
 
     fn field(&mut self) -> Option<&'a [u8]> {

@@ -1,7 +1,7 @@
 //! Reading the primitive types. Nothing is reserved beyond what the input can hold.
 
 use bytes::Bytes;
-use milena_base::Uuid;
+use milena_base::{Uuid, varint};
 
 use crate::{DecodeError, Element, Records, Str};
 
@@ -130,18 +130,11 @@ impl Reader {
     /// At most five bytes, seven bits each, the low ones first.
     pub fn uvarint(&mut self) -> Result<u32> {
         let start = self.at;
-        let mut value = 0u32;
-        for shift in (0..35).step_by(7) {
-            let [byte] = self.fixed()?;
-            if shift == 28 && byte > 0x0f {
-                break;
-            }
-            value |= u32::from(byte & 0x7f) << shift;
-            if byte < 0x80 {
-                return Ok(value);
-            }
+        let value = varint::read(varint::INT_BYTES, || self.fixed().map(|[byte]| byte))?;
+        match value.map(u32::try_from) {
+            Some(Ok(value)) => Ok(value),
+            _ => Err(DecodeError::Varint { at: start }),
         }
-        Err(DecodeError::Varint { at: start })
     }
 
     /// Reads a length or count; `None` means null.

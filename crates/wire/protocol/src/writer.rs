@@ -1,7 +1,7 @@
 //! Writing the primitive types, in one pass.
 
 use bytes::Bytes;
-use milena_base::Uuid;
+use milena_base::{Uuid, varint};
 
 use crate::reader::STRING_BYTES_MAX;
 use crate::{Element, EncodeError, Str};
@@ -203,12 +203,8 @@ impl Writer {
         self.raw(&value.0);
     }
 
-    pub fn uvarint(&mut self, mut value: u32) {
-        while value >= 0x80 {
-            self.buffer.push(value as u8 | 0x80);
-            value >>= 7;
-        }
-        self.buffer.push(value as u8);
+    pub fn uvarint(&mut self, value: u32) {
+        varint::write(&mut self.buffer, u64::from(value));
     }
 
     fn length(&mut self, length: usize, flex: bool) -> Result<()> {

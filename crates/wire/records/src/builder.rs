@@ -2,10 +2,10 @@
 
 use std::fmt;
 
+use milena_base::varint::{signed_size, write_signed};
 use milena_base::{Epoch, Offset, Timestamp};
 
 use crate::codec::Encoder;
-use crate::varint::{size_i64, write_i32, write_i64};
 use crate::{
     BatchHeader, Codec, HEADER_BYTES, LOG_OVERHEAD_BYTES, Record, TimestampType, ValidBatch,
 };
@@ -173,7 +173,7 @@ impl BatchBuilder {
             out.reserve(bytes);
             write_bytes(out, record.key);
             write_bytes(out, record.value);
-            write_i32(out, record.headers.len() as i32);
+            write_signed(out, record.headers.len() as i64);
             for (key, value) in record.headers {
                 write_bytes(out, Some(key));
                 write_bytes(out, *value);
@@ -240,14 +240,15 @@ impl BatchBuilder {
         fields_bytes: usize,
         write_fields: impl FnOnce(&mut Vec<u8>),
     ) -> Result<(), BuildError> {
-        let body = 1 + size_i64(timestamp_delta) + size_i64(offset_delta.into()) + fields_bytes;
+        let body =
+            1 + signed_size(timestamp_delta) + signed_size(offset_delta.into()) + fields_bytes;
         let body = i32::try_from(body).map_err(|_| BuildError::TooLarge)?;
         let out = &mut self.scratch;
         out.clear();
-        write_i32(out, body);
+        write_signed(out, i64::from(body));
         out.push(0);
-        write_i64(out, timestamp_delta);
-        write_i32(out, offset_delta);
+        write_signed(out, timestamp_delta);
+        write_signed(out, i64::from(offset_delta));
         write_fields(out);
         self.encoder
             .write_all(out)
@@ -291,10 +292,10 @@ impl BatchBuilder {
 fn write_bytes(out: &mut Vec<u8>, bytes: Option<&[u8]>) {
     match bytes {
         Some(bytes) => {
-            write_i32(out, bytes.len() as i32);
+            write_signed(out, bytes.len() as i64);
             out.extend_from_slice(bytes);
         }
-        None => write_i32(out, -1),
+        None => write_signed(out, -1),
     }
 }
 
@@ -307,10 +308,10 @@ fn fields_bytes(record: &NewRecord) -> usize {
         .sum();
     bytes_field_size(record.key)
         + bytes_field_size(record.value)
-        + size_i64(record.headers.len() as i64)
+        + signed_size(record.headers.len() as i64)
         + headers
 }
 
 fn bytes_field_size(bytes: Option<&[u8]>) -> usize {
-    bytes.map_or(1, |bytes| size_i64(bytes.len() as i64) + bytes.len())
+    bytes.map_or(1, |bytes| signed_size(bytes.len() as i64) + bytes.len())
 }

@@ -30,7 +30,6 @@ mod retain;
 mod rewrite;
 mod scan;
 mod valid;
-mod varint;
 mod walk;
 
 pub use batch::{Batch, BatchError, Batches, batches, split_first};

@@ -2,11 +2,11 @@
 //! record of 2 GiB, so the broker uses this wherever it reads records that clients have written.
 
 use bytes::Bytes;
+use milena_base::varint::{signed_size, write_signed};
 use milena_base::{Offset, Timestamp};
 
 use crate::old::{self, OldStream};
 use crate::record::{record_sequence, record_timestamp, take_fields};
-use crate::varint::{size_i64, write_i32};
 use crate::walk::{RecordSource, SliceSource, StreamSource, walk_length};
 use crate::{
     BatchHeader, Compression, Decoder, HEADER_BYTES, Header, LOG_OVERHEAD_BYTES, Limits, Record,
@@ -55,14 +55,14 @@ impl Piece<'_> {
     /// Appends the piece in message format 2.
     pub(crate) fn encode(self, out: &mut Vec<u8>) {
         match self {
-            Piece::Length(_, length) => write_i32(out, length),
+            Piece::Length(_, length) => write_signed(out, length.into()),
             Piece::Bytes(_, bytes) => out.extend_from_slice(bytes),
         }
     }
 
     fn encoded_bytes(self) -> usize {
         match self {
-            Piece::Length(_, length) => size_i64(length.into()),
+            Piece::Length(_, length) => signed_size(length.into()),
             Piece::Bytes(_, bytes) => bytes.len(),
         }
     }

@@ -3,8 +3,9 @@
 
 use std::io::BufRead;
 
+use milena_base::varint;
+
 use crate::codec::Framing;
-use crate::varint::{unzigzag32, unzigzag64};
 use crate::{Decoder, RecordError};
 
 /// The bytes with the records.
@@ -32,29 +33,19 @@ pub(crate) trait RecordSource: Sized {
     /// A zigzag-encoded int of at most 5 bytes. More than 32 bits are ignored, as in Kafka.
     #[inline(always)]
     fn varint(&mut self) -> Result<i32, RecordError> {
-        let mut value = 0u32;
-        for shift in [0, 7, 14, 21, 28] {
-            let byte = self.byte()?;
-            value |= u32::from(byte & 0x7f) << shift;
-            if byte < 0x80 {
-                return Ok(unzigzag32(value));
-            }
+        match varint::read(varint::INT_BYTES, || self.byte())? {
+            Some(value) => Ok(varint::unzigzag(u64::from(value as u32)) as i32),
+            None => Err(RecordError::Malformed("a varint of more than 5 bytes")),
         }
-        Err(RecordError::Malformed("a varint of more than 5 bytes"))
     }
 
     /// A zigzag-encoded long of at most 10 bytes.
     #[inline(always)]
     fn varlong(&mut self) -> Result<i64, RecordError> {
-        let mut value = 0u64;
-        for index in 0..10 {
-            let byte = self.byte()?;
-            value |= u64::from(byte & 0x7f) << (index * 7);
-            if byte < 0x80 {
-                return Ok(unzigzag64(value));
-            }
+        match varint::read(varint::LONG_BYTES, || self.byte())? {
+            Some(value) => Ok(varint::unzigzag(value)),
+            None => Err(RecordError::Malformed("a varlong of more than 10 bytes")),
         }
-        Err(RecordError::Malformed("a varlong of more than 10 bytes"))
     }
 }
 
@@ -300,7 +291,6 @@ impl RecordSource for StreamSource<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::varint;
 
     #[test]
     fn varints_are_read_back_and_have_the_expected_size() {
@@ -318,8 +308,8 @@ mod tests {
             i64::MIN,
         ] {
             let mut out = Vec::new();
-            varint::write_i64(&mut out, value);
-            assert_eq!(out.len(), varint::size_i64(value), "{value}");
+            varint::write_signed(&mut out, value);
+            assert_eq!(out.len(), varint::signed_size(value), "{value}");
             let mut source = SliceSource::new(&out);
             assert_eq!(source.varlong(), Ok(value));
             assert_eq!(source.at_end(), Ok(true));

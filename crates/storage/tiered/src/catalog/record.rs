@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use milena_base::{BrokerId, Epoch, Offset, Timestamp, TopicIdPartition};
+use milena_base::{BrokerId, Epoch, Offset, Timestamp, TopicIdPartition, murmur2};
 use milena_log::EpochEntry;
 use milena_protocol::{
     DecodeError, RemoteLogMetadataRecord as Wire, Str, remote_log_segment_metadata_record as add,
@@ -291,16 +291,7 @@ pub fn partition_for(partition: TopicIdPartition, count: usize) -> usize {
     ];
     let step = |hash: u32, part: u32| hash.wrapping_mul(31).wrapping_add(part);
     let hash = parts.into_iter().fold(1, step);
-    (murmur2(hash.to_be_bytes()) & 0x7fff_ffff) as usize % count
-}
-
-/// Kafka's murmur2 of a single word.
-fn murmur2(word: [u8; 4]) -> u32 {
-    const M: u32 = 0x5bd1_e995;
-    let k = u32::from_le_bytes(word).wrapping_mul(M);
-    let hash = (0x9747_b28c_u32 ^ 4).wrapping_mul(M) ^ (k ^ (k >> 24)).wrapping_mul(M);
-    let hash = (hash ^ (hash >> 13)).wrapping_mul(M);
-    hash ^ (hash >> 15)
+    (murmur2(&hash.to_be_bytes()) & 0x7fff_ffff) as usize % count
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use milena_base::{TopicIdPartition, Uuid};
+use milena_base::{TopicIdPartition, Uuid, varint};
 
 use super::{Invalid, invalid};
 use crate::SegmentMetadata;
@@ -117,24 +117,12 @@ fn recorded_strings(mut bytes: &[u8]) -> Option<[Option<&str>; 2]> {
     Some(strings)
 }
 
-fn varint(mut value: u64) -> Vec<u8> {
+fn varint(value: u64) -> Vec<u8> {
     let mut bytes = Vec::new();
-    while value >= 0x80 {
-        bytes.push(value as u8 | 0x80);
-        value >>= 7;
-    }
-    bytes.push(value as u8);
+    varint::write(&mut bytes, value);
     bytes
 }
 
 fn take_varint(bytes: &mut &[u8]) -> Option<usize> {
-    let mut value = 0;
-    for shift in [0, 7, 14, 21] {
-        let byte = bytes.split_off_first()?;
-        value |= usize::from(byte & 0x7f) << shift;
-        if *byte < 0x80 {
-            return Some(value);
-        }
-    }
-    None
+    varint::take(bytes, 4).map(|value| value as usize)
 }
