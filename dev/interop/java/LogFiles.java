@@ -1,7 +1,6 @@
 import java.io.BufferedReader;
 import java.io.File;
 import java.io.InputStreamReader;
-import java.lang.reflect.Proxy;
 import java.nio.ByteBuffer;
 import java.nio.file.Files;
 import java.util.HashMap;
@@ -10,7 +9,6 @@ import java.util.Map;
 import java.util.Optional;
 import java.util.StringJoiner;
 import java.util.TreeMap;
-import java.util.concurrent.ScheduledFuture;
 import java.util.function.Supplier;
 
 import org.apache.kafka.common.errors.ApiException;
@@ -19,7 +17,6 @@ import org.apache.kafka.common.record.internal.MemoryRecords;
 import org.apache.kafka.common.utils.Time;
 import org.apache.kafka.server.common.RequestLocal;
 import org.apache.kafka.server.storage.log.FetchIsolation;
-import org.apache.kafka.server.util.Scheduler;
 import org.apache.kafka.storage.internals.log.AppendOrigin;
 import org.apache.kafka.storage.internals.log.Cleaner;
 import org.apache.kafka.storage.internals.log.FetchDataInfo;
@@ -182,17 +179,5 @@ public final class LogFiles {
         }
         @Override public void sleep(long ms) { }
         @Override public void waitObject(Object object, Supplier<Boolean> condition, long deadline) { }
-    }
-
-    private static final class Immediately implements Scheduler {
-        @Override public void startup() { }
-        @Override public void shutdown() { }
-        @Override public void resizeThreadPool(int size) { }
-        @Override public ScheduledFuture<?> schedule(String name, Runnable task, long delay, long period) {
-            if (period <= 0)
-                task.run();
-            return (ScheduledFuture<?>) Proxy.newProxyInstance(LogFiles.class.getClassLoader(),
-                new Class<?>[] {ScheduledFuture.class}, (proxy, method, args) -> method.getName().equals("cancel") ? true : null);
-        }
     }
 }

@@ -5,7 +5,6 @@ import java.io.DataOutputStream;
 import java.io.File;
 import java.io.FileOutputStream;
 import java.io.IOException;
-import java.lang.reflect.Proxy;
 import java.nio.ByteBuffer;
 import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
@@ -19,7 +18,6 @@ import java.util.Objects;
 import java.util.Optional;
 import java.util.Random;
 import java.util.TreeMap;
-import java.util.concurrent.ScheduledFuture;
 import java.util.function.Supplier;
 
 import org.apache.kafka.common.compress.Compression;
@@ -39,7 +37,6 @@ import org.apache.kafka.common.requests.ProduceResponse;
 import org.apache.kafka.common.utils.Time;
 import org.apache.kafka.server.common.RequestLocal;
 import org.apache.kafka.server.storage.log.FetchIsolation;
-import org.apache.kafka.server.util.Scheduler;
 import org.apache.kafka.storage.internals.log.AppendOrigin;
 import org.apache.kafka.storage.internals.log.LogConfig;
 import org.apache.kafka.storage.internals.log.LogDirFailureChannel;
@@ -279,18 +276,6 @@ public final class RecordBatches {
         }
         @Override public void sleep(long ms) { }
         @Override public void waitObject(Object object, Supplier<Boolean> condition, long deadline) { }
-    }
-
-    private static final class Immediately implements Scheduler {
-        @Override public void startup() { }
-        @Override public void shutdown() { }
-        @Override public void resizeThreadPool(int size) { }
-        @Override public ScheduledFuture<?> schedule(String name, Runnable task, long delay, long period) {
-            if (period <= 0)
-                task.run();
-            return (ScheduledFuture<?>) Proxy.newProxyInstance(RecordBatches.class.getClassLoader(),
-                new Class<?>[] {ScheduledFuture.class}, (proxy, method, args) -> method.getName().equals("cancel") ? true : null);
-        }
     }
 
     // ---- make

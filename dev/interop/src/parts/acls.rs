@@ -15,7 +15,7 @@ use milena_protocol::{Request, SaslAuthenticateRequest, SaslHandshakeRequest, St
 
 use super::java;
 use super::node_dir::{NodeDir, Quorum};
-use super::server::{End, Server, Vendor};
+use super::server::{End, Vendor};
 
 #[path = "../../../../crates/server/broker/tests/it/permission_table/mod.rs"]
 mod permission_table;
@@ -30,12 +30,8 @@ pub fn run() -> Result<(), String> {
     java::check_prerequisites()?;
     let node_dir = NodeDir::new(Quorum::StaticVoters)?;
     let [clients] = milena_testkit::free_ports();
-    let properties = fs::read_to_string(node_dir.properties()).map_err(|e| e.to_string())?;
-    let text = properties + &secured(&node_dir, clients);
-    fs::write(node_dir.properties(), text).map_err(|e| e.to_string())?;
-    node_dir.format(Vendor::Kafka)?;
-    let log = node_dir.root.path().join("broker.log");
-    let server = Server::start(Vendor::Kafka, &node_dir.properties(), node_dir.port, &log)?;
+    node_dir.add_properties(&secured(&node_dir, clients))?;
+    let server = node_dir.format_and_start(Vendor::Kafka)?;
     let mut node = Logins {
         addresses: [format!("127.0.0.1:{clients}"), node_dir.controller()],
         connections: BTreeMap::new(),

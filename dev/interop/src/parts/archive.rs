@@ -7,21 +7,16 @@ use super::image::is_root;
 use super::server::milena;
 
 pub fn run() -> Result<(), String> {
+    build_and_check("archive")
+}
+
+/// `kinds` is the value of the option `--only`.
+pub fn build_and_check(kinds: &str) -> Result<(), String> {
     if !is_root() {
         return Ok(());
     }
     let temp_dir = milena_testkit::temp_dir();
     let binary = format!("linux/{}={}", Platform::host().arch, milena()?.display());
     let dir = temp_dir.path().display().to_string();
-    dist::run(
-        &[
-            "--only",
-            "archive",
-            "--any-glibc",
-            "--binary",
-            &binary,
-            &dir,
-        ]
-        .map(String::from),
-    )
+    dist::run(&["--only", kinds, "--any-glibc", "--binary", &binary, &dir].map(String::from))
 }

@@ -12,7 +12,7 @@ use milena_protocol::CreateTopicsRequest;
 use milena_protocol::create_topics_request::CreatableTopic;
 
 use super::node_dir::NodeDir;
-use super::server::{self, End, Server, Vendor};
+use super::server::{self, End, Vendor};
 use super::{examples, java, python};
 
 const TOPICS: usize = 10_000;
@@ -35,12 +35,8 @@ fn browse(with_many_topics: bool) -> Result<(), String> {
     })?;
     let node_dir = NodeDir::standalone()?;
     let [port] = milena_testkit::free_ports();
-    let mut properties = fs::read_to_string(node_dir.properties()).map_err(|e| e.to_string())?;
-    properties += &format!("console.listener=localhost:{port}\n");
-    fs::write(node_dir.properties(), properties).map_err(|e| e.to_string())?;
-    node_dir.format(Vendor::Milena)?;
-    let log = node_dir.root.path().join("milena.log");
-    let server = Server::start(Vendor::Milena, &node_dir.properties(), node_dir.port, &log)?;
+    node_dir.add_properties(&format!("console.listener=localhost:{port}\n"))?;
+    let server = node_dir.format_and_start(Vendor::Milena)?;
     let screenshots = std::env::temp_dir().join("milena-console");
     fs::create_dir_all(&screenshots).map_err(|e| e.to_string())?;
     let visit = |scenario: &str| {

@@ -7,9 +7,8 @@ use std::process::Command;
 use milena_xtask::dist::{self, embedded};
 use milena_xtask::release::{Platform, version, without_package_variables};
 
-use super::image::is_root;
 use super::server::milena;
-use super::{java, python};
+use super::{archive, java, python};
 
 const NODE_PACKAGES: [&str; 2] = ["kafkajs@2.2.4", "typescript@5.9.3"];
 const OLDEST_PYTEST: &str = "pytest==6.2.5";
@@ -18,23 +17,7 @@ const TIMEOUT_SECONDS: &str = "900";
 
 /// `cargo xtask dist` installs each package, starts a cluster through its library, and runs the README's commands.
 pub fn run() -> Result<(), String> {
-    if !is_root() {
-        return Ok(());
-    }
-    let temp_dir = milena_testkit::temp_dir();
-    let binary = format!("linux/{}={}", Platform::host().arch, milena()?.display());
-    let dir = temp_dir.path().display().to_string();
-    dist::run(
-        &[
-            "--only",
-            "wheel,npm",
-            "--any-glibc",
-            "--binary",
-            &binary,
-            &dir,
-        ]
-        .map(String::from),
-    )
+    archive::build_and_check("wheel,npm")
 }
 
 pub fn run_long() -> Result<(), String> {

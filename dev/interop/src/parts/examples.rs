@@ -19,7 +19,7 @@ pub fn run() -> Result<(), String> {
     let node_dir = NodeDir::standalone()?;
     node_dir.format(Vendor::Milena)?;
     let mut examples = Examples {
-        server: Some(start(&node_dir)?),
+        server: Some(node_dir.start(Vendor::Milena)?),
         node_dir,
         python,
     };
@@ -38,11 +38,6 @@ pub fn run() -> Result<(), String> {
 pub fn python() -> Result<PathBuf, String> {
     let requirements = java::root().join("examples/requirements.txt");
     python::with_requirements("examples-venv", &requirements, "confluent_kafka")
-}
-
-fn start(node_dir: &NodeDir) -> Result<Server, String> {
-    let log = node_dir.root.path().join("milena.log");
-    Server::start(Vendor::Milena, &node_dir.properties(), node_dir.port, &log)
 }
 
 struct Examples {
@@ -207,7 +202,7 @@ impl Examples {
         stopped.map_err(|e| format!("kill -STOP: {e}"))?;
         std::thread::sleep(Duration::from_millis(500));
         server.end(End::Killed)?;
-        self.server = Some(start(&self.node_dir)?);
+        self.server = Some(self.node_dir.start(Vendor::Milena)?);
         sender.expect_output("done=3000 refused=0 unsent=0")?;
         let count = ["--topic", &topic, "count", "3000"];
         let output = self.command("fire_and_forget.py", &count).output();

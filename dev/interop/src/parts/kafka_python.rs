@@ -1,12 +1,11 @@
 //! kafka-python's own integration tests, from its source archive, against Milena.
 
 use std::fs;
-use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use super::node_dir::NodeDir;
-use super::server::{End, Server, Vendor};
+use super::server::{End, Vendor};
 use super::{java, python};
 
 const VERSION: &str = "3.0.12";
@@ -30,19 +29,11 @@ pub(super) fn installed() -> Result<(PathBuf, PathBuf), String> {
 pub fn run() -> Result<(), String> {
     let (python, source) = installed()?;
     let node_dir = NodeDir::standalone()?;
-    let properties = fs::OpenOptions::new()
-        .append(true)
-        .open(node_dir.properties());
-    let advertised = format!(
-        "advertised.listeners=PLAINTEXT://{}\n",
-        node_dir.bootstrap()
-    );
-    let extra_properties = PROPERTIES.to_owned() + &advertised;
-    let written = properties.and_then(|mut file| file.write_all(extra_properties.as_bytes()));
-    written.map_err(|e| e.to_string())?;
-    node_dir.format(Vendor::Milena)?;
-    let log = node_dir.root.path().join("milena.log");
-    let server = Server::start(Vendor::Milena, &node_dir.properties(), node_dir.port, &log)?;
+    let bootstrap = node_dir.bootstrap();
+    node_dir.add_properties(&format!(
+        "{PROPERTIES}advertised.listeners=PLAINTEXT://{bootstrap}\n"
+    ))?;
+    let server = node_dir.format_and_start(Vendor::Milena)?;
     let filter = format!("not {}", EXCLUDED.join(" and not "));
     let files = TESTS
         .iter()

@@ -4,7 +4,7 @@ use std::io::Write;
 use std::process::{Command, Stdio};
 
 use super::node_dir::NodeDir;
-use super::server::{End, Server, Vendor};
+use super::server::{End, Vendor};
 
 const LINES: usize = 100;
 /// The timeout for one run, in seconds.
@@ -21,9 +21,7 @@ pub fn run() -> Result<(), String> {
         .trim()
         .to_owned();
     let node_dir = NodeDir::standalone()?;
-    node_dir.format(Vendor::Milena)?;
-    let log = node_dir.root.path().join("milena.log");
-    let server = Server::start(Vendor::Milena, &node_dir.properties(), node_dir.port, &log)?;
+    let server = node_dir.format_and_start(Vendor::Milena)?;
     let mut kcat = Kcat {
         bootstrap: node_dir.bootstrap(),
         runs: 0,

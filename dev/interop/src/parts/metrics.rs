@@ -10,7 +10,8 @@ use std::time::Duration;
 
 use super::java;
 use super::node_dir::NodeDir;
-use super::server::{End, Server, Vendor, command, milena, with_options};
+use super::quorum::cluster::tool;
+use super::server::{End, Server, Vendor, command, with_options};
 
 const EXPORTER: &str = "io.prometheus.jmx:jmx_prometheus_javaagent:1.0.1";
 const RECORDS: &str = "500";
@@ -239,20 +240,7 @@ fn load(bootstrap: &str) -> Result<(), String> {
         "--max-messages",
         RECORDS,
     ];
-    tool("kafka-console-consumer", &[&at[..], &consume].concat())
-}
-
-fn tool(name: &str, args: &[&str]) -> Result<(), String> {
-    let output = Command::new(milena()?).arg(name).args(args).output();
-    let output = output.map_err(|error| format!("{name}: {error}"))?;
-    if output.status.success() {
-        Ok(())
-    } else {
-        Err(format!(
-            "{name}: {}",
-            String::from_utf8_lossy(&output.stderr)
-        ))
-    }
+    tool("kafka-console-consumer", &[&at[..], &consume].concat()).map(drop)
 }
 
 fn read(port: u16) -> Result<Page, String> {

@@ -1,8 +1,7 @@
 //! Runs Kafka Connect's MirrorMaker between Apache Kafka and Milena, as in a live migration between clusters. Milena is
 //! killed during writes.
 
-use std::fs::{self, OpenOptions};
-use std::io::Write;
+use std::fs;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
@@ -91,11 +90,8 @@ impl Node {
     fn start(vendor: Vendor) -> Result<Node, String> {
         let node_dir = NodeDir::standalone()?;
         let single_node = "num.partitions=1\ntransaction.state.log.replication.factor=1\ntransaction.state.log.min.isr=1\n";
-        let file = OpenOptions::new().append(true).open(node_dir.properties());
-        file.and_then(|mut file| file.write_all(single_node.as_bytes()))
-            .map_err(|e| e.to_string())?;
-        node_dir.format(vendor)?;
-        let server = serve(vendor, &node_dir)?;
+        node_dir.add_properties(single_node)?;
+        let server = node_dir.format_and_start(vendor)?;
         Ok(Node {
             node_dir,
             vendor,
@@ -110,7 +106,7 @@ impl Node {
             server,
         } = self;
         server.end(End::Killed)?;
-        let server = serve(vendor, &node_dir)?;
+        let server = node_dir.start(vendor)?;
         Ok(Node {
             node_dir,
             vendor,
@@ -232,9 +228,4 @@ impl Node {
             }
         }
     }
-}
-
-fn serve(vendor: Vendor, node_dir: &NodeDir) -> Result<Server, String> {
-    let log = node_dir.root.path().join("server.log");
-    Server::start(vendor, &node_dir.properties(), node_dir.port, &log)
 }

@@ -1,11 +1,12 @@
 //! A node's directory and properties file, which either implementation can format.
 
 use std::fs;
-use std::path::PathBuf;
-use std::process::Command;
+use std::io::Write;
+use std::path::{Path, PathBuf};
 
 use super::java;
-use super::server::{Vendor, milena};
+use super::quorum::cluster::tool;
+use super::server::{Server, Vendor};
 
 const CLUSTER_ID: &str = "AAAAAAAAAAAAAAAAAAABzg";
 
@@ -48,6 +49,17 @@ impl NodeDir {
 
     pub fn standalone() -> Result<NodeDir, String> {
         NodeDir::new(Quorum::Standalone)
+    }
+
+    /// A standalone node with additional lines in its properties file.
+    pub fn standalone_with(lines: &str) -> Result<NodeDir, String> {
+        let node_dir = NodeDir::standalone()?;
+        node_dir.add_properties(lines)?;
+        Ok(node_dir)
+    }
+
+    pub fn add_properties(&self, lines: &str) -> Result<(), String> {
+        append(&self.properties(), lines)
     }
 
     pub fn properties(&self) -> PathBuf {
@@ -106,18 +118,28 @@ impl NodeDir {
             all.append(&mut args);
             return java::script(&all).map(drop);
         }
-        let output = Command::new(milena()?)
-            .arg("kafka-storage")
-            .args(args)
-            .output();
-        let output = output.map_err(|e| e.to_string())?;
-        if output.status.success() {
-            Ok(())
-        } else {
-            Err(format!(
-                "milena kafka-storage format: {}",
-                String::from_utf8_lossy(&output.stderr)
-            ))
-        }
+        tool("kafka-storage", &args).map(drop)
     }
+
+    /// The file with the output of the node, from all of its starts.
+    pub fn log(&self) -> PathBuf {
+        self.root.path().join("server.log")
+    }
+
+    /// Starts the node and waits until its metadata lists a broker.
+    pub fn start(&self, vendor: Vendor) -> Result<Server, String> {
+        Server::start(vendor, &self.properties(), self.port, &self.log())
+    }
+
+    pub fn format_and_start(&self, vendor: Vendor) -> Result<Server, String> {
+        self.format(vendor)?;
+        self.start(vendor)
+    }
+}
+
+/// Appends lines to a properties file. They override earlier lines with the same keys.
+pub fn append(properties: &Path, lines: &str) -> Result<(), String> {
+    let file = fs::File::options().append(true).open(properties);
+    let written = file.and_then(|mut file| file.write_all(lines.as_bytes()));
+    written.map_err(|e| format!("{}: {e}", properties.display()))
 }

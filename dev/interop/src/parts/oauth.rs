@@ -6,6 +6,7 @@ use std::io::{BufRead, BufReader};
 use std::process::{Child, Command, Stdio};
 
 use super::java;
+use super::logins;
 use super::node_dir::NodeDir;
 use super::quorum::cluster::{Cluster, Roles, Voters};
 use super::server::{End, Server, Vendor, command, milena, with_options};
@@ -35,13 +36,7 @@ pub fn run() -> Result<(), String> {
     };
     let expected = clients.results_on(Vendor::Kafka)?;
     let actual = clients.results_on(Vendor::Milena)?;
-    if actual != expected {
-        return Err(format!(
-            "clients are told\n{actual}\nby Milena, and by Apache Kafka\n{expected}"
-        ));
-    }
-    println!("  both programs tell clients the same:");
-    actual.lines().for_each(|line| println!("    {line}"));
+    logins::compare("clients", &actual, &expected)?;
     mixed_cluster(&mut clients)
 }
 
@@ -127,14 +122,12 @@ impl Clients<'_> {
     fn results_on(&mut self, vendor: Vendor) -> Result<String, String> {
         let node_dir = NodeDir::standalone()?;
         let [port, moved] = milena_testkit::free_ports();
-        let path = node_dir.properties();
-        let mut text = fs::read_to_string(&path).map_err(|e| e.to_string())?;
         let mut listeners = format!(
             "PLAINTEXT://{},CONTROLLER://{},SASL://127.0.0.1:{port}",
             node_dir.bootstrap(),
             node_dir.controller()
         );
-        text += &Issuer::issuer_properties(&self.issuer.plain);
+        let mut text = Issuer::issuer_properties(&self.issuer.plain);
         text += &self.issuer.validator_properties("sasl", "");
         if vendor == Vendor::Milena {
             // Apache Kafka follows redirects to any address.
@@ -148,11 +141,13 @@ impl Clients<'_> {
             "listeners={listeners}\nsasl.enabled.mechanisms=OAUTHBEARER\n\
              listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,SASL:SASL_PLAINTEXT,MOVED:SASL_PLAINTEXT\n"
         );
-        fs::write(&path, text).map_err(|e| e.to_string())?;
+        node_dir.add_properties(&text)?;
         node_dir.format(vendor)?;
-        let log = node_dir.root.path().join("log");
-        let start = with_options(command(vendor, &path)?, &self.issuer.options());
-        let server = Server::spawn(vendor, start, node_dir.port, &log)?;
+        let start = with_options(
+            command(vendor, &node_dir.properties())?,
+            &self.issuer.options(),
+        );
+        let server = Server::spawn(vendor, start, node_dir.port, &node_dir.log())?;
         let result = self.login_results(&format!("127.0.0.1:{port}"));
         let result = result
             .map_err(|reason| format!("{reason}\n-- {vendor:?} said:\n{}", server.log_tail()))?;
@@ -344,21 +339,7 @@ fn mixed_cluster(clients: &mut Clients<'_>) -> Result<(), String> {
             .ok("kafka-topics", &args, "")
             .map(|output| output.out)
     };
-    cluster.until("both brokers take a topic", || {
-        let create = [
-            "--create",
-            "--topic",
-            "both",
-            "--replica-assignment",
-            "1:2,2:1",
-        ];
-        topics(&create).map(Some)
-    })?;
-    cluster.until("each copies from the other", || {
-        let output = topics(&["--describe", "--topic", "both"])?;
-        let in_sync = ["Isr: 1,2", "Isr: 2,1"].map(|isr| output.matches(isr).count());
-        Ok((in_sync.iter().sum::<usize>() == 2).then_some(()))
-    })?;
+    logins::check_replication(&cluster, &mut topics)?;
     println!(
         "  a Milena and an Apache Kafka node log in to one another by tokens, and copy both ways"
     );

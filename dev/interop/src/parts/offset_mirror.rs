@@ -88,7 +88,7 @@ fn move_clients(source: &str, secure_source: &str, root: &Path) -> Result<(), St
     clients.proceed()?;
     clients.expect("moved")?;
     target.server.end(End::Clean)?;
-    let _kafka = serve(Vendor::Kafka, &target.dir)?;
+    let _kafka = target.dir.start(Vendor::Kafka)?;
     clients.proceed()?;
     println!(
         "  {}, and Apache Kafka serves the target's directory",
@@ -192,11 +192,6 @@ fn secure_keys(certificates: &Path) -> String {
     )
 }
 
-fn serve(vendor: Vendor, dir: &NodeDir) -> Result<Server, String> {
-    let log = dir.root.path().join("node.log");
-    Server::start(vendor, &dir.properties(), dir.port, &log)
-}
-
 pub struct Node {
     server: Server,
     pub dir: NodeDir,
@@ -210,8 +205,7 @@ impl Node {
         dir: NodeDir,
         keys: &str,
     ) -> Result<Node, String> {
-        let text = fs::read_to_string(dir.properties()).map_err(|e| e.to_string())?;
-        fs::write(dir.properties(), text + SINGLE_BROKER + keys).map_err(|e| e.to_string())?;
+        dir.add_properties(&[SINGLE_BROKER, keys].concat())?;
         let file = dir.properties().display().to_string();
         tool(
             "kafka-storage",
@@ -224,7 +218,7 @@ impl Node {
                 &file,
             ],
         )?;
-        let server = serve(vendor, &dir)?;
+        let server = dir.start(vendor)?;
         Ok(Node { server, dir })
     }
 

@@ -1,14 +1,13 @@
 //! The schema registry with real clients.
 
-use std::io::Write;
 use std::net::TcpStream;
 use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
 use super::node_dir::NodeDir;
-use super::server::{Server, Vendor};
-use super::{java, python};
+use super::server::Vendor;
+use super::{go, java, python};
 
 const NPM_PACKAGES: [&str; 2] = [
     "@confluentinc/schemaregistry@1.10",
@@ -47,10 +46,7 @@ pub fn run_all() -> Result<(), String> {
         ]);
         python::run(npm.arg(&packages).args(NPM_PACKAGES))?;
     }
-    let program = java::target_dir().join("registry-franz");
-    let mut go = Command::new("go");
-    go.current_dir(file("franz")).args(["build", "-o"]);
-    python::run(go.arg(&program).arg("."))?;
+    let program = go::build(&file("franz"), "registry-franz")?;
     with_registry(|_, url| {
         let mut node = with_timeout("node");
         node.env("NODE_PATH", packages.join("node_modules"));
@@ -74,14 +70,8 @@ fn with_registry(check: impl FnOnce(&str, &str) -> Result<(), String>) -> Result
     let node_dir = NodeDir::standalone()?;
     node_dir.format(Vendor::Milena)?;
     let [port] = milena_testkit::free_ports();
-    let properties = std::fs::File::options()
-        .append(true)
-        .open(node_dir.properties());
-    properties
-        .and_then(|mut file| writeln!(file, "schema.registry.listener=127.0.0.1:{port}"))
-        .map_err(|error| error.to_string())?;
-    let log = node_dir.root.path().join("milena.log");
-    let server = Server::start(Vendor::Milena, &node_dir.properties(), node_dir.port, &log)?;
+    node_dir.add_properties(&format!("schema.registry.listener=127.0.0.1:{port}\n"))?;
+    let server = node_dir.start(Vendor::Milena)?;
     for _ in (0..200).take_while(|_| TcpStream::connect(("127.0.0.1", port)).is_err()) {
         std::thread::sleep(Duration::from_millis(50));
     }

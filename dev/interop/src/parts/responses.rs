@@ -1,8 +1,6 @@
 //! Sends requests with duplicate names, unknown names and out-of-range values to Apache Kafka and to Milena. The
 //! requests are in `dev/interop/answers`, and `dev/interop/java/Answers.java` sends them.
 
-use std::fs::File;
-use std::io::Write;
 use std::path::PathBuf;
 
 use super::java;
@@ -55,13 +53,8 @@ struct Node {
 
 impl Node {
     fn start(vendor: Vendor) -> Result<Node, String> {
-        let node_dir = NodeDir::standalone()?;
-        let file = File::options().append(true).open(node_dir.properties());
-        let written = file.and_then(|mut file| file.write_all(TRANSACTIONS.as_bytes()));
-        written.map_err(|e| e.to_string())?;
-        node_dir.format(vendor)?;
-        let log = node_dir.root.path().join("broker.log");
-        let server = Server::start(vendor, &node_dir.properties(), node_dir.port, &log)?;
+        let node_dir = NodeDir::standalone_with(TRANSACTIONS)?;
+        let server = node_dir.format_and_start(vendor)?;
         Ok(Node { server, node_dir })
     }
 

@@ -5,9 +5,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use super::logins;
 use super::node_dir::NodeDir;
 use super::quorum::cluster::{Cluster, Roles, Voters};
-use super::server::{End, Server, Vendor};
+use super::server::{End, Vendor};
 use super::tool_host::ToolHost;
 use super::{java, python};
 
@@ -40,13 +41,7 @@ pub fn run() -> Result<(), String> {
     let python = python::with_requirements("usage-venv", &requirements, "aiokafka")?;
     let expected = results_on(Vendor::Kafka, &mut tools, &python)?;
     let actual = results_on(Vendor::Milena, &mut tools, &python)?;
-    if actual != expected {
-        return Err(format!(
-            "clients are told\n{actual}\nby Milena, and by Apache Kafka\n{expected}"
-        ));
-    }
-    println!("  both programs tell clients the same:");
-    actual.lines().for_each(|line| println!("    {line}"));
+    logins::compare("clients", &actual, &expected)?;
     mixed_cluster(&mut tools)
 }
 
@@ -54,21 +49,16 @@ pub fn run() -> Result<(), String> {
 fn results_on(vendor: Vendor, tools: &mut ToolHost, python: &Path) -> Result<String, String> {
     let node_dir = NodeDir::standalone()?;
     let [port] = milena_testkit::free_ports();
-    let path = node_dir.properties();
-    let mut text = fs::read_to_string(&path).map_err(|e| e.to_string())?;
     let (plain, controller) = (node_dir.bootstrap(), node_dir.controller());
     let key = "listener.name.sasl";
-    text += &format!(
+    node_dir.add_properties(&format!(
         "listeners=PLAINTEXT://{plain},SASL://127.0.0.1:{port},CONTROLLER://{controller}\n\
          listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,SASL:SASL_PLAINTEXT\n\
          sasl.enabled.mechanisms=PLAIN,{SCRAM}\n\
          {key}.plain.sasl.jaas.config={PLAIN_MODULE} required user_alice=\"alice-pw\";\n\
          {key}.scram-sha-512.sasl.jaas.config={SCRAM_MODULE} required;\n"
-    );
-    fs::write(&path, text).map_err(|e| e.to_string())?;
-    node_dir.format(vendor)?;
-    let log = node_dir.root.path().join("log");
-    let server = Server::start(vendor, &path, node_dir.port, &log)?;
+    ))?;
+    let server = node_dir.format_and_start(vendor)?;
     let result = login_results(&node_dir, port, tools, python);
     let result =
         result.map_err(|reason| format!("{reason}\n-- {vendor:?} said:\n{}", server.log_tail()))?;
@@ -161,21 +151,7 @@ fn mixed_cluster(tools: &mut ToolHost) -> Result<(), String> {
         let args = [&server[..], args].concat();
         tools.ok("kafka-topics", &args, "").map(|output| output.out)
     };
-    cluster.until("both brokers take a topic", || {
-        let create = [
-            "--create",
-            "--topic",
-            "both",
-            "--replica-assignment",
-            "1:2,2:1",
-        ];
-        topics(&create).map(Some)
-    })?;
-    cluster.until("each copies from the other", || {
-        let output = topics(&["--describe", "--topic", "both"])?;
-        let in_sync = ["Isr: 1,2", "Isr: 2,1"].map(|isr| output.matches(isr).count());
-        Ok((in_sync.iter().sum::<usize>() == 2).then_some(()))
-    })?;
+    logins::check_replication(&cluster, &mut topics)?;
     println!("  a Milena and an Apache Kafka node log in to one another, and copy both ways");
     for (id, ..) in nodes {
         cluster.end(id, End::Killed)?;

@@ -1,8 +1,6 @@
 //! Checks that Java share consumers of two releases (`dev/interop/java/ShareFacts.java`) behave identically on Apache
 //! Kafka and Milena, and that accepted records are not redelivered after the node is killed.
 
-use std::fs;
-use std::io::Write;
 use std::thread;
 
 use super::java;
@@ -35,25 +33,16 @@ pub fn run() -> Result<(), String> {
 }
 
 fn configured_dir() -> Result<NodeDir, String> {
-    let node_dir = NodeDir::standalone()?;
-    let properties = fs::File::options().append(true).open(node_dir.properties());
     let extra = "share.coordinator.state.topic.replication.factor=1\nshare.coordinator.state.topic.min.isr=1\n\
                 share.coordinator.state.topic.num.partitions=4\ntransaction.state.log.replication.factor=1\n\
                 transaction.state.log.min.isr=1\ngroup.share.min.record.lock.duration.ms=1000\n";
-    let written = properties.and_then(|mut file| file.write_all(extra.as_bytes()));
-    written.map_err(|e| e.to_string()).map(|()| node_dir)
+    NodeDir::standalone_with(extra)
 }
 
 fn start_new(vendor: Vendor) -> Result<(NodeDir, Server), String> {
     let node_dir = configured_dir()?;
-    node_dir.format(vendor)?;
-    let server = start(vendor, &node_dir)?;
+    let server = node_dir.format_and_start(vendor)?;
     Ok((node_dir, server))
-}
-
-fn start(vendor: Vendor, node_dir: &NodeDir) -> Result<Server, String> {
-    let log = node_dir.root.path().join("server.log");
-    Server::start(vendor, &node_dir.properties(), node_dir.port, &log)
 }
 
 /// Runs the consumers and returns their output.
@@ -82,7 +71,7 @@ fn check_after_kill() -> Result<(), String> {
     let (node_dir, server) = start_new(Vendor::Milena)?;
     consumers(&node_dir, java::KAFKA, &["fill", "g", "t", RECORDS])?;
     server.end(End::Killed)?;
-    let server = start(Vendor::Milena, &node_dir)?;
+    let server = node_dir.start(Vendor::Milena)?;
     let output = consumers(&node_dir, java::KAFKA, &["drain", "g", "t", "100"])?;
     let expected = "drained: 100 0";
     if output.trim() != expected {

@@ -1,30 +1,25 @@
 //! Opens 10,000 connections that never authenticate to a listener with TLS and SASL. The checks are in
 //! `dev/interop/python/silent.py`.
 
-use std::fs;
 use std::process::Command;
 
 use super::java;
 use super::node_dir::NodeDir;
-use super::server::{End, Server, Vendor};
+use super::server::{End, Vendor};
 use super::tls::{certificates, run_program, stores};
 
 pub fn run() -> Result<(), String> {
     let (node_dir, certificates) = (NodeDir::standalone()?, certificates()?);
     let [clients] = milena_testkit::free_ports();
     let (port, controller) = (node_dir.port, node_dir.controller());
-    let properties = fs::read_to_string(node_dir.properties()).map_err(|e| e.to_string())?;
-    let properties = format!(
-        "{properties}listeners=PLAINTEXT://127.0.0.1:{port},SASL_SSL://127.0.0.1:{clients},CONTROLLER://{controller}\n\
+    node_dir.add_properties(&format!(
+        "listeners=PLAINTEXT://127.0.0.1:{port},SASL_SSL://127.0.0.1:{clients},CONTROLLER://{controller}\n\
          listener.security.protocol.map=PLAINTEXT:PLAINTEXT,SASL_SSL:SASL_SSL,CONTROLLER:PLAINTEXT\n\
          sasl.enabled.mechanisms=PLAIN\nconnections.max.reauth.ms=3600000\n\
          listener.name.sasl_ssl.plain.sasl.jaas.config=PlainLoginModule required user_alice=sesame;\n{}",
         stores(certificates.path(), "node1")
-    );
-    fs::write(node_dir.properties(), properties).map_err(|e| e.to_string())?;
-    node_dir.format(Vendor::Milena)?;
-    let log = node_dir.root.path().join("milena.log");
-    let server = Server::start(Vendor::Milena, &node_dir.properties(), port, &log)?;
+    ))?;
+    let server = node_dir.format_and_start(Vendor::Milena)?;
     let mut python = Command::new("python3");
     python.arg(java::root().join("dev/interop/python/silent.py"));
     python.args([clients.to_string(), server.pid().to_string()]);

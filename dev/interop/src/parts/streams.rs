@@ -2,14 +2,13 @@
 //! the other joins streams and a table. Results must be exactly once while the coordinator is killed and while Apache
 //! Kafka and Milena alternate. A run on Apache Kafka alone provides the reference.
 
-use std::fs::OpenOptions;
-use std::io::{BufRead, BufReader, Write};
+use std::io::{BufRead, BufReader};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
 use super::java;
 use super::node_dir::NodeDir;
-use super::server::{End, Server, Vendor, milena};
+use super::server::{End, Vendor, milena};
 use super::tool_host::ToolHost;
 
 /// An application with its input, its expected output and its client release.
@@ -84,14 +83,8 @@ pub fn run() -> Result<(), String> {
 
 /// Runs the application and returns its final view of the group.
 fn run_application(app: &Application, vendors: &[Vendor; 3]) -> Result<String, String> {
-    let node_dir = NodeDir::standalone()?;
-    let file = OpenOptions::new().append(true).open(node_dir.properties());
-    file.and_then(|mut file| file.write_all(SETTINGS.as_bytes()))
-        .map_err(|e| e.to_string())?;
-    node_dir.format(vendors[0])?;
-    let log = node_dir.root.path().join("server.log");
-    let start = |vendor: Vendor| Server::start(vendor, &node_dir.properties(), node_dir.port, &log);
-    let mut server = start(vendors[0])?;
+    let node_dir = NodeDir::standalone_with(SETTINGS)?;
+    let mut server = node_dir.format_and_start(vendors[0])?;
     let started_at = Instant::now();
     let state = node_dir.root.path().join("state").display().to_string();
     let args = [&node_dir.bootstrap(), &app.records.to_string(), &state];
@@ -112,7 +105,7 @@ fn run_application(app: &Application, vendors: &[Vendor; 3]) -> Result<String, S
                         End::Clean
                     })?;
                     at += 1;
-                    server = start(vendors[at])?;
+                    server = node_dir.start(vendors[at])?;
                 }
             }
             None if line.starts_with("group ") => {

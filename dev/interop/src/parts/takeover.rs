@@ -7,6 +7,7 @@ use std::process::Command;
 
 use super::image::{build_root, run_container};
 use super::java;
+use super::quorum::cluster::tool_with_input;
 use super::server::{End, Server, Vendor, command, with_options};
 use super::tool_host::ToolHost;
 use super::zookeeper::{NEW, OLD, ZooKeeper, tool, wait};
@@ -140,19 +141,20 @@ pub fn run() -> Result<(), String> {
 }
 
 pub fn produce(at: &str, topic: &str, numbers: std::ops::Range<u32>) -> Result<(), String> {
-    let file = milena_testkit::temp_dir();
-    let path = file.path().join("records");
     let lines: Vec<String> = numbers.map(|n| n.to_string()).collect();
-    fs::write(&path, lines.join("\n")).map_err(|e| e.to_string())?;
-    let input = fs::File::open(&path).map_err(|e| e.to_string())?;
-    let run = Command::new(super::server::milena()?)
-        .args(["kafka-console-producer", "--bootstrap-server", at])
-        .args(["--topic", topic])
-        .stdin(input)
-        .output();
-    match run {
-        Ok(output) if output.status.success() => Ok(()),
-        other => Err(format!("kafka-console-producer: {other:?}")),
+    let args = ["--bootstrap-server", at, "--topic", topic];
+    tool_with_input("kafka-console-producer", &args, &lines.join("\n")).map(drop)
+}
+
+/// Checks that the topic `plain` has at least `expected` records.
+fn read(at: &str, expected: usize) -> Result<(), String> {
+    let line = format!(
+        "kafka-console-consumer --bootstrap-server {at} --topic plain --from-beginning --max-messages {expected} \
+         --timeout-ms 60000"
+    );
+    match tool(&Vec::from_iter(line.split(' ')))?.lines().count() {
+        count if count == expected => Ok(()),
+        count => Err(format!("{count} of {expected} records")),
     }
 }
 

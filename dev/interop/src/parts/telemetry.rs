@@ -1,7 +1,6 @@
 //! Tests client metrics (KIP-714): compares the responses with Apache Kafka's, and checks what the Java producer and
 //! consumer push to Milena.
 
-use std::fs::File;
 use std::io::Write;
 use std::process::{Command, Stdio};
 use std::thread;
@@ -9,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use super::dashboards::page::{self, Page};
 use super::node_dir::NodeDir;
-use super::server::{End, Server, Vendor, milena};
+use super::server::{End, Vendor, milena};
 use super::{java, responses};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -22,12 +21,8 @@ pub fn run() -> Result<(), String> {
     responses::compare(&["telemetry"])?;
     let node_dir = NodeDir::standalone()?;
     let [port] = milena_testkit::free_ports();
-    let file = File::options().append(true).open(node_dir.properties());
-    let written = file.and_then(|mut file| writeln!(file, "metrics.listener=localhost:{port}"));
-    written.map_err(|error| error.to_string())?;
-    node_dir.format(Vendor::Milena)?;
-    let log = node_dir.root.path().join("milena.log");
-    let server = Server::start(Vendor::Milena, &node_dir.properties(), node_dir.port, &log)?;
+    node_dir.add_properties(&format!("metrics.listener=localhost:{port}\n"))?;
+    let server = node_dir.format_and_start(Vendor::Milena)?;
     let bootstrap = node_dir.bootstrap();
     subscribe(&bootstrap)?;
     run_client("kafka-console-producer", &bootstrap, &[])?;

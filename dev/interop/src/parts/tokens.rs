@@ -6,8 +6,9 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use super::java;
+use super::logins;
 use super::node_dir::NodeDir;
-use super::server::{End, Server, Vendor, milena};
+use super::server::{End, Vendor, milena};
 use super::tool_host::{ToolHost, ToolOutput};
 
 const MODULES: &str = "org.apache.kafka.common.security";
@@ -24,23 +25,14 @@ pub fn run() -> Result<(), String> {
     let mut java = ToolHost::start(java::KAFKA)?;
     let expected = results_on(Vendor::Kafka, &mut java)?;
     let actual = results_on(Vendor::Milena, &mut java)?;
-    if actual != expected {
-        return Err(format!(
-            "tools are told\n{actual}\nby Milena, and by Apache Kafka\n{expected}"
-        ));
-    }
-    println!("  both programs tell tools the same:");
-    actual.lines().for_each(|line| println!("    {line}"));
-    Ok(())
+    logins::compare("tools", &actual, &expected)
 }
 
 fn results_on(vendor: Vendor, java: &mut ToolHost) -> Result<String, String> {
     let node_dir = NodeDir::standalone()?;
     let [port] = milena_testkit::free_ports();
-    let path = node_dir.properties();
-    let mut text = fs::read_to_string(&path).map_err(|e| e.to_string())?;
     let (plain, controller) = (node_dir.bootstrap(), node_dir.controller());
-    text += &format!(
+    node_dir.add_properties(&format!(
         "listeners=PLAINTEXT://{plain},SASL://127.0.0.1:{port},CONTROLLER://{controller}\n\
          listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,SASL:SASL_PLAINTEXT\n\
          sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-512\ndelegation.token.secret.key=sesame\n\
@@ -49,11 +41,8 @@ fn results_on(vendor: Vendor, java: &mut ToolHost) -> Result<String, String> {
          listener.name.sasl.scram-sha-512.sasl.jaas.config={MODULES}.scram.ScramLoginModule required;\n\
          authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n\
          super.users=User:ANONYMOUS;User:alice\n"
-    );
-    fs::write(&path, text).map_err(|e| e.to_string())?;
-    node_dir.format(vendor)?;
-    let log = node_dir.root.path().join("log");
-    let server = Server::start(vendor, &path, node_dir.port, &log)?;
+    ))?;
+    let server = node_dir.format_and_start(vendor)?;
     let create = ["--bootstrap-server", &plain, "--create", "--topic"];
     for topic in ["carols", "others"] {
         java.ok("kafka-topics", &[&create[..], &[topic]].concat(), "")?;

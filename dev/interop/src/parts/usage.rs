@@ -1,8 +1,6 @@
 //! Runs typical group and transaction programs with confluent-kafka, aiokafka and kafkajs (`dev/interop/usage`). Each
 //! must print the same on Apache Kafka and Milena.
 
-use std::fs::File;
-use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
@@ -66,13 +64,8 @@ struct Broker {
 
 impl Broker {
     fn start(vendor: Vendor) -> Result<Broker, String> {
-        let node_dir = NodeDir::standalone()?;
-        let file = File::options().append(true).open(node_dir.properties());
-        let written = file.and_then(|mut file| file.write_all(PROPERTIES.as_bytes()));
-        written.map_err(|e| e.to_string())?;
-        node_dir.format(vendor)?;
-        let log = node_dir.root.path().join("broker.log");
-        let server = Server::start(vendor, &node_dir.properties(), node_dir.port, &log)?;
+        let node_dir = NodeDir::standalone_with(PROPERTIES)?;
+        let server = node_dir.format_and_start(vendor)?;
         Ok(Broker { node_dir, server })
     }
 

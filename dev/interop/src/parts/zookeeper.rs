@@ -7,6 +7,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use super::java;
+use super::quorum::cluster;
 use super::server::{End, Server, Vendor, command, milena};
 use super::tool_host::ToolHost;
 use crate::parts::retriable;
@@ -147,16 +148,7 @@ impl Node {
 
 /// Runs a Milena tool and returns its output.
 pub fn tool(args: &[&str]) -> Result<String, String> {
-    let run = Command::new(milena()?).args(args).output();
-    let output = run.map_err(|e| format!("{args:?}: {e}"))?;
-    if output.status.success() {
-        Ok(String::from_utf8_lossy(&output.stdout).into_owned())
-    } else {
-        Err(format!(
-            "{args:?}: {}",
-            String::from_utf8_lossy(&output.stderr)
-        ))
-    }
+    cluster::tool(args[0], &args[1..])
 }
 
 /// One node, a topic by Apache Kafka 2.5.0's tools, and a start without ZooKeeper.

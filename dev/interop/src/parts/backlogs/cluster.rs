@@ -1,10 +1,9 @@
 //! A Milena leader with TLS and a bucket, and the brokers that later copy its logs.
 
-use std::fs::File;
-use std::io::Write;
 use std::path::PathBuf;
 
 use super::logs::Shape;
+use crate::parts::node_dir;
 use crate::parts::quorum::cluster::{Cluster, Roles, Voters, tool};
 use crate::parts::server::Vendor;
 use crate::parts::tls;
@@ -73,11 +72,8 @@ impl Brokers {
     /// Starts a broker with further properties, and waits until it is alive. The ids start in their order.
     pub fn launch(&mut self, id: u16, properties: &str) -> Result<(), String> {
         self.cluster.format(id, Voters::Static)?;
-        let file = File::options()
-            .append(true)
-            .open(self.cluster.properties(id));
-        let written = file.and_then(|mut file| write!(file, "broker.rack=rack-{id}\n{properties}"));
-        written.map_err(|e| e.to_string())?;
+        let lines = format!("broker.rack=rack-{id}\n{properties}");
+        node_dir::append(&self.cluster.properties(id), &lines)?;
         self.cluster.launch(id)?;
         self.cluster
             .wait_alive(LEADER, &Vec::from_iter(LEADER..=id))

@@ -4,7 +4,7 @@
 
 use std::fs::File;
 use std::io::{BufRead, BufReader, Read, Seek};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Child, ChildStdout, Command, Stdio};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
@@ -14,7 +14,7 @@ use milena_records::Compression;
 
 use super::digest::{Digest, Row};
 use super::logs::{Kind, Shape};
-use crate::parts::{java, kafka_python, python, retriable, server, usage};
+use crate::parts::{go, java, kafka_python, retriable, server, usage};
 
 /// A reader that prints no record for this long is stuck.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -113,7 +113,7 @@ impl Client {
         let source = |name: &str| java::root().join("dev/interop").join(name);
         let mut command;
         if let Client::Go(library) = self {
-            command = Command::new(build_go(&source("go/backlogs"))?);
+            command = Command::new(go::build(&source("go/backlogs"), "interop-backlogs")?);
             command.arg(library);
         } else if self == Client::KafkaPython {
             let (python, library) = kafka_python::installed()?;
@@ -178,19 +178,6 @@ impl Route {
         }
         properties
     }
-}
-
-fn build_go(dir: &Path) -> Result<PathBuf, String> {
-    let program = std::path::absolute(java::target_dir().join("interop-backlogs"));
-    let program = program.map_err(|e| e.to_string())?;
-    let mut go = Command::new("go");
-    python::run(
-        go.current_dir(dir)
-            .args(["build", "-o"])
-            .arg(&program)
-            .arg("."),
-    )?;
-    Ok(program)
 }
 
 /// librdkafka reads committed records by default.

@@ -3,14 +3,14 @@
 //! exactly one node, so that sums over the cluster are correct.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use super::nodes::{Nodes, TOPIC};
 use super::page::{self, Page, Series};
-use crate::parts::{java, python};
+use crate::parts::{go, java};
 
 const TIMEOUT: Duration = Duration::from_secs(40);
 const LIBRARIES: [&str; 2] = ["sarama", "franz-go"];
@@ -18,7 +18,7 @@ const LIBRARIES: [&str; 2] = ["sarama", "franz-go"];
 const CLUSTER_FAMILIES: [&str; 3] = ["kafka_consumergroup_", "kafka_topic_", "kafka_brokers"];
 
 pub fn run() -> Result<(), String> {
-    let program = build()?;
+    let program = go::build(&java::root().join("dev/interop/go/lags"), "interop-lags")?;
     let nodes = Nodes::start()?;
     nodes.run_workload()?;
     for library in LIBRARIES {
@@ -39,15 +39,6 @@ pub fn run() -> Result<(), String> {
         }
     }
     Ok(())
-}
-
-fn build() -> Result<PathBuf, String> {
-    let program = std::path::absolute(java::target_dir().join("interop-lags"));
-    let program = program.map_err(|e| e.to_string())?;
-    let mut go = Command::new("go");
-    go.current_dir(java::root().join("dev/interop/go/lags"));
-    python::run(go.args(["build", "-o"]).arg(&program).arg("."))?;
-    Ok(program)
 }
 
 fn compare(nodes: &Nodes, program: &Path, library: &str) -> Result<Vec<String>, String> {

@@ -63,17 +63,10 @@ pub struct World {
 
 impl World {
     pub fn start(tools: Tools, broker: Vendor) -> Result<World, String> {
-        let node_dir = NodeDir::standalone()?;
-        let properties = fs::read_to_string(node_dir.properties()).map_err(|e| e.to_string())?;
-        fs::write(
-            node_dir.properties(),
-            properties + TRANSACTIONS + AUTHORIZER,
-        )
-        .map_err(|e| e.to_string())?;
+        let node_dir = NodeDir::standalone_with(&[TRANSACTIONS, AUTHORIZER].concat())?;
         node_dir.format(broker)?;
         fs::create_dir(node_dir.root.path().join("work")).map_err(|e| e.to_string())?;
-        let log = node_dir.root.path().join("broker.log");
-        let server = Server::start(broker, &node_dir.properties(), node_dir.port, &log)?;
+        let server = node_dir.start(broker)?;
         Ok(World {
             tools,
             broker,

@@ -1,11 +1,8 @@
 //! The broker under test: Milena or Apache Kafka, on the same directory and port.
 
-use std::fs::File;
-use std::io::Write;
-use std::process::Command;
-
 use crate::parts::node_dir::NodeDir;
-use crate::parts::server::{End, Server, Vendor, milena};
+use crate::parts::quorum::cluster::tool;
+use crate::parts::server::{End, Server, Vendor};
 
 /// An assignor that lets classic members keep their unchanged partitions during a rebalance.
 pub const COOPERATIVE: &str =
@@ -19,10 +16,7 @@ pub struct Node {
 impl Node {
     /// Starts Milena with additional properties, one per line.
     pub fn start(properties: &str) -> Result<Node, String> {
-        let node_dir = NodeDir::standalone()?;
-        let file = File::options().append(true).open(node_dir.properties());
-        let written = file.and_then(|mut file| file.write_all(properties.as_bytes()));
-        written.map_err(|e| e.to_string())?;
+        let node_dir = NodeDir::standalone_with(properties)?;
         node_dir.format(Vendor::Milena)?;
         let mut node = Node {
             node_dir,
@@ -33,13 +27,7 @@ impl Node {
     }
 
     fn serve(&mut self, vendor: Vendor) -> Result<(), String> {
-        let log = self.node_dir.root.path().join("broker.log");
-        let server = Server::start(
-            vendor,
-            &self.node_dir.properties(),
-            self.node_dir.port,
-            &log,
-        )?;
+        let server = self.node_dir.start(vendor)?;
         self.server = Some(server);
         Ok(())
     }
@@ -102,19 +90,7 @@ impl Node {
 
     /// Runs a Milena tool and returns its output.
     pub fn tool(&self, args: &[&str]) -> Result<String, String> {
-        let output = Command::new(milena()?)
-            .args(args)
-            .args(["--bootstrap-server", &self.bootstrap()])
-            .output()
-            .map_err(|e| e.to_string())?;
-        let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
-        if output.status.success() {
-            Ok(stdout)
-        } else {
-            Err(format!(
-                "{args:?}: {stdout}{}",
-                String::from_utf8_lossy(&output.stderr)
-            ))
-        }
+        let server = ["--bootstrap-server", &self.bootstrap()];
+        tool(args[0], &[&args[1..], &server].concat())
     }
 }

@@ -9,6 +9,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use super::java;
+use super::logins;
 use super::node_dir::NodeDir;
 use super::quorum::cluster::{Cluster, Roles, Voters};
 use super::server::{End, Server, Vendor, command, milena, with_options};
@@ -33,13 +34,7 @@ pub fn run() -> Result<(), String> {
     let realm = Realm::start(&[NODE, ALICE])?;
     let expected = results_on(Vendor::Kafka, &realm)?;
     let actual = results_on(Vendor::Milena, &realm)?;
-    if actual != expected {
-        return Err(format!(
-            "clients are told\n{actual}\nby Milena, and by Apache Kafka\n{expected}"
-        ));
-    }
-    println!("  both programs tell clients the same:");
-    actual.lines().for_each(|line| println!("    {line}"));
+    logins::compare("clients", &actual, &expected)?;
     mixed_cluster(&realm)
 }
 
@@ -52,9 +47,7 @@ fn options(realm: &Realm) -> String {
 fn results_on(vendor: Vendor, realm: &Realm) -> Result<String, String> {
     let node_dir = NodeDir::standalone()?;
     let [port] = milena_testkit::free_ports();
-    let path = node_dir.properties();
-    let mut text = fs::read_to_string(&path).map_err(|e| e.to_string())?;
-    text += &format!(
+    node_dir.add_properties(&format!(
         "listeners=PLAINTEXT://{},SASL://localhost:{port},CONTROLLER://{}\n\
          listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,SASL:SASL_PLAINTEXT\n\
          sasl.kerberos.service.name=kafka\nsasl.kerberos.principal.to.local.rules={RULES}\n\
@@ -63,16 +56,10 @@ fn results_on(vendor: Vendor, realm: &Realm) -> Result<String, String> {
         node_dir.bootstrap(),
         node_dir.controller(),
         by_keytab(&realm.keytab(NODE), NODE),
-    );
-    fs::write(&path, text).map_err(|e| e.to_string())?;
+    ))?;
     node_dir.format(vendor)?;
-    let node = with_options(command(vendor, &path)?, &options(realm));
-    let server = Server::spawn(
-        vendor,
-        node,
-        node_dir.port,
-        &node_dir.root.path().join("log"),
-    )?;
+    let node = with_options(command(vendor, &node_dir.properties())?, &options(realm));
+    let server = Server::spawn(vendor, node, node_dir.port, &node_dir.log())?;
     let result = login_results(&node_dir, port, realm);
     let result =
         result.map_err(|reason| format!("{reason}\n-- {vendor:?} said:\n{}", server.log_tail()))?;
@@ -179,7 +166,7 @@ fn mixed_cluster(realm: &Realm) -> Result<(), String> {
     let line = by_keytab(&realm.keytab(ALICE), ALICE);
     fs::write(&client, format!("{GSSAPI}kafka\nsasl.jaas.config={line}\n"))
         .map_err(|error| error.to_string())?;
-    let topics = |args: &[&str]| {
+    let mut topics = |args: &[&str]| {
         let mut tool = Command::new(milena()?);
         tool.args(["kafka-topics", "--bootstrap-server", &cluster.broker(1)]);
         tool.arg("--command-config").arg(&client).args(args);
@@ -192,15 +179,7 @@ fn mixed_cluster(realm: &Realm) -> Result<(), String> {
             .then_some(stdout.clone())
             .ok_or(stdout)
     };
-    cluster.until("both brokers take a topic", || {
-        let assignment = ["--replica-assignment", "1:2,2:1"];
-        topics(&[&["--create", "--topic", "both"], &assignment[..]].concat()).map(Some)
-    })?;
-    cluster.until("each copies from the other", || {
-        let stdout = topics(&["--describe", "--topic", "both"])?;
-        let in_sync = ["Isr: 1,2", "Isr: 2,1"].map(|isr| stdout.matches(isr).count());
-        Ok((in_sync.iter().sum::<usize>() == 2).then_some(()))
-    })?;
+    logins::check_replication(&cluster, &mut topics)?;
     println!(
         "  a Milena and an Apache Kafka node log in to one another by tickets, and copy both ways"
     );

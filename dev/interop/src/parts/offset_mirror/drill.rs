@@ -143,7 +143,7 @@ pub fn run() -> Result<(), String> {
         mirror.end(End::Clean)?;
         shop.work(&standby)?;
 
-        primary.server = serve(Vendor::Milena, &primary.dir)?;
+        primary.server = primary.dir.start(Vendor::Milena)?;
         execute(&empty_primary)?;
         mirror = start(&copy_back, logs)?;
         shop.work(&standby)?;

@@ -5,7 +5,7 @@ mod scenarios;
 pub(super) mod wire;
 
 use super::node_dir::NodeDir;
-use super::server::{End, Server, Vendor};
+use super::server::{End, Vendor};
 use scenarios::Scenarios;
 
 /// The absolute tolerance, in addition to 10%, because two brokers and their clients share this machine.
@@ -54,9 +54,7 @@ pub fn run() -> Result<(), String> {
 
 fn measure(vendor: Vendor) -> Result<Vec<Measurement>, String> {
     let node_dir = NodeDir::standalone()?;
-    node_dir.format(vendor)?;
-    let log = node_dir.root.path().join("server.log");
-    let server = Server::start(vendor, &node_dir.properties(), node_dir.port, &log)?;
+    let server = node_dir.format_and_start(vendor)?;
     let measured = Scenarios {
         port: node_dir.port,
     }

@@ -4,8 +4,8 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use super::{OldBroker, populate};
-use crate::parts::zookeeper::{OLD, ZooKeeper, tool};
+use super::{OldBroker, populate, read};
+use crate::parts::zookeeper::{OLD, ZooKeeper};
 
 const ROUNDS: u32 = 12;
 /// The kill hits earlier steps on a slow machine and later steps on a fast one.
@@ -41,7 +41,7 @@ pub fn run() -> Result<(), String> {
             }
         }
         node.wait_until_serving()?;
-        let result = check(&node.address());
+        let result = read(&node.address(), 301);
         result.map_err(|reason| format!("round {round}: {reason}"))?;
         node.kill()?;
         zookeeper.kill()?;
@@ -60,24 +60,5 @@ fn copy(from: &Path, to: &Path) -> Result<(), String> {
         Ok(())
     } else {
         Err(format!("{} can't be copied", from.display()))
-    }
-}
-
-fn check(at: &str) -> Result<(), String> {
-    let server_args = ["--bootstrap-server", at, "--topic", "plain"];
-    let all = ["--from-beginning", "--max-messages", "301"];
-    let timeout_args = ["--timeout-ms", "60000"];
-    let read = tool(
-        &[
-            &["kafka-console-consumer"],
-            &server_args[..],
-            &all,
-            &timeout_args,
-        ]
-        .concat(),
-    )?;
-    match read.lines().count() {
-        301 => Ok(()),
-        count => Err(format!("{count} of 301 records")),
     }
 }

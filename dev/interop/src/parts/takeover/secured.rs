@@ -5,7 +5,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use super::{OldBroker, produce, start_all};
+use super::{OldBroker, produce, read, start_all};
 use crate::parts::server::{milena, with_options};
 use crate::parts::tool_host::ToolHost;
 use crate::parts::zookeeper::{NEW, OLD, tool, wait};
@@ -147,26 +147,6 @@ fn wait_in_sync(at: &str) -> Result<(), String> {
         let output = tool(&[&describe[..], &["--under-replicated-partitions"]].concat());
         output.is_ok_and(|output| output.trim().is_empty())
     })
-}
-
-fn read(at: &str, expected: usize) -> Result<(), String> {
-    let server_args = ["--bootstrap-server", at, "--topic", "plain"];
-    let count = expected.to_string();
-    let all = ["--from-beginning", "--max-messages", &count];
-    let timeout_args = ["--timeout-ms", "60000"];
-    let read = tool(
-        &[
-            &["kafka-console-consumer"],
-            &server_args[..],
-            &all,
-            &timeout_args,
-        ]
-        .concat(),
-    )?;
-    match read.lines().count() {
-        count if count == expected => Ok(()),
-        count => Err(format!("{count} of {expected} records")),
-    }
 }
 
 /// ZooKeeper and inter-broker connections use TLS.

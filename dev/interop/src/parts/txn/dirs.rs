@@ -1,7 +1,5 @@
 //! Moves a directory with completed and open transactions between implementations while the producers continue.
 
-use std::fs::OpenOptions;
-use std::io::Write;
 use std::time::{Duration, Instant};
 
 use super::Clients;
@@ -21,11 +19,7 @@ const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Creates a node directory that is configured for transactions.
 pub fn configured_dir() -> Result<NodeDir, String> {
-    let node_dir = NodeDir::standalone()?;
-    let file = OpenOptions::new().append(true).open(node_dir.properties());
-    let written = file.and_then(|mut file| file.write_all(PROPERTIES.as_bytes()));
-    written.map_err(|e| e.to_string())?;
-    Ok(node_dir)
+    NodeDir::standalone_with(PROPERTIES)
 }
 
 pub fn run() -> Result<(), String> {

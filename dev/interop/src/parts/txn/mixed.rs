@@ -1,10 +1,8 @@
 //! Tests transactions in a mixed cluster, with the coordinator on one implementation and the partitions on the other.
 
-use std::fs::OpenOptions;
-use std::io::Write;
-
 use super::Clients;
 use super::dirs::eventually;
+use crate::parts::node_dir;
 use crate::parts::quorum::cluster::{Cluster, Roles, Voters};
 use crate::parts::server::{End, Vendor};
 
@@ -25,9 +23,7 @@ pub fn run() -> Result<(), String> {
     let mut cluster = Cluster::new(true, &nodes);
     for (id, ..) in nodes {
         cluster.format(id, Voters::Static)?;
-        let file = OpenOptions::new().append(true).open(cluster.properties(id));
-        let written = file.and_then(|mut file| file.write_all(PROPERTIES.as_bytes()));
-        written.map_err(|e| e.to_string())?;
+        node_dir::append(&cluster.properties(id), PROPERTIES)?;
         cluster.launch(id)?;
     }
     cluster.wait_alive(1, &[1, 2])?;
