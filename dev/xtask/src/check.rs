@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 use std::process::Command;
 
-use milena_xtask::files;
+use milena_xtask::files::{self, TextFile};
 use milena_xtask::release::cargo;
 
+use crate::tidy::disabled_tests::has_setting;
 use crate::{arrows, tidy};
 
 pub fn run(_: &[String]) -> Result<(), String> {
@@ -18,13 +19,29 @@ pub fn run(_: &[String]) -> Result<(), String> {
         "cargo",
         &[&lints[..], &["--quiet", "--", "-D", "warnings"]].concat(),
     )?;
-    let packages = changed_packages()?;
+    // `--lib` would compile the unit tests of a library that has none, and miss the tests that replace them.
+    let (changed, all) = (changed_packages()?.into_iter(), files::all()?);
+    let (without_unit_tests, others): (Vec<_>, Vec<_>) =
+        changed.partition(|name| has_no_unit_tests(name, &all));
+    test(&others, &["--lib", "--bins"])?;
+    test(&without_unit_tests, &["--tests"])
+}
+
+fn has_no_unit_tests(name: &str, files: &[TextFile]) -> bool {
+    files.iter().any(|file| {
+        file.path_in_crate() == Some("Cargo.toml")
+            && package(&file.path).is_some_and(|package| package == name)
+            && has_setting(&file.text, "[lib]", "test = false")
+    })
+}
+
+fn test(packages: &[String], targets: &[&str]) -> Result<(), String> {
     if packages.is_empty() {
         return Ok(());
     }
-    let mut tests = vec!["test", "--quiet", "--lib", "--bins"];
-    tests.extend(packages.iter().flat_map(|package| ["--package", package]));
-    succeeds("cargo", &tests)
+    let mut arguments = [&["test", "--quiet"], targets].concat();
+    arguments.extend(packages.iter().flat_map(|package| ["--package", package]));
+    succeeds("cargo", &arguments)
 }
 
 /// Formats every Rust file that git tracks. `cargo fmt` covers only the files that it finds as modules.

@@ -1,6 +1,7 @@
 //! `cargo xtask tidy`: checks the style rules that can be automated.
 
 mod dialect;
+pub mod disabled_tests;
 mod identifiers;
 mod ratchet;
 mod source;
@@ -93,6 +94,7 @@ fn check(files: &[TextFile]) -> Result<Vec<String>, String> {
             violations.extend(unauthorized_access(file));
         }
     }
+    violations.extend(disabled_tests::check(files));
     violations.extend(ratchet::check(files)?);
     violations.extend(documents()?);
     let documents = files.iter().filter(|file| file.path.ends_with(".md"));
