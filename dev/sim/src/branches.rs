@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 /// Branches that no plan reaches, each with its reason.
-const NEVER: &[(&str, &str)] = &[
+pub const NEVER: &[(&str, &str)] = &[
     ("a classic group becomes a consumer group", GROUPS),
     ("a committed offset expires", "it takes a week"),
     ("a consumer group becomes a classic group", GROUPS),
@@ -110,7 +110,7 @@ pub fn named() -> io::Result<BTreeSet<String>> {
 }
 
 /// The branch names in one file, regardless of line breaks.
-fn names_in(source: &str) -> impl Iterator<Item = String> {
+pub fn names_in(source: &str) -> impl Iterator<Item = String> {
     let lines = source
         .lines()
         .filter(|line| !line.trim_start().starts_with("//"));
@@ -123,25 +123,4 @@ fn names_in(source: &str) -> impl Iterator<Item = String> {
         .map(|(name, _)| name.to_owned())
         .collect();
     calls.into_iter()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_name_is_found_where_its_branch_is_whatever_the_formatter_did() {
-        let source =
-            "reached(\"one\");\n// reached(\"none\")\nmilena_base::reached(\n    \"two\",\n);";
-        let names: Vec<String> = names_in(source).collect();
-        assert_eq!(names, ["one", "two"]);
-    }
-
-    #[test]
-    fn each_branch_that_is_never_reached_is_in_the_source() {
-        let named = named().unwrap();
-        for (name, _) in NEVER {
-            assert!(named.contains(*name), "{name} is nowhere");
-        }
-    }
 }

@@ -332,6 +332,18 @@ pub struct Fault {
     pub kind: Kind,
 }
 
+impl Fault {
+    /// A fault that starts on time.
+    pub fn new(at: Time, target: Target, kind: Kind) -> Fault {
+        Fault {
+            at,
+            trigger: None,
+            target,
+            kind,
+        }
+    }
+}
+
 impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:?} of {:?}", self.kind, self.target)
@@ -356,6 +368,18 @@ const PAST_REQUEST_TIMEOUT: Time = 4_200 * MILLI;
 const TRIGGER_WITHIN: Time = 6 * SECOND;
 
 impl Plan {
+    /// Faults with the same time keep their order.
+    fn new(seed: u64, shape: Shape, mut faults: Vec<Fault>, batches: u64) -> Plan {
+        faults.sort_by_key(|fault| fault.at);
+        Plan {
+            seed,
+            shape,
+            faults,
+            batches,
+            plant: None,
+        }
+    }
+
     pub fn of_seed(seed: u64) -> Plan {
         let mut prng = Prng::new(seed ^ 0x706c_616e);
         let mut shape = shape(&mut prng);
@@ -382,15 +406,8 @@ impl Plan {
         let more = if faults.is_empty() { 10 } else { 3 };
         faults.extend(random_faults(more, &shape, &mut prng));
         extras::draw(&mut shape, &mut faults, seed);
-        faults.sort_by_key(|fault| fault.at);
         let batches = 20 + prng.below(100);
-        Plan {
-            seed,
-            shape,
-            faults,
-            batches,
-            plant: None,
-        }
+        Plan::new(seed, shape, faults, batches)
     }
 
     /// When the last fault is over: everything is healed then.
@@ -526,12 +543,11 @@ fn random_faults(count_max: u64, shape: &Shape, prng: &mut Prng) -> Vec<Fault> {
     (0..count)
         .map(|_| {
             let kind = kinds[prng.below(kinds.len() as u64) as usize];
-            Fault {
-                at: prng.below(FAULT_WINDOW),
-                trigger: None,
-                target: random_target(shape, prng),
-                kind: random_kind(kind, shape, prng),
-            }
+            Fault::new(
+                prng.below(FAULT_WINDOW),
+                random_target(shape, prng),
+                random_kind(kind, shape, prng),
+            )
         })
         .collect()
 }

@@ -210,31 +210,3 @@ impl Table {
         }
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn removing_a_tombstone_before_its_value_is_a_violation() {
-        let key = Bytes::from_static(b"k");
-        let stored = |value: Option<&Bytes>| Stored::new(Some(key.clone()), value);
-        let table = Table {
-            records: BTreeMap::from([(3, stored(Some(&key))), (7, stored(None))]),
-            end: 8,
-        };
-        let all = RetainedRecords::from([(3, (key.clone(), false)), (7, (key.clone(), true))]);
-        let only = |offset: i64| {
-            let mut remaining = all.clone();
-            remaining.retain(|at, _| *at == offset);
-            remaining
-        };
-        assert!(table.check_cleaned(&all, &only(3), "").is_err());
-        assert!(table.check_cleaned(&all, &only(7), "").is_ok());
-        assert!(
-            table
-                .check_cleaned(&all, &RetainedRecords::new(), "")
-                .is_ok()
-        );
-    }
-}

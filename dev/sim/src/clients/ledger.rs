@@ -153,25 +153,3 @@ impl Ledger {
         }
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use milena_base::Uuid;
-
-    use super::*;
-
-    #[test]
-    fn a_commit_without_a_response_counts_once_it_is_read_back() {
-        let id = TopicIdPartition::new(Uuid::ZERO, 0);
-        let mut ledger = Ledger::default();
-        ledger.on_commit_sent(&[(id, 11)]);
-        ledger.on_commit_lost(&[(id, 11)]);
-        assert_eq!(ledger.acked_offset(id), -1);
-        assert!(
-            ledger
-                .check_fetched_offset(id, ledger.offset_min(id), 11)
-                .is_ok()
-        );
-        assert_eq!(ledger.acked_offset(id), 11);
-    }
-}

@@ -6,13 +6,7 @@ use super::{FAULT_WINDOW, Fault, KEYED_TOPIC, Kind, SECOND, Shape, TRANSIENT_TOP
 use crate::node::CLEANER;
 
 fn add(faults: &mut Vec<Fault>, at: Time, target: Target, kind: Kind) {
-    let trigger = None;
-    faults.push(Fault {
-        at,
-        trigger,
-        target,
-        kind,
-    });
+    faults.push(Fault::new(at, target, kind));
 }
 
 /// A topic is trimmed, deleted and recreated, sometimes while a replica is down.

@@ -72,7 +72,7 @@ fn scene_plan(seed: u64, number: u64) -> Plan {
     let mut shape = shape(prng);
     shape.disk_scene = Some(scene);
     (shape.delay, shape.spikes) = (shape.delay.min(2 * MILLI), 0);
-    let mut faults = match scene {
+    let faults = match scene {
         DiskScene::HungSync => hung_sync(&mut shape, prng),
         DiskScene::Offloads => {
             shape.tiered = Some(tiered::settings(prng));
@@ -88,24 +88,7 @@ fn scene_plan(seed: u64, number: u64) -> Plan {
         DiskScene::DeletedTopic => deleted_topic(&mut shape, prng),
         DiskScene::NewDisk => new_disk(&mut shape, prng),
     };
-    faults.sort_by_key(|fault| fault.at);
-    Plan {
-        seed,
-        shape,
-        faults,
-        batches: BATCHES,
-        plant: None,
-    }
-}
-
-fn fault(at: Time, target: Target, kind: Kind) -> Fault {
-    let trigger = None;
-    Fault {
-        at,
-        trigger,
-        target,
-        kind,
-    }
+    Plan::new(seed, shape, faults, BATCHES)
 }
 
 fn hung_sync(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
@@ -116,8 +99,8 @@ fn hung_sync(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
         rotation: 1,
     };
     vec![
-        fault(at, leader, Kind::HangSyncs { time: 6 * SECOND }),
-        fault(at + prng.below(SECOND), leader, reorder),
+        Fault::new(at, leader, Kind::HangSyncs { time: 6 * SECOND }),
+        Fault::new(at + prng.below(SECOND), leader, reorder),
     ]
 }
 
@@ -135,7 +118,7 @@ fn outages(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
 fn power_failure(at: Time, shape: &Shape, prng: &mut Prng) -> Vec<Fault> {
     let cut = |node| {
         let (down, at_call) = (prng.below(SECOND), None);
-        fault(at, Target::Node(node), Kind::Power { down, at_call })
+        Fault::new(at, Target::Node(node), Kind::Power { down, at_call })
     };
     (0..shape.nodes.len()).map(cut).collect()
 }
@@ -148,7 +131,7 @@ fn failed_sync(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
         key: "internal.segment.bytes",
         value: "200",
     };
-    let mut faults = vec![fault(0, Target::Node(0), tiny_segments)];
+    let mut faults = vec![Fault::new(0, Target::Node(0), tiny_segments)];
     let targets = [
         (Target::FollowerOf("t0"), "/t0-0/0"),
         (Target::LeaderOf("t0"), "/t0-0/0"),
@@ -156,7 +139,7 @@ fn failed_sync(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
     ];
     for (round, (target, files)) in (0..).zip(targets) {
         let at = 2 * SECOND + round * 6 * SECOND + prng.below(SECOND);
-        faults.push(fault(at, target, Kind::FailSync { files }));
+        faults.push(Fault::new(at, target, Kind::FailSync { files }));
     }
     faults.extend(power_failure(21 * SECOND, shape, prng));
     faults
@@ -167,7 +150,7 @@ fn absent_replica(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
     let restart = |round: u64| {
         let at = 2 * SECOND + round * 13 * SECOND + prng.below(3 * SECOND);
         let follower = Target::FollowerOf(super::KEYED_TOPIC);
-        fault(at, follower, Kind::Restart { down: 9 * SECOND })
+        Fault::new(at, follower, Kind::Restart { down: 9 * SECOND })
     };
     (0..2).map(restart).collect()
 }
@@ -184,19 +167,23 @@ fn damaged_voter(prng: &mut Prng) -> Vec<Fault> {
     let (down, at_call) = (8 * SECOND, None);
     let later = at + 6500 * MILLI;
     vec![
-        fault(at, Target::Node(0), isolate),
-        fault(later, Target::Node(1), Kind::Kill { down, at_call }),
-        fault(later, Target::Node(2), Kind::CorruptMetadata { selector }),
+        Fault::new(at, Target::Node(0), isolate),
+        Fault::new(later, Target::Node(1), Kind::Kill { down, at_call }),
+        Fault::new(later, Target::Node(2), Kind::CorruptMetadata { selector }),
     ]
 }
 
 fn deleted_topic(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
     shape.has_transient_topic = true;
     let topic = TRANSIENT_TOPIC;
-    let mut faults = vec![fault(2 * SECOND, Target::Node(0), Kind::Recreate { topic })];
+    let mut faults = vec![Fault::new(
+        2 * SECOND,
+        Target::Node(0),
+        Kind::Recreate { topic },
+    )];
     for (round, node) in (0..).zip(shape.brokers()) {
         let (at, down) = ((5 + 3 * round) * SECOND, prng.below(SECOND));
-        faults.push(fault(at, Target::Node(node), Kind::Restart { down }));
+        faults.push(Fault::new(at, Target::Node(node), Kind::Restart { down }));
     }
     faults
 }
@@ -210,5 +197,5 @@ fn new_disk(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
     shape.nodes = [true, true, true, false, false, false].map(roles).to_vec();
     let (at, down) = (2 * SECOND + prng.below(2 * SECOND), prng.below(SECOND));
     let leader = Target::LeaderOf(SOLE_TOPIC);
-    vec![fault(at, leader, Kind::Reformat { down })]
+    vec![Fault::new(at, leader, Kind::Reformat { down })]
 }

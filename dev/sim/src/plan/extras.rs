@@ -83,15 +83,7 @@ fn directories(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
         let back = 1 + prng.below(shape.second_dirs as u64) as usize;
         Target::Node(shape.nodes.len() - back)
     };
-    let mut add = |at, target, kind| {
-        let trigger = None;
-        faults.push(Fault {
-            at,
-            trigger,
-            target,
-            kind,
-        });
-    };
+    let mut add = |at, target, kind| faults.push(Fault::new(at, target, kind));
     for _ in 0..1 + prng.below(5) {
         let partition = prng.next_u64();
         add(
@@ -138,12 +130,7 @@ fn discovery(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
     let at = FAULT_WINDOW / 2 + prng.below(FAULT_WINDOW / 2);
     for node in 0..shape.nodes.len() {
         let down = 3 * SECOND + prng.below(4 * SECOND);
-        faults.push(Fault {
-            at,
-            trigger: None,
-            target: Target::Node(node),
-            kind: Kind::Restart { down },
-        });
+        faults.push(Fault::new(at, Target::Node(node), Kind::Restart { down }));
     }
 }
 
@@ -151,14 +138,13 @@ fn discovery(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
 fn logins(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
     shape.logs_in = true;
     for round in 0..2 + prng.below(10) {
-        faults.push(Fault {
-            at: prng.below(FAULT_WINDOW),
-            trigger: None,
-            target: Target::Controller,
-            kind: Kind::Permit {
+        faults.push(Fault::new(
+            prng.below(FAULT_WINDOW),
+            Target::Controller,
+            Kind::Permit {
                 may_see: round % 2 == 0,
             },
-        });
+        ));
     }
 }
 
@@ -171,15 +157,14 @@ fn classic(shape: &mut Shape, _: &mut Vec<Fault>, prng: &mut Prng) {
 fn share_group(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
     shape.share_members = 2 + prng.below(3) as usize;
     for _ in 0..prng.below(5) {
-        faults.push(Fault {
-            at: prng.below(FAULT_WINDOW),
-            trigger: None,
-            target: Target::Controller,
-            kind: Kind::Reorder {
+        faults.push(Fault::new(
+            prng.below(FAULT_WINDOW),
+            Target::Controller,
+            Kind::Reorder {
                 partition: prng.next_u64(),
                 rotation: 1 + prng.below(2) as usize,
             },
-        });
+        ));
     }
     // A corrupt record would be copied to its dead letter unchanged.
     let corrupts = faults
@@ -192,15 +177,7 @@ fn share_group(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
 fn corruption(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
     shape.small_segments = true;
     let at = 4 * SECOND + prng.below(FAULT_WINDOW / 2);
-    let mut add = |at, target, kind| {
-        let trigger = None;
-        faults.push(Fault {
-            at,
-            trigger,
-            target,
-            kind,
-        });
-    };
+    let mut add = |at, target, kind| faults.push(Fault::new(at, target, kind));
     let down = SECOND + prng.below(SECOND);
     let last = Target::Node(shape.nodes.len() - 1);
     add(at, last, Kind::Replace { down });
@@ -256,13 +233,7 @@ fn repeated_failure(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng)
         let back = at + first.duration() + prng.below(3 * SECOND);
         let second = random_outage(prng.below(SECOND), prng);
         for (at, kind) in [(at, first), (back, second)] {
-            let trigger = None;
-            faults.push(Fault {
-                at,
-                trigger,
-                target,
-                kind,
-            });
+            faults.push(Fault::new(at, target, kind));
         }
     }
 }
@@ -281,14 +252,13 @@ fn random_outage(down: Time, prng: &mut Prng) -> Kind {
 fn shared_disk(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
     shape.transactors = 2;
     for _ in 0..4 + prng.below(12) {
-        faults.push(Fault {
-            at: prng.below(FAULT_WINDOW),
-            trigger: None,
-            target: Target::Leader(prng.next_u64()),
-            kind: Kind::NoSpace {
+        faults.push(Fault::new(
+            prng.below(FAULT_WINDOW),
+            Target::Leader(prng.next_u64()),
+            Kind::NoSpace {
                 file: FILES[prng.below(FILES.len() as u64) as usize],
             },
-        });
+        ));
     }
 }
 
@@ -343,11 +313,11 @@ fn late_duplicates(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) 
     for round in 0..4 {
         let at = round * FAULT_WINDOW / 4 + prng.below(SECOND);
         let time = PAST_REQUEST_TIMEOUT + prng.below(SECOND);
-        faults.extend(shape.brokers().into_iter().map(|node| Fault {
-            at,
-            trigger: None,
-            target: Target::Node(node),
-            kind: Kind::Linger { time },
-        }));
+        faults.extend(
+            shape
+                .brokers()
+                .into_iter()
+                .map(|node| Fault::new(at, Target::Node(node), Kind::Linger { time })),
+        );
     }
 }

@@ -67,14 +67,7 @@ impl Plan {
                 faults.push(Fault { at, ..fault });
             }
         }
-        faults.sort_by_key(|fault| fault.at);
-        Plan {
-            seed,
-            shape,
-            faults,
-            batches: 60 + prng.below(60),
-            plant: None,
-        }
+        Plan::new(seed, shape, faults, 60 + prng.below(60))
     }
 }
 
@@ -93,10 +86,5 @@ fn leader_change(topic: &'static str, prng: &mut Prng) -> Fault {
             time,
         },
     };
-    Fault {
-        at: prng.below(BUSY_WINDOW),
-        trigger: None,
-        target: Target::LeaderOf(topic),
-        kind,
-    }
+    Fault::new(prng.below(BUSY_WINDOW), Target::LeaderOf(topic), kind)
 }

@@ -27,33 +27,24 @@ pub(super) fn plan(seed: u64, shape: &Shape) -> Option<Plan> {
     };
     let mut prng = Prng::new(seed ^ 0x706f_7765);
     let rounds = (0..ROUNDS).map(|index| SECOND + index * 8 * SECOND);
-    let mut faults: Vec<Fault> = rounds.flat_map(|at| round(at, &shape, &mut prng)).collect();
-    faults.sort_by_key(|fault| fault.at);
-    Some(Plan {
-        seed,
-        shape,
-        faults,
-        batches: BATCHES,
-        plant: None,
-    })
+    let faults: Vec<Fault> = rounds.flat_map(|at| round(at, &shape, &mut prng)).collect();
+    Some(Plan::new(seed, shape, faults, BATCHES))
 }
 
 /// A leader is replaced while it syncs. Later, all nodes lose power, either at once or each at one of its next calls.
 fn round(at: Time, shape: &Shape, prng: &mut Prng) -> Vec<Fault> {
-    let fault = |at, target, kind| Fault {
-        at,
-        trigger: None,
-        target,
-        kind,
-    };
     let leader = Target::Leader(prng.next_u64());
-    let mut faults = vec![fault(at + prng.below(SECOND), leader, leader_fault(prng))];
+    let mut faults = vec![Fault::new(
+        at + prng.below(SECOND),
+        leader,
+        leader_fault(prng),
+    )];
     let (outage_at, is_at_once) = (at + 4 * SECOND + prng.below(SECOND), prng.chance(2, 3));
     for node in 0..shape.nodes.len() {
         let down = prng.below(SECOND);
         let at_call = (!is_at_once).then(|| 1 + prng.below(20));
         let power = Kind::Power { down, at_call };
-        faults.push(fault(outage_at, Target::Node(node), power));
+        faults.push(Fault::new(outage_at, Target::Node(node), power));
     }
     faults
 }

@@ -30,15 +30,8 @@ pub(super) fn plan(seed: u64, shape: &Shape) -> Option<Plan> {
     }
     let mut prng = Prng::new(seed ^ 0x7363_616c);
     let mut shape = shape.clone();
-    let mut faults = faults(&mut shape, &mut prng);
-    faults.sort_by_key(|fault| fault.at);
-    Some(Plan {
-        seed,
-        shape,
-        faults,
-        batches: 60 + prng.below(60),
-        plant: None,
-    })
+    let faults = faults(&mut shape, &mut prng);
+    Some(Plan::new(seed, shape, faults, 60 + prng.below(60)))
 }
 
 /// Adds two brokers to the cluster, and returns the changes with their crashes.
@@ -58,12 +51,11 @@ pub(super) fn faults(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
     for at in times {
         for _ in 0..prng.below(3) {
             let kinds = if prng.chance(2, 3) { 2 } else { CRASH_KINDS };
-            faults.push(Fault {
-                at: at + prng.below(2 * SECOND),
-                trigger: None,
-                target: random_target(shape, prng),
-                kind: random_kind(prng.below(kinds), shape, prng),
-            });
+            faults.push(Fault::new(
+                at + prng.below(2 * SECOND),
+                random_target(shape, prng),
+                random_kind(prng.below(kinds), shape, prng),
+            ));
         }
     }
     faults
@@ -71,12 +63,7 @@ pub(super) fn faults(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
 
 /// Three brokers become five. Then any two are drained, and one of them may be filled again.
 fn changes(shape: &Shape, first_new: usize, prng: &mut Prng) -> Vec<Fault> {
-    let change = |at, node, scale| Fault {
-        at,
-        trigger: None,
-        target: Target::Node(node),
-        kind: Kind::Scale(scale),
-    };
+    let change = |at, node, scale| Fault::new(at, Target::Node(node), Kind::Scale(scale));
     let mut faults = Vec::new();
     for node in first_new..shape.nodes.len() {
         faults.push(change(

@@ -105,16 +105,6 @@ fn numbered_plan(seed: u64, number: u64) -> Plan {
     plan
 }
 
-fn fault(at: Time, target: Target, kind: Kind) -> Fault {
-    let trigger = None;
-    Fault {
-        at,
-        trigger,
-        target,
-        kind,
-    }
-}
-
 /// A full disk counts against the faults that the protocol tolerates, so ordinary plans have their own.
 fn random_symptom(prng: &mut Prng) -> Symptom {
     SYMPTOMS[prng.below(SYMPTOMS.len() as u64 - 1) as usize]
@@ -126,7 +116,7 @@ fn mixed_plan(number: u64, prng: &mut Prng) -> Plan {
         let (symptom, time) = (random_symptom(prng), 6 * SECOND + prng.below(8 * SECOND));
         let (at, target) = (prng.below(FAULT_WINDOW), random_target(&plan.shape, prng));
         plan.faults
-            .push(fault(at, target, Kind::Sick { symptom, time }));
+            .push(Fault::new(at, target, Kind::Sick { symptom, time }));
     }
     plan
 }
@@ -148,13 +138,13 @@ fn scene_plan(scene: SickScene, prng: &mut Prng) -> Plan {
         Target::LeaderOf("t0")
     };
     let (at, time) = (ONSET + prng.below(SECOND), DURATION);
-    let sick = |symptom| fault(at, target, Kind::Sick { symptom, time });
+    let sick = |symptom| Fault::new(at, target, Kind::Sick { symptom, time });
     let faults = match scene {
         SickScene::One(symptom) => after_election(sick(symptom)).into(),
         SickScene::SecondFailure => vec![sick(Symptom::PacketLoss), second_failure(at, prng)],
         SickScene::AllRequired => {
             let (topic, key, value) = ("t0", "min.insync.replicas", "3");
-            let configure = fault(0, Target::Node(0), Kind::Configure { topic, key, value });
+            let configure = Fault::new(0, Target::Node(0), Kind::Configure { topic, key, value });
             vec![configure, sick(Symptom::PacketLoss)]
         }
         SickScene::Two => {
@@ -162,14 +152,14 @@ fn scene_plan(scene: SickScene, prng: &mut Prng) -> Plan {
             let later = at + MILLI + prng.below(8 * SECOND);
             vec![
                 first,
-                fault(later, Target::NotSick, Kind::Sick { symptom, time }),
+                Fault::new(later, Target::NotSick, Kind::Sick { symptom, time }),
             ]
         }
         SickScene::Distant => {
             let factor = 100 * MILLI / shape.delay;
             let restart = |(round, node): (u64, usize)| {
                 let down = 500 * MILLI;
-                fault(
+                Fault::new(
                     at + (5 + 7 * round) * SECOND,
                     Target::Node(node),
                     Kind::Restart { down },
@@ -177,7 +167,7 @@ fn scene_plan(scene: SickScene, prng: &mut Prng) -> Plan {
             };
             let restarts = (0..3).zip(shape.brokers()).map(restart);
             restarts
-                .chain([fault(at, target, Kind::Slow { factor, time })])
+                .chain([Fault::new(at, target, Kind::Slow { factor, time })])
                 .collect()
         }
     };
@@ -193,7 +183,7 @@ fn scene_plan(scene: SickScene, prng: &mut Prng) -> Plan {
 /// The first broker to start can lead all partitions, and then has no witnesses of its fetches. The others are elected
 /// only once their peers have reached them, which takes up to two heartbeats.
 fn after_election(mut sickness: Fault) -> [Fault; 2] {
-    let election = fault(sickness.at + SECOND, Target::Node(0), Kind::Elect);
+    let election = Fault::new(sickness.at + SECOND, Target::Node(0), Kind::Elect);
     sickness.at += 2 * SECOND;
     if let Kind::Sick { time, .. } = &mut sickness.kind {
         *time -= 2 * SECOND;
@@ -205,5 +195,5 @@ fn second_failure(onset: Time, prng: &mut Prng) -> Fault {
     let (down, at_call) = (DURATION, None);
     let kinds = [Kind::Kill { down, at_call }, Kind::Restart { down }];
     let kind = kinds[prng.below(2) as usize].clone();
-    fault(onset + 8 * SECOND, Target::NotSick, kind)
+    Fault::new(onset + 8 * SECOND, Target::NotSick, kind)
 }

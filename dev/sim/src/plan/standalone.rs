@@ -32,15 +32,8 @@ const SCENES: [Scene; 6] = [
 pub(super) fn plan(seed: u64, shape: &Shape) -> Option<Plan> {
     let scene = SCENES.get((seed % PERIOD).checked_sub(FIRST_SEED)? as usize)?;
     let mut shape = shape.clone();
-    let mut faults = scene(&mut shape, &mut Prng::new(seed ^ 0x6973_6f6c));
-    faults.sort_by_key(|fault| fault.at);
-    Some(Plan {
-        seed,
-        shape,
-        faults,
-        batches: BATCHES,
-        plant: None,
-    })
+    let faults = scene(&mut shape, &mut Prng::new(seed ^ 0x6973_6f6c));
+    Some(Plan::new(seed, shape, faults, BATCHES))
 }
 
 fn on_node(at: Time, node: usize, kind: Kind) -> Fault {

@@ -83,7 +83,7 @@ pub(super) fn plan(seed: u64, shape: &Shape) -> Option<Plan> {
     let mut faults = scene(&mut shape, &mut prng);
     for _ in 0..prng.below(4) {
         let (at, target) = (prng.below(FAULT_WINDOW), random_target(&shape, &mut prng));
-        faults.push(timed(at, target, store_fault(&mut prng)));
+        faults.push(Fault::new(at, target, store_fault(&mut prng)));
     }
     // Other reassignments would interfere with those of the planner.
     let scales = faults.iter().any(|f| matches!(f.kind, Kind::Scale(_)));
@@ -93,14 +93,7 @@ pub(super) fn plan(seed: u64, shape: &Shape) -> Option<Plan> {
     if seed % PERIOD - FIRST_SEED < UNMOUNTED_SCENES {
         faults.extend(unmounted_store(&mut prng));
     }
-    faults.sort_by_key(|fault| fault.at);
-    Some(Plan {
-        seed,
-        shape,
-        faults,
-        batches: 80 + prng.below(60),
-        plant: None,
-    })
+    Some(Plan::new(seed, shape, faults, 80 + prng.below(60)))
 }
 
 pub(super) fn settings(prng: &mut Prng) -> Tiered {
@@ -121,16 +114,6 @@ fn one_of<T: Copy, const N: usize>(all: [T; N], prng: &mut Prng) -> T {
     all[prng.below(N as u64) as usize]
 }
 
-fn timed(at: Time, target: Target, kind: Kind) -> Fault {
-    let trigger = None;
-    Fault {
-        at,
-        trigger,
-        target,
-        kind,
-    }
-}
-
 fn store_fault(prng: &mut Prng) -> Kind {
     use StoreFault::{Down, LosesResponses, Overloaded, Refusing, Slow};
     Kind::Store {
@@ -148,10 +131,10 @@ fn unmounted_store(prng: &mut Prng) -> [Fault; 3] {
         is_everywhere: true,
         time: 6 * SECOND,
     };
-    let restart = |at| timed(at, leader, Kind::Restart { down: 100 * MILLI });
+    let restart = |at| Fault::new(at, leader, Kind::Restart { down: 100 * MILLI });
     // The second restart hits the next leader, and hands some partitions back to the first.
     [
-        timed(at, leader, unmounted),
+        Fault::new(at, leader, unmounted),
         restart(at),
         restart(at + 2 * SECOND),
     ]
@@ -243,22 +226,26 @@ fn deletions(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
         let (mailbox, time) = (METADATA, 9 * SECOND);
         match prng.below(4) {
             // This broker learns of the new topic's segments before it learns of the topic.
-            0 => faults.push(timed(
+            0 => faults.push(Fault::new(
                 before,
                 random_target(shape, prng),
                 Kind::Stall { mailbox, time },
             )),
-            1 => faults.push(timed(before, random_target(shape, prng), store_fault(prng))),
+            1 => faults.push(Fault::new(
+                before,
+                random_target(shape, prng),
+                store_fault(prng),
+            )),
             _ => {}
         }
-        faults.push(timed(at, Target::Controller, kind));
+        faults.push(Fault::new(at, Target::Controller, kind));
         faults.push(interruption(at, deletion_step(prng), shape, prng));
     }
     if prng.chance(2, 3) {
         // All brokers crash before they have checkpointed the new log start offset.
         let (at, order, spread) = (15 * SECOND, prng.next_u64(), 500 * MILLI);
         let loss = Loss::Unsynced;
-        faults.push(timed(
+        faults.push(Fault::new(
             at,
             Target::Controller,
             Kind::DeleteRecords { quarters: 3 },
@@ -288,12 +275,16 @@ fn unclean_elections(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
         let at = 2 * SECOND + round * 15 * SECOND + prng.below(2 * SECOND);
         let (down, at_call) = (2 * SECOND + prng.below(3 * SECOND), None);
         let follower = Target::FollowerOf(UNCLEAN_TOPIC);
-        faults.push(timed(at, follower, Kind::Restart { down }));
+        faults.push(Fault::new(at, follower, Kind::Restart { down }));
         let crash = Kind::Kill {
             down: 5 * SECOND + prng.below(4 * SECOND),
             at_call,
         };
-        faults.push(timed(at + down, Target::LeaderOf(UNCLEAN_TOPIC), crash));
+        faults.push(Fault::new(
+            at + down,
+            Target::LeaderOf(UNCLEAN_TOPIC),
+            crash,
+        ));
     }
     faults
 }
@@ -318,11 +309,11 @@ fn new_replicas(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
             },
             _ => Kind::Replace { down },
         };
-        faults.push(timed(at, node, kind));
+        faults.push(Fault::new(at, node, kind));
         let (partition, rotation) = (prng.next_u64(), 1 + prng.below(2) as usize);
         let later = at + 6 * SECOND;
-        faults.push(timed(later, node, Kind::Move { partition }));
-        faults.push(timed(
+        faults.push(Fault::new(later, node, Kind::Move { partition }));
+        faults.push(Fault::new(
             later,
             node,
             Kind::Reorder {
@@ -356,7 +347,7 @@ fn corruption(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
         } else {
             store(StoreFault::Corrupts, time)
         };
-        faults.push(timed(at, anywhere, kind));
+        faults.push(Fault::new(at, anywhere, kind));
         // The next leader has nothing in its cache.
         let down = prng.below(SECOND);
         let kind = if prng.chance(1, 3) {
@@ -364,14 +355,18 @@ fn corruption(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
         } else {
             Kind::Restart { down }
         };
-        faults.push(timed(at, Target::LeaderOf("t0"), kind));
+        faults.push(Fault::new(at, Target::LeaderOf("t0"), kind));
     }
     let leader = Target::LeaderOf("t0");
-    faults.push(timed(0, anywhere, store(StoreFault::Down, 5 * SECOND)));
-    faults.push(timed(4 * SECOND, leader, Kind::CorruptSnapshots));
+    faults.push(Fault::new(0, anywhere, store(StoreFault::Down, 5 * SECOND)));
+    faults.push(Fault::new(4 * SECOND, leader, Kind::CorruptSnapshots));
     if prng.chance(1, 2) {
         let (selector, time) = (prng.next_u64(), 6 * SECOND);
-        faults.push(timed(4 * SECOND, leader, Kind::Corrupt { selector, time }));
+        faults.push(Fault::new(
+            4 * SECOND,
+            leader,
+            Kind::Corrupt { selector, time },
+        ));
     }
     faults
 }

@@ -1,6 +1,7 @@
 //! Runs a few seeds, as a short version of `cargo xtask sim`.
 
 mod backups;
+mod checks;
 mod invariants;
 mod mirrors;
 mod scaling;
@@ -121,12 +122,7 @@ fn a_future_replica_is_complete_although_its_source_directory_failed_before_a_cl
         let mut plan = Plan::of_seed(2);
         plan.shape.second_dirs = plan.shape.nodes.len();
         plan.shape.delay = 20 * MILLI;
-        let fault = |at, kind| Fault {
-            at,
-            trigger: None,
-            target: Target::Node(2),
-            kind,
-        };
+        let fault = |at, kind| Fault::new(at, Target::Node(2), kind);
         let rounds = (1..9).flat_map(|round| {
             let (at, time) = (round * 3 * SECOND, 300 * MILLI);
             let moves = (0..6).map(move |partition| fault(at, Kind::Move { partition }));
@@ -148,12 +144,7 @@ fn a_deleted_key_stays_deleted_although_a_copy_was_offline_while_its_log_was_com
         plan.shape.expires_tombstones = true;
         plan.shape.second_dirs = plan.shape.nodes.len();
         let node = plan.shape.nodes.len() - 1;
-        let fault = |at, kind| Fault {
-            at,
-            trigger: None,
-            target: Target::Node(node),
-            kind,
-        };
+        let fault = |at, kind| Fault::new(at, Target::Node(node), kind);
         let rounds = (0..2).flat_map(|round| {
             let at = (5 + round * 12) * SECOND;
             // The controller cannot be reached, so no future replica takes over before its directory fails.
