@@ -8,7 +8,7 @@ use milena_xtask::files::{self, TextFile};
 
 /// The folders and some top-level files of each crate with several folders, from the highest floor down. Names on the
 /// same floor are separated by spaces. A folder can be divided: `a/b` is its module `b`, and `a/*` is each of its
-/// modules that is not listed.
+/// modules that is not listed. No other folder may stand between the parts of a divided one.
 const LAYERS: &[(&str, &[&str])] = &[
     ("admin", &["health", "balance"]),
     ("auth", &["acl server", "client", "kerberos", "oauth"]),
@@ -16,18 +16,18 @@ const LAYERS: &[(&str, &[&str])] = &[
     (
         "broker",
         &[
-            "monitoring/metrics",
+            "monitoring",
             "start",
             "api",
-            "metadata coordinators replication remote_uploads maintenance monitoring/lag_sampler",
+            "metadata coordinators replication remote_uploads maintenance lag_sampler",
             "broker",
-            "shares monitoring/lag telemetry",
+            "shares lag telemetry",
             "remote_reads",
             "waiting",
             "partitions",
             "view",
             "events",
-            "monitoring/counters mailboxes stripes",
+            "counters mailboxes stripes",
         ],
     ),
     ("client", &["producer share", "consumer"]),
@@ -263,6 +263,25 @@ fn without_layer(files: &[TextFile]) -> BTreeSet<String> {
     unassigned.filter(has_neighbour).map(named).collect()
 }
 
+/// The divided folders that have another folder between their parts. That one could both use them and be used by them.
+fn interrupted_folders<'a>(layers: &[&'a str]) -> BTreeSet<&'a str> {
+    let names = layers.iter().flat_map(|layer| layer.split(' '));
+    let mut folders: Vec<&str> = names.filter_map(|name| name.split('/').next()).collect();
+    folders.dedup();
+    let mut seen = BTreeSet::new();
+    folders.retain(|folder| !seen.insert(*folder));
+    folders.into_iter().collect()
+}
+
+/// Reports the floors that permit a cycle between folders.
+fn permitted_cycles() -> impl Iterator<Item = String> {
+    LAYERS.iter().flat_map(|(krate, layers)| {
+        interrupted_folders(layers).into_iter().map(move |folder| {
+            format!("{krate}/{folder} has another folder between its floors, which permits a cycle")
+        })
+    })
+}
+
 fn listed() -> Result<BTreeSet<String>, String> {
     let text = files::read(LIST)?;
     let lines = text.lines().filter(|line| !line.starts_with('#'));
@@ -280,7 +299,8 @@ pub fn check(files: &[TextFile]) -> Result<Vec<String>, String> {
     let obsolete = listed.difference(&found);
     let obsolete = obsolete
         .map(|dependency| format!("{dependency}: is no more; run cargo xtask arrows --update"));
-    Ok(new.chain(obsolete).chain(without_layer(files)).collect())
+    let violations = new.chain(obsolete).chain(without_layer(files));
+    Ok(violations.chain(permitted_cycles()).collect())
 }
 
 /// Regenerates the list of exceptions. Review the diff afterwards.
@@ -310,13 +330,20 @@ mod tests {
 
     #[test]
     fn names_within_braces_count() {
-        let text =
-            "use crate::{\n    events::{api, start},\n    monitoring::{counters, metrics},\n};";
-        let path = "crates/server/broker/src/view/mod.rs";
-        assert_eq!(
-            dependencies(path, text),
-            [format!("{path} monitoring/metrics")]
-        );
+        let text = "use crate::{\n    flags::{api, commands},\n    shared::{flags, output},\n};";
+        let path = "crates/apps/tools/src/shared/flags.rs";
+        assert_eq!(dependencies(path, text), [format!("{path} shared/output")]);
+    }
+
+    #[test]
+    fn no_folder_stands_between_the_parts_of_another() {
+        assert!(interrupted_folders(&["a", "b c/x", "c/y c/*", "d"]).is_empty());
+        let layers = [
+            "monitoring/metrics",
+            "events",
+            "monitoring/counters stripes",
+        ];
+        assert_eq!(interrupted_folders(&layers), ["monitoring"].into());
     }
 
     #[test]

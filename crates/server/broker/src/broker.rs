@@ -9,7 +9,7 @@ use milena_connection::IncomingRequest;
 
 use crate::events::caller::{Caller, ClientConnection, Operation, Resource};
 use crate::events::reply::ConnectionId;
-use crate::monitoring::lag::LagSamples;
+use crate::lag::LagSamples;
 use crate::partitions::Partitions;
 use crate::partitions::dirs::Dirs;
 use crate::remote_reads::RemoteTier;

@@ -10,7 +10,10 @@
 mod api;
 mod broker;
 mod coordinators;
+mod counters;
 mod events;
+pub mod lag;
+mod lag_sampler;
 mod mailboxes;
 mod maintenance;
 mod metadata;
@@ -53,6 +56,7 @@ pub mod mailbox {
     pub use crate::events::share_state::ShareStateKind;
     pub use crate::events::ticks::TickOrder;
     pub use crate::events::tiering::TieringEvent;
+    pub use crate::lag_sampler::LagSampler;
     pub use crate::maintenance::cleaner::Cleaner;
     pub use crate::maintenance::housekeeping::Housekeeper;
     pub use crate::maintenance::moves::Moves;
@@ -60,7 +64,6 @@ pub mod mailbox {
     pub use crate::metadata::publisher::Publisher;
     pub use crate::metadata::quorum::{Quorum, QuorumParts};
     pub use crate::metadata::to_controller::ToController;
-    pub use crate::monitoring::lag_sampler::LagSampler;
     pub use crate::remote_uploads::Tiering;
     pub use crate::replication::followers::{CatchUp, Followers};
     pub use crate::replication::insync::InSync;

@@ -9,12 +9,12 @@ use milena_replica::TransactionCheck;
 use crate::broker::Broker;
 use crate::coordinators::coordinator_log::CoordinatorLog;
 use crate::coordinators::loading::Loader;
+use crate::counters::activity::{DiskUse, WorkLabel};
 use crate::events::coordinators::{
     self, CoordinatorEvent, CoordinatorKind, DispatcherOf, LogEvent, OffloadedReply, RespondTo,
 };
 use crate::events::mailbox::{Action, Mailbox};
 use crate::events::reply::Outbox;
-use crate::monitoring::counters::activity::{DiskUse, WorkLabel};
 
 pub(crate) type EffectOf<K> = Effect<
     <<K as CoordinatorKind>::Shard as Shard>::Task,

@@ -12,7 +12,7 @@ use super::reply::Outbox;
 use super::share_state::ShareStateEvent;
 use super::task::RemoteTask;
 use super::tiering::TieringEvent;
-use crate::monitoring::counters::activity::{DiskUse, WorkLabel};
+use crate::counters::activity::{DiskUse, WorkLabel};
 
 /// A synchronous owner of state: events in, effects out, time as an argument.
 ///

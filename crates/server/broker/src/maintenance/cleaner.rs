@@ -21,11 +21,11 @@ use milena_replica::AppendFailure;
 use tracing::{info, warn};
 
 use crate::broker::Broker;
+use crate::counters::activity::DiskUse;
 use crate::events::mailbox::Mailbox;
 use crate::events::maintenance::CleanerEvent;
 use crate::events::reply::Outbox;
 use crate::events::shards::{DeliverFn, Sharded, broadcast, shard_prng};
-use crate::monitoring::counters::activity::DiskUse;
 use crate::partitions::held_tombstones::Observation;
 use crate::partitions::hosted::Hosted;
 use claims::Claims;

@@ -15,12 +15,12 @@ use milena_raft::SnapshotBuilder;
 use tracing::{info, warn};
 
 use crate::broker::Broker;
+use crate::counters::activity::DiskUse;
 use crate::events::mailbox::Mailbox;
 use crate::events::maintenance::HousekeepingTask;
 use crate::events::metadata::QuorumEvent;
 use crate::events::reply::Outbox;
 use crate::events::shards::{DeliverFn, Sharded};
-use crate::monitoring::counters::activity::DiskUse;
 use crate::partitions::Partitions;
 use directory::DirHousekeeper;
 

@@ -15,6 +15,7 @@ use milena_protocol::{
 use tracing::{info, warn};
 
 use crate::broker::Broker;
+use crate::counters::activity::DiskUse;
 use crate::events::controller_call::ControllerCall;
 use crate::events::mailbox::{Action, Mailbox};
 use crate::events::metadata::{LifecycleEvent, ToControllerEvent};
@@ -25,7 +26,6 @@ use crate::metadata::health::HealthMonitor;
 use crate::metadata::progress::{ProgressReader, QuorumProgress};
 use crate::metadata::reachability::Reachability;
 use crate::metadata::waiting::StartupWait;
-use crate::monitoring::counters::activity::DiskUse;
 use milena_controller::ControllerRequest;
 
 /// The backoff after a rejected controller registration.

@@ -1,7 +1,7 @@
 //! Detects whether a broker that has not registered yet is getting closer to it. On an overloaded machine with many
 //! partitions, elections and the replay of the metadata log can take longer than the registration timeout.
 
-use crate::monitoring::counters::quorum::QuorumCounts;
+use crate::counters::quorum::QuorumCounts;
 
 /// The state of this node's quorum replica.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -14,6 +14,7 @@ use milena_protocol::{ApiKey, EnvelopeRequest};
 use tracing::debug;
 
 use crate::broker::Broker;
+use crate::counters::activity::DiskUse;
 use crate::events::caller::Caller;
 use crate::events::controller_call::ControllerCall;
 use crate::events::mailbox::Mailbox;
@@ -23,7 +24,6 @@ use crate::events::peers::{
     Requester,
 };
 use crate::events::reply::Outbox;
-use crate::monitoring::counters::activity::DiskUse;
 
 /// The retry backoff.
 const RETRY_BACKOFF: Duration = Duration::from_millis(50);

@@ -1,17 +1,12 @@
-//! What a node measures and reports. Code throughout the broker updates the counters, the [`LagSampler`] samples the
-//! coordinators into [`lag`], and [`metrics`] exports both.
-//!
-//! Each subfolder has its own layer in the crate: everything may use `counters`, while `metrics` reads everything.
+//! What a node reports. Code throughout the broker updates `counters/`, the [`LagSampler`] samples the coordinators
+//! into [`lag`](crate::lag), and [`metrics`] exports both.
 //!
 //! [`LagSampler`]: crate::mailbox::LagSampler
 
-pub(crate) mod counters;
-pub mod lag;
-pub(crate) mod lag_sampler;
 pub mod metrics;
 
-pub use counters::Counts;
-pub use counters::activity::{Activity, ActivityReport, DiskUse, STUCK_AFTER, WorkLabel};
-pub use counters::certificates::ListenerCertificate;
-pub use counters::machine::{ListenerTraffic, PoolUsage, ProcessStats, SystemStats};
-pub use counters::requests::{RequestCounts, RequestKind, RequestTimer, RequestTimings};
+pub use crate::counters::Counts;
+pub use crate::counters::activity::{Activity, ActivityReport, DiskUse, STUCK_AFTER, WorkLabel};
+pub use crate::counters::certificates::ListenerCertificate;
+pub use crate::counters::machine::{ListenerTraffic, PoolUsage, ProcessStats, SystemStats};
+pub use crate::counters::requests::{RequestCounts, RequestKind, RequestTimer, RequestTimings};

@@ -9,7 +9,7 @@ use milena_log::{Log, LogReader};
 use milena_replica::Partition;
 
 use super::held_tombstones::HeldTombstones;
-use crate::monitoring::counters::topics::PartitionTraffic;
+use crate::counters::topics::PartitionTraffic;
 use crate::view::topic_rules::TopicRules;
 
 /// A hosted partition and the settings derived from its topic's configuration.

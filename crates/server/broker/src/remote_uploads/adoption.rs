@@ -18,12 +18,12 @@ use milena_tiered::{RemoteStorage, SegmentMetadata, StoreError};
 use tracing::info;
 
 use super::RemoteLogManager;
+use crate::counters::tiering::TieringActivity;
 use crate::events::controller_call::ControllerCallback;
 use crate::events::mailbox::Action;
 use crate::events::reply::Outbox;
 use crate::events::task::RemoteTask;
 use crate::events::tiering::TieringEvent;
-use crate::monitoring::counters::tiering::TieringActivity;
 
 /// Brokers take turns by rank, so that they rarely create a marker each.
 const DELAY_PER_BROKER_RANK: Duration = Duration::from_millis(300);

@@ -15,11 +15,11 @@ use milena_tiered::RemoteStorage;
 
 use super::health::BackupReporter;
 use crate::broker::Broker;
+use crate::counters::backup::BackupState;
+use crate::counters::tiering::TieringActivity;
 use crate::events::controller_call::ControllerCall;
 use crate::events::mailbox::Action;
 use crate::events::metadata::ToControllerEvent;
-use crate::monitoring::counters::backup::BackupState;
-use crate::monitoring::counters::tiering::TieringActivity;
 
 pub const BACKUP_INTERVAL_KEY: &str = keys::REMOTE_STORAGE_BACKUP_INTERVAL_MS.name();
 

@@ -22,12 +22,12 @@ use milena_tiered::{RemoteLog, RemoteStorage, SegmentMetadata};
 use super::RemoteLogManager;
 use super::backup::generation_request;
 use super::tracking::TieringMode;
+use crate::counters::tiering::TieringActivity;
 use crate::events::mailbox::Action;
 use crate::events::metadata::MetadataEvent;
 use crate::events::reply::Outbox;
 use crate::events::task::RemoteTask;
 use crate::events::tiering::{EmptyLeader, ResumePoint, TieringEvent};
-use crate::monitoring::counters::tiering::TieringActivity;
 use crate::partitions::Partitions;
 use crate::partitions::hosted::Hosted;
 

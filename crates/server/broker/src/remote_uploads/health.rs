@@ -7,7 +7,7 @@ use std::time::Duration;
 use milena_base::{Instant, TopicIdPartition};
 use tracing::{error, info, warn};
 
-use crate::monitoring::counters::tiering::{Outage, TieringActivity};
+use crate::counters::tiering::{Outage, TieringActivity};
 use crate::view::View;
 
 const LOG_INTERVAL: Duration = Duration::from_secs(60);

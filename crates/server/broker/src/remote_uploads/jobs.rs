@@ -17,11 +17,11 @@ use super::RemoteLogManager;
 use super::options::Backoff;
 use super::topic::describe_error;
 use super::tracking::TieringMode;
+use crate::counters::tiering::TieringActivity;
 use crate::events::mailbox::Action;
 use crate::events::reply::Outbox;
 use crate::events::task::RemoteTask;
 use crate::events::tiering::TieringEvent;
-use crate::monitoring::counters::tiering::TieringActivity;
 
 /// A partition returns to the end of the queue after this many deletions.
 const SEGMENTS_PER_DELETION_MAX: usize = 32;

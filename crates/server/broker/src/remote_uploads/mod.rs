@@ -29,10 +29,10 @@ use milena_quota::Rate;
 use milena_tiered::{RemoteStorage, SegmentMetadata};
 
 use crate::broker::Broker;
+use crate::counters::tiering::{TieringActivity, TieringStats};
 use crate::events::mailbox::Mailbox;
 use crate::events::reply::Outbox;
 use crate::events::tiering::TieringEvent;
-use crate::monitoring::counters::tiering::{TieringActivity, TieringStats};
 use crate::partitions::Partitions;
 use crate::partitions::dir_calls::DirCaller;
 use crate::partitions::hosted::Hosted;

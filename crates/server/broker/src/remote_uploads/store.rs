@@ -15,11 +15,11 @@ use super::RemoteLogManager;
 use super::adoption::StoreAdoption;
 use super::options::Backoff;
 use super::tracking::TieringMode;
+use crate::counters::tiering::TieringActivity;
 use crate::events::mailbox::Action;
 use crate::events::reply::Outbox;
 use crate::events::task::RemoteTask;
 use crate::events::tiering::TieringEvent;
-use crate::monitoring::counters::tiering::TieringActivity;
 
 const CHECK_INTERVAL_MIN: Duration = Duration::from_secs(1);
 /// The number of segments without objects that are remembered and checked again.

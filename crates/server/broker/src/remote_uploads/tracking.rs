@@ -15,8 +15,8 @@ use tracing::info;
 
 use super::RemoteLogManager;
 use super::options::Backoff;
+use crate::counters::tiering::{TierStats, TieringActivity};
 use crate::events::reply::Outbox;
-use crate::monitoring::counters::tiering::{TierStats, TieringActivity};
 use crate::partitions::hosted::Hosted;
 
 /// The number of partitions that are inspected before the next event is handled.

@@ -20,10 +20,10 @@ use milena_base::{Epoch, Instant, Now, TopicIdPartition};
 use milena_coordinator::Owner;
 
 use crate::broker::Broker;
+use crate::counters::activity::DiskUse;
 use crate::events::mailbox::Mailbox;
 use crate::events::replication::{CatchUpEvent, FollowerAssignment, FollowersEvent, Leader};
 use crate::events::reply::Outbox;
-use crate::monitoring::counters::activity::DiskUse;
 pub use catch_up::CatchUp;
 use replica_fetcher::{FetcherRole, ReplicaFetcher};
 

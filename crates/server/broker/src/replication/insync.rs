@@ -18,11 +18,11 @@ use milena_replica::{IsrProposal, IsrResult};
 use tracing::{info, warn};
 
 use crate::broker::Broker;
+use crate::counters::activity::DiskUse;
 use crate::events::controller_call::ControllerCallback;
 use crate::events::mailbox::Mailbox;
 use crate::events::replication::InSyncEvent;
 use crate::events::reply::Outbox;
-use crate::monitoring::counters::activity::DiskUse;
 use crate::partitions::dir_calls::{DirCall, DirCaller, LateResult};
 use crate::partitions::hosted::Hosted;
 use crate::view::View;

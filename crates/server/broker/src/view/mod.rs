@@ -41,9 +41,9 @@ use memory::MemoryBudget;
 use quotas::Quotas;
 use settings::{ListenerKind, Settings};
 
+use crate::counters::Counts;
 use crate::events::reply::ConnectionId;
 use crate::events::verification::TxnSupport;
-use crate::monitoring::counters::Counts;
 use crate::stripes::{StripedArc, Stripes};
 
 /// Validates the certificates of a configuration.

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use milena_base::{ErrorCode, Timestamp};
+use milena_broker::lag::LagSnapshot;
 use milena_broker::mailbox::LagSamplerEvent;
-use milena_broker::monitoring::lag::LagSnapshot;
 use milena_broker::peers::{CallError, PeerCall, PeerChannel, RawResponse};
 use milena_protocol::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use milena_base::{Instant, Now, Offset};
 
 use super::Quorum;
-use crate::monitoring::counters::quorum::ROLES;
+use crate::counters::quorum::ROLES;
 
 /// The maximum number of uncommitted batches that are timed.
 const TIMED_BATCHES_MAX: usize = 1000;

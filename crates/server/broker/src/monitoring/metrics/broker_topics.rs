@@ -3,7 +3,7 @@
 use milena_metrics::{Family, Label, Sink};
 
 use crate::broker::Broker;
-use crate::monitoring::counters::topics::CounterSelector;
+use crate::counters::topics::CounterSelector;
 
 macro_rules! meter {
     ($name:literal, $bean:literal, $help:literal) => {

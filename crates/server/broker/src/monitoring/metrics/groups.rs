@@ -8,7 +8,7 @@ use milena_group::GroupSummary;
 use milena_metrics::{Family, Kind, Label, Sink};
 
 use crate::broker::Broker;
-use crate::monitoring::lag::{GroupPosition, LagSnapshot};
+use crate::lag::{GroupPosition, LagSnapshot};
 
 static MEMBERS: Family = Family::without_bean(
     Kind::Gauge,

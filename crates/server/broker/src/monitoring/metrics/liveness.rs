@@ -6,7 +6,7 @@
 use milena_base::Instant;
 
 use crate::broker::Broker;
-use crate::monitoring::counters::activity::{ActivityReport, DiskUse};
+use crate::counters::activity::{ActivityReport, DiskUse};
 
 #[derive(Debug)]
 pub struct Liveness {

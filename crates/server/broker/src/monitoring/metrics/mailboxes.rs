@@ -5,7 +5,7 @@ use milena_base::Instant;
 use milena_metrics::{Distribution, Family, Kind, Label, Sink, distribution};
 
 use crate::broker::Broker;
-use crate::monitoring::counters::activity::ActivityReport;
+use crate::counters::activity::ActivityReport;
 
 static QUORUM_TIMES: Distribution = distribution!(
     "kafka_controller_controllereventmanager_eventqueueprocessingtimems",

@@ -3,7 +3,7 @@
 use milena_metrics::{Family, Kind, Label, Sink};
 
 use crate::broker::Broker;
-use crate::monitoring::counters::machine::{PoolUsage, SystemStats};
+use crate::counters::machine::{PoolUsage, SystemStats};
 
 static BUDGET: Family<'static> = Family::without_bean(
     Kind::Gauge,

@@ -4,7 +4,7 @@
 use milena_metrics::{Bean, Family, Kind, Label, Sink};
 
 use crate::broker::Broker;
-use crate::monitoring::counters::machine::{ListenerTraffic, SystemStats};
+use crate::counters::machine::{ListenerTraffic, SystemStats};
 
 type TrafficGetter = fn(&ListenerTraffic) -> u64;
 

@@ -2,7 +2,7 @@
 
 use milena_metrics::{Family, Kind, Label, Sink};
 
-use crate::monitoring::counters::machine::ProcessStats;
+use crate::counters::machine::ProcessStats;
 
 type ProcessGetter = fn(&ProcessStats) -> Option<f64>;
 

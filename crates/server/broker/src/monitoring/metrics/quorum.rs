@@ -5,7 +5,7 @@ use milena_metadata::FEATURES;
 use milena_metrics::{Family, Kind, Label, Sink};
 
 use crate::broker::Broker;
-use crate::monitoring::counters::quorum::{QuorumCounts, ROLES};
+use crate::counters::quorum::{QuorumCounts, ROLES};
 
 const RAFT_MBEAN: &str = "kafka.server:type=raft-metrics";
 const RAFT_CHANNEL_MBEAN: &str = "kafka.server:type=raft-channel-metrics";

@@ -4,7 +4,7 @@ use milena_base::{ErrorCode, Instant};
 use milena_metrics::{Distribution, Family, Histogram, Label, Sink, distribution};
 
 use crate::broker::Broker;
-use crate::monitoring::counters::requests::TimingHistograms;
+use crate::counters::requests::TimingHistograms;
 
 static REQUESTS: Family<'static> = Family::meter(
     "kafka_network_requestmetrics_requests_total",

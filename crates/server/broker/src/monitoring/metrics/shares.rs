@@ -3,7 +3,7 @@
 use milena_metrics::{Family, Sink};
 
 use crate::broker::Broker;
-use crate::monitoring::counters::shares::ACK_TYPES;
+use crate::counters::shares::ACK_TYPES;
 
 static SESSIONS: Family = Family::gauge(
     "kafka_server_sharesessioncache_sharesessionscount",

@@ -8,7 +8,7 @@ use milena_metrics::{Family, Kind, Label, Sink};
 use milena_tiered::store::{Operation, OperationCounts, StoreHealth};
 
 use crate::broker::Broker;
-use crate::monitoring::counters::tiering::{TierStats, TieringActivity, TieringTraffic};
+use crate::counters::tiering::{TierStats, TieringActivity, TieringTraffic};
 
 type MetricWithGetter<T> = (Family<'static>, fn(&T) -> u64);
 

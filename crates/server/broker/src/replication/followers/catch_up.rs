@@ -8,10 +8,10 @@ use milena_coordinator::Owner;
 
 use super::replica_fetcher::{FetcherRole, ReplicaFetcher};
 use crate::broker::Broker;
+use crate::counters::activity::DiskUse;
 use crate::events::mailbox::Mailbox;
 use crate::events::replication::{CatchUpEvent, FollowersEvent};
 use crate::events::reply::Outbox;
-use crate::monitoring::counters::activity::DiskUse;
 
 /// The mailbox that fetches for out-of-sync replicas.
 pub struct CatchUp {

@@ -12,8 +12,8 @@ use milena_protocol::{FetchRequest, ListOffsetsRequest, Records, Request, Str, T
 
 use crate::events::peers::{PeerAddress, PeerCall, PeerChannel, PeerResponse, Requester};
 use crate::events::reply::Outbox;
-use crate::monitoring::lag::next_record::{NextRecordSearch, SearchRead, SearchStep};
-use crate::monitoring::lag::{LagSnapshot, PartitionOffset};
+use crate::lag::next_record::{NextRecordSearch, SearchRead, SearchStep};
+use crate::lag::{LagSnapshot, PartitionOffset};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// The last version of Fetch that names topics.

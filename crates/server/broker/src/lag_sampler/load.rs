@@ -5,8 +5,8 @@ use milena_metadata::Partition;
 use milena_metrics::QUANTILES;
 
 use crate::broker::Broker;
-use crate::monitoring::counters::topics::CounterSelector;
-use crate::monitoring::lag::load::CounterReading;
+use crate::counters::topics::CounterSelector;
+use crate::lag::load::CounterReading;
 
 const BYTE_COUNTERS: [CounterSelector; 2] =
     [|traffic| &traffic.bytes_in, |traffic| &traffic.bytes_out];

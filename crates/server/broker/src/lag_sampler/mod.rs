@@ -23,8 +23,8 @@ use crate::events::lag_sampler::{LagSamplerEvent, SampledGroups};
 use crate::events::mailbox::Mailbox;
 use crate::events::peers::PeerResponse;
 use crate::events::reply::Outbox;
-use crate::monitoring::lag::load::{LoadHistory, SAMPLE_INTERVAL};
-use crate::monitoring::lag::{EndOffsetHistory, LagSnapshot, SharePosition};
+use crate::lag::load::{LoadHistory, SAMPLE_INTERVAL};
+use crate::lag::{EndOffsetHistory, LagSnapshot, SharePosition};
 use crate::partitions::dir_calls::DirCaller;
 use leaders::LeaderQueries;
 
