@@ -9,16 +9,9 @@ use milena_protocol::add_partitions_to_txn_response::{
 use milena_protocol::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
 
 use super::to_coordinator;
-use super::{
-    Action, Api, Broker, Caller, Operation, Outbox, Reply, Resource, ResponseFilters, ServedOn,
-};
+use super::{Action, Broker, Caller, Operation, Outbox, Reply, Resource, ResponseFilters};
 use crate::view::View;
 use crate::view::topics::is_internal;
-
-pub(super) const API: Api = Api {
-    served_on: ServedOn::Brokers,
-    is_quick: true,
-};
 
 pub(super) fn handle(
     broker: &Broker,

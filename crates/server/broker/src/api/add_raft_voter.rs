@@ -4,12 +4,7 @@ use milena_protocol::AddRaftVoterRequest;
 use milena_raft::RaftRequest;
 
 use super::routing::voter_change_operation;
-use super::{Api, Broker, Caller, Outbox, Reply, ServedOn, to_quorum};
-
-pub(super) const API: Api = Api {
-    served_on: ServedOn::Both,
-    is_quick: false,
-};
+use super::{Broker, Caller, Outbox, Reply, to_quorum};
 
 pub(super) fn handle(
     broker: &Broker,

@@ -2,12 +2,7 @@
 
 use milena_protocol::AlterPartitionReassignmentsRequest;
 
-use super::{Api, Broker, Caller, Operation, Outbox, Reply, RequiredAcls, ServedOn, to_controller};
-
-pub(super) const API: Api = Api {
-    served_on: ServedOn::Both,
-    is_quick: false,
-};
+use super::{Broker, Caller, Operation, Outbox, Reply, RequiredAcls, to_controller};
 
 pub(super) fn handle(
     broker: &Broker,

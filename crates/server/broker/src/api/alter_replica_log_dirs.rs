@@ -2,14 +2,9 @@
 
 use milena_protocol::AlterReplicaLogDirsRequest;
 
-use super::{Api, Broker, Caller, Operation, Outbox, Reply, Resource, ServedOn};
+use super::{Broker, Caller, Operation, Outbox, Reply, Resource};
 use crate::events::maintenance::MovesEvent;
 use crate::maintenance::moves::response_per_replica;
-
-pub(super) const API: Api = Api {
-    served_on: ServedOn::Brokers,
-    is_quick: false,
-};
 
 /// The mailbox that moves replicas sends the response.
 pub(super) fn handle(

@@ -14,13 +14,8 @@ use milena_protocol::api_versions_response::{
 };
 use milena_protocol::{ApiKey, ApiVersionsRequest, ApiVersionsResponse, ErrorResponse, Str};
 
-use super::{Api, Broker, Caller, Outbox, Reply, ServedOn};
+use super::{Broker, Caller, Outbox, Reply};
 use crate::view::View;
-
-pub(super) const API: Api = Api {
-    served_on: ServedOn::Both,
-    is_quick: false,
-};
 
 pub(super) fn handle(
     broker: &Broker,

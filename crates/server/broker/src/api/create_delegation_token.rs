@@ -5,13 +5,8 @@ use milena_base::ErrorCode;
 use milena_protocol::{CreateDelegationTokenRequest, CreateDelegationTokenResponse, Str};
 
 use super::{
-    Api, Broker, Caller, Operation, Outbox, Reply, Resource, ResponseFilters, ServedOn,
-    controller_call, may_request_tokens,
-};
-
-pub(super) const API: Api = Api {
-    served_on: ServedOn::Both,
-    is_quick: false,
+    Broker, Caller, Operation, Outbox, Reply, Resource, ResponseFilters, controller_call,
+    may_request_tokens,
 };
 
 /// The request is authorized here, both on the broker and on the controller that it is forwarded to.

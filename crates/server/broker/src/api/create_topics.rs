@@ -12,18 +12,10 @@ use milena_protocol::{ApiKey, CreateTopicsRequest, CreateTopicsResponse};
 
 use super::milena_keys::extract_from_new_topics;
 use super::routing::is_node_in_zookeeper_mode;
-use super::{
-    Api, Broker, Caller, Operation, Outbox, Reply, RequiredAcls, Resource, ResponseFilters,
-    ServedOn,
-};
+use super::{Broker, Caller, Operation, Outbox, Reply, RequiredAcls, Resource, ResponseFilters};
 use super::{controller_call, remove_unauthorized_for_controller};
 use crate::events::controller_call::ControllerCallback;
 use crate::view::{View, topics};
-
-pub(super) const API: Api = Api {
-    served_on: ServedOn::Both,
-    is_quick: false,
-};
 
 pub(super) fn handle(
     broker: &Broker,

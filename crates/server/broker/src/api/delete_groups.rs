@@ -4,15 +4,8 @@ use milena_controller::list_items;
 use milena_protocol::{DeleteGroupsRequest, DeleteGroupsResponse};
 use tracing::info;
 
-use super::{
-    Action, Api, Broker, Caller, Operation, Outbox, Reply, Resource, ResponseFilters, ServedOn,
-};
+use super::{Action, Broker, Caller, Operation, Outbox, Reply, Resource, ResponseFilters};
 use super::{remove_unauthorized, to_coordinator};
-
-pub(super) const API: Api = Api {
-    served_on: ServedOn::Brokers,
-    is_quick: false,
-};
 
 pub(super) fn handle(
     _: &Broker,

@@ -10,13 +10,8 @@ use milena_protocol::delete_records_response::{
 };
 use milena_protocol::{DeleteRecordsRequest, DeleteRecordsResponse, Str};
 
-use super::{Api, Broker, Caller, Operation, Outbox, Reply, Resource, ServedOn};
+use super::{Broker, Caller, Operation, Outbox, Reply, Resource};
 use crate::view::topics;
-
-pub(super) const API: Api = Api {
-    served_on: ServedOn::Brokers,
-    is_quick: false,
-};
 
 pub(super) fn handle(
     broker: &Broker,

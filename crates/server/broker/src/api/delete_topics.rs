@@ -8,16 +8,8 @@ use milena_controller::ControllerRequest;
 use milena_metadata::Image;
 use milena_protocol::{DeleteTopicsRequest, DeleteTopicsResponse, Str};
 
-use super::{
-    Api, Broker, Caller, Operation, Outbox, Reply, RequiredAcls, Resource, ResponseFilters,
-    ServedOn,
-};
+use super::{Broker, Caller, Operation, Outbox, Reply, RequiredAcls, Resource, ResponseFilters};
 use super::{remove_unauthorized_for_controller, to_controller};
-
-pub(super) const API: Api = Api {
-    served_on: ServedOn::Both,
-    is_quick: false,
-};
 
 pub(super) fn handle(
     broker: &Broker,

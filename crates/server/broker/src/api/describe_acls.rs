@@ -7,12 +7,7 @@ use milena_metadata::{AclFilter, Image};
 use milena_protocol::describe_acls_response::{AclDescription, DescribeAclsResource};
 use milena_protocol::{DescribeAclsRequest, DescribeAclsResponse, Str};
 
-use super::{Api, Broker, Caller, Operation, Outbox, Reply, Resource, ServedOn};
-
-pub(super) const API: Api = Api {
-    served_on: ServedOn::Both,
-    is_quick: false,
-};
+use super::{Broker, Caller, Operation, Outbox, Reply, Resource};
 
 pub(super) fn handle(
     broker: &Broker,

@@ -10,7 +10,7 @@ use milena_protocol::{
     DescribeClientQuotasRequest, DescribeClientQuotasResponse, Str, authorization_message,
 };
 
-use super::{Api, Broker, Caller, Operation, Outbox, Reply, Resource, ServedOn};
+use super::{Broker, Caller, Operation, Outbox, Reply, Resource};
 
 const ENTITY_TYPES: [&str; 3] = ["user", "client-id", "ip"];
 const MATCH_EXACT: i8 = 0;
@@ -25,11 +25,6 @@ enum NameMatch {
     /// Matches any name, including the default entity.
     Any,
 }
-
-pub(super) const API: Api = Api {
-    served_on: ServedOn::Brokers,
-    is_quick: false,
-};
 
 pub(super) fn handle(
     broker: &Broker,

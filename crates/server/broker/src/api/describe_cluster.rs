@@ -6,18 +6,13 @@ use milena_base::ErrorCode;
 use milena_protocol::describe_cluster_response::{DescribeClusterBroker, LoadSample};
 use milena_protocol::{DescribeClusterRequest, DescribeClusterResponse};
 
-use super::{Api, Broker, Caller, Operation, Outbox, Reply, Resource, ServedOn};
+use super::{Broker, Caller, Operation, Outbox, Reply, Resource};
 use crate::events::lag_sampler::LagSamplerEvent;
 use crate::view::View;
 use crate::view::settings::ListenerKind;
 
 const BROKER_ENDPOINT_TYPE: i8 = 1;
 const CONTROLLER_ENDPOINT_TYPE: i8 = 2;
-
-pub(super) const API: Api = Api {
-    served_on: ServedOn::Both,
-    is_quick: false,
-};
 
 pub(super) fn handle(
     broker: &Broker,

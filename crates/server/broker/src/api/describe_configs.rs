@@ -14,15 +14,10 @@ use milena_protocol::{
 };
 
 use super::config_changes::authorize_resource;
-use super::{Api, Broker, Caller, Operation, Outbox, Reply, ServedOn, milena_keys};
+use super::{Broker, Caller, Operation, Outbox, Reply, milena_keys};
 use crate::view::View;
 use crate::view::configs::overrides;
 use crate::view::topics;
-
-pub(super) const API: Api = Api {
-    served_on: ServedOn::Both,
-    is_quick: false,
-};
 
 pub(super) fn handle(
     broker: &Broker,

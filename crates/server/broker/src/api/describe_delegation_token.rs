@@ -13,14 +13,7 @@ use milena_protocol::{
     DelegationTokenRecord, DescribeDelegationTokenRequest, DescribeDelegationTokenResponse, Str,
 };
 
-use super::{
-    Api, Broker, Caller, Operation, Outbox, Reply, Resource, ServedOn, may_request_tokens,
-};
-
-pub(super) const API: Api = Api {
-    served_on: ServedOn::Both,
-    is_quick: false,
-};
+use super::{Broker, Caller, Operation, Outbox, Reply, Resource, may_request_tokens};
 
 pub(super) fn handle(
     broker: &Broker,

@@ -13,15 +13,10 @@ use milena_protocol::describe_log_dirs_response::{
 use milena_protocol::{DescribeLogDirsRequest, DescribeLogDirsResponse, Str};
 use milena_tiered::store::StoreHealth;
 
-use super::{Api, Broker, Caller, Operation, Outbox, Reply, Resource, ServedOn};
+use super::{Broker, Caller, Operation, Outbox, Reply, Resource};
 use crate::partitions::hosted::Hosted;
 
 type PartitionFilter = Option<BTreeMap<String, BTreeSet<i32>>>;
-
-pub(super) const API: Api = Api {
-    served_on: ServedOn::Brokers,
-    is_quick: false,
-};
 
 pub(super) fn handle(
     broker: &Broker,

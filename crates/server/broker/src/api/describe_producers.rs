@@ -7,14 +7,9 @@ use milena_protocol::describe_producers_response::{
 };
 use milena_protocol::{DescribeProducersRequest, DescribeProducersResponse, Str};
 
-use super::{Api, Broker, Caller, Operation, Outbox, Reply, Resource, ServedOn, share_backlog};
+use super::{Broker, Caller, Operation, Outbox, Reply, Resource, share_backlog};
 use crate::partitions::Partitions;
 use crate::view::topics;
-
-pub(super) const API: Api = Api {
-    served_on: ServedOn::Brokers,
-    is_quick: false,
-};
 
 pub(super) fn handle(
     broker: &Broker,

@@ -4,12 +4,7 @@
 use milena_protocol::DescribeQuorumRequest;
 use milena_raft::RaftRequest;
 
-use super::{Api, Broker, Caller, Operation, Outbox, Reply, ServedOn, to_quorum};
-
-pub(super) const API: Api = Api {
-    served_on: ServedOn::Both,
-    is_quick: false,
-};
+use super::{Broker, Caller, Operation, Outbox, Reply, to_quorum};
 
 pub(super) fn handle(
     broker: &Broker,

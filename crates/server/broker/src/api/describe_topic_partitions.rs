@@ -11,14 +11,9 @@ use milena_protocol::describe_topic_partitions_response::{
 use milena_protocol::{DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse, Str};
 
 use super::metadata::{leader_error, offline_replicas};
-use super::{Api, Broker, Caller, Outbox, Reply, Resource, ServedOn};
+use super::{Broker, Caller, Outbox, Reply, Resource};
 use crate::events::caller::AUTHORIZED_OPERATIONS_OMITTED;
 use crate::view::topics;
-
-pub(super) const API: Api = Api {
-    served_on: ServedOn::Brokers,
-    is_quick: false,
-};
 
 pub(super) fn handle(
     broker: &Broker,

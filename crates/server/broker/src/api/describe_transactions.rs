@@ -3,15 +3,8 @@
 use milena_coordinator::TopicAuthorizer;
 use milena_protocol::{DescribeTransactionsRequest, DescribeTransactionsResponse};
 
-use super::{
-    Action, Api, Broker, Caller, Operation, Outbox, Reply, Resource, ResponseFilters, ServedOn,
-};
+use super::{Action, Broker, Caller, Operation, Outbox, Reply, Resource, ResponseFilters};
 use super::{remove_unauthorized, to_coordinator};
-
-pub(super) const API: Api = Api {
-    served_on: ServedOn::Brokers,
-    is_quick: true,
-};
 
 pub(super) fn handle(
     _: &Broker,

@@ -12,12 +12,7 @@ use milena_protocol::{
     DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse, Str,
 };
 
-use super::{Api, Broker, Caller, Operation, Outbox, Reply, Resource, ServedOn};
-
-pub(super) const API: Api = Api {
-    served_on: ServedOn::Both,
-    is_quick: false,
-};
+use super::{Broker, Caller, Operation, Outbox, Reply, Resource};
 
 pub(super) fn handle(
     broker: &Broker,

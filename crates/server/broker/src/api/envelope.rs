@@ -9,13 +9,8 @@ use milena_base::ErrorCode;
 use milena_connection::{IncomingRequest, call};
 use milena_protocol::{ApiKey, EnvelopeRequest, EnvelopeResponse};
 
-use super::{Api, Broker, Caller, Operation, Outbox, Reply, Resource, ServedOn};
+use super::{Broker, Caller, Operation, Outbox, Reply, Resource};
 use crate::events::reply::EnvelopeHeader;
-
-pub(super) const API: Api = Api {
-    served_on: ServedOn::Controllers,
-    is_quick: false,
-};
 
 pub(super) fn handle(
     broker: &Broker,

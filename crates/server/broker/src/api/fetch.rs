@@ -23,7 +23,7 @@ use milena_replica::{
     FollowerFetch, Isolation, Offsets, PartitionRead, ReadFailure, ReadFrom, ReadResult,
 };
 
-use super::{Api, Broker, Caller, Operation, Outbox, Reply, ServedOn, leader_hints, to_quorum};
+use super::{Broker, Caller, Operation, Outbox, Reply, leader_hints, to_quorum};
 use crate::events::caller::Resource;
 use crate::events::reply::ReplyTo;
 use crate::partitions::hosted::Hosted;
@@ -46,11 +46,6 @@ use crate::waiting::wakeups::Wakeups;
 
 /// The first version that names topics by id.
 const TOPIC_ID_VERSION_MIN: i16 = 13;
-
-pub(super) const API: Api = Api {
-    served_on: ServedOn::Both,
-    is_quick: false,
-};
 
 pub(super) fn handle(
     broker: &Broker,

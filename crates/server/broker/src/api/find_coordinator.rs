@@ -9,7 +9,7 @@ use milena_protocol::{
 };
 use milena_share::SharePartition;
 
-use super::{Api, Broker, Caller, Operation, Outbox, Reply, Resource, ServedOn};
+use super::{Broker, Caller, Operation, Outbox, Reply, Resource};
 use crate::view::auto_create::create_internal_topic;
 use crate::view::{View, topics};
 use crate::waiting::parked::{Parked, ParkedSlot, WatchKey};
@@ -17,11 +17,6 @@ use crate::waiting::parked::{Parked, ParkedSlot, WatchKey};
 const GROUP_KEY_TYPE: i8 = 0;
 const TRANSACTION_KEY_TYPE: i8 = 1;
 const SHARE_KEY_TYPE: i8 = 2;
-
-pub(super) const API: Api = Api {
-    served_on: ServedOn::Brokers,
-    is_quick: false,
-};
 
 /// How long a client waits for the internal topic that its first group or transaction needs.
 const TOPIC_CREATION_TIMEOUT: Duration = Duration::from_secs(1);

@@ -5,13 +5,8 @@ use milena_base::ErrorCode;
 use milena_protocol::{GetTelemetrySubscriptionsRequest, GetTelemetrySubscriptionsResponse, Str};
 use milena_records::Compression;
 
-use super::{Api, Broker, Caller, Outbox, Reply, ServedOn};
+use super::{Broker, Caller, Outbox, Reply};
 use crate::telemetry::telemetry_client;
-
-pub(super) const API: Api = Api {
-    served_on: ServedOn::Brokers,
-    is_quick: false,
-};
 
 /// The accepted compression codecs, in order of preference. Compression is optional.
 const ACCEPTED_CODECS: [Compression; 4] = [

@@ -3,13 +3,7 @@
 use milena_protocol::HeartbeatRequest;
 
 use super::{
-    Action, Api, Broker, Caller, Operation, Outbox, Reply, Resource, ResponseFilters, ServedOn,
-    to_coordinator,
-};
-
-pub(super) const API: Api = Api {
-    served_on: ServedOn::Brokers,
-    is_quick: true,
+    Action, Broker, Caller, Operation, Outbox, Reply, Resource, ResponseFilters, to_coordinator,
 };
 
 pub(super) fn handle(

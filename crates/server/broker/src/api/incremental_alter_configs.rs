@@ -11,14 +11,9 @@ use super::config_changes::{
     AlterConfigsApi, LocalResult, alter_loggers, alter_resource_configs, check_incremental,
     check_incremental_entries, common_parts,
 };
-use super::{Api, Broker, Caller, Outbox, Reply, ServedOn, milena_keys};
+use super::{Broker, Caller, Outbox, Reply, milena_keys};
 use crate::view::View;
 use crate::view::settings::ListenerKind;
-
-pub(super) const API: Api = Api {
-    served_on: ServedOn::Both,
-    is_quick: false,
-};
 
 pub(super) fn handle(
     broker: &Broker,

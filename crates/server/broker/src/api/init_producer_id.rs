@@ -4,14 +4,9 @@ use milena_base::ErrorCode;
 use milena_protocol::InitProducerIdRequest;
 
 use super::routing::client_request;
-use super::{Api, Broker, Caller, Operation, Outbox, Reply, Resource, ResponseFilters, ServedOn};
+use super::{Broker, Caller, Operation, Outbox, Reply, Resource, ResponseFilters};
 use crate::events::coordinators::TxnEvent;
 use crate::waiting::producer_ids;
-
-pub(super) const API: Api = Api {
-    served_on: ServedOn::Brokers,
-    is_quick: true,
-};
 
 pub(super) fn handle(
     broker: &Broker,

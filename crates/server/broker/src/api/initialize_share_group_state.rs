@@ -2,12 +2,7 @@
 
 use milena_protocol::InitializeShareGroupStateRequest;
 
-use super::{Api, Broker, Caller, Outbox, Reply, ServedOn, to_share_state};
-
-pub(super) const API: Api = Api {
-    served_on: ServedOn::Brokers,
-    is_quick: true,
-};
+use super::{Broker, Caller, Outbox, Reply, to_share_state};
 
 pub(super) fn handle(
     _: &Broker,

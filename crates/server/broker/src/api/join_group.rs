@@ -5,13 +5,7 @@ use milena_group::join_error_response;
 use milena_protocol::JoinGroupRequest;
 
 use super::{
-    Action, Api, Broker, Caller, Operation, Outbox, Reply, Resource, ResponseFilters, ServedOn,
-    to_coordinator,
-};
-
-pub(super) const API: Api = Api {
-    served_on: ServedOn::Brokers,
-    is_quick: false,
+    Action, Broker, Caller, Operation, Outbox, Reply, Resource, ResponseFilters, to_coordinator,
 };
 
 pub(super) fn handle(

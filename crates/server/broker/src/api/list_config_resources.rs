@@ -7,7 +7,7 @@ use milena_metadata::{ConfigResource, Image};
 use milena_protocol::list_config_resources_response::ConfigResource as Row;
 use milena_protocol::{ListConfigResourcesRequest, ListConfigResourcesResponse, Str};
 
-use super::{Api, Broker, Caller, Operation, Outbox, Reply, Resource, ServedOn, milena_keys};
+use super::{Broker, Caller, Operation, Outbox, Reply, Resource, milena_keys};
 
 const SUPPORTED_RESOURCE_TYPES: [i8; 5] = [
     ConfigResource::TOPIC,
@@ -16,11 +16,6 @@ const SUPPORTED_RESOURCE_TYPES: [i8; 5] = [
     ConfigResource::CLIENT_METRICS,
     ConfigResource::GROUP,
 ];
-
-pub(super) const API: Api = Api {
-    served_on: ServedOn::Brokers,
-    is_quick: false,
-};
 
 pub(super) fn handle(
     broker: &Broker,

@@ -17,16 +17,11 @@ use milena_protocol::list_offsets_response::{
 use milena_protocol::{ListOffsetsRequest, ListOffsetsResponse, Str};
 use milena_replica::{Isolation, Lookup, LookupRequester, ReadFailure};
 
-use super::{Api, Broker, Caller, Outbox, Reply, ServedOn};
+use super::{Broker, Caller, Outbox, Reply};
 use crate::metadata::log_ends::DEBUGGING_REPLICA;
 use crate::partitions::Partitions;
 use crate::remote_reads::lookups::{LookupOutcome, RemoteLookup};
 use crate::waiting::parked::{Parked, ParkedSlot};
-
-pub(super) const API: Api = Api {
-    served_on: ServedOn::Brokers,
-    is_quick: false,
-};
 
 pub(super) fn handle(
     broker: &Broker,

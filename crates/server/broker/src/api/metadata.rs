@@ -15,15 +15,10 @@ use milena_protocol::metadata_response::{
 use milena_protocol::{MetadataRequest, MetadataResponse, Str};
 
 use super::create_topics::{FinishCreation, authorize_creation, auto_create};
-use super::{Api, Broker, Caller, Operation, Outbox, Reply, Resource, ServedOn};
+use super::{Broker, Caller, Operation, Outbox, Reply, Resource};
 use crate::events::caller::AUTHORIZED_OPERATIONS_OMITTED;
 use crate::view::auto_create::creation_request;
 use crate::view::topics;
-
-pub(super) const API: Api = Api {
-    served_on: ServedOn::Brokers,
-    is_quick: false,
-};
 
 pub(super) fn handle(
     broker: &Broker,

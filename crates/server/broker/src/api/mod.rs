@@ -1,7 +1,7 @@
-//! The API table, with one row for each supported API and one file for each handler.
+//! The API table. Each supported API has a row with the file of its handler and the listeners that serve it.
 //!
-//! Every file has the same structure: what each version added, the listeners that serve the API, authorization, and
-//! then either the handling itself or the routing to the responsible mailbox (`routing.rs`).
+//! Every file has the same structure: what each version added, authorization, and then either the handling itself or
+//! the routing to the responsible mailbox (`routing.rs`).
 
 mod add_offsets_to_txn;
 mod add_partitions_to_txn;
@@ -119,14 +119,7 @@ use routing::{
     to_quorum, to_share_state,
 };
 
-/// An API's listeners and handler.
-struct Api {
-    served_on: ServedOn,
-    /// Whether handling the request takes about as long as an append. If so, the network thread may step the mailbox
-    /// itself.
-    is_quick: bool,
-}
-
+/// The listeners that serve an API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum ServedOn {
     Brokers,
@@ -135,10 +128,10 @@ enum ServedOn {
 }
 
 macro_rules! apis {
-    ($($key:ident => $module:ident,)*) => {
-        fn api(key: ApiKey) -> &'static Api {
+    ($($key:ident => $module:ident on $served_on:ident,)*) => {
+        fn served_on(key: ApiKey) -> ServedOn {
             match key {
-                $(ApiKey::$key => &$module::API,)*
+                $(ApiKey::$key => ServedOn::$served_on,)*
             }
         }
 
@@ -157,97 +150,97 @@ macro_rules! apis {
 }
 
 apis! {
-    Produce => produce,
-    Fetch => fetch,
-    ListOffsets => list_offsets,
-    Metadata => metadata,
-    OffsetCommit => offset_commit,
-    OffsetFetch => offset_fetch,
-    FindCoordinator => find_coordinator,
-    JoinGroup => join_group,
-    Heartbeat => heartbeat,
-    LeaveGroup => leave_group,
-    SyncGroup => sync_group,
-    DescribeGroups => describe_groups,
-    ListGroups => list_groups,
-    SaslHandshake => sasl_handshake,
-    ApiVersions => api_versions,
-    CreateTopics => create_topics,
-    DeleteTopics => delete_topics,
-    DeleteRecords => delete_records,
-    InitProducerId => init_producer_id,
-    OffsetForLeaderEpoch => offset_for_leader_epoch,
-    AddPartitionsToTxn => add_partitions_to_txn,
-    AddOffsetsToTxn => add_offsets_to_txn,
-    EndTxn => end_txn,
-    WriteTxnMarkers => write_txn_markers,
-    TxnOffsetCommit => txn_offset_commit,
-    DescribeAcls => describe_acls,
-    CreateAcls => create_acls,
-    DeleteAcls => delete_acls,
-    DescribeConfigs => describe_configs,
-    AlterConfigs => alter_configs,
-    AlterReplicaLogDirs => alter_replica_log_dirs,
-    DescribeLogDirs => describe_log_dirs,
-    SaslAuthenticate => sasl_authenticate,
-    CreatePartitions => create_partitions,
-    CreateDelegationToken => create_delegation_token,
-    RenewDelegationToken => renew_delegation_token,
-    ExpireDelegationToken => expire_delegation_token,
-    DescribeDelegationToken => describe_delegation_token,
-    DeleteGroups => delete_groups,
-    ElectLeaders => elect_leaders,
-    IncrementalAlterConfigs => incremental_alter_configs,
-    AlterPartitionReassignments => alter_partition_reassignments,
-    ListPartitionReassignments => list_partition_reassignments,
-    OffsetDelete => offset_delete,
-    DescribeClientQuotas => describe_client_quotas,
-    AlterClientQuotas => alter_client_quotas,
-    DescribeUserScramCredentials => describe_user_scram_credentials,
-    AlterUserScramCredentials => alter_user_scram_credentials,
-    Vote => vote,
-    BeginQuorumEpoch => begin_quorum_epoch,
-    EndQuorumEpoch => end_quorum_epoch,
-    DescribeQuorum => describe_quorum,
-    AlterPartition => alter_partition,
-    UpdateFeatures => update_features,
-    Envelope => envelope,
-    FetchSnapshot => fetch_snapshot,
-    DescribeCluster => describe_cluster,
-    DescribeProducers => describe_producers,
-    BrokerRegistration => broker_registration,
-    BrokerHeartbeat => broker_heartbeat,
-    UnregisterBroker => unregister_broker,
-    DescribeTransactions => describe_transactions,
-    ListTransactions => list_transactions,
-    AllocateProducerIds => allocate_producer_ids,
-    ConsumerGroupHeartbeat => consumer_group_heartbeat,
-    ConsumerGroupDescribe => consumer_group_describe,
-    ControllerRegistration => controller_registration,
-    GetTelemetrySubscriptions => get_telemetry_subscriptions,
-    PushTelemetry => push_telemetry,
-    ShareFetch => share_fetch,
-    ShareAcknowledge => share_acknowledge,
-    AssignReplicasToDirs => assign_replicas_to_dirs,
-    ListConfigResources => list_config_resources,
-    DescribeTopicPartitions => describe_topic_partitions,
-    AddRaftVoter => add_raft_voter,
-    RemoveRaftVoter => remove_raft_voter,
-    UpdateRaftVoter => update_raft_voter,
-    ShareGroupHeartbeat => share_group_heartbeat,
-    ShareGroupDescribe => share_group_describe,
-    InitializeShareGroupState => initialize_share_group_state,
-    ReadShareGroupState => read_share_group_state,
-    WriteShareGroupState => write_share_group_state,
-    DeleteShareGroupState => delete_share_group_state,
-    ReadShareGroupStateSummary => read_share_group_state_summary,
-    StreamsGroupHeartbeat => streams_group_heartbeat,
-    StreamsGroupDescribe => streams_group_describe,
-    DescribeShareGroupOffsets => describe_share_group_offsets,
-    AlterShareGroupOffsets => alter_share_group_offsets,
-    DeleteShareGroupOffsets => delete_share_group_offsets,
-    StreamsGroupTopologyDescriptionUpdate => streams_group_topology_description_update,
-    UnregisterController => unregister_controller,
+    Produce => produce on Brokers,
+    Fetch => fetch on Both,
+    ListOffsets => list_offsets on Brokers,
+    Metadata => metadata on Brokers,
+    OffsetCommit => offset_commit on Brokers,
+    OffsetFetch => offset_fetch on Brokers,
+    FindCoordinator => find_coordinator on Brokers,
+    JoinGroup => join_group on Brokers,
+    Heartbeat => heartbeat on Brokers,
+    LeaveGroup => leave_group on Brokers,
+    SyncGroup => sync_group on Brokers,
+    DescribeGroups => describe_groups on Brokers,
+    ListGroups => list_groups on Brokers,
+    SaslHandshake => sasl_handshake on Both,
+    ApiVersions => api_versions on Both,
+    CreateTopics => create_topics on Both,
+    DeleteTopics => delete_topics on Both,
+    DeleteRecords => delete_records on Brokers,
+    InitProducerId => init_producer_id on Brokers,
+    OffsetForLeaderEpoch => offset_for_leader_epoch on Brokers,
+    AddPartitionsToTxn => add_partitions_to_txn on Brokers,
+    AddOffsetsToTxn => add_offsets_to_txn on Brokers,
+    EndTxn => end_txn on Brokers,
+    WriteTxnMarkers => write_txn_markers on Brokers,
+    TxnOffsetCommit => txn_offset_commit on Brokers,
+    DescribeAcls => describe_acls on Both,
+    CreateAcls => create_acls on Both,
+    DeleteAcls => delete_acls on Both,
+    DescribeConfigs => describe_configs on Both,
+    AlterConfigs => alter_configs on Both,
+    AlterReplicaLogDirs => alter_replica_log_dirs on Brokers,
+    DescribeLogDirs => describe_log_dirs on Brokers,
+    SaslAuthenticate => sasl_authenticate on Both,
+    CreatePartitions => create_partitions on Both,
+    CreateDelegationToken => create_delegation_token on Both,
+    RenewDelegationToken => renew_delegation_token on Both,
+    ExpireDelegationToken => expire_delegation_token on Both,
+    DescribeDelegationToken => describe_delegation_token on Both,
+    DeleteGroups => delete_groups on Brokers,
+    ElectLeaders => elect_leaders on Both,
+    IncrementalAlterConfigs => incremental_alter_configs on Both,
+    AlterPartitionReassignments => alter_partition_reassignments on Both,
+    ListPartitionReassignments => list_partition_reassignments on Both,
+    OffsetDelete => offset_delete on Brokers,
+    DescribeClientQuotas => describe_client_quotas on Brokers,
+    AlterClientQuotas => alter_client_quotas on Both,
+    DescribeUserScramCredentials => describe_user_scram_credentials on Both,
+    AlterUserScramCredentials => alter_user_scram_credentials on Both,
+    Vote => vote on Controllers,
+    BeginQuorumEpoch => begin_quorum_epoch on Controllers,
+    EndQuorumEpoch => end_quorum_epoch on Controllers,
+    DescribeQuorum => describe_quorum on Both,
+    AlterPartition => alter_partition on Controllers,
+    UpdateFeatures => update_features on Both,
+    Envelope => envelope on Controllers,
+    FetchSnapshot => fetch_snapshot on Controllers,
+    DescribeCluster => describe_cluster on Both,
+    DescribeProducers => describe_producers on Brokers,
+    BrokerRegistration => broker_registration on Controllers,
+    BrokerHeartbeat => broker_heartbeat on Controllers,
+    UnregisterBroker => unregister_broker on Both,
+    DescribeTransactions => describe_transactions on Brokers,
+    ListTransactions => list_transactions on Brokers,
+    AllocateProducerIds => allocate_producer_ids on Controllers,
+    ConsumerGroupHeartbeat => consumer_group_heartbeat on Brokers,
+    ConsumerGroupDescribe => consumer_group_describe on Brokers,
+    ControllerRegistration => controller_registration on Controllers,
+    GetTelemetrySubscriptions => get_telemetry_subscriptions on Brokers,
+    PushTelemetry => push_telemetry on Brokers,
+    ShareFetch => share_fetch on Brokers,
+    ShareAcknowledge => share_acknowledge on Brokers,
+    AssignReplicasToDirs => assign_replicas_to_dirs on Controllers,
+    ListConfigResources => list_config_resources on Brokers,
+    DescribeTopicPartitions => describe_topic_partitions on Brokers,
+    AddRaftVoter => add_raft_voter on Both,
+    RemoveRaftVoter => remove_raft_voter on Both,
+    UpdateRaftVoter => update_raft_voter on Controllers,
+    ShareGroupHeartbeat => share_group_heartbeat on Brokers,
+    ShareGroupDescribe => share_group_describe on Brokers,
+    InitializeShareGroupState => initialize_share_group_state on Brokers,
+    ReadShareGroupState => read_share_group_state on Brokers,
+    WriteShareGroupState => write_share_group_state on Brokers,
+    DeleteShareGroupState => delete_share_group_state on Brokers,
+    ReadShareGroupStateSummary => read_share_group_state_summary on Brokers,
+    StreamsGroupHeartbeat => streams_group_heartbeat on Brokers,
+    StreamsGroupDescribe => streams_group_describe on Brokers,
+    DescribeShareGroupOffsets => describe_share_group_offsets on Brokers,
+    AlterShareGroupOffsets => alter_share_group_offsets on Brokers,
+    DeleteShareGroupOffsets => delete_share_group_offsets on Brokers,
+    StreamsGroupTopologyDescriptionUpdate => streams_group_topology_description_update on Brokers,
+    UnregisterController => unregister_controller on Both,
 }
 
 fn schema_of<Q: Message>(_: fn(&Broker, &Caller, Q, &mut Outbox) -> Reply) -> &'static Schema {
@@ -306,13 +299,30 @@ fn would_mislead(broker: &Broker, caller: &Caller, key: ApiKey) -> bool {
         )
 }
 
+/// Whether handling a request takes about as long as an append. If so, the network thread may step the mailbox itself.
 fn is_quick(key: ApiKey) -> bool {
-    api(key).is_quick
+    matches!(
+        key,
+        ApiKey::OffsetCommit
+            | ApiKey::OffsetFetch
+            | ApiKey::Heartbeat
+            | ApiKey::InitProducerId
+            | ApiKey::AddPartitionsToTxn
+            | ApiKey::AddOffsetsToTxn
+            | ApiKey::EndTxn
+            | ApiKey::TxnOffsetCommit
+            | ApiKey::DescribeTransactions
+            | ApiKey::InitializeShareGroupState
+            | ApiKey::ReadShareGroupState
+            | ApiKey::WriteShareGroupState
+            | ApiKey::DeleteShareGroupState
+            | ApiKey::ReadShareGroupStateSummary
+    )
 }
 
 /// Whether an API is served on a kind of listener.
 fn is_served(kind: ListenerKind, key: ApiKey) -> bool {
-    match api(key).served_on {
+    match served_on(key) {
         ServedOn::Both => true,
         ServedOn::Brokers => kind == ListenerKind::Broker,
         ServedOn::Controllers => kind == ListenerKind::Controller,

@@ -3,18 +3,11 @@
 
 use milena_protocol::OffsetCommitRequest;
 
-use super::{
-    Action, Api, Broker, Caller, Operation, Outbox, Reply, Resource, ResponseFilters, ServedOn,
-};
+use super::{Action, Broker, Caller, Operation, Outbox, Reply, Resource, ResponseFilters};
 use super::{authorize_topic, remove_unauthorized, to_coordinator};
 
 /// The first version that names topics by id.
 const TOPIC_ID_VERSION_MIN: i16 = 10;
-
-pub(super) const API: Api = Api {
-    served_on: ServedOn::Brokers,
-    is_quick: true,
-};
 
 pub(super) fn handle(
     broker: &Broker,

@@ -9,12 +9,7 @@ use milena_protocol::{OffsetDeleteRequest, OffsetDeleteResponse};
 use tracing::info;
 
 use super::group_acls::authorize_offset_change;
-use super::{Action, Api, Broker, Caller, Operation, Outbox, Reply, ServedOn, to_coordinator};
-
-pub(super) const API: Api = Api {
-    served_on: ServedOn::Brokers,
-    is_quick: false,
-};
+use super::{Action, Broker, Caller, Operation, Outbox, Reply, to_coordinator};
 
 pub(super) fn handle(
     _: &Broker,

@@ -11,20 +11,13 @@ use milena_protocol::offset_fetch_response::{
 };
 use milena_protocol::{OffsetFetchRequest, OffsetFetchResponse, Str};
 
-use super::{
-    Action, Api, Broker, Caller, Operation, Outbox, Reply, Resource, ResponseFilters, ServedOn,
-};
+use super::{Action, Broker, Caller, Operation, Outbox, Reply, Resource, ResponseFilters};
 use super::{authorize_topic, to_coordinator};
 use crate::events::lag_sampler::LagSamplerEvent;
 use crate::view::View;
 
 /// The first version that names topics by id.
 const TOPIC_ID_VERSION_MIN: i16 = 10;
-
-pub(super) const API: Api = Api {
-    served_on: ServedOn::Brokers,
-    is_quick: true,
-};
 
 pub(super) fn handle(
     broker: &Broker,

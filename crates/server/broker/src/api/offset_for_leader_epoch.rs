@@ -7,13 +7,8 @@ use milena_protocol::offset_for_leader_epoch_response::{
 };
 use milena_protocol::{OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse, Str};
 
-use super::{Api, Broker, Caller, Operation, Outbox, Reply, Resource, ServedOn};
+use super::{Broker, Caller, Operation, Outbox, Reply, Resource};
 use crate::partitions::Partitions;
-
-pub(super) const API: Api = Api {
-    served_on: ServedOn::Brokers,
-    is_quick: false,
-};
 
 pub(super) fn handle(
     broker: &Broker,

@@ -22,7 +22,7 @@ use milena_protocol::{ProduceRequest, ProduceResponse, Records, Str};
 use milena_records::{BatchHeader, CheckOptions, ValidBatch, check_single, single_batch};
 use milena_replica::{AppendFailure, Appended, TransactionCheck, Verification, VerificationGuard};
 
-use super::{Api, Broker, Caller, Operation, Outbox, Reply, Resource, ServedOn, leader_hints};
+use super::{Broker, Caller, Operation, Outbox, Reply, Resource, leader_hints};
 use crate::events::coordinators::{Deferred, TxnEvent};
 use crate::events::mailbox::Action;
 use crate::events::verification::{
@@ -41,11 +41,6 @@ use parked::{ParkedProduce, PendingAppend};
 const ADMIN_CLIENT_ID: &str = "__admin_client";
 /// The first version that names topics by id.
 const TOPIC_ID_VERSION_MIN: i16 = 13;
-
-pub(super) const API: Api = Api {
-    served_on: ServedOn::Brokers,
-    is_quick: false,
-};
 
 pub(super) fn handle(
     broker: &Broker,

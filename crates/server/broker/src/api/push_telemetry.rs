@@ -5,13 +5,8 @@ use milena_protocol::{PushTelemetryRequest, PushTelemetryResponse};
 use milena_telemetry::Push;
 use tracing::warn;
 
-use super::{Api, Broker, Caller, Outbox, Reply, ServedOn};
+use super::{Broker, Caller, Outbox, Reply};
 use crate::telemetry::telemetry_client;
-
-pub(super) const API: Api = Api {
-    served_on: ServedOn::Brokers,
-    is_quick: false,
-};
 
 pub(super) fn handle(
     broker: &Broker,

@@ -3,15 +3,7 @@
 use milena_base::ErrorCode;
 use milena_protocol::{RenewDelegationTokenRequest, RenewDelegationTokenResponse};
 
-use super::{
-    Api, Broker, Caller, Outbox, Reply, ResponseFilters, ServedOn, controller_call,
-    may_request_tokens,
-};
-
-pub(super) const API: Api = Api {
-    served_on: ServedOn::Both,
-    is_quick: false,
-};
+use super::{Broker, Caller, Outbox, Reply, ResponseFilters, controller_call, may_request_tokens};
 
 pub(super) fn handle(
     broker: &Broker,

@@ -7,12 +7,7 @@ use milena_base::ErrorCode;
 use milena_connection::Frame;
 use milena_protocol::{Message, SaslAuthenticateRequest, SaslAuthenticateResponse};
 
-use super::{Api, Broker, Caller, Outbox, Reply, ServedOn};
-
-pub(super) const API: Api = Api {
-    served_on: ServedOn::Both,
-    is_quick: false,
-};
+use super::{Broker, Caller, Outbox, Reply};
 
 pub(super) fn handle(
     broker: &Broker,

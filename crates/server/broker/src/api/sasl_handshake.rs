@@ -6,12 +6,7 @@ use milena_base::ErrorCode;
 use milena_protocol::{SaslHandshakeRequest, SaslHandshakeResponse, Str};
 
 use super::sasl_authenticate::reject_after_delay;
-use super::{Api, Broker, Caller, Outbox, Reply, ServedOn};
-
-pub(super) const API: Api = Api {
-    served_on: ServedOn::Both,
-    is_quick: false,
-};
+use super::{Broker, Caller, Outbox, Reply};
 
 pub(super) fn handle(
     broker: &Broker,

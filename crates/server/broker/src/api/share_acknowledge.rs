@@ -9,16 +9,11 @@ use milena_protocol::share_acknowledge_response::{
 use milena_protocol::{ShareAcknowledgeRequest, ShareAcknowledgeResponse, Str};
 use milena_share::{Acknowledgement, acknowledge_type};
 
-use super::{Api, Broker, Caller, Operation, Outbox, Reply, Resource, ServedOn};
+use super::{Broker, Caller, Operation, Outbox, Reply, Resource};
 use crate::shares::PartitionAcks;
 use crate::shares::ack_result::PartitionErrors;
 use crate::shares::sessions::{FINAL_EPOCH, Member};
 use crate::view::View;
-
-pub(super) const API: Api = Api {
-    served_on: ServedOn::Brokers,
-    is_quick: false,
-};
 
 /// The maximum length of a member id, which is that of a UUID.
 const MEMBER_ID_CHARS_MAX: usize = 36;

@@ -16,18 +16,13 @@ use milena_protocol::{Records, ShareFetchRequest, ShareFetchResponse};
 use super::share_acknowledge::{
     AckBatch, authorize_partitions, check_caller, current_leader, validate_batches,
 };
-use super::{Api, Broker, Caller, Outbox, Reply, ServedOn};
+use super::{Broker, Caller, Outbox, Reply};
 use crate::events::reply::ReplyTo;
 use crate::remote_reads::reads::share_cached_bytes;
 use crate::shares::ack_result::PartitionErrors;
 use crate::shares::sessions::{FINAL_EPOCH, INITIAL_EPOCH, Member, SessionUpdate};
 use crate::shares::waiting_fetch::{ShareFetchParameters, ShareFetchResult};
 use crate::view::quotas::{ClientQuota, QuotaKind};
-
-pub(super) const API: Api = Api {
-    served_on: ServedOn::Brokers,
-    is_quick: false,
-};
 
 pub(super) fn handle(
     broker: &Broker,

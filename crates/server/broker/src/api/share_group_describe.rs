@@ -5,12 +5,7 @@ use milena_protocol::share_group_describe_response::DescribedGroup;
 use milena_protocol::{Failable, ShareGroupDescribeRequest, Str};
 
 use super::group_acls::{GroupDescription, UNAUTHORIZED_TOPICS_MESSAGE, authorize_describe};
-use super::{Action, Api, Broker, Caller, Outbox, Reply, ServedOn, to_coordinator};
-
-pub(super) const API: Api = Api {
-    served_on: ServedOn::Brokers,
-    is_quick: false,
-};
+use super::{Action, Broker, Caller, Outbox, Reply, to_coordinator};
 
 pub(super) fn handle(
     _: &Broker,

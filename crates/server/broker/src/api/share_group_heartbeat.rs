@@ -6,13 +6,7 @@ use milena_protocol::ShareGroupHeartbeatRequest;
 
 use super::disabled_protocols::warn_if_disabled;
 use super::{
-    Action, Api, Broker, Caller, Operation, Outbox, Reply, Resource, ResponseFilters, ServedOn,
-    to_coordinator,
-};
-
-pub(super) const API: Api = Api {
-    served_on: ServedOn::Brokers,
-    is_quick: false,
+    Action, Broker, Caller, Operation, Outbox, Reply, Resource, ResponseFilters, to_coordinator,
 };
 
 static DISABLED_WARNING: Once = Once::new();

@@ -16,17 +16,11 @@ use milena_protocol::{
 use super::create_topics::{authorize_creation, auto_create};
 use super::disabled_protocols::warn_if_disabled;
 use super::{
-    Action, Api, Broker, Caller, Operation, Outbox, Reply, Resource, ResponseFilters, ServedOn,
-    to_coordinator,
+    Action, Broker, Caller, Operation, Outbox, Reply, Resource, ResponseFilters, to_coordinator,
 };
 use crate::events::controller_call::ControllerCallback;
 use crate::view::auto_create::creation_request_for;
 use crate::view::{View, topics};
-
-pub(super) const API: Api = Api {
-    served_on: ServedOn::Brokers,
-    is_quick: false,
-};
 
 /// Kafka's status `MISSING_INTERNAL_TOPICS`.
 const MISSING_INTERNAL_TOPICS: i8 = 3;

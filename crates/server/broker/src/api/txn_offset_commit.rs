@@ -9,7 +9,7 @@ use milena_protocol::{ErrorResponse, TxnOffsetCommitRequest, TxnOffsetCommitResp
 use milena_replica::{TransactionCheck, Verification, VerificationGuard};
 
 use super::routing::client_request;
-use super::{Api, Broker, Caller, Operation, Outbox, Reply, Resource, ResponseFilters, ServedOn};
+use super::{Broker, Caller, Operation, Outbox, Reply, Resource, ResponseFilters};
 use super::{authorize_topic, remove_unauthorized};
 use crate::events::caller::ClientRequest;
 use crate::events::coordinators::{GroupsEvent, TxnEvent};
@@ -20,11 +20,6 @@ use crate::view::{View, topics};
 
 /// The first version that names topics by id.
 const TOPIC_ID_VERSION_MIN: i16 = 6;
-
-pub(super) const API: Api = Api {
-    served_on: ServedOn::Brokers,
-    is_quick: true,
-};
 
 pub(super) fn handle(
     broker: &Broker,

@@ -4,14 +4,7 @@ use milena_base::ErrorCode;
 use milena_metadata::{GROUP_VERSION, SHARE_VERSION, STREAMS_VERSION, TRANSACTION_VERSION};
 use milena_protocol::{Str, UpdateFeaturesRequest, UpdateFeaturesResponse};
 
-use super::{
-    Api, Broker, Caller, Operation, Outbox, Reply, RequiredAcls, Resource, ServedOn, to_controller,
-};
-
-pub(super) const API: Api = Api {
-    served_on: ServedOn::Both,
-    is_quick: false,
-};
+use super::{Broker, Caller, Operation, Outbox, Reply, RequiredAcls, Resource, to_controller};
 
 /// These features write records that ZooKeeper-based brokers cannot read.
 const KRAFT_ONLY_FEATURES: [&str; 4] = [

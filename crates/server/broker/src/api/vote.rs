@@ -3,12 +3,7 @@
 use milena_protocol::VoteRequest;
 use milena_raft::RaftRequest;
 
-use super::{Api, Broker, Caller, Operation, Outbox, Reply, ServedOn, to_quorum};
-
-pub(super) const API: Api = Api {
-    served_on: ServedOn::Controllers,
-    is_quick: false,
-};
+use super::{Broker, Caller, Operation, Outbox, Reply, to_quorum};
 
 pub(super) fn handle(
     broker: &Broker,

@@ -11,15 +11,10 @@ use milena_protocol::write_txn_markers_response::{
 };
 use milena_protocol::{Str, WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 
-use super::{Api, Broker, Caller, Operation, Outbox, Reply, Resource, ServedOn};
+use super::{Broker, Caller, Operation, Outbox, Reply, Resource};
 use crate::coordinators::markers::WriteMarker;
 use crate::events::coordinators::{Deferred, MarkerCallback};
 use crate::events::reply::ReplyTo;
-
-pub(super) const API: Api = Api {
-    served_on: ServedOn::Brokers,
-    is_quick: false,
-};
 
 pub(super) fn handle(
     broker: &Broker,
