@@ -379,11 +379,6 @@ impl Connection {
     pub fn first_unsent_sequence(&self) -> u64 {
         self.first_sequence
     }
-
-    /// The number of requests whose responses were not sent yet.
-    pub fn in_flight(&self) -> usize {
-        self.response_slots.len()
-    }
 }
 
 /// Wraps a raw SASL token in a request.

@@ -88,7 +88,7 @@ fn later_requests_overtake_a_waiting_fetch_and_responses_stay_ordered() {
         next_sent_bytes(&mut connection).is_none(),
         "nothing is sent for the last"
     );
-    assert_eq!(connection.in_flight(), 0);
+    assert_eq!(connection.requests_in_flight(), 0);
 }
 
 #[test]

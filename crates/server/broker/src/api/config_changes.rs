@@ -12,8 +12,10 @@ use milena_protocol::alter_configs_request::AlterConfigsResource as Replaced;
 use milena_protocol::incremental_alter_configs_request::AlterConfigsResource as Altered;
 use milena_protocol::{ApiKey, ErrorResponse, Str};
 
-use super::{Broker, Caller, Operation, Outbox, Reply, Resource, ResponseFilters};
-use super::{controller_call, remove_unauthorized};
+use super::remove_unauthorized;
+use super::{
+    Broker, Caller, Operation, Outbox, Reply, Resource, ResponseFilters, to_controller_with,
+};
 use crate::view::View;
 use crate::view::configs::overrides;
 use crate::view::settings::ListenerKind;
@@ -146,9 +148,7 @@ pub(super) fn alter_resource_configs<Q: AlterConfigsApi>(
     if request.entries_mut().is_empty() {
         return caller.respond_filtered(Q::Response::default(), filters);
     }
-    let call = controller_call(&broker.view, caller, request, None, filters);
-    out.actions.push(broker.view.route(call));
-    Reply::Parked
+    to_controller_with(broker, caller, request, None, filters, out)
 }
 
 fn duplicate_resources<Q: AlterConfigsApi>(entries: &[Q::Entry]) -> BTreeSet<(i8, Str)> {

@@ -5,9 +5,8 @@ use std::sync::Once;
 use milena_protocol::ConsumerGroupHeartbeatRequest;
 
 use super::disabled_protocols::warn_if_disabled;
-use super::{
-    Action, Broker, Caller, Operation, Outbox, Reply, Resource, ResponseFilters, to_coordinator,
-};
+use super::group_acls::authorize_heartbeat;
+use super::{Action, Broker, Caller, Outbox, Reply, ResponseFilters, to_coordinator};
 
 static DISABLED_WARNING: Once = Once::new();
 
@@ -17,24 +16,11 @@ pub(super) fn handle(
     request: ConsumerGroupHeartbeatRequest,
     out: &mut Outbox,
 ) -> Reply {
-    if let Err(code) = caller.authorize(Operation::Read, Resource::Group(&request.group_id)) {
+    let group = &request.group_id;
+    if let Err(code) = authorize_heartbeat(caller, group, &request.subscribed_topic_names) {
         return caller.reject(&request, code);
     }
-    let mut topics = request.subscribed_topic_names.iter().flatten();
-    if let Err(code) = topics.try_for_each(|topic| caller.authorize_describe(topic)) {
-        return caller.reject(&request, code);
-    }
-    warn_if_disabled(
-        broker,
-        &DISABLED_WARNING,
-        "the consumer protocol",
-        &request.group_id,
-    );
-    to_coordinator(
-        Action::Groups,
-        caller,
-        request,
-        ResponseFilters::default(),
-        out,
-    )
+    warn_if_disabled(broker, &DISABLED_WARNING, "the consumer protocol", group);
+    let filters = ResponseFilters::default();
+    to_coordinator(Action::Groups, caller, request, filters, out)
 }

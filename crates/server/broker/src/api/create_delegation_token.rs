@@ -5,8 +5,8 @@ use milena_base::ErrorCode;
 use milena_protocol::{CreateDelegationTokenRequest, CreateDelegationTokenResponse, Str};
 
 use super::{
-    Broker, Caller, Operation, Outbox, Reply, Resource, ResponseFilters, controller_call,
-    may_request_tokens,
+    Broker, Caller, Operation, Outbox, Reply, Resource, ResponseFilters, may_request_tokens,
+    to_controller_with,
 };
 
 /// The request is authorized here, both on the broker and on the controller that it is forwarded to.
@@ -28,15 +28,8 @@ pub(super) fn handle(
     if let Err(code) = authorized {
         return caller.respond(&error_response(code, owner, caller));
     }
-    let call = controller_call(
-        &broker.view,
-        caller,
-        request,
-        None,
-        ResponseFilters::default(),
-    );
-    out.actions.push(broker.view.route(call));
-    Reply::Parked
+    let filters = ResponseFilters::default();
+    to_controller_with(broker, caller, request, None, filters, out)
 }
 
 fn requested_owner(request: &CreateDelegationTokenRequest) -> Option<Principal> {

@@ -12,7 +12,10 @@ use milena_protocol::{ApiKey, CreateTopicsRequest, CreateTopicsResponse};
 
 use super::milena_keys::extract_from_new_topics;
 use super::routing::is_node_in_zookeeper_mode;
-use super::{Broker, Caller, Operation, Outbox, Reply, RequiredAcls, Resource, ResponseFilters};
+use super::{
+    Broker, Caller, Operation, Outbox, Reply, RequiredAcls, Resource, ResponseFilters,
+    to_controller_with,
+};
 use super::{controller_call, remove_unauthorized_for_controller};
 use crate::events::controller_call::ControllerCallback;
 use crate::view::{View, topics};
@@ -30,9 +33,7 @@ pub(super) fn handle(
     } else {
         RequiredAcls::PerResource(authorize)
     };
-    let call = controller_call(&broker.view, caller, request, Some(required_acls), filters);
-    out.actions.push(broker.view.route(call));
-    Reply::Parked
+    to_controller_with(broker, caller, request, Some(required_acls), filters, out)
 }
 
 /// Requires `CREATE` on the cluster or on this topic.

@@ -51,6 +51,17 @@ pub(super) fn authorize_describe<Q: ErrorResponse, G: GroupDescription>(
     filters
 }
 
+/// Authorizes a heartbeat. It needs `READ` on the group, and `DESCRIBE` on each topic that it subscribes to by name.
+pub(super) fn authorize_heartbeat(
+    caller: &Caller,
+    group: &str,
+    topics: &Option<Vec<Str>>,
+) -> Result<(), ErrorCode> {
+    caller.authorize(Operation::Read, Resource::Group(group))?;
+    let mut topics = topics.iter().flatten();
+    topics.try_for_each(|topic| caller.authorize_describe(topic))
+}
+
 /// Authorizes a request that alters or deletes a group's offsets. It needs an operation on the group, and `READ` on
 /// each topic. Denied topics are removed from the request, and the returned filters add their errors.
 pub(super) fn authorize_offset_change<Q: ErrorResponse, T, A: Send + Sync + 'static>(

@@ -2,9 +2,7 @@
 
 use milena_protocol::HeartbeatRequest;
 
-use super::{
-    Action, Broker, Caller, Operation, Outbox, Reply, Resource, ResponseFilters, to_coordinator,
-};
+use super::{Broker, Caller, Outbox, Reply, to_group};
 
 pub(super) fn handle(
     _: &Broker,
@@ -12,14 +10,5 @@ pub(super) fn handle(
     request: HeartbeatRequest,
     out: &mut Outbox,
 ) -> Reply {
-    if let Err(code) = caller.authorize(Operation::Read, Resource::Group(&request.group_id)) {
-        return caller.reject(&request, code);
-    }
-    to_coordinator(
-        Action::Groups,
-        caller,
-        request,
-        ResponseFilters::default(),
-        out,
-    )
+    to_group(caller, request, |request| &request.group_id, out)
 }

@@ -31,7 +31,6 @@ mod delete_acls;
 mod delete_groups;
 mod delete_records;
 mod delete_share_group_offsets;
-mod delete_share_group_state;
 mod delete_topics;
 mod describe_acls;
 mod describe_client_quotas;
@@ -60,7 +59,6 @@ mod group_acls;
 mod heartbeat;
 mod incremental_alter_configs;
 mod init_producer_id;
-mod initialize_share_group_state;
 mod join_group;
 mod leader_hints;
 mod leave_group;
@@ -77,8 +75,6 @@ mod offset_fetch;
 mod offset_for_leader_epoch;
 mod produce;
 mod push_telemetry;
-mod read_share_group_state;
-mod read_share_group_state_summary;
 mod remove_raft_voter;
 mod renew_delegation_token;
 mod routing;
@@ -89,6 +85,7 @@ mod share_backlog;
 mod share_fetch;
 mod share_group_describe;
 mod share_group_heartbeat;
+mod share_group_state;
 mod streams_group_describe;
 mod streams_group_heartbeat;
 mod streams_group_topology_description_update;
@@ -100,7 +97,6 @@ mod unregister_controller;
 mod update_features;
 mod update_raft_voter;
 mod vote;
-mod write_share_group_state;
 mod write_txn_markers;
 
 use milena_connection::IncomingRequest;
@@ -115,8 +111,8 @@ use crate::view::View;
 use crate::view::settings::ListenerKind;
 use routing::{
     authorize_topic, controller_call, may_request_tokens, remove_unauthorized,
-    remove_unauthorized_for_controller, remove_unauthorized_with, to_controller, to_coordinator,
-    to_quorum, to_share_state,
+    remove_unauthorized_for_controller, remove_unauthorized_with, to_controller,
+    to_controller_with, to_coordinator, to_group, to_quorum,
 };
 
 /// The listeners that serve an API.
@@ -127,8 +123,9 @@ enum ServedOn {
     Both,
 }
 
+/// A row names the request type if several APIs share the handler.
 macro_rules! apis {
-    ($($key:ident => $module:ident on $served_on:ident,)*) => {
+    ($($key:ident => $module:ident $(<$request:ident>)? on $served_on:ident,)*) => {
         fn served_on(key: ApiKey) -> ServedOn {
             match key {
                 $(ApiKey::$key => ServedOn::$served_on,)*
@@ -137,13 +134,13 @@ macro_rules! apis {
 
         fn request_schema(key: ApiKey) -> &'static Schema {
             match key {
-                $(ApiKey::$key => schema_of($module::handle),)*
+                $(ApiKey::$key => schema_of($module::handle$(::<milena_protocol::$request>)?),)*
             }
         }
 
         fn dispatch(broker: &Broker, caller: &Caller, incoming: IncomingRequest, out: &mut Outbox) -> Reply {
             match incoming.api {
-                $(ApiKey::$key => run($module::handle, broker, caller, incoming, out),)*
+                $(ApiKey::$key => run($module::handle$(::<milena_protocol::$request>)?, broker, caller, incoming, out),)*
             }
         }
     };
@@ -229,11 +226,11 @@ apis! {
     UpdateRaftVoter => update_raft_voter on Controllers,
     ShareGroupHeartbeat => share_group_heartbeat on Brokers,
     ShareGroupDescribe => share_group_describe on Brokers,
-    InitializeShareGroupState => initialize_share_group_state on Brokers,
-    ReadShareGroupState => read_share_group_state on Brokers,
-    WriteShareGroupState => write_share_group_state on Brokers,
-    DeleteShareGroupState => delete_share_group_state on Brokers,
-    ReadShareGroupStateSummary => read_share_group_state_summary on Brokers,
+    InitializeShareGroupState => share_group_state<InitializeShareGroupStateRequest> on Brokers,
+    ReadShareGroupState => share_group_state<ReadShareGroupStateRequest> on Brokers,
+    WriteShareGroupState => share_group_state<WriteShareGroupStateRequest> on Brokers,
+    DeleteShareGroupState => share_group_state<DeleteShareGroupStateRequest> on Brokers,
+    ReadShareGroupStateSummary => share_group_state<ReadShareGroupStateSummaryRequest> on Brokers,
     StreamsGroupHeartbeat => streams_group_heartbeat on Brokers,
     StreamsGroupDescribe => streams_group_describe on Brokers,
     DescribeShareGroupOffsets => describe_share_group_offsets on Brokers,

@@ -470,10 +470,7 @@ impl<'a> ProduceHandler<'a> {
         };
         let options = self.check_options(hosted);
         let batch = single_batch(bytes, &options)?;
-        hosted.partition.leader_view()?;
-        if self.broker.view.is_replaced(&hosted.partition) {
-            return Err(ErrorCode::NotLeaderOrFollower.into());
-        }
+        self.broker.view.check_leader(&hosted.partition)?;
         let (header, bytes) = (*batch.header(), batch.bytes().len());
         let result = match self.acks {
             -1..=1 => check_single(batch, &options, self.now.wall).map_err(PartitionError::from),

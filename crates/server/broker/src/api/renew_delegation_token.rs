@@ -3,7 +3,9 @@
 use milena_base::ErrorCode;
 use milena_protocol::{RenewDelegationTokenRequest, RenewDelegationTokenResponse};
 
-use super::{Broker, Caller, Outbox, Reply, ResponseFilters, controller_call, may_request_tokens};
+use super::{
+    Broker, Caller, Outbox, Reply, ResponseFilters, may_request_tokens, to_controller_with,
+};
 
 pub(super) fn handle(
     broker: &Broker,
@@ -18,13 +20,6 @@ pub(super) fn handle(
             ..RenewDelegationTokenResponse::default()
         });
     }
-    let call = controller_call(
-        &broker.view,
-        caller,
-        request,
-        None,
-        ResponseFilters::default(),
-    );
-    out.actions.push(broker.view.route(call));
-    Reply::Parked
+    let filters = ResponseFilters::default();
+    to_controller_with(broker, caller, request, None, filters, out)
 }

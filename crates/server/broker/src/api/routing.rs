@@ -6,9 +6,9 @@ use milena_base::{ErrorCode, Instant, Uuid};
 use milena_config::SecurityProtocol;
 use milena_controller::{ControllerRequest, ControllerResponse, RequestContext};
 use milena_coordinator as coordinator;
+use milena_group::GroupShard;
 use milena_protocol::{ErrorResponse, Request, Str};
 use milena_raft::RaftRequest;
-use milena_share::ShareShard;
 
 use super::is_quick;
 use crate::broker::Broker;
@@ -49,22 +49,18 @@ pub(super) fn to_coordinator<K: CoordinatorKind>(
     Reply::Parked
 }
 
-/// Routes a request to the share coordinator. Only brokers are authorized to send these.
-pub(super) fn to_share_state(
+/// Routes a member's request to the coordinator of its group. It requires `READ` on the group.
+pub(super) fn to_group<Q: ErrorResponse + coordinator::Request<GroupShard>>(
     caller: &Caller,
-    request: impl ErrorResponse + coordinator::Request<ShareShard>,
+    request: Q,
+    group: fn(&Q) -> &Str,
     out: &mut Outbox,
 ) -> Reply {
-    match caller.authorize(Operation::ClusterAction, Resource::Cluster) {
-        Ok(()) => to_coordinator(
-            Action::ShareState,
-            caller,
-            request,
-            ResponseFilters::default(),
-            out,
-        ),
-        Err(code) => caller.reject(&request, code),
+    if let Err(code) = caller.authorize(Operation::Read, Resource::Group(group(&request))) {
+        return caller.reject(&request, code);
     }
+    let filters = ResponseFilters::default();
+    to_coordinator(Action::Groups, caller, request, filters, out)
 }
 
 /// Routes a request to the active controller, which responds once the resulting records are committed.
@@ -75,13 +71,20 @@ pub(super) fn to_controller(
     required_acls: RequiredAcls,
     out: &mut Outbox,
 ) -> Reply {
-    let call = controller_call(
-        &broker.view,
-        caller,
-        request,
-        Some(required_acls),
-        ResponseFilters::default(),
-    );
+    let filters = ResponseFilters::default();
+    to_controller_with(broker, caller, request, Some(required_acls), filters, out)
+}
+
+/// Like `to_controller`, with filters for the response. Without `required_acls`, the handler authorizes the request.
+pub(super) fn to_controller_with(
+    broker: &Broker,
+    caller: &Caller,
+    request: impl Into<ControllerRequest>,
+    required_acls: Option<RequiredAcls>,
+    filters: ResponseFilters,
+    out: &mut Outbox,
+) -> Reply {
+    let call = controller_call(&broker.view, caller, request, required_acls, filters);
     out.actions.push(broker.view.route(call));
     Reply::Parked
 }

@@ -45,7 +45,7 @@ pub(super) fn handle(
         partitions.map(|partition| {
             let id = TopicIdPartition::new(topic.topic_id, partition.partition_index);
             let batches = partition.acknowledgement_batches.iter();
-            let batches = batches.map(|batch| AckBatch {
+            let batches = batches.map(|batch| Acknowledgement {
                 first: batch.first_offset,
                 last: batch.last_offset,
                 types: &batch.acknowledge_types,
@@ -167,18 +167,11 @@ fn authorize_partition(
     caller.authorize(Operation::Read, Resource::Topic(&name))
 }
 
-/// An acknowledgement batch of a ShareFetch or ShareAcknowledge request.
-pub(super) struct AckBatch<'a> {
-    pub first: i64,
-    pub last: i64,
-    pub types: &'a [i8],
-}
-
 /// Removes acknowledgements that are invalid or refer to topics that the caller may not read.
 pub(super) fn validate_batches<'a>(
     caller: &Caller,
     broker: &Broker,
-    ack_batches: Vec<(TopicIdPartition, Vec<AckBatch<'a>>)>,
+    ack_batches: Vec<(TopicIdPartition, Vec<Acknowledgement<'a>>)>,
     is_renew: bool,
 ) -> (Vec<PartitionAcks<'a>>, PartitionErrors) {
     let (mut acks, mut errors) = (Vec::new(), Vec::new());
@@ -194,24 +187,13 @@ pub(super) fn validate_batches<'a>(
                     errors.push((id, ErrorCode::UnknownTopicOrPartition));
                 }
             }
-            Ok(()) => {
-                let ack_batches = batches.iter().map(|batch| Acknowledgement {
-                    first: batch.first,
-                    last: batch.last,
-                    types: batch.types,
-                });
-                let ack_batches = ack_batches.collect();
-                acks.push(PartitionAcks {
-                    id,
-                    acks: ack_batches,
-                });
-            }
+            Ok(()) => acks.push(PartitionAcks { id, acks: batches }),
         }
     }
     (acks, errors)
 }
 
-fn check_ack_batches(batches: &[AckBatch<'_>], is_renew: bool) -> Result<(), ErrorCode> {
+fn check_ack_batches(batches: &[Acknowledgement<'_>], is_renew: bool) -> Result<(), ErrorCode> {
     let ack_type_max = if is_renew {
         acknowledge_type::RENEW
     } else {

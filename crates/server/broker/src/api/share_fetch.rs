@@ -12,9 +12,10 @@ use milena_protocol::share_fetch_response::{
     AcquiredRecords, LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareFetchableTopicResponse,
 };
 use milena_protocol::{Records, ShareFetchRequest, ShareFetchResponse};
+use milena_share::Acknowledgement;
 
 use super::share_acknowledge::{
-    AckBatch, authorize_partitions, check_caller, current_leader, validate_batches,
+    authorize_partitions, check_caller, current_leader, validate_batches,
 };
 use super::{Broker, Caller, Outbox, Reply};
 use crate::events::reply::ReplyTo;
@@ -74,7 +75,7 @@ pub(super) fn handle(
         partitions.map(|partition| {
             let id = TopicIdPartition::new(topic.topic_id, partition.partition_index);
             let batches = partition.acknowledgement_batches.iter();
-            let batches = batches.map(|batch| AckBatch {
+            let batches = batches.map(|batch| Acknowledgement {
                 first: batch.first_offset,
                 last: batch.last_offset,
                 types: &batch.acknowledge_types,

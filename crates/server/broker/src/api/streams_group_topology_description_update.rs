@@ -2,9 +2,7 @@
 
 use milena_protocol::StreamsGroupTopologyDescriptionUpdateRequest;
 
-use super::{
-    Action, Broker, Caller, Operation, Outbox, Reply, Resource, ResponseFilters, to_coordinator,
-};
+use super::{Broker, Caller, Outbox, Reply, to_group};
 
 pub(super) fn handle(
     _: &Broker,
@@ -12,14 +10,5 @@ pub(super) fn handle(
     request: StreamsGroupTopologyDescriptionUpdateRequest,
     out: &mut Outbox,
 ) -> Reply {
-    match caller.authorize(Operation::Read, Resource::Group(&request.group_id)) {
-        Ok(()) => to_coordinator(
-            Action::Groups,
-            caller,
-            request,
-            ResponseFilters::default(),
-            out,
-        ),
-        Err(code) => caller.reject(&request, code),
-    }
+    to_group(caller, request, |request| &request.group_id, out)
 }

@@ -612,9 +612,8 @@ impl ShareLeader {
         let partitions = &self.waiting.partitions;
         let hosted = partitions.hosted_if_open(self.id);
         let hosted = hosted.ok_or_else(|| partitions.view.not_hosted_error(self.id))?;
-        let epoch = hosted.partition.leader_view()?.leader_epoch;
-        let is_replaced = partitions.view.is_replaced(&hosted.partition);
-        if epoch == self.epoch && Arc::ptr_eq(&hosted, &self.hosted) && !is_replaced {
+        let epoch = partitions.view.check_leader(&hosted.partition)?;
+        if epoch == self.epoch && Arc::ptr_eq(&hosted, &self.hosted) {
             Ok(())
         } else {
             Err(ErrorCode::NotLeaderOrFollower)

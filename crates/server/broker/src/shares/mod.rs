@@ -70,10 +70,11 @@ impl Shares {
         out: &mut Outbox,
     ) -> Result<Arc<ShareLeader>, ErrorCode> {
         let hosted = self.waiting.partitions.find(id)?;
-        let epoch = hosted.partition.leader_view()?.leader_epoch;
-        if self.waiting.partitions.view.is_replaced(&hosted.partition) {
-            return Err(ErrorCode::NotLeaderOrFollower);
-        }
+        let epoch = self
+            .waiting
+            .partitions
+            .view
+            .check_leader(&hosted.partition)?;
         let share_partition = SharePartition::new(group, id.topic_id, id.partition);
         let mut leaders = self.registry.leaders();
         let existing = leaders.get(&share_partition);

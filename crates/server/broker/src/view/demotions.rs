@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
-use milena_base::{BrokerId, TopicIdPartition};
+use milena_base::{BrokerId, Epoch, ErrorCode, TopicIdPartition};
 use milena_config::keys;
 use milena_metadata::{Demotions, Image, Partition};
 use tracing::{info, warn};
@@ -147,6 +147,18 @@ impl View {
     ) -> LeaderAndEpoch {
         let published = (partition.leader, partition.leader_epoch);
         self.leader_after(id, published.1).unwrap_or(published)
+    }
+
+    /// The epoch in which a replica leads. Fails if it is not the leader, or has been replaced.
+    pub(crate) fn check_leader(
+        &self,
+        replica: &milena_replica::Partition,
+    ) -> Result<Epoch, ErrorCode> {
+        let epoch = replica.leader_view()?.leader_epoch;
+        if self.is_replaced(replica) {
+            return Err(ErrorCode::NotLeaderOrFollower);
+        }
+        Ok(epoch)
     }
 
     /// Whether a replica has the role of leader, although a peer has named its successor.

@@ -1,0 +1,24 @@
+//! InitializeShareGroupState, ReadShareGroupState, WriteShareGroupState, DeleteShareGroupState and
+//! ReadShareGroupStateSummary (KIP-932): the requests of group coordinators and partition leaders to the share
+//! coordinator. `store/` in `share` has a file for each.
+
+use milena_protocol::ErrorResponse;
+use milena_share::StateRequest;
+
+use super::{
+    Action, Broker, Caller, Operation, Outbox, Reply, Resource, ResponseFilters, to_coordinator,
+};
+
+/// Only brokers are authorized to send these requests.
+pub(super) fn handle<Q: StateRequest + ErrorResponse>(
+    _: &Broker,
+    caller: &Caller,
+    request: Q,
+    out: &mut Outbox,
+) -> Reply {
+    if let Err(code) = caller.authorize(Operation::ClusterAction, Resource::Cluster) {
+        return caller.reject(&request, code);
+    }
+    let filters = ResponseFilters::default();
+    to_coordinator(Action::ShareState, caller, request, filters, out)
+}
