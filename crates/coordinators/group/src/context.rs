@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use milena_base::{Epoch, Instant, Now, TopicIdPartition};
+use milena_base::{Epoch, Now, TopicIdPartition};
 use milena_protocol::Str;
 
 pub(crate) type ShardContext<'a> = milena_coordinator::ShardContext<'a, Timer, StateTask>;
@@ -67,7 +67,19 @@ pub(crate) fn is_assignment_due(last_assignment_ms: i64, interval_ms: i32, now: 
     last_assignment_ms == 0 || now.ms_after(last_assignment_ms) >= i64::from(interval_ms)
 }
 
-/// A future instant. A negative delay is treated as zero.
-pub(crate) fn deadline_after_ms(now: Now, delay_ms: i32) -> Instant {
-    now.mono + Duration::from_millis(u64::try_from(delay_ms).unwrap_or(0))
+/// Sets or moves a timer. A negative delay is treated as zero.
+pub(crate) fn schedule_after(timer: Timer, delay_ms: i32, context: &mut ShardContext<'_>) {
+    let delay = Duration::from_millis(u64::try_from(delay_ms).unwrap_or(0));
+    context.schedule(timer, context.now.mono + delay);
+}
+
+/// Restarts a member's session timeout.
+pub(crate) fn schedule_session(
+    group_id: &Str,
+    member_id: &Str,
+    timeout_ms: i32,
+    context: &mut ShardContext<'_>,
+) {
+    let timer = Timer::Session(group_id.clone(), member_id.clone());
+    schedule_after(timer, timeout_ms, context);
 }

@@ -1,5 +1,6 @@
 //! The interface common to all group types. It is sufficient for ListGroups, DeleteGroups and the offset APIs.
 
+use imbl::OrdMap;
 use milena_base::{ApiError, ErrorCode, Instant};
 use milena_protocol::offset_commit_request::OffsetCommitRequestPartition;
 use milena_protocol::offset_fetch_request::OffsetFetchRequestGroup;
@@ -58,12 +59,14 @@ impl CommitAttempt<'_> {
     }
 }
 
-/// The operations common to all group types.
+/// The operations common to all group types. The defaults are those of consumer and streams groups.
 pub(crate) trait GroupKind {
     /// The type name used in ListGroups.
     fn type_name(&self) -> &'static str;
 
-    fn protocol_type(&self) -> Str;
+    fn protocol_type(&self) -> Str {
+        self.type_name().into()
+    }
 
     fn state_name(&self) -> &'static str;
 
@@ -77,13 +80,22 @@ pub(crate) trait GroupKind {
     /// Whether a topic's offsets are in use.
     fn is_subscribed_to(&self, topic: &Str) -> bool;
 
-    /// When offset retention starts, or `None` if offsets cannot expire now.
-    fn retention_start(&self) -> Option<RetentionStart>;
+    /// When offset retention starts, or `None` if offsets cannot expire now. Subscribed topics are checked separately.
+    fn retention_start(&self) -> Option<RetentionStart> {
+        Some(RetentionStart::Commit)
+    }
 
     /// Whether the group may be deleted once it has no offsets.
-    fn may_expire(&self) -> bool;
+    fn may_expire(&self) -> bool {
+        self.member_count() == 0
+    }
 
-    fn validate_delete(&self) -> Result<(), ErrorCode>;
+    fn validate_delete(&self) -> Result<(), ErrorCode> {
+        match self.member_count() {
+            0 => Ok(()),
+            _ => Err(ErrorCode::NonEmptyGroup),
+        }
+    }
 
     fn validate_offset_delete(&self) -> Result<(), ErrorCode> {
         Ok(())
@@ -97,6 +109,25 @@ pub(crate) trait GroupKind {
 
     /// The tombstones that delete the group.
     fn tombstones(&self, id: &Str, records: &mut Vec<GroupRecord>);
+}
+
+/// How often each name is used. Invariant: no count is 0.
+pub(crate) type CountsByName = OrdMap<Str, usize>;
+
+pub(crate) fn update_count(counts: &mut CountsByName, name: Option<&Str>, increment: bool) {
+    let Some(name) = name else {
+        return;
+    };
+    let count = counts.get(name).copied().unwrap_or(0);
+    let count = if increment {
+        count + 1
+    } else {
+        count.saturating_sub(1)
+    };
+    match count {
+        0 => counts.remove(name),
+        count => counts.insert(name.clone(), count),
+    };
 }
 
 pub(crate) fn reject<T>(code: ErrorCode, message: impl Into<String>) -> Result<T, ApiError> {

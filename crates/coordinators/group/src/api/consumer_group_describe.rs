@@ -6,8 +6,7 @@ use milena_protocol::{
     ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, ErrorResponse, Str,
 };
 
-use super::GroupCoordinator;
-use super::describe::DescribeGroup;
+use super::{GroupCoordinator, describe};
 use crate::shard::{CommittedState, GroupShard};
 
 impl Request<GroupShard> for ConsumerGroupDescribeRequest {
@@ -26,27 +25,17 @@ impl Request<GroupShard> for ConsumerGroupDescribeRequest {
             return dispatcher
                 .respond(reply_to, self.error_response(ErrorCode::UnsupportedVersion));
         }
-        let describe = |id: Str| {
-            let find_group = |shard: &GroupShard, committed: &CommittedState, id: &Str| {
-                let group = committed.consumer_groups.get(id)?;
-                Some(shard.consumer_manager.describe(group))
-            };
-            let kind = "consumer";
-            (
-                dispatcher.shard_of(&id),
-                DescribeGroup {
-                    id,
-                    kind,
-                    find_group,
-                },
-            )
+        let find_group = |shard: &GroupShard, committed: &CommittedState, id: &Str| {
+            let group = committed.consumer_groups.get(id)?;
+            Some(shard.consumer_manager.describe(group))
         };
-        let operations = self.group_ids.into_iter().map(describe).collect();
         let compose = |groups| ConsumerGroupDescribeResponse {
             groups,
             ..Default::default()
         };
-        // A request may name every group, so the response is built off this mailbox to avoid delaying heartbeats.
-        dispatcher.dispatch_each_offloaded(reply_to, operations, compose, now);
+        let ids = self.group_ids;
+        describe::dispatch(
+            ids, "consumer", find_group, compose, dispatcher, reply_to, now,
+        );
     }
 }

@@ -1,21 +1,46 @@
 //! Code shared by the describe APIs of all group types: the lookup, and the error for a missing group.
 
-use milena_base::ErrorCode;
-use milena_coordinator::{ReplyHandle, ShardOperation};
+use milena_base::{ErrorCode, Now};
+use milena_coordinator::{ReplyHandle, Response, ShardOperation};
 use milena_protocol::{
     Failable, Str, consumer_group_describe_response as consumer,
     share_group_describe_response as share, streams_group_describe_response as streams,
 };
 
+use super::GroupCoordinator;
 use crate::context::ShardContext;
 use crate::shard::{CommittedState, GroupShard, Write};
 
-pub(super) struct DescribeGroup<F> {
-    pub id: Str,
-    /// The group type for error messages such as "is not a share group".
-    pub kind: &'static str,
-    /// Returns the committed group, or `None` if there is no group of this type.
-    pub find_group: F,
+/// Describes each group in its shard. `kind` is the group type for error messages such as "is not a share group".
+/// `find_group` returns the committed group, or `None` if there is no group of this type.
+pub(super) fn dispatch<D: Described, A: Response, To>(
+    ids: Vec<Str>,
+    kind: &'static str,
+    find_group: impl Fn(&GroupShard, &CommittedState, &Str) -> Option<D> + Copy + Send + 'static,
+    compose: fn(Vec<D>) -> A,
+    dispatcher: &mut GroupCoordinator<To>,
+    reply_to: To,
+    now: Now,
+) {
+    let describe = |id: Str| {
+        (
+            dispatcher.shard_of(&id),
+            DescribeGroup {
+                id,
+                kind,
+                find_group,
+            },
+        )
+    };
+    let operations = ids.into_iter().map(describe).collect();
+    // A request may name every group, so the response is built off this mailbox to avoid delaying heartbeats.
+    dispatcher.dispatch_each_offloaded(reply_to, operations, compose, now);
+}
+
+struct DescribeGroup<F> {
+    id: Str,
+    kind: &'static str,
+    find_group: F,
 }
 
 /// A group's entry in a describe response.

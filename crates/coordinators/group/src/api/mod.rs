@@ -13,6 +13,7 @@ mod heartbeat;
 mod join_group;
 mod leave_group;
 mod list_groups;
+mod member_request;
 mod merge;
 mod offset_commit;
 mod offset_delete;

@@ -4,8 +4,7 @@ use milena_base::{ErrorCode, Now};
 use milena_coordinator::{Request, RequestContext};
 use milena_protocol::{ErrorResponse, ShareGroupDescribeRequest, ShareGroupDescribeResponse, Str};
 
-use super::GroupCoordinator;
-use super::describe::DescribeGroup;
+use super::{GroupCoordinator, describe};
 use crate::shard::{CommittedState, GroupShard};
 
 impl Request<GroupShard> for ShareGroupDescribeRequest {
@@ -24,27 +23,15 @@ impl Request<GroupShard> for ShareGroupDescribeRequest {
             return dispatcher
                 .respond(reply_to, self.error_response(ErrorCode::UnsupportedVersion));
         }
-        let describe = |id: Str| {
-            let find_group = |shard: &GroupShard, committed: &CommittedState, id: &Str| {
-                let group = committed.share_groups.get(id)?;
-                Some(group.describe(&*shard.topics))
-            };
-            let kind = "share";
-            (
-                dispatcher.shard_of(&id),
-                DescribeGroup {
-                    id,
-                    kind,
-                    find_group,
-                },
-            )
+        let find_group = |shard: &GroupShard, committed: &CommittedState, id: &Str| {
+            let group = committed.share_groups.get(id)?;
+            Some(group.describe(&*shard.topics))
         };
-        let operations = self.group_ids.into_iter().map(describe).collect();
         let compose = |groups| ShareGroupDescribeResponse {
             groups,
             ..Default::default()
         };
-        // A request may name every group, so the response is built off this mailbox to avoid delaying heartbeats.
-        dispatcher.dispatch_each_offloaded(reply_to, operations, compose, now);
+        let ids = self.group_ids;
+        describe::dispatch(ids, "share", find_group, compose, dispatcher, reply_to, now);
     }
 }

@@ -1,17 +1,19 @@
 //! ShareGroupHeartbeat: a member joins a share group, keeps its session alive, or leaves. The member generates its own
 //! id.
 
-use milena_base::{ApiError, ErrorCode, Now};
-use milena_coordinator::{ReplyHandle, Request, RequestContext, ShardOperation};
-use milena_protocol::{
-    ErrorResponse, ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse, Str,
-};
+use std::sync::Arc;
+
+use milena_base::{ApiError, Now};
+use milena_coordinator::{Request, RequestContext};
+use milena_protocol::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse, Str};
 
 use super::GroupCoordinator;
+use super::member_request::{self, MemberRequest, is_blank, is_present_but_blank};
 use crate::context::ShardContext;
-use crate::kind::reject;
+use crate::kind::unknown_member_error;
 use crate::shard::{GroupShard, PostWriteAction, Write};
-use crate::share::{JOIN_EPOCH, LEAVE_EPOCH};
+use crate::share::{self, JOIN_EPOCH, LEAVE_EPOCH, ShareGroup, ShareGroups};
+use crate::topics::Topics;
 
 /// The length of a UUID in Java's string form.
 const MEMBER_ID_CHARS_MAX: usize = 36;
@@ -28,116 +30,74 @@ impl Request<GroupShard> for ShareGroupHeartbeatRequest {
         context: RequestContext,
         now: Now,
     ) {
-        if !dispatcher.shared().topics.share_groups_enabled() {
-            return dispatcher
-                .respond(reply_to, self.error_response(ErrorCode::UnsupportedVersion));
-        }
-        if let Some(reason) = validation_error(&self) {
-            let response = error_response(ErrorCode::InvalidRequest, Some(reason.into()));
-            return dispatcher.respond(reply_to, response);
-        }
-        let shard = dispatcher.shard_of(&self.group_id);
-        let operation = Heartbeat {
-            context,
-            request: self,
-        };
-        dispatcher.dispatch(reply_to, shard, operation, now);
+        member_request::dispatch(self, dispatcher, reply_to, context, now);
     }
 }
 
-fn validation_error(request: &ShareGroupHeartbeatRequest) -> Option<&'static str> {
-    let is_empty = |text: &str| text.trim().is_empty();
-    let topics = request.subscribed_topic_names.as_ref();
-    match request {
-        _ if is_empty(&request.member_id) => Some("MemberId can't be empty."),
-        _ if request.member_id.encode_utf16().count() > MEMBER_ID_CHARS_MAX => {
-            Some("MemberId can't have more than 36 characters.")
-        }
-        _ if is_empty(&request.group_id) => Some("GroupId can't be empty."),
-        _ if request.rack_id.as_deref().is_some_and(is_empty) => Some("RackId can't be empty."),
-        _ if request.member_epoch == JOIN_EPOCH && topics.is_none_or(Vec::is_empty) => {
-            Some("SubscribedTopicNames must be set in first request.")
-        }
-        _ if request.member_epoch < LEAVE_EPOCH => Some("MemberEpoch is invalid."),
-        _ => None,
-    }
-}
-
-fn error_response(error: ErrorCode, message: Option<String>) -> ShareGroupHeartbeatResponse {
-    ShareGroupHeartbeatResponse {
-        error_code: error.code(),
-        error_message: message.map(Str::from),
-        ..Default::default()
-    }
-}
-
-struct Heartbeat {
-    context: RequestContext,
-    request: ShareGroupHeartbeatRequest,
-}
-
-impl ShardOperation<GroupShard> for Heartbeat {
+impl MemberRequest for ShareGroupHeartbeatRequest {
     type Output = ShareGroupHeartbeatResponse;
 
-    fn decide(
-        self,
-        shard: &mut GroupShard,
-        reply_handle: ReplyHandle<ShareGroupHeartbeatResponse>,
-        context: &mut ShardContext<'_>,
-    ) -> Option<Write> {
-        let result = match self.request.member_epoch {
-            LEAVE_EPOCH => self.leave(shard, context),
-            _ => self.heartbeat(shard, context),
-        };
-        let (write, response) = result.unwrap_or_else(|rejection| {
-            let response = error_response(rejection.code, rejection.message);
-            (Write::new(Vec::new()), response)
-        });
-        Some(write.respond(reply_handle, response))
+    fn is_enabled(topics: &dyn Topics) -> bool {
+        topics.share_groups_enabled()
     }
 
-    fn reject(self, error: ErrorCode) -> ShareGroupHeartbeatResponse {
-        self.request.error_response(error)
+    fn validation_error(&self, _: i16) -> Option<&'static str> {
+        let topics = self.subscribed_topic_names.as_ref();
+        match self {
+            _ if is_blank(&self.member_id) => Some("MemberId can't be empty."),
+            _ if self.member_id.encode_utf16().count() > MEMBER_ID_CHARS_MAX => {
+                Some("MemberId can't have more than 36 characters.")
+            }
+            _ if is_blank(&self.group_id) => Some("GroupId can't be empty."),
+            _ if is_present_but_blank(&self.rack_id) => Some("RackId can't be empty."),
+            _ if self.member_epoch == JOIN_EPOCH && topics.is_none_or(Vec::is_empty) => {
+                Some("SubscribedTopicNames must be set in first request.")
+            }
+            _ if self.member_epoch < LEAVE_EPOCH => Some("MemberEpoch is invalid."),
+            _ => None,
+        }
+    }
+
+    fn apply(
+        &self,
+        shard: &mut GroupShard,
+        request_context: &RequestContext,
+        context: &mut ShardContext<'_>,
+    ) -> Result<(Write, Self::Output), ApiError> {
+        let is_joining = self.member_epoch == JOIN_EPOCH;
+        let group = shard.get_or_create_share_group(&self.group_id, is_joining)?;
+        let manager = &mut shard.share_manager;
+        let (write, response) = match self.member_epoch {
+            LEAVE_EPOCH => leave(manager, &group, &self.member_id, context)?,
+            _ => manager.heartbeat(&group, request_context, self, context)?,
+        };
+        let write = write.map_post_write_action(PostWriteAction::Share);
+        Ok((write, response))
+    }
+
+    fn error_output(error: ApiError) -> Self::Output {
+        ShareGroupHeartbeatResponse {
+            error_code: error.code.code(),
+            error_message: error.message.map(Str::from),
+            ..Default::default()
+        }
     }
 }
 
-impl Heartbeat {
-    fn heartbeat(
-        &self,
-        shard: &mut GroupShard,
-        context: &mut ShardContext<'_>,
-    ) -> Result<(Write, ShareGroupHeartbeatResponse), ApiError> {
-        let is_joining = self.request.member_epoch == JOIN_EPOCH;
-        let group = shard.get_or_create_share_group(&self.request.group_id, is_joining)?;
-        let share = &mut shard.share_manager;
-        let (write, response) = share.heartbeat(&group, &self.context, &self.request, context)?;
-        Ok((
-            write.map_post_write_action(PostWriteAction::Share),
-            response,
-        ))
-    }
-
-    fn leave(
-        &self,
-        shard: &mut GroupShard,
-        context: &mut ShardContext<'_>,
-    ) -> Result<(Write, ShareGroupHeartbeatResponse), ApiError> {
-        let id = &self.request.member_id;
-        let group = shard.get_or_create_share_group(&self.request.group_id, false)?;
-        let Some(member) = group.members.get(id) else {
-            let reason = format!("Member {id} is not a member of group {}.", group.id);
-            return reject(ErrorCode::UnknownMemberId, reason);
-        };
-        tracing::debug!(group = %group.id, member = %id, "member leaves the share group");
-        let write = shard.share_manager.remove_member(&group, member, context);
-        let response = ShareGroupHeartbeatResponse {
-            member_id: Some(id.clone()),
-            member_epoch: self.request.member_epoch,
-            ..Default::default()
-        };
-        Ok((
-            write.map_post_write_action(PostWriteAction::Share),
-            response,
-        ))
-    }
+fn leave(
+    manager: &mut ShareGroups,
+    group: &Arc<ShareGroup>,
+    id: &Str,
+    context: &mut ShardContext<'_>,
+) -> Result<(share::Write, ShareGroupHeartbeatResponse), ApiError> {
+    let Some(member) = group.members.get(id) else {
+        return unknown_member_error(id, &group.id);
+    };
+    tracing::debug!(group = %group.id, member = %id, "member leaves the share group");
+    let response = ShareGroupHeartbeatResponse {
+        member_id: Some(id.clone()),
+        member_epoch: LEAVE_EPOCH,
+        ..Default::default()
+    };
+    Ok((manager.remove_member(group, member, context), response))
 }

@@ -6,8 +6,7 @@ use milena_protocol::{
     ErrorResponse, Str, StreamsGroupDescribeRequest, StreamsGroupDescribeResponse,
 };
 
-use super::GroupCoordinator;
-use super::describe::DescribeGroup;
+use super::{GroupCoordinator, describe};
 use crate::shard::{CommittedState, GroupShard};
 
 impl Request<GroupShard> for StreamsGroupDescribeRequest {
@@ -27,27 +26,17 @@ impl Request<GroupShard> for StreamsGroupDescribeRequest {
                 .respond(reply_to, self.error_response(ErrorCode::UnsupportedVersion));
         }
         let with_description = self.include_topology_description;
-        let describe = |id: Str| {
-            let find_group = move |shard: &GroupShard, committed: &CommittedState, id: &Str| {
-                let group = committed.streams_groups.get(id)?;
-                Some(shard.streams_manager.describe(group, with_description))
-            };
-            let kind = "streams";
-            (
-                dispatcher.shard_of(&id),
-                DescribeGroup {
-                    id,
-                    kind,
-                    find_group,
-                },
-            )
+        let find_group = move |shard: &GroupShard, committed: &CommittedState, id: &Str| {
+            let group = committed.streams_groups.get(id)?;
+            Some(shard.streams_manager.describe(group, with_description))
         };
-        let operations = self.group_ids.into_iter().map(describe).collect();
         let compose = |groups| StreamsGroupDescribeResponse {
             groups,
             ..Default::default()
         };
-        // A request may name every group, so the response is built off this mailbox to avoid delaying heartbeats.
-        dispatcher.dispatch_each_offloaded(reply_to, operations, compose, now);
+        let ids = self.group_ids;
+        describe::dispatch(
+            ids, "streams", find_group, compose, dispatcher, reply_to, now,
+        );
     }
 }

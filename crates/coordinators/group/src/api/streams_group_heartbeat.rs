@@ -1,16 +1,18 @@
 //! StreamsGroupHeartbeat: a member joins a streams group with its topology, reports its tasks, or leaves. v1: the
 //! response can request a topology description and reports missing client tags.
 
-use milena_base::{ApiError, ErrorCode, Now};
-use milena_coordinator::{ReplyHandle, Request, RequestContext, ShardOperation};
+use milena_base::{ApiError, Now};
+use milena_coordinator::{Request, RequestContext};
+use milena_protocol::StreamsGroupHeartbeatRequest;
 use milena_protocol::streams_group_heartbeat_request::TaskIds;
-use milena_protocol::{ErrorResponse, Str, StreamsGroupHeartbeatRequest};
 
 use super::GroupCoordinator;
+use super::member_request::{self, MemberRequest, is_blank, is_present_but_blank};
 use crate::context::ShardContext;
 use crate::shard::streams::to_shard_write;
 use crate::shard::{GroupShard, Write};
 use crate::streams::{JOIN_EPOCH, LEAVE_EPOCH, LEAVE_STATIC_EPOCH, StreamsHeartbeatResult};
+use crate::topics::Topics;
 
 impl Request<GroupShard> for StreamsGroupHeartbeatRequest {
     fn routing_id(&self) -> Option<&str> {
@@ -24,53 +26,58 @@ impl Request<GroupShard> for StreamsGroupHeartbeatRequest {
         context: RequestContext,
         now: Now,
     ) {
-        if !dispatcher.shared().topics.streams_groups_enabled() {
-            let rejection = self.error_response(ErrorCode::UnsupportedVersion);
-            return dispatcher.respond(reply_to, rejection);
-        }
-        if let Some(reason) = validation_error(&self) {
-            let code = ErrorCode::InvalidRequest;
-            return dispatcher.respond(
-                reply_to,
-                StreamsHeartbeatResult::error(code, Some(reason.into())),
-            );
-        }
-        let shard = dispatcher.shard_of(&self.group_id);
-        let operation = Heartbeat {
-            context,
-            request: self,
-        };
-        dispatcher.dispatch(reply_to, shard, operation, now);
+        member_request::dispatch(self, dispatcher, reply_to, context, now);
     }
 }
 
-fn validation_error(request: &StreamsGroupHeartbeatRequest) -> Option<&'static str> {
-    let is_empty = |text: &str| text.trim().is_empty();
-    let is_present_but_empty = |text: &Option<Str>| text.as_deref().is_some_and(is_empty);
-    let mut subtopologies = request.topology.iter().flat_map(|it| &it.subtopologies);
-    let is_joining = request.member_epoch == JOIN_EPOCH;
-    match request {
-        _ if subtopologies.any(|it| !it.source_topic_regex.is_empty()) => {
-            Some("Regular expressions for source topics are not supported yet.")
-        }
-        _ if is_empty(&request.member_id) => Some("MemberId can't be empty."),
-        _ if is_empty(&request.group_id) => Some("GroupId can't be empty."),
-        _ if is_present_but_empty(&request.instance_id) => Some("InstanceId can't be empty."),
-        _ if is_present_but_empty(&request.rack_id) => Some("RackId can't be empty."),
-        _ if request.member_epoch < LEAVE_STATIC_EPOCH => Some("MemberEpoch is invalid."),
-        _ if request.member_epoch == LEAVE_STATIC_EPOCH && request.instance_id.is_none() => {
-            Some("InstanceId can't be null.")
-        }
-        _ if !is_joining && request.topology.is_some() => {
-            Some("Topology can only be provided when (re-)joining.")
-        }
-        _ => tasks_error(request).or_else(|| {
-            if is_joining {
-                missing_field_error(request)
-            } else {
-                None
+impl MemberRequest for StreamsGroupHeartbeatRequest {
+    type Output = StreamsHeartbeatResult;
+
+    fn is_enabled(topics: &dyn Topics) -> bool {
+        topics.streams_groups_enabled()
+    }
+
+    fn validation_error(&self, _: i16) -> Option<&'static str> {
+        let mut subtopologies = self.topology.iter().flat_map(|it| &it.subtopologies);
+        let is_joining = self.member_epoch == JOIN_EPOCH;
+        match self {
+            _ if subtopologies.any(|it| !it.source_topic_regex.is_empty()) => {
+                Some("Regular expressions for source topics are not supported yet.")
             }
-        }),
+            _ if is_blank(&self.member_id) => Some("MemberId can't be empty."),
+            _ if is_blank(&self.group_id) => Some("GroupId can't be empty."),
+            _ if is_present_but_blank(&self.instance_id) => Some("InstanceId can't be empty."),
+            _ if is_present_but_blank(&self.rack_id) => Some("RackId can't be empty."),
+            _ if self.member_epoch < LEAVE_STATIC_EPOCH => Some("MemberEpoch is invalid."),
+            _ if self.member_epoch == LEAVE_STATIC_EPOCH && self.instance_id.is_none() => {
+                Some("InstanceId can't be null.")
+            }
+            _ if !is_joining && self.topology.is_some() => {
+                Some("Topology can only be provided when (re-)joining.")
+            }
+            _ if is_joining => tasks_error(self).or_else(|| missing_field_error(self)),
+            _ => tasks_error(self),
+        }
+    }
+
+    fn apply(
+        &self,
+        shard: &mut GroupShard,
+        request_context: &RequestContext,
+        context: &mut ShardContext<'_>,
+    ) -> Result<(Write, Self::Output), ApiError> {
+        let is_joining = self.member_epoch == JOIN_EPOCH;
+        let change = shard.get_or_create_streams_group(&self.group_id, is_joining)?;
+        let manager = &mut shard.streams_manager;
+        let (write, response) = match self.member_epoch {
+            LEAVE_EPOCH | LEAVE_STATIC_EPOCH => manager.leave(&change.group, self, context)?,
+            _ => manager.heartbeat(change, request_context, self, context)?,
+        };
+        Ok((to_shard_write(write), response))
+    }
+
+    fn error_output(error: ApiError) -> Self::Output {
+        StreamsHeartbeatResult::error(error.code, error.message)
     }
 }
 
@@ -104,50 +111,5 @@ fn missing_field_error(request: &StreamsGroupHeartbeatRequest) -> Option<&'stati
         }
         _ if request.topology.is_none() => Some("Topology must be non-null when (re-)joining."),
         _ => None,
-    }
-}
-
-struct Heartbeat {
-    context: RequestContext,
-    request: StreamsGroupHeartbeatRequest,
-}
-
-impl ShardOperation<GroupShard> for Heartbeat {
-    type Output = StreamsHeartbeatResult;
-
-    fn decide(
-        self,
-        shard: &mut GroupShard,
-        reply_handle: ReplyHandle<StreamsHeartbeatResult>,
-        context: &mut ShardContext<'_>,
-    ) -> Option<Write> {
-        let result = self.handle(shard, context);
-        let (write, response) = result.unwrap_or_else(|rejection| {
-            let response = StreamsHeartbeatResult::error(rejection.code, rejection.message);
-            (Write::new(Vec::new()), response)
-        });
-        Some(write.respond(reply_handle, response))
-    }
-
-    fn reject(self, error: ErrorCode) -> StreamsHeartbeatResult {
-        StreamsHeartbeatResult::error(error, None)
-    }
-}
-
-impl Heartbeat {
-    fn handle(
-        &self,
-        shard: &mut GroupShard,
-        context: &mut ShardContext<'_>,
-    ) -> Result<(Write, StreamsHeartbeatResult), ApiError> {
-        let (request, request_context) = (&self.request, &self.context);
-        let is_joining = request.member_epoch == JOIN_EPOCH;
-        let change = shard.get_or_create_streams_group(&request.group_id, is_joining)?;
-        let manager = &mut shard.streams_manager;
-        let (write, response) = match request.member_epoch {
-            LEAVE_EPOCH | LEAVE_STATIC_EPOCH => manager.leave(&change.group, request, context)?,
-            _ => manager.heartbeat(change, request_context, request, context)?,
-        };
-        Ok((to_shard_write(write), response))
     }
 }

@@ -15,7 +15,7 @@ use milena_protocol::{
 
 use crate::classic::member::{Member, Protocol};
 use crate::classic::recent::RecentRebalances;
-use crate::context::{ShardContext, Timer, deadline_after_ms};
+use crate::context::{ShardContext, Timer, schedule_after};
 use crate::join::{CONSUMER_PROTOCOL_TYPE, join_error};
 use crate::kind::{CommitAttempt, GroupKind, RetentionStart};
 use crate::record::GroupRecord;
@@ -553,7 +553,7 @@ impl ClassicGroup {
         context: &mut ShardContext<'_>,
     ) {
         let timer = Timer::Session(self.id.clone(), member_id.clone());
-        context.schedule(timer, deadline_after_ms(context.now, timeout_ms));
+        schedule_after(timer, timeout_ms, context);
     }
 
     /// Restarts a member's session timeout.

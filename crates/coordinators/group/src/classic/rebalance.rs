@@ -6,7 +6,7 @@ use milena_protocol::Str;
 use crate::classic::group::{ClassicGroup, ClassicState, InitialDelay};
 use crate::classic::{PostWriteAction, Write};
 use crate::config::GroupConfig;
-use crate::context::{ShardContext, Timer, deadline_after_ms};
+use crate::context::{ShardContext, Timer, schedule_after};
 use crate::join::{join_error, sync_error};
 
 impl ClassicGroup {
@@ -52,10 +52,7 @@ impl ClassicGroup {
 
     fn schedule_initial_delay(&mut self, delay: InitialDelay, context: &mut ShardContext<'_>) {
         self.initial_delay = Some(delay);
-        context.schedule(
-            Timer::Join(self.id.clone()),
-            deadline_after_ms(context.now, delay.delay_ms),
-        );
+        schedule_after(Timer::Join(self.id.clone()), delay.delay_ms, context);
     }
 
     fn complete_join_or_wait(&mut self, context: &mut ShardContext<'_>) -> Option<Write> {
@@ -68,8 +65,8 @@ impl ClassicGroup {
 
     fn wait_for_members(&mut self, context: &mut ShardContext<'_>) {
         self.initial_delay = None;
-        let deadline = deadline_after_ms(context.now, self.rebalance_timeout_ms());
-        context.schedule(Timer::Join(self.id.clone()), deadline);
+        let timeout_ms = self.rebalance_timeout_ms();
+        schedule_after(Timer::Join(self.id.clone()), timeout_ms, context);
     }
 
     /// Completes as soon as all members have joined, except that the first rebalance always waits for its delay.
@@ -174,8 +171,8 @@ impl ClassicGroup {
             self.pending_sync.insert(member_id);
         }
         self.sync_generation = self.generation;
-        let deadline = deadline_after_ms(context.now, self.rebalance_timeout_ms());
-        context.schedule(Timer::Sync(self.id.clone()), deadline);
+        let timeout_ms = self.rebalance_timeout_ms();
+        schedule_after(Timer::Sync(self.id.clone()), timeout_ms, context);
     }
 
     /// A member that has not sent its SyncGroup in time is removed.

@@ -9,7 +9,7 @@ use crate::consumer::group::ConsumerGroup;
 use crate::consumer::heartbeat::PendingGroupChange;
 use crate::consumer::member::{ConsumerMember, LEAVE_STATIC_EPOCH, MemberState};
 use crate::consumer::{ConsumerGroups, Write};
-use crate::context::{ShardContext, Timer, deadline_after_ms};
+use crate::context::{ShardContext, Timer, schedule_after, schedule_session};
 use crate::record::{ConsumerRecord, GroupRecord};
 
 impl ConsumerGroups {
@@ -67,20 +67,17 @@ impl ConsumerGroups {
             Some(classic) => classic.session_timeout_ms,
             None => self.settings_of(&group.id).session_timeout_ms,
         };
-        schedule_session(group, member, timeout_ms, context);
+        schedule_session(&group.id, &member.id, timeout_ms, context);
     }
 
     /// Restarts all sessions with the group's timeout after the group is loaded.
     pub(crate) fn restart_timers(&self, group: &ConsumerGroup, context: &mut ShardContext<'_>) {
         let timeout_ms = self.settings_of(&group.id).session_timeout_ms;
         for member in group.members.values() {
-            schedule_session(group, member, timeout_ms, context);
+            schedule_session(&group.id, &member.id, timeout_ms, context);
             if member.state == MemberState::UnrevokedPartitions {
                 let timer = Timer::Rebalance(group.id.clone(), member.id.clone());
-                context.schedule(
-                    timer,
-                    deadline_after_ms(context.now, member.rebalance_timeout_ms),
-                );
+                schedule_after(timer, member.rebalance_timeout_ms, context);
             }
         }
     }
@@ -158,16 +155,6 @@ pub(crate) fn after_static_leave(member: ConsumerMember) -> ConsumerMember {
         assigned: Arc::new(assigned),
         ..member
     }
-}
-
-fn schedule_session(
-    group: &ConsumerGroup,
-    member: &ConsumerMember,
-    timeout_ms: i32,
-    context: &mut ShardContext<'_>,
-) {
-    let timer = Timer::Session(group.id.clone(), member.id.clone());
-    context.schedule(timer, deadline_after_ms(context.now, timeout_ms));
 }
 
 pub(crate) fn cancel_member_timers(

@@ -11,6 +11,7 @@ use milena_protocol::Str;
 use crate::assignor::java;
 use crate::consumer::assignment::{OwnedPartitions, Partitions};
 use crate::consumer::member::ConsumerMember;
+use crate::kind::{CountsByName, update_count};
 use crate::record::{ConsumerRecord, ResolvedRegex};
 
 /// The state of a consumer group. A deleted group has no state here.
@@ -45,9 +46,6 @@ pub struct SubscriberCounts {
 
 /// The topics that are subscribed to. Invariant: each has a subscriber.
 pub(crate) type Subscriptions = OrdMap<Str, SubscriberCounts>;
-
-/// How often each name is used. Invariant: no count is 0.
-pub(crate) type CountsByName = OrdMap<Str, usize>;
 
 /// A consumer group (KIP-848). The fields after `targets` are incrementally maintained aggregates, so that a heartbeat
 /// does not scan all members.
@@ -566,22 +564,6 @@ fn most_requested(counts: &[(Str, usize)]) -> Option<Str> {
     let max = counts.iter().map(|(_, count)| *count).max()?;
     let first = counts.iter().find(|(_, count)| *count == max);
     first.map(|(name, _)| name.clone())
-}
-
-fn update_count(counts: &mut CountsByName, name: Option<&Str>, increment: bool) {
-    let Some(name) = name else {
-        return;
-    };
-    let count = counts.get(name).copied().unwrap_or(0);
-    let count = if increment {
-        count + 1
-    } else {
-        count.saturating_sub(1)
-    };
-    match count {
-        0 => counts.remove(name),
-        count => counts.insert(name.clone(), count),
-    };
 }
 
 pub(crate) fn update_name_subscribers(

@@ -14,7 +14,7 @@ use crate::consumer::member::{ConsumerMember, LEAVE_STATIC_EPOCH, MemberState};
 use crate::consumer::reconcile::Reconciler;
 use crate::consumer::target::{TargetAssignmentBuilder, is_homogeneous_after};
 use crate::consumer::{ConsumerGroups, PostWriteAction, ResolveRegexes, Write};
-use crate::context::{ShardContext, Timer, deadline_after_ms, is_assignment_due};
+use crate::context::{ShardContext, Timer, is_assignment_due, schedule_after};
 pub(crate) use crate::kind::JOIN_EPOCH;
 use crate::kind::{
     check_group_size, fenced_epoch_error, instance_in_use_error, instance_mismatch_error,
@@ -299,10 +299,7 @@ impl ConsumerGroups {
         if !next.uses_classic_protocol() {
             let timer = Timer::Rebalance(group.id.clone(), next.id.clone());
             if next.state == MemberState::UnrevokedPartitions {
-                context.schedule(
-                    timer,
-                    deadline_after_ms(context.now, next.rebalance_timeout_ms),
-                )
+                schedule_after(timer, next.rebalance_timeout_ms, context)
             } else {
                 context.cancel(&timer)
             }

@@ -6,7 +6,7 @@ use milena_protocol::offset_fetch_request::OffsetFetchRequestGroup;
 
 use crate::consumer::group::ConsumerGroup;
 use crate::consumer::member::ConsumerMember;
-use crate::kind::{CommitAttempt, GroupKind, RetentionStart};
+use crate::kind::{CommitAttempt, GroupKind};
 use crate::record::GroupRecord;
 
 /// Which partitions a member may commit for.
@@ -60,10 +60,6 @@ impl GroupKind for ConsumerGroup {
         "consumer"
     }
 
-    fn protocol_type(&self) -> Str {
-        "consumer".into()
-    }
-
     fn state_name(&self) -> &'static str {
         self.state().name()
     }
@@ -74,23 +70,6 @@ impl GroupKind for ConsumerGroup {
 
     fn is_subscribed_to(&self, topic: &Str) -> bool {
         self.subscriptions.contains_key(topic)
-    }
-
-    /// Each offset's retention starts at its own commit. Subscribed topics are checked separately.
-    fn retention_start(&self) -> Option<RetentionStart> {
-        Some(RetentionStart::Commit)
-    }
-
-    fn may_expire(&self) -> bool {
-        self.is_empty()
-    }
-
-    fn validate_delete(&self) -> Result<(), ErrorCode> {
-        if self.is_empty() {
-            Ok(())
-        } else {
-            Err(ErrorCode::NonEmptyGroup)
-        }
     }
 
     fn validate_offset_commit(&self, commit: &CommitAttempt<'_>) -> Result<(), ErrorCode> {

@@ -24,7 +24,7 @@ use crate::consumer::heartbeat::{
     MemberChange, MemberTarget, PendingGroupChange, resolve_dynamic_member, resolve_static_member,
 };
 use crate::consumer::member::{ConsumerMember, MemberState};
-use crate::context::{ShardContext, Timer, deadline_after_ms};
+use crate::context::{ShardContext, Timer, schedule_after};
 use crate::join::{CONSUMER_PROTOCOL_TYPE, JoinAttempt, MEMBER_ID_REQUIRED_MIN_VERSION};
 use crate::shard::migrate::Downgrade;
 use crate::shard::{GroupShard, PostWriteAction, Write};
@@ -145,10 +145,7 @@ impl GroupShard {
         self.consumer_manager
             .schedule_member_session(&group, &new, context);
         let sync_timer = Timer::ClassicSync(group.id.clone(), new.id.clone());
-        context.schedule(
-            sync_timer,
-            deadline_after_ms(context.now, attempt.rebalance_timeout_ms()),
-        );
+        schedule_after(sync_timer, attempt.rebalance_timeout_ms(), context);
         let write = self.consumer_manager.build_write(change, attempt.context);
         let write = write.map_post_write_action(PostWriteAction::Consumer);
         Ok(write.respond(attempt.reply_handle, join_response(&new)))
@@ -397,9 +394,6 @@ fn schedule_join_timeout(
 ) {
     let timer = Timer::ClassicJoin(group.id.clone(), member.id.clone());
     if context.deadline(&timer).is_none() {
-        context.schedule(
-            timer,
-            deadline_after_ms(context.now, member.rebalance_timeout_ms),
-        );
+        schedule_after(timer, member.rebalance_timeout_ms, context);
     }
 }

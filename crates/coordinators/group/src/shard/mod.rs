@@ -386,15 +386,18 @@ impl Shard for GroupShard {
             Timer::Session(id, member_id) if self.share_groups.contains_key(&id) => {
                 self.on_share_session_timeout(&id, &member_id, context)
             }
-            Timer::Session(id, member_id) if self.streams_groups.contains_key(&id) => {
-                self.on_streams_session_timeout(&id, &member_id, context)
-            }
-            Timer::Rebalance(id, member_id) if self.streams_groups.contains_key(&id) => {
-                self.on_streams_rebalance_timeout(&id, &member_id, context)
-            }
-            Timer::Join(id) if self.streams_groups.contains_key(&id) => {
-                self.on_streams_initial_delay_elapsed(&id, context)
-            }
+            Timer::Session(id, member_id) if self.streams_groups.contains_key(&id) => self
+                .with_streams_group(&id, |manager, group| {
+                    manager.on_session_timeout(group, &member_id, context)
+                }),
+            Timer::Rebalance(id, member_id) if self.streams_groups.contains_key(&id) => self
+                .with_streams_group(&id, |manager, group| {
+                    manager.on_rebalance_timeout(group, &member_id, context)
+                }),
+            Timer::Join(id) if self.streams_groups.contains_key(&id) => self
+                .with_streams_group(&id, |manager, group| {
+                    manager.on_initial_delay_elapsed(group, context)
+                }),
             Timer::Rebalance(id, member_id) => self.on_rebalance_timeout(&id, &member_id, context),
             Timer::ClassicJoin(id, member_id) => {
                 self.on_member_timeout(&id, &member_id, "it did not rejoin in time", context)

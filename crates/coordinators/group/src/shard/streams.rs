@@ -1,4 +1,4 @@
-//! Streams groups within a shard: lookup and member timeouts. An empty group can switch between the classic and streams
+//! Finds and creates the streams groups of a shard. An empty group can switch between the classic and streams
 //! protocols, and keeps its offsets.
 
 use std::sync::Arc;
@@ -6,11 +6,10 @@ use std::sync::Arc;
 use milena_base::{ApiError, ErrorCode};
 use milena_protocol::Str;
 
-use crate::context::ShardContext;
 use crate::kind::reject;
 use crate::record::GroupRecord;
 use crate::shard::{Group, GroupShard, Write};
-use crate::streams::{self, PendingGroupChange, StreamsGroup};
+use crate::streams::{self, PendingGroupChange, StreamsGroup, StreamsGroups};
 
 /// Streams group writes have no follow-up action.
 pub(crate) fn to_shard_write(write: streams::Write) -> Write {
@@ -56,40 +55,13 @@ impl GroupShard {
         }
     }
 
-    pub(super) fn on_streams_session_timeout(
+    /// Runs an operation on a streams group.
+    pub(super) fn with_streams_group(
         &mut self,
-        group_id: &Str,
-        member_id: &Str,
-        context: &mut ShardContext<'_>,
+        id: &Str,
+        decide: impl FnOnce(&mut StreamsGroups, &Arc<StreamsGroup>) -> Option<streams::Write>,
     ) -> Option<Write> {
-        let group = self.streams_group(group_id)?;
-        let write = self
-            .streams_manager
-            .on_session_timeout(&group, member_id, context);
-        write.map(to_shard_write)
-    }
-
-    pub(super) fn on_streams_rebalance_timeout(
-        &mut self,
-        group_id: &Str,
-        member_id: &Str,
-        context: &mut ShardContext<'_>,
-    ) -> Option<Write> {
-        let group = self.streams_group(group_id)?;
-        let write = self
-            .streams_manager
-            .on_rebalance_timeout(&group, member_id, context);
-        write.map(to_shard_write)
-    }
-
-    pub(super) fn on_streams_initial_delay_elapsed(
-        &mut self,
-        group_id: &Str,
-        context: &ShardContext<'_>,
-    ) -> Option<Write> {
-        let group = self.streams_group(group_id)?;
-        self.streams_manager
-            .on_initial_delay_elapsed(&group, context)
-            .map(to_shard_write)
+        let group = self.streams_group(id)?;
+        decide(&mut self.streams_manager, &group).map(to_shard_write)
     }
 }

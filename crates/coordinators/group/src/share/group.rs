@@ -9,12 +9,13 @@ use milena_base::Uuid;
 use milena_protocol::{ShareGroupMetadataValue, Str};
 
 use crate::assignor::{Partitions, java, simple};
+use crate::kind::{CountsByName, update_count};
 use crate::record::{GroupRecord, ShareGroupRecord, ShareTopics};
 use crate::share::member::ShareMember;
 use crate::topics::Topics;
 
-/// How many members subscribe to each topic. Invariant: no count is 0.
-pub(crate) type Subscriptions = OrdMap<Str, usize>;
+/// How many members subscribe to each topic.
+pub(crate) type Subscriptions = CountsByName;
 
 #[derive(Clone, Debug)]
 pub struct ShareGroup {
@@ -113,14 +114,10 @@ impl ShareGroup {
             return counts;
         }
         for name in old.iter().flat_map(|old| old.topics.iter()) {
-            match counts.get(name).copied().unwrap_or(0) {
-                0 | 1 => counts.remove(name),
-                count => counts.insert(name.clone(), count - 1),
-            };
+            update_count(&mut counts, Some(name), false);
         }
         for name in new.iter().flat_map(|new| new.topics.iter()) {
-            let count = counts.get(name).copied().unwrap_or(0);
-            counts.insert(name.clone(), count + 1);
+            update_count(&mut counts, Some(name), true);
         }
         counts
     }

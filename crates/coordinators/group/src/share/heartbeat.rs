@@ -11,7 +11,7 @@ use milena_protocol::{
 };
 
 use crate::assignor::Partitions;
-use crate::context::{ShardContext, Timer, deadline_after_ms, is_assignment_due};
+use crate::context::{ShardContext, Timer, is_assignment_due, schedule_session};
 use crate::kind::{check_group_size, fenced_epoch_error, unknown_member_error};
 use crate::record::{GroupRecord, ShareAssignment, ShareGroupRecord, to_topic_list};
 use crate::share::group::{ShareGroup, Subscriptions};
@@ -62,11 +62,7 @@ impl ShareGroups {
         if new.epoch() != target_epoch || epoch != group.epoch {
             self.apply_target(group, &mut new, target_epoch, target, &mut records);
         }
-        let timer = Timer::Session(group.id.clone(), new.id.clone());
-        context.schedule(
-            timer,
-            deadline_after_ms(context.now, settings.session_timeout_ms),
-        );
+        schedule_session(&group.id, &new.id, settings.session_timeout_ms, context);
         let send_assignment = request.member_epoch == JOIN_EPOCH
             || request.subscribed_topic_names.is_some()
             || old.assigned.partitions != new.assigned.partitions;
@@ -119,8 +115,7 @@ impl ShareGroups {
     pub(crate) fn restart_timers(&self, group: &ShareGroup, context: &mut ShardContext<'_>) {
         let timeout_ms = self.settings_of(&group.id).session_timeout_ms;
         for id in group.members.keys() {
-            let timer = Timer::Session(group.id.clone(), id.clone());
-            context.schedule(timer, deadline_after_ms(context.now, timeout_ms));
+            schedule_session(&group.id, id, timeout_ms, context);
         }
     }
 

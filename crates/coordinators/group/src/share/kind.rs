@@ -13,10 +13,6 @@ impl GroupKind for ShareGroup {
         "share"
     }
 
-    fn protocol_type(&self) -> Str {
-        "share".into()
-    }
-
     fn state_name(&self) -> &'static str {
         self.state()
     }
@@ -36,14 +32,6 @@ impl GroupKind for ShareGroup {
     /// Deleting the group would lose its progress.
     fn may_expire(&self) -> bool {
         false
-    }
-
-    fn validate_delete(&self) -> Result<(), ErrorCode> {
-        if self.is_empty() {
-            Ok(())
-        } else {
-            Err(ErrorCode::NonEmptyGroup)
-        }
     }
 
     fn validate_offset_delete(&self) -> Result<(), ErrorCode> {

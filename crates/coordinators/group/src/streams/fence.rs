@@ -9,7 +9,7 @@ use milena_protocol::{
     StreamsGroupTargetAssignmentMetadataValue,
 };
 
-use crate::context::{ShardContext, Timer, deadline_after_ms};
+use crate::context::{ShardContext, Timer, schedule_after, schedule_session};
 use crate::record::StreamsRecord;
 use crate::streams::group::StreamsGroup;
 use crate::streams::heartbeat::{
@@ -122,17 +122,10 @@ impl StreamsGroups {
     pub(crate) fn restart_timers(&self, group: &StreamsGroup, context: &mut ShardContext<'_>) {
         let timeout_ms = self.settings_of(&group.id).session_timeout_ms;
         for member in group.members() {
-            let ids = || (group.id.clone(), member.id.clone());
-            let (group_id, member_id) = ids();
-            let session = Timer::Session(group_id, member_id);
-            context.schedule(session, deadline_after_ms(context.now, timeout_ms));
+            schedule_session(&group.id, &member.id, timeout_ms, context);
             if member.state == MemberState::UnrevokedTasks {
-                let (group_id, member_id) = ids();
-                let rebalance = Timer::Rebalance(group_id, member_id);
-                context.schedule(
-                    rebalance,
-                    deadline_after_ms(context.now, member.rebalance_timeout_ms),
-                );
+                let timer = Timer::Rebalance(group.id.clone(), member.id.clone());
+                schedule_after(timer, member.rebalance_timeout_ms, context);
             }
         }
     }

@@ -15,7 +15,7 @@ use milena_protocol::{
 };
 
 use crate::config::StreamsGroupSettings;
-use crate::context::{ShardContext, Timer, deadline_after_ms, is_assignment_due};
+use crate::context::{ShardContext, Timer, is_assignment_due, schedule_after, schedule_session};
 use crate::kind::{
     check_group_size, fenced_epoch_error, instance_in_use_error, instance_mismatch_error, reject,
     unknown_member_error,
@@ -127,10 +127,11 @@ impl StreamsGroups {
         );
         let (target_epoch, target) = self.update_target(&mut state, &configured, epoch, context);
         state.reconcile(target_epoch, &target, context)?;
-        let timer = Timer::Session(state.change.group.id.clone(), state.new_member.id.clone());
-        context.schedule(
-            timer,
-            deadline_after_ms(context.now, state.settings.session_timeout_ms),
+        schedule_session(
+            &state.change.group.id,
+            &state.new_member.id,
+            state.settings.session_timeout_ms,
+            context,
         );
         let response = self.build_response(&mut state, &topology, &configured, context);
         Ok((Write::new(state.change.records), response))
@@ -246,7 +247,7 @@ impl StreamsGroups {
         let delay = state.settings.initial_rebalance_delay_ms;
         let timer = Timer::Join(group.id.clone());
         if group.is_empty() && delay > 0 && context.deadline(&timer).is_none() {
-            context.schedule(timer, deadline_after_ms(context.now, delay));
+            schedule_after(timer, delay, context);
         }
         group.epoch() + i32::from(needs_epoch_bump)
     }
@@ -488,10 +489,7 @@ impl HeartbeatState<'_> {
         self.change.records.push(group.record(record));
         let timer = Timer::Rebalance(group.id.clone(), next.id.clone());
         if next.state == MemberState::UnrevokedTasks {
-            context.schedule(
-                timer,
-                deadline_after_ms(context.now, next.rebalance_timeout_ms),
-            );
+            schedule_after(timer, next.rebalance_timeout_ms, context);
         } else {
             context.cancel(&timer);
         }

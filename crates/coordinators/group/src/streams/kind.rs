@@ -6,7 +6,7 @@ use milena_base::ErrorCode;
 use milena_protocol::Str;
 use milena_protocol::offset_fetch_request::OffsetFetchRequestGroup;
 
-use crate::kind::{CommitAttempt, GroupKind, RetentionStart};
+use crate::kind::{CommitAttempt, GroupKind};
 use crate::record::{GroupRecord, StreamsRecord};
 use crate::streams::group::StreamsGroup;
 use crate::streams::member::StreamsMember;
@@ -39,10 +39,6 @@ impl GroupKind for StreamsGroup {
         "streams"
     }
 
-    fn protocol_type(&self) -> Str {
-        "streams".into()
-    }
-
     fn state_name(&self) -> &'static str {
         self.state()
     }
@@ -55,23 +51,6 @@ impl GroupKind for StreamsGroup {
     fn is_subscribed_to(&self, topic: &Str) -> bool {
         let topology = self.topology.as_ref().filter(|_| !self.is_empty());
         topology.is_some_and(|topology| topology.sources.contains_key(topic))
-    }
-
-    /// Each offset's retention starts at its own commit.
-    fn retention_start(&self) -> Option<RetentionStart> {
-        Some(RetentionStart::Commit)
-    }
-
-    fn may_expire(&self) -> bool {
-        self.is_empty()
-    }
-
-    fn validate_delete(&self) -> Result<(), ErrorCode> {
-        if self.is_empty() {
-            Ok(())
-        } else {
-            Err(ErrorCode::NonEmptyGroup)
-        }
     }
 
     fn validate_offset_commit(&self, commit: &CommitAttempt<'_>) -> Result<(), ErrorCode> {
