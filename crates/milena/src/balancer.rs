@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use milena_admin::balance::automatic::{self, Host, Mode, Settings};
 use milena_auth::{LocalBroker, listener_key};
-use milena_base::Prng;
+use milena_base::{BrokerId, Prng};
 use milena_client::{Address, Client, ClientConfig, Error};
 use milena_config::{NodeConfig, Scope, SecurityProtocol, keys};
 use milena_node::{LocalView, ReadyNode};
@@ -93,8 +93,9 @@ impl Host for Node {
         })
     }
 
-    fn broker_epochs(&self) -> BTreeMap<i32, Option<i64>> {
-        self.view.broker_epochs()
+    fn broker_epochs(&self) -> BTreeMap<BrokerId, Option<i64>> {
+        let epochs = self.view.broker_epochs().into_iter();
+        epochs.map(|(id, epoch)| (BrokerId(id), epoch)).collect()
     }
 
     fn client(&self) -> Result<Client, Error> {

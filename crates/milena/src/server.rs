@@ -226,7 +226,7 @@ fn announce_start(config: &NodeConfig, ready: &ReadyNode, announce: fn(&str)) {
         return milena_container::ready::announce(config, announce, advertised);
     }
     // Apache Kafka logs to standard output and Milena to standard error, so a script may watch either.
-    let line = milena_container::ready::started_line(config.node_id().0);
+    let line = milena_container::ready::started_line(config.node_id());
     announce(&line);
     if has_separate_streams() {
         info!("{line}");

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use milena_base::ErrorCode;
+use milena_base::{BrokerId, ErrorCode};
 use milena_client::{Client, Error, Target};
 use milena_protocol::describe_configs_response::DescribeConfigsResourceResult;
 use milena_protocol::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
@@ -56,7 +56,7 @@ pub enum Resource {
     /// The defaults of all brokers. Any broker accepts changes to them.
     Cluster,
     /// Only this broker accepts changes, so it must be running.
-    Broker(i32),
+    Broker(BrokerId),
     Topic(String),
 }
 
@@ -89,7 +89,7 @@ pub async fn alter_one(
 
 /// Applies changes, with one request for all topics. A topic that was deleted meanwhile is ignored.
 pub async fn alter(client: &mut Client, changes: &Changes) -> Result<(), Error> {
-    let mut requests: BTreeMap<Option<i32>, IncrementalAlterConfigsRequest> = BTreeMap::new();
+    let mut requests: BTreeMap<Option<BrokerId>, IncrementalAlterConfigsRequest> = BTreeMap::new();
     for (resource, changes) in changes {
         let (broker, resource_type, name) = match resource {
             Resource::Cluster => (None, BROKER, String::new()),

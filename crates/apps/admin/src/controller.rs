@@ -1,6 +1,6 @@
 //! Requests to the active controller.
 
-use milena_base::ErrorCode;
+use milena_base::{BrokerId, ErrorCode};
 use milena_client::{Client, Error, Target};
 use milena_protocol::{Request, UnregisterBrokerRequest, UnregisterControllerRequest};
 
@@ -36,8 +36,8 @@ pub async fn change<R: Request>(
 }
 
 /// Fails with `BrokerIdNotRegistered` if the broker was not registered before the call.
-pub async fn unregister_broker(client: &mut Client, broker_id: i32) -> Result<(), Error> {
-    let request = UnregisterBrokerRequest { broker_id };
+pub async fn unregister_broker(client: &mut Client, id: BrokerId) -> Result<(), Error> {
+    let request = UnregisterBrokerRequest { broker_id: id.0 };
     let already_applied = ErrorCode::BrokerIdNotRegistered;
     change(
         client,
@@ -50,8 +50,10 @@ pub async fn unregister_broker(client: &mut Client, broker_id: i32) -> Result<()
 }
 
 /// Fails with `ControllerIdNotRegistered` if the controller was not registered before the call.
-pub async fn unregister_controller(client: &mut Client, controller_id: i32) -> Result<(), Error> {
-    let request = UnregisterControllerRequest { controller_id };
+pub async fn unregister_controller(client: &mut Client, id: BrokerId) -> Result<(), Error> {
+    let request = UnregisterControllerRequest {
+        controller_id: id.0,
+    };
     let already_applied = ErrorCode::ControllerIdNotRegistered;
     change(
         client,

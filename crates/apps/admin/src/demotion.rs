@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use milena_base::TopicPartition;
+use milena_base::{BrokerId, TopicPartition};
 use milena_client::{Client, Error, Target};
 use milena_protocol::DescribeClusterRequest;
 use tokio::time::{Instant, sleep};
@@ -60,7 +60,7 @@ pub async fn list(client: &mut Client) -> Result<Vec<DemotedBroker>, Error> {
 ///
 /// # Errors
 /// If the broker is not registered, or the leaderships do not move in time.
-pub async fn demote(client: &mut Client, broker: i32) -> Result<Vec<TopicPartition>, Error> {
+pub async fn demote(client: &mut Client, broker: BrokerId) -> Result<Vec<TopicPartition>, Error> {
     list(client).await?;
     if !snapshot(client).await?.brokers.contains_key(&broker) {
         return Err(Error::NotKnown(format!(
@@ -72,7 +72,7 @@ pub async fn demote(client: &mut Client, broker: i32) -> Result<Vec<TopicPartiti
     let deadline = Instant::now() + MOVE_TIMEOUT;
     loop {
         let snapshot = snapshot(client).await?;
-        let is_successor = |id: &i32| *id != broker && !snapshot.is_demoted(*id);
+        let is_successor = |id: &BrokerId| *id != broker && !snapshot.is_demoted(*id);
         let leads = |it: &Partition| it.leader == Some(broker);
         let movable = partitions(&snapshot, |it| leads(it) && it.isr.iter().any(is_successor));
         if movable.is_empty() {
@@ -91,7 +91,7 @@ pub async fn demote(client: &mut Client, broker: i32) -> Result<Vec<TopicPartiti
 
 /// Ends a broker's demotions, and elects it where it is the preferred replica and in sync. Returns whether it was
 /// demoted.
-pub async fn undo(client: &mut Client, broker: i32) -> Result<bool, Error> {
+pub async fn undo(client: &mut Client, broker: BrokerId) -> Result<bool, Error> {
     let all = list(client).await?;
     let manual = all.iter().filter(|it| *it.cause == *MANUAL).count();
     let change = |demotion: &DemotedBroker| match demotion.cause.as_str() {
@@ -99,7 +99,7 @@ pub async fn undo(client: &mut Client, broker: i32) -> Result<bool, Error> {
         MANUAL => (DEMOTED_BROKERS, Change::Subtract(broker.to_string())),
         _ => (DEMOTION_STATE, Change::Delete),
     };
-    let own = all.iter().filter(|it| it.broker_id == broker);
+    let own = all.iter().filter(|it| it.broker_id == broker.0);
     let changes: BTreeMap<_, _> = own.map(change).collect();
     if changes.is_empty() {
         return Ok(false);

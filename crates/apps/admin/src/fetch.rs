@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use milena_base::TopicPartition;
+use milena_base::{BrokerId, TopicPartition};
 use milena_client::{Address, Client, Connection, Error, Target, now_millis};
 use milena_protocol::describe_cluster_response::DescribeClusterBroker;
 use milena_protocol::describe_configs_request::DescribeConfigsResource;
@@ -71,7 +71,7 @@ impl Snapshot {
             brokers(client, cluster.brokers, early_deadline),
         );
         for demotion in cluster.demotions.into_iter().flatten() {
-            if let Some(broker) = brokers.get_mut(&demotion.broker_id) {
+            if let Some(broker) = brokers.get_mut(&BrokerId(demotion.broker_id)) {
                 // A broker can be both sick and demoted by the operator.
                 broker.demotion.get_or_insert(demotion);
             }
@@ -148,15 +148,15 @@ async fn brokers(
     client: &mut Client,
     members: Vec<DescribeClusterBroker>,
     deadline: Instant,
-) -> BTreeMap<i32, Broker> {
+) -> BTreeMap<BrokerId, Broker> {
     let live = members.iter().filter(|member| !member.is_fenced);
-    let live: Vec<i32> = live.map(|member| member.broker_id).collect();
+    let live: Vec<BrokerId> = live.map(|member| BrokerId(member.broker_id)).collect();
     // A broker that does not accept connections leaves the others half of the time for their responses.
     let halfway = deadline - (deadline - Instant::now()) / 2;
     let mut connections = client.connections(&live, halfway).await;
     let mut fetching = JoinSet::new();
     for member in members {
-        let id = member.broker_id;
+        let id = BrokerId(member.broker_id);
         let fenced = || Err(Error::NotKnown(format!("broker {id} is fenced")));
         fetching.spawn(broker(
             member,
@@ -176,7 +176,7 @@ async fn broker(
     connection: Fetched<Arc<Connection>>,
     deadline: Instant,
 ) -> Broker {
-    let id = member.broker_id;
+    let id = BrokerId(member.broker_id);
     let (configs, log_dirs) = match &connection {
         Ok(connection) => tokio::join!(
             broker_configs(connection, id.to_string(), deadline),
@@ -329,10 +329,10 @@ fn topics(
         let name = topic.name?;
         let partitions = topic.partitions.into_iter().map(|listed| {
             let partition = Partition {
-                leader: Some(listed.leader_id).filter(|id| *id >= 0),
-                replicas: listed.replica_nodes,
-                isr: listed.isr_nodes,
-                offline_replicas: listed.offline_replicas,
+                leader: Some(BrokerId(listed.leader_id)).filter(|id| id.0 >= 0),
+                replicas: BrokerId::from_wire(&listed.replica_nodes),
+                isr: BrokerId::from_wire(&listed.isr_nodes),
+                offline_replicas: BrokerId::from_wire(&listed.offline_replicas),
             };
             (listed.partition_index, partition)
         });
@@ -381,7 +381,7 @@ async fn quorum(connection: &Connection, deadline: Instant) -> Fetched<Quorum> {
         .ok_or_else(|| missing("the metadata log"))?;
     Error::check(partition.error_code, partition.error_message.as_deref())?;
     Ok(Quorum {
-        leader: partition.leader_id,
+        leader: BrokerId(partition.leader_id),
         leader_epoch: partition.leader_epoch,
         high_watermark: partition.high_watermark,
         voters: partition.current_voters,

@@ -17,7 +17,9 @@ pub mod snapshot;
 pub mod throttles;
 mod wording;
 
+use milena_base::BrokerId;
+
 pub use snapshot::{Fetched, Snapshot};
 
 /// Broker, topic and partition: the order in which Kafka lists replicas.
-pub type Replica = (i32, String, i32);
+pub type Replica = (BrokerId, String, i32);

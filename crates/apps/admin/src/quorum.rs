@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use milena_base::{ErrorCode, Uuid};
+use milena_base::{BrokerId, ErrorCode, Uuid};
 use milena_client::{Client, Error, Target};
 use milena_protocol::describe_quorum_request::{PartitionData, TopicData};
 use milena_protocol::{DescribeQuorumRequest, DescribeQuorumResponse, RemoveRaftVoterRequest, Str};
@@ -42,12 +42,12 @@ pub async fn describe(
 pub async fn remove_voter(
     client: &mut Client,
     cluster_id: Option<&str>,
-    voter_id: i32,
+    voter_id: BrokerId,
     voter_directory_id: Uuid,
 ) -> Result<(), Error> {
     let request = RemoveRaftVoterRequest {
         cluster_id: cluster_id.map(Str::copy),
-        voter_id,
+        voter_id: voter_id.0,
         voter_directory_id,
     };
     let already_applied = ErrorCode::VoterNotFound;

@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use milena_base::BrokerId;
+
 use crate::snapshot::{Broker, Snapshot};
 
 /// All brokers without a rack count as one rack, as in Kafka's replica placement.
@@ -11,7 +13,7 @@ pub(crate) fn count_racks<'a>(brokers: impl Iterator<Item = &'a Broker>) -> usiz
 
 /// The most replicas that share a rack, if the replicas could be in more of the cluster's `racks`. A broker that is
 /// not registered has an unknown rack, so its partitions give `None`.
-pub(crate) fn crowding(snapshot: &Snapshot, replicas: &[i32], racks: usize) -> Option<usize> {
+pub(crate) fn crowding(snapshot: &Snapshot, replicas: &[BrokerId], racks: usize) -> Option<usize> {
     let mut counts: BTreeMap<&Option<String>, usize> = BTreeMap::new();
     for id in replicas {
         *counts.entry(&snapshot.brokers.get(id)?.rack).or_default() += 1;

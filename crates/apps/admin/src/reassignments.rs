@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use milena_base::{ErrorCode, TopicPartition};
+use milena_base::{BrokerId, ErrorCode, TopicPartition};
 use milena_client::{Client, Error, Target};
 use milena_protocol::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
@@ -25,14 +25,14 @@ const PREFERRED_ELECTION: i8 = 0;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Reassignment {
     /// The old and the new replicas together.
-    pub replicas: Vec<i32>,
-    pub adding: Vec<i32>,
-    pub removing: Vec<i32>,
+    pub replicas: Vec<BrokerId>,
+    pub adding: Vec<BrokerId>,
+    pub removing: Vec<BrokerId>,
 }
 
 impl Reassignment {
     /// The replicas after the reassignment.
-    pub fn target(&self) -> Vec<i32> {
+    pub fn target(&self) -> Vec<BrokerId> {
         self.replicas
             .iter()
             .copied()
@@ -44,7 +44,7 @@ impl Reassignment {
 pub type Reassignments = BTreeMap<TopicPartition, Reassignment>;
 
 /// The replicas of partitions.
-pub type Assignment = BTreeMap<TopicPartition, Vec<i32>>;
+pub type Assignment = BTreeMap<TopicPartition, Vec<BrokerId>>;
 
 #[derive(Debug, thiserror::Error)]
 pub enum DirMoveError {
@@ -52,7 +52,7 @@ pub enum DirMoveError {
     Request(#[from] Error),
     #[error("Failed to alter dir for {topic}-{partition}-{broker}: {error}")]
     Refused {
-        broker: i32,
+        broker: BrokerId,
         topic: String,
         partition: i32,
         error: Error,
@@ -108,9 +108,9 @@ pub(crate) fn from_response(
     for topic in response.topics {
         for partition in topic.partitions {
             let ongoing = Reassignment {
-                replicas: partition.replicas,
-                adding: partition.adding_replicas,
-                removing: partition.removing_replicas,
+                replicas: BrokerId::from_wire(&partition.replicas),
+                adding: BrokerId::from_wire(&partition.adding_replicas),
+                removing: BrokerId::from_wire(&partition.removing_replicas),
             };
             all.insert(
                 TopicPartition::new(topic.name.to_string(), partition.partition_index),
@@ -124,7 +124,7 @@ pub(crate) fn from_response(
 /// Starts reassignments, or cancels them (`None`). Returns the errors by partition.
 pub async fn alter(
     client: &mut Client,
-    targets: &BTreeMap<TopicPartition, Option<Vec<i32>>>,
+    targets: &BTreeMap<TopicPartition, Option<Vec<BrokerId>>>,
     allow_replication_factor_change: bool,
 ) -> Result<BTreeMap<TopicPartition, Error>, Error> {
     let mut topics: BTreeMap<&str, Vec<ReassignablePartition>> = BTreeMap::new();
@@ -141,7 +141,7 @@ pub async fn alter(
             .or_default()
             .push(ReassignablePartition {
                 partition_index: *partition_index,
-                replicas: replicas.clone(),
+                replicas: replicas.as_deref().map(BrokerId::to_wire),
             });
     }
     let topic = |(name, partitions)| ReassignableTopic {
@@ -227,7 +227,8 @@ async fn alter_dirs(
     client: &mut Client,
     targets: &BTreeMap<Replica, String>,
 ) -> Result<Vec<(Replica, Result<(), Error>)>, Error> {
-    let mut by_broker: BTreeMap<i32, BTreeMap<&str, BTreeMap<&str, Vec<i32>>>> = BTreeMap::new();
+    let mut by_broker: BTreeMap<BrokerId, BTreeMap<&str, BTreeMap<&str, Vec<i32>>>> =
+        BTreeMap::new();
     for ((broker, topic, partition), dir) in targets {
         let dirs = by_broker.entry(*broker).or_default();
         let topics = dirs.entry(dir).or_default();

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use milena_base::TopicPartition;
+use milena_base::{BrokerId, TopicPartition};
 use milena_client::{Address, Error};
 pub use milena_protocol::describe_cluster_response::DemotedBroker;
 pub use milena_protocol::describe_quorum_response::{Node as QuorumNode, ReplicaState};
@@ -37,7 +37,7 @@ pub struct Snapshot {
     /// When the quorum's description arrived, in milliseconds since 1970 on the local clock.
     pub taken_ms: i64,
     /// The registered brokers, according to the broker that responded. Without a quorum its view can be outdated.
-    pub brokers: BTreeMap<i32, Broker>,
+    pub brokers: BTreeMap<BrokerId, Broker>,
     /// Whether `brokers` includes the fenced ones. Apache Kafka lists them since 4.0.
     pub lists_fenced_brokers: bool,
     /// The topics that the client's principal may describe.
@@ -52,7 +52,7 @@ pub struct Snapshot {
 
 #[derive(Clone, Debug)]
 pub struct Broker {
-    pub id: i32,
+    pub id: BrokerId,
     pub address: Address,
     pub rack: Option<String>,
     /// A fenced broker is registered but does not serve. No request is sent to it.
@@ -128,17 +128,17 @@ pub struct Topic {
 
 #[derive(Clone, Debug, Default)]
 pub struct Partition {
-    pub leader: Option<i32>,
+    pub leader: Option<BrokerId>,
     /// During a reassignment this includes the replicas that are being added and removed.
-    pub replicas: Vec<i32>,
-    pub isr: Vec<i32>,
-    pub offline_replicas: Vec<i32>,
+    pub replicas: Vec<BrokerId>,
+    pub isr: Vec<BrokerId>,
+    pub offline_replicas: Vec<BrokerId>,
 }
 
 /// The metadata quorum, as its leader describes it.
 #[derive(Clone, Debug, Default)]
 pub struct Quorum {
-    pub leader: i32,
+    pub leader: BrokerId,
     pub leader_epoch: i32,
     pub high_watermark: i64,
     pub voters: Vec<ReplicaState>,
@@ -171,18 +171,18 @@ impl Snapshot {
         self.brokers.values().filter(|broker| !broker.is_fenced)
     }
 
-    pub fn is_live(&self, broker: i32) -> bool {
+    pub fn is_live(&self, broker: BrokerId) -> bool {
         self.brokers
             .get(&broker)
             .is_some_and(|broker| !broker.is_fenced)
     }
 
-    pub fn is_demoted(&self, broker: i32) -> bool {
+    pub fn is_demoted(&self, broker: BrokerId) -> bool {
         self.brokers.get(&broker).is_some_and(Broker::is_demoted)
     }
 
     /// The replicas in all log directories that could be fetched.
-    pub fn stored_replicas(&self) -> impl Iterator<Item = (i32, &LogDir, &StoredReplica)> {
+    pub fn stored_replicas(&self) -> impl Iterator<Item = (BrokerId, &LogDir, &StoredReplica)> {
         self.brokers.values().flat_map(|broker| {
             let dirs = broker.log_dirs.iter().flatten();
             dirs.flat_map(move |dir| {

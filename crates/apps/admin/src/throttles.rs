@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use milena_base::TopicPartition;
+use milena_base::{BrokerId, TopicPartition};
 
 use crate::reassignments::{Assignment, Reassignments};
 
@@ -16,8 +16,8 @@ pub const FOLLOWER_REPLICAS: &str = "follower.replication.throttled.replicas";
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Move {
-    pub sources: BTreeSet<i32>,
-    pub destinations: BTreeSet<i32>,
+    pub sources: BTreeSet<BrokerId>,
+    pub destinations: BTreeSet<BrokerId>,
 }
 
 pub type Moves = BTreeMap<TopicPartition, Move>;
@@ -26,7 +26,7 @@ pub type Moves = BTreeMap<TopicPartition, Move>;
 pub fn moves(ongoing: &Reassignments, proposed: &Assignment, current: &Assignment) -> Moves {
     let mut moves = Moves::new();
     for (tp, ongoing) in ongoing {
-        let destinations: BTreeSet<i32> = ongoing.adding.iter().copied().collect();
+        let destinations: BTreeSet<BrokerId> = ongoing.adding.iter().copied().collect();
         let replicas = ongoing.replicas.iter().copied();
         let sources = replicas.filter(|r| !destinations.contains(r)).collect();
         moves.insert(
@@ -56,7 +56,10 @@ pub fn moves(ongoing: &Reassignments, proposed: &Assignment, current: &Assignmen
 }
 
 /// The throttled replicas of each topic, as `partition:broker` pairs. `select` selects the sources or the targets.
-pub fn throttled(moves: &Moves, select: fn(&Move) -> &BTreeSet<i32>) -> BTreeMap<String, String> {
+pub fn throttled(
+    moves: &Moves,
+    select: fn(&Move) -> &BTreeSet<BrokerId>,
+) -> BTreeMap<String, String> {
     let mut topics: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
     for (TopicPartition { topic, partition }, replica_move) in moves {
         let pairs = select(replica_move)
@@ -72,7 +75,7 @@ pub fn throttled(moves: &Moves, select: fn(&Move) -> &BTreeSet<i32>) -> BTreeMap
 }
 
 /// Every broker with a source or target replica.
-pub fn brokers(moves: &Moves) -> BTreeSet<i32> {
+pub fn brokers(moves: &Moves) -> BTreeSet<BrokerId> {
     let all = moves
         .values()
         .flat_map(|m| m.sources.iter().chain(&m.destinations));
@@ -88,17 +91,20 @@ mod tests {
     fn moves_are_throttled_at_source_and_destination() {
         let tp = |p| TopicPartition::new("t", p);
         let ongoing = Reassignment {
-            replicas: vec![1, 2, 3],
-            adding: vec![3],
-            removing: vec![1],
+            replicas: BrokerId::from_wire(&[1, 2, 3]),
+            adding: BrokerId::from_wire(&[3]),
+            removing: BrokerId::from_wire(&[1]),
         };
         let ongoing = Reassignments::from([(tp(0), ongoing)]);
-        let proposed = Assignment::from([(tp(0), vec![2, 4]), (tp(1), vec![2, 5])]);
-        let current = Assignment::from([(tp(1), vec![1, 2])]);
+        let proposed = Assignment::from([
+            (tp(0), BrokerId::from_wire(&[2, 4])),
+            (tp(1), BrokerId::from_wire(&[2, 5])),
+        ]);
+        let current = Assignment::from([(tp(1), BrokerId::from_wire(&[1, 2]))]);
         let moves = moves(&ongoing, &proposed, &current);
         let leaders = throttled(&moves, |m| &m.sources);
         assert_eq!(leaders["t"], "0:1,0:2,1:1,1:2");
         assert_eq!(throttled(&moves, |m| &m.destinations)["t"], "0:4,1:5");
-        assert_eq!(brokers(&moves), BTreeSet::from([1, 2, 4, 5]));
+        assert_eq!(brokers(&moves), [1, 2, 4, 5].map(BrokerId).into());
     }
 }

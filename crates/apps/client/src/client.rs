@@ -21,7 +21,7 @@ use crate::{Address, ClientConfig, Connection, Error};
 /// A node as the cluster advertises it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Node {
-    pub id: i32,
+    pub id: BrokerId,
     pub address: Address,
     pub rack: Option<Str>,
 }
@@ -32,10 +32,10 @@ pub enum Target {
     /// Any node: a connected one, or else the first that can be reached.
     Any,
     /// The node with this id.
-    Node(i32),
+    Node(BrokerId),
     /// The node with this id, over a second connection. As in Kafka, a consumer uses a separate connection for its
     /// coordinator, because responses arrive in order and a long-polling fetch would delay heartbeats.
-    Coordinator(i32),
+    Coordinator(BrokerId),
     /// The active controller, if the client is connected to controllers. Otherwise any broker, which forwards the request.
     Controller,
 }
@@ -51,14 +51,14 @@ const OPEN_TIME_MIN: Duration = Duration::from_secs(1);
 pub struct Client {
     config: ClientConfig,
     random: Prng,
-    nodes: BTreeMap<i32, Node>,
+    nodes: BTreeMap<BrokerId, Node>,
     /// The cluster to which `nodes` belong.
     cluster_id: Option<Str>,
     /// −1 while unknown.
-    controller: i32,
+    controller: BrokerId,
     /// Keyed by whether the connection is to a coordinator, and by node id. As in Kafka, bootstrap addresses have
     /// negative ids.
-    connections: BTreeMap<(bool, i32), Arc<Connection>>,
+    connections: BTreeMap<(bool, BrokerId), Arc<Connection>>,
     topics: BTreeMap<Str, Topic>,
     on_error: fn(&Error),
     /// Whether `security.protocol` is known to match the port, because a request succeeded or the ports were probed.
@@ -83,9 +83,15 @@ pub struct Topic {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Leader {
     /// −1 if there is no leader.
-    pub node: i32,
+    pub node: BrokerId,
     /// −1 if it is unknown.
     pub epoch: i32,
+}
+
+impl Leader {
+    pub fn exists(&self) -> bool {
+        self.node.0 >= 0
+    }
 }
 
 impl Client {
@@ -96,7 +102,7 @@ impl Client {
             random,
             nodes: BTreeMap::new(),
             cluster_id: None,
-            controller: -1,
+            controller: BrokerId::NONE,
             connections: BTreeMap::new(),
             topics: BTreeMap::new(),
             on_error: |_| {},
@@ -128,8 +134,13 @@ impl Client {
     }
 
     /// The brokers or controllers in the last response about the cluster.
-    pub fn nodes(&self) -> &BTreeMap<i32, Node> {
+    pub fn nodes(&self) -> &BTreeMap<BrokerId, Node> {
         &self.nodes
+    }
+
+    /// The keys of [`Client::nodes`], copied so that the caller can send requests to each.
+    pub fn node_ids(&self) -> Vec<BrokerId> {
+        self.nodes.keys().copied().collect()
     }
 
     /// The topics in the metadata.
@@ -152,7 +163,7 @@ impl Client {
             )));
         };
         match partitions.get(&partition) {
-            Some(leader) if leader.node >= 0 => Ok(*leader),
+            Some(leader) if leader.exists() => Ok(*leader),
             Some(_) => Err(Error::NotKnown(format!(
                 "{topic}-{partition} currently has no leader"
             ))),
@@ -180,7 +191,7 @@ impl Client {
             Target::Coordinator(id) => self.node((true, id)).await,
             Target::Controller if !self.config.controllers => self.any_connection().await,
             Target::Controller => {
-                if self.controller < 0 || !self.nodes.contains_key(&self.controller) {
+                if self.controller.0 < 0 || !self.nodes.contains_key(&self.controller) {
                     self.describe_cluster(false).await?;
                 }
                 self.node((false, self.controller)).await
@@ -192,9 +203,9 @@ impl Client {
     /// other.
     pub async fn connections(
         &mut self,
-        ids: &[i32],
+        ids: &[BrokerId],
         deadline: Instant,
-    ) -> BTreeMap<i32, Result<Arc<Connection>, Error>> {
+    ) -> BTreeMap<BrokerId, Result<Arc<Connection>, Error>> {
         self.remove_closed();
         let mut opening = JoinSet::new();
         for id in ids.iter().copied() {
@@ -231,19 +242,20 @@ impl Client {
     }
 
     async fn any_connection(&mut self) -> Result<Arc<Connection>, Error> {
-        if let Some((_, connection)) = self.connections.range(..(true, i32::MIN)).next_back() {
+        let mut ordinary = self.connections.range(..(true, BrokerId(i32::MIN)));
+        if let Some((_, connection)) = ordinary.next_back() {
             return Ok(connection.clone());
         }
-        let mut candidates: Vec<(i32, Address)> = Vec::new();
+        let mut candidates: Vec<(BrokerId, Address)> = Vec::new();
         candidates.extend(self.nodes.values().map(|n| (n.id, n.address.clone())));
         self.random.shuffle(&mut candidates);
-        let mut bootstrap: Vec<(i32, Address)> = self
+        let mut bootstrap: Vec<(BrokerId, Address)> = self
             .config
             .bootstrap
             .iter()
             .cloned()
             .enumerate()
-            .map(|(i, address)| (-1 - i as i32, address))
+            .map(|(i, address)| (BrokerId(-1 - i as i32), address))
             .collect();
         self.random.shuffle(&mut bootstrap);
         candidates.extend(bootstrap);
@@ -257,7 +269,7 @@ impl Client {
             let limit = (self.config.api_timeout / 3).max(OPEN_TIME_MIN);
             let limit = if has_others { limit } else { Duration::MAX };
             let opened = timeout(limit, self.open((false, id), &address, &label)).await;
-            match opened.unwrap_or_else(|_| Err(no_response(&address, label, id >= 0))) {
+            match opened.unwrap_or_else(|_| Err(no_response(&address, label, id.0 >= 0))) {
                 Ok(connection) => return Ok(connection),
                 Err(error) => last_error = Some(error),
             }
@@ -265,7 +277,7 @@ impl Client {
         Err(last_error.expect("there is a bootstrap address"))
     }
 
-    async fn node(&mut self, key: (bool, i32)) -> Result<Arc<Connection>, Error> {
+    async fn node(&mut self, key: (bool, BrokerId)) -> Result<Arc<Connection>, Error> {
         if let Some(connection) = self.connections.get(&key) {
             return Ok(connection.clone());
         }
@@ -279,14 +291,14 @@ impl Client {
         self.open(key, &node.address, &label).await
     }
 
-    fn expected_peer(&self, id: i32) -> Option<ExpectedPeer> {
+    fn expected_peer(&self, id: BrokerId) -> Option<ExpectedPeer> {
         let cluster_id = self.cluster_id.clone()?;
-        let node = Some(BrokerId(id));
-        (self.config.verifies_nodes && id >= 0).then_some(ExpectedPeer { cluster_id, node })
+        let node = Some(id);
+        (self.config.verifies_nodes && id.0 >= 0).then_some(ExpectedPeer { cluster_id, node })
     }
 
-    fn name_of(&self, id: i32) -> String {
-        match (id < 0, self.config.controllers) {
+    fn name_of(&self, id: BrokerId) -> String {
+        match (id.0 < 0, self.config.controllers) {
             (true, false) => "bootstrap server".to_string(),
             (true, true) => "bootstrap controller".to_string(),
             (false, false) => format!("broker {id}"),
@@ -296,14 +308,14 @@ impl Client {
 
     async fn open(
         &mut self,
-        key: (bool, i32),
+        key: (bool, BrokerId),
         address: &Address,
         label: &str,
     ) -> Result<Arc<Connection>, Error> {
         // The caller may stop waiting before the attempt fails.
         self.unresponsive.insert(address.clone());
         let (config, expected) = (&self.config, self.expected_peer(key.1));
-        let name = (label, key.1 >= 0);
+        let name = (label, key.1.0 >= 0);
         let open = Connection::open_with(address, name, config, &config.security, expected);
         let connection = match open.await {
             Ok(connection) => Arc::new(connection),
@@ -331,16 +343,16 @@ impl Client {
     fn remove_closed(&mut self) {
         let closed = self.connections.iter().filter(|(_, c)| !c.is_open());
         let timed_out = closed.filter(|(_, c)| c.has_timed_out());
-        let timed_out: BTreeSet<i32> = timed_out.map(|((_, id), _)| *id).collect();
+        let timed_out: BTreeSet<BrokerId> = timed_out.map(|((_, id), _)| *id).collect();
         for id in &timed_out {
-            let address = match usize::try_from(-1 - id) {
+            let address = match usize::try_from(-1 - id.0) {
                 Ok(index) => self.config.bootstrap.get(index),
                 Err(_) => self.nodes.get(id).map(|node| &node.address),
             };
             self.unresponsive.extend(address.cloned());
         }
         self.connections.retain(|(_, id), connection| {
-            if timed_out.contains(id) || !timed_out.is_empty() && *id < 0 {
+            if timed_out.contains(id) || !timed_out.is_empty() && id.0 < 0 {
                 connection.close("the node did not respond on another connection");
             }
             connection.is_open()
@@ -396,7 +408,7 @@ impl Client {
                         return Err(error);
                     }
                     // The controller may have changed.
-                    self.controller = -1;
+                    self.controller = BrokerId::NONE;
                     (self.on_error)(&error);
                     last_error = Some(Box::new(error));
                 }
@@ -466,11 +478,10 @@ impl Client {
         };
         let response = self.connection(Target::Any).await?.call(&request).await?;
         let nodes = response.brokers.iter();
-        self.nodes = nodes
-            .map(|b| (b.node_id, node(b.node_id, &b.host, b.port, &b.rack)))
-            .collect();
+        let nodes = nodes.map(|b| node(b.node_id, &b.host, b.port, &b.rack));
+        self.nodes = nodes.map(|node| (node.id, node)).collect();
         self.cluster_id = response.cluster_id.as_ref().map(Str::detached);
-        self.controller = response.controller_id;
+        self.controller = BrokerId(response.controller_id);
         if request.topics.is_none() {
             self.topics.clear();
         }
@@ -507,11 +518,10 @@ impl Client {
         let response = self.any_connection().await?.call(&request).await?;
         Error::check(response.error_code, response.error_message.as_deref())?;
         let nodes = response.brokers.iter();
-        self.nodes = nodes
-            .map(|b| (b.broker_id, node(b.broker_id, &b.host, b.port, &b.rack)))
-            .collect();
+        let nodes = nodes.map(|b| node(b.broker_id, &b.host, b.port, &b.rack));
+        self.nodes = nodes.map(|node| (node.id, node)).collect();
         self.cluster_id = Some(response.cluster_id.detached());
-        self.controller = response.controller_id;
+        self.controller = BrokerId(response.controller_id);
         Ok(response)
     }
 
@@ -552,7 +562,7 @@ impl Client {
             }
         };
         let found = node(id, host, port, &None);
-        self.nodes.insert(id, found.clone());
+        self.nodes.insert(found.id, found.clone());
         Ok(found)
     }
 }
@@ -568,7 +578,7 @@ fn no_response(address: &Address, label: String, advertised: bool) -> Error {
 
 fn topic_from(topic: &MetadataResponseTopic) -> Topic {
     let partitions = topic.partitions.iter().map(|p| {
-        let (node, epoch) = (p.leader_id, p.leader_epoch);
+        let (node, epoch) = (BrokerId(p.leader_id), p.leader_epoch);
         (p.partition_index, Leader { node, epoch })
     });
     Topic {
@@ -581,7 +591,7 @@ fn topic_from(topic: &MetadataResponseTopic) -> Topic {
 
 fn node(id: i32, host: &Str, port: i32, rack: &Option<Str>) -> Node {
     Node {
-        id,
+        id: BrokerId(id),
         address: Address::new(host.as_str(), port as u16),
         rack: rack.clone(),
     }

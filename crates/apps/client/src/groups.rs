@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use milena_base::ErrorCode;
+use milena_base::{BrokerId, ErrorCode};
 use milena_protocol::consumer_group_describe_response::{self, Assignment};
 use milena_protocol::describe_groups_response;
 use milena_protocol::leave_group_request::MemberIdentity;
@@ -36,7 +36,7 @@ pub struct GroupListing {
 pub struct Group {
     pub id: String,
     /// Host, port and id of the broker.
-    pub coordinator: (String, u16, i32),
+    pub coordinator: (String, u16, BrokerId),
     pub assignor: String,
     pub state: String,
     /// The epochs of the group and of its target assignment, for groups of the consumer protocol.
@@ -85,9 +85,8 @@ pub async fn list_all(client: &mut Client) -> Result<Vec<GroupListing>, Error> {
     let request = ListGroupsRequest::default();
     let groups = client.retry("findAllBrokers", async |client: &mut Client| {
         client.metadata_once(Some(&[]), false).await?;
-        let brokers: Vec<i32> = client.nodes().keys().copied().collect();
         let mut groups = BTreeSet::new();
-        for broker in brokers {
+        for broker in client.node_ids() {
             let connection = client.connection(Target::Node(broker)).await?;
             let response = connection.call(&request).await?;
             Error::check(response.error_code, None)?;
@@ -152,7 +151,7 @@ fn is_other_protocol(error: &Error) -> bool {
     )
 }
 
-pub fn coordinator(node: &Node) -> (String, u16, i32) {
+pub fn coordinator(node: &Node) -> (String, u16, BrokerId) {
     (node.address.host.clone(), node.address.port, node.id)
 }
 
@@ -387,7 +386,7 @@ pub async fn add_offsets(client: &mut Client, group: &mut Group) -> Result<(), E
             let leader = client
                 .topic(topic)
                 .and_then(|t| t.partitions.get(partition));
-            leader.is_some_and(|leader| leader.node >= 0)
+            leader.is_some_and(|leader| leader.exists())
         });
         let requested: BTreeMap<TopicPartition, i64> =
             with_leader.map(|tp| (tp.clone(), -1)).collect();
@@ -431,15 +430,15 @@ pub async fn committed_offsets_by_group(
         ..Default::default()
     };
     let found = client.connection(Target::Any).await?.call(&request).await?;
-    let mut by_coordinator: BTreeMap<i32, Vec<OffsetFetchRequestGroup>> = BTreeMap::new();
+    let mut by_coordinator: BTreeMap<BrokerId, Vec<OffsetFetchRequestGroup>> = BTreeMap::new();
     for coordinator in found.coordinators.iter().filter(|c| c.error_code == 0) {
         let group = OffsetFetchRequestGroup {
             group_id: coordinator.key.clone(),
             topics: None,
             ..Default::default()
         };
-        let groups = by_coordinator.entry(coordinator.node_id).or_default();
-        groups.push(group);
+        let node = BrokerId(coordinator.node_id);
+        by_coordinator.entry(node).or_default().push(group);
     }
     let mut offsets = BTreeMap::new();
     for (node, groups) in by_coordinator {

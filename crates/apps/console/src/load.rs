@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use milena_base::BrokerId;
 use milena_client::{Client, Error};
 use milena_protocol::describe_cluster_response::LoadSample;
 use milena_protocol::{DescribeClusterRequest, Str};
@@ -15,11 +16,15 @@ const HOUR_SECONDS: i32 = 3600;
 
 /// The samples of each broker, oldest first.
 #[derive(Debug, Default)]
-pub struct LoadHistory(BTreeMap<i32, Result<Vec<LoadSample>, Error>>);
+pub struct LoadHistory(BTreeMap<BrokerId, Result<Vec<LoadSample>, Error>>);
 
 impl LoadHistory {
     /// Fetches the load of whole brokers, or of one topic on them. The client must already know the brokers.
-    pub async fn fetch(client: &mut Client, brokers: &[i32], topic: Option<&str>) -> LoadHistory {
+    pub async fn fetch(
+        client: &mut Client,
+        brokers: &[BrokerId],
+        topic: Option<&str>,
+    ) -> LoadHistory {
         let request = DescribeClusterRequest {
             include_load_history: true,
             load_history_topic: Str::copy(topic.unwrap_or_default()),
@@ -50,7 +55,7 @@ impl LoadHistory {
         load
     }
 
-    pub fn latest_sample(&self, broker: i32) -> Option<&LoadSample> {
+    pub fn latest_sample(&self, broker: BrokerId) -> Option<&LoadSample> {
         self.0.get(&broker)?.as_ref().ok()?.last()
     }
 
@@ -118,9 +123,9 @@ mod tests {
             Ok(all.iter().map(sample).collect())
         };
         let load = LoadHistory(BTreeMap::from([
-            (1, samples(&[(21, 1), (11, 2), (1, 3)])),
-            (2, samples(&[(20, 10), (9, 20)])),
-            (3, samples(&[])),
+            (BrokerId(1), samples(&[(21, 1), (11, 2), (1, 3)])),
+            (BrokerId(2), samples(&[(20, 10), (9, 20)])),
+            (BrokerId(3), samples(&[])),
         ]));
         let series = load.series(|sample| sample.bytes_in_per_sec, i64::saturating_add);
         assert_eq!(series, [(0, 23), (10, 12), (20, 11)]);

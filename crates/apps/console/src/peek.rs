@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
+use milena_base::BrokerId;
 use milena_client::{Client, Error, Target};
 use milena_protocol::fetch_request::{FetchPartition, FetchTopic};
 use milena_protocol::fetch_response::PartitionData;
@@ -23,7 +24,7 @@ pub async fn fetch(
     start_offsets: &BTreeMap<TopicPartition, i64>,
     is_read_committed: bool,
 ) -> BTreeMap<TopicPartition, PartitionData> {
-    let mut by_leader: BTreeMap<i32, Vec<FetchTopic>> = BTreeMap::new();
+    let mut by_leader: BTreeMap<BrokerId, Vec<FetchTopic>> = BTreeMap::new();
     for ((topic, partition), offset) in start_offsets {
         let Ok(leader) = client.leader(topic, *partition) else {
             continue;
@@ -63,7 +64,7 @@ pub async fn fetch(
 
 async fn fetch_from_leader(
     client: &mut Client,
-    leader: i32,
+    leader: BrokerId,
     request: &FetchRequest,
 ) -> Result<Vec<(TopicPartition, PartitionData)>, Error> {
     let connection = client.connection(Target::Node(leader)).await?;

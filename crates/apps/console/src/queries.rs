@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use milena_base::ErrorCode;
+use milena_base::{BrokerId, ErrorCode};
 use milena_client::consumer::list_offsets;
 use milena_client::{Client, Error, now_millis};
 use milena_protocol::describe_log_dirs_request::DescribableLogDirTopic;
@@ -28,8 +28,8 @@ const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 async fn send_to_all<R: Request>(
     client: &mut Client,
     request: &R,
-) -> BTreeMap<i32, Result<R::Response, Error>> {
-    let brokers: Vec<i32> = client.nodes().keys().copied().collect();
+) -> BTreeMap<BrokerId, Result<R::Response, Error>> {
+    let brokers = client.node_ids();
     let mut sent = Vec::new();
     for (broker, connection) in client
         .connections(&brokers, Instant::now() + BROKER_TIMEOUT)
@@ -49,7 +49,7 @@ async fn send_to_all<R: Request>(
 }
 
 /// The log directories of each broker, or the error.
-pub type LogDirsByBroker = BTreeMap<i32, Result<Vec<DescribeLogDirsResult>, Error>>;
+pub type LogDirsByBroker = BTreeMap<BrokerId, Result<Vec<DescribeLogDirsResult>, Error>>;
 
 /// The replicas of one topic, or of all topics.
 pub async fn describe_log_dirs(

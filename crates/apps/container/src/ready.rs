@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use milena_base::BrokerId;
 use milena_config::{Endpoint, NodeConfig, keys};
 
 use crate::prepare;
@@ -20,7 +21,7 @@ pub fn is_container() -> bool {
 }
 
 /// The line with which Apache Kafka ends its start.
-pub fn started_line(node: i32) -> String {
+pub fn started_line(node: BrokerId) -> String {
     format!("[KafkaRaftServer nodeId={node}] Kafka Server started")
 }
 
@@ -30,7 +31,7 @@ pub fn announce(
     print: fn(&str),
     advertised: impl Fn() -> Vec<Endpoint> + Send + 'static,
 ) {
-    let node = config.node_id().0;
+    let node = config.node_id();
     print(&format!(
         "[BrokerLifecycleManager id={node}] Transitioning from RECOVERY to RUNNING."
     ));

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use milena_base::{ErrorCode, Offset};
+use milena_base::{BrokerId, ErrorCode, Offset};
 use milena_client::{Client, Error as ClientError, Target};
 use milena_config::MirrorSource;
 use milena_protocol::Str;
@@ -46,7 +46,8 @@ impl Closing {
         let listed = self.target.metadata("listTopics", Some(&names)).await;
         listed.map_err(Error::in_target)?;
 
-        let (mut by_leader, mut result) = (BTreeMap::<i32, Vec<MirrorTopicData>>::new(), Ok(()));
+        let (mut by_leader, mut result) =
+            (BTreeMap::<BrokerId, Vec<MirrorTopicData>>::new(), Ok(()));
         for ((name, index), entry) in &entries {
             let leader = match self.target.leader(name, *index) {
                 Ok(leader) => leader,
@@ -79,7 +80,7 @@ impl Closing {
 
     async fn append(
         &mut self,
-        node: i32,
+        node: BrokerId,
         topics: Vec<MirrorTopicData>,
         entries: &mut Entries,
     ) -> Result<(), ClientError> {

@@ -6,7 +6,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_base::{Now, Timestamp};
+use milena_base::{BrokerId, Now, Timestamp};
 use milena_client::{Address, ClientConfig, Connection, Error as ClientError, now_millis};
 use milena_protocol::TopicPartition;
 use tokio::sync::Notify;
@@ -35,7 +35,7 @@ pub(crate) struct Driver<'a> {
     config: &'a Config,
     replicator: RefCell<Replicator>,
     changed: Notify,
-    addresses: RefCell<BTreeMap<(Side, i32), Address>>,
+    addresses: RefCell<BTreeMap<(Side, BrokerId), Address>>,
     /// The failure of each side's last Metadata request.
     errors: RefCell<BTreeMap<Side, Error>>,
     started: Instant,

@@ -80,7 +80,7 @@ pub(crate) async fn list(
     }
     // A broker that does not respond delays the others only by this time.
     let timeout = client.config().api_timeout / 2;
-    let nodes: Vec<i32> = client.nodes().keys().copied().collect();
+    let nodes = client.node_ids();
     for (node, connection) in client.connections(&nodes, Instant::now() + timeout).await {
         let listed = async {
             let connection = connection?;

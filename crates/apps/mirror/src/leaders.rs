@@ -1,6 +1,7 @@
 //! Detects a deposed leader in the source. A broker that is cut off from its controller still names itself as the
 //! leader and reports its old end offsets, so only the metadata of the other brokers shows that the log has moved on.
 
+use milena_base::BrokerId;
 use milena_client::{Client, Error as ClientError};
 use milena_protocol::metadata_request::MetadataRequestTopic;
 use milena_protocol::{MetadataRequest, MetadataResponse, Str, TopicPartition};
@@ -18,7 +19,7 @@ pub(crate) async fn find_deposed(
     source: &mut Client,
     names: &[Str],
     unreachable: Unreachable,
-) -> Result<Option<(TopicPartition, i32)>, ClientError> {
+) -> Result<Option<(TopicPartition, BrokerId)>, ClientError> {
     let topics = names.iter().map(|name| MetadataRequestTopic {
         name: Some(name.clone()),
         ..MetadataRequestTopic::default()
@@ -28,7 +29,7 @@ pub(crate) async fn find_deposed(
         allow_auto_topic_creation: false,
         ..MetadataRequest::default()
     };
-    let nodes: Vec<i32> = source.nodes().keys().copied().collect();
+    let nodes = source.node_ids();
     let limit = match unreachable {
         Unreachable::IsFailure => source.config().api_timeout,
         Unreachable::IsSkipped => source.config().api_timeout / 4,

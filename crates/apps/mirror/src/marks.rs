@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use milena_base::{MirrorState, Uuid};
+use milena_base::{BrokerId, MirrorState, Uuid};
 use milena_client::{Client, Error as ClientError, Target};
 use milena_protocol::Str;
 use milena_protocol::produce_request::{MirrorPartitionData, MirrorTopicData};
@@ -35,7 +35,7 @@ fn probe_data(topic_id: Uuid, indexes: impl IntoIterator<Item = i32>) -> MirrorT
 }
 
 /// Fails unless this broker supports mirroring. One that does not would accept producers on a mirrored topic.
-pub(crate) async fn check_support(target: &mut Client, node: i32) -> Result<(), Error> {
+pub(crate) async fn check_support(target: &mut Client, node: BrokerId) -> Result<(), Error> {
     let request = mirror_request(vec![probe_data(Uuid::ZERO, [0])]);
     match target.call("probe", Target::Node(node), &request).await {
         Ok(response) if !response.responses.is_empty() => Ok(()),
@@ -49,7 +49,7 @@ pub(crate) async fn check_support(target: &mut Client, node: i32) -> Result<(), 
 
 /// Probes the leaders that the client's last metadata names, with one request for each.
 pub(crate) async fn probe(target: &mut Client, names: &[Str]) -> BTreeMap<Str, Positions> {
-    let mut by_leader: BTreeMap<i32, BTreeMap<Uuid, Vec<i32>>> = BTreeMap::new();
+    let mut by_leader: BTreeMap<BrokerId, BTreeMap<Uuid, Vec<i32>>> = BTreeMap::new();
     let (mut positions, mut names_by_id) = (BTreeMap::new(), BTreeMap::new());
     for (name, topic) in names
         .iter()
@@ -66,7 +66,7 @@ pub(crate) async fn probe(target: &mut Client, names: &[Str]) -> BTreeMap<Str, P
                 .push(*index);
         }
     }
-    for (node, topics) in by_leader.into_iter().filter(|(node, _)| *node >= 0) {
+    for (node, topics) in by_leader.into_iter().filter(|(node, _)| node.0 >= 0) {
         let request = mirror_request(
             topics
                 .into_iter()

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use milena_base::Uuid;
+use milena_base::{BrokerId, Uuid};
 use milena_client::{Address, Client};
 use milena_config::{MIRROR_GAPS, MIRROR_SETTINGS};
 use milena_protocol::Str;
@@ -32,7 +32,7 @@ pub(crate) struct Session<'a> {
     pub source: Client,
     pub target: Client,
     /// The target's brokers that are known to support mirroring.
-    checked_brokers: BTreeSet<(i32, Address)>,
+    checked_brokers: BTreeSet<(BrokerId, Address)>,
     pub unconfirmed_configs: BTreeMap<Str, Changes>,
     /// The topics, keys and values that the target does not accept.
     pub rejected_configs: BTreeSet<(Str, String, Option<String>)>,
@@ -72,7 +72,7 @@ impl<'a> Session<'a> {
             .nodes()
             .values()
             .map(|node| (node.id, node.address.clone()));
-        let brokers: BTreeSet<(i32, Address)> = brokers.collect();
+        let brokers: BTreeSet<(BrokerId, Address)> = brokers.collect();
         for (id, _) in brokers.difference(&self.checked_brokers) {
             marks::check_support(&mut self.target, *id).await?;
         }

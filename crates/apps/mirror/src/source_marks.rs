@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use milena_base::BrokerId;
 use milena_base::list_offsets::EARLIEST;
 use milena_client::{Client, Target};
 use milena_config::{MirrorSource, PartitionSet};
@@ -56,12 +57,13 @@ async fn log_starts(
     source: &mut Client,
     names: impl Iterator<Item = &Str>,
 ) -> BTreeMap<Str, BTreeMap<i32, i64>> {
-    let mut by_leader: BTreeMap<i32, BTreeMap<Str, Vec<ListOffsetsPartition>>> = BTreeMap::new();
+    let mut by_leader: BTreeMap<BrokerId, BTreeMap<Str, Vec<ListOffsetsPartition>>> =
+        BTreeMap::new();
     for (name, topic) in names.filter_map(|name| Some((name, source.topic(name)?))) {
         for (index, leader) in topic
             .partitions
             .iter()
-            .filter(|(_, leader)| leader.node >= 0)
+            .filter(|(_, leader)| leader.exists())
         {
             let topics = by_leader.entry(leader.node).or_default();
             topics

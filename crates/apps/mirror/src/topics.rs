@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use milena_base::ErrorCode;
+use milena_base::{BrokerId, ErrorCode};
 use milena_client::{Error as ClientError, Target};
 use milena_config::{MIRROR_CONFIGS, MIRROR_SETTINGS, MIRROR_SOURCE, MIRROR_STARTED, MirrorMark};
 use milena_protocol::create_partitions_request::CreatePartitionsTopic;
@@ -441,7 +441,7 @@ impl Session<'_> {
         catalog: &Catalog,
         names: &[Str],
     ) -> Result<Failures, Error> {
-        let mut by_leader: BTreeMap<i32, BTreeMap<Str, Vec<DeleteRecordsPartition>>> =
+        let mut by_leader: BTreeMap<BrokerId, BTreeMap<Str, Vec<DeleteRecordsPartition>>> =
             BTreeMap::new();
         for ((name, partition_index), offset) in self.confirmed_log_starts(catalog, names).await? {
             if let Ok(leader) = self.target.leader(&name, partition_index) {

@@ -1,6 +1,6 @@
 //! The requests of the replicator, each for many partitions of one leader.
 
-use milena_base::Uuid;
+use milena_base::{BrokerId, Uuid};
 use milena_protocol::fetch_request::{FetchPartition, FetchTopic};
 use milena_protocol::list_offsets_request::ListOffsetsPartition;
 use milena_protocol::produce_request::{MirrorPartitionData, MirrorTopicData};
@@ -24,7 +24,7 @@ const TIMEOUT_MS: i32 = 15_000;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Route {
     pub side: Side,
-    pub node: i32,
+    pub node: BrokerId,
     pub connection: usize,
 }
 

@@ -26,7 +26,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-use milena_base::{ErrorCode, Instant, Now, Uuid};
+use milena_base::{BrokerId, ErrorCode, Instant, Now, Uuid};
 use milena_config::MirrorSource;
 use milena_protocol::metadata_response::MetadataResponseTopic;
 use milena_protocol::{
@@ -111,7 +111,7 @@ pub struct MirroredTopic {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Leader {
-    node: i32,
+    node: BrokerId,
     epoch: i32,
 }
 
@@ -157,7 +157,7 @@ pub struct Replicator {
     partitions: BTreeMap<TopicPartition, Partition>,
     in_flight: BTreeMap<u64, InFlight>,
     /// By the source's broker.
-    sessions: BTreeMap<i32, FetchSession>,
+    sessions: BTreeMap<BrokerId, FetchSession>,
     next_call: u64,
     needs_metadata: [bool; 2],
     /// How often the size of transfers is halved for the link to each side. They start small.
@@ -230,10 +230,10 @@ impl Replicator {
         for topic in &response.topics {
             let name = topic.name.clone().unwrap_or_default();
             let leaders = topic.partitions.iter().map(|partition| {
-                let (node, epoch) = (partition.leader_id, partition.leader_epoch);
+                let (node, epoch) = (BrokerId(partition.leader_id), partition.leader_epoch);
                 (
                     partition.partition_index,
-                    (node >= 0).then_some(Leader { node, epoch }),
+                    (node.0 >= 0).then_some(Leader { node, epoch }),
                 )
             });
             let leaders: BTreeMap<i32, Option<Leader>> = leaders.collect();

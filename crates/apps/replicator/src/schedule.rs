@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use milena_base::{Instant, Now, list_offsets};
+use milena_base::{BrokerId, Instant, Now, list_offsets};
 use milena_protocol::TopicPartition;
 use milena_protocol::produce_request::MirrorPartitionData;
 
@@ -32,7 +32,7 @@ const SLOW_TRANSFER: Duration = Duration::from_secs(8);
 const HALVINGS_MAX: u32 = 8;
 
 /// The partitions that are ready for a kind of request, by leader.
-type Ready = BTreeMap<(Step, i32), Vec<TopicPartition>>;
+type Ready = BTreeMap<(Step, BrokerId), Vec<TopicPartition>>;
 
 impl Replicator {
     /// The calls to send now.
@@ -110,7 +110,7 @@ impl Replicator {
         (ready, queued_bytes)
     }
 
-    fn free_route(&self, step: Step, node: i32) -> Option<Route> {
+    fn free_route(&self, step: Step, node: BrokerId) -> Option<Route> {
         let connections = match step {
             Step::LongPoll => LONG_POLL_CONNECTION..LONG_POLL_CONNECTION + 1,
             Step::Probe | Step::SourceStart | Step::SourceEnd => {

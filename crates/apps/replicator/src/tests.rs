@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use milena_base::{MirrorState, Offset, Prng, Timestamp};
+use milena_base::{BrokerId, MirrorState, Offset, Prng, Timestamp};
 use milena_config::PartitionSet;
 use milena_protocol::fetch_response::{AbortedTransaction, FetchableTopicResponse, PartitionData};
 use milena_protocol::list_offsets_response::{
@@ -533,7 +533,8 @@ fn the_short_log_of_a_deposed_leader_stops_the_partition_only_until_the_next_lea
     assert!(replicators[0].is_finished());
     world.source = Log::of(&["a", "b", "c"]);
     let partition = replicators[0].partitions.values_mut().next().unwrap();
-    partition.set_leader(Side::Source, Some(Leader { node: 1, epoch: 1 }));
+    let node = BrokerId(1);
+    partition.set_leader(Side::Source, Some(Leader { node, epoch: 1 }));
     world.run(&mut replicators, 40);
     assert_eq!(world.targets[0].text(), "0a 1b 2c ");
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use milena_base::{ErrorCode, Uuid};
+use milena_base::{BrokerId, ErrorCode, Uuid};
 use milena_client::Error;
 use milena_client::consumer::TopicPartition;
 use milena_client::groups::{Group, GroupListing, Member};
@@ -293,7 +293,7 @@ fn group(state: &str) -> Group {
     };
     Group {
         id: "g1".to_string(),
-        coordinator: ("127.0.0.1".to_string(), 9092, 1),
+        coordinator: ("127.0.0.1".to_string(), 9092, BrokerId(1)),
         assignor: if members.is_empty() {
             String::new()
         } else {
@@ -351,9 +351,9 @@ fn group_tables() {
 fn topics() -> Vec<Topic> {
     let partition = |index, leader, replicas: &[i32], isr: &[i32]| Partition {
         index,
-        leader,
-        replicas: replicas.to_vec(),
-        isr: isr.to_vec(),
+        leader: BrokerId(leader),
+        replicas: BrokerId::from_wire(replicas),
+        isr: BrokerId::from_wire(isr),
         elr: Some(Vec::new()),
         last_known_elr: None,
         reassignment: None,
@@ -366,7 +366,7 @@ fn topics() -> Vec<Topic> {
         partition(3, 9, &[9, 1], &[9, 1]),
         partition(4, 1, &[1, 2, 3], &[1, 2, 3]),
     ];
-    partitions[4].reassignment = Some((vec![3], vec![2]));
+    partitions[4].reassignment = Some((vec![BrokerId(3)], vec![BrokerId(2)]));
     vec![
         Topic {
             name: "alpha".to_string(),
@@ -396,7 +396,7 @@ fn topic_reports() {
             at_min_isr: has("at-min-isr-partitions"),
             overrides: has("topics-with-overrides"),
         };
-        let text = report.text(&topics(), &BTreeSet::from([1, 2, 3]));
+        let text = report.text(&topics(), &[1, 2, 3].map(BrokerId).into());
         framed(&text.replace('\t', "  "))
     });
 }
@@ -478,7 +478,7 @@ fn cluster_tables() {
             "logdirs" => {
                 let topics = words[1..].iter().cloned().collect();
                 framed(&log_dirs::json(
-                    &BTreeMap::from([(1, directories())]),
+                    &BTreeMap::from([(BrokerId(1), directories())]),
                     &topics,
                 ))
             }

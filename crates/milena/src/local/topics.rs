@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use milena_base::{ErrorCode, Prng};
+use milena_base::{BrokerId, ErrorCode, Prng};
 use milena_client::{Client, ClientConfig, Error, Target};
 use milena_config::NodeConfig;
 use milena_protocol::create_topics_request::CreatableTopic;
@@ -96,7 +96,7 @@ async fn has_leaders(
         allow_auto_topic_creation: false,
         ..Default::default()
     };
-    let target = Target::Node(node.into());
+    let target = Target::Node(BrokerId(node.into()));
     let response = client.call("describeTopics", target, &request).await?;
     let has_leader = |topic: &MetadataResponseTopic| {
         !topic.partitions.is_empty() && topic.partitions.iter().all(|it| it.leader_id >= 0)

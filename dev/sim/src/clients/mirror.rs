@@ -186,7 +186,7 @@ impl Mirror {
     fn send(&mut self, call: Call, cx: &mut Cx<'_>) {
         let (route, version) = (call.route, call.version_max);
         let link = (
-            route.node as usize - 1,
+            route.node.0 as usize - 1,
             self.connection(route.side, route.connection),
         );
         let tag = self.await_response(Awaited::Call(call.id, decoder(&call.request)));

@@ -8,7 +8,7 @@ use milena_base::{BrokerId, TopicPartition};
 use super::log_dirs::DirMove;
 use super::space::Space;
 use super::status::{Sizes, Transfer};
-use super::{State, ids, key, marks, name, proposal, reassignment};
+use super::{State, key, marks, name, proposal, reassignment};
 use crate::Replica;
 use crate::reassignments::Reassignment;
 
@@ -55,8 +55,8 @@ pub(super) struct Admission<'a> {
     bytes_max: u64,
     moves: usize,
     internal_moves: usize,
-    incoming: BTreeMap<i32, InFlight>,
-    between_dirs: BTreeMap<i32, InFlight>,
+    incoming: BTreeMap<BrokerId, InFlight>,
+    between_dirs: BTreeMap<BrokerId, InFlight>,
     /// The characters that are left for marks in the lists of each topic that has moves.
     mark_chars_left: BTreeMap<String, usize>,
 }
@@ -85,7 +85,7 @@ impl<'a> Admission<'a> {
         }
     }
 
-    pub fn count_dir_move(&mut self, broker: i32, transfer: &Transfer) {
+    pub fn count_dir_move(&mut self, broker: BrokerId, transfer: &Transfer) {
         if transfer.obstacle.is_none() {
             let in_flight = self.between_dirs.entry(broker).or_default();
             in_flight.add(transfer.bytes_left());
@@ -98,7 +98,7 @@ impl<'a> Admission<'a> {
         *remaining = remaining.saturating_sub(marks::chars(key.partition, reassignment));
     }
 
-    fn count_copies(&mut self, topic: &str, brokers: &[i32], bytes: u64) {
+    fn count_copies(&mut self, topic: &str, brokers: &[BrokerId], bytes: u64) {
         self.moves += 1;
         self.internal_moves += usize::from(self.state.is_internal(topic));
         for broker in brokers {
@@ -115,11 +115,11 @@ impl<'a> Admission<'a> {
         }
         let dir = |id: BrokerId| planned_move.log_dirs.get(&id).map(String::as_str);
         let mut added = planned_move.added();
-        if let Some(id) = added.find(|id| !self.space.fits(id.0, dir(*id), planned_move.bytes)) {
-            return self.lack_of_space(id.0, dir(id), &key(planned_move));
+        if let Some(id) = added.find(|id| !self.space.fits(*id, dir(*id), planned_move.bytes)) {
+            return self.lack_of_space(id, dir(id), &key(planned_move));
         }
         for id in planned_move.added() {
-            self.space.reserve(id.0, dir(id), planned_move.bytes);
+            self.space.reserve(id, dir(id), planned_move.bytes);
         }
         let reassignment = reassignment(planned_move);
         self.count_marks(&key(planned_move), &reassignment);
@@ -133,7 +133,7 @@ impl<'a> Admission<'a> {
 
     fn must_wait(&self, planned_move: &Move) -> bool {
         let is_busy =
-            |id: BrokerId| self.is_busy(self.incoming.get(&id.0), COPIES_MIN, planned_move.bytes);
+            |id: BrokerId| self.is_busy(self.incoming.get(&id), COPIES_MIN, planned_move.bytes);
         self.moves >= MOVES_MAX
             || self.internal_moves >= INTERNAL_MOVES_MAX
                 && self.state.is_internal(&planned_move.topic)
@@ -178,7 +178,7 @@ impl<'a> Admission<'a> {
     }
 
     /// A move in progress may free the space.
-    fn lack_of_space(&self, broker: i32, dir: Option<&str>, key: &TopicPartition) -> Verdict {
+    fn lack_of_space(&self, broker: BrokerId, dir: Option<&str>, key: &TopicPartition) -> Verdict {
         if self.moves > 0 || !self.between_dirs.is_empty() {
             return Verdict::Wait;
         }
@@ -203,9 +203,9 @@ pub(super) fn has_future_copy(state: &State, replica: &Replica) -> bool {
 /// Whether the assumptions of a planned move still hold.
 pub(super) fn is_current(state: &State, planned_move: &Move) -> bool {
     let partition = state.snapshot.partition(&key(planned_move));
-    let state_of = |id: BrokerId| proposal::broker_state(state, id.0);
+    let state_of = |id: BrokerId| proposal::broker_state(state, id);
     partition.is_some_and(|partition| {
-        partition.replicas == ids(&planned_move.from) && partition.leader.is_some()
+        partition.replicas == planned_move.from && partition.leader.is_some()
     }) && !state.ongoing.contains_key(&key(planned_move))
         && planned_move
             .added()

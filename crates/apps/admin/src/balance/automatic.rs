@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use milena_base::TopicPartition;
+use milena_base::{BrokerId, TopicPartition};
 use milena_client::{Client, Error};
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
@@ -43,7 +43,7 @@ pub trait Host {
     fn is_active_controller(&self) -> bool;
     fn settings(&self) -> Settings;
     /// The epoch of each registered broker, or `None` if it is fenced or shutting down.
-    fn broker_epochs(&self) -> BTreeMap<i32, Option<i64>>;
+    fn broker_epochs(&self) -> BTreeMap<BrokerId, Option<i64>>;
     /// A client with the node's inter-broker credentials.
     fn client(&self) -> Result<Client, Error>;
 }
@@ -66,7 +66,7 @@ pub(super) fn decide(state: &State, settings: &Settings, stable_for: Duration) -
     let hosts = snapshot
         .partitions()
         .flat_map(|(.., partition)| &partition.replicas);
-    let down: BTreeSet<i32> = hosts.copied().filter(|id| !snapshot.is_live(*id)).collect();
+    let down: BTreeSet<BrokerId> = hosts.copied().filter(|id| !snapshot.is_live(*id)).collect();
     let is_continuous = settings.mode == Mode::Continuous;
     let goal = match down.first() {
         Some(_) if down.len() > 1 => {
@@ -103,7 +103,7 @@ pub(super) fn decide(state: &State, settings: &Settings, stable_for: Duration) -
                 .is_some_and(|(owner, _)| owner == Owner::Automatic);
     let is_due = proposal.brokers.iter().any(|change| {
         let (before, after) = (change.before, change.after);
-        let capacity = snapshot.brokers.get(&change.id.0).and_then(capacity);
+        let capacity = snapshot.brokers.get(&change.id).and_then(capacity);
         let is_full =
             capacity.is_some_and(|capacity| before.bytes > capacity) && after.bytes < before.bytes;
         // A new broker can get a few replicas of new topics before it is noticed, so it need not be empty.
@@ -175,7 +175,7 @@ pub async fn run(host: &dyn Host) {
 struct Balancer<'a> {
     host: &'a dyn Host,
     client: Option<Client>,
-    epochs: BTreeMap<i32, Option<i64>>,
+    epochs: BTreeMap<BrokerId, Option<i64>>,
     stable_since: Instant,
     next_check: Instant,
     /// With the settings that it was started under.

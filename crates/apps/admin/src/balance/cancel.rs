@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use milena_base::{ErrorCode, TopicPartition};
+use milena_base::{BrokerId, ErrorCode, TopicPartition};
 use milena_client::{Client, Error};
 use tokio::time::Instant;
 
@@ -34,7 +34,7 @@ pub async fn cancel(client: &mut Client) -> Result<Cancelled, Failure> {
 /// Cancels the moves away from one broker, or all moves.
 pub(super) async fn cancel_moves(
     client: &mut Client,
-    from: Option<i32>,
+    from: Option<BrokerId>,
 ) -> Result<Cancelled, Failure> {
     let mut state = State::fetch(client).await?;
     let rate = state.our_rate();
@@ -75,10 +75,10 @@ pub(super) async fn cancel_moves(
 async fn cancel_round(
     client: &mut Client,
     state: &State,
-    from: Option<i32>,
+    from: Option<BrokerId>,
     cancelled: &mut Cancelled,
 ) -> Result<bool, Failure> {
-    let mut targets: BTreeMap<TopicPartition, Option<Vec<i32>>> = BTreeMap::new();
+    let mut targets: BTreeMap<TopicPartition, Option<Vec<BrokerId>>> = BTreeMap::new();
     for (partition, ongoing) in state.our_reassignments() {
         let is_selected = from.is_none_or(|broker| ongoing.removing.contains(&broker));
         if !is_selected || cancelled.refused.contains_key(partition) {
@@ -120,7 +120,7 @@ async fn cancel_round(
 pub(super) fn check_revert(
     state: &State,
     key: &TopicPartition,
-    adding: &[i32],
+    adding: &[BrokerId],
 ) -> Result<(), Error> {
     let (Some(topic), Some(partition)) = (
         state.snapshot.topics.get(&key.topic),
@@ -128,7 +128,7 @@ pub(super) fn check_revert(
     ) else {
         return Ok(());
     };
-    let original = |ids: &[i32]| ids.iter().filter(|id| !adding.contains(id)).count();
+    let original = |ids: &[BrokerId]| ids.iter().filter(|id| !adding.contains(id)).count();
     let minimum = topic.min_insync_replicas()?;
     let required = minimum
         .min(original(&partition.replicas))

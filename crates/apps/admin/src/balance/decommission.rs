@@ -43,9 +43,9 @@ pub struct DecommissionStatus {
 }
 
 impl DecommissionStatus {
-    pub fn from_state(state: &State, broker: i32) -> Result<DecommissionStatus, Failure> {
+    pub fn from_state(state: &State, broker: BrokerId) -> Result<DecommissionStatus, Failure> {
         let registered = state.snapshot.brokers.get(&broker);
-        let is_adding = |key, replicas: &[i32]| {
+        let is_adding = |key, replicas: &[BrokerId]| {
             let partition = state.snapshot.partition(key);
             replicas.contains(&broker)
                 && partition.is_none_or(|partition| !partition.replicas.contains(&broker))
@@ -69,7 +69,7 @@ impl DecommissionStatus {
     }
 
     /// The status as text for the operator.
-    pub fn describe(&self, broker: i32) -> String {
+    pub fn describe(&self, broker: BrokerId) -> String {
         let state = match (self.is_registered, self.is_running, self.is_cordoned) {
             (false, true, _) => "is running, but is not listed on this listener",
             (false, ..) => "is not registered",
@@ -102,13 +102,13 @@ impl DecommissionStatus {
 }
 
 /// A broker lists only the brokers that have the client's listener. But every running node fetches the metadata log.
-fn runs_unlisted(state: &State, node: i32) -> bool {
+fn runs_unlisted(state: &State, node: BrokerId) -> bool {
     let Ok(quorum) = &state.snapshot.quorum else {
         return false;
     };
     let now = leader_time(quorum);
     let is_fetching = |replica: &ReplicaState| {
-        replica.replica_id == node && now - replica.last_fetch_timestamp <= VOTER_SILENCE_MS_MAX
+        replica.replica_id == node.0 && now - replica.last_fetch_timestamp <= VOTER_SILENCE_MS_MAX
     };
     let mut replicas = quorum.voters.iter().chain(&quorum.observers);
     !state.snapshot.brokers.contains_key(&node) && replicas.any(is_fetching)
@@ -121,13 +121,13 @@ fn leader_time(quorum: &Quorum) -> i64 {
 }
 
 /// Why the log directories of a running broker could not be fetched.
-fn log_dirs_error(state: &State, broker: i32) -> Option<&Error> {
+fn log_dirs_error(state: &State, broker: BrokerId) -> Option<&Error> {
     let broker = state.snapshot.brokers.get(&broker)?;
     broker.log_dirs.as_ref().err().filter(|_| !broker.is_fenced)
 }
 
 /// If the broker cannot list its replicas, any hidden topic on another broker could have one there too.
-fn hidden_topic(state: &State, broker: i32) -> Option<String> {
+fn hidden_topic(state: &State, broker: BrokerId) -> Option<String> {
     let snapshot = &state.snapshot;
     let is_listed = snapshot
         .brokers
@@ -147,11 +147,14 @@ fn quorum(state: &State) -> Result<&Quorum, Failure> {
     quorum.map_err(|error| Failure::incomplete("the metadata quorum", error))
 }
 
-fn voter(quorum: &Quorum, node: i32) -> Option<&ReplicaState> {
-    quorum.voters.iter().find(|voter| voter.replica_id == node)
+fn voter(quorum: &Quorum, node: BrokerId) -> Option<&ReplicaState> {
+    quorum
+        .voters
+        .iter()
+        .find(|voter| voter.replica_id == node.0)
 }
 
-fn check_quorum(state: &State, node: i32) -> Result<(), Failure> {
+fn check_quorum(state: &State, node: BrokerId) -> Result<(), Failure> {
     let quorum = quorum(state)?;
     if voter(quorum, node).is_none() {
         return Ok(());
@@ -168,15 +171,15 @@ fn check_quorum(state: &State, node: i32) -> Result<(), Failure> {
         let is_down = state
             .snapshot
             .brokers
-            .get(&voter.replica_id)
+            .get(&BrokerId(voter.replica_id))
             .is_some_and(|broker| broker.is_fenced || broker.connectivity.is_err());
-        voter.replica_id == quorum.leader
+        voter.replica_id == quorum.leader.0
             || !is_down && now - voter.last_caught_up_timestamp <= VOTER_SILENCE_MS_MAX
     };
     let remaining = quorum
         .voters
         .iter()
-        .filter(|voter| voter.replica_id != node);
+        .filter(|voter| voter.replica_id != node.0);
     if remaining.filter(is_running).count() * 2 < quorum.voters.len() {
         return Err(Failure::NoMajority(node));
     }
@@ -184,13 +187,13 @@ fn check_quorum(state: &State, node: i32) -> Result<(), Failure> {
 }
 
 /// Plans the drain, or names what makes the decommission impossible. It changes nothing.
-pub fn check(state: &State, broker: i32, throttle: Option<u64>) -> Result<Proposal, Failure> {
+pub fn check(state: &State, broker: BrokerId, throttle: Option<u64>) -> Result<Proposal, Failure> {
     let status = DecommissionStatus::from_state(state, broker)?;
     if runs_unlisted(state, broker) {
         return Err(Failure::NotListed(broker));
     }
     if !status.is_registered && status.replicas == 0 && state.snapshot.lists_fenced_brokers {
-        return Err(PlanError::UnknownBroker(BrokerId(broker)).into());
+        return Err(PlanError::UnknownBroker(broker).into());
     }
     check_quorum(state, broker)?;
     if state.snapshot.live_brokers().all(|live| live.id == broker) {
@@ -219,7 +222,7 @@ pub fn check(state: &State, broker: i32, throttle: Option<u64>) -> Result<Propos
 /// Decommissions a broker. If it is running and `waits_for_stop` is false, this returns when it is safe to stop it.
 pub async fn run(
     client: &mut Client,
-    broker: i32,
+    broker: BrokerId,
     throttle: Option<u64>,
     waits_for_stop: bool,
     report: &mut dyn FnMut(Event),
@@ -267,7 +270,7 @@ pub async fn run(
 }
 
 /// The sentence for a broker whose decommission was refused and whose cordon remains.
-pub fn cordon_remains(broker: i32) -> String {
+pub fn cordon_remains(broker: BrokerId) -> String {
     format!(
         "Broker {broker} stays cordoned. `milena decommission --broker {broker} --cancel` lifts the cordon."
     )
@@ -284,7 +287,7 @@ enum Step {
 }
 
 struct Removal {
-    broker: i32,
+    broker: BrokerId,
     throttle: Option<u64>,
     waits_for_stop: bool,
     done: BTreeSet<Step>,
@@ -457,14 +460,14 @@ async fn remove_voter(
     state: &State,
     voter: &ReplicaState,
 ) -> Result<(), Error> {
-    let (id, directory) = (voter.replica_id, voter.replica_directory_id);
+    let (id, directory) = (BrokerId(voter.replica_id), voter.replica_directory_id);
     let cluster_id: &str = &state.snapshot.cluster_id;
     let result = crate::quorum::remove_voter(client, Some(cluster_id), id, directory);
     ignoring(ErrorCode::VoterNotFound, result.await)
 }
 
 /// A node that was also a controller has a second registration, which only newer clusters can remove.
-async fn unregister(client: &mut Client, id: i32) -> Result<(), Error> {
+async fn unregister(client: &mut Client, id: BrokerId) -> Result<(), Error> {
     let result = controller::unregister_controller(client, id).await;
     if !matches!(result, Err(Error::Unsupported { .. })) {
         ignoring(
@@ -487,14 +490,14 @@ fn ignoring(code: ErrorCode, result: Result<(), Error>) -> Result<(), Error> {
 }
 
 /// Lifts the cordon and cancels our moves away from the broker. Replicas that have left it do not return.
-pub async fn cancel(client: &mut Client, id: i32) -> Result<Cancelled, Failure> {
+pub async fn cancel(client: &mut Client, id: BrokerId) -> Result<Cancelled, Failure> {
     let state = State::fetch(client).await?;
     let broker = state.snapshot.brokers.get(&id);
     if broker.is_none()
         && state.partitions_on(id).next().is_none()
         && state.snapshot.lists_fenced_brokers
     {
-        return Err(PlanError::UnknownBroker(BrokerId(id)).into());
+        return Err(PlanError::UnknownBroker(id).into());
     }
     let mut notes = Vec::new();
     if let Some(broker) = broker.filter(|broker| broker.configs.is_ok()) {
@@ -521,7 +524,7 @@ pub async fn cancel(client: &mut Client, id: i32) -> Result<Cancelled, Failure> 
         .flat_map(|quorum| &quorum.observers);
     let roles = broker.and_then(|broker| broker.configs.as_ref().ok()?.value("process.roles"));
     if roles.is_some_and(|roles| roles.contains("controller"))
-        && observers.into_iter().any(|node| node.replica_id == id)
+        && observers.into_iter().any(|node| node.replica_id == id.0)
     {
         notes.push(format!(
             "Node {id} is not a voter. Use add-controller if it should be one."

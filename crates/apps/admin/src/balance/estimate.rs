@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use milena_base::TopicPartition;
+use milena_base::{BrokerId, TopicPartition};
 
 use super::admission::{DIR_MOVES_PER_BROKER_MAX, INTERNAL_MOVES_MAX, MOVES_MAX};
 use super::status::Transfer;
@@ -53,7 +53,10 @@ fn copy_time(bytes: u64, rate: u64) -> Duration {
 }
 
 /// A broker's throttles for sending, receiving and moving between directories are independent.
-fn bytes_by_throttle(state: &State, proposal: &Proposal) -> BTreeMap<(i32, &'static str), u64> {
+fn bytes_by_throttle(
+    state: &State,
+    proposal: &Proposal,
+) -> BTreeMap<(BrokerId, &'static str), u64> {
     let mut totals = BTreeMap::new();
     let mut add = |broker, key, bytes| *totals.entry((broker, key)).or_default() += bytes;
     for planned_move in &proposal.dir_moves {
@@ -65,7 +68,7 @@ fn bytes_by_throttle(state: &State, proposal: &Proposal) -> BTreeMap<(i32, &'sta
     for transfer in dir_moves {
         add(transfer.adding[0], DIR_RATE, transfer.bytes_left());
     }
-    let mut copy = |partition: &TopicPartition, target: i32, bytes: u64| {
+    let mut copy = |partition: &TopicPartition, target: BrokerId, bytes: u64| {
         add(target, FOLLOWER_RATE, bytes);
         if let Some(leader) = state.snapshot.partition(partition).and_then(|it| it.leader) {
             add(leader, LEADER_RATE, bytes);
@@ -74,7 +77,7 @@ fn bytes_by_throttle(state: &State, proposal: &Proposal) -> BTreeMap<(i32, &'sta
     for planned_move in &proposal.moves {
         planned_move
             .added()
-            .for_each(|id| copy(&key(planned_move), id.0, planned_move.bytes));
+            .for_each(|id| copy(&key(planned_move), id, planned_move.bytes));
     }
     for transfer in between_brokers {
         let bytes = transfer.bytes_left() / transfer.adding.len().max(1) as u64;

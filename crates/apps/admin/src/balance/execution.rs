@@ -15,8 +15,7 @@ use super::marks::{self, Marks, Owner};
 use super::proposal::{self, Goal};
 use super::status::{Obstacle, Sizes, Transfer};
 use super::{
-    Event, Failure, OUTAGE_MAX, Progress, State, ids, key, name, notes, obsolete_moves,
-    reassignment,
+    Event, Failure, OUTAGE_MAX, Progress, State, key, name, notes, obsolete_moves, reassignment,
 };
 use crate::Replica;
 use crate::reassignments::{self, Reassignment};
@@ -517,7 +516,7 @@ impl Execution {
             let dirs = planned_move.log_dirs.iter();
             dirs.map(|(id, path)| {
                 (
-                    (id.0, planned_move.topic.clone(), planned_move.partition),
+                    (*id, planned_move.topic.clone(), planned_move.partition),
                     path.clone(),
                 )
             })
@@ -544,7 +543,7 @@ impl Execution {
         let changes_factor = matches!(self.goal, Goal::ReplicationFactor { .. });
         let targets = moves
             .iter()
-            .map(|planned_move| (key(planned_move), Some(ids(&planned_move.to))))
+            .map(|planned_move| (key(planned_move), Some(planned_move.to.clone())))
             .collect();
         let mut rejected =
             reassignments::alter(client, &targets, changes_factor || !can_guard).await?;

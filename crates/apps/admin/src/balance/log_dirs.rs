@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use milena_balancer::{self as planner, DirLoad, Move};
+use milena_base::BrokerId;
 
 use super::State;
 use super::marks::is_draining;
@@ -70,7 +71,7 @@ pub(super) fn choices(broker: &Broker) -> BTreeMap<String, DirLoad> {
 }
 
 /// A replica that has just left the broker can still be on its disk.
-fn assigned<'a>(state: &State, broker: i32, dir: &'a LogDir) -> Vec<&'a StoredReplica> {
+fn assigned<'a>(state: &State, broker: BrokerId, dir: &'a LogDir) -> Vec<&'a StoredReplica> {
     let is_assigned = |stored: &&StoredReplica| {
         let partition = state.snapshot.partition(&stored.partition);
         partition.is_some_and(|partition| partition.replicas.contains(&broker))
@@ -79,7 +80,7 @@ fn assigned<'a>(state: &State, broker: i32, dir: &'a LogDir) -> Vec<&'a StoredRe
 }
 
 /// The broker and the path of each cordoned directory that holds replicas, unless the whole broker is cordoned.
-pub(super) fn cordoned_in_use(state: &State) -> impl Iterator<Item = (i32, &str)> {
+pub(super) fn cordoned_in_use(state: &State) -> impl Iterator<Item = (BrokerId, &str)> {
     let brokers = state.snapshot.live_brokers();
     brokers
         .filter(|broker| !is_draining(broker))
@@ -92,14 +93,14 @@ pub(super) fn cordoned_in_use(state: &State) -> impl Iterator<Item = (i32, &str)
 
 /// Plans the moves within the brokers whose replicas are not about to change, through `moves` or moves in progress.
 pub(super) fn plan(state: &State, moves: &[Move]) -> Vec<DirMove> {
-    let mut changing: BTreeSet<i32> = BTreeSet::new();
+    let mut changing: BTreeSet<BrokerId> = BTreeSet::new();
     for planned_move in moves {
         let removed = planned_move
             .from
             .iter()
             .copied()
             .filter(|id| !planned_move.to.contains(id));
-        changing.extend(planned_move.added().chain(removed).map(|id| id.0));
+        changing.extend(planned_move.added().chain(removed));
     }
     let ongoing = state.ongoing.values();
     changing.extend(ongoing.flat_map(|ongoing| ongoing.adding.iter().chain(&ongoing.removing)));

@@ -20,7 +20,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use milena_base::TopicPartition;
+use milena_base::{BrokerId, TopicPartition};
 use milena_client::{Client, Error};
 
 use super::{Failure, State};
@@ -59,7 +59,7 @@ pub(super) struct Mark {
     partition: TopicPartition,
     kind: Kind,
     key: &'static str,
-    broker: i32,
+    broker: BrokerId,
 }
 
 pub(super) type Marks = BTreeSet<Mark>;
@@ -296,7 +296,7 @@ impl State {
     }
 
     /// The rate that applies to a broker if we set `our_rate`.
-    pub(super) fn effective_rate(&self, broker: i32, key: &str, our_rate: u64) -> u64 {
+    pub(super) fn effective_rate(&self, broker: BrokerId, key: &str, our_rate: u64) -> u64 {
         let broker_rate = self
             .snapshot
             .brokers

@@ -70,7 +70,7 @@ pub enum Failure {
     #[error(
         "the cordoned directory {path} of broker {broker} still has replicas, which fit nowhere else or are being moved by another client"
     )]
-    DirNotEmptied { broker: i32, path: String },
+    DirNotEmptied { broker: BrokerId, path: String },
     #[error("the operation was cancelled")]
     Cancelled,
     #[error("another client cancelled or changed the move of {0}")]
@@ -78,23 +78,23 @@ pub enum Failure {
     #[error(
         "node {0} is a voter of a static quorum (controller.quorum.voters); upgrade to kraft.version=1 first"
     )]
-    StaticVoter(i32),
+    StaticVoter(BrokerId),
     #[error("node {0} is the last voter of the metadata quorum; add another controller first")]
-    LastVoter(i32),
+    LastVoter(BrokerId),
     #[error("without node {0}, no majority of the remaining voters is running")]
-    NoMajority(i32),
+    NoMajority(BrokerId),
     #[error("broker {0} is the last running broker")]
-    LastBroker(i32),
+    LastBroker(BrokerId),
     #[error(
         "node {0} rejoined the quorum; restart it with controller.quorum.auto.join.enable=false"
     )]
-    Rejoined(i32),
+    Rejoined(BrokerId),
     #[error("topic {0} has replicas on disk, but this principal may not describe it")]
     HiddenTopic(String),
     #[error(
         "node {0} is running, but is not listed as a broker on this listener; connect through a listener that it has"
     )]
-    NotListed(i32),
+    NotListed(BrokerId),
     #[error(
         "{value} in {key} is a throttle mark of version {version}; use the newer Milena that wrote it, or remove the leading zeros"
     )]
@@ -147,11 +147,11 @@ pub enum Event {
     Stalled(TopicPartition, Obstacle),
     /// These partitions must move too, but another client is reassigning them.
     WaitingFor(Vec<TopicPartition>),
-    Cordoned(i32),
-    Drained(i32),
-    RemovedFromQuorum(i32),
-    SafeToStop(i32),
-    Unregistered(i32),
+    Cordoned(BrokerId),
+    Drained(BrokerId),
+    RemovedFromQuorum(BrokerId),
+    SafeToStop(BrokerId),
+    Unregistered(BrokerId),
     /// A sentence for the operator.
     Note(String),
 }
@@ -240,7 +240,7 @@ impl State {
     }
 
     /// The partitions that have a replica on a broker, including replicas that are being added or removed.
-    fn partitions_on(&self, broker: i32) -> impl Iterator<Item = TopicPartition> {
+    fn partitions_on(&self, broker: BrokerId) -> impl Iterator<Item = TopicPartition> {
         let partitions = self.snapshot.partitions();
         partitions
             .filter(move |(.., partition)| partition.replicas.contains(&broker))
@@ -257,21 +257,13 @@ fn key(planned_move: &Move) -> TopicPartition {
     TopicPartition::new(planned_move.topic.clone(), planned_move.partition)
 }
 
-fn ids(brokers: &[BrokerId]) -> Vec<i32> {
-    brokers.iter().map(|id| id.0).collect()
-}
-
 /// The reassignment as the controller will list it.
 fn reassignment(planned_move: &Move) -> Reassignment {
-    let removing: Vec<i32> = planned_move
-        .from
-        .iter()
-        .filter(|id| !planned_move.to.contains(id))
-        .map(|id| id.0)
-        .collect();
+    let mut removing = planned_move.from.clone();
+    removing.retain(|id| !planned_move.to.contains(id));
     Reassignment {
-        replicas: [ids(&planned_move.to), removing.clone()].concat(),
-        adding: planned_move.added().map(|id| id.0).collect(),
+        replicas: [&planned_move.to[..], &removing].concat(),
+        adding: planned_move.added().collect(),
         removing,
     }
 }

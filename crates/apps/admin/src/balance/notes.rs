@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use milena_balancer::{BrokerState, Move, Plan, PlanError};
-use milena_base::TopicPartition;
+use milena_base::{BrokerId, TopicPartition};
 
 use super::proposal::broker_state;
-use super::{Goal, State, Status, ids, key, log_dirs, marks, name};
+use super::{Goal, State, Status, key, log_dirs, marks, name};
 use crate::racks::{count_racks, crowding};
 use crate::throttles::{DIR_RATE, FOLLOWER_RATE, LEADER_RATE};
 use crate::wording::{abbreviated, pluralize};
@@ -28,7 +28,7 @@ pub(super) fn all(
 }
 
 fn excluded_brokers(state: &State, goal: &Goal, plan: &Plan) -> Vec<String> {
-    let note = |id: i32| {
+    let note = |id: BrokerId| {
         let reason = match broker_state(state, id) {
             BrokerState::Available => return None,
             BrokerState::Offline if state.snapshot.is_demoted(id) => "is demoted",
@@ -40,7 +40,7 @@ fn excluded_brokers(state: &State, goal: &Goal, plan: &Plan) -> Vec<String> {
             "Broker {id} {reason}. It gets no replicas, and its partitions are not moved for balance."
         ))
     };
-    let ids = plan.brokers.iter().map(|broker| broker.id.0);
+    let ids = plan.brokers.iter().map(|broker| broker.id);
     ids.filter(|id| Some(*id) != goal.drained_broker())
         .filter_map(note)
         .collect()
@@ -121,7 +121,7 @@ fn moves_in_progress(state: &State, cancelled: &BTreeSet<TopicPartition>) -> Vec
 /// brokers are offline or drained.
 pub(super) fn shared_racks(state: &State, moves: &[Move]) -> Option<String> {
     let racks = count_racks(state.snapshot.brokers.values());
-    let crowding = |replicas| crowding(&state.snapshot, &ids(replicas), racks);
+    let crowding = |replicas| crowding(&state.snapshot, replicas, racks);
     let crowded = moves
         .iter()
         .filter(|planned_move| crowding(&planned_move.to) > crowding(&planned_move.from));

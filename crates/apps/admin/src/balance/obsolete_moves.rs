@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
-use milena_base::TopicPartition;
+use milena_base::{BrokerId, TopicPartition};
 
 use super::cancel::check_revert;
 use super::proposal::{self, Goal};
@@ -29,7 +29,7 @@ pub(super) fn to_offline_broker<'a>(
     our_moves: impl Iterator<Item = &'a TopicPartition>,
 ) -> Result<BTreeSet<TopicPartition>, Failure> {
     let mut stalled = revertible(state, our_moves, |key, ongoing| {
-        let is_offline = |broker: &i32| !state.snapshot.is_live(*broker);
+        let is_offline = |broker: &BrokerId| !state.snapshot.is_live(*broker);
         goal.concerns(key, ongoing) && ongoing.adding.iter().any(is_offline)
     });
     if !stalled.is_empty() && *goal != Goal::Balance {

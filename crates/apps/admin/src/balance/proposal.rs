@@ -24,13 +24,13 @@ pub enum Goal {
         factor: usize,
     },
     /// Moves every replica off a broker.
-    Drain(i32),
+    Drain(BrokerId),
     /// Replaces the replicas of a lost broker, except those that cannot be replaced.
-    Replace(i32),
+    Replace(BrokerId),
 }
 
 impl Goal {
-    pub(super) fn drained_broker(&self) -> Option<i32> {
+    pub(super) fn drained_broker(&self) -> Option<BrokerId> {
         match self {
             Goal::Drain(broker) | Goal::Replace(broker) => Some(*broker),
             Goal::Balance | Goal::ReplicationFactor { .. } => None,
@@ -141,7 +141,7 @@ pub(super) fn plan(state: &State, goal: &Goal, allows_skipping: bool) -> Result<
             request.replication_factors.insert(topic.clone(), *factor);
         }
         Goal::Drain(broker) | Goal::Replace(broker) => {
-            request.drain.insert(BrokerId(*broker));
+            request.drain.insert(*broker);
         }
     }
     let cluster = planner::Cluster {
@@ -173,7 +173,7 @@ pub(super) fn rate(state: &State, requested: Option<u64>) -> u64 {
         .unwrap_or(DEFAULT_THROTTLE)
 }
 
-pub(super) fn broker_state(state: &State, id: i32) -> BrokerState {
+pub(super) fn broker_state(state: &State, id: BrokerId) -> BrokerState {
     let is_full = |broker: &Broker| broker.demotion.iter().any(|it| *it.cause == *FULL_DISK);
     match state.snapshot.brokers.get(&id) {
         // The controller rejects an unregistered broker in a reassignment, as it does a cordoned one.
@@ -193,7 +193,7 @@ pub(super) fn broker_state(state: &State, id: i32) -> BrokerState {
 
 fn brokers(state: &State, goal: &Goal) -> Vec<planner::Broker> {
     let snapshot = &state.snapshot;
-    let mut ids: BTreeSet<i32> = snapshot.brokers.keys().copied().collect();
+    let mut ids: BTreeSet<BrokerId> = snapshot.brokers.keys().copied().collect();
     ids.extend(
         snapshot
             .partitions()
@@ -201,10 +201,10 @@ fn brokers(state: &State, goal: &Goal) -> Vec<planner::Broker> {
     );
     ids.extend(state.ongoing.values().flat_map(|ongoing| &ongoing.replicas));
     ids.extend(goal.drained_broker());
-    let broker = |id: i32| {
+    let broker = |id: BrokerId| {
         let registered = snapshot.brokers.get(&id);
         planner::Broker {
-            id: BrokerId(id),
+            id,
             rack: registered.and_then(|broker| broker.rack.clone()),
             state: broker_state(state, id),
             capacity_bytes: registered.and_then(capacity),
@@ -228,9 +228,9 @@ fn topics(state: &State) -> Result<Vec<planner::Topic>, Failure> {
             let lagging = replicas.iter().filter(|id| !partition.isr.contains(id));
             partitions.push(planner::Partition {
                 index: *index,
-                lagging: lagging.copied().map(BrokerId).collect(),
-                replicas: replicas.into_iter().map(BrokerId).collect(),
-                leader: partition.leader.map(BrokerId),
+                lagging: lagging.copied().collect(),
+                replicas,
+                leader: partition.leader,
                 bytes: sizes.get(&key).copied().unwrap_or(0),
                 is_reassigning: ongoing.is_some(),
             });
@@ -257,7 +257,7 @@ pub(super) fn check_in_sync(state: &State, planned_move: &Move) -> Result<(), Fa
     let staying = planned_move
         .to
         .iter()
-        .filter(|id| partition.isr.contains(&id.0))
+        .filter(|id| partition.isr.contains(id))
         .count();
     let (in_sync, minimum) = (
         staying + planned_move.added().count(),

@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use milena_base::BrokerId;
+
 use super::State;
 use super::log_dirs::{total_space, usable_dirs};
 use super::status::Sizes;
@@ -11,7 +13,7 @@ use super::status::Sizes;
 const FREE_PERCENT_MIN: u64 = 5;
 
 /// By broker and path. A broker that does not report its space is missing.
-pub(super) struct Space<'a>(BTreeMap<i32, BTreeMap<&'a str, u64>>);
+pub(super) struct Space<'a>(BTreeMap<BrokerId, BTreeMap<&'a str, u64>>);
 
 impl<'a> Space<'a> {
     /// The moves of other clients count too.
@@ -49,7 +51,7 @@ impl<'a> Space<'a> {
     }
 
     /// Without a `path` the broker may choose any directory, so the bytes must fit into each.
-    pub fn fits(&self, broker: i32, path: Option<&str>, bytes: u64) -> bool {
+    pub fn fits(&self, broker: BrokerId, path: Option<&str>, bytes: u64) -> bool {
         let Some(dirs) = self.0.get(&broker) else {
             return true;
         };
@@ -59,7 +61,7 @@ impl<'a> Space<'a> {
         }
     }
 
-    pub fn reserve(&mut self, broker: i32, path: Option<&str>, bytes: u64) {
+    pub fn reserve(&mut self, broker: BrokerId, path: Option<&str>, bytes: u64) {
         let dirs = self.0.get_mut(&broker).into_iter().flatten();
         for (_, free) in dirs.filter(|(other, _)| path.is_none_or(|path| path == **other)) {
             *free = free.saturating_sub(bytes);

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use milena_base::TopicPartition;
+use milena_base::{BrokerId, TopicPartition};
 
 use super::marks::Owner;
 use super::{State, name};
@@ -13,7 +13,7 @@ use crate::wording::pluralize;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Obstacle {
     #[error("broker {0} is offline")]
-    TargetOffline(i32),
+    TargetOffline(BrokerId),
     #[error("the partition has no leader to copy from")]
     NoLeader,
     #[error("the copy is not catching up with the leader; raise the throttle, or check the disks")]
@@ -25,8 +25,8 @@ pub enum Obstacle {
 pub struct Transfer {
     pub partition: TopicPartition,
     /// The brokers that get a copy.
-    pub adding: Vec<i32>,
-    pub removing: Vec<i32>,
+    pub adding: Vec<BrokerId>,
+    pub removing: Vec<BrokerId>,
     /// The destination of a move between log directories.
     pub dir: Option<String>,
     pub bytes_done: u64,
@@ -61,7 +61,7 @@ pub(super) struct Sizes<'a> {
     state: &'a State,
     partitions: BTreeMap<&'a TopicPartition, u64>,
     /// By partition, broker, and whether it is a future replica.
-    replicas: BTreeMap<(&'a TopicPartition, i32, bool), u64>,
+    replicas: BTreeMap<(&'a TopicPartition, BrokerId, bool), u64>,
 }
 
 impl<'a> Sizes<'a> {
@@ -83,14 +83,19 @@ impl<'a> Sizes<'a> {
         self.partitions.get(key).copied().unwrap_or(0)
     }
 
-    fn stored(&self, partition: &TopicPartition, broker: i32, is_future: bool) -> u64 {
+    fn stored(&self, partition: &TopicPartition, broker: BrokerId, is_future: bool) -> u64 {
         self.replicas
             .get(&(partition, broker, is_future))
             .copied()
             .unwrap_or(0)
     }
 
-    pub fn reassignment(&self, key: &TopicPartition, adding: &[i32], removing: &[i32]) -> Transfer {
+    pub fn reassignment(
+        &self,
+        key: &TopicPartition,
+        adding: &[BrokerId],
+        removing: &[BrokerId],
+    ) -> Transfer {
         let snapshot = &self.state.snapshot;
         let offline = adding.iter().find(|id| !snapshot.is_live(**id));
         let has_no_leader = snapshot

@@ -44,7 +44,7 @@ fn cluster(brokers: i32, assignment: &[&[i32]]) -> Snapshot {
             ..Default::default()
         };
         Broker {
-            id,
+            id: BrokerId(id),
             address: Address::new("localhost", 9092),
             rack: None,
             is_fenced: false,
@@ -59,9 +59,9 @@ fn cluster(brokers: i32, assignment: &[&[i32]]) -> Snapshot {
         }
     };
     let partition = |replicas: &[i32]| Partition {
-        leader: Some(replicas[0]),
-        replicas: replicas.to_vec(),
-        isr: replicas.to_vec(),
+        leader: Some(BrokerId(replicas[0])),
+        replicas: BrokerId::from_wire(replicas),
+        isr: BrokerId::from_wire(replicas),
         offline_replicas: Vec::new(),
     };
     let mut topic = Topic {
@@ -76,7 +76,7 @@ fn cluster(brokers: i32, assignment: &[&[i32]]) -> Snapshot {
     Snapshot {
         cluster_id: "c".into(),
         taken_ms: 0,
-        brokers: (1..=brokers).map(|id| (id, broker(id))).collect(),
+        brokers: (1..=brokers).map(|id| (BrokerId(id), broker(id))).collect(),
         lists_fenced_brokers: true,
         topics: BTreeMap::from([("t".into(), topic)]),
         default_configs: Ok(Configs::default()),
@@ -94,7 +94,7 @@ fn voters(ids: &[i32]) -> Quorum {
         ..Default::default()
     };
     Quorum {
-        leader: ids[0],
+        leader: BrokerId(ids[0]),
         voters: ids.iter().map(voter).collect(),
         ..Default::default()
     }
@@ -123,18 +123,16 @@ fn partition(snapshot: &mut Snapshot, index: i32) -> &mut Partition {
         .unwrap()
 }
 
-fn dirs(snapshot: &mut Snapshot, broker: i32) -> &mut Vec<LogDir> {
-    snapshot
-        .brokers
-        .get_mut(&broker)
-        .unwrap()
-        .log_dirs
-        .as_mut()
-        .unwrap()
+fn broker(snapshot: &mut Snapshot, id: i32) -> &mut Broker {
+    snapshot.brokers.get_mut(&BrokerId(id)).unwrap()
+}
+
+fn dirs(snapshot: &mut Snapshot, id: i32) -> &mut Vec<LogDir> {
+    broker(snapshot, id).log_dirs.as_mut().unwrap()
 }
 
 fn fence(snapshot: &mut Snapshot, id: i32) {
-    let broker = snapshot.brokers.get_mut(&id).unwrap();
+    let broker = broker(snapshot, id);
     let error = Error::NotKnown("fenced".into());
     (broker.is_fenced, broker.configs, broker.log_dirs) = (true, Err(error.clone()), Err(error));
 }
@@ -142,9 +140,9 @@ fn fence(snapshot: &mut Snapshot, id: i32) {
 /// Partition 0 moves from broker 1 to `target`.
 fn reassign(snapshot: &mut Snapshot, target: i32) {
     let ongoing = Reassignment {
-        replicas: vec![target, 2, 1],
-        adding: vec![target],
-        removing: vec![1],
+        replicas: BrokerId::from_wire(&[target, 2, 1]),
+        adding: vec![BrokerId(target)],
+        removing: vec![BrokerId(1)],
     };
     snapshot.reassignments = Ok(BTreeMap::from([(TopicPartition::new("t", 0), ongoing)]));
 }
@@ -213,13 +211,13 @@ fn only_our_throttles_are_removed() {
 #[test]
 fn a_part_that_is_unknown_is_not_taken_for_empty() {
     let mut snapshot = cluster(3, &[&[1, 2]]);
-    snapshot.brokers.get_mut(&3).unwrap().log_dirs = Err(Error::NotKnown("timeout".into()));
+    broker(&mut snapshot, 3).log_dirs = Err(Error::NotKnown("timeout".into()));
     assert!(matches!(
         propose(&state(&snapshot), &Goal::Balance, None),
         Err(Failure::Incomplete { .. })
     ));
     assert_eq!(
-        propose(&state(&snapshot), &Goal::Drain(2), None)
+        propose(&state(&snapshot), &Goal::Drain(BrokerId(2)), None)
             .unwrap()
             .moves
             .len(),
@@ -246,17 +244,17 @@ fn a_lower_replication_factor_keeps_min_insync_replicas() {
     assert!(admission::is_current(&state(&snapshot), &planned_move));
     partition(&mut snapshot, 0)
         .isr
-        .retain(|id| *id != planned_move.to[1].0);
+        .retain(|id| *id != planned_move.to[1]);
     assert!(!admission::is_current(&state(&snapshot), &planned_move));
     let replanned = propose(&state(&snapshot), &goal, None).unwrap();
-    assert_eq!(ids(&replanned.moves[0].to), partition(&mut snapshot, 0).isr);
+    assert_eq!(replanned.moves[0].to, partition(&mut snapshot, 0).isr);
 }
 
 #[test]
 fn the_estimate_follows_the_busiest_broker_and_the_operators_rate() {
     let mut snapshot = cluster(3, &[&[1, 2], &[1, 2]]);
     let seconds = |snapshot: &Snapshot| {
-        propose(&state(snapshot), &Goal::Drain(2), Some(GIB / 100))
+        propose(&state(snapshot), &Goal::Drain(BrokerId(2)), Some(GIB / 100))
             .unwrap()
             .estimated_time
             .as_secs()
@@ -274,7 +272,7 @@ fn the_estimate_follows_the_busiest_broker_and_the_operators_rate() {
 #[test]
 fn an_impossible_decommission_is_refused() {
     let refusal = |snapshot: &Snapshot, id| {
-        decommission::check(&state(snapshot), id, None)
+        decommission::check(&state(snapshot), BrokerId(id), None)
             .unwrap_err()
             .to_string()
     };
@@ -285,12 +283,12 @@ fn an_impossible_decommission_is_refused() {
     assert!(refusal(&snapshot, 2).contains("no broker has room"));
     snapshot.quorum = Ok(voters(&[1, 2, 3]));
     let mut just_died = snapshot.clone();
-    just_died.brokers.get_mut(&3).unwrap().connectivity = Err(Error::NotKnown("refused".into()));
+    broker(&mut just_died, 3).connectivity = Err(Error::NotKnown("refused".into()));
     assert!(refusal(&just_died, 2).contains("no majority"));
     snapshot.quorum.as_mut().unwrap().voters[2].last_caught_up_timestamp = 0;
     assert!(refusal(&snapshot, 2).contains("no majority"));
     assert!(
-        decommission::check(&state(&snapshot), 3, None).is_ok(),
+        decommission::check(&state(&snapshot), BrokerId(3), None).is_ok(),
         "the silent voter itself can go"
     );
     snapshot.features.remove("kraft.version");
@@ -300,7 +298,7 @@ fn an_impossible_decommission_is_refused() {
 #[test]
 fn a_broker_with_a_replica_that_the_metadata_does_not_show_is_not_safe_to_stop() {
     let is_safe = |snapshot: &Snapshot| {
-        DecommissionStatus::from_state(&state(snapshot), 3)
+        DecommissionStatus::from_state(&state(snapshot), BrokerId(3))
             .unwrap()
             .is_safe_to_stop()
     };
@@ -312,7 +310,7 @@ fn a_broker_with_a_replica_that_the_metadata_does_not_show_is_not_safe_to_stop()
         ..Default::default()
     });
     assert!(!is_safe(&hidden));
-    hidden.brokers.get_mut(&3).unwrap().log_dirs = Err(Error::NotKnown("timeout".into()));
+    broker(&mut hidden, 3).log_dirs = Err(Error::NotKnown("timeout".into()));
     assert!(!is_safe(&hidden), "its replicas are unknown");
     fence(&mut hidden, 3);
     assert!(is_safe(&hidden), "it has stopped");
@@ -324,7 +322,8 @@ fn a_broker_with_a_replica_that_the_metadata_does_not_show_is_not_safe_to_stop()
 fn a_move_is_not_cancelled_if_the_partition_depends_on_its_new_replicas() {
     let is_allowed = |isr: &[i32], adding: &[i32]| {
         let mut snapshot = cluster(4, &[&[3, 4, 1, 2]]);
-        partition(&mut snapshot, 0).isr = isr.to_vec();
+        partition(&mut snapshot, 0).isr = BrokerId::from_wire(isr);
+        let adding = &BrokerId::from_wire(adding);
         super::cancel::check_revert(&state(&snapshot), &TopicPartition::new("t", 0), adding).is_ok()
     };
     assert!(is_allowed(&[1, 2, 3], &[3, 4]));
@@ -342,8 +341,9 @@ fn a_move_between_directories_is_noticed_without_a_mark() {
     let mut snapshot = cluster(2, &[&[1, 2]]);
     dirs(&mut snapshot, 1)[0].replicas[0].is_future = true;
     let state = state(&snapshot);
-    assert!(admission::has_future_copy(&state, &(1, "t".to_owned(), 0)));
-    assert!(!admission::has_future_copy(&state, &(2, "t".to_owned(), 0)));
+    let replica = |broker| (BrokerId(broker), "t".to_owned(), 0);
+    assert!(admission::has_future_copy(&state, &replica(1)));
+    assert!(!admission::has_future_copy(&state, &replica(2)));
 }
 
 fn settings(mode: Mode) -> Settings {
@@ -372,7 +372,7 @@ fn on_join_fills_a_new_broker_of_a_healthy_cluster() {
     assert!(matches!(on_join(&busy), Decision::Hold(_)));
     let mut draining = joined;
     set(
-        &mut draining.brokers.get_mut(&3).unwrap().configs,
+        &mut broker(&mut draining, 3).configs,
         Level::Broker,
         DIR_RATE,
         marks::DRAINING,
@@ -408,7 +408,7 @@ fn an_uneven_cluster_is_balanced_only_to_resume_or_to_relieve_a_disk() {
 fn continuous_replaces_one_lost_broker_and_never_several() {
     let mut snapshot = cluster(4, &[&[1, 2], &[2, 3], &[2]]);
     fence(&mut snapshot, 2);
-    partition(&mut snapshot, 1).leader = Some(3);
+    partition(&mut snapshot, 1).leader = Some(BrokerId(3));
     partition(&mut snapshot, 2).leader = None;
     assert!(matches!(
         decision(&snapshot, Mode::Continuous, HOUR / 2),
@@ -420,7 +420,7 @@ fn continuous_replaces_one_lost_broker_and_never_several() {
     ));
     assert_eq!(
         decision(&snapshot, Mode::Continuous, HOUR),
-        Decision::Run(Goal::Replace(2))
+        Decision::Run(Goal::Replace(BrokerId(2)))
     );
     fence(&mut snapshot, 3);
     assert!(matches!(
@@ -462,7 +462,7 @@ fn marks_of_a_later_version_are_refused() {
 fn an_unlisted_broker_counts_as_running_while_it_fetches_metadata() {
     for (last_fetch_timestamp, is_running) in [(99_000, true), (10_000, false)] {
         let mut snapshot = cluster(3, &[&[1, 3]]);
-        snapshot.brokers.remove(&3);
+        snapshot.brokers.remove(&BrokerId(3));
         snapshot
             .quorum
             .as_mut()
@@ -475,20 +475,23 @@ fn an_unlisted_broker_counts_as_running_while_it_fetches_metadata() {
             });
         let state = state(&snapshot);
         assert_eq!(
-            DecommissionStatus::from_state(&state, 3)
+            DecommissionStatus::from_state(&state, BrokerId(3))
                 .unwrap()
                 .is_running,
             is_running
         );
-        let checked = decommission::check(&state, 3, None);
-        assert_eq!(matches!(checked, Err(Failure::NotListed(3))), is_running);
+        let checked = decommission::check(&state, BrokerId(3), None);
+        assert_eq!(
+            matches!(checked, Err(Failure::NotListed(BrokerId(3)))),
+            is_running
+        );
     }
 }
 
 /// Partition 0 moves from broker 1 to `target`, with a command's marks.
 fn start_our_move(snapshot: &mut Snapshot, target: i32) {
     reassign(snapshot, target);
-    partition(snapshot, 0).replicas = vec![target, 2, 1];
+    partition(snapshot, 0).replicas = BrokerId::from_wire(&[target, 2, 1]);
     set_list(snapshot, LEADER_REPLICAS, &format!("00:1,00:2,00:{target}"));
     set_list(snapshot, FOLLOWER_REPLICAS, &format!("00:{target}"));
     set(
@@ -508,7 +511,7 @@ fn add_dir(snapshot: &mut Snapshot, broker: i32, path: &str, usable_bytes: u64) 
 }
 
 fn drain(snapshot: &Snapshot, broker: i32) -> Proposal {
-    propose(&state(snapshot), &Goal::Drain(broker), None).unwrap()
+    propose(&state(snapshot), &Goal::Drain(BrokerId(broker)), None).unwrap()
 }
 
 /// The verdicts on `moves` if they are admitted in order.
@@ -547,7 +550,7 @@ fn space_is_planned_and_checked_for_each_directory() {
     add_dir(&mut snapshot, 3, "/third", GIB);
     let refusal = Verdict::Refused("broker 3 has no room for t-0 in /a".into());
     assert_eq!(verdicts(&snapshot, &moves, GIB)[0], refusal);
-    assert!(propose(&state(&snapshot), &Goal::Drain(2), None).is_err());
+    assert!(propose(&state(&snapshot), &Goal::Drain(BrokerId(2)), None).is_err());
 }
 
 #[test]
@@ -618,7 +621,7 @@ fn a_move_to_a_dead_broker_gets_another_target_if_there_is_one() {
     fence(&mut snapshot, 3);
     let replanned = drain(&snapshot, 1);
     assert_eq!(Vec::from_iter(replanned.moves[0].added()), [BrokerId(4)]);
-    assert_eq!(ids(&replanned.moves[0].from), [2, 1]);
+    assert_eq!(BrokerId::to_wire(&replanned.moves[0].from), [2, 1]);
     assert!(replanned.in_progress.is_empty());
     fence(&mut snapshot, 4);
     let waiting = drain(&snapshot, 1);
@@ -635,7 +638,7 @@ fn a_move_to_a_dead_broker_gets_another_target_if_there_is_one() {
 fn a_plan_warns_if_two_replicas_must_share_a_rack() {
     let mut snapshot = cluster(4, &[&[1, 2]]);
     for (id, broker) in &mut snapshot.brokers {
-        broker.rack = Some(format!("rack-{}", id % 2));
+        broker.rack = Some(format!("rack-{}", id.0 % 2));
     }
     let warns = |snapshot: &Snapshot| {
         drain(snapshot, 2)
@@ -654,14 +657,14 @@ fn continuous_repairs_what_it_can_and_reports_the_rest() {
     fence(&mut snapshot, 2);
     assert_eq!(
         decision(&snapshot, Mode::Continuous, HOUR),
-        Decision::Run(Goal::Replace(2))
+        Decision::Run(Goal::Replace(BrokerId(2)))
     );
-    let repair = propose(&state(&snapshot), &Goal::Replace(2), None).unwrap();
+    let repair = propose(&state(&snapshot), &Goal::Replace(BrokerId(2)), None).unwrap();
     assert_eq!(
         Vec::from_iter(repair.moves.iter().map(key)),
         [TopicPartition::new("t", 1)]
     );
-    partition(&mut snapshot, 1).replicas = vec![1, 3];
+    partition(&mut snapshot, 1).replicas = BrokerId::from_wire(&[1, 3]);
     let message = "1 partition cannot be repaired (t-0): topic t needs 3 replicas, but only 2 brokers can hold them.";
     assert_eq!(
         decision(&snapshot, Mode::Continuous, HOUR),
@@ -692,9 +695,9 @@ fn continuous_takes_over_a_command_whose_target_is_lost() {
 fn replicas_leave_a_demoted_broker_only_if_it_is_full() {
     for (cause, is_relieved) in [("full-disk", true), ("slow-disk", false)] {
         let mut snapshot = cluster(4, &[&[2, 3, 1][..]; 4]);
-        (0..4).for_each(|index| partition(&mut snapshot, index).isr = vec![2, 3]);
+        (0..4).for_each(|index| partition(&mut snapshot, index).isr = BrokerId::from_wire(&[2, 3]));
         dirs(&mut snapshot, 1)[0].usable_bytes = Some(0);
-        snapshot.brokers.get_mut(&1).unwrap().demotion = Some(crate::snapshot::DemotedBroker {
+        broker(&mut snapshot, 1).demotion = Some(crate::snapshot::DemotedBroker {
             broker_id: 1,
             cause: cause.into(),
             is_enforced: true,

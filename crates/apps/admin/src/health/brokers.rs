@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use milena_base::BrokerId;
 use milena_client::Error;
 
 use super::{CommandLine, Report, abbreviated, pluralize, quorum};
@@ -13,7 +14,7 @@ const OWN_ADDRESS: &str =
     "Give each broker its own address in advertised.listeners, and restart them.";
 
 /// The fenced brokers. Those that hold replicas are found even if the cluster does not list fenced brokers.
-pub(super) fn offline(snapshot: &Snapshot) -> BTreeSet<i32> {
+pub(super) fn offline(snapshot: &Snapshot) -> BTreeSet<BrokerId> {
     let assigned = snapshot
         .partitions()
         .flat_map(|(_, _, partition)| &partition.replicas);
@@ -32,7 +33,7 @@ pub(super) fn check(snapshot: &Snapshot, command: CommandLine<'_>, report: &mut 
     for id in offline(snapshot) {
         fenced(snapshot, id, command, report);
     }
-    let mut by_address: BTreeMap<String, Vec<i32>> = BTreeMap::new();
+    let mut by_address: BTreeMap<String, Vec<BrokerId>> = BTreeMap::new();
     for broker in snapshot.live_brokers() {
         let (id, address) = (broker.id, &broker.address);
         by_address.entry(address.to_string()).or_default().push(id);
@@ -57,7 +58,7 @@ pub(super) fn check(snapshot: &Snapshot, command: CommandLine<'_>, report: &mut 
     }
 }
 
-fn fenced(snapshot: &Snapshot, id: i32, command: CommandLine<'_>, report: &mut Report) {
+fn fenced(snapshot: &Snapshot, id: BrokerId, command: CommandLine<'_>, report: &mut Report) {
     let hosted = snapshot
         .partitions()
         .filter(|(_, _, partition)| partition.replicas.contains(&id));

@@ -1,5 +1,7 @@
 //! Log directories that are offline, cordoned or nearly full.
 
+use milena_base::BrokerId;
+
 use super::{CommandLine, Report, abbreviated};
 use crate::Snapshot;
 use crate::configs::Level;
@@ -39,7 +41,7 @@ pub(super) fn check(snapshot: &Snapshot, command: CommandLine<'_>, report: &mut 
     usage.report(report);
 }
 
-fn check_dir(id: i32, dir: &LogDir, usage: &mut DiskUsage, report: &mut Report) {
+fn check_dir(id: BrokerId, dir: &LogDir, usage: &mut DiskUsage, report: &mut Report) {
     let path = &dir.path;
     match (&dir.error, dir.usable_bytes, dir.total_bytes) {
         (Some(_), ..) => report.problem(

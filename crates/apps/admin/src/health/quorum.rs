@@ -39,7 +39,7 @@ pub fn voter_status(quorum: &Quorum, voter: &ReplicaState) -> VoterStatus {
             && observer.last_fetch_timestamp > voter.last_fetch_timestamp
             && is_recent(observer.last_fetch_timestamp)
     };
-    if voter.replica_id == quorum.leader {
+    if voter.replica_id == quorum.leader.0 {
         VoterStatus::Leader
     } else if is_recent(voter.last_caught_up_timestamp) {
         VoterStatus::Follower

@@ -1,6 +1,6 @@
 //! Partitions whose replicas are in fewer racks than they could be.
 
-use milena_base::TopicPartition;
+use milena_base::{BrokerId, TopicPartition};
 
 use super::report::partitions_have;
 use super::{CommandLine, Report, abbreviated, replication};
@@ -64,7 +64,7 @@ fn missing_racks(snapshot: &Snapshot, report: &mut Report) {
         .brokers
         .values()
         .filter(|broker| broker.rack.is_none());
-    let ids: Vec<i32> = rackless.map(|broker| broker.id).collect();
+    let ids: Vec<BrokerId> = rackless.map(|broker| broker.id).collect();
     if !ids.is_empty() && ids.len() < snapshot.brokers.len() {
         report.advice(
             CHECK,

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use milena_base::TopicPartition;
+use milena_base::{BrokerId, TopicPartition};
 
 use super::report::partitions_have;
 use super::{CommandLine, Report, abbreviated, brokers, quorum};
@@ -75,7 +75,7 @@ pub(super) fn check(snapshot: &Snapshot, command: CommandLine<'_>, report: &mut 
 }
 
 /// The brokers that get a copy of each partition.
-type Targets<'a> = BTreeMap<&'a TopicPartition, &'a [i32]>;
+type Targets<'a> = BTreeMap<&'a TopicPartition, &'a [BrokerId]>;
 
 fn targets(reassignments: &Reassignments) -> Targets<'_> {
     let all = reassignments.iter();

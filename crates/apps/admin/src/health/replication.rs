@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use milena_base::TopicPartition;
+use milena_base::{BrokerId, TopicPartition};
 
 use super::report::partitions_have;
 use super::{CommandLine, Report, abbreviated, brokers, pluralize, quorum};
@@ -88,7 +88,7 @@ pub fn under_replicated(
     index: i32,
     partition: &Partition,
 ) -> bool {
-    let is_adding = |id: &i32| {
+    let is_adding = |id: &BrokerId| {
         let all = snapshot.reassignments.as_ref().ok();
         let ongoing = all.and_then(|all| all.get(&TopicPartition::new(topic, index)));
         ongoing.is_some_and(|ongoing| ongoing.adding.contains(id))

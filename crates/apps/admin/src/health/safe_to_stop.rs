@@ -1,5 +1,6 @@
 //! Decides whether a node can be stopped without making a partition or the quorum unavailable.
 
+use milena_base::BrokerId;
 use milena_client::Error;
 
 use super::report::partitions_have;
@@ -11,7 +12,7 @@ use crate::snapshot::{Quorum, ReplicaState};
 const CAUGHT_UP_MS_MAX: i64 = 2_000;
 
 /// Reports what stopping the node would break. It is safe to stop only if [`Report::is_healthy`] holds afterwards.
-pub fn safe_to_stop(snapshot: &Snapshot, node: i32, report: &mut Report) {
+pub fn safe_to_stop(snapshot: &Snapshot, node: BrokerId, report: &mut Report) {
     let broker = snapshot.brokers.get(&node);
     // A cluster that uses ZooKeeper has no quorum to describe.
     if !matches!(snapshot.quorum, Err(Error::Unsupported { .. }))
@@ -26,7 +27,7 @@ pub fn safe_to_stop(snapshot: &Snapshot, node: i32, report: &mut Report) {
     if broker.is_none()
         && !replicas
             .map(|replica| replica.replica_id)
-            .any(|id| id == node)
+            .any(|id| id == node.0)
     {
         report.not_checked(
             "cluster",
@@ -47,24 +48,24 @@ pub fn safe_to_stop(snapshot: &Snapshot, node: i32, report: &mut Report) {
 }
 
 /// A broker that has just died is still in the ISR until the controller fences it.
-fn is_unreachable(snapshot: &Snapshot, id: i32) -> bool {
+fn is_unreachable(snapshot: &Snapshot, id: BrokerId) -> bool {
     snapshot
         .brokers
         .get(&id)
         .is_some_and(|broker| !broker.is_fenced && broker.connectivity.is_err())
 }
 
-fn majority(snapshot: &Snapshot, quorum: &Quorum, node: i32, report: &mut Report) {
+fn majority(snapshot: &Snapshot, quorum: &Quorum, node: BrokerId, report: &mut Report) {
     let remains = |voter: &&ReplicaState| {
-        voter.replica_id != node
+        voter.replica_id != node.0
             && quorum::age_ms(quorum, voter.last_caught_up_timestamp) <= CAUGHT_UP_MS_MAX
-            && !is_unreachable(snapshot, voter.replica_id)
+            && !is_unreachable(snapshot, BrokerId(voter.replica_id))
     };
     let (remaining, required) = (
         quorum.voters.iter().filter(remains).count(),
         quorum.voters.len() / 2 + 1,
     );
-    if remaining < required && quorum.voters.iter().any(|voter| voter.replica_id == node) {
+    if remaining < required && quorum.voters.iter().any(|voter| voter.replica_id == node.0) {
         report.problem(
             "quorum",
             format!(
@@ -80,7 +81,7 @@ fn majority(snapshot: &Snapshot, quorum: &Quorum, node: i32, report: &mut Report
     }
 }
 
-fn partitions(snapshot: &Snapshot, node: i32, report: &mut Report) {
+fn partitions(snapshot: &Snapshot, node: BrokerId, report: &mut Report) {
     // Each state has two lists: partitions that can recover by waiting, and those that have too few replicas.
     let [mut offline, mut under_min_isr] = [const { [Vec::new(), Vec::new()] }; 2];
     let in_sync = snapshot

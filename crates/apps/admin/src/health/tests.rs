@@ -1,6 +1,6 @@
 use std::collections::BTreeMap;
 
-use milena_base::{ErrorCode, TopicPartition, Uuid};
+use milena_base::{BrokerId, ErrorCode, TopicPartition, Uuid};
 use milena_client::{Address, Error};
 use milena_protocol::describe_configs_response::DescribeConfigsResourceResult;
 
@@ -31,7 +31,7 @@ fn cluster(nodes: i32) -> Snapshot {
         ..LogDir::default()
     };
     let broker = |id| Broker {
-        id,
+        id: BrokerId(id),
         address: Address::new(format!("kafka{id}"), 9092),
         rack: None,
         is_fenced: false,
@@ -54,13 +54,13 @@ fn cluster(nodes: i32) -> Snapshot {
     Snapshot {
         cluster_id: "c".into(),
         taken_ms: NOW_MS,
-        brokers: (1..=nodes).map(|id| (id, broker(id))).collect(),
+        brokers: (1..=nodes).map(|id| (BrokerId(id), broker(id))).collect(),
         lists_fenced_brokers: true,
         topics: BTreeMap::new(),
         default_configs: Ok(Configs::default()),
         reassignments: Ok(BTreeMap::new()),
         quorum: Ok(Quorum {
-            leader: 1,
+            leader: BrokerId(1),
             voters: (1..=nodes).map(voter).collect(),
             ..Quorum::default()
         }),
@@ -77,9 +77,9 @@ fn add_topic(
     min_isr: &'static str,
 ) {
     let partition = Partition {
-        leader: isr.first().copied(),
-        replicas: replicas.into(),
-        isr: isr.into(),
+        leader: isr.first().copied().map(BrokerId),
+        replicas: BrokerId::from_wire(replicas),
+        isr: BrokerId::from_wire(isr),
         offline_replicas: Vec::new(),
     };
     let topic = Topic {
@@ -92,7 +92,7 @@ fn add_topic(
 }
 
 fn broker(snapshot: &mut Snapshot, id: i32) -> &mut Broker {
-    snapshot.brokers.get_mut(&id).unwrap()
+    snapshot.brokers.get_mut(&BrokerId(id)).unwrap()
 }
 
 fn dir(snapshot: &mut Snapshot, id: i32) -> &mut LogDir {
@@ -111,7 +111,7 @@ fn run_checks(snapshot: &Snapshot) -> Report {
 
 fn check_safe_to_stop(snapshot: &Snapshot, node: i32) -> Report {
     let mut report = Report::default();
-    safe_to_stop(snapshot, node, &mut report);
+    safe_to_stop(snapshot, BrokerId(node), &mut report);
     report
 }
 
@@ -229,8 +229,8 @@ fn a_reassignment_is_a_problem_only_if_its_target_is_offline() {
     let mut snapshot = cluster(3);
     add_topic(&mut snapshot, "t", ALL, &[1, 2], "2");
     let ongoing = Reassignment {
-        replicas: ALL.into(),
-        adding: vec![3],
+        replicas: BrokerId::from_wire(ALL),
+        adding: vec![BrokerId(3)],
         removing: Vec::new(),
     };
     snapshot.reassignments = Ok(BTreeMap::from([(TopicPartition::new("t", 0), ongoing)]));
@@ -321,7 +321,7 @@ fn a_node_is_safe_to_stop_only_if_partitions_and_quorum_survive() {
 #[test]
 fn the_partitions_of_a_broker_without_the_clients_listener_are_checked() {
     let mut snapshot = cluster(3);
-    snapshot.brokers.remove(&3);
+    snapshot.brokers.remove(&BrokerId(3));
     assert!(
         check_safe_to_stop(&snapshot, 3).is_healthy(),
         "only a controller"

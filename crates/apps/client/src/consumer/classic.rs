@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use milena_base::ErrorCode;
+use milena_base::{BrokerId, ErrorCode};
 use milena_protocol::join_group_request::JoinGroupRequestProtocol;
 use milena_protocol::leave_group_request::MemberIdentity;
 use milena_protocol::sync_group_request::SyncGroupRequestAssignment;
@@ -213,7 +213,8 @@ impl Consumer {
             protocol_name: Some(protocol.detached()),
             assignments,
         };
-        let (coordinator, join_number) = (group.coordinator.unwrap_or(-1), group.join_number);
+        let coordinator = group.coordinator.unwrap_or(BrokerId::NONE);
+        let join_number = group.join_number;
         group.phase = Phase::Syncing;
         let timeout = self.config.poll_interval_max;
         let pending = match self

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use milena_base::{ErrorCode, Uuid};
+use milena_base::{BrokerId, ErrorCode, Uuid};
 use milena_protocol::fetch_request::{FetchPartition, FetchTopic};
 use milena_protocol::fetch_response::PartitionData;
 use milena_protocol::{FetchRequest, FetchResponse, Records, Str};
@@ -20,7 +20,7 @@ impl Consumer {
     pub(super) async fn send_fetches(&mut self) -> Instant {
         let now = Instant::now();
         let mut wake = now + Duration::from_millis(500);
-        let mut by_leader: BTreeMap<i32, BTreeMap<TopicPartition, i64>> = BTreeMap::new();
+        let mut by_leader: BTreeMap<BrokerId, BTreeMap<TopicPartition, i64>> = BTreeMap::new();
         let mut buffered: BTreeMap<&TopicPartition, usize> = BTreeMap::new();
         for fetched in &self.fetched {
             *buffered.entry(&fetched.tp).or_default() += 1;
@@ -55,7 +55,7 @@ impl Consumer {
         wake
     }
 
-    async fn send_fetch(&mut self, leader: i32, partitions: BTreeMap<TopicPartition, i64>) {
+    async fn send_fetch(&mut self, leader: BrokerId, partitions: BTreeMap<TopicPartition, i64>) {
         let request = self.fetch_request(&partitions);
         let sent = match self.client.connection(Target::Node(leader)).await {
             Ok(connection) => connection.send(&request),

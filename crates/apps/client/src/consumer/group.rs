@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use milena_base::ErrorCode;
+use milena_base::{BrokerId, ErrorCode};
 use milena_protocol::Str;
 use tokio::time::{Duration, Instant};
 
@@ -32,7 +32,7 @@ pub struct Group {
     pub member_id: Str,
     /// The generation, or the member epoch with the protocol `consumer`; −1 or 0 for none.
     pub generation: i32,
-    pub coordinator: Option<i32>,
+    pub coordinator: Option<BrokerId>,
     pub phase: Phase,
     /// Counts the joins. A response with an earlier number is ignored.
     pub join_number: u64,
@@ -159,7 +159,7 @@ impl Consumer {
         }
     }
 
-    pub(super) async fn find_coordinator(&mut self) -> Result<Option<i32>, Error> {
+    pub(super) async fn find_coordinator(&mut self) -> Result<Option<BrokerId>, Error> {
         if let Some(coordinator) = self.group().coordinator {
             return Ok(Some(coordinator));
         }

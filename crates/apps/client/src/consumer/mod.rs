@@ -13,6 +13,7 @@ mod offsets;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use milena_base::BrokerId;
 use milena_protocol::{
     ConsumerGroupHeartbeatResponse, FetchResponse, HeartbeatResponse, JoinGroupResponse,
     OffsetCommitResponse, Str, SyncGroupResponse,
@@ -102,7 +103,7 @@ impl Position {
 enum Event {
     /// The broker, the requested offsets, the latency and the response.
     Fetched(
-        i32,
+        BrokerId,
         BTreeMap<TopicPartition, i64>,
         Duration,
         Result<FetchResponse, Error>,
@@ -126,7 +127,7 @@ pub struct Consumer {
     positions: BTreeMap<TopicPartition, Position>,
     fetched: VecDeque<Fetched>,
     /// Brokers with a fetch in flight.
-    fetching: BTreeSet<i32>,
+    fetching: BTreeSet<BrokerId>,
     in_flight: JoinSet<Event>,
     refresh_metadata: Option<Instant>,
     metadata_since: Option<Instant>,

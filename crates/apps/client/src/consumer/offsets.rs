@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use milena_base::ErrorCode;
+use milena_base::{BrokerId, ErrorCode};
 use milena_protocol::list_offsets_request::ListOffsetsPartition;
 use milena_protocol::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
@@ -37,7 +37,7 @@ pub async fn list_offsets(
     requested: &BTreeMap<TopicPartition, i64>,
     read_committed: bool,
 ) -> Result<BTreeMap<TopicPartition, OffsetAndEpoch>, Error> {
-    let mut by_leader: BTreeMap<i32, Vec<&TopicPartition>> = BTreeMap::new();
+    let mut by_leader: BTreeMap<BrokerId, Vec<&TopicPartition>> = BTreeMap::new();
     for tp in requested.keys() {
         let leader = client.leader(&tp.0, tp.1)?;
         by_leader.entry(leader.node).or_default().push(tp);
@@ -81,7 +81,7 @@ pub async fn list_offsets(
 /// Partitions without an offset are omitted.
 pub async fn committed(
     client: &mut Client,
-    coordinator: i32,
+    coordinator: BrokerId,
     group: &Str,
     partitions: Option<&[TopicPartition]>,
 ) -> Result<BTreeMap<TopicPartition, OffsetAndEpoch>, Error> {

@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
-use milena_base::{ErrorCode, Uuid};
+use milena_base::{BrokerId, ErrorCode, Uuid};
 use milena_protocol::{InitProducerIdRequest, InitProducerIdResponse, Str, TopicPartition};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
@@ -95,7 +95,7 @@ struct Identity {
 /// A request in flight. It has one batch for each of `partitions`.
 #[derive(Debug)]
 struct InFlight {
-    broker: i32,
+    broker: BrokerId,
     partitions: Vec<TopicPartition>,
     /// The topic ids in the request. The metadata may have changed when the response comes.
     topic_ids: BTreeMap<Str, Uuid>,
@@ -315,7 +315,7 @@ impl Producer {
         if let Some(key) = &record.key {
             return Ok(Partitioner::for_key(key, partitions.len() as i32));
         }
-        let with_leader = partitions.iter().filter(|(_, leader)| leader.node >= 0);
+        let with_leader = partitions.iter().filter(|(_, leader)| leader.exists());
         let mut available: Vec<i32> = with_leader.map(|(partition, _)| *partition).collect();
         if available.is_empty() {
             available = partitions.keys().copied().collect();

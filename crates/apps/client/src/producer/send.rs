@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use milena_base::Uuid;
+use milena_base::{BrokerId, Uuid};
 use milena_protocol::produce_request::{PartitionProduceData, TopicProduceData};
 use milena_protocol::{ProduceRequest, Records, Str};
 use milena_records::increment_sequence;
@@ -47,10 +47,13 @@ impl Producer {
     }
 
     /// The partitions with a batch that is due, by leader, and the time when the next batch is due.
-    fn due_batches(&mut self, all: bool) -> (BTreeMap<i32, Vec<TopicPartition>>, Option<Instant>) {
+    fn due_batches(
+        &mut self,
+        all: bool,
+    ) -> (BTreeMap<BrokerId, Vec<TopicPartition>>, Option<Instant>) {
         let now = Instant::now();
         let mut next_due: Option<Instant> = None;
-        let mut by_leader: BTreeMap<i32, Vec<TopicPartition>> = BTreeMap::new();
+        let mut by_leader: BTreeMap<BrokerId, Vec<TopicPartition>> = BTreeMap::new();
         for (tp, queue) in &mut self.queues {
             let length = queue.len();
             // A broker accepts any first sequence number of a new producer id. If it refused the first batch and accepted the second one,
@@ -68,7 +71,7 @@ impl Producer {
             let topic = self.client.topic(&tp.0);
             match topic.and_then(|topic| topic.partitions.get(&tp.1)) {
                 _ if due > now => next_due = Some(next_due.map_or(due, |at| at.min(due))),
-                Some(leader) if leader.node >= 0 => {
+                Some(leader) if leader.exists() => {
                     let partitions = by_leader.entry(leader.node).or_default();
                     partitions.push(tp.clone());
                 }
@@ -79,7 +82,7 @@ impl Producer {
     }
 
     /// Returns whether a request was sent.
-    async fn send(&mut self, broker: i32, mut partitions: Vec<TopicPartition>) -> bool {
+    async fn send(&mut self, broker: BrokerId, mut partitions: Vec<TopicPartition>) -> bool {
         let connection = match self.client.connection(Target::Node(broker)).await {
             Err(error) if error.is_retriable() => {
                 self.wait_for_broker(&partitions, &error);

@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use milena_base::ErrorCode;
+use milena_base::{BrokerId, ErrorCode};
 use milena_protocol::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
 use milena_protocol::{AddPartitionsToTxnRequest, EndTxnRequest, Request, Str};
 use tokio::time::{Duration, sleep};
@@ -31,7 +31,7 @@ const CONCURRENT_BACKOFF: Duration = Duration::from_millis(20);
 #[derive(Debug)]
 pub struct Transactions {
     pub id: Str,
-    coordinator: Option<i32>,
+    coordinator: Option<BrokerId>,
     /// Whether the cluster has `transaction.version` 2.
     has_version_2: bool,
     open: bool,

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::RangeInclusive;
 
-use milena_base::TopicIdPartition;
+use milena_base::{BrokerId, TopicIdPartition};
 use milena_protocol::share_fetch_response::AcquiredRecords;
 
 use super::acks::Acks;
@@ -17,7 +17,7 @@ pub(super) struct Acquired(VecDeque<PendingFetch>);
 
 /// The rest of one partition in a ShareFetch response.
 struct PendingFetch {
-    node: i32,
+    node: BrokerId,
     part: TopicIdPartition,
     fetched: Fetched,
     /// The acquired offsets in ascending order, with their delivery counts.
@@ -29,7 +29,7 @@ struct PendingFetch {
 impl Acquired {
     pub fn push(
         &mut self,
-        node: i32,
+        node: BrokerId,
         part: TopicIdPartition,
         fetched: Fetched,
         ranges: &[AcquiredRecords],
@@ -47,7 +47,7 @@ impl Acquired {
     }
 
     /// Drops the records of a session that has ended.
-    pub fn discard_node(&mut self, node: i32) {
+    pub fn discard_node(&mut self, node: BrokerId) {
         self.0.retain(|pending| pending.node != node);
     }
 
@@ -56,7 +56,7 @@ impl Acquired {
     pub fn read_part(
         &mut self,
         ready: &mut VecDeque<Delivery>,
-        acks: &mut BTreeMap<i32, Acks>,
+        acks: &mut BTreeMap<BrokerId, Acks>,
     ) -> Result<(), Error> {
         let mut bytes = 0;
         while bytes < PART_BYTES
@@ -78,7 +78,10 @@ impl Acquired {
 }
 
 impl PendingFetch {
-    fn next_delivery(&mut self, acks: &mut BTreeMap<i32, Acks>) -> Result<Option<Delivery>, Error> {
+    fn next_delivery(
+        &mut self,
+        acks: &mut BTreeMap<BrokerId, Acks>,
+    ) -> Result<Option<Delivery>, Error> {
         let (node, part) = (self.node, self.part);
         while let Some((offsets, delivery_count)) = self.ranges.front_mut() {
             let delivery_count = Some(*delivery_count);
@@ -144,12 +147,13 @@ mod tests {
         };
         let fetched = Fetched::new(("t".into(), 0), bytes.into(), 0, None, true);
         let mut acquired = Acquired::default();
-        acquired.push(1, PART, fetched, &Vec::from_iter(ranges.iter().map(range)));
+        let ranges = Vec::from_iter(ranges.iter().map(range));
+        acquired.push(BrokerId(1), PART, fetched, &ranges);
         acquired
     }
 
     /// The offsets and delivery counts of the next part.
-    fn read(acquired: &mut Acquired, acks: &mut BTreeMap<i32, Acks>) -> Vec<(i64, i16)> {
+    fn read(acquired: &mut Acquired, acks: &mut BTreeMap<BrokerId, Acks>) -> Vec<(i64, i16)> {
         let mut ready = VecDeque::new();
         acquired.read_part(&mut ready, acks).unwrap();
         let records = ready.into_iter().map(|delivery| delivery.record);
@@ -166,7 +170,7 @@ mod tests {
         let expected = [(1, 1), (2, 1), (7, 3), (11, 1), (12, 1)];
         assert_eq!(read(&mut acquired, &mut acks), expected);
         let gaps = [3, 5, 10, 13].map(|offset| (offset, Acknowledge::Gap));
-        assert_eq!(acks[&1].0[&PART], BTreeMap::from(gaps));
+        assert_eq!(acks[&BrokerId(1)].0[&PART], BTreeMap::from(gaps));
     }
 
     #[test]
@@ -174,9 +178,9 @@ mod tests {
         let mut acquired = acquired(&[(0, 5)], PART_BYTES / 2, &[(0, 4, 1)]);
         let mut acks = BTreeMap::new();
         assert_eq!(read(&mut acquired, &mut acks), [(0, 1), (1, 1)]);
-        acquired.discard_node(2);
+        acquired.discard_node(BrokerId(2));
         assert_eq!(read(&mut acquired, &mut acks), [(2, 1), (3, 1)]);
-        acquired.discard_node(1);
+        acquired.discard_node(BrokerId(1));
         assert_eq!(read(&mut acquired, &mut acks), []);
         assert!(acks.is_empty());
     }

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use milena_base::ErrorCode;
+use milena_base::{BrokerId, ErrorCode};
 use milena_protocol::describe_producers_request::TopicRequest;
 use milena_protocol::describe_producers_response::{PartitionResponse, ShareRecords};
 use milena_protocol::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
@@ -96,7 +96,7 @@ async fn topic_backlog(
     client
         .metadata_once(Some(std::slice::from_ref(topic)), false)
         .await?;
-    let mut by_leader: BTreeMap<i32, Vec<i32>> = BTreeMap::new();
+    let mut by_leader: BTreeMap<BrokerId, Vec<i32>> = BTreeMap::new();
     for partition in partitions {
         let leader = client.leader(topic, partition)?;
         by_leader.entry(leader.node).or_default().push(partition);

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use milena_base::{TopicIdPartition, Uuid};
+use milena_base::{BrokerId, TopicIdPartition, Uuid};
 use milena_protocol::share_acknowledge_request::{self, AcknowledgePartition, AcknowledgeTopic};
 use milena_protocol::share_fetch_request::{
     AcknowledgementBatch, FetchPartition, FetchTopic, ForgottenTopic,
@@ -56,7 +56,7 @@ impl ShareConsumer {
         if self.fetch_resume > now {
             return Ok(self.fetch_resume);
         }
-        let mut by_leader: BTreeMap<i32, BTreeSet<TopicIdPartition>> = BTreeMap::new();
+        let mut by_leader: BTreeMap<BrokerId, BTreeSet<TopicIdPartition>> = BTreeMap::new();
         for part in &self.member.assigned {
             let name = self.client.name_of_topic(part.topic_id);
             let leader = name.and_then(|name| self.client.leader(name, part.partition).ok());
@@ -82,7 +82,7 @@ impl ShareConsumer {
         Ok(now + Duration::from_millis(500))
     }
 
-    async fn send_fetch(&mut self, node: i32, parts: BTreeSet<TopicIdPartition>) {
+    async fn send_fetch(&mut self, node: BrokerId, parts: BTreeSet<TopicIdPartition>) {
         let mut acks = self.acks.remove(&node).unwrap_or_default();
         let session = self.sessions.entry(node).or_default();
         if session.epoch == INITIAL_EPOCH && !acks.is_empty() {
@@ -110,7 +110,7 @@ impl ShareConsumer {
 
     fn fetch_request(
         &mut self,
-        node: i32,
+        node: BrokerId,
         parts: BTreeSet<TopicIdPartition>,
         acks: &Acks,
     ) -> ShareFetchRequest {
@@ -164,7 +164,7 @@ impl ShareConsumer {
 
     pub(super) fn on_fetch_response(
         &mut self,
-        node: i32,
+        node: BrokerId,
         acks: Acks,
         result: Result<ShareFetchResponse, Error>,
     ) -> Result<(), Error> {
@@ -212,7 +212,7 @@ impl ShareConsumer {
 
     fn on_partition_response(
         &mut self,
-        node: i32,
+        node: BrokerId,
         part: TopicIdPartition,
         data: PartitionData,
     ) -> Result<(), Error> {
@@ -238,7 +238,7 @@ impl ShareConsumer {
     }
 
     /// Handles the loss of a session and its acquired records.
-    fn on_session_lost(&mut self, node: i32, error: &Error) {
+    fn on_session_lost(&mut self, node: BrokerId, error: &Error) {
         self.sessions.remove(&node);
         let acks = self.acks.remove(&node).unwrap_or_default();
         self.complete_acks(acks, &|_| Err(error.clone()));
@@ -250,7 +250,7 @@ impl ShareConsumer {
     }
 
     /// Sends the pending acknowledgements to this leader and waits for the response.
-    pub(super) async fn send_acks(&mut self, node: i32) {
+    pub(super) async fn send_acks(&mut self, node: BrokerId) {
         let acks = self.acks.remove(&node).unwrap_or_default();
         let epoch = self
             .sessions
@@ -270,7 +270,7 @@ impl ShareConsumer {
     }
 
     /// Closes the session, which releases its unacknowledged records.
-    pub(super) async fn end_session(&mut self, node: i32) {
+    pub(super) async fn end_session(&mut self, node: BrokerId) {
         let acks = self.acks.remove(&node).unwrap_or_default();
         let response = self.call_acknowledge(node, FINAL_EPOCH, &acks).await;
         self.sessions.remove(&node);
@@ -281,7 +281,7 @@ impl ShareConsumer {
 
     async fn call_acknowledge(
         &mut self,
-        node: i32,
+        node: BrokerId,
         epoch: i32,
         acks: &Acks,
     ) -> Result<ShareAcknowledgeResponse, Error> {

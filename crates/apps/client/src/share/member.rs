@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use milena_base::{ErrorCode, TopicIdPartition};
+use milena_base::{BrokerId, ErrorCode, TopicIdPartition};
 use milena_protocol::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse, Str};
 use tokio::time::Instant;
 
@@ -18,7 +18,7 @@ const LEAVE_EPOCH: i32 = -1;
 pub(super) struct Membership {
     pub member_id: Str,
     epoch: i32,
-    coordinator: Option<i32>,
+    coordinator: Option<BrokerId>,
     /// The assigned partitions.
     pub assigned: BTreeSet<TopicIdPartition>,
     heartbeat_in_flight: bool,

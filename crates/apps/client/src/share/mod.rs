@@ -12,7 +12,7 @@ mod member;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use milena_base::{TopicIdPartition, Uuid};
+use milena_base::{BrokerId, TopicIdPartition, Uuid};
 use milena_protocol::{ShareFetchResponse, ShareGroupHeartbeatResponse, Str};
 use tokio::task::JoinSet;
 use tokio::time::{Duration, Instant, timeout_at};
@@ -37,13 +37,13 @@ const MISSING_REPORTED_AT: u32 = 3;
 pub struct Delivery {
     pub record: ConsumerRecord,
     /// The broker that delivered the record and must receive its acknowledgement.
-    node: i32,
+    node: BrokerId,
     part: TopicIdPartition,
 }
 
 /// The response to a request in flight.
 enum Event {
-    Fetched(i32, Acks, Result<ShareFetchResponse, Error>),
+    Fetched(BrokerId, Acks, Result<ShareFetchResponse, Error>),
     Heartbeat(Result<ShareGroupHeartbeatResponse, Error>),
 }
 
@@ -54,9 +54,9 @@ pub struct ShareConsumer {
     config: ShareConfig,
     topics: Vec<Str>,
     member: Membership,
-    sessions: BTreeMap<i32, Session>,
+    sessions: BTreeMap<BrokerId, Session>,
     /// Leaders with a fetch in flight.
-    fetching: BTreeSet<i32>,
+    fetching: BTreeSet<BrokerId>,
     in_flight: JoinSet<Event>,
     /// Acquired records that are not decompressed yet. They follow those in `ready`.
     acquired: Acquired,
@@ -66,7 +66,7 @@ pub struct ShareConsumer {
     /// Records to return again once their lock is renewed.
     renewing: BTreeMap<(TopicIdPartition, i64), Delivery>,
     /// Pending acknowledgements by leader.
-    acks: BTreeMap<i32, Acks>,
+    acks: BTreeMap<BrokerId, Acks>,
     ack_results: Vec<AckResult>,
     /// The time of the next metadata refresh.
     refresh_at: Instant,

@@ -7,6 +7,7 @@ use milena_admin::balance::decommission::{self, DecommissionStatus};
 use milena_admin::balance::{
     BrokerChange, Failure, Goal, Proposal, State, Status, Transfer, is_draining, name, propose,
 };
+use milena_base::BrokerId;
 use tokio::task::spawn_blocking;
 
 use crate::page::{Page, PageContext, PageResponse};
@@ -25,7 +26,7 @@ pub const PAGE: Page = Page {
 async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     let field = ctx.field("broker").to_owned();
     let broker = (!field.is_empty())
-        .then(|| field.parse::<i32>())
+        .then(|| field.parse::<BrokerId>())
         .transpose();
     let broker =
         broker.map_err(|_| PageError::bad_request(format!("{field} is not a broker id.")))?;
@@ -76,7 +77,7 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
 }
 
 /// Runs the planner on another thread, because one thread serves all pages.
-async fn compute_proposal(state: Arc<State>, broker: Option<i32>) -> Result<Proposal, String> {
+async fn compute_proposal(state: Arc<State>, broker: Option<BrokerId>) -> Result<Proposal, String> {
     let planned = spawn_blocking(move || match broker {
         Some(id) => decommission::check(&state, id, None),
         None => propose(&state, &Goal::Balance, None),
@@ -86,9 +87,9 @@ async fn compute_proposal(state: Arc<State>, broker: Option<i32>) -> Result<Prop
 }
 
 fn progress_section(status: &Status) -> Markup {
-    let ids = |ids: &[i32]| {
+    let ids = |ids: &[BrokerId]| {
         ids.iter()
-            .map(i32::to_string)
+            .map(BrokerId::to_string)
             .collect::<Vec<_>>()
             .join(", ")
     };
@@ -126,7 +127,7 @@ fn progress_section(status: &Status) -> Markup {
 }
 
 /// The brokers that are cordoned, and the chosen one.
-fn decommission_section(state: &State, chosen: Option<i32>) -> Markup {
+fn decommission_section(state: &State, chosen: Option<BrokerId>) -> Markup {
     let shown = state
         .snapshot
         .brokers
@@ -147,7 +148,7 @@ fn plan_section(proposal: &Proposal) -> Markup {
         |before: String, after: String| html! { (before) @if before != after { " → " (after) } };
     let row = |BrokerChange { id, before, after }: &BrokerChange| {
         vec![
-            html! { (id.0) },
+            html! { (id) },
             format_change(before.replicas.to_string(), after.replicas.to_string()),
             format_change(before.leaders.to_string(), after.leaders.to_string()),
             format_change(

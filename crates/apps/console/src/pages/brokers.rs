@@ -7,6 +7,7 @@ use maud::{Markup, html};
 use milena_admin::Snapshot;
 use milena_admin::demotion::MANUAL;
 use milena_admin::snapshot::{Broker, LogDir};
+use milena_base::BrokerId;
 
 use crate::load::{LoadHistory, SAMPLE_INTERVAL_SECONDS};
 use crate::page::{Page, PageContext, PageResponse};
@@ -26,22 +27,22 @@ pub const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(4);
 
 async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     let snapshot = Snapshot::take_without_topic_configs(&mut ctx.client, SNAPSHOT_TIMEOUT).await?;
-    let live: Vec<i32> = snapshot.live_brokers().map(|broker| broker.id).collect();
+    let live: Vec<BrokerId> = snapshot.live_brokers().map(|broker| broker.id).collect();
     let load = LoadHistory::fetch(&mut ctx.client, &live, None).await;
     let body = html! { div id="now" data-fresh=(SAMPLE_INTERVAL_SECONDS) { (brokers_table(&snapshot, &load)) } };
     PageResponse::page("Brokers", body)
 }
 
-pub fn link(id: i32) -> Markup {
+pub fn link(id: BrokerId) -> Markup {
     html! { a href={ (PAGE.path) "/" (id) } { (id) } }
 }
 
 pub fn brokers_table(snapshot: &Snapshot, load: &LoadHistory) -> Markup {
-    let (mut leaders, mut replicas) = (BTreeMap::<i32, i64>::new(), BTreeMap::<i32, i64>::new());
+    let (mut leaders, mut replicas) = (BTreeMap::new(), BTreeMap::new());
     for (_, _, partition) in snapshot.partitions() {
-        *leaders.entry(partition.leader.unwrap_or(-1)).or_default() += 1;
+        *leaders.entry(partition.leader).or_insert(0) += 1;
         for id in &partition.replicas {
-            *replicas.entry(*id).or_default() += 1;
+            *replicas.entry(*id).or_insert(0) += 1;
         }
     }
     let row = |broker: &Broker| {
@@ -51,7 +52,7 @@ pub fn brokers_table(snapshot: &Snapshot, load: &LoadHistory) -> Markup {
             link(id),
             html! { (broker.address) @if let Some(rack) = &broker.rack { " " span.soft { (rack) } } },
             broker_state(broker),
-            html! { (format_count(leaders.get(&id).copied().unwrap_or(0))) },
+            html! { (format_count(leaders.get(&Some(id)).copied().unwrap_or(0))) },
             html! { (format_count(replicas.get(&id).copied().unwrap_or(0))) },
             text(sample.map(|sample| format_byte_rate(sample.bytes_in_per_sec))),
             text(sample.map(|sample| format_byte_rate(sample.bytes_out_per_sec))),

@@ -6,6 +6,7 @@ use maud::{Markup, html};
 use milena_admin::Snapshot;
 use milena_admin::health::{self, Level, Report, VoterStatus};
 use milena_admin::snapshot::{Quorum, ReplicaState};
+use milena_base::BrokerId;
 use milena_client::{Client, Error, groups};
 use tokio::time::timeout;
 
@@ -70,7 +71,7 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
                 &|tool, arguments| ctx.commands.remedy_command(tool, arguments),
                 &mut report,
             );
-            let live: Vec<i32> = snapshot.live_brokers().map(|broker| broker.id).collect();
+            let live: Vec<BrokerId> = snapshot.live_brokers().map(|broker| broker.id).collect();
             details_section(
                 snapshot,
                 &LoadHistory::fetch(&mut ctx.client, &live, None).await,

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use maud::{Markup, html};
 use milena_admin::reassignments::{self, Reassignment, Reassignments};
+use milena_base::BrokerId;
 use milena_protocol::TopicPartition;
 use milena_protocol::describe_log_dirs_response::DescribeLogDirsPartition;
 use tokio::time::sleep;
@@ -27,7 +28,7 @@ pub const PAGE: Page = Page {
 const MEASURE_INTERVAL: Duration = Duration::from_millis(700);
 
 /// A replica that is being copied: the broker, the partition, and whether it moves between directories of that broker.
-type ReplicaCopy = (i32, TopicPartition, bool);
+type ReplicaCopy = (BrokerId, TopicPartition, bool);
 
 /// The bytes copied so far, and the total.
 type CopyProgress = BTreeMap<ReplicaCopy, (i64, i64)>;
@@ -97,7 +98,7 @@ fn copy_progress(directories: &LogDirsByBroker, moves: &Reassignments) -> CopyPr
 
 fn reported_replicas(
     directories: &LogDirsByBroker,
-) -> impl Iterator<Item = (i32, TopicPartition, &DescribeLogDirsPartition)> {
+) -> impl Iterator<Item = (BrokerId, TopicPartition, &DescribeLogDirsPartition)> {
     let reported = directories
         .iter()
         .filter_map(|(broker, reported)| Some((*broker, reported.as_ref().ok()?)));
@@ -143,9 +144,9 @@ fn copies_table(before: &CopyProgress, after: &CopyProgress) -> Markup {
 }
 
 fn reassignments_table(ctx: &PageContext, moves: &Reassignments) -> Markup {
-    let brokers = |all: &[i32]| {
+    let brokers = |all: &[BrokerId]| {
         all.iter()
-            .map(i32::to_string)
+            .map(BrokerId::to_string)
             .collect::<Vec<_>>()
             .join(", ")
     };

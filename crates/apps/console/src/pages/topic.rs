@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use maud::{Markup, html};
-use milena_base::ErrorCode;
+use milena_base::{BrokerId, ErrorCode};
 use milena_client::{Client, Error, Target};
 use milena_protocol::create_partitions_request::CreatePartitionsTopic;
 use milena_protocol::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
@@ -76,7 +76,7 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     let (details, (groups, mirrors)) =
         tokio::join!(fetch_details(&mut ctx.client, &topic), outside_chart);
     // Former leaders hold a part of the history, so all brokers are queried.
-    let brokers: Vec<i32> = ctx.client.nodes().keys().copied().collect();
+    let brokers = ctx.client.node_ids();
     let load = LoadHistory::fetch(&mut ctx.client, &brokers, Some(&name)).await;
     let partition_count = topic.partitions.len().to_string();
     let fields = html! {
@@ -174,7 +174,7 @@ fn partitions_table(topic: &MetadataResponseTopic, details: &PartitionDetails) -
         let size = details.sizes.get(&key.1);
         let mut cells = vec![
             html! { (partition.partition_index) },
-            html! { @if partition.leader_id < 0 { span.bad { "none" } } @else { (brokers::link(partition.leader_id)) } },
+            html! { @if partition.leader_id < 0 { span.bad { "none" } } @else { (brokers::link(BrokerId(partition.leader_id))) } },
             html! { @for replica in &partition.replica_nodes { (replica_state(*replica, partition)) " " } },
             html! { (size.map_or("–".into(), |size| format_bytes(size.local))) },
             number(details.start_offsets.get(&key)),

@@ -187,6 +187,7 @@ pub fn format_rate(rate: Option<f64>) -> String {
 
 #[cfg(test)]
 mod tests {
+    use milena_base::BrokerId;
     use milena_protocol::describe_log_dirs_response::{
         DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
     };
@@ -211,7 +212,7 @@ mod tests {
                 ..Default::default()
             }])
         });
-        let directories: queries::LogDirsByBroker = [1, 2].into_iter().zip(dirs).collect();
+        let directories: queries::LogDirsByBroker = (1..).map(BrokerId).zip(dirs).collect();
         let topic = MetadataResponseTopic {
             name: Some("t".into()),
             partitions: vec![MetadataResponsePartition::default()],

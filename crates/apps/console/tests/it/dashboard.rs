@@ -40,7 +40,7 @@ fn a_failed_request_for_configs_is_not_taken_for_a_lost_quorum() {
     let snapshot_future = Snapshot::take(&mut client, Duration::from_secs(60));
     let snapshot = milena_client::run(snapshot_future).unwrap();
     assert!(snapshot.default_configs.is_err());
-    assert_eq!(snapshot.quorum.unwrap().leader, 1);
+    assert_eq!(snapshot.quorum.unwrap().leader.0, 1);
 }
 
 #[test]

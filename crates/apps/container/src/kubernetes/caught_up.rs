@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use milena_admin::Snapshot;
 use milena_admin::snapshot::Partition;
-use milena_base::TopicPartition;
+use milena_base::{BrokerId, TopicPartition};
 
 use super::founding::Volume;
 use super::init::SERVER_FILE;
@@ -51,12 +51,12 @@ fn check_name(host: &str) -> Result<(), String> {
     }
 }
 
-fn check_vote(release: &Release, node: i32) -> Result<(), String> {
+fn check_vote(release: &Release, node: BrokerId) -> Result<(), String> {
     let data_dir = Path::new(DATA_DIR);
     let directory = Volume { data_dir }.meta("directory.id")?;
     let mut client = release.controller_client()?;
     let voters = milena_client::run(quorum::voters(&mut client, TIMEOUT)).map_err(error_text)?;
-    let entry = voters.iter().find(|voter| voter.replica_id == node);
+    let entry = voters.iter().find(|voter| voter.replica_id == node.0);
     if entry.map(|voter| voter.replica_directory_id.to_string()) != directory {
         return Err(format!("node {node} is not a voter yet"));
     }
@@ -66,14 +66,14 @@ fn check_vote(release: &Release, node: i32) -> Result<(), String> {
     Ok(())
 }
 
-fn check_replicas(release: &Release, node: i32) -> Result<(), String> {
-    let mut client = release.broker_client([node].into_iter())?;
+fn check_replicas(release: &Release, node: BrokerId) -> Result<(), String> {
+    let mut client = release.broker_client([node.0].into_iter())?;
     let snapshot = milena_client::run(Snapshot::take(&mut client, TIMEOUT)).map_err(error_text)?;
     if !snapshot.is_live(node) {
         return Err(format!("broker {node} is fenced"));
     }
     let moves = snapshot.reassignments.as_ref().map_err(error_text)?;
-    let lagging_replicas = |broker: i32| {
+    let lagging_replicas = |broker: BrokerId| {
         let lagging = snapshot.partitions().filter(|(topic, index, partition)| {
             let ongoing = moves.get(&TopicPartition::new(*topic, *index));
             is_lagging(broker, partition, ongoing.map_or(&[], |it| &it.adding))
@@ -89,7 +89,7 @@ fn check_replicas(release: &Release, node: i32) -> Result<(), String> {
 
 /// `lagging` has the number of lagging replicas of each running broker. If all of them lag, as with full volumes, the
 /// first one passes, as it does in the readiness probe. Otherwise, the Service would have no endpoint.
-fn verdict(node: i32, lagging: &BTreeMap<i32, usize>) -> Result<(), String> {
+fn verdict(node: BrokerId, lagging: &BTreeMap<BrokerId, usize>) -> Result<(), String> {
     let is_spared = lagging.keys().next() == Some(&node) && lagging.values().all(|it| *it > 0);
     match lagging.get(&node) {
         Some(count) if *count > 0 && !is_spared => {
@@ -100,7 +100,7 @@ fn verdict(node: i32, lagging: &BTreeMap<i32, usize>) -> Result<(), String> {
 }
 
 /// A replica without a leader cannot catch up, and no partition depends on one that is still being added.
-fn is_lagging(node: i32, partition: &Partition, adding: &[i32]) -> bool {
+fn is_lagging(node: BrokerId, partition: &Partition, adding: &[BrokerId]) -> bool {
     partition.leader.is_some()
         && partition.replicas.contains(&node)
         && !partition.isr.contains(&node)
@@ -114,8 +114,8 @@ mod tests {
     #[test]
     fn the_first_broker_starts_if_all_of_them_lag() {
         let passing = |lagging: [usize; 3]| {
-            let lagging = (0..).zip(lagging).collect();
-            [0, 1, 2].map(|node| verdict(node, &lagging).is_ok())
+            let lagging = (0..).map(BrokerId).zip(lagging).collect();
+            [0, 1, 2].map(|node| verdict(BrokerId(node), &lagging).is_ok())
         };
         assert_eq!(passing([4, 4, 4]), [true, false, false]);
         assert_eq!(passing([4, 0, 4]), [false, true, false]);
@@ -124,14 +124,15 @@ mod tests {
     #[test]
     fn only_an_established_replica_with_a_leader_delays_the_start() {
         let mut partition = Partition {
-            leader: Some(0),
-            replicas: vec![0, 1, 2],
-            isr: vec![0],
+            leader: Some(BrokerId(0)),
+            replicas: BrokerId::from_wire(&[0, 1, 2]),
+            isr: vec![BrokerId(0)],
             ..Partition::default()
         };
-        let lagging = [0, 1, 2, 3].map(|node| is_lagging(node, &partition, &[2]));
+        let lagging =
+            [0, 1, 2, 3].map(|node| is_lagging(BrokerId(node), &partition, &[BrokerId(2)]));
         assert_eq!(lagging, [false, true, false, false]);
         partition.leader = None;
-        assert!(!is_lagging(1, &partition, &[]));
+        assert!(!is_lagging(BrokerId(1), &partition, &[]));
     }
 }

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use milena_base::Uuid;
+use milena_base::{BrokerId, Uuid};
 use milena_client::Address;
 use milena_tools::settings;
 use serde_json::Value;
@@ -130,7 +130,7 @@ fn format_volume(release: &Release, id: &str, flag: Option<&str>) -> Result<(), 
     }
 }
 
-fn write_properties(release: &Release, api: &Api, node: i32) -> Result<(), String> {
+fn write_properties(release: &Release, api: &Api, node: BrokerId) -> Result<(), String> {
     let is_broker = node < FIRST_CONTROLLER_ID;
     let (mut external, mut rack) = (None, None);
     if is_broker {
@@ -176,7 +176,12 @@ fn ascii(text: &str) -> String {
 }
 
 /// The keys that differ between nodes.
-pub fn node_keys(node: i32, host: &str, is_controller: bool, external: Option<Address>) -> Keys {
+pub fn node_keys(
+    node: BrokerId,
+    host: &str,
+    is_controller: bool,
+    external: Option<Address>,
+) -> Keys {
     let (mut roles, mut listeners) = (Vec::new(), Vec::new());
     let listener = |name, port| (name, port, Address::new(host, port));
     if node < FIRST_CONTROLLER_ID {
@@ -292,16 +297,21 @@ mod tests {
 
     #[test]
     fn each_role_has_its_listeners() {
-        let combined = node_keys(0, "h", true, Some(Address::new("2001:db8::1", 30_001)));
+        let combined = node_keys(
+            BrokerId(0),
+            "h",
+            true,
+            Some(Address::new("2001:db8::1", 30_001)),
+        );
         assert_eq!(combined["process.roles"], "broker,controller");
         assert_eq!(
             combined["advertised.listeners"],
             "CLIENT://h:9092,INTERNAL://h:9094,EXTERNAL://[2001:db8::1]:30001,CONTROLLER://h:9093"
         );
-        let broker = node_keys(3, "h", false, None);
+        let broker = node_keys(BrokerId(3), "h", false, None);
         assert_eq!(broker["listeners"], "CLIENT://:9092,INTERNAL://:9094");
         assert_eq!(broker["controller.quorum.auto.join.enable"], "false");
-        let controller = node_keys(1000, "h", true, None);
+        let controller = node_keys(BrokerId(1000), "h", true, None);
         assert_eq!(controller["process.roles"], "controller");
         assert_eq!(controller["listeners"], "CONTROLLER://:9093");
     }

@@ -27,8 +27,10 @@ mod workloads;
 use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::path::Path;
+use std::str::FromStr;
 use std::time::{Duration, Instant};
 
+use milena_base::BrokerId;
 use milena_client::{Client, ClientConfig};
 use milena_tools::settings;
 
@@ -43,7 +45,7 @@ const DATA_DIR: &str = "/var/lib/milena/data";
 const CONTROLLER_PORT: u16 = 9093;
 const INTERNAL_PORT: u16 = 9094;
 /// The node id of the first separate controller. A broker's id is the ordinal of its pod.
-const FIRST_CONTROLLER_ID: i32 = 1000;
+const FIRST_CONTROLLER_ID: BrokerId = BrokerId(1000);
 /// The version of the state that the chart stores: the cluster's ConfigMap, the annotations of the StatefulSet, and the
 /// founder's claim.
 const FORMAT_VERSION: &str = "1";
@@ -81,7 +83,7 @@ struct Release<'a> {
     /// The domain of the headless Service.
     domain: &'a str,
     /// The node ids of the controllers.
-    voters: BTreeSet<i32>,
+    voters: BTreeSet<BrokerId>,
 }
 
 impl<'a> Release<'a> {
@@ -105,9 +107,9 @@ impl<'a> Release<'a> {
     }
 
     /// The ids of all brokers and controllers. Only hooks have them.
-    fn nodes(&self) -> Result<BTreeSet<i32>, String> {
+    fn nodes(&self) -> Result<BTreeSet<BrokerId>, String> {
         let voters = self.voters.iter().copied();
-        Ok((0..self.brokers()?).chain(voters).collect())
+        Ok((0..self.brokers()?).map(BrokerId).chain(voters).collect())
     }
 
     /// Returns `None` for an earlier chart, which leaves restarts to Kubernetes and gives its hooks fewer permissions.
@@ -119,25 +121,29 @@ impl<'a> Release<'a> {
     }
 
     /// The id of the node in this pod.
-    fn node(&self) -> Result<i32, String> {
+    fn node(&self) -> Result<BrokerId, String> {
         node_id(self.name, self.variable("MILENA_POD")?)
     }
 
-    fn pod(&self, node: i32) -> String {
+    fn pod(&self, node: BrokerId) -> String {
         if node < FIRST_CONTROLLER_ID {
             format!("{}-{node}", self.name)
         } else {
-            format!("{}-controller-{}", self.name, node - FIRST_CONTROLLER_ID)
+            format!(
+                "{}-controller-{}",
+                self.name,
+                node.0 - FIRST_CONTROLLER_ID.0
+            )
         }
     }
 
-    fn host(&self, node: i32) -> String {
+    fn host(&self, node: BrokerId) -> String {
         format!("{}.{}", self.pod(node), self.domain)
     }
 
     /// A client of these brokers. Like every client, it works within one call of `milena_client::run` only.
-    fn broker_client(&self, nodes: impl Iterator<Item = i32>) -> Result<Client, String> {
-        self.client("bootstrap.servers", nodes, INTERNAL_PORT)
+    fn broker_client(&self, ordinals: impl Iterator<Item = i32>) -> Result<Client, String> {
+        self.client("bootstrap.servers", ordinals.map(BrokerId), INTERNAL_PORT)
     }
 
     fn controller_client(&self) -> Result<Client, String> {
@@ -148,7 +154,7 @@ impl<'a> Release<'a> {
     fn client(
         &self,
         key: &str,
-        nodes: impl Iterator<Item = i32>,
+        nodes: impl Iterator<Item = BrokerId>,
         port: u16,
     ) -> Result<Client, String> {
         // The TLS files of a hook are those of the new values.
@@ -170,7 +176,7 @@ fn required<'a>(environment: &'a Environment, name: &str) -> Result<&'a str, Str
 }
 
 /// The name of a node's properties file in the chart's ConfigMap.
-fn role(node: i32) -> &'static str {
+fn role(node: BrokerId) -> &'static str {
     if node < FIRST_CONTROLLER_ID {
         "broker"
     } else {
@@ -178,13 +184,13 @@ fn role(node: i32) -> &'static str {
     }
 }
 
-fn node_id(name: &str, pod: &str) -> Result<i32, String> {
+fn node_id(name: &str, pod: &str) -> Result<BrokerId, String> {
     let ordinal = |set: &str| {
         let ordinal: u16 = pod.strip_prefix(name)?.strip_prefix(set)?.parse().ok()?;
-        Some(i32::from(ordinal)).filter(|ordinal| *ordinal < FIRST_CONTROLLER_ID)
+        Some(i32::from(ordinal)).filter(|ordinal| *ordinal < FIRST_CONTROLLER_ID.0)
     };
-    let controller = ordinal("-controller-").map(|ordinal| FIRST_CONTROLLER_ID + ordinal);
-    let id = controller.or_else(|| ordinal("-"));
+    let controller = ordinal("-controller-").map(|ordinal| FIRST_CONTROLLER_ID.0 + ordinal);
+    let id = controller.or_else(|| ordinal("-")).map(BrokerId);
     id.ok_or_else(|| format!("{pod} is not the name of a pod of {name}"))
 }
 
@@ -198,12 +204,12 @@ fn check_format(location: &str, version: Option<&str>) -> Result<(), String> {
     }
 }
 
-fn parse_number(text: &str) -> Result<i32, String> {
+fn parse_number<T: FromStr>(text: &str) -> Result<T, String> {
     text.parse()
         .map_err(|_| format!("{text:?} is not a number"))
 }
 
-fn parse_ids(list: &str) -> Result<BTreeSet<i32>, String> {
+fn parse_ids(list: &str) -> Result<BTreeSet<BrokerId>, String> {
     list.split_terminator(',').map(parse_number).collect()
 }
 
@@ -239,9 +245,9 @@ mod tests {
 
     #[test]
     fn the_node_id_follows_from_the_name_of_the_pod() {
-        assert_eq!(node_id("k", "k-12"), Ok(12));
-        assert_eq!(node_id("k", "k-controller-2"), Ok(1002));
-        assert_eq!(node_id("k-controller", "k-controller-2"), Ok(2));
+        assert_eq!(node_id("k", "k-12"), Ok(BrokerId(12)));
+        assert_eq!(node_id("k", "k-controller-2"), Ok(BrokerId(1002)));
+        assert_eq!(node_id("k-controller", "k-controller-2"), Ok(BrokerId(2)));
         for pod in ["k", "k-", "k--1", "k-1000", "other-1", "k-hook-x7"] {
             assert!(node_id("k", pod).is_err(), "{pod}");
         }

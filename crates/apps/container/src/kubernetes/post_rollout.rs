@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use milena_admin::balance::{State, decommission};
-use milena_base::ScramMechanism;
+use milena_base::{BrokerId, ScramMechanism};
 use milena_client::{Client, users};
 use serde_json::Value;
 
@@ -88,7 +88,7 @@ fn settle_brokers(release: &Release, record: &Record) -> Result<(), String> {
     let client = || release.broker_client(0..brokers);
     let (mut cordoned, mut drained) = retry(|| Ok((record.cordoned()?, record.drained()?)))?;
     for id in cordoned.clone() {
-        if id < brokers {
+        if id.0 < brokers {
             drained.remove(&id);
             retry(|| record.set_cordoned(&cordoned, &drained))?;
             retry(|| milena_client::run(lift_cordon(&mut client()?, id)))?;
@@ -144,7 +144,7 @@ fn passwords(environment: &Environment) -> Result<Vec<(&str, &str)>, String> {
 }
 
 /// Only a running broker accepts a change of its configs.
-async fn lift_cordon(client: &mut Client, id: i32) -> Result<(), String> {
+async fn lift_cordon(client: &mut Client, id: BrokerId) -> Result<(), String> {
     let is_cordoned = async |client: &mut Client| {
         let state = State::fetch(client).await.map_err(error_text)?;
         let broker = state.snapshot.brokers.get(&id);
@@ -170,7 +170,7 @@ async fn settle_quorum(release: &Release<'_>) -> Result<(), String> {
         .await
         .map_err(error_text)?;
     // If an upgrade fails after its first hook, the controllers that it removed keep running as observers.
-    let is_voter = |id: i32| voters.iter().any(|voter| voter.replica_id == id);
+    let is_voter = |id: BrokerId| voters.iter().any(|voter| voter.replica_id == id.0);
     if let Some(id) = release.voters.iter().find(|id| !is_voter(**id)) {
         return Err(format!(
             "node {id} is not a voter; it joins the quorum when its pod starts or restarts"
@@ -178,12 +178,12 @@ async fn settle_quorum(release: &Release<'_>) -> Result<(), String> {
     }
     let registered = client.describe_cluster(false).await.map_err(error_text)?;
     for controller in registered.brokers {
-        let id = controller.broker_id;
+        let id = BrokerId(controller.broker_id);
         if release.voters.contains(&id) || *controller.host != *release.host(id) {
             continue;
         }
         // A controller joins the quorum again if it restarts between the two hooks.
-        if let Some(voter) = voters.iter().find(|voter| voter.replica_id == id) {
+        if let Some(voter) = voters.iter().find(|voter| voter.replica_id == id.0) {
             quorum::remove_voter(client, voter)
                 .await
                 .map_err(error_text)?;

@@ -5,6 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use milena_base::BrokerId;
+
 use super::api::Api;
 use super::record::{self, Record};
 use super::scale_down::{self, LeavingNodes};
@@ -18,7 +20,7 @@ pub fn run(release: &Release) -> Result<(), String> {
     let (api, name) = (&Api::new(release)?, release.name);
     let (record, workloads) = (Record { api, name }, Workloads { release, api });
     let (nodes, layout) = (release.nodes()?, release.variable("MILENA_LAYOUT")?);
-    let current = workloads.set(name.into(), 0)?;
+    let current = workloads.set(name.into(), BrokerId(0))?;
     let leaving = current.map(|set| leaving_nodes(&set, &nodes, &release.voters, layout));
     let leaving = leaving.transpose()?;
     let Some(restarts) = release.restarts() else {
@@ -64,8 +66,8 @@ fn check_layout(installed: &str, layout: &str) -> Result<(), String> {
 
 fn leaving_nodes(
     current: &StatefulSet,
-    nodes: &BTreeSet<i32>,
-    voters: &BTreeSet<i32>,
+    nodes: &BTreeSet<BrokerId>,
+    voters: &BTreeSet<BrokerId>,
     layout: &str,
 ) -> Result<LeavingNodes, String> {
     let annotation = |key: &str| {
@@ -75,9 +77,10 @@ fn leaving_nodes(
     check_format("the StatefulSet", annotation("milena/format-version").ok())?;
     check_layout(annotation("milena/layout")?, layout)?;
     // The two numbers differ after `kubectl scale`.
-    let count = parse_number(annotation("milena/brokers")?)?.max(current.replicas());
+    let count = parse_number::<i32>(annotation("milena/brokers")?)?.max(current.replicas());
+    let brokers = (0..count).map(BrokerId);
     Ok(LeavingNodes {
-        brokers: (0..count).filter(|id| !nodes.contains(id)).collect(),
+        brokers: brokers.filter(|id| !nodes.contains(id)).collect(),
         voters: &parse_ids(annotation("milena/voters")?)? - voters,
     })
 }
@@ -87,7 +90,7 @@ fn leaving_nodes(
 fn leaving_without_set(
     workloads: &Workloads,
     record: &Record,
-    pods: &BTreeMap<i32, Pod>,
+    pods: &BTreeMap<BrokerId, Pod>,
 ) -> Result<LeavingNodes, String> {
     let release = workloads.release;
     let mut existing = &workloads.volumes()? - &record.drained()?;
@@ -99,10 +102,14 @@ fn leaving_without_set(
             check_layout(&installed, release.variable("MILENA_LAYOUT")?)?;
         } else if !voters.iter().any(|id| *id >= FIRST_CONTROLLER_ID) {
             // The record is from an earlier chart.
-            voters.extend(scale_down::voters(release)?.iter().map(|it| it.replica_id));
+            voters.extend(
+                scale_down::voters(release)?
+                    .iter()
+                    .map(|it| BrokerId(it.replica_id)),
+            );
         }
     }
-    let brokers = existing.range(release.brokers()?..FIRST_CONTROLLER_ID);
+    let brokers = existing.range(BrokerId(release.brokers()?)..FIRST_CONTROLLER_ID);
     let leaving = LeavingNodes {
         brokers: brokers.copied().collect(),
         voters: &voters - &release.voters,
@@ -123,7 +130,8 @@ fn check_orphans(workloads: &Workloads, sets: &[StatefulSet]) -> Result<(), Stri
     let (release, nodes) = (workloads.release, workloads.release.nodes()?);
     let mut pods = workloads.pods()?;
     pods.retain(|id, _| nodes.contains(id));
-    for ids in [0..FIRST_CONTROLLER_ID, FIRST_CONTROLLER_ID..i32::MAX] {
+    let (first, end) = (BrokerId(0), BrokerId(i32::MAX));
+    for ids in [first..FIRST_CONTROLLER_ID, FIRST_CONTROLLER_ID..end] {
         if sets.iter().any(|set| set.first_node == ids.start) {
             continue;
         }
@@ -149,7 +157,7 @@ mod tests {
     fn set(object: Value) -> StatefulSet {
         StatefulSet {
             name: "k".into(),
-            first_node: 0,
+            first_node: BrokerId(0),
             object,
         }
     }
@@ -161,7 +169,8 @@ mod tests {
                 "metadata": {"annotations": {"milena/layout": "a", "milena/brokers": "4", "milena/voters": "0,1,2"}},
                 "spec": {"replicas": pods},
             }));
-            let (nodes, voters) = ((0..brokers).collect(), parse_ids(voters).unwrap());
+            let nodes = (0..brokers).map(BrokerId).collect();
+            let voters = parse_ids(voters).unwrap();
             let leaving = leaving_nodes(&current, &nodes, &voters, layout)?;
             Ok::<_, String>(format!("{:?} {:?}", leaving.brokers, leaving.voters))
         };

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use milena_admin::snapshot::ReplicaState;
 use milena_admin::{controller, quorum};
-use milena_base::ErrorCode;
+use milena_base::{BrokerId, ErrorCode};
 use milena_client::{Client, Error};
 
 /// A voter that has not caught up with the leader for this long does not count as running.
@@ -18,21 +18,22 @@ pub async fn voters(client: &mut Client, timeout: Duration) -> Result<Vec<Replic
 }
 
 /// The ids of the voters that follow the leader.
-pub fn caught_up(voters: &[ReplicaState]) -> BTreeSet<i32> {
+pub fn caught_up(voters: &[ReplicaState]) -> BTreeSet<BrokerId> {
     // The timestamps are all from the leader's clock, and its own is the current time.
     let now = voters.iter().map(|voter| voter.last_fetch_timestamp).max();
     let oldest = now.unwrap_or_default() - LAG_MS_MAX;
     let recent = voters
         .iter()
         .filter(|voter| voter.last_caught_up_timestamp >= oldest);
-    recent.map(|voter| voter.replica_id).collect()
+    recent.map(|voter| BrokerId(voter.replica_id)).collect()
 }
 
 pub async fn remove_voter(client: &mut Client, voter: &ReplicaState) -> Result<(), Error> {
-    quorum::remove_voter(client, None, voter.replica_id, voter.replica_directory_id).await
+    let id = BrokerId(voter.replica_id);
+    quorum::remove_voter(client, None, id, voter.replica_directory_id).await
 }
 
-pub async fn unregister(client: &mut Client, controller_id: i32) -> Result<(), Error> {
+pub async fn unregister(client: &mut Client, controller_id: BrokerId) -> Result<(), Error> {
     match controller::unregister_controller(client, controller_id).await {
         Err(error) if error.code() == Some(ErrorCode::ControllerIdNotRegistered) => Ok(()),
         result => result,

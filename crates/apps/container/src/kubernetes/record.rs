@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 
+use milena_base::BrokerId;
 use serde_json::{Value, json};
 
 use super::api::Api;
@@ -102,7 +103,7 @@ impl Record<'_> {
         Ok(record["data"][key].as_str().map(str::to_owned))
     }
 
-    pub fn ids(&self, key: &str) -> Result<BTreeSet<i32>, String> {
+    pub fn ids(&self, key: &str) -> Result<BTreeSet<BrokerId>, String> {
         parse_ids(&self.get(key)?.unwrap_or_default())
     }
 
@@ -116,12 +117,12 @@ impl Record<'_> {
             .merge(&self.path(), &json!({"data": data(entries)}))
     }
 
-    pub fn cordoned(&self) -> Result<BTreeSet<i32>, String> {
+    pub fn cordoned(&self) -> Result<BTreeSet<BrokerId>, String> {
         self.ids(CORDONED)
     }
 
     /// An earlier chart recorded only the cordons. They are then the best evidence of a drain.
-    pub fn drained(&self) -> Result<BTreeSet<i32>, String> {
+    pub fn drained(&self) -> Result<BTreeSet<BrokerId>, String> {
         let cordoned = self.cordoned()?;
         match self.get(DRAINED)? {
             Some(drained) => Ok(&parse_ids(&drained)? & &cordoned),
@@ -131,8 +132,8 @@ impl Record<'_> {
 
     pub fn set_cordoned(
         &self,
-        cordoned: &BTreeSet<i32>,
-        drained: &BTreeSet<i32>,
+        cordoned: &BTreeSet<BrokerId>,
+        drained: &BTreeSet<BrokerId>,
     ) -> Result<(), String> {
         self.set(&[(CORDONED, list(cordoned)), (DRAINED, list(drained))])
     }
@@ -149,7 +150,7 @@ fn data(entries: &[Entry]) -> Value {
     entries.iter().cloned().collect()
 }
 
-fn list(ids: &BTreeSet<i32>) -> String {
-    let ids: Vec<String> = ids.iter().map(i32::to_string).collect();
+fn list(ids: &BTreeSet<BrokerId>) -> String {
+    let ids: Vec<String> = ids.iter().map(BrokerId::to_string).collect();
     ids.join(",")
 }

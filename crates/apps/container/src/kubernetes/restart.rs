@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
+use milena_base::BrokerId;
+
 use super::workloads::{Pod, StatefulSet, Workloads};
 use super::{RETRY_INTERVAL, Restarts, log, retry, stop_check};
 
@@ -80,9 +82,9 @@ struct Restart<'a> {
     /// The hold of each StatefulSet that has not been released.
     holds: BTreeMap<String, String>,
     /// The nodes that must be ready at the end. A pod that was down and needs no restart does not fail the upgrade.
-    awaited: BTreeSet<i32>,
+    awaited: BTreeSet<BrokerId>,
     /// The last node that was stopped while it was ready.
-    stopped: Option<i32>,
+    stopped: Option<BrokerId>,
     progress_at: Instant,
 }
 
@@ -95,7 +97,8 @@ impl Restart<'_> {
         }
         let pods = Pods::new(&sets, self.workloads.pods()?)?;
         // Stopping a node that is down interrupts nothing, and the upgrade may be its repair.
-        let is_down = |id: &i32| !pods.is_ready(*id) && !stop_check::is_listening(release, *id);
+        let is_down =
+            |id: &BrokerId| !pods.is_ready(*id) && !stop_check::is_listening(release, *id);
         if let Some(node) = pods.outdated.iter().copied().find(is_down) {
             return self.restart(node, &pods, None);
         }
@@ -126,7 +129,12 @@ impl Restart<'_> {
         }
     }
 
-    fn restart(&mut self, node: i32, pods: &Pods, warning: Option<String>) -> Result<Step, String> {
+    fn restart(
+        &mut self,
+        node: BrokerId,
+        pods: &Pods,
+        warning: Option<String>,
+    ) -> Result<Step, String> {
         let pod = &pods.existing[&node];
         self.awaited.insert(node);
         self.workloads.delete(pod)?;
@@ -150,21 +158,21 @@ impl Restart<'_> {
 
 /// The pods that the StatefulSets should have, by node id.
 struct Pods {
-    names: BTreeMap<i32, String>,
-    existing: BTreeMap<i32, Pod>,
+    names: BTreeMap<BrokerId, String>,
+    existing: BTreeMap<BrokerId, Pod>,
     /// In the order of their restart: separate controllers first, and then by descending ordinal.
-    outdated: Vec<i32>,
+    outdated: Vec<BrokerId>,
 }
 
 impl Pods {
-    fn new(sets: &[StatefulSet], mut existing: BTreeMap<i32, Pod>) -> Result<Pods, String> {
+    fn new(sets: &[StatefulSet], mut existing: BTreeMap<BrokerId, Pod>) -> Result<Pods, String> {
         let (mut names, mut outdated) = (BTreeMap::new(), Vec::new());
         for set in sets.iter().rev() {
             let unprocessed =
                 || format!("Kubernetes has not processed the StatefulSet {}", set.name);
             let revision = set.revision().ok_or_else(unprocessed)?;
             for node in set.nodes().rev() {
-                names.insert(node, format!("{}-{}", set.name, node - set.first_node));
+                names.insert(node, format!("{}-{}", set.name, node.0 - set.first_node.0));
                 let pod = existing.get(&node);
                 if pod.is_some_and(|pod| !pod.is_terminating && pod.revision != revision) {
                     outdated.push(node);
@@ -179,11 +187,11 @@ impl Pods {
         })
     }
 
-    fn is_ready(&self, node: i32) -> bool {
+    fn is_ready(&self, node: BrokerId) -> bool {
         self.existing.get(&node).is_some_and(|pod| pod.is_ready)
     }
 
-    fn require_ready(&self, nodes: &BTreeSet<i32>) -> Result<(), String> {
+    fn require_ready(&self, nodes: &BTreeSet<BrokerId>) -> Result<(), String> {
         let mut names = self.names.iter();
         match names.find(|(node, _)| nodes.contains(node) && !self.is_ready(**node)) {
             Some((_, name)) => Err(format!("{name} is not ready")),
@@ -193,13 +201,13 @@ impl Pods {
 
     /// The running nodes that may stop next, if the cluster can spare them. A ready pod waits for all others, so that
     /// a faulty revision does not spread.
-    fn candidates(&self) -> Result<Vec<i32>, String> {
+    fn candidates(&self) -> Result<Vec<BrokerId>, String> {
         // A terminating node can still be listed as in sync.
         if let Some(pod) = self.existing.values().find(|pod| pod.is_terminating) {
             return Err(format!("{} is terminating", pod.name));
         }
         let outdated = self.outdated.iter().copied();
-        let unready: Vec<i32> = outdated.clone().filter(|it| !self.is_ready(*it)).collect();
+        let unready: Vec<BrokerId> = outdated.clone().filter(|it| !self.is_ready(*it)).collect();
         if !unready.is_empty() {
             return Ok(unready);
         }
@@ -218,7 +226,7 @@ mod tests {
     fn candidates(words: &str) -> Result<Vec<i32>, String> {
         let set = StatefulSet {
             name: "k".into(),
-            first_node: 0,
+            first_node: BrokerId(0),
             object: json!({"spec": {"replicas": 3}, "status": {"updateRevision": "new"}}),
         };
         let pod = |(node, word): (i32, &str)| {
@@ -229,9 +237,10 @@ mod tests {
                 is_terminating: word.ends_with('~'),
                 ..Pod::default()
             };
-            (node, pod)
+            (BrokerId(node), pod)
         };
-        Pods::new(&[set], (0..).zip(words.split(' ')).map(pod).collect())?.candidates()
+        let pods = Pods::new(&[set], (0..).zip(words.split(' ')).map(pod).collect())?;
+        Ok(BrokerId::to_wire(&pods.candidates()?))
     }
 
     #[test]

@@ -7,7 +7,7 @@ use milena_admin::balance::decommission::{self, DecommissionStatus};
 use milena_admin::balance::{Event, Failure, State, name};
 use milena_admin::configs::{Change, Resource, alter_one};
 use milena_admin::snapshot::ReplicaState;
-use milena_base::TopicPartition;
+use milena_base::{BrokerId, TopicPartition};
 use milena_client::Client;
 
 use super::record::Record;
@@ -22,8 +22,8 @@ const ROUNDS_MAX: usize = 30;
 /// The node ids that lose a role in an upgrade.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct LeavingNodes {
-    pub brokers: BTreeSet<i32>,
-    pub voters: BTreeSet<i32>,
+    pub brokers: BTreeSet<BrokerId>,
+    pub voters: BTreeSet<BrokerId>,
 }
 
 pub fn run(release: &Release, record: &Record, leaving: &LeavingNodes) -> Result<(), String> {
@@ -37,7 +37,7 @@ pub fn run(release: &Release, record: &Record, leaving: &LeavingNodes) -> Result
     check_remaining_voters(&voters(release)?, &release.voters)?;
     remove_brokers(release, record, &leaving.brokers)?;
     for voter in voters(release)?.iter().rev() {
-        if leaving.voters.contains(&voter.replica_id) {
+        if leaving.voters.contains(&BrokerId(voter.replica_id)) {
             check_remaining_voters(&voters(release)?, &release.voters)?;
             let mut client = release.controller_client()?;
             milena_client::run(quorum::remove_voter(&mut client, voter)).map_err(error_text)?;
@@ -54,7 +54,10 @@ pub fn voters(release: &Release) -> Result<Vec<ReplicaState>, String> {
 }
 
 /// Each removal shrinks the majority, so all voters that stay must be able to vote.
-fn check_remaining_voters(voters: &[ReplicaState], staying: &BTreeSet<i32>) -> Result<(), String> {
+fn check_remaining_voters(
+    voters: &[ReplicaState],
+    staying: &BTreeSet<BrokerId>,
+) -> Result<(), String> {
     match staying.difference(&quorum::caught_up(voters)).next() {
         Some(id) => Err(format!(
             "the quorum cannot shrink while node {id} is not a running voter"
@@ -63,7 +66,11 @@ fn check_remaining_voters(voters: &[ReplicaState], staying: &BTreeSet<i32>) -> R
     }
 }
 
-fn remove_brokers(release: &Release, record: &Record, ids: &BTreeSet<i32>) -> Result<(), String> {
+fn remove_brokers(
+    release: &Release,
+    record: &Record,
+    ids: &BTreeSet<BrokerId>,
+) -> Result<(), String> {
     if ids.is_empty() {
         return Ok(());
     }
@@ -97,7 +104,7 @@ pub fn throttle(release: &Release) -> Result<Option<u64>, String> {
 }
 
 /// A decommission checks one broker only, so it would refuse the last one after the others have been drained.
-fn check_replication_factors(state: &State, leaving: &BTreeSet<i32>) -> Result<(), String> {
+fn check_replication_factors(state: &State, leaving: &BTreeSet<BrokerId>) -> Result<(), String> {
     let snapshot = &state.snapshot;
     let staying = snapshot
         .live_brokers()
@@ -121,7 +128,7 @@ fn check_replication_factors(state: &State, leaving: &BTreeSet<i32>) -> Result<(
 /// receive new replicas, because only a running broker can be cordoned.
 async fn drain(
     client: &mut Client,
-    ids: &BTreeSet<i32>,
+    ids: &BTreeSet<BrokerId>,
     throttle: Option<u64>,
 ) -> Result<(), String> {
     for _ in 0..ROUNDS_MAX {
@@ -147,7 +154,7 @@ async fn drain(
 }
 
 /// The brokers that have a replica or a vote, or that can still receive replicas.
-fn not_removable(state: &State, ids: &BTreeSet<i32>) -> Result<Vec<i32>, Failure> {
+fn not_removable(state: &State, ids: &BTreeSet<BrokerId>) -> Result<Vec<BrokerId>, Failure> {
     let mut pending = Vec::new();
     for id in ids {
         let broker = DecommissionStatus::from_state(state, *id)?;
@@ -162,7 +169,7 @@ fn not_removable(state: &State, ids: &BTreeSet<i32>) -> Result<Vec<i32>, Failure
 /// A broker is unknown if its pod has never started, or if it has been unregistered.
 pub async fn decommission_if_known(
     client: &mut Client,
-    id: i32,
+    id: BrokerId,
     throttle: Option<u64>,
     waits_for_stop: bool,
 ) -> Result<(), Failure> {

@@ -6,6 +6,7 @@ use std::time::Duration;
 use milena_admin::Snapshot;
 use milena_admin::health::{Report, safe_to_stop};
 use milena_admin::snapshot::{Broker, LogDir};
+use milena_base::BrokerId;
 
 use super::{CONTROLLER_PORT, FIRST_CONTROLLER_ID, INTERNAL_PORT, Release, error_text};
 
@@ -16,7 +17,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const FULL_BELOW_BYTES: u64 = 16 << 20;
 
 /// Returns what the stop interrupts, if no wait can avoid that. An error is a reason to wait.
-pub fn check(release: &Release, node: i32) -> Result<Option<String>, String> {
+pub fn check(release: &Release, node: BrokerId) -> Result<Option<String>, String> {
     let nodes = release.nodes()?;
     if nodes.len() == 1 {
         return Ok(Some("It is the only node.".into()));
@@ -43,7 +44,7 @@ fn is_full(broker: &Broker) -> bool {
 }
 
 /// Whether the node accepts connections from other nodes.
-pub fn is_listening(release: &Release, node: i32) -> bool {
+pub fn is_listening(release: &Release, node: BrokerId) -> bool {
     let ports = [
         (node < FIRST_CONTROLLER_ID).then_some(INTERNAL_PORT),
         release.voters.contains(&node).then_some(CONTROLLER_PORT),
@@ -58,8 +59,8 @@ pub fn is_listening(release: &Release, node: i32) -> bool {
 
 fn verdict(
     mut snapshot: Snapshot,
-    node: i32,
-    nodes: &BTreeSet<i32>,
+    node: BrokerId,
+    nodes: &BTreeSet<BrokerId>,
 ) -> Result<Option<String>, String> {
     let current = problems(&snapshot, node)?;
     if current.is_empty() {
@@ -80,13 +81,13 @@ fn verdict(
     }
 }
 
-fn report(snapshot: &Snapshot, node: i32) -> Report {
+fn report(snapshot: &Snapshot, node: BrokerId) -> Report {
     let mut report = Report::default();
     safe_to_stop(snapshot, node, &mut report);
     report
 }
 
-fn problems(snapshot: &Snapshot, node: i32) -> Result<String, String> {
+fn problems(snapshot: &Snapshot, node: BrokerId) -> Result<String, String> {
     let report = report(snapshot, node);
     if let Some(unchecked) = report.unchecked.first() {
         return Err(unchecked.reason.clone());
@@ -96,8 +97,8 @@ fn problems(snapshot: &Snapshot, node: i32) -> Result<String, String> {
 }
 
 /// Changes the snapshot to the best state that waiting can reach: all other `nodes` are running and in sync.
-fn assume_caught_up(snapshot: &mut Snapshot, node: i32, nodes: &BTreeSet<i32>) {
-    let is_other = |id: &i32| *id != node && nodes.contains(id);
+fn assume_caught_up(snapshot: &mut Snapshot, node: BrokerId, nodes: &BTreeSet<BrokerId>) {
+    let is_other = |id: &BrokerId| *id != node && nodes.contains(id);
     for broker in snapshot.brokers.values_mut().filter(|it| is_other(&it.id)) {
         broker.connectivity = Ok(());
     }
@@ -108,7 +109,7 @@ fn assume_caught_up(snapshot: &mut Snapshot, node: i32, nodes: &BTreeSet<i32>) {
         partition.isr.extend(others);
     }
     let voters = snapshot.quorum.iter_mut().flat_map(|it| &mut it.voters);
-    for voter in voters.filter(|voter| is_other(&voter.replica_id)) {
+    for voter in voters.filter(|voter| is_other(&BrokerId(voter.replica_id))) {
         voter.last_caught_up_timestamp = i64::MAX;
     }
 }
@@ -126,7 +127,11 @@ mod tests {
     /// Decides about node 2 of three voters, with one partition whose `min.insync.replicas` is 2.
     fn decide(replicas: &[i32], isr: &[i32], lagging_voter: i32) -> Result<bool, String> {
         let snapshot = cluster(replicas, isr, lagging_voter);
-        verdict(snapshot, 2, &(0..3).collect()).map(|warning| warning.is_some())
+        stop_node_2(snapshot).map(|warning| warning.is_some())
+    }
+
+    fn stop_node_2(snapshot: Snapshot) -> Result<Option<String>, String> {
+        verdict(snapshot, BrokerId(2), &(0..3).map(BrokerId).collect())
     }
 
     fn cluster(replicas: &[i32], isr: &[i32], lagging_voter: i32) -> Snapshot {
@@ -135,8 +140,8 @@ mod tests {
             ..Default::default()
         };
         let partition = Partition {
-            replicas: replicas.into(),
-            isr: isr.into(),
+            replicas: BrokerId::from_wire(replicas),
+            isr: BrokerId::from_wire(isr),
             ..Partition::default()
         };
         let topic = Topic {
@@ -180,7 +185,7 @@ mod tests {
                 ..LogDir::default()
             };
             let broker = Broker {
-                id: 2,
+                id: BrokerId(2),
                 address: milena_client::Address::new("h", 1),
                 rack: None,
                 is_fenced: false,
@@ -194,8 +199,8 @@ mod tests {
                 memory_wait_ms: 0,
             };
             let mut snapshot = cluster(&[0, 1, 2], &[1, 2], lagging_voter);
-            snapshot.brokers.insert(2, broker);
-            verdict(snapshot, 2, &(0..3).collect()).is_ok()
+            snapshot.brokers.insert(broker.id, broker);
+            stop_node_2(snapshot).is_ok()
         };
         assert!(decide(0, -1) && !decide(0, 0) && !decide(1 << 29, -1));
     }

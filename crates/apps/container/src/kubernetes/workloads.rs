@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use milena_base::{Timestamp, UtcTime, Uuid};
+use milena_base::{BrokerId, Timestamp, UtcTime, Uuid};
 use serde_json::{Value, json};
 
 use super::api::Api;
@@ -28,7 +28,7 @@ pub struct Workloads<'a> {
 pub struct StatefulSet {
     pub name: String,
     /// The id of the node with ordinal 0.
-    pub first_node: i32,
+    pub first_node: BrokerId,
     pub object: Value,
 }
 
@@ -59,16 +59,20 @@ impl StatefulSet {
         replicas.and_then(|it| it.try_into().ok()).unwrap_or(0)
     }
 
-    pub fn nodes(&self) -> std::ops::Range<i32> {
-        self.first_node..self.first_node + self.replicas()
+    pub fn nodes(&self) -> impl DoubleEndedIterator<Item = BrokerId> {
+        self.nodes_from(0)
+    }
+
+    fn nodes_from(&self, ordinal: i32) -> impl DoubleEndedIterator<Item = BrokerId> {
+        (ordinal..self.replicas()).map(|ordinal| BrokerId(self.first_node.0 + ordinal))
     }
 
     /// The nodes that the upgrade has added.
-    pub fn new_nodes(&self) -> std::ops::Range<i32> {
+    pub fn new_nodes(&self) -> impl Iterator<Item = BrokerId> {
         let first = self
             .hold()
             .and_then(|it| it.split(' ').next()?.parse().ok());
-        self.first_node + first.unwrap_or(0)..self.nodes().end
+        self.nodes_from(first.unwrap_or(0))
     }
 
     /// The revision of the current pod template, if the controller has seen that template.
@@ -88,7 +92,7 @@ impl Workloads<'_> {
     /// The StatefulSets that exist, with the brokers' first.
     pub fn sets(&self) -> Result<Vec<StatefulSet>, String> {
         let name = self.release.name;
-        let mut names = vec![(name.to_owned(), 0)];
+        let mut names = vec![(name.to_owned(), BrokerId(0))];
         if self.release.voters.contains(&FIRST_CONTROLLER_ID) {
             names.push((format!("{name}-controller"), FIRST_CONTROLLER_ID));
         }
@@ -99,7 +103,7 @@ impl Workloads<'_> {
         Ok(sets)
     }
 
-    pub fn set(&self, name: String, first_node: i32) -> Result<Option<StatefulSet>, String> {
+    pub fn set(&self, name: String, first_node: BrokerId) -> Result<Option<StatefulSet>, String> {
         let object = self.api.find(&self.path(&name))?;
         let object = object.filter(|it| it["metadata"]["deletionTimestamp"].is_null());
         Ok(object.map(|object| StatefulSet {
@@ -110,7 +114,7 @@ impl Workloads<'_> {
     }
 
     /// The objects of the release by node id. Their names are those of the pods after `prefix`.
-    fn list(&self, resource: &str, prefix: &str) -> Result<BTreeMap<i32, Value>, String> {
+    fn list(&self, resource: &str, prefix: &str) -> Result<BTreeMap<BrokerId, Value>, String> {
         let name = self.release.name;
         let query = format!("{resource}?labelSelector=milena/cluster%3D{name}");
         let list = self.api.get(&self.api.path("api/v1", &query))?;
@@ -122,13 +126,13 @@ impl Workloads<'_> {
         Ok(items.filter_map(with_id).collect())
     }
 
-    pub fn pods(&self) -> Result<BTreeMap<i32, Pod>, String> {
+    pub fn pods(&self) -> Result<BTreeMap<BrokerId, Pod>, String> {
         let pods = self.list("pods", "")?;
         Ok(pods.iter().map(|(id, it)| (*id, pod(it))).collect())
     }
 
     /// The nodes that have a volume.
-    pub fn volumes(&self) -> Result<BTreeSet<i32>, String> {
+    pub fn volumes(&self) -> Result<BTreeSet<BrokerId>, String> {
         let claims = self.list("persistentvolumeclaims", "data-")?;
         Ok(claims.into_keys().collect())
     }

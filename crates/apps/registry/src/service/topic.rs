@@ -110,7 +110,7 @@ impl Topic {
             allow_auto_topic_creation: false,
             ..Default::default()
         };
-        let brokers: Vec<i32> = self.client.nodes().keys().copied().collect();
+        let brokers = self.client.node_ids();
         let deadline = Instant::now() + Duration::from_secs(1);
         let connections = self.client.connections(&brokers, deadline).await;
         let connections = connections.into_values().flatten();

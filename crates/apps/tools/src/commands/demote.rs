@@ -2,6 +2,7 @@
 
 use milena_admin::demotion;
 use milena_admin::health::{abbreviated, pluralize};
+use milena_base::BrokerId;
 use milena_client::{Client, Error};
 
 use crate::shared::options::{
@@ -32,8 +33,8 @@ const SPEC: Spec = Spec {
 
 #[derive(Clone, Copy)]
 enum Command {
-    Demote(i32),
-    Undo(i32),
+    Demote(BrokerId),
+    Undo(BrokerId),
     Status,
 }
 
@@ -77,7 +78,7 @@ impl Command {
             return Ok(Command::Status);
         }
         options.require(&["broker"])?;
-        let id = options.number::<i32>("broker")?.filter(|id| *id >= 0);
+        let id = options.number::<BrokerId>("broker")?.filter(|id| id.0 >= 0);
         let id = id.ok_or("--broker must be the id of a broker.")?;
         Ok(if options.has("undo") {
             Command::Undo(id)

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use milena_base::ErrorCode;
+use milena_base::{BrokerId, ErrorCode};
 use milena_client::{Client, Error, Target};
 use milena_protocol::DescribeLogDirsRequest;
 use milena_protocol::describe_log_dirs_response::DescribeLogDirsResult;
@@ -64,7 +64,7 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     let topics = list("topic-list")?;
     let id = |text: &String| {
         let invalid = |_| format!("For input string: \"{text}\" (--broker-list takes numbers)");
-        text.parse::<i32>().map_err(invalid)
+        text.parse::<BrokerId>().map_err(invalid)
     };
     let brokers = list("broker-list")?
         .iter()
@@ -78,14 +78,14 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     Ok(0)
 }
 
-fn joined(ids: &BTreeSet<i32>) -> String {
-    let ids: Vec<String> = ids.iter().map(i32::to_string).collect();
+fn joined(ids: &BTreeSet<BrokerId>) -> String {
+    let ids: Vec<String> = ids.iter().map(BrokerId::to_string).collect();
     ids.join(",")
 }
 
 async fn describe(
     mut client: Client,
-    requested: BTreeSet<i32>,
+    requested: BTreeSet<BrokerId>,
     topics: &BTreeSet<String>,
 ) -> Result<(), String> {
     let error_text = |error: Error| output::with_exception(&error);
@@ -95,12 +95,12 @@ async fn describe(
         })
         .await
         .map_err(error_text)?;
-    let known: BTreeSet<i32> = cluster
+    let known: BTreeSet<BrokerId> = cluster
         .brokers
         .iter()
-        .map(|broker| broker.broker_id)
+        .map(|broker| BrokerId(broker.broker_id))
         .collect();
-    let missing: BTreeSet<i32> = requested.difference(&known).copied().collect();
+    let missing: BTreeSet<BrokerId> = requested.difference(&known).copied().collect();
     if !missing.is_empty() {
         return Err(format!(
             "ERROR: The given brokers do not exist from --broker-list: {}. Current existent brokers: {}",
@@ -135,7 +135,7 @@ async fn describe(
 
 /// The JSON as Kafka prints it, with these topics only (empty: all).
 pub fn json(
-    found: &BTreeMap<i32, Vec<DescribeLogDirsResult>>,
+    found: &BTreeMap<BrokerId, Vec<DescribeLogDirsResult>>,
     topics: &BTreeSet<String>,
 ) -> String {
     let brokers: Vec<String> = found

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use milena_base::Uuid;
 use milena_base::list_offsets::LATEST;
+use milena_base::{BrokerId, Uuid};
 use milena_client::consumer::TopicPartition;
 use milena_client::{Address, Client, Error, Target};
 use milena_protocol::fetch_request::{FetchPartition, FetchTopic, ReplicaState};
@@ -145,7 +145,7 @@ fn print_line(text: &str) {
 async fn replicas(
     client: &mut Client,
     filter: &NameFilter,
-) -> Result<BTreeMap<TopicPartition, BTreeSet<i32>>, Error> {
+) -> Result<BTreeMap<TopicPartition, BTreeSet<BrokerId>>, Error> {
     let response = client.metadata("listTopics", None).await?;
     let mut replicas = BTreeMap::new();
     for topic in &response.topics {
@@ -154,7 +154,8 @@ async fn replicas(
         };
         for partition in &topic.partitions {
             let tp = (name.detached(), partition.partition_index);
-            replicas.insert(tp, partition.replica_nodes.iter().copied().collect());
+            let brokers = partition.replica_nodes.iter().copied();
+            replicas.insert(tp, brokers.map(BrokerId).collect());
         }
     }
     Ok(replicas)
@@ -174,16 +175,16 @@ struct ReplicaData {
     batches: Vec<BatchDigest>,
 }
 
-type FetchedReplicas = BTreeMap<TopicPartition, BTreeMap<i32, ReplicaData>>;
+type FetchedReplicas = BTreeMap<TopicPartition, BTreeMap<BrokerId, ReplicaData>>;
 
 /// Fetches from all brokers concurrently. A broker that does not respond has no batches.
 async fn fetch_all(
     client: &mut Client,
-    replicas: &BTreeMap<TopicPartition, BTreeSet<i32>>,
+    replicas: &BTreeMap<TopicPartition, BTreeSet<BrokerId>>,
     positions: &BTreeMap<TopicPartition, i64>,
     limits: &Limits,
 ) -> FetchedReplicas {
-    let brokers: BTreeSet<i32> = replicas.values().flatten().copied().collect();
+    let brokers: BTreeSet<BrokerId> = replicas.values().flatten().copied().collect();
     let mut pending = Vec::new();
     for broker in brokers {
         let hosted = replicas
@@ -255,7 +256,7 @@ fn request(
 
 fn add_response(
     client: &Client,
-    broker: i32,
+    broker: BrokerId,
     response: FetchResponse,
     fetched: &mut FetchedReplicas,
 ) {
@@ -290,7 +291,7 @@ fn add_response(
 /// Compares the batches up to the high watermark, and sets the next offsets in `positions`. Returns the
 /// largest lag as a phrase. It is an error if replicas have different offsets.
 fn compare(
-    replicas: &BTreeMap<TopicPartition, BTreeSet<i32>>,
+    replicas: &BTreeMap<TopicPartition, BTreeSet<BrokerId>>,
     fetched: &FetchedReplicas,
     positions: &mut BTreeMap<TopicPartition, i64>,
 ) -> Result<String, Stop> {
@@ -328,8 +329,8 @@ fn compare(
 /// A difference between two replicas.
 #[derive(Debug, PartialEq, Eq)]
 enum Mismatch {
-    Offset((i32, i64), (i32, i64)),
-    Checksum(i64, (i32, u32), (i32, u32)),
+    Offset((BrokerId, i64), (BrokerId, i64)),
+    Checksum(i64, (BrokerId, u32), (BrokerId, u32)),
 }
 
 impl Mismatch {
@@ -346,10 +347,10 @@ impl Mismatch {
 }
 
 /// The offset after the last batch that all replicas have below their high watermark, and the differences up to it.
-fn compare_batches(by_replica: &BTreeMap<i32, ReplicaData>) -> (Option<i64>, Vec<Mismatch>) {
+fn compare_batches(by_replica: &BTreeMap<BrokerId, ReplicaData>) -> (Option<i64>, Vec<Mismatch>) {
     let (mut next, mut mismatches) = (None, Vec::new());
     for index in 0.. {
-        let batch_at = |(broker, data): (&i32, &ReplicaData)| {
+        let batch_at = |(broker, data): (&BrokerId, &ReplicaData)| {
             let batch = data.batches.get(index)?;
             (batch.last_offset < data.high_watermark).then_some((*broker, *batch))
         };
@@ -393,30 +394,31 @@ mod tests {
         }
     }
 
+    fn two_replicas(first: ReplicaData, second: ReplicaData) -> BTreeMap<BrokerId, ReplicaData> {
+        BTreeMap::from([(BrokerId(1), first), (BrokerId(2), second)])
+    }
+
     #[test]
     fn replicas_are_compared_up_to_their_common_offset() {
         let replica = replica_data(10, &[(3, 7), (6, 8), (9, 9)]);
         let behind = replica_data(7, &[(3, 7), (6, 8), (9, 9)]);
-        let replicas = BTreeMap::from([(1, replica.clone()), (2, behind)]);
+        let replicas = two_replicas(replica.clone(), behind);
         assert_eq!(compare_batches(&replicas), (Some(7), vec![]));
-        let empty = BTreeMap::from([(1, replica), (2, replica_data(10, &[]))]);
+        let empty = two_replicas(replica, replica_data(10, &[]));
         assert_eq!(compare_batches(&empty), (None, vec![]));
     }
 
     #[test]
     fn differences_are_reported() {
         let replica = replica_data(10, &[(3, 7), (6, 8)]);
-        let changed = BTreeMap::from([
-            (1, replica.clone()),
-            (2, replica_data(10, &[(3, 1), (6, 8)])),
-        ]);
+        let changed = two_replicas(replica.clone(), replica_data(10, &[(3, 1), (6, 8)]));
         let (next, mismatches) = compare_batches(&changed);
         assert_eq!(next, Some(7));
         assert_eq!(
             mismatches[0].text(),
             " has unmatched checksum at offset 3; replica 1's checksum 7; replica 2's checksum 1"
         );
-        let moved = BTreeMap::from([(1, replica), (2, replica_data(10, &[(3, 7), (5, 8)]))]);
+        let moved = two_replicas(replica, replica_data(10, &[(3, 7), (5, 8)]));
         let (next, mismatches) = compare_batches(&moved);
         assert_eq!(next, Some(4));
         assert_eq!(

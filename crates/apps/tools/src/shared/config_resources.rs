@@ -1,5 +1,6 @@
 //! Requests for configs of resources.
 
+use milena_base::BrokerId;
 use milena_client::{Client, Error, Target};
 use milena_metadata::ConfigResource;
 use milena_protocol::describe_configs_request::DescribeConfigsResource;
@@ -135,7 +136,7 @@ pub async fn names(client: &mut Client, kind: i8) -> Result<Vec<String>, Error> 
                     client.describe_cluster(false).await.map(drop)
                 })
                 .await?;
-            client.nodes().keys().map(i32::to_string).collect()
+            client.nodes().keys().map(BrokerId::to_string).collect()
         }
         ConfigResource::GROUP => {
             let mut names = groups(client).await?;
@@ -155,9 +156,8 @@ async fn groups(client: &mut Client) -> Result<Vec<String>, Error> {
             client.describe_cluster(false).await.map(drop)
         })
         .await?;
-    let ids: Vec<i32> = client.nodes().keys().copied().collect();
     let mut names = Vec::new();
-    for id in ids {
+    for id in client.node_ids() {
         let request = ListGroupsRequest::default();
         let response = client
             .call("listGroups", Target::Node(id), &request)

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use milena_base::BrokerId;
 use milena_client::consumer::TopicPartition;
 use milena_client::{Client, Error, Target};
 use milena_protocol::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
@@ -65,12 +66,13 @@ async fn try_delete(
         return Ok(());
     }
     client.metadata_once(Some(&topics), false).await?;
-    let mut by_leader: BTreeMap<i32, BTreeMap<Str, Vec<DeleteRecordsPartition>>> = BTreeMap::new();
+    let mut by_leader: BTreeMap<BrokerId, BTreeMap<Str, Vec<DeleteRecordsPartition>>> =
+        BTreeMap::new();
     let mut retriable_error = None;
     for ((topic, partition_index), offset) in pending {
         let partitions = client.topic(&topic).map(|topic| &topic.partitions);
         let leader = partitions.and_then(|partitions| partitions.get(&partition_index));
-        match leader.filter(|leader| leader.node >= 0) {
+        match leader.filter(|leader| leader.exists()) {
             None => {
                 let reason = format!("{topic}-{partition_index} does not exist or has no leader");
                 retriable_error = Some(Error::NotKnown(reason));

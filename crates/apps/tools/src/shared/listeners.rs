@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use milena_base::BrokerId;
 use milena_base::address::split_port;
 use milena_client::{Address, Client, Error};
 use milena_config::{Endpoint, NodeConfig, SecurityProtocol};
@@ -19,7 +20,7 @@ pub struct Listener {
 }
 
 /// The listeners of every broker in the cluster.
-pub async fn from_cluster(client: &mut Client) -> Result<Vec<(i32, Vec<Listener>)>, Error> {
+pub async fn from_cluster(client: &mut Client) -> Result<Vec<(BrokerId, Vec<Listener>)>, Error> {
     client.metadata("metadata", Some(&[])).await?;
     let nodes = client.nodes().clone();
     let mut all = Vec::new();

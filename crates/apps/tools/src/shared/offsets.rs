@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use milena_base::ErrorCode;
 use milena_base::list_offsets::version_min;
+use milena_base::{BrokerId, ErrorCode};
 use milena_client::consumer::TopicPartition;
 use milena_client::{Client, Error, Target};
 use milena_protocol::list_offsets_request::ListOffsetsPartition;
@@ -59,7 +59,8 @@ async fn try_list_offsets(
     }
     client.metadata_once(Some(&topics), false).await?;
     let mut retriable_error = None;
-    let mut by_leader: BTreeMap<i32, BTreeMap<Str, Vec<ListOffsetsPartition>>> = BTreeMap::new();
+    let mut by_leader: BTreeMap<BrokerId, BTreeMap<Str, Vec<ListOffsetsPartition>>> =
+        BTreeMap::new();
     for (tp, timestamp) in requested {
         match leader(client, tp) {
             Ok(leader) => by_leader
@@ -83,7 +84,7 @@ async fn try_list_offsets(
     retriable_error.map_or(Ok(()), Err)
 }
 
-fn leader(client: &Client, (topic, partition): &TopicPartition) -> Result<i32, Error> {
+fn leader(client: &Client, (topic, partition): &TopicPartition) -> Result<BrokerId, Error> {
     if let Some(known) = client.topic(topic) {
         Error::check_topic(topic, known.error)?;
     }
@@ -93,7 +94,7 @@ fn leader(client: &Client, (topic, partition): &TopicPartition) -> Result<i32, E
 /// Queries one broker. Returns a retriable error, if there was one.
 async fn query_leader(
     client: &mut Client,
-    leader: i32,
+    leader: BrokerId,
     mut topics: BTreeMap<Str, Vec<ListOffsetsPartition>>,
     found: &mut ListedOffsets,
 ) -> Result<Option<Error>, Error> {

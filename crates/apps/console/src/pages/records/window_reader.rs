@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 use std::time::Duration;
 
-use milena_base::ErrorCode;
+use milena_base::{BrokerId, ErrorCode};
 use milena_client::consumer::{ConsumerRecord, Fetched};
 use milena_client::{Client, Error, Target};
 use milena_protocol::fetch_request::{FetchPartition, FetchTopic};
@@ -143,8 +143,8 @@ impl WindowReader {
     }
 
     /// Each request has as many partitions as its response has room for.
-    fn requests(&self) -> BTreeMap<i32, FetchRequest> {
-        let mut by_leader: BTreeMap<i32, (i32, Vec<FetchPartition>)> = BTreeMap::new();
+    fn requests(&self) -> BTreeMap<BrokerId, FetchRequest> {
+        let mut by_leader: BTreeMap<BrokerId, (i32, Vec<FetchPartition>)> = BTreeMap::new();
         for (&partition, unread) in &self.unread {
             let Ok(leader) = self.client.leader(&self.topic, partition) else {
                 continue;

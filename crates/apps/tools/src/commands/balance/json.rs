@@ -39,7 +39,7 @@ pub fn proposal(proposal: &Proposal) -> String {
     });
     let dir_moves = proposal.dir_moves.iter().map(|moved| {
         let (broker, topic, index) = &moved.replica;
-        json!({"topic": topic, "partition": index, "broker": broker, "log_dir": moved.to, "bytes": moved.bytes})
+        json!({"topic": topic, "partition": index, "broker": broker.0, "log_dir": moved.to, "bytes": moved.bytes})
     });
     line(json!({
         "type": "plan",
@@ -54,11 +54,11 @@ pub fn proposal(proposal: &Proposal) -> String {
     }))
 }
 
-pub fn status(status: &Status, broker_status: Option<&(i32, DecommissionStatus)>) -> String {
+pub fn status(status: &Status, broker_status: Option<&(BrokerId, DecommissionStatus)>) -> String {
     let moves = status.transfers.iter().map(|transfer| {
         json!({
             "topic": transfer.partition.topic, "partition": transfer.partition.partition,
-            "adding": transfer.adding, "removing": transfer.removing, "log_dir": transfer.dir,
+            "adding": ids(&transfer.adding), "removing": ids(&transfer.removing), "log_dir": transfer.dir,
             "bytes_done": transfer.bytes_done, "bytes": transfer.bytes,
             "stalled": transfer.obstacle.map(|obstacle| obstacle.to_string()),
         })
@@ -74,7 +74,7 @@ pub fn status(status: &Status, broker_status: Option<&(i32, DecommissionStatus)>
     });
     if let Some((id, broker_status)) = broker_status {
         object["broker"] = json!({
-            "id": id, "registered": broker_status.is_registered, "running": broker_status.is_running,
+            "id": id.0, "registered": broker_status.is_registered, "running": broker_status.is_running,
             "cordoned": broker_status.is_cordoned, "replicas": broker_status.replicas, "voter": broker_status.is_voter,
             "hidden_topic": broker_status.hidden_topic, "safe_to_stop": broker_status.is_safe_to_stop(),
         });
@@ -109,11 +109,11 @@ pub fn event(event: &Event) -> String {
             json!({"type": "stalled", "topic": topic, "partition": index, "reason": obstacle.to_string()})
         }
         Event::WaitingFor(others) => json!({"type": "waiting", "partitions": partitions(others)}),
-        Event::Cordoned(id) => json!({"type": "cordoned", "broker": id}),
-        Event::Drained(id) => json!({"type": "drained", "broker": id}),
-        Event::RemovedFromQuorum(id) => json!({"type": "removed_from_quorum", "broker": id}),
-        Event::SafeToStop(id) => json!({"type": "safe_to_stop", "broker": id}),
-        Event::Unregistered(id) => json!({"type": "unregistered", "broker": id}),
+        Event::Cordoned(id) => json!({"type": "cordoned", "broker": id.0}),
+        Event::Drained(id) => json!({"type": "drained", "broker": id.0}),
+        Event::RemovedFromQuorum(id) => json!({"type": "removed_from_quorum", "broker": id.0}),
+        Event::SafeToStop(id) => json!({"type": "safe_to_stop", "broker": id.0}),
+        Event::Unregistered(id) => json!({"type": "unregistered", "broker": id.0}),
         Event::Note(note) => json!({"type": "note", "message": note}),
     })
 }

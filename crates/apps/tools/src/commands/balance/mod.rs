@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use milena_admin::balance::decommission::{self, DecommissionStatus};
 use milena_admin::balance::{self, Cancelled, Event, Failure, Goal, Proposal, State, Status};
+use milena_base::BrokerId;
 use milena_client::Client;
 
 use crate::shared::options::{
@@ -309,7 +310,7 @@ fn goal(options: &Options) -> Result<Goal, String> {
         .any(|flag| flag.name == "broker")
     {
         options.require(&["broker"])?;
-        let broker = options.number("broker")?.filter(|id| *id >= 0);
+        let broker = options.number("broker")?.filter(|id: &BrokerId| id.0 >= 0);
         return broker
             .map(Goal::Drain)
             .ok_or_else(|| "--broker must not be negative".into());
@@ -403,7 +404,7 @@ mod tests {
         let command = parse(&DECOMMISSION, "--broker=4 --execute --throttle 9").unwrap();
         assert_eq!(
             (command.goal, command.action, command.throttle),
-            (Goal::Drain(4), Action::Execute, Some(9))
+            (Goal::Drain(BrokerId(4)), Action::Execute, Some(9))
         );
     }
 }

@@ -6,7 +6,7 @@ use milena_admin::balance::decommission::DecommissionStatus;
 use milena_admin::balance::{
     BrokerChange, Cancelled, Event, Progress, Proposal, Status, Transfer, name,
 };
-use milena_base::TopicPartition;
+use milena_base::{BrokerId, TopicPartition};
 
 use crate::shared::pretty::table;
 
@@ -68,7 +68,7 @@ pub fn proposal(proposal: &Proposal) -> String {
     };
     let row = |BrokerChange { id, before, after }: &BrokerChange| {
         vec![
-            id.0.to_string(),
+            id.to_string(),
             change(before.replicas.to_string(), after.replicas.to_string()),
             change(before.leaders.to_string(), after.leaders.to_string()),
             change(bytes(before.bytes), bytes(after.bytes)),
@@ -103,7 +103,12 @@ pub fn proposal(proposal: &Proposal) -> String {
 }
 
 fn transfer(transfer: &Transfer) -> Vec<String> {
-    let ids = |ids: &[i32]| ids.iter().map(i32::to_string).collect::<Vec<_>>().join(",");
+    let ids = |ids: &[BrokerId]| {
+        ids.iter()
+            .map(BrokerId::to_string)
+            .collect::<Vec<_>>()
+            .join(",")
+    };
     let dir = transfer.dir.as_ref().map(|dir| format!(":{dir}"));
     vec![
         name(&transfer.partition),
@@ -120,7 +125,7 @@ fn transfer(transfer: &Transfer) -> Vec<String> {
     ]
 }
 
-pub fn status(status: &Status, broker_status: Option<&(i32, DecommissionStatus)>) -> String {
+pub fn status(status: &Status, broker_status: Option<&(BrokerId, DecommissionStatus)>) -> String {
     let mut text = if status.transfers.is_empty() {
         "No moves are in progress.\n".to_owned()
     } else {

@@ -60,7 +60,7 @@ fn from_file(path: &str) -> Result<Vec<ListenerCertificates>, String> {
     let found = found.map(|(listener, certificates)| ListenerCertificates {
         listener: format!(
             "{} {}:{}",
-            config.node_id().0,
+            config.node_id(),
             listener.listener,
             listener.port
         ),
@@ -86,7 +86,7 @@ fn client_and_ca_certificates(config: &NodeConfig) -> Vec<ListenerCertificates> 
         let keys = |key: &str| config.at_listener(name, key);
         let read = |path: &Path| std::fs::read(path);
         let mut add = |role: &str, certificates| {
-            let listener = format!("{} {name} {role}", config.node_id().0);
+            let listener = format!("{} {name} {role}", config.node_id());
             found.push(ListenerCertificates {
                 listener,
                 certificates,

@@ -6,6 +6,7 @@ mod migration;
 use std::fmt::Write as _;
 
 use milena_admin::controller::{unregister_broker, unregister_controller};
+use milena_base::BrokerId;
 use milena_client::{Client, Error};
 use milena_protocol::Str;
 use milena_protocol::describe_cluster_response::DescribeClusterBroker;
@@ -136,7 +137,7 @@ async fn cluster_id(mut client: Client) -> Result<(), Error> {
     Ok(())
 }
 
-fn print_unregistered(node: &str, id: i32, result: Result<(), Error>) -> Result<(), Error> {
+fn print_unregistered(node: &str, id: BrokerId, result: Result<(), Error>) -> Result<(), Error> {
     if let Err(Error::Unsupported { .. }) = result {
         let node = node.to_lowercase();
         out(format_args!(

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use milena_admin::Snapshot;
 use milena_admin::snapshot::Quorum;
+use milena_base::BrokerId;
 use milena_client::{Address, Client, ClientConfig, Connection, Error, port_mismatch};
 use milena_protocol::Request;
 use milena_protocol::describe_transactions_response::TransactionState;
@@ -36,7 +37,7 @@ pub struct Cluster {
     /// The quorums that other addresses of this cluster report.
     pub other_quorums: Vec<(Address, Quorum)>,
     /// By broker id, for the brokers that the snapshot reached.
-    pub probes: BTreeMap<i32, Probe>,
+    pub probes: BTreeMap<BrokerId, Probe>,
     /// Transactions that have been open for too long and that no coordinator knows.
     pub hanging: Probed<Vec<OpenTransaction>>,
     /// Transactions that are decided but do not end.
@@ -45,7 +46,7 @@ pub struct Cluster {
 
 impl Cluster {
     /// The metrics of the brokers that returned them.
-    pub fn metrics(&self) -> impl Iterator<Item = (i32, &Metrics)> {
+    pub fn metrics(&self) -> impl Iterator<Item = (BrokerId, &Metrics)> {
         self.probes
             .iter()
             .filter_map(|(id, probe)| Some((*id, probe.metrics.as_ref().ok()?)))
@@ -113,7 +114,7 @@ pub async fn inspect(settings: Settings) -> Result<Cluster, Error> {
         resolve(&bootstrap, deadline),
         quorums::describe_others(&snapshot, &bootstrap, &settings.config, deadline)
     );
-    let probes: BTreeMap<i32, Probe> = probes.into_iter().collect();
+    let probes: BTreeMap<BrokerId, Probe> = probes.into_iter().collect();
     let deadline = Instant::now() + PROBE_TIMEOUT;
     let (hanging, stuck_transactions) = tokio::join!(
         transactions::confirm(&snapshot, &probes, deadline),
@@ -200,7 +201,7 @@ impl Cluster {
             ..Default::default()
         };
         let broker = |id| Broker {
-            id,
+            id: BrokerId(id),
             address: Address::new(format!("10.0.0.{id}"), 9092),
             rack: None,
             is_fenced: false,
@@ -226,20 +227,20 @@ impl Cluster {
             snapshot: Snapshot {
                 cluster_id: String::new(),
                 taken_ms,
-                brokers: (1..=nodes).map(|id| (id, broker(id))).collect(),
+                brokers: (1..=nodes).map(|id| (BrokerId(id), broker(id))).collect(),
                 lists_fenced_brokers: true,
                 topics: BTreeMap::new(),
                 default_configs: Ok(Default::default()),
                 reassignments: Ok(BTreeMap::new()),
                 quorum: Ok(Quorum {
-                    leader: 1,
+                    leader: BrokerId(1),
                     voters: (1..=nodes).map(voter).collect(),
                     ..Quorum::default()
                 }),
                 features: BTreeMap::new(),
             },
             other_quorums: Vec::new(),
-            probes: (1..=nodes).map(|id| (id, probe())).collect(),
+            probes: (1..=nodes).map(|id| (BrokerId(id), probe())).collect(),
             hanging: Ok(Vec::new()),
             stuck_transactions: Ok(Vec::new()),
         }
@@ -248,12 +249,15 @@ impl Cluster {
     pub fn broker_mut(&mut self, id: i32) -> &mut milena_admin::snapshot::Broker {
         self.snapshot
             .brokers
-            .get_mut(&id)
+            .get_mut(&BrokerId(id))
             .expect("the broker exists")
     }
 
     pub fn metrics_mut(&mut self, id: i32) -> &mut Metrics {
-        let probe = self.probes.get_mut(&id).expect("the broker exists");
+        let probe = self
+            .probes
+            .get_mut(&BrokerId(id))
+            .expect("the broker exists");
         probe.metrics.as_mut().expect("it has metrics")
     }
 }

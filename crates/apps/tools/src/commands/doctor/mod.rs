@@ -13,6 +13,7 @@ mod report;
 use std::path::Path;
 
 use milena_admin::health::{self, Level, Report, pluralize};
+use milena_base::BrokerId;
 use milena_client::Error;
 use milena_config::{NodeConfig, SecurityProtocol};
 
@@ -73,7 +74,7 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     if options.has("help") {
         return Err(Stop::Usage(SPEC.about.into()));
     }
-    let node: Option<i32> = options.number("safe-to-stop")?;
+    let node: Option<BrokerId> = options.number("safe-to-stop")?;
     let mut report = Report::default();
     let server = options.value("bootstrap-server")?.map(str::to_owned);
     let server = match (file(&options)?, server) {
@@ -260,7 +261,7 @@ fn check_cluster(
     )
 }
 
-fn check_stop(settings: &Settings, node: i32) -> Report {
+fn check_stop(settings: &Settings, node: BrokerId) -> Report {
     let mut report = Report::default();
     match crate::shared::progress::run(cluster::snapshot(settings)) {
         Ok((_, snapshot)) => health::safe_to_stop(&snapshot, node, &mut report),

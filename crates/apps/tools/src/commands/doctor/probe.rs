@@ -7,8 +7,8 @@ use std::sync::Arc;
 use milena_admin::Snapshot;
 use milena_admin::configs::Configs;
 use milena_admin::snapshot::Broker;
-use milena_base::TopicPartition;
 use milena_base::list_offsets::MAX_TIMESTAMP;
+use milena_base::{BrokerId, TopicPartition};
 use milena_client::{Address, Connection, Error, certificates, connect, now_millis};
 use milena_protocol::describe_producers_request::TopicRequest;
 use milena_protocol::list_offsets_request::ListOffsetsPartition;
@@ -57,7 +57,7 @@ pub struct ProbedListener {
 pub struct LeaderPartitions(Vec<(Str, bool, Vec<i32>)>);
 
 impl LeaderPartitions {
-    pub fn for_broker(snapshot: &Snapshot, broker: i32) -> LeaderPartitions {
+    pub fn for_broker(snapshot: &Snapshot, broker: BrokerId) -> LeaderPartitions {
         let indexes = snapshot.topics.iter().filter_map(|(name, topic)| {
             let indexes = topic
                 .partitions
@@ -75,7 +75,7 @@ pub async fn run(
     broker: Broker,
     leader_partitions: LeaderPartitions,
     deadline: Instant,
-) -> (i32, Probe) {
+) -> (BrokerId, Probe) {
     let (name, address) = (format!("broker {}", broker.id), &broker.address);
     let partitions = async {
         match cluster::open(address, (&name, true), &settings.config, deadline).await {

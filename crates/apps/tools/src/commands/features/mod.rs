@@ -4,6 +4,7 @@ pub(crate) mod update;
 
 use std::fmt::Write as _;
 
+use milena_base::BrokerId;
 use milena_client::{Client, Error, Target};
 use milena_metadata::{METADATA_VERSION, MetadataVersion};
 use milena_protocol::ApiVersionsResponse;
@@ -159,9 +160,9 @@ fn run(parsed: &Parsed) -> Result<(), String> {
     }
 }
 
-fn node_id(text: &str) -> Result<i32, String> {
+fn node_id(text: &str) -> Result<BrokerId, String> {
     match text.parse() {
-        Ok(id) if id >= 0 => Ok(id),
+        Ok(id) if id >= 0 => Ok(BrokerId(id)),
         Ok(id) => Err(format!("Invalid node id {id}: must be non-negative.")),
         Err(_) => Err(format!(
             "argument --node-id: could not convert '{text}' to Integer"
@@ -169,7 +170,7 @@ fn node_id(text: &str) -> Result<i32, String> {
     }
 }
 
-async fn describe(mut client: Client, node: Option<i32>) -> Result<(), Error> {
+async fn describe(mut client: Client, node: Option<BrokerId>) -> Result<(), Error> {
     let text = client.retry("describeFeatures", async |client: &mut Client| {
         let target = match node {
             Some(id) => {

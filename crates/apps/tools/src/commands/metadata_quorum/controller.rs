@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::path::Path;
 
-use milena_base::Uuid;
 use milena_base::address::split_host_port;
+use milena_base::{BrokerId, Uuid};
 use milena_client::Address;
 use milena_log::meta_properties;
 use milena_protocol::Str;
@@ -16,7 +16,7 @@ use crate::shared::metadata_files::read_meta_properties;
 
 #[derive(Clone, Debug)]
 pub struct NewController {
-    pub id: i32,
+    pub id: BrokerId,
     pub directory_id: Uuid,
     pub listeners: Vec<Listener>,
 }
@@ -51,15 +51,15 @@ impl fmt::Display for NewController {
 
 const CONFIG_HINT: &str = "Is this a valid controller configuration file?";
 
-fn node_id(properties: &Properties) -> Result<i32, String> {
+fn node_id(properties: &Properties) -> Result<BrokerId, String> {
     let Some(text) = properties.get("node.id") else {
         return Err(format!(
             "node.id not found in configuration file. {CONFIG_HINT}"
         ));
     };
     let invalid = |_| format!("For input string: \"{text}\" (node.id is a number)");
-    let id: i32 = text.trim().parse().map_err(invalid)?;
-    if id < 0 {
+    let id: BrokerId = text.trim().parse().map_err(invalid)?;
+    if id.0 < 0 {
         return Err(format!(
             "node.id was negative in configuration file. {CONFIG_HINT}"
         ));

@@ -5,7 +5,7 @@ pub(crate) mod report;
 
 use milena_admin::controller::unregister_controller;
 use milena_admin::quorum;
-use milena_base::{ErrorCode, Uuid};
+use milena_base::{BrokerId, ErrorCode, Uuid};
 use milena_client::{Client, Error, Target};
 use milena_protocol::{AddRaftVoterRequest, DescribeQuorumResponse};
 
@@ -147,7 +147,7 @@ async fn add(mut client: Client, controller: &NewController, dry_run: bool) -> R
         let request = AddRaftVoterRequest {
             cluster_id: None,
             timeout_ms: client.config().api_timeout.as_millis() as i32,
-            voter_id: controller.id,
+            voter_id: controller.id.0,
             voter_directory_id: controller.directory_id,
             listeners: controller.listeners.clone(),
             ..Default::default()
@@ -171,7 +171,7 @@ async fn add(mut client: Client, controller: &NewController, dry_run: bool) -> R
 
 /// The flags of `remove-controller`.
 struct ControllerRemoval {
-    id: i32,
+    id: BrokerId,
     directory: Uuid,
     unregister: bool,
     dry_run: bool,
@@ -180,8 +180,8 @@ struct ControllerRemoval {
 impl ControllerRemoval {
     fn from_args(parsed: &Parsed) -> Result<ControllerRemoval, String> {
         let id = TOOL.number(parsed, "controller-id", "Integer")?;
-        let id: i32 = id.unwrap_or_default();
-        if id < 0 {
+        let id: BrokerId = id.unwrap_or_default();
+        if id.0 < 0 {
             return Err(format!("Invalid negative --controller-id: {id}"));
         }
         let text = parsed.value("controller-directory-id").unwrap_or_default();

@@ -7,7 +7,7 @@ use milena_admin::reassignments::{self, Reassignments};
 use milena_admin::throttles::{
     self, DIR_RATE, FOLLOWER_RATE, FOLLOWER_REPLICAS, LEADER_RATE, LEADER_REPLICAS, Move,
 };
-use milena_base::TopicPartition;
+use milena_base::{BrokerId, TopicPartition};
 use milena_client::{Client, Error};
 use milena_metadata::ConfigResource;
 use tokio::time::{Instant, sleep};
@@ -54,7 +54,7 @@ impl Reassigner {
         brokers: &str,
         rack_aware: bool,
     ) -> ActionResult {
-        let allowed: BTreeSet<i32> = plan::brokers(brokers)?.into_iter().collect();
+        let allowed: BTreeSet<BrokerId> = plan::brokers(brokers)?.into_iter().collect();
         let topics = plan::topics(topics)?;
         let names = topics.iter().map(String::as_str).collect();
         let current = cluster::replicas(&mut self.client, &names, false).await?;
@@ -81,7 +81,7 @@ impl Reassigner {
         assignment: &Assignment,
         live: &[Candidate],
     ) -> Result<BTreeMap<Replica, String>, Error> {
-        let assigned: BTreeSet<i32> = assignment.values().flatten().copied().collect();
+        let assigned: BTreeSet<BrokerId> = assignment.values().flatten().copied().collect();
         let live = live.iter().map(|(id, _)| *id);
         let brokers = live.filter(|id| assigned.contains(id)).collect();
         let found = cluster::dirs(&mut self.client, &brokers).await?;
@@ -98,7 +98,7 @@ impl Reassigner {
         }
         let proposed = plan.assignment();
         let live = cluster::brokers(&mut self.client).await?;
-        let known = |id: &i32| live.iter().any(|(live, _)| live == id);
+        let known = |id: &BrokerId| live.iter().any(|(live, _)| live == id);
         if let Some(id) = proposed.values().flatten().find(|id| !known(id)) {
             return Err(Failure::Command(format!("Unknown broker id {id}")));
         }
@@ -111,7 +111,7 @@ impl Reassigner {
         self.throttle(plan, execution, &ongoing, &proposed, &current)
             .await?;
         let targets = proposed.into_iter().map(|(tp, to)| (tp, Some(to)));
-        let targets: BTreeMap<TopicPartition, Option<Vec<i32>>> = targets.collect();
+        let targets: BTreeMap<TopicPartition, Option<Vec<BrokerId>>> = targets.collect();
         let allow = execution.allow_factor_change;
         let rejected = reassignments::alter(&mut self.client, &targets, allow).await?;
         if !rejected.is_empty() {
@@ -161,7 +161,7 @@ impl Reassigner {
         out(format_args!("{VERIFY_LATER}\n"));
         if inter_broker >= 0 {
             let moves = throttles::moves(ongoing, proposed, current);
-            let sources: fn(&Move) -> &BTreeSet<i32> = |m| &m.sources;
+            let sources: fn(&Move) -> &BTreeSet<BrokerId> = |m| &m.sources;
             let leaders = throttles::throttled(&moves, sources);
             let followers = throttles::throttled(&moves, |m| &m.destinations);
             for (topic, leaders) in &leaders {
@@ -184,7 +184,8 @@ impl Reassigner {
             ));
         }
         if intra_broker >= 0 {
-            let brokers: BTreeSet<i32> = plan.dirs.keys().map(|(broker, ..)| *broker).collect();
+            let brokers: BTreeSet<BrokerId> =
+                plan.dirs.keys().map(|(broker, ..)| *broker).collect();
             let rate = intra_broker.to_string();
             for broker in brokers {
                 let (broker, set) = (broker.to_string(), [(DIR_RATE, rate.as_str())]);
@@ -271,7 +272,7 @@ impl Reassigner {
         let partitions: Vec<TopicPartition> =
             plan.targets.iter().map(|(tp, _)| tp.clone()).collect();
         let ongoing = reassignments::list(&mut self.client, Some(&partitions)).await?;
-        let targets: BTreeMap<TopicPartition, Option<Vec<i32>>> =
+        let targets: BTreeMap<TopicPartition, Option<Vec<BrokerId>>> =
             ongoing.into_keys().map(|tp| (tp, None)).collect();
         if targets.is_empty() {
             out("None of the specified partition reassignments are active.\n");
@@ -311,7 +312,7 @@ impl Reassigner {
     /// Removes all throttles, because it is no longer known which brokers had them.
     async fn clear_throttles(&mut self, plan: &Plan) -> Result<(), Error> {
         let live = cluster::brokers(&mut self.client).await?;
-        let mut brokers: BTreeSet<i32> = live.into_iter().map(|(id, _)| id).collect();
+        let mut brokers: BTreeSet<BrokerId> = live.into_iter().map(|(id, _)| id).collect();
         brokers.extend(plan.targets.iter().flat_map(|(_, replicas)| replicas));
         out(format_args!(
             "Clearing broker-level throttles on broker{} {}\n",
@@ -351,7 +352,7 @@ fn error_lines(rejected: &BTreeMap<TopicPartition, Error>) -> String {
 /// The brokers that can get replicas. Racks are considered only if all brokers have one.
 fn candidates(
     live: &[Candidate],
-    allowed: &BTreeSet<i32>,
+    allowed: &BTreeSet<BrokerId>,
     rack_aware: bool,
 ) -> Result<Vec<Candidate>, Failure> {
     let usable = live.iter().filter(|(id, _)| allowed.contains(id));

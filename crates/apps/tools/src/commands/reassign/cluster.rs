@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use milena_base::{ErrorCode, TopicPartition};
+use milena_base::{BrokerId, ErrorCode, TopicPartition};
 use milena_client::{Client, Error, Target};
 use milena_protocol::{DescribeLogDirsRequest, Str};
 
@@ -36,7 +36,7 @@ pub async fn replicas(
         for partition in topic.partitions {
             all.insert(
                 TopicPartition::new(name.clone(), partition.partition_index),
-                partition.replica_nodes,
+                BrokerId::from_wire(&partition.replica_nodes),
             );
         }
     }
@@ -52,11 +52,13 @@ pub async fn brokers(client: &mut Client) -> Result<Vec<Candidate>, Error> {
         .await?;
     let rack = |rack: Option<Str>| rack.map(|rack| rack.to_string());
     let brokers = cluster.brokers.into_iter();
-    Ok(brokers.map(|b| (b.broker_id, rack(b.rack))).collect())
+    Ok(brokers
+        .map(|b| (BrokerId(b.broker_id), rack(b.rack)))
+        .collect())
 }
 
 /// The log directories of all replicas on these brokers.
-pub async fn dirs(client: &mut Client, brokers: &BTreeSet<i32>) -> Result<Dirs, Error> {
+pub async fn dirs(client: &mut Client, brokers: &BTreeSet<BrokerId>) -> Result<Dirs, Error> {
     let mut all = Dirs::new();
     let request = DescribeLogDirsRequest { topics: None };
     for broker in brokers {

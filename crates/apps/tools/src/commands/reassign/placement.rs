@@ -3,13 +3,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use milena_base::TopicPartition;
+use milena_base::{BrokerId, TopicPartition};
 
 use super::Failure;
 use super::plan::Assignment;
 
 /// A broker that can get replicas, with its rack if racks are considered.
-pub type Candidate = (i32, Option<String>);
+pub type Candidate = (BrokerId, Option<String>);
 
 /// The random start of a proposal, so that proposals differ.
 #[derive(Clone, Copy, Debug)]
@@ -54,7 +54,7 @@ pub fn propose(
 
 /// The brokers in the given order, or alternating between the racks.
 fn alternate_racks(candidates: &[Candidate]) -> Vec<Candidate> {
-    let mut racks: BTreeMap<&str, BTreeSet<i32>> = BTreeMap::new();
+    let mut racks: BTreeMap<&str, BTreeSet<BrokerId>> = BTreeMap::new();
     for (id, rack) in candidates {
         match rack {
             Some(rack) => racks.entry(rack).or_default().insert(*id),
@@ -71,7 +71,7 @@ fn alternate_racks(candidates: &[Candidate]) -> Vec<Candidate> {
     order
 }
 
-fn pick(order: &[Candidate], partition: usize, replicas: usize, start: Start) -> Vec<i32> {
+fn pick(order: &[Candidate], partition: usize, replicas: usize, start: Start) -> Vec<BrokerId> {
     let count = order.len();
     let racks: BTreeSet<&Option<String>> = order.iter().map(|(_, rack)| rack).collect();
     let by_rack = order.first().is_some_and(|(_, rack)| rack.is_some());
@@ -103,27 +103,31 @@ mod tests {
     const START: Start = Start { first: 0, shift: 0 };
 
     fn three_partitions() -> Assignment {
-        let partitions = (0..3).map(|p| (TopicPartition::new("t", p), vec![9, 8]));
+        let partitions =
+            (0..3).map(|p| (TopicPartition::new("t", p), BrokerId::from_wire(&[9, 8])));
         partitions.collect()
     }
 
     #[test]
     fn leaders_rotate_and_racks_alternate() {
-        let plain: Vec<Candidate> = (1..=3).map(|id| (id, None)).collect();
+        let plain: Vec<Candidate> = (1..=3).map(|id| (BrokerId(id), None)).collect();
         let proposed = propose(&three_partitions(), &plain, || START).ok().unwrap();
-        let all: Vec<_> = proposed.into_values().collect();
+        let all: Vec<_> = proposed
+            .values()
+            .map(|ids| BrokerId::to_wire(ids))
+            .collect();
         assert_eq!(all, [[1, 2], [2, 3], [3, 1]]);
         let rack = |id: i32| Some(if id < 3 { "a" } else { "b" }.to_owned());
-        let racks: Vec<Candidate> = (1..=4).map(|id| (id, rack(id))).collect();
+        let racks: Vec<Candidate> = (1..=4).map(|id| (BrokerId(id), rack(id))).collect();
         let proposed = propose(&three_partitions(), &racks, || START).ok().unwrap();
         for replicas in proposed.values() {
-            assert_ne!(rack(replicas[0]), rack(replicas[1]), "{replicas:?}");
+            assert_ne!(rack(replicas[0].0), rack(replicas[1].0), "{replicas:?}");
         }
     }
 
     #[test]
     fn too_few_brokers_is_an_error() {
-        let result = propose(&three_partitions(), &[(1, None)], || START);
+        let result = propose(&three_partitions(), &[(BrokerId(1), None)], || START);
         let Err(Failure::Brokers(text)) = result else {
             panic!("{result:?}")
         };

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 
 pub use milena_admin::Replica;
 pub use milena_admin::reassignments::Assignment;
-use milena_base::TopicPartition;
+use milena_base::{BrokerId, TopicPartition};
 use serde_json::Value;
 
 use super::Failure;
@@ -32,7 +32,7 @@ pub fn joined<T: ToString>(items: impl IntoIterator<Item = T>) -> String {
 #[derive(Debug, Default)]
 pub struct Plan {
     /// In the file's order. A partition may occur twice.
-    pub targets: Vec<(TopicPartition, Vec<i32>)>,
+    pub targets: Vec<(TopicPartition, Vec<BrokerId>)>,
     pub dirs: BTreeMap<Replica, String>,
 }
 
@@ -88,10 +88,11 @@ impl Plan {
         let topic = field(row, "topic", Value::as_str)?.to_owned();
         let partition = field(row, "partition", integer)?;
         let replicas = field(row, "replicas", Value::as_array)?;
-        let replicas: Vec<i32> = replicas
+        let replicas: Vec<BrokerId> = replicas
             .iter()
-            .map(|id| integer(id).ok_or_else(|| malformed(row, "replicas")))
-            .collect::<Result<_, _>>()?;
+            .map(|id| integer(id).map(BrokerId))
+            .collect::<Option<_>>()
+            .ok_or_else(|| malformed(row, "replicas"))?;
         let dirs = match row.get("log_dirs") {
             None => vec![ANY_DIR.to_owned(); replicas.len()],
             Some(dirs) => {
@@ -147,12 +148,12 @@ pub fn topics(text: &str) -> Result<Vec<String>, Failure> {
 }
 
 /// The ids of `0,1,2`.
-pub fn brokers(text: &str) -> Result<Vec<i32>, Failure> {
+pub fn brokers(text: &str) -> Result<Vec<BrokerId>, Failure> {
     let id = |id: &str| {
         let invalid = |_| Failure::Operation(format!("For input string: \"{id}\""));
         id.parse().map_err(invalid)
     };
-    let ids: Vec<i32> = text.split(',').map(id).collect::<Result<_, _>>()?;
+    let ids: Vec<BrokerId> = text.split(',').map(id).collect::<Result<_, _>>()?;
     let repeated = duplicates(&ids);
     if repeated.is_empty() {
         Ok(ids)
@@ -217,7 +218,7 @@ pub fn json(assignment: &Assignment, dirs: &BTreeMap<Replica, String>) -> String
     let mut out = String::from("{\"version\":1,\"partitions\":[");
     for (i, (TopicPartition { topic, partition }, replicas)) in assignment.iter().enumerate() {
         let comma = if i == 0 { "" } else { "," };
-        let dir = |broker: &i32| {
+        let dir = |broker: &BrokerId| {
             let dir = dirs.get(&(*broker, topic.clone(), *partition));
             Value::from(dir.map_or(ANY_DIR, String::as_str)).to_string()
         };

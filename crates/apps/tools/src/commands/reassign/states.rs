@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use milena_admin::reassignments::Reassignments;
-use milena_base::TopicPartition;
+use milena_base::{BrokerId, TopicPartition};
 
 use super::plan::{Assignment, Replica, joined, replica_name};
 
@@ -12,7 +12,7 @@ pub type Dirs = BTreeMap<Replica, (Option<String>, Option<String>)>;
 
 /// One line for each partition of a plan. `current` has those without an ongoing reassignment.
 pub fn partitions(
-    targets: &[(TopicPartition, Vec<i32>)],
+    targets: &[(TopicPartition, Vec<BrokerId>)],
     ongoing: &Reassignments,
     current: &Assignment,
 ) -> String {
@@ -105,17 +105,22 @@ mod tests {
     #[test]
     fn status_lines_match_kafka() {
         let tp = |p| TopicPartition::new("t", p);
+        let ids = BrokerId::from_wire;
         let reassignment = Reassignment {
-            replicas: vec![1, 2, 3],
-            adding: vec![3],
-            removing: vec![1],
+            replicas: ids(&[1, 2, 3]),
+            adding: ids(&[3]),
+            removing: ids(&[1]),
         };
         let all = Reassignments::from([(tp(0), reassignment)]);
         let text =
             "Current partition reassignments:\nt-0: replicas: 1,2,3. adding: 3. removing: 1.";
         assert_eq!(ongoing(&all), text);
-        let targets = [(tp(0), vec![2, 3]), (tp(1), vec![1]), (tp(2), vec![1])];
-        let current = Assignment::from([(tp(1), vec![1]), (tp(2), vec![2, 1])]);
+        let targets = [
+            (tp(0), ids(&[2, 3])),
+            (tp(1), ids(&[1])),
+            (tp(2), ids(&[1])),
+        ];
+        let current = Assignment::from([(tp(1), ids(&[1])), (tp(2), ids(&[2, 1]))]);
         let lines = partitions(&targets, &all, &current);
         let lines: Vec<&str> = lines.lines().skip(1).collect();
         assert_eq!(
@@ -125,7 +130,7 @@ mod tests {
         assert_eq!(lines[1], "Reassignment of partition t-1 is completed.");
         let third = "There is no active reassignment of partition t-2, but replica set is 2,1 rather than 1.";
         assert_eq!(lines[2], third);
-        let replica = (1, "t".to_owned(), 0);
+        let replica = (BrokerId(1), "t".to_owned(), 0);
         let targets = BTreeMap::from([(replica.clone(), "/b".to_owned())]);
         let found = |dir: &str, future: Option<&str>| {
             let entry = (Some(dir.to_owned()), future.map(str::to_owned));

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use milena_base::BrokerId;
 use milena_client::consumer::TopicPartition;
 use milena_client::groups::{self as collect, GroupListing, at_coordinator, missing};
 use milena_client::{Client, Error, Node, Target};
@@ -22,7 +23,7 @@ use milena_protocol::{
 pub struct Group {
     pub id: String,
     /// Host, port and id of the broker.
-    pub coordinator: (String, u16, i32),
+    pub coordinator: (String, u16, BrokerId),
     pub state: String,
     pub epoch: i32,
     pub assignment_epoch: i32,

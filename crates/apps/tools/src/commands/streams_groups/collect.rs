@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use milena_base::BrokerId;
 use milena_base::list_offsets::{EARLIEST, LATEST};
 use milena_client::consumer::TopicPartition;
 use milena_client::groups::{self as collect, GroupListing, at_coordinator, missing};
@@ -15,7 +16,7 @@ use crate::shared::offsets;
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Group {
     /// Host, port and id of the broker.
-    pub coordinator: (String, u16, i32),
+    pub coordinator: (String, u16, BrokerId),
     pub described: DescribedGroup,
 }
 

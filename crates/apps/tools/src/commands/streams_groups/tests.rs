@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use milena_base::BrokerId;
 use milena_protocol::Str;
 use milena_protocol::streams_group_describe_response::{
     Assignment, DescribedGroup, Member, Subtopology, TaskIds, TopicInfo, Topology,
@@ -69,7 +70,7 @@ fn group(state: &str) -> Group {
         _ => vec![member("m1", "0:0,1 1:0", ""), member("m2", "1:1", "1:0")],
     };
     Group {
-        coordinator: ("127.0.0.1".into(), 9092, 1),
+        coordinator: ("127.0.0.1".into(), 9092, BrokerId(1)),
         described: DescribedGroup {
             group_id: "words".into(),
             group_state: Str::copy(state),

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
-use milena_base::Uuid;
+use milena_base::{BrokerId, Uuid};
 use milena_client::{Client, Error, Target};
 use milena_protocol::describe_configs_request::DescribeConfigsResource;
 use milena_protocol::describe_topic_partitions_request::TopicRequest;
@@ -35,14 +35,14 @@ pub struct Topic {
 pub struct Partition {
     pub index: i32,
     /// Negative if there is no leader.
-    pub leader: i32,
-    pub replicas: Vec<i32>,
-    pub isr: Vec<i32>,
+    pub leader: BrokerId,
+    pub replicas: Vec<BrokerId>,
+    pub isr: Vec<BrokerId>,
     /// `None` if the broker does not report it.
-    pub elr: Option<Vec<i32>>,
-    pub last_known_elr: Option<Vec<i32>>,
+    pub elr: Option<Vec<BrokerId>>,
+    pub last_known_elr: Option<Vec<BrokerId>>,
     /// The adding and removing replicas of an ongoing reassignment.
-    pub reassignment: Option<(Vec<i32>, Vec<i32>)>,
+    pub reassignment: Option<(Vec<BrokerId>, Vec<BrokerId>)>,
 }
 
 /// Which lines are printed.
@@ -142,17 +142,20 @@ async fn describe_paged(
                 id: topic.topic_id,
                 ..Topic::default()
             });
-            known
-                .partitions
-                .extend(topic.partitions.iter().map(|p| Partition {
+            known.partitions.extend(topic.partitions.iter().map(|p| {
+                Partition {
                     index: p.partition_index,
-                    leader: p.leader_id,
-                    replicas: p.replica_nodes.clone(),
-                    isr: p.isr_nodes.clone(),
-                    elr: p.eligible_leader_replicas.clone(),
-                    last_known_elr: p.last_known_elr.clone(),
+                    leader: BrokerId(p.leader_id),
+                    replicas: BrokerId::from_wire(&p.replica_nodes),
+                    isr: BrokerId::from_wire(&p.isr_nodes),
+                    elr: p
+                        .eligible_leader_replicas
+                        .as_deref()
+                        .map(BrokerId::from_wire),
+                    last_known_elr: p.last_known_elr.as_deref().map(BrokerId::from_wire),
                     reassignment: None,
-                }));
+                }
+            }));
         }
         let Some(next) = response.next_cursor else {
             return Ok(sorted(topics));
@@ -175,9 +178,9 @@ async fn from_metadata(client: &mut Client, names: &[Str]) -> Result<Vec<Topic>,
         let name = topic.name.clone().unwrap_or_default().to_string();
         let partitions = topic.partitions.iter().map(|p| Partition {
             index: p.partition_index,
-            leader: p.leader_id,
-            replicas: p.replica_nodes.clone(),
-            isr: p.isr_nodes.clone(),
+            leader: BrokerId(p.leader_id),
+            replicas: BrokerId::from_wire(&p.replica_nodes),
+            isr: BrokerId::from_wire(&p.isr_nodes),
             ..Partition::default()
         });
         let partitions = partitions.collect();
@@ -235,7 +238,7 @@ async fn add_configs(client: &mut Client, topics: &mut [Topic]) -> Result<(), Er
     Ok(())
 }
 
-async fn live_brokers(client: &mut Client) -> Result<BTreeSet<i32>, Error> {
+async fn live_brokers(client: &mut Client) -> Result<BTreeSet<BrokerId>, Error> {
     client.metadata("describeCluster", Some(&[])).await?;
     Ok(client.nodes().keys().copied().collect())
 }
@@ -263,7 +266,7 @@ async fn add_reassignments(client: &mut Client, topics: &mut [Topic]) -> Result<
             let mut partitions = known.partitions.iter_mut();
             if let Some(p) = partitions.find(|p| p.index == ongoing.partition_index) {
                 let (adding, removing) = (&ongoing.adding_replicas, &ongoing.removing_replicas);
-                p.reassignment = Some((adding.clone(), removing.clone()));
+                p.reassignment = Some((BrokerId::from_wire(adding), BrokerId::from_wire(removing)));
             }
         }
     }
@@ -277,7 +280,7 @@ impl Report {
     }
 
     /// The tables for these topics.
-    pub fn text(&self, topics: &[Topic], live: &BTreeSet<i32>) -> String {
+    pub fn text(&self, topics: &[Topic], live: &BTreeSet<BrokerId>) -> String {
         let mut text = String::new();
         for topic in topics {
             let overridden = topic.configs.iter().any(|(_, _, default)| !default);
@@ -293,9 +296,9 @@ impl Report {
         text
     }
 
-    fn selects(&self, partition: &Partition, min_isr: usize, live: &BTreeSet<i32>) -> bool {
+    fn selects(&self, partition: &Partition, min_isr: usize, live: &BTreeSet<BrokerId>) -> bool {
         let isr = partition.isr.len();
-        let leaderless = partition.leader < 0;
+        let leaderless = partition.leader.0 < 0;
         !self.selects_partitions()
             || self.under_replicated && partition.replication_factor() > isr
             || self.unavailable && (leaderless || !live.contains(&partition.leader))
@@ -346,7 +349,7 @@ impl Partition {
     }
 
     fn write(&self, topic: &str, text: &mut String) {
-        let leader = if self.leader < 0 {
+        let leader = if self.leader.0 < 0 {
             "none".to_string()
         } else {
             self.leader.to_string()
@@ -365,7 +368,7 @@ impl Partition {
                 "\tAdding Replicas: {adding}\tRemoving Replicas: {removing}"
             );
         }
-        let elr = |list: &Option<Vec<i32>>| list.as_deref().map_or("N/A".to_string(), ids);
+        let elr = |list: &Option<Vec<BrokerId>>| list.as_deref().map_or("N/A".to_string(), ids);
         let _ = writeln!(
             text,
             "\tElr: {}\tLastKnownElr: {}",
@@ -375,7 +378,7 @@ impl Partition {
     }
 }
 
-fn ids(list: &[i32]) -> String {
-    let ids: Vec<String> = list.iter().map(i32::to_string).collect();
+fn ids(list: &[BrokerId]) -> String {
+    let ids: Vec<String> = list.iter().map(BrokerId::to_string).collect();
     ids.join(",")
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use milena_base::{ErrorCode, TopicPartition};
+use milena_base::{BrokerId, ErrorCode, TopicPartition};
 use milena_client::{Client, Error};
 use milena_protocol::Str;
 use milena_protocol::describe_producers_response::ProducerState;
@@ -19,7 +19,7 @@ const TIMEOUT_MINUTES: i32 = 15;
 /// The partitions to search, and the minimum age of a transaction.
 #[derive(Debug)]
 pub(crate) struct Search {
-    broker: Option<i32>,
+    broker: Option<BrokerId>,
     topic: Option<String>,
     partition: Option<i32>,
     longer_than_ms: i64,
@@ -87,7 +87,7 @@ impl Search {
         for topic in &response.topics {
             let name = topic.name.as_deref().unwrap_or_default();
             Error::check_topic(name, topic.error_code).map_err(with_context(context))?;
-            let searched = |replicas: &[i32]| self.broker.is_none_or(|id| replicas.contains(&id));
+            let searched = |replicas: &[i32]| self.broker.is_none_or(|id| replicas.contains(&id.0));
             let partitions = topic.partitions.iter();
             let partitions = partitions.filter(|p| searched(&p.replica_nodes));
             found.extend(partitions.map(|p| TopicPartition::new(name, p.partition_index)));

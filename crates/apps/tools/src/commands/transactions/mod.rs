@@ -3,7 +3,7 @@
 pub(crate) mod hanging;
 mod requests;
 
-use milena_base::TopicPartition;
+use milena_base::{BrokerId, TopicPartition};
 use milena_client::{Client, Error};
 use milena_protocol::Str;
 use milena_protocol::describe_producers_response::ProducerState;
@@ -173,7 +173,7 @@ pub(crate) enum TransactionCommand {
     Describe(Str),
     DescribeProducers {
         topic_partition: TopicPartition,
-        broker: Option<i32>,
+        broker: Option<BrokerId>,
     },
     AbortAt {
         topic_partition: TopicPartition,
@@ -294,7 +294,7 @@ impl TransactionCommand {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Listed {
     pub id: Str,
-    pub coordinator: i32,
+    pub coordinator: BrokerId,
     pub producer_id: i64,
     pub state: Str,
 }
@@ -319,7 +319,7 @@ pub(crate) fn listing(found: &[Listed]) -> String {
     )
 }
 
-pub(crate) fn description(coordinator: i32, state: &TransactionState, now_ms: i64) -> String {
+pub(crate) fn description(coordinator: BrokerId, state: &TransactionState, now_ms: i64) -> String {
     let started = Some(state.transaction_start_time_ms).filter(|at| *at >= 0);
     let or_none = |ms: Option<i64>| ms.map_or("None".into(), |ms| ms.to_string());
     let partitions = partitions_of(state);

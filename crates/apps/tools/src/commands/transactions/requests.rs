@@ -1,6 +1,6 @@
 //! The requests of `kafka-transactions`.
 
-use milena_base::{ErrorCode, TopicPartition};
+use milena_base::{BrokerId, ErrorCode, TopicPartition};
 use milena_client::{Client, Error, Target};
 use milena_protocol::describe_producers_request::TopicRequest;
 use milena_protocol::describe_producers_response::ProducerState;
@@ -35,7 +35,11 @@ pub(super) async fn list(
         producer_id_filters: producer_ids.to_vec(),
         ..Default::default()
     };
-    let mut brokers: Vec<i32> = cluster.brokers.iter().map(|b| b.broker_id).collect();
+    let mut brokers: Vec<BrokerId> = cluster
+        .brokers
+        .iter()
+        .map(|b| BrokerId(b.broker_id))
+        .collect();
     brokers.sort_unstable();
     let mut found = Vec::new();
     for broker in brokers {
@@ -60,7 +64,7 @@ pub(super) async fn list(
 pub(super) async fn describe(
     client: &mut Client,
     id: &Str,
-) -> Result<(i32, TransactionState), Error> {
+) -> Result<(BrokerId, TransactionState), Error> {
     let request = DescribeTransactionsRequest {
         transactional_ids: vec![id.clone()],
     };
@@ -86,7 +90,7 @@ pub(super) async fn describe(
 }
 
 /// The current leader of a partition, without retries.
-async fn leader(client: &mut Client, topic_partition: &TopicPartition) -> Result<i32, Error> {
+async fn leader(client: &mut Client, topic_partition: &TopicPartition) -> Result<BrokerId, Error> {
     let name = Str::copy(&topic_partition.topic);
     client.metadata_once(Some(&[name]), false).await?;
     let topic = client.topic(&topic_partition.topic);
@@ -98,7 +102,7 @@ async fn leader(client: &mut Client, topic_partition: &TopicPartition) -> Result
         .get(&topic_partition.partition)
         .ok_or_else(unknown)?;
     match leader.node {
-        -1 => Err(Error::refused(ErrorCode::LeaderNotAvailable, None)),
+        BrokerId::NONE => Err(Error::refused(ErrorCode::LeaderNotAvailable, None)),
         node => Ok(node),
     }
 }
@@ -120,7 +124,7 @@ async fn check_partition(
 pub(super) async fn producers(
     client: &mut Client,
     topic_partition: &TopicPartition,
-    broker: Option<i32>,
+    broker: Option<BrokerId>,
 ) -> Result<Vec<ProducerState>, Error> {
     let request = DescribeProducersRequest {
         topics: vec![TopicRequest {

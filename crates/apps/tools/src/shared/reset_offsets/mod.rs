@@ -6,8 +6,8 @@ pub mod times;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
-use milena_base::ErrorCode;
 use milena_base::list_offsets::{EARLIEST, LATEST};
+use milena_base::{BrokerId, ErrorCode};
 use milena_client::consumer::TopicPartition;
 use milena_client::{Client, Error};
 use milena_protocol::Str;
@@ -298,7 +298,7 @@ async fn check_partitions(
     }
     let leaderless: Vec<&TopicPartition> = topic_partitions
         .iter()
-        .filter(|tp| leader(tp) < Some(0))
+        .filter(|tp| leader(tp) < Some(BrokerId(0)))
         .collect();
     if !leaderless.is_empty() {
         let message = format!(

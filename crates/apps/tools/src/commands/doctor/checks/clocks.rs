@@ -2,6 +2,7 @@
 
 use milena_admin::Snapshot;
 use milena_admin::health::Report;
+use milena_base::BrokerId;
 
 use crate::commands::doctor::cluster::Cluster;
 
@@ -41,7 +42,7 @@ fn leader_ahead_ms(snapshot: &Snapshot) -> Option<i64> {
         .voters
         .iter()
         .chain(&quorum.observers)
-        .filter(|replica| is_live(replica.replica_id));
+        .filter(|replica| is_live(BrokerId(replica.replica_id)));
     let latest = others.map(|replica| replica.last_fetch_timestamp).max();
     let ahead_ms = latest.filter(|latest| *latest > 0)? - snapshot.taken_ms;
     (!(-FENCING_MS_MAX..=0).contains(&ahead_ms)).then_some(ahead_ms)

@@ -20,6 +20,7 @@ pub mod transactions;
 use std::collections::BTreeMap;
 
 use milena_admin::health::{self, CommandLine, Report, abbreviated};
+use milena_base::BrokerId;
 
 use super::cluster::Cluster;
 use super::probe::Partial;
@@ -45,7 +46,7 @@ pub fn check_cluster(cluster: &Cluster, command: CommandLine<'_>, report: &mut R
 
 /// Some checks need Milena's metrics endpoint, which Apache Kafka does not have.
 fn report_missing_metrics(cluster: &Cluster, report: &mut Report) {
-    let mut by_reason: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
+    let mut by_reason: BTreeMap<&str, Vec<BrokerId>> = BTreeMap::new();
     for (id, probe) in &cluster.probes {
         if let Err(reason) = &probe.metrics {
             by_reason.entry(reason).or_default().push(*id);

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use milena_admin::health::{CommandLine, Report, abbreviated};
+use milena_base::BrokerId;
 use milena_config::{ConfigSource, Scope, broker_key, keys};
 use milena_protocol::describe_configs_response::DescribeConfigsResourceResult;
 
@@ -21,12 +22,12 @@ struct Override<'a> {
     value: Option<&'a str>,
     dynamic_key: &'a str,
     /// `None` if the dynamic config is cluster-wide.
-    broker: Option<i32>,
+    broker: Option<BrokerId>,
 }
 
 /// Checks the files with which the running brokers were started.
 pub fn check(cluster: &Cluster, command: CommandLine<'_>, report: &mut Report) {
-    let mut found: BTreeMap<Override, Vec<i32>> = BTreeMap::new();
+    let mut found: BTreeMap<Override, Vec<BrokerId>> = BTreeMap::new();
     for broker in cluster.snapshot.brokers.values() {
         for config in broker.configs.iter().flat_map(|it| it.0.values()) {
             let mut synonyms = config.synonyms.iter();
@@ -53,7 +54,9 @@ pub fn check_file(path: &str, cluster: &Cluster, command: CommandLine<'_>, repor
         return;
     };
     let id = file.get("node.id").or(file.get("broker.id"));
-    let id = id.and_then(|id| id.trim().parse().ok()).unwrap_or(-1);
+    let id = id
+        .and_then(|id| id.trim().parse().ok())
+        .unwrap_or(BrokerId::NONE);
     if snapshot.is_live(id) {
         return;
     }
@@ -73,7 +76,7 @@ pub fn check_file(path: &str, cluster: &Cluster, command: CommandLine<'_>, repor
 fn find_override<'a>(
     config: &'a DescribeConfigsResourceResult,
     (key, value): (&'a str, Option<&'a str>),
-    node: i32,
+    node: BrokerId,
 ) -> Option<Override<'a>> {
     let is_cluster_wide = config.config_source == ConfigSource::DynamicDefaultBroker.id();
     let is_dynamic = is_cluster_wide || config.config_source == ConfigSource::DynamicBroker.id();
@@ -131,7 +134,7 @@ mod tests {
                 config_source: ConfigSource::DynamicBroker.id(),
                 ..Default::default()
             };
-            find_override(&config, in_file, 1).is_some()
+            find_override(&config, in_file, BrokerId(1)).is_some()
         };
         let hour = ("log.retention.hours", Some("1"));
         assert!(!is_reported("log.retention.ms", Some("3600000"), hour));

@@ -94,6 +94,8 @@ fn describe(quorum: &Quorum) -> String {
 
 #[cfg(test)]
 mod tests {
+    use milena_base::BrokerId;
+
     use super::*;
     use crate::commands::doctor::checks::messages;
 
@@ -102,7 +104,7 @@ mod tests {
         let mut cluster = Cluster::healthy(3);
         let mut other = cluster.snapshot.quorum.clone().unwrap();
         let address = Address::new("10.0.0.2", 9092);
-        (other.leader, other.leader_epoch) = (2, 1);
+        (other.leader, other.leader_epoch) = (BrokerId(2), 1);
         cluster.other_quorums = vec![(address.clone(), other.clone())];
         assert_eq!(messages(check, &cluster), [""; 0]);
         other.voters.truncate(1);

@@ -1,6 +1,7 @@
 //! A console or schema registry that is configured but stays off, because its users could not log in.
 
 use milena_admin::health::Report;
+use milena_base::BrokerId;
 use milena_config::{NoLoginListener, NodeConfig};
 
 use crate::commands::doctor::cluster::Cluster;
@@ -26,14 +27,14 @@ pub fn check(cluster: &Cluster, report: &mut Report) {
 
 pub fn check_file(config: &NodeConfig, report: &mut Report) {
     check_node(
-        config.node_id().0,
+        config.node_id(),
         |listener, key| config.setting(listener, key),
         report,
     );
 }
 
 fn check_node(
-    id: i32,
+    id: BrokerId,
     setting: impl Fn(Option<&str>, &str) -> Option<String>,
     report: &mut Report,
 ) {

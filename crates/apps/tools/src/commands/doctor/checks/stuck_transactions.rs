@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use milena_admin::Snapshot;
 use milena_admin::health::{CommandLine, Report, abbreviated, pluralize};
+use milena_base::BrokerId;
 use milena_client::{Connection, Error};
 use milena_protocol::describe_transactions_response::TransactionState;
 use milena_protocol::{DescribeTransactionsRequest, ListTransactionsRequest};
@@ -24,7 +25,7 @@ const RECHECK_DELAY: Duration = Duration::from_millis(300);
 /// Returns the old transactions that stay in a prepared state.
 pub async fn find(
     snapshot: &Snapshot,
-    probes: &BTreeMap<i32, Probe>,
+    probes: &BTreeMap<BrokerId, Probe>,
     deadline: Instant,
 ) -> Probed<Vec<TransactionState>> {
     if !snapshot.topics.contains_key("__transaction_state") {
@@ -47,7 +48,7 @@ fn is_old(state: &TransactionState, now_ms: i64) -> bool {
 
 /// Other checks report the brokers that have no connection.
 async fn prepared(
-    probes: &BTreeMap<i32, Probe>,
+    probes: &BTreeMap<BrokerId, Probe>,
     deadline: Instant,
 ) -> Probed<Vec<TransactionState>> {
     let mut found = Vec::new();

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use milena_admin::Snapshot;
 use milena_admin::health::{CommandLine, Report, abbreviated, pluralize};
-use milena_base::TopicPartition;
+use milena_base::{BrokerId, TopicPartition};
 use milena_client::Error;
 use milena_protocol::{DescribeTransactionsRequest, ListTransactionsRequest};
 use tokio::time::Instant;
@@ -19,7 +19,7 @@ const SUBJECT: &str = "transactions";
 /// aborting a transaction that is still alive would break its atomicity.
 pub async fn confirm(
     snapshot: &Snapshot,
-    probes: &BTreeMap<i32, Probe>,
+    probes: &BTreeMap<BrokerId, Probe>,
     deadline: Instant,
 ) -> Probed<Vec<OpenTransaction>> {
     let found = probes.values().flat_map(|probe| &probe.open_transactions);
