@@ -215,21 +215,3 @@ fn unsupported(record: &FeatureLevelRecord) -> ReplayError {
         record.name, record.feature_level
     ))
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_new_cluster_gets_kafkas_feature_levels() {
-        let defaults = |level| {
-            let version = MetadataVersion::from_level(level).unwrap();
-            FEATURES.map(|feature| feature.default_level(version))
-        };
-        assert_eq!(defaults(7), [0, 0, 0, 0, 0, 0]);
-        assert_eq!(defaults(21), [1, 0, 0, 0, 0, 0]);
-        assert_eq!(defaults(24), [1, 2, 1, 0, 0, 0]);
-        assert_eq!(defaults(28), [1, 2, 1, 1, 1, 0]);
-        assert_eq!(defaults(33), [1, 2, 1, 1, 2, 1]);
-    }
-}

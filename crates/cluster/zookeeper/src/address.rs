@@ -81,23 +81,3 @@ impl fmt::Display for Address {
         f.write_str(&self.chroot)
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn one_chroot_applies_to_all_servers() {
-        for (text, expected) in [
-            ("zookeeper:2181", "zookeeper:2181"),
-            ("zookeeper", "zookeeper:2181"),
-            ("a:1, b:2 ,[::1]:3/kafka/one/", "a:1,b:2,[::1]:3/kafka/one"),
-            ("a:1/", "a:1"),
-        ] {
-            assert_eq!(Address::parse(text).unwrap().to_string(), expected);
-        }
-        for text in ["", "/kafka", "a:b", ":1", "a:70000", "a:1/x//y", "a:1/../x"] {
-            assert!(Address::parse(text).is_err(), "{text}");
-        }
-    }
-}

@@ -104,28 +104,3 @@ fn parse_quoted(text: &str) -> Option<(String, &str)> {
     }
     None
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_digest_proves_the_password_without_sending_it() {
-        let challenge = b"realm=\"zk-sasl-md5\",nonce=\"abc\",charset=utf-8,algorithm=md5-sess,qop=\"auth,auth-int\"";
-        let proof = prove(challenge, "kafka", "secret", "xyz").expect("it can be read");
-        // Both digests were computed by an independent implementation.
-        assert!(
-            proof
-                .message
-                .contains("response=cb3e0d8a5540d09e0b7e565de0d5a878"),
-            "{proof:?}"
-        );
-        assert_eq!(
-            proof.expected_reply,
-            "rspauth=bfcc75f5ba66583591181b3c8599c255"
-        );
-        assert!(!proof.message.contains("secret"));
-        assert!(prove(b"nonce=\"abc", "a", "b", "c").is_none(), "no end");
-        assert!(prove(b"nonce=a,qop=\"auth-conf\"", "a", "b", "c").is_none());
-    }
-}

@@ -106,18 +106,3 @@ impl fmt::Debug for TokioRuntime {
 pub(crate) fn random() -> u64 {
     getrandom::u64().expect("the system provides random bytes")
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_panic_of_a_task_is_reported() {
-        let threads = Threads::start(|| {}).unwrap();
-        let (sender, panics) = std::sync::mpsc::channel();
-        (threads.on_panic).get_or_init(|| Box::new(move || sender.send(()).unwrap()));
-        let runtime = threads.port(Box::new(Now::default));
-        runtime.spawn(Box::pin(async { panic!("a bug") }));
-        panics.recv_timeout(Duration::from_secs(60)).unwrap();
-    }
-}

@@ -37,23 +37,3 @@ pub fn field(name: &str) -> String {
         name
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn words_begin_at_capitals() {
-        for (name, expected) in [
-            ("TopicId", "topic_id"),
-            ("KRaftVersion", "kraft_version"),
-            ("V3AndBelowTopics", "v3_and_below_topics"),
-            ("protocolType", "protocol_type"),
-            ("LastKnownELRSet", "last_known_elr_set"),
-        ] {
-            assert_eq!(snake(name), expected);
-        }
-        assert_eq!(field("Type"), "r#type");
-        assert_eq!(camel("KRaftVersion"), "kRaftVersion");
-    }
-}

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use milena_protocol_gen::{Default, Kind, Listener, Type, Versions, emit, parse};
+use milena_protocol_gen::{Default, Kind, Listener, Type, Versions, camel, emit, parse, snake};
 
 fn golden(name: &str) -> std::path::PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR"))
@@ -111,4 +111,23 @@ fn invalid_syntax_is_an_error_with_its_line() {
         assert_eq!(error.line, line, "{text}: {error}");
         assert!(error.reason.contains(reason), "{text}: {error}");
     }
+}
+
+#[test]
+fn words_begin_at_capitals() {
+    for (name, expected) in [
+        ("TopicId", "topic_id"),
+        ("KRaftVersion", "kraft_version"),
+        ("V3AndBelowTopics", "v3_and_below_topics"),
+        ("protocolType", "protocol_type"),
+        ("LastKnownELRSet", "last_known_elr_set"),
+    ] {
+        assert_eq!(snake(name), expected);
+    }
+    let with_keyword = parse(
+        "X = data | versions 0 | flexible none\n  Type: int8 | 0+",
+        "test",
+    );
+    assert!(emit(&with_keyword.unwrap()).contains("pub r#type: i8"));
+    assert_eq!(camel("KRaftVersion"), "kRaftVersion");
 }

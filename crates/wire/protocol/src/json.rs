@@ -170,27 +170,3 @@ fn float(f: &mut fmt::Formatter<'_>, x: f64) -> fmt::Result {
     let point = if digits.contains('.') { "" } else { ".0" };
     write!(f, "{digits}{point}E{exponent}")
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn numbers_and_strings_are_formatted_like_jackson() {
-        for (x, expected) in [
-            (2048.0, "2048.0"),
-            (0.5, "0.5"),
-            (1e7, "1.0E7"),
-            (-1.5e-9, "-1.5E-9"),
-            (f64::MAX, "1.7976931348623157E308"),
-            (0.001, "0.001"),
-        ] {
-            assert_eq!(Json::Float(x).to_string(), expected);
-        }
-        let text = Json::Text("a\"\\\n\u{1f}é".into());
-        assert_eq!(text.to_string(), "\"a\\\"\\\\\\n\\u001Fé\"");
-        assert_eq!(base64(b"a"), "YQ==");
-        assert_eq!(base64(b"ab\xff"), "YWL/");
-        assert_eq!(base64(b""), "");
-    }
-}

@@ -128,33 +128,3 @@ impl fmt::Debug for Str {
         fmt::Debug::fmt(self.as_str(), f)
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use std::hash::DefaultHasher;
-
-    use super::*;
-
-    /// `Borrow` requires this, so that a map keyed by `Str` can be queried with `&str`.
-    #[test]
-    fn it_hashes_and_sorts_as_a_str() {
-        let hash = |value: &dyn Fn(&mut DefaultHasher)| {
-            let mut hasher = DefaultHasher::new();
-            value(&mut hasher);
-            hasher.finish()
-        };
-        let text = Str::from_static("kůň");
-        assert_eq!(hash(&|h| text.hash(h)), hash(&|h| "kůň".hash(h)));
-        assert!(Str::from_static("a") < Str::from_static("b"));
-    }
-
-    #[test]
-    fn malformed_text_is_repaired_and_good_text_is_not_copied() {
-        let wire = Bytes::from_static(b"caf\xc3\xa9");
-        assert_eq!(
-            Str::from_wire(wire.clone()).as_bytes().as_ptr(),
-            wire.as_ptr()
-        );
-        assert_eq!(Str::from_wire(Bytes::from_static(b"a\xff")), "a\u{fffd}");
-    }
-}

@@ -69,22 +69,3 @@ pub fn text(path: &str) -> Option<String> {
         "syntax = \"proto3\"; package {package}; {imports} {declarations}"
     ))
 }
-
-#[cfg(test)]
-mod tests {
-    use crate::{Format, Schema};
-
-    #[test]
-    fn all_built_in_files_can_be_imported_together() {
-        let imports: String = super::FILES
-            .iter()
-            .flat_map(|it| ["import \"", it.0, "\";"])
-            .collect();
-        let text = format!("{imports} message M {{ optional google.type.Money price = 1; }}");
-        let schema = Schema::parse(Format::Protobuf, &text, &[]).unwrap();
-        assert_eq!(
-            schema.encode(r#"{"price":{"units":"3"}}"#, None).unwrap(),
-            [0, 10, 2, 16, 3]
-        );
-    }
-}

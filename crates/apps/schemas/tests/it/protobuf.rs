@@ -308,3 +308,18 @@ fn options_cannot_inflate_the_printed_text() {
     );
     assert_eq!(limit(ranges), Error::Limit(Limit::SchemaBytes));
 }
+
+#[test]
+fn all_built_in_files_can_be_imported_together() {
+    // The paths come from the table itself, so that a file that is added there is tested too.
+    let literals = include_str!("../../src/protobuf/builtin.rs").split('"');
+    let paths = literals.filter(|text| text.contains('/') && text.ends_with(".proto"));
+    let imports: String = paths.flat_map(|path| ["import \"", path, "\";"]).collect();
+    assert!(imports.matches("import").count() >= 20, "{imports}");
+    let text = format!("{imports} message M {{ optional google.type.Money price = 1; }}");
+    let schema = Schema::parse(Protobuf, &text, &[]).unwrap();
+    assert_eq!(
+        schema.encode(r#"{"price":{"units":"3"}}"#, None).unwrap(),
+        [0, 10, 2, 16, 3]
+    );
+}

@@ -1,5 +1,6 @@
 //! Tests sessions against the simulated ZooKeeper at the wire level.
 
+mod formats;
 mod login;
 
 use std::time::Duration;

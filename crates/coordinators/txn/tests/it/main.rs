@@ -1,5 +1,6 @@
 //! Integration tests of the transaction coordinator.
 
 mod bad_input;
+mod states;
 mod transcripts;
 mod world;

@@ -5,6 +5,7 @@ mod mock;
 mod s3;
 mod servers;
 mod settings;
+mod threads;
 
 use std::collections::BTreeMap;
 use std::ops::Deref;

@@ -2,3 +2,4 @@
 
 mod all_messages;
 mod known_bytes;
+mod text;
