@@ -118,7 +118,26 @@ impl NodeConfig {
         let mut problems = Vec::new();
         let values = parse_values(properties.as_map(), &originals, &mut problems);
         check_support(&originals, &values, &mut problems);
-        let mut warnings = unknown_keys(&originals);
+        let warnings = unknown_keys(&originals);
+        NodeConfig::checked(originals, values, warnings, problems)
+    }
+
+    /// Like [`NodeConfig::from_properties`], but with dynamic values. These may include keys that a properties file
+    /// cannot set, and their support was checked when they were set.
+    pub(crate) fn with_dynamic_values(properties: &Properties) -> Result<NodeConfig, ConfigError> {
+        let originals = normalize(properties.as_map());
+        let mut problems = Vec::new();
+        let values = parse_values(properties.as_map(), &originals, &mut problems);
+        NodeConfig::checked(originals, values, Vec::new(), problems).map(|(config, _)| config)
+    }
+
+    /// Applies the rules that span several keys, unless single keys already have problems.
+    fn checked(
+        originals: BTreeMap<String, String>,
+        values: Vec<Option<Value>>,
+        mut warnings: Vec<Warning>,
+        mut problems: Vec<Problem>,
+    ) -> Result<(NodeConfig, Vec<Warning>), ConfigError> {
         if !problems.is_empty() {
             return Err(ConfigError { problems });
         }
@@ -129,27 +148,6 @@ impl NodeConfig {
         rules::check(&config, &mut warnings, &mut problems);
         if problems.is_empty() {
             Ok((config, warnings))
-        } else {
-            Err(ConfigError { problems })
-        }
-    }
-
-    /// Like [`NodeConfig::from_properties`], but with dynamic values. These may include keys that a properties file
-    /// cannot set, and their support was checked when they were set.
-    pub(crate) fn with_dynamic_values(properties: &Properties) -> Result<NodeConfig, ConfigError> {
-        let originals = normalize(properties.as_map());
-        let (mut problems, mut warnings) = (Vec::new(), Vec::new());
-        let values = parse_values(properties.as_map(), &originals, &mut problems);
-        if !problems.is_empty() {
-            return Err(ConfigError { problems });
-        }
-        let mut config = NodeConfig::bare(originals, values);
-        config.parse_parts().map_err(|problem| ConfigError {
-            problems: vec![problem],
-        })?;
-        rules::check(&config, &mut warnings, &mut problems);
-        if problems.is_empty() {
-            Ok(config)
         } else {
             Err(ConfigError { problems })
         }

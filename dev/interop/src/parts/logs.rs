@@ -11,9 +11,7 @@ use std::process::{Child, ChildStdin, ChildStdout};
 
 use bytes::Bytes;
 use milena_base::{Epoch, Offset, Prng, Timestamp};
-use milena_records::{
-    BatchBuilder, Compression, ControlType, NewRecord, ValidBatch, control_record_key,
-};
+use milena_records::{BatchBuilder, Compression, ControlType, NewRecord, ValidBatch, marker_batch};
 
 use super::java;
 use milena_log::MilenaLog;
@@ -415,18 +413,9 @@ impl Run {
         } else {
             ControlType::Abort
         };
-        let mut builder = BatchBuilder::new(Compression::None)
-            .producer(*id, producer.epoch, -1)
-            .transactional(true)
-            .control(true);
-        let record = NewRecord {
-            timestamp: Timestamp(self.clock),
-            key: Some(&control_record_key(kind)),
-            value: Some(&[0, 0, 0, 0, 0, 7]),
-            ..NewRecord::default()
-        };
-        builder.append(record).expect("a marker fits");
-        self.append(kafka, "COORDINATOR", builder.build()).map(drop)
+        let marker = marker_batch(kind, *id, producer.epoch, 7, Timestamp(self.clock));
+        let marker = marker.expect("a marker fits");
+        self.append(kafka, "COORDINATOR", marker).map(drop)
     }
 
     /// Appends several batches as a follower, possibly with a compaction gap.

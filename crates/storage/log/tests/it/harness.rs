@@ -9,7 +9,7 @@ use milena_log::{
     AppendError, AppendOrigin, Log, LogAppended, LogOptions, LogReader, OpenHints, Opened,
 };
 use milena_records::{BatchBuilder, Compression, ControlType, NewRecord, ValidBatch};
-use milena_records::{batches, control_record_key};
+use milena_records::{batches, marker_batch};
 
 pub fn partition() -> TopicPartition {
     TopicPartition::new("t", 0)
@@ -148,18 +148,7 @@ pub fn marker(id: i64, epoch: i16, commit: bool) -> ValidBatch {
     } else {
         ControlType::Abort
     };
-    let mut builder = BatchBuilder::new(Compression::None)
-        .producer(id, epoch, -1)
-        .transactional(true)
-        .control(true);
-    let record = NewRecord {
-        timestamp: Timestamp(600),
-        key: Some(&control_record_key(kind)),
-        value: Some(&[0, 0, 0, 0, 0, 1]),
-        ..NewRecord::default()
-    };
-    builder.append(record).expect("a marker fits");
-    builder.build()
+    marker_batch(kind, id, epoch, 1, Timestamp(600)).expect("a marker fits")
 }
 
 pub fn append(log: &mut Log, batch: ValidBatch) -> LogAppended {

@@ -11,7 +11,7 @@ use milena_base::{
 use milena_disk::SimDisk;
 use milena_log::{AppendOrigin, Log, LogOptions, OpenHints};
 use milena_records::{
-    BatchBuilder, Codec, ControlType, NewRecord, ValidBatch, batches, control_record_key,
+    BatchBuilder, Codec, ControlType, NewRecord, ValidBatch, batches, marker_batch,
 };
 use milena_replica::fetcher::FetchPosition;
 use milena_replica::{
@@ -215,19 +215,8 @@ impl Machine {
             "abort" => ControlType::Abort,
             other => panic!("no marker {other:?}"),
         };
-        let value = [0, 0, 0, 0, 0, 0];
-        let mut builder = BatchBuilder::new(Codec::NONE)
-            .producer(command.get("producer"), 0, -1)
-            .transactional(true)
-            .control(true);
-        let record = NewRecord {
-            timestamp: self.now().wall,
-            key: Some(&control_record_key(control)),
-            value: Some(&value),
-            ..Default::default()
-        };
-        builder.append(record).unwrap();
-        self.appended(builder.build(), false, AppendOrigin::Coordinator)
+        let marker = marker_batch(control, command.get("producer"), 0, 0, self.now().wall);
+        self.appended(marker.unwrap(), false, AppendOrigin::Coordinator)
     }
 
     fn fetch(&mut self, command: &Command) -> String {

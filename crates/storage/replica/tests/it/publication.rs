@@ -70,18 +70,8 @@ fn transactional(producer: i64) -> milena_records::BatchBuilder {
 }
 
 fn marker(producer: i64) -> milena_records::ValidBatch {
-    use milena_records::{BatchBuilder, Codec, ControlType, NewRecord, control_record_key};
-    let mut builder = BatchBuilder::new(Codec::NONE)
-        .producer(producer, 0, -1)
-        .transactional(true)
-        .control(true);
-    let record = NewRecord {
-        key: Some(&control_record_key(ControlType::Commit)),
-        value: Some(&[0; 6]),
-        ..Default::default()
-    };
-    builder.append(record).unwrap();
-    builder.build()
+    use milena_records::{ControlType, marker_batch};
+    marker_batch(ControlType::Commit, producer, 0, 0, Default::default()).unwrap()
 }
 
 /// Reads until the writer has finished. Returns the number of reads.

@@ -3,10 +3,12 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use milena_base::{BrokerId, Epoch, Now, Offset, TopicIdPartition, TopicPartition, Uuid};
+use milena_base::{
+    BrokerId, Epoch, Now, Offset, Timestamp, TopicIdPartition, TopicPartition, Uuid,
+};
 use milena_disk::SimDisk;
 use milena_log::{AppendOrigin, Log, LogOptions, OpenHints};
-use milena_records::{BatchBuilder, Codec, ControlType, NewRecord, ValidBatch, control_record_key};
+use milena_records::{ControlType, ValidBatch, marker_batch};
 use milena_replica::{Assignment, Partition};
 
 use crate::machine::{partition_on, records};
@@ -29,16 +31,7 @@ fn now() -> Now {
 }
 
 fn commit(producer_id: i64) -> ValidBatch {
-    let builder = BatchBuilder::new(Codec::NONE).producer(producer_id, 0, -1);
-    let mut builder = builder.transactional(true).control(true);
-    let key = control_record_key(ControlType::Commit);
-    let record = NewRecord {
-        key: Some(&key),
-        value: Some(&[0; 6]),
-        ..Default::default()
-    };
-    builder.append(record).unwrap();
-    builder.build()
+    marker_batch(ControlType::Commit, producer_id, 0, 0, Timestamp(0)).unwrap()
 }
 
 #[test]

@@ -12,7 +12,7 @@ use milena_log::{
     LogOptions, ProducerEntry,
 };
 use milena_records::{
-    BatchBuilder, Compression, ControlType, NewRecord, ValidBatch, batches, control_record_key,
+    BatchBuilder, Compression, ControlType, NewRecord, ValidBatch, batches, marker_batch,
 };
 
 use super::expected::{ExpectedState, Stored};
@@ -322,18 +322,7 @@ pub fn marker(now: Timestamp, id: i64, epoch: i16, commit: bool) -> ValidBatch {
     } else {
         ControlType::Abort
     };
-    let mut builder = BatchBuilder::new(Compression::None)
-        .producer(id, epoch, -1)
-        .transactional(true)
-        .control(true);
-    let record = NewRecord {
-        timestamp: now,
-        key: Some(&control_record_key(kind)),
-        value: Some(&[0, 0, 0, 0, 0, 7]),
-        headers: &[],
-    };
-    builder.append(record).expect("a small record");
-    builder.build()
+    marker_batch(kind, id, epoch, 7, now).expect("a small record")
 }
 
 /// The state of a producer in a snapshot, which has only the producer's last batch.
