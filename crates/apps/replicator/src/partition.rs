@@ -19,7 +19,7 @@ use milena_protocol::produce_response::PartitionProduceResponse;
 use milena_records::BatchHeader;
 
 use super::compare::{Comparison, Missing};
-use super::fetched::{Chunk, committed_chunk, first_timestamp, records_of};
+use super::fetched::{Chunk, committed_chunk, records_of};
 use super::progress::{Progress, State, StopReason};
 use super::{Leader, MirroredTopic, Mode, Side, Step};
 
@@ -581,7 +581,7 @@ impl Partition {
             Some(chunk) => self.progress.pending_since = chunk.oldest,
             None if !was_uncommitted && !self.is_behind() => return,
             None if share == Share::Remainder && (header.is_none() || !was_uncommitted) => return,
-            None => self.progress.pending_since = header.as_ref().and_then(first_timestamp),
+            None => self.progress.pending_since = header.and_then(|it| it.first_timestamp()),
         }
         self.finish(State::Copying);
     }

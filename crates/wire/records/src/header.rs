@@ -208,6 +208,17 @@ impl BatchHeader {
         (self.attributes() & DELETE_HORIZON != 0).then(|| Timestamp(self.base_timestamp_raw()))
     }
 
+    /// The timestamp of the first record, or of the newest one if the header does not have the first. `None` if the
+    /// records have no timestamps.
+    pub fn first_timestamp(&self) -> Option<Timestamp> {
+        // Compaction replaces the base timestamp with the delete horizon.
+        let timestamp = match (self.timestamp_type(), self.delete_horizon()) {
+            (TimestampType::CreateTime, None) => self.base_timestamp(),
+            _ => self.max_timestamp(),
+        };
+        (timestamp.0 >= 0).then_some(timestamp)
+    }
+
     pub fn base_timestamp(&self) -> Timestamp {
         Timestamp(self.base_timestamp_raw())
     }

@@ -15,6 +15,7 @@
 //! Producers cannot send message formats 0 and 1 any more, as in Kafka 4.
 #![forbid(unsafe_code)]
 
+mod aborted;
 mod batch;
 mod builder;
 mod check;
@@ -32,6 +33,7 @@ mod scan;
 mod valid;
 mod walk;
 
+pub use aborted::AbortedFilter;
 pub use batch::{Batch, BatchError, Batches, batches, split_first};
 pub use builder::{BatchBuilder, BuildError, NewRecord};
 pub use check::{CheckOptions, Rejected, check, check_single, single_batch};

@@ -1,11 +1,12 @@
 //! Reads the records of a Fetch response, batch by batch. Control batches and aborted transactions are skipped.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 
 use bytes::Bytes;
+use milena_base::Offset;
 use milena_protocol::fetch_response::AbortedTransaction;
 use milena_records::{
-    Batch, Batches, Compression, ControlType, Header, Limits, Record, RecordError, RecordOutline,
+    AbortedFilter, Batch, Batches, Compression, Header, Limits, Record, RecordError, RecordOutline,
     TimestampType, batches,
 };
 
@@ -50,9 +51,7 @@ impl ConsumerRecord {
 pub struct Fetched {
     pub tp: TopicPartition,
     batches: Batches,
-    /// Producer ids of aborted transactions, by the first offset of each. `None`: aborted transactions are read, too.
-    aborted: Option<BTreeMap<i64, Vec<i64>>>,
-    aborting: BTreeSet<i64>,
+    aborted: AbortedFilter,
     /// The offset of the next record to return.
     pub next_offset: i64,
     /// The limit of one record's size after decompression.
@@ -70,6 +69,7 @@ pub struct Fetched {
 }
 
 impl Fetched {
+    /// Without `aborted`, the records of aborted transactions are returned too.
     pub fn new(
         tp: TopicPartition,
         records: Bytes,
@@ -77,21 +77,12 @@ impl Fetched {
         aborted: Option<&[AbortedTransaction]>,
         check_crcs: bool,
     ) -> Fetched {
-        let aborted = aborted.map(|list| {
-            let mut by_offset: BTreeMap<i64, Vec<i64>> = BTreeMap::new();
-            for txn in list {
-                by_offset
-                    .entry(txn.first_offset)
-                    .or_default()
-                    .push(txn.producer_id);
-            }
-            by_offset
-        });
+        let aborted = aborted.into_iter().flatten();
+        let aborted = aborted.map(|txn| (txn.producer_id, Offset(txn.first_offset)));
         Fetched {
             tp,
             batches: batches(records),
-            aborted,
-            aborting: BTreeSet::new(),
+            aborted: AbortedFilter::new(aborted.collect()),
             next_offset: offset,
             record_bytes_max: usize::MAX,
             current: VecDeque::new(),
@@ -144,8 +135,7 @@ impl Fetched {
         self.leader_epoch = header.leader_epoch_raw();
         self.timestamp_type = header.timestamp_type();
         self.transactional_producer = header.is_transactional().then(|| header.producer_id());
-        let skipped = self.is_aborted(batch);
-        if skipped || header.is_control() {
+        if self.aborted.skips(batch) {
             return Ok(());
         }
         let read = self.read_part(batch, 0);
@@ -179,31 +169,6 @@ impl Fetched {
         }
         self.unfinished = Some((batch.clone(), position));
         Ok(())
-    }
-
-    /// Whether the batch belongs to an aborted transaction. Such a transaction has the producer's batches from its first offset to its
-    /// abort marker.
-    fn is_aborted(&mut self, batch: &Batch) -> bool {
-        let header = batch.header();
-        let Some(aborted) = &mut self.aborted else {
-            return false;
-        };
-        while let Some(first) = aborted.first_entry() {
-            if *first.key() > header.last_offset().0 {
-                break;
-            }
-            self.aborting.extend(first.remove());
-        }
-        let producer = header.producer_id();
-        if header.is_control() {
-            let first = batch.records(Limits::default()).next();
-            let key = first.and_then(Result::ok).and_then(|record| record.key);
-            if key.and_then(|key| ControlType::of_key(&key)) == Some(ControlType::Abort) {
-                self.aborting.remove(&producer);
-            }
-            return true;
-        }
-        header.is_transactional() && self.aborting.contains(&producer)
     }
 
     fn consumer_record(&self, record: Record, is_omitted: bool) -> ConsumerRecord {

@@ -1,7 +1,8 @@
 //! Finds the first record at or after a group's offset. Transaction markers, aborted transactions and deleted records
 //! occupy offsets, but a group is not behind because of them.
 
-use milena_records::{BatchHeader, TimestampType};
+use milena_base::Offset;
+use milena_records::{AbortedFilter, BatchHeader};
 
 /// The request that continues the search.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -31,7 +32,7 @@ pub(crate) struct SearchRead<'a> {
     /// The last batch may be incomplete.
     pub batches: &'a [u8],
     /// The producer id and the first offset of each aborted transaction.
-    pub aborted: Vec<(i64, i64)>,
+    pub aborted: Vec<(i64, Offset)>,
     pub last_stable: i64,
     pub high_watermark: i64,
 }
@@ -53,14 +54,17 @@ impl NextRecordSearch {
     }
 
     /// Skips the batches without records. Returns the timestamp of the next record, if the read reaches one.
-    pub fn skip_to_next_record(&mut self, mut read: SearchRead<'_>) -> Option<i64> {
+    pub fn skip_to_next_record(&mut self, read: SearchRead<'_>) -> Option<i64> {
         let is_committed = self.lookup == SearchStep::Committed;
         self.lookup = SearchStep::Committed;
+        let mut aborted = AbortedFilter::new(read.aborted);
         for header in headers(read.batches) {
-            if has_records(&header, &mut read.aborted) {
+            // Compaction keeps the last batch of a producer even if it is empty.
+            let is_empty = !header.is_old() && header.count() == 0;
+            if !aborted.skips_header(&header) && !is_empty {
                 self.offset = self.offset.max(header.base_offset().0);
                 self.is_found |= is_committed || !header.is_transactional();
-                return first_timestamp(&header);
+                return header.first_timestamp().map(|timestamp| timestamp.0);
             }
             self.offset = self.offset.max(header.next_offset().0);
         }
@@ -77,28 +81,4 @@ fn headers(mut bytes: &[u8]) -> impl Iterator<Item = BatchHeader> {
         bytes = bytes.get(header.size()?..).unwrap_or_default();
         Some(header)
     })
-}
-
-/// A marker removes the transaction that it ends from `aborted`.
-fn has_records(header: &BatchHeader, aborted: &mut Vec<(i64, i64)>) -> bool {
-    let covers_batch = |(producer, first): &(i64, i64)| {
-        *producer == header.producer_id() && *first <= header.base_offset().0
-    };
-    if header.is_control() {
-        aborted.retain(|transaction| !covers_batch(transaction));
-        return false;
-    }
-    // Compaction keeps the last batch of a producer even if it is empty.
-    let is_empty = !header.is_old() && header.count() == 0;
-    !(is_empty || header.is_transactional() && aborted.iter().any(covers_batch))
-}
-
-fn first_timestamp(header: &BatchHeader) -> Option<i64> {
-    // Compaction replaces the base timestamp with the delete horizon.
-    let has_delete_horizon = header.delete_horizon().is_some();
-    let timestamp = match header.timestamp_type() {
-        TimestampType::CreateTime if !has_delete_horizon => header.base_timestamp(),
-        _ => header.max_timestamp(),
-    };
-    (timestamp.0 >= 0).then_some(timestamp.0)
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use milena_base::list_offsets::{EARLIEST, LATEST};
-use milena_base::{BrokerId, ErrorCode, Now};
+use milena_base::{BrokerId, ErrorCode, Now, Offset};
 use milena_protocol::fetch_request::{FetchPartition, FetchTopic};
 use milena_protocol::fetch_response::PartitionData;
 use milena_protocol::list_offsets_request::ListOffsetsPartition;
@@ -224,7 +224,7 @@ fn apply_fetched_data(next: &mut NextRecordSearch, data: PartitionData) -> Optio
             _ => &[],
         },
         aborted: aborted
-            .map(|it| (it.producer_id, it.first_offset))
+            .map(|it| (it.producer_id, Offset(it.first_offset)))
             .collect(),
         last_stable: data.last_stable_offset,
         high_watermark: data.high_watermark,

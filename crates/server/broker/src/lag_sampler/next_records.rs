@@ -144,12 +144,9 @@ fn search_local_log(
         };
         let bytes = slice.map(|slice| slice.head(SEARCH_READ_BYTES).read());
         let bytes = bytes.transpose().ok()?.unwrap_or_default();
-        let aborted = result.aborted.into_iter().flatten();
         let timestamp = next.skip_to_next_record(SearchRead {
             batches: &bytes,
-            aborted: aborted
-                .map(|(producer, first)| (producer, first.0))
-                .collect(),
+            aborted: result.aborted.unwrap_or_default(),
             last_stable: result.last_stable.0,
             high_watermark: result.high_watermark.0,
         });

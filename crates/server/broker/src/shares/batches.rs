@@ -1,11 +1,10 @@
 //! Lists the record batches in a slice of the log, and finds those that a share group must not see.
 
-use std::collections::BTreeSet;
 use std::io;
 
 use milena_base::{Offset, Timestamp};
 use milena_disk::FileSlice;
-use milena_records::{BatchHeader, HEADER_BYTES, Limits, batches};
+use milena_records::{AbortedFilter, BatchHeader, HEADER_BYTES, Limits, batches};
 use milena_replica::{Isolation, Partition, PartitionRead, ReadFrom, ReadResult};
 use milena_share::LogBatch;
 
@@ -49,7 +48,7 @@ pub(super) fn scan_batches(
     let Some(slice) = &read.slice else {
         return Ok(scanned);
     };
-    let mut aborted = AbortedTxnFilter::new(read);
+    let mut aborted = AbortedFilter::new(read.aborted.clone().unwrap_or_default());
     let (mut window, mut window_start, mut position) = (Vec::new(), 0, 0);
     let mut records = 0;
     while records < records_max && position + HEADER_BYTES as u32 <= slice.length {
@@ -74,7 +73,7 @@ pub(super) fn scan_batches(
             first: header.base_offset().0,
             last: header.last_offset().0,
             bytes,
-            is_hidden: aborted.is_hidden_batch(&header),
+            is_hidden: aborted.skips_header(&header),
         };
         if !batch.is_hidden {
             records += batch.last - batch.first.max(from) + 1;
@@ -133,37 +132,4 @@ pub(super) fn not_before_times(
         }
     }
     delays
-}
-
-/// The aborted transactions that have not begun yet, and the producers of those that are open.
-struct AbortedTxnFilter {
-    pending: Vec<(i64, Offset)>,
-    aborting_producers: BTreeSet<i64>,
-}
-
-impl AbortedTxnFilter {
-    fn new(read: &ReadResult) -> AbortedTxnFilter {
-        let mut pending = read.aborted.clone().unwrap_or_default();
-        pending.sort_by_key(|(_, first)| std::cmp::Reverse(*first));
-        AbortedTxnFilter {
-            pending,
-            aborting_producers: BTreeSet::new(),
-        }
-    }
-
-    /// Whether a batch is a marker or belongs to an aborted transaction. Batches must be passed in order.
-    fn is_hidden_batch(&mut self, header: &BatchHeader) -> bool {
-        while let Some((producer, _)) = self
-            .pending
-            .pop_if(|(_, first)| *first <= header.last_offset())
-        {
-            self.aborting_producers.insert(producer);
-        }
-        if header.is_control() {
-            // The producer's next batch belongs to another transaction.
-            self.aborting_producers.remove(&header.producer_id());
-            return true;
-        }
-        header.is_transactional() && self.aborting_producers.contains(&header.producer_id())
-    }
 }

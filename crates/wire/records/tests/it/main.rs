@@ -1,6 +1,7 @@
 //! Tests of `milena-records` through its public functions. Batches that are built can be read, invalid ones are refused
 //! with Kafka's error code, and no bytes cause a panic.
 
+mod aborted;
 mod builder;
 mod check;
 mod framing;
