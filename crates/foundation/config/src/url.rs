@@ -1,7 +1,11 @@
 //! HTTP and HTTPS URLs, as they appear in configuration values.
+//!
+//! The parser is that of `http`, which keeps a path as it was written. The `url` crate resolves `..` and `%2E%2E`, so a
+//! request for a subject with that name would go to another resource.
 
 use std::fmt;
 
+use http::Uri;
 use milena_base::address::trim_brackets;
 
 /// Why a text is not a usable URL. The message continues a sentence that begins with the URL or its key.
@@ -23,11 +27,7 @@ pub enum UrlError {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Url {
     text: String,
-    is_https: bool,
-    host: String,
-    port: u16,
-    authority: String,
-    path: String,
+    uri: Uri,
 }
 
 impl Url {
@@ -37,40 +37,36 @@ impl Url {
             return Err(UrlError::Character);
         }
         let (scheme, rest) = text.split_once("://").ok_or(UrlError::Scheme)?;
-        let is_https = scheme.eq_ignore_ascii_case("https");
-        if !is_https && !scheme.eq_ignore_ascii_case("http") {
+        if !scheme.eq_ignore_ascii_case("http") && !scheme.eq_ignore_ascii_case("https") {
             return Err(UrlError::Scheme);
         }
-        let rest = rest.split('#').next().unwrap_or_default();
-        let (authority, path) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
-        if authority.contains('@') {
-            return Err(UrlError::UserInfo);
+        // The errors of `Uri` do not name their cause, and it accepts any text as the port.
+        match rest.split(['/', '?', '#']).next().unwrap_or_default() {
+            "" => return Err(UrlError::Host),
+            authority if authority.contains('@') => return Err(UrlError::UserInfo),
+            _ => {}
         }
-        let (host, port) = match authority.rsplit_once(':') {
-            Some((host, port)) if !port.ends_with(']') => {
-                (host, port.parse().map_err(|_| UrlError::Port)?)
-            }
-            _ => (authority, if is_https { 443 } else { 80 }),
-        };
-        let host = trim_brackets(host);
-        if host.is_empty() {
-            return Err(UrlError::Host);
-        }
-        let slash = if path.starts_with('/') { "" } else { "/" };
-        Ok(Url {
+        let url = Url {
             text: text.to_owned(),
-            is_https,
-            host: host.to_owned(),
-            port,
-            authority: authority.to_owned(),
-            path: format!("{slash}{path}"),
-        })
+            uri: text.parse().map_err(|_| UrlError::Character)?,
+        };
+        if url.uri.port().is_none() && url.uri.host() != Some(url.authority()) {
+            Err(UrlError::Port)
+        } else if url.host().is_empty() {
+            Err(UrlError::Host)
+        } else {
+            Ok(url)
+        }
     }
 
     /// Resolves the `Location` of a redirect, which must be an absolute URL or an absolute path.
     pub fn join(&self, location: &str) -> Result<Url, UrlError> {
         if location.starts_with('/') && !location.starts_with("//") {
-            Url::parse(&format!("{}://{}{location}", self.scheme(), self.authority))
+            Url::parse(&format!(
+                "{}://{}{location}",
+                self.scheme(),
+                self.authority()
+            ))
         } else {
             Url::parse(location)
         }
@@ -81,32 +77,39 @@ impl Url {
         &self.text
     }
 
-    pub fn is_https(&self) -> bool {
-        self.is_https
+    /// The target of a request, which has no fragment.
+    pub fn uri(&self) -> &Uri {
+        &self.uri
     }
 
-    pub fn scheme(&self) -> &'static str {
-        if self.is_https { "https" } else { "http" }
+    pub fn is_https(&self) -> bool {
+        self.scheme() == "https"
+    }
+
+    pub fn scheme(&self) -> &str {
+        self.uri.scheme_str().unwrap_or_default()
     }
 
     /// The host name or IP address. An IPv6 address has no brackets.
     pub fn host(&self) -> &str {
-        &self.host
+        trim_brackets(self.uri.host().unwrap_or_default())
     }
 
     /// The port, or the default port of the scheme.
     pub fn port(&self) -> u16 {
-        self.port
+        let default = if self.is_https() { 443 } else { 80 };
+        self.uri.port_u16().unwrap_or(default)
     }
 
     /// The host and port as they were written.
     pub fn authority(&self) -> &str {
-        &self.authority
+        self.uri.authority().map_or("", |it| it.as_str())
     }
 
     /// The path, which begins with a slash, and the query.
-    pub fn path_and_query(&self) -> &str {
-        &self.path
+    pub fn path_and_query(&self) -> String {
+        let path = self.uri.path_and_query();
+        path.map(ToString::to_string).unwrap_or_default()
     }
 }
 
@@ -129,10 +132,16 @@ mod tests {
             ),
             ("HTTP://[::1]:81", (false, "::1", 81, "/")),
             ("http://[::1]?a", (false, "::1", 80, "/?a")),
+            ("http://A/b/../%2E%2E", (false, "A", 80, "/b/../%2E%2E")),
         ] {
             let url = Url::parse(text).unwrap();
             assert_eq!(
-                (url.is_https(), url.host(), url.port(), url.path_and_query()),
+                (
+                    url.is_https(),
+                    url.host(),
+                    url.port(),
+                    &*url.path_and_query()
+                ),
                 parts
             );
         }
@@ -146,6 +155,9 @@ mod tests {
             ("ftp://a/keys", UrlError::Scheme),
             ("a:80", UrlError::Scheme),
             ("https:///keys", UrlError::Host),
+            ("https://<host>/", UrlError::Character),
+            ("https://:1/", UrlError::Host),
+            ("https://a:/", UrlError::Port),
             ("https://a:70000/", UrlError::Port),
         ] {
             assert_eq!(Url::parse(text), Err(error), "{text}");

@@ -108,15 +108,6 @@ impl Request {
         if let Some(error) = &self.invalid {
             return Err(error.clone());
         }
-        let url = &self.url;
-        let uri = format!(
-            "{}://{}{}",
-            url.scheme(),
-            url.authority(),
-            url.path_and_query()
-        );
-        let uri =
-            hyper::Uri::try_from(uri).map_err(|error| Error::InvalidRequest(error.to_string()))?;
         let mut headers = self.headers.clone();
         headers
             .entry(USER_AGENT)
@@ -131,7 +122,7 @@ impl Request {
         }
         let mut message = hyper::Request::new(body);
         *message.method_mut() = self.method.clone();
-        *message.uri_mut() = uri;
+        *message.uri_mut() = self.url.uri().clone();
         *message.headers_mut() = headers;
         Ok(message)
     }

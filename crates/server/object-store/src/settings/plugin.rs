@@ -155,12 +155,12 @@ fn s3(keys: &mut Keys, cloud: &mut CloudSettings) -> Result<(), OpenError> {
         && !cloud.bucket.contains('.')
     {
         // As in the AWS SDK, the bucket becomes part of the host name.
-        let path = url.path_and_query().trim_end_matches('/');
         endpoint = Some(format!(
-            "{}://{}.{}{path}",
+            "{}://{}.{}{}",
             url.scheme(),
             cloud.bucket,
-            url.authority()
+            url.authority(),
+            url.path_and_query().trim_end_matches('/')
         ));
         cloud.set("virtual_hosted_style_request", Some("true".into()));
     }
