@@ -18,6 +18,8 @@ const NAME_WORK: usize = 20;
 pub(super) struct RegexMatches {
     /// `None` for a stored expression that no longer parses, which matches nothing.
     regex: Option<Regex>,
+    /// Exists only while names are unmatched, because it can take megabytes.
+    matcher: Option<Box<Matcher>>,
     /// The topics as of the last update.
     known: TopicNames,
     /// Names that were added to `known`, but not matched yet.
@@ -32,6 +34,7 @@ impl RegexMatches {
         });
         RegexMatches {
             regex: parsed.ok(),
+            matcher: None,
             known: TopicNames::new(),
             unmatched: Vec::new(),
             matching: Arc::default(),
@@ -54,18 +57,21 @@ impl RegexMatches {
             }
         }
         self.known = topics.clone();
-        let mut matcher = Matcher::new(regex);
-        while matcher.work < *budget
+        let mut work = 0;
+        while work < *budget
             && let Some(name) = self.unmatched.pop()
         {
-            matcher.work += NAME_WORK;
-            if matcher.matches(&name) && topics.contains_key(&name) {
+            work += NAME_WORK;
+            let compile = || Box::new(Matcher::new(regex, &mut work));
+            let matcher = self.matcher.get_or_insert_with(compile);
+            if matcher.matches(&name, &mut work) && topics.contains_key(&name) {
                 Arc::make_mut(&mut self.matching).insert(name);
             }
         }
-        *budget = budget.saturating_sub(matcher.work);
+        *budget = budget.saturating_sub(work);
         if self.unmatched.is_empty() {
             self.unmatched.shrink_to_fit();
+            self.matcher = None;
         }
         self.unmatched.is_empty()
     }

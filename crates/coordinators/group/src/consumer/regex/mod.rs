@@ -1,229 +1,158 @@
 //! Regular expressions over topic names, in the RE2/J syntax that Kafka's brokers accept. The whole name must match.
-//! Topic names are ASCII, so a character class is a 128-bit mask and non-ASCII characters never match. Matching time is
-//! proportional to the length of the expression times that of the name.
+//! Topic names are ASCII, so a character class is a 128-bit mask and non-ASCII characters never match. The lazy DFA of
+//! `regex-automata` does the matching, in a time that is at most proportional to the size of the expression times the
+//! length of the name.
 
 mod error;
 mod parse;
 
 use parse::Node;
+use regex_automata::Anchored;
+use regex_automata::hybrid::dfa::{Cache, DFA};
+use regex_automata::nfa::thompson::{Compiler, Config, WhichCaptures};
+use regex_automata::util::start;
+use regex_syntax::hir::{Class, ClassBytes, ClassBytesRange, Hir, Look, Repetition};
 
 pub use error::RegexError;
 
-/// The maximum number of states of a compiled expression.
+/// The maximum size of an expression, in states of its NFA.
 const STATES_MAX: usize = 10_000;
+/// The DFA's cache is cleared when it reaches this size.
+const CACHE_BYTES_MAX: usize = 1 << 20;
 
-#[derive(Clone, Copy, Debug)]
-enum NfaState {
-    /// Consumes one character in the mask and moves to the next state.
-    CharClass(u128),
-    /// An epsilon transition to either of two states.
-    Fork(usize, usize),
-    Begin,
-    End,
-    /// Whether a word boundary is required or forbidden.
-    WordBoundary(bool),
-    Match,
-}
+/// The work for a byte of a name, in the time that it takes to visit a state of the NFA.
+const BYTE_WORK: usize = 4;
+/// The work for a transition that is not cached, besides a visit to each state of the NFA.
+const TRANSITION_WORK: usize = 50;
+/// The work to compile a state of the NFA.
+const COMPILE_WORK: usize = 40;
 
 #[derive(Clone, Debug)]
-pub struct Regex(Vec<NfaState>);
+pub struct Regex(Node);
 
 impl Regex {
     pub fn parse(text: &str) -> Result<Regex, RegexError> {
         let node = parse::parse(text)?;
-        let mut states = Vec::new();
-        compile(&node, &mut states)?;
-        states.push(NfaState::Match);
-        Ok(Regex(states))
+        Size::default().add(&node)?;
+        Ok(Regex(node))
     }
 
-    /// Whether the whole text matches.
+    /// Whether the whole text matches. This compiles the expression.
     pub fn matches(&self, text: &str) -> bool {
-        Matcher::new(self).matches(text)
+        Matcher::new(self, &mut 0).matches(text, &mut 0)
     }
 }
 
-/// Matches many texts with the same buffers.
-pub(crate) struct Matcher<'a> {
-    states: &'a [NfaState],
-    current: StateSet,
-    next: StateSet,
-    stack: Vec<usize>,
-    /// The number of states that were visited so far, which is proportional to the time spent.
-    pub(crate) work: usize,
+/// A compiled expression with the transitions that it has computed. Its methods add to `work` in proportion to the time
+/// that they may have taken.
+#[derive(Debug)]
+pub(crate) struct Matcher {
+    dfa: DFA,
+    cache: Cache,
 }
 
-impl<'a> Matcher<'a> {
-    pub(crate) fn new(regex: &'a Regex) -> Matcher<'a> {
-        Matcher {
-            states: &regex.0,
-            current: StateSet::new(regex.0.len()),
-            next: StateSet::new(regex.0.len()),
-            stack: Vec::new(),
-            work: 0,
-        }
+impl Matcher {
+    pub(crate) fn new(regex: &Regex, work: &mut usize) -> Matcher {
+        let hir = Hir::concat(vec![to_hir(&regex.0), Hir::look(Look::End)]);
+        let nfa = Compiler::new()
+            .configure(Config::new().which_captures(WhichCaptures::None))
+            .build_from_hir(&hir)
+            .expect("the size was checked");
+        *work += nfa.states().len() * COMPILE_WORK;
+        let config = DFA::config()
+            .cache_capacity(CACHE_BYTES_MAX)
+            .skip_cache_capacity_check(true);
+        let dfa = DFA::builder().configure(config).build_from_nfa(nfa);
+        let dfa = dfa.expect("word boundaries are ASCII");
+        let cache = dfa.create_cache();
+        Matcher { dfa, cache }
     }
 
     /// Whether the whole text matches.
-    pub(crate) fn matches(&mut self, text: &str) -> bool {
-        let bytes = text.as_bytes();
-        self.next.clear();
-        self.add_with_closure(0, bytes, 0);
-        for (position, &byte) in bytes.iter().enumerate() {
-            std::mem::swap(&mut self.current, &mut self.next);
-            self.next.clear();
-            for i in 0..self.current.list.len() {
-                let state = self.current.list[i];
-                if let NfaState::CharClass(mask) = self.states[state]
-                    && byte < 128
-                    && mask >> byte & 1 == 1
-                {
-                    self.add_with_closure(state + 1, bytes, position + 1);
-                }
-            }
-            if self.next.list.is_empty() {
+    pub(crate) fn matches(&mut self, text: &str, work: &mut usize) -> bool {
+        const UNLIMITED: &str = "the cache may be cleared any number of times";
+        let Matcher { dfa, cache } = self;
+        let start = start::Config::new().anchored(Anchored::Yes);
+        let mut state = dfa.start_state(cache, &start).expect(UNLIMITED);
+        for byte in text.bytes() {
+            // A match requires the end of the text, so a dead state is the only tagged one here.
+            if state.is_dead() {
                 return false;
             }
-        }
-        self.next.contains(self.states.len() - 1)
-    }
-
-    /// Adds a state and its epsilon closure to the next set.
-    fn add_with_closure(&mut self, state: usize, text: &[u8], position: usize) {
-        let stack = &mut self.stack;
-        stack.push(state);
-        while let Some(state) = stack.pop() {
-            self.work += 1;
-            if !self.next.add(state) {
-                continue;
+            *work += BYTE_WORK;
+            if dfa.next_state_untagged(cache, state, byte).is_unknown() {
+                *work += TRANSITION_WORK + dfa.get_nfa().states().len();
             }
-            match self.states[state] {
-                NfaState::CharClass(_) | NfaState::Match => {}
-                NfaState::Fork(first, other) => stack.extend([other, first]),
-                NfaState::Begin if position == 0 => stack.push(state + 1),
-                NfaState::End if position == text.len() => stack.push(state + 1),
-                NfaState::WordBoundary(required)
-                    if is_word_boundary(text, position) == required =>
-                {
-                    stack.push(state + 1)
-                }
-                NfaState::Begin | NfaState::End | NfaState::WordBoundary(_) => {}
-            }
+            state = dfa.next_state(cache, state, byte).expect(UNLIMITED);
         }
+        let end = dfa.next_eoi_state(cache, state).expect(UNLIMITED);
+        end.is_match()
     }
 }
 
-fn is_word_boundary(text: &[u8], position: usize) -> bool {
-    let is_word_byte =
-        |byte: Option<&u8>| byte.is_some_and(|b| b.is_ascii_alphanumeric() || *b == b'_');
-    is_word_byte(
-        position
-            .checked_sub(1)
-            .and_then(|position| text.get(position)),
-    ) != is_word_byte(text.get(position))
-}
-
-/// A set of states in insertion order.
-struct StateSet {
-    list: Vec<usize>,
-    is_member: Vec<bool>,
-}
-
-impl StateSet {
-    fn new(len: usize) -> StateSet {
-        StateSet {
-            list: Vec::new(),
-            is_member: vec![false; len],
-        }
-    }
-
-    fn add(&mut self, state: usize) -> bool {
-        let is_new = !std::mem::replace(&mut self.is_member[state], true);
-        if is_new {
-            self.list.push(state);
-        }
-        is_new
-    }
-
-    fn contains(&self, state: usize) -> bool {
-        self.is_member[state]
-    }
-
-    fn clear(&mut self) {
-        for state in self.list.drain(..) {
-            self.is_member[state] = false;
-        }
-    }
-}
-
-/// Appends states that continue with the following state.
-fn compile(node: &Node, states: &mut Vec<NfaState>) -> Result<(), RegexError> {
-    if states.len() >= STATES_MAX {
-        return Err(RegexError::TooLarge);
-    }
+fn to_hir(node: &Node) -> Hir {
     match node {
-        Node::CharClass(mask) => states.push(NfaState::CharClass(*mask)),
-        Node::Begin => states.push(NfaState::Begin),
-        Node::End => states.push(NfaState::End),
-        Node::WordBoundary(required) => states.push(NfaState::WordBoundary(*required)),
-        Node::Sequence(nodes) => {
-            for node in nodes {
-                compile(node, states)?;
+        Node::CharClass(mask) => Hir::class(Class::Bytes(to_class(*mask))),
+        Node::Look(look) => Hir::look(*look),
+        Node::Sequence(nodes) => Hir::concat(nodes.iter().map(to_hir).collect()),
+        Node::Alternation(nodes) => Hir::alternation(nodes.iter().map(to_hir).collect()),
+        Node::Repeat(_, _, Some(0)) => Hir::empty(),
+        Node::Repeat(node, min, max) => Hir::repetition(Repetition {
+            min: *min,
+            max: *max,
+            greedy: true,
+            sub: Box::new(to_hir(node)),
+        }),
+    }
+}
+
+/// Converts each run of set bits to a range.
+fn to_class(mut mask: u128) -> ClassBytes {
+    let mut ranges = Vec::new();
+    while mask != 0 {
+        let start = mask.trailing_zeros();
+        let end = start + (mask >> start).trailing_ones();
+        ranges.push(ClassBytesRange::new(start as u8, end as u8 - 1));
+        mask &= u128::MAX.unbounded_shl(end);
+    }
+    ClassBytes::new(ranges)
+}
+
+/// Counts the states of a textbook NFA. Expressions are stored, so the limit must not depend on the version of a crate.
+#[derive(Default)]
+struct Size {
+    states: usize,
+    /// The state at which the last node begins. The limit applies to this.
+    last_start: usize,
+}
+
+impl Size {
+    fn add(&mut self, node: &Node) -> Result<(), RegexError> {
+        self.last_start = self.states;
+        match node {
+            Node::CharClass(_) | Node::Look(_) => self.states += 1,
+            Node::Sequence(nodes) => nodes.iter().try_for_each(|node| self.add(node))?,
+            Node::Alternation(nodes) => {
+                self.states += 2 * (nodes.len() - 1);
+                nodes.iter().try_for_each(|node| self.add(node))?;
+            }
+            Node::Repeat(_, _, Some(0)) => {}
+            Node::Repeat(node, min, max) => {
+                // Each optional copy begins with a fork. A loop is one such copy, and ends with a jump.
+                let copies = max.unwrap_or(min + 1);
+                self.states += (copies - min) as usize;
+                let start = self.states;
+                self.add(node)?;
+                let other_copies = (self.states - start) * (copies - 1) as usize;
+                self.last_start += other_copies;
+                self.states += other_copies + usize::from(max.is_none());
             }
         }
-        Node::Alternation(nodes) => compile_alternation(nodes, states)?,
-        Node::Repeat(node, min, max) => compile_repeat(node, *min, *max, states)?,
-    }
-    Ok(())
-}
-
-fn compile_alternation(nodes: &[Node], states: &mut Vec<NfaState>) -> Result<(), RegexError> {
-    let mut jumps = Vec::new();
-    for (i, node) in nodes.iter().enumerate() {
-        if i + 1 == nodes.len() {
-            compile(node, states)?;
-            break;
+        if self.last_start >= STATES_MAX {
+            return Err(RegexError::TooLarge);
         }
-        let fork = states.len();
-        states.push(NfaState::Fork(fork + 1, 0));
-        compile(node, states)?;
-        jumps.push(states.len());
-        states.push(NfaState::Fork(0, 0));
-        states[fork] = NfaState::Fork(fork + 1, states.len());
+        Ok(())
     }
-    for end in jumps {
-        states[end] = NfaState::Fork(states.len(), states.len());
-    }
-    Ok(())
-}
-
-fn compile_repeat(
-    node: &Node,
-    min: u32,
-    max: Option<u32>,
-    states: &mut Vec<NfaState>,
-) -> Result<(), RegexError> {
-    for _ in 0..min {
-        compile(node, states)?;
-    }
-    let Some(max) = max else {
-        let fork = states.len();
-        states.push(NfaState::Fork(fork + 1, 0));
-        compile(node, states)?;
-        states.push(NfaState::Fork(fork, fork));
-        states[fork] = NfaState::Fork(fork + 1, states.len());
-        return Ok(());
-    };
-    let mut forks = Vec::new();
-    for _ in min..max {
-        forks.push(states.len());
-        states.push(NfaState::Fork(0, 0));
-        compile(node, states)?;
-    }
-    for fork in forks {
-        states[fork] = NfaState::Fork(fork + 1, states.len());
-    }
-    Ok(())
 }
 
 #[cfg(test)]
@@ -321,5 +250,30 @@ mod tests {
     fn matching_time_is_bounded() {
         let regex = Regex::parse("(a*)*(a*)*(a|aa)*b").expect("it is one");
         assert!(!regex.matches(&"a".repeat(249)));
+    }
+
+    #[test]
+    fn the_size_counts_each_copy_without_expanding_it() {
+        assert!(Regex::parse("(a{1000}){10}").is_ok());
+        let error = Regex::parse("(a{1000}){10}b").err();
+        assert_eq!(error, Some(RegexError::TooLarge));
+        let empty = Regex::parse("((((){1000}){1000}){1000}){1000}").expect("it has no states");
+        assert!(empty.matches("") && !empty.matches("a"));
+    }
+
+    /// The DFA of this expression has millions of states.
+    #[test]
+    fn the_cache_is_bounded_and_misses_count_as_work() {
+        let regex = Regex::parse(".*1.{24}").expect("it is valid");
+        let (mut prng, mut work) = (milena_base::Prng::new(1), 0);
+        let mut matcher = Matcher::new(&regex, &mut 0);
+        for _ in 0..1_000 {
+            let number = prng.below(1 << 48);
+            let is_match = matcher.matches(&format!("{number:048b}"), &mut work);
+            assert_eq!(is_match, number >> 24 & 1 == 1);
+            assert!(matcher.cache.memory_usage() <= CACHE_BYTES_MAX);
+        }
+        assert!(matcher.cache.clear_count() > 0);
+        assert!(work > 24_000 * TRANSITION_WORK, "{work}");
     }
 }

@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 use std::iter::Peekable;
 use std::str::Chars;
 
+use regex_syntax::hir::Look;
+
 use super::RegexError;
 
 const REPEAT_MAX: u32 = 1_000;
@@ -13,9 +15,7 @@ const DEPTH_MAX: usize = 100;
 #[derive(Clone, Debug)]
 pub(super) enum Node {
     CharClass(u128),
-    Begin,
-    End,
-    WordBoundary(bool),
+    Look(Look),
     Sequence(Vec<Node>),
     Alternation(Vec<Node>),
     Repeat(Box<Node>, u32, Option<u32>),
@@ -156,8 +156,8 @@ impl Parser<'_> {
         let node = match c {
             '(' => return self.parse_group(nodes),
             '[' => Node::CharClass(self.parse_class()?),
-            '^' => Node::Begin,
-            '$' => Node::End,
+            '^' => Node::Look(Look::Start),
+            '$' => Node::Look(Look::End),
             '.' => Node::CharClass(if self.dot_all {
                 u128::MAX
             } else {
@@ -243,10 +243,10 @@ impl Parser<'_> {
             return Err(RegexError::TrailingBackslash);
         };
         let node = match c {
-            'A' => Node::Begin,
-            'z' => Node::End,
-            'b' => Node::WordBoundary(true),
-            'B' => Node::WordBoundary(false),
+            'A' => Node::Look(Look::Start),
+            'z' => Node::Look(Look::End),
+            'b' => Node::Look(Look::WordAscii),
+            'B' => Node::Look(Look::WordAsciiNegate),
             'Q' => {
                 self.rest.next();
                 while !self.eat_str("\\E") {
