@@ -2,8 +2,12 @@
 
 use milena_base::Timestamp;
 use milena_metrics::{Family, Kind, Label, Sink};
+use prost::Message;
 
-use super::wire::{put_bytes, put_fixed64, put_number};
+use super::messages::{
+    ExportMetricsServiceRequest, InstrumentationScope, KeyValue, Metric, NumberDataPoint, Points,
+    Resource, ResourceMetrics, ScopeMetrics,
+};
 
 /// The approximate maximum size of a request. Collectors reject much larger ones.
 const REQUEST_BYTES_MAX: usize = 4 << 20;
@@ -12,29 +16,7 @@ const PUSH_BYTES_MAX: usize = 64 << 20;
 
 const SCOPE: &str = "milena";
 /// `AGGREGATION_TEMPORALITY_CUMULATIVE`.
-const CUMULATIVE: u64 = 2;
-
-/// The encoded resource attributes that identify the source of the metrics.
-#[derive(Clone, Debug, Default)]
-pub struct Resource(Vec<u8>);
-
-impl Resource {
-    pub fn new<'a>(attributes: impl IntoIterator<Item = (&'a str, &'a str)>) -> Resource {
-        let mut resource = Vec::new();
-        for (name, value) in attributes {
-            put_attribute(&mut resource, 1, name, value);
-        }
-        Resource(resource)
-    }
-}
-
-fn put_attribute(to: &mut Vec<u8>, field: u64, name: &str, value: &str) {
-    let (mut attribute, mut any) = (Vec::new(), Vec::new());
-    put_bytes(&mut any, 1, value.as_bytes());
-    put_bytes(&mut attribute, 1, name.as_bytes());
-    put_bytes(&mut attribute, 2, &any);
-    put_bytes(to, field, &attribute);
-}
+const CUMULATIVE: i32 = 2;
 
 /// A snapshot of the node's metrics, as requests to a collector.
 #[derive(Debug)]
@@ -45,9 +27,12 @@ pub struct Export<'a> {
     now: u64,
     /// The name, description and kind of the current family.
     family: (String, String, Kind),
-    points: Vec<u8>,
+    points: Vec<Vec<u8>>,
     /// The metrics of the next request.
-    metrics: Vec<u8>,
+    metrics: Vec<Metric>,
+    /// The encoded sizes of `points` and `metrics`.
+    points_bytes: usize,
+    metrics_bytes: usize,
     requests: Vec<Vec<u8>>,
     bytes: usize,
     dropped: u64,
@@ -55,6 +40,11 @@ pub struct Export<'a> {
 
 fn nanos(time: Timestamp) -> u64 {
     u64::try_from(time.0).unwrap_or(0) * 1_000_000
+}
+
+/// The size of a field with its tag and length.
+fn field_bytes(length: usize) -> usize {
+    1 + prost::length_delimiter_len(length) + length
 }
 
 impl<'a> Export<'a> {
@@ -67,6 +57,8 @@ impl<'a> Export<'a> {
             family: (String::new(), String::new(), Kind::Gauge),
             points: Vec::new(),
             metrics: Vec::new(),
+            points_bytes: 0,
+            metrics_bytes: 0,
             requests: Vec::new(),
             bytes: 0,
             dropped: 0,
@@ -81,40 +73,46 @@ impl<'a> Export<'a> {
     }
 
     fn end_metric(&mut self) {
-        let points = std::mem::take(&mut self.points);
-        if points.is_empty() {
+        if self.points.is_empty() {
             return;
         }
         let (name, help, kind) = &self.family;
-        let mut metric = Vec::with_capacity(points.len() + name.len() + help.len() + 32);
-        put_bytes(&mut metric, 1, name.as_bytes());
-        put_bytes(&mut metric, 2, help.as_bytes());
-        match kind {
-            Kind::Gauge => put_bytes(&mut metric, 5, &points),
+        let mut points = Points {
+            data_points: std::mem::take(&mut self.points),
+            ..Points::default()
+        };
+        let (gauge, sum) = match kind {
+            Kind::Gauge => (Some(points), None),
             Kind::Counter => {
-                let mut sum = points;
-                put_number(&mut sum, 2, CUMULATIVE);
-                put_number(&mut sum, 3, 1);
-                put_bytes(&mut metric, 7, &sum);
+                points.aggregation_temporality = CUMULATIVE;
+                points.is_monotonic = true;
+                (None, Some(points))
             }
-        }
-        put_bytes(&mut self.metrics, 2, &metric);
+        };
+        let metric = Metric {
+            name: name.clone(),
+            description: help.clone(),
+            gauge,
+            sum,
+        };
+        self.points_bytes = 0;
+        self.metrics_bytes += field_bytes(metric.encoded_len());
+        self.metrics.push(metric);
     }
 
     fn end_request(&mut self) {
         if self.metrics.is_empty() {
             return;
         }
-        let (mut scope, mut scope_metrics) = (Vec::new(), Vec::new());
-        put_bytes(&mut scope, 1, SCOPE.as_bytes());
-        put_bytes(&mut scope_metrics, 1, &scope);
-        scope_metrics.append(&mut self.metrics);
-        let mut resource_metrics =
-            Vec::with_capacity(scope_metrics.len() + self.resource.0.len() + 32);
-        put_bytes(&mut resource_metrics, 1, &self.resource.0);
-        put_bytes(&mut resource_metrics, 2, &scope_metrics);
-        let mut request = Vec::with_capacity(resource_metrics.len() + 16);
-        put_bytes(&mut request, 1, &resource_metrics);
+        let resource_metrics = ResourceMetrics {
+            resource: self.resource.clone(),
+            scope_metrics: ScopeMetrics {
+                scope: InstrumentationScope { name: SCOPE.into() },
+                metrics: std::mem::take(&mut self.metrics),
+            },
+        };
+        let request = ExportMetricsServiceRequest { resource_metrics }.encode_to_vec();
+        self.metrics_bytes = 0;
         self.bytes += request.len();
         self.requests.push(request);
     }
@@ -132,18 +130,20 @@ impl Sink for Export<'_> {
             self.dropped += 1;
             return;
         }
-        let mut point = Vec::with_capacity(128);
-        put_fixed64(&mut point, 2, self.started);
-        put_fixed64(&mut point, 3, self.now);
-        put_fixed64(&mut point, 4, value.to_bits());
-        for (name, value) in labels {
-            match value {
-                Label::Text(text) => put_attribute(&mut point, 7, name, text),
-                Label::Number(number) => put_attribute(&mut point, 7, name, &number.to_string()),
-            }
-        }
-        put_bytes(&mut self.points, 1, &point);
-        if self.metrics.len() + self.points.len() >= REQUEST_BYTES_MAX {
+        let attributes = labels.iter().map(|(name, value)| match value {
+            Label::Text(text) => KeyValue::new(name, text.to_string()),
+            Label::Number(number) => KeyValue::new(name, number.to_string()),
+        });
+        let point = NumberDataPoint {
+            start_time_unix_nano: self.started,
+            time_unix_nano: self.now,
+            as_double: value,
+            attributes: attributes.collect(),
+        };
+        let point = point.encode_to_vec();
+        self.points_bytes += field_bytes(point.len());
+        self.points.push(point);
+        if self.metrics_bytes + self.points_bytes >= REQUEST_BYTES_MAX {
             self.end_metric();
             self.end_request();
         }

@@ -4,8 +4,10 @@
 //! use a hundred times its size in memory.
 
 mod export;
+mod messages;
 mod read;
 mod wire;
 
-pub use export::{Export, Resource};
+pub use export::Export;
+pub use messages::Resource;
 pub use read::{Attribute, Data, Number, Point, read};

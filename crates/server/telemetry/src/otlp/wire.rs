@@ -1,4 +1,6 @@
-//! The Protobuf wire format: numbered fields in any order. The deprecated group encoding is rejected.
+//! Reads the Protobuf wire format: numbered fields in any order. The deprecated group encoding is rejected.
+
+use milena_base::varint;
 
 /// The input is malformed.
 #[derive(Debug, PartialEq, Eq)]
@@ -50,16 +52,7 @@ pub struct Fields<'a>(pub &'a [u8]);
 
 impl<'a> Fields<'a> {
     fn varint(&mut self) -> Result<u64, Malformed> {
-        let mut value = 0;
-        for shift in (0..64).step_by(7) {
-            let (byte, rest) = self.0.split_first().ok_or(Malformed)?;
-            self.0 = rest;
-            value |= u64::from(byte & 0x7f) << shift;
-            if byte & 0x80 == 0 {
-                return Ok(value);
-            }
-        }
-        Err(Malformed)
+        varint::take(&mut self.0, varint::LONG_BYTES).ok_or(Malformed)
     }
 
     fn take(&mut self, length: u64) -> Result<&'a [u8], Malformed> {
@@ -104,29 +97,4 @@ impl<'a> Iterator for Fields<'a> {
         }
         Some(field)
     }
-}
-
-pub fn put_varint(to: &mut Vec<u8>, mut value: u64) {
-    while value >= 0x80 {
-        to.push(value as u8 | 0x80);
-        value >>= 7;
-    }
-    to.push(value as u8);
-}
-
-pub fn put_number(to: &mut Vec<u8>, field: u64, value: u64) {
-    put_varint(to, field << 3);
-    put_varint(to, value);
-}
-
-pub fn put_fixed64(to: &mut Vec<u8>, field: u64, value: u64) {
-    put_varint(to, field << 3 | 1);
-    to.extend_from_slice(&value.to_le_bytes());
-}
-
-/// A string or an encoded message.
-pub fn put_bytes(to: &mut Vec<u8>, field: u64, bytes: &[u8]) {
-    put_varint(to, field << 3 | 2);
-    put_varint(to, bytes.len() as u64);
-    to.extend_from_slice(bytes);
 }
