@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::{Read, Write};
 use std::net::TcpListener;
 use std::os::fd::OwnedFd;
-use std::process::{Command, Stdio};
+use std::process::{Child, Command, Stdio};
 
 use rustix::fs::{Mode, OFlags, open};
 use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
@@ -62,27 +62,124 @@ fn a_wait_of_more_than_a_second_is_announced() {
     assert!(text.contains(until), "{text:?}");
 }
 
+/// The metadata shell on a terminal.
+struct Shell {
+    child: Child,
+    terminal: File,
+    _node_dir: NodeDir,
+}
+
+impl Shell {
+    fn start() -> Shell {
+        let node_dir = NodeDir::new();
+        let (terminal, slave) = terminal();
+        let clone_slave = || slave.try_clone().expect("another handle");
+        let child = Command::new(env!("CARGO_BIN_EXE_milena"))
+            .args(["kafka-metadata-shell", "--snapshot"])
+            .arg(node_dir.partition_file("__cluster_metadata", ".checkpoint"))
+            .env("TERM", "xterm")
+            .stdin(clone_slave())
+            .stdout(clone_slave())
+            .stderr(clone_slave())
+            .spawn()
+            .expect("the tool is started");
+        let mut shell = Shell {
+            child,
+            terminal,
+            _node_dir: node_dir,
+        };
+        shell.press("", "[ Kafka Metadata Shell ]");
+        shell
+    }
+
+    /// Types the keys, and returns the output up to the first prompt after `until`.
+    fn press(&mut self, keys: &str, until: &str) -> String {
+        write!(self.terminal, "{keys}").expect("it is typed");
+        let mut text = String::new();
+        while !text
+            .split_once(until)
+            .is_some_and(|it| it.1.contains(">> "))
+        {
+            let more = read_until(&mut self.terminal, "");
+            assert!(!more.is_empty(), "the shell exited: {text:?}");
+            text += &more;
+        }
+        text
+    }
+
+    /// Enters the line that the keys leave, and returns it with `|` at the cursor.
+    fn line_after(&mut self, keys: &str) -> String {
+        let end = "  history 2\r\n";
+        let text = self.press(&format!("{keys}|\rhistory 2\r"), end);
+        let (history, _) = text.split_once(end).expect("it was read");
+        let entry = history.rsplit("\r\n").nth(1).expect("two entries");
+        let (_, line) = entry.rsplit_once("  ").expect("it has a number");
+        line.to_owned()
+    }
+
+    fn end_with(mut self, keys: &str) {
+        write!(self.terminal, "{keys}").expect("it is typed");
+        // Unread output would block the shell on macOS.
+        let _ = self.terminal.read_to_end(&mut Vec::new());
+        assert!(self.child.wait().expect("it is our child").success());
+    }
+}
+
 #[test]
 fn the_metadata_shell_completes_words_and_lists_in_columns() {
-    let node_dir = NodeDir::new();
-    let (mut master, slave) = terminal();
-    let clone_slave = || slave.try_clone().expect("another handle");
-    let mut child = Command::new(env!("CARGO_BIN_EXE_milena"))
-        .args(["kafka-metadata-shell", "--snapshot"])
-        .arg(node_dir.partition_file("__cluster_metadata", ".checkpoint"))
-        .stdin(clone_slave())
-        .stdout(clone_slave())
-        .stderr(clone_slave())
-        .spawn()
-        .expect("the tool is started");
-    drop(slave);
-    read_until(&mut master, ">> ");
-    master.write_all(b"ls im\t\r").expect("it is typed");
+    let mut shell = Shell::start();
     let row = "acls          cluster  delegationToken  producerIds  scram";
-    let text = read_until(&mut master, row);
-    assert!(text.contains(row), "{text:?}");
-    master.write_all(b"\x1b[A\x15exit\r").expect("it is typed");
-    assert!(child.wait().expect("it is our child").success());
+    shell.press("ls im\t\r", row);
+    shell.end_with("\x1b[A\x15exit\r");
+}
+
+#[test]
+fn keys_edit_the_line() {
+    let mut shell = Shell::start();
+    for (keys, line) in [
+        ("ls x\x7fy", "ls y|"),
+        ("ls\x1b[D\x1b[Dc\x1b[C ", "cl |s"),
+        ("ab\x01c\x05d", "cabd|"),
+        ("one two \x17x", "one x|"),
+        ("one two\x1b[D\x0b", "one tw|"),
+        ("one two\x1b[D\x15", "|o"),
+        ("ab\x1b[H\x1b[3~", "|b"),
+        ("gr\u{fc}n\x1b[D\x7f", "gr|n"),
+    ] {
+        assert_eq!(shell.line_after(keys), line, "{keys:?}");
+    }
+    shell.press("exit\x03", "\n");
+    assert_eq!(shell.line_after(""), "|");
+    shell.end_with("\x04");
+}
+
+#[test]
+fn browsing_history_preserves_the_new_line() {
+    let mut shell = Shell::start();
+    shell.press("ls\rpwd\r", "/\r\n");
+    assert_eq!(shell.line_after("ca\x1b[A\x1b[A\x1b[A"), "ls|");
+    assert_eq!(shell.line_after("ca\x1b[A"), "history 2|");
+    assert_eq!(shell.line_after("ca\x1b[A\x1b[A\x1b[B\x1b[B"), "ca|");
+    shell.end_with("\x04");
+}
+
+#[test]
+fn a_word_is_completed_to_the_common_prefix() {
+    let mut shell = Shell::start();
+    assert_eq!(shell.line_after("ls image/t\t"), "ls image/topics/|");
+    assert_eq!(shell.line_after("ls image/pr\t"), "ls image/pro|");
+    assert_eq!(shell.line_after("ls x\t"), "ls x|");
+    let choices = shell.press("ls image/c\t", "image/configs/");
+    assert!(choices.contains("image/cluster/"), "{choices:?}");
+    shell.end_with("\x15\x04");
+}
+
+#[test]
+fn a_line_may_be_wider_than_the_terminal() {
+    let mut shell = Shell::start();
+    let line = "abcdefgh".repeat(20);
+    assert_eq!(shell.line_after(&format!("{line}\x01")), format!("|{line}"));
+    shell.end_with("\x04");
 }
 
 /// The exit status of a Rust program that panicked.

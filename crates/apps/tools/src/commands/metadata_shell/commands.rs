@@ -109,11 +109,6 @@ impl Shell {
         }
     }
 
-    /// The lines that were typed so far.
-    pub fn history_lines(&self) -> &[String] {
-        &self.history
-    }
-
     /// The completions for the last word of a text: commands or paths.
     pub fn completions(&self, text: &str) -> Vec<String> {
         let Some((_, word)) = text.trim_start().rsplit_once(' ') else {
@@ -133,7 +128,7 @@ impl Shell {
     }
 
     /// Arranges names in as many columns as fit.
-    pub fn table(&self, names: &[String]) -> String {
+    fn table(&self, names: &[String]) -> String {
         let fits = |lines: &usize| {
             let widths = names.chunks(*lines).map(|column| width(column) + GAP);
             let width_max = self.columns.unwrap_or_default();

@@ -1,7 +1,6 @@
 //! `kafka-metadata-shell`: a cluster's metadata as a tree of files, read from a snapshot or a segment of the metadata log.
 
 mod commands;
-mod editor;
 mod nodes;
 mod terminal;
 
@@ -118,8 +117,7 @@ fn load(path: &Path) -> Result<Image, Stop> {
 fn interactive(shell: &mut Shell) -> Result<(), Stop> {
     out("Loading...\nStarting...\n[ Kafka Metadata Shell ]\n");
     if std::io::stdin().is_terminal() && std::io::stdout().is_terminal() {
-        terminal::serve(shell);
-        return Ok(());
+        return terminal::serve(shell).map_err(|error| Stop::Message(format!("terminal: {error}")));
     }
     let mut lines = std::io::stdin().lock().lines();
     loop {

@@ -1,85 +1,76 @@
-//! The shell in a terminal. It reads single keys, and prints the line again after each of them.
+//! The shell in a terminal, with line editing, history and completion.
 
-use std::io::{Read, Stdin, stdin, stdout};
+use std::io::ErrorKind;
 
-use rustix::termios::{
-    InputModes, LocalModes, OptionalActions, Termios, tcgetattr, tcgetwinsize, tcsetattr,
-};
+use rustyline::completion::Completer;
+use rustyline::config::BellStyle;
+use rustyline::error::ReadlineError;
+use rustyline::highlight::Highlighter;
+use rustyline::hint::Hinter;
+use rustyline::validate::Validator;
+use rustyline::{CompletionType, Config, Context, Editor, Helper, Result};
 
 use super::commands::{Outcome, Shell};
-use super::editor::{Editor, KeyResult, read_key};
 use crate::shared::output::out;
 
-const PROMPT: &str = ">> ";
-/// The width if the terminal does not report it.
-const COLUMNS: usize = 80;
+/// The editor panics if the number of completions that it lists does not fit into 16 bits.
+const COMPLETIONS_MAX: usize = 30_000;
 
-/// While this value lives, the terminal is in raw mode.
-struct RawMode {
-    stdin: Stdin,
-    original: Termios,
+struct ShellHelper<'a>(&'a mut Shell);
+
+impl Helper for ShellHelper<'_> {}
+impl Highlighter for ShellHelper<'_> {}
+impl Validator for ShellHelper<'_> {}
+
+impl Hinter for ShellHelper<'_> {
+    type Hint = String;
 }
 
-impl RawMode {
-    fn new() -> Option<RawMode> {
-        let stdin = stdin();
-        let original = tcgetattr(&stdin).ok()?;
-        let mut raw = original.clone();
-        raw.local_modes
-            .remove(LocalModes::ICANON | LocalModes::ECHO | LocalModes::ISIG | LocalModes::IEXTEN);
-        raw.input_modes.remove(InputModes::ICRNL | InputModes::IXON);
-        tcsetattr(&stdin, OptionalActions::Drain, &raw).ok()?;
-        Some(RawMode { stdin, original })
+impl Completer for ShellHelper<'_> {
+    type Candidate = String;
+
+    fn complete(&self, line: &str, cursor: usize, _: &Context) -> Result<(usize, Vec<String>)> {
+        let text = &line[..cursor];
+        let mut words = self.0.completions(text);
+        if words.len() > COMPLETIONS_MAX {
+            // The words are sorted, so keeping the last one keeps their common prefix.
+            words.drain(COMPLETIONS_MAX - 1..words.len() - 1);
+        }
+        Ok((text.rfind(' ').map_or(0, |blank| blank + 1), words))
     }
-}
-
-impl Drop for RawMode {
-    fn drop(&mut self) {
-        let _ = tcsetattr(&self.stdin, OptionalActions::Drain, &self.original);
-    }
-}
-
-/// The width of the terminal.
-pub fn columns() -> usize {
-    let size = tcgetwinsize(stdout()).map_or(0, |size| size.ws_col.into());
-    if size == 0 { COLUMNS } else { size }
 }
 
 /// Runs commands until `exit` or the end of input.
-pub fn serve(shell: &mut Shell) {
-    while let Some(line) = read_line(shell) {
-        shell.columns = Some(columns());
-        match shell.run_line(&line) {
-            Outcome::Exit => return,
-            Outcome::Output(text) => out(text),
-        }
-    }
-}
-
-fn read_line(shell: &Shell) -> Option<String> {
-    let raw = RawMode::new()?;
-    let mut bytes = raw.stdin.lock().bytes();
-    let mut editor = Editor::new(shell.history_lines());
+pub fn serve(shell: &mut Shell) -> Result<()> {
+    let config = Config::builder()
+        .auto_add_history(true)
+        .max_history_size(usize::MAX)?
+        .history_ignore_dups(false)?
+        .completion_type(CompletionType::List)
+        .completion_show_all_if_ambiguous(true)
+        .completion_prompt_limit(COMPLETIONS_MAX)
+        .bell_style(BellStyle::None)
+        // Each pasted line is a command of its own.
+        .bracketed_paste(false);
+    let mut editor = Editor::with_config(config.build())?;
+    editor.set_helper(Some(ShellHelper(shell)));
     loop {
-        let (visible, cursor) = editor.view(columns().saturating_sub(PROMPT.len() + 1).max(1));
-        let column = PROMPT.len() + cursor;
-        out(format_args!("\r{PROMPT}{visible}\x1b[K\r\x1b[{column}C"));
-        let key = read_key(|| bytes.next()?.ok())?;
-        match editor.press(key, |text| shell.completions(text)) {
-            KeyResult::Edited => {}
-            KeyResult::Choices(words) => out(format_args!("\n{}", shell.table(&words))),
-            KeyResult::Entered(line) => {
-                out("\n");
-                return Some(line);
+        let line = match editor.readline(">> ") {
+            Ok(line) => line,
+            Err(ReadlineError::Interrupted) => continue,
+            Err(ReadlineError::Io(error)) if error.kind() == ErrorKind::InvalidData => {
+                out("The input is not valid UTF-8.\n");
+                continue;
             }
-            KeyResult::Interrupted => {
-                out("\n");
-                return Some(String::new());
-            }
-            KeyResult::Ended => {
-                out("\n");
-                return None;
-            }
+            Err(ReadlineError::Eof) => return Ok(()),
+            Err(error) => return Err(error),
+        };
+        let columns = editor.dimensions().map(|(columns, _)| columns.into());
+        let ShellHelper(shell) = editor.helper_mut().expect("it was set");
+        shell.columns = columns;
+        match shell.run_line(&line) {
+            Outcome::Exit => return Ok(()),
+            Outcome::Output(text) => out(text),
         }
     }
 }
