@@ -3,13 +3,10 @@
 use std::collections::BTreeMap;
 
 use milena_base::ErrorCode;
+use milena_client::configs::{self, BROKER, Operation, TOPIC};
 use milena_client::{Client, Error, Target};
 use milena_protocol::describe_configs_response::DescribeConfigsResourceResult;
 use milena_protocol::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
-use milena_protocol::{IncrementalAlterConfigsRequest, Str};
-
-pub(crate) const TOPIC: i8 = 2;
-pub(crate) const BROKER: i8 = 4;
 
 /// Where a dynamic value is set. The numbers are those of DescribeConfigs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -89,52 +86,30 @@ pub async fn alter_one(
 
 /// Applies changes, with one request for all topics. A topic that was deleted meanwhile is ignored.
 pub async fn alter(client: &mut Client, changes: &Changes) -> Result<(), Error> {
-    let mut requests: BTreeMap<Option<i32>, IncrementalAlterConfigsRequest> = BTreeMap::new();
+    let mut requests: BTreeMap<Option<i32>, Vec<AlterConfigsResource>> = BTreeMap::new();
     for (resource, changes) in changes {
         let (broker, resource_type, name) = match resource {
             Resource::Cluster => (None, BROKER, String::new()),
             Resource::Broker(id) => (Some(*id), BROKER, id.to_string()),
             Resource::Topic(name) => (None, TOPIC, name.clone()),
         };
-        requests
-            .entry(broker)
-            .or_default()
-            .resources
-            .push(AlterConfigsResource {
-                resource_type,
-                resource_name: Str::copy(&name),
-                configs: changes
-                    .iter()
-                    .map(|(key, change)| operation(key, change))
-                    .collect(),
-            });
+        let operations = changes.iter().map(|(key, change)| operation(key, change));
+        let resource = configs::resource(resource_type, &name, operations.collect());
+        requests.entry(broker).or_default().push(resource);
     }
-    for (broker, request) in requests {
+    for (broker, resources) in requests {
         let target = broker.map_or(Target::Any, Target::Node);
-        let attempt = async |client: &mut Client| {
-            let response = client.connection(target).await?.call(&request).await?;
-            let results = response.responses.iter();
-            results
-                .filter(|result| result.error_code != ErrorCode::UnknownTopicOrPartition.code())
-                .try_for_each(|result| {
-                    Error::check(result.error_code, result.error_message.as_deref())
-                })
-        };
-        client.retry("incrementalAlterConfigs", attempt).await?;
+        let ignored = Some(ErrorCode::UnknownTopicOrPartition);
+        configs::alter(client, target, resources, ignored).await?;
     }
     Ok(())
 }
 
 fn operation(key: &str, change: &Change) -> AlterableConfig {
-    let (config_operation, value) = match change {
-        Change::Set(value) => (0, Some(value)),
-        Change::Delete => (1, None),
-        Change::Append(items) => (2, Some(items)),
-        Change::Subtract(items) => (3, Some(items)),
-    };
-    AlterableConfig {
-        name: Str::copy(key),
-        config_operation,
-        value: value.map(|value| Str::copy(value)),
+    match change {
+        Change::Set(value) => Operation::Set.on(key, Some(value)),
+        Change::Delete => Operation::Delete.on(key, None),
+        Change::Append(items) => Operation::Append.on(key, Some(items)),
+        Change::Subtract(items) => Operation::Subtract.on(key, Some(items)),
     }
 }

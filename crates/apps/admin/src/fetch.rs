@@ -4,22 +4,20 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use milena_base::TopicPartition;
+use milena_client::configs::{BROKER, Detail, TOPIC, describe_request};
 use milena_client::{Address, Client, Connection, Error, Target, now_millis};
 use milena_protocol::describe_cluster_response::DescribeClusterBroker;
-use milena_protocol::describe_configs_request::DescribeConfigsResource;
 use milena_protocol::describe_configs_response::DescribeConfigsResult;
 use milena_protocol::describe_log_dirs_response::DescribeLogDirsResult;
 use milena_protocol::metadata_response::MetadataResponseTopic;
 use milena_protocol::{
-    ApiKey, DescribeClusterRequest, DescribeClusterResponse, DescribeConfigsRequest,
-    DescribeLogDirsRequest, DescribeLogDirsResponse, ListPartitionReassignmentsRequest,
-    MetadataResponse, Request, Str,
+    ApiKey, DescribeClusterRequest, DescribeClusterResponse, DescribeLogDirsRequest,
+    DescribeLogDirsResponse, ListPartitionReassignmentsRequest, MetadataResponse, Request, Str,
 };
 use tokio::task::JoinSet;
 use tokio::time::{Duration, Instant, timeout_at};
 
-use crate::configs::{BROKER, Configs, TOPIC};
-use crate::quorum::describe_request;
+use crate::configs::Configs;
 use crate::reassignments::{self, Reassignments};
 use crate::snapshot::{
     BackupHealth, Broker, Fetched, LogDir, Partition, Quorum, RemoteFailure, Snapshot,
@@ -251,19 +249,6 @@ fn log_dir(dir: DescribeLogDirsResult) -> LogDir {
     }
 }
 
-async fn describe(
-    connection: &Connection,
-    resources: Vec<DescribeConfigsResource>,
-    deadline: Instant,
-) -> Fetched<Vec<DescribeConfigsResult>> {
-    let request = DescribeConfigsRequest {
-        resources,
-        include_synonyms: true,
-        include_documentation: false,
-    };
-    Ok(call(connection, &request, deadline).await?.results)
-}
-
 fn configs(result: DescribeConfigsResult) -> Fetched<Configs> {
     let message = result
         .error_message
@@ -288,12 +273,8 @@ async fn broker_configs(
     name: String,
     deadline: Instant,
 ) -> Fetched<Configs> {
-    let resource = DescribeConfigsResource {
-        resource_type: BROKER,
-        resource_name: Str::copy(&name),
-        configuration_keys: None,
-    };
-    let result = describe(connection, vec![resource], deadline).await?.pop();
+    let request = describe_request(BROKER, &[name.into()], None, Detail::Synonyms);
+    let result = call(connection, &request, deadline).await?.results.pop();
     configs(result.ok_or_else(|| missing("the broker's configs"))?)
 }
 
@@ -304,17 +285,8 @@ async fn topic_configs(
     names: Vec<Str>,
     deadline: Instant,
 ) -> TopicConfigs {
-    let resource = |resource_name| DescribeConfigsResource {
-        resource_type: TOPIC,
-        resource_name,
-        configuration_keys: Some(TOPIC_KEYS.map(Str::from).into()),
-    };
-    let results = describe(
-        connection,
-        names.into_iter().map(resource).collect(),
-        deadline,
-    )
-    .await?;
+    let request = describe_request(TOPIC, &names, Some(&TOPIC_KEYS), Detail::Synonyms);
+    let results = call(connection, &request, deadline).await?.results;
     Ok(results
         .into_iter()
         .map(|result| (result.resource_name.clone(), configs(result)))
@@ -369,7 +341,7 @@ impl Quorum {
 }
 
 async fn quorum(connection: &Connection, deadline: Instant) -> Fetched<Quorum> {
-    let request = describe_request();
+    let request = crate::quorum::describe_request();
     let response = call(connection, &request, deadline).await?;
     Error::check(response.error_code, response.error_message.as_deref())?;
     let mut partitions = response

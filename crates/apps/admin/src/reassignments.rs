@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use milena_base::{ErrorCode, TopicPartition};
+use milena_base::{BrokerId, ErrorCode, TopicPartition};
 use milena_client::{Client, Error, Target};
 use milena_protocol::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
@@ -10,11 +10,13 @@ use milena_protocol::alter_partition_reassignments_request::{
 use milena_protocol::alter_replica_log_dirs_request::{
     AlterReplicaLogDir, AlterReplicaLogDirTopic,
 };
+use milena_protocol::describe_log_dirs_response::DescribeLogDirsResult;
 use milena_protocol::elect_leaders_request::TopicPartitions;
 use milena_protocol::list_partition_reassignments_request::ListPartitionReassignmentsTopics;
 use milena_protocol::{
-    AlterPartitionReassignmentsRequest, AlterReplicaLogDirsRequest, ElectLeadersRequest,
-    ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse, Str,
+    AlterPartitionReassignmentsRequest, AlterReplicaLogDirsRequest, DescribeLogDirsRequest,
+    ElectLeadersRequest, ElectLeadersResponse, ListPartitionReassignmentsRequest,
+    ListPartitionReassignmentsResponse, Str,
 };
 
 use crate::{Replica, controller};
@@ -59,10 +61,6 @@ pub enum DirMoveError {
     },
 }
 
-fn timeout_ms(client: &Client) -> i32 {
-    client.config().request_timeout.as_millis() as i32
-}
-
 fn by_topic(partitions: &[TopicPartition]) -> BTreeMap<&str, Vec<i32>> {
     let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
     for TopicPartition {
@@ -80,6 +78,14 @@ pub async fn list(
     client: &mut Client,
     filter: Option<&[TopicPartition]>,
 ) -> Result<Reassignments, Error> {
+    let (name, request) = ("listPartitionReassignments", list_request(client, filter));
+    controller::call(client, name, &request, from_response).await
+}
+
+pub fn list_request(
+    client: &Client,
+    filter: Option<&[TopicPartition]>,
+) -> ListPartitionReassignmentsRequest {
     let topics = filter.map(|partitions| {
         let topic = |(name, partition_indexes)| ListPartitionReassignmentsTopics {
             name: Str::copy(name),
@@ -87,22 +93,13 @@ pub async fn list(
         };
         by_topic(partitions).into_iter().map(topic).collect()
     });
-    let request = ListPartitionReassignmentsRequest {
-        timeout_ms: timeout_ms(client),
+    ListPartitionReassignmentsRequest {
+        timeout_ms: client.request_timeout_ms(),
         topics,
-    };
-    controller::call(
-        client,
-        "listPartitionReassignments",
-        &request,
-        from_response,
-    )
-    .await
+    }
 }
 
-pub(crate) fn from_response(
-    response: ListPartitionReassignmentsResponse,
-) -> Result<Reassignments, Error> {
+pub fn from_response(response: ListPartitionReassignmentsResponse) -> Result<Reassignments, Error> {
     Error::check(response.error_code, response.error_message.as_deref())?;
     let mut all = Reassignments::new();
     for topic in response.topics {
@@ -149,7 +146,7 @@ pub async fn alter(
         partitions,
     };
     let request = AlterPartitionReassignmentsRequest {
-        timeout_ms: timeout_ms(client),
+        timeout_ms: client.request_timeout_ms(),
         allow_replication_factor_change,
         topics: topics.into_iter().map(topic).collect(),
     };
@@ -173,6 +170,21 @@ pub async fn alter(
         }
     }
     Ok(errors)
+}
+
+/// The log directories of a broker, with all their replicas. `name` is the operation in the message of a timeout.
+pub async fn describe_dirs(
+    client: &mut Client,
+    name: &'static str,
+    broker: BrokerId,
+) -> Result<Vec<DescribeLogDirsResult>, Error> {
+    let request = DescribeLogDirsRequest { topics: None };
+    let attempt = async |client: &mut Client| {
+        let response = client.call_once(Target::Node(broker.0), &request).await?;
+        Error::check(response.error_code, None)?;
+        Ok(response.results)
+    };
+    client.retry(name, attempt).await
 }
 
 fn dir_topic((name, partitions): (&str, Vec<i32>)) -> AlterReplicaLogDirTopic {
@@ -266,17 +278,27 @@ pub async fn elect_preferred_leaders(
     if partitions.is_empty() {
         return Ok(());
     }
+    let elected = elect_leaders(client, PREFERRED_ELECTION, Some(partitions)).await;
+    elected.map(drop)
+}
+
+/// Elects leaders of these partitions, or of all. The errors of partitions are left in the response.
+pub async fn elect_leaders(
+    client: &mut Client,
+    election_type: i8,
+    partitions: Option<&[TopicPartition]>,
+) -> Result<ElectLeadersResponse, Error> {
     let topic = |(name, partitions)| TopicPartitions {
         topic: Str::copy(name),
         partitions,
     };
     let request = ElectLeadersRequest {
-        election_type: PREFERRED_ELECTION,
-        topic_partitions: Some(by_topic(partitions).into_iter().map(topic).collect()),
-        timeout_ms: timeout_ms(client),
+        election_type,
+        topic_partitions: partitions.map(|all| by_topic(all).into_iter().map(topic).collect()),
+        timeout_ms: client.request_timeout_ms(),
     };
     controller::call(client, "electLeaders", &request, |response| {
-        Error::check(response.error_code, None)
+        Error::check(response.error_code, None).map(|()| response)
     })
     .await
 }

@@ -122,6 +122,11 @@ impl Client {
         &self.config
     }
 
+    /// `request.timeout.ms`, for requests that carry a timeout for the server.
+    pub fn request_timeout_ms(&self) -> i32 {
+        self.config.request_timeout.as_millis() as i32
+    }
+
     /// The client's random numbers.
     pub fn random(&mut self) -> &mut Prng {
         &mut self.random
@@ -347,6 +352,15 @@ impl Client {
         });
     }
 
+    /// Sends a request without retries.
+    pub async fn call_once<R: Request>(
+        &mut self,
+        target: Target,
+        request: &R,
+    ) -> Result<R::Response, Error> {
+        self.connection(target).await?.call(request).await
+    }
+
     /// Sends a request, and retries as Kafka's clients do. `call` names it in the error after a timeout.
     pub async fn call<R: Request>(
         &mut self,
@@ -354,10 +368,8 @@ impl Client {
         target: Target,
         request: &R,
     ) -> Result<R::Response, Error> {
-        self.retry(call, async |client: &mut Client| {
-            client.connection(target).await?.call(request).await
-        })
-        .await
+        let attempt = async |client: &mut Client| client.call_once(target, request).await;
+        self.retry(call, attempt).await
     }
 
     /// Retries until there is a result or a permanent error, or until `default.api.timeout.ms` has passed.
@@ -452,18 +464,8 @@ impl Client {
         topics: Option<&[Str]>,
         auto_create: bool,
     ) -> Result<MetadataResponse, Error> {
-        let topics = topics.map(|names| {
-            let name = |name: &Str| MetadataRequestTopic {
-                name: Some(name.clone()),
-                ..Default::default()
-            };
-            names.iter().map(name).collect()
-        });
-        let request = MetadataRequest {
-            topics,
-            allow_auto_topic_creation: auto_create,
-            ..Default::default()
-        };
+        let mut request = metadata_request(topics);
+        request.allow_auto_topic_creation = auto_create;
         let response = self.connection(Target::Any).await?.call(&request).await?;
         let nodes = response.brokers.iter();
         self.nodes = nodes
@@ -515,6 +517,16 @@ impl Client {
         Ok(response)
     }
 
+    /// Like [`Client::describe_cluster`], with retries.
+    pub async fn cluster(
+        &mut self,
+        call: &'static str,
+        include_fenced: bool,
+    ) -> Result<DescribeClusterResponse, Error> {
+        let attempt = async |client: &mut Client| client.describe_cluster(include_fenced).await;
+        self.retry(call, attempt).await
+    }
+
     /// Looks up the coordinator of a group. It does not retry.
     pub async fn coordinator_once(&mut self, group: &Str) -> Result<Node, Error> {
         self.find_coordinator(GROUP, group).await
@@ -554,6 +566,19 @@ impl Client {
         let found = node(id, host, port, &None);
         self.nodes.insert(id, found.clone());
         Ok(found)
+    }
+}
+
+/// A Metadata request for these topics, or for all (`None`), that creates none of them.
+pub fn metadata_request(topics: Option<&[Str]>) -> MetadataRequest {
+    let topic = |name: &Str| MetadataRequestTopic {
+        name: Some(name.clone()),
+        ..Default::default()
+    };
+    MetadataRequest {
+        topics: topics.map(|names| names.iter().map(topic).collect()),
+        allow_auto_topic_creation: false,
+        ..Default::default()
     }
 }
 

@@ -6,20 +6,18 @@ use milena_base::ErrorCode;
 use milena_protocol::consumer_group_describe_response::{self, Assignment};
 use milena_protocol::describe_groups_response;
 use milena_protocol::leave_group_request::MemberIdentity;
-use milena_protocol::offset_commit_request::{
-    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
-};
 use milena_protocol::offset_delete_request::{
     OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
 };
 use milena_protocol::offset_fetch_request::OffsetFetchRequestGroup;
 use milena_protocol::{
     ApiKey, ConsumerGroupDescribeRequest, DeleteGroupsRequest, DescribeGroupsRequest,
-    FindCoordinatorRequest, LeaveGroupRequest, ListGroupsRequest, OffsetCommitRequest,
-    OffsetDeleteRequest, OffsetFetchRequest, Str,
+    FindCoordinatorRequest, LeaveGroupRequest, ListGroupsRequest, OffsetDeleteRequest,
+    OffsetFetchRequest, Str,
 };
 
 use crate::consumer::{TopicPartition, assigned, committed, list_offsets};
+use crate::offsets::{NAMED_VERSION_MAX, commit_request};
 use crate::{Client, Error, Node, Target};
 
 /// A group in a list.
@@ -299,33 +297,13 @@ pub async fn commit(
     id: &str,
     offsets: &BTreeMap<TopicPartition, i64>,
 ) -> Result<(), Error> {
-    let mut topics: BTreeMap<&Str, Vec<OffsetCommitRequestPartition>> = BTreeMap::new();
-    for ((topic, partition_index), offset) in offsets {
-        let partitions = topics.entry(topic).or_default();
-        partitions.push(OffsetCommitRequestPartition {
-            partition_index: *partition_index,
-            committed_offset: *offset,
-            committed_metadata: Some(Str::EMPTY),
-            ..Default::default()
-        });
-    }
-    let topics = topics
-        .into_iter()
-        .map(|(name, partitions)| OffsetCommitRequestTopic {
-            name: name.clone(),
-            partitions,
-            ..Default::default()
-        });
-    let request = OffsetCommitRequest {
-        group_id: Str::copy(id),
-        generation_id_or_member_epoch: -1,
-        topics: topics.collect(),
-        ..Default::default()
-    };
+    let partitions = offsets.iter();
+    let partitions = partitions.map(|(tp, offset)| (tp, *offset, -1, Some(Str::EMPTY)));
+    let request = commit_request(&Str::copy(id), partitions);
     let call = async |client: &mut Client, node: &Node| {
         let connection = client.connection(Target::Node(node.id)).await?;
-        // Version 10 has topic ids instead of names.
-        let response = connection.send_capped(&request, 9)?.response().await?;
+        let pending = connection.send_capped(&request, NAMED_VERSION_MAX)?;
+        let response = pending.response().await?;
         let mut parts = response.topics.iter().flat_map(|topic| &topic.partitions);
         parts.try_for_each(|part| Error::check(part.error_code, None))
     };
@@ -448,8 +426,8 @@ pub async fn committed_offsets_by_group(
             ..Default::default()
         };
         let connection = client.connection(Target::Node(node)).await?;
-        // Version 10 has topic ids instead of names.
-        let response = connection.send_capped(&request, 9)?.response().await?;
+        let pending = connection.send_capped(&request, NAMED_VERSION_MAX)?;
+        let response = pending.response().await?;
         for group in response.groups.iter().filter(|group| group.error_code == 0) {
             let topics = group.topics.iter();
             let committed = topics.flat_map(|topic| {

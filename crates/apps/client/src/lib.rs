@@ -4,19 +4,22 @@
 //! It decides which node a request is sent to, in which version, and whether it is retried. It prints nothing, parses no command line and
 //! writes no files. All of it runs on one thread ([`run`]).
 //!
-//! Start at [`Client::call`]; [`Producer`], [`Consumer`] and [`ShareConsumer`] are built on it.
+//! Start at [`Client::call`]; [`Producer`], [`Consumer`] and [`ShareConsumer`] are built on it, as are the typed
+//! admin calls in [`acls`], [`configs`], [`groups`], [`offsets`], [`topics`] and [`users`].
 #![forbid(unsafe_code)]
 
 pub mod acls;
 mod address;
 mod client;
 mod config;
+pub mod configs;
 mod connect;
 mod connection;
 pub mod consumer;
 mod error;
 pub mod groups;
 mod metrics;
+pub mod offsets;
 mod page;
 mod ports;
 pub mod producer;
@@ -24,13 +27,14 @@ mod renewals;
 mod security;
 mod server_certificates;
 pub mod share;
+pub mod topics;
 pub mod users;
 
 use std::pin::{Pin, pin};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 pub use address::Address;
-pub use client::{Client, Leader, Node, Target, Topic};
+pub use client::{Client, Leader, Node, Target, Topic, metadata_request};
 pub use config::{ClientConfig, Forwarding, duration_ms};
 pub use connect::connect;
 pub use connection::{Connection, Pending};

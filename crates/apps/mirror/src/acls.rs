@@ -3,11 +3,8 @@
 use std::collections::BTreeSet;
 
 use milena_base::acl::{PatternType, ResourceType};
-use milena_client::acls::{Acl, describe_all};
+use milena_client::acls::{self, Acl};
 use milena_client::{Client, Error as ClientError, Target};
-use milena_protocol::create_acls_request::AclCreation;
-use milena_protocol::delete_acls_request::DeleteAclsFilter;
-use milena_protocol::{CreateAclsRequest, DeleteAclsRequest};
 
 use crate::Error;
 use crate::catalog::{Action, Catalog};
@@ -68,12 +65,15 @@ impl AclCopier {
         (source, target): (&mut Client, &mut Client),
     ) -> Result<(), Error> {
         let (missing, revoked, in_source) = self.plan(shared, catalog, (source, target)).await?;
-        for acls in revoked.chunks(ACLS_PER_REQUEST) {
-            delete(target, acls).await.map_err(Error::in_target)?;
+        for chunk in revoked.chunks(ACLS_PER_REQUEST) {
+            let filters = chunk.iter().map(Acl::filter).collect();
+            let deleted = acls::delete(target, Target::Any, filters).await;
+            deleted.map_err(Error::in_target)?;
         }
         self.known = in_source;
-        for acls in missing.chunks(ACLS_PER_REQUEST) {
-            create(target, acls).await.map_err(Error::in_target)?;
+        for chunk in missing.chunks(ACLS_PER_REQUEST) {
+            let created = acls::create(target, Target::Any, chunk).await;
+            created.map_err(Error::in_target)?;
         }
         if missing.len() + revoked.len() > 0 {
             shared.info(format!(
@@ -87,45 +87,6 @@ impl AclCopier {
 }
 
 async fn describe(client: &mut Client) -> Result<BTreeSet<Acl>, ClientError> {
-    Ok(describe_all(client).await?.into_iter().collect())
-}
-
-async fn create(target: &mut Client, acls: &[Acl]) -> Result<(), ClientError> {
-    let creations = acls.iter().cloned().map(|acl| AclCreation {
-        resource_type: acl.resource_type,
-        resource_name: acl.resource_name,
-        resource_pattern_type: acl.pattern_type,
-        principal: acl.principal,
-        host: acl.host,
-        operation: acl.operation,
-        permission_type: acl.permission_type,
-    });
-    let request = CreateAclsRequest {
-        creations: creations.collect(),
-    };
-    let response = target.call("createAcls", Target::Any, &request).await?;
-    let mut results = response.results.iter();
-    results.try_for_each(|result| {
-        ClientError::check(result.error_code, result.error_message.as_deref())
-    })
-}
-
-async fn delete(target: &mut Client, acls: &[Acl]) -> Result<(), ClientError> {
-    let filters = acls.iter().cloned().map(|acl| DeleteAclsFilter {
-        resource_type_filter: acl.resource_type,
-        resource_name_filter: Some(acl.resource_name),
-        pattern_type_filter: acl.pattern_type,
-        principal_filter: Some(acl.principal),
-        host_filter: Some(acl.host),
-        operation: acl.operation,
-        permission_type: acl.permission_type,
-    });
-    let request = DeleteAclsRequest {
-        filters: filters.collect(),
-    };
-    let response = target.call("deleteAcls", Target::Any, &request).await?;
-    let mut results = response.filter_results.iter();
-    results.try_for_each(|result| {
-        ClientError::check(result.error_code, result.error_message.as_deref())
-    })
+    let all = acls::describe(client, acls::any()).await?;
+    Ok(all.into_iter().collect())
 }

@@ -3,12 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use milena_base::ErrorCode;
+use milena_client::configs::{self, Detail, TOPIC};
 use milena_client::{Client, Error as ClientError, Target};
 use milena_config::{MIRROR_CONFIGS, MIRROR_SETTINGS, MirrorMark, RETENTION_ON_FULL};
-use milena_protocol::describe_configs_request::DescribeConfigsResource;
+use milena_protocol::Str;
 use milena_protocol::describe_configs_response::DescribeConfigsResourceResult;
-use milena_protocol::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
-use milena_protocol::{DescribeConfigsRequest, IncrementalAlterConfigsRequest, Str};
 use serde_json::json;
 
 use crate::Error;
@@ -16,7 +15,6 @@ use crate::settings::Settings;
 
 /// The number of topics in one request. The description of a topic takes about 10 KB of memory.
 pub(crate) const TOPICS_PER_REQUEST: usize = 200;
-const TOPIC: i8 = 2;
 const SET_ON_TOPIC: i8 = 1;
 
 pub(crate) const CLEANUP_POLICY: &str = "cleanup.policy";
@@ -231,23 +229,10 @@ pub(crate) async fn describe(
     names: &[Str],
     keys: Option<&[&'static str]>,
 ) -> Result<BTreeMap<Str, Result<TopicConfigs, ClientError>>, ClientError> {
+    let detail = keys.map_or(Detail::Synonyms, |_| Detail::Value);
     let mut described = BTreeMap::new();
     for names in names.chunks(TOPICS_PER_REQUEST) {
-        let resource = |name: &Str| DescribeConfigsResource {
-            resource_type: TOPIC,
-            resource_name: name.clone(),
-            configuration_keys: keys.map(|keys| keys.iter().copied().map(Str::from).collect()),
-        };
-        let request = DescribeConfigsRequest {
-            resources: names.iter().map(resource).collect(),
-            include_synonyms: keys.is_none(),
-            ..DescribeConfigsRequest::default()
-        };
-        for result in client
-            .call("describeConfigs", Target::Any, &request)
-            .await?
-            .results
-        {
+        for result in configs::describe_topics(client, names, keys, detail).await? {
             let checked = ClientError::check(result.error_code, result.error_message.as_deref());
             let configs = checked.map(|()| result.configs.iter().filter_map(entry).collect());
             described.insert(result.resource_name.detached(), configs);
@@ -325,32 +310,16 @@ pub(crate) async fn alter_or_validate(
     changes: &[(Str, Changes)],
     validate_only: bool,
 ) -> Result<BTreeMap<Str, ClientError>, Error> {
-    let config = |(key, value): (&String, &Option<String>)| AlterableConfig {
-        name: Str::copy(key),
-        config_operation: i8::from(value.is_none()),
-        value: value.as_deref().map(Str::copy),
-    };
-    let resource = |(name, changes): &(Str, Changes)| AlterConfigsResource {
-        resource_type: TOPIC,
-        resource_name: name.clone(),
-        configs: changes.iter().map(config).collect(),
+    let resource = |(name, changes): &(Str, Changes)| {
+        let changes = changes.iter();
+        let changes = changes.map(|(key, value)| configs::set_or_delete(key, value.as_deref()));
+        configs::resource(TOPIC, name, changes.collect())
     };
     let mut failures = BTreeMap::new();
     for changes in changes.chunks(TOPICS_PER_REQUEST) {
-        let request = IncrementalAlterConfigsRequest {
-            resources: changes.iter().map(resource).collect(),
-            validate_only,
-        };
-        let response = target
-            .call("incrementalAlterConfigs", Target::Any, &request)
-            .await;
-        for result in response.map_err(Error::in_target)?.responses {
-            if let Err(error) =
-                ClientError::check(result.error_code, result.error_message.as_deref())
-            {
-                failures.insert(result.resource_name.detached(), error);
-            }
-        }
+        let resources = changes.iter().map(resource).collect();
+        let rejected = configs::alter_each(target, Target::Any, resources, validate_only).await;
+        failures.extend(rejected.map_err(Error::in_target)?);
     }
     Ok(failures)
 }

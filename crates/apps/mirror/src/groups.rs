@@ -5,23 +5,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use milena_base::ErrorCode;
+use milena_client::offsets::{self, NAMED_VERSION_MAX};
 use milena_client::{Client, Connection, Error as ClientError, Node, Pending, Target, groups};
 use milena_protocol::list_groups_response::ListedGroup;
-use milena_protocol::offset_commit_request::{
-    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
-};
-use milena_protocol::offset_fetch_request::OffsetFetchRequestGroup;
-use milena_protocol::{
-    ApiKey, ListGroupsRequest, OffsetCommitRequest, OffsetFetchRequest, Str, TopicPartition,
-};
+use milena_protocol::{ListGroupsRequest, OffsetFetchRequest, Str, TopicPartition};
 use tokio::time::Instant;
 
 use crate::Error;
 use crate::replicator::{Replicator, Side};
 use crate::settings::Selection;
 
-/// Later versions of OffsetFetch and OffsetCommit have topic ids instead of names.
-const VERSION_MAX: i16 = 9;
 const REQUESTS_IN_FLIGHT_MAX: usize = 50;
 /// No ACL names this group, so only one for all groups lets the mirror read its offsets.
 const PROBED_GROUP: &str = "__milena_mirror_probe";
@@ -168,9 +161,9 @@ impl Listing {
             ));
         }
         for listed in listed.chunks(REQUESTS_IN_FLIGHT_MAX) {
-            let requests = listed
-                .iter()
-                .map(|group| request_commits(connection, &group.group_id, requires_stable));
+            let requests = listed.iter().map(|group| {
+                offsets::request_committed(connection, &group.group_id, None, requires_stable)
+            });
             for (group, pending) in listed.iter().zip(requests.collect::<Result<Vec<_>, _>>()?) {
                 let (id, state) = (group.group_id.detached(), group.group_state.to_string());
                 match receive_commits(pending).await {
@@ -216,8 +209,13 @@ impl Listing {
 async fn is_restricted(source: &mut Client) -> bool {
     let probe = async |source: &mut Client| {
         let connection = source.connection(Target::Any).await?;
-        let result =
-            receive_commits(request_commits(&connection, &PROBED_GROUP.into(), false)?).await;
+        let result = receive_commits(offsets::request_committed(
+            &connection,
+            &PROBED_GROUP.into(),
+            None,
+            false,
+        )?)
+        .await;
         match result {
             Err(error) if error.code().is_none() => Err(error),
             result => Ok(result
@@ -235,7 +233,13 @@ pub(crate) async fn read(
 ) -> Result<Commits, ClientError> {
     let attempt = async |client: &mut Client, node: &Node| {
         let connection = client.connection(Target::Node(node.id)).await?;
-        receive_commits(request_commits(&connection, group, requires_stable)?).await
+        receive_commits(offsets::request_committed(
+            &connection,
+            group,
+            None,
+            requires_stable,
+        )?)
+        .await
     };
     groups::at_coordinator(client, group, "listConsumerGroupOffsets", attempt).await
 }
@@ -246,40 +250,17 @@ pub(crate) async fn commit(
     group: &Str,
     commits: &Commits,
 ) -> Result<(), ClientError> {
-    let mut topics: BTreeMap<Str, Vec<OffsetCommitRequestPartition>> = BTreeMap::new();
-    for ((topic, index), commit) in commits {
-        topics
-            .entry(topic.clone())
-            .or_default()
-            .push(OffsetCommitRequestPartition {
-                partition_index: *index,
-                committed_offset: commit.offset,
-                // The source's epochs mean nothing in the target, and a consumer would wait for them.
-                committed_leader_epoch: -1,
-                committed_metadata: commit.metadata.clone(),
-            });
-    }
-    let topics = topics
-        .into_iter()
-        .map(|(name, partitions)| OffsetCommitRequestTopic {
-            name,
-            partitions,
-            ..OffsetCommitRequestTopic::default()
-        });
-    let request = OffsetCommitRequest {
-        group_id: group.clone(),
-        topics: topics.collect(),
-        ..OffsetCommitRequest::default()
-    };
+    // The source's epochs mean nothing in the target, and a consumer would wait for them.
+    let partitions = commits.iter();
+    let partitions = partitions.map(|(key, it)| (key, it.offset, -1, it.metadata.clone()));
+    let request = offsets::commit_request(group, partitions);
     if request.topics.is_empty() {
         return Ok(());
     }
     let attempt = async |target: &mut Client, node: &Node| {
         let connection = target.connection(Target::Node(node.id)).await?;
-        let response = connection
-            .send_capped(&request, VERSION_MAX)?
-            .response()
-            .await?;
+        let pending = connection.send_capped(&request, NAMED_VERSION_MAX)?;
+        let response = pending.response().await?;
         let codes = response
             .topics
             .iter()
@@ -291,55 +272,12 @@ pub(crate) async fn commit(
     groups::at_coordinator(target, group, "commitOffsets", attempt).await
 }
 
-fn request_commits(
-    connection: &Connection,
-    group: &Str,
-    requires_stable: bool,
-) -> Result<Pending<OffsetFetchRequest>, ClientError> {
-    let version = connection.version(ApiKey::OffsetFetch);
-    let mut request = OffsetFetchRequest {
-        require_stable: requires_stable && version >= Some(7),
-        ..OffsetFetchRequest::default()
-    };
-    if version >= Some(8) {
-        request.groups = vec![OffsetFetchRequestGroup {
-            group_id: group.clone(),
-            member_id: None,
-            topics: None,
-            ..OffsetFetchRequestGroup::default()
-        }];
-    } else {
-        (request.group_id, request.topics) = (group.clone(), None);
-    }
-    connection.send_capped(&request, VERSION_MAX)
-}
-
 async fn receive_commits(pending: Pending<OffsetFetchRequest>) -> Result<Commits, ClientError> {
-    let response = pending.response().await?;
-    ClientError::check(response.error_code, None)?;
     let mut commits = Commits::new();
-    // The two layouts of the response have different types with the same fields.
-    macro_rules! collect {
-        ($topics:expr) => {
-            for topic in $topics {
-                let name = topic.name.detached();
-                for partition in &topic.partitions {
-                    ClientError::check(partition.error_code, None)?;
-                    let commit = Commit {
-                        offset: partition.committed_offset,
-                        metadata: partition.metadata.as_ref().map(Str::detached),
-                    };
-                    commits.insert((name.clone(), partition.partition_index), commit);
-                }
-            }
-        };
+    for (key, committed) in offsets::receive_committed(pending).await? {
+        let (offset, metadata) = (committed.offset, committed.metadata);
+        commits.insert(key, Commit { offset, metadata });
     }
-    collect!(&response.topics);
-    for group in &response.groups {
-        ClientError::check(group.error_code, None)?;
-        collect!(&group.topics);
-    }
-    commits.retain(|_, commit| commit.offset >= 0);
     Ok(commits)
 }
 

@@ -1,9 +1,8 @@
 //! Detects a deposed leader in the source. A broker that is cut off from its controller still names itself as the
 //! leader and reports its old end offsets, so only the metadata of the other brokers shows that the log has moved on.
 
-use milena_client::{Client, Error as ClientError};
-use milena_protocol::metadata_request::MetadataRequestTopic;
-use milena_protocol::{MetadataRequest, MetadataResponse, Str, TopicPartition};
+use milena_client::{Client, Error as ClientError, metadata_request};
+use milena_protocol::{MetadataResponse, Str, TopicPartition};
 use tokio::time::Instant;
 
 /// What it means if a broker does not respond.
@@ -19,15 +18,7 @@ pub(crate) async fn find_deposed(
     names: &[Str],
     unreachable: Unreachable,
 ) -> Result<Option<(TopicPartition, i32)>, ClientError> {
-    let topics = names.iter().map(|name| MetadataRequestTopic {
-        name: Some(name.clone()),
-        ..MetadataRequestTopic::default()
-    });
-    let request = MetadataRequest {
-        topics: Some(topics.collect()),
-        allow_auto_topic_creation: false,
-        ..MetadataRequest::default()
-    };
+    let request = metadata_request(Some(names));
     let nodes: Vec<i32> = source.nodes().keys().copied().collect();
     let limit = match unreachable {
         Unreachable::IsFailure => source.config().api_timeout,

@@ -6,10 +6,9 @@
 use std::collections::BTreeMap;
 
 use milena_base::list_offsets::EARLIEST;
-use milena_client::{Client, Target};
+use milena_client::{Client, Target, offsets};
 use milena_config::{MirrorSource, PartitionSet};
-use milena_protocol::list_offsets_request::ListOffsetsPartition;
-use milena_protocol::{ListOffsetsRequest, Str};
+use milena_protocol::Str;
 
 use crate::catalog::{Action, Catalog};
 use crate::session::Session;
@@ -56,43 +55,23 @@ async fn log_starts(
     source: &mut Client,
     names: impl Iterator<Item = &Str>,
 ) -> BTreeMap<Str, BTreeMap<i32, i64>> {
-    let mut by_leader: BTreeMap<i32, BTreeMap<Str, Vec<ListOffsetsPartition>>> = BTreeMap::new();
+    let mut by_leader: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for (name, topic) in names.filter_map(|name| Some((name, source.topic(name)?))) {
-        for (index, leader) in topic
-            .partitions
-            .iter()
-            .filter(|(_, leader)| leader.node >= 0)
-        {
-            let topics = by_leader.entry(leader.node).or_default();
-            topics
-                .entry(name.clone())
-                .or_default()
-                .push(ListOffsetsPartition {
-                    partition_index: *index,
-                    current_leader_epoch: leader.epoch,
-                    timestamp: EARLIEST,
-                });
+        for (index, leader) in topic.partitions.iter().filter(|(_, it)| it.node >= 0) {
+            let lookups = by_leader.entry(leader.node).or_default();
+            lookups.push(((name.clone(), *index), EARLIEST, leader.epoch));
         }
     }
     let mut starts: BTreeMap<Str, BTreeMap<i32, i64>> = BTreeMap::new();
-    for (node, topics) in by_leader {
-        let request = ListOffsetsRequest {
-            timeout_ms: TIMEOUT_MS,
-            ..ListOffsetsRequest::for_consumer(topics)
-        };
-        let Ok(connection) = source.connection(Target::Node(node)).await else {
+    for (node, lookups) in by_leader {
+        let Ok(leader) = source.connection(Target::Node(node)).await else {
             continue;
         };
-        for topic in connection.call(&request).await.unwrap_or_default().topics {
-            let found = topic
-                .partitions
-                .iter()
-                .filter(|result| result.error_code == 0 && result.offset >= 0);
-            let found = found.map(|result| (result.partition_index, result.offset));
-            starts
-                .entry(topic.name.detached())
-                .or_default()
-                .extend(found);
+        let results = offsets::list(&leader, &lookups, false, TIMEOUT_MS).await;
+        for ((name, index), result) in results.unwrap_or_default() {
+            if let Ok((offset @ 0.., _)) = result {
+                starts.entry(name).or_default().insert(index, offset);
+            }
         }
     }
     starts

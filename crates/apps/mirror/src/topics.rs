@@ -3,12 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use milena_base::ErrorCode;
-use milena_client::{Error as ClientError, Target};
+use milena_client::{Client, Error as ClientError, Target, offsets, topics};
 use milena_config::{MIRROR_CONFIGS, MIRROR_SETTINGS, MIRROR_SOURCE, MIRROR_STARTED, MirrorMark};
-use milena_protocol::create_partitions_request::CreatePartitionsTopic;
-use milena_protocol::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use milena_protocol::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
-use milena_protocol::{CreatePartitionsRequest, CreateTopicsRequest, DeleteRecordsRequest, Str};
+use milena_protocol::Str;
 
 use crate::catalog::{self, Action, Catalog, Topic};
 use crate::configs::{
@@ -116,18 +113,12 @@ impl Session<'_> {
         let topics = catalog
             .with_action(&Action::Create)
             .filter_map(|(name, topic)| Some((name, topic, marks.get(name)?)))
-            .map(|(name, topic, mark)| CreatableTopic {
-                name: name.clone(),
-                num_partitions: topic.source.as_ref().map_or(-1, |source| source.partitions),
-                replication_factor: self.shared.config.replication_factor,
-                configs: vec![CreatableTopicConfig {
-                    name: MIRROR_SOURCE.into(),
-                    value: Some(Str::copy(mark)),
-                }],
-                ..CreatableTopic::default()
+            .map(|(name, topic, mark)| {
+                let partitions = topic.source.as_ref().map_or(-1, |source| source.partitions);
+                let replicas = self.shared.config.replication_factor;
+                topics::new_topic(name, partitions, replicas, &[(MIRROR_SOURCE, mark)])
             });
-        let (mut topics, mut failures): (Vec<CreatableTopic>, _) =
-            (topics.collect(), Failures::new());
+        let (mut topics, mut failures) = (Vec::from_iter(topics), Failures::new());
         while !topics.is_empty() {
             let mut partitions = 0;
             let fitting = topics.iter().take(TOPICS_PER_REQUEST).take_while(|topic| {
@@ -135,16 +126,12 @@ impl Session<'_> {
                 partitions <= PARTITIONS_PER_REQUEST
             });
             let count = fitting.count().max(1);
-            let request = CreateTopicsRequest {
-                topics: topics.drain(..count).collect(),
-                timeout_ms: TIMEOUT_MS,
-                validate_only,
+            let batch = Vec::from_iter(topics.drain(..count));
+            let create = async |target: &mut Client| {
+                topics::create_once(target, &batch, TIMEOUT_MS, validate_only).await
             };
-            let response = self
-                .target
-                .call("createTopics", Target::Controller, &request)
-                .await;
-            let results = response.map_err(Error::in_target)?.topics;
+            let results = self.target.retry("createTopics", create).await;
+            let results = results.map_err(Error::in_target)?;
             let planned = results
                 .iter()
                 .filter(|it| validate_only && it.replication_factor > 0);
@@ -153,13 +140,9 @@ impl Session<'_> {
                 planned.map(|it| (&it.name, it.replication_factor as usize)),
             );
             for result in &results {
-                let (code, message) = (result.error_code, result.error_message.as_deref());
-                add_failure(
-                    &mut failures,
-                    &result.name,
-                    (code, message),
-                    ErrorCode::TopicAlreadyExists,
-                );
+                let error = (result.error_code, result.error_message.as_deref());
+                let exists = ErrorCode::TopicAlreadyExists;
+                add_failure(&mut failures, &result.name, error, exists);
             }
         }
         Ok(failures)
@@ -207,32 +190,19 @@ impl Session<'_> {
         let topics = self.trusted_topics(catalog).into_iter().filter_map(|name| {
             let (topic, _) = &catalog.topics[&name];
             let count = topic.source.as_ref()?.partitions;
-            (topic.missing_partitions() > 0).then_some(CreatePartitionsTopic {
-                name,
-                count,
-                assignments: None,
-            })
+            (topic.missing_partitions() > 0).then(|| topics::new_partitions(&name, count))
         });
-        let request = CreatePartitionsRequest {
-            topics: topics.collect(),
-            timeout_ms: TIMEOUT_MS,
-            validate_only: false,
-        };
-        if request.topics.is_empty() {
+        let added: Vec<_> = topics.collect();
+        if added.is_empty() {
             return Ok(false);
         }
-        let response = self
-            .target
-            .call("createPartitions", Target::Controller, &request)
-            .await;
-        for result in response.map_err(Error::in_target)?.results {
-            let (code, message) = (result.error_code, result.error_message.as_deref());
-            add_failure(
-                failures,
-                &result.name,
-                (code, message),
-                ErrorCode::InvalidPartitions,
-            );
+        let add = async |target: &mut Client| {
+            topics::add_partitions_once(target, &added, TIMEOUT_MS).await
+        };
+        let results = self.target.retry("createPartitions", add).await;
+        for result in results.map_err(Error::in_target)? {
+            let error = (result.error_code, result.error_message.as_deref());
+            add_failure(failures, &result.name, error, ErrorCode::InvalidPartitions);
         }
         Ok(true)
     }
@@ -441,44 +411,23 @@ impl Session<'_> {
         catalog: &Catalog,
         names: &[Str],
     ) -> Result<Failures, Error> {
-        let mut by_leader: BTreeMap<i32, BTreeMap<Str, Vec<DeleteRecordsPartition>>> =
-            BTreeMap::new();
-        for ((name, partition_index), offset) in self.confirmed_log_starts(catalog, names).await? {
-            if let Ok(leader) = self.target.leader(&name, partition_index) {
-                let partitions = by_leader.entry(leader.node).or_default().entry(name);
-                partitions.or_default().push(DeleteRecordsPartition {
-                    partition_index,
-                    offset,
-                });
+        let mut by_leader: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for (key, offset) in self.confirmed_log_starts(catalog, names).await? {
+            if let Ok(leader) = self.target.leader(&key.0, key.1) {
+                let starts = by_leader.entry(leader.node).or_default();
+                starts.push((key, offset));
             }
         }
-        let mut failures = Failures::new();
-        for (node, topics) in by_leader {
-            let topics = topics
-                .into_iter()
-                .map(|(name, partitions)| DeleteRecordsTopic { name, partitions });
-            let request = DeleteRecordsRequest {
-                topics: topics.collect(),
-                timeout_ms: TIMEOUT_MS,
+        let (mut failures, driver) = (Failures::new(), &self.shared.driver);
+        for (node, starts) in by_leader {
+            let delete = async |target: &mut Client| {
+                offsets::delete_records(target, Target::Node(node), &starts, TIMEOUT_MS).await
             };
-            let response = self
-                .target
-                .call("deleteRecords", Target::Node(node), &request)
-                .await;
-            for topic in response.map_err(Error::in_target)?.topics {
-                for result in topic.partitions {
-                    add_failure(
-                        &mut failures,
-                        &topic.name,
-                        (result.error_code, None),
-                        ErrorCode::None,
-                    );
-                    if result.error_code == 0 {
-                        let key = (topic.name.clone(), result.partition_index);
-                        self.shared.driver.change(|replicator| {
-                            replicator.set_target_start(&key, result.low_watermark)
-                        });
-                    }
+            let results = self.target.retry("deleteRecords", delete).await;
+            for (key, result) in results.map_err(Error::in_target)? {
+                match result {
+                    Ok(start) => driver.change(|it| it.set_target_start(&key, start)),
+                    Err(error) => drop(failures.insert(key.0, error)),
                 }
             }
         }

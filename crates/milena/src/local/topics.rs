@@ -4,12 +4,10 @@ use std::path::Path;
 use std::time::Duration;
 
 use milena_base::{ErrorCode, Prng};
-use milena_client::{Client, ClientConfig, Error, Target};
+use milena_client::{Client, ClientConfig, Error, Target, metadata_request, topics};
 use milena_config::NodeConfig;
 use milena_protocol::create_topics_request::CreatableTopic;
-use milena_protocol::metadata_request::MetadataRequestTopic;
 use milena_protocol::metadata_response::MetadataResponseTopic;
-use milena_protocol::{CreateTopicsRequest, MetadataRequest, Str};
 use milena_tools::settings;
 
 use crate::balancer::inter_broker_properties;
@@ -26,12 +24,8 @@ pub fn parse(text: &str) -> Result<CreatableTopic, String> {
         None => (text, Some(DEFAULT.into())),
     };
     let invalid = || format!("--topic requires a positive number of partitions, not {text}");
-    Ok(CreatableTopic {
-        name: Str::copy(name),
-        num_partitions: partitions.ok_or_else(invalid)?,
-        replication_factor: DEFAULT.into(),
-        ..Default::default()
-    })
+    let partitions = partitions.ok_or_else(invalid)?;
+    Ok(topics::new_topic(name, partitions, DEFAULT.into(), &[]))
 }
 
 /// Creates the topics that do not exist, and waits until each node knows their leaders. It logs in as the node whose
@@ -66,16 +60,11 @@ pub async fn create(
 }
 
 async fn request_creation(client: &mut Client, topics: &[CreatableTopic]) -> Result<(), Error> {
-    let request = CreateTopicsRequest {
-        topics: topics.to_vec(),
-        timeout_ms: TIMEOUT.as_millis() as i32,
-        validate_only: false,
-    };
     let create = async |client: &mut Client| {
-        let connection = client.connection(Target::Controller).await?;
-        let response = connection.call(&request).await?;
-        let results = response.topics.iter();
+        let results =
+            topics::create_once(client, topics, TIMEOUT.as_millis() as i32, false).await?;
         results
+            .iter()
             .filter(|topic| topic.error_code != ErrorCode::TopicAlreadyExists.code())
             .try_for_each(|topic| Error::check(topic.error_code, topic.error_message.as_deref()))
     };
@@ -87,15 +76,8 @@ async fn has_leaders(
     node: u16,
     topics: &[CreatableTopic],
 ) -> Result<bool, Error> {
-    let named = |topic: &CreatableTopic| MetadataRequestTopic {
-        name: Some(topic.name.clone()),
-        ..Default::default()
-    };
-    let request = MetadataRequest {
-        topics: Some(topics.iter().map(named).collect()),
-        allow_auto_topic_creation: false,
-        ..Default::default()
-    };
+    let names = Vec::from_iter(topics.iter().map(|topic| topic.name.clone()));
+    let request = metadata_request(Some(&names));
     let target = Target::Node(node.into());
     let response = client.call("describeTopics", target, &request).await?;
     let has_leader = |topic: &MetadataResponseTopic| {

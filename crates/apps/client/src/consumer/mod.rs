@@ -25,7 +25,7 @@ pub use config::{ConsumerConfig, Protocol, Reset};
 pub(crate) use fetched::PART_BYTES;
 pub use fetched::{ConsumerRecord, Fetched};
 pub use member::{LastAssignment, assigned, subscription};
-pub use offsets::{OffsetAndEpoch, committed, list_offsets};
+pub use offsets::{committed, list_offsets};
 
 use crate::metrics::Sensor;
 use crate::{Client, Error, Metric};

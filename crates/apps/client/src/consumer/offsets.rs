@@ -3,32 +3,12 @@
 use std::collections::BTreeMap;
 
 use milena_base::ErrorCode;
-use milena_protocol::list_offsets_request::ListOffsetsPartition;
-use milena_protocol::offset_commit_request::{
-    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
-};
-use milena_protocol::offset_fetch_request::{
-    OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics,
-};
-use milena_protocol::{
-    ApiKey, ListOffsetsRequest, OffsetCommitRequest, OffsetCommitResponse, OffsetFetchRequest, Str,
-};
+use milena_protocol::{OffsetCommitRequest, OffsetCommitResponse, Str};
 use tokio::time::{Duration, Instant};
 
 use super::{Consumer, Event, Position, TopicPartition};
+use crate::offsets::{self, NAMED_VERSION_MAX, OffsetAndEpoch};
 use crate::{Client, Error, Target};
-
-/// Partition indexes by topic.
-fn by_topic<'a>(partitions: impl Iterator<Item = &'a TopicPartition>) -> BTreeMap<Str, Vec<i32>> {
-    let mut topics: BTreeMap<Str, Vec<i32>> = BTreeMap::new();
-    for (topic, partition) in partitions {
-        topics.entry(topic.clone()).or_default().push(*partition);
-    }
-    topics
-}
-
-/// An offset and its leader epoch; −1 if that is unknown.
-pub type OffsetAndEpoch = (i64, i32);
 
 /// Looks up offsets by timestamp at the partition leaders, without retries. An error for one partition fails the whole
 /// call.
@@ -37,41 +17,17 @@ pub async fn list_offsets(
     requested: &BTreeMap<TopicPartition, i64>,
     read_committed: bool,
 ) -> Result<BTreeMap<TopicPartition, OffsetAndEpoch>, Error> {
-    let mut by_leader: BTreeMap<i32, Vec<&TopicPartition>> = BTreeMap::new();
-    for tp in requested.keys() {
-        let leader = client.leader(&tp.0, tp.1)?;
-        by_leader.entry(leader.node).or_default().push(tp);
+    let mut by_leader: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for (tp, timestamp) in requested {
+        let leader = client.leader(&tp.0, tp.1)?.node;
+        let lookups = by_leader.entry(leader).or_default();
+        lookups.push((tp.clone(), *timestamp, -1));
     }
-    let mut found = BTreeMap::new();
-    for (leader, topic_partitions) in by_leader {
-        let topics =
-            by_topic(topic_partitions.into_iter())
-                .into_iter()
-                .map(|(name, partitions)| {
-                    let partition = |partition_index: i32| ListOffsetsPartition {
-                        partition_index,
-                        current_leader_epoch: -1,
-                        timestamp: requested[&(name.clone(), partition_index)],
-                    };
-                    let partitions = partitions.into_iter().map(partition).collect();
-                    (name, partitions)
-                });
-        let request = ListOffsetsRequest {
-            isolation_level: i8::from(read_committed),
-            timeout_ms: client.config().request_timeout.as_millis() as i32,
-            ..ListOffsetsRequest::for_consumer(topics)
-        };
-        let response = client
-            .connection(Target::Node(leader))
-            .await?
-            .call(&request)
-            .await?;
-        for topic in &response.topics {
-            for part in &topic.partitions {
-                Error::check(part.error_code, None)?;
-                let tp = (topic.name.detached(), part.partition_index);
-                found.insert(tp, (part.offset, part.leader_epoch));
-            }
+    let (mut found, timeout_ms) = (BTreeMap::new(), client.request_timeout_ms());
+    for (leader, lookups) in by_leader {
+        let leader = client.connection(Target::Node(leader)).await?;
+        for (tp, result) in offsets::list(&leader, &lookups, read_committed, timeout_ms).await? {
+            found.insert(tp, result?);
         }
     }
     Ok(found)
@@ -86,54 +42,10 @@ pub async fn committed(
     partitions: Option<&[TopicPartition]>,
 ) -> Result<BTreeMap<TopicPartition, OffsetAndEpoch>, Error> {
     let connection = client.connection(Target::Coordinator(coordinator)).await?;
-    let topics = partitions.map(|partitions| by_topic(partitions.iter()));
-    let grouped = connection.version(ApiKey::OffsetFetch) >= Some(8);
-    let mut request = OffsetFetchRequest::default();
-    if grouped {
-        let topic = |(name, partition_indexes)| OffsetFetchRequestTopics {
-            name,
-            partition_indexes,
-            ..Default::default()
-        };
-        request.groups = vec![OffsetFetchRequestGroup {
-            group_id: group.clone(),
-            member_id: None,
-            topics: topics.map(|topics| topics.into_iter().map(topic).collect()),
-            ..Default::default()
-        }];
-    } else {
-        let topic = |(name, partition_indexes)| OffsetFetchRequestTopic {
-            name,
-            partition_indexes,
-        };
-        request.group_id = group.clone();
-        request.topics = topics.map(|topics| topics.into_iter().map(topic).collect());
-    }
-    // Version 10 has topic ids instead of names. A group may have offsets of deleted topics, which have no id.
-    let response = connection.send_capped(&request, 9)?.response().await?;
-    Error::check(response.error_code, None)?;
+    let pending = offsets::request_committed(&connection, group, partitions, false)?;
     let mut found = BTreeMap::new();
-    let mut collect = |topic: &Str, partition, code, offset: i64, epoch| {
-        Error::check(code, None)?;
-        if offset >= 0 {
-            found.insert((topic.detached(), partition), (offset, epoch));
-        }
-        Ok::<(), Error>(())
-    };
-    for group in &response.groups {
-        Error::check(group.error_code, None)?;
-        for t in &group.topics {
-            for p in &t.partitions {
-                let (offset, epoch) = (p.committed_offset, p.committed_leader_epoch);
-                collect(&t.name, p.partition_index, p.error_code, offset, epoch)?;
-            }
-        }
-    }
-    for t in &response.topics {
-        for p in &t.partitions {
-            let (offset, epoch) = (p.committed_offset, p.committed_leader_epoch);
-            collect(&t.name, p.partition_index, p.error_code, offset, epoch)?;
-        }
+    for (tp, committed) in offsets::receive_committed(pending).await? {
+        found.insert(tp, (committed.offset, committed.leader_epoch));
     }
     Ok(found)
 }
@@ -194,35 +106,15 @@ impl Consumer {
         offsets: &BTreeMap<TopicPartition, i64>,
     ) -> Option<OffsetCommitRequest> {
         let group = self.group.as_ref()?;
-        let topics = by_topic(offsets.keys())
-            .into_iter()
-            .map(|(name, partitions)| {
-                let partition = |partition_index: i32| {
-                    let tp = (name.clone(), partition_index);
-                    OffsetCommitRequestPartition {
-                        partition_index,
-                        committed_offset: offsets[&tp],
-                        committed_leader_epoch: self
-                            .positions
-                            .get(&tp)
-                            .map_or(-1, |p| p.leader_epoch),
-                        committed_metadata: Some(Str::EMPTY),
-                    }
-                };
-                let partitions = partitions.into_iter().map(partition).collect();
-                OffsetCommitRequestTopic {
-                    name,
-                    partitions,
-                    ..Default::default()
-                }
-            });
+        let offsets = offsets.iter().map(|(tp, offset)| {
+            let epoch = self.positions.get(tp).map_or(-1, |p| p.leader_epoch);
+            (tp, *offset, epoch, Some(Str::EMPTY))
+        });
         Some(OffsetCommitRequest {
-            group_id: group.id.clone(),
             generation_id_or_member_epoch: group.generation,
             member_id: group.member_id.clone(),
             group_instance_id: self.config.instance_id.clone(),
-            topics: topics.collect(),
-            ..Default::default()
+            ..offsets::commit_request(&group.id, offsets)
         })
     }
 
@@ -241,7 +133,7 @@ impl Consumer {
             .client
             .connection(Target::Coordinator(coordinator))
             .await
-            && let Ok(pending) = connection.send_capped(&request, 9)
+            && let Ok(pending) = connection.send_capped(&request, NAMED_VERSION_MAX)
         {
             self.in_flight
                 .spawn(async move { Event::Committed(offsets, pending.response().await) });
@@ -321,7 +213,10 @@ impl Consumer {
             .client
             .connection(Target::Coordinator(coordinator))
             .await?;
-        let response = connection.send_capped(&request, 9)?.response().await;
+        let response = connection
+            .send_capped(&request, NAMED_VERSION_MAX)?
+            .response()
+            .await;
         self.on_commit_response(&offsets, response)
     }
 

@@ -9,12 +9,9 @@ use milena_auth::{
 };
 use milena_base::acl::{AclOperation, PatternType, Permission, ResourceType};
 use milena_base::{ErrorCode, Instant, Uuid};
+use milena_client::acls::{self, Acl};
 use milena_client::{Client, Error, Target};
-use milena_protocol::create_acls_request::AclCreation;
-use milena_protocol::delete_acls_request::DeleteAclsFilter;
-use milena_protocol::{
-    AccessControlEntryRecord, ApiKey, CreateAclsRequest, DeleteAclsRequest, Str,
-};
+use milena_protocol::{AccessControlEntryRecord, ApiKey, Str};
 
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
@@ -98,7 +95,7 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
 }
 
 async fn describe_acls(client: &mut Client) -> Result<Vec<AccessControlEntryRecord>, Error> {
-    let acls = (0..).zip(milena_client::acls::describe_all(client).await?);
+    let acls = (0..).zip(acls::describe(client, acls::any()).await?);
     let records = acls.map(|(index, acl)| AccessControlEntryRecord {
         id: Uuid::from_parts(1, index),
         resource_type: acl.resource_type,
@@ -287,10 +284,10 @@ async fn add_acl(ctx: &mut PageContext) -> Result<PageResponse, PageError> {
     let pattern = ctx.field("pattern");
     let principal = Principal::parse(ctx.field("principal"))
         .ok_or_else(|| PageError::bad_request("A principal must have the form User:alice."))?;
-    let creation = AclCreation {
+    let creation = Acl {
         resource_type: require(kind, ResourceType::from_name(kind).map(ResourceType::code))?,
         resource_name: Str::copy(name),
-        resource_pattern_type: require(
+        pattern_type: require(
             pattern,
             PatternType::from_name(pattern).map(PatternType::code),
         )?,
@@ -307,17 +304,8 @@ async fn add_acl(ctx: &mut PageContext) -> Result<PageResponse, PageError> {
     };
     let warning =
         PatternType::from_name(pattern).and_then(|pattern| pattern_warning(pattern, name));
-    let request = CreateAclsRequest {
-        creations: vec![creation.clone()],
-    };
-    let response = ctx
-        .client
-        .call("createAcls", Target::Controller, &request)
-        .await?;
-    for result in response.results {
-        Error::check(result.error_code, result.error_message.as_deref())?;
-    }
     let client = &mut ctx.client;
+    acls::create(client, Target::Controller, std::slice::from_ref(&creation)).await?;
     let is_created = |acl: &AccessControlEntryRecord| {
         acl.principal == creation.principal && acl.resource_name == creation.resource_name
     };
@@ -337,26 +325,17 @@ async fn remove_acl(ctx: &mut PageContext) -> Result<PageResponse, PageError> {
         return Err(PageError::bad_request("The form does not describe an ACL."));
     };
     let before = describe_acls(&mut ctx.client).await?.len();
-    let text = |name| Some(Str::copy(ctx.field(name)));
-    let request = DeleteAclsRequest {
-        filters: vec![DeleteAclsFilter {
-            resource_type_filter: kind,
-            resource_name_filter: text("name"),
-            pattern_type_filter: pattern,
-            principal_filter: text("principal"),
-            host_filter: text("host"),
-            operation,
-            permission_type: permission,
-        }],
+    let acl = Acl {
+        resource_type: kind,
+        resource_name: Str::copy(ctx.field("name")),
+        pattern_type: pattern,
+        principal: Str::copy(ctx.field("principal")),
+        host: Str::copy(ctx.field("host")),
+        operation,
+        permission_type: permission,
     };
-    let response = ctx
-        .client
-        .call("deleteAcls", Target::Controller, &request)
-        .await?;
-    for result in response.filter_results {
-        Error::check(result.error_code, result.error_message.as_deref())?;
-    }
     let client = &mut ctx.client;
+    acls::delete(client, Target::Controller, vec![acl.filter()]).await?;
     queries::wait_until_visible(async || {
         describe_acls(client)
             .await

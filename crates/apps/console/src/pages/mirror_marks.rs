@@ -3,13 +3,11 @@
 use std::collections::BTreeMap;
 
 use maud::{Markup, html};
-use milena_client::{Client, Error, Target};
+use milena_client::configs::{self, Detail};
+use milena_client::{Client, Error};
 use milena_config::{MIRROR_PROMOTED, MIRROR_SOURCE, MIRROR_STARTED, MirrorMark, MirrorSource};
-use milena_protocol::describe_configs_request::DescribeConfigsResource;
+use milena_protocol::Str;
 use milena_protocol::describe_configs_response::DescribeConfigsResult;
-use milena_protocol::{DescribeConfigsRequest, Str};
-
-const TOPIC: i8 = 2;
 
 /// What is known about the marks of some topics.
 #[derive(Default)]
@@ -27,17 +25,8 @@ impl Mirrors {
             return Mirrors::default();
         }
         let keys = [MIRROR_SOURCE, MIRROR_STARTED, MIRROR_PROMOTED];
-        let resource = |resource_name| DescribeConfigsResource {
-            resource_type: TOPIC,
-            resource_name,
-            configuration_keys: Some(keys.map(Str::from).to_vec()),
-        };
-        let request = DescribeConfigsRequest {
-            resources: names.into_iter().map(resource).collect(),
-            ..DescribeConfigsRequest::default()
-        };
-        let response = client.call("describeConfigs", Target::Any, &request).await;
-        Mirrors::from_results(response.map(|response| response.results))
+        let results = configs::describe_topics(client, &names, Some(&keys), Detail::Value).await;
+        Mirrors::from_results(results)
     }
 
     fn from_results(results: Result<Vec<DescribeConfigsResult>, Error>) -> Mirrors {

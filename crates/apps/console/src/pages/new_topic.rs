@@ -1,10 +1,7 @@
 //! Creates a topic.
 
 use maud::html;
-use milena_base::ErrorCode;
-use milena_client::{Client, Error, Target};
-use milena_protocol::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use milena_protocol::{CreateTopicsRequest, Str};
+use milena_client::topics;
 use milena_web::path;
 
 use crate::page::{Page, PageContext, PageResponse};
@@ -43,35 +40,16 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
 }
 
 async fn create_topic(ctx: &mut PageContext) -> Result<PageResponse, PageError> {
-    let topic = CreatableTopic {
-        name: Str::copy(ctx.field("topic")),
-        num_partitions: number_or_default(ctx, "partitions")?,
-        replication_factor: number_or_default(ctx, "replicas")?,
-        configs: match ctx.field("cleanup") {
-            "" => Vec::new(),
-            policy => vec![CreatableTopicConfig {
-                name: "cleanup.policy".into(),
-                value: Some(Str::copy(policy)),
-            }],
-        },
-        ..Default::default()
+    let name = ctx.field("topic").to_owned();
+    let partitions = number_or_default(ctx, "partitions")?;
+    let replicas = number_or_default(ctx, "replicas")?;
+    let configs: &[_] = match ctx.field("cleanup") {
+        "" => &[],
+        policy => &[("cleanup.policy", policy)],
     };
-    let name = topic.name.to_string();
-    let request = CreateTopicsRequest {
-        topics: vec![topic],
-        timeout_ms: ctx.client.config().request_timeout.as_millis() as i32,
-        validate_only: false,
-    };
-    let already_exists = ErrorCode::TopicAlreadyExists;
-    let create = async |client: &mut Client| {
-        let connection = client.connection(Target::Controller).await?;
-        let response = connection.call(&request).await?;
-        let mut topics = response.topics.iter();
-        topics.try_for_each(|topic| Error::check(topic.error_code, topic.error_message.as_deref()))
-    };
-    ctx.client
-        .change("createTopics", already_exists, create)
-        .await?;
+    let topic = topics::new_topic(&name, partitions, replicas, configs);
+    let timeout_ms = ctx.client.request_timeout_ms();
+    topics::create(&mut ctx.client, &topic, timeout_ms).await?;
     ctx.redirect(
         format!("The topic {name} was created."),
         &path(&["topics", &name]),

@@ -3,11 +3,9 @@
 use std::collections::BTreeMap;
 
 use maud::{Markup, html};
-use milena_base::ErrorCode;
-use milena_client::{Client, Error, Target};
-use milena_protocol::create_partitions_request::CreatePartitionsTopic;
+use milena_client::{Client, topics};
 use milena_protocol::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
-use milena_protocol::{CreatePartitionsRequest, Str, TopicPartition};
+use milena_protocol::{Str, TopicPartition};
 use milena_web::path;
 
 use super::mirror_marks::Mirrors;
@@ -216,27 +214,9 @@ async fn add_partitions(ctx: &mut PageContext, name: &str) -> Result<PageRespons
     let count: i32 = requested.parse().map_err(|_| {
         PageError::bad_request(format!("{requested} is not a valid number of partitions."))
     })?;
-    let request = CreatePartitionsRequest {
-        topics: vec![CreatePartitionsTopic {
-            name: Str::copy(name),
-            count,
-            assignments: None,
-        }],
-        timeout_ms: ctx.client.config().request_timeout.as_millis() as i32,
-        validate_only: false,
-    };
-    let create = async |client: &mut Client| {
-        let response = client
-            .connection(Target::Controller)
-            .await?
-            .call(&request)
-            .await?;
-        let mut results = response.results.iter();
-        results.try_for_each(|topic| Error::check(topic.error_code, topic.error_message.as_deref()))
-    };
-    ctx.client
-        .change("createPartitions", ErrorCode::InvalidPartitions, create)
-        .await?;
+    let added = [topics::new_partitions(name, count)];
+    let timeout_ms = ctx.client.request_timeout_ms();
+    topics::add_partitions(&mut ctx.client, &added, timeout_ms).await?;
     ctx.redirect(
         format!("The topic {name} now has {count} partitions."),
         &path(&["topics", name]),

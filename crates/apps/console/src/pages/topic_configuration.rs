@@ -1,11 +1,10 @@
 //! A topic's configuration: the value and source of each key, and forms that change one.
 
 use maud::{Markup, html};
-use milena_client::{Client, Error, Target};
-use milena_protocol::describe_configs_request::DescribeConfigsResource;
+use milena_client::Target;
+use milena_client::configs::{self, Detail, TOPIC};
+use milena_config::ConfigSource;
 use milena_protocol::describe_configs_response::DescribeConfigsResourceResult;
-use milena_protocol::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
-use milena_protocol::{DescribeConfigsRequest, IncrementalAlterConfigsRequest, Str};
 use milena_web::{Pairs, path};
 
 use super::topic::tabs;
@@ -20,22 +19,18 @@ pub const PAGE: Page = Page {
     show: |ctx| Box::pin(show(ctx)),
 };
 
-/// `ResourceType.TOPIC`.
-const TOPIC_RESOURCE_TYPE: i8 = 2;
-/// `AlterConfigOp.OpType`.
-const SET_OPERATION: i8 = 0;
-const DELETE_OPERATION: i8 = 1;
-/// `ConfigSource.DYNAMIC_TOPIC_CONFIG`.
-const TOPIC_CONFIG_SOURCE: i8 = 1;
-/// `ConfigSource.DEFAULT_CONFIG`.
-pub const DEFAULT_CONFIG_SOURCE: i8 = 5;
+const TOPIC_CONFIG_SOURCE: i8 = ConfigSource::DynamicTopic as i8;
+pub const DEFAULT_CONFIG_SOURCE: i8 = ConfigSource::Default as i8;
 
 async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     let topic = ctx.params[0].clone();
     if ctx.form.is_some() {
         return alter_config(&mut ctx, &topic).await;
     }
-    let configs = describe_configs(&mut ctx.client, &topic).await?;
+    let (client, detail) = (&mut ctx.client, Detail::Documentation);
+    let mut configs = configs::describe(client, Target::Any, TOPIC, &topic, detail).await?;
+    // Topic overrides come first.
+    configs.sort_by_key(|config| config.config_source != TOPIC_CONFIG_SOURCE);
     let chosen = ctx.query.get("key");
     let chosen = chosen.and_then(|key| configs.iter().find(|config| *config.name == *key));
     PageResponse::page(
@@ -46,35 +41,6 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
             (configs_table(&topic, &configs))
         },
     )
-}
-
-async fn describe_configs(
-    client: &mut Client,
-    topic: &str,
-) -> Result<Vec<DescribeConfigsResourceResult>, PageError> {
-    let request = DescribeConfigsRequest {
-        resources: vec![DescribeConfigsResource {
-            resource_type: TOPIC_RESOURCE_TYPE,
-            resource_name: Str::copy(topic),
-            configuration_keys: None,
-        }],
-        include_synonyms: true,
-        include_documentation: true,
-    };
-    let response = client
-        .call("describeConfigs", Target::Any, &request)
-        .await?;
-    let mut configs = Vec::new();
-    for result in response.results {
-        Error::check(result.error_code, result.error_message.as_deref())?;
-        configs.extend(result.configs);
-    }
-    // Topic overrides come first.
-    configs.sort_by(|a, b| {
-        (a.config_source != TOPIC_CONFIG_SOURCE, &a.name)
-            .cmp(&(b.config_source != TOPIC_CONFIG_SOURCE, &b.name))
-    });
-    Ok(configs)
 }
 
 pub fn source_label(config_source: i8) -> &'static str {
@@ -152,33 +118,9 @@ fn edit_forms(ctx: &PageContext, topic: &str, config: &DescribeConfigsResourceRe
 async fn alter_config(ctx: &mut PageContext, topic: &str) -> Result<PageResponse, PageError> {
     let (key, value) = (ctx.field("key").to_owned(), ctx.field("value").to_owned());
     let is_reset = !ctx.field("reset").is_empty();
-    let request = IncrementalAlterConfigsRequest {
-        resources: vec![AlterConfigsResource {
-            resource_type: TOPIC_RESOURCE_TYPE,
-            resource_name: Str::copy(topic),
-            configs: vec![AlterableConfig {
-                name: Str::copy(&key),
-                config_operation: if is_reset {
-                    DELETE_OPERATION
-                } else {
-                    SET_OPERATION
-                },
-                value: (!is_reset).then(|| Str::copy(&value)),
-            }],
-        }],
-        validate_only: false,
-    };
-    let alter = async |client: &mut Client| {
-        let response = client
-            .connection(Target::Controller)
-            .await?
-            .call(&request)
-            .await?;
-        let mut responses = response.responses.iter();
-        responses
-            .try_for_each(|result| Error::check(result.error_code, result.error_message.as_deref()))
-    };
-    ctx.client.retry("incrementalAlterConfigs", alter).await?;
+    let change = configs::set_or_delete(&key, (!is_reset).then_some(value.as_str()));
+    let resources = vec![configs::resource(TOPIC, topic, vec![change])];
+    configs::alter(&mut ctx.client, Target::Controller, resources, None).await?;
     let notice = if is_reset {
         format!("{key} was reset to the default.")
     } else {

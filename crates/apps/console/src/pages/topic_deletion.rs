@@ -1,10 +1,9 @@
 //! Deletes a topic after the user has typed its name.
 
 use maud::html;
-use milena_base::ErrorCode;
-use milena_client::{Client, Error, Target};
-use milena_protocol::delete_topics_request::DeleteTopicState;
-use milena_protocol::{ApiKey, DeleteTopicsRequest, Str};
+use milena_base::{ErrorCode, Uuid};
+use milena_client::{Client, Error, topics};
+use milena_protocol::Str;
 use milena_web::path;
 
 use super::topic::tabs;
@@ -44,26 +43,12 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
 
 async fn delete(ctx: &mut PageContext, name: &str) -> Result<PageResponse, PageError> {
     check_confirmed(ctx, name)?;
-    let timeout_ms = ctx.client.config().request_timeout.as_millis() as i32;
+    let by_name = [(Str::copy(name), Uuid::ZERO)].into();
     let delete = async |client: &mut Client| {
-        let connection = client.connection(Target::Controller).await?;
-        let mut request = DeleteTopicsRequest {
-            timeout_ms,
-            ..Default::default()
-        };
-        let name = Str::copy(name);
-        if connection.version(ApiKey::DeleteTopics) >= Some(6) {
-            request.topics = vec![DeleteTopicState {
-                name: Some(name),
-                ..Default::default()
-            }]
-        } else {
-            request.topic_names = vec![name];
+        for result in topics::delete_once(client, &by_name).await? {
+            Error::check(result.error_code, result.error_message.as_deref())?;
         }
-        let response = connection.call(&request).await?;
-        let mut responses = response.responses.iter();
-        responses
-            .try_for_each(|result| Error::check(result.error_code, result.error_message.as_deref()))
+        Ok(())
     };
     ctx.client
         .change("deleteTopics", ErrorCode::UnknownTopicOrPartition, delete)

@@ -4,10 +4,8 @@ use std::collections::BTreeSet;
 
 use milena_admin::controller;
 use milena_base::acl::{AclOperation, PatternType, Permission, ResourceType};
-use milena_client::{Client, Error};
-use milena_protocol::create_acls_request::AclCreation;
-use milena_protocol::delete_acls_request::DeleteAclsFilter;
-use milena_protocol::{CreateAclsRequest, DeleteAclsRequest, Str};
+use milena_client::{Client, Error, acls};
+use milena_protocol::{DeleteAclsRequest, Str};
 use serde_json::{Value, json};
 
 use super::record::{ACLS, Record};
@@ -94,7 +92,7 @@ fn to_json(acls: &Acls) -> String {
 }
 
 async fn describe(client: &mut Client) -> Result<Acls, Error> {
-    let all = milena_client::acls::describe_all(client).await?;
+    let all = acls::describe(client, acls::any()).await?;
     let acls = all.into_iter().filter_map(|acl| {
         Some(Acl {
             resource_type: ResourceType::from_code(acl.resource_type)?,
@@ -109,48 +107,27 @@ async fn describe(client: &mut Client) -> Result<Acls, Error> {
     Ok(acls.collect())
 }
 
-async fn create(client: &mut Client, acls: &Acls) -> Result<(), Error> {
-    let creation = |acl: &Acl| AclCreation {
+fn with_codes(acl: &Acl) -> acls::Acl {
+    acls::Acl {
         resource_type: acl.resource_type.code(),
         resource_name: Str::copy(&acl.name),
-        resource_pattern_type: acl.pattern_type.code(),
+        pattern_type: acl.pattern_type.code(),
         principal: Str::copy(&acl.principal),
         host: Str::copy(&acl.host),
         operation: acl.operation.code(),
         permission_type: acl.permission.code(),
-    };
-    let request = CreateAclsRequest {
-        creations: acls.iter().map(creation).collect(),
-    };
-    controller::call(client, "createAcls", &request, |response| {
-        let mut results = response.results.iter();
-        results.try_for_each(|it| Error::check(it.error_code, it.error_message.as_deref()))
-    })
-    .await
+    }
 }
 
-async fn delete(client: &mut Client, acls: &Acls) -> Result<(), Error> {
-    let filter = |acl: &Acl| DeleteAclsFilter {
-        resource_type_filter: acl.resource_type.code(),
-        resource_name_filter: Some(Str::copy(&acl.name)),
-        pattern_type_filter: acl.pattern_type.code(),
-        principal_filter: Some(Str::copy(&acl.principal)),
-        host_filter: Some(Str::copy(&acl.host)),
-        operation: acl.operation.code(),
-        permission_type: acl.permission.code(),
-    };
-    let request = DeleteAclsRequest {
-        filters: acls.iter().map(filter).collect(),
-    };
-    controller::call(client, "deleteAcls", &request, |response| {
-        for result in response.filter_results {
-            Error::check(result.error_code, result.error_message.as_deref())?;
-            let mut matches = result.matching_acls.iter();
-            matches.try_for_each(|it| Error::check(it.error_code, it.error_message.as_deref()))?;
-        }
-        Ok(())
-    })
-    .await
+async fn create(client: &mut Client, missing: &Acls) -> Result<(), Error> {
+    let request = acls::create_request(&Vec::from_iter(missing.iter().map(with_codes)));
+    controller::call(client, "createAcls", &request, acls::check_created).await
+}
+
+async fn delete(client: &mut Client, obsolete: &Acls) -> Result<(), Error> {
+    let filters = Vec::from_iter(obsolete.iter().map(|acl| with_codes(acl).filter()));
+    let request = DeleteAclsRequest { filters };
+    controller::call(client, "deleteAcls", &request, acls::check_deleted).await
 }
 
 #[cfg(test)]

@@ -112,9 +112,7 @@ impl Cluster for Ephemeral<'_> {
         let mut client = release.controller_client()?;
         Ok(milena_client::run(async {
             quorum::voters(&mut client, ELECTION_TIMEOUT).await.ok()?;
-            let describe =
-                async |client: &mut milena_client::Client| client.describe_cluster(false).await;
-            let cluster = client.retry("describeCluster", describe).await;
+            let cluster = client.cluster("describeCluster", false).await;
             Some(cluster.ok()?.cluster_id.to_string())
         }))
     }

@@ -1,21 +1,14 @@
 //! The topics of the value `topics`. They are created and extended, but never deleted.
 
-use milena_admin::controller;
-use milena_base::ErrorCode;
-use milena_client::{Client, Error, Target};
-use milena_protocol::create_partitions_request::CreatePartitionsTopic;
+use milena_client::configs::{self, Operation, TOPIC};
+use milena_client::{Client, Error, Target, topics};
+use milena_protocol::Str;
 use milena_protocol::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use milena_protocol::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use milena_protocol::metadata_response::MetadataResponseTopic;
-use milena_protocol::{
-    CreatePartitionsRequest, CreateTopicsRequest, IncrementalAlterConfigsRequest, Str,
-};
 use serde_json::Value;
 
 use super::{error_text, log};
 
-const TOPIC_RESOURCE: i8 = 2;
-const SET_OPERATION: i8 = 0;
 const TIMEOUT_MS: i32 = 20_000;
 /// Selects the broker's default number of partitions or replicas.
 const DEFAULT: i16 = -1;
@@ -110,17 +103,7 @@ fn differences(topic: &CreatableTopic, current: &MetadataResponseTopic) -> Vec<S
 }
 
 async fn create(client: &mut Client, topic: &CreatableTopic) -> Result<(), Error> {
-    let request = CreateTopicsRequest {
-        topics: vec![topic.clone()],
-        timeout_ms: TIMEOUT_MS,
-        ..CreateTopicsRequest::default()
-    };
-    let exists = ErrorCode::TopicAlreadyExists;
-    controller::change(client, "createTopics", exists, &request, |response| {
-        let mut results = response.topics.iter();
-        results.try_for_each(|it| Error::check(it.error_code, it.error_message.as_deref()))
-    })
-    .await?;
+    topics::create(client, topic, TIMEOUT_MS).await?;
     log(format_args!("Topic {} is created.", topic.name));
     Ok(())
 }
@@ -134,47 +117,14 @@ async fn update(
         set_configs(client, topic).await?;
     }
     if usize::try_from(topic.num_partitions).is_ok_and(|declared| declared > partitions) {
-        add_partitions(client, topic).await?;
+        let added = [topics::new_partitions(&topic.name, topic.num_partitions)];
+        topics::add_partitions(client, &added, TIMEOUT_MS).await?;
     }
     Ok(())
 }
 
 async fn set_configs(client: &mut Client, topic: &CreatableTopic) -> Result<(), Error> {
-    let set = |config: &CreatableTopicConfig| AlterableConfig {
-        name: config.name.clone(),
-        config_operation: SET_OPERATION,
-        value: config.value.clone(),
-    };
-    let request = IncrementalAlterConfigsRequest {
-        resources: vec![AlterConfigsResource {
-            resource_type: TOPIC_RESOURCE,
-            resource_name: topic.name.clone(),
-            configs: topic.configs.iter().map(set).collect(),
-        }],
-        validate_only: false,
-    };
-    let attempt = async |client: &mut Client| {
-        let response = client.connection(Target::Any).await?.call(&request).await?;
-        let mut results = response.responses.iter();
-        results.try_for_each(|it| Error::check(it.error_code, it.error_message.as_deref()))
-    };
-    client.retry("incrementalAlterConfigs", attempt).await
-}
-
-async fn add_partitions(client: &mut Client, topic: &CreatableTopic) -> Result<(), Error> {
-    let request = CreatePartitionsRequest {
-        topics: vec![CreatePartitionsTopic {
-            name: topic.name.clone(),
-            count: topic.num_partitions,
-            assignments: None,
-        }],
-        timeout_ms: TIMEOUT_MS,
-        validate_only: false,
-    };
-    let exists = ErrorCode::InvalidPartitions;
-    controller::change(client, "createPartitions", exists, &request, |response| {
-        let mut results = response.results.iter();
-        results.try_for_each(|it| Error::check(it.error_code, it.error_message.as_deref()))
-    })
-    .await
+    let set = |it: &CreatableTopicConfig| Operation::Set.on(&it.name, it.value.as_deref());
+    let resource = configs::resource(TOPIC, &topic.name, topic.configs.iter().map(set).collect());
+    configs::alter(client, Target::Any, vec![resource], None).await
 }

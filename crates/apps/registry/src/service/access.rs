@@ -8,9 +8,8 @@ use std::time::{Duration, Instant};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use milena_client::{Client, ClientConfig, Error as KafkaError, Target};
-use milena_protocol::metadata_request::MetadataRequestTopic;
-use milena_protocol::{DescribeClusterRequest, MetadataRequest, Str};
+use milena_client::{Client, ClientConfig, Error as KafkaError, Target, metadata_request};
+use milena_protocol::{DescribeClusterRequest, Str};
 use sha2::{Digest, Sha256};
 
 use super::store::failure;
@@ -212,16 +211,9 @@ async fn cluster_operations(client: &mut Client) -> Result<i32> {
 }
 
 async fn topic_operations(client: &mut Client, names: &[&str]) -> Result<Vec<(String, i32)>> {
-    let topic = |name: &&str| MetadataRequestTopic {
-        name: Some(Str::copy(name)),
-        ..Default::default()
-    };
-    let request = MetadataRequest {
-        topics: Some(names.iter().map(topic).collect()),
-        allow_auto_topic_creation: false,
-        include_topic_authorized_operations: true,
-        ..Default::default()
-    };
+    let names = Vec::from_iter(names.iter().map(|name| Str::copy(name)));
+    let mut request = metadata_request(Some(&names));
+    request.include_topic_authorized_operations = true;
     let response = client.call("metadata", Target::Any, &request).await;
     let topics = response.map_err(denial)?.topics.into_iter();
     let operations =

@@ -13,17 +13,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use milena_base::{ErrorCode, Prng, Timestamp, Uuid};
+use milena_client::configs::{self, Detail, TOPIC};
 use milena_client::consumer::list_offsets;
-use milena_client::{Client, ClientConfig, Error, Target, now_millis};
-use milena_protocol::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use milena_protocol::describe_configs_request::DescribeConfigsResource;
+use milena_client::{Client, ClientConfig, Error, Target, metadata_request, now_millis, topics};
 use milena_protocol::fetch_request::{FetchPartition, FetchTopic};
-use milena_protocol::metadata_request::MetadataRequestTopic;
 use milena_protocol::produce_request::{PartitionProduceData, TopicProduceData};
-use milena_protocol::{
-    CreateTopicsRequest, DescribeConfigsRequest, DescribeGroupsRequest, FetchRequest,
-    MetadataRequest, ProduceRequest, Records, Str,
-};
+use milena_protocol::{DescribeGroupsRequest, FetchRequest, ProduceRequest, Records, Str};
 use milena_records::{BatchBuilder, Codec, Compression, NewRecord};
 use tokio::time::Instant;
 
@@ -38,7 +33,6 @@ pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const BATCH_BYTES_MAX: i32 = 8 << 20;
 const BROKER_WAIT_MS: i32 = 3000;
 const METADATA_LIFETIME: Duration = Duration::from_secs(5);
-const TOPIC_RESOURCE: i8 = 2;
 
 pub fn random() -> u64 {
     RandomState::new().hash_one(0)
@@ -102,14 +96,7 @@ impl Topic {
 
     /// One broker's metadata can be behind, while another node has already acknowledged the first write.
     async fn confirm_absence(&mut self) -> Result<(), Error> {
-        let request = MetadataRequest {
-            topics: Some(vec![MetadataRequestTopic {
-                name: Some(self.name.clone()),
-                ..Default::default()
-            }]),
-            allow_auto_topic_creation: false,
-            ..Default::default()
-        };
+        let request = metadata_request(Some(std::slice::from_ref(&self.name)));
         let brokers: Vec<i32> = self.client.nodes().keys().copied().collect();
         let deadline = Instant::now() + Duration::from_secs(1);
         let connections = self.client.connections(&brokers, deadline).await;
@@ -216,31 +203,16 @@ impl Topic {
     pub async fn create(&mut self, desired_replicas: i16) -> Result<(), Error> {
         let brokers = self.client.nodes().len().clamp(1, i16::MAX as usize);
         let replicas = desired_replicas.min(brokers as i16);
-        let config = |name: &'static str, value: String| CreatableTopicConfig {
-            name: name.into(),
-            value: Some(value.into()),
-        };
-        let request = CreateTopicsRequest {
-            topics: vec![CreatableTopic {
-                name: self.name.clone(),
-                num_partitions: 1,
-                replication_factor: replicas,
-                configs: vec![
-                    config("cleanup.policy", "compact".into()),
-                    config("max.message.bytes", BATCH_BYTES_MAX.to_string()),
-                    config(
-                        "min.insync.replicas",
-                        (replicas - 1).clamp(1, 2).to_string(),
-                    ),
-                    config("unclean.leader.election.enable", "false".into()),
-                ],
-                ..Default::default()
-            }],
-            timeout_ms: BROKER_WAIT_MS,
-            ..Default::default()
-        };
-        let connection = self.client.connection(Target::Controller).await?;
-        let result = only(connection.call(&request).await?.topics)?;
+        let min_isr = (replicas - 1).clamp(1, 2).to_string();
+        let configs = [
+            ("cleanup.policy", "compact"),
+            ("max.message.bytes", &BATCH_BYTES_MAX.to_string()),
+            ("min.insync.replicas", &min_isr),
+            ("unclean.leader.election.enable", "false"),
+        ];
+        let new = [topics::new_topic(&self.name, 1, replicas, &configs)];
+        let results = topics::create_once(&mut self.client, &new, BROKER_WAIT_MS, false).await?;
+        let result = only(results)?;
         if result.error_code != ErrorCode::TopicAlreadyExists.code() {
             Error::check(result.error_code, result.error_message.as_deref())?;
             tracing::info!(
@@ -262,16 +234,9 @@ impl Topic {
         if self.find().await?.is_none() {
             return Ok(None);
         }
-        let request = DescribeConfigsRequest {
-            resources: vec![DescribeConfigsResource {
-                resource_type: TOPIC_RESOURCE,
-                resource_name: self.name.clone(),
-                configuration_keys: Some(vec!["cleanup.policy".into()]),
-            }],
-            ..Default::default()
-        };
-        let connection = self.client.connection(Target::Any).await?;
-        let result = only(connection.call(&request).await?.results)?;
+        let (names, keys) = ([self.name.clone()], ["cleanup.policy"]);
+        let request = configs::describe_request(TOPIC, &names, Some(&keys), Detail::Value);
+        let result = only(self.client.call_once(Target::Any, &request).await?.results)?;
         Error::check(result.error_code, result.error_message.as_deref())?;
         let is_compact = only(result.configs)?.value.as_deref() == Some("compact");
         let reason = format!(

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use milena_base::ErrorCode;
-use milena_client::{Client, Error, Target};
-use milena_protocol::elect_leaders_request::TopicPartitions;
+use milena_admin::reassignments::elect_leaders;
+use milena_base::{ErrorCode, TopicPartition};
+use milena_client::{Client, Error};
+use milena_protocol::ElectLeadersResponse;
 use milena_protocol::elect_leaders_response::PartitionResult;
-use milena_protocol::{ElectLeadersRequest, ElectLeadersResponse, Str};
 
 use crate::shared::connect;
 use crate::shared::exceptions::exception;
@@ -207,32 +207,9 @@ async fn elect(
     election_type: i8,
     partitions: Option<&PartitionSet>,
 ) -> Result<ElectLeadersResponse, Error> {
-    let topic_partitions = partitions.map(|selected| {
-        let mut topics: Vec<TopicPartitions> = Vec::new();
-        for (topic, partition) in selected {
-            match topics.last_mut().filter(|t| t.topic.as_str() == topic) {
-                Some(last) => last.partitions.push(*partition),
-                None => topics.push(TopicPartitions {
-                    topic: Str::copy(topic),
-                    partitions: vec![*partition],
-                }),
-            }
-        }
-        topics
-    });
-    let request = ElectLeadersRequest {
-        election_type,
-        topic_partitions,
-        timeout_ms: client.config().request_timeout.as_millis() as i32,
-    };
-    client
-        .retry("electLeaders", async |client: &mut Client| {
-            let connection = client.connection(Target::Controller).await?;
-            let response = connection.call(&request).await?;
-            Error::check(response.error_code, None)?;
-            Ok(response)
-        })
-        .await
+    let key = |(topic, index): &(String, i32)| TopicPartition::new(topic, *index);
+    let partitions = partitions.map(|selected| Vec::from_iter(selected.iter().map(key)));
+    elect_leaders(&mut client, election_type, partitions.as_deref()).await
 }
 
 fn report(response: &ElectLeadersResponse, name: &str) -> Result<i32, Stop> {

@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use milena_base::ErrorCode;
-use milena_client::{Client, Error, Target};
-use milena_protocol::DescribeLogDirsRequest;
+use milena_admin::reassignments::describe_dirs;
+use milena_base::{BrokerId, ErrorCode};
+use milena_client::{Client, Error};
 use milena_protocol::describe_log_dirs_response::DescribeLogDirsResult;
 use serde_json::Value;
 
@@ -90,9 +90,7 @@ async fn describe(
 ) -> Result<(), String> {
     let error_text = |error: Error| output::with_exception(&error);
     let cluster = client
-        .retry("listNodes", async |client: &mut Client| {
-            client.describe_cluster(false).await
-        })
+        .cluster("listNodes", false)
         .await
         .map_err(error_text)?;
     let known: BTreeSet<i32> = cluster
@@ -115,14 +113,8 @@ async fn describe(
     };
     out("Querying brokers for log directories information\n");
     let mut found = BTreeMap::new();
-    let request = DescribeLogDirsRequest { topics: None };
     for broker in &requested {
-        let call = client.retry("describeLogDirs", async |client: &mut Client| {
-            let connection = client.connection(Target::Node(*broker)).await?;
-            let response = connection.call(&request).await?;
-            Error::check(response.error_code, None)?;
-            Ok(response.results)
-        });
+        let call = describe_dirs(&mut client, "describeLogDirs", BrokerId(*broker));
         found.insert(*broker, call.await.map_err(error_text)?);
     }
     out(format_args!(

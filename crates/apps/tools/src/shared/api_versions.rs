@@ -10,8 +10,7 @@ use crate::shared::output::out;
 /// Shows the versions of every broker, or of every controller if the client is connected to controllers.
 pub(crate) async fn show(mut client: Client) -> Result<(), Error> {
     if client.config().controllers {
-        let describe = async |client: &mut Client| client.describe_cluster(false).await;
-        client.retry("listNodes", describe).await?;
+        client.cluster("listNodes", false).await?;
     } else {
         drop(client.metadata("findAllBrokers", Some(&[])).await?);
     }

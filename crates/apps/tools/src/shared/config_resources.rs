@@ -1,17 +1,10 @@
 //! Requests for configs of resources.
 
+use milena_client::configs::{self, Detail, set_or_delete};
 use milena_client::{Client, Error, Target};
 use milena_metadata::ConfigResource;
-use milena_protocol::describe_configs_request::DescribeConfigsResource;
 use milena_protocol::describe_configs_response::DescribeConfigsResourceResult;
-use milena_protocol::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
-use milena_protocol::{
-    DescribeConfigsRequest, IncrementalAlterConfigsRequest, ListConfigResourcesRequest,
-    ListGroupsRequest, Str,
-};
-
-const SET: i8 = 0;
-const DELETE: i8 = 1;
+use milena_protocol::{ListConfigResourcesRequest, ListGroupsRequest};
 
 /// The code of a resource type; `None` for entities that are not config resources (users, clients, ips).
 pub fn kind_of(entity_type: &str) -> Option<i8> {
@@ -31,14 +24,9 @@ async fn target(client: &mut Client, kind: i8, name: &str) -> Result<Target, Err
     let Some(id) = name.parse().ok().filter(|_| is_broker) else {
         return Ok(Target::Any);
     };
-    client
-        .retry("describeCluster", async |client: &mut Client| {
-            if client.nodes().contains_key(&id) {
-                return Ok(());
-            }
-            client.describe_cluster(false).await.map(drop)
-        })
-        .await?;
+    if !client.nodes().contains_key(&id) {
+        client.cluster("describeCluster", false).await?;
+    }
     Ok(Target::Node(id))
 }
 
@@ -49,23 +37,7 @@ pub async fn describe(
     name: &str,
 ) -> Result<Vec<DescribeConfigsResourceResult>, Error> {
     let target = target(client, kind, name).await?;
-    let request = DescribeConfigsRequest {
-        resources: vec![DescribeConfigsResource {
-            resource_type: kind,
-            resource_name: Str::copy(name),
-            configuration_keys: None,
-        }],
-        include_synonyms: true,
-        ..DescribeConfigsRequest::default()
-    };
-    let response = client.call("describeConfigs", target, &request).await?;
-    let mut configs = Vec::new();
-    for result in response.results {
-        Error::check(result.error_code, result.error_message.as_deref())?;
-        configs.extend(result.configs);
-    }
-    configs.sort_by(|a, b| a.name.cmp(&b.name));
-    Ok(configs)
+    configs::describe(client, target, kind, name, Detail::Synonyms).await
 }
 
 /// Sets and removes configs of a resource.
@@ -76,32 +48,13 @@ pub async fn alter<'a>(
     set: impl IntoIterator<Item = (&'a str, &'a str)>,
     delete: impl IntoIterator<Item = &'a str>,
 ) -> Result<(), Error> {
-    let op = |key: &str, config_operation, value: Option<&str>| AlterableConfig {
-        name: Str::copy(key),
-        config_operation,
-        value: value.map(Str::copy),
-    };
-    let set = set
-        .into_iter()
-        .map(|(key, value)| op(key, SET, Some(value)));
-    let delete = delete.into_iter().map(|key| op(key, DELETE, None));
-    let configs: Vec<AlterableConfig> = set.chain(delete).collect();
+    let set = set.into_iter().map(|(key, value)| (key, Some(value)));
+    let changes = set.chain(delete.into_iter().map(|key| (key, None)));
+    let changes = changes.map(|(key, value)| set_or_delete(key, value));
+    let resources = vec![configs::resource(kind, name, changes.collect())];
     let target = target(client, kind, name).await?;
-    let request = IncrementalAlterConfigsRequest {
-        resources: vec![AlterConfigsResource {
-            resource_type: kind,
-            resource_name: Str::copy(name),
-            configs,
-        }],
-        validate_only: false,
-    };
-    let response = client
-        .call("incrementalAlterConfigs", target, &request)
-        .await?;
-    response
-        .responses
-        .iter()
-        .try_for_each(|r| Error::check(r.error_code, r.error_message.as_deref()))
+    let failures = configs::alter_each(client, target, resources, false).await?;
+    failures.into_iter().try_for_each(|(_, error)| Err(error))
 }
 
 /// The names of all resources of a type that have configs.
@@ -130,11 +83,7 @@ pub async fn names(client: &mut Client, kind: i8) -> Result<Vec<String>, Error> 
                 .collect()
         }
         ConfigResource::BROKER | ConfigResource::BROKER_LOGGER => {
-            client
-                .retry("describeCluster", async |client: &mut Client| {
-                    client.describe_cluster(false).await.map(drop)
-                })
-                .await?;
+            client.cluster("describeCluster", false).await?;
             client.nodes().keys().map(i32::to_string).collect()
         }
         ConfigResource::GROUP => {
@@ -150,11 +99,7 @@ pub async fn names(client: &mut Client, kind: i8) -> Result<Vec<String>, Error> 
 }
 
 async fn groups(client: &mut Client) -> Result<Vec<String>, Error> {
-    client
-        .retry("listGroups", async |client: &mut Client| {
-            client.describe_cluster(false).await.map(drop)
-        })
-        .await?;
+    client.cluster("listGroups", false).await?;
     let ids: Vec<i32> = client.nodes().keys().copied().collect();
     let mut names = Vec::new();
     for id in ids {

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use milena_client::consumer::TopicPartition;
+use milena_client::offsets::delete_records;
 use milena_client::{Client, Error, Target};
-use milena_protocol::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
-use milena_protocol::{DeleteRecordsRequest, Str};
+use milena_protocol::Str;
 
 use crate::shared::offsets::check_exists;
 
@@ -65,7 +65,7 @@ async fn try_delete(
         return Ok(());
     }
     client.metadata_once(Some(&topics), false).await?;
-    let mut by_leader: BTreeMap<i32, BTreeMap<Str, Vec<DeleteRecordsPartition>>> = BTreeMap::new();
+    let mut by_leader: BTreeMap<_, Vec<_>> = BTreeMap::new();
     let mut retriable_error = None;
     for ((topic, partition_index), offset) in pending {
         let partitions = client.topic(&topic).map(|topic| &topic.partitions);
@@ -76,35 +76,17 @@ async fn try_delete(
                 retriable_error = Some(Error::NotKnown(reason));
             }
             Some(leader) => {
-                let topics = by_leader.entry(leader.node).or_default();
-                topics
-                    .entry(topic)
-                    .or_default()
-                    .push(DeleteRecordsPartition {
-                        partition_index,
-                        offset,
-                    });
+                let offsets = by_leader.entry(leader.node).or_default();
+                offsets.push(((topic, partition_index), offset));
             }
         }
     }
-    for (leader, topics) in by_leader {
-        let topics = topics.into_iter();
-        let request = DeleteRecordsRequest {
-            topics: topics
-                .map(|(name, partitions)| DeleteRecordsTopic { name, partitions })
-                .collect(),
-            timeout_ms: client.config().request_timeout.as_millis() as i32,
-        };
-        let connection = client.connection(Target::Node(leader)).await?;
-        let response = connection.call(&request).await?;
-        for topic in &response.topics {
-            for partition in &topic.partitions {
-                let tp = (topic.name.detached(), partition.partition_index);
-                match Error::check(partition.error_code, None) {
-                    Err(error) if error.is_retriable() => retriable_error = Some(error),
-                    Err(error) => drop(results.insert(tp, Err(error))),
-                    Ok(()) => drop(results.insert(tp, Ok(partition.low_watermark))),
-                }
+    for (leader, offsets) in by_leader {
+        let (leader, timeout_ms) = (Target::Node(leader), client.request_timeout_ms());
+        for (tp, result) in delete_records(client, leader, &offsets, timeout_ms).await? {
+            match result {
+                Err(error) if error.is_retriable() => retriable_error = Some(error),
+                result => drop(results.insert(tp, result)),
             }
         }
     }

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use milena_base::ErrorCode;
 use milena_base::list_offsets::version_min;
 use milena_client::consumer::TopicPartition;
+use milena_client::offsets::{self, Lookup};
 use milena_client::{Client, Error, Target};
-use milena_protocol::list_offsets_request::ListOffsetsPartition;
-use milena_protocol::{ApiKey, ListOffsetsRequest, Str};
+use milena_protocol::{ApiKey, Str};
 
 /// The offset (−1: none) or the error of each partition.
 pub type ListedOffsets = BTreeMap<TopicPartition, Result<i64, Error>>;
@@ -59,24 +59,18 @@ async fn try_list_offsets(
     }
     client.metadata_once(Some(&topics), false).await?;
     let mut retriable_error = None;
-    let mut by_leader: BTreeMap<i32, BTreeMap<Str, Vec<ListOffsetsPartition>>> = BTreeMap::new();
+    let mut by_leader: BTreeMap<_, Vec<Lookup>> = BTreeMap::new();
     for (tp, timestamp) in requested {
         match leader(client, tp) {
-            Ok(leader) => by_leader
-                .entry(leader)
-                .or_default()
-                .entry(tp.0.clone())
-                .or_default()
-                .push(ListOffsetsPartition {
-                    partition_index: tp.1,
-                    current_leader_epoch: -1,
-                    timestamp: *timestamp,
-                }),
+            Ok(leader) => {
+                let lookups = by_leader.entry(leader).or_default();
+                lookups.push(((*tp).clone(), *timestamp, -1));
+            }
             Err(error) => retriable_error = Some(error),
         }
     }
-    for (leader, topics) in by_leader {
-        if let Some(error) = query_leader(client, leader, topics, found).await? {
+    for (leader, lookups) in by_leader {
+        if let Some(error) = query_leader(client, leader, lookups, found).await? {
             retriable_error = Some(error);
         }
     }
@@ -94,47 +88,28 @@ fn leader(client: &Client, (topic, partition): &TopicPartition) -> Result<i32, E
 async fn query_leader(
     client: &mut Client,
     leader: i32,
-    mut topics: BTreeMap<Str, Vec<ListOffsetsPartition>>,
+    mut lookups: Vec<Lookup>,
     found: &mut ListedOffsets,
 ) -> Result<Option<Error>, Error> {
     let connection = client.connection(Target::Node(leader)).await?;
     let version = connection.version(ApiKey::ListOffsets).unwrap_or(0);
-    for (name, partitions) in &mut topics {
-        partitions.retain(|partition| {
-            let is_supported = version_min(partition.timestamp) <= version;
-            if !is_supported {
-                let what = format!("ListOffsets with the time {}", partition.timestamp);
-                let peer = connection.peer().to_owned();
-                let tp = (name.clone(), partition.partition_index);
-                found.insert(
-                    tp,
-                    Err(Error::Unsupported {
-                        peer,
-                        description: what,
-                    }),
-                );
-            }
-            is_supported
-        });
-    }
-    topics.retain(|_, partitions| !partitions.is_empty());
-    if topics.is_empty() {
+    lookups.retain(|(tp, timestamp, _)| {
+        let is_supported = version_min(*timestamp) <= version;
+        if !is_supported {
+            let description = format!("ListOffsets with the time {timestamp}");
+            let peer = connection.peer().to_owned();
+            found.insert(tp.clone(), Err(Error::Unsupported { peer, description }));
+        }
+        is_supported
+    });
+    if lookups.is_empty() {
         return Ok(None);
     }
-    let request = ListOffsetsRequest {
-        timeout_ms: client.config().request_timeout.as_millis() as i32,
-        ..ListOffsetsRequest::for_consumer(topics)
-    };
-    let response = connection.call(&request).await?;
-    let mut retriable_error = None;
-    for topic in &response.topics {
-        for partition in &topic.partitions {
-            let tp = (topic.name.detached(), partition.partition_index);
-            match Error::check(partition.error_code, None) {
-                Err(error) if error.is_retriable() => retriable_error = Some(error),
-                Err(error) => drop(found.insert(tp, Err(error))),
-                Ok(()) => drop(found.insert(tp, Ok(partition.offset))),
-            }
+    let (mut retriable_error, timeout_ms) = (None, client.request_timeout_ms());
+    for (tp, result) in offsets::list(&connection, &lookups, false, timeout_ms).await? {
+        match result {
+            Err(error) if error.is_retriable() => retriable_error = Some(error),
+            result => drop(found.insert(tp, result.map(|(offset, _)| offset))),
         }
     }
     Ok(retriable_error)

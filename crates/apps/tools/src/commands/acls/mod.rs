@@ -7,11 +7,9 @@ use std::collections::BTreeSet;
 use std::fmt::Display;
 
 use milena_base::acl::{AclOperation, PatternType, Permission, ResourceType};
+use milena_client::acls::{self, Acl, Filter};
 use milena_client::{Client, Error, Target};
-use milena_protocol::create_acls_request::AclCreation;
-use milena_protocol::delete_acls_request::DeleteAclsFilter;
-use milena_protocol::describe_acls_response::{AclDescription, DescribeAclsResource};
-use milena_protocol::{CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest, Str};
+use milena_protocol::Str;
 
 use crate::shared::connect;
 use crate::shared::options::{Options, principals};
@@ -111,24 +109,8 @@ async fn add(mut client: Client, acls: Acls) -> Result<(), Error> {
         if let Some(warning) = milena_auth::pattern_warning(pattern.pattern_type, &pattern.name) {
             output::log("WARN", warning, "kafka-acls");
         }
-        let creation = |entry: &Entry| AclCreation {
-            resource_type: pattern.resource_type.code(),
-            resource_name: Str::copy(&pattern.name),
-            resource_pattern_type: pattern.pattern_type.code(),
-            principal: Str::copy(&entry.principal),
-            host: Str::copy(&entry.host),
-            operation: entry.operation.code(),
-            permission_type: entry.permission.code(),
-        };
-        let request = CreateAclsRequest {
-            creations: entries.iter().map(creation).collect(),
-        };
-        let response = client
-            .call("createAcls", Target::Controller, &request)
-            .await?;
-        for result in response.results {
-            Error::check(result.error_code, result.error_message.as_deref())?;
-        }
+        let created = Vec::from_iter(entries.iter().map(|entry| to_acl(&pattern, entry)));
+        acls::create(&mut client, Target::Controller, &created).await?;
     }
     Ok(())
 }
@@ -156,34 +138,13 @@ fn confirm_removal(pattern: &Pattern, entries: &BTreeSet<Entry>) -> Result<bool,
 
 async fn remove(mut client: Client, acls: Acls) -> Result<(), Error> {
     for (pattern, entries) in acls {
-        let filter = |entry: Option<&Entry>| DeleteAclsFilter {
-            resource_type_filter: pattern.resource_type.code(),
-            resource_name_filter: Some(Str::copy(&pattern.name)),
-            pattern_type_filter: pattern.pattern_type.code(),
-            principal_filter: entry.map(|entry| Str::copy(&entry.principal)),
-            host_filter: entry.map(|entry| Str::copy(&entry.host)),
-            operation: entry
-                .map_or(AclOperation::Any, |entry| entry.operation)
-                .code(),
-            permission_type: entry
-                .map_or(Permission::Any, |entry| entry.permission)
-                .code(),
-        };
+        let filter = |entry| to_acl(&pattern, entry).filter();
         let filters = if entries.is_empty() {
-            vec![filter(None)]
+            vec![resource_filter(&pattern)]
         } else {
-            entries.iter().map(|entry| filter(Some(entry))).collect()
+            entries.iter().map(filter).collect()
         };
-        let request = DeleteAclsRequest { filters };
-        let response = client
-            .call("deleteAcls", Target::Controller, &request)
-            .await?;
-        for result in response.filter_results {
-            Error::check(result.error_code, result.error_message.as_deref())?;
-            for acl in result.matching_acls {
-                Error::check(acl.error_code, acl.error_message.as_deref())?;
-            }
-        }
+        acls::delete(&mut client, Target::Controller, filters).await?;
     }
     Ok(())
 }
@@ -230,39 +191,46 @@ async fn find(mut client: Client, patterns: BTreeSet<Pattern>) -> Result<Acls, E
 }
 
 async fn describe(client: &mut Client, pattern: Option<&Pattern>) -> Result<Acls, Error> {
-    let request = DescribeAclsRequest {
-        resource_type_filter: pattern
-            .map_or(ResourceType::Any, |p| p.resource_type)
-            .code(),
-        resource_name_filter: pattern.map(|pattern| Str::copy(&pattern.name)),
-        pattern_type_filter: pattern.map_or(PatternType::Any, |p| p.pattern_type).code(),
-        principal_filter: None,
-        host_filter: None,
-        operation: AclOperation::Any.code(),
-        permission_type: Permission::Any.code(),
-    };
-    let response = client.call("describeAcls", Target::Any, &request).await?;
-    Error::check(response.error_code, response.error_message.as_deref())?;
     let mut found = Acls::new();
-    for resource in response.resources {
-        if let Some(pattern) = pattern_of(&resource) {
-            let entries = resource.acls.iter().filter_map(entry_of);
-            found.insert(pattern, entries.collect());
+    for acl in acls::describe(client, pattern.map_or_else(acls::any, resource_filter)).await? {
+        if let Some(pattern) = pattern_of(&acl) {
+            found.entry(pattern).or_default().extend(entry_of(&acl));
         }
     }
     Ok(found)
 }
 
+fn resource_filter(pattern: &Pattern) -> Filter {
+    Filter {
+        resource_type_filter: pattern.resource_type.code(),
+        resource_name_filter: Some(Str::copy(&pattern.name)),
+        pattern_type_filter: pattern.pattern_type.code(),
+        ..acls::any()
+    }
+}
+
+fn to_acl(pattern: &Pattern, entry: &Entry) -> Acl {
+    Acl {
+        resource_type: pattern.resource_type.code(),
+        resource_name: Str::copy(&pattern.name),
+        pattern_type: pattern.pattern_type.code(),
+        principal: Str::copy(&entry.principal),
+        host: Str::copy(&entry.host),
+        operation: entry.operation.code(),
+        permission_type: entry.permission.code(),
+    }
+}
+
 /// `None` if the type is unknown here: a later Kafka may have added it.
-fn pattern_of(resource: &DescribeAclsResource) -> Option<Pattern> {
+fn pattern_of(acl: &Acl) -> Option<Pattern> {
     Some(Pattern {
-        resource_type: ResourceType::from_code(resource.resource_type)?,
-        name: resource.resource_name.to_string(),
-        pattern_type: PatternType::from_code(resource.pattern_type)?,
+        resource_type: ResourceType::from_code(acl.resource_type)?,
+        name: acl.resource_name.to_string(),
+        pattern_type: PatternType::from_code(acl.pattern_type)?,
     })
 }
 
-fn entry_of(acl: &AclDescription) -> Option<Entry> {
+fn entry_of(acl: &Acl) -> Option<Entry> {
     Some(Entry {
         principal: acl.principal.to_string(),
         host: acl.host.to_string(),

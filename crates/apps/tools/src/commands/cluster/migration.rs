@@ -3,8 +3,9 @@
 
 use std::time::Duration;
 
+use milena_admin::controller;
 use milena_base::ErrorCode;
-use milena_client::{Client, Error, Target};
+use milena_client::{Client, Error};
 use milena_metadata::{
     ConfigResource, ELR_VERSION, GROUP_VERSION, MetadataVersion, SHARE_VERSION, STREAMS_VERSION,
     TRANSACTION_VERSION, feature,
@@ -55,7 +56,7 @@ async fn upgrade_feature(client: &mut Client, name: &'static str) -> Result<(), 
     let version = MetadataVersion::LATEST_PRODUCTION;
     let level = feature(name).map_or(0, |feature| feature.default_level(version));
     let request = UpdateFeaturesRequest {
-        timeout_ms: client.config().request_timeout.as_millis() as i32,
+        timeout_ms: client.request_timeout_ms(),
         feature_updates: vec![FeatureUpdateKey {
             feature: Str::from_static(name),
             max_version_level: level,
@@ -66,9 +67,7 @@ async fn upgrade_feature(client: &mut Client, name: &'static str) -> Result<(), 
     };
     let mut tries = 0;
     loop {
-        let result = client.retry("updateFeatures", async |client: &mut Client| {
-            let connection = client.connection(Target::Controller).await?;
-            let response = connection.call(&request).await?;
+        let result = controller::call(client, "updateFeatures", &request, |response| {
             Error::check(response.error_code, response.error_message.as_deref())?;
             let mut results = response.results.iter();
             results.try_for_each(|r| Error::check(r.error_code, r.error_message.as_deref()))

@@ -130,8 +130,7 @@ fn run(parsed: &Parsed) -> Result<i32, String> {
 }
 
 async fn cluster_id(mut client: Client) -> Result<(), Error> {
-    let describe = async |client: &mut Client| client.describe_cluster(false).await;
-    let cluster = client.retry("describeCluster", describe).await?;
+    let cluster = client.cluster("describeCluster", false).await?;
     out(format_args!("Cluster ID: {}\n", cluster.cluster_id));
     Ok(())
 }
@@ -149,8 +148,7 @@ fn print_unregistered(node: &str, id: i32, result: Result<(), Error>) -> Result<
 }
 
 async fn endpoints(mut client: Client, fenced: bool) -> Result<(), Error> {
-    let describe = async |client: &mut Client| client.describe_cluster(fenced).await;
-    let cluster = client.retry("listNodes", describe).await?;
+    let cluster = client.cluster("listNodes", fenced).await?;
     out(table(&cluster.brokers, client.config().controllers));
     Ok(())
 }

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use milena_admin::Snapshot;
 use milena_admin::snapshot::Quorum;
 use milena_client::{Address, Client, ClientConfig, Connection, Error, port_mismatch};
-use milena_protocol::Request;
 use milena_protocol::describe_transactions_response::TransactionState;
+use milena_protocol::{DescribeTransactionsRequest, ListTransactionsRequest, Request};
 use tokio::net::lookup_host;
 use tokio::task::JoinSet;
 use tokio::time::{Duration, Instant, timeout_at};
@@ -80,6 +80,25 @@ pub async fn call<R: Request>(
             connection.peer()
         )),
     }
+}
+
+/// Describes the transactions that a coordinator lists for this request.
+pub async fn describe_transactions(
+    connection: &Connection,
+    request: &ListTransactionsRequest,
+    deadline: Instant,
+) -> Probed<Vec<TransactionState>> {
+    let listed = call(connection, request, deadline).await?;
+    Error::check(listed.error_code, None).map_err(|error| error.to_string())?;
+    if listed.transaction_states.is_empty() {
+        return Ok(Vec::new());
+    }
+    let ids = listed.transaction_states.into_iter();
+    let request = DescribeTransactionsRequest {
+        transactional_ids: ids.map(|state| state.transactional_id).collect(),
+    };
+    let described = call(connection, &request, deadline).await?;
+    Ok(described.transaction_states)
 }
 
 /// Takes a snapshot through the first bootstrap address that responds, and returns that address too.

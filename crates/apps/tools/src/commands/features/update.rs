@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use milena_client::{Client, Error, Target};
+use milena_admin::controller;
+use milena_client::{Client, Error};
 use milena_metadata::{FEATURES, METADATA_VERSION};
 use milena_protocol::update_features_request::FeatureUpdateKey;
 use milena_protocol::{Str, UpdateFeaturesRequest};
@@ -149,11 +150,8 @@ fn explicit_levels(parsed: &Parsed) -> Result<BTreeMap<String, i16>, String> {
 
 /// Sends the update and prints the result of each feature.
 pub async fn run(mut client: Client, update: &Update) -> Result<(), String> {
-    let timeout_ms = client.config().request_timeout.as_millis() as i32;
-    let request = update.request(timeout_ms);
-    let call = client.retry("updateFeatures", async |client: &mut Client| {
-        let connection = client.connection(Target::Controller).await?;
-        let response = connection.call(&request).await?;
+    let request = update.request(client.request_timeout_ms());
+    let call = controller::call(&mut client, "updateFeatures", &request, |response| {
         Error::check(response.error_code, response.error_message.as_deref())?;
         let per_feature = response.results.iter().map(|result| {
             let failure = Error::check(result.error_code, result.error_message.as_deref()).err();

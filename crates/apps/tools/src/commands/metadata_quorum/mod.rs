@@ -3,10 +3,10 @@
 mod controller;
 pub(crate) mod report;
 
-use milena_admin::controller::unregister_controller;
+use milena_admin::controller::{change, unregister_controller};
 use milena_admin::quorum;
 use milena_base::{ErrorCode, Uuid};
-use milena_client::{Client, Error, Target};
+use milena_client::{Client, Error};
 use milena_protocol::{AddRaftVoterRequest, DescribeQuorumResponse};
 
 use self::controller::NewController;
@@ -127,11 +127,7 @@ async fn describe(mut client: Client, parsed: &Parsed) -> Result<(), Error> {
         out(report::replication(&quorum, human.then_some(now)).map_err(Error::Config)?);
         return Ok(());
     }
-    let cluster = client
-        .retry("describeCluster", async |client: &mut Client| {
-            client.describe_cluster(false).await
-        })
-        .await?;
+    let cluster = client.cluster("describeCluster", false).await?;
     let quorum = describe_quorum(client).await?;
     out(report::status(&cluster.cluster_id, &quorum).map_err(Error::Config)?);
     Ok(())
@@ -152,13 +148,11 @@ async fn add(mut client: Client, controller: &NewController, dry_run: bool) -> R
             listeners: controller.listeners.clone(),
             ..Default::default()
         };
-        let call = async |client: &mut Client| {
-            let connection = client.connection(Target::Controller).await?;
-            let response = connection.call(&request).await?;
+        let exists = ErrorCode::DuplicateVoter;
+        let added = change(&mut client, "addRaftVoter", exists, &request, |response| {
             Error::check(response.error_code, response.error_message.as_deref())
-        };
-        let already_applied = ErrorCode::DuplicateVoter;
-        client.change("addRaftVoter", already_applied, call).await?;
+        });
+        added.await?;
     }
     let verb = if dry_run {
         "DRY RUN of adding"

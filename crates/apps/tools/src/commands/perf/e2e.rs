@@ -6,16 +6,15 @@ use std::time::{Duration, Instant};
 use milena_base::list_offsets::LATEST;
 use milena_client::consumer::{ConsumerConfig, Start, Subscription, TopicPartition};
 use milena_client::producer::{ProducerConfig, Record};
-use milena_client::{Client, ClientConfig, Consumer, Error, Producer};
+use milena_client::{Client, ClientConfig, Consumer, Error, Producer, topics};
 use milena_protocol::Str;
-use milena_protocol::create_topics_request::CreatableTopic;
 
 use super::stats::percentile;
 use super::to_stop;
 use crate::shared::connect::{self, Properties};
+use crate::shared::offsets;
 use crate::shared::options::{HELP, Options, Spec, VERSION, value};
 use crate::shared::output::{self, Stop, out};
-use crate::shared::{offsets, topics};
 
 const POLL_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -217,13 +216,9 @@ async fn start_positions(
         out(format_args!(
             "Topic \"{topic}\" does not exist. Will create topic with 1 partition(s) and replication factor = 1\n"
         ));
-        let new = CreatableTopic {
-            name: topic.clone(),
-            num_partitions: 1,
-            replication_factor: 1,
-            ..CreatableTopic::default()
-        };
-        topics::create_topic(client, new).await.map_err(to_stop)?;
+        let new = topics::new_topic(topic, 1, 1, &[]);
+        let created = topics::create(client, &new, client.request_timeout_ms()).await;
+        created.map_err(to_stop)?;
         partitions = vec![0];
     }
     let requested = partitions.into_iter();

@@ -6,22 +6,20 @@ use std::time::Duration;
 
 use milena_client::consumer::TopicPartition;
 use milena_client::share::{AckResult, Acknowledge, Delivery, ShareConfig};
-use milena_client::{Client, ClientConfig, ShareConsumer, Target};
-use milena_protocol::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
-use milena_protocol::{IncrementalAlterConfigsRequest, Str};
+use milena_client::{Client, ClientConfig, ShareConsumer};
+use milena_metadata::ConfigResource;
+use milena_protocol::Str;
 use tokio::time::timeout;
 
 use super::{json, to_stop};
 use crate::shared::output::{self, Stop, out};
 use crate::shared::signals::StopSignals;
 use crate::shared::subcommands::{Arg, Command, Parsed, Tool, arg};
-use crate::shared::{connect, flat};
+use crate::shared::{config_resources, connect, flat};
 
 /// How long a poll may still take after a signal.
 const LAST_POLL_TIMEOUT: Duration = Duration::from_secs(1);
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
-/// The config resource type of groups.
-const GROUP: i8 = 32;
 
 const fn flag(name: &'static str, help: &'static str) -> Arg {
     arg(name, ' ', help).long_only()
@@ -167,26 +165,9 @@ fn plan(parsed: &Parsed) -> Result<Plan, Stop> {
 }
 
 async fn set_reset(client: &mut Client, group: &Str, reset: &str) -> Result<(), Stop> {
-    let config = AlterableConfig {
-        name: Str::from("share.auto.offset.reset"),
-        config_operation: 0,
-        value: Some(Str::copy(reset)),
-    };
-    let request = IncrementalAlterConfigsRequest {
-        resources: vec![AlterConfigsResource {
-            resource_type: GROUP,
-            resource_name: group.clone(),
-            configs: vec![config],
-        }],
-        validate_only: false,
-    };
-    let call = client.call("incrementalAlterConfigs", Target::Any, &request);
-    let response = call.await.map_err(to_stop)?;
-    let mut results = response.responses.iter();
-    let checked = results.try_for_each(|entry| {
-        milena_client::Error::check(entry.error_code, entry.error_message.as_deref())
-    });
-    checked.map_err(to_stop)
+    let set = [("share.auto.offset.reset", reset)];
+    let altered = config_resources::alter(client, ConfigResource::GROUP, group, set, []).await;
+    altered.map_err(to_stop)
 }
 
 /// Each record's index in the pattern, if it differs from the index given by its offset.

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use milena_base::{ErrorCode, TopicPartition};
-use milena_client::{Client, Error, Target};
-use milena_protocol::{DescribeLogDirsRequest, Str};
+use milena_admin::reassignments::describe_dirs;
+use milena_base::{BrokerId, ErrorCode, TopicPartition};
+use milena_client::{Client, Error};
+use milena_protocol::Str;
 
 use super::placement::Candidate;
 use super::plan::Assignment;
@@ -45,11 +46,7 @@ pub async fn replicas(
 
 /// The live brokers with their racks.
 pub async fn brokers(client: &mut Client) -> Result<Vec<Candidate>, Error> {
-    let cluster = client
-        .retry("listNodes", async |client: &mut Client| {
-            client.describe_cluster(false).await
-        })
-        .await?;
+    let cluster = client.cluster("listNodes", false).await?;
     let rack = |rack: Option<Str>| rack.map(|rack| rack.to_string());
     let brokers = cluster.brokers.into_iter();
     Ok(brokers.map(|b| (b.broker_id, rack(b.rack))).collect())
@@ -58,16 +55,8 @@ pub async fn brokers(client: &mut Client) -> Result<Vec<Candidate>, Error> {
 /// The log directories of all replicas on these brokers.
 pub async fn dirs(client: &mut Client, brokers: &BTreeSet<i32>) -> Result<Dirs, Error> {
     let mut all = Dirs::new();
-    let request = DescribeLogDirsRequest { topics: None };
     for broker in brokers {
-        let found = client
-            .retry("describeReplicaLogDirs", async |client: &mut Client| {
-                let connection = client.connection(Target::Node(*broker)).await?;
-                let response = connection.call(&request).await?;
-                Error::check(response.error_code, None)?;
-                Ok(response.results)
-            })
-            .await?;
+        let found = describe_dirs(client, "describeReplicaLogDirs", BrokerId(*broker)).await?;
         for dir in found.iter().filter(|dir| dir.error_code == 0) {
             for topic in &dir.topics {
                 for partition in &topic.partitions {

@@ -3,24 +3,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
-use milena_base::Uuid;
+use milena_admin::reassignments;
+use milena_base::{TopicPartition, Uuid};
+use milena_client::configs::{self, Detail};
 use milena_client::{Client, Error, Target};
-use milena_protocol::describe_configs_request::DescribeConfigsResource;
-use milena_protocol::describe_topic_partitions_request::TopicRequest;
-use milena_protocol::list_partition_reassignments_request::ListPartitionReassignmentsTopics;
-use milena_protocol::{
-    ApiKey, DescribeConfigsRequest, DescribeTopicPartitionsRequest,
-    ListPartitionReassignmentsRequest, Str, describe_topic_partitions_request,
-};
+use milena_config::ConfigSource;
+use milena_protocol::describe_topic_partitions_request::{Cursor, TopicRequest};
+use milena_protocol::{ApiKey, DescribeTopicPartitionsRequest, Str};
 
 use super::select::matching;
 use super::{Failure, require_exists};
 use crate::shared::options::Options;
 use crate::shared::output::out;
-
-const TOPIC_RESOURCE: i8 = 2;
-/// The source of a config that has its default value (`ConfigSource.DEFAULT_CONFIG`).
-const SOURCE_DEFAULT: i8 = 5;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Topic {
@@ -160,7 +154,7 @@ async fn describe_paged(
         request
             .topics
             .retain(|topic| *topic.name >= *next.topic_name);
-        request.cursor = Some(describe_topic_partitions_request::Cursor {
+        request.cursor = Some(Cursor {
             topic_name: next.topic_name,
             partition_index: next.partition_index,
         });
@@ -204,19 +198,8 @@ fn sorted(topics: BTreeMap<String, Topic>) -> Vec<Topic> {
 }
 
 async fn add_configs(client: &mut Client, topics: &mut [Topic]) -> Result<(), Error> {
-    let resources = topics.iter().map(|topic| DescribeConfigsResource {
-        resource_type: TOPIC_RESOURCE,
-        resource_name: Str::copy(&topic.name),
-        configuration_keys: None,
-    });
-    let request = DescribeConfigsRequest {
-        resources: resources.collect(),
-        ..Default::default()
-    };
-    let response = client
-        .call("describeConfigs", Target::Any, &request)
-        .await?;
-    for result in &response.results {
+    let names = Vec::from_iter(topics.iter().map(|topic| Str::copy(&topic.name)));
+    for result in configs::describe_topics(client, &names, None, Detail::Value).await? {
         Error::check(result.error_code, result.error_message.as_deref())?;
         let topic = topics
             .iter_mut()
@@ -227,7 +210,7 @@ async fn add_configs(client: &mut Client, topics: &mut [Topic]) -> Result<(), Er
             .iter()
             .map(|config| {
                 let value = config.value.as_ref().map_or("null".into(), Str::to_string);
-                let default = config.config_source == SOURCE_DEFAULT;
+                let default = config.config_source == ConfigSource::Default.id();
                 (config.name.to_string(), value, default)
             })
             .collect();
@@ -241,31 +224,22 @@ async fn live_brokers(client: &mut Client) -> Result<BTreeSet<i32>, Error> {
 }
 
 async fn add_reassignments(client: &mut Client, topics: &mut [Topic]) -> Result<(), Error> {
-    let requested = topics.iter().map(|topic| ListPartitionReassignmentsTopics {
-        name: Str::copy(&topic.name),
-        partition_indexes: topic.partitions.iter().map(|p| p.index).collect(),
-    });
-    let request = ListPartitionReassignmentsRequest {
-        timeout_ms: client.config().request_timeout.as_millis() as i32,
-        topics: Some(requested.collect()),
-    };
+    let requested = Vec::from_iter(topics.iter().flat_map(|topic| {
+        let partitions = topic.partitions.iter();
+        partitions.map(|p| TopicPartition::new(&topic.name, p.index))
+    }));
+    let request = reassignments::list_request(client, Some(&requested));
     let call = client.call("listPartitionReassignments", Target::Controller, &request);
     let response = match call.await {
         Ok(response) => response,
         Err(Error::Unsupported { .. }) => return Ok(()),
         Err(error) => return Err(error),
     };
-    for topic in &response.topics {
-        let Some(known) = topics.iter_mut().find(|known| topic.name == known.name) else {
-            continue;
-        };
-        for ongoing in &topic.partitions {
-            let mut partitions = known.partitions.iter_mut();
-            if let Some(p) = partitions.find(|p| p.index == ongoing.partition_index) {
-                let (adding, removing) = (&ongoing.adding_replicas, &ongoing.removing_replicas);
-                p.reassignment = Some((adding.clone(), removing.clone()));
-            }
-        }
+    // A user who may not list reassignments can still describe topics.
+    let mut ongoing = reassignments::from_response(response).unwrap_or_default();
+    let partitions = topics.iter_mut().flat_map(|topic| &mut topic.partitions);
+    for (partition, key) in partitions.zip(&requested) {
+        partition.reassignment = ongoing.remove(key).map(|it| (it.adding, it.removing));
     }
     Ok(())
 }

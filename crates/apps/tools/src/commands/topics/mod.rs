@@ -7,19 +7,19 @@ mod select;
 use std::collections::BTreeMap;
 
 use milena_base::ErrorCode;
-use milena_client::{Client, Error, Target};
+use milena_client::{Client, Error, topics};
+use milena_protocol::Str;
 use milena_protocol::create_partitions_request::{
     CreatePartitionsAssignment, CreatePartitionsTopic,
 };
 use milena_protocol::create_topics_request::{
     CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig,
 };
-use milena_protocol::{CreatePartitionsRequest, Str};
 
 use crate::shared::connect;
 use crate::shared::options::Options;
 use crate::shared::output::{self, Stop, out};
-use crate::shared::topics::{create_topic, delete_by_name};
+use crate::shared::topics::delete_by_name;
 
 const LOGGER: &str = "org.apache.kafka.tools.TopicCommand";
 
@@ -114,7 +114,7 @@ async fn create(client: &mut Client, options: &Options) -> Result<(), Failure> {
     if new_topic.num_partitions == 0 || new_topic.num_partitions < -1 {
         return Err("The partitions must be greater than 0".to_string().into());
     }
-    match create_topic(client, new_topic).await {
+    match topics::create(client, &new_topic, client.request_timeout_ms()).await {
         Ok(()) => out(format_args!("Created topic {name}.\n")),
         Err(error) if exists(&error) && options.has("if-not-exists") => {}
         Err(error) => return Err(error.into()),
@@ -233,23 +233,8 @@ async fn alter(client: &mut Client, options: &Options) -> Result<(), Failure> {
             assignments: (!assigned.is_empty()).then(|| added.collect()),
         }
     });
-    let request = CreatePartitionsRequest {
-        topics: expanded.collect(),
-        timeout_ms: client.config().request_timeout.as_millis() as i32,
-        validate_only: false,
-    };
-    let add = async |client: &mut Client| {
-        let connection = client.connection(Target::Controller).await?;
-        let response = connection.call(&request).await?;
-        response
-            .results
-            .iter()
-            .try_for_each(|topic| Error::check(topic.error_code, topic.error_message.as_deref()))
-    };
-    let already_applied = ErrorCode::InvalidPartitions;
-    Ok(client
-        .change("createPartitions", already_applied, add)
-        .await?)
+    let expanded: Vec<_> = expanded.collect();
+    Ok(topics::add_partitions(client, &expanded, client.request_timeout_ms()).await?)
 }
 
 async fn delete(client: &mut Client, options: &Options) -> Result<(), Failure> {

@@ -24,11 +24,7 @@ pub(super) async fn list(
     pattern: Option<&Str>,
     producer_ids: &[i64],
 ) -> Result<Vec<Listed>, Error> {
-    let cluster = client
-        .retry("findAllBrokers", async |client: &mut Client| {
-            client.describe_cluster(false).await
-        })
-        .await?;
+    let cluster = client.cluster("findAllBrokers", false).await?;
     let request = ListTransactionsRequest {
         duration_filter: duration_ms,
         transactional_id_pattern: pattern.cloned(),

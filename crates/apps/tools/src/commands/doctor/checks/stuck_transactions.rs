@@ -5,12 +5,11 @@ use std::collections::BTreeMap;
 
 use milena_admin::Snapshot;
 use milena_admin::health::{CommandLine, Report, abbreviated, pluralize};
-use milena_client::{Connection, Error};
+use milena_protocol::ListTransactionsRequest;
 use milena_protocol::describe_transactions_response::TransactionState;
-use milena_protocol::{DescribeTransactionsRequest, ListTransactionsRequest};
 use tokio::time::{Duration, Instant, sleep};
 
-use crate::commands::doctor::cluster::{Cluster, Probed, call};
+use crate::commands::doctor::cluster::{Cluster, Probed, describe_transactions};
 use crate::commands::doctor::probe::Probe;
 use crate::shared::transactions::partitions_of;
 
@@ -50,33 +49,17 @@ async fn prepared(
     probes: &BTreeMap<i32, Probe>,
     deadline: Instant,
 ) -> Probed<Vec<TransactionState>> {
-    let mut found = Vec::new();
-    for connection in probes.values().filter_map(|it| it.connection.as_ref()) {
-        found.extend(prepared_at(connection, deadline).await?);
-    }
-    Ok(found)
-}
-
-async fn prepared_at(connection: &Connection, deadline: Instant) -> Probed<Vec<TransactionState>> {
     let request = ListTransactionsRequest {
         duration_filter: -1,
         state_filters: PREPARED.map(Into::into).into(),
         ..Default::default()
     };
-    let listed = call(connection, &request, deadline).await?;
-    Error::check(listed.error_code, None).map_err(|error| error.to_string())?;
-    if listed.transaction_states.is_empty() {
-        return Ok(Vec::new());
+    let mut found = Vec::new();
+    for connection in probes.values().filter_map(|it| it.connection.as_ref()) {
+        found.extend(describe_transactions(connection, &request, deadline).await?);
     }
-    let ids = listed.transaction_states.into_iter();
-    let request = DescribeTransactionsRequest {
-        transactional_ids: ids.map(|state| state.transactional_id).collect(),
-    };
-    let mut states = call(connection, &request, deadline)
-        .await?
-        .transaction_states;
-    states.retain(|state| PREPARED.contains(&state.transaction_state.as_str()));
-    Ok(states)
+    found.retain(|state| PREPARED.contains(&state.transaction_state.as_str()));
+    Ok(found)
 }
 
 pub fn check(cluster: &Cluster, command: CommandLine<'_>, report: &mut Report) {

@@ -5,11 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use milena_admin::Snapshot;
 use milena_admin::health::{CommandLine, Report, abbreviated, pluralize};
 use milena_base::TopicPartition;
-use milena_client::Error;
-use milena_protocol::{DescribeTransactionsRequest, ListTransactionsRequest};
+use milena_protocol::ListTransactionsRequest;
 use tokio::time::Instant;
 
-use crate::commands::doctor::cluster::{Cluster, Probed, call};
+use crate::commands::doctor::cluster::{Cluster, Probed, describe_transactions};
 use crate::commands::doctor::probe::Probe;
 use crate::shared::transactions::{OpenTransaction, hanging, partitions_of};
 
@@ -46,22 +45,7 @@ pub async fn confirm(
             .and_then(|probe| probe.connection.as_ref());
         let connection =
             connection.ok_or_else(|| format!("broker {} is unreachable", broker.id))?;
-        let listed = call(connection, &request, deadline).await?;
-        Error::check(listed.error_code, None).map_err(|error| error.to_string())?;
-        if listed.transaction_states.is_empty() {
-            continue;
-        }
-        let ids = listed
-            .transaction_states
-            .into_iter()
-            .map(|state| state.transactional_id);
-        let request = DescribeTransactionsRequest {
-            transactional_ids: ids.collect(),
-        };
-        for state in call(connection, &request, deadline)
-            .await?
-            .transaction_states
-        {
+        for state in describe_transactions(connection, &request, deadline).await? {
             expected
                 .entry(state.producer_id)
                 .or_default()

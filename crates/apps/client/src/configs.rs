@@ -1,0 +1,151 @@
+//! Admin requests that describe and alter configs.
+
+use milena_base::ErrorCode;
+use milena_protocol::describe_configs_request::DescribeConfigsResource;
+use milena_protocol::describe_configs_response::{
+    DescribeConfigsResourceResult, DescribeConfigsResult,
+};
+use milena_protocol::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use milena_protocol::{
+    DescribeConfigsRequest, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse, Str,
+};
+
+use crate::{Client, Error, Target};
+
+/// The resource type of topics.
+pub const TOPIC: i8 = 2;
+/// The resource type of brokers. The empty name stands for the cluster-wide defaults.
+pub const BROKER: i8 = 4;
+
+/// What a description has for each key. Each level includes the lower ones.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Detail {
+    Value,
+    Synonyms,
+    Documentation,
+}
+
+/// A request for `keys`, or for all configs, of resources of one type.
+pub fn describe_request(
+    kind: i8,
+    names: &[Str],
+    keys: Option<&[&'static str]>,
+    detail: Detail,
+) -> DescribeConfigsRequest {
+    let resource = |name: &Str| DescribeConfigsResource {
+        resource_type: kind,
+        resource_name: name.clone(),
+        configuration_keys: keys.map(|keys| keys.iter().copied().map(Str::from).collect()),
+    };
+    DescribeConfigsRequest {
+        resources: names.iter().map(resource).collect(),
+        include_synonyms: detail >= Detail::Synonyms,
+        include_documentation: detail >= Detail::Documentation,
+    }
+}
+
+/// Describes topics with one request. Their errors are left in the results.
+pub async fn describe_topics(
+    client: &mut Client,
+    names: &[Str],
+    keys: Option<&[&'static str]>,
+    detail: Detail,
+) -> Result<Vec<DescribeConfigsResult>, Error> {
+    let request = describe_request(TOPIC, names, keys, detail);
+    let response = client.call("describeConfigs", Target::Any, &request).await;
+    Ok(response?.results)
+}
+
+/// All configs of one resource, sorted by name.
+pub async fn describe(
+    client: &mut Client,
+    target: Target,
+    kind: i8,
+    name: &str,
+    detail: Detail,
+) -> Result<Vec<DescribeConfigsResourceResult>, Error> {
+    let request = describe_request(kind, &[Str::copy(name)], None, detail);
+    let response = client.call("describeConfigs", target, &request).await?;
+    let mut configs = Vec::new();
+    for result in response.results {
+        Error::check(result.error_code, result.error_message.as_deref())?;
+        configs.extend(result.configs);
+    }
+    configs.sort_by(|a, b| a.name.cmp(&b.name));
+    Ok(configs)
+}
+
+/// `AlterConfigOp.OpType`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Operation {
+    Set = 0,
+    Delete = 1,
+    Append = 2,
+    Subtract = 3,
+}
+
+impl Operation {
+    pub fn on(self, key: &str, value: Option<&str>) -> AlterableConfig {
+        AlterableConfig {
+            name: Str::copy(key),
+            config_operation: self as i8,
+            value: value.map(Str::copy),
+        }
+    }
+}
+
+/// Sets a key, or deletes it if there is no value.
+pub fn set_or_delete(key: &str, value: Option<&str>) -> AlterableConfig {
+    let operation = value.map_or(Operation::Delete, |_| Operation::Set);
+    operation.on(key, value)
+}
+
+/// The changes of one resource.
+pub fn resource(kind: i8, name: &str, configs: Vec<AlterableConfig>) -> AlterConfigsResource {
+    AlterConfigsResource {
+        resource_type: kind,
+        resource_name: Str::copy(name),
+        configs,
+    }
+}
+
+/// Alters configs, and also retries if a resource has a retriable error. The error `ignored` counts as success.
+pub async fn alter(
+    client: &mut Client,
+    target: Target,
+    resources: Vec<AlterConfigsResource>,
+    ignored: Option<ErrorCode>,
+) -> Result<(), Error> {
+    let request = IncrementalAlterConfigsRequest {
+        resources,
+        validate_only: false,
+    };
+    let attempt = async |client: &mut Client| {
+        let mut errors = failures(client.call_once(target, &request).await?);
+        let failure = errors.find(|(_, error)| error.code() != ignored);
+        failure.map_or(Ok(()), |(_, error)| Err(error))
+    };
+    client.retry("incrementalAlterConfigs", attempt).await
+}
+
+/// Alters configs, and returns the names of the rejected resources with their errors. Those are not retried.
+pub async fn alter_each(
+    client: &mut Client,
+    target: Target,
+    resources: Vec<AlterConfigsResource>,
+    validate_only: bool,
+) -> Result<Vec<(Str, Error)>, Error> {
+    let request = IncrementalAlterConfigsRequest {
+        resources,
+        validate_only,
+    };
+    let call = client.call("incrementalAlterConfigs", target, &request);
+    Ok(failures(call.await?).collect())
+}
+
+fn failures(response: IncrementalAlterConfigsResponse) -> impl Iterator<Item = (Str, Error)> {
+    response.responses.into_iter().filter_map(|result| {
+        let error = Error::check(result.error_code, result.error_message.as_deref()).err()?;
+        Some((result.resource_name.detached(), error))
+    })
+}

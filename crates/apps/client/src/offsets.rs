@@ -1,0 +1,199 @@
+//! Requests about offsets: ListOffsets, DeleteRecords, OffsetFetch and OffsetCommit. Each goes to one broker, without retries.
+
+use std::collections::BTreeMap;
+
+use milena_protocol::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
+use milena_protocol::list_offsets_request::ListOffsetsPartition;
+use milena_protocol::offset_commit_request::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
+use milena_protocol::offset_fetch_request::{
+    OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics,
+};
+use milena_protocol::{
+    ApiKey, DeleteRecordsRequest, ListOffsetsRequest, OffsetCommitRequest, OffsetFetchRequest, Str,
+    TopicPartition,
+};
+
+use crate::{Client, Connection, Error, Pending, Target};
+
+/// The last version of OffsetFetch and OffsetCommit with topic names. A group may have offsets of deleted topics, which
+/// have no id.
+pub const NAMED_VERSION_MAX: i16 = 9;
+
+/// An offset and its leader epoch; −1 if that is unknown.
+pub type OffsetAndEpoch = (i64, i32);
+/// A partition, the timestamp to look up, and the expected leader epoch or −1.
+pub type Lookup = (TopicPartition, i64, i32);
+/// The result of each partition in a response.
+pub type Results<T> = Vec<(TopicPartition, Result<T, Error>)>;
+
+/// The offset of a group in one partition.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Committed {
+    pub offset: i64,
+    /// −1 if it is unknown.
+    pub leader_epoch: i32,
+    pub metadata: Option<Str>,
+}
+
+fn by_topic<'a, T>(items: impl Iterator<Item = (&'a Str, T)>) -> BTreeMap<Str, Vec<T>> {
+    let mut topics: BTreeMap<Str, Vec<T>> = BTreeMap::new();
+    for (topic, item) in items {
+        topics.entry(topic.clone()).or_default().push(item);
+    }
+    topics
+}
+
+/// Looks up offsets at their leader.
+pub async fn list(
+    leader: &Connection,
+    lookups: &[Lookup],
+    read_committed: bool,
+    timeout_ms: i32,
+) -> Result<Results<OffsetAndEpoch>, Error> {
+    let topics = by_topic(lookups.iter().map(|((topic, index), timestamp, epoch)| {
+        let partition = ListOffsetsPartition {
+            partition_index: *index,
+            current_leader_epoch: *epoch,
+            timestamp: *timestamp,
+        };
+        (topic, partition)
+    }));
+    let request = ListOffsetsRequest {
+        isolation_level: i8::from(read_committed),
+        timeout_ms,
+        ..ListOffsetsRequest::for_consumer(topics)
+    };
+    let mut results = Results::new();
+    for topic in leader.call(&request).await?.topics {
+        for it in topic.partitions {
+            let result = Error::check(it.error_code, None).map(|()| (it.offset, it.leader_epoch));
+            results.push(((topic.name.detached(), it.partition_index), result));
+        }
+    }
+    Ok(results)
+}
+
+/// Deletes the records below these offsets, and returns the new low watermarks.
+pub async fn delete_records(
+    client: &mut Client,
+    leader: Target,
+    offsets: &[(TopicPartition, i64)],
+    timeout_ms: i32,
+) -> Result<Results<i64>, Error> {
+    let topics = by_topic(offsets.iter().map(|((topic, index), offset)| {
+        let partition = DeleteRecordsPartition {
+            partition_index: *index,
+            offset: *offset,
+        };
+        (topic, partition)
+    }));
+    let topic = |(name, partitions)| DeleteRecordsTopic { name, partitions };
+    let topics = topics.into_iter().map(topic).collect();
+    let request = DeleteRecordsRequest { topics, timeout_ms };
+    let mut results = Results::new();
+    for topic in client.call_once(leader, &request).await?.topics {
+        for it in topic.partitions {
+            let result = Error::check(it.error_code, None).map(|()| it.low_watermark);
+            results.push(((topic.name.detached(), it.partition_index), result));
+        }
+    }
+    Ok(results)
+}
+
+/// Requests a group's offsets in these partitions, or in all (`None`). [`receive_committed`] reads the response.
+pub fn request_committed(
+    coordinator: &Connection,
+    group: &Str,
+    partitions: Option<&[TopicPartition]>,
+    requires_stable: bool,
+) -> Result<Pending<OffsetFetchRequest>, Error> {
+    let topics = partitions.map(|all| by_topic(all.iter().map(|(topic, index)| (topic, *index))));
+    let version = coordinator.version(ApiKey::OffsetFetch);
+    let mut request = OffsetFetchRequest {
+        require_stable: requires_stable && version >= Some(7),
+        ..Default::default()
+    };
+    if version >= Some(8) {
+        let topic = |(name, partition_indexes)| OffsetFetchRequestTopics {
+            name,
+            partition_indexes,
+            ..Default::default()
+        };
+        request.groups = vec![OffsetFetchRequestGroup {
+            group_id: group.clone(),
+            member_id: None,
+            topics: topics.map(|topics| topics.into_iter().map(topic).collect()),
+            ..Default::default()
+        }];
+    } else {
+        let topic = |(name, partition_indexes)| OffsetFetchRequestTopic {
+            name,
+            partition_indexes,
+        };
+        request.group_id = group.clone();
+        request.topics = topics.map(|topics| topics.into_iter().map(topic).collect());
+    }
+    coordinator.send_capped(&request, NAMED_VERSION_MAX)
+}
+
+/// Partitions without an offset are omitted. An error for one partition fails the whole call.
+pub async fn receive_committed(
+    pending: Pending<OffsetFetchRequest>,
+) -> Result<Vec<(TopicPartition, Committed)>, Error> {
+    let response = pending.response().await?;
+    Error::check(response.error_code, None)?;
+    let mut found = Vec::new();
+    // The two layouts of the response have different types with the same fields.
+    macro_rules! collect {
+        ($topics:expr) => {
+            for topic in $topics {
+                let name = topic.name.detached();
+                for partition in &topic.partitions {
+                    Error::check(partition.error_code, None)?;
+                    let committed = Committed {
+                        offset: partition.committed_offset,
+                        leader_epoch: partition.committed_leader_epoch,
+                        metadata: partition.metadata.as_ref().map(Str::detached),
+                    };
+                    found.push(((name.clone(), partition.partition_index), committed));
+                }
+            }
+        };
+    }
+    collect!(&response.topics);
+    for group in &response.groups {
+        Error::check(group.error_code, None)?;
+        collect!(&group.topics);
+    }
+    found.retain(|(_, committed)| committed.offset >= 0);
+    Ok(found)
+}
+
+/// A commit without a member id. Each partition has an offset, a leader epoch or −1, and metadata. The request must be
+/// sent with at most [`NAMED_VERSION_MAX`].
+pub fn commit_request<'a>(
+    group: &Str,
+    offsets: impl Iterator<Item = (&'a TopicPartition, i64, i32, Option<Str>)>,
+) -> OffsetCommitRequest {
+    let topics = by_topic(offsets.map(|((topic, index), offset, epoch, metadata)| {
+        let partition = OffsetCommitRequestPartition {
+            partition_index: *index,
+            committed_offset: offset,
+            committed_leader_epoch: epoch,
+            committed_metadata: metadata,
+        };
+        (topic, partition)
+    }));
+    let topic = |(name, partitions)| OffsetCommitRequestTopic {
+        name,
+        partitions,
+        ..Default::default()
+    };
+    OffsetCommitRequest {
+        group_id: group.clone(),
+        topics: topics.into_iter().map(topic).collect(),
+        ..Default::default()
+    }
+}
