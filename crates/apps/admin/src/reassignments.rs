@@ -27,14 +27,14 @@ const PREFERRED_ELECTION: i8 = 0;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Reassignment {
     /// The old and the new replicas together.
-    pub replicas: Vec<i32>,
-    pub adding: Vec<i32>,
-    pub removing: Vec<i32>,
+    pub replicas: Vec<BrokerId>,
+    pub adding: Vec<BrokerId>,
+    pub removing: Vec<BrokerId>,
 }
 
 impl Reassignment {
     /// The replicas after the reassignment.
-    pub fn target(&self) -> Vec<i32> {
+    pub fn target(&self) -> Vec<BrokerId> {
         self.replicas
             .iter()
             .copied()
@@ -46,7 +46,7 @@ impl Reassignment {
 pub type Reassignments = BTreeMap<TopicPartition, Reassignment>;
 
 /// The replicas of partitions.
-pub type Assignment = BTreeMap<TopicPartition, Vec<i32>>;
+pub type Assignment = BTreeMap<TopicPartition, Vec<BrokerId>>;
 
 #[derive(Debug, thiserror::Error)]
 pub enum DirMoveError {
@@ -54,7 +54,7 @@ pub enum DirMoveError {
     Request(#[from] Error),
     #[error("Failed to alter dir for {topic}-{partition}-{broker}: {error}")]
     Refused {
-        broker: i32,
+        broker: BrokerId,
         topic: String,
         partition: i32,
         error: Error,
@@ -105,9 +105,9 @@ pub fn from_response(response: ListPartitionReassignmentsResponse) -> Result<Rea
     for topic in response.topics {
         for partition in topic.partitions {
             let ongoing = Reassignment {
-                replicas: partition.replicas,
-                adding: partition.adding_replicas,
-                removing: partition.removing_replicas,
+                replicas: BrokerId::from_wire(&partition.replicas),
+                adding: BrokerId::from_wire(&partition.adding_replicas),
+                removing: BrokerId::from_wire(&partition.removing_replicas),
             };
             all.insert(
                 TopicPartition::new(topic.name.to_string(), partition.partition_index),
@@ -121,7 +121,7 @@ pub fn from_response(response: ListPartitionReassignmentsResponse) -> Result<Rea
 /// Starts reassignments, or cancels them (`None`). Returns the errors by partition.
 pub async fn alter(
     client: &mut Client,
-    targets: &BTreeMap<TopicPartition, Option<Vec<i32>>>,
+    targets: &BTreeMap<TopicPartition, Option<Vec<BrokerId>>>,
     allow_replication_factor_change: bool,
 ) -> Result<BTreeMap<TopicPartition, Error>, Error> {
     let mut topics: BTreeMap<&str, Vec<ReassignablePartition>> = BTreeMap::new();
@@ -138,7 +138,7 @@ pub async fn alter(
             .or_default()
             .push(ReassignablePartition {
                 partition_index: *partition_index,
-                replicas: replicas.clone(),
+                replicas: replicas.as_deref().map(BrokerId::to_wire),
             });
     }
     let topic = |(name, partitions)| ReassignableTopic {
@@ -180,7 +180,7 @@ pub async fn describe_dirs(
 ) -> Result<Vec<DescribeLogDirsResult>, Error> {
     let request = DescribeLogDirsRequest { topics: None };
     let attempt = async |client: &mut Client| {
-        let response = client.call_once(Target::Node(broker.0), &request).await?;
+        let response = client.call_once(Target::Node(broker), &request).await?;
         Error::check(response.error_code, None)?;
         Ok(response.results)
     };
@@ -239,7 +239,8 @@ async fn alter_dirs(
     client: &mut Client,
     targets: &BTreeMap<Replica, String>,
 ) -> Result<Vec<(Replica, Result<(), Error>)>, Error> {
-    let mut by_broker: BTreeMap<i32, BTreeMap<&str, BTreeMap<&str, Vec<i32>>>> = BTreeMap::new();
+    let mut by_broker: BTreeMap<BrokerId, BTreeMap<&str, BTreeMap<&str, Vec<i32>>>> =
+        BTreeMap::new();
     for ((broker, topic, partition), dir) in targets {
         let dirs = by_broker.entry(*broker).or_default();
         let topics = dirs.entry(dir).or_default();

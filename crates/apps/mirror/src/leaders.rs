@@ -1,6 +1,7 @@
 //! Detects a deposed leader in the source. A broker that is cut off from its controller still names itself as the
 //! leader and reports its old end offsets, so only the metadata of the other brokers shows that the log has moved on.
 
+use milena_base::BrokerId;
 use milena_client::{Client, Error as ClientError, metadata_request};
 use milena_protocol::{MetadataResponse, Str, TopicPartition};
 use tokio::time::Instant;
@@ -17,9 +18,9 @@ pub(crate) async fn find_deposed(
     source: &mut Client,
     names: &[Str],
     unreachable: Unreachable,
-) -> Result<Option<(TopicPartition, i32)>, ClientError> {
+) -> Result<Option<(TopicPartition, BrokerId)>, ClientError> {
     let request = metadata_request(Some(names));
-    let nodes: Vec<i32> = source.nodes().keys().copied().collect();
+    let nodes = source.node_ids();
     let limit = match unreachable {
         Unreachable::IsFailure => source.config().api_timeout,
         Unreachable::IsSkipped => source.config().api_timeout / 4,

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use milena_base::BrokerId;
 use milena_base::list_offsets::EARLIEST;
 use milena_client::{Client, Target, offsets};
 use milena_config::{MirrorSource, PartitionSet};
@@ -55,9 +56,9 @@ async fn log_starts(
     source: &mut Client,
     names: impl Iterator<Item = &Str>,
 ) -> BTreeMap<Str, BTreeMap<i32, i64>> {
-    let mut by_leader: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    let mut by_leader: BTreeMap<BrokerId, Vec<_>> = BTreeMap::new();
     for (name, topic) in names.filter_map(|name| Some((name, source.topic(name)?))) {
-        for (index, leader) in topic.partitions.iter().filter(|(_, it)| it.node >= 0) {
+        for (index, leader) in topic.partitions.iter().filter(|(_, it)| it.exists()) {
             let lookups = by_leader.entry(leader.node).or_default();
             lookups.push(((name.clone(), *index), EARLIEST, leader.epoch));
         }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use milena_base::ErrorCode;
+use milena_base::{BrokerId, ErrorCode};
 use milena_client::{Client, Error as ClientError, Target, offsets, topics};
 use milena_config::{MIRROR_CONFIGS, MIRROR_SETTINGS, MIRROR_SOURCE, MIRROR_STARTED, MirrorMark};
 use milena_protocol::Str;
@@ -411,7 +411,7 @@ impl Session<'_> {
         catalog: &Catalog,
         names: &[Str],
     ) -> Result<Failures, Error> {
-        let mut by_leader: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        let mut by_leader: BTreeMap<BrokerId, Vec<_>> = BTreeMap::new();
         for (key, offset) in self.confirmed_log_starts(catalog, names).await? {
             if let Ok(leader) = self.target.leader(&key.0, key.1) {
                 let starts = by_leader.entry(leader.node).or_default();

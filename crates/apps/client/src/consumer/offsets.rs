@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use milena_base::ErrorCode;
+use milena_base::{BrokerId, ErrorCode};
 use milena_protocol::{OffsetCommitRequest, OffsetCommitResponse, Str};
 use tokio::time::{Duration, Instant};
 
@@ -17,7 +17,7 @@ pub async fn list_offsets(
     requested: &BTreeMap<TopicPartition, i64>,
     read_committed: bool,
 ) -> Result<BTreeMap<TopicPartition, OffsetAndEpoch>, Error> {
-    let mut by_leader: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    let mut by_leader: BTreeMap<BrokerId, Vec<_>> = BTreeMap::new();
     for (tp, timestamp) in requested {
         let leader = client.leader(&tp.0, tp.1)?.node;
         let lookups = by_leader.entry(leader).or_default();
@@ -37,7 +37,7 @@ pub async fn list_offsets(
 /// Partitions without an offset are omitted.
 pub async fn committed(
     client: &mut Client,
-    coordinator: i32,
+    coordinator: BrokerId,
     group: &Str,
     partitions: Option<&[TopicPartition]>,
 ) -> Result<BTreeMap<TopicPartition, OffsetAndEpoch>, Error> {

@@ -97,7 +97,7 @@ impl Topic {
     /// One broker's metadata can be behind, while another node has already acknowledged the first write.
     async fn confirm_absence(&mut self) -> Result<(), Error> {
         let request = metadata_request(Some(std::slice::from_ref(&self.name)));
-        let brokers: Vec<i32> = self.client.nodes().keys().copied().collect();
+        let brokers = self.client.node_ids();
         let deadline = Instant::now() + Duration::from_secs(1);
         let connections = self.client.connections(&brokers, deadline).await;
         let connections = connections.into_values().flatten();

@@ -1,5 +1,6 @@
 //! Requests for configs of resources.
 
+use milena_base::BrokerId;
 use milena_client::configs::{self, Detail, set_or_delete};
 use milena_client::{Client, Error, Target};
 use milena_metadata::ConfigResource;
@@ -84,7 +85,7 @@ pub async fn names(client: &mut Client, kind: i8) -> Result<Vec<String>, Error> 
         }
         ConfigResource::BROKER | ConfigResource::BROKER_LOGGER => {
             client.cluster("describeCluster", false).await?;
-            client.nodes().keys().map(i32::to_string).collect()
+            client.nodes().keys().map(BrokerId::to_string).collect()
         }
         ConfigResource::GROUP => {
             let mut names = groups(client).await?;
@@ -100,9 +101,8 @@ pub async fn names(client: &mut Client, kind: i8) -> Result<Vec<String>, Error> 
 
 async fn groups(client: &mut Client) -> Result<Vec<String>, Error> {
     client.cluster("listGroups", false).await?;
-    let ids: Vec<i32> = client.nodes().keys().copied().collect();
     let mut names = Vec::new();
-    for id in ids {
+    for id in client.node_ids() {
         let request = ListGroupsRequest::default();
         let response = client
             .call("listGroups", Target::Node(id), &request)

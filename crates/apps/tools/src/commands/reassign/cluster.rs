@@ -37,7 +37,7 @@ pub async fn replicas(
         for partition in topic.partitions {
             all.insert(
                 TopicPartition::new(name.clone(), partition.partition_index),
-                partition.replica_nodes,
+                BrokerId::from_wire(&partition.replica_nodes),
             );
         }
     }
@@ -49,14 +49,16 @@ pub async fn brokers(client: &mut Client) -> Result<Vec<Candidate>, Error> {
     let cluster = client.cluster("listNodes", false).await?;
     let rack = |rack: Option<Str>| rack.map(|rack| rack.to_string());
     let brokers = cluster.brokers.into_iter();
-    Ok(brokers.map(|b| (b.broker_id, rack(b.rack))).collect())
+    Ok(brokers
+        .map(|b| (BrokerId(b.broker_id), rack(b.rack)))
+        .collect())
 }
 
 /// The log directories of all replicas on these brokers.
-pub async fn dirs(client: &mut Client, brokers: &BTreeSet<i32>) -> Result<Dirs, Error> {
+pub async fn dirs(client: &mut Client, brokers: &BTreeSet<BrokerId>) -> Result<Dirs, Error> {
     let mut all = Dirs::new();
     for broker in brokers {
-        let found = describe_dirs(client, "describeReplicaLogDirs", BrokerId(*broker)).await?;
+        let found = describe_dirs(client, "describeReplicaLogDirs", *broker).await?;
         for dir in found.iter().filter(|dir| dir.error_code == 0) {
             for topic in &dir.topics {
                 for partition in &topic.partitions {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
 use milena_admin::reassignments;
-use milena_base::{TopicPartition, Uuid};
+use milena_base::{BrokerId, TopicPartition, Uuid};
 use milena_client::configs::{self, Detail};
 use milena_client::{Client, Error, Target};
 use milena_config::ConfigSource;
@@ -29,14 +29,14 @@ pub struct Topic {
 pub struct Partition {
     pub index: i32,
     /// Negative if there is no leader.
-    pub leader: i32,
-    pub replicas: Vec<i32>,
-    pub isr: Vec<i32>,
+    pub leader: BrokerId,
+    pub replicas: Vec<BrokerId>,
+    pub isr: Vec<BrokerId>,
     /// `None` if the broker does not report it.
-    pub elr: Option<Vec<i32>>,
-    pub last_known_elr: Option<Vec<i32>>,
+    pub elr: Option<Vec<BrokerId>>,
+    pub last_known_elr: Option<Vec<BrokerId>>,
     /// The adding and removing replicas of an ongoing reassignment.
-    pub reassignment: Option<(Vec<i32>, Vec<i32>)>,
+    pub reassignment: Option<(Vec<BrokerId>, Vec<BrokerId>)>,
 }
 
 /// Which lines are printed.
@@ -136,17 +136,20 @@ async fn describe_paged(
                 id: topic.topic_id,
                 ..Topic::default()
             });
-            known
-                .partitions
-                .extend(topic.partitions.iter().map(|p| Partition {
+            known.partitions.extend(topic.partitions.iter().map(|p| {
+                Partition {
                     index: p.partition_index,
-                    leader: p.leader_id,
-                    replicas: p.replica_nodes.clone(),
-                    isr: p.isr_nodes.clone(),
-                    elr: p.eligible_leader_replicas.clone(),
-                    last_known_elr: p.last_known_elr.clone(),
+                    leader: BrokerId(p.leader_id),
+                    replicas: BrokerId::from_wire(&p.replica_nodes),
+                    isr: BrokerId::from_wire(&p.isr_nodes),
+                    elr: p
+                        .eligible_leader_replicas
+                        .as_deref()
+                        .map(BrokerId::from_wire),
+                    last_known_elr: p.last_known_elr.as_deref().map(BrokerId::from_wire),
                     reassignment: None,
-                }));
+                }
+            }));
         }
         let Some(next) = response.next_cursor else {
             return Ok(sorted(topics));
@@ -169,9 +172,9 @@ async fn from_metadata(client: &mut Client, names: &[Str]) -> Result<Vec<Topic>,
         let name = topic.name.clone().unwrap_or_default().to_string();
         let partitions = topic.partitions.iter().map(|p| Partition {
             index: p.partition_index,
-            leader: p.leader_id,
-            replicas: p.replica_nodes.clone(),
-            isr: p.isr_nodes.clone(),
+            leader: BrokerId(p.leader_id),
+            replicas: BrokerId::from_wire(&p.replica_nodes),
+            isr: BrokerId::from_wire(&p.isr_nodes),
             ..Partition::default()
         });
         let partitions = partitions.collect();
@@ -218,7 +221,7 @@ async fn add_configs(client: &mut Client, topics: &mut [Topic]) -> Result<(), Er
     Ok(())
 }
 
-async fn live_brokers(client: &mut Client) -> Result<BTreeSet<i32>, Error> {
+async fn live_brokers(client: &mut Client) -> Result<BTreeSet<BrokerId>, Error> {
     client.metadata("describeCluster", Some(&[])).await?;
     Ok(client.nodes().keys().copied().collect())
 }
@@ -251,7 +254,7 @@ impl Report {
     }
 
     /// The tables for these topics.
-    pub fn text(&self, topics: &[Topic], live: &BTreeSet<i32>) -> String {
+    pub fn text(&self, topics: &[Topic], live: &BTreeSet<BrokerId>) -> String {
         let mut text = String::new();
         for topic in topics {
             let overridden = topic.configs.iter().any(|(_, _, default)| !default);
@@ -267,9 +270,9 @@ impl Report {
         text
     }
 
-    fn selects(&self, partition: &Partition, min_isr: usize, live: &BTreeSet<i32>) -> bool {
+    fn selects(&self, partition: &Partition, min_isr: usize, live: &BTreeSet<BrokerId>) -> bool {
         let isr = partition.isr.len();
-        let leaderless = partition.leader < 0;
+        let leaderless = partition.leader.0 < 0;
         !self.selects_partitions()
             || self.under_replicated && partition.replication_factor() > isr
             || self.unavailable && (leaderless || !live.contains(&partition.leader))
@@ -320,7 +323,7 @@ impl Partition {
     }
 
     fn write(&self, topic: &str, text: &mut String) {
-        let leader = if self.leader < 0 {
+        let leader = if self.leader.0 < 0 {
             "none".to_string()
         } else {
             self.leader.to_string()
@@ -339,7 +342,7 @@ impl Partition {
                 "\tAdding Replicas: {adding}\tRemoving Replicas: {removing}"
             );
         }
-        let elr = |list: &Option<Vec<i32>>| list.as_deref().map_or("N/A".to_string(), ids);
+        let elr = |list: &Option<Vec<BrokerId>>| list.as_deref().map_or("N/A".to_string(), ids);
         let _ = writeln!(
             text,
             "\tElr: {}\tLastKnownElr: {}",
@@ -349,7 +352,7 @@ impl Partition {
     }
 }
 
-fn ids(list: &[i32]) -> String {
-    let ids: Vec<String> = list.iter().map(i32::to_string).collect();
+fn ids(list: &[BrokerId]) -> String {
+    let ids: Vec<String> = list.iter().map(BrokerId::to_string).collect();
     ids.join(",")
 }
