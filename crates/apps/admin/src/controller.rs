@@ -12,10 +12,8 @@ pub async fn call<R: Request, T>(
     request: &R,
     read: impl Fn(R::Response) -> Result<T, Error>,
 ) -> Result<T, Error> {
-    let attempt = async |client: &mut Client| {
-        let connection = client.connection(Target::Controller).await?;
-        read(connection.call(request).await?)
-    };
+    let attempt =
+        async |client: &mut Client| read(client.call_once(Target::Controller, request).await?);
     client.retry(name, attempt).await
 }
 
@@ -28,10 +26,8 @@ pub async fn change<R: Request>(
     request: &R,
     check: impl Fn(R::Response) -> Result<(), Error>,
 ) -> Result<(), Error> {
-    let attempt = async |client: &mut Client| {
-        let connection = client.connection(Target::Controller).await?;
-        check(connection.call(request).await?)
-    };
+    let attempt =
+        async |client: &mut Client| check(client.call_once(Target::Controller, request).await?);
     client.change(name, already_applied, attempt).await
 }
 

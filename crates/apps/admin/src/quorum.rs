@@ -27,8 +27,7 @@ pub async fn describe(
 ) -> Result<DescribeQuorumResponse, Error> {
     let request = describe_request();
     let attempt = async |client: &mut Client| {
-        let leader = client.connection(Target::Controller).await?;
-        let response = leader.call(&request).await?;
+        let response = client.call_once(Target::Controller, &request).await?;
         Error::check(response.error_code, response.error_message.as_deref())?;
         for partition in response.topics.iter().flat_map(|topic| &topic.partitions) {
             Error::check(partition.error_code, partition.error_message.as_deref())?;

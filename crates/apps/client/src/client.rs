@@ -16,7 +16,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
 use crate::ports::mismatch;
-use crate::{Address, ClientConfig, Connection, Error};
+use crate::{Address, ClientConfig, Connection, Error, Pending};
 
 /// A node as the cluster advertises it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -244,6 +244,20 @@ impl Client {
             all.entry(*id).or_insert_with(|| open.ok_or_else(unknown));
         }
         all
+    }
+
+    /// Sends a request to several nodes, which then process it concurrently. `timeout` limits the time to connect.
+    pub async fn send_to_each<R: Request>(
+        &mut self,
+        ids: &[BrokerId],
+        request: &R,
+        timeout: Duration,
+    ) -> Vec<(BrokerId, Result<Pending<R>, Error>)> {
+        let mut sent = Vec::new();
+        for (id, connection) in self.connections(ids, Instant::now() + timeout).await {
+            sent.push((id, connection.and_then(|it| it.send(request))));
+        }
+        sent
     }
 
     async fn any_connection(&mut self) -> Result<Arc<Connection>, Error> {

@@ -85,8 +85,7 @@ pub async fn list_all(client: &mut Client) -> Result<Vec<GroupListing>, Error> {
         client.metadata_once(Some(&[]), false).await?;
         let mut groups = BTreeSet::new();
         for broker in client.node_ids() {
-            let connection = client.connection(Target::Node(broker)).await?;
-            let response = connection.call(&request).await?;
+            let response = client.call_once(Target::Node(broker), &request).await?;
             Error::check(response.error_code, None)?;
             groups.extend(response.groups.iter().map(|group| GroupListing {
                 id: group.group_id.to_string(),
@@ -162,11 +161,7 @@ async fn describe_consumer_group(
         group_ids: vec![Str::copy(id)],
         ..Default::default()
     };
-    let response = client
-        .connection(Target::Node(node.id))
-        .await?
-        .call(&request)
-        .await?;
+    let response = client.call_once(Target::Node(node.id), &request).await?;
     let group = response.groups.first().ok_or_else(|| missing(id))?;
     Error::check(group.error_code, group.error_message.as_deref())?;
     Ok(Group {
@@ -207,11 +202,7 @@ async fn describe_classic_group(
         groups: vec![Str::copy(id)],
         ..Default::default()
     };
-    let response = client
-        .connection(Target::Node(node.id))
-        .await?
-        .call(&request)
-        .await?;
+    let response = client.call_once(Target::Node(node.id), &request).await?;
     let group = response.groups.first().ok_or_else(|| missing(id))?;
     Error::check(group.error_code, group.error_message.as_deref())?;
     let protocol = &group.protocol_type;
@@ -281,8 +272,7 @@ pub async fn remove_members(client: &mut Client, id: &str, members: &[&str]) -> 
         ..Default::default()
     };
     let call = async |client: &mut Client, node: &Node| {
-        let connection = client.connection(Target::Node(node.id)).await?;
-        let response = connection.call(&request).await?;
+        let response = client.call_once(Target::Node(node.id), &request).await?;
         Error::check(response.error_code, None)?;
         let mut members = response.members.iter();
         members.try_for_each(|member| Error::check(member.error_code, None))
@@ -332,8 +322,7 @@ pub async fn delete_offsets(
         topics: topics.collect(),
     };
     let call = async |client: &mut Client, node: &Node| {
-        let connection = client.connection(Target::Node(node.id)).await?;
-        let response = connection.call(&request).await?;
+        let response = client.call_once(Target::Node(node.id), &request).await?;
         Error::check(response.error_code, None)?;
         let mut results = BTreeMap::new();
         for topic in &response.topics {
@@ -386,8 +375,7 @@ pub async fn delete(client: &mut Client, id: &str) -> Result<(), Error> {
     };
     let delete = async |client: &mut Client| {
         let node = client.coordinator_once(&name).await?;
-        let connection = client.connection(Target::Node(node.id)).await?;
-        let response = connection.call(&request).await?;
+        let response = client.call_once(Target::Node(node.id), &request).await?;
         let result = response.results.first().ok_or_else(|| missing(id))?;
         Error::check(result.error_code, None)
     };
@@ -407,7 +395,7 @@ pub async fn committed_offsets_by_group(
         coordinator_keys: ids,
         ..Default::default()
     };
-    let found = client.connection(Target::Any).await?.call(&request).await?;
+    let found = client.call_once(Target::Any, &request).await?;
     let mut by_coordinator: BTreeMap<BrokerId, Vec<OffsetFetchRequestGroup>> = BTreeMap::new();
     for coordinator in found.coordinators.iter().filter(|c| c.error_code == 0) {
         let group = OffsetFetchRequestGroup {
@@ -466,8 +454,7 @@ pub async fn lag_history(client: &mut Client, id: &str) -> Result<BTreeMap<i16, 
         include_lag_history: true,
         ..Default::default()
     };
-    let connection = client.connection(Target::Node(node.id)).await?;
-    let response = connection.call(&request).await?;
+    let response = client.call_once(Target::Node(node.id), &request).await?;
     let topics = response.groups.iter().flat_map(|group| &group.topics);
     let mut history: BTreeMap<i16, Lag> = BTreeMap::new();
     for sample in topics.flat_map(|topic| &topic.lag_history) {

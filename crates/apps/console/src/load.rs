@@ -30,16 +30,7 @@ impl LoadHistory {
             load_history_topic: Str::copy(topic.unwrap_or_default()),
             ..Default::default()
         };
-        let connections = client.connections(brokers, Instant::now() + TIMEOUT).await;
-        let sent: Vec<_> = connections
-            .into_iter()
-            .map(|(id, connection)| {
-                (
-                    id,
-                    connection.and_then(|connection| connection.send(&request)),
-                )
-            })
-            .collect();
+        let sent = client.send_to_each(brokers, &request, TIMEOUT).await;
         let (mut load, deadline) = (LoadHistory::default(), Instant::now() + TIMEOUT);
         for (id, pending) in sent {
             let samples = async {

@@ -9,8 +9,8 @@ use milena_client::{Client, Error, now_millis};
 use milena_protocol::describe_log_dirs_request::DescribableLogDirTopic;
 use milena_protocol::describe_log_dirs_response::DescribeLogDirsResult;
 use milena_protocol::metadata_response::MetadataResponseTopic;
-use milena_protocol::{DescribeLogDirsRequest, Request, Str, TopicPartition};
-use tokio::time::{Instant, sleep, timeout};
+use milena_protocol::{DescribeLogDirsRequest, Str, TopicPartition};
+use tokio::time::{sleep, timeout};
 
 use crate::page_error::PageError;
 
@@ -24,34 +24,10 @@ const METADATA_ATTEMPTS: usize = 4;
 const VISIBILITY_ATTEMPTS: usize = 20;
 const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 
-/// Sends a request to each broker. The client must already know the cluster's nodes.
-async fn send_to_all<R: Request>(
-    client: &mut Client,
-    request: &R,
-) -> BTreeMap<BrokerId, Result<R::Response, Error>> {
-    let brokers = client.node_ids();
-    let mut sent = Vec::new();
-    for (broker, connection) in client
-        .connections(&brokers, Instant::now() + BROKER_TIMEOUT)
-        .await
-    {
-        sent.push((broker, connection.and_then(|it| it.send(request))));
-    }
-    let mut responses = BTreeMap::new();
-    for (broker, pending) in sent {
-        let response = match pending {
-            Ok(pending) => pending.with_timeout(BROKER_TIMEOUT).response().await,
-            Err(error) => Err(error),
-        };
-        responses.insert(broker, response);
-    }
-    responses
-}
-
 /// The log directories of each broker, or the error.
 pub type LogDirsByBroker = BTreeMap<BrokerId, Result<Vec<DescribeLogDirsResult>, Error>>;
 
-/// The replicas of one topic, or of all topics.
+/// The replicas of one topic, or of all topics. The client must already know the cluster's nodes.
 pub async fn describe_log_dirs(
     client: &mut Client,
     topic: Option<&MetadataResponseTopic>,
@@ -68,15 +44,17 @@ pub async fn describe_log_dirs(
     let request = DescribeLogDirsRequest {
         topics: topic.map(|topic| vec![to_request_topic(topic)]),
     };
-    let responses = send_to_all(client, &request).await;
-    let described = responses.into_iter().map(|(broker, response)| {
-        let results = response.and_then(|response| {
+    let (brokers, mut described) = (client.node_ids(), LogDirsByBroker::new());
+    let sent = client.send_to_each(&brokers, &request, BROKER_TIMEOUT);
+    for (broker, pending) in sent.await {
+        let results = async {
+            let response = pending?.with_timeout(BROKER_TIMEOUT).response().await?;
             Error::check(response.error_code, None)?;
             Ok(response.results)
-        });
-        (broker, results)
-    });
-    described.collect()
+        };
+        described.insert(broker, results.await);
+    }
+    described
 }
 
 /// A sentence about the brokers that did not describe their log directories, if there are any.

@@ -25,11 +25,7 @@ pub(crate) async fn find_deposed(
         Unreachable::IsFailure => source.config().api_timeout,
         Unreachable::IsSkipped => source.config().api_timeout / 4,
     };
-    let connections = source.connections(&nodes, Instant::now() + limit).await;
-    let sent: Vec<_> = connections
-        .into_iter()
-        .map(|(node, it)| (node, it.and_then(|it| it.send(&request))))
-        .collect();
+    let sent = source.send_to_each(&nodes, &request, limit).await;
     let deadline = Instant::now() + limit;
     for (node, pending) in sent {
         let remaining = deadline.saturating_duration_since(Instant::now());

@@ -74,8 +74,7 @@ async fn partitions(client: &mut Client, group: &Str) -> Result<Vec<TopicPartiti
         }],
     };
     let node = client.coordinator_once(group).await?;
-    let connection = client.connection(Target::Node(node.id)).await?;
-    let response = connection.call(&request).await?;
+    let response = client.call_once(Target::Node(node.id), &request).await?;
     let group = response.groups.first();
     let group = group.ok_or_else(|| Error::refused(ErrorCode::GroupIdNotFound, None))?;
     Error::check(group.error_code, group.error_message.as_deref())?;
@@ -110,8 +109,7 @@ async fn topic_backlog(
             }],
             share_group: Some(group.clone()),
         };
-        let connection = client.connection(Target::Node(leader)).await?;
-        let response = connection.call(&request).await?;
+        let response = client.call_once(Target::Node(leader), &request).await?;
         for part in response.topics.iter().flat_map(|topic| &topic.partitions) {
             Error::check(part.error_code, part.error_message.as_deref())?;
             found.push((part.partition_index, parse_backlog(part)));

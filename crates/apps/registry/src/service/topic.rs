@@ -97,16 +97,10 @@ impl Topic {
     /// One broker's metadata can be behind, while another node has already acknowledged the first write.
     async fn confirm_absence(&mut self) -> Result<(), Error> {
         let request = metadata_request(Some(std::slice::from_ref(&self.name)));
-        let brokers = self.client.node_ids();
-        let deadline = Instant::now() + Duration::from_secs(1);
-        let connections = self.client.connections(&brokers, deadline).await;
-        let connections = connections.into_values().flatten();
-        let sent: Vec<_> = connections.flat_map(|it| it.send(&request)).collect();
-        for pending in sent {
-            let response = pending
-                .with_timeout(Duration::from_secs(1))
-                .response()
-                .await;
+        let (brokers, timeout) = (self.client.node_ids(), Duration::from_secs(1));
+        let sent = self.client.send_to_each(&brokers, &request, timeout).await;
+        for pending in sent.into_iter().flat_map(|(_, pending)| pending) {
+            let response = pending.with_timeout(timeout).response().await;
             if response.is_ok_and(|it| it.topics.iter().any(|topic| topic.error_code == 0)) {
                 return Err(Error::NotKnown(format!("{} is being created", self.name)));
             }
@@ -155,7 +149,7 @@ impl Topic {
             }],
             ..Default::default()
         };
-        let response = self.client.connection(leader).await?.call(&request).await?;
+        let response = self.client.call_once(leader, &request).await?;
         Error::check(response.error_code, None)?;
         let partition = only(only(response.responses)?.partitions)?;
         Error::check(partition.error_code, None)?;
@@ -194,7 +188,7 @@ impl Topic {
             }],
             ..Default::default()
         };
-        let response = self.client.connection(leader).await?.call(&request).await?;
+        let response = self.client.call_once(leader, &request).await?;
         let partition = only(only(response.responses)?.partition_responses)?;
         Error::check(partition.error_code, partition.error_message.as_deref())
     }
@@ -260,8 +254,7 @@ impl Topic {
             groups: vec![group],
             ..Default::default()
         };
-        let connection = self.client.connection(coordinator).await?;
-        let group = only(connection.call(&request).await?.groups)?;
+        let group = only(self.client.call_once(coordinator, &request).await?.groups)?;
         if group.error_code != ErrorCode::GroupIdNotFound.code() {
             Error::check(group.error_code, None)?;
         }

@@ -40,8 +40,7 @@ pub(super) async fn list(
     let mut found = Vec::new();
     for broker in brokers {
         let call = client.retry("listTransactions", async |client: &mut Client| {
-            let connection = client.connection(Target::Node(broker)).await?;
-            let response = connection.call(&request).await?;
+            let response = client.call_once(Target::Node(broker), &request).await?;
             Error::check(response.error_code, None)?;
             Ok(response.transaction_states)
         });
@@ -66,8 +65,7 @@ pub(super) async fn describe(
     };
     let call = client.retry("describeTransactions", async |client: &mut Client| {
         let node = client.transaction_coordinator_once(id).await?;
-        let connection = client.connection(Target::Node(node.id)).await?;
-        let mut response = connection.call(&request).await?;
+        let mut response = client.call_once(Target::Node(node.id), &request).await?;
         let state = response.transaction_states.pop();
         let state = state.ok_or_else(|| Error::refused(ErrorCode::UnknownServerError, None))?;
         let reason = format!(
@@ -140,8 +138,7 @@ pub(super) async fn producers(
             }
             None => leader(client, topic_partition).await?,
         };
-        let connection = client.connection(Target::Node(node)).await?;
-        let response = connection.call(&request).await?;
+        let response = client.call_once(Target::Node(node), &request).await?;
         let partition = response
             .topics
             .into_iter()
@@ -220,8 +217,7 @@ impl Abort {
         let request = self.request();
         let call = client.retry("abortTransaction", async |client: &mut Client| {
             let node = leader(client, &self.topic_partition).await?;
-            let connection = client.connection(Target::Node(node)).await?;
-            let response = connection.call(&request).await?;
+            let response = client.call_once(Target::Node(node), &request).await?;
             let topics = response.markers.iter().flat_map(|marker| &marker.topics);
             let result = topics.flat_map(|topic| &topic.partitions).next();
             let code = result.map_or(ErrorCode::UnknownServerError.code(), |r| r.error_code);
@@ -263,8 +259,7 @@ pub(super) async fn terminate(client: &mut Client, id: &Str) -> Result<(), Error
     };
     let call = client.retry("fenceProducers", async |client: &mut Client| {
         let node = client.transaction_coordinator_once(id).await?;
-        let connection = client.connection(Target::Node(node.id)).await?;
-        let response = connection.call(&request).await?;
+        let response = client.call_once(Target::Node(node.id), &request).await?;
         Error::check(response.error_code, None)
     });
     call.await

@@ -3,9 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use milena_base::BrokerId;
 use milena_admin::Snapshot;
 use milena_admin::health::{CommandLine, Report, abbreviated, pluralize};
+use milena_base::BrokerId;
 use milena_protocol::ListTransactionsRequest;
 use milena_protocol::describe_transactions_response::TransactionState;
 use tokio::time::{Duration, Instant, sleep};
