@@ -24,7 +24,7 @@ use crate::commands::{
     delegation_tokens, delete_records, features, get_offsets, groups, leader_election, log_dirs,
     metadata_quorum, perf, reassign, share_groups, storage, streams_groups, topics, transactions,
 };
-use crate::shared::groups::deletion_table;
+use crate::shared::groups::offsets::deletion_table;
 use crate::shared::options::{Options, Spec};
 use crate::shared::output::Stop;
 use crate::shared::{connect, output, reset_offsets, subcommands};

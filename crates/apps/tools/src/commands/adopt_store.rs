@@ -1,6 +1,6 @@
 //! `milena adopt-store`: makes a running cluster use a store that lacks its marker, or accepts that segments are lost.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -18,7 +18,7 @@ use milena_tiered::catalog::{MetadataRecord, Shard, TOPIC};
 use milena_tiered::storage::MARKER_ID;
 use milena_tiered::{SegmentMetadata, SegmentState};
 
-use crate::shared::offsets::look_up;
+use crate::shared::offsets::look_up_all;
 use crate::shared::options::{CONFIG_SHORT, HELP, Spec, switch, value};
 use crate::shared::output::{self, Stop, out};
 use crate::shared::{connect, delete_records, settings};
@@ -142,19 +142,6 @@ fn open_store(path: &str) -> Result<Opened, Stop> {
     Ok(Opened::offline(&config).map_err(|error| format!("{error}."))?)
 }
 
-/// The offsets of these partitions for one of the special timestamps.
-async fn offsets(
-    client: &mut Client,
-    partitions: &BTreeSet<TopicPartition>,
-    time: i64,
-) -> Result<BTreeMap<TopicPartition, i64>, Error> {
-    let times = partitions.iter().map(|it| (it.clone(), time)).collect();
-    let found = look_up(client, &times).await?.into_iter();
-    found
-        .map(|(partition, offset)| Ok((partition, offset?)))
-        .collect()
-}
-
 /// All partitions of the cluster, by the id of their topic.
 async fn partitions(
     client: &mut Client,
@@ -177,8 +164,8 @@ async fn read_metadata(properties: &Properties) -> Result<BTreeMap<i32, Shard>, 
     let mut client = connect::admin(properties)?;
     let all = partitions(&mut client).await?.into_values();
     let metadata_partitions = all.filter(|(topic, _)| *topic == TOPIC).collect();
-    let starts = offsets(&mut client, &metadata_partitions, EARLIEST).await?;
-    let mut end_offsets = offsets(&mut client, &metadata_partitions, LATEST).await?;
+    let starts = look_up_all(&mut client, &metadata_partitions, EARLIEST).await?;
+    let mut end_offsets = look_up_all(&mut client, &metadata_partitions, LATEST).await?;
     end_offsets.retain(|partition, end| starts[partition] < *end);
     let mut shards = BTreeMap::<i32, Shard>::new();
     let from = end_offsets
@@ -247,7 +234,7 @@ type Offsets = BTreeMap<TopicIdPartition, (TopicPartition, i64)>;
 async fn all_offsets(properties: &Properties, time: i64) -> Result<Offsets, Error> {
     let mut client = connect::admin(properties)?;
     let all = partitions(&mut client).await?;
-    let found = offsets(&mut client, &all.values().cloned().collect(), time).await?;
+    let found = look_up_all(&mut client, &all.values().cloned().collect(), time).await?;
     let with_offset = |(id, name)| Some((id, (TopicPartition::clone(&name), *found.get(&name)?)));
     Ok(all.into_iter().filter_map(with_offset).collect())
 }

@@ -29,12 +29,7 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     options
         .require(&["bootstrap-server"])
         .map_err(Stop::Usage)?;
-    let mut properties = match options.value("command-config")? {
-        Some(path) => connect::load(path)?,
-        None => connect::Properties::new(),
-    };
-    let servers = options.value("bootstrap-server")?.unwrap_or_default();
-    properties.insert("bootstrap.servers".into(), servers.into());
+    let properties = connect::properties_from_flags(&options)?;
     let result =
         connect::admin(&properties).and_then(|client| crate::shared::progress::run(show(client)));
     match result {

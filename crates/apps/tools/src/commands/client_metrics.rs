@@ -104,12 +104,7 @@ pub fn check(options: &Options) -> Result<(), Stop> {
 fn run(args: &[String]) -> Result<i32, Stop> {
     let options = SPEC.parse(args)?;
     check(&options)?;
-    let mut properties = match options.value("command-config")? {
-        Some(path) => connect::load(path)?,
-        None => connect::Properties::new(),
-    };
-    let servers = options.value("bootstrap-server")?.unwrap_or_default();
-    properties.insert("bootstrap.servers".into(), servers.into());
+    let properties = connect::properties_from_flags(&options)?;
     let client = connect::admin(&properties).map_err(|error| error.to_string())?;
     match crate::shared::progress::run(execute(client, &options)) {
         Ok(()) => Ok(0),

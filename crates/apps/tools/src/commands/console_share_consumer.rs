@@ -2,16 +2,14 @@
 
 use std::time::Duration;
 
+use milena_client::ShareConsumer;
 use milena_client::share::{Acknowledge, Delivery, ShareConfig};
-use milena_client::{Client, ClientConfig, Error, ShareConsumer};
 use milena_protocol::Str;
 use tokio::time::Instant;
 
 use crate::shared::connect::{self, Properties};
-use crate::shared::consuming::{Events, StopReason, flush};
-use crate::shared::formatter::{
-    DEFAULT_FORMATTER, FORMATTER_HELP, Formatter, formatter_properties,
-};
+use crate::shared::consuming::{self, Events, Limits, StopReason, flush};
+use crate::shared::formatter::{DEFAULT_FORMATTER, FORMATTER_HELP, Formatter};
 use crate::shared::options::{BOOTSTRAP_SERVER, HELP, Options, Spec, VERSION, switch, value};
 use crate::shared::output::{self, Stop, out};
 
@@ -103,12 +101,6 @@ pub const SPEC: Spec = Spec {
     ],
 };
 
-const RENAMED_FLAGS: [(&str, &str); 3] = [
-    ("consumer-property", "command-property"),
-    ("consumer-config", "command-config"),
-    ("property", "formatter-property"),
-];
-
 pub fn main(args: Vec<String>) -> i32 {
     output::finish(&SPEC, run(&args))
 }
@@ -126,53 +118,14 @@ pub fn check(options: &Options) -> Result<(), Stop> {
     if options.has("reject") && options.has("release") {
         return usage("At most one of --reject and --release may be specified.".into());
     }
-    for (old, new) in RENAMED_FLAGS {
-        if options.has(old) && options.has(new) {
-            return usage(format!(
-                "Options --{old} and --{new} cannot be specified together."
-            ));
-        }
-    }
-    for (old, new) in RENAMED_FLAGS {
-        if options.has(old) {
-            out(format_args!(
-                "Option --{old} is deprecated and will be removed in a future version. Use --{new} instead.\n"
-            ));
-        }
-    }
-    Ok(())
+    consuming::check_renamed_flags(options, "consumer-config")
 }
 
 fn properties(options: &Options) -> Result<Properties, Stop> {
-    let file = options
-        .value("command-config")?
-        .or(options.value("consumer-config")?);
-    let file = match file {
-        Some(path) => connect::load(path)?,
-        None => Properties::new(),
-    };
-    let mut properties = file.clone();
-    connect::add_pairs(&mut properties, &options.values("consumer-property"))?;
-    connect::add_pairs(&mut properties, &options.values("command-property"))?;
-    let mut groups: Vec<&str> = [options.value("group")?]
-        .into_iter()
-        .chain([&file, &properties].map(|from| from.get("group.id").map(String::as_str)))
-        .flatten()
-        .collect();
-    groups.sort_unstable();
-    groups.dedup();
-    if groups.len() > 1 {
-        let listed: Vec<String> = groups.iter().map(|group| format!("'{group}'")).collect();
-        return Err(Stop::Usage(format!(
-            "The group ids provided in different places (directly using '--group', via '--consumer-property', or via '--consumer-config') do not match. Detected group ids: {}",
-            listed.join(", ")
-        )));
-    }
-    let group = groups.first().copied().unwrap_or("console-share-consumer");
-    let group = group.to_owned();
-    properties.insert("group.id".into(), group);
-    let servers = options.value("bootstrap-server")?.unwrap_or_default();
-    properties.insert("bootstrap.servers".into(), servers.into());
+    let mut properties = consuming::properties(options, "consumer-config")?;
+    let group = properties.entry("group.id".into());
+    group.or_insert_with(|| "console-share-consumer".into());
+    connect::set_servers(&mut properties, options)?;
     let id = properties.entry("client.id".into());
     id.or_insert_with(|| "console-share-consumer".into());
     properties.insert("share.acknowledgement.mode".into(), "explicit".into());
@@ -183,20 +136,14 @@ fn properties(options: &Options) -> Result<Properties, Stop> {
 struct Plan {
     ack_type: Acknowledge,
     rejects_errors: bool,
-    messages_max: Option<u64>,
-    /// The maximum time without a record.
-    timeout: Option<Duration>,
+    limits: Limits,
 }
 
 fn run(args: &[String]) -> Result<i32, Stop> {
     let options = SPEC.parse(args).map_err(Stop::Usage)?;
     check(&options)?;
     let properties = properties(&options)?;
-    let class = options.value("formatter")?.unwrap_or_default();
-    let formatter = formatter_properties(&options)
-        .and_then(|properties| Formatter::new(class, &properties))
-        .map_err(Stop::Usage)?;
-    let number = |flag| Ok::<_, Stop>(options.number::<i64>(flag)?.and_then(|n| n.try_into().ok()));
+    let formatter = consuming::formatter(&options)?;
     let plan = Plan {
         ack_type: match (options.has("reject"), options.has("release")) {
             (true, _) => Acknowledge::Reject,
@@ -204,18 +151,11 @@ fn run(args: &[String]) -> Result<i32, Stop> {
             _ => Acknowledge::Accept,
         },
         rejects_errors: options.has("reject-message-on-error"),
-        messages_max: number("max-messages")?,
-        timeout: number("timeout-ms")?.map(Duration::from_millis),
+        limits: Limits::from_options(&options)?,
     };
-    let config_error = |error: Error| {
-        let error = output::with_exception(&error);
-        let message = format_args!("Unknown error when running consumer: {error}");
-        output::log("ERROR", message, LOGGER);
-        Stop::Status(1)
-    };
+    let config_error = |error| consuming::config_error(&error, LOGGER);
     let config = ShareConfig::new(&properties).map_err(config_error)?;
-    let client = ClientConfig::new(&properties).map_err(config_error)?;
-    let client = Client::new(client, connect::seed()).with_error_listener(connect::warn);
+    let client = connect::client(&properties).map_err(config_error)?;
     let topic = Str::copy(options.value("topic")?.unwrap_or_default());
     let status = milena_client::run(async {
         let mut consumer = ShareConsumer::new(client, config, vec![topic]);
@@ -231,10 +171,10 @@ async fn consume(consumer: &mut ShareConsumer, formatter: &Formatter, plan: &Pla
     let mut events = Events::new();
     let mut count = 0;
     let stop_reason = loop {
-        if plan.messages_max.is_some_and(|max| count >= max) {
+        if plan.limits.messages.is_some_and(|max| count >= max) {
             break StopReason::LimitReached;
         }
-        let batch = match next(consumer, plan, &mut events).await {
+        let batch = match next(consumer, &plan.limits, &mut events).await {
             Ok(batch) => batch,
             Err(stop_reason) => break stop_reason,
         };
@@ -242,43 +182,17 @@ async fn consume(consumer: &mut ShareConsumer, formatter: &Formatter, plan: &Pla
             break stop_reason;
         }
     };
-    let mut unreadable = None;
-    let status = match stop_reason {
-        StopReason::LimitReached => 0,
-        StopReason::Signal(number) => 128 + number,
-        StopReason::OutputClosed => {
-            output::err("Unable to write to standard out, closing consumer.\n");
-            0
-        }
-        StopReason::Failed(reason) => {
-            let message = "Error processing message, terminating consumer process: ";
-            output::log("ERROR", message, LOGGER);
-            output::err(format_args!("{reason}\n"));
-            0
-        }
-        StopReason::Unreadable(reason) => {
-            unreadable = Some(reason);
-            1
-        }
-    };
-    if let Err(error) = consumer.close(CLOSE_TIMEOUT).await {
-        output::log("WARN", format_args!("leaving the group: {error}"), LOGGER);
-    }
-    output::err(format_args!("Processed a total of {count} messages\n"));
-    if let Some(reason) = unreadable {
-        output::log("ERROR", "Unknown error when running consumer: ", LOGGER);
-        output::err(format_args!("{reason}\n"));
-    }
-    status
+    let close = consumer.close(CLOSE_TIMEOUT);
+    stop_reason.finish(count, close, LOGGER).await
 }
 
 /// Waits for records.
 async fn next(
     consumer: &mut ShareConsumer,
-    plan: &Plan,
+    limits: &Limits,
     events: &mut Events,
 ) -> Result<Vec<Delivery>, StopReason> {
-    let deadline = plan.timeout.map(|timeout| Instant::now() + timeout);
+    let deadline = limits.timeout.map(|timeout| Instant::now() + timeout);
     loop {
         if let Some(stop_reason) = events.pending().await {
             return Err(stop_reason);
@@ -289,12 +203,7 @@ async fn next(
         if !batch.is_empty() {
             return Ok(batch);
         }
-        if deadline.is_some_and(|deadline| Instant::now() >= deadline) {
-            let waited = plan.timeout.unwrap_or_default().as_millis();
-            return Err(StopReason::Failed(format!(
-                "org.apache.kafka.common.errors.TimeoutException: no message was received for {waited} ms"
-            )));
-        }
+        limits.check_deadline(deadline)?;
     }
 }
 
@@ -307,7 +216,8 @@ fn print(
     count: &mut u64,
 ) -> Result<(), StopReason> {
     let remaining = plan
-        .messages_max
+        .limits
+        .messages
         .map_or(usize::MAX, |max| (max - *count) as usize);
     let mut text = Vec::new();
     let mut acknowledgements = Vec::new();

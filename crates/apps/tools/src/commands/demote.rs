@@ -7,7 +7,7 @@ use milena_client::{Client, Error};
 use crate::shared::options::{
     BOOTSTRAP_SERVER, COMMAND_CONFIG, HELP, Options, Spec, switch, value,
 };
-use crate::shared::output::{Stop, err, out};
+use crate::shared::output::{Stop, err, help_to_stdout, out};
 use crate::shared::{connect, progress};
 
 const FAILED: i32 = 1;
@@ -41,11 +41,7 @@ enum Command {
 pub fn main(args: &[String]) -> i32 {
     let (command, mut client) = match prepare(args) {
         Ok(prepared) => prepared,
-        Err(Stop::Status(status)) => return status,
-        Err(Stop::Usage(message) | Stop::Message(message)) => {
-            err(format_args!("{message}\n"));
-            return USAGE_ERROR;
-        }
+        Err(stop) => return stop.report(USAGE_ERROR),
     };
     match progress::run(command.run(&mut client)) {
         Ok(()) => 0,
@@ -59,10 +55,7 @@ pub fn main(args: &[String]) -> i32 {
 
 fn prepare(args: &[String]) -> Result<(Command, Client), Stop> {
     let options = SPEC.parse(args)?;
-    if options.has("help") {
-        out(format_args!("{}\n{}", SPEC.about, SPEC.usage()));
-        return Err(Stop::Status(0));
-    }
+    help_to_stdout(&options)?;
     let command = Command::parse(&options)?;
     let client = connect::open(&connect::properties_from_flags(&options)?)?;
     Ok((command, client))

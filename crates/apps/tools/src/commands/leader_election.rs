@@ -130,16 +130,12 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     let config = if options.has("admin.config") {
         let text = "Option --admin.config has been deprecated and will be removed in a future version. Use --command-config instead.";
         out(format_args!("{text}\n"));
-        options.value("admin.config")?
+        "admin.config"
     } else {
-        options.value("command-config")?
+        "command-config"
     };
-    let mut properties = match config {
-        Some(path) => connect::load(path)?,
-        None => connect::Properties::new(),
-    };
-    let servers = options.value("bootstrap-server")?.unwrap_or_default();
-    properties.insert("bootstrap.servers".into(), servers.into());
+    let mut properties = connect::load_flag(&options, &[config])?;
+    connect::set_servers(&mut properties, &options)?;
     let client = connect::admin(&properties).map_err(|error| error.to_string())?;
     let response = crate::shared::progress::run(elect(client, number, partitions.as_ref()));
     let response = response.map_err(|error| request_failure(&error))?;

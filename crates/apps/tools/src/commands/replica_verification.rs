@@ -112,15 +112,9 @@ fn run(args: &[String]) -> Result<i32, Stop> {
             output::log("ERROR", text, LOGGER);
             return Err(Stop::Status(1));
         }
-        let requested = replicas.keys().map(|tp| (tp.clone(), time));
-        let requested = requested.collect();
-        let found = offsets::look_up(&mut client, &requested)
-            .await
-            .map_err(failed)?;
-        let mut positions: BTreeMap<TopicPartition, i64> = BTreeMap::new();
-        for (tp, offset) in found {
-            positions.insert(tp, offset.map_err(failed)?);
-        }
+        let partitions = replicas.keys().cloned().collect();
+        let positions = offsets::look_up_all(&mut client, &partitions, time).await;
+        let mut positions = positions.map_err(failed)?;
         print_line("verification process is started");
         let mut reported_at = Instant::now();
         loop {

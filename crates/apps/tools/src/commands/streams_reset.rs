@@ -1,7 +1,7 @@
 //! `kafka-streams-application-reset`: resets a Kafka Streams application. It resets the offsets of its group, and deletes the
 //! internal topics that Streams has created for it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use milena_base::ErrorCode;
 use milena_base::list_offsets::{EARLIEST, LATEST};
@@ -13,7 +13,7 @@ use milena_protocol::Str;
 use crate::shared::offsets;
 use crate::shared::options::{HELP, Options, Spec, VERSION, switch, value};
 use crate::shared::output::{self, Stop, out};
-use crate::shared::reset_offsets::{Failure, Plan, Strategy};
+use crate::shared::reset_offsets::{self, Failure, Plan, Strategy};
 use crate::shared::streams_topics::is_internal;
 use crate::shared::{connect, topics};
 
@@ -110,9 +110,7 @@ fn check(options: &Options) -> Result<(), Stop> {
         let text = "Missing required option(s) [application-id]";
         return Err(Stop::Usage(text.into()));
     }
-    for target in TARGETS {
-        options.exclude(target, &TARGETS).map_err(Stop::Usage)?;
-    }
+    options.exclude_each_other(&TARGETS).map_err(Stop::Usage)?;
     options
         .exclude("config-file", &["command-config"])
         .map_err(Stop::Usage)
@@ -145,12 +143,8 @@ fn request_failure(error: Error) -> Stop {
 fn run(args: &[String]) -> Result<i32, Stop> {
     let options = SPEC.parse(args).map_err(Stop::Usage)?;
     check(&options)?;
-    let file = options
-        .value("command-config")?
-        .or(options.value("config-file")?);
-    let mut properties = file.map(connect::load).transpose()?.unwrap_or_default();
-    let servers = options.value("bootstrap-server")?.unwrap_or_default();
-    properties.insert("bootstrap.servers".into(), servers.into());
+    let mut properties = connect::load_flag(&options, &["command-config", "config-file"])?;
+    connect::set_servers(&mut properties, &options)?;
     let group = options.value("application-id")?.unwrap_or_default();
     let strategy =
         Strategy::from_options(&options, Some(group)).map_err(|failure| match failure {
@@ -320,15 +314,8 @@ async fn look_up(
     partitions: &BTreeSet<TopicPartition>,
     time: i64,
 ) -> Result<Plan, Stop> {
-    let requested: BTreeMap<TopicPartition, i64> =
-        partitions.iter().map(|tp| (tp.clone(), time)).collect();
-    let found = offsets::look_up(client, &requested)
-        .await
-        .map_err(request_failure)?;
-    let offset = |(tp, offset): (TopicPartition, Result<i64, Error>)| {
-        Ok((tp, offset.map_err(request_failure)?))
-    };
-    found.into_iter().map(offset).collect()
+    let found = offsets::look_up_all(client, partitions, time).await;
+    found.map_err(request_failure)
 }
 
 /// The new offsets of the group. The messages differ from those of `kafka-consumer-groups`.
@@ -343,19 +330,18 @@ async fn plan_offsets(
             return look_up(client, partitions, EARLIEST).await;
         }
         Some(Strategy::Latest) => return look_up(client, partitions, LATEST).await,
-        Some(Strategy::Time(time)) => return offsets_at_time(client, partitions, time).await,
+        Some(Strategy::Time(time)) => {
+            let found = offsets::at_time_or_end(client, partitions, time, warn_empty).await;
+            return found.map_err(request_failure);
+        }
         Some(Strategy::Offset(offset)) => {
             partitions.iter().map(|tp| (tp.clone(), offset)).collect()
         }
         Some(Strategy::Shift(shift)) => {
             let mut current = look_up(client, partitions, LATEST).await?;
-            let committed = collect::committed_offsets(client, group)
-                .await
-                .map_err(request_failure)?;
-            let known = committed
-                .into_iter()
-                .filter(|(tp, _)| partitions.contains(tp));
-            current.extend(known.map(|(tp, (offset, _))| (tp, offset)));
+            let committed = reset_offsets::committed(client, group).await;
+            let committed = committed.map_err(request_failure)?.into_iter();
+            current.extend(committed.filter(|(tp, _)| partitions.contains(tp)));
             current
                 .values_mut()
                 .for_each(|offset| *offset = offset.saturating_add(shift));
@@ -387,23 +373,10 @@ async fn plan_offsets(
     Ok(plan)
 }
 
-/// The offset of the first record at or after a time, or else the end.
-async fn offsets_at_time(
-    client: &mut Client,
-    partitions: &BTreeSet<TopicPartition>,
-    time: i64,
-) -> Result<Plan, Stop> {
-    let mut plan = look_up(client, partitions, time).await?;
-    let without_offset = plan.iter().filter(|(_, offset)| **offset < 0);
-    let without_offset: BTreeSet<TopicPartition> =
-        without_offset.map(|(tp, _)| tp.clone()).collect();
-    for (topic, partition) in &without_offset {
-        out(format_args!(
-            "Partition {partition} from topic {topic} is empty, without a committed record. Falling back to latest known offset.\n"
-        ));
-    }
-    plan.extend(look_up(client, &without_offset, LATEST).await?);
-    Ok(plan)
+fn warn_empty((topic, partition): &TopicPartition) {
+    out(format_args!(
+        "Partition {partition} from topic {topic} is empty, without a committed record. Falling back to latest known offset.\n"
+    ));
 }
 
 /// The topics that may belong to another application with a longer name. For example, `shop-v2-x-changelog` belongs to `shop-v2`

@@ -26,14 +26,26 @@ pub fn load(path: &str) -> Result<Properties, String> {
     Ok(settings::load(Path::new(path))?.as_map().clone())
 }
 
-/// The client's properties: those of `--command-config`, and the bootstrap addresses.
-pub fn properties_from_flags(options: &Options) -> Result<Properties, Stop> {
-    let mut properties = match options.value("command-config")? {
-        Some(path) => load(path)?,
-        None => Properties::new(),
-    };
+/// Reads the properties file of the first of these flags that is given. Without one, there are no properties.
+pub fn load_flag(options: &Options, flags: &[&str]) -> Result<Properties, String> {
+    let mut path = None;
+    for flag in flags {
+        path = path.or(options.value(flag)?);
+    }
+    path.map_or(Ok(Properties::new()), load)
+}
+
+/// Sets the bootstrap addresses to those of `--bootstrap-server`.
+pub fn set_servers(properties: &mut Properties, options: &Options) -> Result<(), String> {
     let servers = options.value("bootstrap-server")?.unwrap_or_default();
     properties.insert("bootstrap.servers".into(), servers.into());
+    Ok(())
+}
+
+/// The client's properties: those of `--command-config`, and the bootstrap addresses.
+pub fn properties_from_flags(options: &Options) -> Result<Properties, Stop> {
+    let mut properties = load_flag(options, &["command-config"])?;
+    set_servers(&mut properties, options)?;
     Ok(properties)
 }
 
@@ -70,6 +82,11 @@ pub fn add_pairs(properties: &mut Properties, args: &[&str]) -> Result<(), Strin
     settings::resolve_with(&mut overrides, &all.into_iter().collect())?;
     properties.extend(overrides.as_map().clone());
     Ok(())
+}
+
+/// A client for a producer or a consumer. It reports each error once while it retries.
+pub fn client(properties: &Properties) -> Result<Client, Error> {
+    Ok(Client::new(ClientConfig::new(properties)?, seed()).with_error_listener(warn))
 }
 
 /// A client for an admin tool. It reports each error once while it retries.

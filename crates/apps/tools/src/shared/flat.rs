@@ -33,6 +33,11 @@ pub fn parse(tool: &Tool, args: &[String], multi_valued: &[&str]) -> Result<Pars
     tool.parse(&line).map_err(|error| to_stop(tool, error))
 }
 
+/// Prints why a tool has stopped, and returns the exit status. A usage error already contains the usage.
+pub fn finish(result: Result<(), Stop>) -> i32 {
+    result.map_or_else(|stop| stop.report(1), |()| 0)
+}
+
 /// A command-line error, printed after the usage.
 pub fn usage_error(tool: &Tool, message: &str) -> Stop {
     to_stop(tool, tool.usage_error(tool.commands.first(), message))

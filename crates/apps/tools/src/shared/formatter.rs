@@ -345,10 +345,7 @@ fn value_json<V>(
 
 /// The formatter's properties.
 pub fn formatter_properties(options: &Options) -> Result<Properties, String> {
-    let mut properties = match options.value("formatter-config")? {
-        Some(path) => connect::load(path)?,
-        None => Properties::new(),
-    };
+    let mut properties = connect::load_flag(options, &["formatter-config"])?;
     for side in ["key", "value"] {
         let flag = format!("{side}-deserializer");
         if let Some(class) = options.value(&flag)?.filter(|class| !class.is_empty()) {

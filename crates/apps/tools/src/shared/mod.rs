@@ -30,5 +30,6 @@ pub mod settings;
 pub(crate) mod signals;
 pub(crate) mod streams_topics;
 pub(crate) mod subcommands;
+pub(crate) mod table;
 pub(crate) mod topics;
 pub(crate) mod transactions;

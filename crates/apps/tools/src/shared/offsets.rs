@@ -1,9 +1,9 @@
 //! Looks up offsets by timestamp (ListOffsets), with a separate result for each partition.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use milena_base::ErrorCode;
-use milena_base::list_offsets::version_min;
+use milena_base::list_offsets::{LATEST, version_min};
 use milena_client::consumer::TopicPartition;
 use milena_client::{Client, Error, Target};
 use milena_protocol::list_offsets_request::ListOffsetsPartition;
@@ -43,6 +43,33 @@ pub async fn look_up(
         try_list_offsets(client, &pending, &mut found).await
     });
     result.await?;
+    Ok(found)
+}
+
+/// Looks up the same timestamp in all partitions. It is an error if one partition has an error.
+pub async fn look_up_all(
+    client: &mut Client,
+    partitions: &BTreeSet<TopicPartition>,
+    time: i64,
+) -> Result<BTreeMap<TopicPartition, i64>, Error> {
+    let requested = partitions.iter().map(|tp| (tp.clone(), time)).collect();
+    let found = look_up(client, &requested).await?.into_iter();
+    found.map(|(tp, offset)| Ok((tp, offset?))).collect()
+}
+
+/// The offset of the first record at or after a time. If a partition has none, `warn` is called, and the result is its
+/// end offset.
+pub async fn at_time_or_end(
+    client: &mut Client,
+    partitions: &BTreeSet<TopicPartition>,
+    time: i64,
+    warn: fn(&TopicPartition),
+) -> Result<BTreeMap<TopicPartition, i64>, Error> {
+    let mut found = look_up_all(client, partitions, time).await?;
+    let without_offset = found.iter().filter(|(_, offset)| **offset < 0);
+    let without_offset: BTreeSet<_> = without_offset.map(|(tp, _)| tp.clone()).collect();
+    without_offset.iter().for_each(warn);
+    found.extend(look_up_all(client, &without_offset, LATEST).await?);
     Ok(found)
 }
 

@@ -302,6 +302,11 @@ impl Options {
         }
     }
 
+    /// At most one of these flags may be given.
+    pub fn exclude_each_other(&self, names: &[&str]) -> Result<(), String> {
+        names.iter().try_for_each(|name| self.exclude(name, names))
+    }
+
     fn check_available(&self) -> Result<(), String> {
         let is_unavailable = |flag: &&Flag| {
             let is_unmet = !flag

@@ -25,6 +25,19 @@ pub enum Stop {
     Status(i32),
 }
 
+impl Stop {
+    /// Prints the message without the help. Returns the exit status, which is `status` if there was a message.
+    pub fn report(self, status: i32) -> i32 {
+        match self {
+            Stop::Status(status) => status,
+            Stop::Usage(message) | Stop::Message(message) => {
+                err(format_args!("{message}\n"));
+                status
+            }
+        }
+    }
+}
+
 impl From<String> for Stop {
     fn from(message: String) -> Stop {
         Stop::Message(message)
@@ -53,18 +66,13 @@ pub fn config_path(options: &Options) -> Result<&str, Stop> {
 
 /// Prints why a tool has stopped, and returns the exit status.
 pub fn finish(spec: &Spec, result: Result<i32, Stop>) -> i32 {
-    match result {
-        Ok(status) | Err(Stop::Status(status)) => status,
-        Err(Stop::Message(message)) => {
-            err(format_args!("{message}\n"));
+    result.unwrap_or_else(|stop| match stop {
+        Stop::Usage(message) => {
+            err(format_args!("{message}\n{}", spec.usage()));
             1
         }
-        Err(Stop::Usage(message)) => {
-            err(format_args!("{message}\n"));
-            err(format_args!("{}", spec.usage()));
-            1
-        }
-    }
+        other => other.report(1),
+    })
 }
 
 /// Handles `--help` and `--version`, which every tool supports.

@@ -21,10 +21,10 @@ pub struct Arg {
 }
 
 /// A flag with a value.
-pub const fn arg(name: &'static str, short: char, help: &'static str) -> Arg {
+pub const fn flag(name: &'static str, help: &'static str) -> Arg {
     Arg {
         name,
-        short: Some(short),
+        short: None,
         takes_value: true,
         required: false,
         unless: None,
@@ -33,25 +33,34 @@ pub const fn arg(name: &'static str, short: char, help: &'static str) -> Arg {
     }
 }
 
-/// The flag of most tools that connect to a cluster.
-pub const COMMAND_CONFIG: Arg = arg(
-    "command-config",
-    'c',
-    "Read the client's properties from this file.",
+/// A flag with a value and a short form.
+pub const fn arg(name: &'static str, short: char, help: &'static str) -> Arg {
+    Arg {
+        short: Some(short),
+        ..flag(name, help)
+    }
+}
+
+/// The flags of most tools that connect to a cluster.
+pub const BOOTSTRAP_SERVER: Arg = flag(
+    "bootstrap-server",
+    "Connect to these brokers, host:port[,host:port…].",
 )
-.long_only();
+.required();
+pub const BOOTSTRAP_CONTROLLER: Arg = flag(
+    "bootstrap-controller",
+    "Connect to these controllers instead of brokers, host:port[,host:port…].",
+)
+.required();
+pub const COMMAND_CONFIG: Arg = flag(
+    "command-config",
+    "Read the client's properties from this file.",
+);
 
 impl Arg {
     pub const fn switch(self) -> Arg {
         Arg {
             takes_value: false,
-            ..self
-        }
-    }
-
-    pub const fn long_only(self) -> Arg {
-        Arg {
-            short: None,
             ..self
         }
     }

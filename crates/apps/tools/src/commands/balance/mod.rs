@@ -13,7 +13,7 @@ use milena_client::Client;
 use crate::shared::options::{
     BOOTSTRAP_SERVER, COMMAND_CONFIG, Flag, HELP, Options, Spec, switch, value,
 };
-use crate::shared::output::{Stop, err, out};
+use crate::shared::output::{Stop, err, help_to_stdout, out};
 use crate::shared::{connect, progress};
 
 const FAILED: i32 = 1;
@@ -121,11 +121,7 @@ pub fn decommission(args: &[String]) -> i32 {
 fn main(spec: &Spec, args: &[String]) -> i32 {
     let (command, mut client) = match prepare(spec, args) {
         Ok(prepared) => prepared,
-        Err(Stop::Status(status)) => return status,
-        Err(Stop::Usage(message) | Stop::Message(message)) => {
-            err(format_args!("{message}\n"));
-            return USAGE_ERROR;
-        }
+        Err(stop) => return stop.report(USAGE_ERROR),
     };
     let result = if command.action == Action::Execute {
         milena_client::run(command.execute(&mut client))
@@ -146,10 +142,7 @@ fn main(spec: &Spec, args: &[String]) -> i32 {
 
 fn prepare(spec: &Spec, args: &[String]) -> Result<(Command, Client), Stop> {
     let options = spec.parse(args)?;
-    if options.has("help") {
-        out(format_args!("{}\n{}", spec.about, spec.usage()));
-        return Err(Stop::Status(0));
-    }
+    help_to_stdout(&options)?;
     let command = Command::parse(&options)?;
     Ok((
         command,

@@ -11,7 +11,7 @@ use milena_protocol::Str;
 use milena_protocol::describe_cluster_response::DescribeClusterBroker;
 
 use crate::shared::output::{self, out};
-use crate::shared::subcommands::{Arg, Command, Parsed, Tool, arg};
+use crate::shared::subcommands::{Arg, Command, Parsed, Tool, arg, flag};
 use crate::shared::{api_versions, connect, progress};
 
 const SERVER: Arg = arg(
@@ -28,7 +28,7 @@ const CONTROLLER: Arg = arg(
 )
 .required()
 .one_of(1);
-const OLD_CONFIG: Arg = arg("config", 'c', "Deprecated: use --command-config.").long_only();
+const OLD_CONFIG: Arg = flag("config", "Deprecated: use --command-config.");
 const CONFIG: Arg = arg(
     "command-config",
     'c',
@@ -75,9 +75,7 @@ pub(crate) const TOOL: Tool = Tool {
                 CONTROLLER,
                 OLD_CONFIG,
                 CONFIG,
-                arg("include-fenced-brokers", 'f', "List fenced brokers too.")
-                    .long_only()
-                    .switch(),
+                flag("include-fenced-brokers", "List fenced brokers too.").switch(),
             ],
         },
         Command {

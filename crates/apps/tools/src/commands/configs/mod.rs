@@ -48,10 +48,7 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     let options = flags::SPEC.parse(args)?;
     flags::check(&options)?;
     let entities = Entities::from_options(&options)?;
-    let mut properties = match options.value("command-config")? {
-        Some(path) => connect::load(path)?,
-        None => connect::Properties::new(),
-    };
+    let mut properties = connect::load_flag(&options, &["command-config"])?;
     for flag in ["bootstrap-server", "bootstrap-controller"] {
         if let Some(addresses) = options.value(flag)? {
             let key = format!("{}s", flag.replace('-', "."));

@@ -1,13 +1,12 @@
 //! The flags of `kafka-console-consumer`, and the properties derived from them.
 
-use std::collections::BTreeSet;
-
 use milena_client::consumer::Start;
 
 use crate::shared::connect::{self, Properties};
+use crate::shared::consuming;
 use crate::shared::formatter::{DEFAULT_FORMATTER, FORMATTER_HELP};
 use crate::shared::options::{BOOTSTRAP_SERVER, HELP, Options, Spec, VERSION, switch, value};
-use crate::shared::output::{self, Stop, out};
+use crate::shared::output::{self, Stop};
 
 pub const SPEC: Spec = Spec {
     about: "Reads records from topics and writes them to standard output.",
@@ -63,74 +62,32 @@ pub fn check(options: &Options) -> Result<(), Stop> {
     options
         .require(&["bootstrap-server"])
         .map_err(Stop::Usage)?;
-    for (old, new) in RENAMED_FLAGS {
-        if options.has(old) && options.has(new) {
-            return Err(Stop::Usage(format!(
-                "Options --{old} and --{new} cannot be specified together."
-            )));
-        }
-    }
-    for (old, new) in RENAMED_FLAGS {
-        if options.has(old) {
-            out(format_args!(
-                "Option --{old} is deprecated and will be removed in a future version. Use --{new} instead.\n"
-            ));
-        }
-    }
-    Ok(())
+    consuming::check_renamed_flags(options, "consumer.config")
 }
-
-const RENAMED_FLAGS: [(&str, &str); 3] = [
-    ("consumer-property", "command-property"),
-    ("consumer.config", "command-config"),
-    ("property", "formatter-property"),
-];
 
 /// The consumer's properties. `random` is for the name of a new group.
 pub fn consumer_properties(options: &Options, random: u64) -> Result<Properties, Stop> {
-    let file = options
-        .value("command-config")?
-        .or(options.value("consumer.config")?);
-    let file = match file {
-        Some(path) => connect::load(path)?,
-        None => Properties::new(),
-    };
-    let mut properties = file.clone();
-    connect::add_pairs(&mut properties, &options.values("consumer-property"))?;
-    connect::add_pairs(&mut properties, &options.values("command-property"))?;
-    let groups: BTreeSet<&str> = [options.value("group")?]
-        .into_iter()
-        .chain([&file, &properties].map(|from| from.get("group.id").map(String::as_str)))
-        .flatten()
-        .collect();
-    if groups.len() > 1 {
-        let listed: Vec<String> = groups.iter().map(|group| format!("'{group}'")).collect();
-        return Err(Stop::Usage(format!(
-            "The group ids provided in different places (directly using '--group', via '--consumer-property', or via '--consumer.config') do not match. Detected group ids: {}",
-            listed.join(", ")
-        )));
-    }
-    if !groups.is_empty() && options.has("partition") {
+    let mut properties = consuming::properties(options, "consumer.config")?;
+    let has_group = properties.contains_key("group.id");
+    if has_group && options.has("partition") {
         return Err(Stop::Usage(
             "Options group and partition cannot be specified together.".into(),
         ));
     }
-    let group = groups.first().map(|group| group.to_string());
     set_offset_reset(options, &mut properties)?;
-    let servers = options.value("bootstrap-server")?.unwrap_or_default();
-    properties.insert("bootstrap.servers".into(), servers.into());
+    connect::set_servers(&mut properties, options)?;
     let id = properties.entry("client.id".into());
     id.or_insert_with(|| "console-consumer".into());
     if options.has("isolation-level") || !properties.contains_key("isolation.level") {
         let level = options.value("isolation-level")?.unwrap_or_default();
         properties.insert("isolation.level".into(), level.into());
     }
-    if group.is_none() {
+    if !has_group {
         let commit = properties.entry("enable.auto.commit".into());
         commit.or_insert_with(|| "false".into());
+        let group = format!("console-consumer-{}", random % 100_000);
+        properties.insert("group.id".into(), group);
     }
-    let group = group.unwrap_or_else(|| format!("console-consumer-{}", random % 100_000));
-    properties.insert("group.id".into(), group);
     Ok(properties)
 }
 

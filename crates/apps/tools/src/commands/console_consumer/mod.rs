@@ -6,14 +6,14 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use milena_client::consumer::{ConsumerConfig, ConsumerRecord, Subscription};
-use milena_client::{Client, ClientConfig, Consumer, Error};
+use milena_client::{Consumer, Error};
 use milena_protocol::Str;
 use milena_registry::resolver::Resolver;
 use tokio::time::Instant;
 
-use crate::shared::consuming::{Events, StopReason, flush};
+use crate::shared::consuming::{self, Events, Limits, StopReason, flush};
 use crate::shared::filter::NameFilter;
-use crate::shared::formatter::{Formatter, formatter_properties};
+use crate::shared::formatter::Formatter;
 use crate::shared::options::Options;
 use crate::shared::output::{self, Stop};
 use crate::shared::{connect, schemas};
@@ -26,50 +26,20 @@ pub fn main(args: Vec<String>) -> i32 {
     output::finish(&flags::SPEC, run(&args))
 }
 
-/// The conditions under which the tool exits.
-struct Limits {
-    messages: Option<u64>,
-    /// The maximum time without a record.
-    timeout: Option<Duration>,
-    skip_errors: bool,
-}
-
 fn run(args: &[String]) -> Result<i32, Stop> {
     let options = flags::SPEC.parse(args).map_err(Stop::Usage)?;
     flags::check(&options)?;
-    let mut seed = connect::seed();
-    let properties = flags::consumer_properties(&options, seed.next_u64())?;
-    let class = options.value("formatter")?.unwrap_or_default();
-    let formatter = formatter_properties(&options)
-        .and_then(|properties| Formatter::new(class, &properties))
-        .map_err(Stop::Usage)?;
-    let resolver = schemas::resolver(&options, &properties)?;
-    let subscription = subscription(&options)?;
-    let max: Option<i64> = options.number("max-messages")?;
-    let timeout: Option<i64> = options.number("timeout-ms")?;
-    let limits = Limits {
-        messages: max.and_then(|max| u64::try_from(max).ok()),
-        timeout: timeout
-            .and_then(|ms| u64::try_from(ms).ok())
-            .map(Duration::from_millis),
+    let properties = flags::consumer_properties(&options, connect::seed().next_u64())?;
+    let printer = Printer {
+        formatter: consuming::formatter(&options)?,
+        resolver: schemas::resolver(&options, &properties)?,
         skip_errors: options.has("skip-message-on-error"),
     };
-    let config_error = |error: Error| {
-        let error = output::with_exception(&error);
-        output::log(
-            "ERROR",
-            format_args!("Unknown error when running consumer: {error}"),
-            LOGGER,
-        );
-        Stop::Status(1)
-    };
+    let subscription = subscription(&options)?;
+    let limits = Limits::from_options(&options)?;
+    let config_error = |error| consuming::config_error(&error, LOGGER);
     let config = ConsumerConfig::new(&properties).map_err(config_error)?;
-    let client = ClientConfig::new(&properties).map_err(config_error)?;
-    let client = Client::new(client, seed).with_error_listener(connect::warn);
-    let printer = Printer {
-        formatter,
-        resolver,
-    };
+    let client = connect::client(&properties).map_err(config_error)?;
     let status = milena_client::run(async {
         let consumer = Consumer::new(client, config, subscription).map_err(config_error)?;
         Ok::<i32, Stop>(consume(consumer, printer, &limits).await)
@@ -125,44 +95,13 @@ async fn consume(mut consumer: Consumer, mut printer: Printer, limits: &Limits) 
     } else {
         stop_reason
     };
-    let mut unreadable = None;
-    let status = match stop_reason {
-        StopReason::LimitReached => 0,
-        StopReason::Signal(number) => 128 + number,
-        StopReason::OutputClosed => {
-            output::err(format_args!(
-                "Unable to write to standard out, closing consumer.\n"
-            ));
-            0
-        }
-        StopReason::Failed(reason) => {
-            output::log(
-                "ERROR",
-                "Error processing message, terminating consumer process: ",
-                LOGGER,
-            );
-            output::err(format_args!("{reason}\n"));
-            0
-        }
-        StopReason::Unreadable(reason) => {
-            unreadable = Some(reason);
-            1
-        }
-    };
-    if let Err(error) = consumer.close().await {
-        output::log("WARN", format_args!("leaving the group: {error}"), LOGGER);
-    }
-    output::err(format_args!("Processed a total of {count} messages\n"));
-    if let Some(reason) = unreadable {
-        output::log("ERROR", "Unknown error when running consumer: ", LOGGER);
-        output::err(format_args!("{reason}\n"));
-    }
-    status
+    stop_reason.finish(count, consumer.close(), LOGGER).await
 }
 
 struct Printer {
     formatter: Formatter,
     resolver: Option<Resolver>,
+    skip_errors: bool,
 }
 
 impl Printer {
@@ -194,7 +133,7 @@ async fn consume_record(
         if let Some(record) = consumer.next(until).await.map_err(failed)? {
             return match printer.write(record, out).await {
                 Ok(()) => Ok(()),
-                Err(reason) if limits.skip_errors => {
+                Err(reason) if printer.skip_errors => {
                     let message =
                         format_args!("Error processing message, skipping this message: {reason}");
                     output::log("ERROR", message, LOGGER);
@@ -203,11 +142,6 @@ async fn consume_record(
                 Err(reason) => Err(StopReason::Unreadable(reason)),
             };
         }
-        if deadline.is_some_and(|deadline| Instant::now() >= deadline) {
-            let waited = limits.timeout.unwrap_or_default().as_millis();
-            return Err(StopReason::Failed(format!(
-                "org.apache.kafka.common.errors.TimeoutException: no message was received for {waited} ms"
-            )));
-        }
+        limits.check_deadline(deadline)?;
     }
 }

@@ -188,13 +188,7 @@ const KEYS: [(&str, &str); 9] = [
 
 /// The producer's properties. The file comes first, then the `key=value` arguments, then flags, then defaults of flags.
 pub fn producer_properties(options: &Options) -> Result<Properties, String> {
-    let mut properties = match options
-        .value("command-config")?
-        .or(options.value("producer.config")?)
-    {
-        Some(path) => connect::load(path)?,
-        None => Properties::new(),
-    };
+    let mut properties = connect::load_flag(options, &["command-config", "producer.config"])?;
     connect::add_pairs(&mut properties, &options.values("producer-property"))?;
     connect::add_pairs(&mut properties, &options.values("command-property"))?;
     for (flag, key) in KEYS {
@@ -209,8 +203,7 @@ pub fn producer_properties(options: &Options) -> Result<Properties, String> {
             .unwrap_or_default();
         properties.insert("batch.size".into(), bytes.into());
     }
-    let servers = options.value("bootstrap-server")?.unwrap_or_default();
-    properties.insert("bootstrap.servers".into(), servers.into());
+    connect::set_servers(&mut properties, options)?;
     let codec = if options.has("compression-codec") {
         options
             .value("compression-codec")?
@@ -227,10 +220,7 @@ pub fn producer_properties(options: &Options) -> Result<Properties, String> {
 
 /// The reader's properties.
 pub fn reader_properties(options: &Options) -> Result<Properties, String> {
-    let mut properties = match options.value("reader-config")? {
-        Some(path) => connect::load(path)?,
-        None => Properties::new(),
-    };
+    let mut properties = connect::load_flag(options, &["reader-config"])?;
     properties.extend(connect::parse_pairs(&options.values("property")));
     properties.extend(connect::parse_pairs(&options.values("reader-property")));
     Ok(properties)

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use milena_base::ErrorCode;
 use milena_client::producer::{FailedRecord, ProducerConfig, Record, Sizes};
-use milena_client::{Client, ClientConfig, Error, Producer};
+use milena_client::{Error, Producer};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout_at};
 
@@ -42,8 +42,7 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     let resolver = schemas::resolver(&options, &properties)?;
     let reader = LineReader::new(&topic, &reader_properties).map_err(kafka_exception)?;
     let producer = ProducerConfig::new(&properties).map_err(config_error)?;
-    let client = ClientConfig::new(&properties).map_err(config_error)?;
-    let client = Client::new(client, connect::seed()).with_error_listener(connect::warn);
+    let client = connect::client(&properties).map_err(config_error)?;
     let sync = options.has("sync");
     milena_client::run(async move {
         let encoder = match &resolver {

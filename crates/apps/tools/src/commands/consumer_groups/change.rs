@@ -7,10 +7,9 @@ use milena_client::Client;
 use milena_client::consumer::TopicPartition;
 
 use super::collect;
-use crate::shared::groups::resolve_partitions;
+use crate::shared::groups::offsets::resolve_partitions;
 use crate::shared::options::Options;
-use crate::shared::output::out;
-use crate::shared::reset_offsets::{self, Failure, Plan, STRATEGIES, Strategy, csv};
+use crate::shared::reset_offsets::{self, Failure, Plan, Strategy};
 
 /// The partitions whose offsets are reset.
 enum Scope {
@@ -27,10 +26,6 @@ pub async fn reset(
     options: &Options,
     groups: &[String],
 ) -> Result<bool, Failure> {
-    let single = match options.values("group")[..] {
-        [group] => Some(group),
-        _ => None,
-    };
     let mut plans = BTreeMap::new();
     let mut has_active_group = false;
     for group in groups {
@@ -39,52 +34,34 @@ pub async fn reset(
             Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => "Dead".into(),
             Err(error) => return Err(error.into()),
         };
-        if !matches!(&state[..], "Empty" | "Dead") {
-            out(format_args!(
-                "\nError: Assignments can only be reset if the group '{group}' is inactive, but the current state is {state}.\n"
-            ));
+        if !reset_offsets::check_inactive(group, &state) {
             plans.insert(group.clone(), Plan::new());
             has_active_group = true;
             continue;
         }
-        let plan = plan(client, options, group, single).await?;
+        let plan = plan(client, options, group).await?;
         if options.has("execute") && !plan.is_empty() {
             collect::commit(client, group, &plan).await?;
         }
         plans.insert(group.clone(), plan);
     }
-    if options.has("export") {
-        out(csv::text(&plans, single.is_some()) + "\n");
-    } else {
-        out(reset_offsets::table(&plans));
-    }
+    reset_offsets::print(options, &plans, reset_offsets::table);
     Ok(!has_active_group && plans.values().any(|plan| !plan.is_empty()))
 }
 
 /// A group's new offsets.
-async fn plan(
-    client: &mut Client,
-    options: &Options,
-    group: &str,
-    single: Option<&str>,
-) -> Result<Plan, Failure> {
+async fn plan(client: &mut Client, options: &Options, group: &str) -> Result<Plan, Failure> {
     let scope = scope(client, options).await?;
     let mut committed = Plan::new();
     if matches!(scope, Scope::All) || options.count_of(&["shift-by", "to-current"]) > 0 {
-        let found = collect::committed_offsets(client, group).await?.into_iter();
-        committed.extend(found.map(|(tp, (offset, _))| (tp, offset)));
+        committed = reset_offsets::committed(client, group).await?;
     }
     let partitions = match scope {
         Scope::All => committed.keys().cloned().collect(),
         Scope::Partitions(partitions) => partitions,
         Scope::File => BTreeSet::new(),
     };
-    let Some(strategy) = Strategy::from_options(options, single)? else {
-        let flags = STRATEGIES.map(|flag| format!("[{flag}]")).join(", ");
-        return Err(Failure::Usage(format!(
-            "Option '[reset-offsets]' requires one of the following scenarios: [{flags}]"
-        )));
-    };
+    let strategy = Strategy::required(options)?;
     strategy.plan(client, group, &partitions, &committed).await
 }
 

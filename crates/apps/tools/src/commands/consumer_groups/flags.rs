@@ -1,9 +1,13 @@
 //! The flags of `kafka-consumer-groups`, and which of them can be combined.
 
+use crate::shared::groups::flags::{
+    check_describe, reject_state_value, require_any, require_execute_or_dry_run,
+};
 use crate::shared::options::{COMMAND_CONFIG, HELP, Options, Spec, VERSION, switch, value};
 use crate::shared::output::{self, Stop};
 use crate::shared::reset_offsets::STRATEGIES;
 
+const GROUPS: [&str; 2] = ["group", "all-groups"];
 const ACTIONS: [&str; 6] = [
     "list",
     "describe",
@@ -53,80 +57,45 @@ pub const SPEC: Spec = Spec {
 /// Kafka's checks, in the same order.
 pub fn check(options: &Options) -> Result<(), Stop> {
     output::help_or_version(options)?;
-    let usage = |message: String| Err(Stop::Usage(message));
     if !options.has("validate-regex") {
         options
             .require(&["bootstrap-server"])
             .map_err(Stop::Usage)?;
     }
     if options.has("describe") {
-        if options.count_of(&["group", "all-groups"]) == 0 {
-            return usage(
-                "Option [describe] takes one of these options: [group], [all-groups]".into(),
-            );
-        }
-        if options.count_of(&["members", "offsets", "state"]) > 1 {
-            return usage(
-                "Option [describe] takes at most one of these options: [members], [offsets], [state]".into(),
-            );
-        }
-        if options.has("state") && options.value("state")?.is_some() {
-            return usage("Option [describe] does not take a value for [state]".into());
-        }
+        check_describe(options, &GROUPS, &["members", "offsets", "state"]).map_err(Stop::Usage)?;
+        reject_state_value(options.value("state")?).map_err(Stop::Usage)?;
     }
+    check_combinations(options).map_err(Stop::Usage)
+}
+
+fn check_combinations(options: &Options) -> Result<(), String> {
     if options.has("delete") {
-        if options.count_of(&["group", "all-groups"]) == 0 {
-            return usage(
-                "Option [delete] takes one of these options: [group], [all-groups]".into(),
-            );
-        }
+        require_any(options, "delete", &GROUPS)?;
         if options.has("topic") {
-            return usage(
-                "The consumer does not support topic-specific offset deletion from a consumer group.".into(),
-            );
+            return Err("The consumer does not support topic-specific offset deletion from a consumer group.".into());
         }
     }
     if options.has("delete-offsets") && options.count_of(&["group", "topic"]) < 2 {
-        return usage(
-            "Option [delete-offsets] takes the following options: [topic], [group]".into(),
-        );
+        return Err("Option [delete-offsets] takes the following options: [topic], [group]".into());
     }
     if options.has("reset-offsets") {
-        check_reset(options)?;
+        match options.count_of(&["dry-run", "execute"]) {
+            0 => output::err(
+                "WARN: No action will be performed as the --execute option is missing. From version 5.0 on, --dry-run or --execute is required.\n",
+            ),
+            _ => require_execute_or_dry_run(options)?,
+        }
+        require_any(options, "reset-offsets", &GROUPS)?;
+        options.exclude_each_other(&STRATEGIES)?;
     }
-    options
-        .exclude("group", &["all-groups", "list"])
-        .map_err(Stop::Usage)?;
-    options
-        .exclude("topic", &["list", "describe"])
-        .map_err(Stop::Usage)?;
+    options.exclude("group", &["all-groups", "list"])?;
+    options.exclude("topic", &["list", "describe"])?;
     match options.count_of(&ACTIONS) {
         1 => Ok(()),
-        _ => usage(
-            "Command must include exactly one action: --list, --describe, --delete, --reset-offsets, --delete-offsets, --validate-regex".into(),
-        ),
-    }
-}
-
-fn check_reset(options: &Options) -> Result<(), Stop> {
-    match options.count_of(&["dry-run", "execute"]) {
-        0 => output::err(format_args!(
-            "WARN: No action will be performed as the --execute option is missing. From version 5.0 on, --dry-run or --execute is required.\n"
+        _ => Err(format!(
+            "Command must include exactly one action: --{}",
+            ACTIONS.join(", --")
         )),
-        1 => {}
-        _ => {
-            let text = "Option [reset-offsets] only accepts one of [execute] and [dry-run]";
-            return Err(Stop::Usage(text.into()));
-        }
     }
-    if options.count_of(&["group", "all-groups"]) == 0 {
-        let text = "Option [reset-offsets] takes one of these options: [group], [all-groups]";
-        return Err(Stop::Usage(text.into()));
-    }
-    for strategy in STRATEGIES {
-        options
-            .exclude(strategy, &STRATEGIES)
-            .map_err(Stop::Usage)?;
-    }
-    Ok(())
 }

@@ -11,9 +11,11 @@ use milena_client::groups as collect;
 use milena_client::{Client, Error};
 use regex_lite::Regex;
 
-use self::tables::Table;
-use crate::shared::connect;
-use crate::shared::groups::{delete_offsets, is_not_found};
+use self::tables::Report;
+use crate::shared::groups::Kind;
+use crate::shared::groups::delete::Deletions;
+use crate::shared::groups::flags::parse_names;
+use crate::shared::groups::offsets::delete_offsets;
 use crate::shared::options::Options;
 use crate::shared::output::{self, Stop, out};
 use crate::shared::reset_offsets::Failure;
@@ -29,62 +31,11 @@ fn run(args: &[String]) -> Result<i32, Stop> {
         validate(pattern);
         return Ok(0);
     }
-    let filters = (
-        parse_names(&options, "state", &STATES)?,
-        parse_names(&options, "type", &TYPES)?,
-    );
-    let mut properties = match options.value("command-config")? {
-        Some(path) => connect::load(path)?,
-        None => connect::Properties::new(),
-    };
-    let servers = options.value("bootstrap-server")?.unwrap_or_default();
-    properties.insert("bootstrap.servers".into(), servers.into());
-    let timeout: i64 = options.number("timeout")?.unwrap_or(30_000);
-    properties.insert("default.api.timeout.ms".into(), timeout.to_string());
-    let result = connect::admin(&properties)
-        .map_err(CommandError::from)
-        .and_then(|client| crate::shared::progress::run(execute(client, &options, filters)));
-    // As in Kafka, the message is on standard output and the exit status is 0. The exceptions are a change that failed
-    // and a refused offsets file, even in a dry run: a script must not continue as if it had succeeded.
-    let is_mutation = options.has("reset-offsets") && options.has("execute")
-        || options.count_of(&["delete", "delete-offsets", "from-file"]) > 0;
-    let failed = |message: String, exception: String| {
-        out(format_args!(
-            "\nError: Executing consumer group command failed due to {message}\n"
-        ));
-        output::err(format_args!("{exception}\n"));
-        Ok(i32::from(is_mutation))
-    };
-    match result {
-        Ok(result) => Ok(i32::from(is_mutation && !result)),
-        Err(CommandError::Call(error)) => {
-            let message = output::with_exception(&error);
-            failed(message.clone(), message)
-        }
-        Err(CommandError::Reset(Failure::Usage(message))) => Err(Stop::Usage(message)),
-        Err(CommandError::Reset(Failure::Exception { message, exception })) => {
-            failed(message, exception)
-        }
-    }
-}
-
-/// Why a command has failed.
-enum CommandError {
-    /// Printed with the name of Kafka's exception.
-    Call(Error),
-    Reset(Failure),
-}
-
-impl From<Error> for CommandError {
-    fn from(error: Error) -> CommandError {
-        CommandError::Call(error)
-    }
-}
-
-impl From<Failure> for CommandError {
-    fn from(failure: Failure) -> CommandError {
-        CommandError::Reset(failure)
-    }
+    let states = parse_names(&options, "state", &STATES)?;
+    let types = parse_names(&options, "type", &TYPES)?;
+    Kind::Consumer.run(&options, async |client| {
+        execute(client, &options, &states, &types).await
+    })
 }
 
 const STATES: [&str; 7] = [
@@ -97,32 +48,6 @@ const STATES: [&str; 7] = [
     "CompletingRebalance",
 ];
 const TYPES: [&str; 2] = ["Consumer", "Classic"];
-
-/// Converts the value of `--state` or `--type` to Kafka's names.
-fn parse_names(options: &Options, flag: &str, known: &[&str]) -> Result<Vec<String>, Stop> {
-    let Some(text) = options.value(flag)?.filter(|text| !text.is_empty()) else {
-        return Ok(Vec::new());
-    };
-    let name = |part: &str| {
-        let found = known
-            .iter()
-            .find(|name| name.eq_ignore_ascii_case(part.trim()));
-        found.map(|name| name.to_string())
-    };
-    let found: Option<Vec<String>> = text.split(',').map(name).collect();
-    let nouns = if flag == "state" {
-        ("state", "states")
-    } else {
-        ("types", "types")
-    };
-    found.ok_or_else(|| {
-        let known = known.join(", ");
-        Stop::Usage(format!(
-            "Invalid {} list '{text}'. Valid {} are: {known}",
-            nouns.0, nouns.1
-        ))
-    })
-}
 
 fn validate(pattern: &str) {
     match Regex::new(pattern) {
@@ -137,39 +62,42 @@ fn validate(pattern: &str) {
     }
 }
 
-/// Executes the command. Returns false if the exit status must indicate a failure.
+/// Executes the command. Returns false if it did not succeed.
 async fn execute(
-    mut client: Client,
+    client: &mut Client,
     options: &Options,
-    (states, types): (Vec<String>, Vec<String>),
-) -> Result<bool, CommandError> {
+    states: &[String],
+    types: &[String],
+) -> Result<bool, Failure> {
     if options.has("list") {
-        let groups = collect::list(&mut client, &states, &types).await?;
+        let groups = collect::list(client, states, types).await?;
         let (with_type, with_state) = (options.has("type"), options.has("state"));
         out(tables::listing(&groups, with_type, with_state));
         return Ok(true);
     }
-    let groups = if options.has("all-groups") {
-        let listed = collect::list(&mut client, &[], &[]).await?;
-        listed.into_iter().map(|group| group.id).collect()
-    } else {
-        options
-            .values("group")
-            .iter()
-            .map(|id| id.to_string())
-            .collect::<Vec<_>>()
-    };
+    let groups = Kind::Consumer.selected(client, options).await?;
     if options.has("reset-offsets") {
-        return Ok(change::reset(&mut client, options, &groups).await?);
+        return match change::reset(client, options, &groups).await {
+            // For a reset, the message does not start with the name of the exception.
+            Err(Failure::Exception { message, exception }) => {
+                Kind::Consumer.print_failure(&message, &exception);
+                Ok(false)
+            }
+            result => result,
+        };
     }
     if options.has("delete-offsets") {
         let group = groups.first().map(String::as_str).unwrap_or_default();
-        return Ok(delete_offsets(&mut client, group, &options.values("topic")).await?);
+        return delete_offsets(client, group, &options.values("topic")).await;
     }
     if options.has("delete") {
-        return Ok(delete(&mut client, &groups).await);
+        let mut deletions = Deletions::default();
+        for id in &groups {
+            deletions.record(id, collect::delete(client, id).await);
+        }
+        return Ok(deletions.print(Kind::Consumer));
     }
-    describe(&mut client, options, &groups).await?;
+    describe(client, options, &groups).await?;
     Ok(true)
 }
 
@@ -185,60 +113,25 @@ async fn describe(client: &mut Client, options: &Options, groups: &[String]) -> 
         described.insert(id.clone(), group);
     }
     for group in described.values() {
-        let table = if with_offsets {
+        let report = if with_offsets {
             tables::offsets(group, verbose)
         } else if options.has("members") {
             tables::members(group, verbose)
         } else {
             tables::state(group, verbose)
         };
-        print(table);
+        print(report);
     }
     Ok(())
 }
 
-fn print(table: Table) {
-    match &table.notice {
-        Some(notice) if table.is_error => out(format_args!("\nError: {notice}\n")),
+fn print(report: Report) {
+    match &report.notice {
+        Some(notice) if report.is_error => out(format_args!("\nError: {notice}\n")),
         Some(notice) => output::err(format_args!("\n{notice}\n")),
         None => {}
     }
-    if !table.text.is_empty() {
-        out(table.text);
+    if !report.text.is_empty() {
+        out(report.text);
     }
-}
-
-/// Deletes groups. Returns false if any still exist.
-async fn delete(client: &mut Client, groups: &[String]) -> bool {
-    let (mut deleted, mut failed) = (Vec::new(), Vec::new());
-    let mut all_deleted = true;
-    for id in groups {
-        match collect::delete(client, id).await {
-            Ok(()) => deleted.push(format!("'{id}'")),
-            Err(error) => {
-                all_deleted &= is_not_found(&error);
-                failed.push(format!(
-                    "* Group '{id}' could not be deleted due to: {}",
-                    output::with_exception(&error)
-                ));
-            }
-        }
-    }
-    let deleted = deleted.join(", ");
-    if failed.is_empty() {
-        out(format_args!(
-            "Deletion of requested consumer groups ({deleted}) was successful.\n"
-        ));
-        return true;
-    }
-    out(format_args!(
-        "\nError: Deletion of some consumer groups failed:\n{}\n",
-        failed.join("\n")
-    ));
-    if !deleted.is_empty() {
-        out(format_args!(
-            "\nThese consumer groups were deleted successfully: {deleted}\n"
-        ));
-    }
-    all_deleted
 }

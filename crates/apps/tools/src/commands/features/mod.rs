@@ -11,62 +11,39 @@ use milena_protocol::ApiVersionsResponse;
 use self::update::{Update, parse_level};
 use crate::shared::output::{self, out};
 use crate::shared::subcommands::{
-    Arg, COMMAND_CONFIG, Command, ParseError, Parsed, Tool, arg, status,
+    Arg, BOOTSTRAP_CONTROLLER, BOOTSTRAP_SERVER, COMMAND_CONFIG, Command, ParseError, Parsed, Tool,
+    flag, status,
 };
 use crate::shared::{connect, feature_levels};
 
-const METADATA: Arg = arg(
+const METADATA: Arg = flag(
     "metadata",
-    'm',
     "Deprecated: set metadata.version to this version (3.9-IV0). Use --release-version.",
-)
-.long_only();
-const RELEASE: Arg = arg(
+);
+const RELEASE: Arg = flag(
     "release-version",
-    'r',
     "Set every feature to its level in this release (3.9, 3.9-IV0).",
-)
-.long_only();
-const FEATURE: Arg = arg(
+);
+const FEATURE: Arg = flag(
     "feature",
-    'f',
     "A feature and its level, as metadata.version=5; may be repeated.",
-)
-.long_only();
-const UNSAFE: Arg = arg("unsafe", 'u', "Allow the change even if metadata is lost.")
-    .long_only()
-    .switch();
-const DRY_RUN: Arg = arg("dry-run", 'n', "Validate the change without applying it.")
-    .long_only()
-    .switch();
+);
+const UNSAFE: Arg = flag("unsafe", "Allow the change even if metadata is lost.").switch();
+const DRY_RUN: Arg = flag("dry-run", "Validate the change without applying it.").switch();
 
 pub(crate) const TOOL: Tool = Tool {
     name: "kafka-features",
     about: "Describes and changes the finalized levels of features.",
     globals: &[
         COMMAND_CONFIG,
-        arg(
-            "bootstrap-server",
-            'b',
-            "Connect to these brokers, host:port[,host:port…].",
-        )
-        .long_only()
-        .required()
-        .one_of(1),
-        arg(
-            "bootstrap-controller",
-            'C',
-            "Connect to these controllers instead of brokers, host:port[,host:port…].",
-        )
-        .long_only()
-        .required()
-        .one_of(1),
+        BOOTSTRAP_SERVER.one_of(1),
+        BOOTSTRAP_CONTROLLER.one_of(1),
     ],
     commands: &[
         Command {
             name: "describe",
             help: "Show the supported and the finalized levels of features.",
-            args: &[arg("node-id", 'n', "Send the request to this node.").long_only()],
+            args: &[flag("node-id", "Send the request to this node.")],
         },
         Command {
             name: "upgrade",
@@ -82,12 +59,7 @@ pub(crate) const TOOL: Tool = Tool {
             name: "disable",
             help: "Disable features (set them to level 0).",
             args: &[
-                arg(
-                    "feature",
-                    'f',
-                    "Set this feature to level 0; may be repeated.",
-                )
-                .long_only(),
+                flag("feature", "Set this feature to level 0; may be repeated."),
                 UNSAFE,
                 DRY_RUN,
             ],
@@ -95,12 +67,10 @@ pub(crate) const TOOL: Tool = Tool {
         Command {
             name: "version-mapping",
             help: "Show the feature levels of a release.",
-            args: &[arg(
+            args: &[flag(
                 "release-version",
-                'r',
                 "Show this release instead of the latest one.",
-            )
-            .long_only()],
+            )],
         },
         Command {
             name: "feature-dependencies",

@@ -12,40 +12,43 @@ use milena_protocol::{AddRaftVoterRequest, DescribeQuorumResponse};
 use self::controller::NewController;
 use crate::shared::connect;
 use crate::shared::output::{self, out};
-use crate::shared::subcommands::{Arg, Command, Parsed, Tool, arg};
+use crate::shared::subcommands::{
+    Arg, BOOTSTRAP_CONTROLLER, BOOTSTRAP_SERVER, Command, Parsed, Tool, arg, flag,
+};
 
-const DRY_RUN: Arg = arg("dry-run", 'n', "Show what would be done, without doing it.")
-    .long_only()
-    .switch();
+const DRY_RUN: Arg = flag("dry-run", "Show what would be done, without doing it.").switch();
 
 pub(crate) const TOOL: Tool = Tool {
     name: "kafka-metadata-quorum",
     about: "Describes the metadata quorum, and adds and removes its voters.",
     globals: &[
-        arg("command-config", 'c', "Read the client's properties from this file; with add-controller, it is the properties file of that controller.").long_only(),
-        arg("bootstrap-server", 'b', "Connect to these brokers, host:port[,host:port…].")
-            .long_only()
-            .required()
-            .one_of(1),
-        arg("bootstrap-controller", 'C', "Connect to these controllers instead of brokers, host:port[,host:port…].")
-            .long_only()
-            .required()
-            .one_of(1),
+        flag(
+            "command-config",
+            "Read the client's properties from this file; with add-controller, it is the properties file of that controller.",
+        ),
+        BOOTSTRAP_SERVER.one_of(1),
+        BOOTSTRAP_CONTROLLER.one_of(1),
     ],
     commands: &[
         Command {
             name: "describe",
             help: "Describe the metadata quorum.",
             args: &[
-                arg("status", 's', "Show the leader, the high watermark and the voters of the quorum.")
-                    .long_only()
-                    .switch(),
-                arg("replication", 'r', "Show the log end offset and the lag of each replica.")
-                    .long_only()
-                    .switch(),
-                arg("human-readable", 'h', "With --replication, show timestamps relative to now.")
-                    .long_only()
-                    .switch(),
+                flag(
+                    "status",
+                    "Show the leader, the high watermark and the voters of the quorum.",
+                )
+                .switch(),
+                flag(
+                    "replication",
+                    "Show the log end offset and the lag of each replica.",
+                )
+                .switch(),
+                flag(
+                    "human-readable",
+                    "With --replication, show timestamps relative to now.",
+                )
+                .switch(),
             ],
         },
         Command {
@@ -58,11 +61,18 @@ pub(crate) const TOOL: Tool = Tool {
             help: "Remove a controller from the voters of the quorum.",
             args: &[
                 arg("controller-id", 'i', "Remove the controller with this id.").required(),
-                arg("controller-directory-id", 'd', "The directory id of the controller's metadata log directory.").required(),
+                arg(
+                    "controller-directory-id",
+                    'd',
+                    "The directory id of the controller's metadata log directory.",
+                )
+                .required(),
                 DRY_RUN,
-                arg("unregister", 'u', "Unregister the controller too, once it is removed.")
-                    .long_only()
-                    .switch(),
+                flag(
+                    "unregister",
+                    "Unregister the controller too, once it is removed.",
+                )
+                .switch(),
             ],
         },
     ],

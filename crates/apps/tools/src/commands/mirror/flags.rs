@@ -9,7 +9,7 @@ use milena_mirror::{Config, Pattern, Registry};
 use super::{metrics, running};
 use crate::shared::connect::{self, Properties};
 use crate::shared::options::{HELP, Options, Spec, switch, value};
-use crate::shared::output::{Stop, out};
+use crate::shared::output::{Stop, help_to_stdout};
 use crate::shared::schemas;
 
 const SPEC: Spec = Spec {
@@ -140,10 +140,7 @@ pub(super) struct Command {
 impl Command {
     pub fn parse(args: &[String]) -> Result<Command, Stop> {
         let options = SPEC.parse(args)?;
-        if options.has("help") {
-            out(format_args!("{}\n{}", SPEC.about, SPEC.usage()));
-            return Err(Stop::Status(0));
-        }
+        help_to_stdout(&options)?;
         let action = action(&options)?;
         let latest = metrics::LatestReport::default();
         let config = config(&options, running::listener(latest.clone()))?;

@@ -7,7 +7,7 @@ mod tables;
 
 use milena_mirror::{Config, Error, ForcedPromotion, Promoted, Report};
 
-use crate::shared::output::{Stop, err, out};
+use crate::shared::output::{err, out};
 use crate::shared::progress::Progress;
 use flags::{Action, Command};
 
@@ -18,11 +18,7 @@ const USAGE_ERROR: i32 = 2;
 pub fn main(args: &[String]) -> i32 {
     let command = match Command::parse(args) {
         Ok(command) => command,
-        Err(Stop::Status(status)) => return status,
-        Err(Stop::Usage(message) | Stop::Message(message)) => {
-            err(format_args!("{message}\n"));
-            return USAGE_ERROR;
-        }
+        Err(stop) => return stop.report(USAGE_ERROR),
     };
     match milena_client::run(Box::pin(execute(&command))) {
         Ok(true) => 0,

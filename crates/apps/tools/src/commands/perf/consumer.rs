@@ -2,17 +2,16 @@
 
 use std::time::{Duration, Instant};
 
-use milena_client::consumer::{ConsumerConfig, ConsumerRecord, Subscription};
-use milena_client::{Client, ClientConfig, Consumer, Metric};
+use milena_client::consumer::{ConsumerConfig, Subscription};
+use milena_client::{Consumer, Metric};
 use milena_protocol::Str;
 
+use super::consuming::{self, DATE_FORMAT, Totals};
 use super::to_stop;
 use crate::shared::connect::{self, Properties};
 use crate::shared::filter::NameFilter;
 use crate::shared::options::{BOOTSTRAP_SERVER, HELP, Options, Spec, VERSION, switch, value};
 use crate::shared::output::{self, Stop, date, out};
-
-pub const DATE_FORMAT: &str = "yyyy-MM-dd HH:mm:ss:SSS";
 
 pub const SPEC: Spec = Spec {
     about: "Measures consumer throughput.",
@@ -105,49 +104,22 @@ pub fn check(options: &Options) -> Result<(), Stop> {
     options
         .exclude("command-config", &["consumer.config"])
         .map_err(Stop::Usage)?;
-    if options.number::<i64>("reporting-interval")?.unwrap_or(1) <= 0 {
-        return Err(Stop::Message(
-            "Reporting interval must be greater than 0.".into(),
-        ));
-    }
-    Ok(())
+    consuming::check_interval(options)
 }
 
 fn properties(options: &Options) -> Result<Properties, Stop> {
-    let file = options
-        .value("command-config")?
-        .or(options.value("consumer.config")?);
-    let mut properties = match file {
-        Some(path) => connect::load(path)?,
-        None => Properties::new(),
-    };
-    connect::add_pairs(&mut properties, &options.values("command-property"))?;
-    let mut set = |key: &str, value: String| properties.insert(key.to_owned(), value);
-    set(
-        "bootstrap.servers",
-        options
-            .value("bootstrap-server")?
-            .unwrap_or_default()
-            .into(),
-    );
-    let group = options.value("group")?.map(str::to_owned);
-    let group =
-        group.unwrap_or_else(|| format!("perf-consumer-{}", connect::seed().below(100_000)));
-    set("group.id", group);
-    set(
-        "max.partition.fetch.bytes",
-        options.value("fetch-size")?.unwrap_or_default().into(),
-    );
+    let mut properties =
+        consuming::properties(options, "max.partition.fetch.bytes", "perf-consumer-client")?;
+    if !options.has("group") {
+        let group = format!("perf-consumer-{}", connect::seed().below(100_000));
+        properties.insert("group.id".into(), group);
+    }
     let reset = if options.has("from-latest") {
         "latest"
     } else {
         "earliest"
     };
-    set("auto.offset.reset", reset.into());
-    set("check.crcs", "false".into());
-    properties
-        .entry("client.id".into())
-        .or_insert("perf-consumer-client".into());
+    properties.insert("auto.offset.reset".into(), reset.into());
     Ok(properties)
 }
 
@@ -157,8 +129,7 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     let properties = properties(&options)?;
     let id = properties["client.id"].clone();
     let config = ConsumerConfig::new(&properties).map_err(to_stop)?;
-    let client = ClientConfig::new(&properties).map_err(to_stop)?;
-    let client = Client::new(client, connect::seed()).with_error_listener(connect::warn);
+    let client = connect::client(&properties).map_err(to_stop)?;
     let subscription = match options.value("topic")? {
         Some(topic) => Subscription::Topics(vec![Str::copy(topic)]),
         None => {
@@ -167,12 +138,7 @@ fn run(args: &[String]) -> Result<i32, Stop> {
         }
     };
     let plan = Plan::from_options(&options)?;
-    if options.has("messages") {
-        out("Warning: --messages is deprecated. Use --num-records instead.\n");
-    }
-    if options.has("consumer.config") {
-        out("Warning: --consumer.config is deprecated. Use --command-config instead.\n");
-    }
+    consuming::warn_deprecated(&options);
     if !options.has("hide-header") {
         out(header(plan.detailed));
     }
@@ -223,25 +189,6 @@ impl Plan {
     }
 }
 
-/// Counts records and bytes.
-#[derive(Clone, Copy, Debug, Default)]
-struct Totals {
-    records: u64,
-    bytes: u64,
-}
-
-impl Totals {
-    fn add(&mut self, record: &ConsumerRecord) {
-        let sizes = [&record.key, &record.value].map(|field| field.as_ref().map_or(0, |f| f.len()));
-        self.records += 1;
-        self.bytes += sizes.iter().sum::<usize>() as u64;
-    }
-
-    fn mb(&self) -> f64 {
-        self.bytes as f64 / (1024.0 * 1024.0)
-    }
-}
-
 async fn measure(mut consumer: Consumer, plan: &Plan) -> Result<Vec<Metric>, Stop> {
     let (start, started_ms) = (Instant::now(), milena_client::now_millis());
     let (mut total, mut window) = (Totals::default(), Totals::default());
@@ -249,10 +196,7 @@ async fn measure(mut consumer: Consumer, plan: &Plan) -> Result<Vec<Metric>, Sto
     let (mut last_record, mut window_start, mut join_reported) = (start, start, Duration::ZERO);
     while total.records < plan.records {
         if last_record.elapsed() > plan.timeout {
-            out(format_args!(
-                "WARNING: Exiting before consuming the expected number of records: timeout ({} ms) exceeded. You can use the --timeout option to increase the timeout.\n",
-                plan.timeout.as_millis()
-            ));
+            consuming::warn_timed_out(plan.timeout);
             break;
         }
         let polled = consumer.poll(Duration::from_millis(100), usize::MAX).await;

@@ -4,18 +4,17 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use milena_base::list_offsets::LATEST;
-use milena_client::consumer::{ConsumerConfig, Start, Subscription, TopicPartition};
+use milena_client::consumer::{ConsumerConfig, Start, Subscription};
 use milena_client::producer::{ProducerConfig, Record};
-use milena_client::{Client, ClientConfig, Consumer, Error, Producer};
+use milena_client::{Client, ClientConfig, Consumer, Producer};
 use milena_protocol::Str;
 use milena_protocol::create_topics_request::CreatableTopic;
 
 use super::stats::percentile;
 use super::to_stop;
-use crate::shared::connect::{self, Properties};
 use crate::shared::options::{HELP, Options, Spec, VERSION, value};
 use crate::shared::output::{self, Stop, out};
-use crate::shared::{offsets, topics};
+use crate::shared::{connect, offsets, topics};
 
 const POLL_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -132,15 +131,8 @@ pub fn check(options: &Options) -> Result<(), Stop> {
 fn run(args: &[String]) -> Result<i32, Stop> {
     let options = SPEC.parse(&positional_to_flags(args)?)?;
     check(&options)?;
-    let mut properties = match options.value("command-config")? {
-        Some(path) => connect::load(path)?,
-        None => Properties::new(),
-    };
+    let mut properties = connect::properties_from_flags(&options)?;
     let mut set = |key: &str, value: &str| properties.insert(key.to_owned(), value.to_owned());
-    set(
-        "bootstrap.servers",
-        options.value("bootstrap-server")?.unwrap_or_default(),
-    );
     set("acks", options.value("producer-acks")?.unwrap_or_default());
     set("linger.ms", "0");
     set("fetch.max.wait.ms", "0");
@@ -226,16 +218,10 @@ async fn start_positions(
         topics::create_topic(client, new).await.map_err(to_stop)?;
         partitions = vec![0];
     }
-    let requested = partitions.into_iter();
-    let requested = requested.map(|partition| ((topic.clone(), partition), LATEST));
-    let end_offsets = offsets::look_up(client, &requested.collect()).await;
-    let start = |(tp, end): (TopicPartition, Result<i64, Error>)| Ok((tp, Start::Offset(end?)));
-    let starts: Result<_, Error> = end_offsets
-        .map_err(to_stop)?
-        .into_iter()
-        .map(start)
-        .collect();
-    starts.map_err(to_stop)
+    let partitions = partitions.into_iter().map(|index| (topic.clone(), index));
+    let end_offsets = offsets::look_up_all(client, &partitions.collect(), LATEST).await;
+    let ends = end_offsets.map_err(to_stop)?.into_iter();
+    Ok(ends.map(|(tp, end)| (tp, Start::Offset(end))).collect())
 }
 
 async fn partitions(client: &mut Client, topic: &Str) -> Result<Vec<i32>, Stop> {

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use milena_base::Uuid;
 use milena_client::producer::{ProducerConfig, Record};
-use milena_client::{Client, ClientConfig, Error, Metric, Producer};
+use milena_client::{Error, Metric, Producer};
 use milena_protocol::Str;
 
 use super::records::Records;
@@ -12,12 +12,8 @@ use super::stats::Stats;
 use super::to_stop;
 use crate::shared::failed_records::FailedRecords;
 use crate::shared::output::{self, Stop, out};
-use crate::shared::subcommands::{Arg, Command, Parsed, Tool, arg};
+use crate::shared::subcommands::{Command, Parsed, Tool, flag};
 use crate::shared::{connect, flat};
-
-const fn flag(name: &'static str, help: &'static str) -> Arg {
-    arg(name, ' ', help).long_only()
-}
 
 pub const TOOL: Tool = Tool {
     name: "kafka-producer-perf-test",
@@ -103,14 +99,7 @@ pub const TOOL: Tool = Tool {
 };
 
 pub fn main(args: Vec<String>) -> i32 {
-    match run(&args) {
-        Ok(()) => 0,
-        Err(Stop::Status(status)) => status,
-        Err(Stop::Message(text) | Stop::Usage(text)) => {
-            output::err(format_args!("{text}\n"));
-            1
-        }
-    }
+    flat::finish(run(&args))
 }
 
 /// The options of a run.
@@ -206,8 +195,7 @@ fn run(args: &[String]) -> Result<(), Stop> {
     set_transactional_id(&parsed, &mut properties);
     let id = properties["client.id"].clone();
     let config = ProducerConfig::new(&properties).map_err(to_stop)?;
-    let client = ClientConfig::new(&properties).map_err(to_stop)?;
-    let client = Client::new(client, connect::seed()).with_error_listener(connect::warn);
+    let client = connect::client(&properties).map_err(to_stop)?;
     milena_client::run(async move {
         let producer = Producer::new(client, config).with_receipts();
         let (metrics, failed) = measure(producer, plan).await?;

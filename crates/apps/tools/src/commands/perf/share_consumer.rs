@@ -4,11 +4,11 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use milena_client::share::{Delivery, ShareConfig};
-use milena_client::{Client, ClientConfig, Metric, ShareConsumer, now_millis};
+use milena_client::share::ShareConfig;
+use milena_client::{Metric, ShareConsumer, now_millis};
 use milena_protocol::Str;
 
-use super::consumer::DATE_FORMAT;
+use super::consuming::{self, DATE_FORMAT, Totals};
 use super::to_stop;
 use crate::shared::connect::{self, Properties};
 use crate::shared::options::{BOOTSTRAP_SERVER, HELP, Options, Spec, VERSION, switch, value};
@@ -61,40 +61,8 @@ pub fn check(options: &Options) -> Result<(), Stop> {
     options
         .exclude("consumer.config", &["command-config"])
         .map_err(Stop::Usage)?;
-    if options.has("messages") {
-        out("Warning: --messages is deprecated. Use --num-records instead.\n");
-    }
-    if options.has("consumer.config") {
-        out("Warning: --consumer.config is deprecated. Use --command-config instead.\n");
-    }
-    if options.number::<i64>("reporting-interval")?.unwrap_or(1) <= 0 {
-        let text = "Reporting interval must be greater than 0.";
-        return Err(Stop::Message(text.into()));
-    }
-    Ok(())
-}
-
-fn properties(options: &Options) -> Result<Properties, Stop> {
-    let file = options
-        .value("consumer.config")?
-        .or(options.value("command-config")?);
-    let mut properties = match file {
-        Some(path) => connect::load(path)?,
-        None => Properties::new(),
-    };
-    connect::add_pairs(&mut properties, &options.values("command-property"))?;
-    for (flag, key) in [
-        ("bootstrap-server", "bootstrap.servers"),
-        ("group", "group.id"),
-        ("fetch-size", "fetch.max.bytes"),
-    ] {
-        let value = options.value(flag)?.unwrap_or_default();
-        properties.insert(key.into(), value.into());
-    }
-    properties.insert("check.crcs".into(), "false".into());
-    let id = properties.entry("client.id".into());
-    id.or_insert_with(|| "perf-share-consumer-client".into());
-    Ok(properties)
+    consuming::warn_deprecated(options);
+    consuming::check_interval(options)
 }
 
 /// The options and progress shared by all members.
@@ -109,18 +77,11 @@ struct Plan {
     consumed: AtomicU64,
 }
 
-/// The totals of one member.
-#[derive(Clone, Debug, Default)]
-struct Totals {
-    records: u64,
-    bytes: u64,
-    metrics: Vec<Metric>,
-}
-
 fn run(args: &[String]) -> Result<i32, Stop> {
     let options = SPEC.parse(args).map_err(Stop::Usage)?;
     check(&options)?;
-    let properties = properties(&options)?;
+    let properties =
+        consuming::properties(&options, "fetch.max.bytes", "perf-share-consumer-client")?;
     let records = options
         .number::<u64>("messages")?
         .or(options.number("num-records")?);
@@ -156,12 +117,12 @@ fn run(args: &[String]) -> Result<i32, Stop> {
         let members: Vec<_> = ids.iter().enumerate().map(member).collect();
         let results = members.into_iter().map(|member| member.join());
         let results = results.map(|result| result.expect("a member does not panic"));
-        results.collect::<Result<Vec<Totals>, Stop>>()
+        results.collect::<Result<Vec<_>, Stop>>()
     })?;
     let ended_ms = now_millis();
     let line = |totals: &Totals| line(&plan.date_format, (started_ms, ended_ms), totals, totals);
     if options.has("show-consumer-stats") {
-        for (index, (totals, id)) in results.iter().zip(&ids).enumerate() {
+        for (index, ((totals, _), id)) in results.iter().zip(&ids).enumerate() {
             let (index, line) = (index + 1, line(totals)?);
             out(format_args!(
                 "Share consumer {index} having client id {id} consumption metrics- {line}\n"
@@ -169,32 +130,31 @@ fn run(args: &[String]) -> Result<i32, Stop> {
         }
     }
     let total = Totals {
-        records: results.iter().map(|totals| totals.records).sum(),
-        bytes: results.iter().map(|totals| totals.bytes).sum(),
-        metrics: Vec::new(),
+        records: results.iter().map(|(totals, _)| totals.records).sum(),
+        bytes: results.iter().map(|(totals, _)| totals.bytes).sum(),
     };
     if total.records < plan.records {
-        out(format_args!(
-            "WARNING: Exiting before consuming the expected number of records: timeout ({} ms) exceeded. You can use the --timeout option to increase the timeout.\n",
-            plan.timeout.as_millis()
-        ));
+        consuming::warn_timed_out(plan.timeout);
     }
     out(line(&total)? + "\n");
     if options.has("print-metrics") {
-        for (totals, id) in results.iter().zip(&ids) {
-            output::print_metrics(&totals.metrics, id);
+        for ((_, metrics), id) in results.iter().zip(&ids) {
+            output::print_metrics(metrics, id);
         }
     }
     Ok(0)
 }
 
 /// Runs one member.
-async fn measure(properties: &Properties, plan: &Plan, index: usize) -> Result<Totals, Stop> {
+async fn measure(
+    properties: &Properties,
+    plan: &Plan,
+    index: usize,
+) -> Result<(Totals, Vec<Metric>), Stop> {
     let config = ShareConfig::new(properties).map_err(to_stop)?;
-    let client = ClientConfig::new(properties).map_err(to_stop)?;
-    let client = Client::new(client, connect::seed()).with_error_listener(connect::warn);
+    let client = connect::client(properties).map_err(to_stop)?;
     let mut consumer = ShareConsumer::new(client, config, vec![plan.topic.clone()]);
-    let (mut total, mut reported) = (Totals::default(), Totals::default());
+    let (mut total, mut window) = (Totals::default(), Totals::default());
     let (mut last_record, mut last_line) = (Instant::now(), (Instant::now(), now_millis()));
     while plan.consumed.load(Ordering::Relaxed) < plan.records
         && last_record.elapsed() <= plan.timeout
@@ -207,33 +167,24 @@ async fn measure(properties: &Properties, plan: &Plan, index: usize) -> Result<T
         last_record = Instant::now();
         plan.consumed
             .fetch_add(records.len() as u64, Ordering::Relaxed);
-        total.records += records.len() as u64;
-        total.bytes += records.iter().map(bytes).sum::<u64>();
+        for delivery in &records {
+            total.add(&delivery.record);
+            window.add(&delivery.record);
+        }
         if last_line.0.elapsed() < plan.interval {
             continue;
         }
         let now = (Instant::now(), now_millis());
         if plan.detailed {
-            let window = Totals {
-                records: total.records - reported.records,
-                bytes: total.bytes - reported.bytes,
-                metrics: Vec::new(),
-            };
             let line = line(&plan.date_format, (last_line.1, now.1), &total, &window)?;
             out(format_args!("{line} for share consumer {index}\n"));
         }
-        (reported, last_line) = (total.clone(), now);
+        (window, last_line) = (Totals::default(), now);
     }
     consumer.commit().await.map_err(to_stop)?;
-    total.metrics = consumer.metrics();
+    let metrics = consumer.metrics();
     consumer.close(CLOSE_TIMEOUT).await.map_err(to_stop)?;
-    Ok(total)
-}
-
-fn bytes(delivery: &Delivery) -> u64 {
-    let fields = [&delivery.record.key, &delivery.record.value];
-    let sizes = fields.map(|field| field.as_ref().map_or(0, |field| field.len() as u64));
-    sizes.iter().sum()
+    Ok((total, metrics))
 }
 
 /// A line with the totals and the rates of one interval.
@@ -243,15 +194,14 @@ fn line(
     total: &Totals,
     window: &Totals,
 ) -> Result<String, String> {
-    let mb = |bytes: u64| bytes as f64 / (1024.0 * 1024.0);
     let ms = to - from;
     let seconds = ms.max(1) as f64 / 1000.0;
     Ok(format!(
         "{}, {}, {:.4}, {:.4}, {:.4}, {}, {ms}",
         date(format, from)?,
         date(format, to)?,
-        mb(total.bytes),
-        mb(window.bytes) / seconds,
+        total.mb(),
+        window.mb() / seconds,
         window.records as f64 / seconds,
         total.records,
     ))
@@ -266,7 +216,6 @@ mod tests {
         let totals = Totals {
             records: 273,
             bytes: 35_442,
-            metrics: Vec::new(),
         };
         let times = (1_795_405_213_995, 1_795_405_219_570);
         assert_eq!(

@@ -1,27 +1,19 @@
 //! `kafka-verifiable-consumer`: reads in a group, and prints assignments, records and commits as JSON.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::pin::pin;
 use std::time::Duration;
 
 use milena_client::consumer::{ConsumerConfig, ConsumerRecord, Subscription, TopicPartition};
-use milena_client::{Client, ClientConfig, Consumer, Error};
+use milena_client::{Consumer, Error};
 use milena_protocol::Str;
-use tokio::time::timeout;
 
+use super::verifiable::{Shutdown, print_event, print_record};
 use super::{json, to_stop};
-use crate::shared::output::{self, Stop, out};
-use crate::shared::signals::StopSignals;
-use crate::shared::subcommands::{Arg, Command, Parsed, Tool, arg};
+use crate::shared::output::Stop;
+use crate::shared::subcommands::{BOOTSTRAP_SERVER, Command, Parsed, Tool, flag};
 use crate::shared::{connect, flat};
 
-/// How long the current poll may still take after a signal.
-const LAST_POLL_TIMEOUT: Duration = Duration::from_secs(1);
 const RANGE: &str = "org.apache.kafka.clients.consumer.RangeAssignor";
-
-const fn flag(name: &'static str, help: &'static str) -> Arg {
-    arg(name, ' ', help).long_only()
-}
 
 pub const TOOL: Tool = Tool {
     name: "verifiable-consumer",
@@ -31,11 +23,7 @@ pub const TOOL: Tool = Tool {
         name: "run",
         help: "Reads a topic in a consumer group and prints each step as a line of JSON.",
         args: &[
-            flag(
-                "bootstrap-server",
-                "Connect to these brokers, host:port[,host:port…].",
-            )
-            .required(),
+            BOOTSTRAP_SERVER,
             flag("topic", "Read this topic.").required(),
             flag(
                 "group-protocol",
@@ -86,14 +74,7 @@ pub const TOOL: Tool = Tool {
 };
 
 pub fn main(args: Vec<String>) -> i32 {
-    match run(&args) {
-        Ok(()) => 0,
-        Err(Stop::Status(status)) => status,
-        Err(Stop::Message(text) | Stop::Usage(text)) => {
-            output::err(format_args!("{text}\n"));
-            1
-        }
-    }
+    flat::finish(run(&args))
 }
 
 /// The output options.
@@ -116,8 +97,7 @@ fn run(args: &[String]) -> Result<(), Stop> {
     };
     let properties = properties(&parsed)?;
     let config = ConsumerConfig::new(&properties).map_err(to_stop)?;
-    let client = ClientConfig::new(&properties).map_err(to_stop)?;
-    let client = Client::new(client, connect::seed()).with_error_listener(connect::warn);
+    let client = connect::client(&properties).map_err(to_stop)?;
     let topic = Str::copy(parsed.value("topic").unwrap_or_default());
     milena_client::run(async move {
         let consumer = Consumer::new(client, config, Subscription::Topics(vec![topic]));
@@ -160,31 +140,14 @@ fn properties(parsed: &Parsed) -> Result<connect::Properties, Stop> {
 }
 
 async fn consume(mut consumer: Consumer, plan: &Plan) -> Result<(), Stop> {
-    let mut signals = StopSignals::listen();
-    let stdout = output::StdoutWatcher::new();
+    let mut shutdown = Shutdown::listen();
     print_event("startup_complete", &[]);
     let mut assigned = BTreeSet::new();
     let mut remaining = plan.count;
-    let mut stopped = false;
-    while remaining > 0 && !stopped {
+    while remaining > 0 && !shutdown.is_requested {
         let records_max = usize::try_from(remaining).unwrap_or(usize::MAX);
-        let batch = {
-            let mut polling = pin!(consumer.poll(Duration::from_millis(100), records_max));
-            let polled = tokio::select! {
-                batch = &mut polling => Some(batch),
-                _ = signals.next() => None,
-                () = stdout.closed() => None,
-            };
-            stopped = polled.is_none();
-            match polled {
-                Some(batch) => batch,
-                // Records that this poll has returned have to be printed, since they may be committed.
-                None => timeout(LAST_POLL_TIMEOUT, polling)
-                    .await
-                    .unwrap_or(Ok(Vec::new())),
-            }
-        };
-        let batch = batch.map_err(to_stop)?;
+        let poll = consumer.poll(Duration::from_millis(100), records_max);
+        let batch = shutdown.poll(poll).await?;
         print_assignment(&mut assigned, consumer.assignment());
         if batch.is_empty() {
             continue;
@@ -196,24 +159,15 @@ async fn consume(mut consumer: Consumer, plan: &Plan) -> Result<(), Stop> {
             print_commit(&next, &result);
         }
     }
-    if stopped {
-        print_event("shutdown_requested", &[]);
-    }
+    shutdown.begin();
     let closed = consumer.close_within(plan.close_timeout).await;
     closed.map_err(to_stop)?;
     print_event(
         "partitions_revoked",
         &[("partitions", partitions(&assigned))],
     );
-    print_event("shutdown_complete", &[]);
-    if !stopped {
-        print_event("shutdown_requested", &[]);
-    }
+    shutdown.complete();
     Ok(())
-}
-
-fn print_event(name: &str, members: &[(&str, String)]) {
-    out(json::line(milena_client::now_millis(), name, members));
 }
 
 /// Prints a change of the assignment: first revoked partitions, then assigned ones.
@@ -258,21 +212,8 @@ fn print_batch(batch: &[ConsumerRecord], verbose: bool) -> BTreeMap<TopicPartiti
         format!("{{{partition},\"count\":{count},\"minOffset\":{min},\"maxOffset\":{max}}}")
     });
     let listed: Vec<String> = listed.collect();
-    for record in batch.iter().filter(|_| verbose) {
-        let text = |bytes: &Option<bytes::Bytes>| {
-            let text = bytes
-                .as_ref()
-                .map(|bytes| String::from_utf8_lossy(bytes).into_owned());
-            json::text_or_null(text.as_deref())
-        };
-        let members = [
-            ("key", text(&record.key)),
-            ("value", text(&record.value)),
-            ("topic", json::text(&record.topic)),
-            ("partition", record.partition.to_string()),
-            ("offset", record.offset.to_string()),
-        ];
-        print_event("record_data", &members);
+    if verbose {
+        batch.iter().for_each(print_record);
     }
     let members = [
         ("count", batch.len().to_string()),

@@ -3,19 +3,16 @@
 use std::time::{Duration, Instant};
 
 use milena_client::producer::{ProducerConfig, Record};
-use milena_client::{Client, ClientConfig, Error, Producer};
+use milena_client::{Error, Producer};
 use milena_protocol::Str;
 
+use super::verifiable::print_event;
 use super::{json, to_stop};
 use crate::shared::exceptions::exception;
-use crate::shared::output::{self, Stop, out};
+use crate::shared::output::{self, Stop};
 use crate::shared::signals::StopSignals;
-use crate::shared::subcommands::{Arg, Command, Parsed, Tool, arg};
+use crate::shared::subcommands::{BOOTSTRAP_SERVER, Command, Parsed, Tool, flag};
 use crate::shared::{connect, flat};
-
-const fn flag(name: &'static str, help: &'static str) -> Arg {
-    arg(name, ' ', help).long_only()
-}
 
 pub const TOOL: Tool = Tool {
     name: "verifiable-producer",
@@ -26,11 +23,7 @@ pub const TOOL: Tool = Tool {
         help: "Sends increasing numbers and prints, as a line of JSON, whether each was written.",
         args: &[
             flag("topic", "Write to this topic.").required(),
-            flag(
-                "bootstrap-server",
-                "Connect to these brokers, host:port[,host:port…].",
-            )
-            .required(),
+            BOOTSTRAP_SERVER,
             flag(
                 "max-messages",
                 "Send this number of records; -1 (the default) sends until the tool is stopped.",
@@ -66,14 +59,7 @@ pub const TOOL: Tool = Tool {
 };
 
 pub fn main(args: Vec<String>) -> i32 {
-    match run(&args) {
-        Ok(()) => 0,
-        Err(Stop::Status(status)) => status,
-        Err(Stop::Message(text) | Stop::Usage(text)) => {
-            output::err(format_args!("{text}\n"));
-            1
-        }
-    }
+    flat::finish(run(&args))
 }
 
 struct Plan {
@@ -106,8 +92,7 @@ fn run(args: &[String]) -> Result<(), Stop> {
     // As in Kafka, there are no retries: so each record has one definite result.
     properties.insert("retries".into(), "0".into());
     let config = ProducerConfig::new(&properties).map_err(to_stop)?;
-    let client = ClientConfig::new(&properties).map_err(to_stop)?;
-    let client = Client::new(client, connect::seed()).with_error_listener(connect::warn);
+    let client = connect::client(&properties).map_err(to_stop)?;
     milena_client::run(async move {
         let producer = Producer::new(client, config).with_receipts();
         produce(producer, &plan).await
@@ -141,7 +126,7 @@ impl Plan {
         }
     }
 
-    fn failure_line(&self, index: u64, error: &Error) -> String {
+    fn print_failure(&self, index: u64, error: &Error) {
         let class = error
             .code()
             .map_or("org.apache.kafka.common.KafkaException".into(), exception);
@@ -152,7 +137,7 @@ impl Plan {
             ("exception", json::text(&format!("class {class}"))),
             ("message", json::text(&error.to_string())),
         ];
-        json::line(milena_client::now_millis(), "producer_send_error", &members)
+        print_event("producer_send_error", &members);
     }
 }
 
@@ -173,15 +158,11 @@ fn print_results(producer: &mut Producer, plan: &Plan) -> u64 {
                 ("topic", json::text(&plan.topic)),
                 ("partition", written.partition.to_string()),
             ];
-            out(json::line(
-                milena_client::now_millis(),
-                "producer_send_success",
-                &members,
-            ));
+            print_event("producer_send_success", &members);
         }
     }
     for failed in producer.take_failed() {
-        out(plan.failure_line(failed.tag, &failed.error));
+        plan.print_failure(failed.tag, &failed.error);
     }
     acked
 }
@@ -189,11 +170,7 @@ fn print_results(producer: &mut Producer, plan: &Plan) -> u64 {
 async fn produce(mut producer: Producer, plan: &Plan) -> Result<(), Stop> {
     let mut signals = StopSignals::listen();
     let start = Instant::now();
-    out(json::line(
-        milena_client::now_millis(),
-        "startup_complete",
-        &[],
-    ));
+    print_event("startup_complete", &[]);
     let (mut sent, mut acked) = (0_u64, 0);
     for index in 0..plan.count {
         let due = match plan.throughput {
@@ -225,17 +202,13 @@ async fn produce(mut producer: Producer, plan: &Plan) -> Result<(), Stop> {
         };
         if let Err(error) = result {
             sent = index + 1;
-            out(plan.failure_line(index, &error));
+            plan.print_failure(index, &error);
         }
         acked += print_results(&mut producer, plan);
     }
     producer.flush().await.map_err(to_stop)?;
     acked += print_results(&mut producer, plan);
-    out(json::line(
-        milena_client::now_millis(),
-        "shutdown_complete",
-        &[],
-    ));
+    print_event("shutdown_complete", &[]);
     let average = acked as f64 / start.elapsed().as_secs_f64().max(0.001);
     let members = [
         ("sent", sent.to_string()),
@@ -243,11 +216,7 @@ async fn produce(mut producer: Producer, plan: &Plan) -> Result<(), Stop> {
         ("target_throughput", plan.throughput.to_string()),
         ("avg_throughput", format!("{average:?}")),
     ];
-    out(json::line(
-        milena_client::now_millis(),
-        "tool_data",
-        &members,
-    ));
+    print_event("tool_data", &members);
     match sent - acked {
         0 => Ok(()),
         lost => Err(Stop::Message(output::lost_records_message(lost))),

@@ -1,31 +1,23 @@
 //! `kafka-verifiable-share-consumer`: reads in a share group, and prints records and acknowledgements as JSON.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::pin::pin;
 use std::time::Duration;
 
 use milena_client::consumer::TopicPartition;
 use milena_client::share::{AckResult, Acknowledge, Delivery, ShareConfig};
-use milena_client::{Client, ClientConfig, ShareConsumer, Target};
+use milena_client::{Client, ShareConsumer, Target};
 use milena_protocol::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use milena_protocol::{IncrementalAlterConfigsRequest, Str};
-use tokio::time::timeout;
 
+use super::verifiable::{Shutdown, print_event, print_record};
 use super::{json, to_stop};
-use crate::shared::output::{self, Stop, out};
-use crate::shared::signals::StopSignals;
-use crate::shared::subcommands::{Arg, Command, Parsed, Tool, arg};
+use crate::shared::output::Stop;
+use crate::shared::subcommands::{BOOTSTRAP_SERVER, Command, Parsed, Tool, flag};
 use crate::shared::{connect, flat};
 
-/// How long a poll may still take after a signal.
-const LAST_POLL_TIMEOUT: Duration = Duration::from_secs(1);
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The config resource type of groups.
 const GROUP: i8 = 32;
-
-const fn flag(name: &'static str, help: &'static str) -> Arg {
-    arg(name, ' ', help).long_only()
-}
 
 pub const TOOL: Tool = Tool {
     name: "verifiable-share-consumer",
@@ -35,11 +27,7 @@ pub const TOOL: Tool = Tool {
         name: "run",
         help: "Reads a topic in a share group and prints each step as a line of JSON.",
         args: &[
-            flag(
-                "bootstrap-server",
-                "Connect to these brokers, host:port[,host:port…].",
-            )
-            .required(),
+            BOOTSTRAP_SERVER,
             flag("topic", "Read this topic.").required(),
             flag("group-id", "Read as a member of this share group.").required(),
             flag(
@@ -70,14 +58,7 @@ pub const TOOL: Tool = Tool {
 };
 
 pub fn main(args: Vec<String>) -> i32 {
-    match run(&args) {
-        Ok(()) => 0,
-        Err(Stop::Status(status)) => status,
-        Err(Stop::Message(text) | Stop::Usage(text)) => {
-            output::err(format_args!("{text}\n"));
-            1
-        }
-    }
+    flat::finish(run(&args))
 }
 
 /// The acknowledgement and output options.
@@ -107,8 +88,7 @@ fn run(args: &[String]) -> Result<(), Stop> {
         properties.insert("share.acknowledgement.mode".into(), "explicit".into());
     }
     let config = ShareConfig::new(&properties).map_err(to_stop)?;
-    let client = ClientConfig::new(&properties).map_err(to_stop)?;
-    let mut client = Client::new(client, connect::seed()).with_error_listener(connect::warn);
+    let mut client = connect::client(&properties).map_err(to_stop)?;
     let topic = Str::copy(parsed.value("topic").unwrap_or_default());
     milena_client::run(async move {
         print_event("startup_complete", &[]);
@@ -193,28 +173,12 @@ async fn set_reset(client: &mut Client, group: &Str, reset: &str) -> Result<(), 
 type PatternPositions = BTreeMap<(TopicPartition, i64), usize>;
 
 async fn consume(mut consumer: ShareConsumer, plan: &Plan) -> Result<(), Stop> {
-    let mut signals = StopSignals::listen();
-    let stdout = output::StdoutWatcher::new();
+    let mut shutdown = Shutdown::listen();
     let mut positions = PatternPositions::new();
     let mut acknowledged = 0;
-    let mut stopped = false;
-    while acknowledged < plan.count && !stopped {
-        let batch = {
-            let mut polling = pin!(consumer.poll(Duration::from_millis(500)));
-            let polled = tokio::select! {
-                batch = &mut polling => Some(batch),
-                _ = signals.next() => None,
-                () = stdout.closed() => None,
-            };
-            stopped = polled.is_none();
-            match polled {
-                Some(batch) => batch,
-                None => timeout(LAST_POLL_TIMEOUT, polling)
-                    .await
-                    .unwrap_or(Ok(Vec::new())),
-            }
-        };
-        let batch = batch.map_err(to_stop)?;
+    while acknowledged < plan.count && !shutdown.is_requested {
+        let poll = consumer.poll(Duration::from_millis(500));
+        let batch = shutdown.poll(poll).await?;
         if !batch.is_empty() {
             print_batch(&batch, plan.verbose);
             acknowledge(&mut consumer, &batch, &plan.pattern, &mut positions);
@@ -224,16 +188,11 @@ async fn consume(mut consumer: ShareConsumer, plan: &Plan) -> Result<(), Stop> {
         }
         acknowledged += print_settled(&consumer.take_ack_results(), plan);
     }
-    if stopped {
-        print_event("shutdown_requested", &[]);
-    }
+    shutdown.begin();
     let closed = consumer.close(CLOSE_TIMEOUT).await;
     print_settled(&consumer.take_ack_results(), plan);
     closed.map_err(to_stop)?;
-    print_event("shutdown_complete", &[]);
-    if !stopped {
-        print_event("shutdown_requested", &[]);
-    }
+    shutdown.complete();
     Ok(())
 }
 
@@ -257,10 +216,6 @@ fn acknowledge(
     }
 }
 
-fn print_event(name: &str, members: &[(&str, String)]) {
-    out(json::line(milena_client::now_millis(), name, members));
-}
-
 fn partitions<'a>(parts: impl Iterator<Item = (&'a TopicPartition, BTreeSet<i64>)>) -> String {
     let part = |((topic, partition), offsets): (&TopicPartition, BTreeSet<i64>)| {
         let listed: Vec<String> = offsets.iter().map(i64::to_string).collect();
@@ -279,23 +234,9 @@ fn print_batch(batch: &[Delivery], verbose: bool) {
     for record in batch.iter().map(|delivery| &delivery.record) {
         let partition = (record.topic.clone(), record.partition);
         offsets.entry(partition).or_default().insert(record.offset);
-        if !verbose {
-            continue;
+        if verbose {
+            print_record(record);
         }
-        let text = |bytes: &Option<bytes::Bytes>| {
-            let text = bytes
-                .as_ref()
-                .map(|bytes| String::from_utf8_lossy(bytes).into_owned());
-            json::text_or_null(text.as_deref())
-        };
-        let members = [
-            ("key", text(&record.key)),
-            ("value", text(&record.value)),
-            ("topic", json::text(&record.topic)),
-            ("partition", record.partition.to_string()),
-            ("offset", record.offset.to_string()),
-        ];
-        print_event("record_data", &members);
     }
     let members = [
         ("count", batch.len().to_string()),

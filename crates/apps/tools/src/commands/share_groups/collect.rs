@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use milena_client::consumer::TopicPartition;
-use milena_client::groups::{self as collect, GroupListing, at_coordinator, missing};
+use milena_client::groups::{self as collect, at_coordinator, missing};
 use milena_client::{Client, Error, Node, Target};
 use milena_protocol::alter_share_group_offsets_request::{
     AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
@@ -46,16 +46,6 @@ pub struct Offsets {
     pub leader_epoch: Option<i32>,
     /// The number of records that remain to be processed.
     pub lag: Option<i64>,
-}
-
-/// Share groups on all brokers, sorted by id.
-pub async fn list(client: &mut Client, states: &[String]) -> Result<Vec<GroupListing>, Error> {
-    let groups = collect::list_all(client).await?.into_iter();
-    let is_selected = |group: &GroupListing| {
-        let matches_state = states.is_empty() || states.contains(&group.state);
-        group.group_type == "Share" && matches_state
-    };
-    Ok(groups.filter(is_selected).collect())
 }
 
 /// Describes a group without its offsets. Fails if the group does not exist.

@@ -1,5 +1,8 @@
 //! The flags of `kafka-share-groups`, and which of them can be combined.
 
+use crate::shared::groups::flags::{
+    check_describe, reject_state_value, require_any, require_execute_or_dry_run,
+};
 use crate::shared::options::{COMMAND_CONFIG, HELP, Options, Spec, VERSION, switch, value};
 use crate::shared::output::{self, Stop};
 
@@ -14,6 +17,14 @@ const STRATEGIES: [&str; 6] = [
 ];
 /// The flags that choose the partitions to reset.
 const SCOPES: [&str; 3] = ["topic", "all-topics", "from-file"];
+const VIEWS: [&str; 3] = ["members", "offsets", "state"];
+const ACTIONS: [&str; 5] = [
+    "list",
+    "describe",
+    "delete",
+    "reset-offsets",
+    "delete-offsets",
+];
 
 pub const SPEC: Spec = Spec {
     about: "Lists and describes share groups, deletes them, and sets their offsets.",
@@ -51,25 +62,27 @@ pub const SPEC: Spec = Spec {
     ],
 };
 
-/// Flags as Kafka lists them: sorted, in brackets.
-fn names(flags: &[&str]) -> String {
-    let mut flags: Vec<String> = flags.iter().map(|flag| format!("[{flag}]")).collect();
-    flags.sort_unstable();
-    flags.join(", ")
-}
-
 /// Kafka's checks, in the same order.
 pub fn check(options: &Options) -> Result<(), Stop> {
     output::help_or_version(options)?;
     options
         .require(&["bootstrap-server"])
         .map_err(Stop::Usage)?;
-    let usage = |message: String| Err(Stop::Usage(message));
-    let groups = options.count_of(&["group", "all-groups"]);
     if options.has("describe") {
-        check_describe(options, groups)?;
+        check_describe(options, &["all-groups", "group"], &VIEWS).map_err(Stop::Usage)?;
+        if options.has("backlog") && options.count_of(&VIEWS) > 0 {
+            let text =
+                "Option [backlog] takes none of these options: [members], [offsets], [state]";
+            return Err(Stop::Usage(text.into()));
+        }
+        reject_state_value(options.value("state")?).map_err(Stop::Usage)?;
     }
+    check_combinations(options).map_err(Stop::Usage)
+}
+
+fn check_combinations(options: &Options) -> Result<(), String> {
     if options.has("delete") {
+        let groups = options.count_of(&["group", "all-groups"]);
         let problem = match (groups, options.count_of(&["topic", "all-topics"])) {
             (0, _) => "takes the options [group] or [all-groups].",
             (2, _) => "takes either [all-groups] or [group], not both.",
@@ -77,83 +90,36 @@ pub fn check(options: &Options) -> Result<(), Stop> {
             _ => "",
         };
         if !problem.is_empty() {
-            return usage(format!("Option [delete] {problem}"));
+            return Err(format!("Option [delete] {problem}"));
         }
     }
     if options.has("delete-offsets") && options.count_of(&["group", "topic"]) < 2 {
-        let text = "Option [delete-offsets] takes the following options: [group], [topic]";
-        return usage(text.into());
+        return Err("Option [delete-offsets] takes the following options: [group], [topic]".into());
     }
     if options.has("reset-offsets") {
         check_reset(options)?;
     }
-    let excluded = [
-        ("group", &["all-groups", "list"][..]),
-        ("topic", &["list", "describe", "delete"]),
-    ];
-    for (flag, others) in excluded {
-        options.exclude(flag, others).map_err(Stop::Usage)?;
-    }
-    let actions = [
-        "list",
-        "describe",
-        "delete",
-        "reset-offsets",
-        "delete-offsets",
-    ];
-    match options.count_of(&actions) {
+    options.exclude("group", &["all-groups", "list"])?;
+    options.exclude("topic", &["list", "describe", "delete"])?;
+    match options.count_of(&ACTIONS) {
         1 => Ok(()),
-        _ => usage(format!(
+        _ => Err(format!(
             "Command must include exactly one action: --{}",
-            actions.join(", --")
+            ACTIONS.join(", --")
         )),
     }
 }
 
-fn check_describe(options: &Options, groups: usize) -> Result<(), Stop> {
-    let usage = |message: String| Err(Stop::Usage(message));
-    if groups == 0 {
-        let flags = names(&["group", "all-groups"]);
-        return usage(format!(
-            "Option [describe] takes one of these options: {flags}"
-        ));
-    }
-    let views = ["members", "offsets", "state"];
-    if options.count_of(&views) > 1 {
-        let flags = names(&views);
-        return usage(format!(
-            "Option [describe] takes at most one of these options: {flags}"
-        ));
-    }
-    if options.has("backlog") && options.count_of(&views) > 0 {
-        let flags = names(&views);
-        return usage(format!(
-            "Option [backlog] takes none of these options: {flags}"
-        ));
-    }
-    if options.has("state") && options.value("state")?.is_some() {
-        return usage("Option [describe] does not take a value for [state]".into());
-    }
-    Ok(())
-}
-
-fn check_reset(options: &Options) -> Result<(), Stop> {
-    let invalid = |problem: String| Err(Stop::Usage(format!("Option [reset-offsets] {problem}")));
-    match options.count_of(&["dry-run", "execute"]) {
-        0 => return invalid("takes the option: [execute] or [dry-run]".into()),
-        1 => {}
-        _ => return invalid("only accepts one of [execute] and [dry-run]".into()),
-    }
+fn check_reset(options: &Options) -> Result<(), String> {
+    require_execute_or_dry_run(options)?;
     if !options.has("group") {
-        return invalid("takes the option: [group]".into());
+        return Err("Option [reset-offsets] takes the option: [group]".into());
     }
     for flags in [&SCOPES[..], &STRATEGIES] {
-        if options.count_of(flags) == 0 {
-            return invalid(format!("takes one of these options: {}", names(flags)));
-        }
-        for flag in flags {
-            options.exclude(flag, flags).map_err(Stop::Usage)?;
-        }
+        let mut sorted = flags.to_vec();
+        sorted.sort_unstable();
+        require_any(options, "reset-offsets", &sorted)?;
+        options.exclude_each_other(flags)?;
     }
     Ok(())
 }

@@ -7,15 +7,15 @@ mod tables;
 use std::collections::{BTreeMap, BTreeSet};
 
 use milena_base::ErrorCode;
-use milena_client::consumer::TopicPartition;
 use milena_client::{Client, Error, now_millis};
-use milena_protocol::Str;
 
-use crate::shared::connect;
-use crate::shared::groups::is_not_found;
+use crate::shared::groups::Kind;
+use crate::shared::groups::delete::{Deletions, is_not_found};
+use crate::shared::groups::flags::parse_names;
+use crate::shared::groups::offsets::resolve_partitions;
 use crate::shared::options::Options;
 use crate::shared::output::{self, Stop, out};
-use crate::shared::reset_offsets::{self, Failure, Plan, Strategy, csv};
+use crate::shared::reset_offsets::{self, Failure, Plan, Strategy};
 
 const STATES: [&str; 3] = ["Stable", "Empty", "Dead"];
 
@@ -26,69 +26,24 @@ pub fn main(args: Vec<String>) -> i32 {
 fn run(args: &[String]) -> Result<i32, Stop> {
     let options = flags::SPEC.parse(args)?;
     flags::check(&options)?;
-    let states = states(&options)?;
-    let mut properties = connect::properties_from_flags(&options)?;
-    let timeout: i64 = options.number("timeout")?.unwrap_or(30_000);
-    properties.insert("default.api.timeout.ms".into(), timeout.to_string());
-    let result = connect::admin(&properties)
-        .map_err(Failure::from)
-        .and_then(|client| crate::shared::progress::run(execute(client, &options, &states)));
-    // As in Kafka, the message is on standard output and the exit status is 0. The exception is a change that failed: a
-    // script must not continue as if it had succeeded.
-    let is_mutation = options.has("reset-offsets") && options.has("execute")
-        || options.count_of(&["delete", "delete-offsets", "from-file"]) > 0;
-    match result {
-        Ok(result) => Ok(i32::from(is_mutation && !result)),
-        Err(Failure::Usage(message)) => Err(Stop::Usage(message)),
-        Err(Failure::Exception { exception, .. }) => {
-            out(format_args!(
-                "\nError: Executing share group command failed due to {exception}\n"
-            ));
-            output::err(format_args!("{exception}\n"));
-            Ok(i32::from(is_mutation))
-        }
-    }
-}
-
-fn states(options: &Options) -> Result<Vec<String>, Stop> {
-    let text = options.value("state")?.unwrap_or_default();
-    let name = |part: &str| {
-        let mut known = STATES.iter();
-        let found = known.find(|name| name.eq_ignore_ascii_case(part.trim()));
-        found.map(|name| name.to_string())
-    };
-    let parts = text.split(',').filter(|_| !text.is_empty());
-    let found: Option<Vec<String>> = parts.map(name).collect();
-    found.ok_or_else(|| {
-        let known = STATES.join(", ");
-        Stop::Usage(format!(
-            "Invalid state list '{text}'. Valid states are: {known}"
-        ))
+    let states = parse_names(&options, "state", &STATES)?;
+    Kind::Share.run(&options, async |client| {
+        execute(client, &options, &states).await
     })
 }
 
-/// Executes the command. Returns false if the exit status must indicate a failure.
+/// Executes the command. Returns false if it did not succeed.
 async fn execute(
-    mut client: Client,
+    client: &mut Client,
     options: &Options,
     states: &[String],
 ) -> Result<bool, Failure> {
-    let client = &mut client;
     if options.has("list") {
-        let groups = collect::list(client, states).await?;
-        out(tables::listing(&groups, options.has("state")));
+        let with_state = options.has("state");
+        Kind::Share.print_list(client, states, with_state).await?;
         return Ok(true);
     }
-    let groups: BTreeSet<String> = if options.has("all-groups") {
-        let listed = collect::list(client, &[]).await?;
-        listed.into_iter().map(|group| group.id).collect()
-    } else {
-        options
-            .values("group")
-            .into_iter()
-            .map(str::to_owned)
-            .collect()
-    };
+    let groups = BTreeSet::from_iter(Kind::Share.selected(client, options).await?);
     if options.has("delete") {
         return delete(client, &groups).await;
     }
@@ -149,53 +104,14 @@ async fn describe(
 
 /// Deletes groups. Returns true if none of them remain.
 async fn delete(client: &mut Client, groups: &BTreeSet<String>) -> Result<bool, Failure> {
-    let listed = collect::list(client, &[]).await?;
-    let (mut deleted, mut failed) = (Vec::new(), Vec::new());
-    let mut all_deleted = true;
+    let listed = Kind::Share.list(client, &[]).await?;
+    let mut deletions = Deletions::default();
     for id in groups {
-        let known = listed.iter().find(|group| group.id == *id);
-        let reason = match known.map(|group| group.state.as_str()) {
-            None => {
-                let class = "org.apache.kafka.common.errors.GroupIdNotFoundException";
-                format!("{class}: Group '{id}' is not a share group.")
-            }
-            Some("Empty") => match milena_client::groups::delete(client, id).await {
-                Ok(()) => {
-                    deleted.push(format!("'{id}'"));
-                    continue;
-                }
-                Err(error) => {
-                    all_deleted &= is_not_found(&error);
-                    output::with_exception(&error)
-                }
-            },
-            Some(_) => {
-                all_deleted = false;
-                let class = "org.apache.kafka.common.errors.GroupNotEmptyException";
-                format!("{class}: Share group '{id}' is not EMPTY.")
-            }
-        };
-        failed.push(format!(
-            "* Group '{id}' could not be deleted due to: {reason}\n"
-        ));
+        if deletions.check_empty(Kind::Share, &listed, id) {
+            deletions.record(id, milena_client::groups::delete(client, id).await);
+        }
     }
-    let deleted = deleted.join(", ");
-    if failed.is_empty() {
-        out(format_args!(
-            "Deletion of requested share groups ({deleted}) was successful.\n"
-        ));
-        return Ok(true);
-    }
-    out(format_args!(
-        "\nError: Deletion of some share groups failed:\n{}",
-        failed.concat()
-    ));
-    if !deleted.is_empty() {
-        out(format_args!(
-            "\nThese share groups were deleted successfully: {deleted}\n"
-        ));
-    }
-    Ok(all_deleted)
+    Ok(deletions.print(Kind::Share))
 }
 
 /// Resets offsets, or shows the new ones. Returns false if there were none.
@@ -214,15 +130,13 @@ async fn reset(client: &mut Client, options: &Options, group: &str) -> Result<bo
         start_offsets
             .extend(offsets.map(|(partition, offsets)| (partition, offsets.start.unwrap_or(-1))));
     }
-    let partitions: BTreeSet<TopicPartition> = if options.has("topic") {
-        selected_partitions(client, options).await?
+    let partitions = if options.has("topic") {
+        resolve_partitions(client, &options.values("topic")).await?
     } else {
         start_offsets.keys().cloned().collect()
     };
     start_offsets.retain(|_, start| *start >= 0);
-    let strategy = Strategy::from_options(options, Some(group))?;
-    let strategy = strategy.expect("the flags were checked");
-    let plan = strategy
+    let plan = Strategy::required(options)?
         .plan(client, group, &partitions, &start_offsets)
         .await?;
     if options.has("execute") && !plan.is_empty() {
@@ -233,29 +147,8 @@ async fn reset(client: &mut Client, options: &Options, group: &str) -> Result<bo
         .then(|| (group.to_owned(), plan))
         .into_iter()
         .collect();
-    out(if options.has("export") {
-        csv::text(&plans, true) + "\n"
-    } else {
-        reset_offsets::table(&plans)
-    });
+    reset_offsets::print(options, &plans, reset_offsets::table);
     Ok(has_offsets)
-}
-
-/// The partitions that `--topic` selects.
-async fn selected_partitions(
-    client: &mut Client,
-    options: &Options,
-) -> Result<BTreeSet<TopicPartition>, Failure> {
-    let (mut partitions, mut whole_topics) = (BTreeSet::new(), Vec::new());
-    for argument in options.values("topic") {
-        if argument.contains(':') {
-            partitions.extend(reset_offsets::parse_partitions(argument).map_err(Failure::Usage)?)
-        } else {
-            whole_topics.push(Str::copy(argument))
-        }
-    }
-    partitions.extend(reset_offsets::partitions_of_topics(client, &whole_topics).await?);
-    Ok(partitions)
 }
 
 /// Deletes a group's offsets for topics and prints each result. Returns true if none of the offsets remain.

@@ -1,56 +1,15 @@
 //! The tables of `kafka-share-groups`, exactly as Kafka prints them.
 
 use std::collections::BTreeMap;
-use std::fmt::{Display, Write as _};
 
 use milena_client::Error;
 use milena_client::consumer::TopicPartition;
-use milena_client::groups::GroupListing;
 use milena_client::share::Backlog;
 
-use super::collect::{Group, Member};
+use super::collect::Group;
 use crate::shared::groups::assignment;
 use crate::shared::output;
-
-/// Formats a table. The last column is not padded, and columns that are marked to grow fit their widest cell.
-fn table(columns: &[(&str, usize, bool)], rows: &[Vec<String>]) -> String {
-    let mut text = String::new();
-    let width = |at: usize| {
-        let (_, min_width, grows) = columns[at];
-        let longest = rows.iter().map(|row| row[at].len()).max().unwrap_or(0);
-        if grows {
-            longest.max(min_width)
-        } else {
-            min_width
-        }
-    };
-    let widths: Vec<usize> = (0..columns.len()).map(width).collect();
-    let head = columns.iter().map(|(name, ..)| name.to_string()).collect();
-    for row in std::iter::once(&head).chain(rows) {
-        let (last, rest) = row.split_last().expect("a table has columns");
-        text.push('\n');
-        for (cell, width) in rest.iter().zip(&widths) {
-            let _ = write!(text, "{cell:<width$} ");
-        }
-        text.push_str(last);
-    }
-    text + "\n"
-}
-
-fn or_none(value: Option<impl Display>) -> String {
-    value.map_or("-".into(), |value| value.to_string())
-}
-
-/// `--list`: names alone, or with states.
-pub fn listing(groups: &[GroupListing], with_state: bool) -> String {
-    if !with_state {
-        return groups.iter().map(|group| group.id.clone() + "\n").collect();
-    }
-    let width = groups.iter().map(|g| g.id.len()).fold(15, usize::max);
-    let row = |id: &str, state: &str| format!("{id:<width$} {state}\n");
-    let rows = groups.iter().map(|group| row(&group.id, &group.state));
-    row("GROUP", "STATE") + &rows.collect::<String>()
-}
+use crate::shared::table::{Table, or_dash};
 
 /// `--describe --offsets`.
 pub fn offsets(group: &Group, verbose: bool) -> String {
@@ -58,20 +17,17 @@ pub fn offsets(group: &Group, verbose: bool) -> String {
         let id = &group.id;
         return format!("\nShare group '{id}' has no offset information.\n");
     }
-    let rows = group.offsets.iter().map(|((topic, partition), offsets)| {
-        let mut row = vec![group.id.clone(), topic.to_string(), partition.to_string()];
-        row.extend(verbose.then(|| or_none(offsets.leader_epoch)));
-        row.extend([or_none(offsets.start), or_none(offsets.lag)]);
-        row
-    });
-    let mut columns = vec![
-        ("GROUP", 15, true),
-        ("TOPIC", 15, true),
-        ("PARTITION", 10, false),
-    ];
-    columns.extend(verbose.then_some(("LEADER-EPOCH", 13, false)));
-    columns.extend([("START-OFFSET", 13, false), ("LAG", 0, false)]);
-    table(&columns, &rows.collect::<Vec<_>>())
+    let rows: Vec<_> = group.offsets.iter().collect();
+    let mut table = Table::new(&rows);
+    table.fitted("GROUP", 15, |_| &group.id);
+    table.fitted("TOPIC", 15, |(tp, _)| &tp.0);
+    table.fixed("PARTITION", 10, |(tp, _)| tp.1);
+    if verbose {
+        table.fixed("LEADER-EPOCH", 13, |(_, o)| or_dash(o.leader_epoch));
+    }
+    table.fixed("START-OFFSET", 13, |(_, o)| or_dash(o.start));
+    table.fixed("LAG", 0, |(_, o)| or_dash(o.lag));
+    format!("\n{}", table.text())
 }
 
 /// `--describe --backlog`, a Milena extension.
@@ -84,37 +40,27 @@ pub fn backlog(
     if backlog.is_empty() {
         return format!("\nShare group '{id}' has no partitions.\n");
     }
-    let mut columns = vec![
-        ("GROUP", 15, true),
-        ("TOPIC", 15, true),
-        ("PARTITION", 10, false),
-    ];
-    for (records, oldest, offset) in [
-        ("READY", "OLDEST-READY", "READY-OFFSET"),
-        ("LOCKED", "OLDEST-LOCKED", "LOCKED-OFFSET"),
-        ("DELAYED", "OLDEST-DELAYED", "DELAYED-OFFSET"),
-        ("DEAD", "OLDEST-DEAD", "DEAD-OFFSET"),
-    ] {
-        columns.extend([
-            (records, records.len(), true),
-            (oldest, oldest.len(), false),
-        ]);
-        columns.extend(verbose.then_some((offset, offset.len(), true)));
-    }
-    let rows = backlog.iter().map(|((topic, partition), entry)| {
-        let mut row = vec![id.to_owned(), topic.to_string(), partition.to_string()];
-        let states = entry.map(|entry| [entry.ready, entry.locked, entry.delayed, entry.dead]);
-        for at in 0..4 {
-            let state = states.map(|states| states[at]);
-            row.push(or_none(state.map(|state| state.records)));
-            let timestamp = state.and_then(|state| state.first_timestamp);
-            row.push(or_none(timestamp.map(|timestamp| age(now_ms - timestamp))));
-            let first = state.and_then(|state| state.first_offset);
-            row.extend(verbose.then(|| or_none(first)));
+    let rows: Vec<_> = backlog.iter().collect();
+    let mut table = Table::new(&rows);
+    table.fitted("GROUP", 15, |_| id);
+    table.fitted("TOPIC", 15, |(tp, _)| &tp.0);
+    table.fixed("PARTITION", 10, |(tp, _)| tp.1);
+    for (at, name) in ["READY", "LOCKED", "DELAYED", "DEAD"].iter().enumerate() {
+        let state =
+            |entry: &Option<Backlog>| entry.map(|b| [b.ready, b.locked, b.delayed, b.dead][at]);
+        let oldest = format!("OLDEST-{name}");
+        table.fitted(name, 0, |(_, b)| or_dash(state(b).map(|s| s.records)));
+        table.fixed(&oldest, oldest.len(), |(_, b)| {
+            let timestamp = state(b).and_then(|state| state.first_timestamp);
+            or_dash(timestamp.map(|timestamp| age(now_ms - timestamp)))
+        });
+        if verbose {
+            table.fitted(&format!("{name}-OFFSET"), 0, |(_, b)| {
+                or_dash(state(b).and_then(|state| state.first_offset))
+            });
         }
-        row
-    });
-    table(&columns, &rows.collect::<Vec<_>>())
+    }
+    format!("\n{}", table.text())
 }
 
 /// Formats a duration in its largest whole unit.
@@ -131,23 +77,16 @@ fn age(ms: i64) -> String {
 /// `--describe --state`.
 pub fn state(group: &Group, verbose: bool) -> String {
     let (host, port, id) = &group.coordinator;
-    let mut columns = vec![
-        ("GROUP", 15, true),
-        ("COORDINATOR (ID)", 25, true),
-        ("STATE", 15, false),
-    ];
-    let mut row = vec![
-        group.id.clone(),
-        format!("{host}:{port}  ({id})"),
-        group.state.clone(),
-    ];
+    let mut table = Table::new(std::slice::from_ref(group));
+    table.fitted("GROUP", 15, |group| &group.id);
+    table.fitted("COORDINATOR (ID)", 25, |_| format!("{host}:{port}  ({id})"));
+    table.fixed("STATE", 15, |group| &group.state);
     if verbose {
-        columns.extend([("GROUP-EPOCH", 12, false), ("ASSIGNMENT-EPOCH", 17, false)]);
-        row.extend([group.epoch.to_string(), group.assignment_epoch.to_string()]);
+        table.fixed("GROUP-EPOCH", 12, |group| group.epoch);
+        table.fixed("ASSIGNMENT-EPOCH", 17, |group| group.assignment_epoch);
     }
-    columns.push(("#MEMBERS", 0, false));
-    row.push(group.members.len().to_string());
-    table(&columns, &[row])
+    table.fixed("#MEMBERS", 0, |group| group.members.len());
+    format!("\n{}", table.text())
 }
 
 /// `--describe --members`; empty if there are no members.
@@ -155,43 +94,31 @@ pub fn members(group: &Group, verbose: bool) -> String {
     if group.members.is_empty() {
         return String::new();
     }
-    let mut columns = vec![
-        ("GROUP", 15, true),
-        ("CONSUMER-ID", 15, true),
-        ("HOST", 15, true),
-        ("CLIENT-ID", 15, true),
-        ("#PARTITIONS", 12, false),
-    ];
-    columns.extend(verbose.then_some(("MEMBER-EPOCH", 13, false)));
-    columns.push(("ASSIGNMENT", 0, false));
-    let row = |(id, member): (&String, &Member)| {
-        let mut row = vec![
-            group.id.clone(),
-            id.clone(),
-            member.host.clone(),
-            member.client_id.clone(),
-            member.assigned.len().to_string(),
-        ];
-        row.extend(verbose.then(|| member.epoch.to_string()));
-        row.push(if member.assigned.is_empty() {
-            String::new()
-        } else {
-            assignment(&member.assigned)
-        });
-        row
-    };
-    table(&columns, &group.members.iter().map(row).collect::<Vec<_>>())
+    let rows: Vec<_> = group.members.iter().collect();
+    let mut table = Table::new(&rows);
+    table.fitted("GROUP", 15, |_| &group.id);
+    table.fitted("CONSUMER-ID", 15, |(id, _)| id);
+    table.fitted("HOST", 15, |(_, member)| &member.host);
+    table.fitted("CLIENT-ID", 15, |(_, member)| &member.client_id);
+    table.fixed("#PARTITIONS", 12, |(_, member)| member.assigned.len());
+    if verbose {
+        table.fixed("MEMBER-EPOCH", 13, |(_, member)| member.epoch);
+    }
+    table.fixed("ASSIGNMENT", 0, |(_, member)| match member.assigned.len() {
+        0 => String::new(),
+        _ => assignment(&member.assigned),
+    });
+    format!("\n{}", table.text())
 }
 
 /// The result of deleting offsets, for each topic.
 pub fn deleted(results: &BTreeMap<String, Result<(), Error>>) -> String {
-    let row = |(topic, result): (&String, &Result<(), Error>)| {
-        let status = match result {
-            Ok(()) => "Successful".into(),
-            Err(error) => format!("Error: {error}{}", output::timeout_cause(error)),
-        };
-        vec![topic.clone(), status]
-    };
-    let rows: Vec<_> = results.iter().map(row).collect();
-    table(&[("TOPIC", 15, true), ("STATUS", 0, false)], &rows)
+    let rows: Vec<_> = results.iter().collect();
+    let mut table = Table::new(&rows);
+    table.fitted("TOPIC", 15, |(topic, _)| topic);
+    table.fixed("STATUS", 0, |(_, result)| match result {
+        Ok(()) => "Successful".into(),
+        Err(error) => format!("Error: {error}{}", output::timeout_cause(error)),
+    });
+    format!("\n{}", table.text())
 }

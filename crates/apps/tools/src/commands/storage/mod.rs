@@ -18,7 +18,7 @@ use milena_zk_migration::FindOldCluster;
 use crate::shared::feature_levels::{dependencies, version_mapping};
 use crate::shared::metadata_files::read_meta_properties;
 use crate::shared::output::{self, out};
-use crate::shared::subcommands::{Arg, Command, Parsed, Tool, arg};
+use crate::shared::subcommands::{Arg, Command, Parsed, Tool, arg, flag};
 use crate::shared::{connect, settings};
 
 const CONFIG: Arg = arg(
@@ -52,9 +52,9 @@ pub(crate) const TOOL: Tool = Tool {
                 arg("no-initial-controllers", 'N', "Format without initial voters: this controller joins an existing quorum.").switch().one_of(1),
                 arg("initial-controllers", 'I', "Bootstrap the quorum with these voters, id@host:port:directory-id, separated by commas. Use the \
                  same list on all of them.").one_of(1),
-                arg("from-zookeeper", ' ', "Migrate a ZooKeeper-mode cluster of Apache Kafka 1.0 to 3.9. Reads the metadata from \
-                 zookeeper.connect and keeps the logs in the log directories.").long_only().switch(),
-                arg("dry-run", ' ', "With --from-zookeeper, show what would be migrated without changing anything.").long_only().switch(),
+                flag("from-zookeeper", "Migrate a ZooKeeper-mode cluster of Apache Kafka 1.0 to 3.9. Reads the metadata from \
+                 zookeeper.connect and keeps the logs in the log directories.").switch(),
+                flag("dry-run", "With --from-zookeeper, show what would be migrated without changing anything.").switch(),
             ],
         },
         Command {
@@ -63,8 +63,8 @@ pub(crate) const TOOL: Tool = Tool {
              finalized.",
             args: &[
                 CONFIG,
-                arg("last", ' ', "Complete the rollback even though other nodes have not been rolled back. Those nodes must never be \
-                 started again.").long_only().switch(),
+                flag("last", "Complete the rollback even though other nodes have not been rolled back. Those nodes must never be \
+                 started again.").switch(),
             ],
         },
         Command {

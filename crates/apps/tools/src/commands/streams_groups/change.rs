@@ -10,10 +10,12 @@ use milena_protocol::Str;
 
 use super::collect::{self, Group};
 use super::tables;
-use crate::shared::groups::{self, delete_partitions, is_not_found, resolve_partitions};
+use crate::shared::groups::Kind;
+use crate::shared::groups::delete::Deletions;
+use crate::shared::groups::offsets::{self, delete_partitions, resolve_partitions};
 use crate::shared::options::Options;
 use crate::shared::output::{self, out};
-use crate::shared::reset_offsets::{Failure, Plan, STRATEGIES, Strategy, csv};
+use crate::shared::reset_offsets::{self, Failure, Plan, Strategy};
 use crate::shared::{streams_topics, topics};
 
 /// Resets offsets, or shows the new ones. Returns true if there were any and every step succeeded.
@@ -22,16 +24,7 @@ pub async fn reset(
     options: &Options,
     groups: &[String],
 ) -> Result<bool, Failure> {
-    let single = match options.values("group")[..] {
-        [group] => Some(group),
-        _ => None,
-    };
-    let strategy = Strategy::from_options(options, single)?.ok_or_else(|| {
-        let flags = STRATEGIES.map(|flag| format!("[{flag}]")).join(", ");
-        Failure::Usage(format!(
-            "Option '[reset-offsets]' requires one of the following scenarios: [{flags}]"
-        ))
-    })?;
+    let strategy = Strategy::required(options)?;
     let mut plans = BTreeMap::new();
     let mut succeeded = true;
     for id in groups {
@@ -40,20 +33,14 @@ pub async fn reset(
             Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => None,
             Err(error) => return Err(error.into()),
         };
-        let state = group
-            .as_ref()
-            .map(|group| group.described.group_state.as_str());
-        if let Some(state) = state.filter(|state| !matches!(*state, "Empty" | "Dead")) {
-            out(format_args!(
-                "\nError: Assignments can only be reset if the group '{id}' is inactive, but the current state is {state}.\n"
-            ));
+        let state = group.as_ref().map(|group| &group.described.group_state);
+        if state.is_some_and(|state| !reset_offsets::check_inactive(id, state)) {
             plans.insert(id.clone(), Plan::new());
             succeeded = false;
             continue;
         }
         let internal = topics_to_delete(options, id, group.as_ref())?;
-        let committed = committed_offsets(client, id).await?.into_iter();
-        let committed = committed.map(|(tp, (offset, _))| (tp, offset)).collect();
+        let committed = reset_offsets::committed(client, id).await?;
         let partitions = partitions(client, options, (id, group.as_ref()), &committed).await?;
         let plan = strategy.plan(client, id, &partitions, &committed).await?;
         if options.has("execute") && !plan.is_empty() {
@@ -68,11 +55,7 @@ pub async fn reset(
         }
         plans.insert(id.clone(), plan);
     }
-    if options.has("export") {
-        out(csv::text(&plans, single.is_some()) + "\n");
-    } else {
-        out(tables::plans(&plans));
-    }
+    reset_offsets::print(options, &plans, tables::plans);
     Ok(succeeded && plans.values().any(|plan| !plan.is_empty()))
 }
 
@@ -115,7 +98,7 @@ pub async fn delete_offsets(
 ) -> Result<bool, Failure> {
     if !options.has("all-input-topics") {
         let topics = options.values("input-topic");
-        return groups::delete_offsets(client, id, &topics).await;
+        return offsets::delete_offsets(client, id, &topics).await;
     }
     let group = collect::describe(client, id, false).await?;
     let committed = committed_offsets(client, id).await?.into_keys();
@@ -129,53 +112,16 @@ pub async fn delete(
     options: &Options,
     groups: &BTreeSet<String>,
 ) -> Result<bool, Failure> {
-    let listed = collect::list(client, &[]).await?;
-    let (mut deleted, mut failed) = (Vec::new(), Vec::new());
+    let listed = Kind::Streams.list(client, &[]).await?;
+    let mut deletions = Deletions::default();
     let mut internal = BTreeMap::new();
-    let mut all_deleted = true;
     for id in groups {
-        let known = listed.iter().find(|group| group.id == *id);
-        let reason = match known.map(|group| group.state.as_str()) {
-            None => format!(
-                "java.lang.IllegalArgumentException: Group '{id}' does not exist or is not a streams group."
-            ),
-            Some("Empty") => match delete_group(client, options, id).await {
-                Ok(topics) => {
-                    internal.insert(id, topics);
-                    deleted.push(id.as_str());
-                    continue;
-                }
-                Err(error) => {
-                    all_deleted &= is_not_found(&error);
-                    output::with_exception(&error)
-                }
-            },
-            Some(_) => {
-                all_deleted = false;
-                let class = "org.apache.kafka.common.errors.GroupNotEmptyException";
-                format!("{class}: Streams group '{id}' is not EMPTY.")
-            }
-        };
-        failed.push(format!(
-            "* Group '{id}' could not be deleted due to: {reason}\n"
-        ));
-    }
-    let deleted = deleted.join("', '");
-    if failed.is_empty() {
-        out(format_args!(
-            "Deletion of requested streams groups ('{deleted}') was successful.\n"
-        ));
-    } else {
-        out(format_args!(
-            "\nError: Deletion of some streams groups failed:\n{}",
-            failed.concat()
-        ));
-        if !deleted.is_empty() {
-            out(format_args!(
-                "\nThese streams groups were deleted successfully: '{deleted}'.\n"
-            ));
+        if deletions.check_empty(Kind::Streams, &listed, id) {
+            let result = delete_group(client, options, id).await;
+            deletions.record(id, result.map(|topics| drop(internal.insert(id, topics))));
         }
     }
+    let all_deleted = deletions.print(Kind::Streams);
     internal.retain(|_, topics| !topics.is_empty());
     Ok(delete_internal(client, &internal).await && all_deleted)
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use milena_base::list_offsets::{EARLIEST, LATEST};
 use milena_client::consumer::TopicPartition;
-use milena_client::groups::{self as collect, GroupListing, at_coordinator, missing};
+use milena_client::groups::{self as collect, at_coordinator, missing};
 use milena_client::{Client, Error, Node, Target};
 use milena_protocol::streams_group_describe_response::{DescribedGroup, Subtopology};
 use milena_protocol::{Str, StreamsGroupDescribeRequest};
@@ -70,16 +70,6 @@ impl Group {
         }
         partitions
     }
-}
-
-/// Streams groups on all brokers, sorted by id.
-pub async fn list(client: &mut Client, states: &[String]) -> Result<Vec<GroupListing>, Error> {
-    let groups = collect::list_all(client).await?.into_iter();
-    let is_selected = |group: &GroupListing| {
-        let matches_state = states.is_empty() || states.contains(&group.state);
-        group.group_type == "Streams" && matches_state
-    };
-    Ok(groups.filter(is_selected).collect())
 }
 
 /// Describes a group. Fails if it does not exist.

@@ -1,11 +1,15 @@
 //! The flags of `kafka-streams-groups`, and which of them can be combined.
 
+use crate::shared::groups::flags::{
+    check_describe, reject_state_value, require_any, require_execute_or_dry_run,
+};
 use crate::shared::options::{
     BOOTSTRAP_SERVER, COMMAND_CONFIG, HELP, Options, Spec, VERSION, switch, value,
 };
 use crate::shared::output::{self, Stop};
 use crate::shared::reset_offsets::STRATEGIES;
 
+const GROUPS: [&str; 2] = ["all-groups", "group"];
 const ACTIONS: [&str; 5] = [
     "list",
     "describe",
@@ -61,16 +65,12 @@ pub fn check(options: &Options) -> Result<(), Stop> {
 fn check_combinations(options: &Options) -> Result<(), String> {
     options.require(&["bootstrap-server"])?;
     if options.has("describe") {
-        require_groups(options, "describe")?;
-        if options.count_of(&["members", "offsets", "state", "topology"]) > 1 {
-            return Err("Option [describe] takes at most one of these options: [members], [offsets], [state], [topology]".into());
-        }
-        if options.has("state") && options.value("state")?.is_some() {
-            return Err("Option [describe] does not take a value for [state]".into());
-        }
+        let views = ["members", "offsets", "state", "topology"];
+        check_describe(options, &GROUPS, &views)?;
+        reject_state_value(options.value("state")?)?;
     }
     if options.has("delete") {
-        require_groups(options, "delete")?;
+        require_any(options, "delete", &GROUPS)?;
         if options.count_of(&["input-topic", "all-input-topics"]) > 0 {
             return Err("Kafka Streams does not support topic-specific offset deletion from a streams group.".into());
         }
@@ -89,7 +89,9 @@ fn check_combinations(options: &Options) -> Result<(), String> {
         }
     }
     if options.has("reset-offsets") {
-        check_reset(options)?;
+        require_execute_or_dry_run(options)?;
+        require_any(options, "reset-offsets", &GROUPS)?;
+        options.exclude_each_other(&STRATEGIES)?;
     }
     check_internal_topics(options)?;
     if options.count_of(&["dry-run", "execute"]) > 0 && !options.has("reset-offsets") {
@@ -104,36 +106,12 @@ fn check_combinations(options: &Options) -> Result<(), String> {
     }
 }
 
-fn require_groups(options: &Options, action: &str) -> Result<(), String> {
-    match options.count_of(&["group", "all-groups"]) {
-        0 => Err(format!(
-            "Option [{action}] takes one of these options: [all-groups], [group]"
-        )),
-        _ => Ok(()),
-    }
-}
-
-fn check_reset(options: &Options) -> Result<(), String> {
-    match options.count_of(&["dry-run", "execute"]) {
-        0 => return Err("Option [reset-offsets] takes the option: [execute] or [dry-run]".into()),
-        1 => {}
-        _ => {
-            let text = "Option [reset-offsets] only accepts one of [execute] and [dry-run]";
-            return Err(text.into());
-        }
-    }
-    require_groups(options, "reset-offsets")?;
-    let mut strategies = STRATEGIES.iter();
-    strategies.try_for_each(|strategy| options.exclude(strategy, &STRATEGIES))
-}
-
 fn check_internal_topics(options: &Options) -> Result<(), String> {
     let resets = options.has("reset-offsets");
     let executes = resets && options.has("execute");
     if options.has("delete-all-internal-topics") {
-        if !resets && !options.has("delete") {
-            return Err("Option [delete-all-internal-topics] takes one of these options: [delete], [reset-offsets]".into());
-        }
+        let actions = ["delete", "reset-offsets"];
+        require_any(options, "delete-all-internal-topics", &actions)?;
         if resets && !executes {
             return Err(
                 "Option [delete-all-internal-topics] takes [execute] when [reset-offsets] is used."

@@ -11,7 +11,8 @@ mod tests;
 use milena_client::Client;
 
 use self::collect::Group;
-use crate::shared::connect;
+use crate::shared::groups::Kind;
+use crate::shared::groups::flags::parse_names;
 use crate::shared::options::Options;
 use crate::shared::output::{self, Stop, out};
 use crate::shared::reset_offsets::Failure;
@@ -35,68 +36,24 @@ pub fn main(args: Vec<String>) -> i32 {
 fn run(args: &[String]) -> Result<i32, Stop> {
     let options = flags::SPEC.parse(args)?;
     flags::check(&options)?;
-    let states = states(&options)?;
-    let mut properties = connect::properties_from_flags(&options)?;
-    let timeout: i64 = options.number("timeout")?.unwrap_or(30_000);
-    properties.insert("default.api.timeout.ms".into(), timeout.to_string());
-    let result = connect::admin(&properties)
-        .map_err(Failure::from)
-        .and_then(|client| crate::shared::progress::run(execute(client, &options, &states)));
-    match result {
-        Ok(result) => Ok(i32::from(!result)),
-        Err(Failure::Usage(message)) => Err(Stop::Usage(message)),
-        Err(Failure::Exception {
-            exception: thrown, ..
-        }) => {
-            out(format_args!(
-                "\nError: Executing streams group command failed due to {thrown}\n"
-            ));
-            output::err(format_args!("{thrown}\n"));
-            Ok(1)
-        }
-    }
-}
-
-/// Converts the value of `--state` to Kafka's names.
-fn states(options: &Options) -> Result<Vec<String>, Stop> {
-    let text = options.value("state")?.unwrap_or_default();
-    let name = |part: &str| {
-        let mut known = STATES.iter();
-        let found = known.find(|name| name.eq_ignore_ascii_case(part.trim()));
-        found.map(|name| name.to_string())
-    };
-    let parts = text.split(',').filter(|_| !text.is_empty());
-    let found: Option<Vec<String>> = parts.map(name).collect();
-    found.ok_or_else(|| {
-        let known = STATES.join(", ");
-        Stop::Usage(format!(
-            "Invalid state list '{text}'. Valid states are: {known}"
-        ))
+    let states = parse_names(&options, "state", &STATES)?;
+    Kind::Streams.run(&options, async |client| {
+        execute(client, &options, &states).await
     })
 }
 
-/// Executes the command. Returns false if the exit status must indicate a failure.
+/// Executes the command. Returns false if it did not succeed.
 async fn execute(
-    mut client: Client,
+    client: &mut Client,
     options: &Options,
     states: &[String],
 ) -> Result<bool, Failure> {
-    let client = &mut client;
     if options.has("list") {
-        let groups = collect::list(client, states).await?;
-        out(tables::listing(&groups, options.has("state")));
+        let with_state = options.has("state");
+        Kind::Streams.print_list(client, states, with_state).await?;
         return Ok(true);
     }
-    let groups: Vec<String> = if options.has("all-groups") {
-        let listed = collect::list(client, &[]).await?;
-        listed.into_iter().map(|group| group.id).collect()
-    } else {
-        options
-            .values("group")
-            .into_iter()
-            .map(str::to_owned)
-            .collect()
-    };
+    let groups = Kind::Streams.selected(client, options).await?;
     if options.has("reset-offsets") {
         return change::reset(client, options, &groups).await;
     }

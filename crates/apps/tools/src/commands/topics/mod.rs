@@ -30,12 +30,7 @@ pub fn main(args: Vec<String>) -> i32 {
 fn run(args: &[String]) -> Result<i32, Stop> {
     let options = flags::SPEC.parse(args)?;
     flags::check(&options)?;
-    let mut properties = match options.value("command-config")? {
-        Some(path) => connect::load(path)?,
-        None => connect::Properties::new(),
-    };
-    let servers = options.value("bootstrap-server")?.unwrap_or_default();
-    properties.insert("bootstrap.servers".into(), servers.into());
+    let properties = connect::properties_from_flags(&options)?;
     let client = connect::open(&properties)?;
     match crate::shared::progress::run(execute(client, &options)) {
         Ok(()) => Ok(0),

@@ -11,14 +11,14 @@ use milena_protocol::describe_transactions_response::TransactionState;
 
 use self::requests::Abort;
 use crate::shared::output::{self, out};
-use crate::shared::subcommands::{Arg, COMMAND_CONFIG, Command, Parsed, Tool, arg};
+use crate::shared::subcommands::{
+    Arg, BOOTSTRAP_SERVER, COMMAND_CONFIG, Command, Parsed, Tool, arg, flag,
+};
 use crate::shared::transactions::partitions_of;
 use crate::shared::{connect, pretty};
 
-const TOPIC: Arg = arg("topic", 't', "The topic.").long_only().required();
-const PARTITION: Arg = arg("partition", 'p', "The partition of --topic.")
-    .long_only()
-    .required();
+const TOPIC: Arg = flag("topic", "The topic.").required();
+const PARTITION: Arg = flag("partition", "The partition of --topic.").required();
 
 pub(crate) const TOOL: Tool = Tool {
     name: "kafka-transactions.sh",
@@ -26,50 +26,36 @@ pub(crate) const TOOL: Tool = Tool {
     globals: &[
         arg("version", 'v', "Print the version.").switch(),
         COMMAND_CONFIG,
-        arg(
-            "bootstrap-server",
-            'b',
-            "Connect to these brokers, host:port[,host:port…].",
-        )
-        .long_only()
-        .required(),
+        BOOTSTRAP_SERVER,
     ],
     commands: &[
         Command {
             name: "list",
             help: "List transactional ids and the states of their transactions.",
             args: &[
-                arg(
+                flag(
                     "duration-filter",
-                    'd',
                     "List only transactions that have been open for longer than this many milliseconds; a negative number lists all.",
-                )
-                .long_only(),
-                arg(
+                ),
+                flag(
                     "transactional-id-pattern",
-                    'i',
                     "List only transactional ids that match this regular expression.",
-                )
-                .long_only(),
+                ),
             ],
         },
         Command {
             name: "describe",
             help: "Describe the transaction of a transactional id.",
-            args: &[arg("transactional-id", 'i', "The transactional id.")
-                .long_only()
-                .required()],
+            args: &[flag("transactional-id", "The transactional id.").required()],
         },
         Command {
             name: "describe-producers",
             help: "Describe the active producers of a partition.",
             args: &[
-                arg(
+                flag(
                     "broker-id",
-                    'b',
                     "Query the replica on this broker instead of the leader.",
-                )
-                .long_only(),
+                ),
                 TOPIC,
                 PARTITION,
             ],
@@ -80,48 +66,44 @@ pub(crate) const TOOL: Tool = Tool {
             args: &[
                 TOPIC,
                 PARTITION,
-                arg(
+                flag(
                     "start-offset",
-                    'o',
                     "Abort the transaction that begins at this offset. Brokers from 3.0 on need no other flag.",
-                )
-                .long_only(),
-                arg("producer-id", 'i', "The id of the transaction's producer, for older brokers.").long_only(),
-                arg(
+                ),
+                flag(
+                    "producer-id",
+                    "The id of the transaction's producer, for older brokers.",
+                ),
+                flag(
                     "producer-epoch",
-                    'e',
                     "The epoch of the transaction's producer, for older brokers.",
-                )
-                .long_only(),
-                arg(
+                ),
+                flag(
                     "coordinator-epoch",
-                    'c',
                     "The epoch of the transaction's coordinator, for older brokers.",
-                )
-                .long_only(),
+                ),
             ],
         },
         Command {
             name: "find-hanging",
             help: "Find hanging transactions: open in a partition, but unknown to their coordinator.",
             args: &[
-                arg("broker-id", 'b', "Search the partitions that have a replica on this broker.").long_only(),
-                arg(
+                flag(
+                    "broker-id",
+                    "Search the partitions that have a replica on this broker.",
+                ),
+                flag(
                     "max-transaction-timeout",
-                    'm',
                     "Find only transactions that have been open for longer than this many minutes; 15 by default.",
-                )
-                .long_only(),
-                arg("topic", 't', "Search this topic.").long_only(),
-                arg("partition", 'p', "Search this partition of --topic.").long_only(),
+                ),
+                flag("topic", "Search this topic."),
+                flag("partition", "Search this partition of --topic."),
             ],
         },
         Command {
             name: "forceTerminateTransaction",
             help: "Abort the open transaction of a transactional id and fence its producer.",
-            args: &[arg("transactionalId", 'i', "The transactional id.")
-                .long_only()
-                .required()],
+            args: &[flag("transactionalId", "The transactional id.").required()],
         },
     ],
 };

@@ -4,18 +4,18 @@ pub mod csv;
 pub mod times;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Write as _;
 
 use milena_base::ErrorCode;
 use milena_base::list_offsets::{EARLIEST, LATEST};
 use milena_client::consumer::TopicPartition;
-use milena_client::{Client, Error};
+use milena_client::{Client, Error, groups};
 use milena_protocol::Str;
 
 use crate::shared::connect;
-use crate::shared::offsets;
+use crate::shared::offsets::{at_time_or_end, look_up_all};
 use crate::shared::options::Options;
 use crate::shared::output::{self, out};
+use crate::shared::table::Table;
 
 /// New offsets by partition.
 pub type Plan = BTreeMap<TopicPartition, i64>;
@@ -122,6 +122,16 @@ impl Strategy {
         }))
     }
 
+    /// Like [`Strategy::from_options`], but one of the flags is required.
+    pub fn required(options: &Options) -> Result<Strategy, Failure> {
+        Strategy::from_options(options, single_group(options))?.ok_or_else(|| {
+            let flags = STRATEGIES.join("], [");
+            Failure::Usage(format!(
+                "Option '[reset-offsets]' requires one of the following scenarios: [[{flags}]]"
+            ))
+        })
+    }
+
     /// The new offsets of these partitions. `committed` has the group's committed offsets.
     pub async fn plan(
         &self,
@@ -132,43 +142,61 @@ impl Strategy {
     ) -> Result<Plan, Failure> {
         check_partitions(client, partitions).await?;
         let all = |offset: i64| partitions.iter().map(|tp| (tp.clone(), offset)).collect();
-        match self {
-            Strategy::Offset(offset) => clamp(client, all(*offset)).await,
-            Strategy::Earliest => look_up(client, partitions, EARLIEST).await,
-            Strategy::Latest => look_up(client, partitions, LATEST).await,
-            Strategy::Shift(delta) => clamp(client, shifted(partitions, committed, *delta)?).await,
-            Strategy::Time(time) => offsets_at_time(client, partitions, *time).await,
+        Ok(match self {
+            Strategy::Offset(offset) => clamp(client, all(*offset)).await?,
+            Strategy::Earliest => look_up_all(client, partitions, EARLIEST).await?,
+            Strategy::Latest => look_up_all(client, partitions, LATEST).await?,
+            Strategy::Shift(delta) => {
+                clamp(client, shifted(partitions, committed, *delta)?).await?
+            }
+            Strategy::Time(time) => at_time_or_end(client, partitions, *time, warn_empty).await?,
             Strategy::Current => {
-                let with_offset = |tp: &&TopicPartition| committed.contains_key(*tp);
-                let (with_offset, without_offset): (Vec<_>, Vec<_>) =
-                    partitions.iter().partition(with_offset);
-                let mut plan = look_up(
-                    client,
-                    &without_offset.into_iter().cloned().collect(),
-                    LATEST,
-                )
-                .await?;
-                plan.extend(
-                    with_offset
-                        .into_iter()
-                        .map(|tp| (tp.clone(), committed[tp])),
-                );
-                Ok(plan)
+                let has_offset = |tp: &TopicPartition| committed.contains_key(tp);
+                let (with_offset, without_offset): (BTreeSet<_>, _) =
+                    partitions.iter().cloned().partition(has_offset);
+                let mut plan = look_up_all(client, &without_offset, LATEST).await?;
+                plan.extend(with_offset.iter().map(|tp| (tp.clone(), committed[tp])));
+                plan
             }
             Strategy::File(plans) => match plans.get(group) {
                 Some(plan) => {
                     check_partitions(client, &plan.keys().cloned().collect()).await?;
-                    clamp(client, plan.clone()).await
+                    clamp(client, plan.clone()).await?
                 }
                 None => {
                     out(format_args!(
                         "\nError: No reset plan for group {group} found.\n"
                     ));
-                    Ok(Plan::new())
+                    Plan::new()
                 }
             },
-        }
+        })
     }
+}
+
+/// The value of `--group`, if there is exactly one. CSV files then have no column for the group.
+pub fn single_group(options: &Options) -> Option<&str> {
+    match options.values("group")[..] {
+        [group] => Some(group),
+        _ => None,
+    }
+}
+
+/// Whether the offsets of a group in this state can be reset. Prints an error if not.
+pub fn check_inactive(group: &str, state: &str) -> bool {
+    let is_inactive = matches!(state, "Empty" | "Dead");
+    if !is_inactive {
+        out(format_args!(
+            "\nError: Assignments can only be reset if the group '{group}' is inactive, but the current state is {state}.\n"
+        ));
+    }
+    is_inactive
+}
+
+/// A group's committed offsets, without their leader epochs.
+pub async fn committed(client: &mut Client, group: &str) -> Result<Plan, Error> {
+    let found = groups::committed_offsets(client, group).await?.into_iter();
+    Ok(found.map(|(tp, (offset, _))| (tp, offset)).collect())
 }
 
 fn shifted(
@@ -186,47 +214,17 @@ fn shifted(
     partitions.iter().map(shift).collect()
 }
 
-/// Looks up offsets by timestamp. It is an error if one partition has none.
-async fn look_up(
-    client: &mut Client,
-    partitions: &BTreeSet<TopicPartition>,
-    time: i64,
-) -> Result<Plan, Failure> {
-    let requested = partitions.iter().map(|tp| (tp.clone(), time)).collect();
-    let found = offsets::look_up(client, &requested).await?;
-    let found: Result<Plan, Error> = found
-        .into_iter()
-        .map(|(tp, offset)| Ok((tp, offset?)))
-        .collect();
-    Ok(found?)
-}
-
-/// The offset of the first record at or after a time, or else the end.
-async fn offsets_at_time(
-    client: &mut Client,
-    partitions: &BTreeSet<TopicPartition>,
-    time: i64,
-) -> Result<Plan, Failure> {
-    let mut plan = look_up(client, partitions, time).await?;
-    let without_offset: BTreeSet<TopicPartition> = plan
-        .iter()
-        .filter(|(_, offset)| **offset < 0)
-        .map(|(tp, _)| tp.clone())
-        .collect();
-    for (topic, partition) in &without_offset {
-        out(format_args!(
-            "\nWarn: Partition {partition} from topic {topic} is empty. Falling back to latest known offset.\n"
-        ));
-    }
-    plan.extend(look_up(client, &without_offset, LATEST).await?);
-    Ok(plan)
+fn warn_empty((topic, partition): &TopicPartition) {
+    out(format_args!(
+        "\nWarn: Partition {partition} from topic {topic} is empty. Falling back to latest known offset.\n"
+    ));
 }
 
 /// Clamps the offsets to the range of each log.
 async fn clamp(client: &mut Client, plan: Plan) -> Result<Plan, Failure> {
     let partitions: BTreeSet<TopicPartition> = plan.keys().cloned().collect();
-    let starts = look_up(client, &partitions, EARLIEST).await?;
-    let end_offsets = look_up(client, &partitions, LATEST).await?;
+    let starts = look_up_all(client, &partitions, EARLIEST).await?;
+    let end_offsets = look_up_all(client, &partitions, LATEST).await?;
     let clamped = plan.into_iter().map(|(tp, offset)| {
         let (start, end) = (starts[&tp], end_offsets[&tp]);
         let (bound, violation) = match offset {
@@ -329,28 +327,39 @@ pub fn parse_partitions(argument: &str) -> Result<Vec<TopicPartition>, String> {
     list.split(',').map(partition).collect()
 }
 
+/// Prints the plans as CSV with `--export`, and else as a table.
+pub fn print(
+    options: &Options,
+    plans: &BTreeMap<String, Plan>,
+    table: fn(&BTreeMap<String, Plan>) -> String,
+) {
+    if options.has("export") {
+        out(csv::text(plans, single_group(options).is_some()) + "\n");
+    } else {
+        out(table(plans));
+    }
+}
+
 /// The table of plans by group.
 pub fn table(plans: &BTreeMap<String, Plan>) -> String {
-    if plans.is_empty() {
-        return "\n".into();
-    }
     let groups = plans.keys().map(String::len).fold(15, usize::max);
     let partitions = plans.values().flat_map(BTreeMap::keys);
     let topics = partitions.map(|tp| tp.0.len()).fold(15, usize::max);
-    let mut text = String::new();
-    let mut row = |cells: [&str; 4]| {
-        let [group, topic, partition, offset] = cells;
-        let _ = write!(
-            text,
-            "\n{group:<groups$} {topic:<topics$} {partition:<10} {offset}"
-        );
-    };
-    row(["GROUP", "TOPIC", "PARTITION", "NEW-OFFSET"]);
-    for (group, plan) in plans {
-        for ((topic, partition), offset) in plan {
-            row([group, topic, &partition.to_string(), &offset.to_string()]);
-        }
+    table_with_widths(plans, [groups, topics, 10, 0])
+}
+
+pub fn table_with_widths(plans: &BTreeMap<String, Plan>, widths: [usize; 4]) -> String {
+    if plans.is_empty() {
+        return "\n".into();
     }
-    text.push('\n');
-    text
+    let mut rows = Vec::new();
+    for (group, plan) in plans {
+        rows.extend(plan.iter().map(|(tp, offset)| (group, tp, offset)));
+    }
+    let mut table = Table::new(&rows);
+    table.fixed("GROUP", widths[0], |(group, ..)| group);
+    table.fixed("TOPIC", widths[1], |(_, tp, _)| &tp.0);
+    table.fixed("PARTITION", widths[2], |(_, tp, _)| tp.1);
+    table.fixed("NEW-OFFSET", widths[3], |(.., offset)| offset);
+    format!("\n{}", table.padded_text())
 }

@@ -1,16 +1,16 @@
-//! What the tools for consumer, share and streams groups have in common: partition arguments, assignments, and
-//! `--delete-offsets`.
+//! Partition arguments, and `--delete-offsets` of consumer and streams groups.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Write as _;
 
 use milena_base::ErrorCode;
 use milena_client::consumer::TopicPartition;
 use milena_client::{Client, Error, groups};
 use milena_protocol::Str;
 
+use super::delete::is_not_found;
 use crate::shared::output::{self, out};
 use crate::shared::reset_offsets::{self, Failure};
+use crate::shared::table::{Table, or_dash};
 
 /// The partitions that arguments like `topic` and `topic:0,1,2` name.
 pub async fn resolve_partitions(
@@ -103,49 +103,15 @@ fn headline(group: &str, error: Option<&Error>) -> String {
 
 /// The results by partition. Partition −1 stands for a topic that does not exist.
 pub fn deletion_table(results: &BTreeMap<TopicPartition, Result<(), Error>>) -> String {
-    let topics = results.keys().map(|tp| tp.0.len()).fold(15, usize::max);
-    let mut text = String::new();
-    let mut row = |topic: &str, partition: &str, status: &str| {
-        let _ = write!(text, "\n{topic:<topics$} {partition:<10} {status:<15}");
-    };
-    row("TOPIC", "PARTITION", "STATUS");
-    for ((topic, partition), result) in results {
-        let partition = match partition {
-            0.. => partition.to_string(),
-            _ => "-".into(),
-        };
-        let status = match result {
-            Ok(()) => "Successful".into(),
-            Err(error) => format!("Error: {}", output::with_exception(error)),
-        };
-        row(topic, &partition, &status);
-    }
-    text.push('\n');
-    text
-}
-
-/// Whether the error means that the target of a deletion does not exist. Kafka's tool prints this as an error, but it
-/// does not affect the exit status.
-pub fn is_not_found(error: &Error) -> bool {
-    use ErrorCode::{GroupIdNotFound, UnknownTopicOrPartition};
-    matches!(
-        error.code(),
-        Some(GroupIdNotFound | UnknownTopicOrPartition)
-    )
-}
-
-/// `topic:0,1,2;other:0`.
-pub fn assignment(partitions: &BTreeSet<TopicPartition>) -> String {
-    let mut topics: BTreeMap<&Str, Vec<String>> = BTreeMap::new();
-    for (topic, partition) in partitions {
-        topics.entry(topic).or_default().push(partition.to_string());
-    }
-    let topics = topics
-        .iter()
-        .map(|(topic, list)| format!("{topic}:{}", list.join(",")));
-    if partitions.is_empty() {
-        "-".to_string()
-    } else {
-        topics.collect::<Vec<_>>().join(";")
-    }
+    let rows: Vec<_> = results.iter().collect();
+    let mut table = Table::new(&rows);
+    table.fitted("TOPIC", 15, |(tp, _)| &tp.0);
+    table.fixed("PARTITION", 10, |(tp, _)| {
+        or_dash((tp.1 >= 0).then_some(tp.1))
+    });
+    table.fixed("STATUS", 15, |(_, result)| match result {
+        Ok(()) => "Successful".into(),
+        Err(error) => format!("Error: {}", output::with_exception(error)),
+    });
+    format!("\n{}", table.padded_text())
 }
