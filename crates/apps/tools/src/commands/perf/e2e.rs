@@ -220,8 +220,8 @@ async fn start_positions(
     }
     let partitions = partitions.into_iter().map(|index| (topic.clone(), index));
     let end_offsets = offsets::look_up_all(client, &partitions.collect(), LATEST).await;
-    let ends = end_offsets.map_err(to_stop)?.into_iter();
-    Ok(ends.map(|(tp, end)| (tp, Start::Offset(end))).collect())
+    let found = end_offsets.map_err(to_stop)?.into_iter();
+    Ok(found.map(|(tp, end)| (tp, Start::Offset(end))).collect())
 }
 
 async fn partitions(client: &mut Client, topic: &Str) -> Result<Vec<i32>, Stop> {

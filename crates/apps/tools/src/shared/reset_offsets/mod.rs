@@ -5,8 +5,8 @@ pub mod times;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use milena_base::ErrorCode;
 use milena_base::list_offsets::{EARLIEST, LATEST};
+use milena_base::{BrokerId, ErrorCode};
 use milena_client::consumer::TopicPartition;
 use milena_client::{Client, Error, groups};
 use milena_protocol::Str;
@@ -296,7 +296,7 @@ async fn check_partitions(
     }
     let leaderless: Vec<&TopicPartition> = topic_partitions
         .iter()
-        .filter(|tp| leader(tp) < Some(0))
+        .filter(|tp| leader(tp) < Some(BrokerId(0)))
         .collect();
     if !leaderless.is_empty() {
         let message = format!(
