@@ -3,8 +3,8 @@
 //! into an [`Outbox`](mailbox::Outbox); it opens no sockets, starts no threads and reads no clocks. Only remote reads
 //! and uploads are futures, which wait for the object store through the ports of `tiered`.
 //!
-//! Start at [`requests::handle`] for the request path (`api/` has one file per API), and at [`start`] for how a node is
-//! assembled. The public modules group the exports by subject; the README describes the folders.
+//! Start at [`requests::handle`] for the request path (`api/` has one file per handler), and at [`start`] for how a node
+//! is assembled. The public modules group the exports by subject; the README describes the folders.
 #![forbid(unsafe_code)]
 
 mod api;
