@@ -76,9 +76,10 @@ const LAYERS: &[(&str, &[&str])] = &[
         &[
             "completion",
             "commands/*",
+            "shared/consuming",
             "shared/groups shared/formatter shared/listeners shared/delete_records shared/flat shared/schemas",
             "shared/old_flags shared/reset_offsets",
-            "shared/connect shared/api_versions shared/consuming shared/failed_records shared/ownership shared/topics",
+            "shared/connect shared/api_versions shared/failed_records shared/ownership shared/topics",
             "shared/signals shared/subcommands",
             "shared/output",
             "shared/*",

@@ -4,17 +4,16 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use milena_base::list_offsets::LATEST;
-use milena_client::consumer::{ConsumerConfig, Start, Subscription, TopicPartition};
+use milena_client::consumer::{ConsumerConfig, Start, Subscription};
 use milena_client::producer::{ProducerConfig, Record};
-use milena_client::{Client, ClientConfig, Consumer, Error, Producer, topics};
+use milena_client::{Client, ClientConfig, Consumer, Producer, topics};
 use milena_protocol::Str;
 
 use super::stats::percentile;
 use super::to_stop;
-use crate::shared::connect::{self, Properties};
-use crate::shared::offsets;
 use crate::shared::options::{HELP, Options, Spec, VERSION, value};
 use crate::shared::output::{self, Stop, out};
+use crate::shared::{connect, offsets};
 
 const POLL_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -131,15 +130,8 @@ pub fn check(options: &Options) -> Result<(), Stop> {
 fn run(args: &[String]) -> Result<i32, Stop> {
     let options = SPEC.parse(&positional_to_flags(args)?)?;
     check(&options)?;
-    let mut properties = match options.value("command-config")? {
-        Some(path) => connect::load(path)?,
-        None => Properties::new(),
-    };
+    let mut properties = connect::properties_from_flags(&options)?;
     let mut set = |key: &str, value: &str| properties.insert(key.to_owned(), value.to_owned());
-    set(
-        "bootstrap.servers",
-        options.value("bootstrap-server")?.unwrap_or_default(),
-    );
     set("acks", options.value("producer-acks")?.unwrap_or_default());
     set("linger.ms", "0");
     set("fetch.max.wait.ms", "0");
@@ -221,16 +213,10 @@ async fn start_positions(
         created.map_err(to_stop)?;
         partitions = vec![0];
     }
-    let requested = partitions.into_iter();
-    let requested = requested.map(|partition| ((topic.clone(), partition), LATEST));
-    let end_offsets = offsets::look_up(client, &requested.collect()).await;
-    let start = |(tp, end): (TopicPartition, Result<i64, Error>)| Ok((tp, Start::Offset(end?)));
-    let starts: Result<_, Error> = end_offsets
-        .map_err(to_stop)?
-        .into_iter()
-        .map(start)
-        .collect();
-    starts.map_err(to_stop)
+    let partitions = partitions.into_iter().map(|index| (topic.clone(), index));
+    let end_offsets = offsets::look_up_all(client, &partitions.collect(), LATEST).await;
+    let found = end_offsets.map_err(to_stop)?.into_iter();
+    Ok(found.map(|(tp, end)| (tp, Start::Offset(end))).collect())
 }
 
 async fn partitions(client: &mut Client, topic: &Str) -> Result<Vec<i32>, Stop> {
