@@ -9,6 +9,7 @@ pub mod configs;
 pub mod controller;
 pub mod demotion;
 mod fetch;
+pub mod fixtures;
 pub mod health;
 pub mod quorum;
 mod racks;

@@ -10,6 +10,7 @@ use milena_client::{Address, Error};
 pub use milena_protocol::describe_cluster_response::DemotedBroker;
 pub use milena_protocol::describe_quorum_response::{Node as QuorumNode, ReplicaState};
 
+use crate::Replica;
 use crate::configs::Configs;
 use crate::reassignments::Reassignments;
 
@@ -156,14 +157,8 @@ impl Snapshot {
         })
     }
 
-    pub fn partition(
-        &self,
-        TopicPartition {
-            topic,
-            partition: index,
-        }: &TopicPartition,
-    ) -> Option<&Partition> {
-        self.topics.get(topic)?.partitions.get(index)
+    pub fn partition(&self, key: &TopicPartition) -> Option<&Partition> {
+        self.topics.get(&key.topic)?.partitions.get(&key.partition)
     }
 
     /// The brokers that are registered and not fenced.
@@ -191,6 +186,14 @@ impl Snapshot {
                     .map(move |replica| (broker.id, dir, replica))
             })
         })
+    }
+
+    /// The log directory of each current replica or, with `is_future`, of each copy that is being moved to one.
+    pub(crate) fn replica_dirs(&self, is_future: bool) -> impl Iterator<Item = (Replica, String)> {
+        let stored = self.stored_replicas();
+        stored
+            .filter(move |(.., stored)| stored.is_future == is_future)
+            .map(|(broker, dir, stored)| (stored.replica_on(broker), dir.path.clone()))
     }
 
     /// The size of each partition's largest replica. A partition that no broker reported is missing.
@@ -224,6 +227,19 @@ impl Broker {
             .filter(|dir| dir.error.is_none())
             .peekable();
         online.peek().is_some() && online.all(|dir| dir.is_cordoned)
+    }
+}
+
+impl LogDir {
+    pub fn stored_bytes(&self) -> u64 {
+        self.replicas.iter().map(|replica| replica.bytes).sum()
+    }
+}
+
+impl StoredReplica {
+    pub(crate) fn replica_on(&self, broker: BrokerId) -> Replica {
+        let key = &self.partition;
+        (broker, key.topic.clone(), key.partition)
     }
 }
 

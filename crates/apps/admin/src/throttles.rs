@@ -20,37 +20,32 @@ pub struct Move {
     pub destinations: BTreeSet<BrokerId>,
 }
 
+impl Move {
+    fn new(sources: BTreeSet<BrokerId>, target: &[BrokerId]) -> Move {
+        let new = target.iter().copied().filter(|id| !sources.contains(id));
+        Move {
+            destinations: new.collect(),
+            sources,
+        }
+    }
+}
+
 pub type Moves = BTreeMap<TopicPartition, Move>;
 
 /// The ongoing moves, and those that a plan adds.
 pub fn moves(ongoing: &Reassignments, proposed: &Assignment, current: &Assignment) -> Moves {
     let mut moves = Moves::new();
     for (tp, ongoing) in ongoing {
-        let destinations: BTreeSet<BrokerId> = ongoing.adding.iter().copied().collect();
         let replicas = ongoing.replicas.iter().copied();
-        let sources = replicas.filter(|r| !destinations.contains(r)).collect();
-        moves.insert(
-            tp.clone(),
-            Move {
-                sources,
-                destinations,
-            },
-        );
+        let sources = replicas.filter(|r| !ongoing.adding.contains(r)).collect();
+        moves.insert(tp.clone(), Move::new(sources, &ongoing.adding));
     }
     for (tp, replicas) in proposed {
         let sources = match moves.remove(tp) {
             Some(existing) => existing.sources,
             None => current.get(tp).into_iter().flatten().copied().collect(),
         };
-        let new = replicas.iter().copied().filter(|r| !sources.contains(r));
-        let destinations = new.collect();
-        moves.insert(
-            tp.clone(),
-            Move {
-                sources,
-                destinations,
-            },
-        );
+        moves.insert(tp.clone(), Move::new(sources, replicas));
     }
     moves
 }

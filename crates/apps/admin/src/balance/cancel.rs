@@ -147,21 +147,8 @@ pub(super) fn check_revert(
 /// A move between directories is cancelled by moving the replica to the directory that it is still in.
 fn original_dirs(state: &State) -> BTreeMap<Replica, String> {
     let our_moves = state.our_dir_moves();
-    let current = state
-        .snapshot
-        .stored_replicas()
-        .filter(|(.., stored)| !stored.is_future);
+    let current = state.snapshot.replica_dirs(false);
     current
-        .map(|(broker, dir, stored)| {
-            (
-                (
-                    broker,
-                    stored.partition.topic.clone(),
-                    stored.partition.partition,
-                ),
-                dir.path.clone(),
-            )
-        })
         .filter(|(replica, _)| our_moves.contains_key(replica))
         .collect()
 }

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use milena_balancer::{self as planner, DirLoad, Move};
 use milena_base::BrokerId;
 
-use super::State;
 use super::marks::is_draining;
+use super::{State, reassignment};
 use crate::Replica;
 use crate::snapshot::{Broker, LogDir, StoredReplica};
 
@@ -32,13 +32,9 @@ pub(super) fn usable_dirs(broker: &Broker) -> impl Iterator<Item = &LogDir> {
     online_dirs(broker).filter(|dir| !dir.is_cordoned)
 }
 
-fn stored_bytes(dir: &LogDir) -> u64 {
-    dir.replicas.iter().map(|replica| replica.bytes).sum()
-}
-
 /// The space that a directory's replicas can use. Other files on its volume do not count.
 pub(super) fn total_space(dir: &LogDir) -> Option<u64> {
-    Some(dir.usable_bytes?.saturating_add(stored_bytes(dir)))
+    Some(dir.usable_bytes?.saturating_add(dir.stored_bytes()))
 }
 
 fn dir_capacity(dir: &LogDir) -> Option<u64> {
@@ -60,7 +56,7 @@ pub(super) fn choices(broker: &Broker) -> BTreeMap<String, DirLoad> {
     let load = |dir: &LogDir| {
         let load = DirLoad {
             capacity_bytes: dir_capacity(dir)?,
-            bytes: stored_bytes(dir),
+            bytes: dir.stored_bytes(),
             replicas: dir.replicas.len(),
         };
         Some((dir.path.clone(), load))
@@ -95,12 +91,8 @@ pub(super) fn cordoned_in_use(state: &State) -> impl Iterator<Item = (BrokerId, 
 pub(super) fn plan(state: &State, moves: &[Move]) -> Vec<DirMove> {
     let mut changing: BTreeSet<BrokerId> = BTreeSet::new();
     for planned_move in moves {
-        let removed = planned_move
-            .from
-            .iter()
-            .copied()
-            .filter(|id| !planned_move.to.contains(id));
-        changing.extend(planned_move.added().chain(removed));
+        let planned = reassignment(planned_move);
+        changing.extend(planned.adding.iter().chain(&planned.removing));
     }
     let ongoing = state.ongoing.values();
     changing.extend(ongoing.flat_map(|ongoing| ongoing.adding.iter().chain(&ongoing.removing)));
@@ -130,17 +122,13 @@ fn plan_broker(state: &State, broker: &Broker) -> Vec<DirMove> {
     });
     let planned = planner::plan_log_dirs(&input.collect::<Vec<_>>());
     let needs_relief = |dir: &LogDir| {
-        dir.is_cordoned || dir_capacity(dir).is_some_and(|capacity| stored_bytes(dir) > capacity)
+        dir.is_cordoned || dir_capacity(dir).is_some_and(|capacity| dir.stored_bytes() > capacity)
     };
     let required: Vec<bool> = dirs.iter().map(|(dir, _)| needs_relief(dir)).collect();
     let dir_move = |planned: planner::DirMove| {
         let stored = dirs[planned.from].1[planned.replica];
         DirMove {
-            replica: (
-                broker.id,
-                stored.partition.topic.clone(),
-                stored.partition.partition,
-            ),
+            replica: stored.replica_on(broker.id),
             to: dirs[planned.to].0.path.clone(),
             bytes: stored.bytes,
             is_required: required[planned.from],

@@ -237,21 +237,8 @@ impl State {
     /// Our moves between log directories, with their destinations.
     pub(super) fn our_dir_moves(&self) -> BTreeMap<Replica, String> {
         let marks = self.marks();
-        let futures = self
-            .snapshot
-            .stored_replicas()
-            .filter(|(.., stored)| stored.is_future);
+        let futures = self.snapshot.replica_dirs(true);
         futures
-            .map(|(broker, dir, stored)| {
-                (
-                    (
-                        broker,
-                        stored.partition.topic.clone(),
-                        stored.partition.partition,
-                    ),
-                    dir.path.clone(),
-                )
-            })
             .filter(|(replica, _)| {
                 self.mark_for_dir_move(replica)
                     .is_some_and(|mark| marks.contains(&mark))

@@ -1,7 +1,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use milena_client::{Address, Error};
+use milena_client::Error;
 use milena_protocol::describe_configs_response::DescribeConfigsResourceResult;
 
 use super::admission::{self, Admission, Verdict};
@@ -11,8 +11,9 @@ use super::marks::{self, Marks, Owner};
 use super::status::Sizes;
 use super::*;
 use crate::configs::{Change, Configs, Level, Resource};
+use crate::fixtures;
 use crate::reassignments::Reassignment;
-use crate::snapshot::{Broker, LogDir, Partition, Quorum, ReplicaState, StoredReplica, Topic};
+use crate::snapshot::{Broker, LogDir, Partition, ReplicaState, StoredReplica};
 use crate::throttles::{DIR_RATE, FOLLOWER_RATE, FOLLOWER_REPLICAS, LEADER_RATE, LEADER_REPLICAS};
 
 const GIB: u64 = 1 << 30;
@@ -30,78 +31,35 @@ fn set(configs: &mut Result<Configs, Error>, level: Level, key: &str, value: &st
 /// Brokers 1 to `brokers`, and topic `t` with partitions of 1 GiB. Node 1 is the only voter.
 fn cluster(brokers: i32, assignment: &[&[i32]]) -> Snapshot {
     let partitions = || assignment.iter().zip(0..);
-    let broker = |id: i32| {
-        let stored = partitions().filter(|(replicas, _)| replicas.contains(&id));
+    let mut snapshot = fixtures::cluster(brokers);
+    for (id, broker) in &mut snapshot.brokers {
+        let stored = partitions().filter(|(replicas, _)| replicas.contains(&id.0));
         let stored = stored.map(|(_, index)| StoredReplica {
             partition: TopicPartition::new("t", index),
             bytes: GIB,
             ..StoredReplica::default()
         });
-        let dir = LogDir {
+        broker.log_dirs = Ok(vec![LogDir {
             path: "/a".into(),
             usable_bytes: Some(100 * GIB),
             replicas: stored.collect(),
             ..Default::default()
-        };
-        Broker {
-            id: BrokerId(id),
-            address: Address::new("localhost", 9092),
-            rack: None,
-            is_fenced: false,
-            connectivity: Ok(()),
-            configs: Ok(Configs::default()),
-            log_dirs: Ok(vec![dir]),
-            remote_failure: None,
-            stuck_threads: None,
-            demotion: None,
-            memory_wait_ms: 0,
-            backup: Default::default(),
-        }
-    };
-    let partition = |replicas: &[i32]| Partition {
-        leader: Some(BrokerId(replicas[0])),
-        replicas: BrokerId::from_wire(replicas),
-        isr: BrokerId::from_wire(replicas),
-        offline_replicas: Vec::new(),
-    };
-    let mut topic = Topic {
-        is_internal: false,
-        error: None,
-        partitions: partitions()
-            .map(|(replicas, index)| (index, partition(replicas)))
-            .collect(),
-        configs: Ok(Configs::default()),
-    };
-    set(&mut topic.configs, Level::Topic, "min.insync.replicas", "2");
-    Snapshot {
-        cluster_id: "c".into(),
-        taken_ms: 0,
-        brokers: (1..=brokers).map(|id| (BrokerId(id), broker(id))).collect(),
-        lists_fenced_brokers: true,
-        topics: BTreeMap::from([("t".into(), topic)]),
-        default_configs: Ok(Configs::default()),
-        reassignments: Ok(BTreeMap::new()),
-        quorum: Ok(voters(&[1])),
-        features: BTreeMap::from([("kraft.version".into(), 1), ("metadata.version".into(), 30)]),
+        }]);
     }
-}
-
-fn voters(ids: &[i32]) -> Quorum {
-    let voter = |id: &i32| ReplicaState {
-        replica_id: *id,
-        last_fetch_timestamp: 100_000,
-        last_caught_up_timestamp: 100_000,
-        ..Default::default()
-    };
-    Quorum {
-        leader: BrokerId(ids[0]),
-        voters: ids.iter().map(voter).collect(),
-        ..Default::default()
-    }
+    let in_sync = assignment.iter().map(|it| fixtures::partition(it, it));
+    let topic = fixtures::topic(in_sync.collect(), "2");
+    snapshot.topics.insert("t".into(), topic);
+    snapshot.quorum = Ok(fixtures::quorum(&[1]));
+    snapshot.features = [("kraft.version".into(), 1), ("metadata.version".into(), 30)].into();
+    snapshot
 }
 
 fn state(snapshot: &Snapshot) -> State {
     State::new(snapshot.clone()).unwrap()
+}
+
+fn set_default(snapshot: &mut Snapshot, key: &str, value: &str) {
+    set(&mut snapshot.default_configs, Level::Cluster, key, value);
 }
 
 fn set_list(snapshot: &mut Snapshot, key: &str, value: &str) {
@@ -177,18 +135,8 @@ fn only_our_throttles_are_removed() {
     let mut snapshot = cluster(3, &[&[1, 2]]);
     set_list(&mut snapshot, LEADER_REPLICAS, "0:1,00:1,010:2");
     set_list(&mut snapshot, FOLLOWER_REPLICAS, "00:3");
-    set(
-        &mut snapshot.default_configs,
-        Level::Cluster,
-        LEADER_RATE,
-        "1000",
-    );
-    set(
-        &mut snapshot.default_configs,
-        Level::Cluster,
-        FOLLOWER_RATE,
-        "002000",
-    );
+    set_default(&mut snapshot, LEADER_RATE, "1000");
+    set_default(&mut snapshot, FOLLOWER_RATE, "002000");
     let state = state(&snapshot);
     let [removals, additions] = marks::changes(&state, &Marks::new(), &state.marks_in_use());
     let expected = [
@@ -260,12 +208,7 @@ fn the_estimate_follows_the_busiest_broker_and_the_operators_rate() {
             .as_secs()
     };
     assert_eq!(seconds(&snapshot), 197);
-    set(
-        &mut snapshot.default_configs,
-        Level::Cluster,
-        FOLLOWER_RATE,
-        &(GIB / 400).to_string(),
-    );
+    set_default(&mut snapshot, FOLLOWER_RATE, &(GIB / 400).to_string());
     assert_eq!(seconds(&snapshot), 797);
 }
 
@@ -281,7 +224,7 @@ fn an_impossible_decommission_is_refused() {
     assert!(refusal(&snapshot, 9).contains("not part of the cluster"));
     dirs(&mut snapshot, 3)[0].usable_bytes = Some(GIB);
     assert!(refusal(&snapshot, 2).contains("no broker has room"));
-    snapshot.quorum = Ok(voters(&[1, 2, 3]));
+    snapshot.quorum = Ok(fixtures::quorum(&[1, 2, 3]));
     let mut just_died = snapshot.clone();
     broker(&mut just_died, 3).connectivity = Err(Error::NotKnown("refused".into()));
     assert!(refusal(&just_died, 2).contains("no majority"));
@@ -385,12 +328,7 @@ fn an_uneven_cluster_is_balanced_only_to_resume_or_to_relieve_a_disk() {
     let uneven = cluster(3, &[&[1, 2], &[2, 1], &[1, 3]]);
     assert_eq!(decision(&uneven, Mode::Continuous, HOUR), Decision::Idle);
     let mut interrupted = uneven.clone();
-    set(
-        &mut interrupted.default_configs,
-        Level::Cluster,
-        LEADER_RATE,
-        "001",
-    );
+    set_default(&mut interrupted, LEADER_RATE, "001");
     assert_eq!(
         decision(&interrupted, Mode::OnJoin, HOUR),
         Decision::Run(Goal::Balance)
@@ -432,23 +370,13 @@ fn continuous_replaces_one_lost_broker_and_never_several() {
 #[test]
 fn marks_of_a_later_version_are_refused() {
     let mut snapshot = cluster(3, &[&[1, 2]]);
-    set(
-        &mut snapshot.default_configs,
-        Level::Cluster,
-        LEADER_RATE,
-        "0001000",
-    );
+    set_default(&mut snapshot, LEADER_RATE, "0001000");
     assert_eq!(
         state(&snapshot).our_rate(),
         Some((Owner::Cancellation, 1000))
     );
     let mut later_rate = snapshot.clone();
-    set(
-        &mut later_rate.default_configs,
-        Level::Cluster,
-        DIR_RATE,
-        "00001000",
-    );
+    set_default(&mut later_rate, DIR_RATE, "00001000");
     set_list(&mut snapshot, LEADER_REPLICAS, "0:1,00007:3");
     for later in [later_rate, snapshot] {
         assert!(matches!(
@@ -460,7 +388,7 @@ fn marks_of_a_later_version_are_refused() {
 
 #[test]
 fn an_unlisted_broker_counts_as_running_while_it_fetches_metadata() {
-    for (last_fetch_timestamp, is_running) in [(99_000, true), (10_000, false)] {
+    for (age_ms, is_running) in [(1_000, true), (90_000, false)] {
         let mut snapshot = cluster(3, &[&[1, 3]]);
         snapshot.brokers.remove(&BrokerId(3));
         snapshot
@@ -470,7 +398,7 @@ fn an_unlisted_broker_counts_as_running_while_it_fetches_metadata() {
             .observers
             .push(ReplicaState {
                 replica_id: 3,
-                last_fetch_timestamp,
+                last_fetch_timestamp: fixtures::NOW_MS - age_ms,
                 ..Default::default()
             });
         let state = state(&snapshot);
@@ -494,12 +422,7 @@ fn start_our_move(snapshot: &mut Snapshot, target: i32) {
     partition(snapshot, 0).replicas = BrokerId::from_wire(&[target, 2, 1]);
     set_list(snapshot, LEADER_REPLICAS, &format!("00:1,00:2,00:{target}"));
     set_list(snapshot, FOLLOWER_REPLICAS, &format!("00:{target}"));
-    set(
-        &mut snapshot.default_configs,
-        Level::Cluster,
-        LEADER_RATE,
-        "01000",
-    );
+    set_default(snapshot, LEADER_RATE, "01000");
 }
 
 fn add_dir(snapshot: &mut Snapshot, broker: i32, path: &str, usable_bytes: u64) {

@@ -19,14 +19,7 @@ pub(super) fn offline(snapshot: &Snapshot) -> BTreeSet<BrokerId> {
         .partitions()
         .flat_map(|(_, _, partition)| &partition.replicas);
     let known = snapshot.brokers.keys().chain(assigned).copied();
-    known
-        .filter(|id| {
-            snapshot
-                .brokers
-                .get(id)
-                .is_none_or(|broker| broker.is_fenced)
-        })
-        .collect()
+    known.filter(|id| !snapshot.is_live(*id)).collect()
 }
 
 pub(super) fn check(snapshot: &Snapshot, command: CommandLine<'_>, report: &mut Report) {

@@ -87,14 +87,9 @@ fn uploads(snapshot: &Snapshot, report: &mut Report) {
     let pending: BTreeMap<_, _> = snapshot
         .stored_replicas()
         .filter_map(|(broker, _, replica)| {
-            let TopicPartition {
-                topic,
-                partition: index,
-            } = &replica.partition;
-            Some((
-                (broker, topic.as_str(), *index),
-                replica.pending_upload_bytes?,
-            ))
+            let TopicPartition { topic, partition } = &replica.partition;
+            let key = (broker, topic.as_str(), *partition);
+            Some((key, replica.pending_upload_bytes?))
         })
         .collect();
     let is_used = snapshot.live_brokers().any(has_remote_storage);

@@ -2,25 +2,13 @@ use std::collections::BTreeMap;
 
 use milena_base::{BrokerId, ErrorCode, TopicPartition, Uuid};
 use milena_client::{Address, Error};
-use milena_protocol::describe_configs_response::DescribeConfigsResourceResult;
 
 use super::*;
-use crate::configs::Configs;
+use crate::fixtures::{self, config};
 use crate::reassignments::Reassignment;
-use crate::snapshot::{
-    Broker, LogDir, Partition, Quorum, RemoteFailure, ReplicaState, StoredReplica, Topic,
-};
+use crate::snapshot::{Broker, LogDir, RemoteFailure, ReplicaState, StoredReplica};
 
-const NOW_MS: i64 = 1_700_000_000_000;
 const ALL: &[i32] = &[1, 2, 3];
-
-fn config(key: &str, value: &'static str) -> Configs {
-    let entry = DescribeConfigsResourceResult {
-        value: Some(value.into()),
-        ..Default::default()
-    };
-    Configs(BTreeMap::from([(key.to_owned(), entry)]))
-}
 
 /// Healthy nodes that are both brokers and controllers.
 fn cluster(nodes: i32) -> Snapshot {
@@ -30,42 +18,11 @@ fn cluster(nodes: i32) -> Snapshot {
         usable_bytes: Some(50 << 30),
         ..LogDir::default()
     };
-    let broker = |id| Broker {
-        id: BrokerId(id),
-        address: Address::new(format!("kafka{id}"), 9092),
-        rack: None,
-        is_fenced: false,
-        connectivity: Ok(()),
-        configs: Ok(Configs::default()),
-        log_dirs: Ok(vec![dir.clone()]),
-        remote_failure: None,
-        stuck_threads: None,
-        demotion: None,
-        memory_wait_ms: 0,
-        backup: Default::default(),
-    };
-    let voter = |replica_id| ReplicaState {
-        replica_id,
-        replica_directory_id: Uuid([1; 16]),
-        last_fetch_timestamp: NOW_MS,
-        last_caught_up_timestamp: NOW_MS,
-        ..Default::default()
-    };
-    Snapshot {
-        cluster_id: "c".into(),
-        taken_ms: NOW_MS,
-        brokers: (1..=nodes).map(|id| (BrokerId(id), broker(id))).collect(),
-        lists_fenced_brokers: true,
-        topics: BTreeMap::new(),
-        default_configs: Ok(Configs::default()),
-        reassignments: Ok(BTreeMap::new()),
-        quorum: Ok(Quorum {
-            leader: BrokerId(1),
-            voters: (1..=nodes).map(voter).collect(),
-            ..Quorum::default()
-        }),
-        features: BTreeMap::new(),
+    let mut snapshot = fixtures::cluster(nodes);
+    for broker in snapshot.brokers.values_mut() {
+        broker.log_dirs = Ok(vec![dir.clone()]);
     }
+    snapshot
 }
 
 /// Adds a topic with one partition, led by its first in-sync replica.
@@ -76,18 +33,7 @@ fn add_topic(
     isr: &[i32],
     min_isr: &'static str,
 ) {
-    let partition = Partition {
-        leader: isr.first().copied().map(BrokerId),
-        replicas: BrokerId::from_wire(replicas),
-        isr: BrokerId::from_wire(isr),
-        offline_replicas: Vec::new(),
-    };
-    let topic = Topic {
-        is_internal: false,
-        error: None,
-        partitions: BTreeMap::from([(0, partition)]),
-        configs: Ok(config("min.insync.replicas", min_isr)),
-    };
+    let topic = fixtures::topic(vec![fixtures::partition(replicas, isr)], min_isr);
     snapshot.topics.insert(name.into(), topic);
 }
 

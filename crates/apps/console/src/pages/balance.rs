@@ -13,8 +13,8 @@ use tokio::task::spawn_blocking;
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
 use crate::parts::{
-    ROWS_PER_PAGE, dropdown, format_bytes, format_duration, number_column, pluralize, search_form,
-    table, text_column,
+    ROWS_PER_PAGE, dropdown, format_bytes, format_duration, format_ids, number_column, pluralize,
+    search_form, table, text_column,
 };
 
 pub const PAGE: Page = Page {
@@ -87,17 +87,11 @@ async fn compute_proposal(state: Arc<State>, broker: Option<BrokerId>) -> Result
 }
 
 fn progress_section(status: &Status) -> Markup {
-    let ids = |ids: &[BrokerId]| {
-        ids.iter()
-            .map(BrokerId::to_string)
-            .collect::<Vec<_>>()
-            .join(", ")
-    };
     let row = |transfer: &Transfer| {
         vec![
             html! { (name(&transfer.partition)) },
-            html! { (ids(&transfer.removing)) },
-            html! { (ids(&transfer.adding)) @if let Some(dir) = &transfer.dir { ", " (dir) } },
+            html! { (format_ids(&transfer.removing)) },
+            html! { (format_ids(&transfer.adding)) @if let Some(dir) = &transfer.dir { ", " (dir) } },
             html! {
                 meter min="0" max=(transfer.bytes.max(1)) value=(transfer.bytes_done) { }
                 " " (format_bytes(transfer.bytes_done as i64)) " of " (format_bytes(transfer.bytes as i64))

@@ -71,19 +71,12 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     PageResponse::page(format!("Broker {name}"), body)
 }
 
-fn stored_bytes(dir: &LogDir) -> i64 {
-    dir.replicas
-        .iter()
-        .map(|replica| replica.bytes as i64)
-        .sum()
-}
-
 fn summary_tiles(broker: &Broker, hosted: &[HostedPartition<'_>]) -> Markup {
     let leaders = hosted.iter().filter(|it| it.2.leader == Some(broker.id));
     let stored = broker
         .log_dirs
         .as_ref()
-        .map(|dirs| dirs.iter().map(stored_bytes).sum());
+        .map(|dirs| dirs.iter().map(|dir| dir.stored_bytes() as i64).sum());
     html! {
         p.soft { (broker.address) @if let Some(rack) = &broker.rack { ", rack " (rack) } }
         (tiles(&[
@@ -101,7 +94,7 @@ fn log_dirs_table(dirs: &[LogDir]) -> Markup {
         vec![
             html! { code { (dir.path) } },
             if_online(format_count(dir.replicas.len() as i64)),
-            if_online(format_bytes(stored_bytes(dir))),
+            if_online(format_bytes(dir.stored_bytes() as i64)),
             html! { (dir.total_bytes.map_or("–".into(), |total| format_bytes(total as i64))) },
             disk_usage_cell(dir),
         ]

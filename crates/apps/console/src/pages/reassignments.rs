@@ -13,8 +13,8 @@ use tokio::time::sleep;
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
 use crate::parts::{
-    Button, form, format_bytes, format_duration, hidden_field, number_column, pluralize, table,
-    text_column,
+    Button, form, format_bytes, format_duration, format_ids, hidden_field, number_column,
+    pluralize, table, text_column,
 };
 use crate::queries::{self, LogDirsByBroker};
 
@@ -144,20 +144,14 @@ fn copies_table(before: &CopyProgress, after: &CopyProgress) -> Markup {
 }
 
 fn reassignments_table(ctx: &PageContext, moves: &Reassignments) -> Markup {
-    let brokers = |all: &[BrokerId]| {
-        all.iter()
-            .map(BrokerId::to_string)
-            .collect::<Vec<_>>()
-            .join(", ")
-    };
     let row = |(key, reassignment): (&milena_base::TopicPartition, &Reassignment)| {
         let (topic, partition) = (&key.topic, key.partition);
         let fields = html! { (hidden_field("topic", topic)) (hidden_field("partition", &partition.to_string())) };
         vec![
             html! { (topic) },
             html! { (partition) },
-            html! { (brokers(&reassignment.adding)) },
-            html! { (brokers(&reassignment.removing)) },
+            html! { (format_ids(&reassignment.adding)) },
+            html! { (format_ids(&reassignment.removing)) },
             form(
                 ctx,
                 PAGE.path,

@@ -1,7 +1,7 @@
 //! Formats numbers and times for display.
 
 use maud::{Markup, html};
-use milena_base::{Timestamp, UtcTime};
+use milena_base::{BrokerId, Timestamp, UtcTime};
 
 /// `1.5 GiB`.
 pub fn format_bytes(bytes: i64) -> String {
@@ -30,6 +30,11 @@ pub fn format_count(number: i64) -> String {
         text.push(digit);
     }
     text
+}
+
+/// `1, 2, 3`.
+pub fn format_ids(ids: &[BrokerId]) -> String {
+    Vec::from_iter(ids.iter().map(BrokerId::to_string)).join(", ")
 }
 
 /// `1 topic`, `2 topics`.

@@ -11,7 +11,7 @@ mod tiles;
 mod timeline;
 
 pub use amounts::{
-    format_bytes, format_count, format_duration, format_utc, pluralize, time_element,
+    format_bytes, format_count, format_duration, format_ids, format_utc, pluralize, time_element,
 };
 pub use chart::last_hour_chart;
 pub use command_line::{CommandLines, following_line, shell_quoted};

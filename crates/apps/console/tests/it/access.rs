@@ -95,7 +95,7 @@ fn host_acls_apply_to_the_address_of_each_request() {
                 ("host", host),
             ];
             let added = admin.submit_with_token("/rights", &acl);
-            assert!(added.text.contains("The ACL was added."), "{}", added.text);
+            added.assert_contains("The ACL was added.");
         }
         let alice = Browser::new(&node.console_url());
         alice.submit("/login", &[("user", "alice"), ("password", "a\"lice\\pw")]);

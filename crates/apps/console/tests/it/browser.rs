@@ -26,6 +26,12 @@ impl Response {
         header.map_or(String::new(), |(_, value)| value.to_owned())
     }
 
+    /// Fails with the whole page in the message.
+    #[track_caller]
+    pub fn assert_contains(&self, text: &str) {
+        assert!(self.text.contains(text), "{text} is not in {}", self.text);
+    }
+
     /// The text of each cell of each table row, including the headings.
     pub fn rows(&self) -> Vec<Vec<String>> {
         let text = self.text.replace("</th>", "</td>");

@@ -78,7 +78,7 @@ fn allow_alice(admin: &Browser, operation: &str, topic: &str) {
         ("host", "*"),
     ];
     let added = admin.submit_with_token("/rights", &acl);
-    assert!(added.text.contains("The ACL was added."), "{}", added.text);
+    added.assert_contains("The ACL was added.");
 }
 
 #[test]
@@ -87,7 +87,7 @@ fn a_local_browser_needs_no_login_at_a_cluster_without_users() {
     let browser = Browser::new(&node.console_url());
     let page = browser.get("/");
     assert_eq!(page.status, 200, "{}", page.text);
-    assert!(page.text.contains("<h2>Brokers</h2>"), "{}", page.text);
+    page.assert_contains("<h2>Brokers</h2>");
     assert!(
         page.header("content-security-policy")
             .contains("default-src 'none'")
@@ -95,11 +95,7 @@ fn a_local_browser_needs_no_login_at_a_cluster_without_users() {
 
     let created =
         browser.submit_with_token("/new-topic", &[("topic", "orders"), ("partitions", "3")]);
-    assert!(
-        created.text.contains("The topic orders was created."),
-        "{}",
-        created.text
-    );
+    created.assert_contains("The topic orders was created.");
     assert!(
         browser
             .get("/topics")
@@ -108,19 +104,11 @@ fn a_local_browser_needs_no_login_at_a_cluster_without_users() {
     );
     let duplicate = browser.submit_with_token("/new-topic", &[("topic", "orders")]);
     assert_eq!(duplicate.status, 400);
-    assert!(
-        duplicate.text.contains("already exists"),
-        "{}",
-        duplicate.text
-    );
+    duplicate.assert_contains("already exists");
 
     let alter = [("key", "retention.ms"), ("value", "86400000")];
     let altered = browser.submit_with_token("/topics/orders/configuration", &alter);
-    assert!(
-        altered.text.contains("retention.ms was set to 86400000."),
-        "{}",
-        altered.text
-    );
+    altered.assert_contains("retention.ms was set to 86400000.");
     assert!(altered.text.contains("<b>this topic</b>"));
     let reset = browser.submit_with_token(
         "/topics/orders/configuration",
@@ -128,24 +116,12 @@ fn a_local_browser_needs_no_login_at_a_cluster_without_users() {
     );
     assert!(!reset.text.contains("<b>this topic</b>"), "{}", reset.text);
     let expanded = browser.submit_with_token("/topics/orders", &[("partitions", "4")]);
-    assert!(
-        expanded.text.contains("now has 4 partitions"),
-        "{}",
-        expanded.text
-    );
+    expanded.assert_contains("now has 4 partitions");
 
     let unconfirmed = browser.submit_with_token("/topics/orders/deletion", &[("confirm", "order")]);
-    assert!(
-        unconfirmed.text.contains("Nothing was deleted"),
-        "{}",
-        unconfirmed.text
-    );
+    unconfirmed.assert_contains("Nothing was deleted");
     let deleted = browser.submit_with_token("/topics/orders/deletion", &[("confirm", "orders")]);
-    assert!(
-        deleted.text.contains("The topic orders was deleted."),
-        "{}",
-        deleted.text
-    );
+    deleted.assert_contains("The topic orders was deleted.");
     assert_eq!(browser.get("/topics/orders").status, 404);
     assert_eq!(browser.get("/nowhere").status, 404);
 }
@@ -226,13 +202,13 @@ fn a_groups_offsets_are_reset_after_a_preview() {
         browser.submit_with_token("/topics/t/new-record", &[("value", "v")]);
     }
     let plan = browser.get("/groups/readers/offsets?topic=t&to=offset&at=2");
-    assert!(plan.text.contains("New offset"), "{}", plan.text);
+    plan.assert_contains("New offset");
     assert!(!browser.get("/groups").text.contains("readers"));
 
     let offset = [("topic", "t"), ("to", "offset"), ("at", "2")];
     let set = browser.submit_with_token("/groups/readers/offsets", &offset);
     let lag = "Lag: 3 records (";
-    assert!(set.text.contains(lag), "{}", set.text);
+    set.assert_contains(lag);
     let listed = browser.get("/groups?find=READ").text;
     assert!(listed.contains("href=\"/groups/readers\""), "{listed}");
 
@@ -240,21 +216,17 @@ fn a_groups_offsets_are_reset_after_a_preview() {
     let plan = browser.get("/groups/readers/offsets?to=shift&at=1");
     for _ in 0..2 {
         let set = browser.submit("/groups/readers/offsets", &plan.hidden_fields());
-        assert!(set.text.contains("Lag: 2 records ("), "{}", set.text);
+        set.assert_contains("Lag: 2 records (");
     }
 
     // A shift is clamped to the end offset.
     let shift =
         browser.submit_with_token("/groups/readers/offsets", &[("to", "shift"), ("at", "9")]);
-    assert!(shift.text.contains("Lag: 0 records."), "{}", shift.text);
+    shift.assert_contains("Lag: 0 records.");
     let invalid = browser.get("/groups/readers/offsets?to=time&at=soon");
     assert_eq!(invalid.status, 400);
     let deleted = browser.submit_with_token("/groups/readers", &[("confirm", "readers")]);
-    assert!(
-        deleted.text.contains("The group readers was deleted."),
-        "{}",
-        deleted.text
-    );
+    deleted.assert_contains("The group readers was deleted.");
 }
 
 #[test]
@@ -351,11 +323,7 @@ fn each_user_is_limited_by_their_acls() {
     let other = Browser::new(&node.console_url());
     assert_eq!(log_in(&other, "node", "node-pw").0, 200);
     let created = other.submit_with_token("/new-topic", &[("topic", "orders")]);
-    assert!(
-        created.text.contains("The topic orders was created."),
-        "{}",
-        created.text
-    );
+    created.assert_contains("The topic orders was created.");
     assert!(created.text.contains("--command-config client.properties"));
     assert!(
         !browser.get("/topics").text.contains("orders"),
@@ -364,7 +332,7 @@ fn each_user_is_limited_by_their_acls() {
     assert_eq!(browser.get("/topics/orders/records").status, 403);
 
     let logged_out = other.submit_with_token("/logout", &[]);
-    assert!(logged_out.text.contains("Password"), "{}", logged_out.text);
+    logged_out.assert_contains("Password");
     assert!(other.get("/topics").text.contains("Password"));
     assert!(
         !browser.get("/topics").text.contains("Password"),
@@ -384,7 +352,7 @@ fn users_get_passwords_acls_and_quotas() {
         ("mechanism", "SCRAM-SHA-256"),
     ];
     let set = browser.submit_with_token("/users", &password);
-    assert!(set.text.contains("password of bob was set"), "{}", set.text);
+    set.assert_contains("password of bob was set");
     assert!(!set.text.contains(" a b "));
 
     let check_path = "/rights?who=bob&operation=READ&kind=TOPIC&name=orders";
@@ -403,7 +371,7 @@ fn users_get_passwords_acls_and_quotas() {
         ("host", "*"),
     ];
     let added = browser.submit_with_token("/rights", &acl);
-    assert!(added.text.contains("The ACL was added."), "{}", added.text);
+    added.assert_contains("The ACL was added.");
     let allowed = browser.get(check_path).text;
     assert!(
         allowed.contains("<b>Allowed</b>") && allowed.contains("resourceName=ord,"),
@@ -424,7 +392,7 @@ fn users_get_passwords_acls_and_quotas() {
         ("value", "1048576"),
     ];
     let limited = browser.submit_with_token("/quotas", &quota);
-    assert!(limited.text.contains("1,048,576"), "{}", limited.text);
+    limited.assert_contains("1,048,576");
     let unlimited =
         browser.submit_with_token("/quotas", &[("user", "bob"), ("key", "producer_byte_rate")]);
     assert!(!unlimited.text.contains("1,048,576"), "{}", unlimited.text);
@@ -439,7 +407,7 @@ fn users_get_passwords_acls_and_quotas() {
     assert_eq!(unconfirmed.status, 400, "without a confirmation");
     let confirmed = [("user", "bob"), ("delete", "yes"), ("confirm", "bob")];
     let deleted = browser.submit_with_token("/users", &confirmed);
-    assert!(deleted.text.contains("0 users with"), "{}", deleted.text);
+    deleted.assert_contains("0 users with");
 }
 
 #[test]

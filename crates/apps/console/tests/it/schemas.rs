@@ -40,11 +40,7 @@ fn schemas_are_tested_registered_and_configured_under_the_users_acls() {
             "/new-schema",
             &[("subject", subject), ("schema", "\"int\"")],
         );
-        assert!(
-            page.text.contains("was registered with id 1."),
-            "{}",
-            page.text
-        );
+        page.assert_contains("was registered with id 1.");
     }
     allow_alice(&admin, "DESCRIBE", "orders");
     let listed = alice.get("/schemas").rows();
@@ -73,7 +69,7 @@ fn schemas_are_tested_registered_and_configured_under_the_users_acls() {
     allow_alice(&admin, "WRITE", "orders");
     for expected in ["was registered with id 2.", "already has this schema"] {
         let page = alice.submit_with_token(NEW_VERSION_PATH, &[long_schema]);
-        assert!(page.text.contains(expected), "{}", page.text);
+        page.assert_contains(expected);
     }
     for path in [SUBJECT_PATH, "/schemas"] {
         assert_eq!(

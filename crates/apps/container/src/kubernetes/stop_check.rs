@@ -116,11 +116,7 @@ fn assume_caught_up(snapshot: &mut Snapshot, node: BrokerId, nodes: &BTreeSet<Br
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
-
-    use milena_admin::configs::Configs;
-    use milena_admin::snapshot::{Partition, Quorum, ReplicaState, Topic};
-    use milena_protocol::describe_configs_response::DescribeConfigsResourceResult;
+    use milena_admin::fixtures;
 
     use super::*;
 
@@ -135,44 +131,17 @@ mod tests {
     }
 
     fn cluster(replicas: &[i32], isr: &[i32], lagging_voter: i32) -> Snapshot {
-        let minimum = DescribeConfigsResourceResult {
-            value: Some("2".into()),
-            ..Default::default()
-        };
-        let partition = Partition {
-            replicas: BrokerId::from_wire(replicas),
-            isr: BrokerId::from_wire(isr),
-            ..Partition::default()
-        };
-        let topic = Topic {
-            is_internal: false,
-            error: None,
-            partitions: BTreeMap::from([(0, partition)]),
-            configs: Ok(Configs([("min.insync.replicas".into(), minimum)].into())),
-        };
-        let voter = |replica_id| ReplicaState {
-            replica_id,
-            last_fetch_timestamp: 60_000,
-            last_caught_up_timestamp: if replica_id == lagging_voter {
-                0
-            } else {
-                60_000
-            },
-            ..ReplicaState::default()
-        };
+        let mut quorum = fixtures::quorum(&[0, 1, 2]);
+        for voter in &mut quorum.voters {
+            if voter.replica_id == lagging_voter {
+                voter.last_caught_up_timestamp = 0;
+            }
+        }
+        let topic = fixtures::topic(vec![fixtures::partition(replicas, isr)], "2");
         Snapshot {
-            cluster_id: String::new(),
-            taken_ms: 0,
-            brokers: BTreeMap::new(),
-            lists_fenced_brokers: true,
-            topics: BTreeMap::from([("t".into(), topic)]),
-            default_configs: Ok(Configs::default()),
-            reassignments: Ok(BTreeMap::new()),
-            quorum: Ok(Quorum {
-                voters: (0..3).map(voter).collect(),
-                ..Quorum::default()
-            }),
-            features: BTreeMap::new(),
+            topics: [("t".into(), topic)].into(),
+            quorum: Ok(quorum),
+            ..fixtures::cluster(0)
         }
     }
 
@@ -185,18 +154,8 @@ mod tests {
                 ..LogDir::default()
             };
             let broker = Broker {
-                id: BrokerId(2),
-                address: milena_client::Address::new("h", 1),
-                rack: None,
-                is_fenced: false,
-                connectivity: Ok(()),
-                configs: Ok(Configs::default()),
                 log_dirs: Ok(vec![dir]),
-                remote_failure: None,
-                backup: Default::default(),
-                stuck_threads: None,
-                demotion: None,
-                memory_wait_ms: 0,
+                ..fixtures::broker(2)
             };
             let mut snapshot = cluster(&[0, 1, 2], &[1, 2], lagging_voter);
             snapshot.brokers.insert(broker.id, broker);

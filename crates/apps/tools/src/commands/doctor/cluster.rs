@@ -193,27 +193,10 @@ pub async fn open(
 impl Cluster {
     /// Healthy nodes that are both brokers and controllers.
     pub fn healthy(nodes: i32) -> Cluster {
-        use milena_admin::snapshot::{Broker, ReplicaState};
-        let taken_ms = 1_700_000_000_000;
-        let voter = |replica_id| ReplicaState {
-            replica_id,
-            last_fetch_timestamp: taken_ms,
-            ..Default::default()
-        };
-        let broker = |id| Broker {
-            id: BrokerId(id),
-            address: Address::new(format!("10.0.0.{id}"), 9092),
-            rack: None,
-            is_fenced: false,
-            connectivity: Ok(()),
-            configs: Ok(Default::default()),
-            log_dirs: Ok(Vec::new()),
-            remote_failure: None,
-            stuck_threads: None,
-            demotion: None,
-            memory_wait_ms: 0,
-            backup: Default::default(),
-        };
+        let mut snapshot = milena_admin::fixtures::cluster(nodes);
+        for (id, broker) in &mut snapshot.brokers {
+            broker.address = Address::new(format!("10.0.0.{id}"), 9092);
+        }
         let probe = || Probe {
             connection: None,
             open_transactions: Ok(Vec::new()),
@@ -224,21 +207,7 @@ impl Cluster {
         Cluster {
             bootstrap: Address::new("10.0.0.1", 9092),
             bootstrap_ips: vec!["10.0.0.1".parse().expect("an address")],
-            snapshot: Snapshot {
-                cluster_id: String::new(),
-                taken_ms,
-                brokers: (1..=nodes).map(|id| (BrokerId(id), broker(id))).collect(),
-                lists_fenced_brokers: true,
-                topics: BTreeMap::new(),
-                default_configs: Ok(Default::default()),
-                reassignments: Ok(BTreeMap::new()),
-                quorum: Ok(Quorum {
-                    leader: BrokerId(1),
-                    voters: (1..=nodes).map(voter).collect(),
-                    ..Quorum::default()
-                }),
-                features: BTreeMap::new(),
-            },
+            snapshot,
             other_quorums: Vec::new(),
             probes: (1..=nodes).map(|id| (BrokerId(id), probe())).collect(),
             hanging: Ok(Vec::new()),
