@@ -48,6 +48,8 @@ const GROUPS: &[Group] = &[
         &[
             "client replicator schemas",
             "admin mirror registry",
+            "cli",
+            "record-tools",
             "console tools",
             "container",
         ],
@@ -67,6 +69,7 @@ pub const DEV_CRATES: &[&str] = &[
 /// The shipped crates that may use sockets, threads and clocks. All others are deterministic.
 const EDGE_CRATES: &[&str] = &[
     "admin",
+    "cli",
     "client",
     "console",
     "container",
@@ -76,6 +79,7 @@ const EDGE_CRATES: &[&str] = &[
     "mirror",
     "node",
     "object-store",
+    "record-tools",
     "registry",
     "tools",
     "web",

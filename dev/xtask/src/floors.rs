@@ -69,6 +69,10 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("share", &["partition store"]),
     ("sim", &["histories", "clients", "partition_checks", "plan"]),
     ("node-dirs", &["recovery", "format", "metadata_log"]),
+    (
+        "record-tools",
+        &["commands/*", "shared/consuming", "shared/*"],
+    ),
     ("telemetry", &["clients", "otlp"]),
     ("tiered", &["plan storage", "catalog objects", "store"]),
     (
@@ -76,12 +80,8 @@ const LAYERS: &[(&str, &[&str])] = &[
         &[
             "completion",
             "commands/*",
-            "shared/consuming",
-            "shared/groups shared/formatter shared/listeners shared/delete_records shared/flat shared/schemas",
-            "shared/old_flags shared/reset_offsets",
-            "shared/connect shared/api_versions shared/failed_records shared/ownership shared/topics",
-            "shared/signals shared/subcommands",
-            "shared/output",
+            "shared/groups shared/listeners",
+            "shared/reset_offsets",
             "shared/*",
         ],
     ),

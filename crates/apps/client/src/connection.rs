@@ -6,7 +6,7 @@
 
 use std::future::poll_fn;
 use std::marker::PhantomData;
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -258,7 +258,21 @@ impl Connection {
     }
 
     /// Like `open`, with other security settings than the configured ones, or with a node that must be there.
-    pub(crate) async fn open_with(
+    ///
+    /// The future is boxed so that the connection's tasks are compiled once and optimized, and not in every caller.
+    pub(crate) fn open_with<'a>(
+        address: &'a Address,
+        label: (&'a str, bool),
+        config: &'a ClientConfig,
+        security: &'a Security,
+        expected: Option<ExpectedPeer>,
+    ) -> Pin<Box<dyn Future<Output = Result<Connection, Error>> + Send + 'a>> {
+        Box::pin(Connection::establish(
+            address, label, config, security, expected,
+        ))
+    }
+
+    async fn establish(
         address: &Address,
         (label, advertised): (&str, bool),
         config: &ClientConfig,

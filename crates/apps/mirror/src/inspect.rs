@@ -14,7 +14,7 @@ use crate::replicator::{Mode, Progress, Replicator, Side, State, StopReason, Tot
 use crate::session::Session;
 use crate::settings::{Purpose, Selection};
 use crate::shared::Shared;
-use crate::{Config, Error, Report, gaps, ledger, marks};
+use crate::{Compiled, Config, Error, Report, gaps, ledger, marks};
 
 /// The lag and the state of each partition. If the source cannot be reached, the report has the target's offsets only.
 pub async fn status(config: &Config) -> Result<Report, Error> {
@@ -25,7 +25,11 @@ pub async fn status(config: &Config) -> Result<Report, Error> {
 }
 
 /// Compares the records that both clusters have. The result of a partition is in [`Progress::verified`].
-pub async fn verify(config: &Config) -> Result<Report, Error> {
+pub fn verify(config: &Config) -> Compiled<'_, Result<Report, Error>> {
+    Box::pin(compare(config))
+}
+
+async fn compare(config: &Config) -> Result<Report, Error> {
     let shared = Shared::new(config, Purpose::Inspect, Mode::Verify);
     let catalog = Session::new(&shared).discover().await?;
     // Promoted standbys can be compared like any other topic.

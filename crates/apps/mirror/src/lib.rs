@@ -34,6 +34,7 @@ mod source_marks;
 mod topics;
 mod translation;
 
+use std::pin::Pin;
 use std::time::Duration;
 
 use milena_base::Prng;
@@ -51,6 +52,10 @@ pub use session::run;
 pub use settings::Pattern;
 
 use replicator::{Limits, Side};
+
+/// A future whose code is compiled in this crate. The body of an `async fn` is compiled in the crate that awaits it, and
+/// `cargo run --release` does not optimize `tools`.
+pub type Compiled<'a, T> = Pin<Box<dyn Future<Output = T> + 'a>>;
 
 /// What to copy, and between which clusters. The settings that the target has stored apply in addition.
 pub struct Config {

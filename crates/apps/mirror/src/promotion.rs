@@ -20,7 +20,7 @@ use crate::session::Session;
 use crate::settings::Purpose;
 use crate::shared::{SETUP_PAUSE, Shared};
 use crate::topics::Timing;
-use crate::{Config, Error, Report, gaps, groups};
+use crate::{Compiled, Config, Error, Report, gaps, groups};
 
 /// The source must not grow for at least this long.
 const QUIET_PERIOD: Duration = Duration::from_secs(2);
@@ -63,7 +63,11 @@ fn growing(topic: &str, index: i32) -> Error {
 
 /// Copies the rest and promotes the selected topics. For those that were promoted before, it checks the source's end
 /// again and adds the offsets of missing groups, because the earlier command may not have got that far.
-pub async fn promote(config: &Config) -> Result<Vec<Promoted>, Error> {
+pub fn promote(config: &Config) -> Compiled<'_, Result<Vec<Promoted>, Error>> {
+    Box::pin(copy_and_promote(config))
+}
+
+async fn copy_and_promote(config: &Config) -> Result<Vec<Promoted>, Error> {
     let shared = Shared::for_copying(config, Purpose::Promote);
     let mut session = Session::new(&shared);
     shared.copy_during(Box::pin(session.promote())).await

@@ -17,7 +17,7 @@ use crate::replicator::Side;
 use crate::settings::{Purpose, Selection, Settings};
 use crate::shared::{Known, SETUP_PAUSE, Shared};
 use crate::topics::{Failures, Timing};
-use crate::{Config, Error, marks};
+use crate::{Compiled, Config, Error, marks};
 
 /// Each sync interval pays for listing this many topics.
 const TOPICS_PER_INTERVAL: usize = 10;
@@ -415,7 +415,11 @@ fn describe(subject: &str, result: Result<Failures, Error>) -> Vec<String> {
 
 /// Copies until the future is dropped, which is safe at any moment. It returns only if the first round fails in a way
 /// that waiting does not fix, such as a failed login, an invalid plan, or a target that does not support mirroring.
-pub async fn run(config: &Config) -> Error {
+pub fn run(config: &Config) -> Compiled<'_, Error> {
+    Box::pin(copy(config))
+}
+
+async fn copy(config: &Config) -> Error {
     let shared = Shared::for_copying(config, Purpose::Copy);
     let mut session = Session::new(&shared);
     let tasks = async {

@@ -2,9 +2,10 @@
 
 use std::fmt::Write as _;
 
+use milena_cli::options::{self, Spec};
+use milena_cli::subcommands::Tool;
+
 use crate::NAMES;
-use crate::shared::options::{self, Spec};
-use crate::shared::subcommands::Tool;
 
 /// A word that can be completed, with its description.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -51,6 +52,8 @@ enum Table {
 }
 
 fn table(name: &str) -> Option<Table> {
+    use milena_record_tools::commands::*;
+
     use crate::commands::*;
     Some(match name {
         "kafka-acls" => Table::Flags(&acls::flags::SPEC),

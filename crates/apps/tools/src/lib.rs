@@ -1,5 +1,6 @@
 //! Kafka's command-line tools, with the same names, flags, tables, output streams and exit statuses. Only the help
-//! texts differ. Each tool has a module in [`commands`], and `shared` has the code that several of them use.
+//! texts differ. Each tool has a module in [`commands`] or in the crate `record-tools`. `shared` and the crate `cli`
+//! have the code that several of them use.
 //!
 //! The tools use `client` for requests to a cluster, and the file format crates to read files. This crate does not
 //! define the meaning of any record or request. Start at [`run`].
@@ -13,12 +14,15 @@ mod transcripts;
 
 use std::ffi::OsString;
 
+use milena_cli::output;
+use milena_record_tools::commands as record_tools;
 use milena_zk_migration::FindOldCluster;
 
+pub use milena_cli::output::{err, out, version};
+pub use milena_cli::settings;
+pub use shared::hints::command;
+use shared::old_flags;
 pub use shared::old_flags::tool_of_class;
-pub use shared::output::{command, err, out, version};
-pub use shared::settings;
-use shared::{old_flags, output};
 
 /// Blocks until the process receives SIGINT or SIGTERM.
 pub fn wait_for_stop() -> std::io::Result<()> {
@@ -52,15 +56,15 @@ tools! {
     "kafka-client-metrics" => commands::client_metrics::main;
     "kafka-cluster" => commands::cluster::main;
     "kafka-configs" => commands::configs::main;
-    "kafka-console-consumer" => commands::console_consumer::main;
-    "kafka-console-producer" => commands::console_producer::main;
-    "kafka-console-share-consumer" => commands::console_share_consumer::main;
+    "kafka-console-consumer" => record_tools::console_consumer::main;
+    "kafka-console-producer" => record_tools::console_producer::main;
+    "kafka-console-share-consumer" => record_tools::console_share_consumer::main;
     "kafka-consumer-groups" => commands::consumer_groups::main;
-    "kafka-consumer-perf-test" => commands::perf::consumer::main;
+    "kafka-consumer-perf-test" => record_tools::perf::consumer::main;
     "kafka-delegation-tokens" => commands::delegation_tokens::main;
     "kafka-delete-records" => commands::delete_records::main;
-    "kafka-dump-log" => commands::dump_log::main;
-    "kafka-e2e-latency" => commands::perf::e2e::main;
+    "kafka-dump-log" => record_tools::dump_log::main;
+    "kafka-e2e-latency" => record_tools::perf::e2e::main;
     "kafka-features" => commands::features::main;
     "kafka-get-offsets" => commands::get_offsets::main;
     "kafka-groups" => commands::groups::main;
@@ -69,19 +73,19 @@ tools! {
     "kafka-log-dirs" => commands::log_dirs::main;
     "kafka-metadata-quorum" => commands::metadata_quorum::main;
     "kafka-metadata-shell" => commands::metadata_shell::main;
-    "kafka-producer-perf-test" => commands::perf::producer::main;
+    "kafka-producer-perf-test" => record_tools::perf::producer::main;
     "kafka-reassign-partitions" => commands::reassign::main;
-    "kafka-replica-verification" => commands::replica_verification::main;
-    "kafka-share-consumer-perf-test" => commands::perf::share_consumer::main;
+    "kafka-replica-verification" => record_tools::replica_verification::main;
+    "kafka-share-consumer-perf-test" => record_tools::perf::share_consumer::main;
     "kafka-share-groups" => commands::share_groups::main;
     "kafka-storage" => commands::storage::main, with find;
     "kafka-streams-application-reset" => commands::streams_reset::main;
     "kafka-streams-groups" => commands::streams_groups::main;
     "kafka-topics" => commands::topics::main;
     "kafka-transactions" => commands::transactions::main;
-    "kafka-verifiable-consumer" => commands::perf::verifiable_consumer::main;
-    "kafka-verifiable-producer" => commands::perf::verifiable_producer::main;
-    "kafka-verifiable-share-consumer" => commands::perf::verifiable_share_consumer::main;
+    "kafka-verifiable-consumer" => record_tools::perf::verifiable_consumer::main;
+    "kafka-verifiable-producer" => record_tools::perf::verifiable_producer::main;
+    "kafka-verifiable-share-consumer" => record_tools::perf::verifiable_share_consumer::main;
 }
 
 /// Runs a tool and returns its exit status. The name is one of [`NAMES`], with or without `.sh`. `find` connects to

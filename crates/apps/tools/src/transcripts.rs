@@ -3,6 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use milena_base::{BrokerId, ErrorCode, Uuid};
+use milena_cli::options::{Options, Spec};
+use milena_cli::output::Stop;
+use milena_cli::{connect, output, subcommands};
 use milena_client::Error;
 use milena_client::consumer::TopicPartition;
 use milena_client::groups::{Group, GroupListing, Member};
@@ -14,20 +17,19 @@ use milena_protocol::describe_quorum_response::{
     Listener, Node, PartitionData, ReplicaState, TopicData,
 };
 use milena_protocol::{ApiVersionsResponse, DescribeQuorumResponse};
+use milena_record_tools::commands::console_producer::{self, lines::LineReader};
+use milena_record_tools::commands::{console_consumer, console_share_consumer, perf};
 use milena_testkit::check;
 
-use crate::commands::console_producer::{self, lines::LineReader};
 use crate::commands::consumer_groups::{self, tables};
 use crate::commands::topics::describe::{Partition, Report, Topic};
 use crate::commands::{
-    acls, client_metrics, cluster, configs, console_consumer, console_share_consumer,
-    delegation_tokens, delete_records, features, get_offsets, groups, leader_election, log_dirs,
-    metadata_quorum, perf, reassign, share_groups, storage, streams_groups, topics, transactions,
+    acls, client_metrics, cluster, configs, delegation_tokens, delete_records, features,
+    get_offsets, groups, leader_election, log_dirs, metadata_quorum, reassign, share_groups,
+    storage, streams_groups, topics, transactions,
 };
 use crate::shared::groups::offsets::deletion_table;
-use crate::shared::options::{Options, Spec};
-use crate::shared::output::Stop;
-use crate::shared::{connect, output, reset_offsets, subcommands};
+use crate::shared::reset_offsets;
 
 fn words(line: &str) -> Vec<String> {
     line.split_whitespace().map(str::to_string).collect()

@@ -38,7 +38,7 @@ const THREADS: &[&str] = &["thread::"];
 const BANNED: &[&str] = &["todo!", "unimplemented!", "dbg!", "#[ignore]"];
 /// Macros that panic on a closed pipe, as with `| head`. Tools use `output::out` and `output::err` instead.
 const PRINT_MACROS: &[&str] = &["println!", "print!", "eprintln!", "eprint!"];
-const TOOLS: &[&str] = &["tools", "container", "milena"];
+const TOOLS: &[&str] = &["cli", "record-tools", "tools", "container", "milena"];
 /// Prefixes of user- and machine-specific paths. They are split so that this file does not contain them.
 const MACHINE_PATHS: &[[&str; 2]] = &[
     ["/ho", "me/"],

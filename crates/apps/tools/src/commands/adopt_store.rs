@@ -8,6 +8,10 @@ use milena_admin::configs::{Change, Resource, alter_one};
 use milena_admin::health::pluralize;
 use milena_base::list_offsets::{EARLIEST, EARLIEST_LOCAL, LATEST};
 use milena_base::{BrokerId, Offset, Timestamp, TopicIdPartition, Uuid};
+use milena_cli::offsets::look_up_all;
+use milena_cli::options::{CONFIG_SHORT, HELP, Spec, switch, value};
+use milena_cli::output::{self, Stop, out};
+use milena_cli::{connect, settings};
 use milena_client::consumer::{ConsumerConfig, Start, Subscription, TopicPartition};
 use milena_client::producer::{ProducerConfig, Record};
 use milena_client::{Client, Consumer, Error, Producer, now_millis};
@@ -18,10 +22,7 @@ use milena_tiered::catalog::{MetadataRecord, Shard, TOPIC};
 use milena_tiered::storage::MARKER_ID;
 use milena_tiered::{SegmentMetadata, SegmentState};
 
-use crate::shared::offsets::look_up_all;
-use crate::shared::options::{CONFIG_SHORT, HELP, Spec, switch, value};
-use crate::shared::output::{self, Stop, out};
-use crate::shared::{connect, delete_records, settings};
+use crate::shared::delete_records;
 
 const ACCEPT: &str = "accept-lost-segments";
 const READ_TIMEOUT: Duration = Duration::from_secs(60);

@@ -1,9 +1,10 @@
 //! `kafka-broker-api-versions`: the API versions that each broker supports, and those that this client uses.
 
+use milena_cli::connect;
+use milena_cli::options::{COMMAND_CONFIG, HELP, Spec, VERSION, value};
+use milena_cli::output::{self, Stop};
+
 use crate::shared::api_versions::show;
-use crate::shared::connect;
-use crate::shared::options::{COMMAND_CONFIG, HELP, Spec, VERSION, value};
-use crate::shared::output::{self, Stop};
 
 pub const SPEC: Spec = Spec {
     about: "Shows the versions of the APIs that each broker serves.",
@@ -31,7 +32,7 @@ fn run(args: &[String]) -> Result<i32, Stop> {
         .map_err(Stop::Usage)?;
     let properties = connect::properties_from_flags(&options)?;
     let result =
-        connect::admin(&properties).and_then(|client| crate::shared::progress::run(show(client)));
+        connect::admin(&properties).and_then(|client| milena_cli::progress::run(show(client)));
     match result {
         Ok(()) => Ok(0),
         Err(error) => Err(Stop::Message(output::with_exception(&error))),

@@ -1,13 +1,14 @@
 //! `kafka-client-metrics`: shows and changes which metrics clients push to brokers (KIP-714).
 
+use milena_cli::connect;
+use milena_cli::options::{
+    BOOTSTRAP_SERVER, COMMAND_CONFIG, HELP, Options, Spec, VERSION, switch, value,
+};
+use milena_cli::output::{self, Stop, out};
 use milena_client::{Client, Error};
 use milena_metadata::ConfigResource;
 
-use crate::shared::options::{
-    BOOTSTRAP_SERVER, COMMAND_CONFIG, HELP, Options, Spec, VERSION, switch, value,
-};
-use crate::shared::output::{self, Stop, out};
-use crate::shared::{config_resources, connect};
+use crate::shared::config_resources;
 
 const LOGGER: &str = "org.apache.kafka.tools.ClientMetricsCommand";
 const KIND: i8 = ConfigResource::CLIENT_METRICS;
@@ -106,7 +107,7 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     check(&options)?;
     let properties = connect::properties_from_flags(&options)?;
     let client = connect::admin(&properties).map_err(|error| error.to_string())?;
-    match crate::shared::progress::run(execute(client, &options)) {
+    match milena_cli::progress::run(execute(client, &options)) {
         Ok(()) => Ok(0),
         Err(error) => {
             out(format_args!(

@@ -4,6 +4,11 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use milena_base::ErrorCode;
+use milena_cli::connect;
+use milena_cli::options::{
+    BOOTSTRAP_SERVER, Flag, HELP, Options, Spec, VERSION, principals, switch, value,
+};
+use milena_cli::output::{self, Stop, out};
 use milena_client::{Client, Error, Target};
 use milena_protocol::create_delegation_token_request::CreatableRenewers;
 use milena_protocol::describe_delegation_token_request::DescribeDelegationTokenOwner;
@@ -14,12 +19,6 @@ use milena_protocol::{
     CreateDelegationTokenRequest, DescribeDelegationTokenRequest, ExpireDelegationTokenRequest,
     RenewDelegationTokenRequest, Str,
 };
-
-use crate::shared::connect;
-use crate::shared::options::{
-    BOOTSTRAP_SERVER, Flag, HELP, Options, Spec, VERSION, principals, switch, value,
-};
-use crate::shared::output::{self, Stop, out};
 
 /// A flag whose value is optional for Kafka's parser.
 const fn optional_value(name: &'static str, value_name: &'static str, help: &'static str) -> Flag {
@@ -125,7 +124,7 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     let command = TokenCommand::from_options(&options)?;
     command.announce();
     let client = connect::open(&connect::properties_from_flags(&options)?)?;
-    let result = crate::shared::progress::run(command.execute(client));
+    let result = milena_cli::progress::run(command.execute(client));
     result.map_err(|error| Stop::Message(output::with_exception(&error)))?;
     Ok(0)
 }

@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use milena_cli::connect;
+use milena_cli::options::{HELP, Options, Spec, VERSION, value};
+use milena_cli::output::{self, Stop, out};
 use milena_client::consumer::TopicPartition;
 use milena_protocol::Str;
 use serde_json::Value;
 
-use crate::shared::connect;
 use crate::shared::delete_records::delete;
-use crate::shared::options::{HELP, Options, Spec, VERSION, value};
-use crate::shared::output::{self, Stop, out};
 
 pub const SPEC: Spec = Spec {
     about: "Deletes the records of partitions below an offset.",
@@ -94,7 +94,7 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     let path = options.value("offset-json-file")?.unwrap_or_default();
     let offsets = parse(&connect::read_text(path)?)?;
     out("Executing records delete operation\n");
-    let results = crate::shared::progress::run(delete(&mut client, &offsets));
+    let results = milena_cli::progress::run(delete(&mut client, &offsets));
     out("Records delete operation completed:\n");
     let failed = results.values().any(Result::is_err);
     for ((topic, partition), result) in results {

@@ -3,13 +3,10 @@
 use milena_admin::demotion;
 use milena_admin::health::{abbreviated, pluralize};
 use milena_base::BrokerId;
+use milena_cli::options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, HELP, Options, Spec, switch, value};
+use milena_cli::output::{Stop, err, help_to_stdout, out};
+use milena_cli::{connect, progress};
 use milena_client::{Client, Error};
-
-use crate::shared::options::{
-    BOOTSTRAP_SERVER, COMMAND_CONFIG, HELP, Options, Spec, switch, value,
-};
-use crate::shared::output::{Stop, err, help_to_stdout, out};
-use crate::shared::{connect, progress};
 
 const FAILED: i32 = 1;
 const USAGE_ERROR: i32 = 2;

@@ -5,13 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use milena_base::list_offsets::{
     EARLIEST, EARLIEST_LOCAL, EARLIEST_PENDING_UPLOAD, LATEST, LATEST_TIERED, MAX_TIMESTAMP,
 };
+use milena_cli::filter::{NameFilter, is_internal};
+use milena_cli::options::{HELP, Options, Spec, VERSION, switch, value};
+use milena_cli::output::{self, Stop, out};
+use milena_cli::{connect, offsets};
 use milena_client::consumer::TopicPartition;
 use milena_client::{Client, Error};
-
-use crate::shared::filter::{NameFilter, is_internal};
-use crate::shared::options::{HELP, Options, Spec, VERSION, switch, value};
-use crate::shared::output::{self, Stop, out};
-use crate::shared::{connect, offsets};
 
 pub const SPEC: Spec = Spec {
     about: "Shows the offsets of partitions: the earliest, the latest, or those at a time.",
@@ -161,7 +160,7 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     properties.insert("client.id".into(), "GetOffsetShell".into());
     let include_internal = !options.has("exclude-internal-topics");
     let client = connect::admin(&properties).map_err(failure)?;
-    let found = crate::shared::progress::run(find(client, &selection, time, include_internal));
+    let found = milena_cli::progress::run(find(client, &selection, time, include_internal));
     let found = found.map_err(|error| failure(output::with_exception(&error)))?;
     if found.is_empty() {
         let text = "Could not match any topic-partitions with the specified filters";

@@ -2,14 +2,13 @@
 
 use std::fmt::Write as _;
 
-use milena_client::Error;
-use milena_client::groups::{self as collect, GroupListing};
-
-use crate::shared::connect;
-use crate::shared::options::{
+use milena_cli::connect;
+use milena_cli::options::{
     BOOTSTRAP_SERVER, COMMAND_CONFIG, HELP, Options, Spec, VERSION, switch, value,
 };
-use crate::shared::output::{self, Stop, out};
+use milena_cli::output::{self, Stop, out};
+use milena_client::Error;
+use milena_client::groups::{self as collect, GroupListing};
 
 const LOGGER: &str = "org.apache.kafka.tools.GroupsCommand";
 const TYPES: [&str; 4] = ["Consumer", "Classic", "Share", "Streams"];
@@ -137,7 +136,7 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     check(&options)?;
     let filter = Filter::from_options(&options)?;
     let mut client = connect::open(&connect::properties_from_flags(&options)?)?;
-    match crate::shared::progress::run(collect::list_all(&mut client)) {
+    match milena_cli::progress::run(collect::list_all(&mut client)) {
         Ok(groups) => {
             out(table(&groups, &filter));
             Ok(0)

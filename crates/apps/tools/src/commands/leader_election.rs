@@ -4,14 +4,13 @@ use std::collections::BTreeSet;
 
 use milena_admin::reassignments::elect_leaders;
 use milena_base::{ErrorCode, TopicPartition};
+use milena_cli::connect;
+use milena_cli::exceptions::exception;
+use milena_cli::options::{HELP, Options, Spec, VERSION, switch, value};
+use milena_cli::output::{self, Stop, out};
 use milena_client::{Client, Error};
 use milena_protocol::ElectLeadersResponse;
 use milena_protocol::elect_leaders_response::PartitionResult;
-
-use crate::shared::connect;
-use crate::shared::exceptions::exception;
-use crate::shared::options::{HELP, Options, Spec, VERSION, switch, value};
-use crate::shared::output::{self, Stop, out};
 
 const TIMEOUT_MESSAGE: &str = "Timeout waiting for election results";
 const FAILURE_EXCEPTION: &str = "org.apache.kafka.tools.AdminCommandFailedException";
@@ -137,7 +136,7 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     let mut properties = connect::load_flag(&options, &[config])?;
     connect::set_servers(&mut properties, &options)?;
     let client = connect::admin(&properties).map_err(|error| error.to_string())?;
-    let response = crate::shared::progress::run(elect(client, number, partitions.as_ref()));
+    let response = milena_cli::progress::run(elect(client, number, partitions.as_ref()));
     let response = response.map_err(|error| request_failure(&error))?;
     report(&response, name)
 }

@@ -4,14 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use milena_admin::reassignments::describe_dirs;
 use milena_base::{BrokerId, ErrorCode};
+use milena_cli::connect;
+use milena_cli::exceptions::exception;
+use milena_cli::options::{HELP, Options, Spec, VERSION, switch, value};
+use milena_cli::output::{self, Stop, out};
 use milena_client::{Client, Error};
 use milena_protocol::describe_log_dirs_response::DescribeLogDirsResult;
 use serde_json::Value;
-
-use crate::shared::connect;
-use crate::shared::exceptions::exception;
-use crate::shared::options::{HELP, Options, Spec, VERSION, switch, value};
-use crate::shared::output::{self, Stop, out};
 
 pub const SPEC: Spec = Spec {
     about: "Shows the log directories of brokers and the size of each partition in them.",
@@ -74,7 +73,7 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     let id = properties.entry("client.id".into());
     id.or_insert_with(|| "log-dirs-tool".into());
     let client = connect::open(&properties)?;
-    crate::shared::progress::run(describe(client, brokers, &topics))?;
+    milena_cli::progress::run(describe(client, brokers, &topics))?;
     Ok(0)
 }
 

@@ -1,5 +1,4 @@
-//! One module for each command, except that `perf` has all performance tests and verifiable clients. A command does not
-//! use another: code that two of them need belongs in `shared`.
+//! One module for each command. A command does not use another: code that two of them need belongs in `shared`.
 //!
 //! Milena's own commands are public. Kafka's are run by name, through [`run`](crate::run).
 
@@ -11,15 +10,11 @@ pub mod certs;
 pub(crate) mod client_metrics;
 pub(crate) mod cluster;
 pub(crate) mod configs;
-pub(crate) mod console_consumer;
-pub(crate) mod console_producer;
-pub(crate) mod console_share_consumer;
 pub(crate) mod consumer_groups;
 pub(crate) mod delegation_tokens;
 pub(crate) mod delete_records;
 pub mod demote;
 pub mod doctor;
-pub(crate) mod dump_log;
 pub(crate) mod features;
 pub(crate) mod get_offsets;
 pub(crate) mod groups;
@@ -29,10 +24,8 @@ pub(crate) mod log_dirs;
 pub(crate) mod metadata_quorum;
 pub(crate) mod metadata_shell;
 pub mod mirror;
-pub(crate) mod perf;
 pub(crate) mod reassign;
 pub mod recover_quorum;
-pub(crate) mod replica_verification;
 pub mod restore;
 pub mod secure;
 pub(crate) mod share_groups;

@@ -12,17 +12,17 @@ use milena_backup::restore::{
     require_empty_dirs, restore,
 };
 use milena_base::{Timestamp, TopicIdPartition};
+use milena_cli::options::{CONFIG_SHORT, HELP, Options, Spec, switch, value};
+use milena_cli::output::{self, Stop, out};
+use milena_cli::settings;
 use milena_config::{NodeConfig, keys};
 use milena_disk::OsDisk;
 use milena_metadata::Topic;
 use milena_object_store::Opened;
 use regex_lite::Regex;
 
-use crate::shared::options::{CONFIG_SHORT, HELP, Options, Spec, switch, value};
-use crate::shared::output::{self, Stop, out};
 use crate::shared::ownership::OwnershipGuard;
 use crate::shared::reset_offsets::times::datetime;
-use crate::shared::settings;
 
 const URL: &str = "remote.storage.url";
 const READ_ONLY: &str = keys::REMOTE_STORAGE_READ_ONLY.name();

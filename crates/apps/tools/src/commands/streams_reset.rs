@@ -5,17 +5,19 @@ use std::collections::BTreeSet;
 
 use milena_base::ErrorCode;
 use milena_base::list_offsets::{EARLIEST, LATEST};
+use milena_cli::connect;
+use milena_cli::offsets;
+use milena_cli::options::{HELP, Options, Spec, VERSION, switch, value};
+use milena_cli::output::{self, Stop, out};
 use milena_client::consumer::TopicPartition;
 use milena_client::groups as collect;
 use milena_client::{Client, Error};
 use milena_protocol::Str;
 
-use crate::shared::offsets;
-use crate::shared::options::{HELP, Options, Spec, VERSION, switch, value};
-use crate::shared::output::{self, Stop, out};
+use crate::shared::hints;
 use crate::shared::reset_offsets::{self, Failure, Plan, Strategy};
 use crate::shared::streams_topics::is_internal;
-use crate::shared::{connect, topics};
+use crate::shared::topics;
 
 pub const SPEC: Spec = Spec {
     about: "Resets a Kafka Streams application: sets the offsets of its input topics and deletes its internal topics. Stop the application first, and clean its local state afterwards (KafkaStreams#cleanUp or its state.dir). --dry-run shows what would be done.",
@@ -154,7 +156,7 @@ fn run(args: &[String]) -> Result<i32, Stop> {
             } => error_stop(thrown),
         })?;
     let mut client = connect::open(&properties)?;
-    crate::shared::progress::run(async {
+    milena_cli::progress::run(async {
         // List the groups first, because setting the offsets creates the group.
         let groups = collect::list_all(&mut client)
             .await
@@ -409,7 +411,7 @@ fn exclude_other_applications(
         output::err(format_args!(
             "There is no group '{application}', so these topics may belong to another application. None of them is deleted:\n{}\nTo delete them: {} --bootstrap-server {} --application-id {application} --internal-topics {}\n",
             names.join("\n"),
-            output::command("kafka-streams-application-reset"),
+            hints::command("kafka-streams-application-reset"),
             options.value("bootstrap-server")?.unwrap_or_default(),
             names.join(",")
         ));

@@ -2,10 +2,9 @@
 
 use std::fmt::Write as _;
 
+use milena_cli::output::out;
 use milena_client::{Client, Connection, Error, Node, Target};
 use milena_protocol::ApiKey;
-
-use crate::shared::output::out;
 
 /// Shows the versions of every broker, or of every controller if the client is connected to controllers.
 pub(crate) async fn show(mut client: Client) -> Result<(), Error> {

@@ -3,12 +3,11 @@
 use std::collections::BTreeMap;
 
 use milena_base::BrokerId;
+use milena_cli::offsets::check_exists;
 use milena_client::consumer::TopicPartition;
 use milena_client::offsets::delete_records;
 use milena_client::{Client, Error, Target};
 use milena_protocol::Str;
-
-use crate::shared::offsets::check_exists;
 
 type Results = BTreeMap<TopicPartition, Result<i64, Error>>;
 

@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
+use milena_cli::connect;
 use milena_client::{Client, ClientConfig};
 use milena_config::Properties;
 use milena_zk_migration::{FindOldCluster, ZooKeeperStart};
-
-use crate::shared::connect;
 
 const BOOTSTRAP_SERVER: &str = "--bootstrap-server";
 /// The tools in which `--broker-list` was the name of `--bootstrap-server`.

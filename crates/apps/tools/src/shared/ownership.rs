@@ -6,9 +6,8 @@ use std::io;
 use std::os::unix::fs::{MetadataExt, lchown};
 use std::path::{Path, PathBuf};
 
+use milena_cli::output::err;
 use milena_config::NodeConfig;
-
-use crate::shared::output::err;
 
 /// Gives root's files in a node's directories to the directories' owners when it is dropped, so also after an error.
 pub struct OwnershipGuard(Vec<OwnedDir>);

@@ -3,11 +3,10 @@
 use std::collections::BTreeMap;
 
 use milena_base::{ErrorCode, Uuid};
+use milena_cli::output;
 use milena_client::{Client, Error, topics};
 use milena_protocol::Str;
 use milena_protocol::delete_topics_response::DeletableTopicResult;
-
-use crate::shared::output;
 
 /// Deletes topics by their ids, so that a retry after a lost response does not delete a recreated topic.
 pub async fn delete_by_name(client: &mut Client, names: &[Str]) -> Result<(), Error> {

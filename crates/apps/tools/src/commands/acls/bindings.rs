@@ -7,9 +7,8 @@ use milena_auth::{Operation, Resource};
 use milena_base::acl::{
     AclOperation, CLUSTER_NAME, PatternType, Permission, ResourceType, WILDCARD,
 };
-
-use crate::shared::options::{Options, principals};
-use crate::shared::output::Stop;
+use milena_cli::options::{Options, principals};
+use milena_cli::output::Stop;
 
 /// A resource pattern: one resource, or all with a prefix.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

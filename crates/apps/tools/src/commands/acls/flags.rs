@@ -1,7 +1,7 @@
 //! The flags of `kafka-acls`, and which of them can be combined.
 
-use crate::shared::options::{BOOTSTRAP_SERVER, Flag, HELP, Options, Spec, VERSION, switch, value};
-use crate::shared::output::{self, Stop};
+use milena_cli::options::{BOOTSTRAP_SERVER, Flag, HELP, Options, Spec, VERSION, switch, value};
+use milena_cli::output::{self, Stop};
 
 /// A flag with principals or hosts as its value.
 const fn named_value(name: &'static str, help: &'static str) -> Flag {

@@ -7,13 +7,13 @@ use std::collections::BTreeSet;
 use std::fmt::Display;
 
 use milena_base::acl::{AclOperation, PatternType, Permission, ResourceType};
+use milena_cli::connect;
+use milena_cli::options::{Options, principals};
+use milena_cli::output::{self, Stop, out};
 use milena_client::acls::{self, Acl, Filter};
 use milena_client::{Client, Error, Target};
 use milena_protocol::Str;
 
-use crate::shared::connect;
-use crate::shared::options::{Options, principals};
-use crate::shared::output::{self, Stop, out};
 use bindings::{Acls, Entry, Pattern};
 use flags::SPEC;
 
@@ -70,7 +70,7 @@ fn change(options: &Options) -> Result<i32, Stop> {
     }
     let client = client(options)?;
     if is_add {
-        crate::shared::progress::run(add(client, acls)).map_err(request_failure)?;
+        milena_cli::progress::run(add(client, acls)).map_err(request_failure)?;
     } else {
         let confirmed = acls.into_iter().map(|(pattern, entries)| {
             let is_confirmed = options.has("force") || confirm_removal(&pattern, &entries)?;
@@ -78,7 +78,7 @@ fn change(options: &Options) -> Result<i32, Stop> {
         });
         let confirmed: Result<Vec<_>, Stop> = confirmed.collect();
         let confirmed = confirmed?.into_iter().flatten().collect();
-        crate::shared::progress::run(remove(client, confirmed)).map_err(request_failure)?;
+        milena_cli::progress::run(remove(client, confirmed)).map_err(request_failure)?;
     }
     Ok(0)
 }
@@ -153,7 +153,7 @@ fn list(options: &Options) -> Result<i32, Stop> {
     let patterns = bindings::patterns(options)?;
     let principals = principals(options, "principal")?;
     let client = client(options)?;
-    let found = crate::shared::progress::run(find(client, patterns)).map_err(request_failure)?;
+    let found = milena_cli::progress::run(find(client, patterns)).map_err(request_failure)?;
     if principals.is_empty() {
         show(&found, |_| true);
     }

@@ -9,13 +9,12 @@ use std::time::{Duration, Instant};
 use milena_admin::balance::decommission::{self, DecommissionStatus};
 use milena_admin::balance::{self, Cancelled, Event, Failure, Goal, Proposal, State, Status};
 use milena_base::BrokerId;
-use milena_client::Client;
-
-use crate::shared::options::{
+use milena_cli::options::{
     BOOTSTRAP_SERVER, COMMAND_CONFIG, Flag, HELP, Options, Spec, switch, value,
 };
-use crate::shared::output::{Stop, err, help_to_stdout, out};
-use crate::shared::{connect, progress};
+use milena_cli::output::{Stop, err, help_to_stdout, out};
+use milena_cli::{connect, progress};
+use milena_client::Client;
 
 const FAILED: i32 = 1;
 const USAGE_ERROR: i32 = 2;

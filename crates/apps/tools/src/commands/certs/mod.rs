@@ -3,13 +3,14 @@
 use std::path::Path;
 use std::time::Duration;
 
+use milena_cli::options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, HELP, Spec};
+use milena_cli::output::{self, Stop, err, out};
+use milena_cli::{connect, settings};
 use milena_client::{Client, certificates, now_millis};
 use milena_config::{NodeConfig, SecurityProtocol};
 use milena_tls::{Certificate, ClientTls, Stores};
 
-use crate::shared::options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, HELP, Spec};
-use crate::shared::output::{self, Stop, err, out};
-use crate::shared::{connect, listeners, pretty, settings};
+use crate::shared::{listeners, pretty};
 
 const DAY_SECONDS: i64 = 86_400;
 /// The timeout for receiving a listener's certificates.
@@ -45,7 +46,7 @@ fn run(args: &[String]) -> Result<i32, Stop> {
                 return Err(Stop::Usage(SPEC.about.into()));
             }
             let client = connect::open(&connect::properties_from_flags(&options)?)?;
-            crate::shared::progress::run(from_cluster(client))?
+            milena_cli::progress::run(from_cluster(client))?
         }
     };
     Ok(report(&found, now_millis() / 1000))

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use milena_admin::controller;
 use milena_base::ErrorCode;
+use milena_cli::output::out;
 use milena_client::{Client, Error};
 use milena_metadata::{
     ConfigResource, ELR_VERSION, GROUP_VERSION, MetadataVersion, SHARE_VERSION, STREAMS_VERSION,
@@ -15,7 +16,6 @@ use milena_protocol::{Str, UpdateFeaturesRequest};
 use milena_zk_migration::unfinished;
 
 use crate::shared::config_resources;
-use crate::shared::output::out;
 
 /// Features that stay at level 0 until finalization, because ZooKeeper-mode brokers do not support them.
 const FEATURES: [&str; 5] = [

@@ -7,13 +7,14 @@ use std::fmt::Write as _;
 
 use milena_admin::controller::{unregister_broker, unregister_controller};
 use milena_base::BrokerId;
+use milena_cli::output::{self, out};
+use milena_cli::subcommands::{Arg, Command, Parsed, Tool, arg, flag};
+use milena_cli::{connect, progress};
 use milena_client::{Client, Error};
 use milena_protocol::Str;
 use milena_protocol::describe_cluster_response::DescribeClusterBroker;
 
-use crate::shared::output::{self, out};
-use crate::shared::subcommands::{Arg, Command, Parsed, Tool, arg, flag};
-use crate::shared::{api_versions, connect, progress};
+use crate::shared::api_versions;
 
 const SERVER: Arg = arg(
     "bootstrap-server",

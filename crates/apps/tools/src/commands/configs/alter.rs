@@ -1,6 +1,8 @@
 //! `kafka-configs --alter`.
 
 use milena_base::ScramMechanism;
+use milena_cli::options::Options;
+use milena_cli::output::out;
 use milena_client::{Client, users};
 use milena_metadata::ConfigResource;
 
@@ -9,8 +11,6 @@ use super::flags::Entities;
 use super::pairs::{self, Added};
 use super::{Failure, quotas};
 use crate::shared::config_resources;
-use crate::shared::options::Options;
-use crate::shared::output::out;
 
 const CLIENT_QUOTAS: [&str; 4] = [
     "consumer_byte_rate",
@@ -184,7 +184,7 @@ async fn alter_client(
     if let Some(warning) =
         milena_auth::scram_name_warning(&entities.names[0]).filter(|_| !set.is_empty())
     {
-        crate::shared::output::log("WARN", warning, "kafka-configs");
+        milena_cli::output::log("WARN", warning, "kafka-configs");
     }
     Ok(())
 }

@@ -3,6 +3,9 @@
 use std::fmt::Write as _;
 
 use milena_base::ScramMechanism;
+use milena_cli::exceptions::exception;
+use milena_cli::options::Options;
+use milena_cli::output::out;
 use milena_client::{Client, Error, users};
 use milena_metadata::ConfigResource;
 use milena_protocol::Str;
@@ -12,9 +15,6 @@ use milena_protocol::describe_configs_response::DescribeConfigsResourceResult;
 use super::flags::Entities;
 use super::{Failure, quotas};
 use crate::shared::config_resources;
-use crate::shared::exceptions::exception;
-use crate::shared::options::Options;
-use crate::shared::output::out;
 
 const SOURCES: [&str; 9] = [
     "UNKNOWN",

@@ -2,8 +2,8 @@
 
 use std::net::IpAddr;
 
-use crate::shared::options::{COMMAND_CONFIG, HELP, Options, Spec, VERSION, switch, value};
-use crate::shared::output::{self, Stop};
+use milena_cli::options::{COMMAND_CONFIG, HELP, Options, Spec, VERSION, switch, value};
+use milena_cli::output::{self, Stop};
 
 /// The entity types, in Kafka's order.
 pub const TYPES: [&str; 8] = [

@@ -9,12 +9,12 @@ mod quotas;
 #[cfg(test)]
 pub(crate) use self::alter::check_client_keys;
 
+use milena_cli::connect;
+use milena_cli::options::Options;
+use milena_cli::output::{self, Stop};
 use milena_client::{Client, Error};
 
 use self::flags::Entities;
-use crate::shared::connect;
-use crate::shared::options::Options;
-use crate::shared::output::{self, Stop};
 
 pub fn main(args: Vec<String>) -> i32 {
     output::finish(&flags::SPEC, run(&args))
@@ -56,7 +56,7 @@ fn run(args: &[String]) -> Result<i32, Stop> {
         }
     }
     let client = connect::admin(&properties).map_err(|error| error.to_string())?;
-    match crate::shared::progress::run(execute(client, &options, &entities)) {
+    match milena_cli::progress::run(execute(client, &options, &entities)) {
         Ok(()) => Ok(0),
         Err(Failure::Usage(text)) => Err(Stop::Message(text)),
         Err(Failure::Failed(error)) => Err(Stop::Message(format!(

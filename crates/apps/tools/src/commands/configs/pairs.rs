@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use crate::shared::options::Options;
-use crate::shared::settings;
+use milena_cli::options::Options;
+use milena_cli::settings;
 
 /// The configs to set, by key.
 pub type Added = BTreeMap<String, String>;

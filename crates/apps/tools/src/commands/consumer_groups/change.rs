@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use milena_base::ErrorCode;
+use milena_cli::options::Options;
 use milena_client::Client;
 use milena_client::consumer::TopicPartition;
 
 use super::collect;
 use crate::shared::groups::offsets::resolve_partitions;
-use crate::shared::options::Options;
 use crate::shared::reset_offsets::{self, Failure, Plan, Strategy};
 
 /// The partitions whose offsets are reset.

@@ -1,10 +1,11 @@
 //! The flags of `kafka-consumer-groups`, and which of them can be combined.
 
+use milena_cli::options::{COMMAND_CONFIG, HELP, Options, Spec, VERSION, switch, value};
+use milena_cli::output::{self, Stop};
+
 use crate::shared::groups::flags::{
     check_describe, reject_state_value, require_any, require_execute_or_dry_run,
 };
-use crate::shared::options::{COMMAND_CONFIG, HELP, Options, Spec, VERSION, switch, value};
-use crate::shared::output::{self, Stop};
 use crate::shared::reset_offsets::STRATEGIES;
 
 const GROUPS: [&str; 2] = ["group", "all-groups"];

@@ -7,6 +7,8 @@ pub(crate) mod tables;
 
 use std::collections::BTreeMap;
 
+use milena_cli::options::Options;
+use milena_cli::output::{self, Stop, out};
 use milena_client::groups as collect;
 use milena_client::{Client, Error};
 use regex_lite::Regex;
@@ -16,8 +18,6 @@ use crate::shared::groups::Kind;
 use crate::shared::groups::delete::Deletions;
 use crate::shared::groups::flags::parse_names;
 use crate::shared::groups::offsets::delete_offsets;
-use crate::shared::options::Options;
-use crate::shared::output::{self, Stop, out};
 use crate::shared::reset_offsets::Failure;
 
 pub fn main(args: Vec<String>) -> i32 {

@@ -7,6 +7,8 @@ use std::sync::Arc;
 use milena_admin::Snapshot;
 use milena_admin::snapshot::Quorum;
 use milena_base::BrokerId;
+use milena_cli::connect::{self, Properties};
+use milena_cli::transactions::OpenTransaction;
 use milena_client::{Address, Client, ClientConfig, Connection, Error, port_mismatch};
 use milena_protocol::describe_transactions_response::TransactionState;
 use milena_protocol::{DescribeTransactionsRequest, ListTransactionsRequest, Request};
@@ -17,8 +19,6 @@ use tokio::time::{Duration, Instant, timeout_at};
 use super::checks::{quorums, stuck_transactions, transactions};
 use super::metrics::Metrics;
 use super::probe::{self, Probe};
-use crate::shared::connect::{self, Properties};
-use crate::shared::transactions::OpenTransaction;
 
 /// A value, or the reason why it could not be fetched.
 pub type Probed<T> = Result<T, String>;

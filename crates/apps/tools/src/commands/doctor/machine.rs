@@ -133,7 +133,7 @@ fn check_directories(path: &str, config: &NodeConfig, report: &mut Report) {
             "Correct node.id or log.dirs, or mount the right disks.",
         );
     }
-    let tool = crate::shared::output::command("kafka-storage");
+    let tool = crate::shared::hints::command("kafka-storage");
     let remedy = match ensemble.cluster_id() {
         Some(id) => format!(
             "If the disk is new, run `{tool} format --ignore-formatted{} -t {id} -c {path}`.",

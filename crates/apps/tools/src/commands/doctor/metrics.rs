@@ -4,10 +4,10 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use milena_admin::configs::Configs;
 use milena_base::address::{is_loopback, split_host_port};
+use milena_cli::connect::Properties;
 use milena_client::{Address, PageAccess, read_page};
 
 use super::cluster::Probed;
-use crate::shared::connect::Properties;
 
 pub const OPEN_FILES: &str = "process_open_fds";
 pub const OPEN_FILES_MAX: &str = "process_max_fds";

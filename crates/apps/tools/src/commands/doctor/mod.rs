@@ -14,15 +14,16 @@ use std::path::Path;
 
 use milena_admin::health::{self, Level, Report, pluralize};
 use milena_base::BrokerId;
+use milena_cli::connect::{self, Properties};
+use milena_cli::options::{
+    BOOTSTRAP_SERVER, COMMAND_CONFIG, Flag, HELP, Options, Spec, switch, value,
+};
+use milena_cli::output::{self, Stop, err, out};
+use milena_cli::settings;
 use milena_client::Error;
 use milena_config::{NodeConfig, SecurityProtocol};
 
-use crate::shared::connect::{self, Properties};
-use crate::shared::options::{
-    BOOTSTRAP_SERVER, COMMAND_CONFIG, Flag, HELP, Options, Spec, switch, value,
-};
-use crate::shared::output::{self, Stop, err, out};
-use crate::shared::settings;
+use crate::shared::hints;
 use checks::ports::local_host;
 use cluster::Settings;
 use machine::Server;
@@ -235,7 +236,7 @@ fn check_cluster(
 ) -> String {
     let servers = health::abbreviated(&settings.config.bootstrap);
     let started = std::time::Instant::now();
-    let cluster = match crate::shared::progress::run(cluster::inspect(settings)) {
+    let cluster = match milena_cli::progress::run(cluster::inspect(settings)) {
         Ok(cluster) => cluster,
         Err(error) => {
             report_unreachable(&error, report);
@@ -247,7 +248,7 @@ fn check_cluster(
             .map(|path| format!(" --command-config {path}"))
             .unwrap_or_default();
         let options = format!("--bootstrap-server {}{login}", cluster.bootstrap);
-        health::command_line(&output::command(tool), &options, arguments)
+        health::command_line(&hints::command(tool), &options, arguments)
     };
     checks::check_cluster(&cluster, &command, report);
     if let Some(path) = node_file {
@@ -263,7 +264,7 @@ fn check_cluster(
 
 fn check_stop(settings: &Settings, node: BrokerId) -> Report {
     let mut report = Report::default();
-    match crate::shared::progress::run(cluster::snapshot(settings)) {
+    match milena_cli::progress::run(cluster::snapshot(settings)) {
         Ok((_, snapshot)) => health::safe_to_stop(&snapshot, node, &mut report),
         Err(error) => report_unreachable(&error, &mut report),
     }

@@ -9,6 +9,7 @@ use milena_admin::configs::Configs;
 use milena_admin::snapshot::Broker;
 use milena_base::list_offsets::MAX_TIMESTAMP;
 use milena_base::{BrokerId, TopicPartition};
+use milena_cli::transactions::OpenTransaction;
 use milena_client::{Address, Connection, Error, certificates, connect, now_millis};
 use milena_protocol::describe_producers_request::TopicRequest;
 use milena_protocol::list_offsets_request::ListOffsetsPartition;
@@ -21,7 +22,6 @@ use tokio::time::{Instant, timeout_at};
 use super::cluster::{self, Probed, Settings, call};
 use super::metrics::Metrics;
 use crate::shared::listeners::{Listener, listeners};
-use crate::shared::transactions::OpenTransaction;
 
 /// The first version of ListOffsets that finds the largest timestamp.
 const MAX_TIMESTAMP_SINCE: i16 = 7;

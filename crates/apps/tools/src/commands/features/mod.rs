@@ -5,17 +5,18 @@ pub(crate) mod update;
 use std::fmt::Write as _;
 
 use milena_base::BrokerId;
+use milena_cli::connect;
+use milena_cli::output::{self, out};
+use milena_cli::subcommands::{
+    Arg, BOOTSTRAP_CONTROLLER, BOOTSTRAP_SERVER, COMMAND_CONFIG, Command, ParseError, Parsed, Tool,
+    flag, status,
+};
 use milena_client::{Client, Error, Target};
 use milena_metadata::{METADATA_VERSION, MetadataVersion};
 use milena_protocol::ApiVersionsResponse;
 
 use self::update::{Update, parse_level};
-use crate::shared::output::{self, out};
-use crate::shared::subcommands::{
-    Arg, BOOTSTRAP_CONTROLLER, BOOTSTRAP_SERVER, COMMAND_CONFIG, Command, ParseError, Parsed, Tool,
-    flag, status,
-};
-use crate::shared::{connect, feature_levels};
+use crate::shared::feature_levels;
 
 const METADATA: Arg = flag(
     "metadata",
@@ -107,7 +108,7 @@ fn run(parsed: &Parsed) -> Result<(), String> {
     match parsed.command {
         "describe" => {
             let node = parsed.value("node-id").map(node_id).transpose()?;
-            let result = crate::shared::progress::run(describe(client, node));
+            let result = milena_cli::progress::run(describe(client, node));
             result.map_err(|error| output::with_exception(&error))
         }
         "version-mapping" => {
@@ -125,7 +126,7 @@ fn run(parsed: &Parsed) -> Result<(), String> {
         }
         command => {
             let update = Update::from_args(command, parsed)?;
-            crate::shared::progress::run(update::run(client, &update))
+            milena_cli::progress::run(update::run(client, &update))
         }
     }
 }

@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 
 use milena_admin::controller;
+use milena_cli::output::out;
+use milena_cli::subcommands::Parsed;
 use milena_client::{Client, Error};
 use milena_metadata::{FEATURES, METADATA_VERSION};
 use milena_protocol::update_features_request::FeatureUpdateKey;
 use milena_protocol::{Str, UpdateFeaturesRequest};
 
 use crate::shared::feature_levels::metadata_version;
-use crate::shared::output::out;
-use crate::shared::subcommands::Parsed;
 
 const UPGRADE: i8 = 1;
 const SAFE_DOWNGRADE: i8 = 2;

@@ -6,12 +6,12 @@ mod source;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
+use milena_cli::options::{COMMAND_CONFIG, Flag, HELP, Options, Spec, VERSION, switch, value};
+use milena_cli::output::{self, Stop, date, err, out};
 use milena_client::now_millis;
 use milena_metrics::BeanQuery;
 use tokio::time::sleep;
 
-use crate::shared::options::{COMMAND_CONFIG, Flag, HELP, Options, Spec, VERSION, switch, value};
-use crate::shared::output::{self, Stop, date, err, out};
 use source::Source;
 
 /// The timeout for reaching the node and, with `--wait`, for all requested MBeans to appear.

@@ -8,12 +8,12 @@ use base64::prelude::BASE64_STANDARD;
 use milena_auth::Secret;
 use milena_base::address::split_port;
 use milena_base::percent;
+use milena_cli::options::Options;
+use milena_cli::settings;
 use milena_http_client::{self as http, Client, Request, Tls, Url};
 use serde_json::Value;
 
 use super::Sample;
-use crate::shared::options::Options;
-use crate::shared::settings;
 
 pub const DEFAULT: &str = "localhost:9404";
 /// Large enough for all metrics of a node with 40,000 partitions.

@@ -6,12 +6,12 @@ use std::path::Path;
 
 use milena_base::address::split_host_port;
 use milena_base::{BrokerId, Uuid};
+use milena_cli::connect::Properties;
 use milena_client::Address;
 use milena_log::meta_properties;
 use milena_protocol::Str;
 use milena_protocol::add_raft_voter_request::Listener;
 
-use crate::shared::connect::Properties;
 use crate::shared::metadata_files::read_meta_properties;
 
 #[derive(Clone, Debug)]

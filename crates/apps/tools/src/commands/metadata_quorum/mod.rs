@@ -6,15 +6,16 @@ pub(crate) mod report;
 use milena_admin::controller::{change, unregister_controller};
 use milena_admin::quorum;
 use milena_base::{BrokerId, ErrorCode, Uuid};
+use milena_cli::connect;
+use milena_cli::output::{self, out};
+use milena_cli::subcommands::{
+    Arg, BOOTSTRAP_CONTROLLER, BOOTSTRAP_SERVER, Command, Parsed, Tool, arg, flag,
+};
 use milena_client::{Client, Error};
 use milena_protocol::{AddRaftVoterRequest, DescribeQuorumResponse};
 
 use self::controller::NewController;
-use crate::shared::connect;
-use crate::shared::output::{self, out};
-use crate::shared::subcommands::{
-    Arg, BOOTSTRAP_CONTROLLER, BOOTSTRAP_SERVER, Command, Parsed, Tool, arg, flag,
-};
+use crate::shared::hints;
 
 const DRY_RUN: Arg = flag("dry-run", "Show what would be done, without doing it.").switch();
 
@@ -95,18 +96,18 @@ fn run(parsed: &Parsed) -> Result<(), String> {
     let result = match parsed.command {
         "describe" => {
             check_describe(parsed)?;
-            crate::shared::progress::run(describe(client, parsed))
+            milena_cli::progress::run(describe(client, parsed))
         }
         "add-controller" => {
             if !parsed.has("command-config") {
                 return Err("You must supply the configuration file of the controller you are adding when using add-controller.".into());
             }
             let controller = NewController::from_properties(&properties)?;
-            crate::shared::progress::run(add(client, &controller, parsed.has("dry-run")))
+            milena_cli::progress::run(add(client, &controller, parsed.has("dry-run")))
         }
         _ => {
             let removal = ControllerRemoval::from_args(parsed)?;
-            return crate::shared::progress::run(removal.remove(client));
+            return milena_cli::progress::run(removal.remove(client));
         }
     };
     result.map_err(|error| output::with_exception(&error))
@@ -237,7 +238,7 @@ impl ControllerRemoval {
     }
 
     fn still_registered(&self, action: &str, error: &Error) -> String {
-        let (id, command) = (self.id, output::command("kafka-cluster"));
+        let (id, command) = (self.id, hints::command("kafka-cluster"));
         format!(
             "Failed to {action} {id}: {error}. To unregister the controller from the cluster, run `{command} unregister-controller --id {id}`."
         )

@@ -9,15 +9,15 @@ use std::io::{BufRead, IsTerminal};
 use std::path::Path;
 
 use milena_base::Offset;
+use milena_cli::flat;
+use milena_cli::output::{self, Stop, out};
+use milena_cli::subcommands::{Command, Tool, arg};
 use milena_disk::{DirLock, Disk, OsDisk};
 use milena_metadata::{Image, Loader};
 
 use self::commands::{Outcome, Shell};
 use self::nodes::Node;
-use crate::shared::flat;
 use crate::shared::metadata_files::replay;
-use crate::shared::output::{self, Stop, out};
-use crate::shared::subcommands::{Command, Tool, arg};
 
 pub const TOOL: Tool = Tool {
     name: "kafka-metadata-shell",

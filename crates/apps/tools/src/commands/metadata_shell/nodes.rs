@@ -4,13 +4,12 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::rc::Rc;
 
+use milena_cli::output;
 use milena_metadata::{Broker, ConfigResource, ControllerNode, Endpoint, Image, Partition, Topic};
 use milena_metadata::{LeaderRecoveryState, VersionRange};
 use milena_protocol::{
     AccessControlEntryRecord, DelegationTokenRecord, Str, UserScramCredentialRecord,
 };
-
-use crate::shared::output;
 
 /// A directory or a file.
 #[derive(Clone, Debug)]

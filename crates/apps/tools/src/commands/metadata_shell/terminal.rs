@@ -2,13 +2,13 @@
 
 use std::io::{Read, Stdin, stdin, stdout};
 
+use milena_cli::output::out;
 use rustix::termios::{
     InputModes, LocalModes, OptionalActions, Termios, tcgetattr, tcgetwinsize, tcsetattr,
 };
 
 use super::commands::{Outcome, Shell};
 use super::editor::{Editor, KeyResult, read_key};
-use crate::shared::output::out;
 
 const PROMPT: &str = ">> ";
 /// The width if the terminal does not report it.

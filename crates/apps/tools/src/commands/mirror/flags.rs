@@ -2,15 +2,15 @@
 
 use std::time::Duration;
 
+use milena_cli::connect::{self, Properties};
+use milena_cli::options::{HELP, Options, Spec, switch, value};
+use milena_cli::output::{Stop, help_to_stdout};
+use milena_cli::schemas;
 use milena_client::ClientConfig;
 use milena_mirror::replicator::Limits;
 use milena_mirror::{Config, Pattern, Registry};
 
 use super::{metrics, running};
-use crate::shared::connect::{self, Properties};
-use crate::shared::options::{HELP, Options, Spec, switch, value};
-use crate::shared::output::{Stop, help_to_stdout};
-use crate::shared::schemas;
 
 const SPEC: Spec = Spec {
     about: "Copies topics from any Kafka cluster into a Milena cluster, with the same offsets, until it is stopped. It \

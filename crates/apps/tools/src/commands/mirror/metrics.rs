@@ -3,11 +3,10 @@
 use std::fmt::Write;
 use std::sync::{Arc, Mutex};
 
+use milena_cli::output::log;
 use milena_mirror::Report;
 use milena_mirror::replicator::{Progress, State};
 use milena_web::{Address, Options, Request, Response, ResponseFuture, Server};
-
-use crate::shared::output::log;
 
 pub(super) type LatestReport = Arc<Mutex<Report>>;
 

@@ -5,10 +5,10 @@ mod metrics;
 mod running;
 mod tables;
 
+use milena_cli::output::{err, out};
+use milena_cli::progress::Progress;
 use milena_mirror::{Config, Error, ForcedPromotion, Promoted, Report};
 
-use crate::shared::output::{err, out};
-use crate::shared::progress::Progress;
 use flags::{Action, Command};
 
 const FAILED: i32 = 1;

@@ -3,13 +3,13 @@
 use std::cell::Cell;
 use std::io::IsTerminal;
 
+use milena_cli::output::log;
+use milena_cli::progress;
 use milena_mirror::replicator::State;
 use milena_mirror::{Config, Error, Event, Report};
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::metrics::LatestReport;
-use crate::shared::output::log;
-use crate::shared::progress;
 
 const BAR_WIDTH: usize = 20;
 /// Without a terminal, progress is printed as one line per interval.

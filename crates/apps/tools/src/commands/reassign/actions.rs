@@ -8,6 +8,7 @@ use milena_admin::throttles::{
     self, DIR_RATE, FOLLOWER_RATE, FOLLOWER_REPLICAS, LEADER_RATE, LEADER_REPLICAS, Move,
 };
 use milena_base::{BrokerId, TopicPartition};
+use milena_cli::output::out;
 use milena_client::{Client, Error};
 use milena_metadata::ConfigResource;
 use tokio::time::{Instant, sleep};
@@ -17,7 +18,6 @@ use super::placement::{self, Candidate, Start};
 use super::plan::{self, Assignment, Plan, Replica, joined, plural, replica_name};
 use super::{cluster, states};
 use crate::shared::config_resources;
-use crate::shared::output::out;
 
 const BUSY: &str = "Cannot execute because there is an existing partition assignment.  Use --additional to override this and create a new partition assignment in addition to the existing one. The --additional flag can also be used to change the throttle by resubmitting the current reassignment.";
 const VERIFY_LATER: &str = "Warning: You must run --verify periodically, until the reassignment completes, to ensure the throttle is removed.";

@@ -8,11 +8,10 @@ pub(crate) mod plan;
 mod states;
 
 use milena_admin::reassignments::DirMoveError;
+use milena_cli::connect::{self, Properties};
+use milena_cli::options::{Flag, HELP, Options, Spec, VERSION, switch, value};
+use milena_cli::output::{self, Stop, out};
 use milena_client::Error;
-
-use crate::shared::connect::{self, Properties};
-use crate::shared::options::{Flag, HELP, Options, Spec, VERSION, switch, value};
-use crate::shared::output::{self, Stop, out};
 
 const SERVERS: Flag = value(
     "bootstrap-server",
@@ -287,9 +286,9 @@ fn run_action(action: &str, options: &Options) -> Result<(), Failure> {
             let brokers = options.value("broker-list").map_err(Failure::Command)?;
             let brokers = brokers.unwrap_or_default();
             let racks = !options.has("disable-rack-aware");
-            crate::shared::progress::run(reassigner.generate(&topics, brokers, racks))
+            milena_cli::progress::run(reassigner.generate(&topics, brokers, racks))
         }
-        "list" => crate::shared::progress::run(reassigner.list()),
+        "list" => milena_cli::progress::run(reassigner.list()),
         "execute" => {
             let execution = actions::Execution {
                 additional: options.has("additional"),
@@ -299,14 +298,14 @@ fn run_action(action: &str, options: &Options) -> Result<(), Failure> {
                 allow_factor_change: !options.has("disallow-replication-factor-change"),
             };
             let plan = plan::Plan::parse_to_execute(&text("reassignment-json-file")?)?;
-            crate::shared::progress::run(reassigner.execute(&plan, &execution))
+            milena_cli::progress::run(reassigner.execute(&plan, &execution))
         }
         other => {
             let plan = plan::Plan::parse(&text("reassignment-json-file")?)?;
             let preserve = options.has("preserve-throttles");
             match other {
-                "verify" => crate::shared::progress::run(reassigner.verify(&plan, preserve)),
-                _ => crate::shared::progress::run(reassigner.cancel(
+                "verify" => milena_cli::progress::run(reassigner.verify(&plan, preserve)),
+                _ => milena_cli::progress::run(reassigner.cancel(
                     &plan,
                     preserve,
                     number("timeout")?,

@@ -4,11 +4,10 @@ use std::time::Duration;
 
 use milena_backup::Error;
 use milena_backup::restore::{Backup, Takeover, require_stopped};
+use milena_cli::output::{self, out};
 use milena_config::NodeConfig;
 use milena_node_dirs::recovery::{Generation, Recovery};
 use milena_object_store::Opened;
-
-use crate::shared::output::{self, out};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 

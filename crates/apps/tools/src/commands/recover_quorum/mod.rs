@@ -7,6 +7,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use milena_base::Timestamp;
+use milena_cli::options::{CONFIG_SHORT, HELP, Options, Spec, switch, value};
+use milena_cli::output::{self, Stop, out};
+use milena_cli::settings;
 use milena_config::NodeConfig;
 use milena_disk::OsDisk;
 use milena_node_dirs::recovery::{
@@ -14,10 +17,8 @@ use milena_node_dirs::recovery::{
 };
 
 use self::bucket::Bucket;
-use crate::shared::options::{CONFIG_SHORT, HELP, Options, Spec, switch, value};
-use crate::shared::output::{self, Stop, out};
 use crate::shared::ownership::OwnershipGuard;
-use crate::shared::{running_nodes, settings};
+use crate::shared::running_nodes;
 
 pub const SPEC: Spec = Spec {
     about: "Makes a stopped node the only voter of the metadata quorum, after a majority of the controllers was lost or \

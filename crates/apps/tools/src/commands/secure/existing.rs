@@ -6,14 +6,14 @@ use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 
 use milena_base::address::is_loopback;
+use milena_cli::settings;
 use milena_client::Address;
 use milena_config::{NodeConfig, Properties};
 
 use super::certificates::{Authority, NODE};
 use super::files::{self, Admin, NewFile, Node, escape};
 use super::{CA, CA_KEY, PORTS, check_host, client_file, quoted, with_localhost};
-use crate::shared::output::command;
-use crate::shared::settings;
+use crate::shared::hints::command;
 
 const CLIENTS: &str = "SECURE_CLIENTS";
 const CONTROLLER: &str = "SECURE_CONTROLLER";

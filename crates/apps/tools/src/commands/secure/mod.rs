@@ -12,11 +12,12 @@ use std::path::{Path, PathBuf};
 
 use milena_base::address::is_loopback;
 use milena_base::{Prng, Uuid};
+use milena_cli::connect;
+use milena_cli::options::{HELP, Options, Spec, value};
+use milena_cli::output::{self, Stop, out};
 use milena_client::Address;
 
-use crate::shared::connect;
-use crate::shared::options::{HELP, Options, Spec, value};
-use crate::shared::output::{self, Stop, command, out};
+use crate::shared::hints::command;
 use certificates::{Authority, NODE_DAYS};
 use files::{Admin, NewFile, Node, client, server};
 

@@ -7,14 +7,14 @@ mod tables;
 use std::collections::{BTreeMap, BTreeSet};
 
 use milena_base::ErrorCode;
+use milena_cli::options::Options;
+use milena_cli::output::{self, Stop, out};
 use milena_client::{Client, Error, now_millis};
 
 use crate::shared::groups::Kind;
 use crate::shared::groups::delete::{Deletions, is_not_found};
 use crate::shared::groups::flags::parse_names;
 use crate::shared::groups::offsets::resolve_partitions;
-use crate::shared::options::Options;
-use crate::shared::output::{self, Stop, out};
 use crate::shared::reset_offsets::{self, Failure, Plan, Strategy};
 
 const STATES: [&str; 3] = ["Stable", "Empty", "Dead"];

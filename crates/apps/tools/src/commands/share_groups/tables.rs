@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use milena_cli::output;
 use milena_client::Error;
 use milena_client::consumer::TopicPartition;
 use milena_client::share::Backlog;
 
 use super::collect::Group;
 use crate::shared::groups::assignment;
-use crate::shared::output;
 use crate::shared::table::{Table, or_dash};
 
 /// `--describe --offsets`.

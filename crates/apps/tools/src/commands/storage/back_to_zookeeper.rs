@@ -3,6 +3,9 @@
 use std::path::Path;
 
 use milena_base::Offset;
+use milena_cli::output::out;
+use milena_cli::settings;
+use milena_cli::subcommands::Parsed;
 use milena_config::{NodeConfig, keys};
 use milena_disk::{Disk, OsDisk};
 use milena_log::names::DirectoryKind;
@@ -16,9 +19,6 @@ use milena_zk_migration::{
 
 use crate::commands::storage;
 use crate::shared::metadata_files::replay;
-use crate::shared::output::out;
-use crate::shared::settings;
-use crate::shared::subcommands::Parsed;
 
 const MIN_ISR: &str = keys::MIN_INSYNC_REPLICAS.name();
 

@@ -5,6 +5,9 @@
 
 use std::path::Path;
 
+use milena_cli::output::out;
+use milena_cli::settings;
+use milena_cli::subcommands::Parsed;
 use milena_config::NodeConfig;
 use milena_node_dirs::format::FormatRequest;
 use milena_zk_migration::{
@@ -13,9 +16,6 @@ use milena_zk_migration::{
 };
 
 use crate::commands::storage;
-use crate::shared::output::out;
-use crate::shared::settings;
-use crate::shared::subcommands::Parsed;
 
 pub(crate) fn run(parsed: &Parsed, find: FindOldCluster) -> Result<i32, String> {
     let path = parsed.value("config").unwrap_or_default();

@@ -9,6 +9,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use milena_base::{BrokerId, Timestamp, Uuid};
+use milena_cli::output::{self, out};
+use milena_cli::subcommands::{Arg, Command, Parsed, Tool, arg, flag};
+use milena_cli::{connect, settings};
 use milena_config::NodeConfig;
 use milena_disk::{Disk, OsDisk};
 use milena_log::meta_properties::{self, MetaProperties};
@@ -17,9 +20,6 @@ use milena_zk_migration::FindOldCluster;
 
 use crate::shared::feature_levels::{dependencies, version_mapping};
 use crate::shared::metadata_files::read_meta_properties;
-use crate::shared::output::{self, out};
-use crate::shared::subcommands::{Arg, Command, Parsed, Tool, arg, flag};
-use crate::shared::{connect, settings};
 
 const CONFIG: Arg = arg(
     "config",

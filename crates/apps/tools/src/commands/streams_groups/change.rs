@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use milena_base::ErrorCode;
+use milena_cli::options::Options;
+use milena_cli::output::{self, out};
 use milena_client::consumer::TopicPartition;
 use milena_client::groups::{commit, committed_offsets, missing};
 use milena_client::{Client, Error};
@@ -13,8 +15,6 @@ use super::tables;
 use crate::shared::groups::Kind;
 use crate::shared::groups::delete::Deletions;
 use crate::shared::groups::offsets::{self, delete_partitions, resolve_partitions};
-use crate::shared::options::Options;
-use crate::shared::output::{self, out};
 use crate::shared::reset_offsets::{self, Failure, Plan, Strategy};
 use crate::shared::{streams_topics, topics};
 

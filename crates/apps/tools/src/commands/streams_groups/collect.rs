@@ -4,13 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use milena_base::BrokerId;
 use milena_base::list_offsets::{EARLIEST, LATEST};
+use milena_cli::offsets;
 use milena_client::consumer::TopicPartition;
 use milena_client::groups::{self as collect, at_coordinator, missing};
 use milena_client::{Client, Error, Node, Target};
 use milena_protocol::streams_group_describe_response::{DescribedGroup, Subtopology};
 use milena_protocol::{Str, StreamsGroupDescribeRequest};
-
-use crate::shared::offsets;
 
 /// A streams group as its coordinator describes it.
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -1,12 +1,13 @@
 //! The flags of `kafka-streams-groups`, and which of them can be combined.
 
+use milena_cli::options::{
+    BOOTSTRAP_SERVER, COMMAND_CONFIG, HELP, Options, Spec, VERSION, switch, value,
+};
+use milena_cli::output::{self, Stop};
+
 use crate::shared::groups::flags::{
     check_describe, reject_state_value, require_any, require_execute_or_dry_run,
 };
-use crate::shared::options::{
-    BOOTSTRAP_SERVER, COMMAND_CONFIG, HELP, Options, Spec, VERSION, switch, value,
-};
-use crate::shared::output::{self, Stop};
 use crate::shared::reset_offsets::STRATEGIES;
 
 const GROUPS: [&str; 2] = ["all-groups", "group"];

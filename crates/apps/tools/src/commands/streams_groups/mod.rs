@@ -8,13 +8,13 @@ pub(crate) mod tables;
 #[cfg(test)]
 mod tests;
 
+use milena_cli::options::Options;
+use milena_cli::output::{self, Stop, out};
 use milena_client::Client;
 
 use self::collect::Group;
 use crate::shared::groups::Kind;
 use crate::shared::groups::flags::parse_names;
-use crate::shared::options::Options;
-use crate::shared::output::{self, Stop, out};
 use crate::shared::reset_offsets::Failure;
 
 const STATES: [&str; 6] = [

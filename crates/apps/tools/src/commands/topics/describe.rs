@@ -5,6 +5,8 @@ use std::fmt::Write as _;
 
 use milena_admin::reassignments;
 use milena_base::{BrokerId, TopicPartition, Uuid};
+use milena_cli::options::Options;
+use milena_cli::output::out;
 use milena_client::configs::{self, Detail};
 use milena_client::{Client, Error, Target};
 use milena_config::ConfigSource;
@@ -13,8 +15,6 @@ use milena_protocol::{ApiKey, DescribeTopicPartitionsRequest, Str};
 
 use super::select::matching;
 use super::{Failure, require_exists};
-use crate::shared::options::Options;
-use crate::shared::output::out;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Topic {

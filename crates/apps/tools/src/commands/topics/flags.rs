@@ -1,9 +1,9 @@
 //! The flags of `kafka-topics`, and which of them can be combined.
 
-use crate::shared::options::{
+use milena_cli::options::{
     BOOTSTRAP_SERVER, COMMAND_CONFIG, HELP, Options, Spec, VERSION, switch, value,
 };
-use crate::shared::output::{self, Stop};
+use milena_cli::output::{self, Stop};
 
 const ACTIONS: [&str; 5] = ["alter", "create", "describe", "list", "delete"];
 const REPORTS: [&str; 4] = [

@@ -7,6 +7,9 @@ mod select;
 use std::collections::BTreeMap;
 
 use milena_base::ErrorCode;
+use milena_cli::connect;
+use milena_cli::options::Options;
+use milena_cli::output::{self, Stop, out};
 use milena_client::{Client, Error, topics};
 use milena_protocol::Str;
 use milena_protocol::create_partitions_request::{
@@ -16,9 +19,6 @@ use milena_protocol::create_topics_request::{
     CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig,
 };
 
-use crate::shared::connect;
-use crate::shared::options::Options;
-use crate::shared::output::{self, Stop, out};
 use crate::shared::topics::delete_by_name;
 
 const LOGGER: &str = "org.apache.kafka.tools.TopicCommand";
@@ -32,7 +32,7 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     flags::check(&options)?;
     let properties = connect::properties_from_flags(&options)?;
     let client = connect::open(&properties)?;
-    match crate::shared::progress::run(execute(client, &options)) {
+    match milena_cli::progress::run(execute(client, &options)) {
         Ok(()) => Ok(0),
         Err(failure) => {
             out(format_args!(

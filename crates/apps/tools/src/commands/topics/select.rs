@@ -1,10 +1,9 @@
 //! Selects the topics that a command applies to.
 
+use milena_cli::filter::{NameFilter, is_internal};
+use milena_cli::options::Options;
+use milena_cli::output;
 use milena_client::{Client, Error};
-
-use crate::shared::filter::{NameFilter, is_internal};
-use crate::shared::options::Options;
-use crate::shared::output;
 
 /// The sorted names of existing topics. `--exclude-internal` omits internal topics.
 async fn existing(client: &mut Client, options: &Options) -> Result<Vec<String>, Error> {

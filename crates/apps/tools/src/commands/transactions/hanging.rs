@@ -3,14 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use milena_base::{BrokerId, ErrorCode, TopicPartition};
+use milena_cli::subcommands::Parsed;
+use milena_cli::transactions::{OpenTransaction, hanging, partitions_of};
 use milena_client::{Client, Error};
 use milena_protocol::Str;
 use milena_protocol::describe_producers_response::ProducerState;
 
 use super::{TOOL, requests, with_context};
 use crate::shared::pretty;
-use crate::shared::subcommands::Parsed;
-use crate::shared::transactions::{OpenTransaction, hanging, partitions_of};
 
 const MINUTE_MS: i64 = 60_000;
 /// Kafka's `--max-transaction-timeout`, in minutes.

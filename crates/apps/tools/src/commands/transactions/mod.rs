@@ -4,18 +4,19 @@ pub(crate) mod hanging;
 mod requests;
 
 use milena_base::{BrokerId, TopicPartition};
+use milena_cli::connect;
+use milena_cli::output::{self, out};
+use milena_cli::subcommands::{
+    Arg, BOOTSTRAP_SERVER, COMMAND_CONFIG, Command, Parsed, Tool, arg, flag,
+};
+use milena_cli::transactions::partitions_of;
 use milena_client::{Client, Error};
 use milena_protocol::Str;
 use milena_protocol::describe_producers_response::ProducerState;
 use milena_protocol::describe_transactions_response::TransactionState;
 
 use self::requests::Abort;
-use crate::shared::output::{self, out};
-use crate::shared::subcommands::{
-    Arg, BOOTSTRAP_SERVER, COMMAND_CONFIG, Command, Parsed, Tool, arg, flag,
-};
-use crate::shared::transactions::partitions_of;
-use crate::shared::{connect, pretty};
+use crate::shared::pretty;
 
 const TOPIC: Arg = flag("topic", "The topic.").required();
 const PARTITION: Arg = flag("partition", "The partition of --topic.").required();
@@ -142,7 +143,7 @@ fn run(parsed: &Parsed) -> Result<(), String> {
     let properties = connect::properties_from_subcommand(parsed)?;
     let mut client = connect::admin(&properties)
         .map_err(|error| format!("Failed to create new KafkaAdminClient\n{error}"))?;
-    crate::shared::progress::run(command.execute(&mut client))
+    milena_cli::progress::run(command.execute(&mut client))
 }
 
 /// A parsed command.

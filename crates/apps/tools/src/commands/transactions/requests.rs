@@ -1,6 +1,7 @@
 //! The requests of `kafka-transactions`.
 
 use milena_base::{BrokerId, ErrorCode, TopicPartition};
+use milena_cli::offsets::check_exists;
 use milena_client::{Client, Error, Target};
 use milena_protocol::describe_producers_request::TopicRequest;
 use milena_protocol::describe_producers_response::ProducerState;
@@ -12,7 +13,6 @@ use milena_protocol::{
 };
 
 use super::{Listed, with_context};
-use crate::shared::offsets::check_exists;
 
 /// The transaction timeout in the request that fences a producer. It has no effect, since there is no new transaction.
 const TERMINATE_TIMEOUT_MS: i32 = 60_000;

@@ -1,12 +1,12 @@
 //! The results of `--delete`.
 
 use milena_base::ErrorCode;
+use milena_cli::exceptions::exception;
+use milena_cli::output::{self, out};
 use milena_client::Error;
 use milena_client::groups::GroupListing;
 
 use super::Kind;
-use crate::shared::exceptions::exception;
-use crate::shared::output::{self, out};
 
 /// The groups that were deleted, and those that were not.
 #[derive(Default)]

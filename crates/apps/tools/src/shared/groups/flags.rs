@@ -1,7 +1,7 @@
 //! Checks of the command line. The messages are Kafka's, and list flags in the order in which the caller passes them.
 
-use crate::shared::options::Options;
-use crate::shared::output::Stop;
+use milena_cli::options::Options;
+use milena_cli::output::Stop;
 
 /// `action` needs at least one of these flags.
 pub fn require_any(options: &Options, action: &str, flags: &[&str]) -> Result<(), String> {

@@ -6,16 +6,16 @@ pub mod offsets;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use milena_cli::options::Options;
+use milena_cli::output::{self, Stop, out};
+use milena_cli::{connect, progress};
 use milena_client::consumer::TopicPartition;
 use milena_client::groups::{self, GroupListing};
 use milena_client::{Client, Error};
 use milena_protocol::Str;
 
-use crate::shared::options::Options;
-use crate::shared::output::{self, Stop, out};
 use crate::shared::reset_offsets::Failure;
 use crate::shared::table::Table;
-use crate::shared::{connect, progress};
 
 /// The groups that a tool manages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use milena_base::ErrorCode;
+use milena_cli::output::{self, out};
 use milena_client::consumer::TopicPartition;
 use milena_client::{Client, Error, groups};
 use milena_protocol::Str;
 
 use super::delete::is_not_found;
-use crate::shared::output::{self, out};
 use crate::shared::reset_offsets::{self, Failure};
 use crate::shared::table::{Table, or_dash};
 

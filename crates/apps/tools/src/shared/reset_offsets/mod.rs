@@ -7,14 +7,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use milena_base::list_offsets::{EARLIEST, LATEST};
 use milena_base::{BrokerId, ErrorCode};
+use milena_cli::connect;
+use milena_cli::offsets::{at_time_or_end, look_up_all};
+use milena_cli::options::Options;
+use milena_cli::output::{self, out};
 use milena_client::consumer::TopicPartition;
 use milena_client::{Client, Error, groups};
 use milena_protocol::Str;
 
-use crate::shared::connect;
-use crate::shared::offsets::{at_time_or_end, look_up_all};
-use crate::shared::options::Options;
-use crate::shared::output::{self, out};
 use crate::shared::table::Table;
 
 /// New offsets by partition.

@@ -5,11 +5,11 @@ use std::path::Path;
 
 use milena_admin::health::{CommandLine, Report, abbreviated};
 use milena_base::BrokerId;
+use milena_cli::settings;
 use milena_config::{ConfigSource, Scope, broker_key, keys};
 use milena_protocol::describe_configs_response::DescribeConfigsResourceResult;
 
 use crate::commands::doctor::cluster::Cluster;
-use crate::shared::settings;
 
 /// While eligible leader replicas are enabled, the cluster-wide value of this key cannot be deleted.
 const MIN_ISR: &str = "min.insync.replicas";

@@ -6,13 +6,13 @@ use std::collections::BTreeMap;
 use milena_admin::Snapshot;
 use milena_admin::health::{CommandLine, Report, abbreviated, pluralize};
 use milena_base::BrokerId;
+use milena_cli::transactions::partitions_of;
 use milena_protocol::ListTransactionsRequest;
 use milena_protocol::describe_transactions_response::TransactionState;
 use tokio::time::{Duration, Instant, sleep};
 
 use crate::commands::doctor::cluster::{Cluster, Probed, describe_transactions};
 use crate::commands::doctor::probe::Probe;
-use crate::shared::transactions::partitions_of;
 
 const SUBJECT: &str = "transactions";
 const PREPARED: [&str; 2] = ["PrepareCommit", "PrepareAbort"];

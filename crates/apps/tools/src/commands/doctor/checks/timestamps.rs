@@ -2,9 +2,9 @@
 //! until that time.
 
 use milena_admin::health::{Report, abbreviated, pluralize};
+use milena_cli::output::timestamp;
 
 use crate::commands::doctor::cluster::Cluster;
-use crate::shared::output::timestamp;
 
 const SUBJECT: &str = "timestamps";
 /// Allows for clock skew.

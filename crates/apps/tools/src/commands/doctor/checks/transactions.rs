@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use milena_admin::Snapshot;
 use milena_admin::health::{CommandLine, Report, abbreviated, pluralize};
 use milena_base::{BrokerId, TopicPartition};
+use milena_cli::transactions::{OpenTransaction, hanging, partitions_of};
 use milena_protocol::ListTransactionsRequest;
 use tokio::time::Instant;
 
 use crate::commands::doctor::cluster::{Cluster, Probed, describe_transactions};
 use crate::commands::doctor::probe::Probe;
-use crate::shared::transactions::{OpenTransaction, hanging, partitions_of};
 
 const SUBJECT: &str = "transactions";
 

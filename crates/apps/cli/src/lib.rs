@@ -1,0 +1,19 @@
+//! What the command-line tools share: Kafka's two flag parsers, output, property files, and the clients that flags
+//! describe. It has no command.
+//!
+//! Start at [`options`] and [`subcommands`] for flags, and at [`connect`] for clients.
+#![forbid(unsafe_code)]
+
+pub mod connect;
+pub mod exceptions;
+pub mod filter;
+pub mod flat;
+pub mod offsets;
+pub mod options;
+pub mod output;
+pub mod progress;
+pub mod schemas;
+pub mod settings;
+pub mod signals;
+pub mod subcommands;
+pub mod transactions;
