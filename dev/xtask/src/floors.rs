@@ -331,9 +331,9 @@ mod tests {
 
     #[test]
     fn names_within_braces_count() {
-        let text = "use crate::{\n    flags::{api, commands},\n    shared::{flags, output},\n};";
+        let text = "use crate::{\n    flags::{api, commands},\n    shared::{flags, groups},\n};";
         let path = "crates/apps/tools/src/shared/flags.rs";
-        assert_eq!(dependencies(path, text), [format!("{path} shared/output")]);
+        assert_eq!(dependencies(path, text), [format!("{path} shared/groups")]);
     }
 
     #[test]

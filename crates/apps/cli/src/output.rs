@@ -118,7 +118,7 @@ pub struct StdoutWatcher(Option<Sender>);
 
 impl StdoutWatcher {
     /// Must be called inside of [`milena_client::run`].
-    pub fn new() -> StdoutWatcher {
+    pub fn start() -> StdoutWatcher {
         let stdout = std::io::stdout().as_fd().try_clone_to_owned();
         // A regular file has no reader. Nothing is written through this handle, so blocking writes are not a concern.
         let stdout = stdout.and_then(Sender::from_owned_fd_unchecked);

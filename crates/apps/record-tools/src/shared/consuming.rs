@@ -168,7 +168,7 @@ impl Events {
     pub fn new() -> Events {
         Events {
             signals: StopSignals::listen(),
-            stdout: output::StdoutWatcher::new(),
+            stdout: output::StdoutWatcher::start(),
         }
     }
 

@@ -42,7 +42,7 @@ impl Shutdown {
     pub fn listen() -> Shutdown {
         Shutdown {
             signals: StopSignals::listen(),
-            stdout: StdoutWatcher::new(),
+            stdout: StdoutWatcher::start(),
             is_requested: false,
         }
     }

@@ -18,7 +18,7 @@ use milena_cli::connect::{self, Properties};
 use milena_cli::options::{
     BOOTSTRAP_SERVER, COMMAND_CONFIG, Flag, HELP, Options, Spec, switch, value,
 };
-use milena_cli::output::{self, Stop, err, out};
+use milena_cli::output::{Stop, err, out};
 use milena_cli::settings;
 use milena_client::Error;
 use milena_config::{NodeConfig, SecurityProtocol};
