@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use milena_base::demotion_keys::{DEMOTED_BROKERS, DEMOTION_STATE};
 use milena_base::{BrokerId, TopicPartition};
 use milena_client::{Client, Error, Target};
 use milena_protocol::DescribeClusterRequest;
@@ -13,8 +14,6 @@ use crate::configs::{self, Change, Changes, Resource};
 use crate::reassignments::elect_preferred_leaders;
 use crate::snapshot::{DemotedBroker, Partition};
 
-const DEMOTED_BROKERS: &str = "demoted.brokers";
-const DEMOTION_STATE: &str = "broker.demotion.state";
 /// The cause of a demotion by the operator.
 pub const MANUAL: &str = "manual";
 /// The cause of a demotion for lack of space.

@@ -3,31 +3,26 @@
 
 use milena_base::{ApiError, ErrorCode};
 use milena_config::alter::{ConfigChanges, ConfigValues};
-
-pub(crate) const GENERATION: &str = "remote.storage.backup.generation";
+use milena_metadata::{GENERATION, Generation, Origin};
 
 /// Refuses a generation that does not continue the current one. Its broker finds the current one in the metadata.
 pub(crate) fn check(current: &ConfigValues, changes: &ConfigChanges) -> Result<(), ApiError> {
     let change = changes.iter().find(|(key, _)| key == GENERATION);
-    let new = change.and_then(|(_, value)| parse(value.as_ref()?));
-    let current = current.get(GENERATION).and_then(|value| parse(value));
+    let new = change.and_then(|(_, value)| Generation::fields(value.as_ref()?));
+    let current = current
+        .get(GENERATION)
+        .and_then(|value| Generation::fields(value));
     let Some(([id, origin, parent, _], [current_id, ..])) = new.zip(current) else {
         return Ok(());
     };
     // The request of a broker that has found a second writer also disables deletions, so it must not fail.
-    if id == current_id || parent == current_id || origin == "second-writer" {
+    if id == current_id || parent == current_id || origin == Origin::SecondWriter.name() {
         return Ok(());
     }
     Err(ApiError::new(
         ErrorCode::InvalidConfig,
         format!("Generation {id} does not continue the current generation {current_id}."),
     ))
-}
-
-/// The id, the origin, the parent's id and the time.
-fn parse(value: &str) -> Option<[&str; 4]> {
-    let parts: [&str; 4] = Vec::from_iter(value.split('.')).try_into().ok()?;
-    (parts[0].len() == 16).then_some(parts)
 }
 
 #[cfg(test)]

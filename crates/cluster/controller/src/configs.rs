@@ -25,7 +25,7 @@ const MARKER_ID: &str = "remote.storage.marker.id";
 /// These protect remote storage. Brokers, restores and recoveries set most of them, so a client may not know them.
 const STORE_GUARDS: [&str; 5] = [
     MARKER_ID,
-    backup_generations::GENERATION,
+    milena_metadata::GENERATION,
     "remote.storage.deletion.delay.ms",
     "remote.storage.deletion.enable",
     "remote.storage.read.only",

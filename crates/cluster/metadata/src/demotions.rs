@@ -12,10 +12,7 @@ use milena_base::Uuid;
 
 use crate::{ConfigResource, Configs, Partition};
 
-/// The ids of the brokers that the operator has demoted.
-pub const DEMOTED_BROKERS: &str = "demoted.brokers";
-/// The [`Demotion`] of a sick broker, as text.
-pub const DEMOTION_STATE: &str = "broker.demotion.state";
+pub use milena_base::demotion_keys::{DEMOTED_BROKERS, DEMOTION_STATE};
 
 /// A reader ignores unknown fields, so only an incompatible change needs a new version.
 const FORMAT_VERSION: &str = "1";

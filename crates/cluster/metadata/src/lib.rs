@@ -20,6 +20,7 @@ mod delta;
 mod demotions;
 mod error;
 mod features;
+mod generation;
 mod image;
 mod loader;
 mod metadata_version;
@@ -39,6 +40,7 @@ pub use features::{
     METADATA_VERSION, SHARE_VERSION, STREAMS_VERSION, TRANSACTION_VERSION, feature,
     supported_features,
 };
+pub use generation::{GENERATION, Generation, Origin};
 pub use image::{Image, Provenance, VersionedRecord};
 pub use loader::{Loaded, Loader};
 pub use metadata_version::MetadataVersion;

@@ -6,6 +6,7 @@
 pub mod acl;
 pub mod address;
 mod api_error;
+pub mod demotion_keys;
 mod digest;
 mod error;
 mod ids;

@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use milena_base::demotion_keys::{DEMOTED_BROKERS, DEMOTION_STATE};
 use milena_base::{ApiError, ErrorCode};
 
 use crate::client_metrics;
@@ -374,13 +375,13 @@ fn check_broker_record(
         "min.insync.replicas" if context.elr_enabled && value.is_none() => {
             reject("Cluster-level min.insync.replicas cannot be removed while ELR is enabled.")
         }
-        "broker.demotion.state" if startup_only::is_new_value(current, key, value) => {
+        DEMOTION_STATE if startup_only::is_new_value(current, key, value) => {
             reject("Only the controller sets broker.demotion.state. Use milena demote instead.")
         }
-        "demoted.brokers" if !name.is_empty() && value.is_some() => {
+        DEMOTED_BROKERS if !name.is_empty() && value.is_some() => {
             reject("demoted.brokers can only be set for the whole cluster, with --entity-default.")
         }
-        "demoted.brokers" => {
+        DEMOTED_BROKERS => {
             let ids = java::split_list(value.unwrap_or_default());
             let is_id = |id: &str| id.is_empty() || id.parse::<i32>().is_ok_and(|id| id >= 0);
             if ids.iter().all(|id| is_id(id)) {

@@ -7,8 +7,8 @@ use milena_metadata::{ConfigResource, Image, NO_LEADER, VersionedRecord};
 use milena_protocol::{ConfigRecord, MetadataRecord, PartitionRecord, Str};
 use milena_raft::{Fault, OffsetAndEpoch, RECOVERY_EPOCH_STEP, RECOVERY_OFFSET_STEP, SnapshotId};
 
-use super::generation::{GENERATION, Generation};
 use super::read::corrupt;
+use super::{GENERATION, Generation};
 
 /// The least increase of each partition's leader epoch and partition epoch.
 pub const EPOCH_STEP: i32 = 1_000_000;

@@ -6,7 +6,6 @@
 
 mod adopt;
 mod advance;
-mod generation;
 mod logs;
 mod read;
 mod restore;
@@ -31,8 +30,8 @@ use crate::metadata_log::{
 };
 
 pub use advance::{EPOCH_STEP, REMOTE_DELETION, REMOTE_READ_ONLY, StoreAccess};
-pub use generation::{GENERATION, Generation, Origin};
 pub use logs::{ListedLog, LogList, StoppedBroker};
+pub use milena_metadata::{GENERATION, Generation, Origin};
 pub use read::{LogContents, read as read_log_contents};
 pub use restore::RestoredQuorum;
 

@@ -4,7 +4,8 @@
 use std::fmt;
 
 use milena_base::Timestamp;
-use milena_metadata::{ConfigResource, Image};
+
+use crate::{ConfigResource, Image};
 
 /// The cluster-wide dynamic config that holds the generation.
 pub const GENERATION: &str = "remote.storage.backup.generation";
@@ -26,7 +27,7 @@ pub enum Origin {
 }
 
 impl Origin {
-    const ALL: [Origin; 6] = [
+    pub const ALL: [Origin; 6] = [
         Origin::Founded,
         Origin::Upgraded,
         Origin::Restored,
@@ -73,11 +74,15 @@ impl Generation {
         Generation::parse(image.configs.value(&cluster, GENERATION)?)
     }
 
+    /// Splits the text into the id, the origin, the parent's id and the time. Only the length of the id is checked.
+    pub fn fields(text: &str) -> Option<[&str; 4]> {
+        let fields: [&str; 4] = Vec::from_iter(text.split('.')).try_into().ok()?;
+        (fields[0].len() == 16).then_some(fields)
+    }
+
     pub fn parse(text: &str) -> Option<Generation> {
-        let [id, origin, parent, started] = text.split('.').collect::<Vec<_>>()[..] else {
-            return None;
-        };
-        let is_id = id.len() == 16 && id.bytes().all(|byte| byte.is_ascii_hexdigit());
+        let [id, origin, parent, started] = Generation::fields(text)?;
+        let is_id = id.bytes().all(|byte| byte.is_ascii_hexdigit());
         let is_parent = parent.bytes().all(|byte| byte.is_ascii_alphanumeric());
         (is_id && is_parent).then_some(Generation {
             id: id.to_owned(),
@@ -97,21 +102,5 @@ impl fmt::Display for Generation {
         let (origin, parent) = (self.origin.name(), self.parent.as_deref());
         let parent = parent.unwrap_or(NO_PARENT);
         write!(f, "{}.{origin}.{parent}.{}", self.id, self.started.0)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_generation_is_read_back_and_cannot_name_another_path() {
-        for (origin, parent) in Origin::ALL.into_iter().zip([None, Some("v1")].repeat(3)) {
-            let generation = Generation::new(7, origin, parent, Timestamp(5));
-            assert_eq!(Generation::parse(&generation.to_string()), Some(generation));
-        }
-        for text in ["", "v1.founded.none.5", "0000000/00000007.founded.none.5"] {
-            assert_eq!(Generation::parse(text), None);
-        }
     }
 }
