@@ -317,12 +317,4 @@ impl Net {
             .filter(|(_, c)| c.from == host || c.server == host);
         touching.map(|(id, _)| *id).collect()
     }
-
-    /// Drops all data in transit on a connection. Later data is still delivered.
-    pub fn drop_held(&mut self, id: ConnId) {
-        if let Some(conn) = self.conns.get_mut(&id) {
-            conn.up.held.clear();
-            conn.down.held.clear();
-        }
-    }
 }

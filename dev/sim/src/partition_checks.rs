@@ -404,10 +404,6 @@ impl PartitionChecks {
         self.locations.get(&value).copied()
     }
 
-    pub fn committed_records(&self) -> usize {
-        self.locations.len()
-    }
-
     /// \[13\]: after convergence all replicas are byte-identical, as is their derived state. Compacted replicas must
     /// agree on the records that compaction may not remove.
     pub fn check_replicas_equal(&mut self, nodes: &[Node]) -> Check {

@@ -3,6 +3,7 @@
 mod dialect;
 pub mod disabled_tests;
 mod identifiers;
+mod profiles;
 mod ratchet;
 mod source;
 
@@ -95,6 +96,7 @@ fn check(files: &[TextFile]) -> Result<Vec<String>, String> {
         }
     }
     violations.extend(disabled_tests::check(files));
+    violations.extend(profiles::check(&files::read("Cargo.toml")?));
     violations.extend(ratchet::check(files)?);
     violations.extend(documents()?);
     let documents = files.iter().filter(|file| file.path.ends_with(".md"));

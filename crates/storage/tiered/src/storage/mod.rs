@@ -377,16 +377,6 @@ impl RemoteStorage {
         BlobWriter::start(self.0.clone(), key).await
     }
 
-    /// Like [`RemoteStorage::write_blob`], for a key that may exist.
-    pub async fn replace_blob(
-        &self,
-        key: &str,
-        proof: &dyn DeletionProof,
-    ) -> Result<BlobWriter, RemoteError> {
-        objects::check_proof(key, proof)?;
-        self.write_blob(key).await
-    }
-
     /// Opens a blob that [`RemoteStorage::write_blob`] has written.
     pub async fn read_blob(&self, key: &str) -> Result<BlobReader, RemoteError> {
         BlobReader::open(self.0.clone(), key).await
