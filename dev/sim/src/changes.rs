@@ -33,7 +33,7 @@ impl World {
         let all = self.partitions().into_iter();
         let transient = all.filter(|(id, ..)| id.topic_id == topic);
         for (id, name, partition) in transient {
-            let leader = usize::try_from(partition.leader - 1).ok();
+            let leader = usize::try_from(partition.leader.0 - 1).ok();
             let live = leader.and_then(|leader| self.nodes[leader].live.as_ref());
             let Some(hosted) = live.and_then(|live| live.broker.partitions.hosted(id)) else {
                 continue;
@@ -42,7 +42,7 @@ impl World {
             self.partition_checks.trim(id.topic_id, offset);
             let name = TopicPartition::new(name.as_str(), id.partition);
             self.request_admin_op(AdminOp::DeleteRecords(
-                partition.leader as usize - 1,
+                partition.leader.0 as usize - 1,
                 name,
                 offset,
             ));

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use milena_base::TopicIdPartition;
+use milena_base::{BrokerId, TopicIdPartition};
 use milena_metadata::{Image, Partition};
 
 use crate::partition_checks::{Check, violation};
@@ -20,8 +20,8 @@ pub type PendingElections = BTreeMap<(TopicIdPartition, i32), Time>;
 /// Whether the controller has no reason to wait without a limit: no replica is eligible, all brokers are active, and
 /// the last leader's log is online.
 fn is_ready_for_election(image: &Image, partition: &Partition) -> bool {
-    let active = |id: i32| image.cluster.broker(id).filter(|b| b.is_active());
-    let is_online = |id: i32| {
+    let active = |id: BrokerId| image.cluster.broker(id).filter(|b| b.is_active());
+    let is_online = |id: BrokerId| {
         let replica = active(id).zip(partition.directory(id));
         replica.is_some_and(|(broker, directory)| broker.has_online_dir(directory))
     };

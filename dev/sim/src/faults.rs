@@ -97,16 +97,13 @@ impl World {
             }
             Target::LeaderOf(topic) => self.resolve_target(Target::Leader(first_of(topic)?)),
             Target::FollowerOf(topic) => self.resolve_target(Target::Follower(first_of(topic)?)),
-            Target::Leader(number) => usize::try_from(chosen(number)?.leader - 1).ok(),
+            Target::Leader(number) => usize::try_from(chosen(number)?.leader.0 - 1).ok(),
             Target::Follower(number) => {
                 let partition = chosen(number)?;
-                let others = partition
-                    .replicas
-                    .iter()
-                    .filter(|r| **r != partition.leader);
-                let others: Vec<i32> = others.copied().collect();
+                let mut others = partition.replicas.clone();
+                others.retain(|id| *id != partition.leader);
                 let selector = number as usize / 7 % others.len().max(1);
-                others.get(selector).map(|id| *id as usize - 1)
+                others.get(selector).map(|id| id.0 as usize - 1)
             }
         }
     }
@@ -425,7 +422,7 @@ impl World {
         };
         let (id, directory) = (self.nodes[node].id(), self.nodes[node].directory);
         let voters = leader.quorum().raft().voters();
-        let admin_op = if voters.iter().any(|voter| voter.key.id.0 == id) {
+        let admin_op = if voters.iter().any(|voter| voter.key.id == id) {
             AdminOp::RemoveVoter(id, directory)
         } else {
             AdminOp::AddVoter(id, directory)

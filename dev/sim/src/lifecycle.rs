@@ -359,7 +359,7 @@ impl Node {
             ports: listeners.map(|l| l.endpoint.port).collect(),
             host: self.name(),
             cores: 1,
-            random_seed: [self.id() as u8; 32],
+            random_seed: [self.id().0 as u8; 32],
             kerberos: Arc::new(NoKerberos),
             remote_storage: bucket.map(|client| client.storage.clone()),
         }

@@ -100,10 +100,7 @@ impl World {
     /// Sends a request from one node to another.
     pub fn call(&mut self, node: usize, call: PeerCall) {
         let now = self.nodes[node].clock(self.now);
-        let (id, incarnation) = (
-            BrokerId(self.nodes[node].id()),
-            self.nodes[node].incarnation,
-        );
+        let (id, incarnation) = (self.nodes[node].id(), self.nodes[node].incarnation);
         let live = self.nodes[node].live.as_mut().expect("it called");
         let Some((host, port)) = live.broker.view.resolve_peer(&call.to) else {
             let action = call.complete(Err(CallError::Unknown)).into_action();

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use milena_base::{Instant, Now, Timestamp, Uuid};
+use milena_base::{BrokerId, Instant, Now, Timestamp, Uuid};
 use milena_broker::Broker;
 use milena_broker::mailbox::{
     Action, CleanerEvent, HasShards, Mailbox, MovesEvent, Outbox, Quorum, Router, Sharded,
@@ -412,8 +412,8 @@ pub struct Node {
 }
 
 impl Node {
-    pub fn id(&self) -> i32 {
-        self.index as i32 + 1
+    pub fn id(&self) -> BrokerId {
+        BrokerId(self.index as i32 + 1)
     }
 
     pub fn name(&self) -> String {

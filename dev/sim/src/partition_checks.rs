@@ -621,11 +621,7 @@ fn check_isr_has_records(
     high_watermark: Offset,
 ) -> Check {
     let name = &hosted.partition.name;
-    let in_sync = |node: &&Node| {
-        hosted
-            .partition
-            .is_in_sync(milena_base::BrokerId(node.id()))
-    };
+    let in_sync = |node: &&Node| hosted.partition.is_in_sync(node.id());
     let members: Vec<&Node> = nodes.iter().filter(in_sync).collect();
     if members.len() < MIN_IN_SYNC {
         return violation(

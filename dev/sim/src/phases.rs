@@ -158,7 +158,7 @@ impl World {
             }
         }
         for (_, name, partition) in self.partitions() {
-            if partition.isr.len() != partition.replicas.len() || partition.leader < 0 {
+            if partition.isr.len() != partition.replicas.len() || partition.leader.0 < 0 {
                 return Some(format!(
                     "{name} has in sync {:?} of {:?}",
                     partition.isr, partition.replicas
@@ -175,7 +175,7 @@ impl World {
     fn misplaced(&self) -> Option<String> {
         for (id, name, partition) in self.partitions() {
             for (replica, assigned_dir) in partition.replicas.iter().zip(&partition.directories) {
-                let node = &self.nodes[*replica as usize - 1];
+                let node = &self.nodes[replica.0 as usize - 1];
                 let live = node.live.as_ref()?;
                 let actual_dir = live.broker.partitions.hosted(id).map(|hosted| hosted.dir());
                 let actual_dir = actual_dir.map(|dir| live.broker.partitions.dirs.get(dir).id);

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use milena_base::{BrokerId, Offset, TopicIdPartition};
+use milena_base::{Offset, TopicIdPartition};
 use milena_broker::storage::Hosted;
 use milena_records::batches;
 
@@ -39,7 +39,7 @@ impl PowerChecks {
 fn check_in_sync_replicas(hosted: &Hosted, nodes: &[Node]) -> Check {
     let partition = &hosted.partition;
     let (name, high_watermark) = (&partition.name, partition.high_watermark());
-    let is_in_sync = |node: &&Node| partition.is_in_sync(BrokerId(node.id()));
+    let is_in_sync = |node: &&Node| partition.is_in_sync(node.id());
     for node in nodes.iter().filter(is_in_sync) {
         let end = log_end_after_power_cut(node, &name.to_string());
         if end < high_watermark {

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use milena_base::{Digest, Offset};
+use milena_base::{BrokerId, Digest, Offset};
 use milena_metadata::Image;
 use milena_raft::{Raft, VoterSet, walk};
 
@@ -211,7 +211,7 @@ impl QuorumChecks {
         upto: Offset,
     ) -> Check {
         let voters = raft.voters();
-        let is_voter = |n: &&Node| voters.iter().any(|v| v.key.id.0 == n.id());
+        let is_voter = |n: &&Node| voters.iter().any(|v| v.key.id == n.id());
         let holds = |n: &&Node| {
             self.end_offsets
                 .get(&n.index)
@@ -266,7 +266,7 @@ impl QuorumChecks {
         let Some((voters, _, end)) = self.leader_since.get(&node.index) else {
             return Ok(());
         };
-        let is_voter = voters.iter().any(|voter| voter.key.id.0 == node.id());
+        let is_voter = voters.iter().any(|voter| voter.key.id == node.id());
         if is_voter || high_watermark < *end {
             Ok(())
         } else {
@@ -286,7 +286,7 @@ impl QuorumChecks {
             .get(&node.index)
             .map_or(now, |(_, at, _)| *at);
         let cutoff = now.saturating_sub(FETCH_TIMEOUT * 3 / 2 + NOTICES_WITHIN);
-        let is_voter = |n: &&Node| voters.iter().any(|v| v.key.id.0 == n.id());
+        let is_voter = |n: &&Node| voters.iter().any(|v| v.key.id == n.id());
         let recent = |n: &&Node| {
             let last_seen_at = self.last_seen.get(&(node.index, n.index)).copied();
             n.index == node.index || last_seen_at.unwrap_or(0).max(since) >= cutoff
@@ -315,7 +315,7 @@ impl QuorumChecks {
 
 /// [15]: a fenced broker is not in sync, except for the last one, which may come back.
 fn check_isr_is_unfenced(image: &Image) -> Check {
-    let is_fenced = |id: &i32| image.cluster.broker(*id).is_none_or(|broker| broker.fenced);
+    let is_fenced = |id: &BrokerId| image.cluster.broker(*id).is_none_or(|broker| broker.fenced);
     for topic in image.topics.iter() {
         for (number, partition) in &topic.partitions {
             if partition.isr.len() > 1 && partition.isr.iter().any(is_fenced) {

@@ -32,7 +32,7 @@ impl World {
         let known = self.partition_checks.partitions.iter();
         let bytes = known.map(|(id, known)| (*id, known.exposed as u64 * RECORD_BYTES));
         self.scaling.bytes = bytes.collect();
-        let id = BrokerId(self.nodes[node].id());
+        let id = self.nodes[node].id();
         let request = self.scaling.request.get_or_insert_default();
         request.rebalance = scale != Scale::Drain;
         match scale {
@@ -74,7 +74,7 @@ impl World {
                 let id = TopicIdPartition::new(topic_id, step.partition);
                 self.partition_checks.move_away(removed.0 as usize - 1, id);
             }
-            let replicas = step.to.iter().map(|id| id.0).collect();
+            let replicas = step.to.clone();
             self.request_admin_op(AdminOp::Reassign(
                 step.topic.clone(),
                 step.partition,
@@ -89,7 +89,7 @@ impl World {
     fn planned(&self, image: &Image) -> Option<Result<Plan, PlanError>> {
         let request = self.scaling.request.as_ref()?;
         let brokers = image.cluster.brokers.values().map(|broker| Broker {
-            id: BrokerId(broker.id),
+            id: broker.id,
             rack: None,
             state: if broker.is_active() {
                 BrokerState::Available
@@ -115,9 +115,9 @@ impl World {
                     .get(&TopicIdPartition::new(topic.id, *index));
                 Partition {
                     index: *index,
-                    replicas: target.map(|id| BrokerId(*id)).collect(),
-                    leader: partition.has_leader().then_some(BrokerId(partition.leader)),
-                    lagging: lagging.map(|id| BrokerId(*id)).collect(),
+                    replicas: target.copied().collect(),
+                    leader: partition.has_leader().then_some(partition.leader),
+                    lagging: lagging.copied().collect(),
                     bytes: bytes.copied().unwrap_or(0),
                     is_reassigning: partition.is_reassigning(),
                 }
@@ -159,7 +159,7 @@ impl World {
         };
         let partitions = self.partitions();
         for (id, name, partition) in &partitions {
-            let replicas: BTreeSet<i32> = partition.replicas.iter().copied().collect();
+            let replicas: BTreeSet<BrokerId> = partition.replicas.iter().copied().collect();
             if replicas.len() != REPLICATION_FACTOR {
                 return violation(
                     "scaling-completes",
@@ -177,7 +177,7 @@ impl World {
                 .live
                 .as_ref()
                 .map_or(0, |live| live.broker.partitions.all_open().len());
-            let is_expected = if request.drain.contains(&BrokerId(node.id())) {
+            let is_expected = if request.drain.contains(&node.id()) {
                 hosted == 0
             } else {
                 !request.rebalance || (hosted * used).abs_diff(total) <= used

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use milena_base::{Instant, Now, Offset, TopicIdPartition};
+use milena_base::{BrokerId, Instant, Now, Offset, TopicIdPartition};
 use milena_broker::storage::IoWatchdog;
 use milena_metadata::{Demotions, Partition};
 
@@ -175,7 +175,7 @@ impl World {
     }
 
     fn commits(&mut self, id: TopicIdPartition, partition: &Partition) -> bool {
-        let leader = usize::try_from(partition.leader - 1).ok();
+        let leader = usize::try_from(partition.leader.0 - 1).ok();
         let live = leader.and_then(|node| self.nodes[node].live.as_ref());
         let (Some(hosted), Some(patient)) = (
             live.and_then(|it| it.broker.partitions.hosted(id)),
@@ -195,8 +195,8 @@ impl World {
     }
 
     /// Whether a broker still accepts records for a partition.
-    fn keeps_clients(&self, broker: i32, id: TopicIdPartition) -> bool {
-        self.nodes[broker as usize - 1]
+    fn keeps_clients(&self, broker: BrokerId, id: TopicIdPartition) -> bool {
+        self.nodes[broker.0 as usize - 1]
             .live
             .as_ref()
             .is_some_and(|live| {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use milena_base::{Offset, TopicIdPartition};
+use milena_base::{BrokerId, Offset, TopicIdPartition};
 use milena_broker::storage::Hosted;
 use milena_metadata::Partition;
 
@@ -18,7 +18,7 @@ pub struct Triggers {
     waiting: Vec<(Trigger, usize)>,
     /// The partitions at the last check.
     partitions: BTreeMap<TopicIdPartition, Arc<Partition>>,
-    unfenced: BTreeSet<i32>,
+    unfenced: BTreeSet<BrokerId>,
     /// Each node's log end offsets at the last check.
     end_offsets: BTreeMap<(usize, TopicIdPartition), Offset>,
     /// The partition of the first trigger. Later triggers must occur on the same one.
@@ -174,8 +174,8 @@ impl World {
     }
 
     /// A broker's log end offset for a partition, or `None` if it has no log.
-    fn log_end(&self, broker: i32, id: TopicIdPartition) -> Option<Offset> {
-        let node = self.nodes.get(usize::try_from(broker - 1).ok()?)?;
+    fn log_end(&self, broker: BrokerId, id: TopicIdPartition) -> Option<Offset> {
+        let node = self.nodes.get(usize::try_from(broker.0 - 1).ok()?)?;
         let hosted = node.live.as_ref()?.broker.partitions.hosted(id)?;
         Some(hosted.partition.offsets().log_end)
     }
@@ -192,7 +192,7 @@ impl World {
             let before = self.triggers.partitions.insert(at, partition.clone());
             let Some(before) = before else { continue };
             let leader = partition.leader;
-            if leader != before.leader && leader > 0 {
+            if leader != before.leader && leader.0 > 0 {
                 occurred.push((Trigger::Elected, Some(at)));
             }
             let end = |id| self.log_end(id, at);
@@ -205,7 +205,7 @@ impl World {
         let brokers = image
             .iter()
             .flat_map(|image| image.cluster.brokers.values());
-        let unfenced: BTreeSet<i32> = brokers.filter(|b| !b.fenced).map(|b| b.id).collect();
+        let unfenced: BTreeSet<BrokerId> = brokers.filter(|b| !b.fenced).map(|b| b.id).collect();
         if unfenced
             .difference(&self.triggers.unfenced)
             .next()

@@ -18,7 +18,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use milena_base::{Epoch, Offset, Prng, Timestamp, TopicIdPartition, Uuid};
+use milena_base::{BrokerId, Epoch, Offset, Prng, Timestamp, TopicIdPartition, Uuid};
 use milena_metadata::Image;
 use milena_node_dirs::recovery::Generation;
 use milena_tiered::RemoteStorage;
@@ -189,12 +189,12 @@ impl Layout {
     }
 
     /// The keys of a broker sort by their numbers.
-    pub fn heartbeat(&self, broker: i32, number: u64) -> String {
+    pub fn heartbeat(&self, broker: BrokerId, number: u64) -> String {
         format!("{}{broker}-{number:010}", self.heartbeats_dir())
     }
 
     /// The broker and the number.
-    pub fn parse_heartbeat(&self, key: &str) -> Option<(i32, Option<u64>)> {
+    pub fn parse_heartbeat(&self, key: &str) -> Option<(BrokerId, Option<u64>)> {
         let name = key.strip_prefix(&self.heartbeats_dir())?;
         match name.split_once('-') {
             None => Some((name.parse().ok()?, None)),
@@ -276,7 +276,7 @@ impl Layout {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Component {
     Metadata,
-    Broker(i32),
+    Broker(BrokerId),
 }
 
 impl Component {
@@ -292,7 +292,7 @@ impl Component {
 /// One broker's part of a backup. Its positions are written last.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Part {
-    pub broker: i32,
+    pub broker: BrokerId,
     pub time: Timestamp,
     pub is_complete: bool,
 }

@@ -1,6 +1,6 @@
 //! AlterPartition: a leader changes the ISR of its partitions. v3: the ISR has broker epochs (KIP-903).
 
-use milena_base::{ApiError, ErrorCode, Plant, TopicIdPartition, Uuid, planted, reached};
+use milena_base::{ApiError, BrokerId, ErrorCode, Plant, TopicIdPartition, Uuid, planted, reached};
 use milena_metadata::{LeaderRecoveryState, NO_LEADER_CHANGE, Partition};
 use milena_protocol::alter_partition_request::{BrokerState, PartitionData as RequestPartition};
 use milena_protocol::alter_partition_response::{PartitionData, TopicData};
@@ -19,7 +19,8 @@ impl Controller {
         if request.topics.is_empty() {
             return Ok(Decision::response(AlterPartitionResponse::default()));
         }
-        self.check_broker_epoch(request.broker_id, request.broker_epoch)?;
+        let broker = BrokerId(request.broker_id);
+        self.check_broker_epoch(broker, request.broker_epoch)?;
         let mut records = RecordList::default();
         let mut topics = Vec::new();
         for topic in &request.topics {
@@ -27,7 +28,7 @@ impl Controller {
             for requested in &topic.partitions {
                 let isr = new_isr(requested, ctx.version);
                 let id = topic.topic_id;
-                let result = self.alter_isr(request.broker_id, id, requested, &isr, &mut records);
+                let result = self.alter_isr(broker, id, requested, &isr, &mut records);
                 partitions.push(result.unwrap_or_else(|code| PartitionData {
                     partition_index: requested.partition_index,
                     error_code: code.code(),
@@ -48,7 +49,7 @@ impl Controller {
 
     fn alter_isr(
         &self,
-        broker: i32,
+        broker: BrokerId,
         topic_id: Uuid,
         requested: &RequestPartition,
         isr: &[BrokerState],
@@ -60,7 +61,7 @@ impl Controller {
         let partition = self.state.partition(key);
         let partition = partition.ok_or(ErrorCode::UnknownTopicOrPartition)?;
         let recovery = self.check_alter(broker, partition, requested, isr)?;
-        let ids: Vec<i32> = isr.iter().map(|state| state.broker_id).collect();
+        let ids: Vec<BrokerId> = isr.iter().map(|state| BrokerId(state.broker_id)).collect();
         if self.adds_demoted(key, partition, &ids) {
             reached("a demoted broker is kept out of the ISR");
             return Err(ErrorCode::IneligibleReplica);
@@ -79,7 +80,7 @@ impl Controller {
         let after = partition
             .merge(&record)
             .expect("a change that was decided for this partition fits it");
-        let new_leader = record.leader != broker && record.leader != NO_LEADER_CHANGE;
+        let new_leader = record.leader != broker.0 && record.leader != NO_LEADER_CHANGE;
         records.push(record, version);
         if new_leader {
             return Err(ErrorCode::NewLeaderElected);
@@ -91,7 +92,7 @@ impl Controller {
     /// controller.
     fn check_alter(
         &self,
-        broker: i32,
+        broker: BrokerId,
         partition: &Partition,
         requested: &RequestPartition,
         isr: &[BrokerState],
@@ -111,7 +112,7 @@ impl Controller {
         if requested.partition_epoch < partition.partition_epoch {
             return Err(ErrorCode::InvalidUpdateVersion);
         }
-        let ids: Vec<i32> = isr.iter().map(|state| state.broker_id).collect();
+        let ids: Vec<BrokerId> = isr.iter().map(|state| BrokerId(state.broker_id)).collect();
         if !is_isr_of(&partition.replicas, &ids) || !ids.contains(&partition.leader) {
             return Err(ErrorCode::InvalidRequest);
         }
@@ -132,7 +133,7 @@ impl Controller {
 
     /// A broker can join the ISR only if it is active, and still in the broker epoch of its last fetch.
     fn is_eligible(&self, state: &BrokerState) -> bool {
-        let broker = self.state.broker(state.broker_id);
+        let broker = self.state.broker(BrokerId(state.broker_id));
         broker.is_some_and(|b| {
             (b.is_active() || planted(Plant::Kip841))
                 && (state.broker_epoch == -1 || state.broker_epoch == b.epoch)
@@ -151,20 +152,20 @@ fn new_isr(requested: &RequestPartition, version: i16) -> Vec<BrokerState> {
     requested.new_isr.iter().map(state).collect()
 }
 
-fn is_isr_of(replicas: &[i32], isr: &[i32]) -> bool {
+fn is_isr_of(replicas: &[BrokerId], isr: &[BrokerId]) -> bool {
     let mut sorted = isr.to_vec();
     sorted.sort_unstable();
     let distinct = sorted.windows(2).all(|pair| pair[0] != pair[1]);
-    distinct && sorted.iter().all(|r| *r >= 0 && replicas.contains(r))
+    distinct && sorted.iter().all(|r| r.0 >= 0 && replicas.contains(r))
 }
 
 fn partition_response(partition_index: i32, partition: &Partition) -> PartitionData {
     PartitionData {
         partition_index,
         error_code: ErrorCode::None.code(),
-        leader_id: partition.leader,
+        leader_id: partition.leader.0,
         leader_epoch: partition.leader_epoch,
-        isr: partition.isr.clone(),
+        isr: BrokerId::to_wire(&partition.isr),
         leader_recovery_state: partition.leader_recovery_state.value(),
         partition_epoch: partition.partition_epoch,
     }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use milena_base::{ApiError, ErrorCode, Instant, Plant, planted, reached};
+use milena_base::{ApiError, BrokerId, ErrorCode, Instant, Plant, planted, reached};
 use milena_metadata::{Broker, KRAFT_VERSION, METADATA_VERSION, VersionRange};
 use milena_protocol::broker_registration_request::Listener;
 use milena_protocol::register_broker_record::{BrokerEndpoint, BrokerFeature};
@@ -29,13 +29,8 @@ impl Controller {
         now: Instant,
     ) -> Result<Decision, ApiError> {
         self.check_registration(request, ctx, now)?;
-        let existing = self
-            .state
-            .image
-            .cluster
-            .brokers
-            .get(&request.broker_id)
-            .cloned();
+        let id = BrokerId(request.broker_id);
+        let existing = self.state.image.cluster.brokers.get(&id).cloned();
         let same = existing
             .clone()
             .filter(|b| b.incarnation == request.incarnation_id);
@@ -54,7 +49,7 @@ impl Controller {
                     && request.previous_broker_epoch == 0
                     && self.state.image.configs.is_migration_unfinished();
             let clean = epoch_matches || planted(Plant::Kip966);
-            let in_sync = !self.state.index.in_isr(request.broker_id).is_empty();
+            let in_sync = !self.state.index.in_isr(id).is_empty();
             self.log_comparison.on_registration(
                 request,
                 existing.as_deref(),
@@ -62,9 +57,9 @@ impl Controller {
                 in_sync,
             );
             if !clean {
-                self.mark_isrs_in_doubt(request.broker_id);
+                self.mark_isrs_in_doubt(id);
             }
-            self.clean_up_after(request.broker_id, clean, &mut records);
+            self.clean_up_after(id, clean, &mut records);
             record.broker_epoch = self.state.next_offset.0;
         }
         let response = BrokerRegistrationResponse {
@@ -89,7 +84,7 @@ impl Controller {
             );
             return Err(ApiError::new(ErrorCode::InconsistentClusterId, text));
         }
-        if let Some(existing) = self.state.broker(request.broker_id) {
+        if let Some(existing) = self.state.broker(BrokerId(request.broker_id)) {
             let alive = !replaces_exited_process(existing, request, ctx)
                 && self
                     .heartbeats
@@ -126,7 +121,7 @@ impl Controller {
         }
         for directory in &request.log_dirs {
             let owner = self.state.index.directory_owner(*directory);
-            if let Some(owner) = owner.filter(|owner| *owner != request.broker_id) {
+            if let Some(owner) = owner.filter(|owner| owner.0 != request.broker_id) {
                 return invalid(&format!(
                     "Broker {owner} is already registered with directory {directory}"
                 ));
@@ -207,7 +202,7 @@ impl Controller {
 
     /// Removes a broker from its partitions when its next process registers. With ELR, a process that did not stop
     /// cleanly may have lost records that it had not flushed.
-    fn clean_up_after(&self, broker: i32, clean: bool, records: &mut RecordList) {
+    fn clean_up_after(&self, broker: BrokerId, clean: bool, records: &mut RecordList) {
         let index = &self.state.index;
         if self.state.image.features.elr_enabled() && !clean {
             let event = BrokerEvent {
@@ -223,7 +218,7 @@ impl Controller {
 
     /// Records the partitions whose last in-sync replica may have lost records. Without ELR, that replica stays in the
     /// ISR.
-    fn mark_isrs_in_doubt(&mut self, broker: i32) {
+    fn mark_isrs_in_doubt(&mut self, broker: BrokerId) {
         if self.state.image.features.elr_enabled() || planted(Plant::LessMayLead) {
             return;
         }
@@ -235,7 +230,7 @@ impl Controller {
         }
     }
 
-    pub(crate) fn check_broker_epoch(&self, broker: i32, epoch: i64) -> Result<(), ApiError> {
+    pub(crate) fn check_broker_epoch(&self, broker: BrokerId, epoch: i64) -> Result<(), ApiError> {
         let stale = |text| Err(ApiError::new(ErrorCode::StaleBrokerEpoch, text));
         match self.state.broker(broker).map(|b| b.epoch) {
             None => stale(format!(
@@ -253,7 +248,7 @@ impl Controller {
         request: &BrokerHeartbeatRequest,
         now: Instant,
     ) -> Result<Decision, ApiError> {
-        let (broker, epoch) = (request.broker_id, request.broker_epoch);
+        let (broker, epoch) = (BrokerId(request.broker_id), request.broker_epoch);
         self.heartbeats.contact(broker, epoch, now);
         self.check_broker_epoch(broker, epoch)?;
         let registered_at = self
@@ -304,7 +299,13 @@ impl Controller {
         Ok(Decision::records(records).with_response(response))
     }
 
-    fn move_broker(&self, broker: i32, epoch: i64, next: BrokerState, records: &mut RecordList) {
+    fn move_broker(
+        &self,
+        broker: BrokerId,
+        epoch: i64,
+        next: BrokerState,
+        records: &mut RecordList,
+    ) {
         match next {
             BrokerState::Fenced | BrokerState::ShutdownNow => {
                 self.fence_broker(broker, epoch, records);
@@ -332,7 +333,7 @@ impl Controller {
         }
     }
 
-    fn fence_broker(&self, broker: i32, epoch: i64, records: &mut RecordList) {
+    fn fence_broker(&self, broker: BrokerId, epoch: i64, records: &mut RecordList) {
         let partitions = self.state.index.in_isr(broker);
         self.update_leaders(removed(broker), partitions, records);
         let mut change = registration_change(broker, epoch);
@@ -360,7 +361,7 @@ impl Controller {
         &self,
         request: &UnregisterBrokerRequest,
     ) -> Result<Decision, ApiError> {
-        let id = request.broker_id;
+        let id = BrokerId(request.broker_id);
         let Some(broker) = self.state.broker(id) else {
             let text = format!("Broker ID {id} is not currently registered");
             return Err(ApiError::new(ErrorCode::BrokerIdNotRegistered, text));
@@ -369,7 +370,7 @@ impl Controller {
         self.update_leaders(removed(id), self.state.index.in_isr(id), &mut records);
         self.update_leaders(removed(id), self.state.index.in_elr(id), &mut records);
         let record = UnregisterBrokerRecord {
-            broker_id: id,
+            broker_id: id.0,
             broker_epoch: broker.epoch,
         };
         records.push(record, 0);
@@ -377,16 +378,16 @@ impl Controller {
     }
 }
 
-pub(crate) fn removed(broker: i32) -> BrokerEvent {
+pub(crate) fn removed(broker: BrokerId) -> BrokerEvent {
     BrokerEvent {
         removed: Some(broker),
         ..BrokerEvent::default()
     }
 }
 
-pub(crate) fn registration_change(broker: i32, epoch: i64) -> BrokerRegistrationChangeRecord {
+pub(crate) fn registration_change(broker: BrokerId, epoch: i64) -> BrokerRegistrationChangeRecord {
     BrokerRegistrationChangeRecord {
-        broker_id: broker,
+        broker_id: broker.0,
         broker_epoch: epoch,
         ..BrokerRegistrationChangeRecord::default()
     }

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use milena_base::{ApiError, ErrorCode};
+use milena_base::{ApiError, BrokerId, ErrorCode};
 use milena_config::alter::{self, AlterOp, ConfigChanges, ResourceType};
 use milena_config::keys;
 use milena_metadata::{ConfigResource, DEMOTED_BROKERS, DEMOTION_STATE};
@@ -237,7 +237,7 @@ impl Controller {
                 Err(ApiError::new(ErrorCode::UnknownTopicOrPartition, text))
             }
             ConfigResource::BROKER if !name.is_empty() => {
-                let id = name.parse().unwrap_or(-1);
+                let id = name.parse().unwrap_or(BrokerId::NONE);
                 let cluster = &self.state.image.cluster;
                 let known = cluster.broker(id).is_some()
                     || self.voters.contains(&id)

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use milena_base::{ApiError, ErrorCode, Instant, Now, Offset, Prng};
+use milena_base::{ApiError, BrokerId, ErrorCode, Instant, Now, Offset, Prng};
 use milena_config::{ExtensionKey, Layers, NodeConfig, keys};
 use milena_metadata::{ConfigResource, Image, ReplayError, VersionedRecord};
 use milena_protocol::MetadataRecord;
@@ -36,12 +36,12 @@ pub struct Options {
 /// a decision, replays them here, and sends the response once they are committed.
 #[derive(Debug)]
 pub struct Controller {
-    pub(crate) node_id: i32,
+    pub(crate) node_id: BrokerId,
     pub(crate) cluster_id: String,
     /// Ids of the static voters; empty in a dynamic quorum.
-    pub(crate) voters: Vec<i32>,
+    pub(crate) voters: Vec<BrokerId>,
     /// Ids of the latest voter set, committed or not.
-    pub(crate) latest_voters: Vec<i32>,
+    pub(crate) latest_voters: Vec<BrokerId>,
     pub(crate) bootstrap: Vec<VersionedRecord>,
     /// The configuration of this node with the dynamic values from the metadata.
     pub(crate) layers: Layers,
@@ -60,11 +60,11 @@ pub struct Controller {
     allowance: Option<Allowance>,
     pub(crate) has_followers: bool,
     /// The broker whose last heartbeat began its controlled shutdown, until the end of the batch is known.
-    pub(crate) stopping_broker: Option<i32>,
+    pub(crate) stopping_broker: Option<BrokerId>,
     pub(crate) timers: Timers,
     epoch: Option<i32>,
     /// The known active controller, while this node is a standby.
-    leader: Option<i32>,
+    leader: Option<BrokerId>,
 }
 
 impl Controller {
@@ -73,9 +73,9 @@ impl Controller {
         let image = Image::default();
         let config = options.config;
         let mut controller = Controller {
-            node_id: config.node_id().0,
+            node_id: config.node_id(),
             cluster_id: options.cluster_id,
-            voters: config.voters().iter().map(|voter| voter.id.0).collect(),
+            voters: config.voters().iter().map(|voter| voter.id).collect(),
             latest_voters: Vec::new(),
             bootstrap: options.bootstrap,
             heartbeats: Heartbeats::new(Duration::ZERO, &image, Instant::ZERO),
@@ -156,7 +156,7 @@ impl Controller {
 
     /// Becomes a standby. `leader` is the new leader, if known. The state is discarded, because some records may never
     /// be committed. The next election starts from the committed image.
-    pub fn on_resigned(&mut self, leader: Option<i32>) {
+    pub fn on_resigned(&mut self, leader: Option<BrokerId>) {
         self.epoch = None;
         self.leader = leader;
         self.timers = Timers::default();
@@ -170,7 +170,7 @@ impl Controller {
     }
 
     /// Sets the ids of the quorum's latest voter set. The owner calls this before UnregisterController.
-    pub fn set_latest_voters(&mut self, ids: Vec<i32>) {
+    pub fn set_latest_voters(&mut self, ids: Vec<BrokerId>) {
         self.latest_voters = ids;
     }
 
@@ -290,14 +290,14 @@ impl Controller {
         self.tokens.replay(record);
         match record {
             R::RegisterBroker(r) => {
-                self.heartbeats.remove(r.broker_id);
-                self.heartbeats.register(r.broker_id, r.fenced);
+                self.heartbeats.remove(BrokerId(r.broker_id));
+                self.heartbeats.register(BrokerId(r.broker_id), r.fenced);
             }
-            R::UnregisterBroker(r) => self.heartbeats.remove(r.broker_id),
+            R::UnregisterBroker(r) => self.heartbeats.remove(BrokerId(r.broker_id)),
             R::BrokerRegistrationChange(r) => {
-                let broker = self.state.broker(r.broker_id);
+                let broker = self.state.broker(BrokerId(r.broker_id));
                 let fenced = broker.is_some_and(|b| b.fenced);
-                self.heartbeats.register(r.broker_id, fenced);
+                self.heartbeats.register(BrokerId(r.broker_id), fenced);
             }
             // Milena's keys of topics and groups are stored as broker configs. There can be several for each topic, and
             // none is a setting of the controller.

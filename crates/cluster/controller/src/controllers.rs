@@ -1,6 +1,6 @@
 //! Registration and unregistration of controllers (KIP-919).
 
-use milena_base::{ApiError, ErrorCode};
+use milena_base::{ApiError, BrokerId, ErrorCode};
 use milena_protocol::register_controller_record::{ControllerEndpoint, ControllerFeature};
 use milena_protocol::{
     ControllerRegistrationRequest, ControllerRegistrationResponse, RegisterControllerRecord,
@@ -49,7 +49,7 @@ impl Controller {
         &self,
         request: &UnregisterControllerRequest,
     ) -> Result<Decision, ApiError> {
-        let controller_id = request.controller_id;
+        let controller_id = BrokerId(request.controller_id);
         if controller_id == self.node_id {
             let text = "Controller cannot unregister itself while it is active.";
             return Err(ApiError::new(ErrorCode::InvalidRequest, text));
@@ -72,6 +72,7 @@ impl Controller {
             return Err(ApiError::new(ErrorCode::ControllerIdNotRegistered, text));
         }
         let mut records = RecordList::default();
+        let controller_id = request.controller_id;
         records.push(UnregisterControllerRecord { controller_id }, 0);
         let response = UnregisterControllerResponse::default();
         Ok(Decision::records(records).with_response(response).atomic())

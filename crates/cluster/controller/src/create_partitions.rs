@@ -1,6 +1,6 @@
 //! CreatePartitions: adds partitions to a topic.
 
-use milena_base::{ApiError, ErrorCode, TopicIdPartition};
+use milena_base::{ApiError, BrokerId, ErrorCode, TopicIdPartition};
 use milena_metadata::Partition;
 use milena_protocol::create_partitions_request::CreatePartitionsTopic;
 use milena_protocol::create_partitions_response::CreatePartitionsTopicResult;
@@ -129,7 +129,8 @@ impl Controller {
         factor: usize,
     ) -> Result<Vec<Partition>, ApiError> {
         let partition = |(index, replicas): (i32, &[i32])| {
-            self.check_manual_assignment(replicas, Some(factor))?;
+            let replicas = BrokerId::from_wire(replicas);
+            self.check_manual_assignment(&replicas, Some(factor))?;
             self.new_partition(replicas)
                 .ok_or_else(|| all_fenced(index))
         };

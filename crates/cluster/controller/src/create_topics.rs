@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use milena_base::{ApiError, ErrorCode, Uuid};
+use milena_base::{ApiError, BrokerId, ErrorCode, Uuid};
 use milena_config::{alter, keys};
 use milena_metadata::Partition;
 use milena_protocol::create_topics_request::CreatableTopic;
@@ -156,9 +156,10 @@ impl Controller {
                 let prefix = "Found multiple manual partition assignments for partition";
                 return Err(invalid(format!("{prefix} {index}")));
             }
-            self.check_manual_assignment(&assignment.broker_ids, replication_factor)?;
-            replication_factor = Some(assignment.broker_ids.len());
-            let partition = self.new_partition(&assignment.broker_ids);
+            let replicas = BrokerId::from_wire(&assignment.broker_ids);
+            self.check_manual_assignment(&replicas, replication_factor)?;
+            replication_factor = Some(replicas.len());
+            let partition = self.new_partition(replicas);
             partitions.insert(index, partition.ok_or_else(|| all_fenced(index))?);
         }
         if !partitions.keys().copied().eq(0..partitions.len() as i32) {
@@ -195,17 +196,17 @@ impl Controller {
         &mut self,
         count: usize,
         replication_factor: i16,
-    ) -> Result<Vec<Vec<i32>>, String> {
+    ) -> Result<Vec<Vec<BrokerId>>, String> {
         let usable = self.usable_brokers();
         placement::place(&usable, count, replication_factor, &mut self.prng)
     }
 
     pub(crate) fn placed_partitions(
         &self,
-        placed: &[Vec<i32>],
+        placed: &[Vec<BrokerId>],
         replication_factor: i16,
     ) -> Result<Vec<Partition>, ApiError> {
-        let partitions = placed.iter().map(|replicas| self.new_partition(replicas));
+        let partitions = placed.iter().map(|ids| self.new_partition(ids.clone()));
         let partitions: Option<Vec<Partition>> = partitions.collect();
         partitions.ok_or_else(|| {
             let reason = "All brokers are currently fenced or in controlled shutdown.";
@@ -214,16 +215,16 @@ impl Controller {
     }
 
     /// A new partition: all active replicas are in sync, and one of them leads. `None` if no replica is active.
-    pub(crate) fn new_partition(&self, replicas: &[i32]) -> Option<Partition> {
+    pub(crate) fn new_partition(&self, replicas: Vec<BrokerId>) -> Option<Partition> {
         let active = replicas
             .iter()
             .copied()
             .filter(|r| self.state.is_active(*r));
-        let isr: Vec<i32> = active.collect();
+        let isr: Vec<BrokerId> = active.collect();
         let directories = replicas.iter().map(|r| self.state.default_directory(*r));
         let mut partition = Partition {
-            replicas: replicas.to_vec(),
             directories: directories.collect(),
+            replicas,
             isr,
             ..Partition::default()
         };
@@ -251,7 +252,7 @@ impl Controller {
     /// Validates a manual replica assignment.
     pub(crate) fn check_manual_assignment(
         &self,
-        replicas: &[i32],
+        replicas: &[BrokerId],
         replication_factor: Option<usize>,
     ) -> Result<(), ApiError> {
         let check = || {

@@ -18,7 +18,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use milena_base::{Instant, Plant, TopicIdPartition, planted, reached};
+use milena_base::{BrokerId, Instant, Plant, TopicIdPartition, planted, reached};
 use milena_config::{NodeConfig, keys};
 use milena_metadata::{ConfigResource, DEMOTION_STATE, Demotion, Demotions, Partition};
 use milena_protocol::{BrokerHeartbeatRequest, ConfigRecord, MetadataRecord, Str};
@@ -57,12 +57,12 @@ pub(crate) struct DemotionState {
     pub stored: Demotions,
     reports: HealthReports,
     /// The sick broker, and since when it has been.
-    suspect: Option<(i32, Instant)>,
+    suspect: Option<(BrokerId, Instant)>,
     recovery: Recovery,
     /// The count of each broker's last demotion, and when it ended.
-    history: BTreeMap<i32, (u32, Instant)>,
+    history: BTreeMap<BrokerId, (u32, Instant)>,
     /// The brokers whose shutdown needs the demoted one, and until when it is delayed.
-    stopping: BTreeMap<i32, Instant>,
+    stopping: BTreeMap<BrokerId, Instant>,
     should_resign: bool,
 }
 
@@ -131,8 +131,8 @@ impl Controller {
                 }
                 demotions.stored = stored;
             }
-            R::RegisterBroker(r) => demotions.reports.remove(r.broker_id),
-            R::UnregisterBroker(r) => demotions.reports.remove(r.broker_id),
+            R::RegisterBroker(r) => demotions.reports.remove(BrokerId(r.broker_id)),
+            R::UnregisterBroker(r) => demotions.reports.remove(BrokerId(r.broker_id)),
             R::Config(_) | R::Partition(_) | R::PartitionChange(_) => {}
             R::BrokerRegistrationChange(_) => {}
             _ => return,
@@ -156,7 +156,7 @@ impl Controller {
 
     /// Whether a broker has to wait with its controlled shutdown, because the demoted broker must replace it in an ISR
     /// first.
-    pub(crate) fn delays_shutdown(&mut self, broker: i32, now: Instant) -> bool {
+    pub(crate) fn delays_shutdown(&mut self, broker: BrokerId, now: Instant) -> bool {
         let Some(demotion) = self.demotions.stored.enforced() else {
             return false;
         };
@@ -191,7 +191,7 @@ impl Controller {
         &self,
         key: TopicIdPartition,
         partition: &Partition,
-        isr: &[i32],
+        isr: &[BrokerId],
     ) -> bool {
         self.demotions.stored.enforced().is_some_and(|demotion| {
             isr.contains(&demotion.broker)
@@ -361,7 +361,7 @@ impl Controller {
     }
 
     /// The sick broker, if enough other in-sync replicas could lead the partition.
-    fn removable(&self, key: TopicIdPartition, partition: &Partition) -> Option<i32> {
+    fn removable(&self, key: TopicIdPartition, partition: &Partition) -> Option<BrokerId> {
         let demotion = self.demotions.stored.enforced()?;
         let mut isr = partition.isr.clone();
         isr.retain(|id| self.state.is_active(*id) && self.state.has_online_replica(partition, *id));

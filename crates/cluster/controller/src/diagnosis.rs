@@ -12,7 +12,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use milena_base::{Instant, Uuid};
+use milena_base::{BrokerId, Instant, Uuid};
 use milena_metadata::{Broker, Cause, Image};
 use milena_protocol::BrokerHeartbeatRequest;
 use milena_protocol::broker_heartbeat_request::{LogDirHealth, PeerHealth};
@@ -70,9 +70,9 @@ pub fn is_suspicious(peers: &[PeerHealth], dirs: &[LogDirHealth]) -> bool {
 /// A sick broker and the evidence. The fields are those of a `Demotion`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Finding {
-    pub broker: i32,
+    pub broker: BrokerId,
     pub cause: Cause,
-    pub witnesses: Vec<i32>,
+    pub witnesses: Vec<BrokerId>,
     pub directories: Vec<Uuid>,
 }
 
@@ -81,7 +81,7 @@ struct Report {
     broker_epoch: i64,
     metadata_offset: i64,
     received_at: Instant,
-    peers: BTreeMap<i32, PeerHealth>,
+    peers: BTreeMap<BrokerId, PeerHealth>,
     dirs: Vec<LogDirHealth>,
     demotion_delay: Duration,
     min_isr: usize,
@@ -89,32 +89,34 @@ struct Report {
 
 /// The report in each broker's latest heartbeat. Apache Kafka's brokers and older ones send none.
 #[derive(Debug, Default)]
-pub(crate) struct HealthReports(BTreeMap<i32, Option<Report>>);
+pub(crate) struct HealthReports(BTreeMap<BrokerId, Option<Report>>);
 
 impl HealthReports {
     pub fn on_heartbeat(&mut self, request: &BrokerHeartbeatRequest, now: Instant) {
+        let broker = BrokerId(request.broker_id);
         let Some(peers) = &request.peer_health else {
-            self.0.insert(request.broker_id, None);
+            self.0.insert(broker, None);
             return;
         };
+        let by_id = |it: &PeerHealth| (BrokerId(it.broker_id), it.clone());
         let report = Report {
             broker_epoch: request.broker_epoch,
             metadata_offset: request.current_metadata_offset,
             received_at: now,
-            peers: peers.iter().map(|it| (it.broker_id, it.clone())).collect(),
+            peers: peers.iter().map(by_id).collect(),
             dirs: request.log_dir_health.clone(),
             demotion_delay: Duration::from_millis(request.demotion_delay_ms.max(0) as u64),
             min_isr: request.min_insync_replicas.max(0) as usize,
         };
-        self.0.insert(request.broker_id, Some(report));
+        self.0.insert(broker, Some(report));
     }
 
-    pub fn remove(&mut self, broker: i32) {
+    pub fn remove(&mut self, broker: BrokerId) {
         self.0.remove(&broker);
     }
 
     /// Whether this controller has received a heartbeat since the broker registered.
-    pub fn has_heartbeat(&self, broker: i32) -> bool {
+    pub fn has_heartbeat(&self, broker: BrokerId) -> bool {
         self.0.contains_key(&broker)
     }
 
@@ -137,7 +139,7 @@ impl HealthReports {
         age_max: Duration,
         now: Instant,
     ) -> Diagnosis<'a> {
-        let is_valid = |(id, report): &(i32, &Report)| {
+        let is_valid = |(id, report): &(BrokerId, &Report)| {
             let broker = image.cluster.broker(*id);
             broker.is_some_and(|it| it.is_active() && it.epoch == report.broker_epoch)
                 && now.since(report.received_at) <= age_max
@@ -155,7 +157,7 @@ impl HealthReports {
 
 /// The health of the cluster at one moment.
 pub(crate) struct Diagnosis<'a> {
-    reports: BTreeMap<i32, &'a Report>,
+    reports: BTreeMap<BrokerId, &'a Report>,
     heartbeats: &'a HealthReports,
     image: &'a Image,
     now: Instant,
@@ -171,12 +173,12 @@ impl Diagnosis<'_> {
 
     /// Whether a broker reports healthy disks, and at least half of its links are good. The others may lead to another
     /// sick broker. If it has stopped reporting, only its links count.
-    pub fn is_healthy(&self, broker: i32) -> bool {
+    pub fn is_healthy(&self, broker: BrokerId) -> bool {
         let sends_no_reports = matches!(self.heartbeats.0.get(&broker), Some(None));
         let peers = self.peers_of(broker);
         // A peer that has restarted reports nothing about a broker that it cannot reach.
         let is_good =
-            |id: &&i32| self.seen(**id, broker).is_some() && self.is_link_good(broker, **id);
+            |id: &&BrokerId| self.seen(**id, broker).is_some() && self.is_link_good(broker, **id);
         let good = peers.iter().filter(is_good);
         (sends_no_reports || self.has_good_disks(broker)) && good.count() * 2 >= peers.len()
     }
@@ -186,18 +188,18 @@ impl Diagnosis<'_> {
         brokers.map(|it| &**it).filter(|it| it.is_active())
     }
 
-    fn recent_report(&self, broker: i32) -> Option<&Report> {
+    fn recent_report(&self, broker: BrokerId) -> Option<&Report> {
         let report = self.reports.get(&broker).copied();
         report.filter(|it| self.now.since(it.received_at) <= EVIDENCE_AGE_MAX)
     }
 
-    fn has_good_disks(&self, broker: i32) -> bool {
+    fn has_good_disks(&self, broker: BrokerId) -> bool {
         let report = self.reports.get(&broker);
         report.is_some_and(|it| it.dirs.iter().all(is_dir_good))
     }
 
     /// A broker's faulty log directories, if most other brokers have none.
-    fn self_reported(&self, broker: i32) -> Option<Finding> {
+    fn self_reported(&self, broker: BrokerId) -> Option<Finding> {
         // Older metadata versions register no directories.
         let online = &self.image.cluster.broker(broker)?.directories;
         let dirs = self.recent_report(broker)?.dirs.iter();
@@ -208,7 +210,7 @@ impl Diagnosis<'_> {
         let cause = *faults.values().min()?;
         let others = self.reports.keys().filter(|id| **id != broker);
         let is_healthy =
-            |id: &&i32| self.recent_report(**id).is_some() && self.has_good_disks(**id);
+            |id: &&BrokerId| self.recent_report(**id).is_some() && self.has_good_disks(**id);
         if others.filter(is_healthy).count() * 2 < self.reports.len() {
             return None;
         }
@@ -221,13 +223,13 @@ impl Diagnosis<'_> {
         })
     }
 
-    fn witnessed(&self, broker: i32) -> Option<Finding> {
+    fn witnessed(&self, broker: BrokerId) -> Option<Finding> {
         let peers = self.peers_of(broker);
         let faults = peers.iter().filter_map(|peer| {
             let cause = self.link_fault(broker, *peer)?;
             self.is_credible(*peer, broker).then_some((*peer, cause))
         });
-        let faults: BTreeMap<i32, Cause> = faults.collect();
+        let faults: BTreeMap<BrokerId, Cause> = faults.collect();
         let cause = *faults.values().min()?;
         (faults.len() >= WITNESSES_MIN && faults.len() * 2 > peers.len()).then(|| Finding {
             broker,
@@ -238,7 +240,7 @@ impl Diagnosis<'_> {
     }
 
     /// Whether a witness is alive, has healthy disks, and has mostly good links to brokers other than the suspect.
-    fn is_credible(&self, witness: i32, suspect: i32) -> bool {
+    fn is_credible(&self, witness: BrokerId, suspect: BrokerId) -> bool {
         let mut peers = self.peers_of(witness);
         peers.retain(|id| *id != suspect);
         let good = peers.iter().filter(|id| self.is_link_good(witness, **id));
@@ -248,20 +250,20 @@ impl Diagnosis<'_> {
     }
 
     /// The active brokers that a broker probes or is probed by.
-    fn peers_of(&self, broker: i32) -> Vec<i32> {
+    fn peers_of(&self, broker: BrokerId) -> Vec<BrokerId> {
         let ids = self.active_brokers().map(|it| it.id);
-        let is_linked = |id: &i32| self.seen(broker, *id).or(self.seen(*id, broker)).is_some();
+        let is_linked = |id: &BrokerId| self.seen(broker, *id).or(self.seen(*id, broker)).is_some();
         ids.filter(is_linked).collect()
     }
 
     /// A report from before the peer's registration is about its previous process.
-    fn seen(&self, reporter: i32, peer: i32) -> Option<&PeerHealth> {
+    fn seen(&self, reporter: BrokerId, peer: BrokerId) -> Option<&PeerHealth> {
         let report = self.reports.get(&reporter)?;
         let is_current = report.metadata_offset >= self.image.cluster.broker(peer)?.epoch;
         report.peers.get(&peer).filter(|_| is_current)
     }
 
-    fn is_link_good(&self, a: i32, b: i32) -> bool {
+    fn is_link_good(&self, a: BrokerId, b: BrokerId) -> bool {
         [self.seen(a, b), self.seen(b, a)]
             .into_iter()
             .flatten()
@@ -270,7 +272,7 @@ impl Diagnosis<'_> {
 
     /// What is wrong with a link, assuming that the suspect is at fault. Short delays count only in both directions,
     /// because a busy broker responds late, but still receives the responses of others in time.
-    fn link_fault(&self, suspect: i32, peer: i32) -> Option<Cause> {
+    fn link_fault(&self, suspect: BrokerId, peer: BrokerId) -> Option<Cause> {
         let recent = |reporter, about| self.recent_report(reporter).and(self.seen(reporter, about));
         let (inbound, outbound) = (recent(peer, suspect), recent(suspect, peer));
         let is_stalled = |it: &PeerHealth| it.stalled_ms >= STALLED.bad;

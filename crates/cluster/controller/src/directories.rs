@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use milena_base::{ApiError, ErrorCode, Plant, TopicIdPartition, Uuid, planted, reached};
+use milena_base::{ApiError, BrokerId, ErrorCode, Plant, TopicIdPartition, Uuid, planted, reached};
 use milena_metadata::{MetadataVersion, Partition};
 use milena_protocol::assign_replicas_to_dirs_request::DirectoryData as RequestDirectory;
 use milena_protocol::assign_replicas_to_dirs_response::{DirectoryData, PartitionData, TopicData};
@@ -21,7 +21,7 @@ impl Controller {
     /// Handles failed log directories. Their replicas are removed from the ISR.
     pub(crate) fn directories_offline(
         &self,
-        broker: i32,
+        broker: BrokerId,
         epoch: i64,
         offline: &[Uuid],
         records: &mut RecordList,
@@ -46,7 +46,7 @@ impl Controller {
 
     pub(crate) fn directories_cordoned(
         &self,
-        broker: i32,
+        broker: BrokerId,
         epoch: i64,
         cordoned: &[Uuid],
         records: &mut RecordList,
@@ -72,7 +72,7 @@ impl Controller {
             let text = "Directory assignment is not supported yet.";
             return Err(ApiError::new(ErrorCode::UnsupportedVersion, text));
         }
-        let broker = request.broker_id;
+        let broker = BrokerId(request.broker_id);
         self.check_broker_epoch(broker, request.broker_epoch)?;
         let mut records = RecordList::default();
         let mut offline = BTreeSet::new();
@@ -93,7 +93,7 @@ impl Controller {
     /// `offline`.
     fn assign_directory(
         &self,
-        broker: i32,
+        broker: BrokerId,
         requested: &RequestDirectory,
         offline: &mut BTreeSet<TopicIdPartition>,
         records: &mut RecordList,
@@ -127,7 +127,7 @@ impl Controller {
 
     fn assign_replica(
         &self,
-        broker: i32,
+        broker: BrokerId,
         key: TopicIdPartition,
         directory: Uuid,
         records: &mut RecordList,

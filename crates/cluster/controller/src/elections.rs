@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use milena_base::{ApiError, ErrorCode, TopicIdPartition};
+use milena_base::{ApiError, BrokerId, ErrorCode, TopicIdPartition};
 use milena_metadata::Partition;
 use milena_protocol::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
 use milena_protocol::{ElectLeadersRequest, ElectLeadersResponse, PartitionChangeRecord};
@@ -21,10 +21,10 @@ pub(crate) const UNCLEAN: i8 = 1;
 /// The broker event that requires elections. At most one of the three fields is set.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct BrokerEvent {
-    pub removed: Option<i32>,
-    pub added: Option<i32>,
+    pub removed: Option<BrokerId>,
+    pub added: Option<BrokerId>,
     /// The broker restarted after an unclean shutdown.
-    pub unclean: Option<i32>,
+    pub unclean: Option<BrokerId>,
 }
 
 impl Controller {
@@ -42,11 +42,12 @@ impl Controller {
         &self,
         key: TopicIdPartition,
         partition: &Partition,
-        is_live: &dyn Fn(i32) -> bool,
+        is_live: &dyn Fn(BrokerId) -> bool,
         edit: impl FnOnce(&mut PartitionChangeBuilder),
     ) -> Option<(PartitionChangeRecord, i16)> {
-        let can_lead =
-            |replica: i32| is_live(replica) && self.state.has_online_replica(partition, replica);
+        let can_lead = |replica: BrokerId| {
+            is_live(replica) && self.state.has_online_replica(partition, replica)
+        };
         let topic = self.state.topic(key.topic_id)?;
         let image = &self.state.image;
         let env = ChangeEnv {
@@ -64,7 +65,7 @@ impl Controller {
     }
 
     /// The brokers that should lead this partition only if no other replica can.
-    pub(crate) fn handicaps(&self, partition: &Partition) -> BTreeMap<i32, Handicap> {
+    pub(crate) fn handicaps(&self, partition: &Partition) -> BTreeMap<BrokerId, Handicap> {
         let demotions = &self.demotions.stored;
         let manual = demotions
             .manual
@@ -83,9 +84,9 @@ impl Controller {
         partitions: impl IntoIterator<Item = TopicIdPartition>,
         records: &mut RecordList,
     ) {
-        let is_removed = |r: i32| Some(r) == event.removed || Some(r) == event.unclean;
+        let is_removed = |r: BrokerId| Some(r) == event.removed || Some(r) == event.unclean;
         let is_live =
-            |r: i32| !is_removed(r) && (Some(r) == event.added || self.state.is_active(r));
+            |r: BrokerId| !is_removed(r) && (Some(r) == event.added || self.state.is_active(r));
         for key in partitions {
             let (Some(topic), Some(partition)) =
                 (self.state.topic(key.topic_id), self.state.partition(key))

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use milena_base::{ApiError, ErrorCode};
+use milena_base::{ApiError, BrokerId, ErrorCode};
 use milena_metadata::{
     ELR_VERSION, KRAFT_VERSION, METADATA_VERSION, MetadataVersion, VersionRange, feature,
     supported_features,
@@ -172,7 +172,7 @@ impl Controller {
                 return reason;
             }
         }
-        let known = |id: &i32| *id == self.node_id || cluster.controller(*id).is_some();
+        let known = |id: &BrokerId| *id == self.node_id || cluster.controller(*id).is_some();
         let missing = self.voters.iter().find(|id| !known(id))?;
         Some(format!(
             "controller {missing} has not registered, and may not support this feature"

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use milena_base::Instant;
+use milena_base::{BrokerId, Instant};
 use milena_metadata::Image;
 
 /// The state of a broker, which its heartbeats change.
@@ -52,11 +52,11 @@ pub(crate) struct Heartbeat {
 #[derive(Clone, Debug)]
 pub(crate) struct Heartbeats {
     session_timeout: Duration,
-    brokers: BTreeMap<i32, KnownBroker>,
+    brokers: BTreeMap<BrokerId, KnownBroker>,
     /// The last heartbeat by broker id and broker epoch, since a session belongs to one registration.
-    contacts: BTreeMap<(i32, i64), Instant>,
+    contacts: BTreeMap<(BrokerId, i64), Instant>,
     /// Sessions that expire early because the broker's process has exited.
-    exited: BTreeSet<(i32, i64)>,
+    exited: BTreeSet<(BrokerId, i64)>,
 }
 
 /// A broker is considered silent after the session timeout divided by this number.
@@ -79,13 +79,13 @@ impl Heartbeats {
         heartbeats
     }
 
-    pub fn contact(&mut self, broker: i32, epoch: i64, now: Instant) {
+    pub fn contact(&mut self, broker: BrokerId, epoch: i64, now: Instant) {
         self.contacts.insert((broker, epoch), now);
         self.exited.remove(&(broker, epoch));
     }
 
     /// Ends a session, so that the restarted broker can register immediately.
-    pub fn end_session(&mut self, broker: i32, epoch: i64) {
+    pub fn end_session(&mut self, broker: BrokerId, epoch: i64) {
         self.contacts.remove(&(broker, epoch));
         self.exited.remove(&(broker, epoch));
     }
@@ -95,19 +95,24 @@ impl Heartbeats {
     }
 
     /// The last heartbeat of each session.
-    pub fn contacts(&self) -> impl Iterator<Item = (i32, Instant)> + '_ {
+    pub fn contacts(&self) -> impl Iterator<Item = (BrokerId, Instant)> + '_ {
         self.contacts.iter().map(|((id, _), at)| (*id, *at))
     }
 
     /// Unfenced brokers whose heartbeat is overdue.
-    pub fn silent(&self, now: Instant) -> impl Iterator<Item = i32> + '_ {
-        let silent = move |(_, at): &(&(i32, i64), &Instant)| self.is_silent(**at, now);
+    pub fn silent(&self, now: Instant) -> impl Iterator<Item = BrokerId> + '_ {
+        let silent = move |(_, at): &(&(BrokerId, i64), &Instant)| self.is_silent(**at, now);
         self.contacts.iter().filter(silent).map(|((id, _), _)| *id)
     }
 
     /// Expires the sessions of a broker whose process has probably exited: it sent no heartbeat since its connection
     /// was lost or, if that time is unknown, it is silent. Returns whether there was a session.
-    pub fn presume_exited(&mut self, broker: i32, lost_at: Option<Instant>, now: Instant) -> bool {
+    pub fn presume_exited(
+        &mut self,
+        broker: BrokerId,
+        lost_at: Option<Instant>,
+        now: Instant,
+    ) -> bool {
         let sessions = self.contacts.range((broker, i64::MIN)..=(broker, i64::MAX));
         let silent = sessions.filter(|(_, at)| match lost_at {
             Some(lost_at) => **at <= lost_at,
@@ -118,7 +123,7 @@ impl Heartbeats {
         !silent.is_empty()
     }
 
-    pub fn has_session(&self, broker: i32, epoch: i64, now: Instant) -> bool {
+    pub fn has_session(&self, broker: BrokerId, epoch: i64, now: Instant) -> bool {
         let contact = self.contacts.get(&(broker, epoch));
         let has_exited = self.exited.contains(&(broker, epoch));
         contact.is_some_and(|at| !has_exited && !self.is_expired(*at, now))
@@ -136,7 +141,7 @@ impl Heartbeats {
     }
 
     /// Removes one session that has timed out, and returns its broker.
-    pub fn take_expired(&mut self, now: Instant) -> Option<(i32, i64)> {
+    pub fn take_expired(&mut self, now: Instant) -> Option<(BrokerId, i64)> {
         let expired = self
             .contacts
             .iter()
@@ -147,7 +152,7 @@ impl Heartbeats {
     }
 
     /// Applies a replayed registration or registration change.
-    pub fn register(&mut self, broker: i32, fenced: bool) {
+    pub fn register(&mut self, broker: BrokerId, fenced: bool) {
         let known = self.brokers.get(&broker);
         let metadata_offset = match known {
             Some(known) if known.fenced != fenced => known.metadata_offset,
@@ -161,7 +166,7 @@ impl Heartbeats {
         self.touch(broker, fenced, metadata_offset);
     }
 
-    pub fn touch(&mut self, broker: i32, fenced: bool, metadata_offset: i64) {
+    pub fn touch(&mut self, broker: BrokerId, fenced: bool, metadata_offset: i64) {
         if let Some(known) = self.brokers.get_mut(&broker) {
             known.fenced = fenced;
             known.metadata_offset = metadata_offset;
@@ -171,18 +176,18 @@ impl Heartbeats {
         }
     }
 
-    pub fn remove(&mut self, broker: i32) {
+    pub fn remove(&mut self, broker: BrokerId) {
         self.brokers.remove(&broker);
     }
 
-    pub fn fence(&mut self, broker: i32) {
+    pub fn fence(&mut self, broker: BrokerId) {
         if let Some(known) = self.brokers.get_mut(&broker) {
             known.fenced = true;
         }
     }
 
     /// Records the end offset of the batch that began a controlled shutdown. Later calls are ignored.
-    pub fn set_shutdown_offset(&mut self, broker: i32, offset: i64) {
+    pub fn set_shutdown_offset(&mut self, broker: BrokerId, offset: i64) {
         if let Some(known) = self.brokers.get_mut(&broker)
             && !known.is_stopping()
         {
@@ -191,7 +196,7 @@ impl Heartbeats {
     }
 
     /// Brokers that are not stopping, and whether they are fenced.
-    pub fn not_stopping(&self) -> impl Iterator<Item = (i32, bool)> + '_ {
+    pub fn not_stopping(&self) -> impl Iterator<Item = (BrokerId, bool)> + '_ {
         let brokers = self
             .brokers
             .iter()
@@ -202,7 +207,7 @@ impl Heartbeats {
     /// The current and the next state of a broker after its heartbeat. `None` if the broker was never registered.
     pub fn next_state(
         &self,
-        broker: i32,
+        broker: BrokerId,
         heartbeat: Heartbeat,
     ) -> Option<(BrokerState, BrokerState)> {
         let known = self.brokers.get(&broker)?;
@@ -257,12 +262,15 @@ fn when_unfenced(heartbeat: Heartbeat) -> BrokerState {
 mod tests {
     use super::*;
 
+    const B1: BrokerId = BrokerId(1);
+    const B2: BrokerId = BrokerId(2);
+
     fn heartbeats(brokers: &[i32]) -> Heartbeats {
         let timeout = Duration::from_secs(9);
         let mut heartbeats = Heartbeats::new(timeout, &Image::default(), Instant::ZERO);
         for id in brokers {
-            heartbeats.register(*id, false);
-            heartbeats.touch(*id, false, 100);
+            heartbeats.register(BrokerId(*id), false);
+            heartbeats.touch(BrokerId(*id), false, 100);
         }
         heartbeats
     }
@@ -278,45 +286,48 @@ mod tests {
     #[test]
     fn a_stopping_broker_waits_until_the_others_know_the_new_leaders() {
         let mut heartbeats = heartbeats(&[1, 2]);
-        heartbeats.set_shutdown_offset(1, 120);
-        heartbeats.set_shutdown_offset(1, 500);
-        let next = |h: &Heartbeats| h.next_state(1, LEAVE).unwrap().1;
+        heartbeats.set_shutdown_offset(B1, 120);
+        heartbeats.set_shutdown_offset(B1, 500);
+        let next = |h: &Heartbeats| h.next_state(B1, LEAVE).unwrap().1;
         assert_eq!(next(&heartbeats), BrokerState::ControlledShutdown);
-        heartbeats.touch(2, false, 120);
+        heartbeats.touch(B2, false, 120);
         assert_eq!(next(&heartbeats), BrokerState::ShutdownNow);
-        heartbeats.remove(2);
+        heartbeats.remove(B2);
         assert_eq!(next(&heartbeats), BrokerState::ShutdownNow);
     }
 
     #[test]
     fn a_session_expires_once_and_only_after_its_timeout() {
         let mut heartbeats = heartbeats(&[1]);
-        heartbeats.contact(1, 7, Instant::from_millis(1000));
+        heartbeats.contact(B1, 7, Instant::from_millis(1000));
         let (at, late) = (Instant::from_millis(10_000), Instant::from_millis(10_001));
-        assert!(heartbeats.has_session(1, 7, at) && !heartbeats.has_session(1, 8, at));
+        assert!(heartbeats.has_session(B1, 7, at) && !heartbeats.has_session(B1, 8, at));
         assert_eq!(heartbeats.take_expired(at), None);
-        assert_eq!(heartbeats.take_expired(late), Some((1, 7)));
+        assert_eq!(heartbeats.take_expired(late), Some((B1, 7)));
         assert_eq!(heartbeats.take_expired(late), None);
     }
 
     #[test]
     fn the_session_of_a_silent_broker_expires_when_its_process_has_exited() {
         let mut heartbeats = heartbeats(&[1, 2]);
-        heartbeats.contact(1, 7, Instant::from_millis(1000));
-        heartbeats.contact(2, 8, Instant::from_millis(3000));
+        heartbeats.contact(B1, 7, Instant::from_millis(1000));
+        heartbeats.contact(B2, 8, Instant::from_millis(3000));
         let (early, at) = (Instant::from_millis(4000), Instant::from_millis(4001));
         assert!(
-            !heartbeats.presume_exited(1, None, early) && heartbeats.silent(early).next().is_none()
+            !heartbeats.presume_exited(B1, None, early)
+                && heartbeats.silent(early).next().is_none()
         );
-        assert!(heartbeats.silent(at).eq([1]));
-        assert!(heartbeats.presume_exited(1, None, at) && !heartbeats.presume_exited(2, None, at));
+        assert!(heartbeats.silent(at).eq([B1]));
+        assert!(
+            heartbeats.presume_exited(B1, None, at) && !heartbeats.presume_exited(B2, None, at)
+        );
         // A heartbeat before the fencing shows that the broker is alive.
-        heartbeats.contact(1, 7, at);
+        heartbeats.contact(B1, 7, at);
         assert_eq!(heartbeats.take_expired(at), None);
         let later = Instant::from_millis(8000);
-        assert!(heartbeats.presume_exited(1, None, later));
-        assert!(!heartbeats.has_session(1, 7, later));
-        assert_eq!(heartbeats.take_expired(later), Some((1, 7)));
+        assert!(heartbeats.presume_exited(B1, None, later));
+        assert!(!heartbeats.has_session(B1, 7, later));
+        assert_eq!(heartbeats.take_expired(later), Some((B1, 7)));
         assert_eq!(heartbeats.take_expired(later), None);
     }
 
@@ -324,10 +335,10 @@ mod tests {
     fn a_disconnected_broker_expires_immediately_unless_it_heartbeats() {
         let mut heartbeats = heartbeats(&[1]);
         let (lost, after) = (Instant::from_millis(1000), Instant::from_millis(1001));
-        heartbeats.contact(1, 7, after);
-        assert!(!heartbeats.presume_exited(1, Some(lost), after));
-        heartbeats.contact(1, 7, lost);
-        assert!(heartbeats.presume_exited(1, Some(lost), after));
-        assert_eq!(heartbeats.take_expired(after), Some((1, 7)));
+        heartbeats.contact(B1, 7, after);
+        assert!(!heartbeats.presume_exited(B1, Some(lost), after));
+        heartbeats.contact(B1, 7, lost);
+        assert!(heartbeats.presume_exited(B1, Some(lost), after));
+        assert_eq!(heartbeats.take_expired(after), Some((B1, 7)));
     }
 }

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use milena_base::{TopicIdPartition, Uuid};
-use milena_metadata::{Image, NO_LEADER, Partition};
+use milena_base::{BrokerId, TopicIdPartition, Uuid};
+use milena_metadata::{Image, Partition};
 use milena_protocol::AccessControlEntryRecord;
 
 use crate::acls::{AclContent, content};
@@ -12,15 +12,15 @@ use crate::acls::{AclContent, content};
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Index {
     /// Partitions by the brokers in their ISR.
-    in_isr: BTreeMap<i32, BTreeSet<TopicIdPartition>>,
-    in_elr: BTreeMap<i32, BTreeSet<TopicIdPartition>>,
-    by_leader: BTreeMap<i32, BTreeSet<TopicIdPartition>>,
+    in_isr: BTreeMap<BrokerId, BTreeSet<TopicIdPartition>>,
+    in_elr: BTreeMap<BrokerId, BTreeSet<TopicIdPartition>>,
+    by_leader: BTreeMap<BrokerId, BTreeSet<TopicIdPartition>>,
     leaderless: BTreeSet<TopicIdPartition>,
     /// Partitions whose leader is not the preferred replica, or that have no leader.
     imbalanced: BTreeSet<TopicIdPartition>,
     reassigning: BTreeSet<TopicIdPartition>,
     in_directory: BTreeMap<Uuid, BTreeSet<TopicIdPartition>>,
-    directory_owner: BTreeMap<Uuid, i32>,
+    directory_owner: BTreeMap<Uuid, BrokerId>,
     /// Topic names by their normalized metric name.
     colliding: BTreeMap<String, BTreeSet<String>>,
     /// ACL ids by ACL content.
@@ -103,7 +103,7 @@ impl Index {
             add(&mut self.in_directory, *directory, key);
         }
         match partition.leader {
-            NO_LEADER => drop(self.leaderless.insert(key)),
+            BrokerId::NONE => drop(self.leaderless.insert(key)),
             leader => add(&mut self.by_leader, leader, key),
         }
         if !partition.has_preferred_leader() {
@@ -130,7 +130,7 @@ impl Index {
         self.reassigning.remove(&key);
     }
 
-    pub fn add_directories(&mut self, broker: i32, directories: &[Uuid]) {
+    pub fn add_directories(&mut self, broker: BrokerId, directories: &[Uuid]) {
         for directory in directories {
             self.directory_owner.insert(*directory, broker);
         }
@@ -142,7 +142,7 @@ impl Index {
         }
     }
 
-    pub fn in_isr(&self, broker: i32) -> Vec<TopicIdPartition> {
+    pub fn in_isr(&self, broker: BrokerId) -> Vec<TopicIdPartition> {
         self.in_isr
             .get(&broker)
             .into_iter()
@@ -151,7 +151,7 @@ impl Index {
             .collect()
     }
 
-    pub fn in_elr(&self, broker: i32) -> Vec<TopicIdPartition> {
+    pub fn in_elr(&self, broker: BrokerId) -> Vec<TopicIdPartition> {
         self.in_elr
             .get(&broker)
             .into_iter()
@@ -167,11 +167,11 @@ impl Index {
             .collect()
     }
 
-    pub fn leads_any(&self, broker: i32) -> bool {
+    pub fn leads_any(&self, broker: BrokerId) -> bool {
         self.by_leader.contains_key(&broker)
     }
 
-    pub fn with_leader(&self, broker: i32) -> impl Iterator<Item = TopicIdPartition> + '_ {
+    pub fn with_leader(&self, broker: BrokerId) -> impl Iterator<Item = TopicIdPartition> + '_ {
         self.by_leader.get(&broker).into_iter().flatten().copied()
     }
 
@@ -196,7 +196,7 @@ impl Index {
             .collect()
     }
 
-    pub fn directory_owner(&self, directory: Uuid) -> Option<i32> {
+    pub fn directory_owner(&self, directory: Uuid) -> Option<BrokerId> {
         self.directory_owner.get(&directory).copied()
     }
 

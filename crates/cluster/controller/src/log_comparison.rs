@@ -35,7 +35,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use milena_base::{Instant, Now, Plant, TopicIdPartition, Uuid, planted, reached};
+use milena_base::{BrokerId, Instant, Now, Plant, TopicIdPartition, Uuid, planted, reached};
 use milena_metadata::{Broker, Partition};
 use milena_protocol::{BrokerRegistrationRequest, MetadataRecord, Str};
 
@@ -88,7 +88,7 @@ pub struct QueriedPartition {
 /// A query for the state of a broker's logs of these partitions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogEndQuery {
-    pub broker: i32,
+    pub broker: BrokerId,
     pub broker_epoch: i64,
     pub partitions: Vec<QueriedPartition>,
 }
@@ -122,9 +122,9 @@ struct Leaderless {
     /// The time since which a live replica has been available for election.
     since: Option<Instant>,
     /// The live replica with the longest log, and the time since which it has been the longest.
-    longest: Option<(i32, Instant)>,
+    longest: Option<(BrokerId, Instant)>,
     /// The log ends by broker, each with the broker epoch of the response.
-    log_ends: BTreeMap<i32, (i64, LogEnd)>,
+    log_ends: BTreeMap<BrokerId, (i64, LogEnd)>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -133,12 +133,12 @@ pub(crate) struct LogComparison {
     /// Partitions whose last in-sync replica may have lost records in a crash. Without ELR it stays in the ISR. These
     /// partitions have had no leader since the crash.
     isr_in_doubt: BTreeSet<TopicIdPartition>,
-    brokers: BTreeMap<i32, BrokerHistory>,
+    brokers: BTreeMap<BrokerId, BrokerHistory>,
     queries: Vec<LogEndQuery>,
     /// When to check the partitions again.
     pub next_check: Instant,
     waiting: Waiting,
-    reported: BTreeSet<i32>,
+    reported: BTreeSet<BrokerId>,
 }
 
 /// Partitions that could have a leader if these brokers were available.
@@ -148,11 +148,11 @@ struct Waiting {
     any: bool,
     partitions: usize,
     first: Option<TopicIdPartition>,
-    brokers: BTreeSet<i32>,
+    brokers: BTreeSet<BrokerId>,
 }
 
 enum Outcome {
-    Elect(i32),
+    Elect(BrokerId),
     WaitUntil(Instant),
 }
 
@@ -194,7 +194,7 @@ impl LogComparison {
         is_clean: bool,
         is_in_sync: bool,
     ) {
-        let history = self.brokers.entry(request.broker_id).or_default();
+        let history = self.brokers.entry(BrokerId(request.broker_id)).or_default();
         let previous = before.map_or(&[][..], |b| &b.directories[..]);
         let is_new = |id: &&Uuid| {
             let still_new = history.new_directories.contains(*id) && !is_in_sync;
@@ -223,7 +223,7 @@ impl LogComparison {
         self.isr_in_doubt.contains(&key)
     }
 
-    fn disk_of(&self, partition: &Partition, replica: i32) -> DiskState {
+    fn disk_of(&self, partition: &Partition, replica: BrokerId) -> DiskState {
         let Some(history) = self.brokers.get(&replica) else {
             return DiskState::Unknown;
         };
@@ -242,7 +242,7 @@ struct ComparisonRound {
     /// When the next check is due.
     next: Instant,
     waiting: Waiting,
-    to_query: BTreeMap<i32, Vec<QueriedPartition>>,
+    to_query: BTreeMap<BrokerId, Vec<QueriedPartition>>,
 }
 
 impl ComparisonRound {
@@ -256,7 +256,7 @@ impl ComparisonRound {
     }
 
     /// Records a partition that waits for brokers.
-    fn wait(&mut self, key: TopicIdPartition, since: Instant, missing: &BTreeSet<i32>) {
+    fn wait(&mut self, key: TopicIdPartition, since: Instant, missing: &BTreeSet<BrokerId>) {
         if missing.is_empty() {
             return;
         }
@@ -406,7 +406,7 @@ impl Controller {
         leaderless: &Leaderless,
         since: Instant,
         now: Instant,
-    ) -> (Instant, BTreeSet<i32>) {
+    ) -> (Instant, BTreeSet<BrokerId>) {
         let eligible = self.eligible(key, partition);
         let last_leader = self.last_leader(key, partition);
         let disk = self.disk_of_longest(partition, leaderless, last_leader);
@@ -448,7 +448,7 @@ impl Controller {
         &self,
         partition: &Partition,
         leaderless: &Leaderless,
-        last_leader: Option<i32>,
+        last_leader: Option<BrokerId>,
     ) -> DiskState {
         let disk = |replica| self.log_comparison.disk_of(partition, replica);
         match (
@@ -462,7 +462,7 @@ impl Controller {
     }
 
     /// The replicas that are known to have all committed records.
-    fn eligible(&self, key: TopicIdPartition, partition: &Partition) -> Vec<i32> {
+    fn eligible(&self, key: TopicIdPartition, partition: &Partition) -> Vec<BrokerId> {
         if self.log_comparison.is_isr_in_doubt(key) {
             return Vec::new();
         }
@@ -470,7 +470,7 @@ impl Controller {
     }
 
     /// The last leader, as far as the metadata shows. Only an operator can elect another replica without it.
-    fn last_leader(&self, key: TopicIdPartition, partition: &Partition) -> Option<i32> {
+    fn last_leader(&self, key: TopicIdPartition, partition: &Partition) -> Option<BrokerId> {
         let last = if self.log_comparison.is_isr_in_doubt(key) {
             &partition.isr
         } else {
@@ -484,7 +484,13 @@ impl Controller {
 
     /// When to stop waiting for an unavailable replica. `disk` is the state of the disk with the longest log. If that
     /// disk is intact, a replica that was fenced long ago has missed the later records and is not worth waiting for.
-    fn deadline_for(&self, replica: i32, disk: DiskState, since: Instant, now: Instant) -> Instant {
+    fn deadline_for(
+        &self,
+        replica: BrokerId,
+        disk: DiskState,
+        since: Instant,
+        now: Instant,
+    ) -> Instant {
         let Some(broker) = self.state.broker(replica) else {
             return Instant::ZERO;
         };
@@ -508,11 +514,14 @@ impl Controller {
     }
 
     /// Whether the replica's broker is active and its log directory is online.
-    pub(crate) fn may_lead(&self, partition: &Partition, replica: i32) -> bool {
+    pub(crate) fn may_lead(&self, partition: &Partition, replica: BrokerId) -> bool {
         self.state.is_active(replica) && self.state.has_online_replica(partition, replica)
     }
 
-    fn live_replicas<'a>(&'a self, partition: &'a Partition) -> impl Iterator<Item = i32> + 'a {
+    fn live_replicas<'a>(
+        &'a self,
+        partition: &'a Partition,
+    ) -> impl Iterator<Item = BrokerId> + 'a {
         let replicas = partition.replicas.iter().copied();
         replicas.filter(|r| self.may_lead(partition, *r))
     }
@@ -522,7 +531,7 @@ impl Controller {
         &'a self,
         partition: &'a Partition,
         leaderless: &'a Leaderless,
-    ) -> impl Iterator<Item = i32> + 'a {
+    ) -> impl Iterator<Item = BrokerId> + 'a {
         self.live_replicas(partition)
             .filter(|r| self.log_end(partition, leaderless, *r).is_none())
     }
@@ -532,7 +541,7 @@ impl Controller {
         &self,
         partition: &Partition,
         leaderless: &Leaderless,
-        replica: i32,
+        replica: BrokerId,
     ) -> Option<LogEnd> {
         let (epoch, end) = leaderless.log_ends.get(&replica)?;
         let broker = self.state.broker(replica)?;
@@ -542,9 +551,10 @@ impl Controller {
 
     /// The live replica with the most complete log. Among equal logs, the one with the highest start offset is chosen,
     /// so that deleted records do not return, and then the first one in the replica list.
-    fn longest_log(&self, partition: &Partition, leaderless: &Leaderless) -> Option<i32> {
-        let reported = |r: &i32| Some((*r, self.log_end(partition, leaderless, *r)?));
-        let logs: Vec<(i32, LogEnd)> = partition.replicas.iter().filter_map(reported).collect();
+    fn longest_log(&self, partition: &Partition, leaderless: &Leaderless) -> Option<BrokerId> {
+        let reported = |r: &BrokerId| Some((*r, self.log_end(partition, leaderless, *r)?));
+        let logs: Vec<(BrokerId, LogEnd)> =
+            partition.replicas.iter().filter_map(reported).collect();
         let is_stale = |log: &LogEnd| logs.iter().any(|(_, other)| log.is_stale_against(other));
         if logs.iter().any(|(_, log)| is_stale(log)) {
             reached("a replica ends below the log start of another");
@@ -567,7 +577,7 @@ impl Controller {
         &self,
         key: TopicIdPartition,
         partition: &Partition,
-    ) -> Option<i32> {
+    ) -> Option<BrokerId> {
         let leaderless = self.log_comparison.partitions.get(&key);
         let longest = leaderless.and_then(|leaderless| self.longest_log(partition, leaderless));
         longest.or_else(|| self.live_replicas(partition).next())
@@ -578,7 +588,7 @@ impl Controller {
         key: TopicIdPartition,
         partition: &Partition,
         leaderless: &Leaderless,
-        to_query: &mut BTreeMap<i32, Vec<QueriedPartition>>,
+        to_query: &mut BTreeMap<BrokerId, Vec<QueriedPartition>>,
     ) {
         let Some(topic) = self.state.topic(key.topic_id) else {
             return;
@@ -656,7 +666,7 @@ impl Controller {
                 "they wait",
             ),
         };
-        let nodes: Vec<String> = waiting.brokers.iter().map(i32::to_string).collect();
+        let nodes: Vec<String> = waiting.brokers.iter().map(BrokerId::to_string).collect();
         Some(format!(
             "{}-{} {subject} no leader: {wait} for node {}, which may have records that no other node has. To elect a leader without it: kafka-leader-election --election-type unclean --all-topic-partitions",
             topic.name,
@@ -686,7 +696,7 @@ impl Controller {
             })
     }
 
-    fn is_being_queried(&self, broker: i32, now: Instant) -> bool {
+    fn is_being_queried(&self, broker: BrokerId, now: Instant) -> bool {
         let query_at = self.log_comparison.brokers.get(&broker).map(|b| b.query_at);
         query_at.is_none_or(|at| at == Instant::NEVER || at <= now)
     }

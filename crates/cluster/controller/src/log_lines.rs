@@ -152,7 +152,7 @@ impl ChangeLog {
         };
         if record.leader != NO_LEADER_CHANGE {
             let key = TopicIdPartition::new(record.topic_id, record.partition_id);
-            let before = state.partition(key).map(|partition| partition.leader);
+            let before = state.partition(key).map(|partition| partition.leader.0);
             if before != Some(record.leader) {
                 add_to(self.by_leader.entry(record.leader).or_default());
             }

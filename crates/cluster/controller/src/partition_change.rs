@@ -20,7 +20,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use milena_base::{Plant, Uuid, planted, reached};
+use milena_base::{BrokerId, Plant, Uuid, planted, reached};
 use milena_metadata::{
     LeaderRecoveryState, MetadataVersion, NO_LEADER, NO_LEADER_CHANGE, Partition,
 };
@@ -52,8 +52,8 @@ pub(crate) enum Handicap {
 /// The cluster state that a partition change depends on.
 pub(crate) struct ChangeEnv<'a> {
     /// Whether the broker is active (or will be), and the replica's log directory is online.
-    pub can_lead: &'a dyn Fn(i32) -> bool,
-    pub default_directory: &'a dyn Fn(i32) -> Uuid,
+    pub can_lead: &'a dyn Fn(BrokerId) -> bool,
+    pub default_directory: &'a dyn Fn(BrokerId) -> Uuid,
     pub version: MetadataVersion,
     pub elr_enabled: bool,
     /// `min.insync.replicas`, limited to the number of replicas.
@@ -70,24 +70,24 @@ pub(crate) struct PartitionChangeBuilder<'a> {
     partition_id: i32,
     env: ChangeEnv<'a>,
     pub election: ElectionKind,
-    pub isr: Vec<i32>,
-    pub replicas: Vec<i32>,
-    pub removing: Vec<i32>,
-    pub adding: Vec<i32>,
+    pub isr: Vec<BrokerId>,
+    pub replicas: Vec<BrokerId>,
+    pub removing: Vec<BrokerId>,
+    pub adding: Vec<BrokerId>,
     pub recovery: LeaderRecoveryState,
     /// The live replica with the longest log, if the logs were compared.
-    pub longest: Option<i32>,
+    pub longest: Option<BrokerId>,
     /// Brokers that are ineligible because of an unclean shutdown.
-    pub unclean_shutdown: Vec<i32>,
+    pub unclean_shutdown: Vec<BrokerId>,
     /// Brokers that are elected only if no better replica is in sync.
-    pub handicaps: BTreeMap<i32, Handicap>,
-    directories: BTreeMap<i32, Uuid>,
-    elr: Vec<i32>,
+    pub handicaps: BTreeMap<BrokerId, Handicap>,
+    directories: BTreeMap<BrokerId, Uuid>,
+    elr: Vec<BrokerId>,
 }
 
 /// The result of an election.
 struct Elected {
-    leader: i32,
+    leader: BrokerId,
     unclean: bool,
 }
 
@@ -120,7 +120,7 @@ impl<'a> PartitionChangeBuilder<'a> {
         }
     }
 
-    pub fn set_directory(&mut self, broker: i32, directory: Uuid) {
+    pub fn set_directory(&mut self, broker: BrokerId, directory: Uuid) {
         self.directories.insert(broker, directory);
     }
 
@@ -138,7 +138,7 @@ impl<'a> PartitionChangeBuilder<'a> {
         self.write_elr(&mut record);
         let may_be_empty = self.env.elr_enabled || !self.isr.is_empty();
         if record.isr.is_none() && may_be_empty && self.isr != self.partition.isr {
-            record.isr = Some(self.isr.clone());
+            record.isr = Some(BrokerId::to_wire(&self.isr));
         }
         self.bump_epoch_for_isr_shrink(&mut record);
         self.write_last_known_leader(&mut record);
@@ -176,9 +176,9 @@ impl<'a> PartitionChangeBuilder<'a> {
             self.elr.clear();
             return;
         }
-        let mut candidates: BTreeSet<i32> = self.elr.iter().copied().collect();
+        let mut candidates: BTreeSet<BrokerId> = self.elr.iter().copied().collect();
         candidates.extend(&self.partition.isr);
-        let eligible = |r: &&i32| {
+        let eligible = |r: &&BrokerId| {
             self.replicas.contains(r) && !self.isr.contains(r) && !self.unclean_shutdown.contains(r)
         };
         self.elr = candidates.iter().filter(eligible).copied().collect();
@@ -194,9 +194,9 @@ impl<'a> PartitionChangeBuilder<'a> {
             self.isr = vec![elected.leader];
             self.elr.retain(|r| *r != elected.leader);
         }
-        record.leader = elected.leader;
+        record.leader = elected.leader.0;
         if elected.unclean {
-            record.isr = Some(vec![elected.leader]);
+            record.isr = Some(vec![elected.leader.0]);
             if self.partition.leader_recovery_state != LeaderRecoveryState::Recovering {
                 record.leader_recovery_state = LeaderRecoveryState::Recovering.value();
             }
@@ -218,7 +218,7 @@ impl<'a> PartitionChangeBuilder<'a> {
         if let Some(leader) = self.last_known_leader() {
             return unclean(leader);
         }
-        let live = |r: &i32| (self.env.can_lead)(*r);
+        let live = |r: &BrokerId| (self.env.can_lead)(*r);
         if let Some(leader) = self.longest.filter(live) {
             reached("the longest of the compared logs leads");
             return unclean(leader);
@@ -226,14 +226,14 @@ impl<'a> PartitionChangeBuilder<'a> {
         let mut live = self.replicas.iter().copied().filter(live);
         match (live.next(), live.next()) {
             (Some(only), None) if self.election == ElectionKind::Unclean => unclean(only),
-            _ => clean(NO_LEADER),
+            _ => clean(BrokerId::NONE),
         }
     }
 
     /// Among equals, this is the preferred replica if the election asks for it, and otherwise the current leader.
-    fn best_in_sync(&self) -> Option<i32> {
+    fn best_in_sync(&self) -> Option<BrokerId> {
         let current = self.partition.leader;
-        let handicap = |replica: &i32| {
+        let handicap = |replica: &BrokerId| {
             let handicap = self.handicaps.get(replica);
             handicap.filter(|it| **it != Handicap::Unreached || *replica != current)
         };
@@ -246,14 +246,14 @@ impl<'a> PartitionChangeBuilder<'a> {
             .min_by_key(handicap)
     }
 
-    fn is_in_sync(&self, replica: i32) -> bool {
+    fn is_in_sync(&self, replica: BrokerId) -> bool {
         let eligible = self.isr.is_empty() && self.elr.contains(&replica);
         let in_sync = self.isr.contains(&replica) && !self.env.isr_in_doubt;
         (in_sync || eligible) && (self.env.can_lead)(replica)
     }
 
     /// The last leader, if ISR and ELR are empty and there is no other replica.
-    fn last_known_leader(&self) -> Option<i32> {
+    fn last_known_leader(&self) -> Option<BrokerId> {
         let empty = self.isr.is_empty() && self.elr.is_empty();
         let is_only_replica = self.replicas.len() == 1 || planted(Plant::LessMayLead);
         let allowed = self.env.elr_enabled && empty && is_only_replica;
@@ -268,9 +268,9 @@ impl<'a> PartitionChangeBuilder<'a> {
 
     /// Raises the leader epoch if a replica is removed, so that the replica learns about it.
     fn bump_epoch_for_reassignment(&self, record: &mut PartitionChangeRecord) {
-        let is_removed = |r: &i32| !self.replicas.contains(r);
+        let is_removed = |r: &BrokerId| !self.replicas.contains(r);
         if record.leader == NO_LEADER_CHANGE && self.partition.replicas.iter().any(is_removed) {
-            record.leader = self.partition.leader;
+            record.leader = self.partition.leader.0;
         }
     }
 
@@ -281,9 +281,9 @@ impl<'a> PartitionChangeBuilder<'a> {
         let Some(isr) = &record.isr else {
             return;
         };
-        let shrinks = self.partition.isr.iter().any(|r| !isr.contains(r));
+        let shrinks = self.partition.isr.iter().any(|r| !isr.contains(&r.0));
         if record.leader == NO_LEADER_CHANGE && shrinks {
-            record.leader = self.partition.leader;
+            record.leader = self.partition.leader.0;
         }
     }
 
@@ -292,7 +292,7 @@ impl<'a> PartitionChangeBuilder<'a> {
             self.elr.clear();
         }
         if self.elr != self.partition.elr {
-            record.eligible_leader_replicas = Some(self.elr.clone());
+            record.eligible_leader_replicas = Some(BrokerId::to_wire(&self.elr));
         }
     }
 
@@ -303,7 +303,7 @@ impl<'a> PartitionChangeBuilder<'a> {
         }
         let remembered = !self.partition.last_known_elr.is_empty();
         match record.leader {
-            NO_LEADER if !remembered => record.last_known_elr = Some(vec![self.partition.leader]),
+            NO_LEADER if !remembered => record.last_known_elr = Some(vec![self.partition.leader.0]),
             leader if leader >= 0 && remembered => record.last_known_elr = Some(Vec::new()),
             _ => {}
         }
@@ -312,7 +312,7 @@ impl<'a> PartitionChangeBuilder<'a> {
     fn write_assignment(&self, record: &mut PartitionChangeRecord) {
         if !self.replicas.is_empty() {
             if self.env.version.supports_directory_assignment() {
-                let known = |r: &i32| self.directories.get(r).copied();
+                let known = |r: &BrokerId| self.directories.get(r).copied();
                 let directory = |r| known(r).unwrap_or_else(|| (self.env.default_directory)(*r));
                 let directories: Vec<Uuid> = self.replicas.iter().map(directory).collect();
                 if directories != self.partition.directories {
@@ -320,14 +320,14 @@ impl<'a> PartitionChangeBuilder<'a> {
                 }
             }
             if self.replicas != self.partition.replicas {
-                record.replicas = Some(self.replicas.clone());
+                record.replicas = Some(BrokerId::to_wire(&self.replicas));
             }
         }
         if self.removing != self.partition.removing_replicas {
-            record.removing_replicas = Some(self.removing.clone());
+            record.removing_replicas = Some(BrokerId::to_wire(&self.removing));
         }
         if self.adding != self.partition.adding_replicas {
-            record.adding_replicas = Some(self.adding.clone());
+            record.adding_replicas = Some(BrokerId::to_wire(&self.adding));
         }
     }
 }
@@ -340,12 +340,21 @@ mod tests {
 
     fn partition(replicas: &[i32], isr: &[i32], leader: i32) -> Partition {
         Partition {
-            replicas: replicas.to_vec(),
+            replicas: BrokerId::from_wire(replicas),
             directories: vec![TOPIC; replicas.len()],
-            isr: isr.to_vec(),
-            leader,
+            isr: BrokerId::from_wire(isr),
+            leader: BrokerId(leader),
             ..Partition::default()
         }
+    }
+
+    /// The leader, the ISR and the ELR.
+    fn state(p: &Partition) -> (i32, Vec<i32>, Vec<i32>) {
+        (
+            p.leader.0,
+            BrokerId::to_wire(&p.isr),
+            BrokerId::to_wire(&p.elr),
+        )
     }
 
     /// The partition after a change, with these live brokers, ELR enabled and `min.insync.replicas` 2.
@@ -354,7 +363,7 @@ mod tests {
         live: &[i32],
         edit: impl FnOnce(&mut PartitionChangeBuilder),
     ) -> Option<Partition> {
-        let can_lead = |r| live.contains(&r);
+        let can_lead = |r: BrokerId| live.contains(&r.0);
         let default_directory = |_| TOPIC;
         let env = ChangeEnv {
             can_lead: &can_lead,
@@ -374,25 +383,13 @@ mod tests {
     #[test]
     fn a_shrinking_isr_leaves_eligible_replicas_and_the_last_leader() {
         let start = partition(&[1, 2, 3], &[1, 2, 3], 1);
-        let shrunk = after(&start, &[1], |c| c.isr = vec![1]).unwrap();
-        assert_eq!(
-            (&shrunk.isr[..], &shrunk.elr[..], shrunk.leader),
-            (&[1][..], &[2, 3][..], 1)
-        );
+        let shrunk = after(&start, &[1], |c| c.isr = vec![BrokerId(1)]).unwrap();
+        assert_eq!(state(&shrunk), (1, vec![1], vec![2, 3]));
         let offline = after(&shrunk, &[], |c| c.isr = vec![]).unwrap();
-        assert_eq!(
-            (&offline.isr[..], &offline.elr[..]),
-            (&[][..], &[1, 2, 3][..])
-        );
-        assert_eq!(
-            (offline.leader, &offline.last_known_elr[..]),
-            (NO_LEADER, &[1][..])
-        );
+        assert_eq!(state(&offline), (NO_LEADER, vec![], vec![1, 2, 3]));
+        assert_eq!(offline.last_known_elr, [BrokerId(1)]);
         let restored = after(&offline, &[2], |_| ()).unwrap();
-        assert_eq!(
-            (restored.leader, &restored.isr[..], &restored.elr[..]),
-            (2, &[2][..], &[1, 3][..])
-        );
+        assert_eq!(state(&restored), (2, vec![2], vec![1, 3]));
         assert!(restored.last_known_elr.is_empty());
         assert_eq!(
             restored.leader_recovery_state,
@@ -405,16 +402,13 @@ mod tests {
         let start = partition(&[1], &[1], 1);
         let stopped = after(&start, &[], |c| {
             c.isr = vec![];
-            c.unclean_shutdown = vec![1];
+            c.unclean_shutdown = vec![BrokerId(1)];
         });
         let stopped = stopped.unwrap();
-        assert_eq!(
-            (stopped.leader, stopped.isr.len(), stopped.elr.len()),
-            (NO_LEADER, 0, 0)
-        );
-        assert_eq!(stopped.last_known_elr, [1]);
+        assert_eq!(state(&stopped), (NO_LEADER, vec![], vec![]));
+        assert_eq!(stopped.last_known_elr, [BrokerId(1)]);
         let restored = after(&stopped, &[1], |_| ()).unwrap();
-        assert_eq!((restored.leader, &restored.isr[..]), (1, &[1][..]));
+        assert_eq!(state(&restored), (1, vec![1], vec![]));
         assert_eq!(
             restored.leader_recovery_state,
             LeaderRecoveryState::Recovering
@@ -436,7 +430,7 @@ mod tests {
         assert!(after(&start, &[1, 2], |c| c.election = ElectionKind::Preferred).is_none());
         let start = partition(&[1, 2], &[2, 1], 2);
         let balanced = after(&start, &[1, 2], |c| c.election = ElectionKind::Preferred).unwrap();
-        assert_eq!(balanced.leader, 1);
+        assert_eq!(balanced.leader, BrokerId(1));
         assert!(after(&start, &[1, 2], |_| ()).is_none());
     }
 }

@@ -4,13 +4,13 @@
 
 use std::collections::BTreeMap;
 
-use milena_base::Prng;
+use milena_base::{BrokerId, Prng};
 use milena_protocol::Str;
 
 /// A broker that can get new replicas.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct UsableBroker {
-    pub id: i32,
+    pub id: BrokerId,
     pub rack: Option<Str>,
     pub fenced: bool,
 }
@@ -21,7 +21,7 @@ pub(crate) fn place(
     partitions: usize,
     replication_factor: i16,
     prng: &mut Prng,
-) -> Result<Vec<Vec<i32>>, String> {
+) -> Result<Vec<Vec<BrokerId>>, String> {
     let mut racks = RackList::new(brokers, prng);
     if replication_factor <= 0 {
         return Err(format!(
@@ -65,7 +65,7 @@ struct Rack {
 /// A round-robin list of brokers. Each epoch starts one broker later.
 #[derive(Default)]
 struct Ring {
-    brokers: Vec<i32>,
+    brokers: Vec<BrokerId>,
     epoch: usize,
     index: usize,
     offset: usize,
@@ -108,7 +108,7 @@ impl RackList {
 
     /// Chooses the replicas of one partition. The caller has checked that there are enough brokers, and at least one
     /// live broker.
-    fn place(&mut self, replicas: usize, prng: &mut Prng) -> Vec<i32> {
+    fn place(&mut self, replicas: usize, prng: &mut Prng) -> Vec<BrokerId> {
         if self.placed == self.live && self.live > 1 {
             self.shuffle(prng);
             self.placed = 0;
@@ -150,13 +150,13 @@ impl RackList {
 }
 
 impl Rack {
-    fn next(&mut self, epoch: usize) -> Option<i32> {
+    fn next(&mut self, epoch: usize) -> Option<BrokerId> {
         self.live.next(epoch).or_else(|| self.fenced.next(epoch))
     }
 }
 
 impl Ring {
-    fn next(&mut self, epoch: usize) -> Option<i32> {
+    fn next(&mut self, epoch: usize) -> Option<BrokerId> {
         let count = self.brokers.len();
         if count == 0 {
             return None;
@@ -181,7 +181,7 @@ mod tests {
 
     fn brokers(count: i32, racks: i32, fenced: &[i32]) -> Vec<UsableBroker> {
         let broker = |id| UsableBroker {
-            id,
+            id: BrokerId(id),
             rack: (racks > 0).then(|| Str::from(format!("r{}", id % racks))),
             fenced: fenced.contains(&id),
         };
@@ -203,7 +203,10 @@ mod tests {
                 distinct.sort_unstable();
                 distinct.dedup();
                 assert_eq!(distinct.len(), factor as usize, "seed {seed}: {replicas:?}");
-                assert!(!fenced.contains(&replicas[0]), "seed {seed}: {replicas:?}");
+                assert!(
+                    !fenced.contains(&replicas[0].0),
+                    "seed {seed}: {replicas:?}"
+                );
             }
         }
     }
@@ -213,10 +216,10 @@ mod tests {
         let brokers = brokers(6, 3, &[]);
         let placed = place(&brokers, 600, 3, &mut Prng::new(1)).unwrap();
         for broker in 0..6 {
-            assert_eq!(placed.iter().filter(|r| r[0] == broker).count(), 100);
+            assert_eq!(placed.iter().filter(|r| r[0].0 == broker).count(), 100);
         }
         for replicas in placed {
-            let mut racks: Vec<i32> = replicas.iter().map(|id| id % 3).collect();
+            let mut racks: Vec<i32> = replicas.iter().map(|id| id.0 % 3).collect();
             racks.sort_unstable();
             assert_eq!(racks, [0, 1, 2]);
         }

@@ -1,6 +1,6 @@
 //! AllocateProducerIds: gives each broker a unique block of producer ids.
 
-use milena_base::{ApiError, ErrorCode};
+use milena_base::{ApiError, BrokerId, ErrorCode};
 use milena_protocol::{AllocateProducerIdsRequest, AllocateProducerIdsResponse, ProducerIdsRecord};
 
 use crate::Controller;
@@ -13,7 +13,7 @@ impl Controller {
         &self,
         request: &AllocateProducerIdsRequest,
     ) -> Result<Decision, ApiError> {
-        self.check_broker_epoch(request.broker_id, request.broker_epoch)?;
+        self.check_broker_epoch(BrokerId(request.broker_id), request.broker_epoch)?;
         let first = self.state.image.next_producer_id.unwrap_or(0);
         let next_producer_id = first
             .checked_add(i64::from(BLOCK_SIZE))

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use milena_base::{ApiError, ErrorCode, TopicIdPartition, Uuid};
+use milena_base::{ApiError, BrokerId, ErrorCode, TopicIdPartition, Uuid};
 use milena_metadata::Partition;
 use milena_protocol::alter_partition_reassignments_request::ReassignablePartition;
 use milena_protocol::alter_partition_reassignments_response::{
@@ -25,15 +25,15 @@ use crate::partition_change::ElectionKind;
 /// The replicas and the ISR after a reassignment, if it is complete. All added replicas have to be in sync. If fewer
 /// replicas are added than removed, all remaining ones have to be in sync, too.
 pub(crate) fn complete(
-    removing: &[i32],
-    adding: &[i32],
-    replicas: &[i32],
-    isr: &[i32],
-) -> Option<(Vec<i32>, Vec<i32>)> {
+    removing: &[BrokerId],
+    adding: &[BrokerId],
+    replicas: &[BrokerId],
+    isr: &[BrokerId],
+) -> Option<(Vec<BrokerId>, Vec<BrokerId>)> {
     if removing.is_empty() && adding.is_empty() {
         return None;
     }
-    let staying = |ids: &[i32]| -> Vec<i32> {
+    let staying = |ids: &[BrokerId]| -> Vec<BrokerId> {
         ids.iter()
             .copied()
             .filter(|r| !removing.contains(r))
@@ -43,15 +43,15 @@ pub(crate) fn complete(
     if !removing.is_empty() && (new_isr.is_empty() || new_replicas.is_empty()) {
         return None;
     }
-    let in_sync = |ids: &[i32]| ids.iter().all(|r| new_isr.contains(r));
+    let in_sync = |ids: &[BrokerId]| ids.iter().all(|r| new_isr.contains(r));
     if !in_sync(adding) || (adding.len() < removing.len() && !in_sync(&new_replicas)) {
         return None;
     }
     Some((new_replicas, new_isr))
 }
 
-fn without(ids: &[i32], others: &[i32]) -> Vec<i32> {
-    let ids: BTreeSet<i32> = ids.iter().copied().collect();
+fn without(ids: &[BrokerId], others: &[BrokerId]) -> Vec<BrokerId> {
+    let ids: BTreeSet<BrokerId> = ids.iter().copied().collect();
     ids.into_iter().filter(|r| !others.contains(r)).collect()
 }
 
@@ -108,7 +108,10 @@ impl Controller {
             .ok_or_else(|| unknown(format!("Unable to find partition {topic}:{index}.")))?;
         match &target.replicas {
             None => self.cancel_reassignment(topic, id, index, partition),
-            Some(replicas) => self.start_reassignment(id, index, partition, replicas, allow_change),
+            Some(replicas) => {
+                let replicas = BrokerId::from_wire(replicas);
+                self.start_reassignment(id, index, partition, &replicas, allow_change)
+            }
         }
     }
 
@@ -122,7 +125,7 @@ impl Controller {
         if !partition.is_reassigning() {
             return Err(ApiError::from(ErrorCode::NoReassignmentInProgress));
         }
-        let original = |ids: &[i32]| -> Vec<i32> {
+        let original = |ids: &[BrokerId]| -> Vec<BrokerId> {
             let adding = &partition.adding_replicas;
             ids.iter()
                 .copied()
@@ -163,12 +166,12 @@ impl Controller {
         id: Uuid,
         index: i32,
         partition: &Partition,
-        target: &[i32],
+        target: &[BrokerId],
         allow_change: bool,
     ) -> Result<Option<(PartitionChangeRecord, i16)>, ApiError> {
         self.check_manual_assignment(target, None)?;
         let current = partition.replicas.iter().chain(&partition.adding_replicas);
-        let current: Vec<i32> = current.copied().collect();
+        let current: Vec<BrokerId> = current.copied().collect();
         let current = without(&current, &partition.removing_replicas).len();
         if !allow_change && current != target.len() {
             let text = format!(
@@ -236,9 +239,9 @@ impl Controller {
             let last = topics.last_mut().expect("one was just pushed");
             last.partitions.push(OngoingPartitionReassignment {
                 partition_index: key.partition,
-                replicas: p.replicas.clone(),
-                adding_replicas: p.adding_replicas.clone(),
-                removing_replicas: p.removing_replicas.clone(),
+                replicas: BrokerId::to_wire(&p.replicas),
+                adding_replicas: BrokerId::to_wire(&p.adding_replicas),
+                removing_replicas: BrokerId::to_wire(&p.removing_replicas),
             });
         }
         Decision::response(ListPartitionReassignmentsResponse {

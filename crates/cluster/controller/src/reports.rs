@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use milena_base::BrokerId;
 use milena_metadata::Image;
 use milena_protocol::BrokerHeartbeatRequest;
 
@@ -19,9 +20,9 @@ struct Report {
 
 #[derive(Debug, Default)]
 pub(crate) struct Reports {
-    latest: BTreeMap<i32, Report>,
+    latest: BTreeMap<BrokerId, Report>,
     /// The brokers that some peer has not reached yet.
-    unreached: BTreeSet<i32>,
+    unreached: BTreeSet<BrokerId>,
 }
 
 impl Reports {
@@ -38,41 +39,40 @@ impl Reports {
             unreached: request.unreached_brokers.clone(),
             is_metadata_disk_full: request.is_metadata_disk_full,
         };
-        self.latest.insert(request.broker_id, report);
+        let broker = BrokerId(request.broker_id);
+        self.latest.insert(broker, report);
         let mut awaited = Vec::new();
         if request.awaits_peers {
             let peers = image.cluster.brokers.values().filter(|peer| !peer.fenced);
-            let peers = peers.map(|peer| peer.id);
-            awaited.extend(
-                peers.filter(|peer| self.is_awaited(*peer, request.broker_id, registered_at)),
-            );
+            let peers = peers.filter(|peer| self.is_awaited(peer.id, broker, registered_at));
+            awaited.extend(peers.map(|peer| peer.id.0));
         }
         if awaited.is_empty() {
-            self.unreached.remove(&request.broker_id);
+            self.unreached.remove(&broker);
         } else {
-            self.unreached.insert(request.broker_id);
+            self.unreached.insert(broker);
         }
         awaited
     }
 
     /// A report from before the broker's registration is about its previous process.
-    fn is_awaited(&self, peer: i32, broker: i32, registered_at: i64) -> bool {
+    fn is_awaited(&self, peer: BrokerId, broker: BrokerId, registered_at: i64) -> bool {
         let lacks_broker = |report: &Report| {
             report.unreached.as_ref().is_some_and(|unreached| {
-                report.metadata_offset < registered_at || unreached.contains(&broker)
+                report.metadata_offset < registered_at || unreached.contains(&broker.0)
             })
         };
         peer != broker && self.latest.get(&peer).is_none_or(lacks_broker)
     }
 
     /// The brokers that should lead only if no other replica can.
-    pub fn unreached(&self) -> impl Iterator<Item = i32> + '_ {
+    pub fn unreached(&self) -> impl Iterator<Item = BrokerId> + '_ {
         self.unreached.iter().copied()
     }
 
     /// Whether a running broker stores the metadata log on a full disk.
     pub fn has_full_metadata_disk(&self, image: &Image) -> bool {
-        let is_running = |id: i32| image.cluster.broker(id).is_some_and(|it| !it.fenced);
+        let is_running = |id: BrokerId| image.cluster.broker(id).is_some_and(|it| !it.fenced);
         let mut reports = self.latest.iter();
         reports.any(|(id, report)| report.is_metadata_disk_full && is_running(*id))
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use milena_base::{Offset, TopicIdPartition, Uuid};
+use milena_base::{BrokerId, Offset, TopicIdPartition, Uuid};
 use milena_metadata::{Broker, ConfigResource, Image, Partition, ReplayError, Topic};
 use milena_protocol::{AccessControlEntryRecord, MetadataRecord, Str};
 
@@ -14,7 +14,7 @@ pub(crate) struct ControllerState {
     pub image: Image,
     pub index: Index,
     /// The offset of each broker's registration record. The broker must catch up to it before it can be unfenced.
-    pub registered_at: BTreeMap<i32, i64>,
+    pub registered_at: BTreeMap<BrokerId, i64>,
     /// The offset of the next record.
     pub next_offset: Offset,
 }
@@ -38,8 +38,10 @@ impl ControllerState {
         self.image.replay(record)?;
         match record {
             R::Topic(r) => self.index.add_topic(&r.name),
-            R::RegisterBroker(r) => drop(self.registered_at.insert(r.broker_id, offset.0)),
-            R::UnregisterBroker(r) => drop(self.registered_at.remove(&r.broker_id)),
+            R::RegisterBroker(r) => {
+                drop(self.registered_at.insert(BrokerId(r.broker_id), offset.0))
+            }
+            R::UnregisterBroker(r) => drop(self.registered_at.remove(&BrokerId(r.broker_id))),
             _ => {}
         }
         self.reindex(before);
@@ -59,9 +61,9 @@ impl ControllerState {
                 let keys = self.index.with_elr(topic).into_iter();
                 self.touched_partitions(keys.map(|key| (key.topic_id, key.partition)))
             }
-            R::RegisterBroker(r) => self.touched_broker(r.broker_id),
-            R::UnregisterBroker(r) => self.touched_broker(r.broker_id),
-            R::BrokerRegistrationChange(r) => self.touched_broker(r.broker_id),
+            R::RegisterBroker(r) => self.touched_broker(BrokerId(r.broker_id)),
+            R::UnregisterBroker(r) => self.touched_broker(BrokerId(r.broker_id)),
+            R::BrokerRegistrationChange(r) => self.touched_broker(BrokerId(r.broker_id)),
             R::AccessControlEntry(r) => self.touched_acl(r.id),
             R::RemoveAccessControlEntry(r) => self.touched_acl(r.id),
             _ => Touched::Nothing,
@@ -76,7 +78,7 @@ impl ControllerState {
         Touched::Partitions(keys.into_iter().map(old).collect())
     }
 
-    fn touched_broker(&self, id: i32) -> Touched {
+    fn touched_broker(&self, id: BrokerId) -> Touched {
         Touched::Broker(id, self.image.cluster.brokers.get(&id).cloned())
     }
 
@@ -124,12 +126,12 @@ impl ControllerState {
         }
     }
 
-    pub fn broker(&self, id: i32) -> Option<&Broker> {
+    pub fn broker(&self, id: BrokerId) -> Option<&Broker> {
         self.image.cluster.broker(id)
     }
 
     /// Whether the broker is registered, not fenced and not stopping.
-    pub fn is_active(&self, broker: i32) -> bool {
+    pub fn is_active(&self, broker: BrokerId) -> bool {
         self.broker(broker).is_some_and(Broker::is_active)
     }
 
@@ -142,7 +144,7 @@ impl ControllerState {
     }
 
     /// Whether the replica's log directory is online.
-    pub fn has_online_replica(&self, partition: &Partition, replica: i32) -> bool {
+    pub fn has_online_replica(&self, partition: &Partition, replica: BrokerId) -> bool {
         let directory = partition.directory(replica);
         let broker = self.broker(replica).zip(directory);
         broker.is_some_and(|(broker, directory)| broker.has_online_dir(directory))
@@ -150,7 +152,7 @@ impl ControllerState {
 
     /// The log directory of a new replica (Kafka's `defaultDir`): the only one of the broker, or else the broker will
     /// choose.
-    pub fn default_directory(&self, broker: i32) -> Uuid {
+    pub fn default_directory(&self, broker: BrokerId) -> Uuid {
         let version = self.image.metadata_version();
         if !version.supports_directory_assignment() {
             return Uuid::DIRECTORY_MIGRATING;
@@ -179,7 +181,7 @@ impl ControllerState {
 
     /// The dynamic value of a topic's key: of the topic, of this node, or of all brokers. `None` if there is none. Only
     /// for keys with the same name on topics and brokers.
-    pub fn dynamic_topic_value(&self, topic: &str, key: &str, node_id: i32) -> Option<Str> {
+    pub fn dynamic_topic_value(&self, topic: &str, key: &str, node_id: BrokerId) -> Option<Str> {
         let configs = &self.image.configs;
         let value = |resource: ConfigResource| configs.value(&resource, key).cloned();
         value(ConfigResource::topic(topic))
@@ -189,7 +191,7 @@ impl ControllerState {
 }
 
 fn check_partition(p: &Partition, name: &str) {
-    let all_in = |ids: &[i32], set: &[i32]| ids.iter().all(|id| set.contains(id));
+    let all_in = |ids: &[BrokerId], set: &[BrokerId]| ids.iter().all(|id| set.contains(id));
     assert!(!p.replicas.is_empty(), "{name} has no replica");
     assert_eq!(p.directories.len(), p.replicas.len(), "{name}: {p:?}");
     assert!(
@@ -214,6 +216,6 @@ enum Touched {
     Nothing,
     Partitions(Vec<(TopicIdPartition, Option<Arc<Partition>>)>),
     Topic(Option<Arc<Topic>>),
-    Broker(i32, Option<Arc<Broker>>),
+    Broker(BrokerId, Option<Arc<Broker>>),
     Acl(Uuid, Option<Arc<AccessControlEntryRecord>>),
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use milena_base::{Instant, Now, Timestamp};
+use milena_base::{BrokerId, Instant, Now, Timestamp};
 use milena_config::keys;
 use milena_protocol::NoOpRecord;
 
@@ -107,19 +107,19 @@ impl Timers {
 impl Controller {
     /// Brokers without a heartbeat for a third of their session timeout. If the owner detects that such a broker has
     /// exited, it calls [`Controller::presume_exited`].
-    pub fn silent_brokers(&self, now: Now) -> Vec<i32> {
+    pub fn silent_brokers(&self, now: Now) -> Vec<BrokerId> {
         self.heartbeats.silent(now.mono).collect()
     }
 
     /// The last heartbeat time of each unfenced broker.
-    pub fn contacts(&self) -> impl Iterator<Item = (i32, Instant)> + '_ {
+    pub fn contacts(&self) -> impl Iterator<Item = (BrokerId, Instant)> + '_ {
         self.heartbeats.contacts()
     }
 
     /// Expires the session of a broker whose address refuses connections, provided that it sent no heartbeat since the
     /// connection was lost or, if that time is unknown, it is silent. The broker is then fenced as after a session
     /// timeout, unless a heartbeat shows that it is alive. Returns whether there was a session.
-    pub fn presume_exited(&mut self, broker: i32, lost_at: Option<Instant>, now: Now) -> bool {
+    pub fn presume_exited(&mut self, broker: BrokerId, lost_at: Option<Instant>, now: Now) -> bool {
         let ended = self.heartbeats.presume_exited(broker, lost_at, now.mono);
         if ended {
             self.timers.fence_brokers_at(now.mono);

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
-use milena_base::Uuid;
+use milena_base::{BrokerId, Uuid};
 use milena_protocol::{MetadataRecord, Str};
 
 use crate::{ConfigResource, Image, QuotaEntity, Quotas};
@@ -14,8 +14,8 @@ use crate::{ConfigResource, Image, QuotaEntity, Quotas};
 pub struct Changes {
     /// Feature names, with `metadata.version`.
     pub features: BTreeSet<Str>,
-    pub brokers: BTreeSet<i32>,
-    pub controllers: BTreeSet<i32>,
+    pub brokers: BTreeSet<BrokerId>,
+    pub controllers: BTreeSet<BrokerId>,
     /// Topics created or deleted.
     pub topics: BTreeSet<Uuid>,
     pub partitions: BTreeSet<(Uuid, i32)>,
@@ -38,13 +38,13 @@ impl Changes {
         use MetadataRecord as R;
         match record {
             R::FeatureLevel(r) => drop(self.features.insert(r.name.detached())),
-            R::RegisterBroker(r) => drop(self.brokers.insert(r.broker_id)),
-            R::UnregisterBroker(r) => drop(self.brokers.insert(r.broker_id)),
-            R::FenceBroker(r) => drop(self.brokers.insert(r.id)),
-            R::UnfenceBroker(r) => drop(self.brokers.insert(r.id)),
-            R::BrokerRegistrationChange(r) => drop(self.brokers.insert(r.broker_id)),
-            R::RegisterController(r) => drop(self.controllers.insert(r.controller_id)),
-            R::UnregisterController(r) => drop(self.controllers.insert(r.controller_id)),
+            R::RegisterBroker(r) => drop(self.brokers.insert(BrokerId(r.broker_id))),
+            R::UnregisterBroker(r) => drop(self.brokers.insert(BrokerId(r.broker_id))),
+            R::FenceBroker(r) => drop(self.brokers.insert(BrokerId(r.id))),
+            R::UnfenceBroker(r) => drop(self.brokers.insert(BrokerId(r.id))),
+            R::BrokerRegistrationChange(r) => drop(self.brokers.insert(BrokerId(r.broker_id))),
+            R::RegisterController(r) => drop(self.controllers.insert(BrokerId(r.controller_id))),
+            R::UnregisterController(r) => drop(self.controllers.insert(BrokerId(r.controller_id))),
             R::Topic(r) => drop(self.topics.insert(r.topic_id)),
             R::Partition(r) => drop(self.partitions.insert((r.topic_id, r.partition_id))),
             R::PartitionChange(r) => drop(self.partitions.insert((r.topic_id, r.partition_id))),

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use imbl::OrdMap;
-use milena_base::Uuid;
+use milena_base::{BrokerId, Uuid};
 use milena_protocol::{
     BrokerRegistrationChangeRecord, MetadataRecord, RegisterBrokerRecord, RegisterControllerRecord,
     Str, UnregisterBrokerRecord, UnregisterControllerRecord,
@@ -40,7 +40,7 @@ pub struct Endpoint {
 /// A broker's registration (Kafka's `BrokerRegistration`).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Broker {
-    pub id: i32,
+    pub id: BrokerId,
     /// The broker epoch: offset of the registration record of this process.
     pub epoch: i64,
     pub incarnation: Uuid,
@@ -74,7 +74,7 @@ impl Broker {
             (f.name.detached(), range)
         };
         Broker {
-            id: record.broker_id,
+            id: BrokerId(record.broker_id),
             epoch: record.broker_epoch,
             incarnation: record.incarnation_id,
             listeners: record.end_points.iter().map(listener).collect(),
@@ -137,7 +137,7 @@ impl Broker {
             max_supported_version: r.max,
         };
         let record = RegisterBrokerRecord {
-            broker_id: self.id,
+            broker_id: self.id.0,
             is_migrating_zk_broker: self.migrating_zk,
             incarnation_id: self.incarnation,
             broker_epoch: self.epoch,
@@ -157,7 +157,7 @@ impl Broker {
 /// A controller's registration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ControllerNode {
-    pub id: i32,
+    pub id: BrokerId,
     pub incarnation: Uuid,
     pub zk_migration_ready: bool,
     pub listeners: BTreeMap<Str, Endpoint>,
@@ -182,7 +182,7 @@ impl ControllerNode {
             (f.name.detached(), range)
         };
         ControllerNode {
-            id: record.controller_id,
+            id: BrokerId(record.controller_id),
             incarnation: record.incarnation_id,
             zk_migration_ready: record.zk_migration_ready,
             listeners: record.end_points.iter().map(listener).collect(),
@@ -205,7 +205,7 @@ impl ControllerNode {
                 max_supported_version: r.max,
             };
         let record = RegisterControllerRecord {
-            controller_id: self.id,
+            controller_id: self.id.0,
             incarnation_id: self.incarnation,
             zk_migration_ready: self.zk_migration_ready,
             end_points: self.listeners.iter().map(endpoint).collect(),
@@ -218,16 +218,16 @@ impl ControllerNode {
 /// The nodes of the cluster by id.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Cluster {
-    pub brokers: OrdMap<i32, Arc<Broker>>,
-    pub controllers: OrdMap<i32, Arc<ControllerNode>>,
+    pub brokers: OrdMap<BrokerId, Arc<Broker>>,
+    pub controllers: OrdMap<BrokerId, Arc<ControllerNode>>,
 }
 
 impl Cluster {
-    pub fn broker(&self, id: i32) -> Option<&Broker> {
+    pub fn broker(&self, id: BrokerId) -> Option<&Broker> {
         self.brokers.get(&id).map(|b| &**b)
     }
 
-    pub fn controller(&self, id: i32) -> Option<&ControllerNode> {
+    pub fn controller(&self, id: BrokerId) -> Option<&ControllerNode> {
         self.controllers.get(&id).map(|c| &**c)
     }
 
@@ -240,14 +240,15 @@ impl Cluster {
         &mut self,
         record: &UnregisterBrokerRecord,
     ) -> Result<(), ReplayError> {
-        self.broker_mut(record.broker_id, record.broker_epoch)?;
-        self.brokers.remove(&record.broker_id);
+        let id = BrokerId(record.broker_id);
+        self.broker_mut(id, record.broker_epoch)?;
+        self.brokers.remove(&id);
         Ok(())
     }
 
     pub(crate) fn set_fenced(
         &mut self,
-        id: i32,
+        id: BrokerId,
         epoch: i64,
         fenced: bool,
     ) -> Result<(), ReplayError> {
@@ -259,24 +260,19 @@ impl Cluster {
         &mut self,
         record: &BrokerRegistrationChangeRecord,
     ) -> Result<(), ReplayError> {
+        let id = BrokerId(record.broker_id);
         let fenced = match record.fenced {
             0 => None,
             1 => Some(true),
             -1 => Some(false),
-            other => return Err(invalid_field(record.broker_id, "fenced", other)),
+            other => return Err(invalid_field(id, "fenced", other)),
         };
         let shutting_down = match record.in_controlled_shutdown {
             0 => None,
             1 => Some(true),
-            other => {
-                return Err(invalid_field(
-                    record.broker_id,
-                    "inControlledShutdown",
-                    other,
-                ));
-            }
+            other => return Err(invalid_field(id, "inControlledShutdown", other)),
         };
-        let broker = self.broker_mut(record.broker_id, record.broker_epoch)?;
+        let broker = self.broker_mut(id, record.broker_epoch)?;
         broker.fenced = fenced.unwrap_or(broker.fenced);
         broker.in_controlled_shutdown = shutting_down.unwrap_or(broker.in_controlled_shutdown);
         if !record.log_dirs.is_empty() {
@@ -297,13 +293,9 @@ impl Cluster {
         &mut self,
         record: &UnregisterControllerRecord,
     ) -> Result<(), ReplayError> {
-        let removed = self.controllers.remove(&record.controller_id);
-        removed.map(drop).ok_or_else(|| {
-            ReplayError::new(format!(
-                "controller {} is not registered",
-                record.controller_id
-            ))
-        })
+        let id = BrokerId(record.controller_id);
+        let removed = self.controllers.remove(&id).map(drop);
+        removed.ok_or_else(|| ReplayError::new(format!("controller {id} is not registered")))
     }
 
     pub(crate) fn write(
@@ -323,7 +315,7 @@ impl Cluster {
         Ok(())
     }
 
-    fn broker_mut(&mut self, id: i32, epoch: i64) -> Result<&mut Broker, ReplayError> {
+    fn broker_mut(&mut self, id: BrokerId, epoch: i64) -> Result<&mut Broker, ReplayError> {
         let broker = self.brokers.get_mut(&id);
         let broker =
             broker.ok_or_else(|| ReplayError::new(format!("broker {id} is not registered")))?;
@@ -335,7 +327,7 @@ impl Cluster {
     }
 }
 
-fn invalid_field(id: i32, field: &str, value: i8) -> ReplayError {
+fn invalid_field(id: BrokerId, field: &str, value: i8) -> ReplayError {
     ReplayError::new(format!("broker {id}: invalid value {value} for {field}"))
 }
 

@@ -1,6 +1,7 @@
 //! Dynamic configuration values by resource. The `config` crate defines the keys and their defaults.
 
 use imbl::OrdMap;
+use milena_base::BrokerId;
 use milena_protocol::{ConfigRecord, MetadataRecord, Str};
 
 use crate::image::VersionedRecord;
@@ -32,7 +33,7 @@ impl ConfigResource {
         ConfigResource::new(ConfigResource::TOPIC, Str::copy(name))
     }
 
-    pub fn broker(id: i32) -> ConfigResource {
+    pub fn broker(id: BrokerId) -> ConfigResource {
         ConfigResource::new(ConfigResource::BROKER, Str::from(id.to_string()))
     }
 

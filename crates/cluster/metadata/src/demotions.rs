@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Display};
 use std::str::FromStr;
 
-use milena_base::Uuid;
+use milena_base::{BrokerId, Uuid};
 
 use crate::{ConfigResource, Configs, Partition};
 
@@ -59,20 +59,20 @@ impl Cause {
 /// The controller's finding that a broker is sick.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Demotion {
-    pub broker: i32,
+    pub broker: BrokerId,
     /// The demotion ends with this registration.
     pub broker_epoch: i64,
     /// False if the finding is only reported.
     pub is_enforced: bool,
     pub cause: Cause,
     /// The peers whose reports are the evidence. Empty if the broker reported itself.
-    pub witnesses: Vec<i32>,
+    pub witnesses: Vec<BrokerId>,
     /// The affected log directories. Empty if the whole broker is affected.
     pub directories: Vec<Uuid>,
     /// The number of its recent demotions, including this one.
     pub count: u32,
     /// Brokers that are about to stop, and therefore do not count as in-sync replicas.
-    pub stopping: Vec<i32>,
+    pub stopping: Vec<BrokerId>,
 }
 
 impl Demotion {
@@ -83,8 +83,8 @@ impl Demotion {
     }
 
     /// Whether the broker stays out of this partition's ISR, which has the members `isr`.
-    pub fn excludes(&self, partition: &Partition, isr: &[i32], min_isr: usize) -> bool {
-        let remains = |id: &&i32| **id != self.broker && !self.stopping.contains(id);
+    pub fn excludes(&self, partition: &Partition, isr: &[BrokerId], min_isr: usize) -> bool {
+        let remains = |id: &&BrokerId| **id != self.broker && !self.stopping.contains(id);
         self.applies_to(partition)
             && isr.iter().filter(remains).count() >= min_isr.max(ISR_SIZE_MIN)
     }
@@ -160,7 +160,7 @@ fn parse_list<T: FromStr>(text: &str) -> Option<Vec<T>> {
 /// All demotions of a cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Demotions {
-    pub manual: BTreeSet<i32>,
+    pub manual: BTreeSet<BrokerId>,
     pub automatic: Option<Demotion>,
 }
 
@@ -182,7 +182,7 @@ impl Demotions {
     }
 
     /// The brokers whose leaderships move to others.
-    pub fn brokers(&self) -> impl Iterator<Item = i32> + '_ {
+    pub fn brokers(&self) -> impl Iterator<Item = BrokerId> + '_ {
         let sick = self.enforced().map(|it| it.broker);
         let sick = sick.filter(|id| !self.manual.contains(id));
         self.manual.iter().copied().chain(sick)

@@ -1,6 +1,6 @@
 //! The complete metadata, and the effect of each record.
 
-use milena_base::{Epoch, Offset, Timestamp};
+use milena_base::{BrokerId, Epoch, Offset, Timestamp};
 use milena_protocol::{MetadataRecord, ProducerIdsRecord};
 
 use crate::{
@@ -53,8 +53,8 @@ impl Image {
             R::FeatureLevel(r) => self.features.replay(r)?,
             R::RegisterBroker(r) => self.cluster.register(r),
             R::UnregisterBroker(r) => self.cluster.unregister(r)?,
-            R::FenceBroker(r) => self.cluster.set_fenced(r.id, r.epoch, true)?,
-            R::UnfenceBroker(r) => self.cluster.set_fenced(r.id, r.epoch, false)?,
+            R::FenceBroker(r) => self.cluster.set_fenced(BrokerId(r.id), r.epoch, true)?,
+            R::UnfenceBroker(r) => self.cluster.set_fenced(BrokerId(r.id), r.epoch, false)?,
             R::BrokerRegistrationChange(r) => self.cluster.change(r)?,
             R::RegisterController(r) => self.cluster.register_controller(r),
             R::UnregisterController(r) => self.cluster.unregister_controller(r)?,

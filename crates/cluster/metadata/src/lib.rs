@@ -6,9 +6,8 @@
 //!
 //! The crate `controller` decides what to change. This crate reads no clock and does no I/O.
 //!
-//! An [`Image`] consists of persistent maps, so a clone is cheap, and a reader can keep one for a long time. Broker ids
-//! are `i32`, as in the records; −1 means none. Records of unsupported features are preserved. An unknown record cannot
-//! be decoded and stops the node.
+//! An [`Image`] consists of persistent maps, so a clone is cheap, and a reader can keep one for a long time. Records of
+//! unsupported features are preserved. An unknown record cannot be decoded and stops the node.
 //!
 //! Start at [`Image`]. [`MetadataVersion`] has the levels of `metadata.version`, and [`FEATURES`] the other features.
 #![forbid(unsafe_code)]

@@ -1,11 +1,11 @@
 //! A partition in the metadata (Kafka's `PartitionRegistration`).
 
-use milena_base::Uuid;
+use milena_base::{BrokerId, Uuid};
 use milena_protocol::{PartitionChangeRecord, PartitionRecord};
 
 use crate::{Loss, MetadataVersion, ReplayError};
 
-/// There is no leader.
+/// In a record: there is no leader.
 pub const NO_LEADER: i32 = -1;
 /// In a PartitionChangeRecord: the leader stays the same.
 pub const NO_LEADER_CHANGE: i32 = -2;
@@ -42,17 +42,17 @@ impl LeaderRecoveryState {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Partition {
     /// The first one is the preferred leader.
-    pub replicas: Vec<i32>,
+    pub replicas: Vec<BrokerId>,
     /// The log directory of each replica, or a reserved id.
     pub directories: Vec<Uuid>,
-    pub isr: Vec<i32>,
-    pub removing_replicas: Vec<i32>,
-    pub adding_replicas: Vec<i32>,
+    pub isr: Vec<BrokerId>,
+    pub removing_replicas: Vec<BrokerId>,
+    pub adding_replicas: Vec<BrokerId>,
     /// Eligible leader replicas (KIP-966).
-    pub elr: Vec<i32>,
-    pub last_known_elr: Vec<i32>,
-    /// [`NO_LEADER`] if there is none.
-    pub leader: i32,
+    pub elr: Vec<BrokerId>,
+    pub last_known_elr: Vec<BrokerId>,
+    /// [`BrokerId::NONE`] if there is none.
+    pub leader: BrokerId,
     pub leader_recovery_state: LeaderRecoveryState,
     pub leader_epoch: i32,
     pub partition_epoch: i32,
@@ -60,15 +60,17 @@ pub struct Partition {
 
 impl Partition {
     pub(crate) fn from_record(record: &PartitionRecord) -> Result<Partition, ReplayError> {
+        let or_empty =
+            |ids: &Option<Vec<i32>>| BrokerId::from_wire(ids.as_deref().unwrap_or_default());
         Ok(Partition {
-            replicas: record.replicas.clone(),
+            replicas: BrokerId::from_wire(&record.replicas),
             directories: directories(&record.directories, record.replicas.len())?,
-            isr: record.isr.clone(),
-            removing_replicas: record.removing_replicas.clone(),
-            adding_replicas: record.adding_replicas.clone(),
-            elr: record.eligible_leader_replicas.clone().unwrap_or_default(),
-            last_known_elr: record.last_known_elr.clone().unwrap_or_default(),
-            leader: record.leader,
+            isr: BrokerId::from_wire(&record.isr),
+            removing_replicas: BrokerId::from_wire(&record.removing_replicas),
+            adding_replicas: BrokerId::from_wire(&record.adding_replicas),
+            elr: or_empty(&record.eligible_leader_replicas),
+            last_known_elr: or_empty(&record.last_known_elr),
+            leader: BrokerId(record.leader),
             leader_recovery_state: recovery_state(record.leader_recovery_state)?,
             leader_epoch: record.leader_epoch,
             partition_epoch: record.partition_epoch,
@@ -78,13 +80,15 @@ impl Partition {
     /// The partition after a change. Each change raises the partition epoch. If the record names a leader, even the
     /// same one, the leader epoch increases, too.
     pub fn merge(&self, change: &PartitionChangeRecord) -> Result<Partition, ReplayError> {
-        let or_current =
-            |new: &Option<Vec<i32>>, old: &Vec<i32>| new.as_ref().unwrap_or(old).clone();
+        let or_current = |new: &Option<Vec<i32>>, old: &[BrokerId]| {
+            new.as_deref()
+                .map_or_else(|| old.to_vec(), BrokerId::from_wire)
+        };
         let replicas = or_current(&change.replicas, &self.replicas);
         let listed = change.directories.as_ref().unwrap_or(&self.directories);
         let (leader, leader_epoch) = match change.leader {
             NO_LEADER_CHANGE => (self.leader, self.leader_epoch),
-            leader => (leader, self.leader_epoch + 1),
+            leader => (BrokerId(leader), self.leader_epoch + 1),
         };
         let leader_recovery_state = match change.leader_recovery_state {
             LeaderRecoveryState::NO_CHANGE => self.leader_recovery_state,
@@ -106,12 +110,12 @@ impl Partition {
     }
 
     pub fn has_leader(&self) -> bool {
-        self.leader != NO_LEADER
+        self.leader != BrokerId::NONE
     }
 
-    /// The first replica; [`NO_LEADER`] if there are no replicas.
-    pub fn preferred_replica(&self) -> i32 {
-        self.replicas.first().copied().unwrap_or(NO_LEADER)
+    /// The first replica; [`BrokerId::NONE`] if there are no replicas.
+    pub fn preferred_replica(&self) -> BrokerId {
+        self.replicas.first().copied().unwrap_or(BrokerId::NONE)
     }
 
     pub fn has_preferred_leader(&self) -> bool {
@@ -123,7 +127,7 @@ impl Partition {
     }
 
     /// The log directory of a replica; `None` if the broker has no replica.
-    pub fn directory(&self, replica: i32) -> Option<Uuid> {
+    pub fn directory(&self, replica: BrokerId) -> Option<Uuid> {
         let at = self.replicas.iter().position(|r| *r == replica)?;
         self.directories.get(at).copied()
     }
@@ -136,15 +140,16 @@ impl Partition {
         version: MetadataVersion,
         elr_enabled: bool,
     ) -> Result<(PartitionRecord, i16), Loss> {
-        let elr = |ids: &Vec<i32>| (elr_enabled && !ids.is_empty()).then(|| ids.clone());
+        let elr =
+            |ids: &[BrokerId]| (elr_enabled && !ids.is_empty()).then(|| BrokerId::to_wire(ids));
         let mut record = PartitionRecord {
             partition_id,
             topic_id,
-            replicas: self.replicas.clone(),
-            isr: self.isr.clone(),
-            removing_replicas: self.removing_replicas.clone(),
-            adding_replicas: self.adding_replicas.clone(),
-            leader: self.leader,
+            replicas: BrokerId::to_wire(&self.replicas),
+            isr: BrokerId::to_wire(&self.isr),
+            removing_replicas: BrokerId::to_wire(&self.removing_replicas),
+            adding_replicas: BrokerId::to_wire(&self.adding_replicas),
+            leader: self.leader.0,
             leader_recovery_state: self.leader_recovery_state.value(),
             leader_epoch: self.leader_epoch,
             partition_epoch: self.partition_epoch,

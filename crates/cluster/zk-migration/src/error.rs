@@ -4,6 +4,7 @@ use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use milena_base::BrokerId;
 use milena_config::ConfigError;
 use milena_node_dirs::format::FormatError;
 use milena_raft::Fault;
@@ -30,11 +31,14 @@ pub enum StorageError {
         "broker.id={configured}, but the data belongs to broker {stored}: remove broker.id, or configure the correct \
          directories"
     )]
-    WrongBrokerId { configured: i32, stored: i32 },
+    WrongBrokerId {
+        configured: BrokerId,
+        stored: BrokerId,
+    },
     #[error("{} has data that does not belong to broker {node} of cluster {cluster_id}", dir.display())]
     ForeignData {
         dir: PathBuf,
-        node: i32,
+        node: BrokerId,
         cluster_id: String,
     },
     #[error("{}: {source}", dir.display())]

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use milena_base::BrokerId;
 use milena_config::NodeConfig;
 use milena_metadata::Image;
 use milena_node_dirs::format::{FormatRequest, Formatted};
@@ -60,7 +61,11 @@ pub trait OldCluster {
     ) -> Result<(), AccessError>;
 
     /// Records that a node was rolled back. Returns the ids of the brokers that have not been rolled back yet.
-    fn record_rollback(self: Box<Self>, node: i32, is_last: bool) -> Result<Vec<i32>, AccessError>;
+    fn record_rollback(
+        self: Box<Self>,
+        node: BrokerId,
+        is_last: bool,
+    ) -> Result<Vec<BrokerId>, AccessError>;
 
     /// Does what the node's first start would do, up to the point where it serves.
     fn enter_cluster(self: Box<Self>) -> Result<(), AccessError>;

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use milena_base::Uuid;
+use milena_base::{BrokerId, Uuid};
 use serde_json::{Value, json};
 
 /// Identifies the cluster that this tree belongs to. The node that creates this znode founds the cluster.
@@ -53,7 +53,7 @@ pub struct Cluster {
     pub id: String,
     /// The identity of the founding node, which exists before it has a node id.
     pub founder: Uuid,
-    pub founder_id: i32,
+    pub founder_id: BrokerId,
     pub state: State,
     /// Set while the cluster has only one node, so that it can be replaced even if it was killed.
     pub only_node: Option<OnlyNode>,
@@ -62,7 +62,7 @@ pub struct Cluster {
 /// The only node of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OnlyNode {
-    pub id: i32,
+    pub id: BrokerId,
     /// The addresses that it advertises to clients.
     pub advertised: String,
     /// The address of its controller.
@@ -73,7 +73,7 @@ pub struct OnlyNode {
 impl OnlyNode {
     fn read(value: &Value) -> Option<OnlyNode> {
         Some(OnlyNode {
-            id: value["id"].as_i64()?.try_into().ok()?,
+            id: broker_id(&value["id"])?,
             advertised: value["advertised"].as_str()?.to_owned(),
             host: value["host"].as_str()?.to_owned(),
             port: value["port"].as_u64()?.try_into().ok()?,
@@ -130,12 +130,12 @@ impl Cluster {
             "version": 1,
             "cluster": self.id,
             "founder": self.founder.to_string(),
-            "founderid": self.founder_id,
+            "founderid": self.founder_id.0,
             "state": self.state.name(),
         });
         if let Some(node) = &self.only_node {
             text["onlynode"] = json!({
-                "id": node.id,
+                "id": node.id.0,
                 "advertised": node.advertised,
                 "host": node.host,
                 "port": node.port,
@@ -149,7 +149,7 @@ impl Cluster {
         Some(Cluster {
             id: value["cluster"].as_str()?.to_owned(),
             founder: value["founder"].as_str()?.parse().ok()?,
-            founder_id: value["founderid"].as_i64()?.try_into().ok()?,
+            founder_id: broker_id(&value["founderid"])?,
             state: State::from_name(value["state"].as_str()?)?,
             only_node: OnlyNode::read(&value["onlynode"]),
         })
@@ -178,14 +178,19 @@ impl Running {
 }
 
 /// The content of [`USED_IDS`].
-pub fn used_ids(ids: &BTreeSet<i32>) -> Vec<u8> {
+pub fn used_ids(ids: &BTreeSet<BrokerId>) -> Vec<u8> {
+    let ids: Vec<i32> = ids.iter().map(|id| id.0).collect();
     json!({ "version": 1, "ids": ids }).to_string().into_bytes()
 }
 
-pub fn read_used_ids(data: &[u8]) -> Option<BTreeSet<i32>> {
+pub fn read_used_ids(data: &[u8]) -> Option<BTreeSet<BrokerId>> {
     let value: Value = serde_json::from_slice(data).ok()?;
     let ids = value["ids"].as_array()?.iter();
-    ids.map(|id| id.as_i64()?.try_into().ok()).collect()
+    ids.map(broker_id).collect()
+}
+
+fn broker_id(value: &Value) -> Option<BrokerId> {
+    value.as_i64()?.try_into().ok().map(BrokerId)
 }
 
 /// The content of [`CLUSTER_ID`].
@@ -205,9 +210,9 @@ pub fn controller_epoch(data: &[u8]) -> i32 {
 }
 
 /// The content of [`CONTROLLER`]. Apache Kafka brokers ignore the field that marks it as Milena's.
-pub fn controller(broker: i32, now_ms: i64) -> Vec<u8> {
+pub fn controller(broker: BrokerId, now_ms: i64) -> Vec<u8> {
     let time = now_ms.to_string();
-    let text = json!({ "version": 1, "brokerid": broker, "timestamp": time, "milena": true });
+    let text = json!({ "version": 1, "brokerid": broker.0, "timestamp": time, "milena": true });
     text.to_string().into_bytes()
 }
 
@@ -299,13 +304,18 @@ pub fn topic(id: Uuid, replicas: &Replicas, adding: &Replicas, removing: &Replic
 }
 
 /// The node `partitions/N/state` of a topic.
-pub fn partition(leader: i32, leader_epoch: i32, isr: &[i32], controller_epoch: i32) -> Vec<u8> {
+pub fn partition(
+    leader: BrokerId,
+    leader_epoch: i32,
+    isr: &[BrokerId],
+    controller_epoch: i32,
+) -> Vec<u8> {
     let text = json!({
         "version": 1,
         "controller_epoch": controller_epoch,
-        "leader": leader,
+        "leader": leader.0,
         "leader_epoch": leader_epoch,
-        "isr": isr,
+        "isr": BrokerId::to_wire(isr),
     });
     text.to_string().into_bytes()
 }
@@ -337,7 +347,7 @@ mod tests {
         let cluster = Cluster {
             id: "264ArAIOSASfhPoEOzGEVA".into(),
             founder: Uuid::from_parts(1, 2),
-            founder_id: 1001,
+            founder_id: BrokerId(1001),
             state: State::Founding,
             only_node: None,
         };

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use milena_base::{ErrorCode, TopicPartition, Uuid};
+use milena_base::{BrokerId, ErrorCode, TopicPartition, Uuid};
 use milena_broker::peers::RawResponse;
 use milena_protocol::{
     AddRaftVoterRequest, CreateTopicsRequest, DeleteRecordsRequest, DeleteTopicsRequest,
@@ -112,12 +112,12 @@ pub enum AdminOp {
         may_see: bool,
     },
     /// Puts a partition's replicas in another order.
-    Reassign(String, i32, Vec<i32>),
+    Reassign(String, i32, Vec<BrokerId>),
     /// Moves a node's replica to another of its log directories.
     Move(usize, TopicPartition, String),
     /// A controller with its metadata directory.
-    AddVoter(i32, Uuid),
-    RemoveVoter(i32, Uuid),
+    AddVoter(BrokerId, Uuid),
+    RemoveVoter(BrokerId, Uuid),
 }
 
 /// An administrator.

@@ -1,7 +1,7 @@
 //! The requests of an administrator.
 
 use milena_base::acl::{AclOperation, PatternType, Permission, ResourceType};
-use milena_base::{TopicPartition, Uuid};
+use milena_base::{BrokerId, TopicPartition, Uuid};
 use milena_protocol::add_raft_voter_request::Listener;
 use milena_protocol::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
@@ -162,7 +162,7 @@ pub fn delete_acls() -> DeleteAclsRequest {
 pub fn reassign(
     topic: &str,
     partition: i32,
-    replicas: &[i32],
+    replicas: &[BrokerId],
 ) -> AlterPartitionReassignmentsRequest {
     AlterPartitionReassignmentsRequest {
         timeout_ms: TIMEOUT_MS,
@@ -170,32 +170,32 @@ pub fn reassign(
             name: Str::copy(topic),
             partitions: vec![ReassignablePartition {
                 partition_index: partition,
-                replicas: Some(replicas.to_vec()),
+                replicas: Some(BrokerId::to_wire(replicas)),
             }],
         }],
         ..AlterPartitionReassignmentsRequest::default()
     }
 }
 
-pub fn add_voter(voter_id: i32, voter_directory_id: Uuid) -> AddRaftVoterRequest {
+pub fn add_voter(voter: BrokerId, voter_directory_id: Uuid) -> AddRaftVoterRequest {
     AddRaftVoterRequest {
         cluster_id: None,
         timeout_ms: 3000,
-        voter_id,
+        voter_id: voter.0,
         voter_directory_id,
         listeners: vec![Listener {
             name: "CONTROLLER".into(),
-            host: format!("n{voter_id}").into(),
+            host: format!("n{voter}").into(),
             port: CONTROLLER_PORT,
         }],
         ..AddRaftVoterRequest::default()
     }
 }
 
-pub fn remove_voter(voter_id: i32, voter_directory_id: Uuid) -> RemoveRaftVoterRequest {
+pub fn remove_voter(voter: BrokerId, voter_directory_id: Uuid) -> RemoveRaftVoterRequest {
     RemoveRaftVoterRequest {
         cluster_id: None,
-        voter_id,
+        voter_id: voter.0,
         voter_directory_id,
     }
 }

@@ -11,7 +11,7 @@ use milena_backup::restore::{
     Backup, PartitionPlan, Plan, Progress, Source, Step, StepProgress, Target, choose, remove,
     require_empty_dirs, restore,
 };
-use milena_base::{Timestamp, TopicIdPartition};
+use milena_base::{BrokerId, Timestamp, TopicIdPartition};
 use milena_config::{NodeConfig, keys};
 use milena_disk::OsDisk;
 use milena_metadata::Topic;
@@ -358,7 +358,7 @@ fn load(path: &str, options: &Options, writes_node: bool) -> Result<NodeConfig, 
     Ok(config.with_system_properties(settings::system_properties()))
 }
 
-fn parse_ids(text: &str) -> Result<Vec<i32>, String> {
+fn parse_ids(text: &str) -> Result<Vec<BrokerId>, String> {
     let ids: Result<_, _> = text.split(',').map(|id| id.trim().parse()).collect();
     ids.map_err(|_| format!("--brokers must be node ids separated by commas, not {text}."))
 }
@@ -369,7 +369,12 @@ fn time(time: Option<Timestamp>) -> String {
 
 fn describe(plan: &Plan) {
     let image = &plan.image;
-    let brokers: Vec<String> = image.cluster.brokers.keys().map(i32::to_string).collect();
+    let brokers: Vec<String> = image
+        .cluster
+        .brokers
+        .keys()
+        .map(BrokerId::to_string)
+        .collect();
     out(format_args!(
         "Cluster id:      {}\nGeneration:      {}\nLast heartbeat:  {}\n\
          Metadata as of:  {} (topics, configs, ACLs, users and quotas)\nBrokers:         {}\n\n",
@@ -452,7 +457,7 @@ fn report(plan: &Plan, target: &Target, config: &NodeConfig) {
             "Run the same command on one controller and on the first of --brokers before you start either.\n",
         );
     }
-    if target.is_read_only && config.is_controller() && target.brokers == [node.0] {
+    if target.is_read_only && config.is_controller() && target.brokers == [node] {
         return out("Next, start this node. It changes nothing in the bucket.\n");
     }
     out(format_args!(

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use milena_base::TopicIdPartition;
+use milena_base::{BrokerId, TopicIdPartition};
 use milena_metadata::{Image, Partition};
 use milena_protocol::{MetadataRecord, PartitionRecord, RegisterBrokerRecord};
 
@@ -14,20 +14,20 @@ use crate::Error;
 pub(super) const BROKER_EPOCH: i64 = 1;
 
 /// The metadata in which the first broker is a replica of every partition.
-pub(super) fn assign(plan: &Plan, brokers: &[i32]) -> Result<Image, Error> {
+pub(super) fn assign(plan: &Plan, brokers: &[BrokerId]) -> Result<Image, Error> {
     let mut image = plan.image.clone();
     let racks = std::mem::take(&mut image.cluster.brokers);
     let mut replay = |record| image.replay(&record).map_err(Error::local);
     for &broker_id in brokers {
         replay(MetadataRecord::RegisterBroker(RegisterBrokerRecord {
-            broker_id,
+            broker_id: broker_id.0,
             broker_epoch: BROKER_EPOCH,
             rack: racks.get(&broker_id).and_then(|broker| broker.rack.clone()),
             fenced: true,
             ..RegisterBrokerRecord::default()
         }))?;
     }
-    let mut load: BTreeMap<i32, usize> = brokers.iter().map(|id| (*id, 0)).collect();
+    let mut load: BTreeMap<BrokerId, usize> = brokers.iter().map(|id| (*id, 0)).collect();
     for topic in plan.image.topics.iter() {
         for (index, partition) in &topic.partitions {
             let id = TopicIdPartition {
@@ -37,16 +37,16 @@ pub(super) fn assign(plan: &Plan, brokers: &[i32]) -> Result<Image, Error> {
             let mut record = PartitionRecord {
                 topic_id: topic.id,
                 partition_id: *index,
-                replicas: replicas(partition, &mut load),
+                replicas: BrokerId::to_wire(&replicas(partition, &mut load)),
                 leader_epoch: plan.partitions[&id].epoch.0,
                 partition_epoch: partition.partition_epoch,
                 ..PartitionRecord::default()
             };
             // A reassignment moves the partition from the first broker to its replicas.
-            if !record.replicas.contains(&brokers[0]) {
+            if !record.replicas.contains(&brokers[0].0) {
                 record.adding_replicas = record.replicas.clone();
-                record.removing_replicas = vec![brokers[0]];
-                record.replicas.push(brokers[0]);
+                record.removing_replicas = vec![brokers[0].0];
+                record.replicas.push(brokers[0].0);
             }
             replay(MetadataRecord::Partition(record))?;
         }
@@ -55,12 +55,12 @@ pub(super) fn assign(plan: &Plan, brokers: &[i32]) -> Result<Image, Error> {
 }
 
 /// Keeps the replicas whose brokers still exist, and replaces the others by the brokers with the fewest replicas.
-fn replicas(partition: &Partition, load: &mut BTreeMap<i32, usize>) -> Vec<i32> {
+fn replicas(partition: &Partition, load: &mut BTreeMap<BrokerId, usize>) -> Vec<BrokerId> {
     let mut replicas = partition.replicas.clone();
     replicas.retain(|id| !partition.removing_replicas.contains(id));
     let count = replicas.len().clamp(1, load.len());
     replicas.retain(|id| load.contains_key(id));
-    let mut others: Vec<i32> = load
+    let mut others: Vec<BrokerId> = load
         .keys()
         .copied()
         .filter(|id| !replicas.contains(id))
@@ -80,19 +80,17 @@ mod tests {
     #[test]
     fn missing_brokers_are_replaced_as_far_as_there_are_others() {
         let partition_with = |ids: &[i32]| Partition {
-            replicas: ids.to_vec(),
+            replicas: BrokerId::from_wire(ids),
             ..Partition::default()
         };
-        let mut load = BTreeMap::from([(2, 0), (7, 5), (8, 0)]);
-        assert_eq!(replicas(&partition_with(&[1, 2]), &mut load), [2, 8]);
-        assert_eq!(
-            replicas(&partition_with(&[1, 2, 3, 4]), &mut load),
-            [2, 8, 7]
-        );
+        let mut load = BTreeMap::from([(2, 0), (7, 5), (8, 0)].map(|(id, n)| (BrokerId(id), n)));
+        let mut assigned = |partition| BrokerId::to_wire(&replicas(&partition, &mut load));
+        assert_eq!(assigned(partition_with(&[1, 2])), [2, 8]);
+        assert_eq!(assigned(partition_with(&[1, 2, 3, 4])), [2, 8, 7]);
         let moving = Partition {
-            removing_replicas: vec![2],
+            removing_replicas: vec![BrokerId(2)],
             ..partition_with(&[7, 2])
         };
-        assert_eq!(replicas(&moving, &mut load), [7]);
+        assert_eq!(assigned(moving), [7]);
     }
 }

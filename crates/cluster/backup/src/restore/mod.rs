@@ -21,7 +21,7 @@ mod takeover;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use milena_base::{Prng, Uuid};
+use milena_base::{BrokerId, Prng, Uuid};
 use milena_config::{NodeConfig, keys};
 use milena_disk::Disk;
 use milena_log::LogDir;
@@ -44,7 +44,7 @@ use crate::layout::copy_id;
 #[derive(Clone, Debug)]
 pub struct Target {
     /// The brokers of the new cluster. The first one receives the logs.
-    pub brokers: Vec<i32>,
+    pub brokers: Vec<BrokerId>,
     /// Whether the new cluster is a copy that changes nothing in the bucket.
     pub is_read_only: bool,
     /// Whether to restore despite the losses that the plan has found.
@@ -58,10 +58,10 @@ impl Target {
     pub fn new(
         plan: &Plan,
         config: &NodeConfig,
-        brokers: Option<Vec<i32>>,
+        brokers: Option<Vec<BrokerId>>,
         is_read_only: bool,
     ) -> Result<Target, Error> {
-        let node = config.node_id().0;
+        let node = config.node_id();
         let brokers = match brokers {
             Some(brokers) => brokers,
             None if config.is_broker() && config.is_controller() => {
@@ -76,7 +76,7 @@ impl Target {
         };
         let is_repeated = |(at, id)| brokers[..at].contains(id);
         if brokers.is_empty()
-            || brokers.iter().any(|id| *id < 0)
+            || brokers.iter().any(|id| id.0 < 0)
             || brokers.iter().enumerate().any(is_repeated)
         {
             return reject("--brokers must list different node ids");

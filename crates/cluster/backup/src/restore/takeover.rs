@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use milena_base::Timestamp;
+use milena_base::{BrokerId, Timestamp};
 use milena_config::NodeConfig;
 use milena_tiered::RemoteStorage;
 
@@ -26,14 +26,14 @@ pub struct Takeover<'a> {
     generation: String,
     /// The letter `b` for the logs and `c` for the quorum. Separate nodes can restore them.
     roles: &'static str,
-    node: i32,
+    node: BrokerId,
     is_repeated: bool,
     /// Whether this node's own completed attempt is no obstacle.
     may_redo: bool,
 }
 
 struct Marker {
-    node: i32,
+    node: BrokerId,
     is_done: bool,
     time: Timestamp,
 }
@@ -63,7 +63,7 @@ impl<'a> Takeover<'a> {
                 (true, false) => "b",
                 (false, _) => "c",
             },
-            node: config.node_id().0,
+            node: config.node_id(),
             is_repeated,
             may_redo: false,
         }
@@ -115,7 +115,7 @@ impl<'a> Takeover<'a> {
         })
     }
 
-    async fn lowest_competitor(&self) -> Result<Option<i32>, Error> {
+    async fn lowest_competitor(&self) -> Result<Option<BrokerId>, Error> {
         let now = self.storage.runtime().now().wall;
         let is_competitor =
             |it: &Marker| it.node != self.node && now.0 - it.time.0 < ATTEMPT_MS_MAX;

@@ -10,7 +10,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use milena_base::{Plant, Uuid, planted};
+use milena_base::{BrokerId, Plant, Uuid, planted};
 use milena_disk::{Disk, read_all, replace};
 use milena_metadata::Image;
 use milena_tiered::{RemoteStorage, StoreError};
@@ -33,13 +33,13 @@ pub struct SoleWriter(());
 /// A process of a broker, as it is registered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Process {
-    broker: i32,
+    broker: BrokerId,
     epoch: i64,
     incarnation: Uuid,
 }
 
 impl Process {
-    fn of(image: &Image, broker: i32) -> Option<Process> {
+    fn of(image: &Image, broker: BrokerId) -> Option<Process> {
         let registered = image.cluster.broker(broker)?;
         Some(Process {
             broker,
@@ -68,7 +68,7 @@ impl Process {
 pub(super) struct Claims {
     disk: Arc<dyn Disk>,
     path: PathBuf,
-    node: i32,
+    node: BrokerId,
     /// Each claim with its latest number, oldest first. It is `None` without a valid file.
     known: Option<Vec<(Process, u64)>>,
     /// The claims of this broker in the last listing, with their numbers.
@@ -76,7 +76,7 @@ pub(super) struct Claims {
 }
 
 impl Claims {
-    pub fn load(disk: Arc<dyn Disk>, path: PathBuf, node: i32) -> Claims {
+    pub fn load(disk: Arc<dyn Disk>, path: PathBuf, node: BrokerId) -> Claims {
         let parse = |line: &str| {
             let (name, number) = line.split_once(' ')?;
             Some((Process::parse(name)?, number.parse().ok()?))

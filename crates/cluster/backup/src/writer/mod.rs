@@ -19,7 +19,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_base::{Epoch, Instant, Offset, Timestamp, TopicIdPartition};
+use milena_base::{BrokerId, Epoch, Instant, Offset, Timestamp, TopicIdPartition};
 use milena_disk::Disk;
 use milena_log::LogReader;
 use milena_metadata::Image;
@@ -103,7 +103,7 @@ pub struct Status {
 /// Identifies the broker that writes.
 pub struct Identity {
     pub cluster_id: String,
-    pub node: i32,
+    pub node: BrokerId,
     pub disk: Arc<dyn Disk>,
     /// The path of [`CHECKPOINT`].
     pub checkpoint: PathBuf,
@@ -220,7 +220,7 @@ fn is_backed_up(topic: &str, leader: &LeaderPartition) -> bool {
         || (leader.is_compacted && topic != TRANSACTIONS_TOPIC)
 }
 
-fn leader_partitions(image: &Image, node: i32) -> Vec<(TopicIdPartition, &str)> {
+fn leader_partitions(image: &Image, node: BrokerId) -> Vec<(TopicIdPartition, &str)> {
     let mut partitions = Vec::new();
     for topic in image.topics.iter() {
         let with_leader = topic.partitions.iter().filter(|(_, it)| it.leader == node);

@@ -1,6 +1,6 @@
 //! One broker's part of one backup.
 
-use milena_base::{Timestamp, TopicIdPartition};
+use milena_base::{BrokerId, Timestamp, TopicIdPartition};
 use milena_metadata::Image;
 use milena_node_dirs::recovery::Generation;
 use milena_tiered::RemoteStorage;
@@ -24,7 +24,7 @@ pub(super) struct Round<'a, H> {
     pub generation: &'a Generation,
     pub layout: &'a Layout,
     pub image: &'a Image,
-    pub node: i32,
+    pub node: BrokerId,
     pub sole_writer: SoleWriter,
     pub settings: Settings,
 }

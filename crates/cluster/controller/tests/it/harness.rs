@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use milena_base::{Epoch, Instant, Now, Offset, Timestamp, TopicIdPartition};
+use milena_base::{BrokerId, Epoch, Instant, Now, Offset, Timestamp, TopicIdPartition};
 use milena_config::{NodeConfig, Properties};
 use milena_controller::{
     Controller, ControllerRequest, ControllerResponse, Decision, LogEnd, Options, RequestContext,
@@ -164,7 +164,7 @@ impl Harness {
         let queries = self.controller.take_log_end_queries();
         for query in &queries {
             let requested = query.partitions.iter();
-            let requested = requested.filter(|_| !self.unresponsive.contains(&query.broker));
+            let requested = requested.filter(|_| !self.unresponsive.contains(&query.broker.0));
             let log_ends = requested.map(|a| (a.id, self.log_end(query.broker, a.id)));
             let log_ends = log_ends.collect();
             self.controller.on_log_ends(query, &log_ends, self.now);
@@ -173,17 +173,17 @@ impl Harness {
     }
 
     /// The end of a broker's log. It stays the same until the broker registers again.
-    fn log_end(&self, broker: i32, id: TopicIdPartition) -> LogEnd {
+    fn log_end(&self, broker: BrokerId, id: TopicIdPartition) -> LogEnd {
         let registered = self.controller.image().cluster.broker(broker);
         let seed = registered.map_or(0, |b| {
-            b.epoch * 7919 + i64::from(broker * 31 + id.partition)
+            b.epoch * 7919 + i64::from(broker.0 * 31 + id.partition)
         });
         let any = LogEnd {
             epoch: (seed % 3) as i32,
             offset: seed % 101,
             start_offset: 0,
         };
-        let configured = self.log_ends.get(&(broker, id)).copied();
+        let configured = self.log_ends.get(&(broker.0, id)).copied();
         configured.unwrap_or(if self.logs_differ { any } else { EMPTY })
     }
 
@@ -204,8 +204,8 @@ impl Harness {
             let broker = image.cluster.broker(*replica);
             let online = broker.zip(before.directory(*replica));
             if online.is_some_and(|(b, directory)| b.is_active() && b.has_online_dir(directory)) {
-                let (elected, other) =
-                    (self.log_end(change.leader, id), self.log_end(*replica, id));
+                let elected = self.log_end(BrokerId(change.leader), id);
+                let other = self.log_end(*replica, id);
                 assert!(
                     (elected.epoch, elected.offset) >= (other.epoch, other.offset)
                         || elected.start_offset >= other.offset,

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use milena_base::{Prng, Uuid};
+use milena_base::{BrokerId, Prng, Uuid};
 use milena_controller::ControllerRequest;
 use milena_metadata::{LeaderRecoveryState, MetadataVersion};
 use milena_protocol::*;
@@ -212,18 +212,18 @@ impl World {
         };
         let image = self.harness.controller.image().clone();
         let p = image.topics.partition(topic_id, partition_index).unwrap();
-        let Some(leader) = self.processes.get(&p.leader).cloned() else {
+        let Some(leader) = self.processes.get(&p.leader.0).cloned() else {
             return;
         };
         let prng = &mut self.prng;
         let mut isr: Vec<i32> = p
             .replicas
             .iter()
-            .copied()
+            .map(|id| id.0)
             .filter(|_| prng.chance(2, 3))
             .collect();
-        if !isr.contains(&p.leader) && prng.chance(9, 10) {
-            isr.push(p.leader);
+        if !isr.contains(&p.leader.0) && prng.chance(9, 10) {
+            isr.push(p.leader.0);
         }
         let stay = p.leader_recovery_state == LeaderRecoveryState::Recovering && prng.chance(1, 2);
         let partition = PartitionData {
@@ -235,7 +235,7 @@ impl World {
             ..PartitionData::default()
         };
         let request = AlterPartitionRequest {
-            broker_id: p.leader,
+            broker_id: p.leader.0,
             broker_epoch: leader.epoch,
             topics: vec![TopicData {
                 topic_id,
@@ -330,7 +330,7 @@ impl World {
                 let image = self.harness.controller.image();
                 let leaving = image
                     .cluster
-                    .broker(id)
+                    .broker(BrokerId(id))
                     .is_some_and(|b| b.in_controlled_shutdown);
                 let request = BrokerHeartbeatRequest {
                     broker_id: id,

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use milena_base::{ErrorCode, TopicIdPartition, Uuid};
+use milena_base::{BrokerId, ErrorCode, TopicIdPartition, Uuid};
 use milena_controller::{Decision, LogEnd};
 use milena_metadata::{ConfigResource, MIGRATION_UNFINISHED, MetadataVersion};
 use milena_protocol::*;
@@ -156,7 +156,7 @@ impl Script {
             "resign" => {
                 self.harness
                     .controller
-                    .on_resigned(args.number("leader").map(|id| id as i32));
+                    .on_resigned(args.number("leader").map(|id| BrokerId(id as i32)));
                 String::new()
             }
             "tick" => {
@@ -614,7 +614,7 @@ impl Script {
         let image = self.harness.controller.image();
         let known = image.topics.partition(topic_id, index).cloned();
         let known = known.unwrap_or_default();
-        let leader = i64::from(known.leader);
+        let leader = i64::from(known.leader.0);
         let broker_id = args.number("broker").unwrap_or(leader) as i32;
         let epochs: Vec<i64> = args.list("epochs").map_or(Vec::new(), |list| {
             list.iter().map(|e| e.parse().unwrap()).collect()

@@ -72,7 +72,7 @@ fn broker(prng: &mut Prng, image: &Image) -> Option<MetadataRecord> {
         .cluster
         .brokers
         .values()
-        .map(|b| (b.id, b.epoch))
+        .map(|b| (b.id.0, b.epoch))
         .collect();
     let draw = prng.below(6);
     if draw <= 1 {
@@ -133,7 +133,7 @@ fn controller(prng: &mut Prng, image: &Image) -> Option<MetadataRecord> {
         };
         return Some(record.into());
     }
-    let known: Vec<i32> = image.cluster.controllers.keys().copied().collect();
+    let known: Vec<i32> = image.cluster.controllers.keys().map(|id| id.0).collect();
     let controller_id = *pick(prng, &known)?;
     Some(UnregisterControllerRecord { controller_id }.into())
 }

@@ -1,6 +1,6 @@
 //! The meaning of single records, for rules of Kafka that are easy to get wrong.
 
-use milena_base::Uuid;
+use milena_base::{BrokerId, Uuid};
 use milena_metadata::{Image, LeaderRecoveryState, Loader, MetadataVersion, Provenance};
 use milena_protocol::{
     ClearElrRecord, ConfigRecord, MetadataRecord, PartitionChangeRecord, PartitionRecord,
@@ -64,8 +64,8 @@ fn naming_a_leader_raises_the_leader_epoch() {
         shrink.into(),
     ]);
     let p = image.topics.partition(ID, 0).unwrap();
-    assert_eq!((p.leader, p.leader_epoch, p.partition_epoch), (1, 5, 11));
-    assert_eq!(p.isr, [1]);
+    assert_eq!((p.leader.0, p.leader_epoch, p.partition_epoch), (1, 5, 11));
+    assert_eq!(p.isr, [BrokerId(1)]);
     assert_eq!(p.leader_recovery_state, LeaderRecoveryState::Recovered);
 }
 
@@ -74,8 +74,8 @@ fn replicas_of_old_records_have_migrating_directories() {
     let image = image(&[topic(), partition().into()]);
     let p = image.topics.partition(ID, 0).unwrap();
     assert_eq!(p.directories, [Uuid::DIRECTORY_MIGRATING; 2]);
-    assert_eq!(p.directory(2), Some(Uuid::DIRECTORY_MIGRATING));
-    assert_eq!(p.directory(3), None);
+    assert_eq!(p.directory(BrokerId(2)), Some(Uuid::DIRECTORY_MIGRATING));
+    assert_eq!(p.directory(BrokerId(3)), None);
     let invalid = PartitionChangeRecord {
         directories: Some(vec![ID]),
         ..change()

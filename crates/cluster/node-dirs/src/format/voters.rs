@@ -51,10 +51,10 @@ fn parse_voter(text: &str, listener: &str) -> Result<Voter, String> {
     if id.is_empty() {
         return Err("Invalid @ at beginning of dynamic voter string.".to_owned());
     }
-    let id: i32 = id
+    let id: BrokerId = id
         .parse()
         .map_err(|_| "Failed to parse node id in dynamic voter string.")?;
-    if id < 0 {
+    if id.0 < 0 {
         return Err(format!(
             "Invalid negative node id {id} in dynamic voter string."
         ));
@@ -77,7 +77,7 @@ fn parse_voter(text: &str, listener: &str) -> Result<Voter, String> {
     let directory = directory
         .parse()
         .map_err(|_| "Failed to parse directory ID in dynamic voter string.")?;
-    Ok(voter(BrokerId(id), directory, listener, host, port))
+    Ok(voter(id, directory, listener, host, port))
 }
 
 fn split_host(text: &str) -> Result<(&str, &str), String> {

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use milena_base::Uuid;
+use milena_base::{BrokerId, Uuid};
 use milena_metadata::{ConfigResource, Image, Partition, REMOTE_ENABLE};
 use milena_protocol::{
     ConfigRecord, MetadataRecord, PartitionRecord, RegisterBrokerRecord, RemoveTopicRecord, Str,
@@ -19,7 +19,7 @@ use super::{RecoveryError, reject};
 const COMPACTED: [&str; 3] = ["__consumer_offsets", "__transaction_state", "_schemas"];
 
 /// The latest leader epoch of each broker's log, by partition and broker.
-type Holders = BTreeMap<i32, BTreeMap<i32, i32>>;
+type Holders = BTreeMap<i32, BTreeMap<BrokerId, i32>>;
 
 /// Changes the image, and returns a sentence about each change.
 pub(super) fn adopt(image: &mut Image, lists: &[LogList]) -> Result<Vec<String>, RecoveryError> {
@@ -58,7 +58,7 @@ pub(super) fn adopt(image: &mut Image, lists: &[LogList]) -> Result<Vec<String>,
 struct Adoption<'a> {
     image: &'a mut Image,
     /// The brokers whose logs are known.
-    listed: BTreeSet<i32>,
+    listed: BTreeSet<BrokerId>,
     notes: Vec<String>,
 }
 
@@ -95,13 +95,13 @@ impl Adoption<'_> {
     }
 
     /// An election waits only for registered brokers, and one that joined later may have the longest log.
-    fn register(&mut self, broker_id: i32) -> Result<(), RecoveryError> {
+    fn register(&mut self, broker_id: BrokerId) -> Result<(), RecoveryError> {
         if self.image.cluster.broker(broker_id).is_some() {
             return Ok(());
         }
         self.notes.push(format!("Broker {broker_id} is added."));
         self.replay(MetadataRecord::RegisterBroker(RegisterBrokerRecord {
-            broker_id,
+            broker_id: broker_id.0,
             fenced: true,
             ..RegisterBrokerRecord::default()
         }))
@@ -203,7 +203,7 @@ impl Adoption<'_> {
         name: &str,
         (id, index): (Uuid, i32),
         assigned: &Partition,
-        logs: &BTreeMap<i32, i32>,
+        logs: &BTreeMap<BrokerId, i32>,
     ) -> Result<PartitionRecord, RecoveryError> {
         let version = self.image.metadata_version();
         let record = assigned.to_record(id, index, version, false);
@@ -215,14 +215,9 @@ impl Adoption<'_> {
         if added.clone().next().is_none() {
             return Ok(record);
         }
-        let stays = |broker: &&i32| logs.contains_key(broker) || !self.listed.contains(broker);
-        record.replicas = assigned
-            .replicas
-            .iter()
-            .filter(stays)
-            .chain(added)
-            .copied()
-            .collect();
+        let stays = |id: &&BrokerId| logs.contains_key(id) || !self.listed.contains(id);
+        let replicas = assigned.replicas.iter().filter(stays).chain(added);
+        record.replicas = replicas.map(|id| id.0).collect();
         // The brokers report the directories when they open the logs.
         record.directories.clear();
         record.adding_replicas.clear();
@@ -237,9 +232,9 @@ impl Adoption<'_> {
 
 fn new_partition(
     (topic_id, partition_id): (Uuid, i32),
-    logs: &BTreeMap<i32, i32>,
+    logs: &BTreeMap<BrokerId, i32>,
 ) -> PartitionRecord {
-    let mut replicas: Vec<i32> = logs.keys().copied().collect();
+    let mut replicas: Vec<i32> = logs.keys().map(|id| id.0).collect();
     // This spreads the preferred leaders.
     replicas.rotate_left(partition_id as usize % logs.len());
     PartitionRecord {

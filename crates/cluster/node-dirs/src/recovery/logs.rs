@@ -6,7 +6,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
-use milena_base::{Offset, TopicPartition, Uuid};
+use milena_base::{BrokerId, Offset, TopicPartition, Uuid};
 use milena_config::NodeConfig;
 use milena_disk::{DirLock, Disk, read_all};
 use milena_log::names::{
@@ -31,7 +31,7 @@ const PARTITIONS_MAX: i32 = 1_000_000;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogList {
     pub cluster_id: String,
-    pub broker: i32,
+    pub broker: BrokerId,
     pub logs: Vec<ListedLog>,
 }
 
@@ -68,8 +68,8 @@ impl FromStr for LogList {
                 .strip_prefix(HEADER)?
                 .strip_prefix(' ')?
                 .split_once(' ')?;
-            let broker: i32 = broker.trim().parse().ok()?;
-            (broker >= 0).then(|| (cluster_id.to_owned(), broker))
+            let broker: BrokerId = broker.trim().parse().ok()?;
+            (broker.0 >= 0).then(|| (cluster_id.to_owned(), broker))
         });
         let (cluster_id, broker) = header
             .ok_or_else(|| format!("it does not begin with \"{HEADER} CLUSTER_ID NODE_ID\""))?;
@@ -111,7 +111,7 @@ fn parse_log(line: &str) -> Option<ListedLog> {
 pub struct StoppedBroker<'a> {
     disk: &'a dyn Disk,
     ensemble: Ensemble,
-    id: i32,
+    id: BrokerId,
     _locks: Vec<Box<dyn DirLock>>,
 }
 
@@ -135,7 +135,7 @@ impl<'a> StoppedBroker<'a> {
         Ok(StoppedBroker {
             disk,
             ensemble,
-            id: config.node_id().0,
+            id: config.node_id(),
             _locks: locks.collect::<Result<_, _>>()?,
         })
     }

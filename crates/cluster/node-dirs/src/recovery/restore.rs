@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use milena_base::{Timestamp, Uuid};
+use milena_base::{BrokerId, Timestamp, Uuid};
 use milena_config::NodeConfig;
 use milena_disk::Disk;
 use milena_metadata::Image;
@@ -40,7 +40,7 @@ impl RestoredQuorum {
         self,
         disk: Arc<dyn Disk>,
         mut image: Image,
-        broker: i32,
+        broker: BrokerId,
         access: &StoreAccess,
         now: Timestamp,
     ) -> Result<(), RecoveryError> {
@@ -55,7 +55,7 @@ impl RestoredQuorum {
         let mut records = advance::records(image, now, epochs)?;
         for (record, _) in &mut records {
             if let MetadataRecord::Partition(partition) = record {
-                partition.isr = vec![broker];
+                partition.isr = vec![broker.0];
                 partition.last_known_elr = None;
             }
         }

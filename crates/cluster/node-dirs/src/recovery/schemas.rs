@@ -1,7 +1,7 @@
 //! The schema registry skips ids when the leader epoch of its topic shows a recovery. Older metadata may lack that
 //! topic, and a new one would start at epoch 0, so the recovery creates it.
 
-use milena_base::{Prng, Timestamp, Uuid};
+use milena_base::{BrokerId, Prng, Timestamp, Uuid};
 use milena_config::{NodeConfig, keys};
 use milena_metadata::{ConfigResource, Image};
 use milena_protocol::{ConfigRecord, MetadataRecord, PartitionRecord, Str, TopicRecord};
@@ -26,7 +26,12 @@ impl SchemaTopic {
     }
 
     /// Adds the topic unless it exists. `first` is a broker that must be a replica.
-    pub fn add(&self, image: &mut Image, first: Option<i32>, now: Timestamp) -> Result<(), Fault> {
+    pub fn add(
+        &self,
+        image: &mut Image,
+        first: Option<BrokerId>,
+        now: Timestamp,
+    ) -> Result<(), Fault> {
         let others = image.cluster.brokers.keys().copied();
         let brokers = first
             .into_iter()
@@ -50,7 +55,7 @@ impl SchemaTopic {
             MetadataRecord::Partition(PartitionRecord {
                 topic_id,
                 partition_id: 0,
-                replicas,
+                replicas: BrokerId::to_wire(&replicas),
                 leader_epoch: 0,
                 partition_epoch: 0,
                 ..PartitionRecord::default()

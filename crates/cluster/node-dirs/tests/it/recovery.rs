@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use milena_base::{Prng, Timestamp};
+use milena_base::{BrokerId, Prng, Timestamp};
 use milena_config::{NodeConfig, Properties};
 use milena_disk::{Disk, SimDisk};
 use milena_metadata::{ConfigResource, Image};
@@ -309,7 +309,7 @@ fn adopt(lists: &[(i32, &str)]) -> Result<Image, RecoveryError> {
 fn replicas(image: &Image, topic: &str) -> Vec<Vec<i32>> {
     let partitions = image.topics.named(topic).unwrap().partitions.values();
     partitions
-        .map(|partition| partition.replicas.clone())
+        .map(|partition| BrokerId::to_wire(&partition.replicas))
         .collect()
 }
 
@@ -323,7 +323,7 @@ fn listed_logs_add_topics_partitions_replicas_and_brokers() {
         image.topics.partition(TOPIC, 0).unwrap().leader_epoch,
         5_000_000 + EPOCH_STEP
     );
-    assert!(image.cluster.broker(3).unwrap().fenced);
+    assert!(image.cluster.broker(BrokerId(3)).unwrap().fenced);
     let retention = image
         .configs
         .value(&ConfigResource::topic("new"), "retention.ms");

@@ -18,7 +18,7 @@ impl Raft {
         macro_rules! replace {
             ($endpoints:expr, $port:path) => {
                 $endpoints.retain_mut(|entry| {
-                    let Some(endpoint) = self.endpoint_on(entry.node_id, listener) else {
+                    let Some(endpoint) = self.endpoint_on(BrokerId(entry.node_id), listener) else {
                         return false;
                     };
                     entry.host = endpoint.host.clone().into();
@@ -35,7 +35,7 @@ impl Raft {
             RaftResponse::Fetch(r) => replace!(r.node_endpoints, i32::from),
             RaftResponse::UpdateRaftVoter(r) => {
                 let leader = &mut r.current_leader;
-                let endpoint = self.endpoint_on(leader.leader_id, listener);
+                let endpoint = self.endpoint_on(BrokerId(leader.leader_id), listener);
                 leader.host = endpoint.map(|e| e.host.clone()).unwrap_or_default().into();
                 leader.port = endpoint.map_or(0, |e| i32::from(e.port));
             }
@@ -43,11 +43,11 @@ impl Raft {
         }
     }
 
-    fn endpoint_on(&self, node: i32, listener: &str) -> Option<&Endpoint> {
-        let endpoints = if node == self.config.node.0 {
+    fn endpoint_on(&self, node: BrokerId, listener: &str) -> Option<&Endpoint> {
+        let endpoints = if node == self.config.node {
             &self.config.endpoints
         } else {
-            &self.control.voters().get(BrokerId(node))?.endpoints
+            &self.control.voters().get(node)?.endpoints
         };
         endpoints.iter().find(|endpoint| endpoint.name == listener)
     }

@@ -19,7 +19,7 @@ pub mod unfinished;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use milena_base::Timestamp;
+use milena_base::{BrokerId, Timestamp};
 use milena_config::{NodeConfig, Secret, keys};
 use milena_metadata::{FEATURES, KRAFT_VERSION};
 use milena_node_dirs::format::OldMetadata;
@@ -63,7 +63,7 @@ pub struct MigratedMetadata {
     pub records: Vec<MetadataRecord>,
     pub omitted: OmittedData,
     /// Brokers that have replicas.
-    pub brokers: BTreeSet<i32>,
+    pub brokers: BTreeSet<BrokerId>,
 }
 
 impl OldMetadata for MigratedMetadata {
@@ -166,12 +166,12 @@ fn producer_ids(tree: &OldTree) -> Result<Option<ProducerIdsRecord>, String> {
     }))
 }
 
-fn brokers(records: &[MetadataRecord]) -> BTreeSet<i32> {
+fn brokers(records: &[MetadataRecord]) -> BTreeSet<BrokerId> {
     let replicas = records.iter().filter_map(|record| match record {
         MetadataRecord::Partition(partition) => Some(partition.replicas.iter()),
         _ => None,
     });
-    replicas.flatten().copied().collect()
+    replicas.flatten().copied().map(BrokerId).collect()
 }
 
 impl MigratedMetadata {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use milena_base::Timestamp;
+use milena_base::{BrokerId, Timestamp};
 use milena_config::Secret;
 use milena_metadata::{ConfigResource, Image, NO_LEADER, Partition};
 
@@ -82,12 +82,15 @@ fn an_old_cluster_becomes_metadata() {
         "2 topics, 3 configs, 2 ACLs, 1 user, 4 quotas"
     );
     let known = partition(&image, "plain", 0);
-    assert_eq!((known.leader, &*known.isr), (NO_LEADER, &[1][..]));
+    assert_eq!(
+        (known.leader.0, &*known.isr),
+        (NO_LEADER, &[BrokerId(1)][..])
+    );
     assert_eq!((known.leader_epoch, known.partition_epoch), (5, 4));
     let moving = partition(&image, "plain", 1);
     assert_eq!(
         (&*moving.adding_replicas, &*moving.removing_replicas),
-        (&[2][..], &[1][..])
+        (&[BrokerId(2)][..], &[BrokerId(1)][..])
     );
     let id = |name: &str| image.topics.named(name).expect("it is there").id;
     assert_eq!(id("named").to_string(), "T_oMDxF5R_6I84KrvSkDbQ");
@@ -99,7 +102,9 @@ fn an_old_cluster_becomes_metadata() {
     assert!(image.topics.named("doomed").is_none());
     assert_eq!(image.next_producer_id, Some(3000));
     let key = "listener.name.internal.ssl.key.password";
-    let password = image.configs.value(&ConfigResource::broker(1), key);
+    let password = image
+        .configs
+        .value(&ConfigResource::broker(BrokerId(1)), key);
     assert_eq!(password.map(|value| &**value), Some("geheim"));
     let quotas: Vec<_> = image.quotas.iter().collect();
     let quotas = format!("{quotas:?}");
@@ -202,9 +207,9 @@ fn ongoing_reassignments_continue() {
         "named",
         0,
     );
-    assert_eq!(moving.replicas, [2, 3, 1]);
+    assert_eq!(moving.replicas, [2, 3, 1].map(BrokerId));
     assert_eq!(
         (&*moving.adding_replicas, &*moving.removing_replicas),
-        (&[2, 3][..], &[1][..])
+        (&[BrokerId(2), BrokerId(3)][..], &[BrokerId(1)][..])
     );
 }

@@ -12,6 +12,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
+use milena_base::BrokerId;
 use milena_zookeeper::nodes::{self, Cluster, OnlyNode, Running, State};
 use milena_zookeeper::{ANY_VERSION, Code, Mode, Request, Response, Tree};
 
@@ -22,11 +23,11 @@ use crate::error::StorageError;
 pub(super) const TRIES_MAX: u32 = 10;
 
 /// Controller addresses by node id.
-pub type Addresses = BTreeMap<i32, (String, u16)>;
+pub type Addresses = BTreeMap<BrokerId, (String, u16)>;
 
 /// Sends a request to a controller, given its cluster id, node id, host and port. An error says why that node did not
 /// respond. ZooKeeper lists a killed node until its session expires.
-pub type ControllerProbe = Rc<dyn Fn(&str, i32, &str, u16) -> Result<(), String>>;
+pub type ControllerProbe = Rc<dyn Fn(&str, BrokerId, &str, u16) -> Result<(), String>>;
 
 /// A node without metadata.
 pub struct NewNode {
@@ -35,7 +36,7 @@ pub struct NewNode {
     /// The cluster id to use if this node becomes the founder.
     pub cluster_id: String,
     /// `broker.id`. If `None`, an id is generated through ZooKeeper.
-    pub node: Option<i32>,
+    pub node: Option<BrokerId>,
     /// `reserved.broker.max.id`.
     pub reserved_id_max: i32,
     /// The id of a cluster whose disks are lost and that may be replaced.
@@ -51,7 +52,7 @@ pub struct NewNode {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
     pub cluster_id: String,
-    pub node: i32,
+    pub node: BrokerId,
     pub running: Running,
 }
 
@@ -297,8 +298,8 @@ fn await_controller(
 fn generate_id(
     tree: &mut dyn Tree,
     new_node: &mut NewNode,
-    used: &BTreeSet<i32>,
-) -> Result<i32, MembershipError> {
+    used: &BTreeSet<BrokerId>,
+) -> Result<BrokerId, MembershipError> {
     tree.ensure_path(nodes::BROKER_SEQUENCE)?;
     for _ in 0..=used.len() {
         let next = Request::Set {
@@ -309,7 +310,7 @@ fn generate_id(
         let Response::Stat(stat) = tree.call(next)? else {
             return Err(MembershipError::ZooKeeper(Code::NoNode));
         };
-        let node = new_node.reserved_id_max.saturating_add(stat.version);
+        let node = BrokerId(new_node.reserved_id_max.saturating_add(stat.version));
         if !used.contains(&node) {
             new_node.node = Some(node);
             return Ok(node);
@@ -320,7 +321,7 @@ fn generate_id(
     ))
 }
 
-fn running_path(node: i32) -> String {
+fn running_path(node: BrokerId) -> String {
     format!("{}/{node}", nodes::RUNNING)
 }
 
@@ -363,7 +364,7 @@ pub(super) fn was_applied(result: Result<Response, Code>) -> Result<bool, Member
 }
 
 impl NewNode {
-    pub(super) fn member(&self, node: i32, cluster_id: &str) -> Member {
+    pub(super) fn member(&self, node: BrokerId, cluster_id: &str) -> Member {
         Member {
             cluster_id: cluster_id.to_owned(),
             node,

@@ -60,7 +60,7 @@ fn fence(
 ) -> Result<(), MembershipError> {
     let member = Member {
         cluster_id: request.cluster_id.clone(),
-        node: request.node.0,
+        node: request.node,
         running: Running {
             identity: Uuid::random(prng),
             host: String::new(),

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use milena_base::BrokerId;
 use milena_metadata::{Image, Topic};
 use milena_protocol::Str;
 use milena_zookeeper::nodes::{self, Replicas};
@@ -121,20 +122,16 @@ impl Mirror {
     }
 }
 
-fn replica_list(values: &[i32]) -> Vec<i32> {
-    values.to_vec()
-}
-
 fn topic_nodes(topic: &Topic, epoch: i32) -> Nodes {
     let (mut all, mut adding, mut removing) = (Replicas::new(), Replicas::new(), Replicas::new());
     for (index, partition) in &topic.partitions {
-        all.insert(index.to_string(), replica_list(&partition.replicas));
+        all.insert(index.to_string(), BrokerId::to_wire(&partition.replicas));
         for (list, replicas) in [
             (&mut adding, &partition.adding_replicas),
             (&mut removing, &partition.removing_replicas),
         ] {
             if !replicas.is_empty() {
-                list.insert(index.to_string(), replica_list(replicas));
+                list.insert(index.to_string(), BrokerId::to_wire(replicas));
             }
         }
     }

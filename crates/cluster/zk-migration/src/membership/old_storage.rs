@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use milena_base::{Now, Prng};
+use milena_base::{BrokerId, Now, Prng};
 use milena_config::NodeConfig;
 use milena_disk::DirLock;
 use milena_log::meta_properties;
@@ -29,7 +29,7 @@ impl NodeStorage {
         &mut self,
         tree: &mut dyn Tree,
         cluster_id: String,
-        node: i32,
+        node: BrokerId,
         prng: &mut Prng,
         now: Now,
     ) -> Result<(Member, Addresses), MembershipError> {

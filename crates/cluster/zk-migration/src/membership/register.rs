@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use milena_base::Now;
+use milena_base::{BrokerId, Now};
 use milena_config::{CONTAINERS, SecurityProtocol};
 use milena_metadata::{Endpoint, Image};
 use milena_zookeeper::nodes::{self, Listener};
@@ -21,7 +21,7 @@ pub trait RunningNode: Send {
     /// The published metadata.
     fn image(&self) -> Arc<Image>;
     fn broker_epoch(&self) -> i64;
-    fn active_controller(&self) -> i32;
+    fn active_controller(&self) -> BrokerId;
     /// All listeners, in the order of `listeners`.
     fn listeners(&self) -> Vec<NodeListener>;
     fn inter_broker_listener(&self) -> &str;
@@ -61,7 +61,7 @@ pub struct Registration {
     /// The broker registration that was last written.
     written_broker: Option<Vec<u8>>,
     /// The broker ids that this node has published in this session.
-    published_ids: BTreeSet<i32>,
+    published_ids: BTreeSet<BrokerId>,
     /// Set only on the active controller.
     mirror: Option<Mirror>,
     /// Whether it was logged that another broker advertises the same address.

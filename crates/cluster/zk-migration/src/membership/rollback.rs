@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use milena_base::BrokerId;
 use milena_metadata::Image;
 use milena_zookeeper::{Code, Tree, nodes};
 
@@ -19,12 +20,12 @@ struct TreeMetadata {
     /// Its epoch and offset.
     position: (i32, i64),
     /// The brokers that must be rolled back.
-    brokers: BTreeSet<i32>,
+    brokers: BTreeSet<BrokerId>,
 }
 
 impl TreeMetadata {
     fn from_image(image: &Image) -> TreeMetadata {
-        let mut brokers: BTreeSet<i32> = image.cluster.brokers.keys().copied().collect();
+        let mut brokers: BTreeSet<BrokerId> = image.cluster.brokers.keys().copied().collect();
         if brokers.is_empty() {
             // This node has never served, so it does not know which of the old brokers were taken over.
             let partitions = image
@@ -150,17 +151,17 @@ fn remove_others(
 /// set, the fence is removed.
 pub fn record_rollback(
     tree: &mut dyn Tree,
-    node: i32,
+    node: BrokerId,
     is_last: bool,
-) -> Result<Vec<i32>, MembershipError> {
+) -> Result<Vec<BrokerId>, MembershipError> {
     let written = TreeMetadata::read(tree)?.ok_or_else(no_metadata_error)?;
     tree.ensure_path(&format!("{RETURNED}/{node}"))?;
     let rolled_back = tree.children(RETURNED, false)?;
-    let rolled_back: BTreeSet<i32> = rolled_back
+    let rolled_back: BTreeSet<BrokerId> = rolled_back
         .iter()
         .filter_map(|id| id.parse().ok())
         .collect();
-    let remaining: Vec<i32> = written.brokers.difference(&rolled_back).copied().collect();
+    let remaining: Vec<BrokerId> = written.brokers.difference(&rolled_back).copied().collect();
     if !is_last && !remaining.is_empty() {
         return Ok(remaining);
     }

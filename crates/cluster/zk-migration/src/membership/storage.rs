@@ -36,7 +36,7 @@ pub struct NodeStorage {
     pub advertised: Option<String>,
     pub(super) probe: ControllerProbe,
     /// The node id generated through ZooKeeper, kept between attempts.
-    generated_id: Option<i32>,
+    generated_id: Option<BrokerId>,
     /// The metadata that this node migrated, for the caller to report.
     pub migrated: Option<Arc<MigratedMetadata>>,
 }
@@ -98,16 +98,15 @@ impl NodeStorage {
     }
 
     /// The cluster id and node id stored in the directories.
-    fn stored_ids(&self) -> Result<Option<(String, i32)>, StorageError> {
+    fn stored_ids(&self) -> Result<Option<(String, BrokerId)>, StorageError> {
         let ensemble = self.load_ensemble()?;
-        let ids_of = |(_, meta): &(PathBuf, MetaProperties)| {
-            Some((meta.cluster_id.clone()?, meta.node_id?.0))
-        };
+        let ids_of =
+            |(_, meta): &(PathBuf, MetaProperties)| Some((meta.cluster_id.clone()?, meta.node_id?));
         Ok(ensemble.formatted.iter().find_map(ids_of))
     }
 
     /// The id of the ZooKeeper-mode broker that owns any of these directories.
-    fn old_broker(&self) -> Result<Option<i32>, StorageError> {
+    fn old_broker(&self) -> Result<Option<BrokerId>, StorageError> {
         let formatted = self.load_ensemble()?.formatted;
         let Some((dir, meta)) = formatted.iter().find(|(_, meta)| meta.version == 0) else {
             return Ok(None);
@@ -115,7 +114,7 @@ impl NodeStorage {
         let node = meta.node_id.ok_or_else(|| StorageError::MissingBrokerId {
             file: dir.join(meta_properties::FILE),
         })?;
-        Ok(Some(node.0))
+        Ok(Some(node))
     }
 
     /// Whether the directories belong to a ZooKeeper-mode broker.
@@ -147,7 +146,7 @@ impl NodeStorage {
         }))
     }
 
-    pub(super) fn check_id(&self, node: i32) -> Result<(), StorageError> {
+    pub(super) fn check_id(&self, node: BrokerId) -> Result<(), StorageError> {
         match self.start.node.filter(|configured| *configured != node) {
             Some(configured) => Err(StorageError::WrongBrokerId {
                 configured,
@@ -250,7 +249,7 @@ impl NodeStorage {
                 Some(known) => *known == member.cluster_id,
                 None => meta.version == 0,
             };
-            let is_same_node = is_same_cluster && meta.node_id == Some(BrokerId(member.node));
+            let is_same_node = is_same_cluster && meta.node_id == Some(member.node);
             if !is_same_node && meta.version == 0 {
                 return Err(StorageError::ForeignData {
                     dir: dir.clone(),

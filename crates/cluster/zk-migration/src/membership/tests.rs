@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use milena_base::{Now, Prng};
+use milena_base::{BrokerId, Now, Prng};
 use milena_config::Properties;
 use milena_disk::{Disk, SimDisk};
 use milena_zookeeper::nodes;
@@ -139,7 +139,7 @@ fn the_first_node_founds_the_cluster_and_the_others_join() {
         .map(|seed| Machine::new(seed).run(&zookeeper))
         .collect();
     assert_eq!(clusters(&members).len(), 1);
-    let ids: Vec<i32> = members.iter().map(|member| member.node).collect();
+    let ids: Vec<i32> = members.iter().map(|member| member.node.0).collect();
     assert_eq!(ids, [1001, 1002, 1003]);
     let listed = zookeeper.borrow().dump();
     assert!(listed[nodes::CLUSTER_ID].contains(&members[0].cluster_id));
@@ -294,12 +294,12 @@ fn a_new_node_skips_used_ids_after_zookeeper_has_lost_its_data() {
         extra_properties: "broker.id=1004\n",
         ..Machine::new(5)
     };
-    assert_eq!(with_id.run(&zookeeper).node, 1004);
+    assert_eq!(with_id.run(&zookeeper).node, BrokerId(1004));
     let mut client = SimClient::new(&zookeeper);
     used_ids::add(&mut client, &BTreeSet::from(ids)).expect("it is written");
     // A node with older metadata removes no id.
-    used_ids::add(&mut client, &BTreeSet::from([7, 1002])).expect("it is written");
-    assert_eq!(new_node.run(&zookeeper).node, 1005);
+    used_ids::add(&mut client, &BTreeSet::from([7, 1002].map(BrokerId))).expect("it is written");
+    assert_eq!(new_node.run(&zookeeper).node, BrokerId(1005));
 }
 
 /// A new node without data waits for the nodes that have it.
@@ -329,7 +329,10 @@ fn node_ids_are_unique() {
     };
     let first = with_id(1);
     let mut client = SimClient::new(&zookeeper);
-    assert_eq!(first.boot(&mut client).expect("it founds").node, 7);
+    assert_eq!(
+        first.boot(&mut client).expect("it founds").node,
+        BrokerId(7)
+    );
     let result = with_id(2).boot(&mut SimClient::new(&zookeeper));
     assert!(
         matches!(&result, Err(MembershipError::Retriable(reason)) if reason.contains("broker.id")),
@@ -337,7 +340,7 @@ fn node_ids_are_unique() {
     );
     // A restarted node replaces the registration of its previous session.
     first.disk.kill();
-    assert_eq!(first.run(&zookeeper).node, 7);
+    assert_eq!(first.run(&zookeeper).node, BrokerId(7));
 }
 
 #[test]
@@ -364,7 +367,7 @@ fn a_cluster_with_lost_disks_is_replaced_on_operator_request() {
         disk: SimDisk::new(3),
         ..new_node
     };
-    assert_eq!(third.run(&zookeeper).node, 1003);
+    assert_eq!(third.run(&zookeeper).node, BrokerId(1003));
 }
 
 #[test]

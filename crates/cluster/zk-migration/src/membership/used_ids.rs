@@ -6,6 +6,7 @@
 
 use std::collections::BTreeSet;
 
+use milena_base::BrokerId;
 use milena_metadata::Image;
 use milena_zookeeper::{Mode, Tree, nodes};
 
@@ -15,7 +16,7 @@ use super::entry::{MembershipError, TRIES_MAX, contention_error, create, set, wa
 ///
 /// # Errors
 /// [`MembershipError::Retriable`] while a lost tree is being restored.
-pub(super) fn read(tree: &mut dyn Tree) -> Result<BTreeSet<i32>, MembershipError> {
+pub(super) fn read(tree: &mut dyn Tree) -> Result<BTreeSet<BrokerId>, MembershipError> {
     let mut ids = match tree.get(nodes::USED_IDS)? {
         Some((data, _)) => nodes::read_used_ids(&data).ok_or_else(|| {
             MembershipError::Retriable(
@@ -27,12 +28,12 @@ pub(super) fn read(tree: &mut dyn Tree) -> Result<BTreeSet<i32>, MembershipError
         None => BTreeSet::new(),
     };
     let running = tree.children(nodes::RUNNING, false)?;
-    ids.extend(running.iter().filter_map(|id| id.parse::<i32>().ok()));
+    ids.extend(running.iter().filter_map(|id| id.parse::<BrokerId>().ok()));
     Ok(ids)
 }
 
 /// Adds `ids` to the list. Ids are never removed from it.
-pub(super) fn add(tree: &mut dyn Tree, ids: &BTreeSet<i32>) -> Result<(), MembershipError> {
+pub(super) fn add(tree: &mut dyn Tree, ids: &BTreeSet<BrokerId>) -> Result<(), MembershipError> {
     for _ in 0..TRIES_MAX {
         let request = match tree.get(nodes::USED_IDS)? {
             Some((data, stat)) => {
@@ -57,8 +58,8 @@ pub(super) fn add(tree: &mut dyn Tree, ids: &BTreeSet<i32>) -> Result<(), Member
 }
 
 /// The registered brokers, and brokers that only have replicas: after a takeover, some may not have started yet.
-pub(super) fn from_image(image: &Image) -> BTreeSet<i32> {
-    let mut ids: BTreeSet<i32> = image.cluster.brokers.keys().copied().collect();
+pub(super) fn from_image(image: &Image) -> BTreeSet<BrokerId> {
+    let mut ids: BTreeSet<BrokerId> = image.cluster.brokers.keys().copied().collect();
     for topic in image.topics.by_name() {
         for partition in topic.partitions.values() {
             ids.extend(partition.replicas.iter());

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use milena_base::{ApiError, ErrorCode};
+use milena_base::{ApiError, BrokerId, ErrorCode};
 use milena_config::alter::{self, AlterOp, ConfigChanges, ConfigValues, ResourceType};
 use milena_controller::ControllerRequest;
 use milena_metadata::ConfigResource;
@@ -218,8 +218,8 @@ fn broker_resource(view: &View, kind: i8, name: &str) -> Result<Option<ConfigRes
         }
         (ResourceType::Broker, "") => Ok(Some(ConfigResource::default_broker())),
         (ResourceType::Broker, _) => {
-            let node_id = view.node().0;
-            match name.parse::<i32>() {
+            let node_id = view.node();
+            match name.parse::<BrokerId>() {
                 Ok(id) if id == node_id => Ok(Some(ConfigResource::broker(node_id))),
                 Ok(_) => invalid_request(format!(
                     "Unexpected broker id, expected {node_id}, but received {name}"
@@ -241,8 +241,8 @@ pub(super) fn alter_loggers(
     resource: &Altered,
     validate_only: bool,
 ) -> Result<(), ApiError> {
-    let (name, node_id) = (&resource.resource_name, view.node().0);
-    match name.parse::<i32>() {
+    let (name, node_id) = (&resource.resource_name, view.node());
+    match name.parse::<BrokerId>() {
         Err(_) => return invalid_request(invalid_node_id_message(name)),
         Ok(id) if id != node_id => {
             return invalid_request(format!(

@@ -144,7 +144,7 @@ fn add_brokers(
     response: &mut DescribeClusterResponse,
 ) {
     let image = view.image();
-    response.controller_id = view.any_alive_broker(&image);
+    response.controller_id = view.any_alive_broker(&image).0;
     let included = image
         .cluster
         .brokers
@@ -153,7 +153,7 @@ fn add_brokers(
     let rows = included.filter_map(|node| {
         let (host, port) = view.endpoint(node, caller)?;
         Some(DescribeClusterBroker {
-            broker_id: node.id,
+            broker_id: node.id.0,
             host,
             port: i32::from(port),
             rack: node.rack.clone(),
@@ -165,11 +165,11 @@ fn add_brokers(
 
 fn add_controllers(view: &View, listener: &str, response: &mut DescribeClusterResponse) {
     let image = view.image();
-    response.controller_id = view.active_controller();
+    response.controller_id = view.active_controller().0;
     let rows = image.cluster.controllers.values().filter_map(|node| {
         let endpoint = node.listeners.get(listener)?;
         Some(DescribeClusterBroker {
-            broker_id: node.id,
+            broker_id: node.id.0,
             host: endpoint.host.clone(),
             port: i32::from(endpoint.port),
             ..DescribeClusterBroker::default()

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use milena_base::{ApiError, ErrorCode};
+use milena_base::{ApiError, BrokerId, ErrorCode};
 use milena_config::{ConfigEntry, ConfigSource, Owner, Type};
 use milena_metadata::ConfigResource;
 use milena_protocol::describe_configs_request::DescribeConfigsResource;
@@ -128,11 +128,11 @@ fn describe_resource(
 }
 
 fn describe_broker(view: &View, name: &str) -> Result<Vec<ConfigEntry>, ApiError> {
-    let id: i32 = name.parse().map_err(|_| {
+    let id: BrokerId = name.parse().map_err(|_| {
         let reason = format!("Broker id must be an integer, but it is: {name}");
         ApiError::new(ErrorCode::InvalidRequest, reason)
     })?;
-    if id != view.node().0 {
+    if id != view.node() {
         let node_id = view.node();
         let reason = format!(
             "Unexpected broker id, expected {node_id} or empty string, but received {name}"
@@ -144,8 +144,8 @@ fn describe_broker(view: &View, name: &str) -> Result<Vec<ConfigEntry>, ApiError
 
 /// The log levels of this node.
 fn describe_loggers(view: &View, name: &str) -> Result<Vec<ConfigEntry>, ApiError> {
-    let node_id = view.node().0;
-    let reason = match name.parse::<i32>() {
+    let node_id = view.node();
+    let reason = match name.parse::<BrokerId>() {
         Ok(id) if id == node_id => {
             let levels = view.loggers().map(|loggers| loggers.effective_levels());
             let entry = |(name, level)| ConfigEntry {

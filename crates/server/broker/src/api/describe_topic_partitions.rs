@@ -1,6 +1,6 @@
 //! DescribeTopicPartitions (KIP-966): paginated topic metadata, with eligible leader replicas.
 
-use milena_base::ErrorCode;
+use milena_base::{BrokerId, ErrorCode};
 use milena_coordinator::TopicAuthorizer;
 use milena_metadata::{Image, Topic};
 use milena_protocol::describe_topic_partitions_request::TopicRequest;
@@ -164,12 +164,16 @@ impl Page<'_> {
         PartitionRow {
             error_code: code.code(),
             partition_index: index,
-            leader_id: if code.is_none() { partition.leader } else { -1 },
+            leader_id: if code.is_none() {
+                partition.leader.0
+            } else {
+                -1
+            },
             leader_epoch: partition.leader_epoch,
-            replica_nodes: partition.replicas.clone(),
-            isr_nodes: partition.isr.clone(),
-            eligible_leader_replicas: Some(partition.elr.clone()),
-            last_known_elr: Some(partition.last_known_elr.clone()),
+            replica_nodes: BrokerId::to_wire(&partition.replicas),
+            isr_nodes: BrokerId::to_wire(&partition.isr),
+            eligible_leader_replicas: Some(BrokerId::to_wire(&partition.elr)),
+            last_known_elr: Some(BrokerId::to_wire(&partition.last_known_elr)),
             offline_replicas: offline_replicas(self.image, self.listener, partition),
         }
     }

@@ -638,7 +638,7 @@ fn preferred_replica(
 ) -> Option<BrokerId> {
     let image = view.borrow_image();
     let if_in_rack = |id: BrokerId| {
-        let broker = image.cluster.broker(id.0)?;
+        let broker = image.cluster.broker(id)?;
         let reachable = broker.listeners.contains_key(view.listener_name(listener));
         let is_in_rack = broker.rack.as_ref() == Some(rack);
         (!broker.fenced && reachable && is_in_rack).then_some(id)

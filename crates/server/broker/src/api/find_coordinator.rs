@@ -205,5 +205,5 @@ fn locate_coordinator(
         return Err(unavailable);
     }
     let (host, port) = view.endpoint(leader, caller).ok_or(unavailable)?;
-    Ok((leader.id, host, i32::from(port)))
+    Ok((leader.id.0, host, i32::from(port)))
 }

@@ -88,14 +88,15 @@ impl<'a> Leaders<'a> {
     fn find(&mut self, topic_id: Uuid, index: i32) -> Option<(i32, i32)> {
         let image = self.view.image();
         let partition = image.topics.partition(topic_id, index)?;
-        let leader = (self.view).current_leader(TopicIdPartition::new(topic_id, index), partition);
-        if let Some(broker) = image.cluster.broker(leader.0)
+        let id = TopicIdPartition::new(topic_id, index);
+        let (leader, epoch) = self.view.current_leader(id, partition);
+        if let Some(broker) = image.cluster.broker(leader)
             && !broker.fenced
             && let Some((host, port)) = self.view.endpoint(broker, self.caller)
         {
             let endpoint = (host, port.into(), broker.rack.clone());
-            self.endpoints.insert(broker.id, endpoint);
+            self.endpoints.insert(broker.id.0, endpoint);
         }
-        Some(leader)
+        Some((leader.0, epoch))
     }
 }

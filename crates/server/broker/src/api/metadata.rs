@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use milena_base::{ErrorCode, TopicIdPartition, Uuid};
+use milena_base::{BrokerId, ErrorCode, TopicIdPartition, Uuid};
 use milena_coordinator::TopicAuthorizer;
 use milena_metadata::{Image, Partition, Topic};
 use milena_protocol::metadata_request::MetadataRequestTopic;
@@ -79,7 +79,7 @@ pub(super) fn handle(
     caller.respond(&MetadataResponse {
         brokers: view.brokers(),
         cluster_id: Some(broker.view.settings.cluster_id.to_owned().into()),
-        controller_id: broker.view.any_alive_broker(&image),
+        controller_id: broker.view.any_alive_broker(&image).0,
         topics,
         cluster_authorized_operations: match include_cluster_operations {
             true if caller.may(Operation::Describe, Resource::Cluster) => {
@@ -140,7 +140,7 @@ impl MetadataView<'_> {
         let rows = alive.filter_map(|broker| {
             let (host, port) = self.node.endpoint(broker, self.caller)?;
             Some(MetadataResponseBroker {
-                node_id: broker.id,
+                node_id: broker.id.0,
                 host,
                 port: i32::from(port),
                 rack: broker.rack.clone(),
@@ -226,19 +226,19 @@ impl MetadataView<'_> {
             error_code: code.code(),
             partition_index: id.partition,
             leader_id: match code {
-                ErrorCode::None => leader,
+                ErrorCode::None => leader.0,
                 _ => -1,
             },
             leader_epoch,
-            replica_nodes: partition.replicas.clone(),
-            isr_nodes: partition.isr.clone(),
+            replica_nodes: BrokerId::to_wire(&partition.replicas),
+            isr_nodes: BrokerId::to_wire(&partition.isr),
             offline_replicas: offline_replicas(self.image, self.listener, partition),
         }
     }
 }
 
 /// The error to return if the partition's leader is not available on this listener.
-pub(super) fn leader_error(image: &Image, listener: &str, leader: i32) -> ErrorCode {
+pub(super) fn leader_error(image: &Image, listener: &str, leader: BrokerId) -> ErrorCode {
     match image.cluster.broker(leader).filter(|broker| !broker.fenced) {
         None => ErrorCode::LeaderNotAvailable,
         Some(broker) if !broker.listeners.contains_key(listener) => ErrorCode::ListenerNotFound,
@@ -248,7 +248,7 @@ pub(super) fn leader_error(image: &Image, listener: &str, leader: i32) -> ErrorC
 
 /// Replicas whose broker is fenced, unregistered or without this listener, or whose log directory has failed.
 pub(super) fn offline_replicas(image: &Image, listener: &str, partition: &Partition) -> Vec<i32> {
-    let is_offline = |id: &i32| {
+    let is_offline = |id: &BrokerId| {
         let online = image.cluster.broker(*id).is_some_and(|broker| {
             let directory = partition.directory(*id).unwrap_or(Uuid::ZERO);
             !broker.fenced
@@ -257,10 +257,6 @@ pub(super) fn offline_replicas(image: &Image, listener: &str, partition: &Partit
         });
         !online
     };
-    partition
-        .replicas
-        .iter()
-        .copied()
-        .filter(|id| is_offline(id))
-        .collect()
+    let offline = partition.replicas.iter().copied().filter(is_offline);
+    offline.map(|id| id.0).collect()
 }

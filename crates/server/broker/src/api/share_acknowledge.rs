@@ -263,7 +263,7 @@ pub(super) fn current_leader(
         let endpoint = broker.listeners.get(view.listener_name(listener))?;
         let port = i32::from(endpoint.port);
         let host = endpoint.host.clone();
-        Some((broker.id, host, port, broker.rack.clone()))
+        Some((broker.id.0, host, port, broker.rack.clone()))
     });
-    (Some((partition.leader, partition.leader_epoch)), endpoint)
+    (Some((partition.leader.0, partition.leader_epoch)), endpoint)
 }

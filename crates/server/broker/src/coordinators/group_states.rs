@@ -194,8 +194,8 @@ impl ShareStateRequests {
     ) -> Option<std::result::Result<Offset, BrokerId>> {
         let image = self.broker.view.image();
         let leader = image.topics.partition(id.topic_id, id.partition)?.leader;
-        if leader != self.broker.view.node().0 {
-            return (leader >= 0).then_some(Err(BrokerId(leader)));
+        if leader != self.broker.view.node() {
+            return (leader.0 >= 0).then_some(Err(leader));
         }
         let hosted = self.broker.partitions.hosted(id)?;
         Some(Ok(hosted.partition.high_watermark()))

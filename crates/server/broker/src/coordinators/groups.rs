@@ -4,7 +4,7 @@ use std::any::Any;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use milena_base::{ErrorCode, Now, Prng, Uuid};
+use milena_base::{BrokerId, ErrorCode, Now, Prng, Uuid};
 use milena_config::GroupSettings;
 use milena_config::{BrokerKey, GroupKey, keys};
 use milena_coordinator::{Effect, Owner, Producer, Request, RequestContext, Response, owner_of};
@@ -70,7 +70,7 @@ impl Topics for ImageTopics {
     fn racks(&self, name: &str) -> Option<Vec<Vec<Str>>> {
         let image = self.view.image();
         let topic = image.topics.named(name)?;
-        let racks = |replicas: &[i32]| {
+        let racks = |replicas: &[BrokerId]| {
             let brokers = replicas.iter().filter_map(|id| image.cluster.broker(*id));
             let mut racks: Vec<Str> = brokers.filter_map(|broker| broker.rack.clone()).collect();
             racks.sort();

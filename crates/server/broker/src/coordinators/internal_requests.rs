@@ -86,7 +86,7 @@ impl<Q: InternalRequest> InternalRequests<Q> {
         let topic = image.topics.named(self.topic)?;
         let index = partition_for(id, topic.partitions.len() as i32);
         let leader = topic.partitions.get(&index)?.leader;
-        (leader >= 0 && leader != self.view.node().0).then_some(BrokerId(leader))
+        (leader.0 >= 0 && leader != self.view.node()).then_some(leader)
     }
 
     /// Handles a response from the local coordinator.

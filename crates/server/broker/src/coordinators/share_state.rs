@@ -139,7 +139,7 @@ impl ShareStateHooks {
             topic.partitions.len() as i32,
         );
         let leader = topic.partitions.get(&index)?.leader;
-        (leader >= 0).then_some(BrokerId(leader))
+        (leader.0 >= 0).then_some(leader)
     }
 
     fn on_call_response(

@@ -172,7 +172,7 @@ impl TxnHooks {
             match registration {
                 // The partition was deleted with its topic.
                 None => _ = task.remaining_partitions.remove(&partition),
-                Some(registration) if registration.leader == self.broker.view.node().0 => {
+                Some(registration) if registration.leader == self.broker.view.node() => {
                     task.in_flight.insert(partition.clone());
                     let requester = Box::new(MarkerTaskCallback {
                         task_id,
@@ -185,9 +185,9 @@ impl TxnHooks {
                         requester,
                     })));
                 }
-                Some(registration) if registration.leader >= 0 => {
+                Some(registration) if registration.leader.0 >= 0 => {
                     task.in_flight.insert(partition.clone());
-                    let leader = BrokerId(registration.leader);
+                    let leader = registration.leader;
                     by_leader.entry(leader).or_default().push(partition);
                 }
                 // The partition has no leader now.

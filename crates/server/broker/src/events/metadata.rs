@@ -95,7 +95,7 @@ pub enum HealthEvent {
     /// The result of a probe.
     Response(PeerResponse),
     /// The followers that hold back a high watermark, each with the longest time for which it has done so.
-    ReplicationStalls(BTreeMap<i32, Duration>),
+    ReplicationStalls(BTreeMap<BrokerId, Duration>),
 }
 
 /// The node whose controller is active.

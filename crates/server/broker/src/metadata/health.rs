@@ -47,9 +47,9 @@ fn millis(time: Duration) -> i32 {
 
 pub struct HealthMonitor {
     broker: Broker,
-    peers: BTreeMap<i32, Peer>,
+    peers: BTreeMap<BrokerId, Peer>,
     /// The peers that are probed at present, with their broker epochs.
-    neighbors: Vec<(i32, i64)>,
+    neighbors: Vec<(BrokerId, i64)>,
     disks: Vec<DiskHealth>,
     next_check: Instant,
     /// The end of the last pause.
@@ -62,7 +62,7 @@ pub struct HealthMonitor {
     next_report: Instant,
     /// [`Instant::NEVER`] while a scan is in progress.
     next_stall_scan: Instant,
-    replication_stalls: BTreeMap<i32, Duration>,
+    replication_stalls: BTreeMap<BrokerId, Duration>,
 }
 
 impl HealthMonitor {
@@ -91,7 +91,7 @@ impl HealthMonitor {
     /// Chooses the peers after a metadata change. A broker without any does not wake up.
     pub fn on_published(&mut self, now: Instant) {
         let (view, image) = (&self.broker.view, self.broker.view.image());
-        self.neighbors = neighbors(&image, view.node().0);
+        self.neighbors = neighbors(&image, view.node());
         if !view.monitors_health() {
             self.neighbors.clear();
         }
@@ -218,7 +218,7 @@ impl HealthMonitor {
                 metadata_offset: view.known_leaders_offset(),
                 ..DescribeClusterRequest::default()
             };
-            let (to, deadline) = (PeerAddress::Broker(BrokerId(id)), now + PROBE_TIMEOUT);
+            let (to, deadline) = (PeerAddress::Broker(id), now + PROBE_TIMEOUT);
             // Each registration has an epoch of its own, so it also identifies the broker.
             let (channel, call_id) = (PeerChannel::Health, epoch as u64);
             out.call(PeerCall::new(
@@ -267,10 +267,10 @@ impl HealthMonitor {
 }
 
 /// The active brokers next to `node`, with their broker epochs. The relation is mutual.
-fn neighbors(image: &Image, node: i32) -> Vec<(i32, i64)> {
+fn neighbors(image: &Image, node: BrokerId) -> Vec<(BrokerId, i64)> {
     let others = image.cluster.brokers.values();
     let others = others.filter(|it| it.is_active() && it.id != node);
-    let mut ring: Vec<(i32, i64)> = others.map(|it| (it.id, it.epoch)).collect();
+    let mut ring: Vec<(BrokerId, i64)> = others.map(|it| (it.id, it.epoch)).collect();
     ring.sort_by_key(|(id, _)| (*id < node, *id));
     if ring.len() > 2 * NEIGHBORS {
         ring.drain(NEIGHBORS..ring.len() - NEIGHBORS);

@@ -40,7 +40,7 @@ impl Isolation {
         }
         let image = view.image();
         let running = image.cluster.brokers.values().filter(|it| !it.fenced);
-        let peers = running.map(|it| BrokerId(it.id));
+        let peers = running.map(|it| it.id);
         let peers: Vec<BrokerId> = peers.filter(|id| *id != view.node()).collect();
         view.set_isolated(!peers.is_empty() && now.mono.since(self.confirmed_at) >= timeout);
         for peer in peers {

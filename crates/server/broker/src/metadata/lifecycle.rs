@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
-use milena_base::{ErrorCode, Instant, Now, Offset, Uuid};
+use milena_base::{BrokerId, ErrorCode, Instant, Now, Offset, Uuid};
 use milena_protocol::broker_registration_request::{Feature, Listener};
 use milena_protocol::{
     BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerRegistrationRequest,
@@ -52,7 +52,7 @@ pub enum LifecycleState {
 /// The broker's registration data and timeouts.
 #[derive(Clone, Debug)]
 pub struct Registration {
-    pub broker_id: i32,
+    pub broker_id: BrokerId,
     pub cluster_id: String,
     pub incarnation: Uuid,
     pub listeners: Vec<Listener>,
@@ -198,7 +198,7 @@ impl Lifecycle {
             return;
         };
         let request = BrokerRegistrationRequest {
-            broker_id: registration.broker_id,
+            broker_id: registration.broker_id.0,
             cluster_id: registration.cluster_id.clone().into(),
             incarnation_id: registration.incarnation,
             listeners: registration.listeners.clone(),
@@ -237,7 +237,7 @@ impl Lifecycle {
         };
         self.next_heartbeat = now.mono + interval;
         let mut request = BrokerHeartbeatRequest {
-            broker_id: registration.broker_id,
+            broker_id: registration.broker_id.0,
             broker_epoch: self.epoch,
             current_metadata_offset: self.published_offset.load(Ordering::Acquire),
             want_fence: !self.logs_loaded || self.disks_stalled,

@@ -15,7 +15,7 @@ use std::ops::ControlFlow;
 use std::time::Duration;
 
 use milena_base::list_offsets::{EARLIEST, LATEST};
-use milena_base::{BrokerId, ErrorCode, Now, Plant, TopicIdPartition, planted};
+use milena_base::{ErrorCode, Now, Plant, TopicIdPartition, planted};
 use milena_controller::{LogEnd, LogEndQuery, QueriedPartition};
 use milena_protocol::fetch_request::{FetchPartition, FetchTopic};
 use milena_protocol::list_offsets_request::ListOffsetsPartition;
@@ -154,7 +154,7 @@ impl LogEndQueries {
         now: Now,
         out: &mut Outbox,
     ) {
-        let to = PeerAddress::Broker(BrokerId(pending.query.broker));
+        let to = PeerAddress::Broker(pending.query.broker);
         let call_id = CALL_ID_FLAG | self.next_call_id;
         let deadline = now.mono + REQUEST_TIMEOUT;
         let call = PeerCall::new(

@@ -43,7 +43,7 @@ struct ProbeState {
 
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct ProbeResult {
-    pub broker: i32,
+    pub broker: BrokerId,
     /// Whether the connection was refused.
     pub connection_refused: bool,
     /// When its connection was lost, if it was reachable before.
@@ -52,7 +52,7 @@ pub(crate) struct ProbeResult {
 
 /// The probe state of all brokers, kept on the active controller.
 #[derive(Debug, Default)]
-pub(crate) struct Probes(BTreeMap<i32, ProbeState>);
+pub(crate) struct Probes(BTreeMap<BrokerId, ProbeState>);
 
 impl Probes {
     /// Called when this controller becomes active. The previous controller's process may have died, and it may also
@@ -60,9 +60,9 @@ impl Probes {
     pub fn on_activated(&mut self, previous_leader: Option<BrokerId>, now: Now, out: &mut Outbox) {
         self.0.clear();
         if let Some(previous_leader) = previous_leader {
-            let state = self.0.entry(previous_leader.0).or_default();
+            let state = self.0.entry(previous_leader).or_default();
             (state.is_reachable, state.disconnected_at) = (true, Some(now.mono));
-            self.send(previous_leader.0, now, out);
+            self.send(previous_leader, now, out);
         }
     }
 
@@ -77,13 +77,14 @@ impl Probes {
         let (ControllerRequest::BrokerHeartbeat(heartbeat), Some(from)) = (request, from) else {
             return;
         };
-        let state = self.0.entry(heartbeat.broker_id).or_default();
+        let broker = BrokerId(heartbeat.broker_id);
+        let state = self.0.entry(broker).or_default();
         state.disconnected_at = None;
         if state.connection.replace(from.connection) != Some(from.connection) {
             state.is_reachable = false;
         }
         if !state.is_reachable {
-            self.send(heartbeat.broker_id, now, out);
+            self.send(broker, now, out);
         }
     }
 
@@ -98,24 +99,24 @@ impl Probes {
     }
 
     /// Whether the heartbeat connection of the broker's previous process is closed.
-    pub fn has_disconnected(&self, broker: i32) -> bool {
+    pub fn has_disconnected(&self, broker: BrokerId) -> bool {
         let state = self.0.get(&broker);
         state.is_none_or(|state| state.connection.is_none())
     }
 
     /// Sends a probe to a broker, unless one is in flight.
-    pub fn send(&mut self, broker: i32, now: Now, out: &mut Outbox) {
+    pub fn send(&mut self, broker: BrokerId, now: Now, out: &mut Outbox) {
         let state = self.0.entry(broker).or_default();
         if std::mem::replace(&mut state.in_flight, true) {
             return;
         }
         out.call(PeerCall::new(
-            PeerAddress::Broker(BrokerId(broker)),
+            PeerAddress::Broker(broker),
             PeerChannel::Probe,
             probe_request(),
             now.mono + PROBE_TIMEOUT,
             Requester::QUORUM,
-            PROBE_CALL_ID_FLAG | u64::from(broker as u32),
+            PROBE_CALL_ID_FLAG | u64::from(broker.0 as u32),
         ));
     }
 
@@ -129,7 +130,7 @@ impl Probes {
         if response.call_id & PROBE_CALL_ID_FLAG == 0 {
             return None;
         }
-        let broker = (response.call_id & u64::from(u32::MAX)) as u32 as i32;
+        let broker = BrokerId((response.call_id & u64::from(u32::MAX)) as u32 as i32);
         let state = self.0.entry(broker).or_default();
         state.in_flight = false;
         let disconnected_at = state.disconnected_at.filter(|_| state.is_reachable);
@@ -215,7 +216,7 @@ mod tests {
         let result = probes.on_response(&refused, at(8), &mut out).unwrap();
         let disconnected_at = Some(at(6).mono);
         let expected = ProbeResult {
-            broker: 3,
+            broker: BrokerId(3),
             connection_refused: true,
             disconnected_at,
         };

@@ -144,7 +144,7 @@ impl Publisher {
         self.notify_groups(delta, out);
         self.notify_tiering(delta, out);
         notify_deleted_topics(delta, out);
-        let registration = image.cluster.broker(self.broker.view.node().0);
+        let registration = image.cluster.broker(self.broker.view.node());
         out.post(LifecycleEvent::Published {
             offset: image.provenance.offset,
             is_unfenced: registration.is_some_and(|broker| !broker.fenced),
@@ -173,7 +173,7 @@ impl Publisher {
     }
 
     fn is_assigned_here(&self, assigned: &Assigned) -> bool {
-        assigned.replicas.contains(&self.node_id().0)
+        assigned.replicas.contains(&self.node_id())
     }
 
     /// Only a metadata record proves that a replica was deleted or reassigned. A snapshot may also lack it because the
@@ -212,7 +212,7 @@ impl Publisher {
     /// An in-sync follower has to add a partition to its fetch after a change of the leader epoch, and after it has
     /// joined the ISR.
     fn wake_follower_fetches(&self, changes: &[PartitionDelta<'_>], now: Now, out: &mut Outbox) {
-        let node_id = self.node_id().0;
+        let node_id = self.node_id();
         let mut followers = BTreeSet::new();
         for change in changes {
             let Some(new) = change.new.filter(|new| new.leader == node_id) else {
@@ -223,7 +223,7 @@ impl Publisher {
                 .filter(|old| old.leader_epoch == new.leader_epoch);
             for &id in &new.isr {
                 if id != node_id && old.is_none_or(|old| !old.isr.contains(&id)) {
-                    followers.insert(BrokerId(id));
+                    followers.insert(id);
                 }
             }
         }
@@ -247,9 +247,9 @@ impl Publisher {
             let local = change
                 .new
                 .filter(|p| is_dir_online && self.is_assigned_here(p));
-            let leader = local.filter(|p| p.has_leader() && p.leader != self.node_id().0);
-            let leader = leader.map(|p| (BrokerId(p.leader), Epoch(p.leader_epoch)));
-            let in_sync = local.is_some_and(|p| p.isr.contains(&self.node_id().0));
+            let leader = local.filter(|p| p.has_leader() && p.leader != self.node_id());
+            let leader = leader.map(|p| (p.leader, Epoch(p.leader_epoch)));
+            let in_sync = local.is_some_and(|p| p.isr.contains(&self.node_id()));
             assignments.push(FollowerAssignment {
                 id,
                 leader,
@@ -286,7 +286,7 @@ impl Publisher {
             return;
         }
         let epoch = change.new.map(|p| Epoch(p.leader_epoch));
-        let elected = change.new.filter(|p| p.leader == self.node_id().0);
+        let elected = change.new.filter(|p| p.leader == self.node_id());
         if elected.is_none() || self.missed_leader_change(change) {
             let resigned = LogEvent::Resigned { shard, epoch };
             out.actions
@@ -310,7 +310,7 @@ impl Publisher {
     /// Whether this broker was and still is the leader, but another broker may have led in between. A snapshot records
     /// only the last leader.
     fn missed_leader_change(&self, change: &PartitionDelta<'_>) -> bool {
-        let is_leader = |p: &&Arc<Assigned>| p.leader == self.node_id().0;
+        let is_leader = |p: &&Arc<Assigned>| p.leader == self.node_id();
         match (change.old.filter(is_leader), change.new.filter(is_leader)) {
             (Some(old), Some(new)) => new.leader_epoch > old.leader_epoch + 1,
             _ => false,
@@ -353,13 +353,12 @@ fn notify_deleted_topics(delta: &Delta, out: &mut Outbox) {
 }
 
 fn to_assignment(assigned: &Assigned) -> Assignment {
-    let brokers = |ids: &[i32]| ids.iter().map(|id| BrokerId(*id)).collect();
     Assignment {
-        leader: BrokerId(assigned.leader),
+        leader: assigned.leader,
         leader_epoch: Epoch(assigned.leader_epoch),
         partition_epoch: assigned.partition_epoch,
-        replicas: brokers(&assigned.replicas),
-        isr: brokers(&assigned.isr),
+        replicas: assigned.replicas.clone(),
+        isr: assigned.isr.clone(),
         recovering: assigned.leader_recovery_state == LeaderRecoveryState::Recovering,
     }
 }

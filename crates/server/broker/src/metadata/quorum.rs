@@ -244,9 +244,9 @@ impl Quorum {
     /// Handles a leader change. This node's requests are rerouted, or wait if there is no leader.
     fn on_leader(&mut self, leader: LeaderAndEpoch, out: &mut Outbox) {
         let node_id = self.broker.view.node();
-        let id = leader.leader.map_or(-1, |id| id.0);
+        let id = leader.leader.unwrap_or(BrokerId::NONE);
         self.broker.view.set_active_controller(id);
-        if id >= 0 {
+        if id.0 >= 0 {
             self.broker
                 .view
                 .counts
@@ -257,7 +257,7 @@ impl Quorum {
         let is_still_active =
             self.active_epoch == Some(leader.epoch) && leader.leader == Some(node_id);
         if self.active_epoch.is_some() && !is_still_active {
-            self.step_down(leader.leader.map(|id| id.0), out);
+            self.step_down(leader.leader, out);
         }
         if leader.leader == Some(node_id) {
             // [`Quorum`] announces this once its controller is active.
@@ -275,7 +275,7 @@ impl Quorum {
 
     /// Deactivates this node's controller. Requests that await a commit are forwarded to the next controller or
     /// rejected, because only the next leader knows whether their records will be committed.
-    fn step_down(&mut self, leader: Option<i32>, out: &mut Outbox) {
+    fn step_down(&mut self, leader: Option<BrokerId>, out: &mut Outbox) {
         self.active_epoch = None;
         self.pending_log_lines.clear();
         self.controller.on_resigned(leader);
@@ -489,11 +489,12 @@ impl Quorum {
                     self.controller.set_kraft_upgrade_blocker(reason);
                 }
                 if let ControllerRequest::UnregisterController(_) = &**request {
-                    let voters = self.raft.voters().ids().map(|id| id.0);
+                    let voters = self.raft.voters().ids();
                     self.controller.set_latest_voters(voters.collect());
                 }
                 if let ControllerRequest::BrokerRegistration(request) = &**request {
-                    context.previous_disconnected = self.probes.has_disconnected(request.broker_id);
+                    let broker = BrokerId(request.broker_id);
+                    context.previous_disconnected = self.probes.has_disconnected(broker);
                 }
                 self.probes.on_request(request, reply_to, now, out);
                 let decision = self.controller.handle(request, context, now);
@@ -649,7 +650,7 @@ impl Quorum {
             && self.controller.presume_exited(broker, lost_at, now)
         {
             info!(
-                broker,
+                broker = broker.0,
                 "the broker's listener refuses connections; expiring its session"
             );
         }
@@ -706,7 +707,7 @@ impl Quorum {
             self.run_log_end_queries(now, out)?;
         }
         if self.active_epoch.is_some() {
-            let node_id = self.broker.view.node().0;
+            let node_id = self.broker.view.node();
             let silent_brokers = self.controller.silent_brokers(now).into_iter();
             silent_brokers
                 .filter(|id| *id != node_id)

@@ -22,7 +22,7 @@ use crate::view::addresses::ControllerAddresses;
 pub(crate) struct RaftCalls {
     in_flight: BTreeMap<u64, InFlightCall>,
     /// Peers that were unreachable at their address from ZooKeeper on the last attempt.
-    unreachable_via_zk: BTreeSet<i32>,
+    unreachable_via_zk: BTreeSet<BrokerId>,
     /// The number of requests to bootstrap servers in ZooKeeper mode. It selects the next server.
     bootstrap_attempts: usize,
 }
@@ -30,7 +30,7 @@ pub(crate) struct RaftCalls {
 #[derive(Debug)]
 struct InFlightCall {
     api: ApiKey,
-    peer: i32,
+    peer: BrokerId,
     /// Whether the address came from ZooKeeper.
     is_zk_address: bool,
 }
@@ -48,12 +48,12 @@ impl Discovery<'_> {
     /// The other nodes that may know the leader. The configured bootstrap servers are only those that were running when
     /// this node started.
     fn other_addresses(&self) -> Vec<(String, u16)> {
-        let running = self.running.iter().filter(|(id, _)| **id != self.node.0);
+        let running = self.running.iter().filter(|(id, _)| **id != self.node);
         let mut addresses: BTreeSet<_> = running.map(|(_, address)| address.clone()).collect();
         let voters = self.voters.iter().filter(|it| it.key.id != self.node);
         let endpoints = voters.filter_map(|voter| voter.endpoints.first());
         addresses.extend(endpoints.map(|endpoint| (endpoint.host.clone(), endpoint.port)));
-        let own = self.running.get(&self.node.0);
+        let own = self.running.get(&self.node);
         let others = addresses.into_iter();
         others.filter(|address| Some(address) != own).collect()
     }
@@ -63,11 +63,11 @@ impl RaftCalls {
     /// The address that replaces raft's own for this request, if any. Bootstrap servers have negative ids.
     fn discovered_address(
         &mut self,
-        peer: i32,
+        peer: BrokerId,
         request: &RaftRequest,
         discovery: &Discovery<'_>,
     ) -> Option<(String, u16)> {
-        if peer < 0 {
+        if peer.0 < 0 {
             let addresses = discovery.other_addresses();
             self.bootstrap_attempts = self.bootstrap_attempts.wrapping_add(1);
             let index = self.bootstrap_attempts.checked_rem(addresses.len())?;
@@ -91,11 +91,11 @@ impl RaftCalls {
         discovery: Option<Discovery<'_>>,
         out: &mut Outbox,
     ) -> Option<(String, u16)> {
-        let peer = to.id.0;
+        let peer = to.id;
         let address = discovery.and_then(|it| self.discovered_address(peer, &request, &it));
         let is_zk_address = address.is_some();
         let (host, port) = address.clone().unwrap_or((to.host, to.port));
-        let node = (peer >= 0).then_some(to.id);
+        let node = (peer.0 >= 0).then_some(peer);
         let call = PeerCall {
             to: PeerAddress::Endpoint { host, port, node },
             channel: PeerChannel::Quorum,
@@ -178,7 +178,9 @@ mod tests {
 
     #[test]
     fn a_node_that_started_first_tries_every_address_except_its_own() {
-        let running = [1, 2, 3].map(|id| (id, (format!("n{id}"), 1))).into();
+        let running = [1, 2, 3]
+            .map(|id| (BrokerId(id), (format!("n{id}"), 1)))
+            .into();
         let voters = VoterSet::new([3, 4].map(|id| Voter {
             key: ReplicaKey::new(BrokerId(id), Uuid::ONE),
             endpoints: vec![Endpoint {
@@ -195,7 +197,7 @@ mod tests {
         };
         let mut calls = RaftCalls::default();
         let request = RaftRequest::Fetch(FetchRequest::default());
-        let tried = [(); 3].map(|()| calls.discovered_address(-2, &request, &discovery));
+        let tried = [(); 3].map(|()| calls.discovered_address(BrokerId(-2), &request, &discovery));
         let mut hosts = tried.map(|address| address.unwrap().0);
         hosts.sort();
         assert_eq!(hosts, ["n2", "n3", "n4"]);

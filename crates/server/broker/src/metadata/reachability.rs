@@ -38,7 +38,7 @@ struct Probe {
 
 pub struct Reachability {
     broker: Broker,
-    probes: BTreeMap<i32, Probe>,
+    probes: BTreeMap<BrokerId, Probe>,
     /// When this broker stops waiting for its peers. The time begins when it is unfenced.
     deadline: Option<Instant>,
     /// The peers that were last logged as awaited.
@@ -106,7 +106,7 @@ impl Reachability {
         for peer in self.named_peers(&image) {
             // A fenced broker accepts no connections.
             if peer.fenced || !self.probe(peer, now, out) {
-                unreached.push(peer.id);
+                unreached.push(peer.id.0);
             }
         }
         request.unreached_brokers = Some(unreached);
@@ -116,7 +116,7 @@ impl Reachability {
         let settings = &self.broker.view.settings;
         let has_name = |peer: &&Registered| {
             let endpoint = peer.listeners.get(settings.inter_broker_listener.as_str());
-            peer.id != settings.node.0 && endpoint.is_some_and(|it| depends_on_dns(&it.host))
+            peer.id != settings.node && endpoint.is_some_and(|it| depends_on_dns(&it.host))
         };
         let peers = image.cluster.brokers.values();
         peers.map(|peer| &**peer).filter(has_name).collect()
@@ -133,7 +133,7 @@ impl Reachability {
         probe.is_done |= now.mono >= probe.deadline;
         if !probe.is_done && !std::mem::replace(&mut probe.is_in_flight, true) {
             out.call(PeerCall::new(
-                PeerAddress::Broker(BrokerId(peer.id)),
+                PeerAddress::Broker(peer.id),
                 PeerChannel::Probe,
                 probe_request(),
                 now.mono + PROBE_TIMEOUT,

@@ -13,7 +13,7 @@
 
 use std::time::Duration;
 
-use milena_base::{Instant, Offset, Uuid};
+use milena_base::{BrokerId, Instant, Offset, Uuid};
 use milena_log::CleanStats;
 
 /// The longest wait for the confirmation of a high watermark.
@@ -32,7 +32,7 @@ pub(crate) struct Observation {
 #[derive(Debug, Default)]
 pub(crate) struct HeldTombstones {
     /// The assigned brokers and their log directories.
-    replicas: Vec<i32>,
+    replicas: Vec<BrokerId>,
     directories: Vec<Uuid>,
     /// All assigned replicas have the records below this offset.
     replicated_end: Offset,
@@ -44,7 +44,7 @@ pub(crate) struct HeldTombstones {
 
 impl HeldTombstones {
     /// A new replica may copy a record and go offline before it reaches the tombstone.
-    pub fn set_replicas(&mut self, replicas: &[i32], directories: &[Uuid]) {
+    pub fn set_replicas(&mut self, replicas: &[BrokerId], directories: &[Uuid]) {
         if self.replicas != replicas || self.directories != directories {
             (self.replicas, self.directories) = (replicas.to_vec(), directories.to_vec());
             (self.replicated_end, self.candidate) = (Offset::ZERO, None);
@@ -108,7 +108,7 @@ mod tests {
         assert_eq!(observe(400, 60, 5, true), 30);
         assert_eq!(observe(410, 25, 6, false), 25, "the log was truncated");
         assert_eq!(observe(500, 70, 7, true), 25);
-        held.set_replicas(&[1, 2, 3], &[]);
+        held.set_replicas(&[1, 2, 3].map(BrokerId), &[]);
         assert_eq!(held.replicated_end, Offset::ZERO);
     }
 }

@@ -314,7 +314,7 @@ impl IoWatchdog {
     /// Whether this broker leads a partition in this directory that has another in-sync replica.
     fn has_failover_candidate(&self, index: usize) -> bool {
         let image = self.partitions.view.image();
-        let node_id = self.partitions.view.node().0;
+        let node_id = self.partitions.view.node();
         let has_other_isr = |(id, hosted): &(TopicIdPartition, Arc<Hosted>)| {
             let assigned = image.topics.partition(id.topic_id, id.partition);
             hosted.dir() == index

@@ -73,7 +73,7 @@ impl RemoteLogManager {
             return Some(Instant::ZERO);
         }
         let image = self.broker.view.image();
-        let node_id = self.broker.view.node().0;
+        let node_id = self.broker.view.node();
         let brokers = image.cluster.brokers.values();
         let rank = brokers
             .filter(|it| it.is_active() && it.id < node_id)

@@ -32,7 +32,7 @@ pub fn start_backups(broker: &Broker, post: impl Fn(Action) + Send + Sync + 'sta
     let (view, layers) = (&broker.view, broker.view.layers());
     let identity = Identity {
         cluster_id: view.settings.cluster_id.clone(),
-        node: view.node().0,
+        node: view.node(),
         disk: broker.partitions.dirs.disk.clone(),
         checkpoint: layers.current().metadata_log_dir().join(writer::CHECKPOINT),
     };
@@ -71,7 +71,7 @@ impl Host for BackupHost {
 
     fn image(&self) -> Option<Arc<Image>> {
         let (view, image) = (&self.broker.view, self.broker.view.image());
-        let registered = image.cluster.broker(view.node().0)?;
+        let registered = image.cluster.broker(view.node())?;
         (registered.epoch == view.broker_epoch()).then_some(image)
     }
 

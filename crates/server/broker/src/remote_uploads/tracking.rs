@@ -114,7 +114,7 @@ impl RemoteLogManager {
     }
 
     fn mode_of(&self, topic: &Topic, index: i32, settings: &TopicSettings) -> Option<TieringMode> {
-        let (assigned, node_id) = (topic.partitions.get(&index)?, self.broker.view.node().0);
+        let (assigned, node_id) = (topic.partitions.get(&index)?, self.broker.view.node());
         let leader_epoch = (assigned.leader == node_id).then_some(Epoch(assigned.leader_epoch));
         if settings.remote_storage_enable {
             let is_hosted = assigned.replicas.contains(&node_id);

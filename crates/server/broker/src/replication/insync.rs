@@ -164,16 +164,14 @@ impl InSync {
         };
         for replica in &assigned.replicas {
             if !assigned.isr.contains(replica) {
-                self.broker
-                    .waiting
-                    .wake_follower(BrokerId(*replica), now, out);
+                self.broker.waiting.wake_follower(*replica, now, out);
             }
         }
     }
 
     fn wake_all_followers(&self, now: Now, out: &mut Outbox) {
         for id in self.broker.view.image().cluster.brokers.keys() {
-            self.broker.waiting.wake_follower(BrokerId(*id), now, out);
+            self.broker.waiting.wake_follower(*id, now, out);
         }
     }
 
@@ -295,7 +293,7 @@ fn check_partition(broker: &Broker, hosted: &Hosted, now: Now, out: &mut Outbox)
     let (image, partition) = (broker.view.image(), &hosted.partition);
     let min_isr = hosted.rules().min_isr;
     let is_eligible = |follower: BrokerId, epoch: i64| {
-        let registration = image.cluster.broker(follower.0);
+        let registration = image.cluster.broker(follower);
         registration.is_some_and(|b| {
             let is_live = !b.fenced && !b.in_controlled_shutdown;
             (is_live || planted(Plant::Kip841)) && (epoch == -1 || epoch == b.epoch)
@@ -344,7 +342,7 @@ fn apply_result(
             IsrResult::Committed {
                 leader_epoch: Epoch(data.leader_epoch),
                 partition_epoch: data.partition_epoch,
-                isr: data.isr.iter().map(|id| BrokerId(*id)).collect(),
+                isr: BrokerId::from_wire(&data.isr),
             }
         }
         code => {

@@ -687,7 +687,7 @@ fn lease(partitions: &Partitions) -> Duration {
 fn may_follow_demoted_leader(view: &View, id: TopicIdPartition) -> bool {
     let (image, demotions) = (view.image(), view.stored_demotions());
     let partition = image.topics.partition(id.topic_id, id.partition);
-    let demotion = demotions.enforced().filter(|it| it.broker != view.node().0);
+    let demotion = demotions.enforced().filter(|it| it.broker != view.node());
     demotion
         .zip(partition)
         .is_some_and(|(demotion, partition)| demotion.applies_to(partition))

@@ -452,7 +452,7 @@ fn registration(
     let mut log_dirs: Vec<Uuid> = online.map(|(id, _)| *id).collect();
     log_dirs.sort();
     Registration {
-        broker_id: settings.node.0,
+        broker_id: settings.node,
         cluster_id: settings.cluster_id.clone(),
         incarnation: settings.forwarding_key.incarnation(Uuid::random(prng)),
         listeners: brokers.map(registration_listener).collect(),

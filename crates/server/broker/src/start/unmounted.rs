@@ -37,7 +37,7 @@ pub(super) fn check_empty_dirs(
         .map_err(|fault| StartError(format!("the metadata log can't be read: {fault}")))?;
     let formatted = locked.iter().filter(|dir| dir.meta().is_some());
     let formatted: Vec<&LogDir> = formatted.collect();
-    let reason = match image.cluster.broker(config.node_id().0) {
+    let reason = match image.cluster.broker(config.node_id()) {
         Some(_) => {
             MissingPartitions::find(&image, config, &**disk, &formatted).rejection_reason(locked)
         }
@@ -65,7 +65,7 @@ pub(super) fn check_single_broker(
 ) -> Result<(), StartError> {
     let image = load_local_image(config, disk, now)
         .map_err(|fault| StartError(format!("the metadata log can't be read: {fault}")))?;
-    let node_id = config.node_id().0;
+    let node_id = config.node_id();
     match image.cluster.brokers.keys().find(|id| **id != node_id) {
         None => Ok(()),
         Some(other) => fail(format!(
@@ -91,7 +91,7 @@ impl MissingPartitions {
         disk: &dyn Disk,
         formatted: &[&LogDir],
     ) -> MissingPartitions {
-        let node = config.node_id().0;
+        let node = config.node_id();
         let ids = formatted.iter().filter_map(|dir| dir.meta()?.directory_id);
         let ids: BTreeSet<Uuid> = ids.collect();
         let mut missing = MissingPartitions::default();

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use arc_swap::ArcSwapOption;
+use milena_base::BrokerId;
 use milena_config::CONTAINERS;
 use milena_metadata::Broker;
 use milena_protocol::Str;
@@ -14,7 +15,7 @@ use super::View;
 use crate::events::caller::Caller;
 
 /// Host and port of controllers, by their nodes' ids.
-pub type ControllerAddresses = BTreeMap<i32, (String, u16)>;
+pub type ControllerAddresses = BTreeMap<BrokerId, (String, u16)>;
 
 #[derive(Default)]
 pub(super) struct Addresses {
@@ -79,12 +80,12 @@ impl View {
     pub(crate) fn endpoint(&self, broker: &Broker, caller: &Caller) -> Option<(Str, u16)> {
         let listener = &self.settings.listeners[caller.listener];
         let endpoint = broker.listeners.get(listener.name.as_str())?;
-        if broker.id == self.settings.node.0
+        if broker.id == self.settings.node
             && let Some(dynamic_address) = self.layers.load().dynamic_address(&listener.name)
         {
             return Some((dynamic_address.host.into(), dynamic_address.port));
         }
-        let is_in_container_network = broker.id == self.settings.node.0
+        let is_in_container_network = broker.id == self.settings.node
             && !caller.is_local
             && listener
                 .container_network
@@ -99,7 +100,7 @@ impl View {
             return Some(advertised);
         };
         let is_local = caller.is_local;
-        if broker.id == self.settings.node.0 {
+        if broker.id == self.settings.node {
             return Some(if is_local {
                 ("localhost".into(), listener.bind_port)
             } else {

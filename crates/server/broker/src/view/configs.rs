@@ -96,7 +96,7 @@ impl View {
     /// Applies the dynamic broker configs. An invalid value is logged and ignored.
     pub(crate) fn apply_dynamic_configs(&self, image: &Image) {
         let default = overrides(image, &ConfigResource::default_broker());
-        let per_broker = overrides(image, &ConfigResource::broker(self.node().0));
+        let per_broker = overrides(image, &ConfigResource::broker(self.node()));
         let (layers, warnings) = self.layers.load().with_dynamic(&default, &per_broker);
         for warning in warnings {
             warn!("ignoring a stored broker config: {}", warning.0);

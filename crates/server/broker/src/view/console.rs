@@ -15,7 +15,7 @@ impl View {
         now: Timestamp,
     ) -> Result<ForwardedClient, InvalidClaim> {
         let image = self.image();
-        let incarnation_of = |id: BrokerId| Some(image.cluster.broker(id.0)?.incarnation);
+        let incarnation_of = |id: BrokerId| Some(image.cluster.broker(id)?.incarnation);
         ForwardedClient::verify(claim, incarnation_of, now)
     }
 
@@ -36,7 +36,7 @@ impl View {
     pub fn reaches_every_broker(&self, listener: &str) -> bool {
         let image = self.image();
         let brokers = image.cluster.brokers.values();
-        let mut others = brokers.filter(|broker| broker.id != self.node().0 && !broker.fenced);
+        let mut others = brokers.filter(|broker| broker.id != self.node() && !broker.fenced);
         let internal = &self.settings.inter_broker_listener;
         others.all(|broker| is_usable_address(host(broker, listener), host(broker, internal)))
     }

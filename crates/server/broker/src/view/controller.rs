@@ -30,7 +30,7 @@ impl View {
     /// Routes to the quorum mailbox if the active controller appears to be local, and otherwise to the controller
     /// channel. A request that may not be forwarded always stays local.
     pub(crate) fn route(&self, call: Box<ControllerCall>) -> Action {
-        let is_local = self.active_controller() == self.node().0;
+        let is_local = self.active_controller() == self.node();
         if is_local || !call.is_forwardable {
             Action::Quorum(QuorumEvent::Call(call))
         } else {
@@ -88,7 +88,7 @@ impl View {
             PeerAddress::Broker(_) if !self.settings.peer_logins.can_reach_brokers => None,
             PeerAddress::Broker(id) => {
                 let image = self.image();
-                let listeners = &image.cluster.broker(id.0)?.listeners;
+                let listeners = &image.cluster.broker(id)?.listeners;
                 let endpoint = listeners.get(self.settings.inter_broker_listener.as_str())?;
                 Some((endpoint.host.to_string(), endpoint.port))
             }

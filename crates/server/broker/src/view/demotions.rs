@@ -17,7 +17,7 @@ use tracing::{info, warn};
 use super::View;
 
 /// A partition's leader and leader epoch.
-pub(crate) type LeaderAndEpoch = (i32, i32);
+pub(crate) type LeaderAndEpoch = (BrokerId, i32);
 
 /// Leaders that are newer than the published ones.
 #[derive(Debug)]
@@ -47,7 +47,7 @@ impl View {
         let new = Arc::new(Demotions::read(&image.configs));
         let old = self.demotions.stored.swap(new.clone());
         let own = |all: &Demotions| {
-            let own = all.enforced().filter(|it| it.broker == self.node().0);
+            let own = all.enforced().filter(|it| it.broker == self.node());
             own.map(|it| it.evidence())
         };
         match (own(&old), own(&new)) {
@@ -94,7 +94,7 @@ impl View {
         min_isr: i32,
     ) -> bool {
         let stored = self.demotions.stored.load();
-        let Some(demotion) = stored.enforced().filter(|it| it.broker == follower.0) else {
+        let Some(demotion) = stored.enforced().filter(|it| it.broker == follower) else {
             return false;
         };
         let image = self.borrow_image();

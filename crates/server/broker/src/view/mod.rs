@@ -254,14 +254,14 @@ impl View {
     }
 
     /// A broker that clients may send controller requests to: they are forwarded.
-    pub(crate) fn any_alive_broker(&self, image: &Image) -> i32 {
-        let node_id = self.node().0;
-        let is_alive = |id: i32| image.cluster.broker(id).is_some_and(|b| !b.fenced);
+    pub(crate) fn any_alive_broker(&self, image: &Image) -> BrokerId {
+        let node_id = self.node();
+        let is_alive = |id| image.cluster.broker(id).is_some_and(|b| !b.fenced);
         if is_alive(node_id) {
             return node_id;
         }
         let mut others = image.cluster.brokers.values();
-        others.find(|b| !b.fenced).map_or(-1, |b| b.id)
+        others.find(|b| !b.fenced).map_or(BrokerId::NONE, |b| b.id)
     }
 
     pub fn set_broker_epoch(&self, epoch: i64) {
@@ -272,12 +272,12 @@ impl View {
         self.broker_epoch.load(Ordering::Acquire)
     }
 
-    pub fn active_controller(&self) -> i32 {
-        self.active_controller.load(Ordering::Acquire)
+    pub fn active_controller(&self) -> BrokerId {
+        BrokerId(self.active_controller.load(Ordering::Acquire))
     }
 
-    pub(crate) fn set_active_controller(&self, id: i32) {
-        self.active_controller.store(id, Ordering::Release);
+    pub(crate) fn set_active_controller(&self, id: BrokerId) {
+        self.active_controller.store(id.0, Ordering::Release);
     }
 
     /// The highest Fetch version that the finalized features allow this broker to use as a follower.

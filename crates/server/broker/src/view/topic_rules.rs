@@ -123,7 +123,7 @@ pub(crate) fn rules(settings: &TopicSettings, partition: i32, node_id: BrokerId)
 /// Whether a topic's list of throttled replicas names this one: `partition:broker`, or `*` for all.
 fn is_replica_listed(list: &[String], partition: i32, broker: BrokerId) -> bool {
     // Kafka compares numbers, so `07:1` is the same replica as `7:1`.
-    let is_match = |(p, b): (&str, &str)| p.parse() == Ok(partition) && b.parse() == Ok(broker.0);
+    let is_match = |(p, b): (&str, &str)| p.parse() == Ok(partition) && b.parse() == Ok(broker);
     list.iter()
         .any(|item| item == "*" || item.split_once(':').is_some_and(is_match))
 }

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_base::{ErrorCode, Offset, Timestamp};
+use milena_base::{BrokerId, ErrorCode, Offset, Timestamp};
 use milena_broker::mailbox::{Action, Outbox};
 use milena_broker::monitoring::metrics::is_ready;
 use milena_broker::requests::Reply;
@@ -269,7 +269,7 @@ fn a_broker_is_fenced_while_only_its_metadata_log_hangs() {
             .view
             .image()
             .cluster
-            .broker(1)
+            .broker(BrokerId(1))
             .unwrap()
             .fenced
     };

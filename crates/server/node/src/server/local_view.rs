@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
+use milena_base::BrokerId;
 use milena_broker::View;
 use milena_config::NodeConfig;
 
@@ -18,7 +19,7 @@ impl fmt::Debug for LocalView {
 
 impl LocalView {
     pub fn is_active_controller(&self) -> bool {
-        self.0.active_controller() == self.0.node().0
+        self.0.active_controller() == self.0.node()
     }
 
     /// Reads the effective configuration, including its dynamic values.
@@ -27,7 +28,7 @@ impl LocalView {
     }
 
     /// The epoch of each registered broker, or `None` if it is fenced or shutting down. A restart changes the epoch.
-    pub fn broker_epochs(&self) -> BTreeMap<i32, Option<i64>> {
+    pub fn broker_epochs(&self) -> BTreeMap<BrokerId, Option<i64>> {
         let image = self.0.image();
         let brokers = image.cluster.brokers.values();
         brokers

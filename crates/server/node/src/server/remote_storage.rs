@@ -77,7 +77,7 @@ async fn probe_periodically(storage: Arc<RemoteStorage>, node: Arc<NodeContext>,
     storage
         .gate()
         .configure(node.broker.view.layers().current());
-    let name = node.broker.view.node().0.to_string();
+    let name = node.broker.view.node().to_string();
     let mut reported_at: Option<Instant> = None;
     let mut is_first = true;
     loop {

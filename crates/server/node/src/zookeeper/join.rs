@@ -168,7 +168,7 @@ impl ClusterJoiner {
         loop {
             let error = match self.try_join(started_at) {
                 Ok(joined) => {
-                    let (cluster, node) = (&joined.0.cluster_id, joined.0.node);
+                    let (cluster, node) = (&joined.0.cluster_id, joined.0.node.0);
                     info!(cluster, node, "this node joined the cluster");
                     return Ok(joined);
                 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use milena_base::Prng;
+use milena_base::{BrokerId, Prng};
 use milena_config::NodeConfig;
 use milena_disk::{Disk, OsDisk};
 use milena_metadata::Image;
@@ -135,9 +135,9 @@ impl OldCluster for ZooKeeperCluster {
 
     fn record_rollback(
         mut self: Box<Self>,
-        node: i32,
+        node: BrokerId,
         is_last: bool,
-    ) -> Result<Vec<i32>, AccessError> {
+    ) -> Result<Vec<BrokerId>, AccessError> {
         let remaining = record_rollback(&mut self.client, node, is_last);
         let remaining = remaining.map_err(|error| self.client.error_with_address(error))?;
         self.client.close();

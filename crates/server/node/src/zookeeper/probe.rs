@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_base::ErrorCode;
+use milena_base::{BrokerId, ErrorCode};
 use milena_broker::peers::PeerChannel;
 use milena_config::{NodeConfig, Properties};
 use milena_connection::call;
@@ -25,12 +25,12 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 pub(super) fn controller_probe(start: &ZooKeeperStart) -> ControllerProbe {
     let start = start.clone();
     let tls = std::cell::LazyCell::new(move || client_tls(&start));
-    Rc::new(move |cluster_id, node_id, host, port| {
+    Rc::new(move |cluster_id, node_id: BrokerId, host, port| {
         let request = ApiVersionsRequest {
             client_software_name: "milena".into(),
             client_software_version: env!("CARGO_PKG_VERSION").into(),
             cluster_id: Some(cluster_id.to_owned().into()),
-            node_id,
+            node_id: node_id.0,
             ..ApiVersionsRequest::default()
         };
         let tls = Result::clone(&tls)?;

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use milena_base::BrokerId;
 use milena_broker::Broker;
 use milena_broker::settings::{ListenerKind, ListenerSettings};
 use milena_metadata::Image;
@@ -18,7 +19,7 @@ impl RunningNode for LocalNode {
         self.0.view.broker_epoch()
     }
 
-    fn active_controller(&self) -> i32 {
+    fn active_controller(&self) -> BrokerId {
         self.0.view.active_controller()
     }
 

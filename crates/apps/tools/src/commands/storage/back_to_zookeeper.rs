@@ -51,14 +51,14 @@ pub(crate) fn run(parsed: &Parsed, find: FindOldCluster) -> Result<i32, String> 
         out(format_args!("Waiting: {reason}\n"))
     })?;
     roll_back_dirs(&OsDisk, &ensemble, &request.metadata_dir).map_err(|fault| fault.to_string())?;
-    let remaining = cluster.record_rollback(node.0, parsed.has("last"))?;
+    let remaining = cluster.record_rollback(node, parsed.has("last"))?;
     out(format_args!(
         "The log directories were restored for ZooKeeper-mode broker {node}.\n"
     ));
     out(if remaining.is_empty() {
         "The rollback is complete: start all ZooKeeper-mode brokers.\n".to_owned()
     } else {
-        let remaining: Vec<String> = remaining.iter().map(i32::to_string).collect();
+        let remaining: Vec<String> = remaining.iter().map(ToString::to_string).collect();
         format!(
             "Run the same command on nodes {} before you start any ZooKeeper-mode broker. Use --last to skip \
                  nodes that are permanently lost.\n",

@@ -282,7 +282,7 @@ fn fields(meta: &MetaProperties) -> BTreeMap<&'static str, String> {
     } else {
         "node.id"
     };
-    fields.extend(meta.node_id.map(|id| (node, id.0.to_string())));
+    fields.extend(meta.node_id.map(|id| (node, id.to_string())));
     fields.extend(meta.directory_id.map(|id| ("directory.id", id.to_string())));
     fields
 }

@@ -123,7 +123,7 @@ fn one_node_migrates_the_cluster_and_the_others_join() {
     let before = machines.each_ref().map(files);
     let members = machines.each_ref().map(|machine| machine.run(&zookeeper));
     assert_eq!(clusters(&members), BTreeSet::from([CLUSTER]));
-    assert_eq!(members.map(|member| member.node), [1, 2]);
+    assert_eq!(members.map(|member| member.node.0), [1, 2]);
     check_migrated([&machines[0], &machines[1]], "nothing happened");
     let listed = zookeeper.borrow().dump();
     assert_eq!(listed[nodes::CONTROLLER_EPOCH], "8");

@@ -1,5 +1,6 @@
 //! Milena's fields of DescribeCluster about sick brokers: the probes of peers, and the list of demotions.
 
+use milena_base::BrokerId;
 use milena_metadata::Image;
 use milena_protocol::describe_cluster_response::{DemotedBroker, MovedLeader};
 use milena_protocol::{DescribeClusterRequest, DescribeClusterResponse, Str};
@@ -16,7 +17,7 @@ pub(super) fn probe_response(
         is_alert,
         ..DescribeClusterResponse::default()
     };
-    let (image, peer) = (view.image(), request.probing_broker_id);
+    let (image, peer) = (view.image(), BrokerId(request.probing_broker_id));
     let may_be_replaced = || {
         image.cluster.broker(peer).is_some_and(|it| it.fenced)
             || view.stored_demotions().brokers().any(|id| id == peer)
@@ -29,7 +30,7 @@ pub(super) fn probe_response(
 }
 
 /// The leaders of the partitions that a broker hosts and does not lead.
-fn other_leaders(image: &Image, broker: i32) -> Vec<MovedLeader> {
+fn other_leaders(image: &Image, broker: BrokerId) -> Vec<MovedLeader> {
     let mut leaders = Vec::new();
     for topic in image.topics.iter() {
         for (index, partition) in &topic.partitions {
@@ -37,7 +38,7 @@ fn other_leaders(image: &Image, broker: i32) -> Vec<MovedLeader> {
                 leaders.push(MovedLeader {
                     topic_id: topic.id,
                     partition_index: *index,
-                    leader_id: partition.leader,
+                    leader_id: partition.leader.0,
                     leader_epoch: partition.leader_epoch,
                 });
             }
@@ -49,13 +50,13 @@ fn other_leaders(image: &Image, broker: i32) -> Vec<MovedLeader> {
 pub(super) fn demotions(view: &View) -> Option<Vec<DemotedBroker>> {
     let demotions = view.demotions()?;
     let manual = demotions.manual.iter().map(|id| DemotedBroker {
-        broker_id: *id,
+        broker_id: id.0,
         cause: Str::from_static("manual"),
         evidence: Str::from_static("it is listed in demoted.brokers"),
         is_enforced: true,
     });
     let automatic = demotions.automatic.iter().map(|it| DemotedBroker {
-        broker_id: it.broker,
+        broker_id: it.broker.0,
         cause: Str::from_static(it.cause.name()),
         evidence: Str::from(it.evidence()),
         is_enforced: it.is_enforced,

@@ -181,7 +181,7 @@ impl Moves {
         let is_confirmed = |id: TopicIdPartition| {
             let assigned = image.topics.partition(id.topic_id, id.partition);
             let assigned =
-                assigned.and_then(|partition| partition.directory(partitions.view.node().0));
+                assigned.and_then(|partition| partition.directory(partitions.view.node()));
             !supports_assignment
                 || current_dir(id).is_none_or(|dir| assigned == Some(partitions.dirs.get(dir).id))
         };
@@ -289,7 +289,7 @@ impl Moves {
         let image = partitions.view.image();
         let target = partitions.dirs.get(dir_move.future.dir).id;
         let assigned = image.topics.partition(id.topic_id, id.partition);
-        let recorded_dir = assigned.and_then(|p| p.directory(partitions.view.node().0));
+        let recorded_dir = assigned.and_then(|p| p.directory(partitions.view.node()));
         let is_untracked = !image.metadata_version().supports_directory_assignment();
         if is_untracked || recorded_dir == Some(target) {
             return self.swap_logs(dir_move, now, out);

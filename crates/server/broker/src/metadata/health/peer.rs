@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use milena_base::Instant;
+use milena_base::{BrokerId, Instant};
 use milena_protocol::DescribeClusterResponse;
 use milena_protocol::broker_heartbeat_request::PeerHealth;
 
@@ -81,12 +81,12 @@ impl Peer {
 
     pub fn report(
         &self,
-        broker_id: i32,
+        broker: BrokerId,
         replication_stall: Duration,
         now: Instant,
     ) -> Option<PeerHealth> {
         self.is_measured.then(|| PeerHealth {
-            broker_id,
+            broker_id: broker.0,
             stalled_ms: millis(self.waits.stalled(STALL_MIN, now)),
             delayed_ms: millis(self.waits.delayed(now)),
             disk_stalled_ms: self.disk_stalled_ms,

@@ -1,6 +1,6 @@
 //! Sends clients on if a peer reports that other brokers lead this broker's partitions (`view/demotions.rs`).
 
-use milena_base::{Epoch, Now, TopicIdPartition, reached};
+use milena_base::{BrokerId, Epoch, Now, TopicIdPartition, reached};
 use milena_protocol::DescribeClusterResponse;
 use tracing::info;
 
@@ -50,8 +50,8 @@ pub(super) fn adopt_moved_leaders(
         }
         moved
             .leaders
-            .insert(id, (current.leader_id, current.leader_epoch));
-        if view.current_leader(id, published).0 == view.node().0 {
+            .insert(id, (BrokerId(current.leader_id), current.leader_epoch));
+        if view.current_leader(id, published).0 == view.node() {
             lost.push(id);
             let (shard, epoch) = (id.partition, Some(Epoch(current.leader_epoch)));
             let resigned = LogEvent::Resigned { shard, epoch };

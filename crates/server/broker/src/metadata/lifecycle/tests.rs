@@ -6,7 +6,7 @@ use super::*;
 
 fn lifecycle() -> Lifecycle {
     let registration = Registration {
-        broker_id: 1,
+        broker_id: BrokerId(1),
         cluster_id: "c".into(),
         incarnation: Uuid::ONE,
         listeners: Vec::new(),

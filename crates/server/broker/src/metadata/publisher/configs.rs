@@ -36,7 +36,7 @@ impl Publisher {
         }
         let broker_resources = [
             ConfigResource::default_broker(),
-            ConfigResource::broker(self.node_id().0),
+            ConfigResource::broker(self.node_id()),
         ];
         if broker_resources
             .iter()

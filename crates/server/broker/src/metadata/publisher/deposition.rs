@@ -10,14 +10,14 @@ impl Publisher {
         if planted(Plant::DeposedWhileStalled) {
             return;
         }
-        let (node_id, partitions) = (self.node_id().0, &self.broker.partitions);
+        let (node_id, partitions) = (self.node_id(), &self.broker.partitions);
         for change in delta.partitions() {
             let Some(old) = change.old else {
                 continue;
             };
             let (leader, epoch) = match change.new {
                 Some(new) if new.leader == node_id => continue,
-                Some(new) => (BrokerId(new.leader), new.leader_epoch),
+                Some(new) => (new.leader, new.leader_epoch),
                 None => (BrokerId::NONE, old.leader_epoch + 1),
             };
             let id = TopicIdPartition::new(change.topic_id, change.partition);

@@ -7,7 +7,7 @@ use super::Publisher;
 impl Publisher {
     pub(super) fn count_elections(&self, delta: &Delta) {
         let view = &self.broker.view;
-        if view.active_controller() != view.node().0 {
+        if view.active_controller() != view.node() {
             return;
         }
         for change in delta.partitions() {

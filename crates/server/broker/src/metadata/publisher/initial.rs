@@ -18,7 +18,7 @@ impl Publisher {
             return;
         }
         if let Some(incarnation) = self.incarnation {
-            let registration = self.loader.image().cluster.broker(self.node_id().0);
+            let registration = self.loader.image().cluster.broker(self.node_id());
             let Some(registration) =
                 registration.filter(|broker| broker.incarnation == incarnation)
             else {

@@ -25,7 +25,7 @@ impl Publisher {
     ) {
         let dirs = &self.broker.partitions.dirs;
         let actual_dir = dirs.get(hosted.dir()).id;
-        let recorded_dir = assigned.directory(self.node_id().0);
+        let recorded_dir = assigned.directory(self.node_id());
         if hosted.future_replica().is_some() {
             out.post(MovesEvent::RecheckMoves);
         } else if recorded_dir.is_some_and(|id| id != actual_dir && dirs.index_of(id).is_some()) {

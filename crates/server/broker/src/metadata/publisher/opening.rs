@@ -39,7 +39,7 @@ impl Publisher {
         out: &mut Outbox,
     ) -> Option<Arc<Hosted>> {
         let partitions = self.broker.partitions.clone();
-        let assigned_dir = assigned.directory(self.node_id().0).unwrap_or(Uuid::ZERO);
+        let assigned_dir = assigned.directory(self.node_id()).unwrap_or(Uuid::ZERO);
         let settings = self.cached_topic_settings(image, &name.topic);
         let options = self.broker.view.log_options(&settings, id);
         let dir = self.choose_dir(id, name, assigned_dir, now, out)?;

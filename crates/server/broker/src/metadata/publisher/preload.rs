@@ -32,7 +32,7 @@ impl Publisher {
                 continue;
             };
             let name = TopicPartition::new(change.topic.name.as_str(), change.partition);
-            let index = assigned.directory(self.node_id().0);
+            let index = assigned.directory(self.node_id());
             let index = index.and_then(|id| broker.partitions.dirs.index_of(id));
             if let Some(index) =
                 index.filter(|index| broker.partitions.dirs.is_only_possible_dir(*index, &name))

@@ -3,9 +3,7 @@
 
 use std::path::PathBuf;
 
-use milena_base::{
-    BrokerId, Epoch, Instant, Now, Plant, TopicIdPartition, TopicPartition, Uuid, planted,
-};
+use milena_base::{Epoch, Instant, Now, Plant, TopicIdPartition, TopicPartition, Uuid, planted};
 use milena_log::names::DirectoryKind;
 use milena_metadata::{Image, Partition as Assigned};
 use milena_replica::fetcher::FetchPosition;
@@ -98,7 +96,7 @@ impl Publisher {
     fn was_leader(&self, id: TopicIdPartition) -> bool {
         let published = self.broker.view.image();
         let before = published.topics.partition(id.topic_id, id.partition);
-        before.is_some_and(|before| BrokerId(before.leader) == self.node_id())
+        before.is_some_and(|before| before.leader == self.node_id())
     }
 
     /// Updates the role with which a log will be opened. Returns false if the log is open, or does not exist yet.
@@ -177,8 +175,8 @@ fn lead(broker: &Broker, partition: &Partition, assignment: &Assignment, now: No
     // If this call is overdue, another leader may have been published while it waited for the partition.
     let (image, id) = (broker.view.image(), partition.id);
     let published = image.topics.partition(id.topic_id, id.partition);
-    if let Some(published) = published.filter(|it| it.leader != assignment.leader.0) {
-        partition.depose(BrokerId(published.leader), Epoch(published.leader_epoch));
+    if let Some(published) = published.filter(|it| it.leader != assignment.leader) {
+        partition.depose(published.leader, Epoch(published.leader_epoch));
     }
     has_moved
 }

@@ -20,7 +20,7 @@ impl Publisher {
         let configs = || changes.configs.iter();
         let broker_resources = [
             ConfigResource::default_broker(),
-            ConfigResource::broker(self.broker.view.node().0),
+            ConfigResource::broker(self.broker.view.node()),
         ];
         if configs().any(|resource| broker_resources.contains(resource)) {
             // Tiering is enabled for each topic, so the defaults of a broker concern only topics with such a key.

@@ -2,7 +2,7 @@
 
 use std::sync::Mutex;
 
-use milena_base::Instant;
+use milena_base::{BrokerId, Instant};
 use milena_metrics::{Counter, Gauge, WindowedStat};
 
 /// Kafka's names of a replica's roles.
@@ -49,7 +49,7 @@ pub(crate) struct QuorumCounts {
     pub snapshot_at: Gauge,
     pub channel: ChannelCounts,
     /// The time of each broker's last heartbeat. Empty unless this node is the active controller.
-    pub heartbeats: Mutex<Vec<(i32, Instant)>>,
+    pub heartbeats: Mutex<Vec<(BrokerId, Instant)>>,
 }
 
 /// Connections to other nodes of the quorum.

@@ -22,7 +22,7 @@ pub(super) fn read_counters(broker: &Broker, now: Instant) -> CounterReading {
         .topics
         .by_name()
         .flat_map(|topic| topic.partitions.values());
-    let leader_partitions = partitions.filter(|partition| partition.leader == broker.view.node().0);
+    let leader_partitions = partitions.filter(|partition| partition.leader == broker.view.node());
     let mut reading = CounterReading {
         broker: BYTE_COUNTERS.map(|field| counts.topics.total(field, &topics)),
         topics: active_topics

@@ -300,10 +300,7 @@ fn leader_of(
 ) -> Option<(TopicIdPartition, BrokerId)> {
     let topic = image.topics.named(topic)?;
     let leader = topic.partitions.get(partition)?.leader;
-    Some((
-        TopicIdPartition::new(topic.id, *partition),
-        BrokerId(leader),
-    ))
+    Some((TopicIdPartition::new(topic.id, *partition), leader))
 }
 
 impl Mailbox for LagSampler {

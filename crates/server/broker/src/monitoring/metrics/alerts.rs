@@ -57,7 +57,7 @@ fn collect_held_tombstones(broker: &Broker, sink: &mut dyn Sink) {
             let labels = [
                 ("topic", Label::Text(&name.topic)),
                 ("partition", Label::Number(name.partition.into())),
-                ("replica", Label::Number(replica.into())),
+                ("replica", Label::Number(replica.0.into())),
             ];
             sink.series(&labels, count as f64);
         }

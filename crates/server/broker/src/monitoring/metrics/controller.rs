@@ -145,7 +145,7 @@ pub(super) fn collect(broker: &Broker, now: Now, sink: &mut dyn Sink) {
         return;
     }
     let counts = &view.counts;
-    let is_active = view.active_controller() == view.node().0;
+    let is_active = view.active_controller() == view.node();
     sink.single(&ACTIVE_CONTROLLER_COUNT, is_active.into());
     sink.single(
         &NEW_ACTIVE_CONTROLLERS,
@@ -174,7 +174,7 @@ pub(super) fn collect(broker: &Broker, now: Now, sink: &mut dyn Sink) {
         let heartbeats = counts.quorum.heartbeats.lock();
         for (id, at) in heartbeats.expect("no panic while held").iter() {
             let millis = now.mono.since(*at).as_millis() as f64;
-            sink.series(&[("broker", Label::Number((*id).into()))], millis);
+            sink.series(&[("broker", Label::Number(id.0.into()))], millis);
         }
     }
     if sink.family(&REGISTRATION_STATE) {
@@ -184,7 +184,7 @@ pub(super) fn collect(broker: &Broker, now: Now, sink: &mut dyn Sink) {
                 (false, true) => 20.0,
                 (false, false) => 30.0,
             };
-            sink.series(&[("broker", Label::Number(registered.id.into()))], state);
+            sink.series(&[("broker", Label::Number(registered.id.0.into()))], state);
         }
     }
 }

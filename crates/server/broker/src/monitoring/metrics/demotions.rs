@@ -1,5 +1,6 @@
 //! Sick and demoted brokers. Only the active controller exports them, because a sick broker may not be reachable.
 
+use milena_base::BrokerId;
 use milena_metrics::{Family, Kind, Label, Sink};
 
 use crate::broker::Broker;
@@ -17,17 +18,17 @@ static DEMOTED: Family = Family::without_bean(
 
 pub(super) fn collect(broker: &Broker, sink: &mut dyn Sink) {
     let view = &broker.view;
-    if view.active_controller() != view.node().0 {
+    if view.active_controller() != view.node() {
         return;
     }
     let demotions = view.stored_demotions();
     if let Some(sick) = &demotions.automatic
         && sink.family(&SICK)
     {
-        let witnesses: Vec<String> = sick.witnesses.iter().map(i32::to_string).collect();
+        let witnesses: Vec<String> = sick.witnesses.iter().map(BrokerId::to_string).collect();
         let witnesses = witnesses.join(",");
         let labels = [
-            ("broker", Label::Number(sick.broker.into())),
+            ("broker", Label::Number(sick.broker.0.into())),
             ("cause", Label::Text(sick.cause.name())),
             ("witnesses", Label::Text(&witnesses)),
         ];
@@ -35,7 +36,7 @@ pub(super) fn collect(broker: &Broker, sink: &mut dyn Sink) {
     }
     if demotions.brokers().next().is_some() && sink.family(&DEMOTED) {
         for id in demotions.brokers() {
-            sink.series(&[("broker", Label::Number(id.into()))], 1.0);
+            sink.series(&[("broker", Label::Number(id.0.into()))], 1.0);
         }
     }
 }

@@ -312,7 +312,7 @@ fn collect_metadata(broker: &Broker, now: Now, sink: &mut dyn Sink) {
     let features = &view.image().features;
     let version = features.level("metadata.version");
     sink.single(&METADATA_VERSION, version.into());
-    sink.single(&CURRENT_CONTROLLER_ID, view.active_controller().into());
+    sink.single(&CURRENT_CONTROLLER_ID, view.active_controller().0.into());
     sink.single(&SNAPSHOTS_LOADED, counts.snapshots_loaded.get() as f64);
     if sink.family(&FINALIZED_LEVEL) {
         let other_features = FEATURES.iter().filter(|f| f.name != "kraft.version");

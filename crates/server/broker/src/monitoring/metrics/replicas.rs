@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use milena_base::BrokerId;
 use milena_metadata::Partition as Assigned;
 
 use crate::broker::Broker;
@@ -27,8 +28,8 @@ pub(super) struct LeaderState {
 
 impl LeaderState {
     fn new(assigned: &Assigned, min_isr: i32) -> LeaderState {
-        let is_not_adding = |id: &&i32| !assigned.adding_replicas.contains(id);
-        let is_out_of_sync = |id: &i32| !assigned.isr.contains(id);
+        let is_not_adding = |id: &&BrokerId| !assigned.adding_replicas.contains(id);
+        let is_out_of_sync = |id: &BrokerId| !assigned.isr.contains(id);
         LeaderState {
             isr_size: assigned.isr.len(),
             replicas: assigned.replicas.iter().filter(is_not_adding).count(),
@@ -54,7 +55,7 @@ impl LeaderState {
 
 /// Logs that are not open yet are omitted, because a scrape must not open them.
 pub(super) fn snapshot(broker: &Broker) -> Vec<Replica> {
-    let (image, node_id) = (broker.view.image(), broker.view.node().0);
+    let (image, node_id) = (broker.view.image(), broker.view.node());
     let all = broker.partitions.all_open().into_iter();
     all.map(|(id, hosted)| {
         let assigned = image.topics.partition(id.topic_id, id.partition);

@@ -1,6 +1,6 @@
 //! `kafka.server:type=KafkaServer`: the broker's lifecycle state.
 
-use milena_base::Offset;
+use milena_base::{BrokerId, Offset};
 use milena_metrics::{Family, Sink};
 
 use crate::broker::Broker;
@@ -30,18 +30,19 @@ pub fn is_ready(broker: &Broker) -> bool {
 /// A partition without a leader does not count, and neither does a replica that a reassignment is adding. If all running
 /// brokers lag, the first one does not count either, so that a load balancer keeps one of them.
 pub fn is_lagging(broker: &Broker) -> bool {
-    let (image, node) = (broker.view.image(), broker.view.node().0);
+    let (image, node) = (broker.view.image(), broker.view.node());
     let mut lagging = std::collections::BTreeSet::new();
     for topic in image.topics.by_name() {
         for partition in topic.partitions.values().filter(|it| it.has_leader()) {
-            let is_behind =
-                |id: &i32| !partition.isr.contains(id) && !partition.adding_replicas.contains(id);
+            let is_behind = |id: &BrokerId| {
+                !partition.isr.contains(id) && !partition.adding_replicas.contains(id)
+            };
             lagging.extend(partition.replicas.iter().copied().filter(is_behind));
         }
     }
     let brokers = image.cluster.brokers.values();
     let running = brokers.filter(|it| !it.fenced).map(|it| it.id);
-    let running: Vec<i32> = running.collect();
+    let running: Vec<BrokerId> = running.collect();
     let is_spared =
         running.iter().min() == Some(&node) && running.iter().all(|id| lagging.contains(id));
     broker.view.is_isolated() || lagging.contains(&node) && !is_spared
@@ -50,7 +51,7 @@ pub fn is_lagging(broker: &Broker) -> bool {
 /// The value of Kafka's `BrokerState`.
 fn broker_state(broker: &Broker) -> i32 {
     let image = broker.view.image();
-    let registration = image.cluster.broker(broker.view.node().0);
+    let registration = image.cluster.broker(broker.view.node());
     match registration.filter(|registration| {
         registration.epoch == broker.view.broker_epoch() && !registration.fenced
     }) {

@@ -46,7 +46,7 @@ static PARTITION_GAUGES: [PartitionGauge; 7] = [
         ),
         |exported| {
             let is_leader = exported.assigned.has_leader();
-            is_leader.then_some(exported.assigned.leader.into())
+            is_leader.then_some(exported.assigned.leader.0.into())
         },
     ),
     (
@@ -93,7 +93,7 @@ struct ExportedPartition<'a> {
 }
 
 pub(super) fn collect(broker: &Broker, sink: &mut dyn Sink) {
-    let (image, node_id) = (broker.view.image(), broker.view.node().0);
+    let (image, node_id) = (broker.view.image(), broker.view.node());
     let mut serving = image.cluster.brokers.values().filter(|b| !b.fenced);
     let is_lowest_broker = serving.next().is_some_and(|first| first.id == node_id);
     if is_lowest_broker {
@@ -104,7 +104,7 @@ pub(super) fn collect(broker: &Broker, sink: &mut dyn Sink) {
         for topic in image.topics.by_name() {
             let mut leaders = topic.partitions.values().map(|p| p.leader);
             let is_exporter = leaders
-                .find(|leader| *leader >= 0)
+                .find(|leader| leader.0 >= 0)
                 .map_or(is_lowest_broker, |id| id == node_id);
             if is_exporter {
                 let labels = [("topic", Label::Text(&topic.name))];
@@ -130,7 +130,7 @@ pub(super) fn collect(broker: &Broker, sink: &mut dyn Sink) {
 }
 
 fn collect_broker_info(broker: &Broker, image: &Image, sink: &mut dyn Sink) {
-    let node_id = broker.view.node().0;
+    let node_id = broker.view.node();
     let is_serving = image.cluster.broker(node_id).is_some_and(|b| !b.fenced);
     let mut listeners = broker.view.settings.listeners.iter();
     let first = listeners.find(|listener| listener.kind == ListenerKind::Broker);
@@ -139,7 +139,7 @@ fn collect_broker_info(broker: &Broker, image: &Image, sink: &mut dyn Sink) {
     {
         let address = format!("{}:{}", first.advertised_host, first.advertised_port);
         let labels = [
-            ("id", Label::Number(node_id.into())),
+            ("id", Label::Number(node_id.0.into())),
             ("address", Label::Text(&address)),
         ];
         sink.series(&labels, 1.0);
@@ -151,7 +151,7 @@ fn exported_partitions<'a>(
     image: &'a Image,
     is_lowest_broker: bool,
 ) -> Vec<ExportedPartition<'a>> {
-    let node_id = broker.view.node().0;
+    let node_id = broker.view.node();
     let mut all = Vec::new();
     for topic in image.topics.by_name() {
         for (partition, assigned) in &topic.partitions {

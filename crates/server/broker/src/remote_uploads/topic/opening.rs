@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use milena_base::{BrokerId, Epoch, Instant, Now, Plant, Uuid, planted};
+use milena_base::{Epoch, Instant, Now, Plant, Uuid, planted};
 use milena_controller::ControllerResponse;
 use milena_protocol::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use milena_tiered::catalog::snapshot::{self, Origin};
@@ -64,7 +64,7 @@ impl MetadataTopic {
         for (index, reader) in (0..).zip(&mut self.readers) {
             let assigned = topic.and_then(|topic| topic.partitions.get(&index));
             let assigned = assigned.filter(|assigned| assigned.has_leader());
-            let leader = assigned.map(|a| (BrokerId(a.leader), Epoch(a.leader_epoch)));
+            let leader = assigned.map(|a| (a.leader, Epoch(a.leader_epoch)));
             if reader.leader != leader {
                 (reader.leader, reader.is_verified, reader.barrier_target) = (leader, false, None);
                 reader.retry_at = Instant::ZERO;

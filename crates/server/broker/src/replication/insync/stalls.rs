@@ -54,7 +54,7 @@ impl Stalls {
             let inspect = move |_: &mut Outbox| hosted.partition.holding_back();
             let found = partitions.call_in_dir(DirCaller::InSync, dir, out, inspect);
             for follower in found.unwrap_or_default() {
-                followers.entry(follower.0).or_insert(now.since(since));
+                followers.entry(follower).or_insert(now.since(since));
             }
         }
         out.post(LifecycleEvent::Health(HealthEvent::ReplicationStalls(

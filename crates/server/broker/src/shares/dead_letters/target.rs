@@ -62,12 +62,12 @@ impl DeadLetterTarget {
         let index = partition.rem_euclid(topic.partitions.len().max(1) as i32);
         let leader = topic.partitions.get(&index).map(|assigned| assigned.leader);
         let leader = leader
-            .filter(|leader| *leader >= 0)
+            .filter(|leader| leader.0 >= 0)
             .ok_or(TargetError::Retriable)?;
         Ok(DeadLetterTarget {
             id: TopicIdPartition::new(topic.id, index),
             topic: topic.name.clone(),
-            leader: BrokerId(leader),
+            leader,
             bytes_max: settings.max_message_bytes.max(0) as usize,
         })
     }

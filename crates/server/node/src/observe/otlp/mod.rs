@@ -25,7 +25,7 @@ const CONTENT_TYPE: &str = "application/x-protobuf";
 
 /// Pushes periodically until the node stops.
 pub async fn export_periodically(node: Arc<NodeContext>) {
-    let node_id = node.broker.view.node().0.to_string();
+    let node_id = node.broker.view.node().to_string();
     let settings = match Settings::read(&|name| std::env::var(name).ok(), &node_id) {
         Ok(Some(settings)) => Arc::new(settings),
         Ok(None) => return,
