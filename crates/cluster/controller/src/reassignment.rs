@@ -256,6 +256,18 @@ impl Controller {
 mod tests {
     use super::complete;
 
+    fn complete(
+        removing: &[i32],
+        adding: &[i32],
+        replicas: &[i32],
+        isr: &[i32],
+    ) -> Option<(Vec<i32>, Vec<i32>)> {
+        let [removing, adding, replicas, isr] =
+            [removing, adding, replicas, isr].map(BrokerId::from_wire);
+        let (replicas, isr) = super::complete(&removing, &adding, &replicas, &isr)?;
+        Some((BrokerId::to_wire(&replicas), BrokerId::to_wire(&isr)))
+    }
+
     #[test]
     fn a_reassignment_is_complete_when_the_added_replicas_are_in_sync() {
         let all = [3, 4, 1, 2];

@@ -38,10 +38,8 @@ impl ControllerState {
         self.image.replay(record)?;
         match record {
             R::Topic(r) => self.index.add_topic(&r.name),
-            R::RegisterBroker(r) => {
-                drop(self.registered_at.insert(BrokerId(r.broker_id), offset.0))
-            }
-            R::UnregisterBroker(r) => drop(self.registered_at.remove(&BrokerId(r.broker_id))),
+            R::RegisterBroker(r) => _ = self.registered_at.insert(BrokerId(r.broker_id), offset.0),
+            R::UnregisterBroker(r) => _ = self.registered_at.remove(&BrokerId(r.broker_id)),
             _ => {}
         }
         self.reindex(before);

@@ -264,7 +264,7 @@ fn no_recovered_config_allows_a_deletion_or_a_write_of_a_copy() {
         let recovery = Recovery::inspect(shared(&sim), &config).unwrap();
         recovery.apply(&config, Timestamp(5)).unwrap();
         let configs = image_of(&sim).configs;
-        assert!(configs.get(&ConfigResource::broker(1)).is_empty());
+        assert!(configs.get(&ConfigResource::broker(BrokerId(1))).is_empty());
         let cluster = ConfigResource::default_broker();
         let value = |key| configs.value(&cluster, key).map(|value| value.as_str());
         assert_eq!(value(REMOTE_DELETION), Some("false"));

@@ -273,7 +273,11 @@ fn a_node_of_another_cluster_is_rejected() {
     // An existing member restores the znodes after ZooKeeper has lost its data.
     zookeeper.borrow_mut().wipe();
     assert_eq!(first.run(&zookeeper).cluster_id, known);
-    used_ids::add(&mut SimClient::new(&zookeeper), &BTreeSet::from([1001])).expect("it is written");
+    used_ids::add(
+        &mut SimClient::new(&zookeeper),
+        &BTreeSet::from([BrokerId(1001)]),
+    )
+    .expect("it is written");
     assert_eq!(Machine::new(3).run(&zookeeper).cluster_id, known);
 }
 

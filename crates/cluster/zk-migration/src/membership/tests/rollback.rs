@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use milena_base::{Epoch, Offset, Timestamp};
+use milena_base::{BrokerId, Epoch, Offset, Timestamp};
 use milena_config::Secret;
 use milena_metadata::Image;
 use milena_node_dirs::format::Ensemble;
@@ -128,10 +128,16 @@ fn epochs_and_producer_ids_never_decrease() {
     older.provenance.offset = Offset(999);
     older.next_producer_id = Some(0);
     write_final_metadata(&mut tree, CLUSTER, Some(&older)).expect("no node is running");
-    assert_eq!(record_rollback(&mut tree, 1, false).ok(), Some(vec![2]));
+    assert_eq!(
+        record_rollback(&mut tree, BrokerId(1), false).ok(),
+        Some(vec![BrokerId(2)])
+    );
     // The other node is lost, and this one has already deleted its metadata.
     write_final_metadata(&mut tree, CLUSTER, None).expect("the tree has it");
-    assert_eq!(record_rollback(&mut tree, 1, true).ok(), Some(vec![]));
+    assert_eq!(
+        record_rollback(&mut tree, BrokerId(1), true).ok(),
+        Some(vec![])
+    );
     let listed = zookeeper.borrow().dump();
     let number = |path: &str, key: &str| -> i64 {
         let found = listed[path].split_once(&format!("\"{key}\":"));
