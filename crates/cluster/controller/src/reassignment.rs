@@ -254,7 +254,7 @@ impl Controller {
 
 #[cfg(test)]
 mod tests {
-    use super::complete;
+    use milena_base::BrokerId;
 
     fn complete(
         removing: &[i32],

@@ -1,8 +1,8 @@
 //! What the consoles of the cluster need from a broker: signed browser addresses, and the choice of listener and mechanism.
 
 use milena_auth::{ForwardedClient, InvalidClaim};
+use milena_base::Timestamp;
 use milena_base::address::is_loopback;
-use milena_base::{BrokerId, Timestamp};
 use milena_metadata::Broker;
 
 use super::View;
@@ -15,7 +15,7 @@ impl View {
         now: Timestamp,
     ) -> Result<ForwardedClient, InvalidClaim> {
         let image = self.image();
-        let incarnation_of = |id: BrokerId| Some(image.cluster.broker(id)?.incarnation);
+        let incarnation_of = |id| Some(image.cluster.broker(id)?.incarnation);
         ForwardedClient::verify(claim, incarnation_of, now)
     }
 
