@@ -358,7 +358,7 @@ impl PendingQuery {
 
 #[cfg(test)]
 mod tests {
-    use milena_base::{Prng, Uuid};
+    use milena_base::{BrokerId, Prng, Uuid};
     use milena_protocol::fetch_response::{EpochEndOffset, FetchableTopicResponse, PartitionData};
     use milena_protocol::list_offsets_response::{
         ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
@@ -465,7 +465,7 @@ mod tests {
             leader_epoch: 130,
         };
         LogEndQuery {
-            broker: 2,
+            broker: BrokerId(2),
             broker_epoch: 5,
             partitions: (0..logs.len() as i32).map(queried).collect(),
         }

@@ -88,7 +88,7 @@ impl View {
             PeerAddress::Broker(_) if !self.settings.peer_logins.can_reach_brokers => None,
             PeerAddress::Broker(id) => {
                 let image = self.image();
-                let listeners = &image.cluster.broker(id)?.listeners;
+                let listeners = &image.cluster.broker(*id)?.listeners;
                 let endpoint = listeners.get(self.settings.inter_broker_listener.as_str())?;
                 Some((endpoint.host.to_string(), endpoint.port))
             }
