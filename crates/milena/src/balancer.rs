@@ -94,8 +94,7 @@ impl Host for Node {
     }
 
     fn broker_epochs(&self) -> BTreeMap<BrokerId, Option<i64>> {
-        let epochs = self.view.broker_epochs().into_iter();
-        epochs.map(|(id, epoch)| (BrokerId(id), epoch)).collect()
+        self.view.broker_epochs()
     }
 
     fn client(&self) -> Result<Client, Error> {
