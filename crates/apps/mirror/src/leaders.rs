@@ -2,9 +2,8 @@
 //! leader and reports its old end offsets, so only the metadata of the other brokers shows that the log has moved on.
 
 use milena_base::BrokerId;
-use milena_client::{Client, Error as ClientError};
-use milena_protocol::metadata_request::MetadataRequestTopic;
-use milena_protocol::{MetadataRequest, MetadataResponse, Str, TopicPartition};
+use milena_client::{Client, Error as ClientError, metadata_request};
+use milena_protocol::{MetadataResponse, Str, TopicPartition};
 use tokio::time::Instant;
 
 /// What it means if a broker does not respond.
@@ -20,25 +19,13 @@ pub(crate) async fn find_deposed(
     names: &[Str],
     unreachable: Unreachable,
 ) -> Result<Option<(TopicPartition, BrokerId)>, ClientError> {
-    let topics = names.iter().map(|name| MetadataRequestTopic {
-        name: Some(name.clone()),
-        ..MetadataRequestTopic::default()
-    });
-    let request = MetadataRequest {
-        topics: Some(topics.collect()),
-        allow_auto_topic_creation: false,
-        ..MetadataRequest::default()
-    };
+    let request = metadata_request(Some(names));
     let nodes = source.node_ids();
     let limit = match unreachable {
         Unreachable::IsFailure => source.config().api_timeout,
         Unreachable::IsSkipped => source.config().api_timeout / 4,
     };
-    let connections = source.connections(&nodes, Instant::now() + limit).await;
-    let sent: Vec<_> = connections
-        .into_iter()
-        .map(|(node, it)| (node, it.and_then(|it| it.send(&request))))
-        .collect();
+    let sent = source.send_to_each(&nodes, &request, limit).await;
     let deadline = Instant::now() + limit;
     for (node, pending) in sent {
         let remaining = deadline.saturating_duration_since(Instant::now());

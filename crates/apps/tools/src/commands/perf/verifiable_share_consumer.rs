@@ -5,19 +5,17 @@ use std::time::Duration;
 
 use milena_client::consumer::TopicPartition;
 use milena_client::share::{AckResult, Acknowledge, Delivery, ShareConfig};
-use milena_client::{Client, ShareConsumer, Target};
-use milena_protocol::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
-use milena_protocol::{IncrementalAlterConfigsRequest, Str};
+use milena_client::{Client, ShareConsumer};
+use milena_metadata::ConfigResource;
+use milena_protocol::Str;
 
 use super::verifiable::{Shutdown, print_event, print_record};
 use super::{json, to_stop};
 use crate::shared::output::Stop;
 use crate::shared::subcommands::{BOOTSTRAP_SERVER, Command, Parsed, Tool, flag};
-use crate::shared::{connect, flat};
+use crate::shared::{config_resources, connect, flat};
 
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
-/// The config resource type of groups.
-const GROUP: i8 = 32;
 
 pub const TOOL: Tool = Tool {
     name: "verifiable-share-consumer",
@@ -147,26 +145,9 @@ fn plan(parsed: &Parsed) -> Result<Plan, Stop> {
 }
 
 async fn set_reset(client: &mut Client, group: &Str, reset: &str) -> Result<(), Stop> {
-    let config = AlterableConfig {
-        name: Str::from("share.auto.offset.reset"),
-        config_operation: 0,
-        value: Some(Str::copy(reset)),
-    };
-    let request = IncrementalAlterConfigsRequest {
-        resources: vec![AlterConfigsResource {
-            resource_type: GROUP,
-            resource_name: group.clone(),
-            configs: vec![config],
-        }],
-        validate_only: false,
-    };
-    let call = client.call("incrementalAlterConfigs", Target::Any, &request);
-    let response = call.await.map_err(to_stop)?;
-    let mut results = response.responses.iter();
-    let checked = results.try_for_each(|entry| {
-        milena_client::Error::check(entry.error_code, entry.error_message.as_deref())
-    });
-    checked.map_err(to_stop)
+    let set = [("share.auto.offset.reset", reset)];
+    let altered = config_resources::alter(client, ConfigResource::GROUP, group, set, []).await;
+    altered.map_err(to_stop)
 }
 
 /// Each record's index in the pattern, if it differs from the index given by its offset.
