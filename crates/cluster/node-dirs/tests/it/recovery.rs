@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use milena_base::{Prng, Timestamp};
+use milena_base::{BrokerId, Prng, Timestamp};
 use milena_config::{NodeConfig, Properties};
 use milena_disk::{Disk, SimDisk};
 use milena_metadata::{ConfigResource, Image};
@@ -264,7 +264,7 @@ fn no_recovered_config_allows_a_deletion_or_a_write_of_a_copy() {
         let recovery = Recovery::inspect(shared(&sim), &config).unwrap();
         recovery.apply(&config, Timestamp(5)).unwrap();
         let configs = image_of(&sim).configs;
-        assert!(configs.get(&ConfigResource::broker(1)).is_empty());
+        assert!(configs.get(&ConfigResource::broker(BrokerId(1))).is_empty());
         let cluster = ConfigResource::default_broker();
         let value = |key| configs.value(&cluster, key).map(|value| value.as_str());
         assert_eq!(value(REMOTE_DELETION), Some("false"));
@@ -309,7 +309,7 @@ fn adopt(lists: &[(i32, &str)]) -> Result<Image, RecoveryError> {
 fn replicas(image: &Image, topic: &str) -> Vec<Vec<i32>> {
     let partitions = image.topics.named(topic).unwrap().partitions.values();
     partitions
-        .map(|partition| partition.replicas.clone())
+        .map(|partition| BrokerId::to_wire(&partition.replicas))
         .collect()
 }
 
@@ -323,7 +323,7 @@ fn listed_logs_add_topics_partitions_replicas_and_brokers() {
         image.topics.partition(TOPIC, 0).unwrap().leader_epoch,
         5_000_000 + EPOCH_STEP
     );
-    assert!(image.cluster.broker(3).unwrap().fenced);
+    assert!(image.cluster.broker(BrokerId(3)).unwrap().fenced);
     let retention = image
         .configs
         .value(&ConfigResource::topic("new"), "retention.ms");

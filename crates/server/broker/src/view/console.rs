@@ -1,8 +1,8 @@
 //! What the consoles of the cluster need from a broker: signed browser addresses, and the choice of listener and mechanism.
 
 use milena_auth::{ForwardedClient, InvalidClaim};
+use milena_base::Timestamp;
 use milena_base::address::is_loopback;
-use milena_base::{BrokerId, Timestamp};
 use milena_metadata::Broker;
 
 use super::View;
@@ -15,7 +15,7 @@ impl View {
         now: Timestamp,
     ) -> Result<ForwardedClient, InvalidClaim> {
         let image = self.image();
-        let incarnation_of = |id: BrokerId| Some(image.cluster.broker(id.0)?.incarnation);
+        let incarnation_of = |id| Some(image.cluster.broker(id)?.incarnation);
         ForwardedClient::verify(claim, incarnation_of, now)
     }
 
@@ -36,7 +36,7 @@ impl View {
     pub fn reaches_every_broker(&self, listener: &str) -> bool {
         let image = self.image();
         let brokers = image.cluster.brokers.values();
-        let mut others = brokers.filter(|broker| broker.id != self.node().0 && !broker.fenced);
+        let mut others = brokers.filter(|broker| broker.id != self.node() && !broker.fenced);
         let internal = &self.settings.inter_broker_listener;
         others.all(|broker| is_usable_address(host(broker, listener), host(broker, internal)))
     }
