@@ -404,10 +404,6 @@ impl PartitionChecks {
         self.locations.get(&value).copied()
     }
 
-    pub fn committed_records(&self) -> usize {
-        self.locations.len()
-    }
-
     /// \[13\]: after convergence all replicas are byte-identical, as is their derived state. Compacted replicas must
     /// agree on the records that compaction may not remove.
     pub fn check_replicas_equal(&mut self, nodes: &[Node]) -> Check {
@@ -621,11 +617,7 @@ fn check_isr_has_records(
     high_watermark: Offset,
 ) -> Check {
     let name = &hosted.partition.name;
-    let in_sync = |node: &&Node| {
-        hosted
-            .partition
-            .is_in_sync(milena_base::BrokerId(node.id()))
-    };
+    let in_sync = |node: &&Node| hosted.partition.is_in_sync(node.id());
     let members: Vec<&Node> = nodes.iter().filter(in_sync).collect();
     if members.len() < MIN_IN_SYNC {
         return violation(

@@ -1,6 +1,6 @@
 //! Requests to the active controller.
 
-use milena_base::ErrorCode;
+use milena_base::{BrokerId, ErrorCode};
 use milena_client::{Client, Error, Target};
 use milena_protocol::{Request, UnregisterBrokerRequest, UnregisterControllerRequest};
 
@@ -12,10 +12,8 @@ pub async fn call<R: Request, T>(
     request: &R,
     read: impl Fn(R::Response) -> Result<T, Error>,
 ) -> Result<T, Error> {
-    let attempt = async |client: &mut Client| {
-        let connection = client.connection(Target::Controller).await?;
-        read(connection.call(request).await?)
-    };
+    let attempt =
+        async |client: &mut Client| read(client.call_once(Target::Controller, request).await?);
     client.retry(name, attempt).await
 }
 
@@ -28,16 +26,14 @@ pub async fn change<R: Request>(
     request: &R,
     check: impl Fn(R::Response) -> Result<(), Error>,
 ) -> Result<(), Error> {
-    let attempt = async |client: &mut Client| {
-        let connection = client.connection(Target::Controller).await?;
-        check(connection.call(request).await?)
-    };
+    let attempt =
+        async |client: &mut Client| check(client.call_once(Target::Controller, request).await?);
     client.change(name, already_applied, attempt).await
 }
 
 /// Fails with `BrokerIdNotRegistered` if the broker was not registered before the call.
-pub async fn unregister_broker(client: &mut Client, broker_id: i32) -> Result<(), Error> {
-    let request = UnregisterBrokerRequest { broker_id };
+pub async fn unregister_broker(client: &mut Client, id: BrokerId) -> Result<(), Error> {
+    let request = UnregisterBrokerRequest { broker_id: id.0 };
     let already_applied = ErrorCode::BrokerIdNotRegistered;
     change(
         client,
@@ -50,8 +46,10 @@ pub async fn unregister_broker(client: &mut Client, broker_id: i32) -> Result<()
 }
 
 /// Fails with `ControllerIdNotRegistered` if the controller was not registered before the call.
-pub async fn unregister_controller(client: &mut Client, controller_id: i32) -> Result<(), Error> {
-    let request = UnregisterControllerRequest { controller_id };
+pub async fn unregister_controller(client: &mut Client, id: BrokerId) -> Result<(), Error> {
+    let request = UnregisterControllerRequest {
+        controller_id: id.0,
+    };
     let already_applied = ErrorCode::ControllerIdNotRegistered;
     change(
         client,

@@ -3,23 +3,21 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use milena_base::TopicPartition;
+use milena_base::{BrokerId, TopicPartition};
+use milena_client::configs::{BROKER, Detail, TOPIC, describe_request};
 use milena_client::{Address, Client, Connection, Error, Target, now_millis};
 use milena_protocol::describe_cluster_response::DescribeClusterBroker;
-use milena_protocol::describe_configs_request::DescribeConfigsResource;
 use milena_protocol::describe_configs_response::DescribeConfigsResult;
 use milena_protocol::describe_log_dirs_response::DescribeLogDirsResult;
 use milena_protocol::metadata_response::MetadataResponseTopic;
 use milena_protocol::{
-    ApiKey, DescribeClusterRequest, DescribeClusterResponse, DescribeConfigsRequest,
-    DescribeLogDirsRequest, DescribeLogDirsResponse, ListPartitionReassignmentsRequest,
-    MetadataResponse, Request, Str,
+    ApiKey, DescribeClusterRequest, DescribeClusterResponse, DescribeLogDirsRequest,
+    DescribeLogDirsResponse, ListPartitionReassignmentsRequest, MetadataResponse, Request, Str,
 };
 use tokio::task::JoinSet;
 use tokio::time::{Duration, Instant, timeout_at};
 
-use crate::configs::{BROKER, Configs, TOPIC};
-use crate::quorum::describe_request;
+use crate::configs::Configs;
 use crate::reassignments::{self, Reassignments};
 use crate::snapshot::{
     BackupHealth, Broker, Fetched, LogDir, Partition, Quorum, RemoteFailure, Snapshot,
@@ -71,7 +69,7 @@ impl Snapshot {
             brokers(client, cluster.brokers, early_deadline),
         );
         for demotion in cluster.demotions.into_iter().flatten() {
-            if let Some(broker) = brokers.get_mut(&demotion.broker_id) {
+            if let Some(broker) = brokers.get_mut(&BrokerId(demotion.broker_id)) {
                 // A broker can be both sick and demoted by the operator.
                 broker.demotion.get_or_insert(demotion);
             }
@@ -148,15 +146,15 @@ async fn brokers(
     client: &mut Client,
     members: Vec<DescribeClusterBroker>,
     deadline: Instant,
-) -> BTreeMap<i32, Broker> {
+) -> BTreeMap<BrokerId, Broker> {
     let live = members.iter().filter(|member| !member.is_fenced);
-    let live: Vec<i32> = live.map(|member| member.broker_id).collect();
+    let live: Vec<BrokerId> = live.map(|member| BrokerId(member.broker_id)).collect();
     // A broker that does not accept connections leaves the others half of the time for their responses.
     let halfway = deadline - (deadline - Instant::now()) / 2;
     let mut connections = client.connections(&live, halfway).await;
     let mut fetching = JoinSet::new();
     for member in members {
-        let id = member.broker_id;
+        let id = BrokerId(member.broker_id);
         let fenced = || Err(Error::NotKnown(format!("broker {id} is fenced")));
         fetching.spawn(broker(
             member,
@@ -176,7 +174,7 @@ async fn broker(
     connection: Fetched<Arc<Connection>>,
     deadline: Instant,
 ) -> Broker {
-    let id = member.broker_id;
+    let id = BrokerId(member.broker_id);
     let (configs, log_dirs) = match &connection {
         Ok(connection) => tokio::join!(
             broker_configs(connection, id.to_string(), deadline),
@@ -251,19 +249,6 @@ fn log_dir(dir: DescribeLogDirsResult) -> LogDir {
     }
 }
 
-async fn describe(
-    connection: &Connection,
-    resources: Vec<DescribeConfigsResource>,
-    deadline: Instant,
-) -> Fetched<Vec<DescribeConfigsResult>> {
-    let request = DescribeConfigsRequest {
-        resources,
-        include_synonyms: true,
-        include_documentation: false,
-    };
-    Ok(call(connection, &request, deadline).await?.results)
-}
-
 fn configs(result: DescribeConfigsResult) -> Fetched<Configs> {
     let message = result
         .error_message
@@ -288,12 +273,8 @@ async fn broker_configs(
     name: String,
     deadline: Instant,
 ) -> Fetched<Configs> {
-    let resource = DescribeConfigsResource {
-        resource_type: BROKER,
-        resource_name: Str::copy(&name),
-        configuration_keys: None,
-    };
-    let result = describe(connection, vec![resource], deadline).await?.pop();
+    let request = describe_request(BROKER, &[name.into()], None, Detail::Synonyms);
+    let result = call(connection, &request, deadline).await?.results.pop();
     configs(result.ok_or_else(|| missing("the broker's configs"))?)
 }
 
@@ -304,17 +285,8 @@ async fn topic_configs(
     names: Vec<Str>,
     deadline: Instant,
 ) -> TopicConfigs {
-    let resource = |resource_name| DescribeConfigsResource {
-        resource_type: TOPIC,
-        resource_name,
-        configuration_keys: Some(TOPIC_KEYS.map(Str::from).into()),
-    };
-    let results = describe(
-        connection,
-        names.into_iter().map(resource).collect(),
-        deadline,
-    )
-    .await?;
+    let request = describe_request(TOPIC, &names, Some(&TOPIC_KEYS), Detail::Synonyms);
+    let results = call(connection, &request, deadline).await?.results;
     Ok(results
         .into_iter()
         .map(|result| (result.resource_name.clone(), configs(result)))
@@ -329,10 +301,10 @@ fn topics(
         let name = topic.name?;
         let partitions = topic.partitions.into_iter().map(|listed| {
             let partition = Partition {
-                leader: Some(listed.leader_id).filter(|id| *id >= 0),
-                replicas: listed.replica_nodes,
-                isr: listed.isr_nodes,
-                offline_replicas: listed.offline_replicas,
+                leader: Some(BrokerId(listed.leader_id)).filter(|id| id.0 >= 0),
+                replicas: BrokerId::from_wire(&listed.replica_nodes),
+                isr: BrokerId::from_wire(&listed.isr_nodes),
+                offline_replicas: BrokerId::from_wire(&listed.offline_replicas),
             };
             (listed.partition_index, partition)
         });
@@ -369,7 +341,7 @@ impl Quorum {
 }
 
 async fn quorum(connection: &Connection, deadline: Instant) -> Fetched<Quorum> {
-    let request = describe_request();
+    let request = crate::quorum::describe_request();
     let response = call(connection, &request, deadline).await?;
     Error::check(response.error_code, response.error_message.as_deref())?;
     let mut partitions = response
@@ -381,7 +353,7 @@ async fn quorum(connection: &Connection, deadline: Instant) -> Fetched<Quorum> {
         .ok_or_else(|| missing("the metadata log"))?;
     Error::check(partition.error_code, partition.error_message.as_deref())?;
     Ok(Quorum {
-        leader: partition.leader_id,
+        leader: BrokerId(partition.leader_id),
         leader_epoch: partition.leader_epoch,
         high_watermark: partition.high_watermark,
         voters: partition.current_voters,

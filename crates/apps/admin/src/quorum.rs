@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use milena_base::{ErrorCode, Uuid};
+use milena_base::{BrokerId, ErrorCode, Uuid};
 use milena_client::{Client, Error, Target};
 use milena_protocol::describe_quorum_request::{PartitionData, TopicData};
 use milena_protocol::{DescribeQuorumRequest, DescribeQuorumResponse, RemoveRaftVoterRequest, Str};
@@ -27,8 +27,7 @@ pub async fn describe(
 ) -> Result<DescribeQuorumResponse, Error> {
     let request = describe_request();
     let attempt = async |client: &mut Client| {
-        let leader = client.connection(Target::Controller).await?;
-        let response = leader.call(&request).await?;
+        let response = client.call_once(Target::Controller, &request).await?;
         Error::check(response.error_code, response.error_message.as_deref())?;
         for partition in response.topics.iter().flat_map(|topic| &topic.partitions) {
             Error::check(partition.error_code, partition.error_message.as_deref())?;
@@ -42,12 +41,12 @@ pub async fn describe(
 pub async fn remove_voter(
     client: &mut Client,
     cluster_id: Option<&str>,
-    voter_id: i32,
+    voter_id: BrokerId,
     voter_directory_id: Uuid,
 ) -> Result<(), Error> {
     let request = RemoveRaftVoterRequest {
         cluster_id: cluster_id.map(Str::copy),
-        voter_id,
+        voter_id: voter_id.0,
         voter_directory_id,
     };
     let already_applied = ErrorCode::VoterNotFound;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use milena_base::{ErrorCode, TopicPartition};
+use milena_base::{BrokerId, ErrorCode, TopicPartition};
 use milena_client::{Client, Error, Target};
 use milena_protocol::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
@@ -10,11 +10,13 @@ use milena_protocol::alter_partition_reassignments_request::{
 use milena_protocol::alter_replica_log_dirs_request::{
     AlterReplicaLogDir, AlterReplicaLogDirTopic,
 };
+use milena_protocol::describe_log_dirs_response::DescribeLogDirsResult;
 use milena_protocol::elect_leaders_request::TopicPartitions;
 use milena_protocol::list_partition_reassignments_request::ListPartitionReassignmentsTopics;
 use milena_protocol::{
-    AlterPartitionReassignmentsRequest, AlterReplicaLogDirsRequest, ElectLeadersRequest,
-    ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse, Str,
+    AlterPartitionReassignmentsRequest, AlterReplicaLogDirsRequest, DescribeLogDirsRequest,
+    ElectLeadersRequest, ElectLeadersResponse, ListPartitionReassignmentsRequest,
+    ListPartitionReassignmentsResponse, Str,
 };
 
 use crate::{Replica, controller};
@@ -25,14 +27,14 @@ const PREFERRED_ELECTION: i8 = 0;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Reassignment {
     /// The old and the new replicas together.
-    pub replicas: Vec<i32>,
-    pub adding: Vec<i32>,
-    pub removing: Vec<i32>,
+    pub replicas: Vec<BrokerId>,
+    pub adding: Vec<BrokerId>,
+    pub removing: Vec<BrokerId>,
 }
 
 impl Reassignment {
     /// The replicas after the reassignment.
-    pub fn target(&self) -> Vec<i32> {
+    pub fn target(&self) -> Vec<BrokerId> {
         self.replicas
             .iter()
             .copied()
@@ -44,7 +46,7 @@ impl Reassignment {
 pub type Reassignments = BTreeMap<TopicPartition, Reassignment>;
 
 /// The replicas of partitions.
-pub type Assignment = BTreeMap<TopicPartition, Vec<i32>>;
+pub type Assignment = BTreeMap<TopicPartition, Vec<BrokerId>>;
 
 #[derive(Debug, thiserror::Error)]
 pub enum DirMoveError {
@@ -52,15 +54,11 @@ pub enum DirMoveError {
     Request(#[from] Error),
     #[error("Failed to alter dir for {topic}-{partition}-{broker}: {error}")]
     Refused {
-        broker: i32,
+        broker: BrokerId,
         topic: String,
         partition: i32,
         error: Error,
     },
-}
-
-fn timeout_ms(client: &Client) -> i32 {
-    client.config().request_timeout.as_millis() as i32
 }
 
 fn by_topic(partitions: &[TopicPartition]) -> BTreeMap<&str, Vec<i32>> {
@@ -80,6 +78,14 @@ pub async fn list(
     client: &mut Client,
     filter: Option<&[TopicPartition]>,
 ) -> Result<Reassignments, Error> {
+    let (name, request) = ("listPartitionReassignments", list_request(client, filter));
+    controller::call(client, name, &request, from_response).await
+}
+
+pub fn list_request(
+    client: &Client,
+    filter: Option<&[TopicPartition]>,
+) -> ListPartitionReassignmentsRequest {
     let topics = filter.map(|partitions| {
         let topic = |(name, partition_indexes)| ListPartitionReassignmentsTopics {
             name: Str::copy(name),
@@ -87,30 +93,21 @@ pub async fn list(
         };
         by_topic(partitions).into_iter().map(topic).collect()
     });
-    let request = ListPartitionReassignmentsRequest {
-        timeout_ms: timeout_ms(client),
+    ListPartitionReassignmentsRequest {
+        timeout_ms: client.request_timeout_ms(),
         topics,
-    };
-    controller::call(
-        client,
-        "listPartitionReassignments",
-        &request,
-        from_response,
-    )
-    .await
+    }
 }
 
-pub(crate) fn from_response(
-    response: ListPartitionReassignmentsResponse,
-) -> Result<Reassignments, Error> {
+pub fn from_response(response: ListPartitionReassignmentsResponse) -> Result<Reassignments, Error> {
     Error::check(response.error_code, response.error_message.as_deref())?;
     let mut all = Reassignments::new();
     for topic in response.topics {
         for partition in topic.partitions {
             let ongoing = Reassignment {
-                replicas: partition.replicas,
-                adding: partition.adding_replicas,
-                removing: partition.removing_replicas,
+                replicas: BrokerId::from_wire(&partition.replicas),
+                adding: BrokerId::from_wire(&partition.adding_replicas),
+                removing: BrokerId::from_wire(&partition.removing_replicas),
             };
             all.insert(
                 TopicPartition::new(topic.name.to_string(), partition.partition_index),
@@ -124,7 +121,7 @@ pub(crate) fn from_response(
 /// Starts reassignments, or cancels them (`None`). Returns the errors by partition.
 pub async fn alter(
     client: &mut Client,
-    targets: &BTreeMap<TopicPartition, Option<Vec<i32>>>,
+    targets: &BTreeMap<TopicPartition, Option<Vec<BrokerId>>>,
     allow_replication_factor_change: bool,
 ) -> Result<BTreeMap<TopicPartition, Error>, Error> {
     let mut topics: BTreeMap<&str, Vec<ReassignablePartition>> = BTreeMap::new();
@@ -141,7 +138,7 @@ pub async fn alter(
             .or_default()
             .push(ReassignablePartition {
                 partition_index: *partition_index,
-                replicas: replicas.clone(),
+                replicas: replicas.as_deref().map(BrokerId::to_wire),
             });
     }
     let topic = |(name, partitions)| ReassignableTopic {
@@ -149,7 +146,7 @@ pub async fn alter(
         partitions,
     };
     let request = AlterPartitionReassignmentsRequest {
-        timeout_ms: timeout_ms(client),
+        timeout_ms: client.request_timeout_ms(),
         allow_replication_factor_change,
         topics: topics.into_iter().map(topic).collect(),
     };
@@ -173,6 +170,21 @@ pub async fn alter(
         }
     }
     Ok(errors)
+}
+
+/// The log directories of a broker, with all their replicas. `name` is the operation in the message of a timeout.
+pub async fn describe_dirs(
+    client: &mut Client,
+    name: &'static str,
+    broker: BrokerId,
+) -> Result<Vec<DescribeLogDirsResult>, Error> {
+    let request = DescribeLogDirsRequest { topics: None };
+    let attempt = async |client: &mut Client| {
+        let response = client.call_once(Target::Node(broker), &request).await?;
+        Error::check(response.error_code, None)?;
+        Ok(response.results)
+    };
+    client.retry(name, attempt).await
 }
 
 fn dir_topic((name, partitions): (&str, Vec<i32>)) -> AlterReplicaLogDirTopic {
@@ -227,7 +239,8 @@ async fn alter_dirs(
     client: &mut Client,
     targets: &BTreeMap<Replica, String>,
 ) -> Result<Vec<(Replica, Result<(), Error>)>, Error> {
-    let mut by_broker: BTreeMap<i32, BTreeMap<&str, BTreeMap<&str, Vec<i32>>>> = BTreeMap::new();
+    let mut by_broker: BTreeMap<BrokerId, BTreeMap<&str, BTreeMap<&str, Vec<i32>>>> =
+        BTreeMap::new();
     for ((broker, topic, partition), dir) in targets {
         let dirs = by_broker.entry(*broker).or_default();
         let topics = dirs.entry(dir).or_default();
@@ -266,17 +279,27 @@ pub async fn elect_preferred_leaders(
     if partitions.is_empty() {
         return Ok(());
     }
+    let elected = elect_leaders(client, PREFERRED_ELECTION, Some(partitions)).await;
+    elected.map(drop)
+}
+
+/// Elects leaders of these partitions, or of all. The errors of partitions are left in the response.
+pub async fn elect_leaders(
+    client: &mut Client,
+    election_type: i8,
+    partitions: Option<&[TopicPartition]>,
+) -> Result<ElectLeadersResponse, Error> {
     let topic = |(name, partitions)| TopicPartitions {
         topic: Str::copy(name),
         partitions,
     };
     let request = ElectLeadersRequest {
-        election_type: PREFERRED_ELECTION,
-        topic_partitions: Some(by_topic(partitions).into_iter().map(topic).collect()),
-        timeout_ms: timeout_ms(client),
+        election_type,
+        topic_partitions: partitions.map(|all| by_topic(all).into_iter().map(topic).collect()),
+        timeout_ms: client.request_timeout_ms(),
     };
     controller::call(client, "electLeaders", &request, |response| {
-        Error::check(response.error_code, None)
+        Error::check(response.error_code, None).map(|()| response)
     })
     .await
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use milena_base::BrokerId;
 use milena_client::{Client, Error};
 use milena_protocol::describe_cluster_response::LoadSample;
 use milena_protocol::{DescribeClusterRequest, Str};
@@ -15,26 +16,21 @@ const HOUR_SECONDS: i32 = 3600;
 
 /// The samples of each broker, oldest first.
 #[derive(Debug, Default)]
-pub struct LoadHistory(BTreeMap<i32, Result<Vec<LoadSample>, Error>>);
+pub struct LoadHistory(BTreeMap<BrokerId, Result<Vec<LoadSample>, Error>>);
 
 impl LoadHistory {
     /// Fetches the load of whole brokers, or of one topic on them. The client must already know the brokers.
-    pub async fn fetch(client: &mut Client, brokers: &[i32], topic: Option<&str>) -> LoadHistory {
+    pub async fn fetch(
+        client: &mut Client,
+        brokers: &[BrokerId],
+        topic: Option<&str>,
+    ) -> LoadHistory {
         let request = DescribeClusterRequest {
             include_load_history: true,
             load_history_topic: Str::copy(topic.unwrap_or_default()),
             ..Default::default()
         };
-        let connections = client.connections(brokers, Instant::now() + TIMEOUT).await;
-        let sent: Vec<_> = connections
-            .into_iter()
-            .map(|(id, connection)| {
-                (
-                    id,
-                    connection.and_then(|connection| connection.send(&request)),
-                )
-            })
-            .collect();
+        let sent = client.send_to_each(brokers, &request, TIMEOUT).await;
         let (mut load, deadline) = (LoadHistory::default(), Instant::now() + TIMEOUT);
         for (id, pending) in sent {
             let samples = async {
@@ -50,7 +46,7 @@ impl LoadHistory {
         load
     }
 
-    pub fn latest_sample(&self, broker: i32) -> Option<&LoadSample> {
+    pub fn latest_sample(&self, broker: BrokerId) -> Option<&LoadSample> {
         self.0.get(&broker)?.as_ref().ok()?.last()
     }
 
@@ -118,9 +114,9 @@ mod tests {
             Ok(all.iter().map(sample).collect())
         };
         let load = LoadHistory(BTreeMap::from([
-            (1, samples(&[(21, 1), (11, 2), (1, 3)])),
-            (2, samples(&[(20, 10), (9, 20)])),
-            (3, samples(&[])),
+            (BrokerId(1), samples(&[(21, 1), (11, 2), (1, 3)])),
+            (BrokerId(2), samples(&[(20, 10), (9, 20)])),
+            (BrokerId(3), samples(&[])),
         ]));
         let series = load.series(|sample| sample.bytes_in_per_sec, i64::saturating_add);
         assert_eq!(series, [(0, 23), (10, 12), (20, 11)]);

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use milena_base::Uuid;
+use milena_base::{BrokerId, Uuid};
 use milena_client::{Address, Client};
 use milena_config::{MIRROR_GAPS, MIRROR_SETTINGS};
 use milena_protocol::Str;
@@ -17,7 +17,7 @@ use crate::replicator::Side;
 use crate::settings::{Purpose, Selection, Settings};
 use crate::shared::{Known, SETUP_PAUSE, Shared};
 use crate::topics::{Failures, Timing};
-use crate::{Config, Error, marks};
+use crate::{Compiled, Config, Error, marks};
 
 /// Each sync interval pays for listing this many topics.
 const TOPICS_PER_INTERVAL: usize = 10;
@@ -32,7 +32,7 @@ pub(crate) struct Session<'a> {
     pub source: Client,
     pub target: Client,
     /// The target's brokers that are known to support mirroring.
-    checked_brokers: BTreeSet<(i32, Address)>,
+    checked_brokers: BTreeSet<(BrokerId, Address)>,
     pub unconfirmed_configs: BTreeMap<Str, Changes>,
     /// The topics, keys and values that the target does not accept.
     pub rejected_configs: BTreeSet<(Str, String, Option<String>)>,
@@ -72,7 +72,7 @@ impl<'a> Session<'a> {
             .nodes()
             .values()
             .map(|node| (node.id, node.address.clone()));
-        let brokers: BTreeSet<(i32, Address)> = brokers.collect();
+        let brokers: BTreeSet<(BrokerId, Address)> = brokers.collect();
         for (id, _) in brokers.difference(&self.checked_brokers) {
             marks::check_support(&mut self.target, *id).await?;
         }
@@ -415,7 +415,11 @@ fn describe(subject: &str, result: Result<Failures, Error>) -> Vec<String> {
 
 /// Copies until the future is dropped, which is safe at any moment. It returns only if the first round fails in a way
 /// that waiting does not fix, such as a failed login, an invalid plan, or a target that does not support mirroring.
-pub async fn run(config: &Config) -> Error {
+pub fn run(config: &Config) -> Compiled<'_, Error> {
+    Box::pin(copy(config))
+}
+
+async fn copy(config: &Config) -> Error {
     let shared = Shared::for_copying(config, Purpose::Copy);
     let mut session = Session::new(&shared);
     let tasks = async {

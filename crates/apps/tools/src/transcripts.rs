@@ -2,7 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use milena_base::{ErrorCode, Uuid};
+use milena_base::{BrokerId, ErrorCode, Uuid};
+use milena_cli::options::{Options, Spec};
+use milena_cli::output::Stop;
+use milena_cli::{connect, output, subcommands};
 use milena_client::Error;
 use milena_client::consumer::TopicPartition;
 use milena_client::groups::{Group, GroupListing, Member};
@@ -14,20 +17,19 @@ use milena_protocol::describe_quorum_response::{
     Listener, Node, PartitionData, ReplicaState, TopicData,
 };
 use milena_protocol::{ApiVersionsResponse, DescribeQuorumResponse};
+use milena_record_tools::commands::console_producer::{self, lines::LineReader};
+use milena_record_tools::commands::{console_consumer, console_share_consumer, perf};
 use milena_testkit::check;
 
-use crate::commands::console_producer::{self, lines::LineReader};
 use crate::commands::consumer_groups::{self, tables};
 use crate::commands::topics::describe::{Partition, Report, Topic};
 use crate::commands::{
-    acls, client_metrics, cluster, configs, console_consumer, console_share_consumer,
-    delegation_tokens, delete_records, features, get_offsets, groups, leader_election, log_dirs,
-    metadata_quorum, perf, reassign, share_groups, storage, streams_groups, topics, transactions,
+    acls, client_metrics, cluster, configs, delegation_tokens, delete_records, features,
+    get_offsets, groups, leader_election, log_dirs, metadata_quorum, reassign, share_groups,
+    storage, streams_groups, topics, transactions,
 };
-use crate::shared::groups::deletion_table;
-use crate::shared::options::{Options, Spec};
-use crate::shared::output::Stop;
-use crate::shared::{connect, output, reset_offsets, subcommands};
+use crate::shared::groups::offsets::deletion_table;
+use crate::shared::reset_offsets;
 
 fn words(line: &str) -> Vec<String> {
     line.split_whitespace().map(str::to_string).collect()
@@ -293,7 +295,7 @@ fn group(state: &str) -> Group {
     };
     Group {
         id: "g1".to_string(),
-        coordinator: ("127.0.0.1".to_string(), 9092, 1),
+        coordinator: ("127.0.0.1".to_string(), 9092, BrokerId(1)),
         assignor: if members.is_empty() {
             String::new()
         } else {
@@ -351,9 +353,9 @@ fn group_tables() {
 fn topics() -> Vec<Topic> {
     let partition = |index, leader, replicas: &[i32], isr: &[i32]| Partition {
         index,
-        leader,
-        replicas: replicas.to_vec(),
-        isr: isr.to_vec(),
+        leader: BrokerId(leader),
+        replicas: BrokerId::from_wire(replicas),
+        isr: BrokerId::from_wire(isr),
         elr: Some(Vec::new()),
         last_known_elr: None,
         reassignment: None,
@@ -366,7 +368,7 @@ fn topics() -> Vec<Topic> {
         partition(3, 9, &[9, 1], &[9, 1]),
         partition(4, 1, &[1, 2, 3], &[1, 2, 3]),
     ];
-    partitions[4].reassignment = Some((vec![3], vec![2]));
+    partitions[4].reassignment = Some((vec![BrokerId(3)], vec![BrokerId(2)]));
     vec![
         Topic {
             name: "alpha".to_string(),
@@ -396,7 +398,7 @@ fn topic_reports() {
             at_min_isr: has("at-min-isr-partitions"),
             overrides: has("topics-with-overrides"),
         };
-        let text = report.text(&topics(), &BTreeSet::from([1, 2, 3]));
+        let text = report.text(&topics(), &[1, 2, 3].map(BrokerId).into());
         framed(&text.replace('\t', "  "))
     });
 }
@@ -478,7 +480,7 @@ fn cluster_tables() {
             "logdirs" => {
                 let topics = words[1..].iter().cloned().collect();
                 framed(&log_dirs::json(
-                    &BTreeMap::from([(1, directories())]),
+                    &BTreeMap::from([(BrokerId(1), directories())]),
                     &topics,
                 ))
             }

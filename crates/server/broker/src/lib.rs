@@ -3,14 +3,17 @@
 //! into an [`Outbox`](mailbox::Outbox); it opens no sockets, starts no threads and reads no clocks. Only remote reads
 //! and uploads are futures, which wait for the object store through the ports of `tiered`.
 //!
-//! Start at [`requests::handle`] for the request path (`api/` has one file per API), and at [`start`] for how a node is
-//! assembled. The public modules group the exports by subject; the README describes the folders.
+//! Start at [`requests::handle`] for the request path (`api/` has one file per handler), and at [`start`] for how a node
+//! is assembled. The public modules group the exports by subject; the README describes the folders.
 #![forbid(unsafe_code)]
 
 mod api;
 mod broker;
 mod coordinators;
+mod counters;
 mod events;
+pub mod lag;
+mod lag_sampler;
 mod mailboxes;
 mod maintenance;
 mod metadata;
@@ -53,6 +56,7 @@ pub mod mailbox {
     pub use crate::events::share_state::ShareStateKind;
     pub use crate::events::ticks::TickOrder;
     pub use crate::events::tiering::TieringEvent;
+    pub use crate::lag_sampler::LagSampler;
     pub use crate::maintenance::cleaner::Cleaner;
     pub use crate::maintenance::housekeeping::Housekeeper;
     pub use crate::maintenance::moves::Moves;
@@ -60,7 +64,6 @@ pub mod mailbox {
     pub use crate::metadata::publisher::Publisher;
     pub use crate::metadata::quorum::{Quorum, QuorumParts};
     pub use crate::metadata::to_controller::ToController;
-    pub use crate::monitoring::lag_sampler::LagSampler;
     pub use crate::remote_uploads::Tiering;
     pub use crate::replication::followers::{CatchUp, Followers};
     pub use crate::replication::insync::InSync;

@@ -20,7 +20,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use milena_base::TopicPartition;
+use milena_base::{BrokerId, TopicPartition};
 use milena_client::{Client, Error};
 
 use super::{Failure, State};
@@ -59,7 +59,7 @@ pub(super) struct Mark {
     partition: TopicPartition,
     kind: Kind,
     key: &'static str,
-    broker: i32,
+    broker: BrokerId,
 }
 
 pub(super) type Marks = BTreeSet<Mark>;
@@ -237,21 +237,8 @@ impl State {
     /// Our moves between log directories, with their destinations.
     pub(super) fn our_dir_moves(&self) -> BTreeMap<Replica, String> {
         let marks = self.marks();
-        let futures = self
-            .snapshot
-            .stored_replicas()
-            .filter(|(.., stored)| stored.is_future);
+        let futures = self.snapshot.replica_dirs(true);
         futures
-            .map(|(broker, dir, stored)| {
-                (
-                    (
-                        broker,
-                        stored.partition.topic.clone(),
-                        stored.partition.partition,
-                    ),
-                    dir.path.clone(),
-                )
-            })
             .filter(|(replica, _)| {
                 self.mark_for_dir_move(replica)
                     .is_some_and(|mark| marks.contains(&mark))
@@ -296,7 +283,7 @@ impl State {
     }
 
     /// The rate that applies to a broker if we set `our_rate`.
-    pub(super) fn effective_rate(&self, broker: i32, key: &str, our_rate: u64) -> u64 {
+    pub(super) fn effective_rate(&self, broker: BrokerId, key: &str, our_rate: u64) -> u64 {
         let broker_rate = self
             .snapshot
             .brokers

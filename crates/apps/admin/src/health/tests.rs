@@ -1,26 +1,14 @@
 use std::collections::BTreeMap;
 
-use milena_base::{ErrorCode, TopicPartition, Uuid};
+use milena_base::{BrokerId, ErrorCode, TopicPartition, Uuid};
 use milena_client::{Address, Error};
-use milena_protocol::describe_configs_response::DescribeConfigsResourceResult;
 
 use super::*;
-use crate::configs::Configs;
+use crate::fixtures::{self, config};
 use crate::reassignments::Reassignment;
-use crate::snapshot::{
-    Broker, LogDir, Partition, Quorum, RemoteFailure, ReplicaState, StoredReplica, Topic,
-};
+use crate::snapshot::{Broker, LogDir, RemoteFailure, ReplicaState, StoredReplica};
 
-const NOW_MS: i64 = 1_700_000_000_000;
 const ALL: &[i32] = &[1, 2, 3];
-
-fn config(key: &str, value: &'static str) -> Configs {
-    let entry = DescribeConfigsResourceResult {
-        value: Some(value.into()),
-        ..Default::default()
-    };
-    Configs(BTreeMap::from([(key.to_owned(), entry)]))
-}
 
 /// Healthy nodes that are both brokers and controllers.
 fn cluster(nodes: i32) -> Snapshot {
@@ -30,42 +18,11 @@ fn cluster(nodes: i32) -> Snapshot {
         usable_bytes: Some(50 << 30),
         ..LogDir::default()
     };
-    let broker = |id| Broker {
-        id,
-        address: Address::new(format!("kafka{id}"), 9092),
-        rack: None,
-        is_fenced: false,
-        connectivity: Ok(()),
-        configs: Ok(Configs::default()),
-        log_dirs: Ok(vec![dir.clone()]),
-        remote_failure: None,
-        stuck_threads: None,
-        demotion: None,
-        memory_wait_ms: 0,
-        backup: Default::default(),
-    };
-    let voter = |replica_id| ReplicaState {
-        replica_id,
-        replica_directory_id: Uuid([1; 16]),
-        last_fetch_timestamp: NOW_MS,
-        last_caught_up_timestamp: NOW_MS,
-        ..Default::default()
-    };
-    Snapshot {
-        cluster_id: "c".into(),
-        taken_ms: NOW_MS,
-        brokers: (1..=nodes).map(|id| (id, broker(id))).collect(),
-        lists_fenced_brokers: true,
-        topics: BTreeMap::new(),
-        default_configs: Ok(Configs::default()),
-        reassignments: Ok(BTreeMap::new()),
-        quorum: Ok(Quorum {
-            leader: 1,
-            voters: (1..=nodes).map(voter).collect(),
-            ..Quorum::default()
-        }),
-        features: BTreeMap::new(),
+    let mut snapshot = fixtures::cluster(nodes);
+    for broker in snapshot.brokers.values_mut() {
+        broker.log_dirs = Ok(vec![dir.clone()]);
     }
+    snapshot
 }
 
 /// Adds a topic with one partition, led by its first in-sync replica.
@@ -76,23 +33,12 @@ fn add_topic(
     isr: &[i32],
     min_isr: &'static str,
 ) {
-    let partition = Partition {
-        leader: isr.first().copied(),
-        replicas: replicas.into(),
-        isr: isr.into(),
-        offline_replicas: Vec::new(),
-    };
-    let topic = Topic {
-        is_internal: false,
-        error: None,
-        partitions: BTreeMap::from([(0, partition)]),
-        configs: Ok(config("min.insync.replicas", min_isr)),
-    };
+    let topic = fixtures::topic(vec![fixtures::partition(replicas, isr)], min_isr);
     snapshot.topics.insert(name.into(), topic);
 }
 
 fn broker(snapshot: &mut Snapshot, id: i32) -> &mut Broker {
-    snapshot.brokers.get_mut(&id).unwrap()
+    snapshot.brokers.get_mut(&BrokerId(id)).unwrap()
 }
 
 fn dir(snapshot: &mut Snapshot, id: i32) -> &mut LogDir {
@@ -111,7 +57,7 @@ fn run_checks(snapshot: &Snapshot) -> Report {
 
 fn check_safe_to_stop(snapshot: &Snapshot, node: i32) -> Report {
     let mut report = Report::default();
-    safe_to_stop(snapshot, node, &mut report);
+    safe_to_stop(snapshot, BrokerId(node), &mut report);
     report
 }
 
@@ -229,8 +175,8 @@ fn a_reassignment_is_a_problem_only_if_its_target_is_offline() {
     let mut snapshot = cluster(3);
     add_topic(&mut snapshot, "t", ALL, &[1, 2], "2");
     let ongoing = Reassignment {
-        replicas: ALL.into(),
-        adding: vec![3],
+        replicas: BrokerId::from_wire(ALL),
+        adding: vec![BrokerId(3)],
         removing: Vec::new(),
     };
     snapshot.reassignments = Ok(BTreeMap::from([(TopicPartition::new("t", 0), ongoing)]));
@@ -321,7 +267,7 @@ fn a_node_is_safe_to_stop_only_if_partitions_and_quorum_survive() {
 #[test]
 fn the_partitions_of_a_broker_without_the_clients_listener_are_checked() {
     let mut snapshot = cluster(3);
-    snapshot.brokers.remove(&3);
+    snapshot.brokers.remove(&BrokerId(3));
     assert!(
         check_safe_to_stop(&snapshot, 3).is_healthy(),
         "only a controller"

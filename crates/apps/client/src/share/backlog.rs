@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use milena_base::ErrorCode;
+use milena_base::{BrokerId, ErrorCode};
 use milena_protocol::describe_producers_request::TopicRequest;
 use milena_protocol::describe_producers_response::{PartitionResponse, ShareRecords};
 use milena_protocol::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
@@ -74,8 +74,7 @@ async fn partitions(client: &mut Client, group: &Str) -> Result<Vec<TopicPartiti
         }],
     };
     let node = client.coordinator_once(group).await?;
-    let connection = client.connection(Target::Node(node.id)).await?;
-    let response = connection.call(&request).await?;
+    let response = client.call_once(Target::Node(node.id), &request).await?;
     let group = response.groups.first();
     let group = group.ok_or_else(|| Error::refused(ErrorCode::GroupIdNotFound, None))?;
     Error::check(group.error_code, group.error_message.as_deref())?;
@@ -96,7 +95,7 @@ async fn topic_backlog(
     client
         .metadata_once(Some(std::slice::from_ref(topic)), false)
         .await?;
-    let mut by_leader: BTreeMap<i32, Vec<i32>> = BTreeMap::new();
+    let mut by_leader: BTreeMap<BrokerId, Vec<i32>> = BTreeMap::new();
     for partition in partitions {
         let leader = client.leader(topic, partition)?;
         by_leader.entry(leader.node).or_default().push(partition);
@@ -110,8 +109,7 @@ async fn topic_backlog(
             }],
             share_group: Some(group.clone()),
         };
-        let connection = client.connection(Target::Node(leader)).await?;
-        let response = connection.call(&request).await?;
+        let response = client.call_once(Target::Node(leader), &request).await?;
         for part in response.topics.iter().flat_map(|topic| &topic.partitions) {
             Error::check(part.error_code, part.error_message.as_deref())?;
             found.push((part.partition_index, parse_backlog(part)));

@@ -7,13 +7,14 @@ use milena_admin::balance::decommission::{self, DecommissionStatus};
 use milena_admin::balance::{
     BrokerChange, Failure, Goal, Proposal, State, Status, Transfer, is_draining, name, propose,
 };
+use milena_base::BrokerId;
 use tokio::task::spawn_blocking;
 
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
 use crate::parts::{
-    ROWS_PER_PAGE, dropdown, format_bytes, format_duration, number_column, pluralize, search_form,
-    table, text_column,
+    ROWS_PER_PAGE, dropdown, format_bytes, format_duration, format_ids, number_column, pluralize,
+    search_form, table, text_column,
 };
 
 pub const PAGE: Page = Page {
@@ -25,7 +26,7 @@ pub const PAGE: Page = Page {
 async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     let field = ctx.field("broker").to_owned();
     let broker = (!field.is_empty())
-        .then(|| field.parse::<i32>())
+        .then(|| field.parse::<BrokerId>())
         .transpose();
     let broker =
         broker.map_err(|_| PageError::bad_request(format!("{field} is not a broker id.")))?;
@@ -76,7 +77,7 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
 }
 
 /// Runs the planner on another thread, because one thread serves all pages.
-async fn compute_proposal(state: Arc<State>, broker: Option<i32>) -> Result<Proposal, String> {
+async fn compute_proposal(state: Arc<State>, broker: Option<BrokerId>) -> Result<Proposal, String> {
     let planned = spawn_blocking(move || match broker {
         Some(id) => decommission::check(&state, id, None),
         None => propose(&state, &Goal::Balance, None),
@@ -86,17 +87,11 @@ async fn compute_proposal(state: Arc<State>, broker: Option<i32>) -> Result<Prop
 }
 
 fn progress_section(status: &Status) -> Markup {
-    let ids = |ids: &[i32]| {
-        ids.iter()
-            .map(i32::to_string)
-            .collect::<Vec<_>>()
-            .join(", ")
-    };
     let row = |transfer: &Transfer| {
         vec![
             html! { (name(&transfer.partition)) },
-            html! { (ids(&transfer.removing)) },
-            html! { (ids(&transfer.adding)) @if let Some(dir) = &transfer.dir { ", " (dir) } },
+            html! { (format_ids(&transfer.removing)) },
+            html! { (format_ids(&transfer.adding)) @if let Some(dir) = &transfer.dir { ", " (dir) } },
             html! {
                 meter min="0" max=(transfer.bytes.max(1)) value=(transfer.bytes_done) { }
                 " " (format_bytes(transfer.bytes_done as i64)) " of " (format_bytes(transfer.bytes as i64))
@@ -126,7 +121,7 @@ fn progress_section(status: &Status) -> Markup {
 }
 
 /// The brokers that are cordoned, and the chosen one.
-fn decommission_section(state: &State, chosen: Option<i32>) -> Markup {
+fn decommission_section(state: &State, chosen: Option<BrokerId>) -> Markup {
     let shown = state
         .snapshot
         .brokers
@@ -147,7 +142,7 @@ fn plan_section(proposal: &Proposal) -> Markup {
         |before: String, after: String| html! { (before) @if before != after { " → " (after) } };
     let row = |BrokerChange { id, before, after }: &BrokerChange| {
         vec![
-            html! { (id.0) },
+            html! { (id) },
             format_change(before.replicas.to_string(), after.replicas.to_string()),
             format_change(before.leaders.to_string(), after.leaders.to_string()),
             format_change(

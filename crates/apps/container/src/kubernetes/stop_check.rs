@@ -6,6 +6,7 @@ use std::time::Duration;
 use milena_admin::Snapshot;
 use milena_admin::health::{Report, safe_to_stop};
 use milena_admin::snapshot::{Broker, LogDir};
+use milena_base::BrokerId;
 
 use super::{CONTROLLER_PORT, FIRST_CONTROLLER_ID, INTERNAL_PORT, Release, error_text};
 
@@ -16,7 +17,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const FULL_BELOW_BYTES: u64 = 16 << 20;
 
 /// Returns what the stop interrupts, if no wait can avoid that. An error is a reason to wait.
-pub fn check(release: &Release, node: i32) -> Result<Option<String>, String> {
+pub fn check(release: &Release, node: BrokerId) -> Result<Option<String>, String> {
     let nodes = release.nodes()?;
     if nodes.len() == 1 {
         return Ok(Some("It is the only node.".into()));
@@ -43,7 +44,7 @@ fn is_full(broker: &Broker) -> bool {
 }
 
 /// Whether the node accepts connections from other nodes.
-pub fn is_listening(release: &Release, node: i32) -> bool {
+pub fn is_listening(release: &Release, node: BrokerId) -> bool {
     let ports = [
         (node < FIRST_CONTROLLER_ID).then_some(INTERNAL_PORT),
         release.voters.contains(&node).then_some(CONTROLLER_PORT),
@@ -58,8 +59,8 @@ pub fn is_listening(release: &Release, node: i32) -> bool {
 
 fn verdict(
     mut snapshot: Snapshot,
-    node: i32,
-    nodes: &BTreeSet<i32>,
+    node: BrokerId,
+    nodes: &BTreeSet<BrokerId>,
 ) -> Result<Option<String>, String> {
     let current = problems(&snapshot, node)?;
     if current.is_empty() {
@@ -80,13 +81,13 @@ fn verdict(
     }
 }
 
-fn report(snapshot: &Snapshot, node: i32) -> Report {
+fn report(snapshot: &Snapshot, node: BrokerId) -> Report {
     let mut report = Report::default();
     safe_to_stop(snapshot, node, &mut report);
     report
 }
 
-fn problems(snapshot: &Snapshot, node: i32) -> Result<String, String> {
+fn problems(snapshot: &Snapshot, node: BrokerId) -> Result<String, String> {
     let report = report(snapshot, node);
     if let Some(unchecked) = report.unchecked.first() {
         return Err(unchecked.reason.clone());
@@ -96,8 +97,8 @@ fn problems(snapshot: &Snapshot, node: i32) -> Result<String, String> {
 }
 
 /// Changes the snapshot to the best state that waiting can reach: all other `nodes` are running and in sync.
-fn assume_caught_up(snapshot: &mut Snapshot, node: i32, nodes: &BTreeSet<i32>) {
-    let is_other = |id: &i32| *id != node && nodes.contains(id);
+fn assume_caught_up(snapshot: &mut Snapshot, node: BrokerId, nodes: &BTreeSet<BrokerId>) {
+    let is_other = |id: &BrokerId| *id != node && nodes.contains(id);
     for broker in snapshot.brokers.values_mut().filter(|it| is_other(&it.id)) {
         broker.connectivity = Ok(());
     }
@@ -108,66 +109,39 @@ fn assume_caught_up(snapshot: &mut Snapshot, node: i32, nodes: &BTreeSet<i32>) {
         partition.isr.extend(others);
     }
     let voters = snapshot.quorum.iter_mut().flat_map(|it| &mut it.voters);
-    for voter in voters.filter(|voter| is_other(&voter.replica_id)) {
+    for voter in voters.filter(|voter| is_other(&BrokerId(voter.replica_id))) {
         voter.last_caught_up_timestamp = i64::MAX;
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
-
-    use milena_admin::configs::Configs;
-    use milena_admin::snapshot::{Partition, Quorum, ReplicaState, Topic};
-    use milena_protocol::describe_configs_response::DescribeConfigsResourceResult;
+    use milena_admin::fixtures;
 
     use super::*;
 
     /// Decides about node 2 of three voters, with one partition whose `min.insync.replicas` is 2.
     fn decide(replicas: &[i32], isr: &[i32], lagging_voter: i32) -> Result<bool, String> {
         let snapshot = cluster(replicas, isr, lagging_voter);
-        verdict(snapshot, 2, &(0..3).collect()).map(|warning| warning.is_some())
+        stop_node_2(snapshot).map(|warning| warning.is_some())
+    }
+
+    fn stop_node_2(snapshot: Snapshot) -> Result<Option<String>, String> {
+        verdict(snapshot, BrokerId(2), &(0..3).map(BrokerId).collect())
     }
 
     fn cluster(replicas: &[i32], isr: &[i32], lagging_voter: i32) -> Snapshot {
-        let minimum = DescribeConfigsResourceResult {
-            value: Some("2".into()),
-            ..Default::default()
-        };
-        let partition = Partition {
-            replicas: replicas.into(),
-            isr: isr.into(),
-            ..Partition::default()
-        };
-        let topic = Topic {
-            is_internal: false,
-            error: None,
-            partitions: BTreeMap::from([(0, partition)]),
-            configs: Ok(Configs([("min.insync.replicas".into(), minimum)].into())),
-        };
-        let voter = |replica_id| ReplicaState {
-            replica_id,
-            last_fetch_timestamp: 60_000,
-            last_caught_up_timestamp: if replica_id == lagging_voter {
-                0
-            } else {
-                60_000
-            },
-            ..ReplicaState::default()
-        };
+        let mut quorum = fixtures::quorum(&[0, 1, 2]);
+        for voter in &mut quorum.voters {
+            if voter.replica_id == lagging_voter {
+                voter.last_caught_up_timestamp = 0;
+            }
+        }
+        let topic = fixtures::topic(vec![fixtures::partition(replicas, isr)], "2");
         Snapshot {
-            cluster_id: String::new(),
-            taken_ms: 0,
-            brokers: BTreeMap::new(),
-            lists_fenced_brokers: true,
-            topics: BTreeMap::from([("t".into(), topic)]),
-            default_configs: Ok(Configs::default()),
-            reassignments: Ok(BTreeMap::new()),
-            quorum: Ok(Quorum {
-                voters: (0..3).map(voter).collect(),
-                ..Quorum::default()
-            }),
-            features: BTreeMap::new(),
+            topics: [("t".into(), topic)].into(),
+            quorum: Ok(quorum),
+            ..fixtures::cluster(0)
         }
     }
 
@@ -180,22 +154,12 @@ mod tests {
                 ..LogDir::default()
             };
             let broker = Broker {
-                id: 2,
-                address: milena_client::Address::new("h", 1),
-                rack: None,
-                is_fenced: false,
-                connectivity: Ok(()),
-                configs: Ok(Configs::default()),
                 log_dirs: Ok(vec![dir]),
-                remote_failure: None,
-                backup: Default::default(),
-                stuck_threads: None,
-                demotion: None,
-                memory_wait_ms: 0,
+                ..fixtures::broker(2)
             };
             let mut snapshot = cluster(&[0, 1, 2], &[1, 2], lagging_voter);
-            snapshot.brokers.insert(2, broker);
-            verdict(snapshot, 2, &(0..3).collect()).is_ok()
+            snapshot.brokers.insert(broker.id, broker);
+            stop_node_2(snapshot).is_ok()
         };
         assert!(decide(0, -1) && !decide(0, 0) && !decide(1 << 29, -1));
     }

@@ -2,13 +2,11 @@
 
 use milena_admin::demotion;
 use milena_admin::health::{abbreviated, pluralize};
+use milena_base::BrokerId;
+use milena_cli::options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, HELP, Options, Spec, switch, value};
+use milena_cli::output::{Stop, err, help_to_stdout, out};
+use milena_cli::{connect, progress};
 use milena_client::{Client, Error};
-
-use crate::shared::options::{
-    BOOTSTRAP_SERVER, COMMAND_CONFIG, HELP, Options, Spec, switch, value,
-};
-use crate::shared::output::{Stop, err, out};
-use crate::shared::{connect, progress};
 
 const FAILED: i32 = 1;
 const USAGE_ERROR: i32 = 2;
@@ -32,8 +30,8 @@ const SPEC: Spec = Spec {
 
 #[derive(Clone, Copy)]
 enum Command {
-    Demote(i32),
-    Undo(i32),
+    Demote(BrokerId),
+    Undo(BrokerId),
     Status,
 }
 
@@ -41,11 +39,7 @@ enum Command {
 pub fn main(args: &[String]) -> i32 {
     let (command, mut client) = match prepare(args) {
         Ok(prepared) => prepared,
-        Err(Stop::Status(status)) => return status,
-        Err(Stop::Usage(message) | Stop::Message(message)) => {
-            err(format_args!("{message}\n"));
-            return USAGE_ERROR;
-        }
+        Err(stop) => return stop.report(USAGE_ERROR),
     };
     match progress::run(command.run(&mut client)) {
         Ok(()) => 0,
@@ -59,10 +53,7 @@ pub fn main(args: &[String]) -> i32 {
 
 fn prepare(args: &[String]) -> Result<(Command, Client), Stop> {
     let options = SPEC.parse(args)?;
-    if options.has("help") {
-        out(format_args!("{}\n{}", SPEC.about, SPEC.usage()));
-        return Err(Stop::Status(0));
-    }
+    help_to_stdout(&options)?;
     let command = Command::parse(&options)?;
     let client = connect::open(&connect::properties_from_flags(&options)?)?;
     Ok((command, client))
@@ -77,7 +68,7 @@ impl Command {
             return Ok(Command::Status);
         }
         options.require(&["broker"])?;
-        let id = options.number::<i32>("broker")?.filter(|id| *id >= 0);
+        let id = options.number::<BrokerId>("broker")?.filter(|id| id.0 >= 0);
         let id = id.ok_or("--broker must be the id of a broker.")?;
         Ok(if options.has("undo") {
             Command::Undo(id)

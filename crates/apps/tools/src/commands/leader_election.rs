@@ -2,16 +2,15 @@
 
 use std::collections::BTreeSet;
 
-use milena_base::ErrorCode;
-use milena_client::{Client, Error, Target};
-use milena_protocol::elect_leaders_request::TopicPartitions;
+use milena_admin::reassignments::elect_leaders;
+use milena_base::{ErrorCode, TopicPartition};
+use milena_cli::connect;
+use milena_cli::exceptions::exception;
+use milena_cli::options::{HELP, Options, Spec, VERSION, switch, value};
+use milena_cli::output::{self, Stop, out};
+use milena_client::{Client, Error};
+use milena_protocol::ElectLeadersResponse;
 use milena_protocol::elect_leaders_response::PartitionResult;
-use milena_protocol::{ElectLeadersRequest, ElectLeadersResponse, Str};
-
-use crate::shared::connect;
-use crate::shared::exceptions::exception;
-use crate::shared::options::{HELP, Options, Spec, VERSION, switch, value};
-use crate::shared::output::{self, Stop, out};
 
 const TIMEOUT_MESSAGE: &str = "Timeout waiting for election results";
 const FAILURE_EXCEPTION: &str = "org.apache.kafka.tools.AdminCommandFailedException";
@@ -130,18 +129,14 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     let config = if options.has("admin.config") {
         let text = "Option --admin.config has been deprecated and will be removed in a future version. Use --command-config instead.";
         out(format_args!("{text}\n"));
-        options.value("admin.config")?
+        "admin.config"
     } else {
-        options.value("command-config")?
+        "command-config"
     };
-    let mut properties = match config {
-        Some(path) => connect::load(path)?,
-        None => connect::Properties::new(),
-    };
-    let servers = options.value("bootstrap-server")?.unwrap_or_default();
-    properties.insert("bootstrap.servers".into(), servers.into());
+    let mut properties = connect::load_flag(&options, &[config])?;
+    connect::set_servers(&mut properties, &options)?;
     let client = connect::admin(&properties).map_err(|error| error.to_string())?;
-    let response = crate::shared::progress::run(elect(client, number, partitions.as_ref()));
+    let response = milena_cli::progress::run(elect(client, number, partitions.as_ref()));
     let response = response.map_err(|error| request_failure(&error))?;
     report(&response, name)
 }
@@ -207,32 +202,9 @@ async fn elect(
     election_type: i8,
     partitions: Option<&PartitionSet>,
 ) -> Result<ElectLeadersResponse, Error> {
-    let topic_partitions = partitions.map(|selected| {
-        let mut topics: Vec<TopicPartitions> = Vec::new();
-        for (topic, partition) in selected {
-            match topics.last_mut().filter(|t| t.topic.as_str() == topic) {
-                Some(last) => last.partitions.push(*partition),
-                None => topics.push(TopicPartitions {
-                    topic: Str::copy(topic),
-                    partitions: vec![*partition],
-                }),
-            }
-        }
-        topics
-    });
-    let request = ElectLeadersRequest {
-        election_type,
-        topic_partitions,
-        timeout_ms: client.config().request_timeout.as_millis() as i32,
-    };
-    client
-        .retry("electLeaders", async |client: &mut Client| {
-            let connection = client.connection(Target::Controller).await?;
-            let response = connection.call(&request).await?;
-            Error::check(response.error_code, None)?;
-            Ok(response)
-        })
-        .await
+    let key = |(topic, index): &(String, i32)| TopicPartition::new(topic, *index);
+    let partitions = partitions.map(|selected| Vec::from_iter(selected.iter().map(key)));
+    elect_leaders(&mut client, election_type, partitions.as_deref()).await
 }
 
 fn report(response: &ElectLeadersResponse, name: &str) -> Result<i32, Stop> {

@@ -2,16 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use milena_base::ErrorCode;
-use milena_client::{Client, Error, Target};
-use milena_protocol::DescribeLogDirsRequest;
+use milena_admin::reassignments::describe_dirs;
+use milena_base::{BrokerId, ErrorCode};
+use milena_cli::connect;
+use milena_cli::exceptions::exception;
+use milena_cli::options::{HELP, Options, Spec, VERSION, switch, value};
+use milena_cli::output::{self, Stop, out};
+use milena_client::{Client, Error};
 use milena_protocol::describe_log_dirs_response::DescribeLogDirsResult;
 use serde_json::Value;
-
-use crate::shared::connect;
-use crate::shared::exceptions::exception;
-use crate::shared::options::{HELP, Options, Spec, VERSION, switch, value};
-use crate::shared::output::{self, Stop, out};
 
 pub const SPEC: Spec = Spec {
     about: "Shows the log directories of brokers and the size of each partition in them.",
@@ -64,7 +63,7 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     let topics = list("topic-list")?;
     let id = |text: &String| {
         let invalid = |_| format!("For input string: \"{text}\" (--broker-list takes numbers)");
-        text.parse::<i32>().map_err(invalid)
+        text.parse::<BrokerId>().map_err(invalid)
     };
     let brokers = list("broker-list")?
         .iter()
@@ -74,33 +73,31 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     let id = properties.entry("client.id".into());
     id.or_insert_with(|| "log-dirs-tool".into());
     let client = connect::open(&properties)?;
-    crate::shared::progress::run(describe(client, brokers, &topics))?;
+    milena_cli::progress::run(describe(client, brokers, &topics))?;
     Ok(0)
 }
 
-fn joined(ids: &BTreeSet<i32>) -> String {
-    let ids: Vec<String> = ids.iter().map(i32::to_string).collect();
+fn joined(ids: &BTreeSet<BrokerId>) -> String {
+    let ids: Vec<String> = ids.iter().map(BrokerId::to_string).collect();
     ids.join(",")
 }
 
 async fn describe(
     mut client: Client,
-    requested: BTreeSet<i32>,
+    requested: BTreeSet<BrokerId>,
     topics: &BTreeSet<String>,
 ) -> Result<(), String> {
     let error_text = |error: Error| output::with_exception(&error);
     let cluster = client
-        .retry("listNodes", async |client: &mut Client| {
-            client.describe_cluster(false).await
-        })
+        .cluster("listNodes", false)
         .await
         .map_err(error_text)?;
-    let known: BTreeSet<i32> = cluster
+    let known: BTreeSet<BrokerId> = cluster
         .brokers
         .iter()
-        .map(|broker| broker.broker_id)
+        .map(|broker| BrokerId(broker.broker_id))
         .collect();
-    let missing: BTreeSet<i32> = requested.difference(&known).copied().collect();
+    let missing: BTreeSet<BrokerId> = requested.difference(&known).copied().collect();
     if !missing.is_empty() {
         return Err(format!(
             "ERROR: The given brokers do not exist from --broker-list: {}. Current existent brokers: {}",
@@ -115,14 +112,8 @@ async fn describe(
     };
     out("Querying brokers for log directories information\n");
     let mut found = BTreeMap::new();
-    let request = DescribeLogDirsRequest { topics: None };
     for broker in &requested {
-        let call = client.retry("describeLogDirs", async |client: &mut Client| {
-            let connection = client.connection(Target::Node(*broker)).await?;
-            let response = connection.call(&request).await?;
-            Error::check(response.error_code, None)?;
-            Ok(response.results)
-        });
+        let call = describe_dirs(&mut client, "describeLogDirs", *broker);
         found.insert(*broker, call.await.map_err(error_text)?);
     }
     out(format_args!(
@@ -135,7 +126,7 @@ async fn describe(
 
 /// The JSON as Kafka prints it, with these topics only (empty: all).
 pub fn json(
-    found: &BTreeMap<i32, Vec<DescribeLogDirsResult>>,
+    found: &BTreeMap<BrokerId, Vec<DescribeLogDirsResult>>,
     topics: &BTreeSet<String>,
 ) -> String {
     let brokers: Vec<String> = found

@@ -6,18 +6,13 @@ use milena_base::ErrorCode;
 use milena_protocol::describe_cluster_response::{DescribeClusterBroker, LoadSample};
 use milena_protocol::{DescribeClusterRequest, DescribeClusterResponse};
 
-use super::{Api, Broker, Caller, Operation, Outbox, Reply, Resource, ServedOn};
+use super::{Broker, Caller, Operation, Outbox, Reply, Resource};
 use crate::events::lag_sampler::LagSamplerEvent;
 use crate::view::View;
 use crate::view::settings::ListenerKind;
 
 const BROKER_ENDPOINT_TYPE: i8 = 1;
 const CONTROLLER_ENDPOINT_TYPE: i8 = 2;
-
-pub(super) const API: Api = Api {
-    served_on: ServedOn::Both,
-    is_quick: false,
-};
 
 pub(super) fn handle(
     broker: &Broker,
@@ -144,7 +139,7 @@ fn add_brokers(
     response: &mut DescribeClusterResponse,
 ) {
     let image = view.image();
-    response.controller_id = view.any_alive_broker(&image);
+    response.controller_id = view.any_alive_broker(&image).0;
     let included = image
         .cluster
         .brokers
@@ -153,7 +148,7 @@ fn add_brokers(
     let rows = included.filter_map(|node| {
         let (host, port) = view.endpoint(node, caller)?;
         Some(DescribeClusterBroker {
-            broker_id: node.id,
+            broker_id: node.id.0,
             host,
             port: i32::from(port),
             rack: node.rack.clone(),
@@ -165,11 +160,11 @@ fn add_brokers(
 
 fn add_controllers(view: &View, listener: &str, response: &mut DescribeClusterResponse) {
     let image = view.image();
-    response.controller_id = view.active_controller();
+    response.controller_id = view.active_controller().0;
     let rows = image.cluster.controllers.values().filter_map(|node| {
         let endpoint = node.listeners.get(listener)?;
         Some(DescribeClusterBroker {
-            broker_id: node.id,
+            broker_id: node.id.0,
             host: endpoint.host.clone(),
             port: i32::from(endpoint.port),
             ..DescribeClusterBroker::default()

@@ -2,15 +2,7 @@
 
 use milena_protocol::HeartbeatRequest;
 
-use super::{
-    Action, Api, Broker, Caller, Operation, Outbox, Reply, Resource, ResponseFilters, ServedOn,
-    to_coordinator,
-};
-
-pub(super) const API: Api = Api {
-    served_on: ServedOn::Brokers,
-    is_quick: true,
-};
+use super::{Broker, Caller, Outbox, Reply, to_group};
 
 pub(super) fn handle(
     _: &Broker,
@@ -18,14 +10,5 @@ pub(super) fn handle(
     request: HeartbeatRequest,
     out: &mut Outbox,
 ) -> Reply {
-    if let Err(code) = caller.authorize(Operation::Read, Resource::Group(&request.group_id)) {
-        return caller.reject(&request, code);
-    }
-    to_coordinator(
-        Action::Groups,
-        caller,
-        request,
-        ResponseFilters::default(),
-        out,
-    )
+    to_group(caller, request, |request| &request.group_id, out)
 }

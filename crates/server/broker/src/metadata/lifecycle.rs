@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
-use milena_base::{ErrorCode, Instant, Now, Offset, Uuid};
+use milena_base::{BrokerId, ErrorCode, Instant, Now, Offset, Uuid};
 use milena_protocol::broker_registration_request::{Feature, Listener};
 use milena_protocol::{
     BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerRegistrationRequest,
@@ -15,6 +15,7 @@ use milena_protocol::{
 use tracing::{info, warn};
 
 use crate::broker::Broker;
+use crate::counters::activity::DiskUse;
 use crate::events::controller_call::ControllerCall;
 use crate::events::mailbox::{Action, Mailbox};
 use crate::events::metadata::{LifecycleEvent, ToControllerEvent};
@@ -25,7 +26,6 @@ use crate::metadata::health::HealthMonitor;
 use crate::metadata::progress::{ProgressReader, QuorumProgress};
 use crate::metadata::reachability::Reachability;
 use crate::metadata::waiting::StartupWait;
-use crate::monitoring::counters::activity::DiskUse;
 use milena_controller::ControllerRequest;
 
 /// The backoff after a rejected controller registration.
@@ -52,7 +52,7 @@ pub enum LifecycleState {
 /// The broker's registration data and timeouts.
 #[derive(Clone, Debug)]
 pub struct Registration {
-    pub broker_id: i32,
+    pub broker_id: BrokerId,
     pub cluster_id: String,
     pub incarnation: Uuid,
     pub listeners: Vec<Listener>,
@@ -198,7 +198,7 @@ impl Lifecycle {
             return;
         };
         let request = BrokerRegistrationRequest {
-            broker_id: registration.broker_id,
+            broker_id: registration.broker_id.0,
             cluster_id: registration.cluster_id.clone().into(),
             incarnation_id: registration.incarnation,
             listeners: registration.listeners.clone(),
@@ -237,7 +237,7 @@ impl Lifecycle {
         };
         self.next_heartbeat = now.mono + interval;
         let mut request = BrokerHeartbeatRequest {
-            broker_id: registration.broker_id,
+            broker_id: registration.broker_id.0,
             broker_epoch: self.epoch,
             current_metadata_offset: self.published_offset.load(Ordering::Acquire),
             want_fence: !self.logs_loaded || self.disks_stalled,

@@ -18,12 +18,12 @@ use milena_tiered::{RemoteStorage, SegmentMetadata, StoreError};
 use tracing::info;
 
 use super::RemoteLogManager;
+use crate::counters::tiering::TieringActivity;
 use crate::events::controller_call::ControllerCallback;
 use crate::events::mailbox::Action;
 use crate::events::reply::Outbox;
 use crate::events::task::RemoteTask;
 use crate::events::tiering::TieringEvent;
-use crate::monitoring::counters::tiering::TieringActivity;
 
 /// Brokers take turns by rank, so that they rarely create a marker each.
 const DELAY_PER_BROKER_RANK: Duration = Duration::from_millis(300);
@@ -73,7 +73,7 @@ impl RemoteLogManager {
             return Some(Instant::ZERO);
         }
         let image = self.broker.view.image();
-        let node_id = self.broker.view.node().0;
+        let node_id = self.broker.view.node();
         let brokers = image.cluster.brokers.values();
         let rank = brokers
             .filter(|it| it.is_active() && it.id < node_id)

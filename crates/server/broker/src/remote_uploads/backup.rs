@@ -15,11 +15,11 @@ use milena_tiered::RemoteStorage;
 
 use super::health::BackupReporter;
 use crate::broker::Broker;
+use crate::counters::backup::BackupState;
+use crate::counters::tiering::TieringActivity;
 use crate::events::controller_call::ControllerCall;
 use crate::events::mailbox::Action;
 use crate::events::metadata::ToControllerEvent;
-use crate::monitoring::counters::backup::BackupState;
-use crate::monitoring::counters::tiering::TieringActivity;
 
 pub const BACKUP_INTERVAL_KEY: &str = keys::REMOTE_STORAGE_BACKUP_INTERVAL_MS.name();
 
@@ -32,7 +32,7 @@ pub fn start_backups(broker: &Broker, post: impl Fn(Action) + Send + Sync + 'sta
     let (view, layers) = (&broker.view, broker.view.layers());
     let identity = Identity {
         cluster_id: view.settings.cluster_id.clone(),
-        node: view.node().0,
+        node: view.node(),
         disk: broker.partitions.dirs.disk.clone(),
         checkpoint: layers.current().metadata_log_dir().join(writer::CHECKPOINT),
     };
@@ -71,7 +71,7 @@ impl Host for BackupHost {
 
     fn image(&self) -> Option<Arc<Image>> {
         let (view, image) = (&self.broker.view, self.broker.view.image());
-        let registered = image.cluster.broker(view.node().0)?;
+        let registered = image.cluster.broker(view.node())?;
         (registered.epoch == view.broker_epoch()).then_some(image)
     }
 

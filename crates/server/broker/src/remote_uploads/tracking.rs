@@ -15,8 +15,8 @@ use tracing::info;
 
 use super::RemoteLogManager;
 use super::options::Backoff;
+use crate::counters::tiering::{TierStats, TieringActivity};
 use crate::events::reply::Outbox;
-use crate::monitoring::counters::tiering::{TierStats, TieringActivity};
 use crate::partitions::hosted::Hosted;
 
 /// The number of partitions that are inspected before the next event is handled.
@@ -114,7 +114,7 @@ impl RemoteLogManager {
     }
 
     fn mode_of(&self, topic: &Topic, index: i32, settings: &TopicSettings) -> Option<TieringMode> {
-        let (assigned, node_id) = (topic.partitions.get(&index)?, self.broker.view.node().0);
+        let (assigned, node_id) = (topic.partitions.get(&index)?, self.broker.view.node());
         let leader_epoch = (assigned.leader == node_id).then_some(Epoch(assigned.leader_epoch));
         if settings.remote_storage_enable {
             let is_hosted = assigned.replicas.contains(&node_id);

@@ -612,9 +612,8 @@ impl ShareLeader {
         let partitions = &self.waiting.partitions;
         let hosted = partitions.hosted_if_open(self.id);
         let hosted = hosted.ok_or_else(|| partitions.view.not_hosted_error(self.id))?;
-        let epoch = hosted.partition.leader_view()?.leader_epoch;
-        let is_replaced = partitions.view.is_replaced(&hosted.partition);
-        if epoch == self.epoch && Arc::ptr_eq(&hosted, &self.hosted) && !is_replaced {
+        let epoch = partitions.view.check_leader(&hosted.partition)?;
+        if epoch == self.epoch && Arc::ptr_eq(&hosted, &self.hosted) {
             Ok(())
         } else {
             Err(ErrorCode::NotLeaderOrFollower)
@@ -687,7 +686,7 @@ fn lease(partitions: &Partitions) -> Duration {
 fn may_follow_demoted_leader(view: &View, id: TopicIdPartition) -> bool {
     let (image, demotions) = (view.image(), view.stored_demotions());
     let partition = image.topics.partition(id.topic_id, id.partition);
-    let demotion = demotions.enforced().filter(|it| it.broker != view.node().0);
+    let demotion = demotions.enforced().filter(|it| it.broker != view.node());
     demotion
         .zip(partition)
         .is_some_and(|(demotion, partition)| demotion.applies_to(partition))

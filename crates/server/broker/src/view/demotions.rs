@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
-use milena_base::{BrokerId, TopicIdPartition};
+use milena_base::{BrokerId, Epoch, ErrorCode, TopicIdPartition};
 use milena_config::keys;
 use milena_metadata::{Demotions, Image, Partition};
 use tracing::{info, warn};
@@ -17,7 +17,7 @@ use tracing::{info, warn};
 use super::View;
 
 /// A partition's leader and leader epoch.
-pub(crate) type LeaderAndEpoch = (i32, i32);
+pub(crate) type LeaderAndEpoch = (BrokerId, i32);
 
 /// Leaders that are newer than the published ones.
 #[derive(Debug)]
@@ -47,7 +47,7 @@ impl View {
         let new = Arc::new(Demotions::read(&image.configs));
         let old = self.demotions.stored.swap(new.clone());
         let own = |all: &Demotions| {
-            let own = all.enforced().filter(|it| it.broker == self.node().0);
+            let own = all.enforced().filter(|it| it.broker == self.node());
             own.map(|it| it.evidence())
         };
         match (own(&old), own(&new)) {
@@ -94,7 +94,7 @@ impl View {
         min_isr: i32,
     ) -> bool {
         let stored = self.demotions.stored.load();
-        let Some(demotion) = stored.enforced().filter(|it| it.broker == follower.0) else {
+        let Some(demotion) = stored.enforced().filter(|it| it.broker == follower) else {
             return false;
         };
         let image = self.borrow_image();
@@ -147,6 +147,18 @@ impl View {
     ) -> LeaderAndEpoch {
         let published = (partition.leader, partition.leader_epoch);
         self.leader_after(id, published.1).unwrap_or(published)
+    }
+
+    /// The epoch in which a replica leads. Fails if it is not the leader, or has been replaced.
+    pub(crate) fn check_leader(
+        &self,
+        replica: &milena_replica::Partition,
+    ) -> Result<Epoch, ErrorCode> {
+        let epoch = replica.leader_view()?.leader_epoch;
+        if self.is_replaced(replica) {
+            return Err(ErrorCode::NotLeaderOrFollower);
+        }
+        Ok(epoch)
     }
 
     /// Whether a replica has the role of leader, although a peer has named its successor.

@@ -8,13 +8,13 @@ use std::time::{Duration, Instant};
 
 use milena_admin::balance::decommission::{self, DecommissionStatus};
 use milena_admin::balance::{self, Cancelled, Event, Failure, Goal, Proposal, State, Status};
-use milena_client::Client;
-
-use crate::shared::options::{
+use milena_base::BrokerId;
+use milena_cli::options::{
     BOOTSTRAP_SERVER, COMMAND_CONFIG, Flag, HELP, Options, Spec, switch, value,
 };
-use crate::shared::output::{Stop, err, out};
-use crate::shared::{connect, progress};
+use milena_cli::output::{Stop, err, help_to_stdout, out};
+use milena_cli::{connect, progress};
+use milena_client::Client;
 
 const FAILED: i32 = 1;
 const USAGE_ERROR: i32 = 2;
@@ -121,11 +121,7 @@ pub fn decommission(args: &[String]) -> i32 {
 fn main(spec: &Spec, args: &[String]) -> i32 {
     let (command, mut client) = match prepare(spec, args) {
         Ok(prepared) => prepared,
-        Err(Stop::Status(status)) => return status,
-        Err(Stop::Usage(message) | Stop::Message(message)) => {
-            err(format_args!("{message}\n"));
-            return USAGE_ERROR;
-        }
+        Err(stop) => return stop.report(USAGE_ERROR),
     };
     let result = if command.action == Action::Execute {
         milena_client::run(command.execute(&mut client))
@@ -146,10 +142,7 @@ fn main(spec: &Spec, args: &[String]) -> i32 {
 
 fn prepare(spec: &Spec, args: &[String]) -> Result<(Command, Client), Stop> {
     let options = spec.parse(args)?;
-    if options.has("help") {
-        out(format_args!("{}\n{}", spec.about, spec.usage()));
-        return Err(Stop::Status(0));
-    }
+    help_to_stdout(&options)?;
     let command = Command::parse(&options)?;
     Ok((
         command,
@@ -309,7 +302,7 @@ fn goal(options: &Options) -> Result<Goal, String> {
         .any(|flag| flag.name == "broker")
     {
         options.require(&["broker"])?;
-        let broker = options.number("broker")?.filter(|id| *id >= 0);
+        let broker = options.number("broker")?.filter(|id: &BrokerId| id.0 >= 0);
         return broker
             .map(Goal::Drain)
             .ok_or_else(|| "--broker must not be negative".into());
@@ -403,7 +396,7 @@ mod tests {
         let command = parse(&DECOMMISSION, "--broker=4 --execute --throttle 9").unwrap();
         assert_eq!(
             (command.goal, command.action, command.throttle),
-            (Goal::Drain(4), Action::Execute, Some(9))
+            (Goal::Drain(BrokerId(4)), Action::Execute, Some(9))
         );
     }
 }

@@ -3,13 +3,14 @@
 use std::path::Path;
 use std::time::Duration;
 
+use milena_cli::options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, HELP, Spec};
+use milena_cli::output::{self, Stop, err, out};
+use milena_cli::{connect, settings};
 use milena_client::{Client, certificates, now_millis};
 use milena_config::{NodeConfig, SecurityProtocol};
 use milena_tls::{Certificate, ClientTls, Stores};
 
-use crate::shared::options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, HELP, Spec};
-use crate::shared::output::{self, Stop, err, out};
-use crate::shared::{connect, listeners, pretty, settings};
+use crate::shared::{listeners, pretty};
 
 const DAY_SECONDS: i64 = 86_400;
 /// The timeout for receiving a listener's certificates.
@@ -45,7 +46,7 @@ fn run(args: &[String]) -> Result<i32, Stop> {
                 return Err(Stop::Usage(SPEC.about.into()));
             }
             let client = connect::open(&connect::properties_from_flags(&options)?)?;
-            crate::shared::progress::run(from_cluster(client))?
+            milena_cli::progress::run(from_cluster(client))?
         }
     };
     Ok(report(&found, now_millis() / 1000))
@@ -60,7 +61,7 @@ fn from_file(path: &str) -> Result<Vec<ListenerCertificates>, String> {
     let found = found.map(|(listener, certificates)| ListenerCertificates {
         listener: format!(
             "{} {}:{}",
-            config.node_id().0,
+            config.node_id(),
             listener.listener,
             listener.port
         ),
@@ -86,7 +87,7 @@ fn client_and_ca_certificates(config: &NodeConfig) -> Vec<ListenerCertificates> 
         let keys = |key: &str| config.at_listener(name, key);
         let read = |path: &Path| std::fs::read(path);
         let mut add = |role: &str, certificates| {
-            let listener = format!("{} {name} {role}", config.node_id().0);
+            let listener = format!("{} {name} {role}", config.node_id());
             found.push(ListenerCertificates {
                 listener,
                 certificates,

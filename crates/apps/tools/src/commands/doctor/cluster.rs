@@ -6,9 +6,12 @@ use std::sync::Arc;
 
 use milena_admin::Snapshot;
 use milena_admin::snapshot::Quorum;
+use milena_base::BrokerId;
+use milena_cli::connect::{self, Properties};
+use milena_cli::transactions::OpenTransaction;
 use milena_client::{Address, Client, ClientConfig, Connection, Error, port_mismatch};
-use milena_protocol::Request;
 use milena_protocol::describe_transactions_response::TransactionState;
+use milena_protocol::{DescribeTransactionsRequest, ListTransactionsRequest, Request};
 use tokio::net::lookup_host;
 use tokio::task::JoinSet;
 use tokio::time::{Duration, Instant, timeout_at};
@@ -16,8 +19,6 @@ use tokio::time::{Duration, Instant, timeout_at};
 use super::checks::{quorums, stuck_transactions, transactions};
 use super::metrics::Metrics;
 use super::probe::{self, Probe};
-use crate::shared::connect::{self, Properties};
-use crate::shared::transactions::OpenTransaction;
 
 /// A value, or the reason why it could not be fetched.
 pub type Probed<T> = Result<T, String>;
@@ -36,7 +37,7 @@ pub struct Cluster {
     /// The quorums that other addresses of this cluster report.
     pub other_quorums: Vec<(Address, Quorum)>,
     /// By broker id, for the brokers that the snapshot reached.
-    pub probes: BTreeMap<i32, Probe>,
+    pub probes: BTreeMap<BrokerId, Probe>,
     /// Transactions that have been open for too long and that no coordinator knows.
     pub hanging: Probed<Vec<OpenTransaction>>,
     /// Transactions that are decided but do not end.
@@ -45,7 +46,7 @@ pub struct Cluster {
 
 impl Cluster {
     /// The metrics of the brokers that returned them.
-    pub fn metrics(&self) -> impl Iterator<Item = (i32, &Metrics)> {
+    pub fn metrics(&self) -> impl Iterator<Item = (BrokerId, &Metrics)> {
         self.probes
             .iter()
             .filter_map(|(id, probe)| Some((*id, probe.metrics.as_ref().ok()?)))
@@ -82,6 +83,25 @@ pub async fn call<R: Request>(
     }
 }
 
+/// Describes the transactions that a coordinator lists for this request.
+pub async fn describe_transactions(
+    connection: &Connection,
+    request: &ListTransactionsRequest,
+    deadline: Instant,
+) -> Probed<Vec<TransactionState>> {
+    let listed = call(connection, request, deadline).await?;
+    Error::check(listed.error_code, None).map_err(|error| error.to_string())?;
+    if listed.transaction_states.is_empty() {
+        return Ok(Vec::new());
+    }
+    let ids = listed.transaction_states.into_iter();
+    let request = DescribeTransactionsRequest {
+        transactional_ids: ids.map(|state| state.transactional_id).collect(),
+    };
+    let described = call(connection, &request, deadline).await?;
+    Ok(described.transaction_states)
+}
+
 /// Takes a snapshot through the first bootstrap address that responds, and returns that address too.
 pub async fn snapshot(settings: &Settings) -> Result<(Address, Snapshot), Error> {
     let bootstrap = first_responding(&settings.config, Instant::now() + TIMEOUT).await?;
@@ -113,7 +133,7 @@ pub async fn inspect(settings: Settings) -> Result<Cluster, Error> {
         resolve(&bootstrap, deadline),
         quorums::describe_others(&snapshot, &bootstrap, &settings.config, deadline)
     );
-    let probes: BTreeMap<i32, Probe> = probes.into_iter().collect();
+    let probes: BTreeMap<BrokerId, Probe> = probes.into_iter().collect();
     let deadline = Instant::now() + PROBE_TIMEOUT;
     let (hanging, stuck_transactions) = tokio::join!(
         transactions::confirm(&snapshot, &probes, deadline),
@@ -192,27 +212,10 @@ pub async fn open(
 impl Cluster {
     /// Healthy nodes that are both brokers and controllers.
     pub fn healthy(nodes: i32) -> Cluster {
-        use milena_admin::snapshot::{Broker, ReplicaState};
-        let taken_ms = 1_700_000_000_000;
-        let voter = |replica_id| ReplicaState {
-            replica_id,
-            last_fetch_timestamp: taken_ms,
-            ..Default::default()
-        };
-        let broker = |id| Broker {
-            id,
-            address: Address::new(format!("10.0.0.{id}"), 9092),
-            rack: None,
-            is_fenced: false,
-            connectivity: Ok(()),
-            configs: Ok(Default::default()),
-            log_dirs: Ok(Vec::new()),
-            remote_failure: None,
-            stuck_threads: None,
-            demotion: None,
-            memory_wait_ms: 0,
-            backup: Default::default(),
-        };
+        let mut snapshot = milena_admin::fixtures::cluster(nodes);
+        for (id, broker) in &mut snapshot.brokers {
+            broker.address = Address::new(format!("10.0.0.{id}"), 9092);
+        }
         let probe = || Probe {
             connection: None,
             open_transactions: Ok(Vec::new()),
@@ -223,23 +226,9 @@ impl Cluster {
         Cluster {
             bootstrap: Address::new("10.0.0.1", 9092),
             bootstrap_ips: vec!["10.0.0.1".parse().expect("an address")],
-            snapshot: Snapshot {
-                cluster_id: String::new(),
-                taken_ms,
-                brokers: (1..=nodes).map(|id| (id, broker(id))).collect(),
-                lists_fenced_brokers: true,
-                topics: BTreeMap::new(),
-                default_configs: Ok(Default::default()),
-                reassignments: Ok(BTreeMap::new()),
-                quorum: Ok(Quorum {
-                    leader: 1,
-                    voters: (1..=nodes).map(voter).collect(),
-                    ..Quorum::default()
-                }),
-                features: BTreeMap::new(),
-            },
+            snapshot,
             other_quorums: Vec::new(),
-            probes: (1..=nodes).map(|id| (id, probe())).collect(),
+            probes: (1..=nodes).map(|id| (BrokerId(id), probe())).collect(),
             hanging: Ok(Vec::new()),
             stuck_transactions: Ok(Vec::new()),
         }
@@ -248,12 +237,15 @@ impl Cluster {
     pub fn broker_mut(&mut self, id: i32) -> &mut milena_admin::snapshot::Broker {
         self.snapshot
             .brokers
-            .get_mut(&id)
+            .get_mut(&BrokerId(id))
             .expect("the broker exists")
     }
 
     pub fn metrics_mut(&mut self, id: i32) -> &mut Metrics {
-        let probe = self.probes.get_mut(&id).expect("the broker exists");
+        let probe = self
+            .probes
+            .get_mut(&BrokerId(id))
+            .expect("the broker exists");
         probe.metrics.as_mut().expect("it has metrics")
     }
 }

@@ -3,49 +3,53 @@
 mod controller;
 pub(crate) mod report;
 
-use milena_admin::controller::unregister_controller;
+use milena_admin::controller::{change, unregister_controller};
 use milena_admin::quorum;
-use milena_base::{ErrorCode, Uuid};
-use milena_client::{Client, Error, Target};
+use milena_base::{BrokerId, ErrorCode, Uuid};
+use milena_cli::connect;
+use milena_cli::output::{self, out};
+use milena_cli::subcommands::{
+    Arg, BOOTSTRAP_CONTROLLER, BOOTSTRAP_SERVER, Command, Parsed, Tool, arg, flag,
+};
+use milena_client::{Client, Error};
 use milena_protocol::{AddRaftVoterRequest, DescribeQuorumResponse};
 
 use self::controller::NewController;
-use crate::shared::connect;
-use crate::shared::output::{self, out};
-use crate::shared::subcommands::{Arg, Command, Parsed, Tool, arg};
+use crate::shared::hints;
 
-const DRY_RUN: Arg = arg("dry-run", 'n', "Show what would be done, without doing it.")
-    .long_only()
-    .switch();
+const DRY_RUN: Arg = flag("dry-run", "Show what would be done, without doing it.").switch();
 
 pub(crate) const TOOL: Tool = Tool {
     name: "kafka-metadata-quorum",
     about: "Describes the metadata quorum, and adds and removes its voters.",
     globals: &[
-        arg("command-config", 'c', "Read the client's properties from this file; with add-controller, it is the properties file of that controller.").long_only(),
-        arg("bootstrap-server", 'b', "Connect to these brokers, host:port[,host:port…].")
-            .long_only()
-            .required()
-            .one_of(1),
-        arg("bootstrap-controller", 'C', "Connect to these controllers instead of brokers, host:port[,host:port…].")
-            .long_only()
-            .required()
-            .one_of(1),
+        flag(
+            "command-config",
+            "Read the client's properties from this file; with add-controller, it is the properties file of that controller.",
+        ),
+        BOOTSTRAP_SERVER.one_of(1),
+        BOOTSTRAP_CONTROLLER.one_of(1),
     ],
     commands: &[
         Command {
             name: "describe",
             help: "Describe the metadata quorum.",
             args: &[
-                arg("status", 's', "Show the leader, the high watermark and the voters of the quorum.")
-                    .long_only()
-                    .switch(),
-                arg("replication", 'r', "Show the log end offset and the lag of each replica.")
-                    .long_only()
-                    .switch(),
-                arg("human-readable", 'h', "With --replication, show timestamps relative to now.")
-                    .long_only()
-                    .switch(),
+                flag(
+                    "status",
+                    "Show the leader, the high watermark and the voters of the quorum.",
+                )
+                .switch(),
+                flag(
+                    "replication",
+                    "Show the log end offset and the lag of each replica.",
+                )
+                .switch(),
+                flag(
+                    "human-readable",
+                    "With --replication, show timestamps relative to now.",
+                )
+                .switch(),
             ],
         },
         Command {
@@ -58,11 +62,18 @@ pub(crate) const TOOL: Tool = Tool {
             help: "Remove a controller from the voters of the quorum.",
             args: &[
                 arg("controller-id", 'i', "Remove the controller with this id.").required(),
-                arg("controller-directory-id", 'd', "The directory id of the controller's metadata log directory.").required(),
+                arg(
+                    "controller-directory-id",
+                    'd',
+                    "The directory id of the controller's metadata log directory.",
+                )
+                .required(),
                 DRY_RUN,
-                arg("unregister", 'u', "Unregister the controller too, once it is removed.")
-                    .long_only()
-                    .switch(),
+                flag(
+                    "unregister",
+                    "Unregister the controller too, once it is removed.",
+                )
+                .switch(),
             ],
         },
     ],
@@ -85,18 +96,18 @@ fn run(parsed: &Parsed) -> Result<(), String> {
     let result = match parsed.command {
         "describe" => {
             check_describe(parsed)?;
-            crate::shared::progress::run(describe(client, parsed))
+            milena_cli::progress::run(describe(client, parsed))
         }
         "add-controller" => {
             if !parsed.has("command-config") {
                 return Err("You must supply the configuration file of the controller you are adding when using add-controller.".into());
             }
             let controller = NewController::from_properties(&properties)?;
-            crate::shared::progress::run(add(client, &controller, parsed.has("dry-run")))
+            milena_cli::progress::run(add(client, &controller, parsed.has("dry-run")))
         }
         _ => {
             let removal = ControllerRemoval::from_args(parsed)?;
-            return crate::shared::progress::run(removal.remove(client));
+            return milena_cli::progress::run(removal.remove(client));
         }
     };
     result.map_err(|error| output::with_exception(&error))
@@ -127,11 +138,7 @@ async fn describe(mut client: Client, parsed: &Parsed) -> Result<(), Error> {
         out(report::replication(&quorum, human.then_some(now)).map_err(Error::Config)?);
         return Ok(());
     }
-    let cluster = client
-        .retry("describeCluster", async |client: &mut Client| {
-            client.describe_cluster(false).await
-        })
-        .await?;
+    let cluster = client.cluster("describeCluster", false).await?;
     let quorum = describe_quorum(client).await?;
     out(report::status(&cluster.cluster_id, &quorum).map_err(Error::Config)?);
     Ok(())
@@ -147,18 +154,16 @@ async fn add(mut client: Client, controller: &NewController, dry_run: bool) -> R
         let request = AddRaftVoterRequest {
             cluster_id: None,
             timeout_ms: client.config().api_timeout.as_millis() as i32,
-            voter_id: controller.id,
+            voter_id: controller.id.0,
             voter_directory_id: controller.directory_id,
             listeners: controller.listeners.clone(),
             ..Default::default()
         };
-        let call = async |client: &mut Client| {
-            let connection = client.connection(Target::Controller).await?;
-            let response = connection.call(&request).await?;
+        let exists = ErrorCode::DuplicateVoter;
+        let added = change(&mut client, "addRaftVoter", exists, &request, |response| {
             Error::check(response.error_code, response.error_message.as_deref())
-        };
-        let already_applied = ErrorCode::DuplicateVoter;
-        client.change("addRaftVoter", already_applied, call).await?;
+        });
+        added.await?;
     }
     let verb = if dry_run {
         "DRY RUN of adding"
@@ -171,7 +176,7 @@ async fn add(mut client: Client, controller: &NewController, dry_run: bool) -> R
 
 /// The flags of `remove-controller`.
 struct ControllerRemoval {
-    id: i32,
+    id: BrokerId,
     directory: Uuid,
     unregister: bool,
     dry_run: bool,
@@ -180,8 +185,8 @@ struct ControllerRemoval {
 impl ControllerRemoval {
     fn from_args(parsed: &Parsed) -> Result<ControllerRemoval, String> {
         let id = TOOL.number(parsed, "controller-id", "Integer")?;
-        let id: i32 = id.unwrap_or_default();
-        if id < 0 {
+        let id: BrokerId = id.unwrap_or_default();
+        if id.0 < 0 {
             return Err(format!("Invalid negative --controller-id: {id}"));
         }
         let text = parsed.value("controller-directory-id").unwrap_or_default();
@@ -233,7 +238,7 @@ impl ControllerRemoval {
     }
 
     fn still_registered(&self, action: &str, error: &Error) -> String {
-        let (id, command) = (self.id, output::command("kafka-cluster"));
+        let (id, command) = (self.id, hints::command("kafka-cluster"));
         format!(
             "Failed to {action} {id}: {error}. To unregister the controller from the cluster, run `{command} unregister-controller --id {id}`."
         )

@@ -2,6 +2,7 @@
 
 use std::io::ErrorKind;
 
+use milena_cli::output::out;
 use rustyline::completion::Completer;
 use rustyline::config::BellStyle;
 use rustyline::error::ReadlineError;
@@ -11,7 +12,6 @@ use rustyline::validate::Validator;
 use rustyline::{CompletionType, Config, Context, Editor, Helper, Result};
 
 use super::commands::{Outcome, Shell};
-use crate::shared::output::out;
 
 /// The editor panics if the number of completions that it lists does not fit into 16 bits.
 const COMPLETIONS_MAX: usize = 30_000;

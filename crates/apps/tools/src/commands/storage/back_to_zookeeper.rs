@@ -3,6 +3,9 @@
 use std::path::Path;
 
 use milena_base::Offset;
+use milena_cli::output::out;
+use milena_cli::settings;
+use milena_cli::subcommands::Parsed;
 use milena_config::{NodeConfig, keys};
 use milena_disk::{Disk, OsDisk};
 use milena_log::names::DirectoryKind;
@@ -16,9 +19,6 @@ use milena_zk_migration::{
 
 use crate::commands::storage;
 use crate::shared::metadata_files::replay;
-use crate::shared::output::out;
-use crate::shared::settings;
-use crate::shared::subcommands::Parsed;
 
 const MIN_ISR: &str = keys::MIN_INSYNC_REPLICAS.name();
 
@@ -51,14 +51,14 @@ pub(crate) fn run(parsed: &Parsed, find: FindOldCluster) -> Result<i32, String> 
         out(format_args!("Waiting: {reason}\n"))
     })?;
     roll_back_dirs(&OsDisk, &ensemble, &request.metadata_dir).map_err(|fault| fault.to_string())?;
-    let remaining = cluster.record_rollback(node.0, parsed.has("last"))?;
+    let remaining = cluster.record_rollback(node, parsed.has("last"))?;
     out(format_args!(
         "The log directories were restored for ZooKeeper-mode broker {node}.\n"
     ));
     out(if remaining.is_empty() {
         "The rollback is complete: start all ZooKeeper-mode brokers.\n".to_owned()
     } else {
-        let remaining: Vec<String> = remaining.iter().map(i32::to_string).collect();
+        let remaining: Vec<String> = remaining.iter().map(ToString::to_string).collect();
         format!(
             "Run the same command on nodes {} before you start any ZooKeeper-mode broker. Use --last to skip \
                  nodes that are permanently lost.\n",

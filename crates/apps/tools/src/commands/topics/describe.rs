@@ -3,24 +3,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
-use milena_base::Uuid;
+use milena_admin::reassignments;
+use milena_base::{BrokerId, TopicPartition, Uuid};
+use milena_cli::options::Options;
+use milena_cli::output::out;
+use milena_client::configs::{self, Detail};
 use milena_client::{Client, Error, Target};
-use milena_protocol::describe_configs_request::DescribeConfigsResource;
-use milena_protocol::describe_topic_partitions_request::TopicRequest;
-use milena_protocol::list_partition_reassignments_request::ListPartitionReassignmentsTopics;
-use milena_protocol::{
-    ApiKey, DescribeConfigsRequest, DescribeTopicPartitionsRequest,
-    ListPartitionReassignmentsRequest, Str, describe_topic_partitions_request,
-};
+use milena_config::ConfigSource;
+use milena_protocol::describe_topic_partitions_request::{Cursor, TopicRequest};
+use milena_protocol::{ApiKey, DescribeTopicPartitionsRequest, Str};
 
 use super::select::matching;
 use super::{Failure, require_exists};
-use crate::shared::options::Options;
-use crate::shared::output::out;
-
-const TOPIC_RESOURCE: i8 = 2;
-/// The source of a config that has its default value (`ConfigSource.DEFAULT_CONFIG`).
-const SOURCE_DEFAULT: i8 = 5;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Topic {
@@ -35,14 +29,14 @@ pub struct Topic {
 pub struct Partition {
     pub index: i32,
     /// Negative if there is no leader.
-    pub leader: i32,
-    pub replicas: Vec<i32>,
-    pub isr: Vec<i32>,
+    pub leader: BrokerId,
+    pub replicas: Vec<BrokerId>,
+    pub isr: Vec<BrokerId>,
     /// `None` if the broker does not report it.
-    pub elr: Option<Vec<i32>>,
-    pub last_known_elr: Option<Vec<i32>>,
+    pub elr: Option<Vec<BrokerId>>,
+    pub last_known_elr: Option<Vec<BrokerId>>,
     /// The adding and removing replicas of an ongoing reassignment.
-    pub reassignment: Option<(Vec<i32>, Vec<i32>)>,
+    pub reassignment: Option<(Vec<BrokerId>, Vec<BrokerId>)>,
 }
 
 /// Which lines are printed.
@@ -142,17 +136,20 @@ async fn describe_paged(
                 id: topic.topic_id,
                 ..Topic::default()
             });
-            known
-                .partitions
-                .extend(topic.partitions.iter().map(|p| Partition {
+            known.partitions.extend(topic.partitions.iter().map(|p| {
+                Partition {
                     index: p.partition_index,
-                    leader: p.leader_id,
-                    replicas: p.replica_nodes.clone(),
-                    isr: p.isr_nodes.clone(),
-                    elr: p.eligible_leader_replicas.clone(),
-                    last_known_elr: p.last_known_elr.clone(),
+                    leader: BrokerId(p.leader_id),
+                    replicas: BrokerId::from_wire(&p.replica_nodes),
+                    isr: BrokerId::from_wire(&p.isr_nodes),
+                    elr: p
+                        .eligible_leader_replicas
+                        .as_deref()
+                        .map(BrokerId::from_wire),
+                    last_known_elr: p.last_known_elr.as_deref().map(BrokerId::from_wire),
                     reassignment: None,
-                }));
+                }
+            }));
         }
         let Some(next) = response.next_cursor else {
             return Ok(sorted(topics));
@@ -160,7 +157,7 @@ async fn describe_paged(
         request
             .topics
             .retain(|topic| *topic.name >= *next.topic_name);
-        request.cursor = Some(describe_topic_partitions_request::Cursor {
+        request.cursor = Some(Cursor {
             topic_name: next.topic_name,
             partition_index: next.partition_index,
         });
@@ -175,9 +172,9 @@ async fn from_metadata(client: &mut Client, names: &[Str]) -> Result<Vec<Topic>,
         let name = topic.name.clone().unwrap_or_default().to_string();
         let partitions = topic.partitions.iter().map(|p| Partition {
             index: p.partition_index,
-            leader: p.leader_id,
-            replicas: p.replica_nodes.clone(),
-            isr: p.isr_nodes.clone(),
+            leader: BrokerId(p.leader_id),
+            replicas: BrokerId::from_wire(&p.replica_nodes),
+            isr: BrokerId::from_wire(&p.isr_nodes),
             ..Partition::default()
         });
         let partitions = partitions.collect();
@@ -204,19 +201,8 @@ fn sorted(topics: BTreeMap<String, Topic>) -> Vec<Topic> {
 }
 
 async fn add_configs(client: &mut Client, topics: &mut [Topic]) -> Result<(), Error> {
-    let resources = topics.iter().map(|topic| DescribeConfigsResource {
-        resource_type: TOPIC_RESOURCE,
-        resource_name: Str::copy(&topic.name),
-        configuration_keys: None,
-    });
-    let request = DescribeConfigsRequest {
-        resources: resources.collect(),
-        ..Default::default()
-    };
-    let response = client
-        .call("describeConfigs", Target::Any, &request)
-        .await?;
-    for result in &response.results {
+    let names = Vec::from_iter(topics.iter().map(|topic| Str::copy(&topic.name)));
+    for result in configs::describe_topics(client, &names, None, Detail::Value).await? {
         Error::check(result.error_code, result.error_message.as_deref())?;
         let topic = topics
             .iter_mut()
@@ -227,7 +213,7 @@ async fn add_configs(client: &mut Client, topics: &mut [Topic]) -> Result<(), Er
             .iter()
             .map(|config| {
                 let value = config.value.as_ref().map_or("null".into(), Str::to_string);
-                let default = config.config_source == SOURCE_DEFAULT;
+                let default = config.config_source == ConfigSource::Default.id();
                 (config.name.to_string(), value, default)
             })
             .collect();
@@ -235,37 +221,28 @@ async fn add_configs(client: &mut Client, topics: &mut [Topic]) -> Result<(), Er
     Ok(())
 }
 
-async fn live_brokers(client: &mut Client) -> Result<BTreeSet<i32>, Error> {
+async fn live_brokers(client: &mut Client) -> Result<BTreeSet<BrokerId>, Error> {
     client.metadata("describeCluster", Some(&[])).await?;
     Ok(client.nodes().keys().copied().collect())
 }
 
 async fn add_reassignments(client: &mut Client, topics: &mut [Topic]) -> Result<(), Error> {
-    let requested = topics.iter().map(|topic| ListPartitionReassignmentsTopics {
-        name: Str::copy(&topic.name),
-        partition_indexes: topic.partitions.iter().map(|p| p.index).collect(),
-    });
-    let request = ListPartitionReassignmentsRequest {
-        timeout_ms: client.config().request_timeout.as_millis() as i32,
-        topics: Some(requested.collect()),
-    };
+    let requested = Vec::from_iter(topics.iter().flat_map(|topic| {
+        let partitions = topic.partitions.iter();
+        partitions.map(|p| TopicPartition::new(&topic.name, p.index))
+    }));
+    let request = reassignments::list_request(client, Some(&requested));
     let call = client.call("listPartitionReassignments", Target::Controller, &request);
     let response = match call.await {
         Ok(response) => response,
         Err(Error::Unsupported { .. }) => return Ok(()),
         Err(error) => return Err(error),
     };
-    for topic in &response.topics {
-        let Some(known) = topics.iter_mut().find(|known| topic.name == known.name) else {
-            continue;
-        };
-        for ongoing in &topic.partitions {
-            let mut partitions = known.partitions.iter_mut();
-            if let Some(p) = partitions.find(|p| p.index == ongoing.partition_index) {
-                let (adding, removing) = (&ongoing.adding_replicas, &ongoing.removing_replicas);
-                p.reassignment = Some((adding.clone(), removing.clone()));
-            }
-        }
+    // A user who may not list reassignments can still describe topics.
+    let mut ongoing = reassignments::from_response(response).unwrap_or_default();
+    let partitions = topics.iter_mut().flat_map(|topic| &mut topic.partitions);
+    for (partition, key) in partitions.zip(&requested) {
+        partition.reassignment = ongoing.remove(key).map(|it| (it.adding, it.removing));
     }
     Ok(())
 }
@@ -277,7 +254,7 @@ impl Report {
     }
 
     /// The tables for these topics.
-    pub fn text(&self, topics: &[Topic], live: &BTreeSet<i32>) -> String {
+    pub fn text(&self, topics: &[Topic], live: &BTreeSet<BrokerId>) -> String {
         let mut text = String::new();
         for topic in topics {
             let overridden = topic.configs.iter().any(|(_, _, default)| !default);
@@ -293,9 +270,9 @@ impl Report {
         text
     }
 
-    fn selects(&self, partition: &Partition, min_isr: usize, live: &BTreeSet<i32>) -> bool {
+    fn selects(&self, partition: &Partition, min_isr: usize, live: &BTreeSet<BrokerId>) -> bool {
         let isr = partition.isr.len();
-        let leaderless = partition.leader < 0;
+        let leaderless = partition.leader.0 < 0;
         !self.selects_partitions()
             || self.under_replicated && partition.replication_factor() > isr
             || self.unavailable && (leaderless || !live.contains(&partition.leader))
@@ -346,7 +323,7 @@ impl Partition {
     }
 
     fn write(&self, topic: &str, text: &mut String) {
-        let leader = if self.leader < 0 {
+        let leader = if self.leader.0 < 0 {
             "none".to_string()
         } else {
             self.leader.to_string()
@@ -365,7 +342,7 @@ impl Partition {
                 "\tAdding Replicas: {adding}\tRemoving Replicas: {removing}"
             );
         }
-        let elr = |list: &Option<Vec<i32>>| list.as_deref().map_or("N/A".to_string(), ids);
+        let elr = |list: &Option<Vec<BrokerId>>| list.as_deref().map_or("N/A".to_string(), ids);
         let _ = writeln!(
             text,
             "\tElr: {}\tLastKnownElr: {}",
@@ -375,7 +352,7 @@ impl Partition {
     }
 }
 
-fn ids(list: &[i32]) -> String {
-    let ids: Vec<String> = list.iter().map(i32::to_string).collect();
+fn ids(list: &[BrokerId]) -> String {
+    let ids: Vec<String> = list.iter().map(BrokerId::to_string).collect();
     ids.join(",")
 }

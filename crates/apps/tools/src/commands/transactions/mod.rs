@@ -3,22 +3,23 @@
 pub(crate) mod hanging;
 mod requests;
 
-use milena_base::TopicPartition;
+use milena_base::{BrokerId, TopicPartition};
+use milena_cli::connect;
+use milena_cli::output::{self, out};
+use milena_cli::subcommands::{
+    Arg, BOOTSTRAP_SERVER, COMMAND_CONFIG, Command, Parsed, Tool, arg, flag,
+};
+use milena_cli::transactions::partitions_of;
 use milena_client::{Client, Error};
 use milena_protocol::Str;
 use milena_protocol::describe_producers_response::ProducerState;
 use milena_protocol::describe_transactions_response::TransactionState;
 
 use self::requests::Abort;
-use crate::shared::output::{self, out};
-use crate::shared::subcommands::{Arg, COMMAND_CONFIG, Command, Parsed, Tool, arg};
-use crate::shared::transactions::partitions_of;
-use crate::shared::{connect, pretty};
+use crate::shared::pretty;
 
-const TOPIC: Arg = arg("topic", 't', "The topic.").long_only().required();
-const PARTITION: Arg = arg("partition", 'p', "The partition of --topic.")
-    .long_only()
-    .required();
+const TOPIC: Arg = flag("topic", "The topic.").required();
+const PARTITION: Arg = flag("partition", "The partition of --topic.").required();
 
 pub(crate) const TOOL: Tool = Tool {
     name: "kafka-transactions.sh",
@@ -26,50 +27,36 @@ pub(crate) const TOOL: Tool = Tool {
     globals: &[
         arg("version", 'v', "Print the version.").switch(),
         COMMAND_CONFIG,
-        arg(
-            "bootstrap-server",
-            'b',
-            "Connect to these brokers, host:port[,host:port…].",
-        )
-        .long_only()
-        .required(),
+        BOOTSTRAP_SERVER,
     ],
     commands: &[
         Command {
             name: "list",
             help: "List transactional ids and the states of their transactions.",
             args: &[
-                arg(
+                flag(
                     "duration-filter",
-                    'd',
                     "List only transactions that have been open for longer than this many milliseconds; a negative number lists all.",
-                )
-                .long_only(),
-                arg(
+                ),
+                flag(
                     "transactional-id-pattern",
-                    'i',
                     "List only transactional ids that match this regular expression.",
-                )
-                .long_only(),
+                ),
             ],
         },
         Command {
             name: "describe",
             help: "Describe the transaction of a transactional id.",
-            args: &[arg("transactional-id", 'i', "The transactional id.")
-                .long_only()
-                .required()],
+            args: &[flag("transactional-id", "The transactional id.").required()],
         },
         Command {
             name: "describe-producers",
             help: "Describe the active producers of a partition.",
             args: &[
-                arg(
+                flag(
                     "broker-id",
-                    'b',
                     "Query the replica on this broker instead of the leader.",
-                )
-                .long_only(),
+                ),
                 TOPIC,
                 PARTITION,
             ],
@@ -80,48 +67,44 @@ pub(crate) const TOOL: Tool = Tool {
             args: &[
                 TOPIC,
                 PARTITION,
-                arg(
+                flag(
                     "start-offset",
-                    'o',
                     "Abort the transaction that begins at this offset. Brokers from 3.0 on need no other flag.",
-                )
-                .long_only(),
-                arg("producer-id", 'i', "The id of the transaction's producer, for older brokers.").long_only(),
-                arg(
+                ),
+                flag(
+                    "producer-id",
+                    "The id of the transaction's producer, for older brokers.",
+                ),
+                flag(
                     "producer-epoch",
-                    'e',
                     "The epoch of the transaction's producer, for older brokers.",
-                )
-                .long_only(),
-                arg(
+                ),
+                flag(
                     "coordinator-epoch",
-                    'c',
                     "The epoch of the transaction's coordinator, for older brokers.",
-                )
-                .long_only(),
+                ),
             ],
         },
         Command {
             name: "find-hanging",
             help: "Find hanging transactions: open in a partition, but unknown to their coordinator.",
             args: &[
-                arg("broker-id", 'b', "Search the partitions that have a replica on this broker.").long_only(),
-                arg(
+                flag(
+                    "broker-id",
+                    "Search the partitions that have a replica on this broker.",
+                ),
+                flag(
                     "max-transaction-timeout",
-                    'm',
                     "Find only transactions that have been open for longer than this many minutes; 15 by default.",
-                )
-                .long_only(),
-                arg("topic", 't', "Search this topic.").long_only(),
-                arg("partition", 'p', "Search this partition of --topic.").long_only(),
+                ),
+                flag("topic", "Search this topic."),
+                flag("partition", "Search this partition of --topic."),
             ],
         },
         Command {
             name: "forceTerminateTransaction",
             help: "Abort the open transaction of a transactional id and fence its producer.",
-            args: &[arg("transactionalId", 'i', "The transactional id.")
-                .long_only()
-                .required()],
+            args: &[flag("transactionalId", "The transactional id.").required()],
         },
     ],
 };
@@ -160,7 +143,7 @@ fn run(parsed: &Parsed) -> Result<(), String> {
     let properties = connect::properties_from_subcommand(parsed)?;
     let mut client = connect::admin(&properties)
         .map_err(|error| format!("Failed to create new KafkaAdminClient\n{error}"))?;
-    crate::shared::progress::run(command.execute(&mut client))
+    milena_cli::progress::run(command.execute(&mut client))
 }
 
 /// A parsed command.
@@ -173,7 +156,7 @@ pub(crate) enum TransactionCommand {
     Describe(Str),
     DescribeProducers {
         topic_partition: TopicPartition,
-        broker: Option<i32>,
+        broker: Option<BrokerId>,
     },
     AbortAt {
         topic_partition: TopicPartition,
@@ -294,7 +277,7 @@ impl TransactionCommand {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Listed {
     pub id: Str,
-    pub coordinator: i32,
+    pub coordinator: BrokerId,
     pub producer_id: i64,
     pub state: Str,
 }
@@ -319,7 +302,7 @@ pub(crate) fn listing(found: &[Listed]) -> String {
     )
 }
 
-pub(crate) fn description(coordinator: i32, state: &TransactionState, now_ms: i64) -> String {
+pub(crate) fn description(coordinator: BrokerId, state: &TransactionState, now_ms: i64) -> String {
     let started = Some(state.transaction_start_time_ms).filter(|at| *at >= 0);
     let or_none = |ms: Option<i64>| ms.map_or("None".into(), |ms| ms.to_string());
     let partitions = partitions_of(state);

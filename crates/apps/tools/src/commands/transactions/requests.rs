@@ -1,6 +1,7 @@
 //! The requests of `kafka-transactions`.
 
-use milena_base::{ErrorCode, TopicPartition};
+use milena_base::{BrokerId, ErrorCode, TopicPartition};
+use milena_cli::offsets::check_exists;
 use milena_client::{Client, Error, Target};
 use milena_protocol::describe_producers_request::TopicRequest;
 use milena_protocol::describe_producers_response::ProducerState;
@@ -12,7 +13,6 @@ use milena_protocol::{
 };
 
 use super::{Listed, with_context};
-use crate::shared::offsets::check_exists;
 
 /// The transaction timeout in the request that fences a producer. It has no effect, since there is no new transaction.
 const TERMINATE_TIMEOUT_MS: i32 = 60_000;
@@ -24,24 +24,23 @@ pub(super) async fn list(
     pattern: Option<&Str>,
     producer_ids: &[i64],
 ) -> Result<Vec<Listed>, Error> {
-    let cluster = client
-        .retry("findAllBrokers", async |client: &mut Client| {
-            client.describe_cluster(false).await
-        })
-        .await?;
+    let cluster = client.cluster("findAllBrokers", false).await?;
     let request = ListTransactionsRequest {
         duration_filter: duration_ms,
         transactional_id_pattern: pattern.cloned(),
         producer_id_filters: producer_ids.to_vec(),
         ..Default::default()
     };
-    let mut brokers: Vec<i32> = cluster.brokers.iter().map(|b| b.broker_id).collect();
+    let mut brokers: Vec<BrokerId> = cluster
+        .brokers
+        .iter()
+        .map(|b| BrokerId(b.broker_id))
+        .collect();
     brokers.sort_unstable();
     let mut found = Vec::new();
     for broker in brokers {
         let call = client.retry("listTransactions", async |client: &mut Client| {
-            let connection = client.connection(Target::Node(broker)).await?;
-            let response = connection.call(&request).await?;
+            let response = client.call_once(Target::Node(broker), &request).await?;
             Error::check(response.error_code, None)?;
             Ok(response.transaction_states)
         });
@@ -60,14 +59,13 @@ pub(super) async fn list(
 pub(super) async fn describe(
     client: &mut Client,
     id: &Str,
-) -> Result<(i32, TransactionState), Error> {
+) -> Result<(BrokerId, TransactionState), Error> {
     let request = DescribeTransactionsRequest {
         transactional_ids: vec![id.clone()],
     };
     let call = client.retry("describeTransactions", async |client: &mut Client| {
         let node = client.transaction_coordinator_once(id).await?;
-        let connection = client.connection(Target::Node(node.id)).await?;
-        let mut response = connection.call(&request).await?;
+        let mut response = client.call_once(Target::Node(node.id), &request).await?;
         let state = response.transaction_states.pop();
         let state = state.ok_or_else(|| Error::refused(ErrorCode::UnknownServerError, None))?;
         let reason = format!(
@@ -86,7 +84,7 @@ pub(super) async fn describe(
 }
 
 /// The current leader of a partition, without retries.
-async fn leader(client: &mut Client, topic_partition: &TopicPartition) -> Result<i32, Error> {
+async fn leader(client: &mut Client, topic_partition: &TopicPartition) -> Result<BrokerId, Error> {
     let name = Str::copy(&topic_partition.topic);
     client.metadata_once(Some(&[name]), false).await?;
     let topic = client.topic(&topic_partition.topic);
@@ -98,7 +96,7 @@ async fn leader(client: &mut Client, topic_partition: &TopicPartition) -> Result
         .get(&topic_partition.partition)
         .ok_or_else(unknown)?;
     match leader.node {
-        -1 => Err(Error::refused(ErrorCode::LeaderNotAvailable, None)),
+        BrokerId::NONE => Err(Error::refused(ErrorCode::LeaderNotAvailable, None)),
         node => Ok(node),
     }
 }
@@ -120,7 +118,7 @@ async fn check_partition(
 pub(super) async fn producers(
     client: &mut Client,
     topic_partition: &TopicPartition,
-    broker: Option<i32>,
+    broker: Option<BrokerId>,
 ) -> Result<Vec<ProducerState>, Error> {
     let request = DescribeProducersRequest {
         topics: vec![TopicRequest {
@@ -140,8 +138,7 @@ pub(super) async fn producers(
             }
             None => leader(client, topic_partition).await?,
         };
-        let connection = client.connection(Target::Node(node)).await?;
-        let response = connection.call(&request).await?;
+        let response = client.call_once(Target::Node(node), &request).await?;
         let partition = response
             .topics
             .into_iter()
@@ -220,8 +217,7 @@ impl Abort {
         let request = self.request();
         let call = client.retry("abortTransaction", async |client: &mut Client| {
             let node = leader(client, &self.topic_partition).await?;
-            let connection = client.connection(Target::Node(node)).await?;
-            let response = connection.call(&request).await?;
+            let response = client.call_once(Target::Node(node), &request).await?;
             let topics = response.markers.iter().flat_map(|marker| &marker.topics);
             let result = topics.flat_map(|topic| &topic.partitions).next();
             let code = result.map_or(ErrorCode::UnknownServerError.code(), |r| r.error_code);
@@ -263,8 +259,7 @@ pub(super) async fn terminate(client: &mut Client, id: &Str) -> Result<(), Error
     };
     let call = client.retry("fenceProducers", async |client: &mut Client| {
         let node = client.transaction_coordinator_once(id).await?;
-        let connection = client.connection(Target::Node(node.id)).await?;
-        let response = connection.call(&request).await?;
+        let response = client.call_once(Target::Node(node.id), &request).await?;
         Error::check(response.error_code, None)
     });
     call.await
