@@ -69,6 +69,10 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("share", &["partition store"]),
     ("sim", &["histories", "clients", "partition_checks", "plan"]),
     ("node-dirs", &["recovery", "format", "metadata_log"]),
+    (
+        "record-tools",
+        &["commands/*", "shared/consuming", "shared/*"],
+    ),
     ("telemetry", &["clients", "otlp"]),
     ("tiered", &["plan storage", "catalog objects", "store"]),
     (
@@ -76,11 +80,8 @@ const LAYERS: &[(&str, &[&str])] = &[
         &[
             "completion",
             "commands/*",
-            "shared/groups shared/formatter shared/listeners shared/delete_records shared/flat shared/schemas",
-            "shared/old_flags shared/reset_offsets",
-            "shared/connect shared/api_versions shared/consuming shared/failed_records shared/ownership shared/topics",
-            "shared/signals shared/subcommands",
-            "shared/output",
+            "shared/groups shared/listeners",
+            "shared/reset_offsets",
             "shared/*",
         ],
     ),
@@ -330,9 +331,9 @@ mod tests {
 
     #[test]
     fn names_within_braces_count() {
-        let text = "use crate::{\n    flags::{api, commands},\n    shared::{flags, output},\n};";
+        let text = "use crate::{\n    flags::{api, commands},\n    shared::{flags, groups},\n};";
         let path = "crates/apps/tools/src/shared/flags.rs";
-        assert_eq!(dependencies(path, text), [format!("{path} shared/output")]);
+        assert_eq!(dependencies(path, text), [format!("{path} shared/groups")]);
     }
 
     #[test]

@@ -16,7 +16,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
 use crate::ports::mismatch;
-use crate::{Address, ClientConfig, Connection, Error};
+use crate::{Address, ClientConfig, Connection, Error, Pending};
 
 /// A node as the cluster advertises it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -126,6 +126,11 @@ impl Client {
 
     pub fn config(&self) -> &ClientConfig {
         &self.config
+    }
+
+    /// `request.timeout.ms`, for requests that carry a timeout for the server.
+    pub fn request_timeout_ms(&self) -> i32 {
+        self.config.request_timeout.as_millis() as i32
     }
 
     /// The client's random numbers.
@@ -239,6 +244,20 @@ impl Client {
             all.entry(*id).or_insert_with(|| open.ok_or_else(unknown));
         }
         all
+    }
+
+    /// Sends a request to several nodes, which then process it concurrently. `timeout` limits the time to connect.
+    pub async fn send_to_each<R: Request>(
+        &mut self,
+        ids: &[BrokerId],
+        request: &R,
+        timeout: Duration,
+    ) -> Vec<(BrokerId, Result<Pending<R>, Error>)> {
+        let mut sent = Vec::new();
+        for (id, connection) in self.connections(ids, Instant::now() + timeout).await {
+            sent.push((id, connection.and_then(|it| it.send(request))));
+        }
+        sent
     }
 
     async fn any_connection(&mut self) -> Result<Arc<Connection>, Error> {
@@ -359,6 +378,15 @@ impl Client {
         });
     }
 
+    /// Sends a request without retries.
+    pub async fn call_once<R: Request>(
+        &mut self,
+        target: Target,
+        request: &R,
+    ) -> Result<R::Response, Error> {
+        self.connection(target).await?.call(request).await
+    }
+
     /// Sends a request, and retries as Kafka's clients do. `call` names it in the error after a timeout.
     pub async fn call<R: Request>(
         &mut self,
@@ -366,10 +394,8 @@ impl Client {
         target: Target,
         request: &R,
     ) -> Result<R::Response, Error> {
-        self.retry(call, async |client: &mut Client| {
-            client.connection(target).await?.call(request).await
-        })
-        .await
+        let attempt = async |client: &mut Client| client.call_once(target, request).await;
+        self.retry(call, attempt).await
     }
 
     /// Retries until there is a result or a permanent error, or until `default.api.timeout.ms` has passed.
@@ -464,18 +490,8 @@ impl Client {
         topics: Option<&[Str]>,
         auto_create: bool,
     ) -> Result<MetadataResponse, Error> {
-        let topics = topics.map(|names| {
-            let name = |name: &Str| MetadataRequestTopic {
-                name: Some(name.clone()),
-                ..Default::default()
-            };
-            names.iter().map(name).collect()
-        });
-        let request = MetadataRequest {
-            topics,
-            allow_auto_topic_creation: auto_create,
-            ..Default::default()
-        };
+        let mut request = metadata_request(topics);
+        request.allow_auto_topic_creation = auto_create;
         let response = self.connection(Target::Any).await?.call(&request).await?;
         let nodes = response.brokers.iter();
         let nodes = nodes.map(|b| node(b.node_id, &b.host, b.port, &b.rack));
@@ -525,6 +541,16 @@ impl Client {
         Ok(response)
     }
 
+    /// Like [`Client::describe_cluster`], with retries.
+    pub async fn cluster(
+        &mut self,
+        call: &'static str,
+        include_fenced: bool,
+    ) -> Result<DescribeClusterResponse, Error> {
+        let attempt = async |client: &mut Client| client.describe_cluster(include_fenced).await;
+        self.retry(call, attempt).await
+    }
+
     /// Looks up the coordinator of a group. It does not retry.
     pub async fn coordinator_once(&mut self, group: &Str) -> Result<Node, Error> {
         self.find_coordinator(GROUP, group).await
@@ -564,6 +590,19 @@ impl Client {
         let found = node(id, host, port, &None);
         self.nodes.insert(found.id, found.clone());
         Ok(found)
+    }
+}
+
+/// A Metadata request for these topics, or for all (`None`), that creates none of them.
+pub fn metadata_request(topics: Option<&[Str]>) -> MetadataRequest {
+    let topic = |name: &Str| MetadataRequestTopic {
+        name: Some(name.clone()),
+        ..Default::default()
+    };
+    MetadataRequest {
+        topics: topics.map(|names| names.iter().map(topic).collect()),
+        allow_auto_topic_creation: false,
+        ..Default::default()
     }
 }
 

@@ -6,20 +6,18 @@ use milena_base::{BrokerId, ErrorCode};
 use milena_protocol::consumer_group_describe_response::{self, Assignment};
 use milena_protocol::describe_groups_response;
 use milena_protocol::leave_group_request::MemberIdentity;
-use milena_protocol::offset_commit_request::{
-    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
-};
 use milena_protocol::offset_delete_request::{
     OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
 };
 use milena_protocol::offset_fetch_request::OffsetFetchRequestGroup;
 use milena_protocol::{
     ApiKey, ConsumerGroupDescribeRequest, DeleteGroupsRequest, DescribeGroupsRequest,
-    FindCoordinatorRequest, LeaveGroupRequest, ListGroupsRequest, OffsetCommitRequest,
-    OffsetDeleteRequest, OffsetFetchRequest, Str,
+    FindCoordinatorRequest, LeaveGroupRequest, ListGroupsRequest, OffsetDeleteRequest,
+    OffsetFetchRequest, Str,
 };
 
 use crate::consumer::{TopicPartition, assigned, committed, list_offsets};
+use crate::offsets::{NAMED_VERSION_MAX, commit_request};
 use crate::{Client, Error, Node, Target};
 
 /// A group in a list.
@@ -87,8 +85,7 @@ pub async fn list_all(client: &mut Client) -> Result<Vec<GroupListing>, Error> {
         client.metadata_once(Some(&[]), false).await?;
         let mut groups = BTreeSet::new();
         for broker in client.node_ids() {
-            let connection = client.connection(Target::Node(broker)).await?;
-            let response = connection.call(&request).await?;
+            let response = client.call_once(Target::Node(broker), &request).await?;
             Error::check(response.error_code, None)?;
             groups.extend(response.groups.iter().map(|group| GroupListing {
                 id: group.group_id.to_string(),
@@ -164,11 +161,7 @@ async fn describe_consumer_group(
         group_ids: vec![Str::copy(id)],
         ..Default::default()
     };
-    let response = client
-        .connection(Target::Node(node.id))
-        .await?
-        .call(&request)
-        .await?;
+    let response = client.call_once(Target::Node(node.id), &request).await?;
     let group = response.groups.first().ok_or_else(|| missing(id))?;
     Error::check(group.error_code, group.error_message.as_deref())?;
     Ok(Group {
@@ -209,11 +202,7 @@ async fn describe_classic_group(
         groups: vec![Str::copy(id)],
         ..Default::default()
     };
-    let response = client
-        .connection(Target::Node(node.id))
-        .await?
-        .call(&request)
-        .await?;
+    let response = client.call_once(Target::Node(node.id), &request).await?;
     let group = response.groups.first().ok_or_else(|| missing(id))?;
     Error::check(group.error_code, group.error_message.as_deref())?;
     let protocol = &group.protocol_type;
@@ -283,8 +272,7 @@ pub async fn remove_members(client: &mut Client, id: &str, members: &[&str]) -> 
         ..Default::default()
     };
     let call = async |client: &mut Client, node: &Node| {
-        let connection = client.connection(Target::Node(node.id)).await?;
-        let response = connection.call(&request).await?;
+        let response = client.call_once(Target::Node(node.id), &request).await?;
         Error::check(response.error_code, None)?;
         let mut members = response.members.iter();
         members.try_for_each(|member| Error::check(member.error_code, None))
@@ -298,33 +286,13 @@ pub async fn commit(
     id: &str,
     offsets: &BTreeMap<TopicPartition, i64>,
 ) -> Result<(), Error> {
-    let mut topics: BTreeMap<&Str, Vec<OffsetCommitRequestPartition>> = BTreeMap::new();
-    for ((topic, partition_index), offset) in offsets {
-        let partitions = topics.entry(topic).or_default();
-        partitions.push(OffsetCommitRequestPartition {
-            partition_index: *partition_index,
-            committed_offset: *offset,
-            committed_metadata: Some(Str::EMPTY),
-            ..Default::default()
-        });
-    }
-    let topics = topics
-        .into_iter()
-        .map(|(name, partitions)| OffsetCommitRequestTopic {
-            name: name.clone(),
-            partitions,
-            ..Default::default()
-        });
-    let request = OffsetCommitRequest {
-        group_id: Str::copy(id),
-        generation_id_or_member_epoch: -1,
-        topics: topics.collect(),
-        ..Default::default()
-    };
+    let partitions = offsets.iter();
+    let partitions = partitions.map(|(tp, offset)| (tp, *offset, -1, Some(Str::EMPTY)));
+    let request = commit_request(&Str::copy(id), partitions);
     let call = async |client: &mut Client, node: &Node| {
         let connection = client.connection(Target::Node(node.id)).await?;
-        // Version 10 has topic ids instead of names.
-        let response = connection.send_capped(&request, 9)?.response().await?;
+        let pending = connection.send_capped(&request, NAMED_VERSION_MAX)?;
+        let response = pending.response().await?;
         let mut parts = response.topics.iter().flat_map(|topic| &topic.partitions);
         parts.try_for_each(|part| Error::check(part.error_code, None))
     };
@@ -354,8 +322,7 @@ pub async fn delete_offsets(
         topics: topics.collect(),
     };
     let call = async |client: &mut Client, node: &Node| {
-        let connection = client.connection(Target::Node(node.id)).await?;
-        let response = connection.call(&request).await?;
+        let response = client.call_once(Target::Node(node.id), &request).await?;
         Error::check(response.error_code, None)?;
         let mut results = BTreeMap::new();
         for topic in &response.topics {
@@ -408,8 +375,7 @@ pub async fn delete(client: &mut Client, id: &str) -> Result<(), Error> {
     };
     let delete = async |client: &mut Client| {
         let node = client.coordinator_once(&name).await?;
-        let connection = client.connection(Target::Node(node.id)).await?;
-        let response = connection.call(&request).await?;
+        let response = client.call_once(Target::Node(node.id), &request).await?;
         let result = response.results.first().ok_or_else(|| missing(id))?;
         Error::check(result.error_code, None)
     };
@@ -429,7 +395,7 @@ pub async fn committed_offsets_by_group(
         coordinator_keys: ids,
         ..Default::default()
     };
-    let found = client.connection(Target::Any).await?.call(&request).await?;
+    let found = client.call_once(Target::Any, &request).await?;
     let mut by_coordinator: BTreeMap<BrokerId, Vec<OffsetFetchRequestGroup>> = BTreeMap::new();
     for coordinator in found.coordinators.iter().filter(|c| c.error_code == 0) {
         let group = OffsetFetchRequestGroup {
@@ -447,8 +413,8 @@ pub async fn committed_offsets_by_group(
             ..Default::default()
         };
         let connection = client.connection(Target::Node(node)).await?;
-        // Version 10 has topic ids instead of names.
-        let response = connection.send_capped(&request, 9)?.response().await?;
+        let pending = connection.send_capped(&request, NAMED_VERSION_MAX)?;
+        let response = pending.response().await?;
         for group in response.groups.iter().filter(|group| group.error_code == 0) {
             let topics = group.topics.iter();
             let committed = topics.flat_map(|topic| {
@@ -488,8 +454,7 @@ pub async fn lag_history(client: &mut Client, id: &str) -> Result<BTreeMap<i16, 
         include_lag_history: true,
         ..Default::default()
     };
-    let connection = client.connection(Target::Node(node.id)).await?;
-    let response = connection.call(&request).await?;
+    let response = client.call_once(Target::Node(node.id), &request).await?;
     let topics = response.groups.iter().flat_map(|group| &group.topics);
     let mut history: BTreeMap<i16, Lag> = BTreeMap::new();
     for sample in topics.flat_map(|topic| &topic.lag_history) {

@@ -2,7 +2,8 @@
 
 mod it {
     pub mod demotions;
-    pub mod generator;
+    pub mod generations;
+    mod generator;
     pub mod loading;
     pub mod replay;
     pub mod semantics;

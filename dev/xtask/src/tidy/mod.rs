@@ -3,6 +3,7 @@
 mod dialect;
 pub mod disabled_tests;
 mod identifiers;
+mod profiles;
 mod ratchet;
 mod source;
 
@@ -38,7 +39,7 @@ const THREADS: &[&str] = &["thread::"];
 const BANNED: &[&str] = &["todo!", "unimplemented!", "dbg!", "#[ignore]"];
 /// Macros that panic on a closed pipe, as with `| head`. Tools use `output::out` and `output::err` instead.
 const PRINT_MACROS: &[&str] = &["println!", "print!", "eprintln!", "eprint!"];
-const TOOLS: &[&str] = &["tools", "container", "milena"];
+const TOOLS: &[&str] = &["cli", "record-tools", "tools", "container", "milena"];
 /// Prefixes of user- and machine-specific paths. They are split so that this file does not contain them.
 const MACHINE_PATHS: &[[&str; 2]] = &[
     ["/ho", "me/"],
@@ -95,6 +96,7 @@ fn check(files: &[TextFile]) -> Result<Vec<String>, String> {
         }
     }
     violations.extend(disabled_tests::check(files));
+    violations.extend(profiles::check(&files::read("Cargo.toml")?));
     violations.extend(ratchet::check(files)?);
     violations.extend(documents()?);
     let documents = files.iter().filter(|file| file.path.ends_with(".md"));

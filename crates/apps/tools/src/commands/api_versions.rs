@@ -1,9 +1,10 @@
 //! `kafka-broker-api-versions`: the API versions that each broker supports, and those that this client uses.
 
+use milena_cli::connect;
+use milena_cli::options::{COMMAND_CONFIG, HELP, Spec, VERSION, value};
+use milena_cli::output::{self, Stop};
+
 use crate::shared::api_versions::show;
-use crate::shared::connect;
-use crate::shared::options::{COMMAND_CONFIG, HELP, Spec, VERSION, value};
-use crate::shared::output::{self, Stop};
 
 pub const SPEC: Spec = Spec {
     about: "Shows the versions of the APIs that each broker serves.",
@@ -29,14 +30,9 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     options
         .require(&["bootstrap-server"])
         .map_err(Stop::Usage)?;
-    let mut properties = match options.value("command-config")? {
-        Some(path) => connect::load(path)?,
-        None => connect::Properties::new(),
-    };
-    let servers = options.value("bootstrap-server")?.unwrap_or_default();
-    properties.insert("bootstrap.servers".into(), servers.into());
+    let properties = connect::properties_from_flags(&options)?;
     let result =
-        connect::admin(&properties).and_then(|client| crate::shared::progress::run(show(client)));
+        connect::admin(&properties).and_then(|client| milena_cli::progress::run(show(client)));
     match result {
         Ok(()) => Ok(0),
         Err(error) => Err(Stop::Message(output::with_exception(&error))),

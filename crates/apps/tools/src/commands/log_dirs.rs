@@ -2,16 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use milena_admin::reassignments::describe_dirs;
 use milena_base::{BrokerId, ErrorCode};
-use milena_client::{Client, Error, Target};
-use milena_protocol::DescribeLogDirsRequest;
+use milena_cli::connect;
+use milena_cli::exceptions::exception;
+use milena_cli::options::{HELP, Options, Spec, VERSION, switch, value};
+use milena_cli::output::{self, Stop, out};
+use milena_client::{Client, Error};
 use milena_protocol::describe_log_dirs_response::DescribeLogDirsResult;
 use serde_json::Value;
-
-use crate::shared::connect;
-use crate::shared::exceptions::exception;
-use crate::shared::options::{HELP, Options, Spec, VERSION, switch, value};
-use crate::shared::output::{self, Stop, out};
 
 pub const SPEC: Spec = Spec {
     about: "Shows the log directories of brokers and the size of each partition in them.",
@@ -74,7 +73,7 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     let id = properties.entry("client.id".into());
     id.or_insert_with(|| "log-dirs-tool".into());
     let client = connect::open(&properties)?;
-    crate::shared::progress::run(describe(client, brokers, &topics))?;
+    milena_cli::progress::run(describe(client, brokers, &topics))?;
     Ok(0)
 }
 
@@ -90,9 +89,7 @@ async fn describe(
 ) -> Result<(), String> {
     let error_text = |error: Error| output::with_exception(&error);
     let cluster = client
-        .retry("listNodes", async |client: &mut Client| {
-            client.describe_cluster(false).await
-        })
+        .cluster("listNodes", false)
         .await
         .map_err(error_text)?;
     let known: BTreeSet<BrokerId> = cluster
@@ -115,14 +112,8 @@ async fn describe(
     };
     out("Querying brokers for log directories information\n");
     let mut found = BTreeMap::new();
-    let request = DescribeLogDirsRequest { topics: None };
     for broker in &requested {
-        let call = client.retry("describeLogDirs", async |client: &mut Client| {
-            let connection = client.connection(Target::Node(*broker)).await?;
-            let response = connection.call(&request).await?;
-            Error::check(response.error_code, None)?;
-            Ok(response.results)
-        });
+        let call = describe_dirs(&mut client, "describeLogDirs", *broker);
         found.insert(*broker, call.await.map_err(error_text)?);
     }
     out(format_args!(

@@ -1,6 +1,6 @@
 //! Addresses, digests and the contents of znodes.
 
-use milena_base::Uuid;
+use milena_base::{BrokerId, Uuid};
 use milena_zookeeper::Address;
 use milena_zookeeper::digest::prove;
 use milena_zookeeper::nodes::{Cluster, Listener, Running, State, broker, read_cluster_id};
@@ -46,7 +46,7 @@ fn milena_znodes_round_trip() {
     let cluster = Cluster {
         id: "264ArAIOSASfhPoEOzGEVA".into(),
         founder: Uuid::from_parts(1, 2),
-        founder_id: 1001,
+        founder_id: BrokerId(1001),
         state: State::Founding,
         only_node: None,
     };

@@ -7,13 +7,14 @@ use std::fmt::Write as _;
 
 use milena_admin::controller::{unregister_broker, unregister_controller};
 use milena_base::BrokerId;
+use milena_cli::output::{self, out};
+use milena_cli::subcommands::{Arg, Command, Parsed, Tool, arg, flag};
+use milena_cli::{connect, progress};
 use milena_client::{Client, Error};
 use milena_protocol::Str;
 use milena_protocol::describe_cluster_response::DescribeClusterBroker;
 
-use crate::shared::output::{self, out};
-use crate::shared::subcommands::{Arg, Command, Parsed, Tool, arg};
-use crate::shared::{api_versions, connect, progress};
+use crate::shared::api_versions;
 
 const SERVER: Arg = arg(
     "bootstrap-server",
@@ -29,7 +30,7 @@ const CONTROLLER: Arg = arg(
 )
 .required()
 .one_of(1);
-const OLD_CONFIG: Arg = arg("config", 'c', "Deprecated: use --command-config.").long_only();
+const OLD_CONFIG: Arg = flag("config", "Deprecated: use --command-config.");
 const CONFIG: Arg = arg(
     "command-config",
     'c',
@@ -76,9 +77,7 @@ pub(crate) const TOOL: Tool = Tool {
                 CONTROLLER,
                 OLD_CONFIG,
                 CONFIG,
-                arg("include-fenced-brokers", 'f', "List fenced brokers too.")
-                    .long_only()
-                    .switch(),
+                flag("include-fenced-brokers", "List fenced brokers too.").switch(),
             ],
         },
         Command {
@@ -131,8 +130,7 @@ fn run(parsed: &Parsed) -> Result<i32, String> {
 }
 
 async fn cluster_id(mut client: Client) -> Result<(), Error> {
-    let describe = async |client: &mut Client| client.describe_cluster(false).await;
-    let cluster = client.retry("describeCluster", describe).await?;
+    let cluster = client.cluster("describeCluster", false).await?;
     out(format_args!("Cluster ID: {}\n", cluster.cluster_id));
     Ok(())
 }
@@ -150,8 +148,7 @@ fn print_unregistered(node: &str, id: BrokerId, result: Result<(), Error>) -> Re
 }
 
 async fn endpoints(mut client: Client, fenced: bool) -> Result<(), Error> {
-    let describe = async |client: &mut Client| client.describe_cluster(fenced).await;
-    let cluster = client.retry("listNodes", describe).await?;
+    let cluster = client.cluster("listNodes", fenced).await?;
     out(table(&cluster.brokers, client.config().controllers));
     Ok(())
 }

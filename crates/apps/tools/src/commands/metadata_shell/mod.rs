@@ -1,7 +1,6 @@
 //! `kafka-metadata-shell`: a cluster's metadata as a tree of files, read from a snapshot or a segment of the metadata log.
 
 mod commands;
-mod editor;
 mod nodes;
 mod terminal;
 
@@ -9,15 +8,15 @@ use std::io::{BufRead, IsTerminal};
 use std::path::Path;
 
 use milena_base::Offset;
+use milena_cli::flat;
+use milena_cli::output::{self, Stop, out};
+use milena_cli::subcommands::{Command, Tool, arg};
 use milena_disk::{DirLock, Disk, OsDisk};
 use milena_metadata::{Image, Loader};
 
 use self::commands::{Outcome, Shell};
 use self::nodes::Node;
-use crate::shared::flat;
 use crate::shared::metadata_files::replay;
-use crate::shared::output::{self, Stop, out};
-use crate::shared::subcommands::{Command, Tool, arg};
 
 pub const TOOL: Tool = Tool {
     name: "kafka-metadata-shell",
@@ -118,8 +117,7 @@ fn load(path: &Path) -> Result<Image, Stop> {
 fn interactive(shell: &mut Shell) -> Result<(), Stop> {
     out("Loading...\nStarting...\n[ Kafka Metadata Shell ]\n");
     if std::io::stdin().is_terminal() && std::io::stdout().is_terminal() {
-        terminal::serve(shell);
-        return Ok(());
+        return terminal::serve(shell).map_err(|error| Stop::Message(format!("terminal: {error}")));
     }
     let mut lines = std::io::stdin().lock().lines();
     loop {
