@@ -69,7 +69,7 @@ impl StateBatch {
         self.progress() > other.progress()
     }
 
-    fn merges_with(&self, next: &StateBatch) -> bool {
+    pub fn merges_with(&self, next: &StateBatch) -> bool {
         self.last + 1 == next.first && self.progress() == next.progress()
     }
 }
@@ -176,56 +176,6 @@ impl Batches {
         match self.0.last_mut().filter(|last| last.merges_with(&batch)) {
             Some(last) => last.last = batch.last,
             None => self.0.push(batch),
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use milena_base::Prng;
-
-    use super::*;
-
-    const OFFSETS: i64 = 40;
-
-    /// Applies the merge rule to each record separately.
-    fn per_record(batches: &[StateBatch], start: i64) -> Vec<Option<(i16, i8, i64)>> {
-        let state_at = |offset: i64| {
-            let covering = batches
-                .iter()
-                .filter(|b| b.first <= offset && offset <= b.last && offset >= start);
-            covering.map(|b| (b.count, b.state, b.due_ms)).max()
-        };
-        (0..OFFSETS).map(state_at).collect()
-    }
-
-    #[test]
-    fn merging_keeps_the_latest_state_of_each_record() {
-        let mut prng = Prng::new(3);
-        for _ in 0..3000 {
-            let mut number = |below: i64| (prng.next_u64() % below as u64) as i64;
-            let mut written = Vec::new();
-            for _ in 0..number(8) {
-                let first = number(OFFSETS);
-                written.push(StateBatch {
-                    first,
-                    last: (first + number(12)).min(OFFSETS - 1),
-                    state: [0, 2, 4][number(3) as usize],
-                    count: number(3) as i16,
-                    due_ms: number(2),
-                });
-            }
-            let start = number(OFFSETS) - 1;
-            let merged = Batches::new(written.iter().copied(), start);
-            let parts: Vec<StateBatch> = merged.iter().copied().collect();
-            assert_eq!(
-                per_record(&parts, -1),
-                per_record(&written, start),
-                "{written:?}"
-            );
-            for pair in parts.windows(2) {
-                assert!(pair[0].last < pair[1].first && !pair[0].merges_with(&pair[1]));
-            }
         }
     }
 }

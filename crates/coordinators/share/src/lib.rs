@@ -20,7 +20,7 @@ use milena_protocol::Str;
 pub use batches::{Batches, DeliveryState, StateBatch};
 pub use partition::{
     Acknowledgement, AcquireRequest, Acquired, Acquisition, Backlog, DeadLetter, Deliveries,
-    DeliveryRules, LogBatch, RecordCount, StateWrite, acknowledge_type,
+    DeliveryRules, LogBatch, RecordCount, StateWrite, acknowledge_type, runs,
 };
 pub use store::{
     Cluster, Prune, ShareConfig, ShareCoordinator, ShareRecord, ShareShard, ShareShared,
@@ -73,34 +73,6 @@ impl FromStr for SharePartition {
                 partition,
             }),
             _ => Err(InvalidSharePartition),
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_group_may_have_colons_in_its_name() {
-        for key in [
-            "g:AAAAAAAAAAAAAAAAAAAAAQ:0",
-            "a:b::AAAAAAAAAAAAAAAAAAAAAQ:7",
-        ] {
-            let parsed: SharePartition = key.parse().expect("it is a key");
-            assert_eq!(parsed.to_string(), key);
-        }
-        for invalid in [
-            "",
-            "g",
-            "g:0",
-            ":AAAAAAAAAAAAAAAAAAAAAQ:0",
-            "g:AAAAAAAAAAAAAAAAAAAAAQ:x",
-        ] {
-            assert_eq!(
-                invalid.parse::<SharePartition>(),
-                Err(InvalidSharePartition)
-            );
         }
     }
 }

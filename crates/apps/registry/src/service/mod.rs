@@ -11,7 +11,7 @@ mod local;
 mod metrics;
 mod reading;
 mod settings;
-mod snapshot;
+pub mod snapshot;
 mod store;
 mod topic;
 mod writing;
@@ -29,6 +29,8 @@ pub use local::{Local, LocalUser};
 pub use settings::{ClusterUsers, Settings};
 use snapshot::Writer;
 use store::Store;
+pub use topic::PRODUCER_ID;
+pub use writing::require_same_delete;
 
 const CONNECTIONS_MAX: usize = 2000;
 /// Requests that are evaluated at the same time, with a body and without one.

@@ -14,11 +14,11 @@ use crate::rules::{Options, Record, State};
 /// Other registries skip a `NOOP` record.
 const WRITER_KEY: &[u8] = br#"{"keytype":"NOOP","subject":"__milena_writer","magic":0}"#;
 /// A restore or a quorum recovery advances each leader epoch by at least this much, which elections never do.
-const RECOVERY_EPOCHS: i32 = 1_000_000;
+pub const RECOVERY_EPOCHS: i32 = 1_000_000;
 /// The ids that are skipped for each such step, because the lost end of the topic may have assigned them.
 const RECOVERY_IDS: i32 = 100_000;
 /// Replay skips a record that decompresses to more than this. A batch of 19 KB can hold one of 600 MiB.
-const RECORD_BYTES_MAX: usize = 32 << 20;
+pub const RECORD_BYTES_MAX: usize = 32 << 20;
 const RECEIPTS_MAX: usize = 256;
 /// Further skipped records are logged at the debug level.
 const WARNINGS_MAX: u64 = 100;
@@ -75,7 +75,7 @@ pub struct Snapshot {
     pub receipts: VecDeque<Receipt>,
     /// The timestamp of the last record of Redpanda's registry.
     pub redpanda_write_ms: Option<i64>,
-    skipped: u64,
+    pub skipped: u64,
     leader_epoch: i32,
 }
 
@@ -179,72 +179,5 @@ impl Snapshot {
         } else {
             tracing::debug!(offset, "the schema registry skipped a record: {reason}");
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use milena_records::{BatchBuilder, Codec, Compression, NewRecord, batches};
-
-    use super::*;
-
-    #[test]
-    fn a_record_that_decompresses_beyond_the_limit_is_skipped() {
-        let mut builder = BatchBuilder::new(Codec::of(Compression::Zstd));
-        for (id, padding) in [(1, RECORD_BYTES_MAX), (2, 0)] {
-            let key = format!(r#"{{"keytype":"SCHEMA","subject":"s","version":{id}}}"#);
-            let value = format!(r#"{{"id":{id},"schema":"\"int\""}}"#) + &" ".repeat(padding);
-            let record = NewRecord {
-                key: Some(key.as_bytes()),
-                value: Some(value.as_bytes()),
-                ..NewRecord::default()
-            };
-            builder.append(record).unwrap();
-        }
-        let batch = batches(builder.build().to_bytes()).next().unwrap().unwrap();
-        let mut snapshot = Snapshot::default();
-        snapshot.replay(&batch).unwrap();
-        let exists = |id| snapshot.state.by_id(id, None).is_ok();
-        assert_eq!([exists(1), exists(2)], [false, true]);
-        assert_eq!((snapshot.skipped, snapshot.next_offset), (1, 2));
-    }
-
-    #[test]
-    fn a_mirrored_or_restored_topic_names_no_writer() {
-        let writer = Writer {
-            id: "1".into(),
-            url: "http://source:8081".into(),
-        };
-        let replayed = |builder: BatchBuilder| {
-            let (mut builder, record) = (builder, writer.record());
-            let record = NewRecord {
-                key: Some(&record.key),
-                value: record.value.as_deref(),
-                ..NewRecord::default()
-            };
-            builder.append(record).unwrap();
-            let batch = Batch::parse(builder.build().to_bytes()).unwrap();
-            let mut snapshot = Snapshot::default();
-            snapshot.replay(&batch).unwrap();
-            snapshot
-        };
-        assert_eq!(replayed(BatchBuilder::new(Codec::NONE)).writer, None);
-        let mut own = replayed(BatchBuilder::new(Codec::NONE).producer(PRODUCER_ID, 0, 0));
-        own.skip_lost_ids(3);
-        assert_eq!(own.writer.as_ref(), Some(&writer));
-        own.skip_lost_ids(RECOVERY_EPOCHS + 3);
-        assert_eq!(own.writer, None);
-    }
-
-    #[test]
-    fn a_replaced_topic_keeps_its_ids_reserved() {
-        let mut snapshot = Snapshot::default();
-        let key = br#"{"keytype":"SCHEMA","subject":":.c:s","version":1}"#;
-        let value = br#"{"id":7,"schema":"\"int\""}"#;
-        snapshot.state.replay(0, key, Some(value)).unwrap();
-        snapshot.restart(Options::default(), Uuid::default(), 0);
-        assert!(snapshot.state.by_id(7, Some(":.c:s")).is_err());
-        assert_eq!(snapshot.state.contexts().collect::<Vec<_>>(), ["."]);
-        assert_eq!(snapshot.state.max_id(".c"), 7);
     }
 }

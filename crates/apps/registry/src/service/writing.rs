@@ -35,7 +35,7 @@ pub struct Change<'a> {
 
 /// A writer can fail after it has executed a forwarded request. Repeating a delete is safe only if it still removes the
 /// same versions, because `latest` then names the version before the one that the client meant.
-fn require_same_delete(
+pub fn require_same_delete(
     request: &Request,
     forwarded: Option<&[Record]>,
     current: &[Record],
@@ -200,39 +200,5 @@ impl Service {
         let body = response.bytes().await.map_err(|error| error.to_string())?;
         let body = String::from_utf8(body).map_err(|error| error.to_string())?;
         Ok(Response { status, body })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::rest::handle;
-    use crate::rules::State;
-
-    #[test]
-    fn a_delete_that_the_failed_writer_executed_is_not_repeated() {
-        let mut state = State::default();
-        for (number, name) in [(1, "int"), (2, "long")] {
-            let key = format!(r#"{{"keytype":"SCHEMA","subject":"s","version":{number}}}"#);
-            let value = format!(r#"{{"id":{number},"schema":"\"{name}\""}}"#);
-            state
-                .replay(number, key.as_bytes(), Some(value.as_bytes()))
-                .unwrap();
-        }
-        let request = Request {
-            method: "DELETE",
-            path: "/subjects/s/versions/latest",
-            query: "",
-            body: &[],
-        };
-        let decide = |state: &State| handle(state, &request, &|_, _| true).records;
-        let forwarded = decide(&state);
-        let repeat =
-            |state: &State| require_same_delete(&request, Some(&forwarded), &decide(state));
-        assert_eq!(repeat(&state), Ok(()));
-        state
-            .replay(3, &forwarded[0].key, forwarded[0].value.as_deref())
-            .unwrap();
-        assert_eq!(repeat(&state).unwrap_err().code(), 50003);
     }
 }

@@ -2,6 +2,7 @@
 
 mod api;
 mod inherited;
+mod replay;
 mod resolver;
 mod security;
 mod topic;

@@ -20,7 +20,7 @@ mod cell;
 mod delays;
 mod locks;
 mod rules;
-mod runs;
+pub mod runs;
 mod saving;
 
 use std::time::Duration;

@@ -17,21 +17,21 @@ pub(super) fn offsets_of(block: i64) -> RangeInclusive<i64> {
 
 /// The offsets from `first` to `last`, both included, which have the same value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Run<T> {
+pub struct Run<T> {
     pub first: i64,
     pub last: i64,
     pub value: T,
 }
 
 impl<T> Run<T> {
-    pub fn len(&self) -> i64 {
+    pub(super) fn len(&self) -> i64 {
         self.last - self.first + 1
     }
 }
 
 /// The runs of a window without holes. Each ends where the next begins, and the last ends before `end`.
 #[derive(Clone, Debug)]
-pub(super) struct Runs<T> {
+pub struct Runs<T> {
     /// The first offset and the value of each run, by the block in which it begins. No block is empty. A tree of runs
     /// would take twice the memory, and a single array would move megabytes for a change in the middle.
     blocks: BTreeMap<i64, Vec<(i64, T)>>,
@@ -169,7 +169,7 @@ impl<T: Copy + PartialEq> Runs<T> {
 
 /// A set of offsets.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Offsets(BTreeMap<i64, i64>);
+pub struct Offsets(BTreeMap<i64, i64>);
 
 impl Offsets {
     pub fn is_empty(&self) -> bool {
@@ -207,70 +207,6 @@ impl Offsets {
             if at < first {
                 self.0.insert(at, first - 1);
             }
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use milena_base::Prng;
-
-    use super::*;
-
-    #[test]
-    fn each_offset_has_the_value_that_was_set_last() {
-        let mut prng = Prng::new(7);
-        for _ in 0..500 {
-            let (mut runs, mut model) = (Runs::new(1010), Vec::new());
-            let mut start = 0;
-            for _ in 0..20 {
-                let mut below = |bound: usize| prng.below(bound as u64) as usize;
-                let at = start + below(model.len() - start + 1);
-                let (length, value) = (1 + below(6), below(3));
-                model.resize(model.len().max(at + length), 0);
-                model[at..at + length].fill(value);
-                let first = at as i64 + 1010;
-                let last = first + length as i64 - 1;
-                runs.set(Run { first, last, value });
-                if below(8) == 0 {
-                    start += below(model.len() - start + 1);
-                    runs.cut_below(start as i64 + 1010);
-                }
-                let found = runs
-                    .from(0)
-                    .flat_map(|run| (run.first..=run.last).map(move |_| run.value));
-                assert_eq!(found.collect::<Vec<_>>(), model[start..]);
-                assert_eq!(runs.count(), runs.from(0).count());
-                let pairs = runs.from(0).zip(runs.from(0).skip(1));
-                assert!(
-                    pairs
-                        .into_iter()
-                        .all(|(a, b)| a.value != b.value && a.last + 1 == b.first)
-                );
-            }
-        }
-    }
-
-    #[test]
-    fn a_set_of_offsets_has_what_was_added_and_not_removed() {
-        let mut prng = Prng::new(8);
-        for _ in 0..500 {
-            let (mut set, mut model) = (Offsets::default(), [false; 40]);
-            for _ in 0..12 {
-                let first = prng.below(30) as usize;
-                let last = first + prng.below(9) as usize;
-                let adds = prng.chance(2, 3);
-                if adds {
-                    set.add(first as i64, last as i64);
-                } else {
-                    set.remove(first as i64, last as i64);
-                }
-                model[first..=last].fill(adds);
-            }
-            let has = |at: i64| set.iter().any(|(first, last)| (first..=last).contains(&at));
-            assert!((0..40).all(|at| has(at as i64) == model[at]));
-            let ranges: Vec<_> = set.iter().collect();
-            assert!(ranges.windows(2).all(|pair| pair[0].1 + 1 < pair[1].0));
         }
     }
 }

@@ -3,4 +3,5 @@
 mod delays;
 mod deliveries;
 mod store;
+mod values;
 mod world;
