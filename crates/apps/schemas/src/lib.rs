@@ -9,6 +9,7 @@
 //! - [`wire::split`] returns a record's schema id and payload. [`Schema::decode`] converts the payload to JSON.
 //!   [`Schema::encode`] converts JSON to a payload, and [`wire::join`] puts the id in front of it.
 //! - [`json::Json`] is JSON that keeps the order of its members, which stored texts depend on.
+//! - [`text::contains_text`] searches a record. It is here because a first build does not optimize the console.
 //!
 //! All work is bounded by the values of [`Limit`]. Exceeding one returns [`Error::Limit`].
 //!
@@ -32,6 +33,7 @@ pub mod json;
 mod json_schema;
 mod protobuf;
 mod schema;
+pub mod text;
 pub mod wire;
 
 pub use error::{Budget, Error, Limit};

@@ -96,7 +96,7 @@ fn check(files: &[TextFile]) -> Result<Vec<String>, String> {
         }
     }
     violations.extend(disabled_tests::check(files));
-    violations.extend(profiles::check(&files::read("Cargo.toml")?));
+    violations.extend(profiles::check(files));
     violations.extend(ratchet::check(files)?);
     violations.extend(documents()?);
     let documents = files.iter().filter(|file| file.path.ends_with(".md"));

@@ -1,30 +1,39 @@
-//! Checks the optimization levels in the root `Cargo.toml`.
+//! Checks that the crates which the profile `release` does not optimize slow down nothing else.
 
-/// The packages of a profile that have a level of their own, with that level.
-fn levels<'a>(manifest: &'a str, profile: &str) -> Vec<(&'a str, &'a str)> {
-    let header = format!("[profile.{profile}.package]");
-    let lines = manifest.lines().skip_while(|line| *line != header).skip(1);
-    lines
-        .take_while(|line| !line.starts_with('['))
-        .filter_map(|line| line.split_once(".opt-level = "))
-        .collect()
+use milena_xtask::files::TextFile;
+
+fn section<'a>(manifest: &'a str, header: &'a str) -> impl Iterator<Item = &'a str> {
+    let lines = manifest.lines().skip_while(move |line| *line != header);
+    lines.skip(1).take_while(|line| !line.starts_with('['))
 }
 
-pub fn check(manifest: &str) -> Vec<String> {
-    let dist = levels(manifest, "dist");
-    let is_replaced = |package| dist.iter().any(|it| it.0 == package && it.1 != "0");
-    let violation = |(package, level)| match level {
-        "2" | "3" => None,
-        "0" if is_replaced(package) => None,
-        "0" => Some(format!(
-            "Cargo.toml: the profile dist inherits level 0 for {package}"
-        )),
-        _ => Some(format!(
-            "Cargo.toml: at level {level}, {package} would call unoptimized code of its dependencies"
-        )),
+pub fn check(files: &[TextFile]) -> Vec<String> {
+    let root = files.iter().find(|file| file.path == "Cargo.toml");
+    let root = root.map_or("", |file| &file.text);
+    let unoptimized: Vec<&str> = section(root, "[profile.release.package]")
+        .filter_map(|line| line.strip_suffix(".opt-level = 0"))
+        .collect();
+    let names = |line: &str, package: &str| line.split(['.', ' ']).next() == Some(package);
+    let mut violations = Vec::new();
+    for package in &unoptimized {
+        if !section(root, "[profile.dist.package]").any(|line| names(line, package)) {
+            violations.push(format!("Cargo.toml: dist inherits level 0 for {package}"));
+        }
+    }
+    let is_shipped = |file: &&TextFile| {
+        file.path.starts_with("crates/") && file.path_in_crate() == Some("Cargo.toml")
     };
-    let release = levels(manifest, "release");
-    release.into_iter().filter_map(violation).collect()
+    for TextFile { path, text } in files.iter().filter(is_shipped) {
+        let is_named = |package| text.contains(&format!("\nname = \"{package}\"\n"));
+        if unoptimized.iter().any(is_named) {
+            continue;
+        }
+        let is_used =
+            |package: &&&str| section(text, "[dependencies]").any(|it| names(it, package));
+        let used = unoptimized.iter().filter(is_used);
+        violations.extend(used.map(|it| format!("{path}: it would call unoptimized code of {it}")));
+    }
+    violations
 }
 
 #[cfg(test)]
@@ -32,12 +41,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn dist_optimizes_everything_and_release_has_no_low_levels() {
-        let manifest = "[profile.release.package]\na.opt-level = 0\nb.opt-level = 0\nc.opt-level = 1\n\
-                        d.opt-level = 3\n[profile.dist.package]\na.opt-level = \"s\"\n";
-        let violations = check(manifest);
-        assert_eq!(violations.len(), 2, "{violations:?}");
-        assert!(violations[0].ends_with("level 0 for b"));
-        assert!(violations[1].contains("at level 1, c "));
+    fn only_unoptimized_crates_use_unoptimized_crates_and_dist_has_none() {
+        let root = "[profile.release.package]\na.opt-level = 0\nb.opt-level = 0\n\
+                    [profile.dist.package]\na.opt-level = 3\n";
+        let file = |path: &str, text: &str| TextFile {
+            path: path.into(),
+            text: text.into(),
+        };
+        let user = |name: &str| {
+            let text =
+                format!("[package]\nname = \"{name}\"\n[dependencies]\na.workspace = true\n");
+            file(&format!("crates/apps/{name}/Cargo.toml"), &text)
+        };
+        assert_eq!(
+            check(&[file("Cargo.toml", root), user("b"), user("c")]),
+            [
+                "Cargo.toml: dist inherits level 0 for b",
+                "crates/apps/c/Cargo.toml: it would call unoptimized code of a"
+            ]
+        );
     }
 }

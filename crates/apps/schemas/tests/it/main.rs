@@ -10,6 +10,7 @@ mod normalization;
 mod patterns;
 mod protobuf;
 mod protobuf_tolerance;
+mod text;
 
 use milena_schemas::{Budget, Format, Schema};
 

@@ -11,7 +11,6 @@ pub mod reader;
 pub mod render;
 mod search;
 mod transactions;
-mod unescape;
 mod window_reader;
 
 use std::io;

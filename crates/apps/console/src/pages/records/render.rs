@@ -4,10 +4,10 @@ use std::fmt::Write;
 
 use maud::{Markup, html};
 use milena_client::consumer::ConsumerRecord;
+use milena_schemas::text::unescaped;
 use milena_web::{Pairs, path};
 
 use super::transactions::TransactionOutcome;
-use super::unescape::unescaped;
 use crate::parts::{format_bytes, pluralize, time_element};
 
 pub const FORMATS: [(&str, &str); 4] = [

@@ -11,13 +11,13 @@ use milena_client::consumer::ConsumerRecord;
 use milena_protocol::TopicPartition;
 use milena_protocol::metadata_response::MetadataResponseTopic;
 use milena_registry::resolver::Resolver;
+use milena_schemas::text::contains_text;
 use tokio::time::Instant;
 
 use super::filter::{RecordFilter, StartPosition};
 use super::newest_first::{NewestFirst, Step, WindowScan};
 use super::reader::RangeReader;
 use super::transactions::{TransactionLookup, TransactionOutcome};
-use super::unescape::unescaped;
 use super::window_reader::WindowReader;
 use crate::page::new_client;
 use crate::page_error::PageError;
@@ -331,17 +331,4 @@ impl RecordSearch {
             && contains_text(value.unwrap_or_default(), &self.filter.value)
             && (self.filter.header.is_empty() || matches_headers())
     }
-}
-
-/// Whether the bytes contain the text, ignoring case and JSON's escapes for non-ASCII characters.
-fn contains_text(bytes: &[u8], text: &str) -> bool {
-    if !text.is_ascii() {
-        let (content, text) = (String::from_utf8_lossy(bytes), text.to_lowercase());
-        return unescaped(&content).to_lowercase().contains(&text);
-    }
-    let text = text.as_bytes();
-    text.is_empty()
-        || bytes
-            .windows(text.len())
-            .any(|part| part.eq_ignore_ascii_case(text))
 }

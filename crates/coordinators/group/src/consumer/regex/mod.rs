@@ -24,7 +24,7 @@ const CACHE_BYTES_MAX: usize = 1 << 20;
 const BYTE_WORK: usize = 4;
 /// The work for a transition that is not cached, besides a visit to each state of the NFA.
 const TRANSITION_WORK: usize = 50;
-/// The work to compile a state of the NFA.
+/// The work to convert a node of an expression, or to compile a state of the NFA.
 const COMPILE_WORK: usize = 40;
 
 #[derive(Clone, Debug)]
@@ -53,7 +53,7 @@ pub(crate) struct Matcher {
 
 impl Matcher {
     pub(crate) fn new(regex: &Regex, work: &mut usize) -> Matcher {
-        let hir = Hir::concat(vec![to_hir(&regex.0), Hir::look(Look::End)]);
+        let hir = Hir::concat(vec![to_hir(&regex.0, work), Hir::look(Look::End)]);
         let nfa = Compiler::new()
             .configure(Config::new().which_captures(WhichCaptures::None))
             .build_from_hir(&hir)
@@ -90,18 +90,21 @@ impl Matcher {
     }
 }
 
-fn to_hir(node: &Node) -> Hir {
+/// Every node counts as work, because thousands of them can be simplified to a single state.
+fn to_hir(node: &Node, work: &mut usize) -> Hir {
+    *work += COMPILE_WORK;
+    let mut convert = |node| to_hir(node, work);
     match node {
         Node::CharClass(mask) => Hir::class(Class::Bytes(to_class(*mask))),
         Node::Look(look) => Hir::look(*look),
-        Node::Sequence(nodes) => Hir::concat(nodes.iter().map(to_hir).collect()),
-        Node::Alternation(nodes) => Hir::alternation(nodes.iter().map(to_hir).collect()),
+        Node::Sequence(nodes) => Hir::concat(nodes.iter().map(convert).collect()),
+        Node::Alternation(nodes) => Hir::alternation(nodes.iter().map(convert).collect()),
         Node::Repeat(_, _, Some(0)) => Hir::empty(),
         Node::Repeat(node, min, max) => Hir::repetition(Repetition {
             min: *min,
             max: *max,
             greedy: true,
-            sub: Box::new(to_hir(node)),
+            sub: Box::new(convert(node)),
         }),
     }
 }
@@ -259,6 +262,13 @@ mod tests {
         assert_eq!(error, Some(RegexError::TooLarge));
         let empty = Regex::parse("((((){1000}){1000}){1000}){1000}").expect("it has no states");
         assert!(empty.matches("") && !empty.matches("a"));
+    }
+
+    #[test]
+    fn nodes_that_are_simplified_away_count_as_work() {
+        let (regex, mut work) = (Regex::parse(&"()".repeat(3_000)).expect("it is valid"), 0);
+        Matcher::new(&regex, &mut work);
+        assert!(work >= 3_000 * COMPILE_WORK, "{work}");
     }
 
     /// The DFA of this expression has millions of states.

@@ -1,4 +1,17 @@
-//! Replaces the `\uXXXX` escapes that many JSON libraries write for all non-ASCII characters.
+//! The text of a record as a person reads and searches it: without JSON's `\u` escapes for non-ASCII characters.
+
+/// Whether the bytes contain the text, ignoring case and JSON's escapes for non-ASCII characters.
+pub fn contains_text(bytes: &[u8], text: &str) -> bool {
+    if !text.is_ascii() {
+        let (content, text) = (String::from_utf8_lossy(bytes), text.to_lowercase());
+        return unescaped(&content).to_lowercase().contains(&text);
+    }
+    let text = text.as_bytes();
+    text.is_empty()
+        || bytes
+            .windows(text.len())
+            .any(|part| part.eq_ignore_ascii_case(text))
+}
 
 /// ASCII and characters that are invisible or reorder text stay escaped, so the result is equivalent JSON.
 pub fn unescaped(json: &str) -> String {
@@ -40,19 +53,4 @@ fn escaped_character(text: &str) -> Option<(char, usize)> {
 fn is_visible(character: char) -> bool {
     let is_format_control = matches!(character, '\u{200b}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{feff}');
     !(character.is_ascii() || character.is_control() || is_format_control)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_visible_non_ascii_characters_are_unescaped() {
-        assert_eq!(
-            unescaped(r#""Z\u00fcrich \u6771\u4EAC \ud83d\ude00""#),
-            "\"Zürich 東京 😀\""
-        );
-        let unchanged = r#""\\u00fc \u0022 \u0007 \u202e \ud83d \n \é \u00f" \"#;
-        assert_eq!(unescaped(unchanged), unchanged);
-    }
 }
