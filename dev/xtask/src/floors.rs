@@ -349,13 +349,13 @@ mod tests {
 
     #[test]
     fn a_command_is_used_by_no_other_command_and_by_no_shared_module() {
-        let text = "use crate::commands::{acls::flags, topics};\nuse crate::shared::output;";
+        let text = "use crate::commands::{acls::flags, topics};\nuse crate::shared::hints;";
         let path = "crates/apps/tools/src/commands/acls/mod.rs";
         assert_eq!(
             dependencies(path, text),
             [format!("{path} commands/topics")]
         );
-        let path = "crates/apps/tools/src/shared/connect.rs";
+        let path = "crates/apps/tools/src/shared/listeners.rs";
         let expected = ["acls", "topics"].map(|name| format!("{path} commands/{name}"));
         assert_eq!(dependencies(path, text), expected);
     }
