@@ -128,7 +128,9 @@ impl SplittableRandom {
         ((z ^ (z >> 28)).wrapping_mul(0xcb24_d0a5_c88c_35b3) >> 32) as u32
     }
 
-    /// Uniform in `0..bound`, which is at least 1 and fits into Java's int.
+    /// Uniform in `0..bound`, which is at least 1 and fits into Java's int. It is called for every letter of a record,
+    /// and inlining turns its divisions by a constant into multiplications.
+    #[inline(always)]
     fn below(&mut self, bound: u32) -> u32 {
         let value = self.next_u32();
         if bound.is_power_of_two() {
