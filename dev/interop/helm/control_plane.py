@@ -1,5 +1,6 @@
 """Requests to Kubernetes, and a real control plane with RBAC."""
 
+import base64
 import json
 import os
 import ssl
@@ -155,6 +156,9 @@ class Namespace:
         self.plane, self.name = plane, name
         labels = {"pod-security.kubernetes.io/enforce": "restricted"}
         plane.send("POST", "/api/v1/namespaces", {"metadata": {"name": name, "labels": labels}})
+        # In a complete cluster, a controller publishes the CA.
+        if isinstance(plane, ControlPlane):
+            self.send("POST", "configmaps", {"metadata": {"name": "kube-root-ca.crt"}, "data": {"ca.crt": plane.ca}})
 
     def path(self, resource: str) -> str:
         groups = {"statefulsets": "apis/apps", "jobs": "apis/batch", "networkpolicies": "apis/networking.k8s.io"}
@@ -179,6 +183,10 @@ class Namespace:
                 return False
         # The status lags behind a pod that has just been deleted.
         return len(readiness) == sum(it["spec"]["replicas"] for it in sets) and all(readiness)
+
+    def secret(self, name: str) -> dict[str, str]:
+        data = self.send("GET", f"secrets/{name}")["data"]
+        return {key: base64.b64decode(value).decode() for key, value in data.items()}
 
     def set_secret(self, name: str, data: dict[str, str]) -> None:
         if self.find(f"secrets/{name}"):

@@ -100,12 +100,14 @@ class Pod:
                 (directory / name).write_text(text)
 
     def files(self, source: Object) -> dict[str, str]:
-        if config_map := source.get("configMap"):
-            try:
-                return dict(self.namespace.send("GET", f"configmaps/{config_map['name']}")["data"])
-            except LookupError:
-                if not config_map.get("optional"):
-                    raise
+        try:
+            if "configMap" in source:
+                return dict(self.namespace.send("GET", f"configmaps/{source['configMap']['name']}")["data"])
+            if "secret" in source:
+                return self.namespace.secret(source["secret"]["secretName"])
+        except LookupError:
+            if not (source.get("configMap") or source["secret"]).get("optional"):
+                raise
         if "serviceAccountToken" in source:
             issued = self.namespace.send("POST", f"serviceaccounts/{self.spec['serviceAccountName']}/token", {"spec": {}})
             return {source["serviceAccountToken"]["path"]: issued["status"]["token"]}

@@ -44,7 +44,6 @@ def run_single(milena: Path, programs: Path, home: Path) -> None:
     values.check(programs / "helm", home)
     print("single:", flush=True)
     namespace = Namespace(plane, "single")
-    namespace.send("POST", "configmaps", {"metadata": {"name": "kube-root-ca.crt"}, "data": {"ca.crt": plane.ca}})
     release = Release(programs / "helm", milena, home, Kubelet(machine, namespace))
     try:
         single(release)
