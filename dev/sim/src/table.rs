@@ -166,7 +166,7 @@ impl Table {
         last.collect()
     }
 
-    /// [5]: a tombstone is removed only after all earlier records of its key. Otherwise the key would reappear.
+    /// \[5\]: a tombstone is removed only after all earlier records of its key. Otherwise the key would reappear.
     pub fn check_cleaned(
         &self,
         before: &RetainedRecords,
@@ -189,7 +189,7 @@ impl Table {
         Ok(())
     }
 
-    /// [5]: a replica has the last record of every key, unless that is a tombstone.
+    /// \[5\]: a replica has the last record of every key, unless that is a tombstone.
     pub fn check_replica(&mut self, hosted: &Hosted, replica_name: &str) -> Check {
         let reader = hosted.partition.reader();
         let mut offsets = BTreeSet::new();

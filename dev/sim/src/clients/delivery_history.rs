@@ -73,7 +73,7 @@ impl DeliveryHistory {
         }
     }
 
-    /// [34], [35] and [37]: a finished record is never redelivered, and each delivery is counted.
+    /// \[34\], \[35\] and \[37\]: a finished record is never redelivered, and each delivery is counted.
     pub fn on_delivered(
         &mut self,
         (id, offset): (TopicIdPartition, i64),
@@ -118,7 +118,7 @@ impl DeliveryHistory {
         Ok(())
     }
 
-    /// [34]: only the member that holds a record can finish it. Acknowledgements of an already finished record succeed
+    /// \[34\]: only the member that holds a record can finish it. Acknowledgements of an already finished record succeed
     /// but have no effect.
     pub fn on_acknowledged(
         &mut self,
