@@ -7,12 +7,15 @@ use milena_xtask::files::{CratePath, TextFile};
 
 use super::source;
 
+/// The lines of the manifest's section with this header.
+pub(super) fn section<'a>(manifest: &'a str, header: &'a str) -> impl Iterator<Item = &'a str> {
+    let lines = manifest.lines().skip_while(move |line| *line != header);
+    lines.skip(1).take_while(|line| !line.starts_with('['))
+}
+
 /// Whether the manifest has the line `setting` in the section with this header.
 pub fn has_setting(manifest: &str, header: &str, setting: &str) -> bool {
-    let lines = manifest.lines().skip_while(|line| *line != header).skip(1);
-    lines
-        .take_while(|line| !line.starts_with('['))
-        .any(|line| line == setting)
+    section(manifest, header).any(|line| line == setting)
 }
 
 pub fn check(files: &[TextFile]) -> Vec<String> {

@@ -2,10 +2,7 @@
 
 use milena_xtask::files::TextFile;
 
-fn section<'a>(manifest: &'a str, header: &'a str) -> impl Iterator<Item = &'a str> {
-    let lines = manifest.lines().skip_while(move |line| *line != header);
-    lines.skip(1).take_while(|line| !line.starts_with('['))
-}
+use super::disabled_tests::section;
 
 pub fn check(files: &[TextFile]) -> Vec<String> {
     let root = files.iter().find(|file| file.path == "Cargo.toml");
