@@ -15,7 +15,8 @@ const LOCATIONS_MAX: usize = 64;
 pub fn install_hook(is_json: bool) {
     let has_backtraces = std::env::var_os("RUST_BACKTRACE").is_none_or(|value| value != "0");
     // A request that panics closes only its connection, so a client can repeat it.
-    let (limit, started_at) = (LogLimit::new(LOCATIONS_MAX, WhenFull::Log), Instant::now());
+    let limit = LogLimit::new(LOCATIONS_MAX, WhenFull::Log);
+    let started_at = Instant::now();
     std::panic::set_hook(Box::new(move |panic| {
         let location = panic.location().map(ToString::to_string);
         let now = milena_base::Instant::ZERO + started_at.elapsed();

@@ -107,7 +107,8 @@ pub fn start(
     };
     let tls = |key: &str| config.at_listener(tls_listener, key);
     let settings = Settings::new(config.originals(), &tls, client, &listener.advertised.host)?;
-    let (broker, tls_listener) = (ready.broker.clone(), tls_listener.to_owned());
+    let broker = ready.broker.clone();
+    let tls_listener = tls_listener.to_owned();
     let settings = settings.with_current_tls(move |key| broker.tls_setting(&tls_listener, key));
     let settings = settings.with_audit(node_audit(ready));
     let has_acls = config.has_authorizer();
@@ -186,7 +187,8 @@ pub fn main(args: &[String]) -> i32 {
 }
 
 fn parse(args: &[String]) -> Result<Keys, String> {
-    let (mut properties, mut overrides) = (Properties::default(), Vec::new());
+    let mut properties = Properties::default();
+    let mut overrides = Vec::new();
     let mut args = args.iter();
     while let Some(arg) = args.next() {
         let (flag, inline) = arg

@@ -78,7 +78,8 @@ pub async fn list(
     client: &mut Client,
     filter: Option<&[TopicPartition]>,
 ) -> Result<Reassignments, Error> {
-    let (name, request) = ("listPartitionReassignments", list_request(client, filter));
+    let name = "listPartitionReassignments";
+    let request = list_request(client, filter);
     controller::call(client, name, &request, from_response).await
 }
 

@@ -132,7 +132,8 @@ async fn query_leader(
     if lookups.is_empty() {
         return Ok(None);
     }
-    let (mut retriable_error, timeout_ms) = (None, client.request_timeout_ms());
+    let mut retriable_error = None;
+    let timeout_ms = client.request_timeout_ms();
     for (tp, result) in offsets::list(&connection, &lookups, false, timeout_ms).await? {
         match result {
             Err(error) if error.is_retriable() => retriable_error = Some(error),

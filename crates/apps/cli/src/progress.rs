@@ -42,7 +42,8 @@ impl Progress {
             };
         }
         let (stop, stopped) = channel();
-        let (label, shared_counts) = (label.to_owned(), counts.clone());
+        let label = label.to_owned();
+        let shared_counts = counts.clone();
         let draw = move || {
             let started_at = Instant::now();
             let mut pause = INITIAL_DELAY;
@@ -83,10 +84,8 @@ pub fn run<F: Future>(future: F) -> F::Output {
 }
 
 fn line(label: &str, counts: &ByteCounts, elapsed: Duration) -> String {
-    let (completed, total) = (
-        counts.completed.load(Ordering::Relaxed),
-        counts.total.load(Ordering::Relaxed),
-    );
+    let completed = counts.completed.load(Ordering::Relaxed);
+    let total = counts.total.load(Ordering::Relaxed);
     let seconds = elapsed.as_secs();
     match total {
         0 => format!("{label} for {seconds} s"),

@@ -27,7 +27,9 @@ pub fn resolver(options: &Options, properties: &Properties) -> Result<Option<Res
     Url::parse(&base).map_err(|error| format!("--schema-registry: {error}"))?;
     let (client, authorization) = registry_client(properties);
     let resolver = Resolver::new(move |target| {
-        let (client, base, authorization) = (client.clone(), base.clone(), authorization.clone());
+        let client = client.clone();
+        let base = base.clone();
+        let authorization = authorization.clone();
         Box::pin(async move {
             let url = Url::parse(&format!("{base}{target}")).map_err(|error| error.to_string())?;
             let mut request =
@@ -54,10 +56,8 @@ pub fn registry_client(properties: &Properties) -> (Client, Option<String>) {
     let has_own_tls = properties
         .keys()
         .any(|it| it.starts_with("schema.registry.ssl."));
-    let (prefix, keys) = (
-        if has_own_tls { TLS_PREFIX } else { "" },
-        properties.clone(),
-    );
+    let prefix = if has_own_tls { TLS_PREFIX } else { "" };
+    let keys = properties.clone();
     let client = Client::new(HttpOptions {
         tls: Tls::from_keys(move |key| keys.get(&format!("{prefix}{key}")).cloned()),
         ..HttpOptions::default()
@@ -80,7 +80,8 @@ pub async fn decode(resolver: &mut Resolver, record: &mut ConsumerRecord) -> Res
         let found = record.headers.iter().rfind(|it| it.key == name.as_bytes());
         found.and_then(|it| it.value.clone())
     };
-    let (key_header, value_header) = (header(wire::KEY_HEADER), header(wire::VALUE_HEADER));
+    let key_header = header(wire::KEY_HEADER);
+    let value_header = header(wire::VALUE_HEADER);
     let [key_subject, value_subject] = ["key", "value"].map(|it| format!("{}-{it}", record.topic));
     if let Some(key) = &record.key
         && let Some(Ok(json)) = resolver
@@ -94,7 +95,9 @@ pub async fn decode(resolver: &mut Resolver, record: &mut ConsumerRecord) -> Res
             .decode(&value_subject, value, value_header.as_deref())
             .await
     {
-        let (topic, partition, offset) = (&record.topic, record.partition, record.offset);
+        let topic = &record.topic;
+        let partition = record.partition;
+        let offset = record.offset;
         let failed =
             |reason| format!("Cannot decode offset {offset} of {topic}-{partition}: {reason}");
         record.value = Some(json.map_err(failed)?.into());

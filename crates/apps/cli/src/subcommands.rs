@@ -274,7 +274,8 @@ impl Tool {
         for args in self.groups(command).values() {
             let present: Vec<&&Arg> = args.iter().filter(|arg| parsed.has(arg.name)).collect();
             if present.len() > 1 {
-                let (second, first) = (present[1].display_name(), present[0].display_name());
+                let second = present[1].display_name();
+                let first = present[0].display_name();
                 let message = format!("argument {second}: not allowed with argument {first}");
                 return Err(self.usage_error(command, &message));
             }

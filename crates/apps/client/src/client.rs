@@ -218,10 +218,13 @@ impl Client {
             let Some(node) = self.nodes.get(&id).filter(|_| !is_open) else {
                 continue;
             };
-            let (address, label) = (node.address.clone(), self.name_of(id));
-            let (config, expected) = (self.config.clone(), self.expected_peer(id));
+            let address = node.address.clone();
+            let label = self.name_of(id);
+            let config = self.config.clone();
+            let expected = self.expected_peer(id);
             opening.spawn(async move {
-                let (name, security) = ((label.as_str(), true), &config.security);
+                let name = (label.as_str(), true);
+                let security = &config.security;
                 let open = Connection::open_with(&address, name, &config, security, expected);
                 let opened = timeout_at(deadline, open).await;
                 (
@@ -333,7 +336,8 @@ impl Client {
     ) -> Result<Arc<Connection>, Error> {
         // The caller may stop waiting before the attempt fails.
         self.unresponsive.insert(address.clone());
-        let (config, expected) = (&self.config, self.expected_peer(key.1));
+        let config = &self.config;
+        let expected = self.expected_peer(key.1);
         let name = (label, key.1.0 >= 0);
         let open = Connection::open_with(address, name, config, &config.security, expected);
         let connection = match open.await {
@@ -416,7 +420,8 @@ impl Client {
         mut attempt: impl AsyncFnMut(&mut Client) -> Result<T, Error>,
     ) -> Result<T, Error> {
         let start = Instant::now();
-        let (deadline, mut last_error) = (start + timeout, None);
+        let deadline = start + timeout;
+        let mut last_error = None;
         for retries in 0.. {
             let result = timeout_at(deadline, attempt(self)).await;
             match result {
@@ -617,7 +622,8 @@ fn no_response(address: &Address, label: String, advertised: bool) -> Error {
 
 fn topic_from(topic: &MetadataResponseTopic) -> Topic {
     let partitions = topic.partitions.iter().map(|p| {
-        let (node, epoch) = (BrokerId(p.leader_id), p.leader_epoch);
+        let node = BrokerId(p.leader_id);
+        let epoch = p.leader_epoch;
         (p.partition_index, Leader { node, epoch })
     });
     Topic {

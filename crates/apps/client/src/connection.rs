@@ -289,7 +289,8 @@ impl Connection {
         };
         security.ready().await?;
         let peer = format!("{label} {address}");
-        let (connect_timeout, request_timeout) = (config.connect_timeout, config.request_timeout);
+        let connect_timeout = config.connect_timeout;
+        let request_timeout = config.request_timeout;
         let stream = config.connect(address).await;
         let stream = stream.map_err(failed)?;
         stream.set_nodelay(true).ok();
@@ -421,7 +422,8 @@ impl Connection {
         version_max: i16,
         waiter: Option<oneshot::Sender<RawResponse>>,
     ) -> Result<i16, Error> {
-        let (never, now) = (Instant::NEVER, self.shared.now());
+        let never = Instant::NEVER;
+        let now = self.shared.now();
         let mut state = self.shared.lock();
         let sent = state.link.send(request, version_max, never, waiter, now);
         drop(state);

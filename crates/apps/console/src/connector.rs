@@ -80,10 +80,8 @@ impl ListenerRoute {
 
     fn client_config(&self, properties: &BTreeMap<String, String>) -> Result<ClientConfig, Error> {
         let mut config = ClientConfig::new(properties)?;
-        let (advertised, local) = (
-            self.node_listener.advertised.clone(),
-            self.node_listener.local.clone(),
-        );
+        let advertised = self.node_listener.advertised.clone();
+        let local = self.node_listener.local.clone();
         config.address_overrides.insert(advertised, local);
         config.verifies_nodes = true;
         Ok(config)
@@ -230,7 +228,8 @@ impl Connector {
         } else {
             self.tls_listener()
         };
-        let (broker, listener) = (self.broker.clone(), listener.to_owned());
+        let broker = self.broker.clone();
+        let listener = listener.to_owned();
         let build = move || {
             let mut keys = BTreeMap::new();
             for key in TLS_STORES

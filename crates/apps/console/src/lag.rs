@@ -270,7 +270,8 @@ impl LagLookup {
         };
         let mut searches: BTreeMap<PartitionOffset, NextRecordSearch> =
             positions.into_iter().map(start).collect();
-        let (mut bytes, mut has_progressed) = (0, true);
+        let mut bytes = 0;
+        let mut has_progressed = true;
         while bytes < SEARCH_BYTES_MAX && std::mem::take(&mut has_progressed) {
             for is_read_committed in [true, false] {
                 // A request names a partition only once.
@@ -403,7 +404,8 @@ impl NextRecordSearch {
         data: &PartitionData,
         end: i64,
     ) -> Option<Option<i64>> {
-        let (batches, aborted) = (peek::batches(data), data.aborted_transactions.as_deref());
+        let batches = peek::batches(data);
+        let aborted = data.aborted_transactions.as_deref();
         let mut fetched = Fetched::new(partition.clone(), batches, self.offset, aborted, false);
         fetched.record_bytes_max = 0; // only the timestamp is needed
         if let Some(record) = fetched.next_record().ok()? {

@@ -31,7 +31,8 @@ impl LoadHistory {
             ..Default::default()
         };
         let sent = client.send_to_each(brokers, &request, TIMEOUT).await;
-        let (mut load, deadline) = (LoadHistory::default(), Instant::now() + TIMEOUT);
+        let mut load = LoadHistory::default();
+        let deadline = Instant::now() + TIMEOUT;
         for (id, pending) in sent {
             let samples = async {
                 let response = pending?

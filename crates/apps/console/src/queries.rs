@@ -44,7 +44,8 @@ pub async fn describe_log_dirs(
     let request = DescribeLogDirsRequest {
         topics: topic.map(|topic| vec![to_request_topic(topic)]),
     };
-    let (brokers, mut described) = (client.node_ids(), LogDirsByBroker::new());
+    let brokers = client.node_ids();
+    let mut described = LogDirsByBroker::new();
     let sent = client.send_to_each(&brokers, &request, BROKER_TIMEOUT);
     for (broker, pending) in sent.await {
         let results = async {

@@ -318,7 +318,8 @@ pub fn html(status: u16, page: Markup) -> Response {
 /// A streamed page whose content replaces the marker `marker` in its frame.
 fn streamed_response(layout: &Markup, marker: &str, stream: StreamBody) -> Response {
     let (head, tail) = layout.0.split_once(marker).unwrap_or((&layout.0, ""));
-    let (head, tail) = (head.to_owned(), tail.to_owned());
+    let head = head.to_owned();
+    let tail = tail.to_owned();
     let body = Body::from_task(|chunks| async move {
         chunks.send(head).await?;
         stream(chunks.clone()).await?;

@@ -50,7 +50,8 @@ fn parse(args: &[&str]) -> Result<ReadyCheck, String> {
     let Some(("kafka-ready", args)) = args.split_first().map(|(first, rest)| (*first, rest)) else {
         return Err("only the command kafka-ready is supported".into());
     };
-    let (mut properties, mut numbers) = (BTreeMap::new(), Vec::new());
+    let mut properties = BTreeMap::new();
+    let mut numbers = Vec::new();
     let mut args = args.iter();
     while let Some(arg) = args.next() {
         let mut value = || args.next().ok_or_else(|| format!("{arg} requires a value"));

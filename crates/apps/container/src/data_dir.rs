@@ -290,7 +290,8 @@ mod tests {
             return;
         }
         let temp = tempfile::tempdir().unwrap();
-        let (data, other) = (temp.path().join("data"), temp.path().join("other"));
+        let data = temp.path().join("data");
+        let other = temp.path().join("other");
         fs::create_dir_all(data.join("t-0")).unwrap();
         for path in [
             data.join("meta.properties"),
@@ -300,7 +301,8 @@ mod tests {
             fs::write(path, "").unwrap();
         }
         std::os::unix::fs::symlink(&other, data.join("link")).unwrap();
-        let (user, group) = (USER, GROUP);
+        let user = USER;
+        let group = GROUP;
         hand_over(&data, Owner { user, group }).unwrap();
         let paths = [data.join("t-0/0.log"), data, other];
         let owners = paths.map(|it| fs::metadata(it).unwrap().uid());

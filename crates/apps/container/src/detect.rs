@@ -126,7 +126,8 @@ fn abandons_data(rival: Image, environment: &Environment, mounts: &str) -> bool 
         let dirs = data_dir::log_dirs(&keys, image, environment);
         (dirs, keys.get("metadata.log.dir").cloned(), node)
     };
-    let (as_bitnami, as_rival) = (identity(Image::Bitnami), identity(rival));
+    let as_bitnami = identity(Image::Bitnami);
+    let as_rival = identity(rival);
     let has_data = as_bitnami
         .0
         .as_ref()
@@ -310,10 +311,8 @@ mod tests {
     #[test]
     fn a_guess_does_not_drop_an_authorizer_or_client_authentication() {
         let starts = |image: Image, text: &str| check_access_variables(image, &pairs(text)).is_ok();
-        let (short, long) = (
-            "KAFKA_AUTHORIZER_CLASS_NAME=A",
-            "KAFKA_CFG_AUTHORIZER_CLASS_NAME=A",
-        );
+        let short = "KAFKA_AUTHORIZER_CLASS_NAME=A";
+        let long = "KAFKA_CFG_AUTHORIZER_CLASS_NAME=A";
         assert!(starts(Image::Apache, short) && starts(Image::Bitnami, long));
         assert!(!starts(Image::Bitnami, short) && !starts(Image::Apache, long));
         assert!(starts(Image::Bitnami, &format!("{short} {long}")));

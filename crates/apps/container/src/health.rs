@@ -132,7 +132,8 @@ fn server_arguments(command: &str) -> Option<(PathBuf, Vec<&str>)> {
     if args.next()?.trim_end_matches(".sh") != "kafka-server-start" {
         return None;
     }
-    let (mut file, mut overrides) = (None, Vec::new());
+    let mut file = None;
+    let mut overrides = Vec::new();
     while let Some(arg) = args.next() {
         match arg.strip_prefix("--override") {
             Some("") => overrides.extend(args.next()),

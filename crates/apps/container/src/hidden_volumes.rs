@@ -72,7 +72,8 @@ impl Declared {
         let substitute = self.substitute(dir.strip_prefix(&volume).ok()?);
         let substitute = root.join(self.parent).join(substitute);
         let hidden = hidden_mount(dir, &volume, mounts);
-        let (dir_text, substitute_text) = (dir.display(), substitute.display());
+        let dir_text = dir.display();
+        let substitute_text = substitute.display();
         if holds_data(dir) {
             let warning = if holds_data(&substitute) {
                 Some(format!(

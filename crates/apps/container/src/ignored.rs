@@ -149,7 +149,8 @@ pub fn files(image: Image, environment: &Environment, keys: &Keys) -> Vec<String
     let mut warnings = Vec::new();
     let overridden: Vec<String> = image.keys(environment).into_keys().collect();
     if let Some(file) = file::replacing_variables(image).filter(|_| !overridden.is_empty()) {
-        let (keys, file) = (overridden.join(", "), file.display());
+        let keys = overridden.join(", ");
+        let file = file.display();
         warnings.push(format!(
             "the variables for {keys} are ignored, because {file} is mounted"
         ));
@@ -189,7 +190,8 @@ pub fn files(image: Image, environment: &Environment, keys: &Keys) -> Vec<String
             && !file::is_ours(&path)
             && !is_referenced(&path)
         {
-            let (path, image) = (path.display(), image.name());
+            let path = path.display();
+            let image = image.name();
             warnings.push(format!(
                 "{path} is ignored by the server, which follows the rules of {image}"
             ));

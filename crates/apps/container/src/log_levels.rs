@@ -21,7 +21,8 @@ pub fn directives(environment: &Environment) -> Option<String> {
 
 /// Returns the warnings for levels and loggers that have no effect.
 pub fn ignored(environment: &Environment) -> Vec<String> {
-    let (root, loggers) = ("KAFKA_LOG4J_ROOT_LOGLEVEL", "KAFKA_LOG4J_LOGGERS");
+    let root = "KAFKA_LOG4J_ROOT_LOGLEVEL";
+    let loggers = "KAFKA_LOG4J_LOGGERS";
     if environment.contains_key("MILENA_LOG") {
         let set = [root, loggers]
             .into_iter()

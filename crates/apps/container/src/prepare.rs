@@ -73,7 +73,8 @@ fn server_user(image: Image, environment: &Environment) -> Result<Option<Owner>,
         return Ok(None);
     };
     if let Some(path) = privileges::unreadable_file(image, environment, owner) {
-        let (path, user) = (path.display(), owner.user);
+        let path = path.display();
+        let user = owner.user;
         warn(&format!(
             "the server runs as root, because user {user} cannot read {path}; to avoid that, let that user read it"
         ));

@@ -45,7 +45,8 @@ pub fn resolve(keys: &mut Keys, dir: &Path) -> Result<Vec<String>, String> {
     let mut warnings = Vec::new();
     for store in ["ssl.keystore", "ssl.truststore", "ssl.key"] {
         for (suffix, target) in [("filename", "location"), ("credentials", "password")] {
-            let (key, target) = (format!("{store}.{suffix}"), format!("{store}.{target}"));
+            let key = format!("{store}.{suffix}");
+            let target = format!("{store}.{target}");
             let Some(path) = keys.remove(&key).map(|name| dir.join(name)) else {
                 continue;
             };

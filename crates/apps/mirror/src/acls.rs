@@ -30,7 +30,8 @@ impl AclCopier {
         let in_source = describe(source).await.map_err(Error::in_source)?;
         let in_target = describe(target).await.map_err(Error::in_target)?;
         let is_selected = |acl: &&Acl| {
-            let (name, selection) = (&acl.resource_name, shared.selection());
+            let name = &acl.resource_name;
+            let selection = shared.selection();
             let action = catalog.topics.get(name).map(|(_, action)| action);
             match ResourceType::from_code(acl.resource_type) {
                 _ if acl.pattern_type != PatternType::Literal.code() || *name == "*" => true,

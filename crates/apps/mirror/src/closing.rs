@@ -46,8 +46,8 @@ impl Closing {
         let listed = self.target.metadata("listTopics", Some(&names)).await;
         listed.map_err(Error::in_target)?;
 
-        let (mut by_leader, mut result) =
-            (BTreeMap::<BrokerId, Vec<MirrorTopicData>>::new(), Ok(()));
+        let mut by_leader = BTreeMap::<BrokerId, Vec<MirrorTopicData>>::new();
+        let mut result = Ok(());
         for ((name, index), entry) in &entries {
             let leader = match self.target.leader(name, *index) {
                 Ok(leader) => leader,

@@ -86,7 +86,8 @@ impl<'a> Driver<'a> {
 
     /// Waits until the condition holds. Returns false if no partition has advanced for `default.api.timeout.ms`.
     pub async fn wait_until(&self, condition: impl Fn(&Replicator) -> bool) -> bool {
-        let (mut best, mut advanced_at) = (0, Instant::now());
+        let mut best = 0;
+        let mut advanced_at = Instant::now();
         while !self.read(&condition) {
             let position = self.read(|replicator| {
                 let positions = replicator.progress().map(|partition| {
@@ -98,7 +99,8 @@ impl<'a> Driver<'a> {
                 positions.sum::<i128>()
             });
             if position > best {
-                (best, advanced_at) = (position, Instant::now());
+                best = position;
+                advanced_at = Instant::now();
             } else if advanced_at.elapsed()
                 > self
                     .config
@@ -201,7 +203,8 @@ async fn send(
     address: Option<Address>,
     config: ClientConfig,
 ) -> Completed {
-    let (id, route) = (call.id, call.route);
+    let id = call.id;
+    let route = call.route;
     let label = format!("broker {}", route.node);
     let opened = match (connection, address) {
         (Some(connection), _) => Ok(connection),

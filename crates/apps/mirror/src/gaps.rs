@@ -35,7 +35,9 @@ pub struct Gap {
 
 impl fmt::Display for Gap {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (topic, index, Range { start, end }) = (&self.topic, self.partition, &self.offsets);
+        let topic = &self.topic;
+        let index = self.partition;
+        let Range { start, end } = &self.offsets;
         let last = end - 1;
         write!(
             f,
@@ -160,10 +162,8 @@ impl Shared<'_> {
         }
         // Without the ledger, offsets that an earlier process has read count as a part of the gap.
         let ledger = ledger::load(target).await;
-        let (mut changed, mut undecided) = (
-            BTreeMap::<Str, Gaps>::new(),
-            BTreeMap::<Str, Undecided>::new(),
-        );
+        let mut changed = BTreeMap::<Str, Gaps>::new();
+        let mut undecided = BTreeMap::<Str, Undecided>::new();
         for partition in waiting {
             let key = (partition.topic.clone(), partition.partition);
             let (Some(gap), Some(topic)) = (&partition.gap, self.topic(&key.0)) else {

@@ -165,7 +165,8 @@ impl Listing {
                 offsets::request_committed(connection, &group.group_id, None, requires_stable)
             });
             for (group, pending) in listed.iter().zip(requests.collect::<Result<Vec<_>, _>>()?) {
-                let (id, state) = (group.group_id.detached(), group.group_state.to_string());
+                let id = group.group_id.detached();
+                let state = group.group_state.to_string();
                 match receive_commits(pending).await {
                     Ok(commits) => self.groups.push(Group { id, state, commits }),
                     Err(error) => self.errors.push(describe_unreadable(&id, &error)),
@@ -275,7 +276,8 @@ pub(crate) async fn commit(
 async fn receive_commits(pending: Pending<OffsetFetchRequest>) -> Result<Commits, ClientError> {
     let mut commits = Commits::new();
     for (key, committed) in offsets::receive_committed(pending).await? {
-        let (offset, metadata) = (committed.offset, committed.metadata);
+        let offset = committed.offset;
+        let metadata = committed.metadata;
         commits.insert(key, Commit { offset, metadata });
     }
     Ok(commits)
@@ -322,7 +324,8 @@ pub(crate) async fn active_groups(
 /// Describes a group that has yet to read records which the target has deleted.
 pub(crate) fn find_lost_position(replicator: &Replicator, groups: &[Group]) -> Option<String> {
     replicator.progress().find_map(|partition| {
-        let (start, key) = (partition.deleted_in_target()?.end, (partition.topic.clone(), partition.partition));
+        let start = partition.deleted_in_target()?.end;
+let key = (partition.topic.clone(), partition.partition);
         let group = groups.iter().find(|group| group.commits.get(&key).is_some_and(|commit| commit.offset < start))?;
         Some(format!(
             "group {} has not read the records of {}-{} below offset {start}, which only the source still has. Let it \

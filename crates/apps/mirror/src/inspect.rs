@@ -79,7 +79,9 @@ async fn add_heartbeats(
     };
     report.time = Timestamp(now_millis());
     report.cut_at = ledger::cut_at(&entries, topics.iter());
-    let (mut abandoned, mut errors, mut groups) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
+    let mut abandoned = Vec::new();
+    let mut errors = BTreeSet::new();
+    let mut groups = BTreeSet::new();
     let live = ledger::live_heartbeats(&entries, report.time);
     for topic in topics {
         match live.get(topic) {

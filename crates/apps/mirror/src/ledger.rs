@@ -91,7 +91,8 @@ fn hash(group: &str) -> u32 {
 
 /// The first items that fit into a heartbeat. An ellipsis stands for the others.
 pub(crate) fn shortened(items: impl IntoIterator<Item = String>) -> Vec<String> {
-    let (mut kept, mut bytes) = (Vec::new(), 0);
+    let mut kept = Vec::new();
+    let mut bytes = 0;
     for item in items {
         let item: String = item.chars().take(ITEM_CHARS_MAX).collect();
         bytes += json!(item).to_string().len() + 1;
@@ -351,7 +352,8 @@ impl Shared<'_> {
 
     /// Warns of the compacted topics that may have missed a tombstone during an outage.
     pub fn outage_warnings(&self) -> Vec<String> {
-        let (ledger, topics) = (self.ledger.borrow(), self.topics.borrow());
+        let ledger = self.ledger.borrow();
+        let topics = self.topics.borrow();
         let overdue = topics.iter().filter(|(name, topic)| {
             let both = heartbeat(&ledger.entries, name).zip(topic.delete_retention_ms);
             !topic.is_promoted
@@ -370,7 +372,9 @@ impl Shared<'_> {
     pub async fn send_heartbeats(&self) -> Infallible {
         let mut target = self.config.client(Side::Target);
         let interval = self.config.sync_interval.min(HEARTBEAT_INTERVAL_MAX);
-        let (mut due, mut turn, mut announced) = (Instant::now(), 0, Vec::new());
+        let mut due = Instant::now();
+        let mut turn = 0;
+        let mut announced = Vec::new();
         loop {
             sleep(CHECK_INTERVAL).await;
             let topics = self.mirrored_topics();
@@ -383,20 +387,24 @@ impl Shared<'_> {
                 result = self.write_ledger(&mut target).await;
             }
             self.set_errors("ledger", result.err().as_ref().map(describe_failure));
-            (due, turn, announced) = (Instant::now() + interval, turn + 1, topics);
+            due = Instant::now() + interval;
+            turn = turn + 1;
+            announced = topics;
         }
     }
 
     /// Renews the heartbeats of the topics whose turn it is, or of all.
     fn update_heartbeats(&self, topics: &[Str], turn: Option<usize>, interval: Duration) {
-        let (now, turns) = (now_millis(), topics.len().div_ceil(TOPICS_PER_HEARTBEAT));
+        let now = now_millis();
+        let turns = topics.len().div_ceil(TOPICS_PER_HEARTBEAT);
         let after = |turns: usize| {
             let validity = interval.max(CHECK_INTERVAL) * (3 * turns) as u32 + HEARTBEAT_GRACE;
             Timestamp(now + validity.as_millis() as i64)
         };
         let names = Vec::from_iter(topics.iter().map(Str::as_str)).join(",");
         let rotation = (turns > 1).then(|| (hash(&names), after(1)));
-        let (ledger, lasting) = (&mut *self.ledger.borrow_mut(), self.lasting_errors.borrow());
+        let ledger = &mut *self.ledger.borrow_mut();
+        let lasting = self.lasting_errors.borrow();
         for (index, topic) in topics.iter().enumerate() {
             let errors = lasting
                 .iter()
@@ -417,8 +425,10 @@ impl Shared<'_> {
                     || turn.is_none_or(|turn| index % turns == turn % turns)
                 {
                     heartbeat.written_at = Timestamp(now);
-                    (heartbeat.valid_until, heartbeat.rotation) = (after(turns), rotation);
-                    (heartbeat.source_seen_at, heartbeat.errors) = (source_seen_at, errors);
+                    heartbeat.valid_until = after(turns);
+                    heartbeat.rotation = rotation;
+                    heartbeat.source_seen_at = source_seen_at;
+                    heartbeat.errors = errors;
                 }
             });
         }
@@ -477,7 +487,8 @@ mod tests {
 
     #[test]
     fn a_group_that_is_created_during_a_listing_is_not_forgotten() {
-        let (mut ledger, key) = (Ledger::default(), (Str::from("t"), 0));
+        let mut ledger = Ledger::default();
+        let key = (Str::from("t"), 0);
         let commit = Commit {
             offset: 1,
             metadata: None,

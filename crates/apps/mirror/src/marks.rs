@@ -50,7 +50,8 @@ pub(crate) async fn check_support(target: &mut Client, node: BrokerId) -> Result
 /// Probes the leaders that the client's last metadata names, with one request for each.
 pub(crate) async fn probe(target: &mut Client, names: &[Str]) -> BTreeMap<Str, Positions> {
     let mut by_leader: BTreeMap<BrokerId, BTreeMap<Uuid, Vec<i32>>> = BTreeMap::new();
-    let (mut positions, mut names_by_id) = (BTreeMap::new(), BTreeMap::new());
+    let mut positions = BTreeMap::new();
+    let mut names_by_id = BTreeMap::new();
     for (name, topic) in names
         .iter()
         .filter_map(|name| Some((name, target.topic(name)?)))

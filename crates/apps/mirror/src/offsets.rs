@@ -92,7 +92,9 @@ impl<'a> OffsetCopier<'a> {
     }
 
     pub async fn run(mut self) -> Infallible {
-        let (shared, mut due, mut has_learned) = (self.shared, Instant::now(), false);
+        let shared = self.shared;
+        let mut due = Instant::now();
+        let mut has_learned = false;
         loop {
             sleep(CHECK_INTERVAL).await;
             if shared.mirrored_topics().is_empty() {
@@ -165,7 +167,8 @@ impl<'a> OffsetCopier<'a> {
 
     /// Takes a cut if offsets have changed and none is pending. Returns the time until the next call.
     async fn read_source(&mut self) -> Duration {
-        let (shared, taken_at) = (self.shared, Timestamp(now_millis()));
+        let shared = self.shared;
+        let taken_at = Timestamp(now_millis());
         let mut log_starts = self.source_log_starts();
         let Listing {
             mut groups,
@@ -242,7 +245,8 @@ impl<'a> OffsetCopier<'a> {
         let topics = self.shared.topics.borrow();
         let target_ids: Vec<Uuid> = topics.values().map(|it| it.target_id).collect();
         if self.copied_since.0.elapsed() > RECHECK_INTERVAL || self.copied_since.1 != target_ids {
-            (self.copied, self.copied_since) = (BTreeMap::new(), (Instant::now(), target_ids));
+            self.copied = BTreeMap::new();
+            self.copied_since = (Instant::now(), target_ids);
         }
         self.shared.driver.read(|replicator| {
             let has_grown = |(key, offset): (&TopicPartition, &i64)| {
@@ -332,7 +336,8 @@ impl<'a> OffsetCopier<'a> {
     async fn take_cut(&mut self) -> Result<Cut, Error> {
         let shared = self.shared;
         let attempt = async |source: &mut Client| {
-            let (mut requested, mut ids) = (PartitionOffsets::new(), BTreeMap::new());
+            let mut requested = PartitionOffsets::new();
+            let mut ids = BTreeMap::new();
             for topic in source.metadata_once(None, false).await?.topics {
                 let name = topic.name.unwrap_or_default().detached();
                 if !topic.is_internal
@@ -416,7 +421,8 @@ impl<'a> OffsetCopier<'a> {
         });
         // A position also moves back and forth while a partition is retried.
         if waiting.len() != pending.remaining.0 || position > pending.remaining.1 {
-            (pending.remaining, pending.advanced_at) = ((waiting.len(), position), Instant::now());
+            pending.remaining = (waiting.len(), position);
+            pending.advanced_at = Instant::now();
         }
         let is_stuck = |key: &&TopicPartition| {
             shared.has_schema_error() || !shared.driver.read(|it| it.awaits_release_of(key))
@@ -512,7 +518,8 @@ impl<'a> OffsetCopier<'a> {
         limits: &PartitionOffsets,
         replaces: Replaces,
     ) -> BTreeSet<Str> {
-        let (mut failed, mut failed_nodes) = (BTreeSet::new(), BTreeSet::new());
+        let mut failed = BTreeSet::new();
+        let mut failed_nodes = BTreeSet::new();
         let limit = self.target.config().api_timeout;
         for group in groups {
             let id = &group.id;
@@ -552,7 +559,8 @@ impl<'a> OffsetCopier<'a> {
         limits: &PartitionOffsets,
         replaces: Replaces,
     ) -> Result<Option<TopicPartition>, Error> {
-        let (id, _guard) = (&group.id, self.shared.commit_lock.lock().await);
+        let id = &group.id;
+        let _guard = self.shared.commit_lock.lock().await;
         let current = groups::read(&mut self.target, id, false)
             .await
             .map_err(Error::in_target)?;
@@ -561,7 +569,8 @@ impl<'a> OffsetCopier<'a> {
             offsets.is_some_and(|(commit, current)| commit.offset < current.offset)
         };
         // Another mirror may have committed a later cut, so only the source's latest offsets show a reset.
-        let (mut latest, mut stored) = (Commits::new(), ledger::Entries::new());
+        let mut latest = Commits::new();
+        let mut stored = ledger::Entries::new();
         if replaces == Replaces::Outdated
             && group
                 .commits
@@ -573,7 +582,8 @@ impl<'a> OffsetCopier<'a> {
                 .await
                 .map_err(Error::in_source)?;
         }
-        let (mut commits, mut ahead) = (Commits::new(), None);
+        let mut commits = Commits::new();
+        let mut ahead = None;
         for (key, commit) in &group.commits {
             let Some(limit) = limits.get(key) else {
                 continue;

@@ -62,7 +62,8 @@ impl Session<'_> {
 
     /// Describes the groups whose offsets in the target a mirror could not replace.
     async fn find_refused_groups(&mut self, in_source: &[Group]) -> Vec<String> {
-        let (shared, selection) = (self.shared, self.shared.selection());
+        let shared = self.shared;
+        let selection = self.shared.selection();
         let listing = groups::list(Side::Target, &mut self.target, selection, false).await;
         let mut errors = listing.errors;
         let in_target: BTreeMap<&Str, &Group> =

@@ -77,7 +77,8 @@ impl Session<'_> {
         match progress.state {
             State::Copying => partition.copied = partition.copied.min(progress.source_end),
             State::Stopped(StopReason::Diverged(_)) => {
-                (partition.copied, partition.has_diverged) = (None, true)
+                partition.copied = None;
+                partition.has_diverged = true;
             }
             _ => partition.source_end = None,
         }

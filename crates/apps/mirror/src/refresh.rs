@@ -21,7 +21,8 @@ const INTERVAL_MAX: Duration = Duration::from_secs(600);
 
 impl Shared<'_> {
     pub async fn refresh_offsets(&self) -> Infallible {
-        let (mut target, config) = (self.config.client(Side::Target), self.config);
+        let mut target = self.config.client(Side::Target);
+        let config = self.config;
         let selection = Selection::of_flags(config);
         // Until the source is reached, the topics are unknown, and some entries may be those of another mirror.
         let is_mirrored = |(name, _): &TopicPartition| match self.selection.get() {

@@ -154,8 +154,9 @@ impl<'a> Session<'a> {
             ));
         }
         let shared = self.shared;
-        let (mut target_ids, mut known, mut blocked) =
-            (BTreeSet::<Uuid>::new(), BTreeMap::new(), BTreeMap::new());
+        let mut target_ids = BTreeSet::<Uuid>::new();
+        let mut known = BTreeMap::new();
+        let mut blocked = BTreeMap::new();
         for (name, (topic, action)) in &catalog.topics {
             target_ids.extend(topic.target.as_ref().map(|target| target.id));
             blocked.extend(action.obstacle().map(|reason| (name.clone(), reason)));
@@ -215,7 +216,8 @@ impl<'a> Session<'a> {
 
     /// Reports the topics that have no stored mode, and the standbys that a promotion has ended.
     fn check_modes(&self, catalog: &Catalog) {
-        let (shared, config) = (self.shared, self.shared.config);
+        let shared = self.shared;
+        let config = self.shared.config;
         let stored = |topic: &Topic| topic.target.as_ref()?.settings();
         let unchosen = catalog
             .with_action(&Action::Copy)
@@ -272,13 +274,15 @@ impl<'a> Session<'a> {
         catalog: &Catalog,
         failures: &mut Failures,
     ) -> Result<bool, Error> {
-        let (shared, config) = (self.shared, self.shared.config);
+        let shared = self.shared;
+        let config = self.shared.config;
         let mut due = Vec::new();
         for (name, topic) in catalog.with_action(&Action::Copy) {
             let (Some(target), Some(known)) = (&topic.target, shared.topic(name)) else {
                 continue;
             };
-            let (stored, own) = (target.settings(), &shared.selection().settings);
+            let stored = target.settings();
+            let own = &shared.selection().settings;
             let settings = match stored.clone() {
                 _ if config.reconfigures && !self.is_reconfigured => Some(own.clone()),
                 Some(stored) => Some(stored.strengthened(config, shared.purpose)),
@@ -311,7 +315,8 @@ impl<'a> Session<'a> {
             .div_ceil(COMPARED_TOPICS_MIN)
             .clamp(1, COMPARISON_TURNS_MAX);
         self.listings += 1;
-        let (previous, mut index) = (std::mem::take(&mut self.listed_configs), 0);
+        let previous = std::mem::take(&mut self.listed_configs);
+        let mut index = 0;
         names.retain(|name| {
             let (topic, _) = &catalog.topics[name];
             let both = topic.source.iter().chain(&topic.target);
@@ -360,7 +365,8 @@ impl<'a> Session<'a> {
 
     /// Follows the log start offsets, which needs no listing, until the next one is due.
     async fn idle(&mut self, catalog: &Catalog, is_unsettled: bool) {
-        let (shared, config) = (self.shared, self.shared.config);
+        let shared = self.shared;
+        let config = self.shared.config;
         let count = if is_unsettled {
             0
         } else {
@@ -377,7 +383,8 @@ impl<'a> Session<'a> {
     }
 
     async fn run(&mut self) -> Error {
-        let (shared, interval) = (self.shared, self.shared.config.sync_interval);
+        let shared = self.shared;
+        let interval = self.shared.config.sync_interval;
         let mut pause = SETUP_PAUSE;
         loop {
             let is_first_round = !self.is_plan_valid;

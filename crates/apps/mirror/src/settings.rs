@@ -279,10 +279,8 @@ impl Selection {
         self.is_mode_chosen &= stored.is_some() || is_promoted || self.flags.is_standby;
         // Excluding a topic must not drop its patterns, which would widen the selection to the default.
         let is_allowed = self.flags.topics.is_empty() || any_matches(&self.flags.topics, name);
-        let (stored, settings) = (
-            stored.unwrap_or_default().with_defaults(),
-            &mut self.settings,
-        );
+        let stored = stored.unwrap_or_default().with_defaults();
+        let settings = &mut self.settings;
         add_new(&mut settings.exclude, &stored.exclude);
         settings.is_standby |= stored.is_standby && !is_promoted;
         // A finished move does not restrict the next mirror.

@@ -146,7 +146,8 @@ impl<'a> Shared<'a> {
     pub fn warn(&self, message: String) {
         let (seen, since) = &mut *self.warnings.borrow_mut();
         if since.elapsed() > WARNING_INTERVAL {
-            (*seen, *since) = (BTreeSet::new(), Instant::now());
+            *seen = BTreeSet::new();
+            *since = Instant::now();
         }
         if seen.insert(message.clone()) {
             (self.config.listener)(Event::Warning(message));
@@ -164,7 +165,8 @@ impl<'a> Shared<'a> {
     pub fn added_in_target(&self, partition: &Progress) -> Option<State> {
         let topics = self.topics.borrow();
         let topic = topics.get(&partition.topic)?;
-        let (source_partitions, is_promoted) = (topic.source_partitions?, topic.is_promoted);
+        let source_partitions = topic.source_partitions?;
+        let is_promoted = topic.is_promoted;
         let is_added = partition.partition >= source_partitions
             && partition.state == State::Stopped(StopReason::Deleted)
             && partition.target_end.unwrap_or(0) == 0;
@@ -260,7 +262,8 @@ impl<'a> Shared<'a> {
     }
 
     async fn send_reports(&self) -> Infallible {
-        let (mut previous, mut incomplete_topics) = (BTreeSet::new(), BTreeSet::new());
+        let mut previous = BTreeSet::new();
+        let mut incomplete_topics = BTreeSet::new();
         let mut reported_gaps = Vec::new();
         loop {
             sleep(REPORT_INTERVAL).await;
@@ -281,9 +284,8 @@ impl<'a> Shared<'a> {
                 )
             }));
             for partition in &report.partitions {
-                let (topic, name) = (&partition.topic, || {
-                    format!("{}-{}", partition.topic, partition.partition)
-                });
+                let topic = &partition.topic;
+                let name = || format!("{}-{}", partition.topic, partition.partition);
                 if let Some(start @ 1..) = partition.initial_start
                     && incomplete_topics.insert(topic.clone())
                 {

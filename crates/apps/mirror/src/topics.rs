@@ -119,7 +119,8 @@ impl Session<'_> {
                 let replicas = self.shared.config.replication_factor;
                 topics::new_topic(name, partitions, replicas, &[(MIRROR_SOURCE, mark)])
             });
-        let (mut topics, mut failures) = (Vec::from_iter(topics), Failures::new());
+        let mut topics = Vec::from_iter(topics);
+        let mut failures = Failures::new();
         while !topics.is_empty() {
             let mut partitions = 0;
             let fitting = topics.iter().take(TOPICS_PER_REQUEST).take_while(|topic| {
@@ -151,7 +152,8 @@ impl Session<'_> {
 
     /// The started topics whose source is known to be the one that was copied. Only those follow the source.
     pub(crate) fn trusted_topics(&self, catalog: &Catalog) -> Vec<Str> {
-        let (mut stopped, mut unchecked) = (BTreeSet::new(), BTreeSet::new());
+        let mut stopped = BTreeSet::new();
+        let mut unchecked = BTreeSet::new();
         self.shared.driver.read(|replicator| {
             for partition in replicator.progress() {
                 match partition.state {
@@ -257,7 +259,9 @@ impl Session<'_> {
         names: &[Str],
         timing: Timing,
     ) -> Result<Failures, Error> {
-        let (mut failures, mut due, mut lists) = (Failures::new(), Vec::new(), Vec::new());
+        let mut failures = Failures::new();
+        let mut due = Vec::new();
+        let mut lists = Vec::new();
         let mut unconfirmed = BTreeMap::new();
         for names in names.chunks(TOPICS_PER_REQUEST) {
             let in_source = configs::describe_source(&mut self.source, names, None)
@@ -426,10 +430,8 @@ impl Session<'_> {
             .await
             .map_err(Error::in_target)?;
         let current = current.iter().filter_map(|(name, configs)| {
-            let (configs, listed) = (
-                configs.as_ref().ok()?,
-                catalog.topics.get(name)?.0.target.as_ref()?,
-            );
+            let configs = configs.as_ref().ok()?;
+            let listed = catalog.topics.get(name)?.0.target.as_ref()?;
             let mark = MirrorMark::read(|key| Some(&configs.get(key)?.text[..]));
             (mark == listed.mark()).then_some((name, configs))
         });
@@ -449,7 +451,8 @@ impl Session<'_> {
                 starts.push((key, offset));
             }
         }
-        let (mut failures, driver) = (Failures::new(), &self.shared.driver);
+        let mut failures = Failures::new();
+        let driver = &self.shared.driver;
         for (node, starts) in by_leader {
             let delete = async |target: &mut Client| {
                 offsets::delete_records(target, Target::Node(node), &starts, TIMEOUT_MS).await

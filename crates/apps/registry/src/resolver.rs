@@ -139,7 +139,8 @@ impl Resolver {
             Err((_, reason)) => (Err(reason), 0),
         };
         if self.cached.len() >= CACHED_MAX || self.cached_bytes >= CACHED_BYTES_MAX {
-            (self.cached, self.cached_bytes) = (BTreeMap::new(), 0);
+            self.cached = BTreeMap::new();
+            self.cached_bytes = 0;
         }
         self.cached_bytes += bytes;
         self.cached.insert(target, result.clone());
@@ -153,7 +154,8 @@ impl Resolver {
         let format = Format::from_name(root.text("schemaType").unwrap_or("AVRO"));
         let format = format.ok_or((422, "the schema's type is not supported".into()))?;
         let mut bytes = text(&root).len();
-        let (mut names, mut resolved) = (BTreeSet::new(), Vec::new());
+        let mut names = BTreeSet::new();
+        let mut resolved = Vec::new();
         // Each entry is a schema's name, its JSON, and the index of its next reference.
         let mut stack = vec![(String::new(), root, 0)];
         while let Some((name, json, next)) = stack.pop() {

@@ -113,7 +113,8 @@ pub(super) fn fetch(
     step: Step,
     bytes_max: usize,
 ) -> (FetchRequest, i16) {
-    let (side, max_bytes) = (step.side(), i32::try_from(bytes_max).unwrap_or(i32::MAX));
+    let side = step.side();
+    let max_bytes = i32::try_from(bytes_max).unwrap_or(i32::MAX);
     let partition_max_bytes = match step {
         // These usually need one batch of each partition.
         Step::Compare(_) | Step::Inspect => {

@@ -46,7 +46,8 @@ impl Cut {
         replicator: &'a Replicator,
         key: &TopicPartition,
     ) -> Option<&'a Partition> {
-        let (partition, id) = (replicator.partitions.get(key)?, self.topic_ids.get(&key.0)?);
+        let partition = replicator.partitions.get(key)?;
+        let id = self.topic_ids.get(&key.0)?;
         (!partition.topic.source.is_other_topic(*id)).then_some(partition)
     }
 
@@ -58,7 +59,8 @@ impl Cut {
                 waiting.push(key.clone());
                 continue;
             };
-            let (progress, target_id) = (&partition.progress, partition.topic.target_id);
+            let progress = &partition.progress;
+            let target_id = partition.topic.target_id;
             match progress.state {
                 State::Copying if progress.copied >= Some(*end) => {
                     self.reached.insert(key.clone(), target_id);

@@ -38,7 +38,8 @@ impl FetchSession {
         if std::mem::replace(&mut self.version_max, version_max) != version_max {
             self.epoch = 0;
         }
-        (request.session_id, request.session_epoch) = (self.id, self.epoch);
+        request.session_id = self.id;
+        request.session_epoch = self.epoch;
         if self.epoch == 0 {
             return;
         }
@@ -68,7 +69,8 @@ impl FetchSession {
             return false;
         };
         if response.error_code == 0 && response.session_id != 0 {
-            (self.id, self.epoch) = (response.session_id, self.epoch.checked_add(1).unwrap_or(1));
+            self.id = response.session_id;
+            self.epoch = self.epoch.checked_add(1).unwrap_or(1);
             return false;
         }
         let was_incremental = std::mem::take(&mut self.epoch) != 0;

@@ -62,8 +62,10 @@ pub(super) fn committed_chunk(
     let records = records_of(data);
     let mut out = BytesMut::with_capacity(records.len());
     let mut aborted = aborted_filter(data, offset);
-    let (mut end, mut written_end) = (offset, log_end);
-    let (mut oldest, mut newest) = (None, None);
+    let mut end = offset;
+    let mut written_end = log_end;
+    let mut oldest = None;
+    let mut newest = None;
     let mut closing_markers = Vec::new();
     for batch in batches(records) {
         let batch = batch?;

@@ -230,7 +230,8 @@ impl Replicator {
         for topic in &response.topics {
             let name = topic.name.clone().unwrap_or_default();
             let leaders = topic.partitions.iter().map(|partition| {
-                let (node, epoch) = (BrokerId(partition.leader_id), partition.leader_epoch);
+                let node = BrokerId(partition.leader_id);
+                let epoch = partition.leader_epoch;
                 (
                     partition.partition_index,
                     (node.0 >= 0).then_some(Leader { node, epoch }),
@@ -348,7 +349,8 @@ impl Replicator {
             return;
         };
         self.adapt_transfer_size(&call, result.as_ref().ok(), now.mono);
-        let (step, side) = (call.step, call.route.side);
+        let step = call.step;
+        let side = call.route.side;
         let mut awaiting = Awaiting {
             id,
             step,
@@ -414,7 +416,8 @@ impl Replicator {
         response: &FetchResponse,
         now: Now,
     ) -> Option<String> {
-        let (side, mut bytes) = (awaiting.step.side(), 0);
+        let side = awaiting.step.side();
+        let mut bytes = 0;
         for topic in &response.responses {
             let name = awaiting.name(&topic.topic, topic.topic_id);
             for data in &topic.partitions {
@@ -555,7 +558,8 @@ fn apply_source_metadata(
     topic: &MetadataResponseTopic,
     leader: Option<&Option<Leader>>,
 ) {
-    let (source, code) = (&partition.topic.source, error_code(topic.error_code));
+    let source = &partition.topic.source;
+    let code = error_code(topic.error_code);
     if partition.topic.is_promoted && !partition.is_verifying() {
         return;
     }

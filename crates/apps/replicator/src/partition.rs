@@ -296,8 +296,9 @@ impl Partition {
             && leader.is_some()
         {
             // The short log may have been that of a deposed leader.
-            (self.truncation, self.phase, self.suspicions) =
-                (Some(reason.clone()), Phase::Probe, 0);
+            self.truncation = Some(reason.clone());
+            self.phase = Phase::Probe;
+            self.suspicions = 0;
             self.restart();
         } else if previous.is_some() {
             self.restart();
@@ -336,16 +337,18 @@ impl Partition {
         if !self.is_deleted() {
             self.progress.state = State::Checking;
         }
-        (self.phase, self.progress.gap) = (Phase::Probe, None);
+        self.phase = Phase::Probe;
+        self.progress.gap = None;
         self.restarts += 1;
-        (
-            self.read_call,
-            self.append_call,
-            self.appending,
-            self.fetched_at,
-        ) = (None, None, None, None);
-        (self.released_to, self.next_release, self.empty_fetches) = (0, 0, 0);
-        (self.queue, self.gap_end) = (VecDeque::new(), None);
+        self.read_call = None;
+        self.append_call = None;
+        self.appending = None;
+        self.fetched_at = None;
+        self.released_to = 0;
+        self.next_release = 0;
+        self.empty_fetches = 0;
+        self.queue = VecDeque::new();
+        self.gap_end = None;
     }
 
     pub fn fail(&mut self, error: String, now: Instant) {
@@ -365,14 +368,17 @@ impl Partition {
     }
 
     fn succeed(&mut self) {
-        (self.failures, self.suspicions, self.progress.error) = (0, 0, None);
+        self.failures = 0;
+        self.suspicions = 0;
+        self.progress.error = None;
     }
 
     pub fn on_probe(&mut self, result: &PartitionProduceResponse, now: Instant) {
         self.progress.copied = Some(result.high_watermark);
         self.progress.target_end = Some(result.high_watermark);
         self.progress.target_start = Some(result.log_start_offset);
-        (self.append_offset, self.probed_end) = (result.high_watermark, result.log_end_offset);
+        self.append_offset = result.high_watermark;
+        self.probed_end = result.log_end_offset;
         let state = MirrorState::from_id(result.mirror_state);
         let is_promoted = self.topic.is_promoted || state == Some(MirrorState::Promoted);
         match state {
@@ -450,11 +456,9 @@ impl Partition {
             self.progress.compared_to = self.progress.compared_to.max(offset);
             return;
         }
-        let (range, totals, bytes_read) = (
-            comparison.range.clone(),
-            comparison.totals,
-            comparison.bytes_read,
-        );
+        let range = comparison.range.clone();
+        let totals = comparison.totals;
+        let bytes_read = comparison.bytes_read;
         if let Some(offset) = comparison.difference() {
             reached("a mirror finds that its source has diverged");
             self.stop(StopReason::Diverged(offset));
@@ -490,7 +494,8 @@ impl Partition {
         if position == 0 && !self.topic.source.began_at_zero(self.progress.partition) {
             self.accounted_to = start;
         } else if position < start && !self.topic.is_promoted {
-            (self.phase, self.progress.gap) = (Phase::Gap, Some(position..start));
+            self.phase = Phase::Gap;
+            self.progress.gap = Some(position..start);
             return;
         }
         self.begin_reading(now.mono);
@@ -624,17 +629,20 @@ impl Partition {
         share: Share,
         now: Instant,
     ) -> Result<Option<Chunk>, milena_records::BatchError> {
-        let (offset, stable) = (self.read_offset(), stable_offset(data));
+        let offset = self.read_offset();
+        let stable = stable_offset(data);
         let is_copying = matches!(self.phase, Phase::Copy);
         if self.gap_end.is_some() && !records_of(data).is_empty() {
-            (self.gap_end, self.empty_fetches) = (None, 0);
+            self.gap_end = None;
+            self.empty_fetches = 0;
             self.report_no_records(side, now);
             return Ok(None);
         }
         let log_end = if is_copying { offset } else { 0 };
         let chunk = committed_chunk(data, offset, log_end)?;
         if chunk.is_some() || offset >= stable {
-            (self.served_at, self.empty_fetches) = (now, 0);
+            self.served_at = now;
+            self.empty_fetches = 0;
             if chunk.as_ref().is_none_or(|chunk| chunk.end >= stable) {
                 self.not_before = now + TAIL_PAUSE;
             }
@@ -656,12 +664,14 @@ impl Partition {
         now: Instant,
     ) -> Option<Chunk> {
         if share == Share::Throttled {
-            (self.gap_end, self.empty_fetches) = (None, 0);
+            self.gap_end = None;
+            self.empty_fetches = 0;
         }
         if share < Share::First || share < Share::Whole && self.needs_own_fetch() {
             return None;
         }
-        (self.served_at, self.not_before) = (now, now + EMPTY_FETCH_PAUSE);
+        self.served_at = now;
+        self.not_before = now + EMPTY_FETCH_PAUSE;
         self.empty_fetches += 1;
         if self.empty_fetches < EMPTY_FETCHES_MAX {
             return None;
@@ -674,7 +684,8 @@ impl Partition {
         }
         if is_copying && self.gap_end.is_none() {
             // A slow remote read also returns nothing. Then the last offset, which is the newest, still has a batch.
-            (self.gap_end, self.empty_fetches) = (Some(stable), EMPTY_FETCHES_MAX / 2);
+            self.gap_end = Some(stable);
+            self.empty_fetches = EMPTY_FETCHES_MAX / 2;
             return None;
         }
         reached("a mirror finds a gap at the end of a log");
@@ -689,7 +700,8 @@ impl Partition {
         } else {
             ""
         };
-        (self.not_before, self.empty_fetches) = (now + NO_RECORDS_PAUSE, 0);
+        self.not_before = now + NO_RECORDS_PAUSE;
+        self.empty_fetches = 0;
         self.progress.error = Some(format!(
             "the {side} returns no records for offset {offset}{hint}"
         ));
@@ -698,7 +710,8 @@ impl Partition {
     fn enqueue(&mut self, chunk: Option<Chunk>, now: Now) {
         let is_drained = self.is_drained();
         if let Some(chunk) = &chunk {
-            (self.fetch_offset, self.active_until) = (chunk.end, now.mono + IDLE_AFTER);
+            self.fetch_offset = chunk.end;
+            self.active_until = now.mono + IDLE_AFTER;
         }
         let Some(chunk) = chunk.filter(|chunk| !chunk.bytes.is_empty()) else {
             if is_drained {

@@ -74,7 +74,8 @@ impl Replicator {
             .filter(|partition| partition.is_behind() && !partition.is_finished())
             .count();
         let transfer_bytes = self.transfer_bytes();
-        let (mut ready, mut deadline) = (Ready::new(), Instant::NEVER);
+        let mut ready = Ready::new();
+        let mut deadline = Instant::NEVER;
         for (key, partition) in &mut self.partitions {
             partition.check_fetch_interval(now);
             partition.close_if_due();
@@ -246,14 +247,17 @@ impl Replicator {
     /// Returns the request, the number of partitions in it, and the size of their batches.
     fn append(&mut self, id: u64, keys: &[TopicPartition]) -> (Request, usize, usize) {
         let bytes_max = self.transfer_bytes();
-        let (mut topics, mut count, mut bytes) = (Vec::new(), 0, 0);
+        let mut topics = Vec::new();
+        let mut count = 0;
+        let mut bytes = 0;
         for key in keys {
             let partition = self.partitions.get_mut(key).expect("it was ready");
             if count > 0 && bytes + partition.memory_bytes() > bytes_max {
                 break;
             }
             let (expected_log_end_offset, batches) = partition.take_append(id);
-            (count, bytes) = (count + 1, bytes + batches.len());
+            count = count + 1;
+            bytes = bytes + batches.len();
             let data = MirrorPartitionData {
                 index: key.1,
                 expected_log_end_offset,
@@ -271,7 +275,8 @@ impl Replicator {
     /// The size of a response or an append that both links can carry in time. A partition has at most one fetch and one
     /// append in flight, so few partitions need large transfers. Many need enough memory to use every connection.
     fn transfer_bytes(&self) -> usize {
-        let (limits, halvings) = (&self.limits, self.halvings[0].max(self.halvings[1]));
+        let limits = &self.limits;
+        let halvings = self.halvings[0].max(self.halvings[1]);
         let transfers = (2 * self.lagging_partitions).min(limits.connections + 1);
         let memory_bytes =
             limits.memory_bytes_max - limits.memory_bytes_max / LONG_POLL_MEMORY_DIVISOR;
@@ -299,7 +304,8 @@ impl Replicator {
             }
             _ => call.bytes,
         };
-        let (elapsed, is_full) = (now.since(call.sent_at), bytes >= self.transfer_bytes() / 2);
+        let elapsed = now.since(call.sent_at);
+        let is_full = bytes >= self.transfer_bytes() / 2;
         let halvings = &mut self.halvings[call.route.side as usize];
         if elapsed > SLOW_TRANSFER && bytes > 0 {
             *halvings = (*halvings + 1).min(HALVINGS_MAX);

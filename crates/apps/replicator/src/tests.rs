@@ -36,7 +36,8 @@ impl Log {
             builder = builder.producer(producer, 0, 0).transactional(true);
         }
         for key in keys.as_bytes().chunks(1) {
-            let (key, timestamp) = (Some(key), Timestamp(1_000));
+            let key = Some(key);
+            let timestamp = Timestamp(1_000);
             builder
                 .append(NewRecord {
                     key,
@@ -363,7 +364,8 @@ fn two_mirrors_with_lost_requests_copy_each_committed_record_once() {
     source.end_transaction(ControlType::Abort, 3, source.end - 1);
     for seed in 0..20 {
         let mut world = World::new(source.clone(), 3);
-        (world.prng, world.failure_rate) = (Prng::new(seed), 12);
+        world.prng = Prng::new(seed);
+        world.failure_rate = 12;
         let limits = Limits {
             response_bytes_max: 100 + seed as usize * 20,
             ..Limits::default()
@@ -430,7 +432,8 @@ fn a_changed_source_stops_the_partition() {
         assert_eq!(world.targets[0].text(), "0a 1b 2c ");
         progress.state
     };
-    let (source_end, copied) = (2, 3);
+    let source_end = 2;
+    let copied = 3;
     assert_eq!(
         resumed(Log::of(&["ab"])),
         State::Stopped(StopReason::Truncated { source_end, copied })
@@ -622,7 +625,8 @@ fn a_round_trip_moves_enough_for_a_distant_cluster_with_any_number_of_partitions
         let mut world = World::new(Log::of(&["a"; 4_000]), partitions);
         let mut replicators = [world.replicator(Mode::Copy, limits)];
         world.run(&mut replicators, 12);
-        let (bytes_before, calls_before) = (replicators[0].copied_bytes(), world.calls);
+        let bytes_before = replicators[0].copied_bytes();
+        let calls_before = world.calls;
         world.run(&mut replicators, ROUND_TRIPS);
         let bytes = (replicators[0].copied_bytes() - bytes_before) as usize / ROUND_TRIPS;
         assert!(bytes >= 15_000, "{partitions} partitions: {bytes}");

@@ -3,7 +3,8 @@
 /// Whether the bytes contain the text, ignoring case and JSON's escapes for non-ASCII characters.
 pub fn contains_text(bytes: &[u8], text: &str) -> bool {
     if !text.is_ascii() {
-        let (content, text) = (String::from_utf8_lossy(bytes), text.to_lowercase());
+        let content = String::from_utf8_lossy(bytes);
+        let text = text.to_lowercase();
         return unescaped(&content).to_lowercase().contains(&text);
     }
     let text = text.as_bytes();
@@ -15,7 +16,8 @@ pub fn contains_text(bytes: &[u8], text: &str) -> bool {
 
 /// ASCII and characters that are invisible or reorder text stay escaped, so the result is equivalent JSON.
 pub fn unescaped(json: &str) -> String {
-    let (mut text, mut rest) = (String::with_capacity(json.len()), json);
+    let mut text = String::with_capacity(json.len());
+    let mut rest = json;
     while let Some(position) = rest.find('\\') {
         text += &rest[..position];
         rest = &rest[position..];

@@ -248,7 +248,8 @@ impl Heartbeat {
         storage: &RemoteStorage,
         layout: &Layout,
     ) -> Result<Vec<Option<Heartbeat>>, Error> {
-        let (mut heartbeats, mut latest) = (Vec::new(), BTreeMap::new());
+        let mut heartbeats = Vec::new();
+        let mut latest = BTreeMap::new();
         for object in list(storage, &layout.heartbeats_dir()).await? {
             // A key without a number is read too, because the broker may have been downgraded.
             let writer = layout.parse_heartbeat(&object.key);

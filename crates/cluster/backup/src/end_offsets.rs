@@ -49,7 +49,8 @@ impl BackedUpLogs {
         let earlier = predecessors(generation, &announced).into_iter().rev();
         let mut layouts = vec![current];
         layouts.extend(earlier.map(|id| Layout::new(storage, cluster_id, id)));
-        let (mut positions, mut missing_key) = (BTreeMap::new(), None);
+        let mut positions = BTreeMap::new();
+        let mut missing_key = None;
         for layout in layouts.iter().rev() {
             let stored = StoredPositions::read(storage, layout, RECENT_PARTS).await?;
             positions.extend(stored.latest);
@@ -84,7 +85,8 @@ impl BackedUpLogs {
     ) -> Result<BackedUpLog, Error> {
         let mut log = BackedUpLog::default();
         if let Some(position) = self.position(id) {
-            (log.log_start, log.end) = (position.log_start, position.high_watermark);
+            log.log_start = position.log_start;
+            log.end = position.high_watermark;
         } else if let Some(reason) = &self.missing_key {
             return Err(Error::MissingKey(reason.clone()));
         }

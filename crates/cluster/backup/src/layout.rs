@@ -47,10 +47,8 @@ pub fn are_related(first: &str, second: &str) -> bool {
 
 /// The ids of the clusters that have backups of format version 2. This lists all of their objects.
 pub async fn cluster_ids(storage: &RemoteStorage) -> Result<BTreeSet<String>, Error> {
-    let (dir, mut ids) = (
-        format!("{}{ROOT}v2/", storage.key_prefix()),
-        BTreeSet::new(),
-    );
+    let dir = format!("{}{ROOT}v2/", storage.key_prefix());
+    let mut ids = BTreeSet::new();
     let mut add = |object: ObjectInfo| {
         let name = object.key.strip_prefix(&dir).unwrap_or_default();
         ids.extend(name.split_once('/').map(|(id, _)| id.to_owned()));
@@ -130,7 +128,8 @@ impl Layout {
 
     pub fn parse_metadata(&self, key: &str) -> Option<(Offset, Timestamp)> {
         let (offset, time) = key.strip_prefix(&self.metadata_dir())?.split_once('-')?;
-        let (offset, time) = (Offset(offset.parse().ok()?), Timestamp(time.parse().ok()?));
+        let offset = Offset(offset.parse().ok()?);
+        let time = Timestamp(time.parse().ok()?);
         self.is_visible(time).then_some((offset, time))
     }
 
@@ -140,7 +139,8 @@ impl Layout {
 
     pub fn positions(&self, part: Part) -> String {
         let suffix = if part.is_complete { "" } else { PARTIAL };
-        let (dir, broker) = (self.positions_dir(), part.broker);
+        let dir = self.positions_dir();
+        let broker = part.broker;
         format!("{dir}{broker}-{:020}{suffix}", part.time.0)
     }
 
@@ -216,7 +216,8 @@ impl Layout {
 
     pub fn piece(&self, id: TopicIdPartition, piece: &Piece) -> String {
         let (epoch, started) = piece.chain;
-        let (from, to) = (piece.from, piece.to);
+        let from = piece.from;
+        let to = piece.to;
         let dir = self.partition_dir(id);
         format!(
             "{dir}{}-{}-{from}-{to}-{}-{}",

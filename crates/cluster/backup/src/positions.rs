@@ -53,7 +53,8 @@ impl StoredPositions {
                 keys.push(object.key);
             }
         }
-        let (mut stored, mut parts) = (StoredPositions::default(), Vec::new());
+        let mut stored = StoredPositions::default();
+        let mut parts = Vec::new();
         for chunk in Vec::from_iter(series).chunks(CONCURRENT_READS) {
             let reads: Vec<_> = chunk
                 .iter()
@@ -84,7 +85,8 @@ async fn read_newest(
     is_complete: bool,
     count: usize,
 ) -> Result<(Vec<(Timestamp, bool, Positions)>, Vec<Error>), Error> {
-    let (mut intact, mut unreadable) = (Vec::new(), Vec::new());
+    let mut intact = Vec::new();
+    let mut unreadable = Vec::new();
     for key in keys.iter().rev() {
         match blobs::read_positions(storage, key).await {
             Ok((time, positions)) => intact.push((time, is_complete, positions)),

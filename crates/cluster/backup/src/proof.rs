@@ -73,7 +73,8 @@ impl<'a> OperatorRemoval<'a> {
     pub fn prefixes(&self) -> [String; 4] {
         let layout = self.0;
         // The metadata goes first, so that the rest cannot be mistaken for a backup.
-        let (metadata, root) = (layout.metadata_dir(), layout.root().to_owned());
+        let metadata = layout.metadata_dir();
+        let root = layout.root().to_owned();
         [metadata, root, layout.restores(), layout.announcement()]
     }
 }

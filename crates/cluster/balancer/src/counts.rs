@@ -102,11 +102,10 @@ impl Goal {
 
     /// The size of replica that also brings the two brokers' bytes into the band. If they are, the smallest is best.
     fn ideal_bytes(&self, placement: &Placement, from: BrokerIndex, to: BrokerIndex) -> u64 {
-        let (source, target) = (&placement.brokers[from], &placement.brokers[to]);
-        let (surplus, deficit) = (
-            self.band.surplus(source.bytes),
-            self.band.deficit(target.bytes),
-        );
+        let source = &placement.brokers[from];
+        let target = &placement.brokers[to];
+        let surplus = self.band.surplus(source.bytes);
+        let deficit = self.band.deficit(target.bytes);
         if self.topic != ANY_TOPIC {
             return self
                 .typical_bytes(placement, from)
@@ -122,10 +121,8 @@ impl Goal {
         from: BrokerIndex,
         to: BrokerIndex,
     ) -> Option<PartitionIndex> {
-        let (source, bytes) = (
-            &placement.brokers[from],
-            self.ideal_bytes(placement, from, to),
-        );
+        let source = &placement.brokers[from];
+        let bytes = self.ideal_bytes(placement, from, to);
         let mut candidates = source
             .arrived
             .nearest(self.topic, bytes)

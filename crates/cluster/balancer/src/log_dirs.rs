@@ -190,7 +190,8 @@ mod tests {
 
     #[test]
     fn a_replica_is_not_moved_into_a_directory_that_is_too_small() {
-        let (large, small) = (dir(Some(400), &[50; 6]), dir(Some(40), &[]));
+        let large = dir(Some(400), &[50; 6]);
+        let small = dir(Some(40), &[]);
         assert_eq!(plan_log_dirs(&[large.clone(), small.clone()]), []);
         assert_eq!(destinations(&[large, small, dir(Some(400), &[])]), [2; 3]);
     }

@@ -283,7 +283,8 @@ impl Placement {
 
     pub fn insert(&mut self, index: PartitionIndex, position: usize, to: BrokerIndex) {
         let replica = self.replica(index);
-        let (partition, broker) = (&mut self.partitions[index as usize], &mut self.brokers[to]);
+        let partition = &mut self.partitions[index as usize];
+        let broker = &mut self.brokers[to];
         partition.replicas.insert(position, to);
         *self.topics[replica.topic as usize]
             .replicas
@@ -302,10 +303,8 @@ impl Placement {
     /// Returns the position that the replica had in its list.
     pub fn remove(&mut self, index: PartitionIndex, from: BrokerIndex) -> usize {
         let replica = self.replica(index);
-        let (replicas, broker) = (
-            &mut self.partitions[index as usize].replicas,
-            &mut self.brokers[from],
-        );
+        let replicas = &mut self.partitions[index as usize].replicas;
+        let broker = &mut self.brokers[from];
         let position = replicas
             .iter()
             .position(|other| *other == from)

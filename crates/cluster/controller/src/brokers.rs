@@ -254,7 +254,8 @@ impl Controller {
         request: &BrokerHeartbeatRequest,
         now: Instant,
     ) -> Result<Decision, ApiError> {
-        let (broker, epoch) = (BrokerId(request.broker_id), request.broker_epoch);
+        let broker = BrokerId(request.broker_id);
+        let epoch = request.broker_epoch;
         self.heartbeats.contact(broker, epoch, now);
         self.check_broker_epoch(broker, epoch)?;
         let registered_at = self

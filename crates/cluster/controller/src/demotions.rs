@@ -51,10 +51,8 @@ const RESIGNATION_INTERVAL_MIN: Duration = Duration::from_secs(30);
 
 /// The longest timeout for slow or silent brokers that a configuration sets. No broker is demoted sooner.
 pub fn demotion_delay(config: &NodeConfig) -> Duration {
-    let (lag, session) = (
-        keys::REPLICA_LAG_TIME_MAX_MS,
-        keys::BROKER_SESSION_TIMEOUT_MS,
-    );
+    let lag = keys::REPLICA_LAG_TIME_MAX_MS;
+    let session = keys::BROKER_SESSION_TIMEOUT_MS;
     let lag = config.is_set(lag).then(|| config.millis(lag));
     let session = config.is_set(session).then(|| config.millis(session));
     lag.max(session).unwrap_or_default()
@@ -422,7 +420,8 @@ impl Controller {
     /// Moves the leaderships of demoted brokers, and removes the sick one from the ISRs that can spare it.
     fn enforce_demotions(&self) -> (RecordList, bool) {
         let mut records = RecordList::default();
-        let (stored, index) = (&self.demotions.stored, &self.state.index);
+        let stored = &self.demotions.stored;
+        let index = &self.state.index;
         let sick = stored.enforced().map(|it| index.in_isr(it.broker));
         let mut keys = sick.unwrap_or_default();
         keys.extend(stored.manual.iter().flat_map(|id| index.with_leader(*id)));

@@ -32,7 +32,8 @@ pub(crate) fn whole_request(
     version: i16,
 ) -> Decision {
     use ControllerRequest as R;
-    let (code, text) = (error.code.code(), error.message.clone().map(Into::into));
+    let code = error.code.code();
+    let text = error.message.clone().map(Into::into);
     let response: ControllerResponse = match request {
         R::CreateTopics(r) => r.error_response(code, text).into(),
         R::DeleteTopics(r) => delete_topics(r, code, version).into(),

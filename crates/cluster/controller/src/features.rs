@@ -102,7 +102,8 @@ impl Controller {
         records: &mut RecordList,
     ) -> Result<(), ApiError> {
         let name = update.feature.as_str();
-        let (level, upgrade_type) = (update.max_version_level, update.upgrade_type);
+        let level = update.max_version_level;
+        let upgrade_type = update.upgrade_type;
         let invalid = |reason: &str| {
             let text = format!("Invalid update version {level} for feature {name}. {reason}");
             ApiError::new(ErrorCode::InvalidUpdateVersion, text)

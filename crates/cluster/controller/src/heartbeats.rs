@@ -300,7 +300,8 @@ mod tests {
     fn a_session_expires_once_and_only_after_its_timeout() {
         let mut heartbeats = heartbeats(&[1]);
         heartbeats.contact(B1, 7, Instant::from_millis(1000));
-        let (at, late) = (Instant::from_millis(10_000), Instant::from_millis(10_001));
+        let at = Instant::from_millis(10_000);
+        let late = Instant::from_millis(10_001);
         assert!(heartbeats.has_session(B1, 7, at) && !heartbeats.has_session(B1, 8, at));
         assert_eq!(heartbeats.take_expired(at), None);
         assert_eq!(heartbeats.take_expired(late), Some((B1, 7)));
@@ -312,7 +313,8 @@ mod tests {
         let mut heartbeats = heartbeats(&[1, 2]);
         heartbeats.contact(B1, 7, Instant::from_millis(1000));
         heartbeats.contact(B2, 8, Instant::from_millis(3000));
-        let (early, at) = (Instant::from_millis(4000), Instant::from_millis(4001));
+        let early = Instant::from_millis(4000);
+        let at = Instant::from_millis(4001);
         assert!(
             !heartbeats.presume_exited(B1, None, early)
                 && heartbeats.silent(early).next().is_none()
@@ -334,7 +336,8 @@ mod tests {
     #[test]
     fn a_disconnected_broker_expires_immediately_unless_it_heartbeats() {
         let mut heartbeats = heartbeats(&[1]);
-        let (lost, after) = (Instant::from_millis(1000), Instant::from_millis(1001));
+        let lost = Instant::from_millis(1000);
+        let after = Instant::from_millis(1001);
         heartbeats.contact(B1, 7, after);
         assert!(!heartbeats.presume_exited(B1, Some(lost), after));
         heartbeats.contact(B1, 7, lost);

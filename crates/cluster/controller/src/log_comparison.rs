@@ -362,7 +362,8 @@ impl Controller {
     ) -> Outcome {
         let now = round.now;
         let Some(first) = self.live_replicas(partition).next() else {
-            (leaderless.since, leaderless.longest) = (None, None);
+            leaderless.since = None;
+            leaderless.longest = None;
             return Outcome::WaitUntil(Instant::NEVER);
         };
         let since = *leaderless.since.get_or_insert(now);
@@ -417,7 +418,8 @@ impl Controller {
             let logs = longest.zip(leaderless.log_ends.get(&replica));
             logs.is_some_and(|(longest, (_, log))| longest.is_stale_against(log))
         };
-        let (mut until, mut missing) = (Instant::ZERO, BTreeSet::new());
+        let mut until = Instant::ZERO;
+        let mut missing = BTreeSet::new();
         for replica in partition.replicas.iter().copied() {
             let is_live = self.may_lead(partition, replica);
             let deadline = if eligible.contains(&replica) {

@@ -113,7 +113,8 @@ impl RackList {
             self.shuffle(prng);
             self.placed = 0;
         }
-        let (epoch, count) = (self.epoch, self.racks.len());
+        let epoch = self.epoch;
+        let count = self.racks.len();
         self.offset %= count;
         let mut placed = Vec::with_capacity(replicas);
         let mut first_rack = self.offset;

@@ -43,7 +43,8 @@ pub(crate) fn complete(
             .filter(|r| !removing.contains(r))
             .collect()
     };
-    let (new_isr, new_replicas) = (staying(isr), staying(replicas));
+    let new_isr = staying(isr);
+    let new_replicas = staying(replicas);
     if !removing.is_empty() && (new_isr.is_empty() || new_replicas.is_empty()) {
         return None;
     }

@@ -91,7 +91,8 @@ mod tests {
             ),
             ("segment.ms", None, Some("1"), false),
         ] {
-            let (old, new) = (old.map(str::to_owned), new.map(str::to_owned));
+            let old = old.map(str::to_owned);
+            let new = new.map(str::to_owned);
             let found = can_lose_records(key, old.as_ref(), new.as_ref());
             assert_eq!(found, is_refused, "{key}: {old:?} to {new:?}");
         }

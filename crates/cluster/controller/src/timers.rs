@@ -135,7 +135,8 @@ impl Controller {
 
     /// Runs the tasks that are due, until one returns a decision. The owner calls this until it returns `None`.
     pub fn tick(&mut self, quorum: QuorumFacts, now: Now) -> Option<Decision> {
-        let (now, wall) = (now.mono, now.wall);
+        let wall = now.wall;
+        let now = now.mono;
         loop {
             let due = self.timers.0.iter().position(|(_, _, due)| *due <= now)?;
             let (task, interval, _) = self.timers.0[due];

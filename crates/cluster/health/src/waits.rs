@@ -94,7 +94,9 @@ mod tests {
 
     /// The largest stalled and delayed milliseconds during probes with these round trips, which are 50 ms apart.
     fn worst(round_trips_ms: impl IntoIterator<Item = u64>) -> (u128, u128) {
-        let (mut waits, mut now, mut worst) = (Waits::default(), Instant::ZERO, (0, 0));
+        let mut waits = Waits::default();
+        let mut now = Instant::ZERO;
+        let mut worst = (0, 0);
         for round_trip_ms in round_trips_ms {
             let start = now + Duration::from_millis(50);
             now = start + Duration::from_millis(round_trip_ms);

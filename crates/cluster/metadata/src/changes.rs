@@ -101,7 +101,8 @@ impl Changes {
         };
         let empty = OrdMap::new();
         for id in differing(old.topics.map(), new.topics.map()) {
-            let (before, after) = (old.topics.get(id), new.topics.get(id));
+            let before = old.topics.get(id);
+            let after = new.topics.get(id);
             if before.is_some() != after.is_some() {
                 changes.topics.insert(id);
             }

@@ -86,7 +86,8 @@ impl Delta {
     /// All partitions that have changed, with those of created and deleted topics.
     pub fn partitions(&self) -> impl Iterator<Item = PartitionDelta<'_>> {
         let delta = |(topic_id, partition): &(Uuid, i32)| {
-            let (topic_id, partition) = (*topic_id, *partition);
+            let topic_id = *topic_id;
+            let partition = *partition;
             let new = self.image.topics.get(topic_id);
             Some(PartitionDelta {
                 topic_id,

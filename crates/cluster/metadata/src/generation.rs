@@ -99,7 +99,8 @@ impl Generation {
 
 impl fmt::Display for Generation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (origin, parent) = (self.origin.name(), self.parent.as_deref());
+        let origin = self.origin.name();
+        let parent = self.parent.as_deref();
         let parent = parent.unwrap_or(NO_PARENT);
         write!(f, "{}.{origin}.{parent}.{}", self.id, self.started.0)
     }

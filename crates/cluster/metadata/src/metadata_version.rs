@@ -114,7 +114,8 @@ impl MetadataVersion {
 
     /// Whether the records differ between two levels.
     pub fn metadata_changed_between(from: MetadataVersion, to: MetadataVersion) -> bool {
-        let (low, high) = (from.min(to), from.max(to));
+        let low = from.min(to);
+        let high = from.max(to);
         (low.0 + 1..=high.0).any(|level| MetadataVersion(level).did_metadata_change())
     }
 

@@ -153,7 +153,8 @@ macro_rules! filter_of {
             type Error = &'static str;
 
             fn try_from(request: &'a $request) -> Result<AclFilter<'a>, &'static str> {
-                let (pattern, entry) = ("Unknown patternFilter.", "Unknown entryFilter.");
+                let pattern = "Unknown patternFilter.";
+                let entry = "Unknown entryFilter.";
                 Ok(AclFilter {
                     resource_type: ResourceType::from_code(request.resource_type_filter)
                         .ok_or(pattern)?,

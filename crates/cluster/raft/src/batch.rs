@@ -138,7 +138,8 @@ const OVERHEAD_BYTES_MAX: usize = 64;
 /// Splits values into batches that are not larger than [`BATCH_BYTES_MAX`]. `None` if one value is too large by itself.
 pub fn batches_of(values: &[Bytes]) -> Option<Vec<Range<usize>>> {
     let mut batches = Vec::new();
-    let (mut start, mut bytes) = (0, OVERHEAD_BYTES_MAX);
+    let mut start = 0;
+    let mut bytes = OVERHEAD_BYTES_MAX;
     for (at, value) in values.iter().enumerate() {
         let more = value.len() + OVERHEAD_BYTES_MAX;
         if more + OVERHEAD_BYTES_MAX > BATCH_BYTES_MAX {
@@ -146,7 +147,8 @@ pub fn batches_of(values: &[Bytes]) -> Option<Vec<Range<usize>>> {
         }
         if bytes + more > BATCH_BYTES_MAX {
             batches.push(start..at);
-            (start, bytes) = (at, OVERHEAD_BYTES_MAX);
+            start = at;
+            bytes = OVERHEAD_BYTES_MAX;
         }
         bytes += more;
     }

@@ -212,7 +212,8 @@ mod tests {
     fn an_observer_waits_for_a_response_but_not_for_an_expired_backoff() {
         let ms = Instant::from_millis;
         let mut peers = Peers::new(&[], Duration::from_millis(500), Duration::from_millis(20));
-        let (leader, other) = (BrokerId(1), BrokerId(-2));
+        let leader = BrokerId(1);
+        let other = BrokerId(-2);
         let first = peers.sent(leader, None, ms(0));
         assert_eq!(peers.in_flight_until(leader), Some(ms(500)));
         peers.complete(first, true, ms(10));

@@ -50,7 +50,8 @@ impl QuorumState {
         voters: impl IntoIterator<Item = BrokerId>,
     ) -> Vec<u8> {
         let id = |id: Option<BrokerId>| id.unwrap_or(BrokerId::NONE).0;
-        let (leader, epoch) = (id(self.leader), self.epoch.0);
+        let leader = id(self.leader);
+        let epoch = self.epoch.0;
         let voted = id(self.voted.map(|key| key.id));
         let text = if kraft_version == 0 {
             let voters: Vec<String> = voters

@@ -44,7 +44,8 @@ pub fn prove(challenge: &[u8], user: &str, password: &str, nonce: &str) -> Optio
         let request = hex(format!("{request}:{URI}").as_bytes());
         hex(format!("{session}:{server_nonce}:{COUNT}:{nonce}:auth:{request}").as_bytes())
     };
-    let (user, realm) = (quoted(user), quoted(realm));
+    let user = quoted(user);
+    let realm = quoted(realm);
     Some(Proof {
         message: format!(
             "charset=utf-8,username={user},realm={realm},nonce={},nc={COUNT},cnonce={},digest-uri=\"{URI}\",maxbuf=65536,response={},qop=auth",

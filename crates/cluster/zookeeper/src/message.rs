@@ -168,7 +168,8 @@ impl Request {
         if operation == MULTI {
             let mut requests = Vec::new();
             loop {
-                let (operation, is_end) = (reader.int()?, reader.boolean()?);
+                let operation = reader.int()?;
+                let is_end = reader.boolean()?;
                 reader.int()?;
                 if is_end {
                     return Ok(Request::Multi(requests));
@@ -294,7 +295,8 @@ impl Response {
         let mut responses = Vec::new();
         let mut failure = None;
         loop {
-            let (operation, is_end) = (reader.int()?, reader.boolean()?);
+            let operation = reader.int()?;
+            let is_end = reader.boolean()?;
             reader.int()?;
             if is_end {
                 return Ok(failure.map_or(Ok(Response::Multi(responses)), Err));

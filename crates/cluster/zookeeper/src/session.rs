@@ -189,7 +189,8 @@ impl Session {
     }
 
     fn send(&mut self, tag: u64, request: &Request, now: Instant) {
-        let (xid, operation) = (self.next_xid, request.operation());
+        let xid = self.next_xid;
+        let operation = request.operation();
         self.next_xid = xid.checked_add(1).unwrap_or(1);
         let mut message = Writer::new();
         message.int(xid).int(operation);
@@ -273,13 +274,15 @@ impl Session {
     fn on_handshake(&mut self, frame: &[u8], now: Instant) -> Result<(), Malformed> {
         let mut reader = Reader(frame);
         reader.int()?;
-        let (timeout, id) = (reader.int()?, reader.long()?);
+        let timeout = reader.int()?;
+        let id = reader.long()?;
         let password = reader.buffer()?.unwrap_or_default();
         self.rejections = 0;
         self.handshake_timeout = HANDSHAKE_TIMEOUT_MIN;
         let Some(timeout) = u64::try_from(timeout).ok().filter(|ms| *ms > 0 && id != 0) else {
             // The session has expired. The next handshake requests a new one from the same server.
-            (self.id, self.password) = (0, vec![0; PASSWORD_BYTES]);
+            self.id = 0;
+            self.password = vec![0; PASSWORD_BYTES];
             for (tag, _) in std::mem::take(&mut self.queued) {
                 let expired = Action::Response(tag, Err(Code::SessionExpired));
                 self.out.push_back(expired);
@@ -290,7 +293,8 @@ impl Session {
             return Ok(());
         };
         self.is_resuming = id == self.id;
-        (self.id, self.password) = (id, password);
+        self.id = id;
+        self.password = password;
         self.timeout = Duration::from_millis(timeout);
         if self.uses_sasl {
             self.state = State::Authenticating { since: now };
@@ -325,7 +329,9 @@ impl Session {
     /// Handles the server's response to a SASL message.
     fn on_challenge(&mut self, frame: &[u8]) -> Result<(), Malformed> {
         let mut reader = Reader(frame);
-        let (_, _, code) = (reader.int()?, reader.long()?, reader.int()?);
+        let _xid = reader.int()?;
+        let _zxid = reader.long()?;
+        let code = reader.int()?;
         if code != 0 {
             return Err(Malformed("authentication failed"));
         }
@@ -350,7 +356,9 @@ impl Session {
 
     fn on_frame(&mut self, frame: &[u8]) -> Result<(), Malformed> {
         let mut reader = Reader(frame);
-        let (xid, zxid, code) = (reader.int()?, reader.long()?, reader.int()?);
+        let xid = reader.int()?;
+        let zxid = reader.long()?;
+        let code = reader.int()?;
         self.last_zxid = self.last_zxid.max(zxid);
         match xid {
             PING_XID => return Ok(()),

@@ -389,7 +389,8 @@ impl<S: Shard, To> Dispatcher<S, To> {
                     return None;
                 }
                 let combined = self.multi_shard_responses.remove(&response_id)?;
-                let (reply_to, compose) = (combined.reply_to, combined.compose);
+                let reply_to = combined.reply_to;
+                let compose = combined.compose;
                 let parts = combined.parts.into_iter().flatten().collect();
                 if combined.is_offloaded {
                     let response = DeferredResponse(Box::new(|| compose(parts)));

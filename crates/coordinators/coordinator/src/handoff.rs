@@ -34,7 +34,8 @@ pub(crate) enum HandoffMessage<S: Shard> {
 
 impl<S: Shard> fmt::Debug for Handoff<S> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (to, reply_id) = (self.target_index, self.reply_id);
+        let to = self.target_index;
+        let reply_id = self.reply_id;
         match &self.message {
             HandoffMessage::Operation { shard, .. } => {
                 write!(f, "question {reply_id} for partition {shard}")

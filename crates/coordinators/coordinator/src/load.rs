@@ -28,7 +28,8 @@ pub fn read_batches(
     is_truncated: impl Fn(&KeyValue) -> bool,
     mut on_part: impl FnMut(Vec<LoadedRecord>) -> Result<(), String>,
 ) -> Result<(), String> {
-    let (mut part, mut part_bytes) = (Vec::new(), 0);
+    let mut part = Vec::new();
+    let mut part_bytes = 0;
     for batch in batches(bytes) {
         let batch = batch.map_err(|error| error.to_string())?;
         for record in records(&batch, &is_truncated) {
@@ -51,13 +52,15 @@ fn records<'a>(
     if batch.header().compression() == Ok(Compression::None) {
         return Box::new(batch.records(Limits::default()).map(|record| {
             let record = record?;
-            let (key, value) = (record.key.unwrap_or_default(), record.value);
+            let key = record.key.unwrap_or_default();
+            let value = record.value;
             Ok((record.offset, KeyValue { key, value }))
         }));
     }
     let mut scan = batch.scan(Limits::default());
     // A second scan follows the first one, so that a batch is decompressed at most twice.
-    let (mut full_scan, mut skipped) = (None, 0);
+    let mut full_scan = None;
+    let mut skipped = 0;
     Box::new(std::iter::from_fn(move || {
         let mut read = read_record_prefix(&mut scan, PREFIX_BYTES)?;
         let is_incomplete = |(summary, prefix): &(RecordOutline, KeyValue)| {
@@ -79,7 +82,8 @@ fn read_record_prefix(
     scan: &mut Scan<'_>,
     bytes_max: usize,
 ) -> Option<Result<(RecordOutline, KeyValue), RecordError>> {
-    let (mut key, mut value) = (Vec::new(), Vec::new());
+    let mut key = Vec::new();
+    let mut value = Vec::new();
     let summary = scan.next_with(|piece| {
         let (Piece::Length(field, _) | Piece::Bytes(field, _)) = piece;
         let out: &mut Vec<u8> = match field {
@@ -95,7 +99,8 @@ fn read_record_prefix(
         }
     })?;
     Some(summary.map(|summary| {
-        let (key, value) = (key.into(), (summary.value_bytes >= 0).then(|| value.into()));
+        let key = key.into();
+        let value = (summary.value_bytes >= 0).then(|| value.into());
         (summary, KeyValue { key, value })
     }))
 }

@@ -16,7 +16,8 @@ impl Owner {
 /// one (Fibonacci hashing). The plain remainder would leave owners idle, because a broker typically leads every n-th
 /// partition.
 pub fn owner_of(partition: i32, count: usize) -> usize {
-    let (partition, count) = (u64::from(partition.unsigned_abs()), count.max(1) as u64);
+    let partition = u64::from(partition.unsigned_abs());
+    let count = count.max(1) as u64;
     let fraction = ((partition / count) as u32).wrapping_mul(0x9E37_79B9);
     let first = (u64::from(fraction) * count) >> 32;
     ((partition + first) % count) as usize

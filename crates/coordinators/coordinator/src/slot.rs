@@ -556,7 +556,9 @@ fn split_into_batches<S: Shard>(
     batch_bytes_max: usize,
 ) -> Result<VecDeque<(Vec<S::Record>, Vec<KeyValue>)>, String> {
     let mut batches = VecDeque::new();
-    let (mut batch, mut encoded, mut bytes) = (Vec::new(), Vec::new(), 0usize);
+    let mut batch = Vec::new();
+    let mut encoded = Vec::new();
+    let mut bytes = 0usize;
     for record in records {
         let data = shard.encode_for_log(&record)?;
         let size = data.key.len() + data.value.as_ref().map_or(0, |v| v.len());

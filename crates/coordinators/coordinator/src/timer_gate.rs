@@ -30,7 +30,10 @@ impl TimerGate {
                 reached("a coordinator suspends its timers after a stall");
                 self.suspended_until = Some(now + lateness.min(SUSPENSION_MAX));
             }
-            Some(_) | None => (self.open_until, self.suspended_until) = (now, None),
+            Some(_) | None => {
+                self.open_until = now;
+                self.suspended_until = None;
+            }
         }
     }
 
@@ -56,7 +59,8 @@ mod tests {
     #[test]
     fn timers_are_suspended_only_once_in_a_row() {
         let at = Instant::from_millis;
-        let (mut gate, earliest) = (TimerGate::default(), Some(at(1_000)));
+        let mut gate = TimerGate::default();
+        let earliest = Some(at(1_000));
         gate.on_tick(earliest, at(3_000));
         assert!(gate.limit(earliest, at(3_000)) < at(1_000));
         assert_eq!(gate.deadline(earliest), Some(at(5_000)));

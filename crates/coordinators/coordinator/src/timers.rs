@@ -126,7 +126,9 @@ mod tests {
     #[test]
     fn random_timers_fire_in_order() {
         let mut prng = Prng::new(7);
-        let (mut timers, mut list, mut fired) = (Timers::new(), Vec::new(), 0);
+        let mut timers = Timers::new();
+        let mut list = Vec::new();
+        let mut fired = 0;
         for now in 0..5_000 {
             let name = prng.below(20);
             list.retain(|&(_, other)| other != name);

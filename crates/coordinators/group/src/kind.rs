@@ -47,7 +47,8 @@ impl CommitAttempt<'_> {
     /// Whether a group with member epochs skips member validation. Transactional commits without a member come from
     /// producers that send no group metadata.
     pub(crate) fn skips_member_validation(&self, group_is_empty: bool) -> bool {
-        let (request, epoch) = (self.request, self.request.generation_id_or_member_epoch);
+        let request = self.request;
+        let epoch = self.request.generation_id_or_member_epoch;
         let is_anonymous = request.member_id.is_empty() && request.group_instance_id.is_none();
         (epoch < 0 && group_is_empty) || (self.version.is_none() && epoch == -1 && is_anonymous)
     }

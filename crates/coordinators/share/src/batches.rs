@@ -157,7 +157,8 @@ impl Batches {
             if next < old.first {
                 merged.push(new.with_range(next, new.last.min(old.first - 1)));
             }
-            let (first, last) = (old.first.max(new.first), old.last.min(new.last));
+            let first = old.first.max(new.first);
+            let last = old.last.min(new.last);
             let later = if new.is_later_than(old) { new } else { *old };
             merged.push(later.with_range(first, last));
             if old.last > new.last {

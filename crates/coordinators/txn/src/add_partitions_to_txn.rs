@@ -40,7 +40,9 @@ impl Request<TxnShard> for AddPartitionsToTxnRequest {
         now: Now,
     ) {
         let version = context.api_version;
-        let (mut results, mut dispatched, mut operations) = (Vec::new(), Vec::new(), Vec::new());
+        let mut results = Vec::new();
+        let mut dispatched = Vec::new();
+        let mut operations = Vec::new();
         for (index, mut transaction) in transactions(self, version).into_iter().enumerate() {
             // These wait for the commit, and a slice would keep the whole request in memory.
             transaction.transactional_id = transaction.transactional_id.detached();
@@ -260,7 +262,8 @@ impl ShardOperation<TxnShard> for AddPartitions {
             // The response waits until the record that added them is committed.
             Vec::new()
         } else {
-            let (now_ms, version) = (context.now.wall.0, self.client_version);
+            let now_ms = context.now.wall.0;
+            let version = self.client_version;
             let next = transaction.with_partitions(self.partitions, version, now_ms);
             vec![shard.state_record(self.id, next)]
         };

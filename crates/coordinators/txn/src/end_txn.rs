@@ -142,7 +142,8 @@ impl EndTxn {
     ) -> Result<(Producer, Option<Transaction>), ErrorCode> {
         let transaction = shard.transactions.get(&self.id);
         let transaction = transaction.ok_or(ErrorCode::InvalidProducerIdMapping)?;
-        let (committed, version) = (self.committed, self.client_version);
+        let committed = self.committed;
+        let version = self.client_version;
         let action = if version >= EPOCH_BUMP_MIN_VERSION {
             end_action_with_epoch_bump(transaction, self.producer, committed)?
         } else {

@@ -100,7 +100,8 @@ impl Filter {
     ///
     /// Errors: INVALID_REGULAR_EXPRESSION.
     fn parse(request: &ListTransactionsRequest) -> Result<(Filter, Vec<Str>), ErrorCode> {
-        let (mut states, mut unknown_states) = (BTreeSet::new(), BTreeSet::new());
+        let mut states = BTreeSet::new();
+        let mut unknown_states = BTreeSet::new();
         for name in &request.state_filters {
             match State::from_name(name) {
                 Some(state) => _ = states.insert(state),

@@ -68,7 +68,8 @@ impl ShardOperation<TxnShard> for MarkersWritten {
             reached("the markers of a transaction are written once more after its end");
             return None;
         }
-        let (id, now_ms) = (self.transactional_id, context.now.wall.0);
+        let id = self.transactional_id;
+        let now_ms = context.now.wall.0;
         // No partition can be ahead of the last epoch.
         if self.ahead.is_empty() || self.producer.epoch == i16::MAX {
             return shard.complete_transaction(id, now_ms);

@@ -60,7 +60,8 @@ impl<K: Ord> LogLimit<K> {
             logged.retain(|_, logged| !is_due(logged));
         }
         if logged.len() < self.keys_max {
-            let (at, unlogged) = (now, 0);
+            let at = now;
+            let unlogged = 0;
             logged.insert(key, Logged { at, unlogged });
             return Some(1);
         }

@@ -56,7 +56,8 @@ mod tests {
 
     #[test]
     fn one_seed_gives_one_stream_within_bounds() {
-        let (mut a, mut b) = (Prng::new(7), Prng::new(7));
+        let mut a = Prng::new(7);
+        let mut b = Prng::new(7);
         for bound in 1..1000 {
             let drawn = a.below(bound);
             assert!(drawn < bound);

@@ -42,7 +42,8 @@ impl Uuid {
     pub const DIRECTORY_LOST: Uuid = Uuid::from_parts(0, 2);
 
     pub const fn from_parts(high: u64, low: u64) -> Uuid {
-        let (h, l) = (high.to_be_bytes(), low.to_be_bytes());
+        let h = high.to_be_bytes();
+        let l = low.to_be_bytes();
         Uuid([
             h[0], h[1], h[2], h[3], h[4], h[5], h[6], h[7], l[0], l[1], l[2], l[3], l[4], l[5],
             l[6], l[7],

@@ -115,7 +115,8 @@ fn parse_match(entry: &str) -> Result<ClientMatch, Invalid> {
     // The pattern can contain `=`, as client ids do (KAFKA-21041).
     let parts = entry.split_once('=');
     let (selector, pattern) = parts.filter(|(_, it)| !it.is_empty()).ok_or_else(illegal)?;
-    let (selector, pattern) = (selector.trim(), pattern.trim());
+    let selector = selector.trim();
+    let pattern = pattern.trim();
     if !SELECTORS.contains(&selector) || !is_pattern(pattern) {
         return Err(illegal());
     }
@@ -128,7 +129,9 @@ fn parse_match(entry: &str) -> Result<ClientMatch, Invalid> {
 /// Whether the text can be a regular expression: all brackets are closed, and each repetition follows something. The
 /// code that matches clients knows the rest.
 fn is_pattern(text: &str) -> bool {
-    let (mut depth, mut class, mut repeatable) = (0_u32, false, false);
+    let mut depth = 0_u32;
+    let mut class = false;
+    let mut repeatable = false;
     let mut chars = text.chars();
     while let Some(c) = chars.next() {
         match c {

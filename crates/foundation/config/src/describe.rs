@@ -256,7 +256,8 @@ impl Layers {
                 let value = value.filter(|_| !key.is_sensitive());
                 let mut synonyms = Vec::new();
                 if overrides.contains_key(key.name) {
-                    let (name, value) = (key.name.to_owned(), value.clone());
+                    let name = key.name.to_owned();
+                    let value = value.clone();
                     synonyms.push(EntrySynonym {
                         name,
                         value,

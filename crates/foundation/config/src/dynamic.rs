@@ -172,7 +172,8 @@ impl Layers {
     /// Thread pools and cleaner threads cannot change too much at a time.
     fn check_steps(&self, new: &NodeConfig) -> Result<(), AlterError> {
         for key in THREAD_POOLS {
-            let (old, new) = (self.current.get(key), new.get(key));
+            let old = self.current.get(key);
+            let new = new.get(key);
             let reject = |reason: String| {
                 Err(AlterError::request(format!(
                     "Dynamic thread count update validation failed for {key}={new}: {reason}"
@@ -189,10 +190,8 @@ impl Layers {
                 ));
             }
         }
-        let (old, new) = (
-            self.current.get(keys::LOG_CLEANER_THREADS),
-            new.get(keys::LOG_CLEANER_THREADS),
-        );
+        let old = self.current.get(keys::LOG_CLEANER_THREADS);
+        let new = new.get(keys::LOG_CLEANER_THREADS);
         match new {
             _ if new < 1 => Err(AlterError::request(
                 "Log cleaner threads should be at least 1",

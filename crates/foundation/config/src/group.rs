@@ -288,7 +288,8 @@ fn check_session(
     (heartbeat_key, heartbeat_default): Inherited,
 ) -> Result<(), AlterError> {
     let group_value = |key: GroupKey<i32>| parsed.get(key.name()).and_then(Value::integer);
-    let (session, heartbeat) = (group_value(session_key), group_value(heartbeat_key));
+    let session = group_value(session_key);
+    let heartbeat = group_value(heartbeat_key);
     if session.is_none() && heartbeat.is_none() {
         return Ok(());
     }

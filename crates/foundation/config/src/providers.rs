@@ -162,7 +162,8 @@ impl Providers {
         text: &str,
         sources: Sources<'_>,
     ) -> Result<String, ProviderError> {
-        let (mut replaced, mut rest) = (String::new(), text);
+        let mut replaced = String::new();
+        let mut rest = text;
         while let Some(at) = rest.find("${") {
             let inner = &rest[at + 2..];
             let reference = inner

@@ -188,10 +188,8 @@ impl RuleCheck<'_> {
     fn replication(&mut self) {
         let config = self.config;
         let wait = i64::from(config.get(keys::REPLICA_FETCH_WAIT_MAX_MS));
-        let (timeout, lag) = (
-            keys::REPLICA_SOCKET_TIMEOUT_MS,
-            keys::REPLICA_LAG_TIME_MAX_MS,
-        );
+        let timeout = keys::REPLICA_SOCKET_TIMEOUT_MS;
+        let lag = keys::REPLICA_LAG_TIME_MAX_MS;
         for (key, limit) in [
             (timeout.name(), config.get(timeout).into()),
             (lag.name(), config.get(lag)),
@@ -472,7 +470,8 @@ impl RuleCheck<'_> {
             for bounded in [heartbeat, session, assignment] {
                 self.bounded(bounded);
             }
-            let ([_, heartbeat, _], [_, session, _]) = (heartbeat, session);
+            let [_, heartbeat, _] = heartbeat;
+            let [_, session, _] = session;
             let value = config.get(session);
             self.require(
                 config.get(heartbeat) < value,
@@ -515,7 +514,8 @@ impl RuleCheck<'_> {
     }
 
     fn at_most(&mut self, low: BrokerKey<i32>, high: BrokerKey<i32>) {
-        let (low_value, high_value) = (self.config.get(low), self.config.get(high));
+        let low_value = self.config.get(low);
+        let high_value = self.config.get(high);
         self.require(
             low_value <= high_value,
             low,

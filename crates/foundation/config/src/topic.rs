@@ -315,7 +315,8 @@ pub(crate) fn check_rules(
     old: &BTreeMap<String, String>,
     new: &TopicSettings,
 ) -> Result<(), AlterError> {
-    let (min, max) = (new.min_compaction_lag_ms, new.max_compaction_lag_ms);
+    let min = new.min_compaction_lag_ms;
+    let max = new.max_compaction_lag_ms;
     if min > max {
         return Err(AlterError::config(format!(
             "conflict topic config setting min.compaction.lag.ms ({min}) > \

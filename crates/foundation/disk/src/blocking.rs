@@ -30,7 +30,8 @@ pub fn run_blocking<T>(work: impl FnOnce() -> T) -> T {
     let Some(hook) = BLOCKING_HOOK.get() else {
         return work();
     };
-    let (mut work, mut result) = (Some(work), None);
+    let mut work = Some(work);
+    let mut result = None;
     hook(&mut || result = work.take().map(|work| work()));
     result.expect("a wait runs what it is given")
 }

@@ -145,7 +145,8 @@ fn check_lengths(disk: &dyn Disk, root: &Path) {
 }
 
 fn check_rename_and_remove(disk: &dyn Disk, root: &Path) {
-    let (from, to) = (root.join("from"), root.join("to"));
+    let from = root.join("from");
+    let to = root.join("to");
     let write = |path, bytes: &[u8]| {
         let file = disk.open(path, OpenMode::Create).unwrap();
         file.write_all_at(&[bytes], 0).unwrap();

@@ -110,7 +110,8 @@ impl DiskError {
 
 impl fmt::Display for DiskError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (op, path) = (self.op.description(), self.path.display());
+        let op = self.op.description();
+        let path = self.path.display();
         write!(f, "cannot {op} {path}: {}", self.source)
     }
 }

@@ -330,7 +330,8 @@ mod tests {
 
     #[test]
     fn dropped_files_leave_the_list_and_others_can_still_be_closed() {
-        let (disk, files) = (SimDisk::new(1), OpenFiles::default());
+        let disk = SimDisk::new(1);
+        let files = OpenFiles::default();
         files.set_max(1000);
         let open = || {
             let cached = CachedFile::default();

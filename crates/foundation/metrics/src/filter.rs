@@ -21,8 +21,10 @@ impl FamilyFilter {
 
 /// `*` matches any text, and `?` any single character.
 pub(crate) fn glob_matches(pattern: &str, text: &str) -> bool {
-    let (pattern, text) = (pattern.as_bytes(), text.as_bytes());
-    let (mut at, mut seen) = (0, 0);
+    let pattern = pattern.as_bytes();
+    let text = text.as_bytes();
+    let mut at = 0;
+    let mut seen = 0;
     // The position of the last `*`, and how much it has matched so far.
     let mut star = None;
     while seen < text.len() {
@@ -31,13 +33,17 @@ pub(crate) fn glob_matches(pattern: &str, text: &str) -> bool {
                 star = Some((at, seen));
                 at += 1;
             }
-            Some(c) if *c == b'?' || *c == text[seen] => (at, seen) = (at + 1, seen + 1),
+            Some(c) if *c == b'?' || *c == text[seen] => {
+                at = at + 1;
+                seen = seen + 1;
+            }
             _ => {
                 let Some((star_at, consumed)) = star else {
                     return false;
                 };
                 star = Some((star_at, consumed + 1));
-                (at, seen) = (star_at + 1, consumed + 1);
+                at = star_at + 1;
+                seen = consumed + 1;
             }
         }
     }
@@ -72,7 +78,8 @@ mod tests {
     fn a_star_matches_any_text() {
         let includes = |only: &[&str], except: &[&str], name: &str| {
             let all = |masks: &[&str]| masks.iter().map(|mask| (*mask).to_owned()).collect();
-            let (only, except) = (all(only), all(except));
+            let only = all(only);
+            let except = all(except);
             FamilyFilter { only, except }.includes(name)
         };
         assert!(includes(&[], &[], "kafka_log_log_size"));

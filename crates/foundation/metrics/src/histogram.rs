@@ -70,8 +70,11 @@ impl Histogram {
     /// The other attributes of Kafka's histograms. As there, they cover all values since the node started. Each value
     /// counts as the middle of its bucket.
     pub(crate) fn statistics(&self) -> [(&'static str, f64); 4] {
-        let (mut count, mut sum, mut squares) = (0.0, 0.0, 0.0);
-        let (mut min, mut max) = (None, 0.0);
+        let mut count = 0.0;
+        let mut sum = 0.0;
+        let mut squares = 0.0;
+        let mut min = None;
+        let mut max = 0.0;
         for (index, bucket) in self.buckets.iter().enumerate() {
             let weight = bucket.load(Ordering::Relaxed) as f64;
             if weight > 0.0 {

@@ -79,7 +79,8 @@ impl<W: Write> Sink for Text<W> {
             Kind::Counter => "counter",
             Kind::Gauge => "gauge",
         };
-        let (name, help) = (family.name, family.help);
+        let name = family.name;
+        let help = family.help;
         let head = format!("# HELP {name} {help}\n# TYPE {name} {kind}\n");
         self.chunk.extend_from_slice(head.as_bytes());
         self.failed.is_none()

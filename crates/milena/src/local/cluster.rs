@@ -254,7 +254,8 @@ impl Cluster {
             milena_tools::err(format_args!("Warning: {warning}\n"));
         }
         for (node, child) in (1..).zip(&self.children) {
-            let (pid, address) = (child.id(), &self.addresses.node(node).client);
+            let pid = child.id();
+            let address = &self.addresses.node(node).client;
             print(&format!(
                 "Node {node}: {address}, pid {pid}. Restart: {}",
                 self.restart_command(node)

@@ -77,8 +77,14 @@ impl Options {
         let value = value.filter(|value| !value.is_empty() && !value.starts_with("--"));
         let value = value.ok_or_else(|| format!("{flag} requires a value"))?;
         match flag {
-            "--port" if value == "0" => (self.ports, self.has_free_ports) = (None, true),
-            "--port" => (self.ports, self.has_free_ports) = (Some(Ports::parse(&value)?), false),
+            "--port" if value == "0" => {
+                self.ports = None;
+                self.has_free_ports = true;
+            }
+            "--port" => {
+                self.ports = Some(Ports::parse(&value)?);
+                self.has_free_ports = false;
+            }
             "--data" => self.data = Some(value.into()),
             "--client-port" => self.client_port = Some(parse_client_port(&value)?),
             "--topic" => self.topics.push(topics::parse(&value)?),
@@ -163,7 +169,8 @@ impl Options {
         let ports = self.ports.unwrap_or_default();
         properties.set("console.listener", ports.console());
         properties.set("metrics.listener", ports.metrics(1));
-        let (client, controller) = (ports.client(1), ports.single_controller());
+        let client = ports.client(1);
+        let controller = ports.single_controller();
         let default_listeners = format!("PLAINTEXT://{client},CONTROLLER://{controller}");
         let overrides = parse_overrides(overrides)?;
         let listeners = overrides.get("listeners").unwrap_or(&default_listeners);

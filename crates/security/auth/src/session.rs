@@ -165,7 +165,8 @@ impl Session {
             return self.principal().name() == client.user
                 && self.forwarded.set(client.into()).is_ok();
         };
-        let (mut state, address) = (login.state(), client.address);
+        let mut state = login.state();
+        let address = client.address;
         let is_set = matches!(state.stage, Stage::AwaitingHandshake)
             && self.forwarded.set(client.into()).is_ok();
         if is_set {
@@ -308,7 +309,8 @@ impl Session {
             return AuthResult::Illegal; // another request has ended the login
         }
         if let Ok(Step::Rejecting(_, reason)) = &step {
-            let (logins, mechanism) = (&login.logins, &state.mechanism);
+            let logins = &login.logins;
+            let mechanism = &state.mechanism;
             logins
                 .failures
                 .log(state.peer, &logins.listener, mechanism, reason, now.mono);
@@ -423,10 +425,8 @@ impl Login {
         };
         let Some(exchange) = self.logins.begin(mechanism) else {
             state.stage = Stage::Refused;
-            let (logins, reason) = (
-                &self.logins,
-                "the mechanism is not in sasl.enabled.mechanisms",
-            );
+            let logins = &self.logins;
+            let reason = "the mechanism is not in sasl.enabled.mechanisms";
             logins
                 .failures
                 .log(state.peer, &logins.listener, mechanism, reason, now);
@@ -471,7 +471,8 @@ impl Login {
 
     /// Logs the reason, and returns the message for the client.
     fn reject(&self, state: &State, is_reauth: bool, failure: Failure, now: Instant) -> String {
-        let (logins, mechanism) = (&self.logins, &state.mechanism);
+        let logins = &self.logins;
+        let mechanism = &state.mechanism;
         logins.failures.log(
             state.peer,
             &logins.listener,

@@ -41,7 +41,8 @@ impl Cache {
             cache: null_mut(),
             owner: null_mut(),
         };
-        let (library, context) = (opened.settings.library, opened.settings.context);
+        let library = opened.settings.library;
+        let context = opened.settings.context;
         let name = c_string(path)?;
         // SAFETY: all pointers are valid for the duration of the call.
         let code = unsafe {
@@ -66,7 +67,8 @@ impl Cache {
             cache,
             owner,
         } = self;
-        let (library, context) = (settings.library, settings.context);
+        let library = settings.library;
+        let context = settings.context;
         let mut ticket = Ticket::EMPTY;
         // SAFETY: `ticket` has the size of `krb5_creds`. The library fills it and then frees its contents.
         unsafe {

@@ -50,7 +50,8 @@ impl SecurityContext {
     }
 
     fn connect(&mut self, target: Handle, token: &[u8]) -> ((u32, u32), OwnedBuffer) {
-        let (mut minor, mut output) = (0, OwnedBuffer::none());
+        let mut minor = 0;
+        let mut output = OwnedBuffer::none();
         // SAFETY: each pointer is valid for the duration of the call, or is null where the API allows that.
         let major = unsafe {
             (self.library.gss_init_sec_context)(
@@ -73,7 +74,8 @@ impl SecurityContext {
     }
 
     fn accept(&mut self, token: &[u8]) -> ((u32, u32), OwnedBuffer) {
-        let (mut minor, mut output) = (0, OwnedBuffer::none());
+        let mut minor = 0;
+        let mut output = OwnedBuffer::none();
         let mut peer = null_mut();
         // SAFETY: as in `connect`.
         let major = unsafe {
@@ -127,7 +129,8 @@ impl Context for SecurityContext {
     }
 
     fn wrap(&mut self, message: &[u8]) -> Result<Bytes, KerberosError> {
-        let (mut minor, mut wrapped) = (0, OwnedBuffer::none());
+        let mut minor = 0;
+        let mut wrapped = OwnedBuffer::none();
         // SAFETY: as in `connect`. The library returns an error for a null context.
         let major = unsafe {
             (self.library.gss_wrap)(
@@ -145,7 +148,8 @@ impl Context for SecurityContext {
     }
 
     fn unwrap(&mut self, message: &[u8]) -> Result<Bytes, KerberosError> {
-        let (mut minor, mut bare) = (0, OwnedBuffer::none());
+        let mut minor = 0;
+        let mut bare = OwnedBuffer::none();
         // SAFETY: as in `wrap`.
         let major = unsafe {
             (self.library.gss_unwrap)(

@@ -26,7 +26,8 @@ impl Drop for Name {
 impl Name {
     pub fn principal(text: &str) -> Result<Name, KerberosError> {
         let library = functions()?;
-        let (mut minor, mut handle) = (0, null_mut());
+        let mut minor = 0;
+        let mut handle = null_mut();
         // SAFETY: all pointers are valid for the duration of the call.
         let major = unsafe {
             (library.gss_import_name)(
@@ -149,7 +150,8 @@ impl Credential {
             &raw const values
         };
         let name = name.as_ref().map_or(null_mut(), |name| name.handle);
-        let (mut minor, mut handle) = (0, null_mut());
+        let mut minor = 0;
+        let mut handle = null_mut();
         // SAFETY: each pointer is valid for the duration of the call, or is null where the API allows that.
         let major = unsafe {
             (library.gss_acquire_cred_from)(

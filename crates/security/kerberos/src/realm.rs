@@ -100,7 +100,8 @@ impl Settings {
     }
 
     fn canonical_name(&self, host: &str) -> Option<String> {
-        let (host, mut name) = (CString::new(host).ok()?, null_mut());
+        let host = CString::new(host).ok()?;
+        let mut name = null_mut();
         // SAFETY: as in `check`, and `host` is NUL-terminated.
         unsafe {
             let code = (self.library.krb5_expand_hostname)(self.context, host.as_ptr(), &mut name);

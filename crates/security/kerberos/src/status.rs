@@ -62,7 +62,9 @@ pub fn check(library: &Functions, (major, minor): (u32, u32)) -> Result<(), Kerb
 }
 
 fn text(library: &Functions, code: u32, kind: i32) -> Option<String> {
-    let (mut minor, mut more, mut message) = (0, 0, OwnedBuffer::none());
+    let mut minor = 0;
+    let mut more = 0;
+    let mut message = OwnedBuffer::none();
     // SAFETY: all pointers are valid for the duration of the call.
     let major = unsafe {
         (library.gss_display_status)(&mut minor, code, kind, &KERBEROS, &mut more, &mut message.0)

@@ -262,7 +262,8 @@ pub fn private_key(pem: &str, passphrase: Option<&str>) -> Result<PrivateKeyDer<
         ..Passwords::default()
     };
     let store = read_pem(pem, &passwords).map_err(|error| {
-        let (key, store) = ("the passphrase", "the private key".to_owned());
+        let key = "the passphrase";
+        let store = "the private key".to_owned();
         match error {
             OpenError::Format(cause) => Error::InvalidStore { store, cause },
             _ if passphrase.is_some() => Error::WrongPassword { key, store },

@@ -77,10 +77,12 @@ impl Broker {
     pub fn is_from_broker(&self, client: &ClientConnection, client_id: &[u8]) -> bool {
         let view = &self.view;
         let has_prefix = |prefix: &&str| client_id.starts_with(prefix.as_bytes());
-        let (operation, principal) = (Operation::ClusterAction, client.session.principal());
+        let operation = Operation::ClusterAction;
+        let principal = client.session.principal();
         view.listener_name(client.listener) == view.settings.inter_broker_listener
             && BROKER_CLIENT_ID_PREFIXES.iter().any(has_prefix)
-            && (view.authorizer(client.connection))
+            && view
+                .authorizer(client.connection)
                 .is_none_or(|it| it.allows(&principal, client.host, operation, Resource::Cluster))
     }
 

@@ -230,11 +230,13 @@ impl Store for FileStore {
 
     fn start_upload<'a>(&'a self, key: &'a str) -> StoreResult<'a, Box<dyn Upload>> {
         Box::pin(async move {
-            let (store, path) = (self.clone(), self.path(key)?);
+            let store = self.clone();
+            let path = self.path(key)?;
             let name = format!("{}{:016x}", staged_prefix(key), random());
             let is_secret = key.contains(BACKUP_DIRECTORY);
             self.run(move |root| {
-                let (has_existed, staging) = (root.check()?, root.path.join(STAGING));
+                let has_existed = root.check()?;
+                let staging = root.path.join(STAGING);
                 std::fs::create_dir_all(&staging)?;
                 if let Some(parent) = root.path.parent().filter(|_| !has_existed) {
                     OsDisk.sync_dir(parent)?;
@@ -342,7 +344,8 @@ struct FileUpload {
 
 impl Upload for FileUpload {
     fn write(&mut self, bytes: Bytes) -> StoreResult<'_, ()> {
-        let (file, position) = (self.file.clone(), self.written);
+        let file = self.file.clone();
+        let position = self.written;
         self.written += bytes.len() as u64;
         let flushes = self.written / UNFLUSHED_BYTES_MAX > position / UNFLUSHED_BYTES_MAX;
         Box::pin(self.store.run(move |_| {

@@ -164,7 +164,8 @@ async fn accept(listener: &mut Acceptor, state: &Rc<ListenerState>) {
         match listener.accept().await {
             Ok((stream, peer)) => {
                 has_failed = false;
-                let (peer, state) = (peer.ip().to_canonical(), state.clone());
+                let peer = peer.ip().to_canonical();
+                let state = state.clone();
                 let slot = slots.admit(peer);
                 spawn_local(async move {
                     tokio::select! {

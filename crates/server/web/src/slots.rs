@@ -123,7 +123,8 @@ mod tests {
 
     #[test]
     fn a_closed_connection_frees_its_slot() {
-        let (slots, peer) = (Slots::new(2), IpAddr::from([192, 0, 2, 1]));
+        let slots = Slots::new(2);
+        let peer = IpAddr::from([192, 0, 2, 1]);
         let first = slots.admit(peer);
         drop(slots.admit(peer));
         let _third = slots.admit(peer);

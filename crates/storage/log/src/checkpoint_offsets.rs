@@ -157,7 +157,8 @@ mod tests {
 
     #[test]
     fn a_checkpoint_line_applies_only_to_a_directory_that_existed_at_startup() {
-        let (existing, removed) = (TopicPartition::new("a", 0), TopicPartition::new("b", 0));
+        let existing = TopicPartition::new("a", 0);
+        let removed = TopicPartition::new("b", 0);
         let mut lines = CheckpointOffsets::default();
         for (checkpoint, offset) in [(Checkpoint::RecoveryPoint, 9), (Checkpoint::LogStart, 5)] {
             let offset = Offset(offset);

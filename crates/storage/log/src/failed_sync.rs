@@ -51,7 +51,8 @@ pub(crate) fn rewrite_from(disk: &dyn Disk, dir: &Path, recovery_point: Offset) 
 /// segment is preallocated.
 fn batches_from(file: &Arc<dyn File>, offset: Offset) -> io::Result<Range<u64>> {
     let len = file.len()?.min(i32::MAX as u64) as u32;
-    let (mut scan, mut start) = (Scan::large(Arc::clone(file), 0, len), None);
+    let mut scan = Scan::large(Arc::clone(file), 0, len);
+    let mut start = None;
     while let Step::Batch(batch) = scan.step()? {
         if batch.last_offset >= offset {
             start.get_or_insert(batch.position);

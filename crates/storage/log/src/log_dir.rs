@@ -226,7 +226,8 @@ impl LogDir {
 
     /// Treats the last stop as a crash, because files of active segments were removed since.
     pub fn require_recovery(&mut self) {
-        (self.clean, self.broker_epoch) = (false, None);
+        self.clean = false;
+        self.broker_epoch = None;
     }
 
     /// The broker epoch from the last clean stop; `None` after a crash.

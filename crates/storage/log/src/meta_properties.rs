@@ -73,10 +73,8 @@ fn java_date(now: Timestamp) -> String {
         "Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec",
     ];
     let time = UtcTime::from_timestamp(Timestamp(now.0.max(0)));
-    let (weekday, month) = (
-        DAYS[usize::from(time.weekday)],
-        MONTHS[usize::from(time.month - 1)],
-    );
+    let weekday = DAYS[usize::from(time.weekday)];
+    let month = MONTHS[usize::from(time.month - 1)];
     format!(
         "{weekday} {month} {:02} {} UTC {}",
         time.day,

@@ -87,7 +87,8 @@ impl Partition {
         now: Now,
     ) -> Result<Appended, AppendFailure> {
         let mut inner = self.lock();
-        let (min_insync, mirror) = (inner.min_insync, inner.mirror);
+        let min_insync = inner.min_insync;
+        let mirror = inner.mirror;
         let Inner {
             log,
             role,
@@ -101,7 +102,8 @@ impl Partition {
         if epoch.is_some_and(|epoch| epoch != leader.epoch) {
             return Err(rejection(ErrorCode::NotLeaderOrFollower));
         }
-        let (header, bytes) = (*batch.header(), batch.len());
+        let header = *batch.header();
+        let bytes = batch.len();
         if mirror.is_read_only()
             && let Some(dropped) =
                 self.append_to_read_only(log, leader.epoch, header.is_control())?
@@ -226,7 +228,8 @@ impl Partition {
         leader: &Leader,
         min_insync: i32,
     ) -> AppendFailure {
-        let (in_sync, required) = (leader.isr.len(), leader.min_isr(min_insync));
+        let in_sync = leader.isr.len();
+        let required = leader.min_isr(min_insync);
         let reason = format!(
             "{in_sync} replicas of {} are in sync, but {required} are required",
             self.name

@@ -32,7 +32,8 @@ impl Partition {
         now: Now,
     ) -> Result<Appended, AppendFailure> {
         let mut inner = self.lock();
-        let (state, min_insync) = (inner.mirror, inner.min_insync);
+        let state = inner.mirror;
+        let min_insync = inner.min_insync;
         let Inner { log, role, .. } = &mut *inner;
         let (Some(log), Role::Leader(leader)) = (log, role) else {
             return Err(self.not_leader_error());
@@ -120,7 +121,8 @@ fn write(
     for batch in batches.iter_mut() {
         batch.stamp(batch.header().base_offset(), epoch, None);
     }
-    let (mut rolled, mut rest) = (None, &*batches);
+    let mut rolled = None;
+    let mut rest = &*batches;
     while let Some(first) = rest.first() {
         // One write goes into one segment, whose offsets span less than 2³¹.
         let last_max = first.header().base_offset() + i64::from(i32::MAX);

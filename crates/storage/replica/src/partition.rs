@@ -391,7 +391,8 @@ impl Partition {
                 isr_may_change: leader.recovering || leader.has_followers(),
             },
         };
-        let (previous, epoch) = (self.role().leader_epoch, view.leader_epoch);
+        let previous = self.role().leader_epoch;
+        let epoch = view.leader_epoch;
         milena_base::invariant!(
             view.offline || epoch >= previous,
             "the leader epoch of {} falls from {previous:?} to {epoch:?}",

@@ -112,7 +112,8 @@ impl PendingVerifications {
             if entry.first.producer_epoch == request.producer_epoch {
                 entry.first.sequence = entry.first.sequence.min(request.sequence);
                 let guard = entry.guard.upgrade().unwrap_or_default();
-                (entry.guard, entry.is_idle) = (Arc::downgrade(&guard), false);
+                entry.guard = Arc::downgrade(&guard);
+                entry.is_idle = false;
                 return Some(VerificationGuard(guard));
             }
             // A fenced producer must not end its successor's verification. Its own guard is never valid.

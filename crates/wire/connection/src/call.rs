@@ -63,7 +63,8 @@ pub fn response_body(frame: Bytes, api: ApiKey, version: i16) -> Result<Bytes, D
 /// The API, header and body of a request; `None` if the API is unknown. The frame has no length prefix.
 pub fn parse_request(frame: Bytes) -> Result<Option<(ApiKey, RequestHeader, Bytes)>, DecodeError> {
     let mut reader = Reader::new(frame.clone());
-    let (key, version) = (reader.i16()?, reader.i16()?);
+    let key = reader.i16()?;
+    let version = reader.i16()?;
     let Some(api) = ApiKey::from_code(key).filter(|api| api.has_version(version)) else {
         return Ok(None);
     };

@@ -142,7 +142,9 @@ impl Connection {
     pub fn resume(limits: Limits, state: IdleState) -> Connection {
         let mut connection = Connection::new(limits);
         connection.first_sequence = state.next_sequence;
-        (connection.input).set_read_ahead_bytes(state.read_ahead_bytes);
+        connection
+            .input
+            .set_read_ahead_bytes(state.read_ahead_bytes);
         connection
     }
 

@@ -286,13 +286,17 @@ mod tests {
     fn read_backlog(frames: usize, length: usize) -> (usize, usize) {
         let frame = [&(length as i32).to_be_bytes()[..], &vec![7; length]].concat();
         let stream = frame.repeat(frames);
-        let (mut rest, mut input) = (&stream[..], InputBuffer::new(1 << 20));
-        let (mut reads, mut largest, mut received) = (0, 0, 0);
+        let mut rest = &stream[..];
+        let mut input = InputBuffer::new(1 << 20);
+        let mut reads = 0;
+        let mut largest = 0;
+        let mut received = 0;
         while !rest.is_empty() {
             let buffer = input.buffer();
             let count = rest.len().min(buffer.capacity() - buffer.len());
             buffer.put_slice(rest.split_off(..count).unwrap());
-            (reads, largest) = (reads + 1, largest.max(buffer.capacity()));
+            reads = reads + 1;
+            largest = largest.max(buffer.capacity());
             while let Some(body) = input.next_frame().unwrap() {
                 assert!(body == frame[4..]);
                 received += 1;
@@ -324,7 +328,8 @@ mod tests {
     fn a_frame_above_the_preallocated_size_is_copied_only_a_few_times() {
         let mut input = InputBuffer::new(100 << 20);
         input.buffer().put_i32(70 << 20);
-        let (piece, mut capacities) = (vec![0; 1 << 20], Vec::new());
+        let piece = vec![0; 1 << 20];
+        let mut capacities = Vec::new();
         while !input.has_frame() {
             let buffer = input.buffer();
             let count = piece.len().min(buffer.capacity() - buffer.len());

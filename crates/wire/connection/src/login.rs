@@ -124,7 +124,8 @@ impl SaslSession {
         now: Instant,
     ) -> Result<SaslStep, String> {
         if response.error_code != ErrorCode::None.code() {
-            let (mechanism, enabled) = (self.login.mechanism(), response.mechanisms.join(", "));
+            let mechanism = self.login.mechanism();
+            let enabled = response.mechanisms.join(", ");
             return Err(format!(
                 "it does not support the SASL mechanism {mechanism}; enabled mechanisms: {enabled}"
             ));

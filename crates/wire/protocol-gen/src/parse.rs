@@ -183,7 +183,8 @@ fn versions(text: &str) -> Option<Versions> {
 fn fields(message: &mut Message, lines: &[Line<'_>], depth: usize) -> Result<Vec<Field>> {
     let mut out = Vec::new();
     for block in lines.chunk_by(|_, next| next.depth > depth) {
-        let (head, body) = (block[0], &block[1..]);
+        let head = block[0];
+        let body = &block[1..];
         if head.depth != depth {
             return Err(ParseError::at(
                 head.number,

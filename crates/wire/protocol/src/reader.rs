@@ -300,7 +300,8 @@ impl Reader {
     /// Reads the next tag, after checking that the previous field had its declared size.
     pub(crate) fn next_tag(&mut self, tags: &mut Tags) -> Result<Option<u32>> {
         if tags.started && self.at != tags.end {
-            let (at, tag) = (self.at, tags.tag);
+            let at = self.at;
+            let tag = tags.tag;
             return Err(DecodeError::TagSize { at, tag });
         }
         if tags.remaining == 0 {

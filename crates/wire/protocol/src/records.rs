@@ -28,7 +28,8 @@ pub(crate) fn read_frame(r: &mut Reader) -> Result<(i32, i16), DecodeError> {
         return Err(DecodeError::FrameVersion { version });
     }
     let at = r.position();
-    let (type_id, version) = (r.uvarint()?, r.uvarint()?);
+    let type_id = r.uvarint()?;
+    let version = r.uvarint()?;
     match (i16::try_from(type_id), i16::try_from(version)) {
         (Ok(type_id), Ok(version)) => Ok((type_id.into(), version)),
         _ => Err(DecodeError::Varint { at }),

@@ -28,7 +28,8 @@ pub const CLOSING_PRODUCER_ID: i64 = i64::from_be_bytes(*b"MilenaMR");
 
 /// Checks the batches of a mirror for one partition. They must be complete, in order, and begin at `from` or later.
 pub fn check_mirrored(records: Bytes, from: Offset) -> Result<Vec<ValidBatch>, Rejected> {
-    let (mut valid, mut next) = (Vec::new(), from.max(Offset::ZERO));
+    let mut valid = Vec::new();
+    let mut next = from.max(Offset::ZERO);
     let mut batches = batches(records);
     for batch in &mut batches {
         let batch = batch?;
@@ -67,12 +68,14 @@ fn check_header(batch: &Batch, next: Offset) -> Result<(), Rejected> {
 }
 
 fn check_records(batch: &Batch) -> Result<(), RecordError> {
-    let (header, records) = (batch.header(), &batch.bytes()[HEADER_BYTES..]);
+    let header = batch.header();
+    let records = &batch.bytes()[HEADER_BYTES..];
     let compression = header.compression().map_err(RecordError::UnknownCodec)?;
     if compression == Compression::None {
         return walk(header, &mut SliceSource::new(records), u32::MAX);
     }
-    let (decoder, limits) = (Decoder::verifying(compression, records)?, Limits::default());
+    let decoder = Decoder::verifying(compression, records)?;
+    let limits = Limits::default();
     let mut source = StreamSource::new(decoder, limits.batch_bytes_max);
     walk(header, &mut source, limits.record_bytes_max)?;
     match source.framing() {
@@ -237,7 +240,8 @@ mod tests {
             builder.append(record).unwrap();
         }
         let batch = Batch::parse(builder.build().to_bytes()).unwrap();
-        let (keep, horizon) = ([false, true, false, true], Some(Timestamp(9)));
+        let keep = [false, true, false, true];
+        let horizon = Some(Timestamp(9));
         Batch::parse(retain_records(&batch, &keep, horizon, Limits::default()).unwrap()).unwrap()
     }
 
@@ -322,7 +326,8 @@ mod tests {
             builder.append(record).unwrap();
         }
         let bytes = builder.build().to_bytes();
-        let (mut header, records) = (BatchHeader::parse(&bytes).unwrap(), &bytes[HEADER_BYTES..]);
+        let mut header = BatchHeader::parse(&bytes).unwrap();
+        let records = &bytes[HEADER_BYTES..];
         header.set_max_timestamp(TimestampType::CreateTime, Timestamp::NONE, records.len());
         let batch = Batch::parse([&header.as_bytes()[..], records].concat().into()).unwrap();
         let valid = check_mirrored(mirrored(&batch, 0), Offset(0)).unwrap();

@@ -167,7 +167,8 @@ mod tests {
                 let bytes = retain_records(&batch, &keep, horizon, Limits::default());
                 let retained = Batch::parse(bytes.expect("it is built")).expect("a batch");
                 retained.check_crc().expect("intact");
-                let (before, after) = (batch.header(), retained.header());
+                let before = batch.header();
+                let after = retained.header();
                 assert_eq!(after.base_offset(), before.base_offset());
                 assert_eq!(after.last_offset(), before.last_offset());
                 assert_eq!(after.last_sequence(), before.last_sequence());
@@ -195,7 +196,8 @@ mod tests {
         let retained = Batch::parse(emptied_batch(batch.header())).expect("a batch");
         retained.check_crc().expect("intact");
         assert_eq!(records(&retained), []);
-        let (before, after) = (batch.header(), retained.header());
+        let before = batch.header();
+        let after = retained.header();
         assert_eq!(after.count(), 0);
         assert_eq!(after.compression(), Ok(Compression::None));
         assert_eq!(after.base_timestamp(), Timestamp::NONE);

@@ -13,11 +13,9 @@ pub(crate) fn rewrite(
     options: &CheckOptions,
 ) -> Result<ValidBatch, Rejected> {
     let header = batch.header();
-    let (id, epoch, sequence) = (
-        header.producer_id(),
-        header.producer_epoch(),
-        header.base_sequence(),
-    );
+    let id = header.producer_id();
+    let epoch = header.producer_epoch();
+    let sequence = header.base_sequence();
     if id != -1 && (epoch == -1 || sequence < 0) {
         return Err(Rejected::invalid(format!(
             "the batch of producer {id} has the epoch {epoch} and the sequence {sequence}"

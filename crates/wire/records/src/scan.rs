@@ -139,7 +139,8 @@ impl<'a> Scan<'a> {
     pub fn next_with_header(&mut self, name: &[u8], bytes_max: usize) -> Next<Option<Vec<u8>>> {
         // The part of the name that the current header's key has yet to match.
         let mut unmatched: Option<&[u8]> = None;
-        let (mut is_found, mut value) = (false, None);
+        let mut is_found = false;
+        let mut value = None;
         let outline = self.next_with(|piece| match piece {
             Piece::Length(Field::HeaderKey, _) => unmatched = (!is_found).then_some(name),
             Piece::Bytes(Field::HeaderKey, bytes) => {
@@ -195,7 +196,8 @@ impl<'a> Scan<'a> {
             let offset = Offset(self.old_base.wrapping_add(message.offset));
             return read_old_fields(source, offset, &message, visit);
         }
-        let (header, bytes_max) = (&self.header, self.record_bytes_max);
+        let header = &self.header;
+        let bytes_max = self.record_bytes_max;
         let outline = match source.buffered_record() {
             Some(mut buffered) => {
                 let outline = read_record(&mut buffered, header, bytes_max, visit)?;
@@ -318,7 +320,8 @@ fn read_field(
     end: u64,
     visit: &mut impl FnMut(Piece<'_>),
 ) -> Result<i32, RecordError> {
-    let (length, bytes) = (length.max(-1), length.max(0) as usize);
+    let bytes = length.max(0) as usize;
+    let length = length.max(-1);
     if source.position() + bytes as u64 > end {
         return Err(WRONG_LENGTH);
     }

@@ -110,7 +110,8 @@ pub fn check_replicated(records: Bytes) -> Result<Vec<ValidBatch>, BatchError> {
 
 fn check_order(batch: &Batch, last: i64) -> Result<(), BatchError> {
     let header = batch.header();
-    let (base, end) = (header.base_offset().0, header.last_offset().0);
+    let base = header.base_offset().0;
+    let end = header.last_offset().0;
     if base > last && end >= base {
         Ok(())
     } else {

@@ -146,10 +146,8 @@ impl<'a> Admission<'a> {
     }
 
     pub fn admit_dir_move(&mut self, planned_move: &DirMove) -> Verdict {
-        let (broker, key) = (
-            planned_move.replica.0,
-            TopicPartition::new(planned_move.replica.1.clone(), planned_move.replica.2),
-        );
+        let broker = planned_move.replica.0;
+        let key = TopicPartition::new(planned_move.replica.1.clone(), planned_move.replica.2);
         let in_flight = self.between_dirs.get(&broker);
         if self.is_busy(in_flight, DIR_COPIES_MIN, planned_move.bytes)
             || in_flight.is_some_and(|it| it.copies >= DIR_MOVES_PER_BROKER_MAX)

@@ -102,7 +102,8 @@ pub(super) fn decide(state: &State, settings: &Settings, stable_for: Duration) -
                 .our_rate()
                 .is_some_and(|(owner, _)| owner == Owner::Automatic);
     let is_due = proposal.brokers.iter().any(|change| {
-        let (before, after) = (change.before, change.after);
+        let before = change.before;
+        let after = change.after;
         let capacity = snapshot.brokers.get(&change.id).and_then(capacity);
         let is_full =
             capacity.is_some_and(|capacity| before.bytes > capacity) && after.bytes < before.bytes;
@@ -196,7 +197,8 @@ impl Balancer<'_> {
     async fn tick(&mut self, settings: &Settings) -> Result<bool, Failure> {
         let epochs = self.host.broker_epochs();
         if epochs != self.epochs {
-            (self.epochs, self.stable_since) = (epochs, Instant::now());
+            self.epochs = epochs;
+            self.stable_since = Instant::now();
             if self.execution.take().is_some() {
                 info!(
                     "a broker started or stopped; no more moves start until the cluster has settled"
@@ -247,8 +249,8 @@ impl Balancer<'_> {
                 info!("automatic balancing has finished");
                 self.execution = None;
             } else {
-                (self.client, self.next_check) =
-                    (Some(client), Instant::now() + state.fetch_time * 2);
+                self.client = Some(client);
+                self.next_check = Instant::now() + state.fetch_time * 2;
             }
         }
         Ok(false)
@@ -312,7 +314,8 @@ impl Balancer<'_> {
         } else {
             check_interval(settings)
         };
-        (self.execution, self.next_check) = (None, Instant::now() + pause);
+        self.execution = None;
+        self.next_check = Instant::now() + pause;
         if self.is_new_message(&failure.to_string()) {
             warn!(
                 "automatic balancing pauses for {} s: {failure}",

@@ -311,10 +311,8 @@ impl Removal {
         state: &State,
         report: &mut dyn FnMut(Event),
     ) -> Result<bool, Failure> {
-        let (id, status) = (
-            self.broker,
-            DecommissionStatus::from_state(state, self.broker)?,
-        );
+        let id = self.broker;
+        let status = DecommissionStatus::from_state(state, self.broker)?;
         let reachable = state
             .snapshot
             .brokers
@@ -460,7 +458,8 @@ async fn remove_voter(
     state: &State,
     voter: &ReplicaState,
 ) -> Result<(), Error> {
-    let (id, directory) = (BrokerId(voter.replica_id), voter.replica_directory_id);
+    let id = BrokerId(voter.replica_id);
+    let directory = voter.replica_directory_id;
     let cluster_id: &str = &state.snapshot.cluster_id;
     let result = crate::quorum::remove_voter(client, Some(cluster_id), id, directory);
     ignoring(ErrorCode::VoterNotFound, result.await)

@@ -92,8 +92,9 @@ impl<T> StartedMove<T> {
 
     fn advance(&mut self, transfer: Transfer, report: &mut dyn FnMut(Event)) {
         let remaining = transfer.bytes_left();
-        (self.bytes, self.bytes_done, self.missing_since) =
-            (transfer.bytes, transfer.bytes_done, None);
+        self.bytes = transfer.bytes;
+        self.bytes_done = transfer.bytes_done;
+        self.missing_since = None;
         if remaining < self.min_remaining.0 || transfer.obstacle.is_some() {
             self.min_remaining = (remaining, Instant::now());
         }
@@ -280,7 +281,8 @@ impl Execution {
         sizes: &Sizes,
         report: &mut dyn FnMut(Event),
     ) -> Result<Vec<TopicPartition>, Failure> {
-        let (mut finished, mut needs_election) = (Vec::new(), Vec::new());
+        let mut finished = Vec::new();
+        let mut needs_election = Vec::new();
         for (key, started) in &mut self.started {
             let target = started.destination.target();
             match (state.ongoing.get(key), state.snapshot.partition(key)) {

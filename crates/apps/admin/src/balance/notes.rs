@@ -88,7 +88,8 @@ fn throttles(state: &State, moves: &[Move]) -> Vec<String> {
 }
 
 fn moves_in_progress(state: &State, cancelled: &BTreeSet<TopicPartition>) -> Vec<String> {
-    let (status, mut notes) = (Status::from_state(state), Vec::new());
+    let status = Status::from_state(state);
+    let mut notes = Vec::new();
     if !cancelled.is_empty() {
         notes.push(format!(
             "These moves are cancelled and planned again, because their target is offline or drained: {}.",

@@ -259,10 +259,8 @@ pub(super) fn check_in_sync(state: &State, planned_move: &Move) -> Result<(), Fa
         .iter()
         .filter(|id| partition.isr.contains(id))
         .count();
-    let (in_sync, minimum) = (
-        staying + planned_move.added().count(),
-        topic.min_insync_replicas()?,
-    );
+    let in_sync = staying + planned_move.added().count();
+    let minimum = topic.min_insync_replicas()?;
     if in_sync < minimum.min(partition.isr.len()) {
         return Err(Failure::BelowMinInsyncReplicas {
             partition: name(&key),

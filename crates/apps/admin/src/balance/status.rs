@@ -135,7 +135,8 @@ impl<'a> Sizes<'a> {
 
 impl Status {
     pub fn from_state(state: &State) -> Status {
-        let (our_moves, sizes) = (state.our_reassignments(), Sizes::from_state(state));
+        let our_moves = state.our_reassignments();
+        let sizes = Sizes::from_state(state);
         let between_brokers = our_moves
             .iter()
             .map(|(key, ongoing)| sizes.reassignment(key, &ongoing.adding, &ongoing.removing));

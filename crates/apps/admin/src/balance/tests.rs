@@ -92,7 +92,9 @@ fn dirs(snapshot: &mut Snapshot, id: i32) -> &mut Vec<LogDir> {
 fn fence(snapshot: &mut Snapshot, id: i32) {
     let broker = broker(snapshot, id);
     let error = Error::NotKnown("fenced".into());
-    (broker.is_fenced, broker.configs, broker.log_dirs) = (true, Err(error.clone()), Err(error));
+    broker.is_fenced = true;
+    broker.configs = Err(error.clone());
+    broker.log_dirs = Err(error);
 }
 
 /// Partition 0 moves from broker 1 to `target`.

@@ -28,7 +28,8 @@ pub(super) fn check(snapshot: &Snapshot, command: CommandLine<'_>, report: &mut 
     }
     let mut by_address: BTreeMap<String, Vec<BrokerId>> = BTreeMap::new();
     for broker in snapshot.live_brokers() {
-        let (id, address) = (broker.id, &broker.address);
+        let id = broker.id;
+        let address = &broker.address;
         by_address.entry(address.to_string()).or_default().push(id);
         if let Some(reason) = snapshot.unreachable_bypassed.get(address) {
             unreachable_from_own_node(broker, reason, report);
@@ -99,7 +100,8 @@ fn unreachable_from_own_node(broker: &Broker, reason: &str, report: &mut Report)
 }
 
 fn unreachable(snapshot: &Snapshot, broker: &Broker, error: &Error, report: &mut Report) {
-    let (id, address) = (broker.id, &broker.address);
+    let id = broker.id;
+    let address = &broker.address;
     let Error::Connect { reason, .. } = error else {
         let remedy = "Check the broker's log, and the security settings of the client and of the broker's listener.";
         return report.problem(

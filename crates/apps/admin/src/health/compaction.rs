@@ -9,13 +9,18 @@ use crate::Snapshot;
 const CHECK: &str = "compaction";
 
 pub(super) fn check(snapshot: &Snapshot, command: CommandLine<'_>, report: &mut Report) {
-    let (mut held, mut brokers) = (BTreeMap::new(), BTreeSet::new());
+    let mut held = BTreeMap::new();
+    let mut brokers = BTreeSet::new();
     for (_, _, replica) in snapshot.stored_replicas() {
         let partition = snapshot.partition(&replica.partition);
         let Some(partition) = partition.filter(|_| replica.held_tombstones > 0) else {
             continue;
         };
-        for id in (partition.replicas.iter()).filter(|id| !partition.isr.contains(id)) {
+        for id in partition
+            .replicas
+            .iter()
+            .filter(|id| !partition.isr.contains(id))
+        {
             brokers.insert(*id);
             let count = held.entry(replica.partition.to_string()).or_default();
             *count = replica.held_tombstones.max(*count);

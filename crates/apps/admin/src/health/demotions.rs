@@ -8,7 +8,8 @@ const CHECK: &str = "demotions";
 
 pub(super) fn check(snapshot: &Snapshot, command: CommandLine<'_>, report: &mut Report) {
     for demotion in snapshot.brokers.values().flat_map(|it| &it.demotion) {
-        let (id, evidence) = (demotion.broker_id, &demotion.evidence);
+        let id = demotion.broker_id;
+        let evidence = &demotion.evidence;
         if *demotion.cause == *MANUAL {
             let undo = command("demote", &format!("--broker {id} --undo"));
             report.advice(

@@ -11,7 +11,8 @@ const REMEDY: &str = "Check for slow disks, busy cores and clients that send slo
 /// Waits are reported with the log directories, so `disks` names the brokers that could not be checked.
 pub(super) fn check(snapshot: &Snapshot, report: &mut Report) {
     for broker in snapshot.live_brokers().filter(|it| it.memory_wait_ms > 0) {
-        let (id, seconds) = (broker.id, broker.memory_wait_ms / 1000);
+        let id = broker.id;
+        let seconds = broker.memory_wait_ms / 1000;
         let message = format!(
             "Large requests to broker {id} have recently waited for memory, for up to {seconds} s."
         );

@@ -154,7 +154,8 @@ fn diagnose(
     status: VoterStatus,
     command: CommandLine<'_>,
 ) -> (&'static str, String) {
-    let (id, directory) = (voter.replica_id, voter.replica_directory_id);
+    let id = voter.replica_id;
+    let directory = voter.replica_directory_id;
     let tool = |arguments: &str| command("kafka-metadata-quorum", arguments);
     // A directory id can begin with a hyphen, so it is attached to its option.
     let remove = tool(&format!(

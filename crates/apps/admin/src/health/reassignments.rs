@@ -92,7 +92,9 @@ fn in_progress(
     report: &mut Report,
 ) {
     let offline = brokers::offline(snapshot);
-    let (mut moving, mut blocked, mut missing) = (Vec::new(), Vec::new(), BTreeSet::new());
+    let mut moving = Vec::new();
+    let mut blocked = Vec::new();
+    let mut missing = BTreeSet::new();
     for (partition, adding) in moves {
         let mut stopped = adding.iter().filter(|id| offline.contains(id)).peekable();
         let state = if stopped.peek().is_none() {

@@ -100,7 +100,8 @@ fn uploads(snapshot: &Snapshot, report: &mut Report) {
         })
         .collect();
     let is_used = snapshot.live_brokers().any(has_remote_storage);
-    let (mut lagging, mut unreported) = (Vec::new(), BTreeSet::new());
+    let mut lagging = Vec::new();
+    let mut unreported = BTreeSet::new();
     for (topic, index, partition) in snapshot.partitions() {
         let configs = match &snapshot.topics[topic].configs {
             Ok(configs) if configs.boolean("remote.storage.enable") == Some(true) => configs,

@@ -61,10 +61,8 @@ fn majority(snapshot: &Snapshot, quorum: &Quorum, node: BrokerId, report: &mut R
             && quorum::age_ms(quorum, voter.last_caught_up_timestamp) <= CAUGHT_UP_MS_MAX
             && !is_unreachable(snapshot, BrokerId(voter.replica_id))
     };
-    let (remaining, required) = (
-        quorum.voters.iter().filter(remains).count(),
-        quorum.voters.len() / 2 + 1,
-    );
+    let remaining = quorum.voters.iter().filter(remains).count();
+    let required = quorum.voters.len() / 2 + 1;
     if remaining < required && quorum.voters.iter().any(|voter| voter.replica_id == node.0) {
         report.problem(
             "quorum",

@@ -10,7 +10,8 @@ const CHECK: &str = "stray logs";
 const RECOVERED_EPOCH_MIN: i32 = 10_000_000;
 
 pub(super) fn check(snapshot: &Snapshot, report: &mut Report) {
-    let (mut count, mut locations) = (0, BTreeSet::new());
+    let mut count = 0;
+    let mut locations = BTreeSet::new();
     for broker in snapshot.live_brokers() {
         for dir in broker
             .log_dirs

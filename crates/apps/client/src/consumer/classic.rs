@@ -300,7 +300,8 @@ impl Consumer {
             Ok(assigned) => assigned,
             Err(error) => return self.group_failed(&error),
         };
-        let (now, interval) = (Instant::now(), self.config.auto_commit_interval);
+        let now = Instant::now();
+        let interval = self.config.auto_commit_interval;
         let heartbeat = self.config.heartbeat_interval;
         let revoked = self.group().owned.iter().any(|tp| !assigned.contains(tp));
         if revoked && self.config.auto_commit {

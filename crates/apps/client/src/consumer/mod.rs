@@ -225,7 +225,8 @@ impl Consumer {
     ) -> Result<Vec<ConsumerRecord>, Error> {
         let started_at = Instant::now();
         let max = max.min(self.config.poll_records_max);
-        let (mut records, mut bytes) = (Vec::new(), 0);
+        let mut records = Vec::new();
+        let mut bytes = 0;
         while records.len() < max && bytes < PART_BYTES {
             let until = if records.is_empty() {
                 started_at + timeout

@@ -23,7 +23,8 @@ pub async fn list_offsets(
         let lookups = by_leader.entry(leader).or_default();
         lookups.push((tp.clone(), *timestamp, -1));
     }
-    let (mut found, timeout_ms) = (BTreeMap::new(), client.request_timeout_ms());
+    let mut found = BTreeMap::new();
+    let timeout_ms = client.request_timeout_ms();
     for (leader, lookups) in by_leader {
         let leader = client.connection(Target::Node(leader)).await?;
         for (tp, result) in offsets::list(&leader, &lookups, read_committed, timeout_ms).await? {

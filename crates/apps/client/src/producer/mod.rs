@@ -321,7 +321,8 @@ impl Producer {
             available = partitions.keys().copied().collect();
         }
         let batch_bytes = self.config.batch_bytes;
-        let (topic, random) = (&record.topic, self.client.random());
+        let topic = &record.topic;
+        let random = self.client.random();
         let partitioner = &mut self.partitioner;
         Ok(partitioner.without_key(topic, &available, bytes, batch_bytes, random))
     }

@@ -61,7 +61,8 @@ mod tests {
 
     #[test]
     fn records_without_key_fill_one_partition_after_the_other() {
-        let (mut partitioner, mut random) = (Partitioner::default(), Prng::new(7));
+        let mut partitioner = Partitioner::default();
+        let mut random = Prng::new(7);
         let mut next = |available: &[i32]| {
             partitioner.without_key(&"t".into(), available, 50, 100, &mut random)
         };

@@ -152,7 +152,8 @@ impl Producer {
     /// A request with one batch for each partition. Partitions whose batch exceeds `max.request.size` are removed from `partitions`.
     fn request(&mut self, partitions: &mut Vec<TopicPartition>, id: u64) -> ProduceRequest {
         let mut topics: BTreeMap<Str, TopicProduceData> = BTreeMap::new();
-        let (mut bytes, mut records_sent) = (0, 0);
+        let mut bytes = 0;
+        let mut records_sent = 0;
         partitions.retain(|tp| {
             let queue = self
                 .queues

@@ -232,7 +232,8 @@ impl Producer {
             .transactions
             .as_mut()
             .expect("only transactional producers ask");
-        let (id, coordinator) = (txn.id.clone(), &mut txn.coordinator);
+        let id = txn.id.clone();
+        let coordinator = &mut txn.coordinator;
         self.client
             .retry(call, async |client: &mut Client| {
                 loop {

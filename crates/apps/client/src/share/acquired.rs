@@ -82,7 +82,8 @@ impl PendingFetch {
         &mut self,
         acks: &mut BTreeMap<BrokerId, Acks>,
     ) -> Result<Option<Delivery>, Error> {
-        let (node, part) = (self.node, self.part);
+        let node = self.node;
+        let part = self.part;
         while let Some((offsets, delivery_count)) = self.ranges.front_mut() {
             let delivery_count = Some(*delivery_count);
             let Some(offset) = offsets.next() else {
@@ -128,7 +129,8 @@ mod tests {
         value_bytes: usize,
         ranges: &[(i64, i64, i16)],
     ) -> Acquired {
-        let (value, mut bytes) = (vec![0; value_bytes], Vec::new());
+        let value = vec![0; value_bytes];
+        let mut bytes = Vec::new();
         for (base, count) in batches {
             let mut builder = BatchBuilder::new(Compression::Zstd).base_offset(Offset(*base));
             for _ in 0..*count {

@@ -149,7 +149,8 @@ fn partitions_table<'a>(
     let mut stored = BTreeMap::new();
     for dir in broker.log_dirs.iter().flatten() {
         for replica in dir.replicas.iter().filter(|replica| !replica.is_future) {
-            let (topic, index) = (&replica.partition.topic, &replica.partition.partition);
+            let topic = &replica.partition.topic;
+            let index = &replica.partition.partition;
             stored.insert((topic.as_str(), *index), (&dir.path, replica.bytes as i64));
         }
     }

@@ -38,7 +38,8 @@ pub fn link(id: BrokerId) -> Markup {
 }
 
 pub fn brokers_table(snapshot: &Snapshot, load: &LoadHistory) -> Markup {
-    let (mut leaders, mut replicas) = (BTreeMap::new(), BTreeMap::new());
+    let mut leaders = BTreeMap::new();
+    let mut replicas = BTreeMap::new();
     for (_, _, partition) in snapshot.partitions() {
         *leaders.entry(partition.leader).or_insert(0) += 1;
         for id in &partition.replicas {
@@ -46,7 +47,8 @@ pub fn brokers_table(snapshot: &Snapshot, load: &LoadHistory) -> Markup {
         }
     }
     let row = |broker: &Broker| {
-        let (id, sample) = (broker.id, load.latest_sample(broker.id));
+        let id = broker.id;
+        let sample = load.latest_sample(broker.id);
         let text = |value: Option<String>| html! { (value.unwrap_or("–".into())) };
         vec![
             link(id),

@@ -122,7 +122,8 @@ async fn plan_reset(
     target: &str,
     committed: &BTreeMap<TopicPartition, i64>,
 ) -> Result<ResetPlan, PageError> {
-    let (topic, reset_value) = (ctx.field("topic").to_owned(), ctx.field("at").to_owned());
+    let topic = ctx.field("topic").to_owned();
+    let reset_value = ctx.field("at").to_owned();
     let previewed = previewed_offsets(ctx)?;
     let client = &mut ctx.client;
     let mut partitions = partitions_to_reset(client, &topic, committed).await?;
@@ -173,10 +174,8 @@ async fn plan_reset(
     };
     let targets = previewed.unwrap_or(targets);
     let clamp = |(partition, offset): (TopicPartition, i64)| {
-        let (begin, end) = (
-            *start_offsets.get(&partition)?,
-            *end_offsets.get(&partition)?,
-        );
+        let begin = *start_offsets.get(&partition)?;
+        let end = *end_offsets.get(&partition)?;
         let before = committed.get(&partition).copied();
         Some((partition, (before, offset.clamp(begin, end.max(begin)))))
     };
@@ -231,7 +230,9 @@ fn preview_section(ctx: &PageContext, group: &str, plan: &ResetPlan) -> Markup {
         number_column("New offset"),
         number_column("Change"),
     ];
-    let (topic, target, reset_value) = (ctx.field("topic"), ctx.field("to"), ctx.field("at"));
+    let topic = ctx.field("topic");
+    let target = ctx.field("to");
+    let reset_value = ctx.field("at");
     let flag = match target {
         "earliest" => "--to-earliest",
         "latest" => "--to-latest",

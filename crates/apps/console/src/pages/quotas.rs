@@ -144,7 +144,8 @@ async fn set_quota(ctx: &mut PageContext) -> Result<PageResponse, PageError> {
             )
         })
         .collect();
-    let (key, value) = (ctx.field("key").to_owned(), ctx.field("value").to_owned());
+    let key = ctx.field("key").to_owned();
+    let value = ctx.field("value").to_owned();
     let before = describe_quotas(&mut ctx.client).await?;
     if value.is_empty() {
         users::alter_quotas(&mut ctx.client, &entity, &[], std::slice::from_ref(&key)).await?;

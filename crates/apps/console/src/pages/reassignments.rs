@@ -147,7 +147,8 @@ fn copies_table(before: &CopyProgress, after: &CopyProgress) -> Markup {
 
 fn reassignments_table(ctx: &PageContext, moves: &Reassignments) -> Markup {
     let row = |(key, reassignment): (&milena_base::TopicPartition, &Reassignment)| {
-        let (topic, partition) = (&key.topic, key.partition);
+        let topic = &key.topic;
+        let partition = key.partition;
         let fields = html! { (hidden_field("topic", topic)) (hidden_field("partition", &partition.to_string())) };
         vec![
             html! { (topic) },
@@ -174,10 +175,8 @@ fn reassignments_table(ctx: &PageContext, moves: &Reassignments) -> Markup {
 }
 
 async fn cancel_reassignment(ctx: &mut PageContext) -> Result<PageResponse, PageError> {
-    let (topic, partition) = (
-        ctx.field("topic").to_owned(),
-        ctx.field("partition").to_owned(),
-    );
+    let topic = ctx.field("topic").to_owned();
+    let partition = ctx.field("partition").to_owned();
     let partition_index = partition
         .parse()
         .map_err(|_| PageError::bad_request(format!("{partition} is not a partition number.")))?;

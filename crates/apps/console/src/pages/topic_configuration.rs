@@ -29,7 +29,8 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     if ctx.form.is_some() {
         return alter_config(&mut ctx, &topic).await;
     }
-    let (client, detail) = (&mut ctx.client, Detail::Documentation);
+    let client = &mut ctx.client;
+    let detail = Detail::Documentation;
     let mut configs = configs::describe(client, Target::Any, TOPIC, &topic, detail).await?;
     // Topic overrides come first.
     configs.sort_by_key(|config| config.config_source != TOPIC_CONFIG_SOURCE);
@@ -116,7 +117,8 @@ fn edit_forms(ctx: &PageContext, topic: &str, config: &DescribeConfigsResourceRe
 }
 
 async fn alter_config(ctx: &mut PageContext, topic: &str) -> Result<PageResponse, PageError> {
-    let (key, value) = (ctx.field("key").to_owned(), ctx.field("value").to_owned());
+    let key = ctx.field("key").to_owned();
+    let value = ctx.field("value").to_owned();
     let is_reset = !ctx.field("reset").is_empty();
     let change = configs::set_or_delete(&key, (!is_reset).then_some(value.as_str()));
     let resources = vec![configs::resource(TOPIC, topic, vec![change])];

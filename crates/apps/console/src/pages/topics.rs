@@ -57,10 +57,8 @@ struct Details {
 
 async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     let filter = ctx.field("find").to_lowercase();
-    let (sort, includes_internal) = (
-        ctx.field("sort").to_owned(),
-        !ctx.field("internal").is_empty(),
-    );
+    let sort = ctx.field("sort").to_owned();
+    let includes_internal = !ctx.field("internal").is_empty();
     let start: usize = ctx.field("from").parse().unwrap_or(0);
     let all = ctx.client.metadata("listTopics", None).await?.topics;
     let directories = queries::describe_log_dirs(&mut ctx.client, None).await;

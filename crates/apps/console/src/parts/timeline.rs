@@ -52,7 +52,8 @@ pub fn timeline(title: &str, all: &[Series<'_>], format: fn(i64) -> String) -> M
 }
 
 fn svg_path(series: &Series<'_>, window_seconds: i32, peak: i64) -> String {
-    let (mut path, mut previous) = (String::new(), None);
+    let mut path = String::new();
+    let mut previous = None;
     for &(ago, value) in &series.points {
         let x = WIDTH - WIDTH * ago.clamp(0, window_seconds) / window_seconds;
         let y = HEIGHT - HEIGHT * value as f64 / peak.max(1) as f64;

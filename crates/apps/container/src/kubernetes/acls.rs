@@ -46,7 +46,8 @@ pub fn apply(
     if !obsolete.is_empty() {
         milena_client::run(delete(&mut client()?, &obsolete)).map_err(error_text)?;
     }
-    let (created, deleted) = (missing.len(), obsolete.len());
+    let created = missing.len();
+    let deleted = obsolete.len();
     log(format_args!("ACLs: {created} created, {deleted} deleted."));
     record.set(&[(ACLS, to_json(&(&owned - &obsolete)))])
 }

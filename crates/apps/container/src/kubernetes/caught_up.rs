@@ -41,7 +41,8 @@ fn check_name(host: &str) -> Result<(), String> {
         addresses.into_iter().flatten().collect()
     };
     // The pod's own name is in its hosts file. With a final dot, it does not match there.
-    let (own, published) = (resolve(host), resolve(&format!("{host}.")));
+    let own = resolve(host);
+    let published = resolve(&format!("{host}."));
     if age.is_none_or(|age| age >= DNS_WAIT_MAX) || published.iter().any(|it| own.contains(it)) {
         Ok(())
     } else {

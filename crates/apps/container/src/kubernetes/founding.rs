@@ -190,9 +190,11 @@ mod tests {
 
     #[test]
     fn only_the_first_volume_of_the_first_controller_founds_the_quorum() {
-        let (cluster, first) = (Fake::default(), empty());
+        let cluster = Fake::default();
+        let first = empty();
         assert!(start(&cluster, empty().path(), None).is_err());
-        let (found, join) = (Ok(Start::Found("a".into())), Ok(Start::Join("a".into())));
+        let found = Ok(Start::Found("a".into()));
+        let join = Ok(Start::Join("a".into()));
         assert_eq!(start(&cluster, first.path(), Some("a")), found);
         assert_eq!(start(&cluster, empty().path(), None), join);
         assert_eq!(start(&cluster, empty().path(), Some("b")), join);
@@ -204,7 +206,8 @@ mod tests {
 
     #[test]
     fn an_interrupted_founder_continues() {
-        let (mut cluster, temp) = (Fake::default(), empty());
+        let mut cluster = Fake::default();
+        let temp = empty();
         // The first crash leaves an incomplete claim.
         fs::write(temp.path().join("founder"), "1 x").unwrap();
         cluster.loses_responses = true;
@@ -216,7 +219,8 @@ mod tests {
 
     #[test]
     fn a_claim_of_another_version_is_rejected() {
-        let (cluster, temp) = (Fake::default(), empty());
+        let cluster = Fake::default();
+        let temp = empty();
         fs::write(temp.path().join("founder"), "2 a\n").unwrap();
         let error = start(&cluster, temp.path(), Some("b")).unwrap_err();
         assert!(error.contains("format version 2"), "{error}");
@@ -232,7 +236,8 @@ mod tests {
         let join = Ok(Start::Join("a".into()));
         assert_eq!(start(&running, empty().path(), Some("b")), join);
 
-        let (stopped, temp) = (Fake::default(), formatted("cluster.id=a"));
+        let stopped = Fake::default();
+        let temp = formatted("cluster.id=a");
         assert_eq!(start(&stopped, temp.path(), None), Ok(Start::Resume));
         assert_eq!(start(&stopped, empty().path(), Some("b")), join);
     }

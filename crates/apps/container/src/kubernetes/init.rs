@@ -29,7 +29,8 @@ const BROKERS_QUERIED_MAX: i32 = 3;
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub fn run(release: &Release) -> Result<(), String> {
-    let (api, node) = (&Api::new()?, release.node()?);
+    let api = &Api::new()?;
+    let node = release.node()?;
     write_properties(release, api, node)?;
     let name = release.name;
     let record = Record { api, name };
@@ -130,7 +131,8 @@ fn format_volume(release: &Release, id: &str, flag: Option<&str>) -> Result<(), 
 
 fn write_properties(release: &Release, api: &Api, node: BrokerId) -> Result<(), String> {
     let is_broker = node < FIRST_CONTROLLER_ID;
-    let (mut external, mut rack) = (None, None);
+    let mut external = None;
+    let mut rack = None;
     if is_broker {
         external = retry(|| external_address(release, api))?;
         rack = retry(|| zone(release, api))?;
@@ -180,7 +182,8 @@ pub fn node_keys(
     is_controller: bool,
     external: Option<Address>,
 ) -> Keys {
-    let (mut roles, mut listeners) = (Vec::new(), Vec::new());
+    let mut roles = Vec::new();
+    let mut listeners = Vec::new();
     let listener = |name, port| (name, port, Address::new(host, port));
     if node < FIRST_CONTROLLER_ID {
         roles.push("broker");

@@ -224,13 +224,15 @@ fn log(message: impl Display) {
 /// Repeats an attempt until it succeeds, and logs its errors.
 fn retry<T>(mut attempt: impl FnMut() -> Result<T, String>) -> Result<T, String> {
     let deadline = Instant::now() + RETRY_TIME_MAX;
-    let (mut logged, mut logged_at) = (String::new(), Instant::now());
+    let mut logged = String::new();
+    let mut logged_at = Instant::now();
     loop {
         match attempt() {
             Err(error) if Instant::now() < deadline => {
                 if error != logged || logged_at.elapsed() >= LOG_INTERVAL {
                     log(format_args!("Waiting: {error}"));
-                    (logged, logged_at) = (error, Instant::now());
+                    logged = error;
+                    logged_at = Instant::now();
                 }
                 std::thread::sleep(RETRY_INTERVAL);
             }

@@ -19,8 +19,10 @@ use crate::variables::Environment;
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub fn run(release: &Release) -> Result<(), String> {
-    let (api, name) = (&Api::new()?, release.name);
-    let (record, workloads) = (Record { api, name }, Workloads { release, api });
+    let api = &Api::new()?;
+    let name = release.name;
+    let record = Record { api, name };
+    let workloads = Workloads { release, api };
     let passwords = passwords(release.environment)?;
     // The restarts come first, because the cluster may not work without them.
     if release.restarts().is_some() {
@@ -84,7 +86,8 @@ fn set_passwords(release: &Release, passwords: &[(&str, &str)]) -> Result<(), St
 
 /// Unregisters the brokers that have left, and lifts the cordons of those that have returned.
 fn settle_brokers(release: &Release, record: &Record) -> Result<(), String> {
-    let (brokers, throttle) = (release.brokers()?, throttle(release)?);
+    let brokers = release.brokers()?;
+    let throttle = throttle(release)?;
     let client = || release.broker_client(0..brokers);
     let (mut cordoned, mut drained) = retry(|| Ok((record.cordoned()?, record.drained()?)))?;
     for id in cordoned.clone() {
@@ -109,7 +112,8 @@ fn apply_declared(
     workloads: &Workloads,
     record: &Record,
 ) -> Result<[Result<(), String>; 2], String> {
-    let (release, declared) = (workloads.release, read_declared()?);
+    let release = workloads.release;
+    let declared = read_declared()?;
     let client = || release.broker_client(0..release.brokers()?);
     let mut warnings = Vec::new();
     let topics = milena_client::run(topics::apply(

@@ -17,9 +17,12 @@ use super::{
 };
 
 pub fn run(release: &Release) -> Result<(), String> {
-    let (api, name) = (&Api::new()?, release.name);
-    let (record, workloads) = (Record { api, name }, Workloads { release, api });
-    let (nodes, layout) = (release.nodes()?, release.variable("MILENA_LAYOUT")?);
+    let api = &Api::new()?;
+    let name = release.name;
+    let record = Record { api, name };
+    let workloads = Workloads { release, api };
+    let nodes = release.nodes()?;
+    let layout = release.variable("MILENA_LAYOUT")?;
     let current = workloads.set(name.into(), BrokerId(0))?;
     let leaving = current.map(|set| leaving_nodes(&set, &nodes, &release.voters, layout));
     let leaving = leaving.transpose()?;
@@ -29,7 +32,8 @@ pub fn run(release: &Release) -> Result<(), String> {
     if restarts == Restarts::Checked {
         config_check::run(release)?;
     }
-    let (sets, pods) = (workloads.sets()?, workloads.pods()?);
+    let sets = workloads.sets()?;
+    let pods = workloads.pods()?;
     let leaving = match leaving {
         Some(leaving) => leaving,
         None => leaving_without_set(&workloads, &record, &pods)?,
@@ -127,10 +131,12 @@ fn leaving_without_set(
 /// A missing StatefulSet cannot be held. If the pod template changes, Kubernetes stops its last pod at once, and each
 /// other one when those above it are ready. An error is a reason to wait.
 fn check_orphans(workloads: &Workloads, sets: &[StatefulSet]) -> Result<(), String> {
-    let (release, nodes) = (workloads.release, workloads.release.nodes()?);
+    let release = workloads.release;
+    let nodes = workloads.release.nodes()?;
     let mut pods = workloads.pods()?;
     pods.retain(|id, _| nodes.contains(id));
-    let (first, end) = (BrokerId(0), BrokerId(i32::MAX));
+    let first = BrokerId(0);
+    let end = BrokerId(i32::MAX);
     for ids in [first..FIRST_CONTROLLER_ID, FIRST_CONTROLLER_ID..end] {
         if sets.iter().any(|set| set.first_node == ids.start) {
             continue;

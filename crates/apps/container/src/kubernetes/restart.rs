@@ -27,7 +27,8 @@ pub fn run(workloads: &Workloads, mut repair: impl FnMut()) -> Result<(), String
         stopped: None,
         progress_at: Instant::now(),
     };
-    let (mut logged, mut reported_at) = (String::new(), Instant::now());
+    let mut logged = String::new();
+    let mut reported_at = Instant::now();
     let mut repair_at = Instant::now();
     loop {
         let step = restart.step();
@@ -41,7 +42,8 @@ pub fn run(workloads: &Workloads, mut repair: impl FnMut()) -> Result<(), String
                 return Err("the release was upgraded again, or uninstalled".into());
             }
             Ok(Step::Restarted) => {
-                (restart.progress_at, reported_at) = (Instant::now(), Instant::now())
+                restart.progress_at = Instant::now();
+                reported_at = Instant::now();
             }
             Err(reason) if restart.progress_at.elapsed() > WAIT_MAX => return Err(reason),
             Err(reason) if reported_at.elapsed() > REPORT_INTERVAL => {
@@ -91,7 +93,8 @@ struct Restart<'a> {
 impl Restart<'_> {
     /// An error is a reason to wait.
     fn step(&mut self) -> Result<Step, String> {
-        let (sets, release) = (self.workloads.sets()?, self.workloads.release);
+        let sets = self.workloads.sets()?;
+        let release = self.workloads.release;
         if sets.is_empty() || holds(&sets) != self.holds {
             return Ok(Step::Superseded);
         }
@@ -166,7 +169,8 @@ struct Pods {
 
 impl Pods {
     fn new(sets: &[StatefulSet], mut existing: BTreeMap<BrokerId, Pod>) -> Result<Pods, String> {
-        let (mut names, mut outdated) = (BTreeMap::new(), Vec::new());
+        let mut names = BTreeMap::new();
+        let mut outdated = Vec::new();
         for set in sets.iter().rev() {
             let unprocessed =
                 || format!("Kubernetes has not processed the StatefulSet {}", set.name);

@@ -79,7 +79,8 @@ fn remove_brokers(
     let mut client = release.broker_client(0..brokers)?;
     let state = milena_client::run(State::fetch(&mut client)).map_err(error_text)?;
     check_replication_factors(&state, ids)?;
-    let (cordoned, drained) = (&record.cordoned()? | ids, record.drained()?);
+    let cordoned = &record.cordoned()? | ids;
+    let drained = record.drained()?;
     record.set_cordoned(&cordoned, &(&drained - ids))?;
     let mut client = release.broker_client(0..brokers)?;
     milena_client::run(async {
@@ -140,7 +141,8 @@ async fn drain(
         }
         // All are cordoned first, so that no replica moves from one leaving broker to another.
         for id in pending.iter().filter(|id| state.snapshot.is_live(**id)) {
-            let (broker, all) = (Resource::Broker(*id), Change::Set("*".into()));
+            let broker = Resource::Broker(*id);
+            let all = Change::Set("*".into());
             let cordoned = alter_one(client, broker, "cordoned.log.dirs", all).await;
             cordoned.map_err(error_text)?;
         }

@@ -166,7 +166,8 @@ mod tests {
 
     #[test]
     fn a_stop_waits_only_if_another_node_can_make_it_safer() {
-        let (safe, unavoidable) = (Ok(false), Ok(true));
+        let safe = Ok(false);
+        let unavoidable = Ok(true);
         assert_eq!(decide(&[0, 1, 2], &[0, 1, 2], -1), safe);
         assert_eq!(decide(&[0, 1, 2], &[0, 1], 2), safe);
         assert_eq!(decide(&[2], &[2], -1), unavoidable);

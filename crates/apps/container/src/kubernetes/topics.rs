@@ -83,7 +83,8 @@ fn parse(topic: &Value) -> CreatableTopic {
 }
 
 fn differences(topic: &CreatableTopic, current: &MetadataResponseTopic) -> Vec<String> {
-    let (name, partitions) = (&topic.name, current.partitions.len());
+    let name = &topic.name;
+    let partitions = current.partitions.len();
     let mut found = Vec::new();
     if usize::try_from(topic.num_partitions).is_ok_and(|declared| declared < partitions) {
         found.push(format!(

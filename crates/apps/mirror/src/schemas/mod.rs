@@ -89,7 +89,8 @@ impl<'a> SchemaCopier<'a> {
 
     /// The number of versions that the target lacks, and those that conflict with its own. It changes nothing.
     pub async fn plan(&mut self) -> Result<(usize, Vec<String>), Error> {
-        let (mut missing, mut conflicts) = (0, Vec::new());
+        let mut missing = 0;
+        let mut conflicts = Vec::new();
         for (key, version) in self.read_new(self.source.list().await?).await? {
             let is_conflict = match self.has_version(&key, &version).await? {
                 Some(is_same) => !is_same,
@@ -201,7 +202,8 @@ impl<'a> SchemaCopier<'a> {
 
     /// Returns the number of versions that it registered. One that fails does not keep the others back.
     async fn import_all(&mut self, versions: &BTreeMap<VersionKey, Value>) -> Result<usize, Error> {
-        let (mut imported, mut failure) = (BTreeMap::<&str, usize>::new(), None);
+        let mut imported = BTreeMap::<&str, usize>::new();
+        let mut failure = None;
         for key in import_order(versions) {
             match self.import(key, &versions[key]).await {
                 Ok(is_new) => {
@@ -226,15 +228,18 @@ impl<'a> SchemaCopier<'a> {
 
     /// Returns false if the target already has the version.
     async fn import(&self, key: &VersionKey, version: &Value) -> Result<bool, Error> {
-        let (subject, id) = (percent::encode(&key.0), &version["id"]);
+        let subject = percent::encode(&key.0);
+        let id = &version["id"];
         if let Some(is_same) = self.has_version(key, version).await? {
             return is_same
                 .then_some(false)
                 .ok_or_else(|| conflict(key, version));
         }
         let mut body = definition(version);
-        (body["id"], body["version"]) = (id.clone(), key.1.into());
-        let (mode_path, import) = (format!("/mode/{subject}"), json!({"mode": "IMPORT"}));
+        body["id"] = id.clone();
+        body["version"] = key.1.into();
+        let mode_path = format!("/mode/{subject}");
+        let import = json!({"mode": "IMPORT"});
         self.target
             .require(
                 Method::PUT,
@@ -256,7 +261,8 @@ impl<'a> SchemaCopier<'a> {
     /// Copies the compatibility level.
     async fn finish_subject(&self, subject: &str) -> Result<(), Error> {
         let subject = percent::encode(subject);
-        let (mode_path, config_path) = (format!("/mode/{subject}"), format!("/config/{subject}"));
+        let mode_path = format!("/mode/{subject}");
+        let config_path = format!("/config/{subject}");
         // A mirror that was killed during an import has left this mode behind.
         let mode = self.target.get(&mode_path).await?.unwrap_or_default();
         if mode["mode"] == "IMPORT" {
@@ -284,7 +290,8 @@ impl<'a> SchemaCopier<'a> {
             .await?;
         // A version cannot be deleted before those that reference it, so passes follow while they delete any.
         loop {
-            let (mut warnings, mut has_deleted) = (Vec::new(), false);
+            let mut warnings = Vec::new();
+            let mut has_deleted = false;
             for (key, copied) in self.copied.iter_mut().chain(&mut self.removed) {
                 if copied.is_deleted || live.contains(key) {
                     continue;
@@ -294,7 +301,10 @@ impl<'a> SchemaCopier<'a> {
                     .call(Method::DELETE, &version_path(key), None)
                     .await
                 {
-                    Ok(_) => (copied.is_deleted, has_deleted) = (true, true),
+                    Ok(_) => {
+                        copied.is_deleted = true;
+                        has_deleted = true;
+                    }
                     Err(error) => warnings.push(format!(
                         "A schema version is deleted only in the source: {error}"
                     )),
@@ -332,7 +342,8 @@ fn conflict(key: &VersionKey, version: &Value) -> Error {
 /// Orders the versions so that each follows those that it references. Their ids do not show that, because they can
 /// have been imported, and each context has its own.
 fn import_order(versions: &BTreeMap<VersionKey, Value>) -> Vec<&VersionKey> {
-    let (mut order, mut visited) = (Vec::new(), BTreeSet::new());
+    let mut order = Vec::new();
+    let mut visited = BTreeSet::new();
     // The flag is set once the references of the version are on the stack.
     let mut stack: Vec<(&VersionKey, bool)> =
         versions.keys().rev().map(|key| (key, false)).collect();

@@ -56,7 +56,8 @@ impl Pacing {
         let pause = seconds
             .map_or(DEFAULT_PAUSE, Duration::from_secs)
             .min(PAUSE_MAX);
-        let (mut state, now) = (self.lock(), Instant::now());
+        let mut state = self.lock();
+        let now = Instant::now();
         // The requests that were in flight together count as one rejection.
         if state.paused_until.is_none_or(|until| until <= now) {
             state.spacing = (state.spacing * 2).clamp(SPACING_MIN, SPACING_MAX);
@@ -71,7 +72,8 @@ mod tests {
 
     #[test]
     fn a_rejection_pauses_all_requests_and_spaces_the_following_ones() {
-        let (pacing, start) = (Pacing::default(), Instant::now());
+        let pacing = Pacing::default();
+        let start = Instant::now();
         assert_eq!(
             [pacing.try_take(start), pacing.try_take(start)],
             [Ok(()), Ok(())]

@@ -70,8 +70,8 @@ impl Registry {
                 .send(request)
                 .await
                 .map_err(|error| error.to_string())?;
-            let (status, retry_after) =
-                (response.status().as_u16(), response.header("retry-after"));
+            let status = response.status().as_u16();
+            let retry_after = response.header("retry-after");
             attempts += 1;
             if status != 429 && (status != 503 || retry_after.is_none()) {
                 self.pacing.on_served();
@@ -178,7 +178,8 @@ impl Registry {
         extract: fn(Value) -> Value,
     ) -> Result<Vec<Option<Value>>, Error> {
         let mut found = vec![None; paths.len()];
-        let (mut paths, mut requests) = (paths.into_iter().enumerate(), JoinSet::new());
+        let mut paths = paths.into_iter().enumerate();
+        let mut requests = JoinSet::new();
         loop {
             for (index, path) in paths.by_ref().take(REQUESTS_IN_FLIGHT_MAX - requests.len()) {
                 let registry = self.clone();

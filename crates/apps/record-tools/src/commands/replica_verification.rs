@@ -341,7 +341,8 @@ impl Mismatch {
 
 /// The offset after the last batch that all replicas have below their high watermark, and the differences up to it.
 fn compare_batches(by_replica: &BTreeMap<BrokerId, ReplicaData>) -> (Option<i64>, Vec<Mismatch>) {
-    let (mut next, mut mismatches) = (None, Vec::new());
+    let mut next = None;
+    let mut mismatches = Vec::new();
     for index in 0.. {
         let batch_at = |(broker, data): (&BrokerId, &ReplicaData)| {
             let batch = data.batches.get(index)?;
@@ -355,15 +356,14 @@ fn compare_batches(by_replica: &BTreeMap<BrokerId, ReplicaData>) -> (Option<i64>
         };
         for (other, candidate) in others {
             if reference.last_offset != candidate.last_offset {
-                let (left, other) = (
-                    (*first, reference.last_offset),
-                    (*other, candidate.last_offset),
-                );
+                let left = (*first, reference.last_offset);
+                let other = (*other, candidate.last_offset);
                 mismatches.push(Mismatch::Offset(left, other));
                 return (next, mismatches);
             }
             if reference.checksum != candidate.checksum {
-                let (left, other) = ((*first, reference.checksum), (*other, candidate.checksum));
+                let left = (*first, reference.checksum);
+                let other = (*other, candidate.checksum);
                 mismatches.push(Mismatch::Checksum(reference.last_offset, left, other));
             }
         }

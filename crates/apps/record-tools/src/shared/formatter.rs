@@ -106,7 +106,8 @@ impl Formatter {
                     None => "null".into(),
                 };
                 let time = time_of(record).map_or(String::new(), |time| time + ", ");
-                let (key, value) = (text(&record.key), text(&record.value));
+                let key = text(&record.key);
+                let value = text(&record.value);
                 let line = format_args!("{time}key:{key}, value:{value}");
                 output::log(
                     "INFO",

@@ -105,7 +105,8 @@ pub fn ids_of_guid(call: &Call, [guid, _]: [&str; 2]) -> Result<Outcome> {
 }
 
 pub fn list(call: &Call, _: [&str; 2]) -> Result<Outcome> {
-    let (prefix, filter) = (call.subject_prefix(), call.filter());
+    let prefix = call.subject_prefix();
+    let filter = call.filter();
     let subjects = call
         .state
         .subjects(&prefix, Filter::All)
@@ -131,7 +132,8 @@ pub fn list(call: &Call, _: [&str; 2]) -> Result<Outcome> {
         requested.is_none() || rules.any(|rule| rule.text("type") == requested)
     };
     let page = call.page(versions.filter(has_rule), SCHEMAS_MAX)?;
-    let (mut described, mut bytes) = (Vec::new(), 0);
+    let mut described = Vec::new();
+    let mut bytes = 0;
     for version in page {
         let text = call.describe_without(version, &[])?.to_string();
         bytes += text.len();

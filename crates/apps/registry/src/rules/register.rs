@@ -511,7 +511,8 @@ impl State {
     }
 
     fn append(&self, version: Version) -> Result<Decision<Version>> {
-        let (context, id) = (version.context(), version.schema.id);
+        let context = version.context();
+        let id = version.schema.id;
         if self
             .version_at(&version.subject, version.number)
             .is_some_and(|it| it.schema.id != id)

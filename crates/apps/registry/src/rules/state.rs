@@ -283,7 +283,8 @@ impl State {
         if versions.is_empty() {
             self.subjects.remove(subject);
         }
-        let (context, id) = (subject::context(subject), version.schema.id);
+        let context = subject::context(subject);
+        let id = version.schema.id;
         self.context_mut(context)
             .users
             .remove(&(id, version.version_key()));

@@ -178,7 +178,8 @@ impl Access {
         };
         let mut client = client.lock().await;
         let cached = self.permissions().known;
-        let (mut found, mut topics) = (Vec::new(), Vec::new());
+        let mut found = Vec::new();
+        let mut topics = Vec::new();
         for name in &names {
             if let Some(operations) = cached.get(name) {
                 permissions.known.insert(name.clone(), *operations);

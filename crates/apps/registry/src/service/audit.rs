@@ -16,7 +16,9 @@ fn report(state: &State) {
     let mut count = 0;
     for (version, error) in state.unparsable() {
         count += 1;
-        let (subject, number, id) = (&version.subject, version.number, version.schema.id);
+        let subject = &version.subject;
+        let number = version.number;
+        let id = version.schema.id;
         let message = format!(
             "the schema registry cannot parse version {number} of subject {subject} (id {id}): {error}"
         );

@@ -70,7 +70,8 @@ impl LocalUser {
     }
 
     async fn handle(&self, request: Request<'_>) -> Result<Response> {
-        let (service, access) = (&self.service, &self.access);
+        let service = &self.service;
+        let access = &self.access;
         if request.may_write() {
             self.snapshot.take();
             let change = Change {

@@ -95,7 +95,8 @@ impl Counters {
 
 impl Service {
     pub(super) fn export_metrics(&self, sink: &mut dyn Sink) {
-        let (counters, snapshot) = (&self.counters, self.store.current());
+        let counters = &self.counters;
+        let snapshot = self.store.current();
         counters.export_requests(sink, &REQUESTS, |it| it.count as f64);
         counters.export_requests(sink, &REQUEST_SECONDS, |it| it.time.as_secs_f64());
         let (subjects, versions) = snapshot.state.counts();

@@ -80,7 +80,8 @@ impl Registry {
         } else {
             listener.host.clone()
         };
-        let (port, tls) = (bound.port(), listener.tls);
+        let port = bound.port();
+        let tls = listener.tls;
         let url = Address { host, port, tls }.to_string();
         let mut options = Options::named("schema-registry");
         options.connections_max = CONNECTIONS_MAX;

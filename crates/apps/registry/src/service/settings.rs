@@ -59,7 +59,8 @@ impl Settings {
             value.map(|it| it.trim()).filter(|it| !it.is_empty())
         };
         let invalid = |key: &str, reason: &dyn ToString| {
-            let (value, reason) = (get(key).unwrap_or_default(), reason.to_string());
+            let value = get(key).unwrap_or_default();
+            let reason = reason.to_string();
             format!("schema.registry.{key}={value}: {reason}")
         };
         let listener = get("listener").unwrap_or("localhost:8081").parse();
@@ -175,7 +176,8 @@ impl Users for ClusterUsers {
             let mut properties = self.properties.clone();
             if let (Some(module), Some((user, password))) = (self.module, login) {
                 let escaped = |text: &str| text.replace('\\', "\\\\").replace('"', "\\\"");
-                let (user, password) = (escaped(user), escaped(password));
+                let user = escaped(user);
+                let password = escaped(password);
                 let line = format!(
                     r#"org.apache.kafka.common.security.{module} required username="{user}" password="{password}";"#
                 );

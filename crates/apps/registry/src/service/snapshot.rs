@@ -137,7 +137,8 @@ impl Snapshot {
             self.state.skip_ids(RECOVERY_IDS);
         }
         let is_from_milena = header.has_producer_id() && header.producer_id() == PRODUCER_ID;
-        let (mut hasher, mut is_applied) = (DefaultHasher::new(), true);
+        let mut hasher = DefaultHasher::new();
+        let mut is_applied = true;
         let mut scan = batch.scan(Limits::default());
         let bytes_max = RECORD_BYTES_MAX.max(batch.bytes().len());
         while let Some(Ok((outline, record))) = scan.next_within(bytes_max) {

@@ -90,14 +90,16 @@ impl Topic {
             let reason = format!("the topic {} must have exactly one partition", self.name);
             return Err(Error::Config(reason));
         }
-        (self.id, self.found_at) = (Some(topic.topic_id), Instant::now());
+        self.id = Some(topic.topic_id);
+        self.found_at = Instant::now();
         Ok(self.id)
     }
 
     /// One broker's metadata can be behind, while another node has already acknowledged the first write.
     async fn confirm_absence(&mut self) -> Result<(), Error> {
         let request = metadata_request(Some(std::slice::from_ref(&self.name)));
-        let (brokers, timeout) = (self.client.node_ids(), Duration::from_secs(1));
+        let brokers = self.client.node_ids();
+        let timeout = Duration::from_secs(1);
         let sent = self.client.send_to_each(&brokers, &request, timeout).await;
         for pending in sent.into_iter().flat_map(|(_, pending)| pending) {
             let response = pending.with_timeout(timeout).response().await;
@@ -228,7 +230,8 @@ impl Topic {
         if self.find().await?.is_none() {
             return Ok(None);
         }
-        let (names, keys) = ([self.name.clone()], ["cleanup.policy"]);
+        let names = [self.name.clone()];
+        let keys = ["cleanup.policy"];
         let request = configs::describe_request(TOPIC, &names, Some(&keys), Detail::Value);
         let result = only(self.client.call_once(Target::Any, &request).await?.results)?;
         Error::check(result.error_code, result.error_message.as_deref())?;

@@ -60,7 +60,8 @@ impl Service {
         let Change {
             request, access, ..
         } = change;
-        let (mut unreachable, mut forwarded) = (None, None);
+        let mut unreachable = None;
+        let mut forwarded = None;
         loop {
             // Most registrations find an existing version, and need neither the writer nor its turn.
             let mut snapshot = self.store.catch_up().await?;
@@ -86,7 +87,8 @@ impl Service {
                         )
                     }
                 }
-                (unreachable, forwarded) = (Some(writer.clone()), Some(outcome.records));
+                unreachable = Some(writer.clone());
+                forwarded = Some(outcome.records);
                 continue;
             }
             self.require_writable(&snapshot).await?;
@@ -140,7 +142,8 @@ impl Service {
         if is_takeover || records.last().is_some_and(|it| it.value.is_none()) {
             records.push(self.identity.record());
         }
-        let (sequence, records) = (base.next_sequence, Arc::<[Record]>::from(records));
+        let sequence = base.next_sequence;
+        let records = Arc::<[Record]>::from(records);
         let current = loop {
             let conflicts = [
                 ErrorCode::OutOfOrderSequenceNumber,

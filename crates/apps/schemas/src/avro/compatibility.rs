@@ -112,7 +112,8 @@ impl Checker<'_> {
     }
 
     fn named(&mut self, reader: &Named, writer: &Named, depth: usize) -> Result<Findings> {
-        let (reader_side, writer_side) = (&reader.name.full, &writer.name.full);
+        let reader_side = &reader.name.full;
+        let writer_side = &writer.name.full;
         if std::mem::discriminant(&reader.body) != std::mem::discriminant(&writer.body) {
             return Ok(mismatch(reader_side, writer_side));
         }

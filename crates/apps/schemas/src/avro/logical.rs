@@ -122,7 +122,8 @@ impl Binary {
                 number.to_bytes(size)
             }
             Binary::BigDecimal => {
-                let (number, mut out) = (number()?, Vec::new());
+                let number = number()?;
+                let mut out = Vec::new();
                 let unscaled = number.to_bytes(None)?;
                 write_long(&mut out, unscaled.len() as i64);
                 out.extend(unscaled);

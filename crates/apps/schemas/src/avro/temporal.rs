@@ -71,8 +71,11 @@ fn format_date(days: i64) -> Option<String> {
 
 fn format_time(units: i64, digits: u32) -> Option<String> {
     let per_second = 10i64.pow(digits);
-    let (seconds, fraction) = (units.div_euclid(per_second), units.rem_euclid(per_second));
-    let (hour, minute, second) = (seconds / 3600, seconds / 60 % 60, seconds % 60);
+    let seconds = units.div_euclid(per_second);
+    let fraction = units.rem_euclid(per_second);
+    let hour = seconds / 3600;
+    let minute = seconds / 60 % 60;
+    let second = seconds % 60;
     let mut text = format!("{hour:02}:{minute:02}:{second:02}");
     if fraction != 0 {
         text += &format!(".{fraction:0width$}", width = digits as usize);
@@ -90,7 +93,8 @@ fn parse_date(text: &str) -> Option<i64> {
     let (year, rest) = text.split_once('-')?;
     let (month, day) = rest.split_once('-')?;
     let month = Month::try_from(number(month, 2, 13)? as u8).ok()?;
-    let (year, day) = (number(year, 4, 10_000)?, number(day, 2, 32)?);
+    let year = number(year, 4, 10_000)?;
+    let day = number(day, 2, 32)?;
     let date = Date::from_calendar_date(year as i32, month, day as u8).ok()?;
     Some((date.to_julian_day() - EPOCH_JULIAN_DAY).into())
 }
@@ -100,7 +104,8 @@ fn parse_time(text: &str, digits: u32) -> Option<i64> {
     let (hour, rest) = text.split_once(':')?;
     let (minute, rest) = rest.split_once(':').unwrap_or((rest, "00"));
     let (second, fraction) = rest.split_once('.').unwrap_or((rest, ""));
-    let (width, per_second) = (digits as usize, 10i64.pow(digits));
+    let width = digits as usize;
+    let per_second = 10i64.pow(digits);
     let fraction = format!("{:0<width$}", fraction.trim_end_matches('0'));
     let seconds =
         number(hour, 2, 24)? * 3600 + number(minute, 2, 60)? * 60 + number(second, 2, 60)?;

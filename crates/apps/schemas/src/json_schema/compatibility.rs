@@ -118,7 +118,8 @@ impl Checker<'_> {
     }
 
     pub fn nodes(&mut self, reader: Id, writer: Id) -> Result<Findings> {
-        let (reader, writer) = (self.reader.target(reader), self.writer.target(writer));
+        let reader = self.reader.target(reader);
+        let writer = self.writer.target(writer);
         let pair = (self.is_negated, reader, writer);
         if let Some(known) = self.known.get(&pair) {
             self.assumed.extend(known.is_none().then_some(pair));
@@ -173,7 +174,8 @@ impl Checker<'_> {
     }
 
     fn kinds(&mut self, reader: Id, writer: Id) -> Result<Findings> {
-        let (reader, writer) = (&self.reader.nodes[reader], &self.writer.nodes[writer]);
+        let reader = &self.reader.nodes[reader];
+        let writer = &self.writer.nodes[writer];
         let mut found = Findings::default();
         match (&reader.kind, &writer.kind) {
             (Kind::Anything, _) | (_, Kind::Nothing) => {}

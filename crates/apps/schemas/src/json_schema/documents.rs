@@ -249,7 +249,8 @@ impl<'a> Documents<'a> {
             let is_hidden = json.text("$ref").is_some()
                 && !(is_root || self.is_tolerant || dialect.has_siblings());
             if !is_hidden && *base != *self.resources[resource].base {
-                (resource, starts_resource) = (self.open(base, dialect), true);
+                resource = self.open(base, dialect);
+                starts_resource = true;
             }
             self.name(uri, position, json)?;
         }

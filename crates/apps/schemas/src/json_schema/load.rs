@@ -123,9 +123,11 @@ fn big_decimal(number: &str) -> Json {
 /// For each node, the end of its chain of references.
 fn targets(nodes: &[Node]) -> Result<Vec<Id>> {
     let follow = |id: Id| {
-        let (mut target, mut steps) = (id, 0);
+        let mut target = id;
+        let mut steps = 0;
         while let Kind::Reference(next) = nodes[target].kind {
-            (target, steps) = (next, steps + 1);
+            target = next;
+            steps = steps + 1;
             Limit::ReferenceDepth.check(steps)?;
         }
         Ok(target)

@@ -73,7 +73,9 @@ fn applied_objects<'a>(
     root: Id,
     budget: &mut Budget,
 ) -> Result<Vec<&'a Object>> {
-    let (mut objects, mut seen, mut pending) = (Vec::new(), BTreeSet::new(), vec![root]);
+    let mut objects = Vec::new();
+    let mut seen = BTreeSet::new();
+    let mut pending = vec![root];
     while let Some(id) = pending.pop() {
         budget.spend(1)?;
         if !seen.insert(schema.target(id)) {

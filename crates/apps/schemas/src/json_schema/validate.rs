@@ -258,7 +258,8 @@ impl<'a> Validator<'a> {
         } else {
             rules.items
         };
-        let (mut contained, mut evaluated) = (0.0, Vec::new());
+        let mut contained = 0.0;
+        let mut evaluated = Vec::new();
         for (index, item) in items.iter().enumerate() {
             let schema = rules.tuple.get(index).copied().or(rest);
             if let Some(id) = schema {

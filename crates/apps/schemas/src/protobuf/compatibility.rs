@@ -10,12 +10,15 @@ use crate::error::{Budget, Result};
 use crate::format::Findings;
 
 pub fn compare(reader: &Protobuf, writer: &Protobuf, budget: &mut Budget) -> Result<Findings> {
-    let (mut reader_side, mut writer_side) = (reader.effective_file(), writer.effective_file());
+    let mut reader_side = reader.effective_file();
+    let mut writer_side = writer.effective_file();
     // Confluent's rules apply unless both files stand for their imports, in which case they would compare nothing.
     if reader_side == reader.descriptor || writer_side == writer.descriptor {
-        (reader_side, writer_side) = (reader.descriptor.clone(), writer.descriptor.clone());
+        reader_side = reader.descriptor.clone();
+        writer_side = writer.descriptor.clone();
     }
-    let (reader, writer) = (reader_side, writer_side);
+    let reader = reader_side;
+    let writer = writer_side;
     let mut checker = Checker {
         found: Findings::default(),
         pending: Vec::new(),
@@ -201,7 +204,8 @@ impl Checker {
         writer: &FieldDescriptor,
         reported_field: &FieldDescriptor,
     ) {
-        let (reader_side, writer_side) = (reader.kind(), writer.kind());
+        let reader_side = reader.kind();
+        let writer_side = writer.kind();
         if family(&reader_side) != family(&writer_side) {
             let is_scalar =
                 reader_side.as_message().is_none() && writer_side.as_message().is_none();

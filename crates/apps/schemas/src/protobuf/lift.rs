@@ -61,7 +61,8 @@ pub fn file(proto: &DynamicMessage) -> Result<File> {
         options: options::read(proto),
         ..File::default()
     };
-    let (imports, public) = (list(proto, "dependency"), list(proto, "public_dependency"));
+    let imports = list(proto, "dependency");
+    let public = list(proto, "public_dependency");
     Limit::References.check(imports.len().max(public.len()))?;
     for (index, import) in imports.iter().enumerate() {
         let is_public = public.contains(&Value::I32(index as i32));

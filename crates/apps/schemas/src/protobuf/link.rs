@@ -75,7 +75,8 @@ impl<'a> Linker<'a> {
 
     /// Adds the imports, and returns a descriptor in which all type names are full names.
     fn lower(&mut self, path: &str, file: &File) -> Result<FileDescriptorProto> {
-        let (mut present, mut missing) = (BTreeSet::new(), None);
+        let mut present = BTreeSet::new();
+        let mut missing = None;
         for import in file.all_imports() {
             if self.import(import)? {
                 present.insert(import);
@@ -87,10 +88,8 @@ impl<'a> Linker<'a> {
         let filter_present = |paths: &[String]| {
             Vec::from_iter(paths.iter().filter(|it| present.contains(it)).cloned())
         };
-        let (private, public) = (
-            filter_present(&file.imports),
-            filter_present(&file.public_imports),
-        );
+        let private = filter_present(&file.imports);
+        let public = filter_present(&file.public_imports);
         proto.public_dependency = (private.len() as i32..).take(public.len()).collect();
         proto.dependency = [private, public].concat();
         let mut visible = self.visible(&proto);
@@ -113,7 +112,8 @@ impl<'a> Linker<'a> {
     }
 
     fn visible(&self, proto: &FileDescriptorProto) -> Visible {
-        let (mut declared, mut files) = (BTreeSet::new(), BTreeSet::new());
+        let mut declared = BTreeSet::new();
+        let mut files = BTreeSet::new();
         declare(
             proto.package(),
             &proto.message_type,

@@ -33,7 +33,8 @@ pub fn restore(file: &mut FileDescriptorProto, declared: FileDescriptorProto) {
 fn restore_messages(messages: &mut [DescriptorProto], declared: Vec<DescriptorProto>) {
     for (message, declared) in messages.iter_mut().zip(declared) {
         for (field, declared) in message.field.iter_mut().zip(declared.field) {
-            (field.name, field.json_name) = (declared.name, declared.json_name);
+            field.name = declared.name;
+            field.json_name = declared.json_name;
         }
         message.enum_type = declared.enum_type;
         message.reserved_range = declared.reserved_range;

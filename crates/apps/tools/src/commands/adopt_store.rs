@@ -209,7 +209,8 @@ fn check_objects(
     remote: &Opened,
     shards: &BTreeMap<i32, Shard>,
 ) -> Result<(Ranges, Vec<(i32, SegmentMetadata)>), String> {
-    let (mut present, mut missing) = (Ranges::new(), Vec::new());
+    let mut present = Ranges::new();
+    let mut missing = Vec::new();
     for (index, shard) in shards {
         for log in shard.logs() {
             let segments = log.entries(Offset::ZERO).filter(|it| it.is_finished());
@@ -296,7 +297,9 @@ fn describe(losses: &Losses, present: usize, unrecorded: usize) {
         ));
     }
     for (_, segment) in &losses.segments {
-        let (id, start, end) = (&segment.id, segment.start_offset, segment.end_offset);
+        let id = &segment.id;
+        let start = segment.start_offset;
+        let end = segment.end_offset;
         out(format_args!(
             "  missing: {}-{}, offsets {start} to {end}\n",
             id.topic, id.partition.partition
@@ -350,7 +353,8 @@ async fn accept_losses(
     )]))?;
     let mut producer = Producer::new(connect::admin(properties)?, config);
     for (index, segment) in &losses.segments {
-        let (state, now) = (SegmentState::DeleteStarted, Timestamp(now_millis()));
+        let state = SegmentState::DeleteStarted;
+        let now = Timestamp(now_millis());
         let value = MetadataRecord::transition(segment, state, BrokerId(-1), now).encode();
         let record = Record {
             topic: Str::from(TOPIC),

@@ -201,7 +201,8 @@ async fn alter(client: &mut Client, options: &Options, name: Option<&str>) -> Re
             milena_base::Uuid(bytes).to_string()
         }
     };
-    let (mut set, mut delete) = (Vec::new(), Vec::new());
+    let mut set = Vec::new();
+    let mut delete = Vec::new();
     for (flag, key) in [
         ("interval", "interval.ms"),
         ("match", "match"),

@@ -91,12 +91,11 @@ pub fn check(options: &Options) -> Result<(), Stop> {
         return Err(Stop::Usage(text.into()));
     }
     let hmac = "hmac";
-    let (owner, renewer) = ("owner-principal", "renewer-principal");
-    let (lifetime, renewal, expiry) = (
-        "max-life-time-period",
-        "renew-time-period",
-        "expiry-time-period",
-    );
+    let owner = "owner-principal";
+    let renewer = "renewer-principal";
+    let lifetime = "max-life-time-period";
+    let renewal = "renew-time-period";
+    let expiry = "expiry-time-period";
     let rules: [(&str, &[&str], &[&str]); 4] = [
         ("create", &[lifetime], &[hmac, renewal, expiry]),
         (

@@ -57,7 +57,8 @@ pub fn parse(text: &str) -> Result<BTreeMap<TopicPartition, i64>, String> {
     let partitions = partitions
         .as_array()
         .ok_or("The field partitions is not an array")?;
-    let (mut offsets, mut duplicates) = (BTreeMap::new(), Vec::new());
+    let mut offsets = BTreeMap::new();
+    let mut duplicates = Vec::new();
     for entry in partitions {
         let invalid = |field: &str| format!("{field} is missing or of the wrong type in {entry}");
         let field = |name: &str| entry.get(name).ok_or_else(|| invalid(name));

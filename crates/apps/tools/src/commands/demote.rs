@@ -110,7 +110,8 @@ async fn print_status(client: &mut Client) -> Result<(), Error> {
         } else {
             "sick, but not demoted"
         };
-        let (id, evidence) = (demotion.broker_id, demotion.evidence);
+        let id = demotion.broker_id;
+        let evidence = demotion.evidence;
         out(format_args!("Broker {id} is {state}: {evidence}.\n"));
     }
     Ok(())

@@ -176,7 +176,8 @@ fn parse(text: &str) -> Result<PartitionSet, String> {
     let partitions = json.get("partitions");
     let partitions = partitions.ok_or("Replica election data is missing \"partitions\" field")?;
     let rows = partitions.as_array().ok_or("partitions is not a list")?;
-    let (mut selected, mut duplicates) = (PartitionSet::new(), Vec::new());
+    let mut selected = PartitionSet::new();
+    let mut duplicates = Vec::new();
     for row in rows {
         let topic = row.get("topic").and_then(|t| t.as_str());
         let partition = row.get("partition").and_then(serde_json::Value::as_i64);
@@ -209,7 +210,9 @@ async fn elect(
 
 fn report(response: &ElectLeadersResponse, name: &str) -> Result<i32, Stop> {
     let not_needed = ErrorCode::ElectionNotNeeded.code();
-    let (mut elected, mut valid, mut failed) = (Vec::new(), Vec::new(), Vec::new());
+    let mut elected = Vec::new();
+    let mut valid = Vec::new();
+    let mut failed = Vec::new();
     for topic in &response.replica_election_results {
         for result in &topic.partition_result {
             let partition = format!("{}-{}", topic.topic, result.partition_id);

@@ -192,7 +192,8 @@ fn restore_plan(
         remote.storage.gate().open_for_command();
     }
     let _owners = OwnershipGuard::new(config);
-    let (disk, progress) = (Arc::new(OsDisk), print_progress());
+    let disk = Arc::new(OsDisk);
+    let progress = print_progress();
     let restored = restore(&remote.storage, plan, &target, disk, config, &progress);
     remote.block_on(restored).map_err(failed)?;
     report(plan, &target, config);
@@ -229,12 +230,14 @@ fn list(backups: &[Backup]) {
         out("This location has no backup.\n");
     }
     for backup in backups {
-        let (generation, topics) = (&backup.generation, backup.topics());
+        let generation = &backup.generation;
+        let topics = backup.topics();
         let parent = generation
             .parent
             .as_ref()
             .map(|id| format!(", from generation {id}"));
-        let (origin, parent) = (generation.origin.name(), parent.unwrap_or_default());
+        let origin = generation.origin.name();
+        let parent = parent.unwrap_or_default();
         let contents = match &backup.image {
             None => "no readable metadata".to_owned(),
             Some(_) if topics.is_empty() => "no topics".to_owned(),
@@ -408,7 +411,8 @@ fn summary(plan: &Plan, topic: &Topic) -> [String; 6] {
 }
 
 fn report(plan: &Plan, target: &Target, config: &NodeConfig) {
-    let (node, id) = (config.node_id(), target.cluster_id(plan));
+    let node = config.node_id();
+    let id = target.cluster_id(plan);
     out(format_args!(
         "\nNode {node} is restored, in cluster {id}.\n"
     ));

@@ -281,7 +281,8 @@ async fn reset(
         };
         topics.iter().flat_map(partitions_of).collect()
     };
-    let (input, intermediate) = (partitions(&input), partitions(&intermediate));
+    let input = partitions(&input);
+    let intermediate = partitions(&intermediate);
     let mut plan = Plan::new();
     if !input.is_empty() {
         out(format_args!(
@@ -355,7 +356,8 @@ async fn plan_offsets(
     let end_offsets = look_up(client, partitions, LATEST).await?;
     let mut plan = Plan::new();
     for tp in partitions {
-        let (start, end) = (starts[tp], end_offsets[tp]);
+        let start = starts[tp];
+        let end = end_offsets[tp];
         let Some(&offset) = targets.get(tp) else {
             let text = format!("the file has no entry for {}-{}", tp.0, tp.1);
             return Err(error_stop(text));

@@ -16,7 +16,9 @@ pub(crate) async fn show(mut client: Client) -> Result<(), Error> {
     let nodes: Vec<Node> = client.nodes().values().cloned().collect();
     for node in nodes {
         let connected = client.connection(Target::Node(node.id)).await;
-        let (host, port, id) = (&node.address.host, node.address.port, node.id);
+        let host = &node.address.host;
+        let port = node.address.port;
+        let id = node.id;
         let rack = node.rack.as_ref().map_or("null", |rack| rack.as_str());
         let versions = match connected {
             Ok(connection) => table(&connection),
@@ -33,7 +35,8 @@ fn table(connection: &Connection) -> String {
     let served = &connection.api_versions().api_keys;
     let mut rows: Vec<(i16, String)> = Vec::new();
     for api in served {
-        let (min, max) = (api.min_version, api.max_version);
+        let min = api.min_version;
+        let max = api.max_version;
         rows.push((api.api_key, row(api.api_key, min, max)));
     }
     let missing = ApiKey::ALL.iter().filter(|key| {

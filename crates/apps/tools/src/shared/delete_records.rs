@@ -82,7 +82,8 @@ async fn try_delete(
         }
     }
     for (leader, offsets) in by_leader {
-        let (leader, timeout_ms) = (Target::Node(leader), client.request_timeout_ms());
+        let leader = Target::Node(leader);
+        let timeout_ms = client.request_timeout_ms();
         for (tp, result) in delete_records(client, leader, &offsets, timeout_ms).await? {
             match result {
                 Err(error) if error.is_retriable() => retriable_error = Some(error),

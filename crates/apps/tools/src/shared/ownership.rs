@@ -42,7 +42,8 @@ impl OwnedDir {
             None => (dir.as_path(), dir.canonicalize().ok()?),
         };
         let metadata = fs::metadata(existing).ok()?;
-        let (user, group) = (metadata.uid(), metadata.gid());
+        let user = metadata.uid();
+        let group = metadata.gid();
         (user != 0).then_some(OwnedDir { path, user, group })
     }
 
@@ -71,7 +72,9 @@ impl Drop for OwnershipGuard {
     fn drop(&mut self) {
         for dir in &self.0 {
             if let Err(error) = dir.apply(&dir.path) {
-                let (user, group, path) = (dir.user, dir.group, dir.path.display());
+                let user = dir.user;
+                let group = dir.group;
+                let path = dir.path.display();
                 err(format_args!(
                     "Warning: cannot keep the owner of {path}: {error}. Run chown -R {user}:{group} on it.\n"
                 ));
@@ -91,7 +94,8 @@ mod tests {
         if lchown(temp.path(), Some(4242), Some(4243)).is_err() {
             return;
         }
-        let (dir, outside) = (temp.path().join("new/data"), temp.path().join("outside"));
+        let dir = temp.path().join("new/data");
+        let outside = temp.path().join("outside");
         let guard = OwnershipGuard(Vec::from_iter(OwnedDir::for_dir(&dir)));
         fs::create_dir_all(dir.join("t-0")).unwrap();
         fs::write(dir.join("t-0/log"), "").unwrap();

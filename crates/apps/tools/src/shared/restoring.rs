@@ -39,7 +39,9 @@ pub fn print_progress() -> Progress {
 }
 
 fn describe_progress(progress: StepProgress) -> String {
-    let (done, total, mebibytes) = (progress.done, progress.total, progress.bytes >> 20);
+    let done = progress.done;
+    let total = progress.total;
+    let mebibytes = progress.bytes >> 20;
     match progress.step {
         Step::ListSegments => format!("Checked {done} of {total} tiered partitions."),
         Step::VerifyLogs => format!("Verified {done} of {total} objects, {mebibytes} MiB."),

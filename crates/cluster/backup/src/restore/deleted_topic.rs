@@ -94,7 +94,9 @@ impl DeletedTopic {
         };
         let mut images = stream::iter(keys).map(read).buffered(CONCURRENT_READS);
         let mut seen = BTreeSet::from_iter(search.current_id);
-        let (mut empty, mut later_time, mut unreadable) = (Vec::<DeletedTopic>::new(), None, None);
+        let mut empty = Vec::<DeletedTopic>::new();
+        let mut later_time = None;
+        let mut unreadable = None;
         while let Some((backup, image, time)) = images.next().await {
             let image = match image {
                 Err(error) if error.is_unreadable() => {

@@ -53,7 +53,8 @@ impl Backup {
     ) -> Result<Vec<Backup>, Error> {
         let root = format!("{}{ROOT}", storage.key_prefix());
         let mut found: BTreeMap<(String, String), Vec<ObjectInfo>> = BTreeMap::new();
-        let (mut announced, mut restored) = (BTreeMap::new(), BTreeSet::new());
+        let mut announced = BTreeMap::new();
+        let mut restored = BTreeSet::new();
         for object in list(storage, &root).await? {
             let name = object.key.strip_prefix(&root).unwrap_or_default();
             let (cluster, id) = match name.splitn(4, '/').collect::<Vec<_>>()[..] {
@@ -106,7 +107,9 @@ impl Backup {
         let heartbeats = Heartbeat::all(storage, &layout).await?;
         let keys = || objects.iter().map(|object| object.key.as_str());
         let metadata = || keys().filter(|key| layout.parse_metadata(key).is_some());
-        let (mut image, mut metadata_key, mut warnings) = (None, None, Vec::new());
+        let mut image = None;
+        let mut metadata_key = None;
+        let mut warnings = Vec::new();
         for key in metadata().rev() {
             match blobs::read_metadata(storage, key).await {
                 Err(error) if error.is_damage() => {
@@ -118,7 +121,8 @@ impl Backup {
                     break;
                 }
                 read => {
-                    (image, metadata_key) = (Some(read?), Some(key.to_owned()));
+                    image = Some(read?);
+                    metadata_key = Some(key.to_owned());
                     break;
                 }
             }

@@ -83,7 +83,8 @@ impl LogWriter<'_> {
         id: TopicIdPartition,
         dir: &LogDir,
     ) -> Result<(TopicPartition, Closed), Error> {
-        let (plan, partition) = (self.plan, &self.plan.partitions[&id]);
+        let plan = self.plan;
+        let partition = &self.plan.partitions[&id];
         let topic = plan.image.topics.get(id.topic_id);
         let topic = topic.map_or("", |topic| &topic.name);
         let name = TopicPartition::new(topic, id.partition);

@@ -155,7 +155,8 @@ impl Comparison<'_> {
         let Some((oldest, end)) = missing.first().zip(missing.iter().map(|it| it.end).max()) else {
             return;
         };
-        let (first, last) = (oldest.start.max(self.log_start), end.min(bound));
+        let first = oldest.start.max(self.log_start);
+        let last = end.min(bound);
         let full_bytes_min = self.retention.full_bytes_min;
         let may_be_full = full_bytes_min.is_some_and(|bytes| self.stored_bytes >= bytes);
         if self.is_earlier_time || self.stored_ids.contains(&oldest.id) && !may_be_full {

@@ -128,7 +128,8 @@ impl<'a> StoredOffsets<'a> {
                 && (committed_id.is_zero() || committed_id == *id)
         };
         let Some(topic_id) = topics.id(topic).filter(is_restored) else {
-            let (group, topic) = (group.to_string(), topic.to_string());
+            let group = group.to_string();
+            let topic = topic.to_string();
             return Some(Change::Drop(DroppedOffsets { group, topic }));
         };
         match &mut value {

@@ -60,7 +60,8 @@ impl Ownership {
             ));
         }
         for other in backups {
-            let (own_id, generation) = (&backup.generation.id, &other.generation);
+            let own_id = &backup.generation.id;
+            let generation = &other.generation;
             let is_upgrade =
                 generation.origin == Origin::Upgraded && generation.is_child_of(own_id);
             if generation.id != *own_id && !is_upgrade {
@@ -125,7 +126,8 @@ impl Uploads {
         let Some(topic_id) = image.and_then(|image| image.topics.id(catalog::TOPIC)) else {
             return Ok(true);
         };
-        let (layout, mut is_intact) = (&backup.layout, true);
+        let layout = &backup.layout;
+        let mut is_intact = true;
         let logs = layout.pieces(storage, &layout.topic_dir(topic_id)).await?;
         let reads = stream::iter(logs).map(|(id, pieces)| {
             Uploads::read_log(PieceReader::new(
@@ -146,7 +148,9 @@ impl Uploads {
     /// The uploads in one partition of the metadata topic, and whether its backup is intact.
     async fn read_log(mut pieces: PieceReader<'_>) -> Result<(Uploads, bool), Error> {
         loop {
-            let (mut uploads, mut is_intact, mut end) = (Uploads::default(), true, None);
+            let mut uploads = Uploads::default();
+            let mut is_intact = true;
+            let mut end = None;
             while let Some((piece, input)) = pieces.next().await {
                 is_intact &= end
                     .replace(piece.to)
@@ -229,7 +233,8 @@ mod tests {
 
     #[test]
     fn a_segment_is_expected_only_between_its_finished_upload_and_its_deletion() {
-        let (segment, mut ownership) = (segment(0, 9, 1), Ownership::default());
+        let segment = segment(0, 9, 1);
+        let mut ownership = Ownership::default();
         for (state, count) in [
             (SegmentState::CopyStarted, 0),
             (SegmentState::CopyFinished, 1),

@@ -53,7 +53,9 @@ impl<'a> PieceReader<'a> {
     /// No request stays in flight while the caller reads a piece, because it could time out meanwhile.
     pub async fn next(&mut self) -> Option<(Piece, Result<Input, Error>)> {
         if self.opened.is_empty() {
-            let (storage, layout, id) = (self.storage, self.layout, self.id);
+            let storage = self.storage;
+            let layout = self.layout;
+            let id = self.id;
             let open = async |piece: &Piece| {
                 (*piece, Input::open(storage, &layout.piece(id, piece)).await)
             };

@@ -390,8 +390,10 @@ impl Plan {
         progress: &Progress,
     ) -> Result<PartitionPlans, Error> {
         let config = with_cluster_configs(config, &self.image);
-        let (now, until) = (storage.runtime().now().wall, self.backup.layout.until());
-        let (mut partitions, mut plans) = (Vec::new(), PartitionPlans::new());
+        let now = storage.runtime().now().wall;
+        let until = self.backup.layout.until();
+        let mut partitions = Vec::new();
+        let mut plans = PartitionPlans::new();
         for topic in self.image.topics.iter() {
             if self.image.configs.is_tiered(&topic.name) {
                 let retention = RetentionBounds::for_topic(&self.image, &topic.name, &config, now);
@@ -471,7 +473,8 @@ impl Plan {
 
 /// An earlier generation keeps its last backup, so it can have one from long before the time to return to.
 fn describe_successor(backups: &[Backup], backup: &Backup) -> Option<String> {
-    let (until, id) = (backup.layout.until()?, &backup.generation.id);
+    let until = backup.layout.until()?;
+    let id = &backup.generation.id;
     let mut generations = backups.iter().map(|it| &it.generation);
     let next = generations.find(|it| it.is_child_of(id) && it.started <= until)?;
     Some(format!(
@@ -503,12 +506,15 @@ impl PartitionPlan {
         pieces: &mut PieceReader<'_>,
         progress: &Progress,
     ) -> Result<(PartitionPlan, Findings), Error> {
-        let (mut plan, mut findings) = (PartitionPlan::empty(Epoch::NONE), Findings::default());
-        let (mut losses, mut end) = (Vec::new(), None);
+        let mut plan = PartitionPlan::empty(Epoch::NONE);
+        let mut findings = Findings::default();
+        let mut losses = Vec::new();
+        let mut end = None;
         while let Some((piece, input)) = pieces.next().await {
             plan.epoch = plan.epoch.max(piece.chain.0).max(piece.last_epoch);
             plan.known_end = plan.known_end.max(piece.to);
-            let (from, last) = (piece.from, piece.to - 1);
+            let from = piece.from;
+            let last = piece.to - 1;
             match end.replace(piece.to) {
                 None if !piece.is_first() => {
                     losses.push(format!("lacks the object with the offsets below {from}"));
@@ -537,8 +543,10 @@ impl PartitionPlan {
             progress.advance();
         }
         if let Some((first, last)) = plan.pieces.first().zip(plan.pieces.last()) {
-            (plan.source, plan.time) = (Source::Backup, Some(last.time));
-            (plan.start, plan.end) = (first.from, last.to);
+            plan.source = Source::Backup;
+            plan.time = Some(last.time);
+            plan.start = first.from;
+            plan.end = last.to;
         }
         let describe = |loss| format!("The backup of {name} {loss}.");
         findings.losses.extend(losses.into_iter().map(describe));
@@ -571,7 +579,9 @@ impl PartitionPlan {
         if self.start >= self.end {
             self.start = self.continuation.log_start;
             self.end = self.start;
-            (self.source, self.time, self.remote_state) = (Source::Nothing, None, None);
+            self.source = Source::Nothing;
+            self.time = None;
+            self.remote_state = None;
             self.pieces.clear();
         }
     }

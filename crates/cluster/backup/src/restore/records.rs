@@ -15,7 +15,8 @@ pub(super) fn bounded_records<'a>(
     let bytes_max = RECORD_BYTES_MAX.max(batch.bytes().len());
     std::iter::from_fn(move || scan.next_within(bytes_max)).filter_map(move |read| match read {
         Ok((outline, None)) => {
-            let (offset, bytes) = (outline.offset.0, outline.size);
+            let offset = outline.offset.0;
+            let bytes = outline.size;
             warn!(
                 topic,
                 offset, bytes, "a record is too large to be inspected, so it is restored unchanged"

@@ -10,12 +10,14 @@ use crate::proof::OperatorRemoval;
 /// Deletes the objects of a generation whose cluster is stopped, and returns their number. Remote segments stay,
 /// because other generations share them. An interrupted removal can be repeated.
 pub async fn remove(storage: &RemoteStorage, backup: &Backup) -> Result<usize, Error> {
-    let (id, layout) = (&backup.generation.id, &backup.layout);
+    let id = &backup.generation.id;
+    let layout = &backup.layout;
     let running = liveness::find_running(storage, std::slice::from_ref(backup)).await?;
     if running.is_some() {
         return reject(format!("a cluster is still writing to generation {id}"));
     }
-    let (proof, mut count) = (OperatorRemoval::removal_of(layout), 0);
+    let proof = OperatorRemoval::removal_of(layout);
+    let mut count = 0;
     for prefix in proof.prefixes() {
         for object in list(storage, &prefix).await? {
             storage.store().delete(&object.key, &proof).await?;

@@ -85,7 +85,8 @@ impl TieredPartition<'_> {
             }
             match self.state_after(storage, last, &segments).await {
                 Ok((state, epochs)) => {
-                    (plan.source, plan.time) = (Source::RemoteSegments, Some(last.event_timestamp));
+                    plan.source = Source::RemoteSegments;
+                    plan.time = Some(last.event_timestamp);
                     plan.end = state.end;
                     plan.start = contiguous_start(&segments, &epochs, state.end);
                     plan.remote_state = Some(state);
@@ -160,9 +161,11 @@ impl TieredPartition<'_> {
         mut segments: Vec<SegmentMetadata>,
         ownership: &Ownership,
     ) -> Vec<SegmentMetadata> {
-        let (mut own_end, mut foreign_ends) = (Offset::ZERO, BTreeSet::new());
+        let mut own_end = Offset::ZERO;
+        let mut foreign_ends = BTreeSet::new();
         segments.retain(|segment| {
-            let (start, end) = (segment.start_offset, segment.end_offset + 1);
+            let start = segment.start_offset;
+            let end = segment.end_offset + 1;
             let continues_foreign = foreign_ends.contains(&start) && start != own_end;
             let is_foreign = ownership.is_foreign(segment, segment.last_epoch(), self.epoch)
                 || (continues_foreign && !ownership.is_recorded(segment));

@@ -124,7 +124,9 @@ impl<'a> Takeover<'a> {
     }
 
     async fn mark(&self, state: &str) -> Result<(), Error> {
-        let (prefix, roles, node) = (&self.prefix, self.roles, self.node);
+        let prefix = &self.prefix;
+        let roles = self.roles;
+        let node = self.node;
         let now = self.storage.runtime().now().wall.0;
         let key = format!("{prefix}{roles}.{node}.{state}.{now}");
         let store = self.storage.store();

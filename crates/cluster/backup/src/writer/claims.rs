@@ -108,7 +108,8 @@ impl Claims {
         if planted(Plant::UnnoticedSecondWriter) || planted(Plant::BackupByClusterId) {
             return Ok(false);
         }
-        let (dir, mut listed) = (layout.writers_dir(), Vec::new());
+        let dir = layout.writers_dir();
+        let mut listed = Vec::new();
         for object in list(storage, &dir).await? {
             let process = object.key.strip_prefix(&dir).and_then(Process::parse);
             let current = process.and_then(|process| Process::of(image, process.broker));

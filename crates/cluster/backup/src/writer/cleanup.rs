@@ -116,13 +116,15 @@ impl Cleanup {
 }
 
 pub(super) async fn run<H: Host>(writer: Arc<Writer<H>>) {
-    let (storage, cleanup) = (&*writer.storage, &writer.cleanup);
+    let storage = &*writer.storage;
+    let cleanup = &writer.cleanup;
     loop {
         let (settings, image) = writer.next_background_step().await;
         let Some((proof, due)) = cleanup.due(settings, storage.runtime().now()) else {
             continue;
         };
-        let (mut errors, mut is_metadata_stuck) = (Vec::new(), false);
+        let mut errors = Vec::new();
+        let mut is_metadata_stuck = false;
         for outdated in &due {
             let is_queued = cleanup.lock().outdated.contains_key(outdated);
             if !is_queued || !storage.gate().may_delete() || errors.len() == FAILURES_MAX {

@@ -341,7 +341,8 @@ impl Upload {
     }
 
     fn finish<H: Host>(self, writer: &Writer<H>, result: Outcome) {
-        let (name, deletion) = (self.log.name(), &self.log.deletion);
+        let name = self.log.name();
+        let deletion = &self.log.deletion;
         let last = deletion.high_watermark - 1;
         if self.next <= last {
             let reason = result

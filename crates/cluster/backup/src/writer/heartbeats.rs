@@ -24,7 +24,8 @@ struct CurrentKey {
 }
 
 pub(super) async fn run<H: Host>(writer: Arc<Writer<H>>) {
-    let (runtime, mut current) = (writer.storage.runtime(), None);
+    let runtime = writer.storage.runtime();
+    let mut current = None;
     loop {
         let mut period = Heartbeat::PERIOD_MIN;
         if let Some((settings, image)) = writer.host.settings().zip(writer.host.image())
@@ -35,7 +36,8 @@ pub(super) async fn run<H: Host>(writer: Arc<Writer<H>>) {
             period = settings
                 .interval
                 .clamp(Heartbeat::PERIOD_MIN, Heartbeat::PERIOD_MAX);
-            let (layout, time) = (writer.layout(&generation), runtime.now().wall);
+            let layout = writer.layout(&generation);
+            let time = runtime.now().wall;
             // The store's own health check reports a failure.
             let _ = write(&writer, &layout, Heartbeat { time, period }, &mut current).await;
         }
@@ -49,7 +51,8 @@ async fn write<H: Host>(
     heartbeat: Heartbeat,
     current: &mut Option<CurrentKey>,
 ) -> Result<(), Error> {
-    let (storage, node) = (&writer.storage, writer.identity.node);
+    let storage = &writer.storage;
+    let node = writer.identity.node;
     let is_usable =
         |it: &&mut CurrentKey| it.key.starts_with(layout.root()) && it.writes < WRITES_PER_KEY;
     if let Some(current) = current.as_mut().filter(is_usable) {

@@ -47,7 +47,8 @@ impl<H: Host> Round<'_, H> {
         leader: &LeaderPartition,
         progress: &mut Progress,
     ) -> Result<Outcome, Error> {
-        let (now, end) = (self.storage.runtime().now(), leader.high_watermark);
+        let now = self.storage.runtime().now();
+        let end = leader.high_watermark;
         let known = progress.logs.get(&id).copied();
         let damaged = self.writer.damaged.lock().get(&id).copied();
         let period = self.settings.intervals(INSPECTION_INTERVALS);
@@ -137,7 +138,8 @@ impl<H: Host> Round<'_, H> {
         earlier: &[Piece],
     ) -> Result<Chain, Error> {
         let time = self.time_after(earlier.iter().max_by_key(|it| (it.chain, it.time)));
-        let (chain, from) = ((leader.leader_epoch, time), leader.reader.log_start());
+        let chain = (leader.leader_epoch, time);
+        let from = leader.reader.log_start();
         let first = self.write_piece(id, leader, chain, from, time).await?;
         // During a long copy, the cleaner may have removed records in favor of ones that were appended since.
         let current = self.host.leader_partition(id);

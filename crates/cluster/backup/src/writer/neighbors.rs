@@ -47,7 +47,8 @@ impl Neighbors<'_> {
             },
         };
         let is_continued = |earlier: Image| {
-            let (previous, now) = (earlier.provenance, image.provenance);
+            let previous = earlier.provenance;
+            let now = image.provenance;
             let mut topics = earlier.topics.iter();
             previous.offset <= now.offset
                 && (0..EPOCH_STEP).contains(&now.epoch.0.saturating_sub(previous.epoch.0))
@@ -66,7 +67,8 @@ impl Neighbors<'_> {
         let dir = layout.generations_dir();
         let mut others = list_generations(self.storage, &layout).await?;
         if !others.contains(current) {
-            let (signal, key) = (ControlObjectProof::of(&layout), format!("{dir}{current}"));
+            let signal = ControlObjectProof::of(&layout);
+            let key = format!("{dir}{current}");
             signal.write(self.storage, &key, "\n".into()).await?;
         }
         others.retain(|other| other.id != current.id);

@@ -54,12 +54,14 @@ impl<H: Host> Round<'_, H> {
         progress: &mut Progress,
         earlier_claims: Vec<String>,
     ) -> Result<Option<String>, Error> {
-        let (time, mut result) = (self.now(), Ok(None));
+        let time = self.now();
+        let mut result = Ok(None);
         let partitions = leader_partitions(self.image, self.node);
         if let Some(name) = self.find_fallen_end(&partitions, progress).await? {
             return Ok(Some(name));
         }
-        let (mut positions, mut is_complete) = (self.leaderless_positions().await?, true);
+        let mut positions = self.leaderless_positions().await?;
+        let mut is_complete = true;
         let obsolete = earlier_claims.into_iter().map(Outdated::Obsolete);
         let mut outdated = Vec::from_iter(obsolete.map(|it| (it, time)));
         for (id, topic) in partitions {
@@ -157,7 +159,8 @@ impl<H: Host> Round<'_, H> {
 
     /// This broker's parts that a newer one replaces. The last complete part stays until there is another.
     async fn older_parts(&self, new: Part) -> Result<Vec<(Outdated, Timestamp)>, Error> {
-        let (mut next, mut next_complete) = (new.time, new.is_complete.then_some(new.time));
+        let mut next = new.time;
+        let mut next_complete = new.is_complete.then_some(new.time);
         let mut outdated = Vec::new();
         for object in list(self.storage, &self.layout.positions_dir())
             .await?
@@ -187,9 +190,11 @@ impl<H: Host> Round<'_, H> {
     }
 
     pub async fn back_up_metadata(&self) -> Result<(), Error> {
-        let (time, offset) = (self.now(), self.image.provenance.offset);
+        let time = self.now();
+        let offset = self.image.provenance.offset;
         let key = self.layout.metadata(offset, time);
-        let (mut older, mut outdated) = (Vec::new(), Vec::new());
+        let mut older = Vec::new();
+        let mut outdated = Vec::new();
         for object in list(self.storage, &self.layout.metadata_dir()).await? {
             match self.layout.parse_metadata(&object.key) {
                 Some((_, time)) if object.key < key => older.push((object.key, time)),
@@ -203,7 +208,8 @@ impl<H: Host> Round<'_, H> {
         let stored = blobs::write_metadata(self.storage, &key, self.image, time).await?;
         let count = older.len().saturating_sub(METADATA_BACKUPS_RETAINED - 1);
         outdated.extend(older.windows(2).take(count).map(|pair| {
-            let (key, next) = (pair[0].0.clone(), pair[1].0.clone());
+            let key = pair[0].0.clone();
+            let next = pair[1].0.clone();
             (Outdated::Metadata { key, next }, pair[1].1)
         }));
         self.supersede(&stored, outdated);

@@ -109,7 +109,8 @@ impl<H: Host> Schedule<H> {
         };
         let is_read_only = self.writer.host.is_read_only();
         let Some(settings) = self.writer.host.settings() else {
-            (self.state, self.enabled_at) = (GenerationState::default(), None);
+            self.state = GenerationState::default();
+            self.enabled_at = None;
             self.writer.cleanup.clear();
             // A copy can be made writable between two ticks, and must then look for its original before it deletes.
             let reason = is_read_only.then_some(UNCHECKED);
@@ -137,7 +138,8 @@ impl<H: Host> Schedule<H> {
     }
 
     fn publish(&mut self, settings: Settings) {
-        let (state, now) = (&self.state, self.now());
+        let state = &self.state;
+        let now = self.now();
         let enabled_at = *self.enabled_at.get_or_insert(mono_ms(now));
         let restorable_at = state.age.complete_at.filter(|_| !state.progress.is_broken);
         let since = restorable_at.or(state.age.started_at).unwrap_or(enabled_at);
@@ -188,7 +190,8 @@ impl<H: Host> Schedule<H> {
         let mut result = Ok(());
         if self.is_backup_due(image, settings, now) {
             result = self.back_up(image, &generation, settings, rank).await;
-            (self.state.last_backup, self.state.is_urgent) = (Some(now), result.is_err());
+            self.state.last_backup = Some(now);
+            self.state.is_urgent = result.is_err();
         } else if !is_check_due {
             return Ok(());
         }
@@ -196,7 +199,8 @@ impl<H: Host> Schedule<H> {
     }
 
     fn is_backup_due(&mut self, image: &Image, settings: Settings, now: Instant) -> bool {
-        let (state, node) = (&mut self.state, self.writer.identity.node);
+        let state = &mut self.state;
+        let node = self.writer.identity.node;
         let partitions = || {
             leader_partitions(image, node)
                 .into_iter()
@@ -267,7 +271,8 @@ impl<H: Host> Schedule<H> {
         current: &Generation,
         rank: usize,
     ) -> Result<(), Error> {
-        let (storage, layout) = (&self.writer.storage, self.writer.layout(current));
+        let storage = &self.writer.storage;
+        let layout = self.writer.layout(current);
         if self.claims.is_contested(storage, &layout, image).await? {
             self.split(current, rank);
             return Ok(());
@@ -303,7 +308,8 @@ impl<H: Host> Schedule<H> {
         rank: usize,
     ) -> Result<(), Error> {
         let writer = self.writer.clone();
-        let (storage, layout) = (&*writer.storage, &writer.layout(generation));
+        let storage = &*writer.storage;
+        let layout = &writer.layout(generation);
         let Some(sole_writer) = self.claims.renew(storage, layout, image).await? else {
             self.split(generation, rank);
             return Ok(());
@@ -346,10 +352,12 @@ impl<H: Host> Schedule<H> {
         image: &Image,
         generation: &Generation,
     ) -> Result<(), Error> {
-        let (storage, layout) = (&self.writer.storage, self.writer.layout(generation));
+        let storage = &self.writer.storage;
+        let layout = self.writer.layout(generation);
         let mut objects = list(storage, &layout.metadata_dir()).await?;
         objects.extend(list(storage, &layout.positions_dir()).await?);
-        let (times, required) = (layout.latest_times(&objects), Component::required(image));
+        let times = layout.latest_times(&objects);
+        let required = Component::required(image);
         let now = self.now();
         self.state
             .age
@@ -367,7 +375,8 @@ fn describe_split(next: &Generation) -> String {
 }
 
 fn log_generations(current: &Generation, others: &[&str]) {
-    let (id, list) = (&current.id, others.join(", "));
+    let id = &current.id;
+    let list = others.join(", ");
     if others.is_empty() {
         info!("Backups are written to generation {id}.");
     } else if current.origin == Origin::Founded {

@@ -58,7 +58,8 @@ impl<H: Host> Round<'_, H> {
         &self,
         stored: &Positions,
     ) -> Result<Vec<(TopicIdPartition, Offset)>, Error> {
-        let (mut emptied, mut uncompacted) = (Vec::new(), Vec::new());
+        let mut emptied = Vec::new();
+        let mut uncompacted = Vec::new();
         for (id, pieces) in self
             .layout
             .pieces(self.storage, &self.layout.logs_dir())

@@ -29,7 +29,8 @@ impl Damaged {
 pub(super) async fn run<H: Host>(writer: Arc<Writer<H>>) {
     let runtime = writer.storage.runtime();
     // The first pass comes early, because a process may not live for a day.
-    let (mut last, mut intervals): (Option<Instant>, u32) = (None, INSPECTION_INTERVALS);
+    let mut last: Option<Instant> = None;
+    let mut intervals: u32 = INSPECTION_INTERVALS;
     loop {
         let (settings, image) = writer.next_background_step().await;
         let now = runtime.now().mono;
@@ -50,7 +51,8 @@ async fn verify<H: Host>(writer: &Writer<H>, image: &Image) -> Result<(), Error>
     let Some(generation) = Generation::from_image(image) else {
         return Ok(());
     };
-    let (storage, layout) = (&*writer.storage, writer.layout(&generation));
+    let storage = &*writer.storage;
+    let layout = writer.layout(&generation);
     for (id, topic) in leader_partitions(image, writer.identity.node) {
         let leader = writer.host.leader_partition(id);
         if !leader.is_some_and(|leader| is_backed_up(topic, &leader)) {

@@ -139,7 +139,8 @@ fn base64(text: &str) -> Option<Vec<u8>> {
         return None;
     }
     let mut bytes = Vec::with_capacity(digits.len() * 3 / 4);
-    let (mut bits, mut bit_count) = (0u32, 0);
+    let mut bits = 0u32;
+    let mut bit_count = 0;
     for digit in digits {
         let value = match digit {
             b'A'..=b'Z' => digit - b'A',

@@ -153,7 +153,8 @@ pub(crate) fn valid_positions(
         return Ok(0..end.position);
     }
     // The length of the damaged batch may be wrong, so the search is for the base offset.
-    let (len, pattern) = (file.len()?, snapshot.offset.0.to_be_bytes());
+    let len = file.len()?;
+    let pattern = snapshot.offset.0.to_be_bytes();
     for from in (end.position..len).step_by(READ_BYTES as usize) {
         let mut bytes = vec![0; (READ_BYTES + pattern.len() as u64 - 1).min(len - from) as usize];
         file.read_exact_at(&mut bytes, from)?;
@@ -175,7 +176,8 @@ pub(crate) fn valid_positions(
 
 /// The end of the batches from this place on that have a valid checksum and continue one another.
 fn valid_end(file: &dyn File, mut end: Place, flushed: OffsetAndEpoch) -> io::Result<Place> {
-    let (len, mut previous) = (file.len()?, end);
+    let len = file.len()?;
+    let mut previous = end;
     while end.position < len {
         let start = end.position;
         for batch in batches(read_batches(file, start, len)?.into()).map_while(Result::ok) {

@@ -381,7 +381,8 @@ impl ReplicatedLog for MetadataLog {
 
     fn flush(&mut self, now: Now) -> Result<(), Fault> {
         self.log.flush(now.mono).map_err(log_fault)?;
-        let (offset, epoch) = (self.end_offset(), self.last_epoch());
+        let offset = self.end_offset();
+        let epoch = self.last_epoch();
         self.flushed.raise_to(OffsetAndEpoch { offset, epoch });
         Ok(())
     }

@@ -11,7 +11,8 @@ const READ_BYTES: usize = 1 << 20;
 
 /// The credentials from the latest snapshot and all records after it.
 pub fn scram_users(log: &dyn ReplicatedLog) -> Result<Security, Fault> {
-    let (mut image, mut next) = (Image::default(), log.start_offset());
+    let mut image = Image::default();
+    let mut next = log.start_offset();
     if let Some(id) = log.latest_snapshot() {
         replay(log.read_whole_snapshot(id)?, &mut image)?;
         next = next.max(id.offset);

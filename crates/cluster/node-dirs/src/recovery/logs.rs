@@ -49,8 +49,10 @@ impl fmt::Display for LogList {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "{HEADER} {} {}", self.cluster_id, self.broker)?;
         for log in &self.logs {
-            let (topic, index) = (&log.partition.topic, log.partition.partition);
-            let (id, epoch) = (log.topic_id, log.leader_epoch);
+            let topic = &log.partition.topic;
+            let index = log.partition.partition;
+            let id = log.topic_id;
+            let epoch = log.leader_epoch;
             let suffix = if log.is_tiered { TIERED } else { "" };
             writeln!(f, "{topic} {index} {id} {epoch}{suffix}")?;
         }

@@ -74,7 +74,8 @@ struct Reader {
 impl Reader {
     fn snapshot(&mut self, disk: &dyn Disk, dir: &Path, id: SnapshotId) -> Result<(), Fault> {
         let path = dir.join(snapshot_file_name(id));
-        let (mut image, mut is_complete) = (Image::default(), false);
+        let mut image = Image::default();
+        let mut is_complete = false;
         let io = |error| io_fault(&path, error);
         let file = disk.open(&path, OpenMode::Read).map_err(io)?;
         let positions = 0..file.len().map_err(io)?;
@@ -103,7 +104,8 @@ impl Reader {
         base: Offset,
         flushed: OffsetAndEpoch,
     ) -> Result<Option<String>, Fault> {
-        let (end, io) = (self.contents.end, |error| io_fault(path, error));
+        let end = self.contents.end;
+        let io = |error| io_fault(path, error);
         if base > end.offset {
             return Ok(Some(format!(
                 "the metadata log lacks the offsets {} to {}",
@@ -167,7 +169,8 @@ fn for_each_batch(
     mut visit: impl FnMut(&MetadataBatch) -> Result<(), Fault>,
 ) -> Result<Option<String>, Fault> {
     let io = |error| io_fault(path, error);
-    let (mut position, len) = (positions.start, file.len().map_err(io)?);
+    let mut position = positions.start;
+    let len = file.len().map_err(io)?;
     while position < len {
         let bytes = batch_at(file, position, positions.end).map_err(io)?;
         let size = bytes.len() as u64;

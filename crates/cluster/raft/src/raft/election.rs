@@ -150,7 +150,8 @@ impl Raft {
         let Role::Prospective(role) = &self.role else {
             return Ok(());
         };
-        let (leader, voted) = (role.leader.clone(), role.voted);
+        let leader = role.leader.clone();
+        let voted = role.voted;
         let fetch_until = role.fetch_until.filter(|until| *until > now.mono);
         let mut role = match leader {
             Some(leader) => self.follower_role(leader, voted, now.mono),
@@ -264,7 +265,8 @@ impl Raft {
         let Some(offset) = self.control.voters_offset().filter(|_| version > 0) else {
             return Vec::new();
         };
-        let (voters, local_voter) = (self.control.voters(), self.config.voter());
+        let voters = self.control.voters();
+        let local_voter = self.config.voter();
         if offset >= Offset::ZERO && voters.get(self.config.node) == Some(&local_voter) {
             return Vec::new();
         }

@@ -62,7 +62,8 @@ impl Raft {
         let Some(requested) = begin_partition(&request) else {
             return Ok(begin_error(ErrorCode::InvalidRequest));
         };
-        let (epoch, leader) = (Epoch(requested.leader_epoch), BrokerId(requested.leader_id));
+        let epoch = Epoch(requested.leader_epoch);
+        let leader = BrokerId(requested.leader_id);
         if let Some(error) = self.leader_request_error(leader, epoch) {
             return Ok(self.begin_response(error));
         }
@@ -167,7 +168,8 @@ impl Raft {
         let Some(requested) = end_partition(&request) else {
             return Ok(end_error(ErrorCode::InvalidRequest));
         };
-        let (epoch, leader) = (Epoch(requested.leader_epoch), BrokerId(requested.leader_id));
+        let epoch = Epoch(requested.leader_epoch);
+        let leader = BrokerId(requested.leader_id);
         if let Some(error) = self.leader_request_error(leader, epoch) {
             return Ok(self.end_response(error));
         }

@@ -131,10 +131,8 @@ impl Raft {
         if let Some(error) = self.follower_request_error(Epoch(requested.current_leader_epoch)) {
             return Ok((self.fetch_error(fetch.version, error), true));
         }
-        let (offset, epoch) = (
-            Offset(requested.fetch_offset),
-            Epoch(requested.last_fetched_epoch),
-        );
+        let offset = Offset(requested.fetch_offset);
+        let epoch = Epoch(requested.last_fetched_epoch);
         let latest = self
             .log
             .latest_snapshot()

@@ -615,7 +615,8 @@ impl Raft {
 }
 
 fn check_kraft_version(control: &ControlHistory) -> Result<(), Fault> {
-    let (version, (min, max)) = (control.kraft_version(), KRAFT_VERSIONS);
+    let version = control.kraft_version();
+    let (min, max) = KRAFT_VERSIONS;
     if (min..=max).contains(&version) {
         return Ok(());
     }

@@ -51,7 +51,8 @@ impl Raft {
                 .find(|e| e.name == self.config.listener)
                 .zip(known)
             {
-                (endpoint.host, endpoint.port) = (known.host, known.port);
+                endpoint.host = known.host;
+                endpoint.port = known.port;
             }
         }
         let code = self.store_voter(voter, now, out)?;

@@ -42,9 +42,12 @@ fn acls(
         let text = |key: &str| entry[key].as_str();
         let operation = AclOperation::from_name(text("operation")?)?;
         let permission = Permission::from_name(text("permissionType")?)?;
-        let (principal, host) = (text("principal")?, text("host")?);
-        let (kind, pattern) = (kind.code(), pattern.code());
-        let (operation, permission) = (operation.code(), permission.code());
+        let principal = text("principal")?;
+        let host = text("host")?;
+        let kind = kind.code();
+        let pattern = pattern.code();
+        let operation = operation.code();
+        let permission = permission.code();
         // The id is deterministic, so every node that reads the tree derives the same one.
         let id = uuid_from_hash(&format!(
             "{kind}/{pattern}/{resource}/{principal}/{host}/{operation}/{permission}"

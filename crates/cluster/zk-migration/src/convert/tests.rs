@@ -133,7 +133,8 @@ fn users_quotas_acls_and_tokens_survive_a_rollback() {
         tree(&format!("{TREE}\n{TOKEN}\n{other_requester}"))
     };
     let mut options = options("sesame");
-    (options.now, options.has_token_key) = (Timestamp(400), true);
+    options.now = Timestamp(400);
+    options.has_token_key = true;
     let migrated = metadata(&old(), &options).expect("nothing is in its way");
     let written = nodes_of(&image(&migrated));
     let json = |data: &[u8]| -> serde_json::Value {

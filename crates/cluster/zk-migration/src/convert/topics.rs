@@ -112,7 +112,8 @@ fn read_state(
     let path = state_path(topic, &record.partition_id.to_string());
     let Some(node) = tree.0.get(&path) else {
         record.isr = replicas.to_vec();
-        (record.leader_epoch, record.partition_epoch) = (0, 0);
+        record.leader_epoch = 0;
+        record.partition_epoch = 0;
         return Ok(());
     };
     let value = parse(&path, node)?;

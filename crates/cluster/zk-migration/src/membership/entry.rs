@@ -491,7 +491,9 @@ impl Member {
             return Ok(Vec::new());
         }
         if let Some(other) = earlier.filter(|other| other.identity != self.running.identity) {
-            let (node, host, port) = (self.node, other.host, other.port);
+            let node = self.node;
+            let host = other.host;
+            let port = other.port;
             return Err(MembershipError::Retriable(format!(
                 "another node, at {host}:{port}, runs as broker {node}: each node needs a unique broker.id"
             )));

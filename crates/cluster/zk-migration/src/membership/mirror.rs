@@ -123,7 +123,9 @@ impl Mirror {
 }
 
 fn topic_nodes(topic: &Topic, epoch: i32) -> Nodes {
-    let (mut all, mut adding, mut removing) = (Replicas::new(), Replicas::new(), Replicas::new());
+    let mut all = Replicas::new();
+    let mut adding = Replicas::new();
+    let mut removing = Replicas::new();
     for (index, partition) in &topic.partitions {
         all.insert(index.to_string(), BrokerId::to_wire(&partition.replicas));
         for (list, replicas) in [
@@ -179,7 +181,8 @@ fn put_batch(tree: &mut dyn Tree, nodes: &[&(String, Option<Vec<u8>>)]) -> Resul
     let existing = tree.call_all(nodes.iter().map(|(path, _)| read(path)).collect());
     let mut requests = Vec::new();
     for ((path, data), existing) in nodes.iter().zip(existing) {
-        let (path, data) = (path.clone(), data.clone());
+        let path = path.clone();
+        let data = data.clone();
         match existing {
             Ok(Response::Data(existing, _))
                 if existing.as_deref().unwrap_or_default()

@@ -133,7 +133,8 @@ impl NodeStorage {
                 self.disk.remove_dir_all(&metadata_log)?;
             }
             for dir in &migrated_dirs {
-                let (old, current) = (dir.join(OLD_META), dir.join(meta_properties::FILE));
+                let old = dir.join(OLD_META);
+                let current = dir.join(meta_properties::FILE);
                 self.disk.rename(&old, &current)?;
                 self.disk.sync_dir(dir)?;
             }

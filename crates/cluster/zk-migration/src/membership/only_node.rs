@@ -52,7 +52,10 @@ impl Member {
             let Some((cluster, version)) = known else {
                 return Ok(());
             };
-            let is_own = (cluster.only_node.as_ref()).is_some_and(|node| node.id == self.node);
+            let is_own = cluster
+                .only_node
+                .as_ref()
+                .is_some_and(|node| node.id == self.node);
             if is_own || write(tree, cluster, None, version)? {
                 return Ok(());
             }

@@ -97,7 +97,9 @@ impl Registration {
         let node = &self.node;
         let has_changed = tree.has_changed();
         if self.session == 0 || self.session != tree.session() {
-            (self.written_broker, self.mirror, self.is_only_node) = (None, None, None);
+            self.written_broker = None;
+            self.mirror = None;
+            self.is_only_node = None;
             self.published_ids.clear();
             let controllers = self.member.register(tree, now.wall.0)?;
             self.session = tree.session();
@@ -218,7 +220,8 @@ impl Registration {
             other.id != self.member.node && endpoint.is_some_and(same)
         };
         if let Some(other) = image.cluster.brokers.values().find(is_same) {
-            let (host, port) = (&listener.advertised_host, listener.advertised_port);
+            let host = &listener.advertised_host;
+            let port = listener.advertised_port;
             info!(
                 "broker {} advertises {host}:{port}, too: each broker returns that address for itself, and the \
                  container addresses for the other brokers",

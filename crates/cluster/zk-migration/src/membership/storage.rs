@@ -54,7 +54,8 @@ impl NodeStorage {
         // Report configuration errors before contacting ZooKeeper.
         let config = start.node_properties(&NodeSettings::default());
         let config = NodeConfig::from_properties(&config)?;
-        let (dirs, metadata_dir) = (config.0.log_dirs(), config.0.metadata_log_dir());
+        let dirs = config.0.log_dirs();
+        let metadata_dir = config.0.metadata_log_dir();
         let local_state = LocalState::read(&*disk, metadata_dir)?;
         let controller_port = free_port(
             &start,

@@ -48,7 +48,8 @@ impl Machine {
         let start = ZooKeeperStart::read(&properties)?;
         let disk: Arc<dyn Disk> = Arc::new(self.disk.clone());
         let (start, _) = start.expect("it names a ZooKeeper");
-        let (advertised, responds) = (start.advertised_addresses("box"), self.reaches_controllers);
+        let advertised = start.advertised_addresses("box");
+        let responds = self.reaches_controllers;
         let probe = move |_: &str, _, _: &str, _| responds.then_some(()).ok_or("refused".into());
         let prng = &mut Prng::new(self.seed);
         let mut storage = NodeStorage::open(disk, start, |_, _| 9093, Rc::new(probe), prng)?;
@@ -148,7 +149,8 @@ fn the_first_node_founds_the_cluster_and_the_others_join() {
 
 /// The number of requests and disk writes needed to found a cluster.
 fn founding_cost() -> (u32, u64) {
-    let (zookeeper, machine) = (zookeeper(), Machine::new(1));
+    let zookeeper = zookeeper();
+    let machine = Machine::new(1);
     let mut client = SimClient::new(&zookeeper);
     machine.boot(&mut client).expect("nothing is in its way");
     (client.request_count(), machine.disk.mutations())
@@ -187,7 +189,8 @@ fn founding_survives_a_crash_at_each_request() {
         for (is_applied, restarts_first) in
             [(false, false), (false, true), (true, false), (true, true)]
         {
-            let (zookeeper, first) = (zookeeper(), Machine::new(1));
+            let zookeeper = zookeeper();
+            let first = Machine::new(1);
             let mut crashing = CrashingClient {
                 client: SimClient::new(&zookeeper),
                 nth,
@@ -212,7 +215,8 @@ fn founding_survives_a_power_cut_at_each_write() {
     let (_, writes) = founding_cost();
     for nth in 1..=writes {
         for restarts_first in [false, true] {
-            let (zookeeper, first) = (zookeeper(), Machine::new(1));
+            let zookeeper = zookeeper();
+            let first = Machine::new(1);
             first.disk.crash_at(nth);
             let mut client = SimClient::new(&zookeeper);
             assert!(first.boot(&mut client).is_err(), "{nth} of {writes}");
@@ -228,8 +232,10 @@ fn founding_survives_a_power_cut_at_each_write() {
 fn another_node_may_start_between_any_two_requests() {
     let (requests, _) = founding_cost();
     for nth in 0..requests {
-        let (zookeeper, second) = (zookeeper(), Rc::new(Machine::new(2)));
-        let (other, other_client) = (second.clone(), Rc::new(RefCell::new(None)));
+        let zookeeper = zookeeper();
+        let second = Rc::new(Machine::new(2));
+        let other = second.clone();
+        let other_client = Rc::new(RefCell::new(None));
         let slot = other_client.clone();
         let hook = move |sent: u32, zookeeper: &Shared| {
             if sent == nth && slot.borrow().is_none() {
@@ -257,8 +263,10 @@ fn another_node_may_start_between_any_two_requests() {
 
 #[test]
 fn a_node_of_another_cluster_is_rejected() {
-    let (zookeeper, other_zookeeper) = (zookeeper(), zookeeper());
-    let (first, foreign) = (Machine::new(1), Machine::new(2));
+    let other_zookeeper = zookeeper();
+    let zookeeper = zookeeper();
+    let first = Machine::new(1);
+    let foreign = Machine::new(2);
     let known = first.run(&zookeeper).cluster_id;
     let other = foreign.run(&other_zookeeper).cluster_id;
     let result = foreign.boot(&mut SimClient::new(&zookeeper));

@@ -272,7 +272,8 @@ impl ZooKeeperStart {
             CONTROLLER_LISTENERS[0]
         };
         let bind = self.bind_host().unwrap_or_default();
-        let (bind, host) = (bracket_ipv6(&bind), bracket_ipv6(&settings.host));
+        let bind = bracket_ipv6(&bind);
+        let host = bracket_ipv6(&settings.host);
         let port = settings.controller_port;
         let advertised = self.keys.get("advertised.listeners").unwrap_or(&listeners);
         let advertised = advertised
@@ -447,9 +448,10 @@ fn drop_old_keys(keys: &mut BTreeMap<String, String>) -> Vec<Warning> {
 /// `host.name`, `port` and their advertised forms were Kafka's keys until 2.8.
 pub fn listeners_of_old_keys(keys: &mut BTreeMap<String, String>) {
     let mut take = |key: &str| keys.remove(key).filter(|value| !value.is_empty());
-    let (host, port) = (take("host.name"), take("port"));
-    let (advertised_host, advertised_port) =
-        (take("advertised.host.name"), take("advertised.port"));
+    let host = take("host.name");
+    let port = take("port");
+    let advertised_host = take("advertised.host.name");
+    let advertised_port = take("advertised.port");
     let port = port.unwrap_or_else(|| BROKER_PORT.to_string());
     let plaintext = |host: &str, port: &str| format!("PLAINTEXT://{host}:{port}");
     let is_advertised = !keys.contains_key("advertised.listeners")

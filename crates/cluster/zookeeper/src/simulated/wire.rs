@@ -64,7 +64,8 @@ impl Connection {
                 "the client has seen a later zxid than this server",
             ));
         }
-        let (timeout, requested_session) = (reader.int()?, reader.long()?);
+        let timeout = reader.int()?;
+        let requested_session = reader.long()?;
         let mut response = Writer::new();
         let session = match requested_session {
             0 => zookeeper.begin_session(),
@@ -86,7 +87,8 @@ fn respond(
     session: i64,
     reader: &mut Reader<'_>,
 ) -> Result<Vec<u8>, Malformed> {
-    let (xid, operation) = (reader.int()?, reader.int()?);
+    let xid = reader.int()?;
+    let operation = reader.int()?;
     let mut response = Writer::new();
     response.int(xid).long(zookeeper.zxid);
     match operation {

@@ -60,7 +60,8 @@ impl OffsetChangeRequest for AlterShareGroupOffsetsRequest {
         group.validate_delete()?;
         let epoch = group.epoch + 1;
         let mut response = AlterShareGroupOffsetsResponse::default();
-        let (mut topics, mut partitions) = (PartitionsWithTopicNames::new(), Vec::new());
+        let mut topics = PartitionsWithTopicNames::new();
+        let mut partitions = Vec::new();
         for topic in &self.topics {
             let id = shard.topics.id(&topic.topic_name).unwrap_or_default();
             let result = topic_response(topic, id, &*shard.topics);

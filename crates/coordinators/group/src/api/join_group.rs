@@ -79,7 +79,8 @@ impl ShardOperation<GroupShard> for JoinOperation {
         reply_handle: ReplyHandle<JoinGroupResponse>,
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
-        let (config, request) = (shard.config.clone(), &self.request);
+        let config = shard.config.clone();
+        let request = &self.request;
         let attempt = JoinAttempt {
             reply_handle,
             context: &self.context,

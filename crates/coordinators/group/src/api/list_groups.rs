@@ -39,10 +39,8 @@ fn build_response(
     parts: Vec<Result<Vec<ListedGroup>, ErrorCode>>,
 ) -> ListGroupsResponse {
     let mut response = ListGroupsResponse::default();
-    let (states, types) = (
-        parse_filter(&request.states_filter),
-        parse_filter(&request.types_filter),
-    );
+    let states = parse_filter(&request.states_filter);
+    let types = parse_filter(&request.types_filter);
     for part in parts {
         match part {
             Ok(groups) => response

@@ -9,7 +9,8 @@ pub(super) fn merge_topics<T, K: Ord>(
     key: impl Fn(&T) -> K,
     combine: impl Fn(&mut T, T),
 ) -> Vec<T> {
-    let (mut merged, mut indexes) = (Vec::new(), BTreeMap::new());
+    let mut merged = Vec::new();
+    let mut indexes = BTreeMap::new();
     for topic in rejected.into_iter().chain(results) {
         let index = *indexes.entry(key(&topic)).or_insert(merged.len());
         match merged.get_mut(index) {

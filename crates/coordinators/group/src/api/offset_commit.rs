@@ -78,7 +78,8 @@ impl ShardOperation<GroupShard> for CommitOffsets {
         reply_handle: ReplyHandle<OffsetCommitResponse>,
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
-        let (config, topics) = (shard.config.clone(), shard.topics.clone());
+        let config = shard.config.clone();
+        let topics = shard.topics.clone();
         let attempt = CommitAttempt {
             request: &self.request,
             version: self.producer.is_none().then_some(self.version),

@@ -40,7 +40,8 @@ impl Request<GroupShard> for OffsetFetchRequest {
         context: RequestContext,
         now: Now,
     ) {
-        let (version, require_stable) = (context.api_version, self.require_stable);
+        let version = context.api_version;
+        let require_stable = self.require_stable;
         let topics = dispatcher.shared().topics.clone();
         let groups = split_by_group(self, version, &*topics);
         let (groups, pending): (Vec<_>, Vec<_>) = groups.into_iter().unzip();

@@ -21,7 +21,8 @@ struct TopicRanges {
 pub(super) fn assign(group: &GroupSpec<'_>) -> Vec<Arc<Partitions>> {
     let mut order: Vec<usize> = (0..group.members.len()).collect();
     order.sort_by(|&a, &b| {
-        let (a, b) = (&group.members[a], &group.members[b]);
+        let a = &group.members[a];
+        let b = &group.members[b];
         match (&a.instance_id, &b.instance_id) {
             (Some(a), Some(b)) => utf16_units(a).cmp(utf16_units(b)),
             (Some(_), None) => std::cmp::Ordering::Less,

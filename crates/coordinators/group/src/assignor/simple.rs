@@ -192,7 +192,8 @@ impl<K: JavaHashKey, N: Fn(K) -> (Uuid, i32)> AssignmentBuilder<K, N> {
         let mut under_quota: Vec<usize> =
             subscribers.iter().copied().filter(is_under_quota).collect();
         under_quota.sort_unstable();
-        let (mut next, mut assigned_any) = (0, false);
+        let mut next = 0;
+        let mut assigned_any = false;
         for partition in self.owners.keys() {
             if under_quota.is_empty() {
                 return;
@@ -205,7 +206,8 @@ impl<K: JavaHashKey, N: Fn(K) -> (Uuid, i32)> AssignmentBuilder<K, N> {
                     if !assigned_any || under_quota.is_empty() {
                         break;
                     }
-                    (next, assigned_any) = (0, false);
+                    next = 0;
+                    assigned_any = false;
                 }
                 let member = under_quota[next];
                 next += 1;

@@ -675,7 +675,8 @@ impl GroupKind for ClassicGroup {
 
     fn validate_offset_commit(&self, commit: &CommitAttempt<'_>) -> Result<(), ErrorCode> {
         let request = commit.request;
-        let (member_id, generation) = (&request.member_id, request.generation_id_or_member_epoch);
+        let member_id = &request.member_id;
+        let generation = request.generation_id_or_member_epoch;
         let instance_id = request.group_instance_id.as_ref();
         match commit.version {
             Some(_) => self.validate_commit(member_id, instance_id, generation),

@@ -93,7 +93,8 @@ impl ClassicGroup {
     /// Records a member's client id and host for DescribeGroups.
     fn set_client(&mut self, member_id: &Str, (id, host): (Str, Str)) {
         if let Some(member) = self.members.get_mut(member_id) {
-            (member.client_id, member.client_host) = (id, host);
+            member.client_id = id;
+            member.client_host = host;
         }
     }
 

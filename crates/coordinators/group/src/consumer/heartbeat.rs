@@ -143,7 +143,8 @@ impl ConsumerGroups {
         context: &mut ShardContext<'_>,
     ) -> Result<EpochUpdate, ApiError> {
         let group = change.group.clone();
-        let (old, new) = (member_change.old, &member_change.new);
+        let old = member_change.old;
+        let new = &member_change.new;
         if old != new {
             let value = Box::new(new.to_metadata_record());
             let record = ConsumerRecord::Member(new.id.clone(), Some(value));
@@ -243,7 +244,9 @@ impl ConsumerGroups {
         context: &ShardContext<'_>,
     ) -> (i32, Arc<Partitions>) {
         let group = change.group.clone();
-        let (old, new, epoch) = (member_change.old, &member_change.new, epoch_update.epoch);
+        let old = member_change.old;
+        let new = &member_change.new;
+        let epoch = epoch_update.epoch;
         if group.assignment_epoch >= epoch || !self.is_assignment_due(&group, context) {
             let target = group.target_assignment_of(&new.id, new.instance_id.as_ref());
             return (group.assignment_epoch, target);

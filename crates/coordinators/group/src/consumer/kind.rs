@@ -42,7 +42,8 @@ impl ConsumerGroup {
             return Ok(CommitScope::AnyPartition);
         }
         let request = commit.request;
-        let (member_id, epoch) = (&request.member_id, request.generation_id_or_member_epoch);
+        let member_id = &request.member_id;
+        let epoch = request.generation_id_or_member_epoch;
         let member = self.member(member_id).ok_or(ErrorCode::UnknownMemberId)?;
         if commit.predates_member_epochs() && !member.uses_classic_protocol() {
             return Err(ErrorCode::UnsupportedVersion);
@@ -88,7 +89,8 @@ impl GroupKind for ConsumerGroup {
 
     /// A request that names no member may read.
     fn validate_offset_fetch(&self, request: &OffsetFetchRequestGroup) -> Result<(), ErrorCode> {
-        let (member_id, epoch) = (request.member_id.as_ref(), request.member_epoch);
+        let member_id = request.member_id.as_ref();
+        let epoch = request.member_epoch;
         if member_id.is_none() && epoch < 0 {
             return Ok(());
         }

@@ -102,8 +102,10 @@ mod tests {
 
     #[test]
     fn topics_may_change_between_the_steps() {
-        let (mut prng, mut topics) = (Prng::new(1), TopicNames::new());
-        let (mut matches, mut completed) = (RegexMatches::new(".*[0-4]"), 0);
+        let mut prng = Prng::new(1);
+        let mut topics = TopicNames::new();
+        let mut matches = RegexMatches::new(".*[0-4]");
+        let mut completed = 0;
         for _ in 0..1_000 {
             for _ in 0..prng.below(6) {
                 let name = name(prng.below(300));

@@ -74,7 +74,8 @@ impl Offsets {
         budget: &mut usize,
         records: &mut Vec<GroupRecord>,
     ) -> Option<(Str, i32)> {
-        let (topic, (first_group, first_partition)) = (&deletion.topic.name, &deletion.next);
+        let topic = &deletion.topic.name;
+        let (first_group, first_partition) = &deletion.next;
         for group in self.groups_from(topic, first_group) {
             let from = OffsetKey {
                 group: group.clone(),

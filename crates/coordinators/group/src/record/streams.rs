@@ -191,7 +191,8 @@ fn to_current_assignment_value(current: &CurrentTasks) -> StreamsGroupCurrentMem
             assignment_epochs: None,
         })
     };
-    let (assigned, revoking) = (&current.assigned, &current.pending_revocation);
+    let assigned = &current.assigned;
+    let revoking = &current.pending_revocation;
     StreamsGroupCurrentMemberAssignmentValue {
         member_epoch: current.epoch,
         previous_member_epoch: current.previous_epoch,
@@ -250,7 +251,8 @@ fn tasks_with_epochs(list: TaskIds, member_epoch: i32) -> Vec<(Task, i32)> {
 
 fn copy_group_metadata(mut value: StreamsGroupMetadataValue) -> StreamsGroupMetadataValue {
     for config in value.last_assignment_configs.iter_mut().flatten() {
-        (config.key, config.value) = (config.key.detached(), config.value.detached());
+        config.key = config.key.detached();
+        config.value = config.value.detached();
     }
     value
 }
@@ -259,7 +261,8 @@ fn copy_member_metadata(
     mut value: StreamsGroupMemberMetadataValue,
 ) -> StreamsGroupMemberMetadataValue {
     for tag in &mut value.client_tags {
-        (tag.key, tag.value) = (tag.key.detached(), tag.value.detached());
+        tag.key = tag.key.detached();
+        tag.value = tag.value.detached();
     }
     if let Some(endpoint) = &mut value.user_endpoint {
         endpoint.host = endpoint.host.detached();

@@ -61,13 +61,15 @@ impl RecordedTopology {
 
 fn read_description_tag(raw: &Bytes) -> Result<Option<Bytes>, DecodeError> {
     let mut reader = Reader::new(raw.clone());
-    let (_version, _epoch) = (reader.i16()?, reader.i32()?);
+    let _version = reader.i16()?;
+    let _epoch = reader.i32()?;
     // A compact array stores its length plus one.
     for _ in 1..reader.uvarint()? {
         Subtopology::read(&mut reader, VERSION, true)?;
     }
     for _ in 0..reader.uvarint()? {
-        let (tag, length) = (reader.uvarint()?, reader.uvarint()?);
+        let tag = reader.uvarint()?;
+        let length = reader.uvarint()?;
         let field = reader.take(length as usize)?;
         if tag == DESCRIPTION_TAG {
             return Ok(Some(field));
@@ -93,7 +95,8 @@ pub(crate) fn copy_subtopology(mut subtopology: Subtopology) -> Subtopology {
     for topic in topics.into_iter().flatten() {
         topic.name = topic.name.detached();
         for config in &mut topic.topic_configs {
-            (config.key, config.value) = (config.key.detached(), config.value.detached());
+            config.key = config.key.detached();
+            config.value = config.value.detached();
         }
     }
     Subtopology {

@@ -31,15 +31,18 @@ impl GroupShard {
     /// Writes tombstones for the expired offsets of the next groups, and deletes the empty ones that have none left.
     pub(super) fn expire_next_offsets(&mut self, context: &mut ShardContext<'_>) -> Write {
         let first = self.next_group_to_expire.take().unwrap_or_default();
-        let (mut records, mut visited) = (Vec::new(), 0);
-        let (retention_ms, wall_ms) = (self.config.offsets_retention_ms, context.now.wall.0);
+        let mut records = Vec::new();
+        let mut visited = 0;
+        let retention_ms = self.config.offsets_retention_ms;
+        let wall_ms = context.now.wall.0;
         for (id, group) in self.groups.range::<Str, _>(first..) {
             if visited >= STEP_OFFSETS_MAX {
                 self.next_group_to_expire = Some(id.clone());
                 context.continue_later(Timer::ExpireOffsets);
                 return Write::new(records).non_atomic();
             }
-            let (offsets, group) = (&self.offsets, group.kind());
+            let offsets = &self.offsets;
+            let group = group.kind();
             visited += 1 + offsets.table.group_offsets(id).count();
             let before = records.len();
             let all_expired = offsets.expire(id, group, retention_ms, wall_ms, &mut records);

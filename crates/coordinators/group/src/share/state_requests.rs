@@ -231,7 +231,8 @@ impl ShareGroups {
             StateCallback::Initialized => {
                 for (partition, result) in &results.results {
                     if let Err(error) = result {
-                        let (group, reason) = (&group.id, error.name());
+                        let group = &group.id;
+                        let reason = error.name();
                         tracing::warn!(%group, %partition, "a share partition has no state yet: {reason}");
                     }
                 }

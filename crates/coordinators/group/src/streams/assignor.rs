@@ -91,7 +91,8 @@ impl ProcessLoad {
 
 impl Ord for ProcessLoad {
     fn cmp(&self, other: &ProcessLoad) -> Ordering {
-        let (own_load, reported_offsets) = (self.tasks * other.members, other.tasks * self.members);
+        let own_load = self.tasks * other.members;
+        let reported_offsets = other.tasks * self.members;
         own_load
             .cmp(&reported_offsets)
             .then(self.process.cmp(&other.process))

@@ -197,8 +197,8 @@ impl StreamsGroups {
         configured: &ConfiguredTopology,
     ) -> Result<(), ApiError> {
         let soft_state = self.soft_state_mut(&state.change.group.id);
-        let (reported, reported_end_offsets) =
-            (&state.request.task_offsets, &state.request.task_end_offsets);
+        let reported = &state.request.task_offsets;
+        let reported_end_offsets = &state.request.task_end_offsets;
         for (reported, stored) in [
             (reported, &mut soft_state.offsets),
             (reported_end_offsets, &mut soft_state.end_offsets),
@@ -330,7 +330,8 @@ impl StreamsGroups {
         configured: &ConfiguredTopology,
         context: &ShardContext<'_>,
     ) -> StreamsHeartbeatResult {
-        let (old, new) = (&state.old_member, &state.new_member);
+        let old = &state.old_member;
+        let new = &state.new_member;
         let is_joining = state.request.member_epoch == JOIN_EPOCH;
         let tasks_changed = old.assigned != new.assigned;
         // After a lost response, the member reports its tasks again. Its epoch need not have changed (KAFKA-21255).

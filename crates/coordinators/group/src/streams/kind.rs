@@ -24,7 +24,8 @@ impl StreamsGroup {
         let subtopology = sources.and_then(|sources| sources.get(topic));
         let task = subtopology.map(|id| (id.clone(), partition));
         let owned_since_epoch = task.and_then(|task| {
-            let (assigned, revoking) = (&member.assigned.active, &member.pending_revocation.active);
+            let assigned = &member.assigned.active;
+            let revoking = &member.pending_revocation.active;
             assigned.get(&task).or_else(|| revoking.get(&task)).copied()
         });
         match owned_since_epoch {
@@ -58,7 +59,8 @@ impl GroupKind for StreamsGroup {
             return Ok(());
         }
         let request = commit.request;
-        let (member_id, epoch) = (&request.member_id, request.generation_id_or_member_epoch);
+        let member_id = &request.member_id;
+        let epoch = request.generation_id_or_member_epoch;
         let member = self.members.get(member_id);
         let member = member.ok_or(ErrorCode::UnknownMemberId)?;
         if commit.predates_member_epochs() {
@@ -80,7 +82,8 @@ impl GroupKind for StreamsGroup {
 
     /// A request that names no member may read.
     fn validate_offset_fetch(&self, request: &OffsetFetchRequestGroup) -> Result<(), ErrorCode> {
-        let (member_id, epoch) = (request.member_id.as_ref(), request.member_epoch);
+        let member_id = request.member_id.as_ref();
+        let epoch = request.member_epoch;
         if member_id.is_none() && epoch < 0 {
             return Ok(());
         }

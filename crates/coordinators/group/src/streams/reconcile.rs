@@ -207,7 +207,9 @@ impl Reconciler<'_> {
     }
 
     fn task_diffs(&self, member: &StreamsMember) -> (TaskDiff, TaskDiff, TaskDiff) {
-        let (group, process, assigned) = (self.group, &member.process_id, &*member.assigned);
+        let group = self.group;
+        let process = &member.process_id;
+        let assigned = &*member.assigned;
         let is_active_in_process = |task: &Task| group.active_process(task) == Some(process);
         let is_standby_elsewhere =
             |task: &Task| group.has_standby(task, process) && !assigned.standby.contains(task);

@@ -60,7 +60,8 @@ impl MetadataCache {
             if let Some(hash) = self.hashes.get(name) {
                 return Some(*hash);
             }
-            let (id, racks) = (topics.id(name)?, topics.racks(name)?);
+            let id = topics.id(name)?;
+            let racks = topics.racks(name)?;
             let hash = hash::topic_hash(id, name, &racks);
             self.hashes.insert(name.clone(), hash);
             Some(hash)

@@ -104,7 +104,8 @@ impl Deliveries {
     /// How many offsets from `from` on cannot be delivered now, up to the point where `records` others can. A fetch must
     /// read that much further to fill its response.
     pub fn unavailable_offsets(&self, from: i64, records: i64) -> i64 {
-        let (mut ready, mut others) = (0, 0);
+        let mut ready = 0;
+        let mut others = 0;
         for run in self.runs.within(from.max(self.start()), self.end() - 1) {
             if ready >= records || others >= SKIPPED_OFFSETS_MAX {
                 break;
@@ -238,7 +239,8 @@ impl Deliveries {
                 acquisition.is_done = true;
                 return;
             }
-            let (available, batch_len) = (last - first + 1, batch.last - batch.first + 1);
+            let available = last - first + 1;
+            let batch_len = batch.last - batch.first + 1;
             let number = if !isolated {
                 available
             } else if count + 1 >= rules.deliveries_max {

@@ -16,7 +16,8 @@ const LOCKED_RECORD_BYTES: i64 = (BATCH_BYTES + DUE_BYTES) as i64;
 
 /// What consecutive runs add to a compacted snapshot, at most.
 pub(super) fn snapshot_bytes(runs: &[Run<Cell>]) -> i64 {
-    let (mut bytes, mut previous) = (0, None);
+    let mut bytes = 0;
+    let mut previous = None;
     for run in runs {
         let continues = previous.is_some_and(|previous: Cell| {
             previous == run.value || (previous.is_settled() && run.value.is_settled())

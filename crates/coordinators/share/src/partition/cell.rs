@@ -129,7 +129,8 @@ impl Cell {
 
     /// The state in which a new leader loads a stored batch.
     pub fn from_stored(batch: &StateBatch, deliveries_max: i16) -> Cell {
-        let (state, count) = (batch.state, batch.count);
+        let state = batch.state;
+        let count = batch.count;
         let ended = |end| Cell::Ended { count, end };
         match state {
             s if s == DeliveryState::Acknowledged as i8 => Cell::settled(Outcome::Acknowledged),

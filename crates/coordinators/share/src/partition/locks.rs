@@ -31,13 +31,15 @@ impl Locks {
         let key = (until, member.clone());
         if let Some(id) = self.running.get(&key) {
             let lock = self.locks.get_mut(id).expect("a running lock exists");
-            (lock.first, lock.last) = (lock.first.min(first), lock.last.max(last));
+            lock.first = lock.first.min(first);
+            lock.last = lock.last.max(last);
             return *id;
         }
         while self.locks.contains_key(&self.next) {
             self.next = self.next.wrapping_add(1);
         }
-        let (id, member) = (self.next, member.detached());
+        let id = self.next;
+        let member = member.detached();
         self.next = self.next.wrapping_add(1);
         self.running.insert((until, member.clone()), id);
         let lock = Lock {

@@ -116,7 +116,8 @@ impl<T: Copy + PartialEq> Runs<T> {
         let Run { first, last, value } = run;
         debug_assert!(first <= last && first <= self.end && first >= self.start);
         let next = last + 1;
-        let (before, after) = (self.get(first - 1), self.get(next));
+        let before = self.get(first - 1);
+        let after = self.get(next);
         self.remove_boundaries(first, next);
         if before != Some(value) {
             self.add_boundary(first, value);
@@ -182,13 +183,16 @@ impl Offsets {
     }
 
     pub fn add(&mut self, first: i64, last: i64) {
-        let (mut first, mut last) = (first, last);
+        let mut first = first;
+        let mut last = last;
         while let Some((at, end)) = self.0.range(..=last + 1).next_back() {
-            let (at, end) = (*at, *end);
+            let at = *at;
+            let end = *end;
             if end + 1 < first {
                 break;
             }
-            (first, last) = (first.min(at), last.max(end));
+            first = first.min(at);
+            last = last.max(end);
             self.0.remove(&at);
         }
         self.0.insert(first, last);
@@ -196,7 +200,8 @@ impl Offsets {
 
     pub fn remove(&mut self, first: i64, last: i64) {
         while let Some((at, end)) = self.0.range(..=last).next_back() {
-            let (at, end) = (*at, *end);
+            let at = *at;
+            let end = *end;
             if end < first {
                 break;
             }

@@ -208,7 +208,8 @@ impl Deliveries {
             let is_settled = |offset| self.runs.get(offset).is_some_and(|cell| cell.is_settled());
             if is_settled(first - 1) && is_settled(last + 1) {
                 // The highest count replaces whatever is stored for a record that was compacted away.
-                let (count, end) = (i16::MAX, Outcome::Acknowledged);
+                let count = i16::MAX;
+                let end = Outcome::Acknowledged;
                 self.set_range(first, last, Cell::Ended { count, end });
                 self.mark_unsaved(first, last);
             }

@@ -36,7 +36,8 @@ impl Snapshot {
         self.batches.dedup_by(|next, previous| {
             let merges = are_finished_neighbours(previous, next) && previous.state == next.state;
             if merges {
-                (previous.last, previous.count) = (next.last, previous.count.max(next.count));
+                previous.last = next.last;
+                previous.count = previous.count.max(next.count);
             }
             merges
         });
@@ -59,7 +60,8 @@ impl Snapshot {
                 }
             }
             // The highest count wins a merge, so a late write cannot reopen these records.
-            (previous.last, previous.count) = (next.last, i16::MAX);
+            previous.last = next.last;
+            previous.count = i16::MAX;
             previous.state = DeliveryState::Acknowledged as i8;
             true
         });

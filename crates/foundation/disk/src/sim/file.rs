@@ -62,7 +62,8 @@ impl SimFile {
             Completion::All => bytes.len() as u64,
         };
         let fits = state.bytes_that_fit(self.id, position, length)?;
-        let (now, mut prng) = (state.now, state.prng.fork());
+        let now = state.now;
+        let mut prng = state.prng.fork();
         let file = state.tree.file_mut(self.id)?;
         file.write(&bytes[..fits as usize], position);
         file.modified = now;
@@ -80,7 +81,8 @@ impl SimFile {
         let mut state = self.state_for_writing()?;
         state.digest.word(len);
         state.mutate_atomically(Op::SetLen, &self.path, |state| {
-            let (now, mut prng) = (state.now, state.prng.fork());
+            let now = state.now;
+            let mut prng = state.prng.fork();
             let file = state.tree.file_mut(self.id)?;
             file.set_len(len);
             file.modified = now;
@@ -94,7 +96,8 @@ impl SimFile {
     fn sync(&self) -> io::Result<()> {
         let mut state = self.state()?;
         let result = state.begin_mutation(Op::Sync, &self.path)?;
-        let (lies, mut prng) = (state.sync_lies, state.prng.fork());
+        let lies = state.sync_lies;
+        let mut prng = state.prng.fork();
         let stopped = state.crashed.is_some();
         state.failures += u64::from(result.completion == Completion::Part);
         let file = state.tree.file_mut(self.id)?;
@@ -194,7 +197,8 @@ impl SimFileSystem {
             return Err(stopped_error());
         }
         let result = state.begin_mutation(Op::SyncAll, &self.path)?;
-        let (lies, stopped) = (state.sync_lies, state.crashed.is_some());
+        let lies = state.sync_lies;
+        let stopped = state.crashed.is_some();
         match result.completion {
             _ if lies => {}
             Completion::All => state.tree.sync_all(),

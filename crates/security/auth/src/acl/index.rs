@@ -297,7 +297,8 @@ fn remove_from<T: Clone + Default>(
     let Some(names) = all.get_mut(&acl.resource_type) else {
         return;
     };
-    let (pattern_type, name) = (acl.pattern_type, &acl.resource_name);
+    let pattern_type = acl.pattern_type;
+    let name = &acl.resource_name;
     if names.entry(pattern_type, name).is_some_and(remove_acl) {
         names.remove(pattern_type, name);
     }

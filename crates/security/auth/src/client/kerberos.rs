@@ -37,7 +37,8 @@ impl KerberosLogin {
 
     fn begin(&mut self) -> LoginStep {
         self.has_chosen = false;
-        let (ticket, host) = (self.ticket.clone(), self.host.clone());
+        let ticket = self.ticket.clone();
+        let host = self.host.clone();
         let slot = self.context.clone();
         LoginStep::Wait(BlockingLoginWork::new(move || {
             let Ticket {

@@ -116,7 +116,8 @@ mod tests {
     fn a_replayed_authenticator_is_rejected() {
         let replays = Replays::default();
         let minutes = |minutes: u64| Instant::from_millis(minutes * 60_000);
-        let (first, other) = ([1; 40], [2; 40]);
+        let first = [1; 40];
+        let other = [2; 40];
         assert!(replays.is_new(&token(&first, b"t"), minutes(1)));
         assert!(replays.is_new(&token(&other, b"t"), minutes(1)));
         // An attacker can change everything around the authenticator.

@@ -110,7 +110,8 @@ impl KeySet {
         if candidates.peek().is_none() {
             return Err(SignatureError::UnknownKey);
         }
-        let (signed, signature) = (token.signed.as_bytes(), &token.signature);
+        let signed = token.signed.as_bytes();
+        let signature = &token.signature;
         if candidates.any(|key| key.public.has_signed(&algorithm, signed, signature)) {
             Ok(())
         } else {
@@ -184,7 +185,8 @@ impl Public {
     fn has_signed(&self, algorithm: &Algorithm, signed: &[u8], signature: &[u8]) -> bool {
         match (self, algorithm) {
             (Public::Rsa { modulus, exponent }, Algorithm::Rsa(parameters)) => {
-                let (n, e) = (modulus, exponent);
+                let n = modulus;
+                let e = exponent;
                 let key = RsaPublicKeyComponents { n, e };
                 key.verify(parameters, signed, signature).is_ok()
             }

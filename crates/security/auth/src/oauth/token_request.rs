@@ -59,7 +59,8 @@ impl TokenRequest {
         let value = |key: &str, option: &str| {
             text(keys, key).or_else(|| entry.text(option).map(str::to_owned))
         };
-        let (id, secret) = (value(ID, "clientId"), value(SECRET, "clientSecret"));
+        let id = value(ID, "clientId");
+        let secret = value(SECRET, "clientSecret");
         let uses_assertion = [assertion::FILE, assertion::ISSUER];
         let uses_assertion = uses_assertion.iter().any(|key| text(keys, key).is_some());
         let assertion = || Assertion::from_config(keys, &system.oauth_files, random);
@@ -106,7 +107,8 @@ impl TokenRequest {
         let mut request = HttpRequest::new(&self.url, transport);
         let form = match &self.proof {
             Proof::Secret(credentials) => {
-                let (id, secret) = (&credentials.id, credentials.secret.reveal());
+                let id = &credentials.id;
+                let secret = credentials.secret.reveal();
                 let pair = if credentials.url_encodes {
                     format!("{}:{}", form_encode(id), form_encode(secret))
                 } else {
@@ -124,7 +126,8 @@ impl TokenRequest {
                 let id = id
                     .as_ref()
                     .map(|id| format!("&client_id={}", form_encode(id)));
-                let (id, scope) = (id.unwrap_or_default(), scope(true));
+                let id = id.unwrap_or_default();
+                let scope = scope(true);
                 format!("{CLIENT_ASSERTION}{token}&grant_type=client_credentials{id}{scope}")
             }
             Proof::Grant(assertion) => {

@@ -41,7 +41,8 @@ impl Exchange for BearerExchange {
                 return Ok(Step::Rejecting(error_json.into(), reason));
             }
         };
-        let (authorization_id, name) = (message.authorization_id, &token.subject);
+        let authorization_id = message.authorization_id;
+        let name = &token.subject;
         if !authorization_id.is_empty() && authorization_id != *name {
             return Err(Failure::with_message(format!(
                 "Authentication failed: Client requested an authorization id ({authorization_id}) that is different from the \

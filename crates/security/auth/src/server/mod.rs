@@ -172,7 +172,8 @@ fn enabled(config: &NodeConfig, listener: &str) -> Result<Vec<String>, SaslConfi
 
 /// The full name of a key for one mechanism on one listener.
 pub fn listener_key(listener: &str, mechanism: &str, key: &str) -> String {
-    let (listener, mechanism) = (listener.to_lowercase(), mechanism.to_lowercase());
+    let listener = listener.to_lowercase();
+    let mechanism = mechanism.to_lowercase();
     format!("listener.name.{listener}.{mechanism}.{key}")
 }
 

@@ -144,7 +144,8 @@ impl ScramExchange {
         principal.by_token = true;
         let password = scram::encode(&secret.hmac(id));
         let salt = context.logins.nonces.generate().into_bytes();
-        let (mechanism, iterations) = (self.mechanism, ScramMechanism::ITERATIONS_MIN);
+        let mechanism = self.mechanism;
+        let iterations = ScramMechanism::ITERATIONS_MIN;
         let salted = mechanism.salted_password(password.as_bytes(), &salt, iterations);
         Ok(Credential {
             stored_key: mechanism.stored_key(&salted),

@@ -120,7 +120,8 @@ impl Signed {
                 TokenRejection::new(format!("the token's {name} claim is not a valid time"))
             })
         };
-        let (until, issued) = (required_time("exp")?, required_time("iat")?);
+        let until = required_time("exp")?;
+        let issued = required_time("iat")?;
         if now_seconds.saturating_sub(self.skew_seconds) >= until {
             return Err(TokenRejection::new("the token has expired"));
         }

@@ -28,10 +28,8 @@ pub fn check_certificate(certificate: &X509Certificate<'_>, now: i64) -> Result<
         check_extension(extension)?;
     }
     let validity = certificate.validity();
-    let (start, end) = (
-        validity.not_before.timestamp(),
-        validity.not_after.timestamp(),
-    );
+    let start = validity.not_before.timestamp();
+    let end = validity.not_after.timestamp();
     require(start <= now, Rejection::NotYetValid(start))?;
     require(now <= end, Rejection::Expired(end))
 }

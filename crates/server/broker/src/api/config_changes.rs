@@ -218,7 +218,8 @@ fn invalid_request<T>(reason: impl Into<String>) -> Result<T, ApiError> {
 /// Checks that each key appears once and has a value unless it is being deleted. A null value would otherwise delete a
 /// key that the client meant to set.
 fn check_entries<'a>(entries: impl Iterator<Item = (&'a str, bool)>) -> Result<(), ApiError> {
-    let (mut seen, mut keys_without_value) = (BTreeSet::new(), Vec::new());
+    let mut seen = BTreeSet::new();
+    let mut keys_without_value = Vec::new();
     for (name, is_value_missing) in entries {
         if !seen.insert(name) {
             return invalid_request("Error due to duplicate config keys");
@@ -277,7 +278,8 @@ pub(super) fn alter_loggers(
     resource: &Altered,
     validate_only: bool,
 ) -> Result<(), ApiError> {
-    let (name, node_id) = (&resource.resource_name, view.node());
+    let name = &resource.resource_name;
+    let node_id = view.node();
     match name.parse::<BrokerId>() {
         Err(_) => return invalid_request(invalid_node_id_message(name)),
         Ok(id) if id != node_id => {

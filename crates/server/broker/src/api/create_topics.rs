@@ -32,7 +32,10 @@ pub(super) fn handle(
         caller,
         &mut request,
     ));
-    let are_internal = (request.topics.iter()).all(|topic| topics::is_internal(&topic.name));
+    let are_internal = request
+        .topics
+        .iter()
+        .all(|topic| topics::is_internal(&topic.name));
     let required_acls = if are_internal && is_node_in_zookeeper_mode(&broker.view, caller) {
         RequiredAcls::Cluster(Operation::ClusterAction)
     } else {
@@ -95,11 +98,9 @@ fn hide_configs(caller: &Caller, topic: &mut CreatableTopicResult) {
         && !caller.may(Operation::DescribeConfigs, Resource::Topic(&topic.name))
     {
         topic.topic_config_error_code = ErrorCode::TopicAuthorizationFailed.code();
-        (
-            topic.num_partitions,
-            topic.replication_factor,
-            topic.configs,
-        ) = (-1, -1, Some(Vec::new()));
+        topic.num_partitions = -1;
+        topic.replication_factor = -1;
+        topic.configs = Some(Vec::new());
     }
 }
 

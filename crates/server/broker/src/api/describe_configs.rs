@@ -71,7 +71,8 @@ fn describe_resource(
     caller: &Caller,
     resource: &DescribeConfigsResource,
 ) -> Result<Vec<ConfigEntry>, ApiError> {
-    let (kind, name) = (resource.resource_type, &resource.resource_name);
+    let kind = resource.resource_type;
+    let name = &resource.resource_name;
     authorize_resource(caller, Operation::DescribeConfigs, kind, name)
         .map_err(|code| ApiError::new(code, authorization_message(code).unwrap_or_default()))?;
     let image = view.image();

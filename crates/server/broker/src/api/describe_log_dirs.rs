@@ -128,7 +128,8 @@ fn remote_health(broker: &Broker, now: Now) -> DescribeLogDirsResponse {
     {
         let age_ms = (now.wall.0 - failure.since.0).max(0);
         let error = format!("The object store failed: {}", failure.last_error);
-        (outage_ms, last_error) = (Some(age_ms), Some((age_ms, error)));
+        outage_ms = Some(age_ms);
+        last_error = Some((age_ms, error));
     }
     let (age_ms, error) = last_error.unzip();
     DescribeLogDirsResponse {

@@ -49,8 +49,9 @@ pub(super) fn handle(
         version: caller.to.version,
         correlation_id: caller.to.correlation_id,
     });
-    (reply_to.api, reply_to.version, reply_to.correlation_id) =
-        (api, version, header.correlation_id);
+    reply_to.api = api;
+    reply_to.version = version;
+    reply_to.correlation_id = header.correlation_id;
     let inner_caller = Caller {
         to: reply_to,
         client_id: header.client_id.clone(),

@@ -110,7 +110,8 @@ pub(super) fn handle(
         return fetch.respond(&broker.waiting, attempt);
     }
     let deadline = caller.now.mono + wait;
-    let (connection, watch_keys) = (Some(caller.to.connection), fetch.watch_keys(&broker.view));
+    let connection = Some(caller.to.connection);
+    let watch_keys = fetch.watch_keys(&broker.view);
     broker
         .waiting
         .park(fetch, connection, watch_keys, deadline, out);
@@ -329,7 +330,8 @@ impl Fetch {
     }
 
     fn attempt_read(&self, waiting: &Waiting, pass: ReadPass, out: &mut Outbox) -> ReadAttempt {
-        let (mut attempt, mut cursor) = (ReadAttempt::default(), PageCursor::default());
+        let mut attempt = ReadAttempt::default();
+        let mut cursor = PageCursor::default();
         loop {
             let is_full = attempt.has_backlog && attempt.bytes >= self.min_bytes;
             let Some(page) = self.context.next_page(&mut cursor, is_full) else {
@@ -533,7 +535,8 @@ impl PartitionReader<'_> {
         wakeups: &mut Wakeups,
         out: &mut Outbox,
     ) -> Result<PartitionReadOutcome, ErrorCode> {
-        let (id, hosted) = (found.id, &*found.hosted);
+        let id = found.id;
+        let hosted = &*found.hosted;
         if matches!(self.pass, ReadPass::First) {
             hosted.traffic.fetches.increment();
         }

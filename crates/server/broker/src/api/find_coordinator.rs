@@ -39,7 +39,8 @@ pub(super) fn handle(
         topic_to_create,
     };
     let deadline = caller.now.mono + TOPIC_CREATION_TIMEOUT;
-    let (connection, watch_keys) = (Some(caller.to.connection), vec![WatchKey::InternalTopic]);
+    let connection = Some(caller.to.connection);
+    let watch_keys = vec![WatchKey::InternalTopic];
     broker
         .waiting
         .park(delayed, connection, watch_keys, deadline, out);

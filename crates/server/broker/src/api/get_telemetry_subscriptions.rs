@@ -27,7 +27,8 @@ pub(super) fn handle(
     };
     let telemetry = &broker.telemetry;
     telemetry.update_subscriptions(&broker.view.image());
-    let (client, now) = (telemetry_client(caller, session), caller.now.mono);
+    let client = telemetry_client(caller, session);
+    let now = caller.now.mono;
     let subscription =
         match { &telemetry.clients }.subscription(request.client_instance_id, &client, now) {
             Ok(subscription) => subscription,

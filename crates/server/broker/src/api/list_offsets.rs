@@ -38,7 +38,8 @@ pub(super) fn handle(
     let duplicates = duplicate_partitions(&request);
     let mut rejected_duplicates = BTreeSet::new();
     let mut searches = Vec::new();
-    let (mut topics, mut positions) = (Vec::new(), BTreeMap::new());
+    let mut topics = Vec::new();
+    let mut positions = BTreeMap::new();
     for topic in request.topics.iter().filter(|t| !t.partitions.is_empty()) {
         // A topic that is named twice has one result.
         let position = *positions.entry(&topic.name).or_insert(topics.len());
@@ -173,7 +174,8 @@ fn park(
             .waiting
             .park_without_recheck(delayed.clone(), connection, Vec::new(), deadline, out);
     for (position, search) in searches {
-        let (delayed, waiting) = (delayed.clone(), broker.waiting.clone());
+        let delayed = delayed.clone();
+        let waiting = broker.waiting.clone();
         let callback = move |outcome: LookupOutcome, _: Now, out: &mut Outbox| {
             if delayed.add_search_result(position, outcome, &waiting.partitions, out)
                 && waiting.unpark(id)
@@ -186,7 +188,8 @@ fn park(
 }
 
 fn duplicate_partitions(request: &ListOffsetsRequest) -> BTreeSet<(Str, i32)> {
-    let (mut seen, mut duplicates) = (BTreeSet::new(), BTreeSet::new());
+    let mut seen = BTreeSet::new();
+    let mut duplicates = BTreeSet::new();
     for topic in &request.topics {
         for partition in &topic.partitions {
             let key = (topic.name.clone(), partition.partition_index);

@@ -127,7 +127,8 @@ fn authorize_whole(caller: &Caller, resource: &AlterConfigsResource) -> Result<(
 
 /// Whether the caller may see why a change was rejected. The reason reveals whether a topic exists, and its kind.
 fn may_see_error(caller: &Caller, resource: &AlterConfigsResource) -> bool {
-    let (kind, name) = (resource.resource_type, &resource.resource_name);
+    let kind = resource.resource_type;
+    let name = &resource.resource_name;
     let operation = Operation::AlterConfigs;
     authorize_resource(caller, operation, kind, name).is_ok()
         || caller.authorize(operation, Resource::Cluster).is_ok()
@@ -330,7 +331,8 @@ pub(super) fn strip_milena_keys(
     let mut rejected = Vec::new();
     request.resources.retain_mut(|resource| {
         marks::preserve(&image, resource);
-        let (kind, name) = (resource.resource_type, &resource.resource_name);
+        let kind = resource.resource_type;
+        let name = &resource.resource_name;
         let Some(owner) = config_owner(kind, name) else {
             return true;
         };

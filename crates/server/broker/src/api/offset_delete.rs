@@ -17,7 +17,8 @@ pub(super) fn handle(
     mut request: OffsetDeleteRequest,
     out: &mut Outbox,
 ) -> Reply {
-    let (group, principal) = (request.group_id.clone(), caller.description());
+    let group = request.group_id.clone();
+    let principal = caller.description();
     let authorized = authorize_offset_change(
         caller,
         (Operation::Delete, &group),

@@ -47,14 +47,16 @@ pub(super) fn handle(
             .map(|group| group.group_id.clone())
             .collect();
         let requests_all = request.topics.is_none();
-        let (view, caller) = (broker.view.clone(), caller.clone());
+        let view = broker.view.clone();
+        let caller = caller.clone();
         filters.add(move |response: &mut OffsetFetchResponse| {
             hide_topics(&view, &caller, response, requests_all, &groups_fetching_all);
             response.groups.extend(denied_groups);
         });
     }
     if request.include_lag_history {
-        let (broker, now) = (broker.clone(), caller.now);
+        let broker = broker.clone();
+        let now = caller.now;
         filters.add_with_outbox(move |response, out| add_lag_history(&broker, response, now, out));
     }
     to_coordinator(Action::Groups, caller, request, filters, out)
@@ -128,7 +130,8 @@ fn hide_topics(
                 };
                 for partition in &mut topic.partitions {
                     partition.error_code = code.code();
-                    (partition.committed_offset, partition.committed_leader_epoch) = (-1, -1);
+                    partition.committed_offset = -1;
+                    partition.committed_leader_epoch = -1;
                     partition.metadata = Some(Str::default());
                 }
                 !$fetches_all

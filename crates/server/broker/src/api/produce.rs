@@ -174,7 +174,8 @@ impl Deferred for UnverifiedProduce {
         };
         for pending in batches {
             let (topic, partition) = pending.position;
-            let (id, index) = (pending.id, pending.id.partition);
+            let id = pending.id;
+            let index = pending.id.partition;
             let result = match verification_results.get(&pending.hosted.partition.name) {
                 Some(ErrorCode::None) => produce.append_verified(pending, out),
                 Some(error) => {
@@ -302,7 +303,8 @@ impl<'a> ProduceHandler<'a> {
             .iter()
             .map(|pending| pending.hosted.partition.name.clone());
         let transactional_id = self.transactional_id.unwrap_or_default().detached();
-        let (view, waiting) = (&self.broker.view, &self.broker.waiting);
+        let view = &self.broker.view;
+        let waiting = &self.broker.waiting;
         let pool_bytes = view.memory_budget().request_bytes(view.layers().current());
         let bytes = self.unverified_batches.iter().map(|it| it.batch.bytes);
         let bytes_max = pool_bytes.map_or(u64::MAX, |bytes| bytes / 4);
@@ -470,7 +472,8 @@ impl<'a> ProduceHandler<'a> {
         let options = self.check_options(hosted);
         let batch = single_batch(bytes, &options)?;
         self.broker.partitions.check_leader(hosted)?;
-        let (header, bytes) = (*batch.header(), batch.bytes().len());
+        let header = *batch.header();
+        let bytes = batch.bytes().len();
         let result = match self.acks {
             -1..=1 => check_single(batch, &options, self.now.wall).map_err(PartitionError::from),
             _ => Err(ErrorCode::InvalidRequiredAcks.into()),
@@ -495,7 +498,8 @@ impl<'a> ProduceHandler<'a> {
         if !self.broker.view.verifies_transactions(txn_support) {
             return Ok(VerificationPlan::Resolved(TransactionCheck::NotNeeded));
         }
-        let (id, epoch) = (header.producer_id(), header.producer_epoch());
+        let id = header.producer_id();
+        let epoch = header.producer_epoch();
         let first = self
             .unverified_batches
             .first()
@@ -552,7 +556,8 @@ impl<'a> ProduceHandler<'a> {
             traffic.record_failed_append(error.code, checked.bytes);
             error.with_log_start(hosted)
         })?;
-        let (acks_all, now) = (self.acks == -1, self.now);
+        let acks_all = self.acks == -1;
+        let now = self.now;
         let append = || {
             permit.append(
                 &hosted.partition,

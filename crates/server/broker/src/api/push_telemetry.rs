@@ -19,7 +19,8 @@ pub(super) fn handle(
     };
     let telemetry = &broker.telemetry;
     telemetry.update_subscriptions(&broker.view.image());
-    let (client, now) = (telemetry_client(caller, session), caller.now.mono);
+    let client = telemetry_client(caller, session);
+    let now = caller.now.mono;
     let push = Push {
         instance: request.client_instance_id,
         subscription: request.subscription_id,

@@ -119,10 +119,8 @@ pub(super) fn to_quorum(
 ) -> Reply {
     let stored_acls = broker.view.stored_acls();
     let stored_acls = stored_acls.filter(|_| is_needed_to_catch_up(&request));
-    let (request, operation) = (
-        QuorumRequest::Quorum(request),
-        RequiredAcls::Cluster(operation),
-    );
+    let request = QuorumRequest::Quorum(request);
+    let operation = RequiredAcls::Cluster(operation);
     let mut call = new_call(
         &broker.view,
         caller,

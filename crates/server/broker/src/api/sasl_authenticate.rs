@@ -18,7 +18,8 @@ pub(super) fn handle(
     let Some(session) = &caller.session else {
         return reject_illegal_state(caller);
     };
-    let (is_raw, image) = (session.is_raw(), broker.view.image());
+    let is_raw = session.is_raw();
+    let image = broker.view.image();
     let bootstrap_users = broker.view.bootstrap_users(caller.listener);
     let security = bootstrap_users.unwrap_or(&image.security);
     let report = |login: LoginResult<'_>| audit_login(broker, caller, login);

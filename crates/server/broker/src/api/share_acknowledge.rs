@@ -54,7 +54,9 @@ pub(super) fn handle(
         })
     });
     let (acks, errors) = validate_batches(caller, broker, batches.collect(), request.is_renew_ack);
-    let (callback_broker, to, listener) = (broker.clone(), caller.to, caller.listener);
+    let callback_broker = broker.clone();
+    let to = caller.to;
+    let listener = caller.listener;
     let leaving_member = (epoch == FINAL_EPOCH).then(|| member.clone());
     let lock_ms = broker.shares.rules(&member.group).lock_ms();
     let callback = move |results: PartitionErrors, now: Now, out: &mut Outbox| {
@@ -147,7 +149,8 @@ pub(super) fn authorize_partitions(
     broker: &Broker,
     ids: Vec<TopicIdPartition>,
 ) -> (Vec<TopicIdPartition>, PartitionErrors) {
-    let (mut allowed, mut denied) = (Vec::new(), Vec::new());
+    let mut allowed = Vec::new();
+    let mut denied = Vec::new();
     for id in ids {
         match authorize_partition(caller, broker, id) {
             Ok(()) => allowed.push(id),
@@ -174,7 +177,8 @@ pub(super) fn validate_batches<'a>(
     ack_batches: Vec<(TopicIdPartition, Vec<Acknowledgement<'a>>)>,
     is_renew: bool,
 ) -> (Vec<PartitionAcks<'a>>, PartitionErrors) {
-    let (mut acks, mut errors) = (Vec::new(), Vec::new());
+    let mut acks = Vec::new();
+    let mut errors = Vec::new();
     for (id, batches) in ack_batches {
         let authorized = authorize_partition(caller, broker, id);
         match authorized

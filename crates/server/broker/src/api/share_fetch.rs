@@ -267,7 +267,8 @@ impl Responder {
             acquisition_lock_timeout_ms: self.lock_ms,
             ..ShareFetchResponse::default()
         };
-        let (mut slices, mut response_index) = (Vec::new(), ResponseIndex::default());
+        let mut slices = Vec::new();
+        let mut response_index = ResponseIndex::default();
         let mut remote = Vec::new();
         for fetched in fetch_result.slices {
             let data = response_index.partition_entry(&mut response, fetched.id);

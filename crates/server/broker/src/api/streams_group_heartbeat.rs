@@ -53,7 +53,8 @@ pub(super) fn handle(
         &request.group_id,
     );
     let mut filters = ResponseFilters::default();
-    let (view, client) = (broker.view.clone(), caller.clone());
+    let view = broker.view.clone();
+    let client = caller.clone();
     filters.add_with_outbox(move |heartbeat: &mut StreamsHeartbeatResult, out| {
         create_missing_topics(&view, &client, heartbeat, out);
     });

@@ -47,11 +47,9 @@ pub(super) fn handle(
         // The group coordinator rejects a partition that is not hosted here.
         Ok(Verification::NotNeeded)
     };
-    let (transactional_id, producer_id, producer_epoch) = (
-        request.transactional_id.detached(),
-        request.producer_id,
-        request.producer_epoch,
-    );
+    let transactional_id = request.transactional_id.detached();
+    let producer_id = request.producer_id;
+    let producer_epoch = request.producer_epoch;
     let commit = client_request(caller, request, filters);
     match verification {
         Ok(Verification::Required(guard)) => {
@@ -142,7 +140,8 @@ struct UnknownPartitions {
 
 impl UnknownPartitions {
     fn of(view: &View, request: &TxnOffsetCommitRequest, version: i16) -> UnknownPartitions {
-        let (image, mut unknown) = (view.image(), UnknownPartitions::default());
+        let image = view.image();
+        let mut unknown = UnknownPartitions::default();
         let by_id = version >= TOPIC_ID_VERSION_MIN;
         for (topic_position, topic) in request.topics.iter().enumerate() {
             let found = if by_id {

@@ -83,7 +83,8 @@ struct PartitionMarkerCallback {
 
 impl MarkerCallback for PartitionMarkerCallback {
     fn on_result(&self, error: ErrorCode, out: &mut Outbox) {
-        let (topic, partition) = (&self.topic, self.partition);
+        let topic = &self.topic;
+        let partition = self.partition;
         self.collector
             .on_result(self.marker_index, topic, partition, error, out);
     }

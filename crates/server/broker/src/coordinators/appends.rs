@@ -29,7 +29,9 @@ pub(crate) struct CoordinatorAppend {
 
 impl fmt::Debug for CoordinatorAppend {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (topic, shard, sequence) = (self.topic, self.shard, self.sequence);
+        let topic = self.topic;
+        let shard = self.shard;
+        let sequence = self.sequence;
         write!(f, "{sequence}: {:?} for {topic}-{shard}", self.batch)
     }
 }
@@ -40,7 +42,9 @@ impl Deferred for CoordinatorAppend {
     }
 
     fn execute(self: Box<Self>, now: Now, out: &mut Outbox) {
-        let (topic, shard, sequence) = (self.topic, self.shard, self.sequence);
+        let topic = self.topic;
+        let shard = self.shard;
+        let sequence = self.sequence;
         let appended = LogEvent::Appended {
             shard,
             sequence,

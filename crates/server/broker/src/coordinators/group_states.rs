@@ -222,10 +222,12 @@ impl ShareStateRequests {
             ..Default::default()
         };
         let request = ListOffsetsRequest::for_consumer([(name, vec![latest])]);
-        let (call_id, to) = (self.call_ids.next_call_id(), PeerAddress::Broker(leader));
+        let call_id = self.call_ids.next_call_id();
+        let to = PeerAddress::Broker(leader);
         self.end_offset_lookups.insert(call_id, lookup);
         let deadline = now.mono + END_OFFSET_TIMEOUT;
-        let (channel, requester) = (PeerChannel::ShareEndOffsets, Requester::SHARE_END_OFFSETS);
+        let channel = PeerChannel::ShareEndOffsets;
+        let requester = Requester::SHARE_END_OFFSETS;
         out.call(PeerCall::new(
             to, channel, request, deadline, requester, call_id,
         ));
@@ -288,7 +290,9 @@ fn empty_result_callback<T>(
 /// `end` is the partition's end offset, if the lag is to be computed.
 fn share_progress(summary: &Summary, end: Option<Offset>) -> ShareProgress {
     // An operator can set any start offset.
-    let completed = (summary.start_offset).saturating_add(summary.delivery_complete_count.into());
+    let completed = summary
+        .start_offset
+        .saturating_add(summary.delivery_complete_count.into());
     ShareProgress {
         start_offset: summary.start_offset,
         leader_epoch: summary.leader_epoch,

@@ -325,7 +325,8 @@ impl CoordinatorHooks for GroupHooks {
     ) {
         match event {
             GroupsEvent::TxnOffsetCommit { commit, txn_check } => {
-                let (to, request) = (commit.caller.to, &commit.request);
+                let to = commit.caller.to;
+                let request = &commit.request;
                 let producer = (dispatcher.shard_of(&request.group_id), request.producer_id);
                 if owner_of(producer.0, self.owner.count) != self.owner.index {
                     // It was routed before the number of partitions was known. A handoff would lose its verification.

@@ -140,7 +140,9 @@ impl Loader {
     }
 
     fn finish(&self, load: &Load, result: Result<LogEnd, String>, mut deliver: impl FnMut(Event)) {
-        let (shard, epoch, records) = (load.shard, load.epoch, load.records);
+        let shard = load.shard;
+        let epoch = load.epoch;
+        let records = load.records;
         match result {
             // An election or a resignation follows.
             Err(_) if load.hosted.partition.role().leader_epoch > epoch => {}
@@ -205,7 +207,9 @@ impl Load {
         mut bytes: Bytes,
         deliver: &mut impl FnMut(Event),
     ) -> Result<Option<Bytes>, String> {
-        let (start_offset, mut length, mut count) = (self.next_offset, 0, 0);
+        let start_offset = self.next_offset;
+        let mut length = 0;
+        let mut count = 0;
         let mut whole_batches = batches(bytes.clone()).map_while(Result::ok);
         while length < STEP_BYTES_MAX
             && count < STEP_RECORDS_MAX

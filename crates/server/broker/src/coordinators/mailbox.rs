@@ -168,7 +168,8 @@ impl<D: CoordinatorHooks> Coordinator<D> {
 
     /// Executes the coordinator's effects, including any that they trigger.
     fn execute_effects(&mut self, now: Now, out: &mut Outbox) {
-        let (dispatcher, hooks) = (&mut self.dispatcher, &mut self.hooks);
+        let dispatcher = &mut self.dispatcher;
+        let hooks = &mut self.hooks;
         while let Some(effect) = dispatcher.poll() {
             match effect {
                 Effect::Append {

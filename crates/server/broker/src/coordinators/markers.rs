@@ -35,7 +35,8 @@ impl fmt::Debug for WriteMarker {
 
 impl Deferred for WriteMarker {
     fn dir(&self) -> Option<usize> {
-        let (topic, partition) = (&self.partition.topic, self.partition.partition);
+        let topic = &self.partition.topic;
+        let partition = self.partition.partition;
         self.broker.partitions.dir_of(topic, partition)
     }
 

@@ -45,7 +45,8 @@ mod tests {
     #[test]
     fn only_a_prefix_that_ends_within_a_valid_record_is_truncated() {
         let check = |topic, key: &[u8], value: &[u8]| {
-            let (key, value) = (key.to_vec().into(), Some(value.to_vec().into()));
+            let key = key.to_vec().into();
+            let value = Some(value.to_vec().into());
             is_truncated(topic, &KeyValue { key, value })
         };
         let zeros = vec![0; PREFIX_BYTES];
@@ -55,7 +56,8 @@ mod tests {
             (topics::TRANSACTION_STATE, 0, 17, [1, 0, 0, 0]),
             (topics::SHARE_GROUP_STATE, 1, 18, [0xff, 0xff, 0xff, 1]),
         ] {
-            let (mut key, mut long_array) = ([0; 100], zeros.clone());
+            let mut key = [0; 100];
+            let mut long_array = zeros.clone();
             key[1] = type_id;
             long_array[position..][..4].copy_from_slice(&length);
             assert!(check(topic, &key, &long_array), "{topic}");

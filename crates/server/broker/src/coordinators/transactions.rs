@@ -255,7 +255,8 @@ impl TxnHooks {
             return;
         }
         if let Some(task) = self.marker_tasks.remove(&task_id) {
-            let (markers, ahead) = (task.markers, task.partitions_ahead);
+            let markers = task.markers;
+            let ahead = task.partitions_ahead;
             let written = MarkersWritten::from(&markers).with_partitions_ahead(ahead);
             dispatcher.notify(markers.shard, written, now);
             // A producer that waits for the end of this transaction may begin the next.

@@ -114,7 +114,8 @@ impl Activity {
 
     pub fn begin_step(&self, work: WorkLabel, now: Instant) {
         let mut state = lock(&self.state);
-        (state.work, state.since) = (Some(work), now);
+        state.work = Some(work);
+        state.since = now;
     }
 
     /// Records that the step in progress is about to wait for a disk.
@@ -125,7 +126,9 @@ impl Activity {
     pub fn end_step(&self, now: Instant) {
         let mut state = lock(&self.state);
         let elapsed = now.since(state.since);
-        (state.work, state.has_accessed_disk, state.since) = (None, false, now);
+        state.work = None;
+        state.has_accessed_disk = false;
+        state.since = now;
         drop(state);
         self.step_seconds.record(elapsed.as_secs_f64(), now);
     }
@@ -201,7 +204,8 @@ impl ActivityReport {
 
 impl fmt::Display for ActivityReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (name, seconds) = (&self.name, self.elapsed.as_secs_f64());
+        let name = &self.name;
+        let seconds = self.elapsed.as_secs_f64();
         match self.work {
             Some(work) => write!(f, "{name}: in {work} for {seconds:.3} s")?,
             None if self.is_stuck() => {

@@ -30,7 +30,8 @@ impl DiskCounts {
     pub fn days_until_full(&self, dir: usize) -> Option<f64> {
         let by_dir = self.0.lock().expect("no panic while held");
         let samples = by_dir.get(&dir)?;
-        let ((first_at, first_free), (now, free)) = (samples.front()?, samples.back()?);
+        let (first_at, first_free) = samples.front()?;
+        let (now, free) = samples.back()?;
         let days = now.since(*first_at).as_secs_f64() / DAY.as_secs_f64();
         if now.since(*first_at) < OBSERVATION_PERIOD_MIN {
             return None;

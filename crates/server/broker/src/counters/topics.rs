@@ -209,7 +209,8 @@ mod tests {
     #[test]
     fn totals_include_deleted_topics() {
         let counts = TopicCounts::default();
-        let (first, second) = (counts.for_partition("a", 0), counts.for_partition("a", 5));
+        let first = counts.for_partition("a", 0);
+        let second = counts.for_partition("a", 5);
         first.record_append(3, 100);
         second.record_append(1, 50);
         second.replicated_out.add(50);

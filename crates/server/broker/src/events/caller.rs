@@ -245,7 +245,8 @@ impl Caller {
     /// A copy of the caller for a request that this node sends on its behalf. The response is discarded.
     pub(crate) fn for_api(&self, api: ApiKey) -> Caller {
         let mut caller = self.clone();
-        (caller.to.api, caller.to.version) = (api, api.max_version());
+        caller.to.api = api;
+        caller.to.version = api.max_version();
         caller
     }
 }

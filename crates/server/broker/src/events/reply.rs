@@ -100,7 +100,8 @@ impl ReplyTo {
     }
 
     fn encoding_failed(&self, reason: &EncodeError) -> Reply {
-        let (api, version) = (self.api, self.version);
+        let api = self.api;
+        let version = self.version;
         tracing::error!(?api, version, "why" = %reason, "failed to encode a response; closing the connection");
         Reply::Close(format!(
             "failed to encode the {api:?} v{version} response: {reason}"
@@ -124,7 +125,8 @@ impl EnvelopeHeader {
     }
 
     fn respond(self, body: &EnvelopeResponse) -> Reply {
-        let (version, correlation_id) = (self.version, self.correlation_id);
+        let version = self.version;
+        let correlation_id = self.correlation_id;
         let frame = Frame::response(ApiKey::Envelope, version, correlation_id, body, Vec::new());
         Reply::Now(frame.unwrap_or_else(|reason| panic!("Envelope v{version}: {reason}")))
     }

@@ -245,7 +245,8 @@ pub(crate) fn call_broker<R: Request>(
     out: &mut Outbox,
 ) {
     let call = move |call_id| {
-        let (to, requester) = (PeerAddress::Broker(to), Requester::SHARE_STATE);
+        let to = PeerAddress::Broker(to);
+        let requester = Requester::SHARE_STATE;
         let call = PeerCall::new(
             to,
             PeerChannel::DeadLetters,

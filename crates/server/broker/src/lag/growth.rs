@@ -96,10 +96,8 @@ impl EndOffsetHistory {
             });
         };
         // Assume that records arrived evenly between two samples.
-        let (records, span) = (
-            after.end_offset - before.end_offset,
-            after.from_ms - before.until_ms,
-        );
+        let records = after.end_offset - before.end_offset;
+        let span = after.from_ms - before.until_ms;
         let position = (offset - before.end_offset) as f64 + 0.5;
         let at = before.until_ms + (span as f64 * position / records as f64) as i64;
         Some(AppendTime {

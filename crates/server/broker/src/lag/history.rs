@@ -51,7 +51,8 @@ impl LagHistory {
         {
             let is_same_group_and_topic =
                 |next: &GroupPosition<'_>| (next.group, next.topic) == (first.group, first.topic);
-            let (mut records, mut seconds) = (first.lag, first.lag_seconds.unwrap_or(0.0));
+            let mut records = first.lag;
+            let mut seconds = first.lag_seconds.unwrap_or(0.0);
             while let Some(position) = positions.next_if(is_same_group_and_topic) {
                 records = records.zip(position.lag).map(|(a, b)| a.saturating_add(b));
                 seconds = seconds.max(position.lag_seconds.unwrap_or(0.0));

@@ -49,7 +49,8 @@ impl NextRecordSearch {
 
     pub fn skip_to(&mut self, log_start: i64) {
         if log_start > self.offset {
-            (self.offset, self.is_found) = (log_start, false);
+            self.offset = log_start;
+            self.is_found = false;
         }
     }
 

@@ -74,7 +74,8 @@ impl LeaderQueries {
         now: Now,
         out: &mut Outbox,
     ) {
-        let (mut group_offsets, mut fetch_offsets) = (BTreeMap::new(), BTreeMap::new());
+        let mut group_offsets = BTreeMap::new();
+        let mut fetch_offsets = BTreeMap::new();
         for position in positions {
             if group_offsets.len() < LOOKUPS_MAX
                 && !group_offsets.contains_key(&position.0)
@@ -110,7 +111,8 @@ impl LeaderQueries {
         };
         self.last_call_id += 1;
         self.in_flight.insert(self.last_call_id, call);
-        let (to, deadline) = (PeerAddress::Broker(leader), now.mono + REQUEST_TIMEOUT);
+        let to = PeerAddress::Broker(leader);
+        let deadline = now.mono + REQUEST_TIMEOUT;
         let call = PeerCall::new(
             to,
             PeerChannel::Survey,

@@ -12,7 +12,8 @@ const BYTE_COUNTERS: [CounterSelector; 2] =
     [|traffic| &traffic.bytes_in, |traffic| &traffic.bytes_out];
 
 pub(super) fn read_counters(broker: &Broker, now: Instant) -> CounterReading {
-    let (counts, image) = (&broker.view.counts, broker.view.image());
+    let counts = &broker.view.counts;
+    let image = broker.view.image();
     let topics = counts.topics.all();
     let totals = topics
         .iter()

@@ -143,7 +143,8 @@ impl LagSampler {
             (true, _) => now.mono + LAG_SAMPLE_INTERVAL,
             (false, true) => now.mono + HISTORY_INTERVAL,
             (false, false) => {
-                (self.next_sample_at, self.last_snapshot) = (Instant::NEVER, None);
+                self.next_sample_at = Instant::NEVER;
+                self.last_snapshot = None;
                 return self.broker.lag_samples.clear_history();
             }
         };

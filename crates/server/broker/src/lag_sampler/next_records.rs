@@ -91,13 +91,17 @@ pub(super) fn look_up_next_records(
             continue;
         };
         snapshot.continue_record_search(&position, |next| {
-            let (owner, dir, mut search) = (broker.clone(), hosted.dir(), *next);
+            let owner = broker.clone();
+            let dir = hosted.dir();
+            let mut search = *next;
             let work = move |out: &mut Outbox| {
                 let timestamp = search_local_log(&owner, &hosted, &mut search, now, out);
                 (search, timestamp)
             };
             let (search, timestamp) =
-                (broker.partitions).call_in_dir(DirCaller::LagSampler, dir, out, work)?;
+                broker
+                    .partitions
+                    .call_in_dir(DirCaller::LagSampler, dir, out, work)?;
             *next = search;
             timestamp
         });

@@ -238,10 +238,12 @@ impl Cleaner {
 
     /// The offset from which another replica may lack the tombstones and markers.
     fn tombstones_held_from(&self, hosted: &Hosted, now: Now) -> Offset {
-        let (view, partition) = (&self.broker.view, &hosted.partition);
+        let view = &self.broker.view;
+        let partition = &hosted.partition;
         // In this order, the image is at least as new as its offset.
-        let (layers, metadata_offset, image) =
-            (view.layers(), view.published_offset(), view.image());
+        let layers = view.layers();
+        let metadata_offset = view.published_offset();
+        let image = view.image();
         let Some(assigned) = image
             .topics
             .partition(partition.id.topic_id, partition.id.partition)

@@ -281,7 +281,8 @@ impl Publisher {
 
     /// Notifies the coordinator that owns the partition of its election or resignation.
     fn notify_coordinator(&self, change: &PartitionDelta<'_>, out: &mut Outbox) {
-        let (topic, shard) = (change.topic.name.as_str(), change.partition);
+        let topic = change.topic.name.as_str();
+        let shard = change.partition;
         if !topics::is_internal(topic) {
             return;
         }

@@ -125,7 +125,8 @@ impl ToController {
                 let Ok(envelope) = wrap_in_envelope(&call, &client.caller) else {
                     return call.reject(ErrorCode::UnsupportedVersion, out);
                 };
-                let (channel, requester) = (PeerChannel::Forwarding, Requester::TO_CONTROLLER);
+                let channel = PeerChannel::Forwarding;
+                let requester = Requester::TO_CONTROLLER;
                 PeerCall::new(to, channel, envelope, deadline, requester, call_id)
             }
             None => PeerCall {
@@ -259,7 +260,8 @@ fn wrap_in_envelope(
     call: &ControllerCall,
     client: &Caller,
 ) -> Result<EnvelopeRequest, milena_protocol::EncodeError> {
-    let (version, correlation_id) = (client.to.version, client.to.correlation_id);
+    let version = client.to.version;
+    let correlation_id = client.to.correlation_id;
     let frame = call
         .request
         .encode_frame(version, correlation_id, client.client_id.clone())?;

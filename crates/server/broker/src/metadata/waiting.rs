@@ -35,7 +35,8 @@ impl StartupWait {
         }
         self.report_at = now + REPORT_INTERVAL;
         let seconds = now.since(self.started_at).as_secs();
-        let (dirs, settings) = (&self.broker.partitions.dirs, &self.broker.view.settings);
+        let dirs = &self.broker.partitions.dirs;
+        let settings = &self.broker.view.settings;
         let cause = match state {
             State::ShuttingDown { .. } | State::Stopped | State::Terminated => return,
             _ if dirs.is_reserve_used_up_at(&settings.metadata_dir) => {

@@ -90,7 +90,8 @@ impl Partitions {
         let Some(threads) = threads.filter(|_| self.dirs.all().len() > 1) else {
             return DirCall::Done(work(out));
         };
-        let (key, in_progress) = ((caller, dirs.to_vec()), self.dir_calls.in_progress.clone());
+        let key = (caller, dirs.to_vec());
+        let in_progress = self.dir_calls.in_progress.clone();
         if !lock(&in_progress).insert(key.clone()) {
             return DirCall::Refused;
         }
@@ -133,7 +134,9 @@ impl Partitions {
         out: &mut Outbox,
         work: impl FnOnce(&Partitions, &Hosted, &mut Outbox) -> T + Send + 'static,
     ) -> Option<T> {
-        let (partitions, dir, hosted) = (self.clone(), hosted.dir(), hosted.clone());
+        let partitions = self.clone();
+        let dir = hosted.dir();
+        let hosted = hosted.clone();
         self.call_in_dir(caller, dir, out, move |out| {
             let _io_guard = partitions.begin_io(&hosted);
             work(&partitions, &hosted, out)
@@ -147,7 +150,8 @@ impl Partitions {
         id: TopicIdPartition,
     ) -> Option<Arc<Hosted>> {
         self.hosted_if_open(id).or_else(|| {
-            let (partitions, dir) = (self.clone(), self.dir_index(id)?);
+            let partitions = self.clone();
+            let dir = self.dir_index(id)?;
             let open = move |_: &mut Outbox| partitions.hosted(id);
             self.call_in_dir(caller, dir, &mut Outbox::default(), open)?
         })

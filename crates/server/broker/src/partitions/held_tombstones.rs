@@ -46,8 +46,10 @@ impl HeldTombstones {
     /// A new replica may copy a record and go offline before it reaches the tombstone.
     pub fn set_replicas(&mut self, replicas: &[BrokerId], directories: &[Uuid]) {
         if self.replicas != replicas || self.directories != directories {
-            (self.replicas, self.directories) = (replicas.to_vec(), directories.to_vec());
-            (self.replicated_end, self.candidate) = (Offset::ZERO, None);
+            self.replicas = replicas.to_vec();
+            self.directories = directories.to_vec();
+            self.replicated_end = Offset::ZERO;
+            self.candidate = None;
         }
     }
 
@@ -56,7 +58,8 @@ impl HeldTombstones {
         // A tombstone needs up to two confirmations, which should not outlast its retention.
         let delay = CONFIRMATION_DELAY_MAX.min(delete_retention / 2);
         let is_confirmed = |candidate: &mut Observation| {
-            let is_metadata_newer = (current.metadata_offset)
+            let is_metadata_newer = current
+                .metadata_offset
                 .is_none_or(|offset| Some(offset) > candidate.metadata_offset);
             current.are_all_in_sync && is_metadata_newer && current.at >= candidate.at + delay
         };
@@ -71,7 +74,8 @@ impl HeldTombstones {
     }
 
     pub fn record_cleaning(&mut self, stats: &CleanStats) {
-        (self.count, self.end) = (stats.held, stats.held_end);
+        self.count = stats.held;
+        self.end = stats.held_end;
     }
 
     pub fn count(&self) -> u64 {

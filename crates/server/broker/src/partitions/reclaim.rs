@@ -41,7 +41,9 @@ pub(super) struct ReclaimedSpace {
 impl ReclaimedSpace {
     fn add(&mut self, bytes: u64, before: SpaceUsage, now: Instant) {
         if self.bytes == 0 {
-            (self.since, self.usage_before, self.is_synced) = (now, before, false);
+            self.since = now;
+            self.usage_before = before;
+            self.is_synced = false;
         }
         self.bytes += bytes;
     }
@@ -218,7 +220,8 @@ fn oldest_droppable_timestamp(hosted: &Arc<Hosted>) -> Option<Timestamp> {
 
 fn log_dropped_segment(hosted: &Hosted, dropped: Dropped) {
     let name = &hosted.partition.name;
-    let (topic, partition) = (name.topic.as_str(), name.partition);
+    let topic = name.topic.as_str();
+    let partition = name.partition;
     let Dropped {
         first,
         last,

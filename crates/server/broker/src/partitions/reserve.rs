@@ -176,7 +176,8 @@ impl DiskReserve {
     /// Adapts the reserve to the number of partitions, and restores it if space was freed. It grows only into free
     /// space.
     pub(super) fn resize_for(&self, partitions: usize) {
-        let (before, bytes) = (self.bytes(), self.size_for_partitions(partitions));
+        let before = self.bytes();
+        let bytes = self.size_for_partitions(partitions);
         if bytes < before {
             self.set_bytes(bytes);
         }

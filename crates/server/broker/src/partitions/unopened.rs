@@ -158,7 +158,8 @@ impl Partitions {
     }
 
     fn open_unopened_log(&self, id: TopicIdPartition, unopened: &UnopenedLog) -> Option<Hosted> {
-        let (name, now) = (&unopened.name, unopened.registered_at);
+        let name = &unopened.name;
+        let now = unopened.registered_at;
         if self.dirs.get(unopened.dir).is_offline() {
             return None;
         }

@@ -512,7 +512,8 @@ mod tests {
 
     #[test]
     fn a_few_requests_find_the_offsets_and_the_last_epoch_of_every_log() {
-        let (now, mut out) = (Now::default(), Outbox::default());
+        let now = Now::default();
+        let mut out = Outbox::default();
         for seed in 0..200 {
             let mut prng = Prng::new(seed);
             let logs: Vec<Log> = (0..5).map(|_| Log::random(&mut prng)).collect();
@@ -543,7 +544,8 @@ mod tests {
 
     #[test]
     fn a_log_is_not_reported_if_the_request_for_its_start_offset_times_out() {
-        let (now, mut out) = (Now::default(), Outbox::default());
+        let now = Now::default();
+        let mut out = Outbox::default();
         let mut log_ends = LogEndQueries::default();
         let logs = [Log {
             epochs: vec![(0, 0)],

@@ -34,8 +34,10 @@ impl Quorum {
 
     pub(super) fn update_metrics(&mut self, now: Now) {
         let counts = &self.broker.view.counts.quorum;
-        let (raft, current) = (&self.raft, self.raft.leader_and_epoch());
-        let (role, end) = (raft.role_name(), raft.log().end_offset());
+        let raft = &self.raft;
+        let current = self.raft.leader_and_epoch();
+        let role = raft.role_name();
+        let end = raft.log().end_offset();
         let high_watermark = raft.high_watermark();
         let index = ROLES.iter().position(|name| *name == role);
         counts.role.set(index.unwrap_or_default() as i64);

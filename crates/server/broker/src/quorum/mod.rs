@@ -186,7 +186,8 @@ impl Quorum {
                         running,
                         voters: self.raft.voters(),
                     });
-                    let (peer, calls) = (to.id, &mut self.raft_calls);
+                    let peer = to.id;
+                    let calls = &mut self.raft_calls;
                     let address = calls.send(to, correlation, request, deadline, discovery, out);
                     if let Some(address) = address {
                         self.raft.set_bootstrap_address(peer, address);
@@ -196,7 +197,8 @@ impl Quorum {
                     self.send_raft_response(token, response, out)
                 }
                 Effect::Leader(leader) => {
-                    let (id, role) = (leader.leader.map_or(-1, |id| id.0), self.raft.role_name());
+                    let id = leader.leader.map_or(-1, |id| id.0);
+                    let role = self.raft.role_name();
                     info!(leader = id, epoch = leader.epoch.0, role, "quorum");
                     self.on_leader(leader, out);
                 }
@@ -650,7 +652,8 @@ impl Quorum {
     }
 
     fn on_probe_result(&mut self, result: &ProbeResult, now: Now) {
-        let (broker, lost_at) = (result.broker, result.disconnected_at);
+        let broker = result.broker;
+        let lost_at = result.disconnected_at;
         if result.connection_refused
             && self.active_epoch.is_some()
             && self.controller.presume_exited(broker, lost_at, now)

@@ -51,7 +51,8 @@ impl Probes {
         self.0.clear();
         if let Some(previous_leader) = previous_leader {
             let state = self.0.entry(previous_leader).or_default();
-            (state.is_reachable, state.disconnected_at) = (true, Some(now.mono));
+            state.is_reachable = true;
+            state.disconnected_at = Some(now.mono);
             self.send(previous_leader, now, out);
         }
     }
@@ -83,7 +84,8 @@ impl Probes {
         let mut all = self.0.iter_mut();
         let disconnected = all.find(|(_, state)| state.connection == Some(connection));
         if let Some((&broker, state)) = disconnected {
-            (state.connection, state.disconnected_at) = (None, Some(now.mono));
+            state.connection = None;
+            state.disconnected_at = Some(now.mono);
             self.send(broker, now, out);
         }
     }
@@ -126,7 +128,10 @@ impl Probes {
         let disconnected_at = state.disconnected_at.filter(|_| state.is_reachable);
         let connection_refused = matches!(response.result, Err(CallError::Refused));
         match response.result {
-            Ok(_) => (state.is_reachable, state.disconnected_at) = (true, None),
+            Ok(_) => {
+                state.is_reachable = true;
+                state.disconnected_at = None;
+            }
             // The previous probe's connection died with the process. A new connection is more conclusive.
             Err(CallError::Unreachable)
                 if disconnected_at.is_some_and(|at| now.mono < at + PROBE_TIMEOUT) =>
@@ -182,7 +187,8 @@ mod tests {
 
     #[test]
     fn a_reachable_broker_is_dead_if_it_refuses_connections_after_disconnecting() {
-        let (mut probes, mut out) = (Probes::default(), Outbox::default());
+        let mut probes = Probes::default();
+        let mut out = Outbox::default();
         let at = |ms| Now::from_millis(ms, 0);
         heartbeat(&mut probes, 7, at(1), &mut out);
         let first = sent_call(&mut out);
@@ -218,7 +224,8 @@ mod tests {
 
     #[test]
     fn a_live_or_never_reached_broker_is_not_reported_dead() {
-        let (mut probes, mut out) = (Probes::default(), Outbox::default());
+        let mut probes = Probes::default();
+        let mut out = Outbox::default();
         let at = |ms| Now::from_millis(ms, 0);
         heartbeat(&mut probes, 7, at(1), &mut out);
         let refused = sent_call(&mut out).complete(Err(CallError::Refused));

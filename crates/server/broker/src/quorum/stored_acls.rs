@@ -27,7 +27,8 @@ impl Quorum {
 
 /// Replays the whole log, committed or not, except for an open metadata transaction.
 fn stored_metadata(log: &dyn ReplicatedLog) -> Result<Image, Fault> {
-    let (mut loader, mut next) = (Loader::default(), log.start_offset());
+    let mut loader = Loader::default();
+    let mut next = log.start_offset();
     // The records of a snapshot at offset 0 are only a proposal for the beginning of the log.
     if let Some(id) = log.latest_snapshot().filter(|id| id.offset > Offset::ZERO) {
         let mut records = Vec::new();

@@ -142,7 +142,8 @@ mod tests {
 
     #[test]
     fn a_read_runs_once_and_is_repeated_only_after_a_backoff() {
-        let (mut downloads, at) = (Downloads::default(), Instant::from_millis);
+        let mut downloads = Downloads::default();
+        let at = Instant::from_millis;
         assert!(downloads.try_begin(key(0)) && !downloads.try_begin(key(0)));
         downloads.finish(key(0), Err(ErrorCode::UnknownServerError), at(10));
         assert_eq!(
@@ -155,7 +156,8 @@ mod tests {
 
     #[test]
     fn unsent_results_are_bounded_but_the_newest_is_kept() {
-        let (mut downloads, at) = (Downloads::default(), Instant::from_millis);
+        let mut downloads = Downloads::default();
+        let at = Instant::from_millis;
         for (offset, mebibytes) in [(0, 6), (1, 6), (2, 6), (3, 20)] {
             let batches = Slices::from_iter([vec![0; mebibytes << 20].into()]);
             let download = Download {

@@ -30,7 +30,8 @@ impl RemoteLookup {
         requester: LookupRequester,
         leader_epoch: i32,
     ) -> Option<RemoteLookup> {
-        let (partition, log) = (&hosted.partition, hosted.partition.reader());
+        let partition = &hosted.partition;
+        let log = hosted.partition.reader();
         let is_by_time = matches!(lookup, Lookup::Timestamp(_) | Lookup::MaxTimestamp);
         let is_needed = is_by_time
             && log.local_start() > log.log_start()
@@ -54,7 +55,8 @@ impl RemoteReads {
         callback: impl FnOnce(LookupOutcome, Now, &mut Outbox) + Send + 'static,
         out: &mut Outbox,
     ) {
-        let (reads, hosted) = (self.clone(), lookup.hosted.clone());
+        let reads = self.clone();
+        let hosted = lookup.hosted.clone();
         let dir = hosted.dir();
         let callback =
             move |result: Result<LookupOutcome, RemoteReadError>, now: Now, out: &mut Outbox| {
@@ -127,7 +129,8 @@ impl RemoteReads {
         log: &LogReader,
         local_start: Offset,
     ) -> Result<Option<FoundOffset>, RemoteReadError> {
-        let (mut from, mut max_timestamp) = (log.log_start(), Timestamp::NONE);
+        let mut from = log.log_start();
+        let mut max_timestamp = Timestamp::NONE;
         while from < local_start {
             let range = self.segment_range(id, log, from)?;
             max_timestamp = max_timestamp.max(range.segment.max_timestamp);

@@ -129,9 +129,11 @@ mod tests {
         };
         let extents = ["abcd", "efgh"].map(Bytes::from);
         let new_batches = || RemoteBatches::new(key, extents.iter().cloned().collect());
-        let (batches, other) = (new_batches(), new_batches());
+        let batches = new_batches();
+        let other = new_batches();
         let mut slice = batches.slice();
-        (slice.position, slice.length) = (1, 5);
+        slice.position = 1;
+        slice.length = 5;
         assert_eq!(slice.read().unwrap(), b"bcdef");
         let mut frame = Frame::raw_sasl_token(b"");
         frame.parts = [slice, other.slice()].map(FramePart::Slice).into();

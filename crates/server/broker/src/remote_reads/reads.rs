@@ -196,11 +196,10 @@ impl RemoteReads {
         is_read_committed: bool,
         out: &mut Outbox,
     ) -> Result<(ReadKey, Offset, Download), RemoteRead> {
-        let (hosted, now) = (read.hosted, read.now);
-        let (id, log) = (
-            hosted.partition.id,
-            LogReader::clone(&hosted.partition.reader()),
-        );
+        let hosted = read.hosted;
+        let now = read.now;
+        let id = hosted.partition.id;
+        let log = LogReader::clone(&hosted.partition.reader());
         let to_failed_read =
             |error: RemoteReadError| RemoteRead::Failed(self.record_failure(hosted, &error, now));
         let SegmentRange { segment, end } = self
@@ -244,7 +243,9 @@ impl RemoteReads {
         };
         let is_new = self.downloads().try_begin(key);
         if is_new {
-            let (reads, hosted, dir) = (self.clone(), hosted.clone(), hosted.dir());
+            let reads = self.clone();
+            let dir = hosted.dir();
+            let hosted = hosted.clone();
             let work = self
                 .clone()
                 .download_batches(key, log, segment, range, cached);
@@ -415,7 +416,8 @@ fn whole_batches(bytes: &Slices, bytes_max: usize, at_least_one: bool) -> Slices
     if bytes.len() <= bytes_max {
         return bytes.clone();
     }
-    let (mut end, mut prefix) = (0, [0; BATCH_PREFIX_BYTES]);
+    let mut end = 0;
+    let mut prefix = [0; BATCH_PREFIX_BYTES];
     while bytes.read_at(&mut prefix, end) == BATCH_PREFIX_BYTES {
         let [.., a, b, c, d] = prefix;
         let next = end + BATCH_PREFIX_BYTES + u32::from_be_bytes([a, b, c, d]) as usize;
@@ -439,7 +441,8 @@ mod tests {
         builder.append(NewRecord::default()).expect("it fits");
         let batch = builder.build().to_bytes();
         // The length of the second batch spans two slices.
-        let (all, size) = (bytes::Bytes::from(batch.repeat(3)), batch.len());
+        let all = bytes::Bytes::from(batch.repeat(3));
+        let size = batch.len();
         let three_batches = Slices::from_iter([all.slice(..size + 10), all.slice(size + 10..)]);
         assert_eq!(
             whole_batches(&three_batches, 3 * size, false).len(),

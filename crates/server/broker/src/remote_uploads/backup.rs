@@ -32,7 +32,8 @@ pub fn start_backups(broker: &Broker, post: impl Fn(Action) + Send + Sync + 'sta
     let Some(storage) = broker.remote.storage.clone() else {
         return;
     };
-    let (view, layers) = (&broker.view, broker.view.layers());
+    let view = &broker.view;
+    let layers = broker.view.layers();
     let identity = Identity {
         cluster_id: view.settings.cluster_id.clone(),
         node: view.node(),
@@ -73,7 +74,8 @@ impl Host for BackupHost {
     }
 
     fn image(&self) -> Option<Arc<Image>> {
-        let (view, image) = (&self.broker.view, self.broker.view.image());
+        let view = &self.broker.view;
+        let image = self.broker.view.image();
         let registered = image.cluster.broker(view.node())?;
         (registered.epoch == view.broker_epoch()).then_some(image)
     }

@@ -64,7 +64,8 @@ impl RemoteLogManager {
         if self.empty_logs.is_looking_up || self.empty_logs.waiting.is_empty() {
             return;
         }
-        let (image, mut queries) = (self.broker.view.image(), Vec::new());
+        let image = self.broker.view.image();
+        let mut queries = Vec::new();
         for (leader, at) in Vec::from_iter(self.empty_logs.waiting.values().copied()) {
             let id = leader.id;
             let assigned = image.topics.partition(id.topic_id, id.partition);
@@ -143,7 +144,8 @@ impl RemoteLogManager {
             });
             if let Err(reason) = result {
                 let error = format!("{} stays offline, because {reason}", hosted.partition.name);
-                let (activity, id) = (TieringActivity::ResumeLog, Some(leader.id));
+                let activity = TieringActivity::ResumeLog;
+                let id = Some(leader.id);
                 self.health
                     .record_partition_failure(activity, id, &error, now.mono);
             } else {

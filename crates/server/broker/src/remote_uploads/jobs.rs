@@ -189,10 +189,8 @@ impl RemoteLogManager {
         if is_busy || tracked.upload_backoff.until > now.mono || !self.options.may_upload {
             return None;
         }
-        let (topic, view) = (
-            tracked.topic.clone(),
-            self.refresh_remote_offsets(id, now, out)?,
-        );
+        let topic = tracked.topic.clone();
+        let view = self.refresh_remote_offsets(id, now, out)?;
         let upload = plan::next_upload(
             &view.segments,
             &view.local,
@@ -369,7 +367,8 @@ impl RemoteLogManager {
     }
 
     fn write_records(&mut self, job_id: u64, state: SegmentState, now: Now) {
-        let (job, node_id) = (&self.jobs[&job_id], self.broker.view.node());
+        let job = &self.jobs[&job_id];
+        let node_id = self.broker.view.node();
         if state != DeleteFinished && !self.may_continue(job) {
             self.jobs.remove(&job_id);
             return;
@@ -482,12 +481,11 @@ impl RemoteLogManager {
     }
 
     fn deletion_task(&self, job_id: u64, segments: Vec<SegmentMetadata>) -> Action {
-        let (storage, remote) = (
-            self.storage.clone(),
-            self.remote_log(segments[0].id.partition),
-        );
+        let storage = self.storage.clone();
+        let remote = self.remote_log(segments[0].id.partition);
         Action::Remote(RemoteTask(Box::pin(async move {
-            let (mut count, mut error) = (0, None);
+            let mut count = 0;
+            let mut error = None;
             while error.is_none() && count < segments.len() && storage.gate().may_delete() {
                 // Without a proof, another broker has already finished the deletion.
                 if let Some(proof) = remote.deletion_of(&segments[count]) {
@@ -570,7 +568,8 @@ impl RemoteLogManager {
         debug!(topic = %segment.id.topic, partition = job.partition.partition, start = segment.start_offset.0,
             end = segment.end_offset.0, bytes = segment.size, "Uploaded a segment.");
         if let Some(tracked) = self.tracked_partitions.get_mut(&job.partition) {
-            let (counts, bytes) = (&self.broker.view.counts.tiering, u64::from(segment.size));
+            let counts = &self.broker.view.counts.tiering;
+            let bytes = u64::from(segment.size);
             counts
                 .lock()
                 .record_traffic(&segment.id.topic, |traffic| traffic.copy_bytes += bytes);
@@ -590,7 +589,8 @@ impl RemoteLogManager {
         let Some(mut job) = self.take_finished_job(job_id) else {
             return;
         };
-        let (topic, errors) = (job.segments[0].id.topic.clone(), u64::from(error.is_some()));
+        let topic = job.segments[0].id.topic.clone();
+        let errors = u64::from(error.is_some());
         self.counts().record_traffic(&topic, |traffic| {
             traffic.delete_requests += count as u64 + errors;
             traffic.delete_errors += errors;

@@ -316,7 +316,9 @@ impl RemoteLogManager {
         out: &mut Outbox,
         work: impl FnOnce(&Partitions, &Hosted, &mut Outbox) -> T + Send + 'static,
     ) -> Option<T> {
-        (self.broker.partitions).call_on_replica(DirCaller::Tiering, hosted, out, work)
+        self.broker
+            .partitions
+            .call_on_replica(DirCaller::Tiering, hosted, out, work)
     }
 
     fn hosted(&self, id: TopicIdPartition) -> Option<Arc<Hosted>> {

@@ -80,7 +80,8 @@ impl TopicOptions {
         let parse_number = |name: &str, range: RangeInclusive<i64>| {
             let key = format!("{}{name}", config_prefix(config));
             let parse = |text: &String| {
-                let (min, max) = (range.start(), range.end());
+                let min = range.start();
+                let max = range.end();
                 let value = text.trim().parse().ok().filter(|v| range.contains(v));
                 value.ok_or_else(|| format!("{key} must be from {min} to {max}, but is {text}"))
             };

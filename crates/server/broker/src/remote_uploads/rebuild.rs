@@ -59,7 +59,8 @@ impl RemoteLogManager {
             tracked
                 .listing_backoff
                 .record_failure(retry, &mut self.prng, now);
-            let (storage, topic) = (self.storage.clone(), tracked.topic.clone());
+            let storage = self.storage.clone();
+            let topic = tracked.topic.clone();
             out.post(Action::Remote(RemoteTask(Box::pin(async move {
                 let result = storage
                     .list_segments(&topic, id)

@@ -53,7 +53,8 @@ impl StoreCheck {
     }
 
     pub fn finish(&mut self, next: Instant) {
-        (self.is_running, self.next_check_at) = (false, next);
+        self.is_running = false;
+        self.next_check_at = next;
     }
 }
 
@@ -102,9 +103,11 @@ impl RemoteLogManager {
         let mut samples = Vec::from_iter(self.store_check.missing_segments.values().cloned());
         samples.extend(self.counts().missing_segment.take());
         samples.extend(self.next_sample());
-        let (storage, oldest) = (self.storage.clone(), self.oldest_segment_of_sample());
+        let storage = self.storage.clone();
+        let oldest = self.oldest_segment_of_sample();
         out.post(Action::Remote(RemoteTask(Box::pin(async move {
-            let (result, mut segments) = (storage.verify().await, Vec::new());
+            let result = storage.verify().await;
+            let mut segments = Vec::new();
             for segment in samples.into_iter().filter(|_| result.is_ok()) {
                 // The store's own health reports a failed request.
                 if let Ok(exists) = storage.has_objects(&segment).await {
@@ -141,7 +144,8 @@ impl RemoteLogManager {
         key: &NeededKey,
         now: Instant,
     ) {
-        let (activity, id) = (TieringActivity::Decrypt, segment.id.partition);
+        let activity = TieringActivity::Decrypt;
+        let id = segment.id.partition;
         let missing = key.pair.as_ref().filter(|_| !key.is_available);
         let Some(pair) = missing.filter(|_| self.is_segment_needed(segment)) else {
             return self.health.clear_failure(activity, id, now);
@@ -234,7 +238,9 @@ impl RemoteLogManager {
         missing.retain(|_, segment| self.is_segment_needed(segment));
         match missing.values().next() {
             Some(segment) => {
-                let (id, start, end) = (&segment.id, segment.start_offset, segment.end_offset);
+                let id = &segment.id;
+                let start = segment.start_offset;
+                let end = segment.end_offset;
                 let error = format!(
                     "{}-{}: objects of the segment {} with offsets {start} to {end} are missing from the store",
                     id.topic, id.partition.partition, id.id

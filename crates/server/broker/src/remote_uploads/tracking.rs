@@ -114,7 +114,8 @@ impl RemoteLogManager {
     }
 
     fn mode_of(&self, topic: &Topic, index: i32, settings: &TopicSettings) -> Option<TieringMode> {
-        let (assigned, node_id) = (topic.partitions.get(&index)?, self.broker.view.node());
+        let assigned = topic.partitions.get(&index)?;
+        let node_id = self.broker.view.node();
         let leader_epoch = (assigned.leader == node_id).then_some(Epoch(assigned.leader_epoch));
         if settings.remote_storage_enable {
             let is_hosted = assigned.replicas.contains(&node_id);
@@ -367,7 +368,8 @@ impl RemoteLogManager {
         if self.has_unrecorded_purge(id) {
             return None;
         }
-        let (hosted, remote) = (self.hosted(id)?, self.remote_log(id));
+        let hosted = self.hosted(id)?;
+        let remote = self.remote_log(id);
         let local_start = hosted.partition.reader().local_start();
         let deletable_from = Some(local_start).filter(|it| self.may_delete_local_copies(id, *it));
         let known = remote.clone();
@@ -504,7 +506,8 @@ impl RemoteLogManager {
 
     /// Reports offsets of the log that are neither local nor in a known segment. They stay part of the log.
     fn report_missing_offsets(&mut self, id: TopicIdPartition, view: &LeaderView, now: Instant) {
-        let (local, activity) = (&view.local, TieringActivity::FindSegments);
+        let local = &view.local;
+        let activity = TieringActivity::FindSegments;
         let remote_part = local.log_start..local.local_start;
         let unknown = self
             .remote_log(id)
@@ -664,7 +667,8 @@ fn restore_epochs(hosted: &Hosted, log: &mut Log, remote: &RemoteLog) -> Option<
 }
 
 fn local_log(hosted: &Hosted, log: &Log) -> LocalLog {
-    let (reader, offsets) = (log.reader(), hosted.partition.offsets());
+    let reader = log.reader();
+    let offsets = hosted.partition.offsets();
     LocalLog {
         log_start: offsets.log_start,
         local_start: reader.local_start(),

@@ -99,11 +99,13 @@ impl InSync {
         out: &mut Outbox,
         work: impl FnOnce(&Broker, &Hosted, &mut Outbox) -> Outcome + Send + 'static,
     ) -> Option<Outcome> {
-        let (partitions, broker) = (&self.broker.partitions, self.broker.clone());
+        let partitions = &self.broker.partitions;
+        let broker = self.broker.clone();
         if partitions.is_slow(&hosted) {
             return None;
         }
-        let (id, dir) = (hosted.partition.id, hosted.dir());
+        let id = hosted.partition.id;
+        let dir = hosted.dir();
         let work = move |out: &mut Outbox| work(&broker, &hosted, out);
         match partitions.call_in_dirs(DirCaller::InSync, &[dir], out, work) {
             DirCall::Done(outcome) => Some(outcome),
@@ -255,8 +257,9 @@ impl InSync {
         now: Now,
         out: &mut Outbox,
     ) {
-        let (id, sent, is_committed) =
-            (hosted.partition.id, proposal.clone(), data.error_code == 0);
+        let id = hosted.partition.id;
+        let sent = proposal.clone();
+        let is_committed = data.error_code == 0;
         let work = move |broker: &Broker, hosted: &Hosted, out: &mut Outbox| Outcome {
             proposal: apply_result(broker, hosted, &sent, &data, out).then_some(sent),
             waits_until: None,
@@ -290,7 +293,8 @@ fn error_name(code: i16) -> &'static str {
 }
 
 fn check_partition(broker: &Broker, hosted: &Hosted, now: Now, out: &mut Outbox) -> Outcome {
-    let (image, partition) = (broker.view.image(), &hosted.partition);
+    let image = broker.view.image();
+    let partition = &hosted.partition;
     let min_isr = hosted.rules().min_isr;
     let is_eligible = |follower: BrokerId, epoch: i64| {
         let registration = image.cluster.broker(follower);
@@ -362,7 +366,8 @@ fn apply_result(
 }
 
 fn alter_partition_request(view: &View, proposals: &Proposals) -> AlterPartitionRequest {
-    let (node_id, local_epoch) = (view.node(), view.broker_epoch());
+    let node_id = view.node();
+    let local_epoch = view.broker_epoch();
     let member = |(id, epoch): &(BrokerId, i64)| BrokerState {
         broker_id: id.0,
         broker_epoch: if *id == node_id { local_epoch } else { *epoch },

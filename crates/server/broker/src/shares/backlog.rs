@@ -70,7 +70,8 @@ impl Shares {
             leader_epoch: epoch.0,
         };
         let deadline = now.mono + COORDINATOR_TIMEOUT;
-        let (shares, key) = (self.clone(), share_partition.clone());
+        let shares = self.clone();
+        let key = share_partition.clone();
         let callback = move |stored_state: Result<StateRead, ErrorCode>, out: &mut Outbox| {
             match stored_state {
                 Ok(stored_state) => {

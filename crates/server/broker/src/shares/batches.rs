@@ -49,7 +49,9 @@ pub(super) fn scan_batches(
         return Ok(scanned);
     };
     let mut aborted = AbortedFilter::new(read.aborted.clone().unwrap_or_default());
-    let (mut window, mut window_start, mut position) = (Vec::new(), 0, 0);
+    let mut window = Vec::new();
+    let mut window_start = 0;
+    let mut position = 0;
     let mut records = 0;
     while records < records_max && position + HEADER_BYTES as u32 <= slice.length {
         let window_offset = (position - window_start) as usize;

@@ -423,7 +423,8 @@ impl ShareLeader {
     }
 
     fn on_state_written(&self, write_id: u64, error: ErrorCode, now: Now, out: &mut Outbox) {
-        let (cause, error) = (error, client_error(error));
+        let cause = error;
+        let error = client_error(error);
         let rules = self.rules();
         let mut inner = self.inner();
         if error == ErrorCode::UnknownServerError && inner.may_warn(now) {
@@ -505,7 +506,8 @@ impl ShareLeader {
     /// Ends the share partition once its state is stored, because no member is fetching any more.
     pub fn close_when_saved(self: &Arc<Self>, now: Now, out: &mut Outbox) {
         let mut inner = self.inner();
-        (inner.is_closing, inner.needs_reload) = (true, false);
+        inner.is_closing = true;
+        inner.needs_reload = false;
         drop(inner);
         self.apply_changes(now, out);
     }
@@ -528,8 +530,9 @@ impl ShareLeader {
         let due = deliveries.deadline();
         if inner.needs_reload && is_saved {
             // The group's offsets may have been reset while it had no members. The load finds `dead_letters` again.
-            (inner.phase, inner.is_closing, inner.needs_reload) =
-                (LoadState::Loading, false, false);
+            inner.phase = LoadState::Loading;
+            inner.is_closing = false;
+            inner.needs_reload = false;
             drop(inner);
             return self.read_state(now, out);
         }
@@ -684,7 +687,8 @@ fn lease(partitions: &Partitions) -> Duration {
 
 /// A demotion does not wait for the session, so the demoted broker may still hold its lease.
 fn may_follow_demoted_leader(view: &View, id: TopicIdPartition) -> bool {
-    let (image, demotions) = (view.image(), view.stored_demotions());
+    let image = view.image();
+    let demotions = view.stored_demotions();
     let partition = image.topics.partition(id.topic_id, id.partition);
     let demotion = demotions.enforced().filter(|it| it.broker != view.node());
     demotion

@@ -96,7 +96,8 @@ impl Shares {
         now: Now,
         out: &mut Outbox,
     ) {
-        let (mut leaders, mut errors) = (Vec::new(), Vec::new());
+        let mut leaders = Vec::new();
+        let mut errors = Vec::new();
         for id in ids {
             match self.get_or_load_leader(group, *id, now, out) {
                 Ok(leader) => leaders.push(leader),

@@ -265,7 +265,8 @@ mod tests {
 
     #[test]
     fn a_session_cannot_grow_without_limit() {
-        let (sessions, a) = (Sessions::new(1), member("a"));
+        let sessions = Sessions::new(1);
+        let a = member("a");
         let limit = SESSION_PARTITIONS_MAX;
         let id = |index| TopicIdPartition::new(Uuid::ONE, index as i32);
         let ids: Vec<_> = (0..=limit).map(id).collect();

@@ -309,7 +309,8 @@ impl WaitingFetch {
     /// Acquires the available records.
     fn acquire(&self, now: Now, out: &mut Outbox) -> ShareFetchResult {
         let mut result = self.result_without_records();
-        let (mut records, mut bytes) = (0, 0);
+        let mut records = 0;
+        let mut bytes = 0;
         for leader in &self.leaders {
             let remaining = self.parameters.records_max - records;
             if remaining <= 0 || (bytes > 0 && bytes >= self.parameters.max_bytes) {

@@ -21,7 +21,8 @@ pub(super) fn open(
     disk: &Arc<dyn Disk>,
     now: Now,
 ) -> Result<(MetadataLog, Opened), Fault> {
-    let (dir, options) = (config.metadata_log_dir(), metadata_log_options(config));
+    let dir = config.metadata_log_dir();
+    let options = metadata_log_options(config);
     let has_other_copy = || has_other_voter(config, &**disk);
     let (log, opened) = MetadataLog::open_replica(disk.clone(), dir, options, has_other_copy, now)?;
     if let Some(damage) = log.damage() {
@@ -50,7 +51,9 @@ fn has_other_voter(config: &NodeConfig, disk: &dyn Disk) -> bool {
 }
 
 fn log_damage(damage: &Damage) {
-    let (segment, position, offset) = (damage.segment.display(), damage.position, damage.offset);
+    let segment = damage.segment.display();
+    let position = damage.position;
+    let offset = damage.offset;
     let copies = Vec::from_iter(damage.copies.iter().map(|path| path.display().to_string()));
     let copies = copies.join(", ");
     match damage.flushed_end {

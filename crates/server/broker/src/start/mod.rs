@@ -390,7 +390,8 @@ const DIR_MOVE_WINDOWS: WindowKeys = [
 ];
 
 fn quota_windows(config: &NodeConfig, [count, seconds]: WindowKeys) -> Windows {
-    let (count, seconds) = (config.get(count), config.get(seconds));
+    let count = config.get(count);
+    let seconds = config.get(seconds);
     Windows {
         count: count.max(1) as usize,
         size: Duration::from_secs(seconds.max(1) as u64),

@@ -33,7 +33,8 @@ pub(crate) fn mirror_mark(image: &Image, topic: &str) -> MirrorMark {
     let Some(id) = image.topics.id(topic) else {
         return MirrorMark::default();
     };
-    let (all, id) = (ConfigResource::default_broker(), id.to_string());
+    let all = ConfigResource::default_broker();
+    let id = id.to_string();
     MirrorMark::read(|key| {
         let key = ExtensionKey::find(Owner::Topic, key)?;
         Some(image.configs.value(&all, &key.stored(&id))?.as_str())

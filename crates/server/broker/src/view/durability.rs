@@ -62,5 +62,8 @@ fn is_flushed_topic(image: &Image, resource: &ConfigResource) -> bool {
     let is_one = |value: &str| value.trim().parse() == Ok(1_i64);
     resource.kind == ConfigResource::TOPIC
         && resource.name.as_str() != REMOTE_LOG_METADATA
-        && (image.configs.value(resource, FLUSH_MESSAGES)).is_some_and(|value| is_one(value))
+        && image
+            .configs
+            .value(resource, FLUSH_MESSAGES)
+            .is_some_and(|value| is_one(value))
 }

@@ -129,7 +129,8 @@ impl Loggers {
         let known_loggers = self.effective_levels();
         let mut changes = Vec::new();
         for config in &resource.configs {
-            let (name, level) = (config.name.to_string(), config.value.as_deref());
+            let name = config.name.to_string();
+            let level = config.value.as_deref();
             changes.push((
                 check_level_change(&known_loggers, &name, config.config_operation, level)?,
                 name,

@@ -131,7 +131,8 @@ impl Threads {
 
     /// Apache Kafka's sample configuration sets both keys, and their sum of 11 is too small for a large machine.
     fn warn_about_network_threads(&self, config: &NodeConfig) {
-        let (threads, cores) = (self.request_threads(config), self.cores);
+        let threads = self.request_threads(config);
+        let cores = self.cores;
         if configured_network_threads(config).is_some() && threads < cores {
             warn!(
                 "{NETWORK_THREADS_KEY}={} and {IO_THREADS_KEY}={} limit requests to {threads} of {cores} cores: remove both keys to use all \
@@ -172,7 +173,8 @@ impl Threads {
         let network_changed =
             configured_network_threads(before) != configured_network_threads(after);
         if network_changed {
-            let (count, max) = (self.request_threads(after), 2 * self.network);
+            let count = self.request_threads(after);
+            let max = 2 * self.network;
             info!(
                 "{NETWORK_THREADS_KEY} or {IO_THREADS_KEY} changed: {count} threads process requests (at most {max} without a restart)"
             );

@@ -185,7 +185,8 @@ mod tests {
 
     #[test]
     fn only_a_stored_key_proves_that_tiering_was_disabled() {
-        let (enable, delete) = ("remote.storage.enable", "remote.log.delete.on.disable");
+        let enable = "remote.storage.enable";
+        let delete = "remote.log.delete.on.disable";
         for (stored, deletes, expected) in [
             (None, "false", false),
             (Some("invalid"), "false", false),
@@ -235,8 +236,10 @@ mod tests {
     fn is_flush_due(node: &[(&str, &str)], topic: &[(&str, &str)]) -> [bool; 2] {
         let id = TopicIdPartition::new(Uuid([9; 16]), 0);
         let options = log_options(&settings(node, topic), id, 0);
-        let (disk, dir) = (Arc::new(SimDisk::new(1)), Path::new("/t-0"));
-        let (name, start) = (TopicPartition::new("t", 0), Now::from_millis(0, 1_000_000));
+        let disk = Arc::new(SimDisk::new(1));
+        let dir = Path::new("/t-0");
+        let name = TopicPartition::new("t", 0);
+        let start = Now::from_millis(0, 1_000_000);
         let opened = Log::open(disk, dir, name, options, OpenHints::NEW, start);
         let mut log = opened.expect("it opens").0;
         let mut append = || {

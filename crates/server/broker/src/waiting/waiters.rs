@@ -280,7 +280,8 @@ mod tests {
     #[test]
     fn a_waiter_is_taken_once() {
         let waiters = Waiters::default();
-        let (a, b) = ('a', 'b');
+        let a = 'a';
+        let b = 'b';
         let (first, _) = waiters.park(None, Arc::new("first"), vec![a, b], Instant(20));
         let (second, _) = waiters.park(None, Arc::new("second"), vec![b], Instant(10));
         assert_eq!(waiters.watchers_of(a).len(), 1);

@@ -276,7 +276,8 @@ impl ConnectionTask {
         } else {
             InputBuffer::buffer
         };
-        let (input, context) = (&mut self.connection.input, &mut *turn.context);
+        let input = &mut self.connection.input;
+        let context = &mut *turn.context;
         let (mut reader, _) = self.peer.stream.split();
         let is_readable = reader.as_ref().poll_read_ready(context)?.is_ready();
         let poll = match &mut self.peer.tls {
@@ -307,8 +308,9 @@ impl ConnectionTask {
     fn execute_pipelined(&mut self, turn: &mut TurnContext<'_, '_>) -> io::Result<()> {
         for _ in 0..PIPELINED_READS_MAX {
             let input = &self.connection.input;
-            let is_small =
-                (input.next_frame_length()).is_some_and(|bytes| bytes <= PIPELINED_BYTES_MAX);
+            let is_small = input
+                .next_frame_length()
+                .is_some_and(|bytes| bytes <= PIPELINED_BYTES_MAX);
             if !is_small || !self.admit_input()? || self.memory.reads_head_only() {
                 break;
             }
@@ -346,10 +348,12 @@ impl ConnectionTask {
             return Ok(false);
         }
         if !self.peer.is_login_pending && !self.is_controller_listener() {
-            let (broker, client) = (&self.peer.node.broker, &self.peer.client);
+            let broker = &self.peer.node.broker;
+            let client = &self.peer.client;
             // The client id follows the API key, the version, the correlation id and its own length.
             let is_from_broker = |head: &[u8]| broker.is_from_broker(client, &head[10..]);
-            (self.memory).admit(pools, &mut self.connection.input, is_from_broker);
+            self.memory
+                .admit(pools, &mut self.connection.input, is_from_broker);
             self.memory.check_socket(pools, self.peer.stream.as_fd())?;
         }
         Ok(!self.memory.is_waiting())
@@ -361,7 +365,8 @@ impl ConnectionTask {
         event: MemoryEvent,
         is_reading: bool,
     ) -> io::Result<ControlFlow<()>> {
-        let (input, pools) = (&mut self.connection.input, &self.peer.node.memory);
+        let input = &mut self.connection.input;
+        let pools = &self.peer.node.memory;
         match event {
             MemoryEvent::Reserved(reservation) => {
                 self.memory.on_reserved(reservation, input);
@@ -409,19 +414,24 @@ impl ConnectionTask {
         self.deliver_outbox();
         let sequence = self.connection.first_unsent_sequence();
         if self.connection.has_response(sequence) {
-            (self.request_times).on_response(sequence, &self.peer.node.clock);
+            self.request_times
+                .on_response(sequence, &self.peer.node.clock);
         }
         true
     }
 
     fn deliver_outbox(&mut self) {
-        let (id, syncs) = (self.peer.client.connection, &mut self.requested_syncs);
-        (self.peer.node).deliver_inline(&mut self.outbox, id, &mut self.connection, syncs);
+        let id = self.peer.client.connection;
+        let syncs = &mut self.requested_syncs;
+        self.peer
+            .node
+            .deliver_inline(&mut self.outbox, id, &mut self.connection, syncs);
     }
 
     /// Logs why the connection is closed, at most once a minute because such clients keep reconnecting.
     fn log_protocol_error(&self, reason: &ProtocolError) {
-        let (peer, listener) = (self.peer.address(), self.peer.client.listener);
+        let peer = self.peer.address();
+        let listener = self.peer.client.listener;
         if self.peer.client.session.has_failed() {
             // The failed login is logged already.
             return debug!(%peer, "connection closed: {reason}");
@@ -438,7 +448,8 @@ impl ConnectionTask {
     fn set_replies(&mut self, replies: Replies, traffic: &Traffic) {
         self.peer.had_activity = true;
         for (sequence, reply) in replies {
-            (self.request_times).on_response(sequence, &self.peer.node.clock);
+            self.request_times
+                .on_response(sequence, &self.peer.node.clock);
             self.connection.set_reply(sequence, reply);
             self.record_login_outcome(traffic);
         }
@@ -481,7 +492,8 @@ impl ConnectionTask {
     }
 
     fn next_request(&mut self) -> Option<IncomingRequest> {
-        let (node, client) = (&self.peer.node, &self.peer.client);
+        let node = &self.peer.node;
+        let client = &self.peer.client;
         if self.memory.must_drain(&node.memory) {
             return None;
         }
@@ -493,7 +505,8 @@ impl ConnectionTask {
             .set_has_reservation(self.memory.has_reservation());
         self.connection.set_expected_frame(client.session.expects());
         let mut incoming = self.connection.next_request(supports)?;
-        (self.memory).on_request(&mut incoming, &mut self.connection.input);
+        self.memory
+            .on_request(&mut incoming, &mut self.connection.input);
         Some(incoming)
     }
 
@@ -503,10 +516,8 @@ impl ConnectionTask {
         traffic.last_request.set(now.mono);
         traffic.requests.add(1);
         network_threads::set_current_api(incoming.api);
-        let (counts, id) = (
-            &self.peer.node.broker.view.counts,
-            self.peer.client.connection.0,
-        );
+        let counts = &self.peer.node.broker.view.counts;
+        let id = self.peer.client.connection.0;
         let caller = self
             .peer
             .node
@@ -525,13 +536,9 @@ impl ConnectionTask {
             }
         }
         let logged = LoggedRequest::begin(&caller, &incoming);
-        let is_timed = (self.request_times).on_request_start(
-            &counts.requests,
-            &incoming,
-            logged,
-            id,
-            now.mono,
-        );
+        let is_timed =
+            self.request_times
+                .on_request_start(&counts.requests, &incoming, logged, id, now.mono);
         let connection = &mut self.connection;
         if let Some(queue) = self
             .peer

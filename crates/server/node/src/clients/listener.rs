@@ -261,7 +261,8 @@ async fn admit_on_broker_listener(
     let name = node.broker.view.listener_name(listener);
     let is_protected = is_protected_listener(node, listener);
     let rates = {
-        let (view, layers) = (&node.broker.view, node.broker.view.layers());
+        let view = &node.broker.view;
+        let layers = node.broker.view.layers();
         let address_quota = view.quotas.connection_rate(address.ip());
         RateLimits::from_config(layers.current(), name, is_protected, address_quota)
     };
@@ -284,7 +285,8 @@ async fn wait_for_rate_limit(
     rates: &RateLimits,
     node: &NodeContext,
 ) -> Result<(), AdmissionError> {
-    let (connection_rates, now) = (&node.connection_rates, node.clock.now().mono);
+    let connection_rates = &node.connection_rates;
+    let now = node.clock.now().mono;
     let throttle = connection_rates.record(address.ip(), listener, rates, now);
     match throttle.map_err(AdmissionError::RateExceeded)? {
         Duration::ZERO => {}

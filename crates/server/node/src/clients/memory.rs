@@ -179,7 +179,8 @@ impl ConnectionMemory {
         if let RequestState::Reserved(reservation) | RequestState::Paused(reservation) =
             std::mem::take(&mut self.request)
         {
-            (self.request_checks, self.stalled_checks) = (0, 0);
+            self.request_checks = 0;
+            self.stalled_checks = 0;
             incoming.body = reservation.attach_to(std::mem::take(&mut incoming.body));
             // These would keep the buffer alive without its reservation.
             incoming.client_id = incoming.client_id.take().map(|id| id.detached());
@@ -197,7 +198,8 @@ impl ConnectionMemory {
     pub fn on_transfer(&mut self, bytes: usize) {
         self.transferred_bytes += bytes;
         if self.transferred_bytes >= PROGRESS_BYTES_MIN {
-            (self.transferred_bytes, self.stalled_checks) = (0, 0);
+            self.transferred_bytes = 0;
+            self.stalled_checks = 0;
         }
     }
 
@@ -513,7 +515,8 @@ mod tests {
         let pools = pools();
         let mut senders = fill(&pools, 1_500_000);
         let _waiting = [(); 2].map(|()| Sender::begin(&pools, 2 * MIB, READ_AHEAD_BYTES, false));
-        let are_closed = (senders.each_mut())
+        let are_closed = senders
+            .each_mut()
             .map(|it| it.is_closed(&pools, Awaited::RequestBytes, 100, PROGRESS_BYTES_MIN));
         assert_eq!(are_closed, [false, false, true, true]);
     }

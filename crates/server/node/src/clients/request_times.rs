@@ -117,7 +117,8 @@ impl RequestTimes {
         end_sequence: u64,
         clock: &Clock,
     ) -> Vec<(TimedRequest, RequestTimings)> {
-        let (mut now, mut finished) = (None, Vec::new());
+        let mut now = None;
+        let mut finished = Vec::new();
         while let Some(timed) = self.timers.pop_front_if(|it| it.sequence < end_sequence) {
             let timings = timed
                 .timer

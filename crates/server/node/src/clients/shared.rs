@@ -172,7 +172,8 @@ pub fn spawn(
     permit: ConnectionPermit,
     login_deadline: Instant,
 ) {
-    let (node, id) = (peer.node.clone(), peer.client.connection);
+    let node = peer.node.clone();
+    let id = peer.client.connection;
     let first_check = peer.first_check(login_deadline);
     let shared = Arc::new(SharedConnection {
         listener: peer.client.listener,
@@ -194,7 +195,8 @@ fn serve(owned: OwnedConnection, first_check: Duration) -> impl Future<Output = 
     async move {
         let closing = {
             let result = {
-                let (mut idle_timer, shared) = (pin!(sleep(first_check)), &*owned.shared);
+                let mut idle_timer = pin!(sleep(first_check));
+                let shared = &*owned.shared;
                 poll_fn(move |context| shared.poll(context, idle_timer.as_mut())).await
             };
             // Boxed, so that its buffer is not part of every connection's task.
@@ -217,7 +219,8 @@ mod tests {
         fn result_bytes<A, B, F>(_: fn(A, B) -> F) -> usize {
             size_of::<F>()
         }
-        let (task, shared) = (result_bytes(serve), size_of::<SharedConnection>());
+        let task = result_bytes(serve);
+        let shared = size_of::<SharedConnection>();
         assert!(task <= 208 && shared <= 296, "{task} and {shared}");
     }
 }

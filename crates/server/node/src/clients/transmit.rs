@@ -76,7 +76,9 @@ pub fn load_small_frame(frame: &mut Frame) {
             FramePart::Slice(slice) => {
                 let start = loaded.len();
                 loaded.resize(start + part.len(), 0);
-                let is_read = (slice.file).read_from_memory(&mut loaded[start..], slice.position);
+                let is_read = slice
+                    .file
+                    .read_from_memory(&mut loaded[start..], slice.position);
                 if !is_read || !slice.still_valid() {
                     return;
                 }
@@ -382,7 +384,8 @@ mod tests {
     fn queue_with_slices(lengths: &[u32]) -> (SendQueue, Vec<u8>) {
         let program = std::env::current_exe().unwrap();
         let file = OsDisk.open(&program, OpenMode::Read).unwrap();
-        let (mut frame, mut expected) = (Frame::raw_sasl_token(b""), vec![0; 4]);
+        let mut frame = Frame::raw_sasl_token(b"");
+        let mut expected = vec![0; 4];
         for (index, length) in lengths.iter().enumerate() {
             let slice = FileSlice::new(file.clone(), index as u64, *length, &Generation::new(), 0);
             let trailer = Bytes::from(index.to_string());

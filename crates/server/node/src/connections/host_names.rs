@@ -69,7 +69,8 @@ impl HostNames {
         }
         cache.is_resolving = true;
         drop(cache);
-        let (names, resolve) = (self.clone(), self.resolve);
+        let names = self.clone();
+        let resolve = self.resolve;
         let resolve_all = move || {
             for host in hosts {
                 // A panic is logged, and counts as a failed lookup.

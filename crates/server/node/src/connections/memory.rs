@@ -126,7 +126,7 @@ impl RequestPool {
 
     /// Fails if too little is free, or if other requests wait.
     pub fn try_reserve(self: &Arc<Self>, bytes: u32) -> Option<Reservation> {
-        let permit = (self.free.clone()).try_acquire_many_owned(bytes);
+        let permit = self.free.clone().try_acquire_many_owned(bytes);
         Some(self.reservation(permit.ok()?, bytes))
     }
 
@@ -134,7 +134,7 @@ impl RequestPool {
         let pool = self.clone();
         Box::pin(async move {
             let _waiting = pool.waiting.add();
-            let permit = (pool.free.clone()).acquire_many_owned(bytes);
+            let permit = pool.free.clone().acquire_many_owned(bytes);
             pool.reservation(permit.await.expect("the semaphore is never closed"), bytes)
         })
     }

@@ -255,7 +255,8 @@ mod tests {
     fn listener_traffic_includes_closed_connections() {
         let connections = Connections::default();
         let [first, second] = [10, 5].map(|bytes| {
-            let (id, connection) = (connections.next_id(), TestConnection::default());
+            let id = connections.next_id();
+            let connection = TestConnection::default();
             connection.0.bytes_in.add(bytes);
             connections.open(id, Arc::new(connection));
             id

@@ -111,7 +111,8 @@ impl ReceiveBuffers {
         sender.membership = None;
         if sender.grown.amount() > 0 && self.grown_bytes.get() > self.limit_bytes / 4 {
             sockopt::set_socket_recv_buffer_size(socket, SIZE_BYTES_MIN as usize / 2)?;
-            (sender.fixed_at, sender.advertised_bytes) = (Some(SIZE_BYTES_MIN), 0);
+            sender.fixed_at = Some(SIZE_BYTES_MIN);
+            sender.advertised_bytes = 0;
             sender.grown = self.grown_bytes.add(0);
         }
         Ok(())

@@ -30,7 +30,8 @@ impl NodeContext {
 
     /// Returns the function to call after a task of the named thread has panicked.
     pub fn panic_handler(self: &Arc<NodeContext>, thread: &str) -> impl Fn() + Send + Sync + use<> {
-        let (node, thread) = (Arc::downgrade(self), thread.to_owned());
+        let node = Arc::downgrade(self);
+        let thread = thread.to_owned();
         move || {
             if let Some(node) = node
                 .upgrade()

@@ -50,7 +50,8 @@ impl MailboxMonitor {
                 mailbox.tick(now, out);
             }
         }
-        let (deadline, end) = (mailbox.deadline(), self.clock.mono());
+        let deadline = mailbox.deadline();
+        let end = self.clock.mono();
         self.activity.end_step(end);
         self.activity.set_deadline(deadline, end);
         deadline

@@ -200,7 +200,8 @@ impl NodeContext {
     /// Applies the current TLS settings and files.
     pub fn refresh_certificates(&self) {
         let now_seconds = self.clock.now().wall.0 / 1000;
-        let (view, is_unfenced) = (&self.broker.view, self.is_unfenced());
+        let view = &self.broker.view;
+        let is_unfenced = self.is_unfenced();
         self.certificates
             .reload(view.layers().current(), now_seconds, is_unfenced);
         view.counts
@@ -304,7 +305,8 @@ impl NodeContext {
         incoming: IncomingRequest,
         out: &mut Outbox,
     ) -> Reply {
-        let (api, version) = (caller.to.api, caller.version());
+        let api = caller.to.api;
+        let version = caller.version();
         let handle = || milena_broker::requests::handle(&self.broker, caller, incoming, out);
         let reply = catch_unwind(AssertUnwindSafe(handle))
             .unwrap_or_else(|_| Reply::Close(format!("{api:?} v{version} broke an invariant")));

@@ -72,7 +72,8 @@ impl OffloadThreads {
         queue_id: OffloadQueue,
         mut matches: impl FnMut(&Caller, &IncomingRequest) -> bool,
     ) -> Vec<(Caller, IncomingRequest)> {
-        let (mut queues, mut taken) = (self.queues(), Vec::new());
+        let mut queues = self.queues();
+        let mut taken = Vec::new();
         let Some(queue) = queues.get_mut(&queue_id) else {
             return taken;
         };

@@ -230,7 +230,8 @@ mod tests {
                 shared.step_or_send(first + 4 * n, &mut out, |_| ());
             }
         };
-        let (send_all, shared) = (&send_all, &shared);
+        let send_all = &send_all;
+        let shared = &shared;
         std::thread::scope(|scope| {
             for first in [101, 103] {
                 scope.spawn(move || send_all(first));

@@ -133,8 +133,8 @@ impl NodeContext {
     pub fn check_sync_queues(&self) {
         for (dir, pool) in self.sync_threads.pools.iter().enumerate() {
             if self.broker.partitions.dirs.get(dir).is_offline() {
-                let (queued, mut out) =
-                    (std::mem::take(&mut pool.state().queue), Outbox::default());
+                let queued = std::mem::take(&mut pool.state().queue);
+                let mut out = Outbox::default();
                 let abandon = |sync| self.broker.waiting.abandon_sync(sync, &mut out);
                 let moved = queued.into_iter().filter_map(abandon);
                 moved.for_each(|sync| self.queue_sync(sync));

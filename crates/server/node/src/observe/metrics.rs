@@ -159,7 +159,8 @@ impl MetricsHandler {
         } else {
             "application/x-ndjson"
         };
-        let (node, hides_names) = (self.node.clone(), self.hides_names);
+        let node = self.node.clone();
+        let hides_names = self.hides_names;
         let body = Body::from_writer(move |out| {
             let _permit = permit;
             thread::lower_priority();
@@ -250,7 +251,8 @@ fn sample_group_lag(node: &NodeContext) {
 }
 
 fn system_stats(node: &NodeContext) -> SystemStats {
-    let (view, now) = (&node.broker.view, node.clock.now());
+    let view = &node.broker.view;
+    let now = node.clock.now();
     let cpu_time = platform::threads_cpu_time(NETWORK_THREADS);
     let current = UsageSample {
         at: now.mono,

@@ -106,7 +106,8 @@ impl LinkTask {
             match action {
                 Action::Connect => self.connect(),
                 Action::Opened(_) => {
-                    (self.has_logged_status, self.is_open) = (true, true);
+                    self.has_logged_status = true;
+                    self.is_open = true;
                     self.has_logged_wrong_peer = false;
                     self.context
                         .record_link_event(self.target.2, LinkEvent::Opened);
@@ -164,7 +165,8 @@ impl LinkTask {
 
     fn disconnect(&mut self) {
         self.record_transferred_bytes();
-        (self.socket, self.pending_login_step) = (Socket::None, None);
+        self.socket = Socket::None;
+        self.pending_login_step = None;
         if std::mem::take(&mut self.is_open) {
             self.context
                 .record_link_event(self.target.2, LinkEvent::Closed);
@@ -259,8 +261,10 @@ impl Socket {
 impl OpenSocket {
     async fn transfer(&mut self, link: &mut Link<ReturnAddress>, clock: Clock) -> io::Result<()> {
         let (mut reader, writer) = self.stream.split();
-        let (tls, unsent) = (&mut self.tls, &mut self.unsent);
-        let (received, sent) = (&mut self.transferred.0, &mut self.transferred.1);
+        let tls = &mut self.tls;
+        let unsent = &mut self.unsent;
+        let received = &mut self.transferred.0;
+        let sent = &mut self.transferred.1;
         loop {
             let is_socket_full = match tls {
                 None => write_until_full(writer.as_ref(), unsent, link, sent)?,

@@ -164,7 +164,8 @@ mod tests {
 
         fn send_vote(&self, to: PeerAddress, call_id: u64, timeout: Duration) {
             let deadline = self.clock.now().mono + timeout;
-            let (channel, request) = (PeerChannel::Quorum, VoteRequest::default());
+            let channel = PeerChannel::Quorum;
+            let request = VoteRequest::default();
             let call = PeerCall::new(to, channel, request, deadline, Requester::QUORUM, call_id);
             self.calls.send(Some(call)).unwrap();
         }

@@ -18,7 +18,8 @@ impl fmt::Debug for InProcessBroker {
 
 impl LocalBroker for InProcessBroker {
     fn sign_claim(&self, client: &ForwardedClient) -> Bytes {
-        let (settings, now) = (&self.0.broker.view.settings, self.0.clock.now());
+        let settings = &self.0.broker.view.settings;
+        let now = self.0.clock.now();
         settings
             .forwarding_key
             .sign(settings.node, client, now.wall)

@@ -185,7 +185,8 @@ fn bind(
     let bind = |listener_config: &milena_config::Listener| {
         let endpoint = &listener_config.endpoint;
         listener::bind(&endpoint.host, endpoint.port, options).map_err(|error| {
-            let (host, port) = (&endpoint.host, endpoint.port);
+            let host = &endpoint.host;
+            let port = endpoint.port;
             let is_in_use = error.kind() == std::io::ErrorKind::AddrInUse;
             let advice = membership
                 .filter(|_| is_in_use)

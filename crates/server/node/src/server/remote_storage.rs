@@ -50,7 +50,8 @@ pub fn open(
 }
 
 pub fn start_background_tasks(remote: &Opened, node: &Arc<NodeContext>) {
-    let (storage, location) = (&remote.storage, remote.location.clone());
+    let storage = &remote.storage;
+    let location = remote.location.clone();
     remote.on_panic(node.panic_handler("remote"));
     let runtime = storage.runtime();
     let backup_node = node.clone();

@@ -129,7 +129,8 @@ pub fn stop_mailboxes(
 
 /// Waits for the overdue disk work of the stopped mailboxes. Returns the log directories in which some is still blocked.
 pub fn wait_for_disk_work(node: &NodeContext) -> Result<Vec<usize>, ServerError> {
-    let (partitions, deadline) = (&node.broker.partitions, node.clock.mono() + STUCK_AFTER);
+    let partitions = &node.broker.partitions;
+    let deadline = node.clock.mono() + STUCK_AFTER;
     let is_stalled = |dir: &usize| partitions.dirs.get(*dir).health.is_stalled();
     loop {
         let calls = partitions.dirs_of_running_calls();
@@ -148,7 +149,8 @@ pub fn close_dirs(
     node: &Arc<NodeContext>,
     blocked_dirs: &BTreeSet<usize>,
 ) -> Result<(), ServerError> {
-    let (dirs, mut threads) = (&node.broker.partitions.dirs, Vec::new());
+    let dirs = &node.broker.partitions.dirs;
+    let mut threads = Vec::new();
     for dir in blocked_dirs {
         warn_of_unclosed_dir(node, *dir);
     }
@@ -167,11 +169,13 @@ pub fn close_dirs(
     }
     for (dir, thread) in threads {
         let health = &dirs.get(dir).health;
-        let (mut completed, mut completed_at) = (health.completed_syncs(), node.clock.mono());
+        let mut completed = health.completed_syncs();
+        let mut completed_at = node.clock.mono();
         let is_hung = || {
             let now = node.clock.mono();
             if completed != health.completed_syncs() {
-                (completed, completed_at) = (health.completed_syncs(), now);
+                completed = health.completed_syncs();
+                completed_at = now;
             }
             now.since(completed_at) >= CLOSE_PROGRESS_TIMEOUT
         };

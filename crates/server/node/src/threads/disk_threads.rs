@@ -36,7 +36,8 @@ impl DiskThread {
         run: impl Fn(DiskWork) -> Option<Outbox> + Send + 'static,
         on_late: impl FnOnce(Outbox) + Send + 'static,
     ) -> io::Result<DiskThread> {
-        let ((work, queue), (sender, effects)) = (channel(), sync_channel(0));
+        let (work, queue) = channel();
+        let (sender, effects) = sync_channel(0);
         try_spawn(name, move || {
             let mut results = queue.iter().map_while(run);
             if let Some(SendError(effects)) = results.find_map(|out| sender.send(out).err()) {
@@ -68,7 +69,8 @@ impl NodeDiskThreads {
         let name = format!("{}-disk", std::thread::current().name()?);
         let activities = &node.broker.view.counts.activities;
         let activity = activities.register_temporary(&name, DiskUse::Any);
-        let (owner, thread) = (node.clone(), name.clone());
+        let owner = node.clone();
+        let thread = name.clone();
         let run = move |work: DiskWork| {
             let mut effects = None;
             owner.guard(&thread, || {
@@ -107,7 +109,8 @@ mod tests {
 
     #[test]
     fn the_effects_of_overdue_work_are_carried_out_when_it_ends() {
-        let ((late, late_effects), (unblock, blocked)) = (channel(), channel());
+        let (late, late_effects) = channel();
+        let (unblock, blocked) = channel();
         let run = |work: DiskWork| {
             let mut out = Outbox::default();
             work(&mut out);

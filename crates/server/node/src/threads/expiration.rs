@@ -65,9 +65,12 @@ mod tests {
 
     #[test]
     fn only_a_step_that_has_accessed_a_disk_may_be_stuck_because_of_it() {
-        let activity = (Counts::default().activities).register("waiters", DiskUse::None);
+        let activity = Counts::default()
+            .activities
+            .register("waiters", DiskUse::None);
         report_disk_accesses(activity.clone());
-        let (work, now) = (WorkLabel::of(&format_args!("Expire")), Instant::ZERO);
+        let work = WorkLabel::of(&format_args!("Expire"));
+        let now = Instant::ZERO;
         let disk_use = || activity.report(now).disk_use;
         activity.begin_step(work, now);
         assert_eq!(disk_use(), DiskUse::None);

@@ -75,7 +75,8 @@ impl MailboxThreads {
         if mailbox.is_finished() {
             return None; // its feature is disabled
         }
-        let ((events, receiver), monitor) = (channel(), self.monitor(name, &mailbox));
+        let (events, receiver) = channel();
+        let monitor = self.monitor(name, &mailbox);
         let owned = OwnedMailbox::new(name, mailbox, monitor.clone());
         self.add_thread(name, &monitor, move |node| owned.run(node, &receiver));
         Some(EventSender { events, monitor })
@@ -92,7 +93,8 @@ impl MailboxThreads {
         M: Mailbox + Send + 'static,
         M::Event: Send,
     {
-        let ((thread, wakeups), monitor) = (channel(), self.monitor(name, &mailbox));
+        let (thread, wakeups) = channel();
+        let monitor = self.monitor(name, &mailbox);
         self.add_thread(name, &monitor, move |node| {
             run_shared_mailbox(node, &wakeups, find_mailbox(&node.senders));
         });
@@ -105,10 +107,12 @@ impl MailboxThreads {
         M: Mailbox + Send + 'static,
         M::Event: Send,
     {
-        let ((sender, events), monitor) = (unbounded_channel(), self.monitor(name, &mailbox));
+        let (sender, events) = unbounded_channel();
+        let monitor = self.monitor(name, &mailbox);
         let owned = OwnedMailbox::new(name, mailbox, monitor.clone());
         let (calls, call_receiver) = unbounded_channel();
-        let (requeued_calls, name) = (calls.clone(), name.to_owned());
+        let requeued_calls = calls.clone();
+        let name = name.to_owned();
         let start = move |node: Arc<NodeContext>| {
             let dispatch = peers::dispatch(node.clone(), call_receiver, requeued_calls);
             let task = node.guarded(&name, owned.run_as_task(node.clone(), events));

@@ -23,7 +23,7 @@ impl MemoryWaits {
             return;
         };
         let counts = &node.broker.view.counts;
-        (counts.memory_wait_seconds).record(wait.as_secs_f64(), now);
+        counts.memory_wait_seconds.record(wait.as_secs_f64(), now);
         if now >= self.next_log_at {
             self.next_log_at = now + LOG_INTERVAL;
             warn!(

@@ -68,10 +68,8 @@ impl<M: Mailbox> OwnedMailbox<M> {
 
     /// Whether a due tick has to run before the queued events.
     fn must_tick(&mut self) -> bool {
-        let (is_due, queued) = (
-            self.deadline <= self.monitor.clock.mono(),
-            self.monitor.activity.queued(),
-        );
+        let is_due = self.deadline <= self.monitor.clock.mono();
+        let queued = self.monitor.activity.queued();
         self.tick_order.is_tick_next(is_due, queued) && queued > 0
     }
 
@@ -207,8 +205,10 @@ fn watch(node: &NodeContext, network: &Arc<NetworkThreads>) {
     let mut memory_waits = MemoryWaits::default();
     let partitions = &node.broker.partitions;
     let mut hung_reads = Vec::from_iter(node.cold_reads.iter().map(|_| HungReads::new()));
-    let (mut out, mut idle_checks) = (Outbox::default(), 0);
-    let (mut stuck, mut next_stuck_check) = (BTreeSet::new(), Instant::ZERO);
+    let mut out = Outbox::default();
+    let mut idle_checks = 0;
+    let mut stuck = BTreeSet::new();
+    let mut next_stuck_check = Instant::ZERO;
     let mut next_release = Instant::ZERO;
     loop {
         let is_idle = idle_checks >= IDLE_CHECKS_MAX;

@@ -124,7 +124,8 @@ impl ReloadState {
         snapshot: &TlsSnapshot,
         is_serving: bool,
     ) -> Result<TlsUpdate<T>, ReloadFailure<T>> {
-        let (applied, current) = (&self.applied_snapshot, &self.stores);
+        let applied = &self.applied_snapshot;
+        let current = &self.stores;
         let has_new_key_store = snapshot.key_store != applied.key_store;
         // A change of `ssl.client.auth` may put a trust store to use that was unreadable when it was last loaded.
         let has_new_trust_store = snapshot.trust_store != applied.trust_store
@@ -158,8 +159,8 @@ impl ReloadState {
             .and_then(|key| Ok(key.with_trust_store_of(trust.as_ref().map_err(Clone::clone)?)));
         build_update(merged, snapshot.clone()).map_err(|reason| {
             // One bad store must not hold back the other: removing a compromised CA cannot wait for a key store.
-            let (mut with_old_key_store, mut with_old_trust_store) =
-                (snapshot.clone(), snapshot.clone());
+            let mut with_old_key_store = snapshot.clone();
+            let mut with_old_trust_store = snapshot.clone();
             with_old_key_store.key_store = applied.key_store.clone();
             with_old_trust_store.trust_store = applied.trust_store.clone();
             let fallbacks = (has_new_key_store && has_new_trust_store)
@@ -322,9 +323,11 @@ impl<T: TlsConfig> ReloadableTls<T> {
         let has_new_trust_store = update.stores.authorities() != state.stores.authorities();
         let leaf = update.tls.certificates().first().cloned();
         self.active.store(Arc::new(update.tls));
-        (state.applied_snapshot, state.stores) = (update.snapshot, update.stores);
+        state.applied_snapshot = update.snapshot;
+        state.stores = update.stores;
         if let Some(leaf) = leaf.filter(|_| should_log && has_new_key_store) {
-            let (subject, expiry_date) = (leaf.subject.escape_debug(), &leaf.end_date);
+            let subject = leaf.subject.escape_debug();
+            let expiry_date = &leaf.end_date;
             info!(
                 listener,
                 "new certificate of {subject}, valid until {expiry_date}"
@@ -359,7 +362,8 @@ impl<T: TlsConfig> ReloadableTls<T> {
             let due_days = due_warning_days(expires_at - now_seconds);
             let due_days = due_days
                 .filter(|days| logged_warnings.insert((*days, subject.clone(), *expires_at)));
-            let (listener, subject) = (&self.listener, subject.escape_debug());
+            let listener = &self.listener;
+            let subject = subject.escape_debug();
             match due_days {
                 None => {}
                 Some(0) => warn!(

@@ -56,7 +56,8 @@ impl TlsSession {
         assert!(before < buffer.capacity(), "there is no room to read into");
         for _ in 0..DECRYPT_ROUNDS_MAX {
             let is_open = self.read_plaintext(buffer)?;
-            let (count, spare_capacity) = (buffer.len() - before, buffer.capacity() - buffer.len());
+            let count = buffer.len() - before;
+            let spare_capacity = buffer.capacity() - buffer.len();
             if !is_open || spare_capacity == 0 || count >= DECRYPT_BYTES_MAX {
                 return Poll::Ready(Ok(count));
             }

@@ -245,7 +245,10 @@ impl Client {
             }
             Action::Response(..) => {}
             Action::Changed(_) => self.has_changed = true,
-            Action::Started | Action::Resumed => (self.has_changed, self.failures) = (true, 0),
+            Action::Started | Action::Resumed => {
+                self.has_changed = true;
+                self.failures = 0;
+            }
         }
     }
 

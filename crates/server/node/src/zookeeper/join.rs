@@ -70,7 +70,8 @@ pub fn join_cluster(start: ZooKeeperStart) -> Result<(NodeConfig, Membership), A
     let address = parse_connect_string(&start)?;
     let seed = limits::seed().map_err(AccessError::Random)?;
     let signal_guard = exit_on_signals().map_err(AccessError::Threads)?;
-    let (clock, mut prng) = (Clock::start(), Prng::new(seed));
+    let clock = Clock::start();
+    let mut prng = Prng::new(seed);
     let disk: Arc<dyn Disk> = Arc::new(OsDisk);
     let probe = controller_probe(&start);
     let mut storage = NodeStorage::open(disk, start.clone(), controller_port, probe, &mut prng)?;
@@ -168,7 +169,8 @@ impl ClusterJoiner {
         loop {
             let error = match self.try_join(started_at) {
                 Ok(joined) => {
-                    let (cluster, node) = (&joined.0.cluster_id, joined.0.node.0);
+                    let cluster = &joined.0.cluster_id;
+                    let node = joined.0.node.0;
                     info!(cluster, node, "this node joined the cluster");
                     return Ok(joined);
                 }

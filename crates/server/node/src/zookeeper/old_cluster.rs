@@ -31,7 +31,8 @@ struct ZooKeeperCluster {
 /// Connects to the old cluster's ZooKeeper.
 pub fn find_old_cluster(start: ZooKeeperStart) -> Result<Box<dyn OldCluster>, AccessError> {
     let seed = limits::seed().map_err(AccessError::Random)?;
-    let (clock, mut prng) = (Clock::start(), Prng::new(seed));
+    let clock = Clock::start();
+    let mut prng = Prng::new(seed);
     let mut client = Client::new(
         parse_connect_string(&start)?,
         &start,
@@ -99,7 +100,8 @@ impl OldCluster for ZooKeeperCluster {
         options: &Options,
     ) -> Result<(Arc<MigratedMetadata>, Formatted), AccessError> {
         let now = self.clock.now();
-        let (tree, prng) = (&mut self.client, &mut self.prng);
+        let tree = &mut self.client;
+        let prng = &mut self.prng;
         let formatted = format_manually(tree, &self.disk, request, options, prng, now);
         let formatted = formatted.map_err(|error| self.client.error_with_address(error))?;
         self.client.close();

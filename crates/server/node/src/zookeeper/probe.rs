@@ -80,7 +80,8 @@ async fn exchange(
     let frame = call::encode(request, version, 0, None).map_err(io::Error::other)?;
     stream.write_all(&frame).await?;
     stream.flush().await?;
-    let (_length, correlation_id) = (stream.read_i32().await?, stream.read_i32().await?);
+    let _length = stream.read_i32().await?;
+    let correlation_id = stream.read_i32().await?;
     if correlation_id == 0 && stream.read_i16().await? == ErrorCode::None.code() {
         Ok(())
     } else {

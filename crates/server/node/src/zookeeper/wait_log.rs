@@ -30,7 +30,8 @@ impl WaitLog {
 
 fn run(mut reason: String, reasons: &Receiver<String>) {
     let started_at = Instant::now();
-    let (mut logged, mut logged_at) = (String::new(), started_at);
+    let mut logged = String::new();
+    let mut logged_at = started_at;
     loop {
         let interval = if reason == logged {
             REPEAT_INTERVAL
@@ -50,6 +51,7 @@ fn run(mut reason: String, reasons: &Receiver<String>) {
         } else {
             warn!("waiting: {reason}");
         }
-        (logged, logged_at) = (reason.clone(), Instant::now());
+        logged = reason.clone();
+        logged_at = Instant::now();
     }
 }

@@ -123,7 +123,8 @@ pub(super) struct Http {
 
 impl Http {
     pub fn new(settings: &CloudSettings) -> Http {
-        let (system, ca_bundle) = (settings.system.clone(), settings.ca_bundle.clone());
+        let system = settings.system.clone();
+        let ca_bundle = settings.ca_bundle.clone();
         let configured = move |key: &str| match key {
             "ssl.truststore.location" => ca_bundle.clone(),
             "ssl.truststore.type" => ca_bundle.as_ref().map(|_| "PEM".to_owned()),
@@ -230,7 +231,8 @@ fn is_error_document(xml: &str) -> bool {
 }
 
 async fn rejection(response: Response) -> Failure {
-    let (status, headers) = (response.status(), response.headers().clone());
+    let status = response.status();
+    let headers = response.headers().clone();
     failure(
         status,
         &headers,
@@ -260,7 +262,8 @@ fn failure(status: StatusCode, headers: &HeaderMap, body: &[u8]) -> Failure {
 
 /// The raw contents of the XML elements with this name.
 pub(super) fn elements<'a>(xml: &'a str, name: &str) -> std::vec::IntoIter<&'a str> {
-    let (open, close) = (format!("<{name}>"), format!("</{name}>"));
+    let open = format!("<{name}>");
+    let close = format!("</{name}>");
     let parts = xml.split(open.as_str()).skip(1);
     let contents = parts.filter_map(|part| Some(part.split_once(close.as_str())?.0));
     contents.collect::<Vec<_>>().into_iter()

@@ -63,7 +63,8 @@ struct Bucket {
 }
 
 pub(crate) fn open(settings: &CloudSettings) -> Result<CloudStore, OpenError> {
-    let (location, secrets) = (settings.location(), providers::secrets(settings));
+    let location = settings.location();
+    let secrets = providers::secrets(settings);
     let (client, streaming, incomplete) =
         providers::build(settings, Http::new(settings)).map_err(|reason| {
             OpenError(format!(
@@ -137,7 +138,8 @@ impl Bucket {
         };
         let result = tokio::time::timeout(self.call_timeout, attempts).await;
         result.unwrap_or_else(|_| {
-            let (location, seconds) = (&self.location, self.call_timeout.as_secs_f64());
+            let location = &self.location;
+            let seconds = self.call_timeout.as_secs_f64();
             Err(StoreError::Unavailable(format!(
                 "{location}: timed out after {seconds} s"
             )))
@@ -221,7 +223,8 @@ impl Bucket {
     }
 
     async fn abort(&self, key: &str, id: &str) -> Result<(), StoreError> {
-        let (path, id) = (&path(key)?, &id.to_owned());
+        let path = &path(key)?;
+        let id = &id.to_owned();
         let request = move || async move {
             match self.client.abort_multipart(path, id).await {
                 Err(error)
@@ -308,7 +311,8 @@ impl Store for CloudStore {
                 let request = || self.0.client.list_paginated(prefix, options.clone());
                 let page = self.0.call(directory, request).await?;
                 for object in page.result.objects {
-                    let (key, size) = (object.location.to_string(), object.size);
+                    let key = object.location.to_string();
+                    let size = object.size;
                     visit(ObjectInfo { key, size });
                 }
                 match page.page_token.filter(|token| !token.is_empty()) {

@@ -169,10 +169,8 @@ fn s3(settings: &CloudSettings, http: Http) -> BuildResult {
     let is_true = |key| {
         value(key).is_some_and(|it| ["true", "1", "on", "yes", "y"].contains(&&*it.to_lowercase()))
     };
-    let (bucket, region) = (
-        &settings.bucket,
-        value(Key::Region).unwrap_or("us-east-1".into()),
-    );
+    let bucket = &settings.bucket;
+    let region = value(Key::Region).unwrap_or("us-east-1".into());
     let endpoint = value(Key::S3Endpoint).or(value(Key::Endpoint));
     let url = match (endpoint, is_true(Key::VirtualHostedStyleRequest)) {
         (Some(endpoint), true) => format!("{}/", endpoint.trim_end_matches('/')),

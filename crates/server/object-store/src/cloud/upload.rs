@@ -79,7 +79,8 @@ impl CloudUpload {
 
     async fn send_part(&mut self) -> Result<(), StoreError> {
         let part = self.take_part();
-        let (bucket, path) = (&*self.bucket, &self.path);
+        let bucket = &*self.bucket;
+        let path = &self.path;
         let id = match &self.id {
             Some(id) => id.clone(),
             None => {
@@ -89,7 +90,8 @@ impl CloudUpload {
             }
         };
         self.id = Some(id.clone());
-        let (id, number) = (&id, self.parts.len());
+        let id = &id;
+        let number = self.parts.len();
         let sent = bucket.send(path, &part, |client, body| {
             client.put_part(path, id, number, body)
         });
@@ -106,7 +108,8 @@ impl CloudUpload {
     async fn finish(&mut self) -> Result<(), StoreError> {
         let Some(id) = self.id.clone() else {
             let part = self.take_part();
-            let (bucket, path) = (&*self.bucket, &self.path);
+            let bucket = &*self.bucket;
+            let path = &self.path;
             let options = || PutOptions::from(bucket.attributes.clone());
             let sent = bucket.send(path, &part, |client, body| {
                 client.put_opts(path, body, options())
@@ -114,7 +117,8 @@ impl CloudUpload {
             return sent.await.map(drop);
         };
         self.send_part().await?;
-        let (bucket, path) = (&*self.bucket, &self.path);
+        let bucket = &*self.bucket;
+        let path = &self.path;
         let request = || {
             bucket
                 .client

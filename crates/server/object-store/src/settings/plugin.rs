@@ -81,7 +81,8 @@ fn key_ring(keys: &mut Keys) -> Result<Option<KeyRing>, OpenError> {
             std::fs::read_to_string(keys.require(&name)?)
                 .map_err(|error| keys.error(&name, &format!("cannot read the file: {error}")))
         };
-        let (public, private) = (read("public")?, read("private")?);
+        let public = read("public")?;
+        let private = read("private")?;
         pairs.push(KeyPairPem {
             id,
             public,

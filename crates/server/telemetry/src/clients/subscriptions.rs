@@ -27,7 +27,8 @@ pub struct Subscription {
 pub fn read<'a>(
     all: impl Iterator<Item = (&'a str, BTreeMap<String, String>)>,
 ) -> (Vec<Subscription>, Vec<String>) {
-    let (mut read, mut invalid) = (Vec::new(), Vec::new());
+    let mut read = Vec::new();
+    let mut invalid = Vec::new();
     for (name, values) in all {
         let settings = ClientMetricsSettings::resolve(&values).ok();
         match settings.and_then(|settings| Subscription::new(name, settings)) {
@@ -87,7 +88,8 @@ pub fn requested_metrics(
     instance: Uuid,
     client: &Client<'_>,
 ) -> (Vec<String>, i32) {
-    let (mut metrics, mut interval_ms) = (Vec::new(), INTERVAL_MS);
+    let mut metrics = Vec::new();
+    let mut interval_ms = INTERVAL_MS;
     for subscription in all
         .iter()
         .filter(|subscription| subscription.matches_client(instance, client))

@@ -100,7 +100,8 @@ fn value(page: &str, name: &str) -> Option<f64> {
 // Sees: client-metrics:interval.ms, client-metrics:metrics
 #[test]
 fn a_client_pushes_once_an_interval_and_nothing_after_its_last_push() {
-    let (metrics, client) = (subscribed_to_all(), client(1));
+    let metrics = subscribed_to_all();
+    let client = client(1);
     let subscription = metrics.subscription(Uuid::ZERO, &client, at(0)).unwrap();
     assert_eq!(
         (subscription.interval_ms, &subscription.metrics[..]),
@@ -194,7 +195,8 @@ fn subscriptions_match_clients_and_changes_apply_immediately() {
 
 #[test]
 fn a_rejected_last_push_can_be_repeated() {
-    let (metrics, client) = (subscribed_to_all(), client(1));
+    let metrics = subscribed_to_all();
+    let client = client(1);
     let subscription = metrics.subscription(Uuid::ZERO, &client, at(0)).unwrap();
     let send = |compression| {
         let last = Push {
@@ -229,7 +231,8 @@ fn a_pattern_can_contain_equals_signs() {
 
 #[test]
 fn pushes_in_all_codecs_are_exposed_without_name_collisions() {
-    let (metrics, client) = (subscribed_to_all(), client(1));
+    let metrics = subscribed_to_all();
+    let client = client(1);
     let subscription = metrics.subscription(Uuid::ZERO, &client, at(0)).unwrap();
     for codec in Compression::ALL {
         let number = i32::from(codec.id());
@@ -301,7 +304,8 @@ fn a_client_has_500_series_and_a_node_50_000() {
 
 #[test]
 fn a_small_push_can_not_become_a_huge_one() {
-    let (metrics, client) = (subscribed_to_all(), client(1));
+    let metrics = subscribed_to_all();
+    let client = client(1);
     let subscription = metrics.subscription(Uuid::ZERO, &client, at(0)).unwrap();
     let bomb = compress(
         Compression::Zstd.into(),

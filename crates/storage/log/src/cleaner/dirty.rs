@@ -74,7 +74,8 @@ impl Log {
         high_watermark: Offset,
         now: Timestamp,
     ) -> io::Result<Cleanable> {
-        let (start, end) = (self.log_start(), self.log_end());
+        let start = self.log_start();
+        let end = self.log_end();
         let cut = self.truncated_to.unwrap_or(Offset::MAX);
         let checkpoint = cleaned_to.map(|offset| offset.min(cut));
         let fits = |offset: &Offset| (start..=end).contains(offset);

@@ -288,7 +288,8 @@ impl Cleaning {
     }
 
     fn begin_mapping(&self) -> io::Result<Mapping> {
-        let (from, to) = (self.first_dirty, self.first_uncleanable);
+        let from = self.first_dirty;
+        let to = self.first_uncleanable;
         let end = self.view.partition_point(|segment| segment.base() < to);
         let first = self.view.partition_point(|segment| segment.base() <= from);
         let mut transactions = Transactions::default();

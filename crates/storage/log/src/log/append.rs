@@ -46,7 +46,8 @@ impl Log {
         self.write_due_files()?;
         let log_append_time = self.options.log_append_time.then_some(now.wall);
         batch.stamp(self.log_end(), epoch, log_append_time);
-        let (header, parts) = (batch.header(), batch.parts());
+        let header = batch.header();
+        let parts = batch.parts();
         let size = batch.len() as u32;
         // The leader epoch begins even if its first batch is refused, as in Kafka.
         self.assign_epoch_of(epoch, header.base_offset());
@@ -90,7 +91,8 @@ impl Log {
             return Ok(None);
         };
         self.write_due_files()?;
-        let (first, last) = (*first.header(), *last.header());
+        let first = *first.header();
+        let last = *last.header();
         if self.is_start_within(&first) {
             self.check_offsets(batches, first.base_offset())?;
             self.prepare_segment_before_start(first.base_offset(), now)?;

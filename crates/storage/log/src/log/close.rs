@@ -74,7 +74,8 @@ impl Log {
 
     /// Makes the records durable, with all other files that fit on the disk, and closes the log.
     pub fn close(mut self, now: Now) -> Result<Closed, Fault> {
-        let (recovered_from, mut is_complete) = (self.recovered_from(), true);
+        let recovered_from = self.recovered_from();
+        let mut is_complete = true;
         if self.is_dirty() {
             is_complete = self.write_final_state()?;
             is_complete &= unless_fault_is_full(self.write_topic_id())?;
@@ -91,7 +92,8 @@ impl Log {
     /// Like [`Log::close`], without waiting for the disk.
     pub fn close_unsynced(mut self) -> Result<Unsynced, Fault> {
         let env = Arc::clone(&self.shared.env);
-        let (recovered_from, mut is_complete) = (self.recovered_from(), true);
+        let recovered_from = self.recovered_from();
+        let mut is_complete = true;
         let mut small_files = Vec::new();
         if self.is_dirty() {
             is_complete = self.write_final_state()?;

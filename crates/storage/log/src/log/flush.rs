@@ -181,7 +181,8 @@ impl Log {
         if !self.epochs_version.is_dirty() {
             return Ok(());
         }
-        let (version, text) = (self.epochs_version.current, self.epochs_text());
+        let version = self.epochs_version.current;
+        let text = self.epochs_text();
         match write_epochs(&self.shared.env, &text, version, &self.epochs_written) {
             Err(error) if milena_disk::is_full(&error) => return Ok(()),
             written => self.guard(written)?,
@@ -211,7 +212,8 @@ impl Log {
     /// Whether `flush.messages` or a transaction requires a flush. An append that reports this can be acknowledged when
     /// the recovery point is above its records.
     pub fn is_flush_due(&self) -> bool {
-        let (flushed, end) = (self.recovery_point(), self.log_end());
+        let flushed = self.recovery_point();
+        let end = self.log_end();
         end - flushed >= self.options.flush_messages
             || self.options.flushes_transactions && flushed < self.transactional_end.min(end)
     }
@@ -247,7 +249,7 @@ impl Log {
         if active.is_some() {
             are_indexes_written &= self.guard(unless_full(self.active.write_indexes()))?;
         }
-        let epochs = (self.epochs_version.is_dirty()).then(|| self.epochs_text());
+        let epochs = self.epochs_version.is_dirty().then(|| self.epochs_text());
         Ok(Some(Flush {
             shared: Arc::clone(&self.shared),
             upto,

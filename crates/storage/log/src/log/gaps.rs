@@ -40,7 +40,8 @@ pub(in crate::log) fn gaps_allowed_by(kind: FileKind, offset: Offset) -> Option<
 impl Log {
     /// Allows gaps up to `offset`, durably. The records below `offset` have to be durable already.
     pub(crate) fn write_gaps_allowed_to(&mut self, offset: Offset) -> Result<(), Fault> {
-        let (dir, disk) = (self.dir(), &*self.shared.env.disk);
+        let dir = self.dir();
+        let disk = &*self.shared.env.disk;
         let target = path(&dir, offset);
         let renamed = self
             .gaps_allowed_to

@@ -351,8 +351,10 @@ impl Log {
 
     /// Checks the order of the log's offsets after a change.
     fn check_offset_order(&self) {
-        let (start, end) = (self.log_start(), self.log_end());
-        let (flushed, unstable) = (self.recovery_point(), self.shared.first_unstable());
+        let start = self.log_start();
+        let end = self.log_end();
+        let flushed = self.recovery_point();
+        let unstable = self.shared.first_unstable();
         milena_base::invariant!(
             start <= end && flushed <= end && unstable.is_none_or(|first| first <= end),
             "the log of {} ends at {end}, but has the start offset {start}, the recovery point {flushed} and the \

@@ -358,7 +358,8 @@ impl LogLoader<'_> {
     /// The producer states at the recovery point, if it lies within this segment and a clean stop has written a
     /// snapshot there. Then the batches before it need no check.
     fn producers_within(&mut self, index: usize) -> io::Result<Option<ProducerState>> {
-        let (base, point) = (self.segments[index].base(), self.hints.recovery_point);
+        let base = self.segments[index].base();
+        let point = self.hints.recovery_point;
         let snapshot = self.snapshots.newest(point);
         let is_within = snapshot.is_some_and(|at| at > base.max(self.hints.log_start));
         if !is_within || self.hints.clean || self.producers.is_some() {
@@ -491,7 +492,8 @@ impl LogLoader<'_> {
         next: Offset,
         topic_id: Option<Uuid>,
     ) -> io::Result<Parts> {
-        let (start, local_start) = (self.start(), self.local_start());
+        let start = self.start();
+        let local_start = self.local_start();
         self.truncate_epochs(start, next);
         let bases = self.segments.iter().map(|segment| segment.base()).collect();
         if !self.hints.clean {

@@ -165,7 +165,8 @@ impl Log {
     /// The producer states at the log end offset after a truncation.
     pub(crate) fn rebuild_producers(&mut self, now: Now) -> io::Result<()> {
         let env = Arc::clone(&self.shared.env);
-        let (start, end) = (self.log_start(), self.log_end());
+        let start = self.log_start();
+        let end = self.log_end();
         self.snapshots.remove_outside(&env, start, end)?;
         let segments = self.shared.segments.load_full();
         self.producers = load_producers(

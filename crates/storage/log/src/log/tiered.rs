@@ -152,7 +152,8 @@ impl LogReader {
 
     /// Whether the leader epochs of remote records are unknown, because their checkpoint was lost.
     pub fn is_missing_remote_epochs(&self) -> bool {
-        let (start, first) = (self.log_start(), self.epochs().earliest());
+        let start = self.log_start();
+        let first = self.epochs().earliest();
         self.shared.tiers.were_epochs_lost.load(Ordering::Acquire)
             && start < self.local_start()
             && first.is_none_or(|first| start < first.start_offset)
@@ -186,7 +187,8 @@ impl LogReader {
         if self.is_missing_remote_epochs() {
             return Ok(None);
         }
-        let (env, end) = (&self.shared.env, self.local_start());
+        let env = &self.shared.env;
+        let end = self.local_start();
         let producers = read_snapshot(env, end).map_err(|error| env.fault(error))?;
         let mut epochs = LeaderEpochs::clone(&self.epochs());
         epochs.truncate_from_end(end);
@@ -341,7 +343,8 @@ impl Log {
         epochs.truncate_from_end(end);
         let producers = self.producers_at(end)?;
         let txn_index = segment.read_index(FileKind::TxnIndex)?;
-        let (file, generation) = (segment.log_file()?, &self.shared.generation);
+        let file = segment.log_file()?;
+        let generation = &self.shared.generation;
         Ok(ClosedSegment {
             records: FileSlice::new(file, 0, segment.size(), generation, generation.current()),
             offset_index: segment.read_index(FileKind::OffsetIndex)?.into(),
@@ -413,7 +416,8 @@ impl Log {
     /// The new segment is created last. After a crash before that, the log opens as a prefix of the old one or as an
     /// empty one, without the epochs and the snapshot beyond its end.
     fn replace_by_remote(&mut self, state: &RemoteState, now: Now) -> Result<(), Fault> {
-        let (shared, end) = (Arc::clone(&self.shared), state.end);
+        let shared = Arc::clone(&self.shared);
+        let end = state.end;
         let earliest = state.epochs.earliest().map_or(end, |e| e.start_offset);
         let start = earliest.max(self.log_start()).min(end);
         self.delete_all(now)?;

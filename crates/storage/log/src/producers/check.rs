@@ -109,7 +109,8 @@ fn check_sequence(
     partition: &dyn Display,
 ) -> Result<(), AppendRejection> {
     let first = batch.base_sequence;
-    let (id, offset) = (batch.producer_id, batch.base_offset);
+    let id = batch.producer_id;
+    let offset = batch.base_offset;
     if entry.producer_epoch == NO_EPOCH {
         return Ok(());
     }

@@ -443,7 +443,8 @@ impl Segment {
         let Some(mut scan) = scan else {
             return Ok(None);
         };
-        let (mut next, mut end) = (self.base, start);
+        let mut next = self.base;
+        let mut end = start;
         loop {
             match scan.step()? {
                 scan::Step::Batch(batch) => {

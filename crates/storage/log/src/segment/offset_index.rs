@@ -136,7 +136,8 @@ impl OffsetIndex {
 
     /// Writes the entries that are only in memory.
     pub(crate) fn write(&self, file: &dyn File) -> io::Result<()> {
-        let (from, to) = (self.written.load(Ordering::Relaxed), self.count());
+        let from = self.written.load(Ordering::Relaxed);
+        let to = self.count();
         let Some(ring) = self.ring.get().filter(|_| from < to) else {
             return Ok(());
         };
@@ -235,7 +236,8 @@ impl OffsetIndex {
     /// Removes the entries of batches that end at or after `relative_offset`, also from the file. A reader that still
     /// uses such an entry finds no batch there.
     pub(crate) fn truncate(&self, relative_offset: u32, file: &dyn File) -> io::Result<()> {
-        let (written, count) = (self.written.load(Ordering::Relaxed), self.count());
+        let written = self.written.load(Ordering::Relaxed);
+        let count = self.count();
         // The entries in memory are not written first, because the disk may be full.
         let is_retained = |index: &u32| self.in_ring(*index).relative_offset < relative_offset;
         if let Some(last) = (written..count).rev().find(is_retained) {

@@ -255,7 +255,8 @@ impl<W: AsMut<[u8]> + AsRef<[u8]>> Scan<W> {
         let mut at = u64::from(batch.position) + covers_from;
         let end = u64::from(batch.end());
         let capacity = self.window.as_ref().len() as u64;
-        let (mut crc, mut old_crc) = (0, OldCrc::new());
+        let mut crc = 0;
+        let mut old_crc = OldCrc::new();
         while at < end {
             let length = (end - at).min(capacity) as usize;
             let bytes = self.bytes(at, length)?;

@@ -15,7 +15,8 @@ pub(crate) fn partition_point<const N: usize>(
     count: u32,
     below: impl Fn(&[u8; N]) -> bool,
 ) -> io::Result<u32> {
-    let (mut low, mut high) = (0, count);
+    let mut low = 0;
+    let mut high = count;
     let mut entry = [0; N];
     while high - low > BLOCK_ENTRIES {
         let middle = low + (high - low) / 2;
@@ -39,7 +40,8 @@ pub(crate) fn valid_prefix<const N: usize>(
     file: &dyn File,
     follows: impl Fn(Option<&[u8; N]>, &[u8; N]) -> bool,
 ) -> io::Result<(u32, Option<[u8; N]>)> {
-    let (mut count, mut last) = (0, None);
+    let mut count = 0;
+    let mut last = None;
     let mut block = [0; BLOCK_ENTRIES as usize * ENTRY_BYTES_MAX];
     loop {
         let read = file.read_at(&mut block, u64::from(count) * N as u64)?;

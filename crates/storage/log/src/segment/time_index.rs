@@ -215,7 +215,8 @@ impl TimeIndex {
         self.unwritten
             .retain(|entry| entry.relative_offset < relative_offset);
         if let Some(last) = self.unwritten.last().copied() {
-            (self.last, self.largest) = (Some(Some(last)), Some(Some(last)));
+            self.last = Some(Some(last));
+            self.largest = Some(Some(last));
             return file.set_len(u64::from(self.written) * TIME_ENTRY_BYTES as u64);
         }
         let below = |bytes: &[u8; TIME_ENTRY_BYTES]| {

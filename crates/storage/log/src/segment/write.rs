@@ -356,7 +356,9 @@ impl Segment {
         let scanned = length.min(i32::MAX as u64) as u32;
         let start = self.keep_indexes_below(from, scanned)?;
         let mut scan = Scan::large(Arc::clone(&file), start.position, scanned);
-        let (mut next, mut end, mut indexed_at) = (start.next, start.position, start.indexed_at);
+        let mut next = start.next;
+        let mut end = start.position;
+        let mut indexed_at = start.indexed_at;
         let mut logged_at = start.position;
         while let Step::Batch(batch) = scan.step()? {
             let in_order =
@@ -391,7 +393,8 @@ impl Segment {
             end = batch.end();
             if end - logged_at >= PROGRESS_BYTES {
                 logged_at = end;
-                let (checked, total) = (end >> 20, length >> 20);
+                let checked = end >> 20;
+                let total = length >> 20;
                 info!(log = %self.path(FileKind::Log).display(), "checked {checked} of {total} MiB");
             }
         }
@@ -413,7 +416,8 @@ impl Segment {
     /// recovery begins at the same place.
     fn keep_indexes_below(&self, from: Offset, end: u32) -> io::Result<RecoveryStart> {
         self.keep_txns_below(from)?;
-        let (offsets, times) = (self.offsets_file()?, self.times_file()?);
+        let offsets = self.offsets_file()?;
+        let times = self.times_file()?;
         let Some((retained_count, batch)) = self.last_indexed_below(from, end)? else {
             self.offsets.reset_to(0, &*offsets)?;
             self.times().reset_to(0, &*times)?;

@@ -596,7 +596,11 @@ impl Fetcher {
 
     /// Ends the backoff of a partition at `until` if it would last longer.
     pub fn shorten_pause(&mut self, id: TopicIdPartition, until: Instant) {
-        if (self.partitions.get(&id)).is_some_and(|progress| progress.until > until) {
+        if self
+            .partitions
+            .get(&id)
+            .is_some_and(|progress| progress.until > until)
+        {
             self.pause_until(id, until);
         }
     }

@@ -104,8 +104,14 @@ impl Session {
     /// Handles a response. A leader whose session cache is full returns session id 0.
     pub fn on_response(&mut self, session_id: i32) {
         match (session_id, self.epoch) {
-            (0, _) => (self.id, self.epoch) = (0, 0),
-            (id, 0) => (self.id, self.epoch) = (id, 1),
+            (0, _) => {
+                self.id = 0;
+                self.epoch = 0;
+            }
+            (id, 0) => {
+                self.id = id;
+                self.epoch = 1;
+            }
             (_, i32::MAX) => self.epoch = 1,
             (_, _) => self.epoch += 1,
         }

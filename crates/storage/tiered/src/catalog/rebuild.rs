@@ -18,7 +18,8 @@ impl RemoteLog {
         offsets: Range<Offset>,
     ) -> Vec<SegmentMetadata> {
         let combined = self.with_unrecorded(stored);
-        let (mut next, mut chosen) = (offsets.start, Vec::new());
+        let mut next = offsets.start;
+        let mut chosen = Vec::new();
         while let Some(unknown) = self.first_unknown(epochs, next..offsets.end) {
             if let Some((entry, end)) = combined.readable_segment_at(epochs, unknown) {
                 if self.get(entry.start, entry.id).is_none() {

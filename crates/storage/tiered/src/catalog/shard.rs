@@ -196,29 +196,30 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig::with_cases(32))]
+            #![proptest_config(ProptestConfig::with_cases(32))]
 
-        /// Records arrive in any order and any number of times, for enough segments to split chunks.
-        #[test]
-        fn replay_follows_kafkas_transitions(steps in prop::collection::vec((0..700_u64, 0..4_i8), 0..6000)) {
-            let (mut shard, mut model) = (Shard::default(), BTreeMap::new());
-            for (id, to) in steps {
-                let start = (id * 7919 % 500) as i64;
-                let metadata = segment(id, start, start + (id % 40) as i64, &[(0, start)]);
-                shard.apply(&transition(&metadata, state_of(to).unwrap()));
-                let key = (start, metadata.id.id);
-                match (model.get(&key).map(|(state, _)| *state), to) {
-                    (Some(2), 3) => _ = model.remove(&key),
-                    (None, 0) | (Some(0), 1 | 2) | (Some(1), 2) => _ = model.insert(key, (to, metadata.end_offset.0)),
-                    _ => {}
+            /// Records arrive in any order and any number of times, for enough segments to split chunks.
+            #[test]
+            fn replay_follows_kafkas_transitions(steps in prop::collection::vec((0..700_u64, 0..4_i8), 0..6000)) {
+                let mut shard = Shard::default();
+    let mut model = BTreeMap::new();
+                for (id, to) in steps {
+                    let start = (id * 7919 % 500) as i64;
+                    let metadata = segment(id, start, start + (id % 40) as i64, &[(0, start)]);
+                    shard.apply(&transition(&metadata, state_of(to).unwrap()));
+                    let key = (start, metadata.id.id);
+                    match (model.get(&key).map(|(state, _)| *state), to) {
+                        (Some(2), 3) => _ = model.remove(&key),
+                        (None, 0) | (Some(0), 1 | 2) | (Some(1), 2) => _ = model.insert(key, (to, metadata.end_offset.0)),
+                        _ => {}
+                    }
+                }
+                for from in [0, 250, 499] {
+                    let entries = shard.log(PARTITION).into_iter().flat_map(|log| log.entries(Offset(from)));
+                    let found: Vec<_> = entries.map(|e| ((e.start.0, e.id), (e.state as i8, e.end.0))).collect();
+                    let expected = model.clone().into_iter().filter(|(_, (_, end))| *end >= from);
+                    prop_assert_eq!(found, expected.collect::<Vec<_>>());
                 }
             }
-            for from in [0, 250, 499] {
-                let entries = shard.log(PARTITION).into_iter().flat_map(|log| log.entries(Offset(from)));
-                let found: Vec<_> = entries.map(|e| ((e.start.0, e.id), (e.state as i8, e.end.0))).collect();
-                let expected = model.clone().into_iter().filter(|(_, (_, end))| *end >= from);
-                prop_assert_eq!(found, expected.collect::<Vec<_>>());
-            }
         }
-    }
 }

@@ -279,7 +279,8 @@ impl FrameReader {
     /// The payload of the next frame.
     fn payload(&mut self) -> Result<&[u8], SnapshotError> {
         let mut head = self.read(8)?;
-        let (len, crc) = (head.try_get_u32()?, head.try_get_u32()?);
+        let len = head.try_get_u32()?;
+        let crc = head.try_get_u32()?;
         self.read(len.into())?;
         self.crc = crc32c_append(self.crc, &self.buffer);
         if self.crc != crc {
@@ -327,7 +328,8 @@ mod tests {
             broker: BrokerId(1),
             event_timestamp: Timestamp(5),
         });
-        let (disk, path) = (SimDisk::new(1), Path::new("/data/snapshot"));
+        let disk = SimDisk::new(1);
+        let path = Path::new("/data/snapshot");
         disk.create_dir_all(Path::new("/data")).unwrap();
         write(&disk, path, ORIGIN, [&Shard::default(), &shard].into_iter()).unwrap();
         (disk, path, shard)
@@ -340,7 +342,8 @@ mod tests {
         assert_eq!(restored[0].position, Position::default());
         assert_eq!(restored[1].position, shard.position);
         assert!(restored[1].is_deleted(PARTITION));
-        let (before, after) = (log_in(&shard), log_in(&restored[1]));
+        let before = log_in(&shard);
+        let after = log_in(&restored[1]);
         assert_eq!((after.len(), after.size_bytes()), (600, 60_000));
         assert_eq!(before.size_bytes(), 60_000);
         assert!(before.entries(Offset(0)).eq(after.entries(Offset(0))));
@@ -370,13 +373,11 @@ mod tests {
             crc: 0,
             buffer: Vec::new(),
         };
-        let (origin, log) = (
-            Origin {
-                shards: 1,
-                ..ORIGIN
-            },
-            log_in(&shard),
-        );
+        let origin = Origin {
+            shards: 1,
+            ..ORIGIN
+        };
+        let log = log_in(&shard);
         frames.add(|out| put_header(out, 0, origin)).unwrap();
         let position = [&[0; 16][..], &1_u32.to_be_bytes()].concat();
         frames.add(|out| out.put_slice(&position)).unwrap();

@@ -79,7 +79,8 @@ impl ChunkIndex {
 
     /// The manifest's `chunkIndex`.
     pub fn to_json(&self) -> io::Result<String> {
-        let (chunk, file) = (self.chunk_bytes, self.file_bytes);
+        let chunk = self.chunk_bytes;
+        let file = self.file_bytes;
         let original = format!(r#""originalChunkSize":{chunk},"originalFileSize":{file}"#);
         if let Stored::Fixed { regular, last } = self.stored {
             return Ok(format!(

@@ -88,13 +88,12 @@ impl KeyRing {
 
     /// Creates a data key, and wraps it with the active pair.
     pub(crate) fn new_key(&self, runtime: &dyn Runtime) -> Result<(DataKey, WrappedKey), Invalid> {
-        let (mut key, mut aad) = ([0; KEY_BYTES], vec![0; 32]);
+        let mut key = [0; KEY_BYTES];
+        let mut aad = vec![0; 32];
         runtime.fill_random(&mut key);
         runtime.fill_random(&mut aad);
-        let (pair, public) = (
-            self.active.clone(),
-            self.pairs[&self.active].as_public_key(),
-        );
+        let pair = self.active.clone();
+        let public = self.pairs[&self.active].as_public_key();
         let wrapped = public.oaep_encrypt_with_rng::<Sha3_512, _>(&mut Random(runtime), &key);
         let wrapped = wrapped
             .or_else(|error| invalid(format!("the key pair {pair} cannot encrypt: {error}")))?;

@@ -107,7 +107,8 @@ fn recorded_strings(mut bytes: &[u8]) -> Option<[Option<&str>; 2]> {
         return Some(strings);
     }
     for _ in 0..take_varint(&mut bytes)? {
-        let (tag, size) = (take_varint(&mut bytes)?, take_varint(&mut bytes)?);
+        let tag = take_varint(&mut bytes)?;
+        let size = take_varint(&mut bytes)?;
         let mut value = bytes.split_off(..size)?;
         if let 1 | 2 = tag {
             let length = take_varint(&mut value)?.checked_sub(1)?;

@@ -176,7 +176,8 @@ fn parse_indexes(json: &Value) -> Result<[Option<IndexLocation>; 5], Invalid> {
         if location.is_null() && at == IndexKind::Transaction as usize {
             continue;
         }
-        let (position, size) = (size(location, "position")?, size(location, "size")?);
+        let position = size(location, "position")?;
+        let size = size(location, "size")?;
         if position != end || size > INDEX_BYTES_MAX {
             return invalid(format!("the place of its {name} index is wrong"));
         }
@@ -226,7 +227,8 @@ fn metadata_from_json(json: &Value, manifest: &Manifest) -> Option<SegmentMetada
         });
     }
     epochs.sort_by_key(|entry| entry.epoch);
-    let (start, end) = (json["startOffset"].as_i64()?, json["endOffset"].as_i64()?);
+    let start = json["startOffset"].as_i64()?;
+    let end = json["endOffset"].as_i64()?;
     let transactions = manifest.indexes[IndexKind::Transaction as usize];
     let segment = SegmentMetadata {
         id: SegmentId {

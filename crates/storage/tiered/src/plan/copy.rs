@@ -24,7 +24,8 @@ impl CopyLag {
             (-1, local) => Some(local),
             (lag, _) => Some(lag),
         };
-        let (ms, bytes) = (topic.remote_copy_lag_ms, topic.remote_copy_lag_bytes);
+        let ms = topic.remote_copy_lag_ms;
+        let bytes = topic.remote_copy_lag_bytes;
         (!topic.remote_log_copy_disable).then(|| CopyLag {
             ms: limit(ms, topic.local_retention_ms, topic.retention_ms),
             bytes: limit(bytes, topic.local_retention_bytes, topic.retention_bytes),

@@ -48,12 +48,14 @@ fn follow_backward(
     offsets: Range<Offset>,
     mut known: Option<Epoch>,
 ) -> LostEpochs {
-    let (log_start, mut first) = (offsets.start, offsets.end);
+    let log_start = offsets.start;
+    let mut first = offsets.end;
     let mut found: Vec<EpochEntry> = Vec::new();
     while first > log_start
         && let Some(before) = epoch_before(remote, first, known)
     {
-        (first, known) = (before.start_offset.max(log_start), Some(before.epoch));
+        first = before.start_offset.max(log_start);
+        known = Some(before.epoch);
         found.pop_if(|later| later.epoch == before.epoch);
         found.push(EpochEntry {
             start_offset: first,

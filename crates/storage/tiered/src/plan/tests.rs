@@ -70,7 +70,8 @@ fn an_upload_waits_for_the_last_stable_offset_and_the_copy_lag() {
 fn retention_counts_both_tiers_and_overlaps_once() {
     let mut segments = hundreds(4);
     segments.push(segment(9, 50, 249, &[(0, 50)]));
-    let (remote, log) = (log_of(&segments), local(0, 400, 450, &[(0, 0)]));
+    let remote = log_of(&segments);
+    let log = local(0, 400, 450, &[(0, 0)]);
     let apply = |ms, bytes| {
         let retention = Retention { ms, bytes };
         starts(&expire(&remote, &log, 500, retention, Timestamp(1000)))
@@ -108,7 +109,8 @@ fn the_log_start_passes_deleted_segments_but_not_unknown_ones() {
 fn a_segment_with_a_future_timestamp_expires_by_the_time_of_its_upload() {
     let mut segments = hundreds(2);
     segments[0].max_timestamp = Timestamp(i64::MAX);
-    let (remote, log) = (log_of(&segments), local(0, 200, 250, &[(0, 0)]));
+    let remote = log_of(&segments);
+    let log = local(0, 200, 250, &[(0, 0)]);
     let apply = |ms| {
         let retention = Retention {
             ms: Some(ms),
@@ -124,11 +126,13 @@ fn replicas_that_copied_a_compacted_log_find_each_others_segments() {
     // The records from 120 to 309 were compacted before the second replica copied the log.
     let histories: [&[(i32, i64)]; 2] = [&[(0, 0), (1, 120), (2, 290)], &[(0, 0), (2, 310)]];
     for (uploader, reader) in [(0, 1), (1, 0)] {
-        let (mut segments, uploader_log) = (hundreds(4), local(0, 0, 450, histories[uploader]));
+        let mut segments = hundreds(4);
+        let uploader_log = local(0, 0, 450, histories[uploader]);
         for it in &mut segments {
             it.epochs = segment_epochs(&uploader_log.epochs, it.start_offset, it.end_offset + 1);
         }
-        let (remote, log) = (log_of(&segments), local(0, 0, 450, histories[reader]));
+        let remote = log_of(&segments);
+        let log = local(0, 0, 450, histories[reader]);
         assert_eq!(highest_remote(&remote, &log), Some(Offset(399)));
         assert_eq!(
             remote.first_unknown(&log.epochs, Offset(0)..Offset(450)),
@@ -144,10 +148,8 @@ fn replicas_that_copied_a_compacted_log_find_each_others_segments() {
 #[test]
 fn a_segment_is_readable_until_it_diverges_from_the_log() {
     let end = |local_epochs: &[(i32, i64)], segment_epochs_list: &[(i32, i64)]| {
-        let (remote, log) = (
-            log_of(&[segment(1, 100, 199, segment_epochs_list)]),
-            local(0, 0, 400, local_epochs),
-        );
+        let remote = log_of(&[segment(1, 100, 199, segment_epochs_list)]);
+        let log = local(0, 0, 400, local_epochs);
         remote
             .readable_segment_at(&log.epochs, Offset(110))
             .map(|(_, end)| end.0)
@@ -165,10 +167,8 @@ fn a_segment_is_readable_until_it_diverges_from_the_log() {
 
 #[test]
 fn an_abandoned_upload_is_deleted_only_after_it_was_replaced() {
-    let (mut shard, log) = (
-        shard_of(&hundreds(1)),
-        local(0, 0, 300, &[(0, 0), (1, 300)]),
-    );
+    let mut shard = shard_of(&hundreds(1));
+    let log = local(0, 0, 300, &[(0, 0), (1, 300)]);
     let abandoned = segment(8, 100, 219, &[(0, 100)]);
     shard.apply(&transition(&abandoned, SegmentState::CopyStarted));
     for replacement in &hundreds(3)[1..] {
@@ -238,7 +238,8 @@ const DIVERGED_EPOCHS: [(i32, i64); 3] = [(0, 0), (1, 80), (3, 120)];
 fn mixed() -> impl Strategy<Value = (RemoteLog, Vec<(u64, i64, i64)>)> {
     let one_segment = (0..180_i64, 1..60_i64, 0..5_u8, 0..5_u8);
     prop::collection::vec(one_segment, 0..30).prop_map(|drawn| {
-        let (mut shard, mut valid) = (shard_of(&[]), Vec::new());
+        let mut shard = shard_of(&[]);
+        let mut valid = Vec::new();
         for (id, (start, len, history, state)) in (0_u64..).zip(drawn) {
             let end = (start + len).min(199);
             let source = local(

@@ -196,8 +196,10 @@ impl BlobReader {
 
     async fn next_frame(&mut self, bytes_max: usize) -> Result<(Bytes, bool), RemoteError> {
         let mut header = self.take(8).await?;
-        let (length, checksum) = (header.get_u32(), header.get_u32());
-        let (length, is_last) = ((length & !LAST) as usize, length & LAST != 0);
+        let length = header.get_u32();
+        let checksum = header.get_u32();
+        let is_last = length & LAST != 0;
+        let length = (length & !LAST) as usize;
         if length > bytes_max {
             return self.checked(invalid(format!("its frame {} is too large", self.frames)));
         }

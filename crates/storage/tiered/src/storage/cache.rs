@@ -253,7 +253,9 @@ impl Cache {
     }
 
     fn enqueue(&mut self, job: Job, is_ahead: bool, borrowed: usize) -> Lookup {
-        let (key, cost, signal) = (job.key(), job.cost() + ENTRY_BYTES, Signal::new());
+        let key = job.key();
+        let cost = job.cost() + ENTRY_BYTES;
+        let signal = Signal::new();
         let found = Lookup::Loading(signal.clone());
         let entry = Entry {
             found: found.clone(),
@@ -463,7 +465,8 @@ impl Cache {
     }
 
     fn evict(&mut self) -> bool {
-        let (records, metadata) = (self.oldest(Class::Records), self.oldest(Class::Metadata));
+        let records = self.oldest(Class::Records);
+        let metadata = self.oldest(Class::Metadata);
         let metadata_max = self.limits.index_bytes_max.min(self.bytes_max / 4);
         let victim = if self.bytes[Class::Metadata as usize] > metadata_max {
             metadata

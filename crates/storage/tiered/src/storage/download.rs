@@ -89,7 +89,8 @@ impl Layout {
         let mut rest = stored.as_mut_slice();
         let mut records = Vec::with_capacity(range.len());
         for chunk in chunks.covering(range).map(|chunk| chunk..chunk + 1) {
-            let (location, size) = (chunks.stored(&chunk), chunks.original(&chunk).len());
+            let location = chunks.stored(&chunk);
+            let size = chunks.original(&chunk).len();
             let bytes;
             (bytes, rest) = rest.split_at_mut((location.end - location.start) as usize);
             let bytes = match &self.key {
@@ -274,7 +275,8 @@ impl Shared {
                 )));
             }
             Job::Index(layout, _, location) => {
-                let (key, start) = (layout.keys.indexes(), u64::from(location.position));
+                let key = layout.keys.indexes();
+                let start = u64::from(location.position);
                 let stored = self
                     .get_exact(&key, start..start + u64::from(location.size))
                     .await?;
@@ -348,7 +350,8 @@ impl Shared {
         };
         let ring = self.settings.encryption.as_ref();
         let Some(ring) = ring.filter(|ring| ring.has(wrapped)) else {
-            let (object, pair) = (self.store.masked(object), wrapped.pair());
+            let object = self.store.masked(object);
+            let pair = wrapped.pair();
             let text =
                 format!("the object {object} needs the key pair {pair}, which is not configured");
             return Err(StoreError::Refused(text).into());

@@ -72,7 +72,8 @@ impl Extent {
     /// Extends the verified range, or replaces it if there is a gap between the two.
     fn mark_verified(&self, range: Range<u32>) {
         let _always_updated = self.verified.fetch_update(Relaxed, Relaxed, |old| {
-            let (old, mut new) = (unpack(old), range.clone());
+            let old = unpack(old);
+            let mut new = range.clone();
             if old.start <= new.end && new.start <= old.end {
                 new = old.start.min(new.start)..old.end.max(new.end);
             }
@@ -158,7 +159,7 @@ impl Span {
     }
 
     pub fn is_verified(&self, batch: Range<u32>) -> bool {
-        batch.end <= self.end() && (self.parts(batch)).all(|(it, part)| it.is_verified(&part))
+        batch.end <= self.end() && self.parts(batch).all(|(it, part)| it.is_verified(&part))
     }
 
     /// Checks the structure and the checksum of one batch, and records its bytes as verified.
@@ -214,13 +215,15 @@ mod tests {
             Extent::new(start as u32, Bytes::from(bytes).slice(start..))
         };
         // The second extent overlaps the first, and its damage lies in the part that is not used.
-        let (head, overlapping) = (Extent::new(0, batch.slice(..40)), damaged(30, 35));
+        let head = Extent::new(0, batch.slice(..40));
+        let overlapping = damaged(30, 35);
         let span = span_of(&[&head, &overlapping]);
         assert!(!span.is_verified(all.clone()));
         span.verify_leading_batches();
         assert!(span.is_verified(all.clone()));
 
-        let (short_head, downloaded_again) = (Extent::new(0, batch.slice(..30)), damaged(40, 50));
+        let short_head = Extent::new(0, batch.slice(..30));
+        let downloaded_again = damaged(40, 50);
         span_of(&[&short_head, &Extent::new(30, batch.slice(30..))]).verify_leading_batches();
         for extents in [[&head, &downloaded_again], [&short_head, &overlapping]] {
             let span = span_of(&extents);

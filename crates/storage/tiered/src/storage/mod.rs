@@ -271,7 +271,8 @@ impl RemoteStorage {
     ) -> Result<(RemoteState, LeaderEpochs), RemoteError> {
         let epochs = self.index(segment, IndexKind::LeaderEpoch).await?;
         let producers = self.index(segment, IndexKind::ProducerSnapshot).await?;
-        let (epochs, producers) = (epochs.unwrap_or_default(), producers.unwrap_or_default());
+        let epochs = epochs.unwrap_or_default();
+        let producers = producers.unwrap_or_default();
         let corrupt = |malformed: Malformed| RemoteError::Corrupt {
             key: format!("with the indexes of segment {}", segment.id.id),
             reason: malformed.0,

@@ -115,7 +115,8 @@ impl<'a> Read<'a> {
         lookup: &'a SegmentLookup<'a>,
         mut range: RecordRange,
     ) -> (Read<'a>, bool) {
-        let (key, now) = (segment_key(segment), shared.runtime.now().mono);
+        let key = segment_key(segment);
+        let now = shared.runtime.now().mono;
         let cursor = lock(&shared.streams).begin(key, range.offset, now);
         if let Some(Cursor {
             segment, returned, ..
@@ -150,7 +151,8 @@ impl<'a> Read<'a> {
     }
 
     fn move_to(&mut self, location: BatchLocation) {
-        (self.location, self.buffered) = (location, Span::at(location.position));
+        self.location = location;
+        self.buffered = Span::at(location.position);
     }
 
     fn response_bytes(&self) -> usize {
@@ -199,7 +201,8 @@ impl<'a> Read<'a> {
 
     /// Waits for the bytes after those that are held, of which `needed` in all are required.
     async fn download(&mut self, needed: usize) -> Result<(), RemoteError> {
-        let (key, position) = (self.key, self.buffered.end());
+        let key = self.key;
+        let position = self.buffered.end();
         let cached = self.shared.with_cache(|cache| cache.extent(key, position));
         let is_shared = cached.is_some();
         let must_wait = !matches!(cached, Some(Lookup::Ready(_)));
@@ -226,7 +229,8 @@ impl<'a> Read<'a> {
     }
 
     async fn request(&self, needed: usize) -> Result<Lookup, RemoteError> {
-        let (shared, position) = (self.shared, self.buffered.end());
+        let shared = self.shared;
+        let position = self.buffered.end();
         let layout = shared.layout(self.scan.segment).await?;
         // The next batch's size comes along, so that each of a series of large batches takes one request.
         let needed = (needed + LOG_OVERHEAD_BYTES).max(self.download_bytes());
@@ -239,7 +243,8 @@ impl<'a> Read<'a> {
 
     /// Keeps only a copy of an incomplete batch while waiting, so that the cache can reuse the memory of its extents.
     fn release_buffered(&mut self) {
-        let (key, buffered) = (self.key, self.buffered.range());
+        let key = self.key;
+        let buffered = self.buffered.range();
         if buffered.is_empty() {
             return;
         }
@@ -263,7 +268,8 @@ impl<'a> Read<'a> {
     }
 
     fn finish(mut self, selected: Selected) -> RemoteRecords {
-        let (key, returned) = (self.key, selected.bytes);
+        let key = self.key;
+        let returned = selected.bytes;
         let Some(offset) = selected.next_offset else {
             return RemoteRecords::default();
         };
@@ -295,10 +301,8 @@ impl<'a> Read<'a> {
         let slices = self.buffered.parts(returned).map(|(extent, part)| {
             let bytes = extent.slice(part);
             let mut cache = lock(&self.shared.cache);
-            let (loan, loans) = (
-                cache.lend(self.key, extent, bytes.len()),
-                cache.loans.clone(),
-            );
+            let loan = cache.lend(self.key, extent, bytes.len());
+            let loans = cache.loans.clone();
             drop(cache);
             match loan {
                 Some(loan) => loan.attach(bytes),

@@ -58,7 +58,8 @@ impl ReadAhead {
         }
         let following = self.following_segments(segment, lookup);
         shared.with_cache(|cache| {
-            let (mut base, mut previous) = (0, None::<&SegmentMetadata>);
+            let mut base = 0;
+            let mut previous = None::<&SegmentMetadata>;
             let mut is_filling = true;
             for segment in std::iter::once(segment).chain(&following) {
                 // In a segment that overlaps the previous one, the reader continues at an unknown position.
@@ -67,7 +68,8 @@ impl ReadAhead {
                 is_filling &= layout
                     .filter(|_| is_filling)
                     .is_some_and(|layout| self.fill(cache, &layout, segment, base));
-                (base, previous) = (base + u64::from(segment.size), Some(segment));
+                base = base + u64::from(segment.size);
+                previous = Some(segment);
             }
         });
     }
@@ -88,7 +90,8 @@ impl ReadAhead {
         lookup: &SegmentLookup,
     ) -> Vec<SegmentMetadata> {
         let horizon = self.position + self.window() * MANIFEST_WINDOWS;
-        let (mut following, mut end) = (Vec::new(), u64::from(segment.size));
+        let mut following = Vec::new();
+        let mut end = u64::from(segment.size);
         while end < horizon
             && following.len() < FOLLOWING_SEGMENTS_MAX
             && let Some(next) = lookup(following.last().unwrap_or(segment).end_offset + 1)

@@ -95,7 +95,8 @@ impl Scan<'_> {
     /// Selects batches from `span`, which starts at `location`. The place moves past the batches that are skipped.
     pub fn select(&self, location: &mut BatchLocation, span: &Span) -> Result<Step, Invalid> {
         let mut at = *location;
-        let (mut next_offset, mut is_transactional) = (None, false);
+        let mut next_offset = None;
+        let mut is_transactional = false;
         while at.position < self.segment.size {
             let selected = (at.position - location.position) as usize;
             let size = span.batch_prefix(at.position).map(|(_, size)| size);
@@ -132,7 +133,8 @@ impl Scan<'_> {
     }
 
     fn next(&self, at: &BatchLocation, size: usize, span: &Span) -> Result<Next, Invalid> {
-        let (position, remaining) = (at.position, (self.segment.size - at.position) as usize);
+        let position = at.position;
+        let remaining = (self.segment.size - at.position) as usize;
         let invalid_batch =
             |reason: &str| invalid(format!("the batch at position {position} {reason}"));
         if size > remaining.min(self.batch_bytes_max) {
@@ -146,7 +148,8 @@ impl Scan<'_> {
             Ok(header) => header,
             Err(reason) => return invalid_batch(reason),
         };
-        let (first, last) = (header.base_offset(), header.last_offset());
+        let first = header.base_offset();
+        let last = header.last_offset();
         let latest_epoch = self.segment.epochs.last().map(|entry| entry.epoch);
         if first < at.expected
             || last < first

@@ -23,7 +23,8 @@ impl Slices {
         self.0.iter().filter_map(move |slice| {
             let start = end;
             end += slice.len();
-            let (from, to) = (range.start.max(start), range.end.min(end));
+            let from = range.start.max(start);
+            let to = range.end.min(end);
             (from < to).then(|| slice.slice(from - start..to - start))
         })
     }

@@ -48,7 +48,8 @@ impl Streams {
         self.sweep(now);
         let stream = self.streams.entry(segment.0).or_default();
         self.active += usize::from(!stream.is_active);
-        (stream.used, stream.is_active) = (now, true);
+        stream.used = now;
+        stream.is_active = true;
         let cursors = stream.cursors.iter().filter(|it| it.offset == offset);
         cursors.max_by_key(|it| it.segment == segment).cloned()
     }
@@ -79,7 +80,8 @@ impl Streams {
         if now.since(self.swept) < SWEEP_INTERVAL {
             return;
         }
-        (self.swept, self.active) = (now, 0);
+        self.swept = now;
+        self.active = 0;
         self.streams.retain(|_, stream| {
             stream.is_active = now.since(stream.used) < ACTIVE_TIME;
             self.active += usize::from(stream.is_active);

@@ -37,7 +37,9 @@ struct Sample {
 }
 
 fn sample(partition: i32, start: i64, count: i64, batch_bytes: usize) -> Sample {
-    let (mut records, mut offsets, mut times) = (Vec::new(), Vec::new(), Vec::new());
+    let mut records = Vec::new();
+    let mut offsets = Vec::new();
+    let mut times = Vec::new();
     let mut value = vec![0; batch_bytes / 2];
     milena_base::Prng::new(1).fill(&mut value[..batch_bytes / 4]);
     for base in (start..start + 2 * count).step_by(2) {
@@ -65,7 +67,8 @@ fn sample(partition: i32, start: i64, count: i64, batch_bytes: usize) -> Sample 
         .open(Path::new("/logs/0.log"), OpenMode::Create)
         .unwrap();
     file.write_all_at(&[&records], 0).unwrap();
-    let (generation, size) = (Generation::new(), records.len() as u32);
+    let generation = Generation::new();
+    let size = records.len() as u32;
     Sample {
         segment: metadata(partition, start..start + 2 * count, size),
         records: records.into(),
@@ -184,7 +187,8 @@ impl Fixture {
             segment, records, ..
         } in samples
         {
-            let (mut range, mut position) = (range_from(segment.start_offset.0, bytes_max), 0);
+            let mut range = range_from(segment.start_offset.0, bytes_max);
+            let mut position = 0;
             while position < records.len() && consumed + position < until {
                 let read = match self.storage.read_cached(segment, &lookup, range) {
                     Some(read) => read,
@@ -486,7 +490,8 @@ fn a_damaged_object_gives_an_error_or_the_right_records_and_is_not_cached() {
         let mut fixture = Fixture::new(settings(mode, KIB));
         let sample = sample(0, 4, 4, 20);
         fixture.upload(&sample).unwrap();
-        let (fresh, last) = (settings(mode, KIB), sample.records.len() / 4 * 3);
+        let fresh = settings(mode, KIB);
+        let last = sample.records.len() / 4 * 3;
         for (key, bytes) in fixture.store.objects() {
             for (at, mask) in (0..bytes.len()).flat_map(|at| [(at, 1), (at, 2), (at, 0)]) {
                 let mut damaged = bytes.to_vec();
@@ -725,7 +730,8 @@ fn health_follows_an_outage_and_a_read_only_probe_writes_nothing() {
 #[test]
 fn a_blob_is_read_back_and_any_damage_is_detected() {
     async fn read_all(storage: &RemoteStorage) -> Result<Vec<u8>, RemoteError> {
-        let (mut reader, mut bytes) = (storage.read_blob("blob").await?, Vec::new());
+        let mut reader = storage.read_blob("blob").await?;
+        let mut bytes = Vec::new();
         while let Some(piece) = reader.next_piece().await? {
             bytes.extend_from_slice(&piece);
         }

@@ -131,7 +131,8 @@ impl Encoder<'_> {
         let chunk_bytes = self.shared.settings.chunk_bytes;
         let is_plain = !self.is_compressed && self.key.is_none();
         let step = if is_plain { PIECE_BYTES } else { chunk_bytes };
-        let (mut sizes, mut verifier) = (Vec::new(), Verifier::default());
+        let mut sizes = Vec::new();
+        let mut verifier = Verifier::default();
         for position in (0..records.length).step_by(step as usize) {
             let mut piece = records.head(step.min(records.length - position));
             piece.position += u64::from(position);

@@ -150,7 +150,8 @@ impl Runtime for SimRuntime {
     }
 
     fn sleep(&self, duration: Duration) -> BoxFuture<'static, ()> {
-        let (state, id) = (self.state.clone(), self.new_id());
+        let state = self.state.clone();
+        let id = self.new_id();
         let deadline = self.now().mono + duration;
         Box::pin(poll_fn(move |context| {
             let mut state = lock(&state);

@@ -212,7 +212,8 @@ impl Store for SimStore {
     fn start_upload<'a>(&'a self, key: &'a str) -> StoreResult<'a, Box<dyn Upload>> {
         let effect = move |bucket: &mut Bucket| {
             bucket.next_upload += 1;
-            let (store, id) = (self.clone(), bucket.next_upload);
+            let store = self.clone();
+            let id = bucket.next_upload;
             bucket.uploads.insert(id, (key.to_owned(), Vec::new()));
             Ok(Box::new(SimUpload { store, id }) as Box<dyn Upload>)
         };

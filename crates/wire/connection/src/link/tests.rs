@@ -106,7 +106,8 @@ impl Harness {
 
 fn response_bytes<M: Message>(header: &RequestHeader, body: &M) -> Vec<u8> {
     let api = ApiKey::from_code(header.request_api_key).expect("it was asked");
-    let (version, id) = (header.request_api_version, header.correlation_id);
+    let version = header.request_api_version;
+    let id = header.correlation_id;
     let frame = Frame::response(api, version, id, body, Vec::new()).expect("it has a form");
     let bytes = frame.parts.into_iter().map(|part| match part {
         FramePart::Bytes(bytes) => bytes,
@@ -176,7 +177,8 @@ fn an_out_of_order_response_closes_the_connection() {
     harness
         .0
         .call(heartbeat_call(2, at_second(30)), at_second(0));
-    let (_first, second) = (harness.next_header(), harness.next_header());
+    let _first = harness.next_header();
+    let second = harness.next_header();
     harness.respond(&second, &HeartbeatResponse::default(), at_second(1));
     let events = [
         "close: it sent correlation id 2, but 1 was expected",
@@ -570,7 +572,8 @@ fn an_older_peer_is_resolved_again_if_it_keeps_returning_the_errors_of_another_n
     let versions = api_versions_response(&[(ApiKey::BrokerHeartbeat, 1)]);
     harness.respond(&header, &versions, at_second(0));
     let mut is_closed_after = |code: ErrorCode, second| {
-        let (request, now) = (BrokerHeartbeatRequest::default(), at_second(second));
+        let request = BrokerHeartbeatRequest::default();
+        let now = at_second(second);
         let sent = harness.0.send(&request, 1, at_second(30), Some(1), now);
         assert!(sent.is_ok());
         let response = BrokerHeartbeatResponse {

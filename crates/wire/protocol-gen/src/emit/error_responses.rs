@@ -53,7 +53,8 @@ pub fn requests(out: &mut String, messages: &[Message]) {
 }
 
 fn error_response(request: &Message, response: &Message) -> Option<String> {
-    let (q, r) = (&request.structs[0], &response.structs[0]);
+    let q = &request.structs[0];
+    let r = &response.structs[0];
     match r.fields.iter().find(|field| field.name == CODE) {
         Some(code) if code.versions != response.versions => None,
         Some(_) => Some(with_code(response, r, "")),
@@ -122,7 +123,8 @@ fn with_entries(
     r: &Struct,
     identifiers: &str,
 ) -> Option<String> {
-    let (request_list, response_list) = (only_list(q)?, only_list(r)?);
+    let request_list = only_list(q)?;
+    let response_list = only_list(r)?;
     let Type::Struct(name) = element(response_list)? else {
         return None;
     };
@@ -133,10 +135,8 @@ fn with_entries(
         response,
         response.find(name),
     )?;
-    let (module, list) = (
-        names::snake(&response.name),
-        names::field(&response_list.name),
-    );
+    let module = names::snake(&response.name);
+    let list = names::field(&response_list.name);
     let request_field = names::field(&request_list.name);
     always.then(|| {
         format!(

@@ -19,7 +19,8 @@ pub fn emit(out: &mut String, message: &Message, s: &Struct) {
     line(out, format_args!("pub struct {} {{", s.name));
     for field in &s.fields {
         line(out, format_args!("/// {}", field_doc(field)));
-        let (name, ty) = (names::field(&field.name), expr::field_type(field));
+        let name = names::field(&field.name);
+        let ty = expr::field_type(field);
         line(out, format_args!("pub {name}: {ty},"));
     }
     line(out, format_args!("}}"));
@@ -36,7 +37,8 @@ pub fn emit(out: &mut String, message: &Message, s: &Struct) {
 
 fn doc(out: &mut String, message: &Message, s: &Struct) {
     if s.name == message.name {
-        let (kind, versions) = (message.kind, message.versions);
+        let kind = message.kind;
+        let versions = message.versions;
         line(
             out,
             format_args!(

@@ -88,7 +88,8 @@ mod tests {
     #[test]
     fn an_unassigned_length_symbol_is_rejected() {
         let valid = compress(Compression::Gzip.into(), &[b'a'; 259]).unwrap();
-        let (header, trailer) = (&valid[..10], &valid[valid.len() - 8..]);
+        let header = &valid[..10];
+        let trailer = &valid[valid.len() - 8..];
         // A literal `a`, then length symbol 285 or 286 at distance 1.
         let blocks = [[0x4b, 0x1c, 0x05, 0x00], [0x4b, 0x1c, 0x03, 0x00]];
         let streams = blocks.map(|block| [header, &block, trailer].concat());

@@ -375,7 +375,8 @@ mod tests {
 
     #[test]
     fn a_stream_is_not_affected_by_an_abandoned_one() {
-        let (abandoned, bytes) = (sample(300_000), sample(1000));
+        let abandoned = sample(300_000);
+        let bytes = sample(1000);
         for compression in Compression::ALL {
             let packed = compress(compression.into(), &abandoned).unwrap();
             assert!(decompress(compression, &packed, 100).is_err());

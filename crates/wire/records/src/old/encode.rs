@@ -29,7 +29,8 @@ pub fn encode_messages(
         } else {
             0
         };
-        let (key, value) = (record.key.as_deref(), record.value.as_deref());
+        let key = record.key.as_deref();
+        let value = record.value.as_deref();
         let attributes = attributes_of(magic, Compression::None, timestamps);
         let at = inner.len();
         begin_message(&mut inner, magic, attributes, record.timestamp);

@@ -118,7 +118,8 @@ impl<'a> OldMessages<'a> {
         let Some((inner_offset, body)) = inner else {
             return Ok(None);
         };
-        let (magic, attributes) = (body[MAGIC_AT - CRC_AT] as i8, body[MAGIC_AT - CRC_AT + 1]);
+        let magic = body[MAGIC_AT - CRC_AT] as i8;
+        let attributes = body[MAGIC_AT - CRC_AT + 1];
         check_inner(magic, attributes)?;
         Ok(Some(OldMessage {
             offset: Offset(base.wrapping_add(inner_offset)),
@@ -208,10 +209,14 @@ pub(crate) fn open_stream<'a>(
 
 /// The number of complete inner messages, and the offset of the last one.
 fn count_inner(stream: &mut StreamSource) -> Result<(u32, i64), RecordError> {
-    let (mut count, mut last) = (0, 0);
+    let mut count = 0;
+    let mut last = 0;
     while let Some((offset, length)) = next_head(stream)? {
         match stream.skip(length) {
-            Ok(()) => (count, last) = (count + 1, offset),
+            Ok(()) => {
+                count = count + 1;
+                last = offset;
+            }
             Err(RecordError::Cut) => break,
             Err(error) => return Err(error),
         }

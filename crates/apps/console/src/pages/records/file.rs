@@ -103,7 +103,8 @@ fn as_attachment(response: Response, file: &str) -> Response {
 
 fn json_line(record: &ConsumerRecord, outcome: Option<TransactionOutcome>) -> String {
     if let Some(bytes) = record.omitted_bytes {
-        let (partition, offset) = (record.partition, record.offset);
+        let partition = record.partition;
+        let offset = record.offset;
         let fields = json!({ "partition": partition, "offset": offset, "omitted_bytes": bytes });
         return format!("{fields}\n");
     }

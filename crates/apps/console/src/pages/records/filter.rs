@@ -146,7 +146,8 @@ fn try_parse_time(text: &str, now: i64) -> Option<i64> {
         return None;
     };
     let time_of_day = numbers(time_of_day, ':')?;
-    let (hour, minute) = (*time_of_day.first()?, *time_of_day.get(1)?);
+    let hour = *time_of_day.first()?;
+    let minute = *time_of_day.get(1)?;
     let second = time_of_day.get(2).copied().unwrap_or(0);
     let is_valid = (1970..=9999).contains(&year)
         && (0..24).contains(&hour)
@@ -171,7 +172,8 @@ fn split_zone(text: &str) -> Option<(&str, i64)> {
     let digits = text[at + 1..].replacen(':', "", 1);
     let is_valid = [2, 4].contains(&digits.len()) && digits.bytes().all(|it| it.is_ascii_digit());
     let zone: i64 = format!("{digits:0<4}").parse().ok()?;
-    let (hours, minutes) = (zone / 100, zone % 100);
+    let hours = zone / 100;
+    let minutes = zone % 100;
     let sign = if sign == "-" { -1 } else { 1 };
     (is_valid && hours < 24 && minutes < 60)
         .then(|| (text[..at].trim_end(), sign * (hours * 60 + minutes)))

@@ -174,8 +174,10 @@ mod tests {
     type Found = (i64, i32, i64);
 
     fn random_log(prng: &mut Prng, has_ordered_timestamps: bool) -> Log {
-        let (density, pace) = (prng.below(5), 1 + prng.below(100));
-        let (mut offset, mut timestamp) = (0, prng.below(1000) as i64);
+        let density = prng.below(5);
+        let pace = 1 + prng.below(100);
+        let mut offset = 0;
+        let mut timestamp = prng.below(1000) as i64;
         let length_max = 1 + prng.below(200);
         let records = (0..prng.below(length_max)).map(|_| {
             // Compaction and transaction markers leave gaps.

@@ -75,10 +75,8 @@ async fn produce_form(
     message: Markup,
 ) -> Markup {
     let registry = schemas::url(&ctx.session);
-    let (key_subject, value_subject) = (
-        schema_subject(ctx, topic, "key").await,
-        schema_subject(ctx, topic, "value").await,
-    );
+    let key_subject = schema_subject(ctx, topic, "key").await;
+    let value_subject = schema_subject(ctx, topic, "value").await;
     let value = ctx.text_area("value");
     let fields = html! {
         (field("Key", "key", ctx.field("key"), "none"))
@@ -133,7 +131,8 @@ async fn schema_subject(ctx: &PageContext, topic: &str, part: &str) -> String {
 
 /// `TOPIC-key` or `TOPIC-value`, if that subject exists.
 async fn default_subject(ctx: &PageContext, topic: &str, part: &str) -> Option<String> {
-    let (registry, subject) = (schemas::resolver(&ctx.session)?, format!("{topic}-{part}"));
+    let registry = schemas::resolver(&ctx.session)?;
+    let subject = format!("{topic}-{part}");
     let found = registry.get(format!("/subjects/{subject}/versions?limit=1"));
     found.await.ok().map(|_| subject)
 }
@@ -175,7 +174,8 @@ async fn produce(ctx: &PageContext, topic: &str) -> Result<PageResponse, PageErr
     let written = written
         .first()
         .ok_or_else(|| PageError::new(502, "The broker did not return the record's offset."))?;
-    let (partition, offset) = (written.partition, written.base_offset);
+    let partition = written.partition;
+    let offset = written.base_offset;
     ctx.redirect(
         format!("The record was written at offset {offset} of partition {partition}."),
         &path(&["topics", topic, "records"]),

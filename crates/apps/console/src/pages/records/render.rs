@@ -50,7 +50,8 @@ pub fn row(
     outcome: Option<TransactionOutcome>,
     format: Format,
 ) -> Markup {
-    let (key, value) = (record.key.as_deref(), record.value.as_deref());
+    let key = record.key.as_deref();
+    let value = record.value.as_deref();
     html! {
         tr.aborted[outcome == Some(TransactionOutcome::Aborted)] {
             td.number data-label="Partition" { (record.partition) }
@@ -203,8 +204,10 @@ pub fn pretty_json_within(content: &[u8], bytes_max: usize) -> Option<String> {
         return None;
     }
     serde_json::from_slice::<serde_json::Value>(content).ok()?;
-    let (mut text, mut depth, mut is_quoted, mut is_escaped) =
-        (String::new(), 0_usize, false, false);
+    let mut text = String::new();
+    let mut depth = 0_usize;
+    let mut is_quoted = false;
+    let mut is_escaped = false;
     let start_new_line = |text: &mut String, depth: usize| {
         text.push('\n');
         text.extend(std::iter::repeat_n("  ", depth));

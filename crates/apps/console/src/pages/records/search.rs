@@ -312,7 +312,8 @@ impl RecordSearch {
 
     /// Counts a record, and returns whether it matches.
     async fn count_and_match(&mut self, record: &ConsumerRecord) -> bool {
-        let (key, value) = (record.key.as_deref(), record.value.as_deref());
+        let key = record.key.as_deref();
+        let value = record.value.as_deref();
         let headers = record.headers.iter();
         let headers =
             headers.map(|header| header.key.len() + header.value.as_deref().map_or(0, <[u8]>::len));

@@ -107,7 +107,8 @@ async fn subject_row(api: &RegistryApi, subject: &str) -> Vec<Markup> {
 }
 
 async fn show_subject(ctx: PageContext) -> Result<PageResponse, PageError> {
-    let (api, name) = (RegistryApi::for_session(&ctx.session)?, &ctx.params[0]);
+    let api = RegistryApi::for_session(&ctx.session)?;
+    let name = &ctx.params[0];
     let page = path(&["schemas", name]);
     if ctx.form.is_some() {
         return compatibility::set_level(&ctx, &api, Some(name), &page).await;
@@ -200,7 +201,8 @@ fn reference_lines(version: &Json) -> String {
 }
 
 fn render_diff(old: &str, new: &str) -> Markup {
-    let (old, new): (Vec<_>, Vec<_>) = (old.lines().collect(), new.lines().collect());
+    let old: Vec<_> = old.lines().collect();
+    let new: Vec<_> = new.lines().collect();
     html! {
         pre {
             @for (mark, line) in diff_lines(&old, &new) {
@@ -223,12 +225,11 @@ fn diff_lines<'a>(old: &[&'a str], new: &[&'a str]) -> Vec<(char, &'a str)> {
         .rev()
         .zip(new[common_prefix..].iter().rev());
     let common_suffix = from_end.take_while(|(a, b)| a == b).count();
-    let (a, b) = (
-        &old[common_prefix..old.len() - common_suffix],
-        &new[common_prefix..new.len() - common_suffix],
-    );
+    let a = &old[common_prefix..old.len() - common_suffix];
+    let b = &new[common_prefix..new.len() - common_suffix];
     let mut edits: Vec<_> = old[..common_prefix].iter().map(|it| (' ', *it)).collect();
-    let (mut i, mut j) = (0, 0);
+    let mut i = 0;
+    let mut j = 0;
     if a.len().saturating_mul(b.len()) <= DIFF_LINE_PAIRS_MAX {
         let mut lcs_lengths = vec![vec![0u32; b.len() + 1]; a.len() + 1];
         for (x, y) in (0..a.len())
@@ -248,10 +249,8 @@ fn diff_lines<'a>(old: &[&'a str], new: &[&'a str]) -> Vec<(char, &'a str)> {
             } else {
                 ('+', b[j])
             };
-            (i, j) = (
-                i + usize::from(edit.0 != '+'),
-                j + usize::from(edit.0 != '-'),
-            );
+            i = i + usize::from(edit.0 != '+');
+            j = j + usize::from(edit.0 != '-');
             edits.push(edit);
         }
     }

@@ -279,7 +279,8 @@ impl RecordSender {
             return;
         }
         let bytes = |size: Option<usize>| size.map_or("null".to_string(), |n| format!("{n} bytes"));
-        let (key, value) = (bytes(failed.sizes.key), bytes(failed.sizes.value));
+        let key = bytes(failed.sizes.key);
+        let value = bytes(failed.sizes.value);
         output::log(
             "ERROR",
             format_args!(

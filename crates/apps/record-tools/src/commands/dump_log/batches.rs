@@ -86,10 +86,8 @@ impl Dump {
         out(format_args!("{}\n", file_heading(path)?));
         let mut batches = Batches::open(path, 0, self.bytes_max as u64)?;
         let mut last_offset = None;
-        let (progress, total) = (
-            Progress::start(&format!("Reading {}", path.display())),
-            batches.remaining(),
-        );
+        let progress = Progress::start(&format!("Reading {}", path.display()));
+        let total = batches.remaining();
         loop {
             let position = batches.position;
             progress.set(position, total);
@@ -128,7 +126,8 @@ impl Dump {
         findings: &mut Findings,
         text: &mut String,
     ) {
-        let (header, limits) = (batch.header(), Limits::default());
+        let header = batch.header();
+        let limits = Limits::default();
         let mut scan = batch.scan(limits);
         let mut old = batch.old_messages(limits);
         // A record is held in memory only if its contents are printed.

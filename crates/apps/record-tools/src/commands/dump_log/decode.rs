@@ -68,7 +68,8 @@ pub type KeyAndValue = (Option<String>, Option<String>);
 
 impl Decoder {
     pub fn plain(key: &str, value: &str) -> Result<Decoder, String> {
-        let (key, value) = (Plain::new(key)?, Plain::new(value)?);
+        let key = Plain::new(key)?;
+        let value = Plain::new(value)?;
         Ok(Decoder::Plain { key, value })
     }
 
@@ -78,7 +79,8 @@ impl Decoder {
     }
 
     pub fn show(self, record: &Record) -> KeyAndValue {
-        let (key, value) = (record.key.as_ref(), record.value.as_ref());
+        let key = record.key.as_ref();
+        let value = record.value.as_ref();
         match self {
             Decoder::Plain { key: k, value: v } => {
                 (key.map(|key| k.text(key)), value.map(|value| v.text(value)))

@@ -42,9 +42,11 @@ impl Findings {
                 }
             }
         };
-        let (index, log) = ("  Index offset: ", ", log offset: ");
+        let index = "  Index offset: ";
+        let log = ", log offset: ";
         list("Mismatches in :", &self.mismatches, index, log);
-        let (index, log) = ("  Index timestamp: ", ", log timestamp: ");
+        let index = "  Index timestamp: ";
+        let log = ", log timestamp: ";
         list(
             "Found timestamp mismatch in :",
             &self.timestamps,
@@ -150,7 +152,8 @@ pub fn times(
     for entry in entries {
         check_time(file, &log, base, &entry, &offsets, previous, findings)?;
         if !verify_only {
-            let (time, offset) = (entry.timestamp.0, entry.offset(base).0);
+            let time = entry.timestamp.0;
+            let offset = entry.offset(base).0;
             out(format_args!("timestamp: {time} offset: {offset}\n"));
         }
         previous = entry.timestamp.0;
@@ -167,7 +170,8 @@ fn check_time(
     previous: i64,
     findings: &mut Findings,
 ) -> Result<(), String> {
-    let (offset, time) = (entry.offset(base).0, entry.timestamp.0);
+    let offset = entry.offset(base).0;
+    let time = entry.timestamp.0;
     let upper_bound = offsets.partition_point(|other| other.offset(base).0 <= offset);
     let position = upper_bound
         .checked_sub(1)

@@ -39,7 +39,8 @@ fn text(value: &Bytes) -> Result<String, String> {
 }
 
 fn segment(record: &RemoteLogSegmentMetadataRecord) -> Result<String, String> {
-    let (id, entries) = (&record.remote_log_segment_id, &record.segment_leader_epochs);
+    let id = &record.remote_log_segment_id;
+    let entries = &record.segment_leader_epochs;
     let partition = &id.topic_id_partition;
     Ok(format!(
         "RemoteLogSegmentMetadata{{remoteLogSegmentId={}, startOffset={}, endOffset={}, brokerId={}, \

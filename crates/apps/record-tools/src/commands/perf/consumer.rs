@@ -190,10 +190,14 @@ impl Plan {
 }
 
 async fn measure(mut consumer: Consumer, plan: &Plan) -> Result<Vec<Metric>, Stop> {
-    let (start, started_ms) = (Instant::now(), milena_client::now_millis());
-    let (mut total, mut window) = (Totals::default(), Totals::default());
+    let start = Instant::now();
+    let started_ms = milena_client::now_millis();
+    let mut total = Totals::default();
+    let mut window = Totals::default();
     let mut join_time: Option<Duration> = None;
-    let (mut last_record, mut window_start, mut join_reported) = (start, start, Duration::ZERO);
+    let mut last_record = start;
+    let mut window_start = start;
+    let mut join_reported = Duration::ZERO;
     while total.records < plan.records {
         if last_record.elapsed() > plan.timeout {
             consuming::warn_timed_out(plan.timeout);
@@ -221,7 +225,8 @@ async fn measure(mut consumer: Consumer, plan: &Plan) -> Result<Vec<Metric>, Sto
                 let prefix = format!("{time}, 0");
                 out(progress(&prefix, total, window, now - window_start, join));
             }
-            (window, window_start) = (Totals::default(), now);
+            window = Totals::default();
+            window_start = now;
         }
     }
     let elapsed = start.elapsed();
@@ -274,7 +279,8 @@ mod tests {
             records: 250,
             bytes: 35_022,
         };
-        let (elapsed, joining) = (Duration::from_millis(3633), Duration::from_millis(3582));
+        let elapsed = Duration::from_millis(3633);
+        let joining = Duration::from_millis(3582);
         assert_eq!(
             progress("a, b", sum, sum, elapsed, joining),
             "a, b, 0.0334, 0.0092, 250, 68.8137, 3582, 51, 0.6549, 4901.9608\n"

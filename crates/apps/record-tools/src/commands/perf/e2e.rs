@@ -141,8 +141,9 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     let client = ClientConfig::new(&properties).map_err(to_stop)?;
     let new_client =
         || Client::new(client.clone(), connect::seed()).with_error_listener(connect::warn);
-    let (mut lookup_client, producer_client, consumer_client) =
-        (new_client(), new_client(), new_client());
+    let mut lookup_client = new_client();
+    let producer_client = new_client();
+    let consumer_client = new_client();
     let spec = RecordSpec::from_options(&options)?;
     milena_client::run(async move {
         let starts = start_positions(&mut lookup_client, &spec.topic).await?;

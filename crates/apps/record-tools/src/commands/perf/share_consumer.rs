@@ -123,7 +123,8 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     let line = |totals: &Totals| line(&plan.date_format, (started_ms, ended_ms), totals, totals);
     if options.has("show-consumer-stats") {
         for (index, ((totals, _), id)) in results.iter().zip(&ids).enumerate() {
-            let (index, line) = (index + 1, line(totals)?);
+            let index = index + 1;
+            let line = line(totals)?;
             out(format_args!(
                 "Share consumer {index} having client id {id} consumption metrics- {line}\n"
             ));
@@ -154,8 +155,10 @@ async fn measure(
     let config = ShareConfig::new(properties).map_err(to_stop)?;
     let client = connect::client(properties).map_err(to_stop)?;
     let mut consumer = ShareConsumer::new(client, config, vec![plan.topic.clone()]);
-    let (mut total, mut window) = (Totals::default(), Totals::default());
-    let (mut last_record, mut last_line) = (Instant::now(), (Instant::now(), now_millis()));
+    let mut total = Totals::default();
+    let mut window = Totals::default();
+    let mut last_record = Instant::now();
+    let mut last_line = (Instant::now(), now_millis());
     while plan.consumed.load(Ordering::Relaxed) < plan.records
         && last_record.elapsed() <= plan.timeout
     {
@@ -179,7 +182,8 @@ async fn measure(
             let line = line(&plan.date_format, (last_line.1, now.1), &total, &window)?;
             out(format_args!("{line} for share consumer {index}\n"));
         }
-        (window, last_line) = (Totals::default(), now);
+        window = Totals::default();
+        last_line = now;
     }
     consumer.commit().await.map_err(to_stop)?;
     let metrics = consumer.metrics();

@@ -171,7 +171,8 @@ async fn produce(mut producer: Producer, plan: &Plan) -> Result<(), Stop> {
     let mut signals = StopSignals::listen();
     let start = Instant::now();
     print_event("startup_complete", &[]);
-    let (mut sent, mut acked) = (0_u64, 0);
+    let mut sent = 0_u64;
+    let mut acked = 0;
     for index in 0..plan.count {
         let due = match plan.throughput {
             rate if rate > 0 => start + Duration::from_secs_f64(index as f64 / rate as f64),

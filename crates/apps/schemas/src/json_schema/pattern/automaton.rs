@@ -147,7 +147,8 @@ impl Search<'_> {
     fn pass(&mut self, start: usize, is_reversed: bool, budget: &mut Budget) -> Result<Vec<bool>> {
         let length = self.text.len();
         let mut result = vec![false; length + 1];
-        let (mut current, mut following) = (Vec::new(), Vec::new());
+        let mut current = Vec::new();
+        let mut following = Vec::new();
         for step in 0..=length {
             let at = if is_reversed { length - step } else { step };
             current.push(start);

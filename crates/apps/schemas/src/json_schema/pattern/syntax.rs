@@ -287,7 +287,8 @@ impl<'a> Parser<'a> {
                 .ok()
                 .filter(|it| *it <= char::MAX.into());
         }
-        let (first, rest) = (self.hexadecimal(4)?, self.rest);
+        let first = self.hexadecimal(4)?;
+        let rest = self.rest;
         if (0xd800..0xdc00).contains(&first)
             && self.eat("\\u")
             && let Some(second @ 0xdc00..0xe000) = self.hexadecimal(4)

@@ -31,7 +31,8 @@ const TRIES_MAX: usize = 50;
 const PAUSE: Duration = Duration::from_millis(200);
 
 pub async fn finalize(mut client: Client) -> Result<(), Error> {
-    let (kind, name) = (ConfigResource::BROKER, "");
+    let kind = ConfigResource::BROKER;
+    let name = "";
     let configs = config_resources::describe(&mut client, kind, name).await?;
     if !configs
         .iter()

@@ -176,7 +176,8 @@ fn table(nodes: &[DescribeClusterBroker], controllers: bool) -> String {
     for node in nodes {
         let rack = node.rack.as_ref().map_or("null", Str::as_str);
         let state = if node.is_fenced { "fenced" } else { "unfenced" };
-        let (id, port) = (node.broker_id.to_string(), node.port.to_string());
+        let id = node.broker_id.to_string();
+        let port = node.port.to_string();
         line(&id, &node.host, &port, rack, state, endpoint);
     }
     text

@@ -29,7 +29,8 @@ pub async fn run(
         let text = "An entity name must be specified for every entity type";
         return Err(Failure::Usage(text.into()));
     }
-    let (kind, name) = (&entities.types[0], &entities.names[0]);
+    let kind = &entities.types[0];
+    let name = &entities.names[0];
     let added = pairs::added(options)?;
     let deleted = pairs::deleted(options);
     match &kind[..] {
@@ -127,7 +128,8 @@ pub fn check_client_keys(
     added: &Added,
     deleted: &[String],
 ) -> Result<(), String> {
-    let (add, delete) = (Keys::classify(added.keys()), Keys::classify(deleted.iter()));
+    let add = Keys::classify(added.keys());
+    let delete = Keys::classify(deleted.iter());
     let is_client = entities.types.len() == 2 || entities.types[0] == "clients";
     for (keys, verb, list) in [(&add, "added", "Set"), (&delete, "deleted", "ArrayBuffer")] {
         let mut unexpected = keys.unknown.clone();

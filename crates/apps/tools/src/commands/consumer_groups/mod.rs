@@ -72,7 +72,8 @@ async fn execute(
 ) -> Result<bool, Failure> {
     if options.has("list") {
         let groups = collect::list(client, states, types).await?;
-        let (with_type, with_state) = (options.has("type"), options.has("state"));
+        let with_type = options.has("type");
+        let with_state = options.has("state");
         out(tables::listing(&groups, with_type, with_state));
         return Ok(true);
     }

@@ -123,7 +123,8 @@ pub async fn snapshot(settings: &Settings) -> Result<(Address, Snapshot), Error>
 /// Takes a snapshot and probes all brokers concurrently.
 pub async fn inspect(settings: Settings) -> Result<Cluster, Error> {
     let (bootstrap, snapshot) = snapshot(&settings).await?;
-    let (settings, deadline) = (Arc::new(settings), Instant::now() + PROBE_TIMEOUT);
+    let settings = Arc::new(settings);
+    let deadline = Instant::now() + PROBE_TIMEOUT;
     let mut tasks = JoinSet::new();
     for broker in snapshot
         .live_brokers()

@@ -61,7 +61,8 @@ fn lock_holder(locks: &str, inode: u64) -> Option<u32> {
     locks.lines().find_map(|line| {
         let words: Vec<&str> = line.split_whitespace().collect();
         let at = words.iter().position(|word| *word == "WRITE")?;
-        let (pid, file) = (words.get(at + 1)?, words.get(at + 2)?);
+        let pid = words.get(at + 1)?;
+        let file = words.get(at + 2)?;
         file.ends_with(&inode).then(|| pid.parse().ok()).flatten()
     })
 }

@@ -138,7 +138,8 @@ fn parse_series(line: &str) -> Option<Series> {
 
 /// Unescapes a label value up to its closing quote.
 fn unescape(text: &str) -> String {
-    let (mut plain, mut chars) = (String::new(), text.chars());
+    let mut plain = String::new();
+    let mut chars = text.chars();
     while let Some(c) = chars.next() {
         match c {
             '"' => break,

@@ -223,7 +223,8 @@ fn client_listener(config: &NodeConfig, client: &Properties) -> Option<String> {
     let mut listeners = config.listeners().iter();
     let listener = listeners
         .find(|listener| !listener.controller && listener.endpoint.protocol == protocol)?;
-    let (host, port) = (local_host(&listener.endpoint.host), listener.endpoint.port);
+    let host = local_host(&listener.endpoint.host);
+    let port = listener.endpoint.port;
     Some(milena_client::Address::new(host, port).to_string())
 }
 

@@ -76,7 +76,8 @@ pub async fn run(
     leader_partitions: LeaderPartitions,
     deadline: Instant,
 ) -> (BrokerId, Probe) {
-    let (name, address) = (format!("broker {}", broker.id), &broker.address);
+    let name = format!("broker {}", broker.id);
+    let address = &broker.address;
     let partitions = async {
         match cluster::open(address, (&name, true), &settings.config, deadline).await {
             Ok(connection) => {
@@ -146,7 +147,8 @@ async fn probe_listeners(
 }
 
 async fn probe_listener(listener: Listener, deadline: Instant) -> ProbedListener {
-    let (Address { host, port }, timeout) = (&listener.address, deadline - Instant::now());
+    let Address { host, port } = &listener.address;
+    let timeout = deadline - Instant::now();
     let is_reachable = matches!(
         timeout_at(deadline, connect(host, *port, timeout)).await,
         Ok(Ok(_))

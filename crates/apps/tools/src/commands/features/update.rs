@@ -31,7 +31,8 @@ pub fn parse_level(text: &str) -> Result<(String, i16), String> {
     let (name, level) = text
         .split_once('=')
         .ok_or_else(|| invalid("equals sign not found."))?;
-    let (name, level) = (name.trim(), level.trim());
+    let name = name.trim();
+    let level = level.trim();
     let number = level
         .parse()
         .map_err(|_| invalid(&format!("unable to parse {level} as a short.")))?;
@@ -85,7 +86,8 @@ impl Update {
 
     /// The result for one feature.
     pub fn line(&self, feature: &str, failure: Option<&str>) -> String {
-        let (command, level) = (&self.command, self.levels[feature]);
+        let command = &self.command;
+        let level = self.levels[feature];
         let disable = command == "disable";
         match failure {
             Some(reason) => {

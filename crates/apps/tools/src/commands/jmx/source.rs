@@ -114,7 +114,8 @@ impl Source {
 
 fn parse_line(line: &str) -> Option<(String, String)> {
     let series: Value = serde_json::from_str(line).ok()?;
-    let (bean, attribute) = (series["bean"].as_str()?, series["attribute"].as_str()?);
+    let bean = series["bean"].as_str()?;
+    let attribute = series["attribute"].as_str()?;
     let value = match &series["value"] {
         Value::String(text) => text.clone(),
         value => value.to_string(),

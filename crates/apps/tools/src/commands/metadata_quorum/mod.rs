@@ -202,7 +202,8 @@ impl ControllerRemoval {
     }
 
     async fn remove(self, mut client: Client) -> Result<(), String> {
-        let (id, directory) = (self.id, self.directory);
+        let id = self.id;
+        let directory = self.directory;
         if !self.dry_run {
             let removed = quorum::remove_voter(&mut client, None, self.id, self.directory).await;
             removed.map_err(|error| {
@@ -238,7 +239,8 @@ impl ControllerRemoval {
     }
 
     fn still_registered(&self, action: &str, error: &Error) -> String {
-        let (id, command) = (self.id, hints::command("kafka-cluster"));
+        let id = self.id;
+        let command = hints::command("kafka-cluster");
         format!(
             "Failed to {action} {id}: {error}. To unregister the controller from the cluster, run `{command} unregister-controller --id {id}`."
         )

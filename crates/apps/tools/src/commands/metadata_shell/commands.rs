@@ -305,7 +305,8 @@ impl Shell {
 
     fn cd(&mut self, path: &str) -> String {
         let found = self.resolve(path);
-        let (mut text, mut target) = (String::new(), None);
+        let mut text = String::new();
+        let mut target = None;
         if found.is_empty() {
             let _ = writeln!(text, "cd: {path}: no such directory.");
         }
@@ -363,7 +364,9 @@ fn matching_children<'a>(parent: &NodeAtPath<'a>, part: &str) -> Vec<NodeAtPath<
 
 /// The pattern of a part with `*`, `?` or `{a,b}`; `None` for a plain name.
 fn wildcard(part: &str) -> Option<Regex> {
-    let (mut pattern, mut plain, mut group) = (String::from("^"), true, false);
+    let mut pattern = String::from("^");
+    let mut plain = true;
+    let mut group = false;
     let mut chars = part.chars();
     while let Some(c) = chars.next() {
         let word = match c {
@@ -400,7 +403,9 @@ fn width(names: &[String]) -> usize {
 
 /// Splits a line into words at spaces. Quotes and backslashes work as in a shell.
 fn words(line: &str) -> Vec<String> {
-    let (mut words, mut word, mut quote) = (Vec::new(), None::<String>, None);
+    let mut words = Vec::new();
+    let mut word = None::<String>;
+    let mut quote = None;
     let mut chars = line.chars();
     while let Some(c) = chars.next() {
         match (c, quote) {

@@ -59,7 +59,8 @@ fn parse(args: &[String]) -> Result<(String, Vec<String>), Stop> {
         Some(first) if first.starts_with('-') => 1,
         _ => 0,
     };
-    let (mut flags, mut words) = (args[..flags].to_vec(), args[flags..].to_vec());
+    let mut words = args[flags..].to_vec();
+    let mut flags = args[..flags].to_vec();
     // The snapshot may also be named after the command.
     if let Some(at) = words.iter().position(is_snapshot_flag) {
         flags.extend(words.drain(at..(at + 2).min(words.len())));

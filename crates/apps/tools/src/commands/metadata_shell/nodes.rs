@@ -197,7 +197,8 @@ fn scram(image: &Image) -> Node {
 }
 
 fn topics(image: &Image) -> Node {
-    let (mut by_id, mut by_name) = (BTreeMap::new(), BTreeMap::new());
+    let mut by_id = BTreeMap::new();
+    let mut by_name = BTreeMap::new();
     for topic in image.topics.iter() {
         let node = topic_node(topic);
         by_id.insert(topic.id.to_string(), node.clone());

@@ -197,7 +197,8 @@ fn config(
     options: &Options,
     listener: Box<dyn Fn(milena_mirror::Event)>,
 ) -> Result<Config, String> {
-    let (source, target) = (properties(options, "from")?, properties(options, "to")?);
+    let source = properties(options, "from")?;
+    let target = properties(options, "to")?;
     let registries = registry(options, "from-registry", &source)?.zip(registry(
         options,
         "to-registry",
@@ -239,10 +240,8 @@ fn config(
 /// A mirror outlives its certificates, so each new connection reads them again, also if the properties contain them.
 fn client(options: &Options, flag: &str, properties: &Properties) -> Result<ClientConfig, String> {
     let mut config = ClientConfig::new(properties).map_err(|error| error.to_string())?;
-    let (path, first) = (
-        options.value(&format!("{flag}-config"))?.map(String::from),
-        properties.clone(),
-    );
+    let path = options.value(&format!("{flag}-config"))?.map(String::from);
+    let first = properties.clone();
     config.reload_tls(move || {
         // A pipe can be read only once.
         let path = path

@@ -128,7 +128,8 @@ fn text(report: &Report) -> String {
         text += &head(name, "gauge", help);
         for partition in &report.partitions {
             // The target accepts only topic names that need no escaping.
-            let (topic, index) = (&partition.topic, partition.partition);
+            let topic = &partition.topic;
+            let index = partition.partition;
             if let Some(value) = gauge(partition, report) {
                 writeln!(
                     text,

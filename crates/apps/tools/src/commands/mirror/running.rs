@@ -21,10 +21,8 @@ pub(super) async fn until_stopped(config: &Config) -> Result<(), Error> {
     let listen = |kind| {
         signal(kind).map_err(|error| Error::Refused(format!("cannot handle signals: {error}")))
     };
-    let (mut interrupt, mut terminate) = (
-        listen(SignalKind::interrupt())?,
-        listen(SignalKind::terminate())?,
-    );
+    let mut interrupt = listen(SignalKind::interrupt())?;
+    let mut terminate = listen(SignalKind::terminate())?;
     tokio::select! {
         error = milena_mirror::run(config) => return Err(error),
         _ = interrupt.recv() => {}
@@ -39,7 +37,8 @@ pub(super) async fn until_stopped(config: &Config) -> Result<(), Error> {
 }
 
 pub(super) fn listener(latest: LatestReport) -> Box<dyn Fn(Event)> {
-    let (is_terminal, printed_at) = (std::io::stderr().is_terminal(), Cell::new(0));
+    let is_terminal = std::io::stderr().is_terminal();
+    let printed_at = Cell::new(0);
     Box::new(move |event| match event {
         Event::Info(message) => log("INFO", message, LOGGER),
         Event::Warning(message) => log("WARN", message, LOGGER),
@@ -58,14 +57,16 @@ pub(super) fn listener(latest: LatestReport) -> Box<dyn Fn(Event)> {
 
 /// The copied share of the offsets that the source has.
 fn bar(report: &Report) -> String {
-    let (mut lag, mut total) = (0.0, 0.0);
+    let mut lag = 0.0;
+    let mut total = 0.0;
     for partition in &report.partitions {
         if let (Some(records), Some(start), Some(end)) = (
             partition.lag_records(),
             partition.source_start,
             partition.source_end,
         ) {
-            (lag, total) = (lag + records as f64, total + (end - start) as f64);
+            lag = lag + records as f64;
+            total = total + (end - start) as f64;
         }
     }
     let share = if total > 0.0 {

@@ -154,7 +154,8 @@ impl Reassigner {
         proposed: &Assignment,
         current: &Assignment,
     ) -> ActionResult {
-        let (inter_broker, intra_broker) = (execution.throttle, execution.dir_throttle);
+        let inter_broker = execution.throttle;
+        let intra_broker = execution.dir_throttle;
         if inter_broker < 0 && intra_broker < 0 {
             return Ok(());
         }
@@ -188,7 +189,8 @@ impl Reassigner {
                 plan.dirs.keys().map(|(broker, ..)| *broker).collect();
             let rate = intra_broker.to_string();
             for broker in brokers {
-                let (broker, set) = (broker.to_string(), [(DIR_RATE, rate.as_str())]);
+                let broker = broker.to_string();
+                let set = [(DIR_RATE, rate.as_str())];
                 self.set_configs(ConfigResource::BROKER, &broker, &set)
                     .await?;
             }

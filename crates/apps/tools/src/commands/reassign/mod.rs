@@ -189,7 +189,8 @@ fn action(options: &Options) -> Result<&'static str, Stop> {
                 .into(),
         ));
     };
-    let (server, controller) = ("bootstrap-server", "bootstrap-controller");
+    let server = "bootstrap-server";
+    let controller = "bootstrap-controller";
     match options.count_of(&[server, controller]) {
         1 => {}
         0 => {

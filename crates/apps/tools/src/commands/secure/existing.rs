@@ -131,8 +131,10 @@ impl Member {
     }
 
     fn set_listeners(&self, properties: &mut Properties, step: Step) {
-        let (config, node) = (&self.config, &self.node);
-        let (mut bound, mut advertised) = (Vec::new(), Vec::new());
+        let config = &self.config;
+        let node = &self.node;
+        let mut bound = Vec::new();
+        let mut advertised = Vec::new();
         let mut protocols = vec![format!("{CLIENTS}:SASL_SSL,{CONTROLLER}:SSL,{BROKERS}:SSL")];
         let mut controllers = Vec::new();
         if step < Step::ClosePlaintext {
@@ -202,7 +204,8 @@ impl Member {
 
     fn set_quorum(&self, properties: &mut Properties, all: &[Member]) {
         let controllers = all.iter().filter(|m| m.config.is_controller());
-        let (mut voters, mut servers) = (Vec::new(), Vec::new());
+        let mut voters = Vec::new();
+        let mut servers = Vec::new();
         for Member { node, config, .. } in controllers {
             servers.push(node.controllers().to_string());
             if self
@@ -293,7 +296,8 @@ pub fn new_files(
 pub fn instructions(directory: &Path, members: &[Member], admin: &Admin) -> String {
     let brokers = brokers(members);
     let servers: Vec<String> = brokers.iter().map(|n| n.clients.to_string()).collect();
-    let (servers, client) = (servers.join(","), quoted(&client_file(directory, admin)));
+    let servers = servers.join(",");
+    let client = quoted(&client_file(directory, admin));
     let connection = format!("--bootstrap-server {servers} --command-config {client}");
     format!(
         "Written to {}. Copy each node's folder to the same path on its machine, and move ca/ca.key to a safe place.\n\n\

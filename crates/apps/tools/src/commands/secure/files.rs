@@ -98,7 +98,9 @@ pub fn write(files: &[NewFile]) -> Result<(), String> {
 
 /// `server.properties` of one of these nodes, whose files are in this folder.
 pub fn server(node: &Node, nodes: &[Node], admin: &Admin, folder: &Path) -> String {
-    let (clients, controllers, brokers) = (&node.clients, node.controllers(), node.brokers());
+    let clients = &node.clients;
+    let controllers = node.controllers();
+    let brokers = node.brokers();
     let host = if is_loopback(&clients.host) {
         clients.host.as_str()
     } else {

@@ -325,7 +325,8 @@ fn instructions(
         pad = 9usize.saturating_sub(name.len()).max(1),
     );
     for node in nodes {
-        let (folder, host) = (node.folder(), &node.clients);
+        let folder = node.folder();
+        let host = &node.clients;
         let _ = writeln!(text, "  {:<20}the node {host}", folder + "/");
     }
     let _ = write!(
@@ -348,7 +349,8 @@ fn instructions(
             format!("--initial-controllers {}", voters.join(","))
         }
     };
-    let (storage, start) = (command("kafka-storage"), command("kafka-server-start"));
+    let storage = command("kafka-storage");
+    let start = command("kafka-server-start");
     for node in nodes {
         let file = quoted(&directory.join(node.folder()).join("server.properties"));
         let _ = write!(

@@ -92,7 +92,8 @@ fn existing_nodes_with_separate_roles_and_a_static_quorum_get_their_own_listener
     let controller = "process.roles=controller\nnode.id=1\nlisteners=CONTROLLER://:9093\n";
     let broker = "process.roles=broker\nnode.id=2\nlisteners=PLAINTEXT://b2:9092\n";
     let with_tls = file("tls", &format!("{broker}ssl.keystore.type=PEM"));
-    let (controller, broker) = (file("controller", controller), file("broker", broker));
+    let controller = file("controller", controller);
+    let broker = file("broker", broker);
     let directory = temp.path().join("secure");
     let path_text = directory.display().to_string();
     let existing =

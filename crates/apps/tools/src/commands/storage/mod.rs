@@ -202,7 +202,8 @@ fn info(parsed: &Parsed) -> Result<i32, String> {
 
 /// Describes the directories, and returns whether they have a problem.
 fn describe_directories(directories: &[PathBuf]) -> (String, bool) {
-    let (mut found, mut problems) = (Vec::new(), Vec::new());
+    let mut found = Vec::new();
+    let mut problems = Vec::new();
     let mut first: Option<MetaProperties> = None;
     for directory in directories {
         let path = directory.display();

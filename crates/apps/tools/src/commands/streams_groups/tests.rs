@@ -120,7 +120,8 @@ fn topology() -> TopologyDescription {
 fn streams_group_tables() {
     check("streams_group_tables.txt", |line| {
         let mut words = line.split_whitespace();
-        let (command, state) = (words.next().unwrap_or_default(), words.next());
+        let command = words.next().unwrap_or_default();
+        let state = words.next();
         let group = group(state.unwrap_or_default());
         let verbose = words.next() == Some("verbose");
         let tp = |topic: &str, partition: i32| (Str::copy(topic), partition);

@@ -336,7 +336,8 @@ impl Partition {
             ids(&self.isr)
         );
         if let Some((adding, removing)) = &self.reassignment {
-            let (adding, removing) = (ids(adding), ids(removing));
+            let adding = ids(adding);
+            let removing = ids(removing);
             let _ = write!(
                 text,
                 "\tAdding Replicas: {adding}\tRemoving Replicas: {removing}"

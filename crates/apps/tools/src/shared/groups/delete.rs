@@ -55,7 +55,9 @@ impl Deletions {
 
     /// Prints the results. Returns true if none of the groups remain.
     pub fn print(self, kind: Kind) -> bool {
-        let (noun, failures, deleted) = (kind.noun(), self.failures, self.deleted.join(", "));
+        let noun = kind.noun();
+        let failures = self.failures;
+        let deleted = self.deleted.join(", ");
         // Kafka's tool for streams groups quotes an empty list, and ends one more sentence with a period.
         let (none, period) = if kind == Kind::Streams {
             ("''", ".")

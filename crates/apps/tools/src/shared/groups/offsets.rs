@@ -25,7 +25,8 @@ pub async fn resolve_partitions(
 
 /// Splits the arguments into explicit partitions and whole topics.
 fn split_arguments(arguments: &[&str]) -> Result<(Vec<TopicPartition>, Vec<Str>), String> {
-    let (mut topic_partitions, mut whole_topics) = (Vec::new(), Vec::new());
+    let mut topic_partitions = Vec::new();
+    let mut whole_topics = Vec::new();
     for argument in arguments {
         if argument.contains(':') {
             topic_partitions.extend(reset_offsets::parse_partitions(argument)?)

@@ -17,7 +17,8 @@ pub async fn alter(
 ) -> Result<(), Error> {
     let mut topics: BTreeMap<&Str, Vec<AlterShareGroupOffsetsRequestPartition>> = BTreeMap::new();
     for ((topic, partition_index), start_offset) in offsets {
-        let (partition_index, start_offset) = (*partition_index, *start_offset);
+        let partition_index = *partition_index;
+        let start_offset = *start_offset;
         let partitions = topics.entry(topic).or_default();
         partitions.push(AlterShareGroupOffsetsRequestPartition {
             partition_index,

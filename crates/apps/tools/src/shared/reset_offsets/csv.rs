@@ -61,7 +61,9 @@ pub fn parse(text: &str, single: Option<&str>) -> Result<BTreeMap<String, Plan>,
 
 /// The values of a line; `None` if a quote is not closed.
 fn values(line: &str) -> Option<Vec<String>> {
-    let (mut values, mut value, mut in_quotes) = (Vec::new(), String::new(), false);
+    let mut values = Vec::new();
+    let mut value = String::new();
+    let mut in_quotes = false;
     let mut chars = line.chars().peekable();
     while let Some(c) = chars.next() {
         match c {

@@ -226,7 +226,8 @@ async fn clamp(client: &mut Client, plan: Plan) -> Result<Plan, Failure> {
     let starts = look_up_all(client, &partitions, EARLIEST).await?;
     let end_offsets = look_up_all(client, &partitions, LATEST).await?;
     let clamped = plan.into_iter().map(|(tp, offset)| {
-        let (start, end) = (starts[&tp], end_offsets[&tp]);
+        let start = starts[&tp];
+let end = end_offsets[&tp];
         let (bound, violation) = match offset {
             _ if offset > end => (end, "higher than latest"),
             _ if offset < start => (start, "lower than earliest"),

@@ -22,8 +22,13 @@ fn parse_datetime(text: &str) -> Option<i64> {
             .expect("it is well formed");
     let found = pattern.captures(text)?;
     let number = |at: usize| -> Option<i64> { found.get(at)?.as_str().parse().ok() };
-    let (year, month, day) = (number(1)?, number(2)?, number(3)?);
-    let (hours, minutes, seconds, millis) = (number(4)?, number(5)?, number(6)?, number(7)?);
+    let year = number(1)?;
+    let month = number(2)?;
+    let day = number(3)?;
+    let hours = number(4)?;
+    let minutes = number(5)?;
+    let seconds = number(6)?;
+    let millis = number(7)?;
     let is_valid_time = hours < 24 && minutes < 60 && seconds < 60 && millis < 1000;
     if !is_valid_time || !(1..=9_999_999).contains(&year) {
         return None;

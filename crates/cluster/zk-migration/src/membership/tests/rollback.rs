@@ -161,7 +161,8 @@ fn epochs_and_producer_ids_never_decrease() {
 #[test]
 fn rollback_removes_topic_ids_on_migrated_and_added_nodes() {
     let zookeeper = old_zookeeper();
-    let (old, added) = (old_machine(1), Machine::new(2));
+    let old = old_machine(1);
+    let added = Machine::new(2);
     let before = files(&old);
     old.run(&zookeeper);
     added.run(&zookeeper);

@@ -168,7 +168,8 @@ fn a_takeover_survives_a_crash_at_each_request() {
         {
             let context =
                 format!("question {nth}, carried out: {is_applied}, back first: {restarts_first}");
-            let (zookeeper, first) = (old_zookeeper(), old_machine(1));
+            let zookeeper = old_zookeeper();
+            let first = old_machine(1);
             let before = files(&first);
             let mut crashing = CrashingClient {
                 client: SimClient::new(&zookeeper),
@@ -199,7 +200,8 @@ fn a_takeover_survives_a_power_cut_at_each_write() {
     for nth in 1..=writes {
         for restarts_first in [false, true] {
             let context = format!("change {nth} of {writes}, back first: {restarts_first}");
-            let (zookeeper, first) = (old_zookeeper(), old_machine(1));
+            let zookeeper = old_zookeeper();
+            let first = old_machine(1);
             let before = files(&first);
             first.disk.crash_at(nth);
             let mut client = SimClient::new(&zookeeper);
@@ -284,7 +286,8 @@ fn obstacles_are_reported_and_nothing_is_modified() {
             "broker 2 at kafka2:9092",
         ),
     ] {
-        let (zookeeper, machine) = (old_zookeeper(), old_machine(1));
+        let zookeeper = old_zookeeper();
+        let machine = old_machine(1);
         match set {
             None => zookeeper.borrow_mut().wipe(),
             Some((path, data)) => {

@@ -266,7 +266,8 @@ mod tests {
 
     #[test]
     fn nodes_that_are_simplified_away_count_as_work() {
-        let (regex, mut work) = (Regex::parse(&"()".repeat(3_000)).expect("it is valid"), 0);
+        let regex = Regex::parse(&"()".repeat(3_000)).expect("it is valid");
+        let mut work = 0;
         Matcher::new(&regex, &mut work);
         assert!(work >= 3_000 * COMPILE_WORK, "{work}");
     }
@@ -275,7 +276,8 @@ mod tests {
     #[test]
     fn the_cache_is_bounded_and_misses_count_as_work() {
         let regex = Regex::parse(".*1.{24}").expect("it is valid");
-        let (mut prng, mut work) = (milena_base::Prng::new(1), 0);
+        let mut prng = milena_base::Prng::new(1);
+        let mut work = 0;
         let mut matcher = Matcher::new(&regex, &mut 0);
         for _ in 0..1_000 {
             let number = prng.below(1 << 48);

@@ -220,7 +220,8 @@ impl Parser<'_> {
 
     /// Parses flags. Returns whether they form a group of their own, as in `(?i)`.
     fn parse_flags(&mut self) -> Result<bool, RegexError> {
-        let (mut enable, mut has_flag) = (true, false);
+        let mut enable = true;
+        let mut has_flag = false;
         loop {
             match self.rest.next() {
                 Some('i') => self.case_insensitive = enable,
@@ -228,7 +229,8 @@ impl Parser<'_> {
                 // Names have a single line, and captures are not used.
                 Some('m' | 'U') => {}
                 Some('-') if enable => {
-                    (enable, has_flag) = (false, false);
+                    enable = false;
+                    has_flag = false;
                     continue;
                 }
                 Some(c @ (':' | ')')) if enable || has_flag => return Ok(c == ')'),

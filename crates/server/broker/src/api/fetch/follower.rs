@@ -21,7 +21,8 @@ impl PartitionReader<'_> {
         wakeups: &mut Wakeups,
         out: &mut Outbox,
     ) -> Result<(ReadResult, NextRead), ReadFailure> {
-        let (id, hosted) = (found.id, &*found.hosted);
+        let id = found.id;
+        let hosted = &*found.hosted;
         let mut read = self.partition_read(ReadFrom::Replica);
         let partitions = &self.waiting.partitions;
         let throttles = &partitions.throttles;
@@ -29,7 +30,8 @@ impl PartitionReader<'_> {
         let is_cached = || follower_fetch.offset >= partition.high_watermark();
         if partitions.is_slow(hosted) && (partitions.blocks_appends(hosted) || !is_cached()) {
             // Recording a fetch takes the partition lock, which an append to a stalled disk may be holding.
-            (read.bytes_max, read.at_least_one) = (0, false);
+            read.bytes_max = 0;
+            read.at_least_one = false;
             return Ok((self.read_local(found, read)?, NextRead::Always));
         }
         let now = self.fetch.caller.now;
@@ -39,7 +41,9 @@ impl PartitionReader<'_> {
         read.at_least_one &= allowed_bytes > 0;
         let is_kept_out = || {
             let min_isr = hosted.rules().min_isr;
-            (partitions.view).is_kept_out_of_isr(follower_fetch.follower, id, min_isr)
+            partitions
+                .view
+                .is_kept_out_of_isr(follower_fetch.follower, id, min_isr)
         };
         let mut result = match self.pass {
             ReadPass::Retry => self.read_local(found, read)?,
@@ -89,7 +93,8 @@ impl PartitionReader<'_> {
         wakeups: &mut Wakeups,
         out: &mut Outbox,
     ) -> Option<Result<(ReadResult, FollowerFetchResult), ReadFailure>> {
-        let (hosted, permit) = (&*found.hosted, found.permit);
+        let hosted = &*found.hosted;
+        let permit = found.permit;
         let partition = &hosted.partition;
         let now = self.fetch.caller.now;
         let replicate = || permit.read_for_replication(partition, read, follower_fetch, now);

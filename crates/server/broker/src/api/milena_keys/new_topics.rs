@@ -36,7 +36,8 @@ pub(in crate::api) fn extract_from_new_topics(
     caller: &Caller,
     request: &mut CreateTopicsRequest,
 ) -> ResponseFilters {
-    let (mut extracted, mut rejected) = (ExtractedConfigs::new(), Vec::new());
+    let mut extracted = ExtractedConfigs::new();
+    let mut rejected = Vec::new();
     request.topics.retain_mut(|topic| {
         // Any client can send this field, so it needs the same permission as the mark.
         topic.is_mirror = topic.is_mirror && caller.may(Operation::AlterConfigs, Resource::Cluster);
@@ -76,7 +77,8 @@ pub(in crate::api) fn extract_from_new_topics(
         filters.add(|response: &mut CreateTopicsResponse| response.topics.extend(rejected));
     }
     if !extracted.is_empty() && !request.validate_only {
-        let (view, caller) = (broker.view.clone(), caller.clone());
+        let view = broker.view.clone();
+        let caller = caller.clone();
         filters.add_with_outbox(move |response: &mut CreateTopicsResponse, out| {
             store_milena_configs(&view, &caller, response, extracted, out);
         });

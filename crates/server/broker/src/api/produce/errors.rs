@@ -116,10 +116,8 @@ mod tests {
     #[test]
     fn only_new_producers_get_concurrent_transactions() {
         let codes = |error| [11, 12].map(|version| verification_error(error, version).code);
-        let (concurrent, retriable) = (
-            ErrorCode::ConcurrentTransactions,
-            ErrorCode::NotEnoughReplicas,
-        );
+        let concurrent = ErrorCode::ConcurrentTransactions;
+        let retriable = ErrorCode::NotEnoughReplicas;
         assert_eq!(codes(concurrent), [retriable, concurrent]);
         assert_eq!(codes(ErrorCode::NotCoordinator), [retriable; 2]);
     }

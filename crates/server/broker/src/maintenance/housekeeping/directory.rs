@@ -333,10 +333,8 @@ impl DirHousekeeper {
         hosted: &Hosted,
         now: Now,
     ) -> Result<Option<Flush>, Fault> {
-        let (io_guard, is_full) = (
-            self.broker.partitions.begin_io(hosted),
-            self.dir().is_full(),
-        );
+        let io_guard = self.broker.partitions.begin_io(hosted);
+        let is_full = self.dir().is_full();
         let work = hosted
             .partition
             .with_log(|log| due_deletions_and_flush(log, is_full, now));

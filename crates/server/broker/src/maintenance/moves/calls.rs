@@ -44,7 +44,10 @@ impl Moves {
             let result = work(&mut part, out);
             (part, result)
         };
-        match (self.partitions).call_in_dirs(caller, &Vec::from_iter(dirs), out, work) {
+        match self
+            .partitions
+            .call_in_dirs(caller, &Vec::from_iter(dirs), out, work)
+        {
             DirCall::Done((part, result)) => {
                 self.merge(id, part);
                 Some(result)
@@ -64,7 +67,8 @@ impl Moves {
         self.moves.extend(part.moves);
         self.next_sequence = self.next_sequence.max(part.next_sequence);
         self.throttled_until = self.throttled_until.max(part.throttled_until);
-        (self.unconfirmed_assignments).append(part.unconfirmed_assignments);
+        self.unconfirmed_assignments
+            .append(part.unconfirmed_assignments);
     }
 
     /// Takes back the moves whose overdue work has ended.

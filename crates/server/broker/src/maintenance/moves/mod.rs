@@ -310,7 +310,8 @@ impl Moves {
         let dirs = &partitions.dirs;
         let ReplicaMove { hosted, future, .. } = dir_move;
         let name = &hosted.partition.name;
-        let (from, to) = (hosted.dir(), future.dir);
+        let from = hosted.dir();
+        let to = future.dir;
         let deleted_path = self.deletion_path(from, name);
         let swap = |old: &mut Log, new: &mut Log| -> Result<(), Fault> {
             let before = old.dir();

@@ -57,10 +57,8 @@ mod tests {
     #[test]
     fn a_directory_is_reported_until_it_is_confirmed() {
         let id = TopicIdPartition::new(Uuid::from_parts(1, 1), 0);
-        let (mut unconfirmed, start) = (
-            UnconfirmedAssignments::default(),
-            Instant::ZERO + RESEND_INTERVAL,
-        );
+        let mut unconfirmed = UnconfirmedAssignments::default();
+        let start = Instant::ZERO + RESEND_INTERVAL;
         let after_intervals = |times| start + RESEND_INTERVAL * times;
         assert_eq!(unconfirmed.deadline(), Instant::NEVER);
         unconfirmed.add(id);

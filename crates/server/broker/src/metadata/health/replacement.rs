@@ -41,7 +41,8 @@ pub(super) fn adopt_moved_leaders(
     if response.metadata_offset <= view.known_leaders_offset() {
         return;
     }
-    let (image, mut lost) = (view.image(), Vec::new());
+    let image = view.image();
+    let mut lost = Vec::new();
     let mut moved = MovedLeaders {
         offset: response.metadata_offset,
         leaders: Default::default(),
@@ -65,7 +66,8 @@ pub(super) fn adopt_moved_leaders(
             .insert(id, (BrokerId(current.leader_id), current.leader_epoch));
         if view.current_leader(id, published).0 == view.node() {
             lost.push(id);
-            let (shard, epoch) = (id.partition, Some(Epoch(current.leader_epoch)));
+            let shard = id.partition;
+            let epoch = Some(Epoch(current.leader_epoch));
             let resigned = LogEvent::Resigned { shard, epoch };
             out.actions
                 .extend(topics::coordinator_action(&topic.name, resigned));
@@ -82,6 +84,8 @@ pub(super) fn adopt_moved_leaders(
             partitions = lost.len(),
             "a peer with newer metadata reports that other brokers lead partitions of this one; redirecting their clients"
         );
-        (broker.waiting).park(WakeReplaced(lost), None, Vec::new(), now.mono, out);
+        broker
+            .waiting
+            .park(WakeReplaced(lost), None, Vec::new(), now.mono, out);
     }
 }

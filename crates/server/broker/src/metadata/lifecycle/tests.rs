@@ -40,7 +40,9 @@ fn registration_error(code: ErrorCode) -> LifecycleEvent {
 
 #[test]
 fn a_broker_halts_if_it_is_not_registered_in_time() {
-    let (mut lifecycle, mut out, now) = (lifecycle(), Outbox::default(), Now::default());
+    let mut lifecycle = lifecycle();
+    let mut out = Outbox::default();
+    let now = Now::default();
     lifecycle.step(LifecycleEvent::ControllerReady, now, &mut out);
     out = Outbox::default();
     assert!(lifecycle.deadline() <= now.mono + Duration::from_secs(60));
@@ -60,12 +62,14 @@ fn a_broker_halts_if_it_is_not_registered_in_time() {
 
 /// The second at which a broker halts within ten minutes, if `progress` gives the quorum's state at each second.
 fn halt_second(code: ErrorCode, progress: fn(i64) -> QuorumProgress) -> Option<i64> {
-    let (mut lifecycle, second) = (lifecycle(), Arc::new(AtomicI64::new(0)));
+    let mut lifecycle = lifecycle();
+    let second = Arc::new(AtomicI64::new(0));
     let clock = second.clone();
     lifecycle.read_progress = Box::new(move || progress(clock.load(Ordering::Relaxed)));
     (0..600).find(|at| {
         second.store(*at, Ordering::Relaxed);
-        let (mut out, now) = (Outbox::default(), Now::from_millis(*at as u64 * 1000, 0));
+        let mut out = Outbox::default();
+        let now = Now::from_millis(*at as u64 * 1000, 0);
         lifecycle.step(registration_error(code), now, &mut out);
         lifecycle.tick(now, &mut out);
         out.actions
@@ -84,10 +88,8 @@ fn a_broker_that_makes_progress_does_not_give_up() {
         epoch: 1,
         metadata_positions: [0, 0, second],
     };
-    let (timeout, duplicate) = (
-        ErrorCode::RequestTimedOut,
-        ErrorCode::DuplicateBrokerRegistration,
-    );
+    let timeout = ErrorCode::RequestTimedOut;
+    let duplicate = ErrorCode::DuplicateBrokerRegistration;
     assert_eq!(halt_second(timeout, electing), Some(160));
     assert_eq!(halt_second(duplicate, electing), Some(160));
     assert_eq!(halt_second(timeout, replaying), None);
@@ -113,8 +115,9 @@ fn last_registration(out: &mut Outbox) -> (Uuid, i64) {
 
 #[test]
 fn a_broker_that_lost_records_after_a_clean_shutdown_registers_as_unclean() {
-    let (mut out, now, new_incarnation) =
-        (Outbox::default(), Now::default(), Uuid::from_parts(1, 2));
+    let mut out = Outbox::default();
+    let now = Now::default();
+    let new_incarnation = Uuid::from_parts(1, 2);
     for is_reported_first in [true, false] {
         let mut lifecycle = lifecycle();
         lifecycle
@@ -144,7 +147,9 @@ fn a_broker_that_lost_records_after_a_clean_shutdown_registers_as_unclean() {
 
 #[test]
 fn a_stopping_broker_waits_only_while_a_controller_responds() {
-    let (mut lifecycle, mut out, now) = (lifecycle(), Outbox::default(), Now::default());
+    let mut lifecycle = lifecycle();
+    let mut out = Outbox::default();
+    let now = Now::default();
     let is_approved = |out: &Outbox| {
         out.actions
             .iter()
@@ -172,7 +177,9 @@ fn a_stopping_broker_waits_only_while_a_controller_responds() {
 
 #[test]
 fn an_unregistered_broker_stops_immediately() {
-    let (mut lifecycle, mut out, now) = (lifecycle(), Outbox::default(), Now::default());
+    let mut lifecycle = lifecycle();
+    let mut out = Outbox::default();
+    let now = Now::default();
     lifecycle.step(LifecycleEvent::ControllerReady, now, &mut out);
     lifecycle.step(
         registration_error(ErrorCode::DuplicateBrokerRegistration),

@@ -30,7 +30,8 @@ const KEYS_WITHOUT_EFFECT_ON_LOGS: [&str; 6] = [
 
 impl Publisher {
     pub(super) fn reconfigure(&mut self, delta: &Delta, now: Now, out: &mut Outbox) {
-        let (image, changed) = (delta.image(), &delta.changes().configs);
+        let image = delta.image();
+        let changed = &delta.changes().configs;
         if changed.is_empty() {
             return;
         }
@@ -58,7 +59,8 @@ impl Publisher {
     }
 
     fn reconfigure_broker(&self, image: &Image, out: &mut Outbox) {
-        let (view, partitions) = (&self.broker.view, &self.broker.partitions);
+        let view = &self.broker.view;
+        let partitions = &self.broker.partitions;
         view.apply_dynamic_configs(image);
         partitions.throttles.set_rates(view.layers().current());
         partitions.set_cordoned_dirs();
@@ -114,7 +116,8 @@ fn apply_topic_settings(
     disabled: Option<TieringDisabled>,
     out: &mut Outbox,
 ) {
-    let (partition, id) = (&hosted.partition, hosted.partition.id);
+    let partition = &hosted.partition;
+    let id = hosted.partition.id;
     if partition.set_min_insync(settings.min_insync_replicas) {
         broker.waiting.on_high_watermark_moved(id, hosted, out);
     }

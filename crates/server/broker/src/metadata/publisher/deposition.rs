@@ -11,7 +11,8 @@ impl Publisher {
         if planted(Plant::DeposedWhileStalled) {
             return;
         }
-        let (node_id, partitions) = (self.node_id(), &self.broker.partitions);
+        let node_id = self.node_id();
+        let partitions = &self.broker.partitions;
         for change in delta.partitions() {
             let Some(old) = change.old else {
                 continue;

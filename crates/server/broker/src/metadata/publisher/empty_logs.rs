@@ -83,10 +83,12 @@ impl Publisher {
 
     /// Creates or removes the file. A failure is not fatal, because this process has the state in memory.
     fn set_marker(&self, hosted: &Hosted, exists: bool, out: &mut Outbox) {
-        let (dirs, name) = (&self.broker.partitions.dirs, &hosted.partition.name);
+        let dirs = &self.broker.partitions.dirs;
+        let name = &hosted.partition.name;
         let dir = dirs.get(hosted.dir()).log_dir.partition_path(name);
         let update = move |broker: &Broker, _: &mut Outbox| {
-            let (disk, path) = (&broker.partitions.dirs.disk, dir.join(MARKER_FILE));
+            let disk = &broker.partitions.dirs.disk;
+            let path = dir.join(MARKER_FILE);
             let result = if exists {
                 disk.open(&path, OpenMode::Create).map(drop)
             } else {
@@ -160,7 +162,8 @@ impl Publisher {
         now: Now,
         out: &mut Outbox,
     ) -> bool {
-        let (id, node) = (hosted.partition.id, self.node_id());
+        let id = hosted.partition.id;
+        let node = self.node_id();
         self.note_unclean_election(hosted, assignment);
         let Some(log) = self.empty_logs.get_mut(&id) else {
             return false;
@@ -178,7 +181,8 @@ impl Publisher {
             self.forget_empty_log(hosted, out);
             return false;
         }
-        (log.is_waiting, log.is_resumed) = (assignment.leader == node, false);
+        log.is_waiting = assignment.leader == node;
+        log.is_resumed = false;
         let is_new_log = log.is_new;
         let event = if log.is_shorter {
             TieringEvent::UncleanLeader
@@ -191,7 +195,8 @@ impl Publisher {
         if assignment.leader != node {
             return false;
         }
-        let (hosted, mut assignment) = (hosted.clone(), assignment.clone());
+        let hosted = hosted.clone();
+        let mut assignment = assignment.clone();
         assignment.leader = BrokerId::NONE;
         self.call_or_defer(id, now, out, move |_, out| {
             hosted.partition.follow(&assignment);

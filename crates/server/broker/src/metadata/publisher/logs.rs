@@ -70,7 +70,8 @@ impl Publisher {
 
     /// Returns when to remove a deleted directory that an earlier process has left.
     fn resume_final_upload(&self, path: &Path, dir: usize, now: Now) -> Instant {
-        let (partitions, due_at) = (&self.broker.partitions, self.default_removal_time(now));
+        let partitions = &self.broker.partitions;
+        let due_at = self.default_removal_time(now);
         let log = partitions
             .undo_period()
             .and_then(|_| DeletedLog::find(&*partitions.dirs.disk, path, dir));
@@ -123,7 +124,8 @@ impl Publisher {
     /// its own metadata log, which may have been truncated before a restart. So the warning never advises removal.
     pub(super) fn log_stray_dirs(&mut self) {
         let mut strays = std::mem::take(&mut self.stray_dirs);
-        (self.late_stray_dirs).retain(|late| late.take().map(|path| strays.extend(path)).is_none());
+        self.late_stray_dirs
+            .retain(|late| late.take().map(|path| strays.extend(path)).is_none());
         if strays.is_empty() {
             return;
         }

@@ -60,7 +60,8 @@ impl Publisher {
             report_new_log(id, out);
         }
         self.note_if_empty(id, &log.log, opened.has_marker);
-        let (end, committed) = (log.log.log_end(), log.high_watermark);
+        let end = log.log.log_end();
+        let committed = log.high_watermark;
         // A crash after a follower has deleted its segments leaves the same files as a loss.
         if committed > end {
             warn!(partition = %name,
@@ -98,7 +99,10 @@ impl Publisher {
     fn is_blocked(&self, dir: usize) -> bool {
         self.published_once
             && (self.retries.has_removal_in(dir)
-                || (self.broker.partitions).is_unresponsive(DirCaller::Metadata, dir))
+                || self
+                    .broker
+                    .partitions
+                    .is_unresponsive(DirCaller::Metadata, dir))
     }
 
     /// Returns `None` if the replica's directory has failed, or if this is retried.
@@ -122,9 +126,13 @@ impl Publisher {
         }
         let online = (0..partitions.dirs.all().len()).filter(is_online);
         let usable = Vec::from_iter(online.filter(|dir| !self.is_blocked(*dir)));
-        let (searched, partition) = (usable.clone(), name.clone());
+        let searched = usable.clone();
+        let partition = name.clone();
         let search = move |broker: &Broker, _: &mut Outbox| {
-            (broker.partitions.dirs).find_partition(&partition, assigned, &searched)
+            broker
+                .partitions
+                .dirs
+                .find_partition(&partition, assigned, &searched)
         };
         match self.call(DirCaller::Search, &usable, out, search) {
             DirCall::Done(Ok(found)) => {
@@ -179,7 +187,8 @@ impl Publisher {
         // A recovery can take long on a healthy device, so only the creation of a log is registered as I/O.
         let is_new = self.published_once && self.retries.open_dir(id).is_none();
         let open = move |broker: &Broker, _: &mut Outbox| {
-            let (dirs, mut stray_dir) = (&broker.partitions.dirs, None);
+            let dirs = &broker.partitions.dirs;
+            let mut stray_dir = None;
             let _io_guard = is_new.then(|| dirs.get(dir).health.begin_io());
             let result = opening.run(dirs, preloaded.map(|it| it.1), &mut stray_dir);
             let has_marker = broker.remote.storage.is_some()

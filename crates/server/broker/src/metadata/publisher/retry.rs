@@ -105,7 +105,11 @@ impl PendingRetries {
 
 impl Publisher {
     pub(super) fn on_open_failed(&mut self, id: TopicIdPartition, dir: usize, now: Now) {
-        let assigned = (self.loader.image().topics).partition(id.topic_id, id.partition);
+        let assigned = self
+            .loader
+            .image()
+            .topics
+            .partition(id.topic_id, id.partition);
         if assigned.is_some_and(|assigned| self.is_assigned_here(assigned)) {
             self.retries.retry_open(id, Some(dir), now);
         }
@@ -115,10 +119,8 @@ impl Publisher {
         if now.mono < self.retries.retry_at() {
             return;
         }
-        let (image, ids) = (
-            self.loader.image().clone(),
-            mem::take(&mut self.retries.pending),
-        );
+        let image = self.loader.image().clone();
+        let ids = mem::take(&mut self.retries.pending);
         let local = |publisher: &Publisher, id: TopicIdPartition| {
             let assigned = image.topics.partition(id.topic_id, id.partition);
             let assigned = assigned.filter(|assigned| publisher.is_assigned_here(assigned));

@@ -31,7 +31,9 @@ impl Publisher {
             return DirCall::Done(work(&self.broker, out));
         }
         let broker = self.broker.clone();
-        (self.broker.partitions).call_in_dirs(caller, dirs, out, move |out| work(&broker, out))
+        self.broker
+            .partitions
+            .call_in_dirs(caller, dirs, out, move |out| work(&broker, out))
     }
 
     /// Like [`Publisher::call`], for an existing replica. If this returns `None`, its metadata is applied again later.
@@ -59,7 +61,8 @@ impl Publisher {
         now: Now,
         out: &mut Outbox,
     ) {
-        let (partitions, assignment) = (self.broker.partitions.clone(), to_assignment(assigned));
+        let partitions = self.broker.partitions.clone();
+        let assignment = to_assignment(assigned);
         if self.assign_unopened_log(id, &assignment, now, out) {
             return;
         }
@@ -182,7 +185,8 @@ impl Publisher {
 fn lead(broker: &Broker, partition: &Partition, assignment: &Assignment, now: Now) -> bool {
     let has_moved = partition.lead(assignment, now);
     // If this call is overdue, another leader may have been published while it waited for the partition.
-    let (image, id) = (broker.view.image(), partition.id);
+    let image = broker.view.image();
+    let id = partition.id;
     let published = image.topics.partition(id.topic_id, id.partition);
     if let Some(published) = published.filter(|it| it.leader != assignment.leader) {
         partition.depose(published.leader, Epoch(published.leader_epoch));
@@ -258,7 +262,9 @@ impl Removal {
             (self.dir, self.default_due_at)
         };
         let retired =
-            (partitions.dirs).retire_partition_dir(dir, &self.name, self.kind, self.unique_id);
+            partitions
+                .dirs
+                .retire_partition_dir(dir, &self.name, self.kind, self.unique_id);
         drop(io_guard);
         let mut stray = None;
         match retired {

@@ -12,7 +12,8 @@ impl Publisher {
         if self.broker.remote.storage.is_none() {
             return;
         }
-        let (topics, changes) = (&delta.image().topics, delta.changes());
+        let topics = &delta.image().topics;
+        let changes = delta.changes();
         let reassigned = delta.partitions();
         let reassigned =
             reassigned.map(|change| TopicIdPartition::new(change.topic_id, change.partition));

@@ -40,7 +40,8 @@ static HELD_TOMBSTONES: Family = Family::without_bean(
 
 /// One series for each replica that a partition waits for.
 fn collect_held_tombstones(broker: &Broker, sink: &mut dyn Sink) {
-    let (image, mut series) = (broker.view.image(), Vec::new());
+    let image = broker.view.image();
+    let mut series = Vec::new();
     for (id, hosted) in broker
         .partitions
         .open_partitions_where(Hosted::is_compacted)
@@ -48,7 +49,10 @@ fn collect_held_tombstones(broker: &Broker, sink: &mut dyn Sink) {
         let count = hosted.held_tombstones().count();
         let assigned = image.topics.partition(id.topic_id, id.partition);
         if let Some(assigned) = assigned.filter(|_| count > 0) {
-            let absent = (assigned.replicas.iter()).filter(|id| !assigned.isr.contains(id));
+            let absent = assigned
+                .replicas
+                .iter()
+                .filter(|id| !assigned.isr.contains(id));
             series.extend(absent.map(|replica| (hosted.partition.name.clone(), *replica, count)));
         }
     }

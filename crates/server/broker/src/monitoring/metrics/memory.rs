@@ -27,7 +27,8 @@ static WAITING: Family<'static> = Family::without_bean(
 );
 
 pub(super) fn collect(broker: &Broker, stats: &SystemStats, sink: &mut dyn Sink) {
-    let (budget, layers) = (broker.view.memory_budget(), broker.view.layers());
+    let budget = broker.view.memory_budget();
+    let layers = broker.view.layers();
     let mut pools = stats.memory_pools.clone();
     pools.push(PoolUsage {
         name: "cleaner",

@@ -312,7 +312,8 @@ pub(super) fn collect(broker: &Broker, now: Now, sink: &mut dyn Sink) {
 }
 
 fn collect_metadata(broker: &Broker, now: Now, sink: &mut dyn Sink) {
-    let (view, counts) = (&broker.view, &broker.view.counts.quorum);
+    let view = &broker.view;
+    let counts = &broker.view.counts.quorum;
     let committed_at = counts.committed_at.get();
     sink.single(&APPLIED_OFFSET, view.published_offset().0 as f64);
     sink.single(&APPLIED_TIMESTAMP, committed_at as f64);

@@ -55,7 +55,8 @@ impl LeaderState {
 
 /// Logs that are not open yet are omitted, because a scrape must not open them.
 pub(super) fn snapshot(broker: &Broker) -> Vec<Replica> {
-    let (image, node_id) = (broker.view.image(), broker.view.node());
+    let image = broker.view.image();
+    let node_id = broker.view.node();
     let all = broker.partitions.all_open().into_iter();
     all.map(|(id, hosted)| {
         let assigned = image.topics.partition(id.topic_id, id.partition);

@@ -202,10 +202,13 @@ pub(super) fn collect(broker: &Broker, now: Instant, sink: &mut dyn Sink) {
     };
     collect_store(&storage.health(), sink);
     let state = broker.view.counts.tiering.lock();
-    let (total, topics) = (state.total, state.topics.clone());
+    let total = state.total;
+    let topics = state.topics.clone();
     let partitions: Vec<(Arc<str>, TierStats)> = state.partitions.values().cloned().collect();
-    let (health, throttled) = (state.health.clone(), state.recent_throttle_stats(now));
-    let (loading, idle_ratio) = (state.loading_partitions, state.idle_ratio);
+    let health = state.health.clone();
+    let throttled = state.recent_throttle_stats(now);
+    let loading = state.loading_partitions;
+    let idle_ratio = state.idle_ratio;
     drop(state);
     for (family, value) in &METERS {
         let topics = topics

@@ -93,7 +93,8 @@ struct ExportedPartition<'a> {
 }
 
 pub(super) fn collect(broker: &Broker, sink: &mut dyn Sink) {
-    let (image, node_id) = (broker.view.image(), broker.view.node());
+    let image = broker.view.image();
+    let node_id = broker.view.node();
     let mut serving = image.cluster.brokers.values().filter(|b| !b.fenced);
     let is_lowest_broker = serving.next().is_some_and(|first| first.id == node_id);
     if is_lowest_broker {

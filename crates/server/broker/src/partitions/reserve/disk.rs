@@ -36,7 +36,8 @@ impl ReservingDisk {
     /// Creates the reserve of a directory that belongs to this node, which has so many partitions. Returns whether its
     /// logs need recovery, because indexes were removed to make room.
     pub fn allocate_reserve(&self, dir: &Path, partitions: usize) -> bool {
-        (self.reserve_for(dir)).is_some_and(|reserve| reserve.allocate(partitions))
+        self.reserve_for(dir)
+            .is_some_and(|reserve| reserve.allocate(partitions))
     }
 
     pub(in crate::partitions) fn reserve_for(&self, path: &Path) -> Option<&Arc<DiskReserve>> {
@@ -332,7 +333,8 @@ mod tests {
 
     #[test]
     fn a_directory_at_its_size_limit_is_full_until_segments_are_removed() {
-        let (sim, dir) = (SimDisk::new(1), Path::new("/data"));
+        let sim = SimDisk::new(1);
+        let dir = Path::new("/data");
         let size = ReserveSize {
             bytes: RESERVE,
             grows_with_partitions: false,

@@ -37,7 +37,8 @@ impl MetadataTopic {
         out: &mut Outbox,
     ) -> Result<(), ErrorCode> {
         let hosted = self.hosted(index)?;
-        let (broker, dir) = (self.broker.clone(), hosted.dir());
+        let broker = self.broker.clone();
+        let dir = hosted.dir();
         let append = move |out: &mut Outbox| {
             let io_guard = broker.partitions.begin_io(&hosted);
             let partition = &hosted.partition;
@@ -46,7 +47,10 @@ impl MetadataTopic {
             let appended = broker.waiting.on_appended(&hosted, appended, out);
             appended.map(drop).map_err(|(code, _)| code)
         };
-        let result = (self.broker.partitions).call_in_dir(DirCaller::Tiering, dir, out, append);
+        let result = self
+            .broker
+            .partitions
+            .call_in_dir(DirCaller::Tiering, dir, out, append);
         result.unwrap_or(Err(ErrorCode::RequestTimedOut))
     }
 
@@ -79,7 +83,8 @@ impl MetadataTopic {
             }
         }
         let watch_keys = positions.iter().map(|(id, _)| WatchKey::Partition(*id));
-        let (watch_keys, deadline) = (watch_keys.collect(), now.mono + FETCH_WAIT);
+        let watch_keys = watch_keys.collect();
+        let deadline = now.mono + FETCH_WAIT;
         let waiting = &self.broker.waiting;
         waiting.park(
             HighWatermarkWatch(positions),
@@ -101,7 +106,7 @@ impl MetadataTopic {
             return Ok(Bytes::new());
         }
         let range = query.offset..offsets.high_watermark;
-        let bytes = (self.broker.partitions).call_on_replica(
+        let bytes = self.broker.partitions.call_on_replica(
             DirCaller::Tiering,
             &hosted,
             out,

@@ -292,7 +292,8 @@ impl MetadataTopic {
             (Ok(end), Some(_)) if end < query.offset => self.reset_shard(query.index, Offset::ZERO),
             (Ok(end), Some(barrier_id)) => reader.barrier_target = Some((barrier_id, end)),
             (Ok(start), None) if start == reader.shard.position.next => {
-                (reader.needs_log_start, reader.is_verified) = (false, true);
+                reader.needs_log_start = false;
+                reader.is_verified = true;
             }
             (Ok(start), None) => self.reset_shard(query.index, start),
         }
@@ -365,7 +366,8 @@ impl MetadataTopic {
         }
         reader.shard = Shard::default();
         reader.shard.position.next = start;
-        (reader.needs_log_start, reader.barrier_target) = (false, None);
+        reader.needs_log_start = false;
+        reader.barrier_target = None;
         self.merge_all_logs();
     }
 }
@@ -376,7 +378,8 @@ fn next_batch(reader: &mut ShardReader, now: Now) -> Option<(Vec<Option<u64>>, V
         return None;
     }
     reader.is_writing = true;
-    let (mut jobs, mut builder) = (Vec::new(), BatchBuilder::new(Compression::None));
+    let mut jobs = Vec::new();
+    let mut builder = BatchBuilder::new(Compression::None);
     while builder.written_bytes() < BATCH_BYTES_MAX
         && let Some((job, values)) = reader.pending_writes.pop_front()
     {

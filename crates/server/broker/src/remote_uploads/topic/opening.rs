@@ -66,7 +66,9 @@ impl MetadataTopic {
             let assigned = assigned.filter(|assigned| assigned.has_leader());
             let leader = assigned.map(|a| (a.leader, Epoch(a.leader_epoch)));
             if reader.leader != leader {
-                (reader.leader, reader.is_verified, reader.barrier_target) = (leader, false, None);
+                reader.leader = leader;
+                reader.is_verified = false;
+                reader.barrier_target = None;
                 reader.retry_at = Instant::ZERO;
             }
         }
@@ -126,7 +128,8 @@ impl MetadataTopic {
 
     /// Returns the reason to report if the topic stays unusable.
     fn request_creation(&self, now: Now, out: &mut Outbox) -> String {
-        let (view, options) = (&self.broker.view, &self.options);
+        let view = &self.broker.view;
+        let options = &self.options;
         let image = view.image();
         let (replication, min_isr) =
             options.replication_and_min_isr(view.layers().current(), &image);

@@ -127,7 +127,8 @@ impl MetadataTopic {
         };
         self.last_call_id += 1;
         self.calls.insert(self.last_call_id, call);
-        let (to, deadline) = (PeerAddress::Broker(leader), now.mono + REQUEST_TIMEOUT);
+        let to = PeerAddress::Broker(leader);
+        let deadline = now.mono + REQUEST_TIMEOUT;
         out.call(PeerCall::new(
             to,
             channel,

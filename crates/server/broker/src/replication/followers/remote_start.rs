@@ -151,16 +151,15 @@ impl RemoteStarts {
         if self.in_flight.is_some() || self.starts.is_empty() {
             return None;
         }
-        let (mut offsets, mut epochs) = (
-            BTreeMap::<Str, Vec<_>>::new(),
-            BTreeMap::<Str, Vec<_>>::new(),
-        );
+        let mut offsets = BTreeMap::<Str, Vec<_>>::new();
+        let mut epochs = BTreeMap::<Str, Vec<_>>::new();
         let needs_epochs = self
             .starts
             .values()
             .any(|start| matches!(start.step, RemoteStartStep::QueryEpoch(..)));
         for (id, start) in &mut self.starts {
-            let (topic, current_leader_epoch) = (start.topic(), start.position.leader_epoch.0);
+            let topic = start.topic();
+            let current_leader_epoch = start.position.leader_epoch.0;
             match start.step {
                 RemoteStartStep::QueryEpoch(_, epoch) => {
                     epochs

@@ -175,7 +175,8 @@ impl ReplicaFetcher {
         let Some(slot) = self.slots.get_mut(&fetcher_id) else {
             return;
         };
-        let (broker, call_id) = (&self.broker, self.call_ids.next_call_id());
+        let broker = &self.broker;
+        let call_id = self.call_ids.next_call_id();
         slot.remote_starts
             .run_local_steps(broker, &mut slot.fetcher, now, out);
         let Some(request) = slot.remote_starts.next_request(&broker.view, call_id) else {
@@ -203,7 +204,8 @@ impl ReplicaFetcher {
         if slot.in_flight.is_none() && slot.fetcher.is_empty() {
             return self.close_fetcher(fetcher_id, now, out);
         }
-        let (broker, role) = (&self.broker, self.role);
+        let broker = &self.broker;
+        let role = self.role;
         let next = slot
             .fetcher
             .next(now.mono, |id| log_state(&broker.partitions, id, role, now));
@@ -251,16 +253,14 @@ impl ReplicaFetcher {
         let Some(final_fetch) = slot.and_then(|slot| slot.fetcher.close()) else {
             return;
         };
-        let (view, (channel, requester)) =
-            (&self.broker.view, self.channel_and_requester(fetcher_id));
+        let view = &self.broker.view;
+        let (channel, requester) = self.channel_and_requester(fetcher_id);
         let request = FetchRequest {
             max_wait_ms: 0,
             ..fetch_request(view, &final_fetch)
         };
-        let (to, call_id) = (
-            PeerAddress::Broker(fetcher_id.0),
-            self.call_ids.next_call_id(),
-        );
+        let to = PeerAddress::Broker(fetcher_id.0);
+        let call_id = self.call_ids.next_call_id();
         let deadline = now.mono + view.settings.replica_socket_timeout;
         out.call(PeerCall {
             version_max: view.fetch_version_max(),
@@ -304,7 +304,8 @@ impl ReplicaFetcher {
                         caught_up.push((id, epoch));
                     }
                 };
-                let (fetcher, retry) = (&mut slot.fetcher, &mut slot.retry);
+                let fetcher = &mut slot.fetcher;
+                let retry = &mut slot.retry;
                 on_fetched(
                     &self.broker,
                     fetcher,

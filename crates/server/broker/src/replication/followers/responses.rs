@@ -170,7 +170,8 @@ fn on_truncated(
         .as_ref()
         .map_or(position.offset, |result| result.log_end);
     if end < position.offset {
-        let (name, removed) = (&hosted.partition.name, position.offset.0 - end.0);
+        let name = &hosted.partition.name;
+        let removed = position.offset.0 - end.0;
         info!(partition = %name, end = end.0, removed, epoch = leader_epoch.0, "{reason}");
     }
     let outcome = to_action_outcome(&broker.partitions, hosted, result.map(|_| 1), out);

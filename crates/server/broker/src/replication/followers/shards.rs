@@ -90,7 +90,8 @@ fn route_catch_up(event: CatchUpEvent, count: usize, deliver: DeliverFn<'_, Catc
 /// The fetcher for one of a shard's partitions. Fetcher `n` belongs to shard `n % count`, and `fetchers` is at least
 /// the number of shards.
 pub(super) fn fetcher_of(id: TopicIdPartition, owner: Owner, fetchers: u16) -> u16 {
-    let (index, count) = (owner.index as u32, owner.count as u32);
+    let index = owner.index as u32;
+    let count = owner.count as u32;
     let shard_fetchers = (u32::from(fetchers) - index).div_ceil(count);
     let hash = topic_hash(id).wrapping_add(id.partition as u32 / count);
     (index + count * (hash % shard_fetchers)) as u16

@@ -37,7 +37,8 @@ pub(super) fn wake_when_synced(
         return;
     }
     let watch_keys = partitions.iter().copied().map(WatchKey::Partition);
-    let (watch_keys, deadline) = (watch_keys.collect(), now.mono + WAIT_MAX);
+    let watch_keys = watch_keys.collect();
+    let deadline = now.mono + WAIT_MAX;
     let waiter = ParkedFetcher {
         role,
         shard: owner.index,

@@ -72,7 +72,8 @@ fn has_uncommitted_records(hosted: &Hosted) -> bool {
 
 /// Below `min.insync.replicas`, the high watermark stops through no fault of the remaining followers.
 fn has_enough_in_sync(partitions: &Partitions, hosted: &Hosted) -> bool {
-    let (image, id) = (partitions.view.borrow_image(), hosted.partition.id);
+    let image = partitions.view.borrow_image();
+    let id = hosted.partition.id;
     let assigned = image.topics.partition(id.topic_id, id.partition);
     let min_isr = hosted.rules().min_isr.max(1) as usize;
     assigned.is_some_and(|it| it.isr.len() >= min_isr.min(it.replicas.len()))

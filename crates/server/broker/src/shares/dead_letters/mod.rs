@@ -248,7 +248,8 @@ impl DeadLetterWrite {
         } else if self.copies_record && self.leader.rules().copies_records_to_dlq {
             warn!(group = %self.leader.share_partition.group, partition = %self.leader.hosted.partition.name, offset = self.next_offset,
                 "The record exceeds max.message.bytes of the dead-letter topic, so its dead letter has only headers.");
-            (self.records_max, self.copies_record) = (1, false);
+            self.records_max = 1;
+            self.copies_record = false;
         } else {
             return self
                 .drop_dead_letters("a dead letter is too large even without the record", out);
@@ -257,7 +258,8 @@ impl DeadLetterWrite {
     }
 
     fn retry_later(self: Box<Self>, now: Now, out: &mut Outbox) {
-        let (waiting, backoff) = (self.leader.waiting.clone(), self.backoff);
+        let waiting = self.leader.waiting.clone();
+        let backoff = self.backoff;
         let mut write = self;
         write.backoff = (2 * backoff).min(BACKOFF_MAX);
         let retry = Arc::new(DelayedRetry(Mutex::new(Some(write))));
@@ -266,11 +268,10 @@ impl DeadLetterWrite {
 
     /// Logs the offsets, so that an operator can still find the records in their own topic.
     fn drop_dead_letters(&self, reason: &str, out: &mut Outbox) {
-        let (share_partition, name) = (
-            &self.leader.share_partition,
-            &self.leader.hosted.partition.name,
-        );
-        let (first, last) = (self.next_offset, self.letter.last);
+        let share_partition = &self.leader.share_partition;
+        let name = &self.leader.hosted.partition.name;
+        let first = self.next_offset;
+        let last = self.letter.last;
         let counts = &self.leader.waiting.partitions.view.counts;
         let records = (last + 1 - first).max(0) as u64;
         counts

@@ -59,7 +59,8 @@ pub(super) fn build_dead_letter_batch(
         originals.read(leader, first, options.bytes_max, now, out)?;
     }
     let mut builder = BatchBuilder::new(Codec::NONE);
-    let (mut bytes, mut last_added) = (0, first - 1);
+    let mut bytes = 0;
+    let mut last_added = first - 1;
     for offset in first..=originals.last_offset {
         let original = originals.records.get(&offset);
         let error_headers = error_headers(leader, dead_letter, offset);
@@ -88,7 +89,8 @@ pub(super) fn build_dead_letter_batch(
         if builder.append(record).is_err() {
             break; // beyond 2 GiB
         }
-        (bytes, last_added) = (bytes + size, offset);
+        bytes = bytes + size;
+        last_added = offset;
     }
     Ok(DeadLetterBatch {
         batch: builder.build(),

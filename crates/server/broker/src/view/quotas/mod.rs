@@ -109,7 +109,8 @@ impl Quotas {
         if self.active_kinds.load(Ordering::Relaxed) == 0 {
             return 0;
         }
-        let (windows, now) = (self.windows, caller.now.mono);
+        let windows = self.windows;
+        let now = caller.now.mono;
         let is_produce = incoming.api == ApiKey::Produce;
         let produced = is_produce.then(|| self.find(QuotaKind::ProduceBytes, caller));
         let byte_throttle = produced.flatten().map(|limit| {

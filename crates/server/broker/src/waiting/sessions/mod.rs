@@ -287,8 +287,10 @@ impl FetchSessions {
     pub fn mark_changed(&self, id: TopicIdPartition, change: PartitionChange) -> Vec<i32> {
         let watches = lock(self.watch_tables.get(stripe_key(id))).take(id, change);
         let session_ids = watches.iter().filter_map(|watch| {
-            let (session, key) = (watch.session.upgrade()?, watch.key.upgrade()?);
-            let (mut session, is_woken) = (lock(&*session), watch.is_woken_by(change));
+            let session = watch.session.upgrade()?;
+            let key = watch.key.upgrade()?;
+            let mut session = lock(&*session);
+            let is_woken = watch.is_woken_by(change);
             session.mark_changed(&key);
             session.wake_count += u64::from(is_woken);
             is_woken.then_some(watch.session_id)
@@ -321,7 +323,8 @@ impl FetchSessions {
         owner: SessionOwner<'_>,
         now: Instant,
     ) -> Result<FetchContext, ErrorCode> {
-        let (uses_topic_ids, principal) = (version >= 13, owner.principal);
+        let uses_topic_ids = version >= 13;
+        let principal = owner.principal;
         if request.session_epoch == EPOCH_FINAL || version < 7 {
             if request.session_id != 0 {
                 lock(&self.table).close_if_owner(request.session_id, principal);

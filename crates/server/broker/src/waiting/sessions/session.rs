@@ -308,7 +308,8 @@ impl Session {
 
     /// Records the data as sent, and returns whether it changed.
     pub fn record_sent(&mut self, result: &PartitionResult) -> bool {
-        let (requested, data) = (&result.requested, &result.data);
+        let requested = &result.requested;
+        let data = &result.data;
         let Some(entry) = self.partitions.get_mut(&requested.key) else {
             return true;
         };

@@ -111,7 +111,8 @@ impl ConnectionTask {
             _ if self.is_controller_listener() => 0,
             _ => self.send_queue.memory_bytes() + self.connection.response_memory_bytes(),
         };
-        (self.memory).set_unread_responses(&self.peer.node.memory, unread_bytes);
+        self.memory
+            .set_unread_responses(&self.peer.node.memory, unread_bytes);
         Ok(())
     }
 
@@ -128,7 +129,8 @@ impl ConnectionTask {
                     .send_queue
                     .write_encrypted(tls, &self.peer.stream, limits)?,
             };
-            (self.memory).on_transfer(unsent_bytes - self.send_queue.unsent_bytes());
+            self.memory
+                .on_transfer(unsent_bytes - self.send_queue.unsent_bytes());
             match sent {
                 WriteOutcome::AllSent => self.memory.send_queue_limit.on_all_sent(),
                 WriteOutcome::SocketFull => return Ok(SendBlocker::Socket),
@@ -165,12 +167,12 @@ impl ConnectionTask {
             self.record_sent_responses();
             return false;
         }
-        let (queues, socket) = (
-            &self.peer.node.memory.long_send_queues,
-            self.peer.stream.as_fd(),
-        );
+        let queues = &self.peer.node.memory.long_send_queues;
+        let socket = self.peer.stream.as_fd();
         let bytes = self.send_queue.unsent_bytes();
-        (self.memory.send_queue_limit).before_responses(queues, socket, bytes);
+        self.memory
+            .send_queue_limit
+            .before_responses(queues, socket, bytes);
         true
     }
 }

@@ -27,8 +27,12 @@ impl ClientPeer {
 
     /// The time until the first check of a new connection.
     pub fn first_check(&self, login_deadline: Instant) -> Duration {
-        let login_timeout = (self.has_login_deadline).then(|| login_deadline - Instant::now());
-        (login_timeout.or(self.idle_timeout())).unwrap_or(INFINITE_TIMEOUT)
+        let login_timeout = self
+            .has_login_deadline
+            .then(|| login_deadline - Instant::now());
+        login_timeout
+            .or(self.idle_timeout())
+            .unwrap_or(INFINITE_TIMEOUT)
     }
 }
 
@@ -57,7 +61,8 @@ impl ConnectionTask {
                 self.remaining_idle_time(idle_timeout, traffic)
             });
         }
-        let (peer, node) = (self.peer.address(), &self.peer.node);
+        let peer = self.peer.address();
+        let node = &self.peer.node;
         if let Some(count) = node.client_error_count_to_log(peer.ip()) {
             let listener = node.broker.view.listener_name(self.peer.client.listener);
             let seconds = LOGIN_TIMEOUT.as_secs();
@@ -72,7 +77,12 @@ impl ConnectionTask {
         if std::mem::take(&mut self.peer.had_activity) || self.memory.is_waiting() {
             return idle_timeout;
         }
-        let idle_time = (self.peer.node.clock.mono()).since(traffic.last_request.get());
+        let idle_time = self
+            .peer
+            .node
+            .clock
+            .mono()
+            .since(traffic.last_request.get());
         idle_timeout.saturating_sub(idle_time)
     }
 
@@ -81,10 +91,14 @@ impl ConnectionTask {
         if !self.connection.is_muted() {
             return Poll::Pending;
         }
-        let remaining = (self.connection).remaining_mute_time(self.peer.node.clock.mono());
+        let remaining = self
+            .connection
+            .remaining_mute_time(self.peer.node.clock.mono());
         if !remaining.is_zero() {
             // A throttle time can only be extended, so an earlier timer just causes another check.
-            let timer = (self.mute_timer).get_or_insert_with(|| Box::pin(sleep(remaining)));
+            let timer = self
+                .mute_timer
+                .get_or_insert_with(|| Box::pin(sleep(remaining)));
             ready!(timer.as_mut().poll(context));
         }
         self.mute_timer = None;

@@ -42,7 +42,8 @@ pub async fn export_periodically(node: Arc<NodeContext>) {
     loop {
         next_push_at = (next_push_at + settings.interval).max(Instant::now());
         sleep_until(next_push_at).await;
-        let (task_node, task_settings) = (node.clone(), settings.clone());
+        let task_node = node.clone();
+        let task_settings = settings.clone();
         let pending_bodies =
             spawn_blocking(move || collect_request_bodies(&task_node, &task_settings, started))
                 .await;

@@ -29,8 +29,10 @@ pub fn limit_unsent_bytes(socket: BorrowedFd<'_>, bytes: i32) {
 pub fn resume_receive_buffer_tuning(socket: BorrowedFd<'_>) {
     const SO_BUF_LOCK: i32 = 72;
     const SOCK_SNDBUF_LOCK: i32 = 1;
-    let (mut locks, mut length) = (0i32, size_of::<i32>() as libc::socklen_t);
-    let (fd, pointer) = (socket.as_raw_fd(), (&raw mut locks).cast());
+    let mut locks = 0i32;
+    let mut length = size_of::<i32>() as libc::socklen_t;
+    let fd = socket.as_raw_fd();
+    let pointer = (&raw mut locks).cast();
     // SAFETY: the pointer and the length describe `locks`, which outlives the call.
     unsafe { libc::getsockopt(fd, libc::SOL_SOCKET, SO_BUF_LOCK, pointer, &raw mut length) };
     // `socket.send.buffer.bytes` stays in effect.
@@ -44,10 +46,8 @@ pub fn resume_receive_buffer_tuning(socket: BorrowedFd<'_>) {
 
 /// Sets an option that the kernel may lack. The socket also works without it.
 fn set_option(socket: BorrowedFd<'_>, level: i32, name: i32, value: i32) {
-    let (pointer, length) = (
-        (&raw const value).cast(),
-        size_of::<i32>() as libc::socklen_t,
-    );
+    let pointer = (&raw const value).cast();
+    let length = size_of::<i32>() as libc::socklen_t;
     // SAFETY: the pointer and the length describe `value`, which outlives the call.
     unsafe { libc::setsockopt(socket.as_raw_fd(), level, name, pointer, length) };
 }
@@ -111,7 +111,8 @@ pub fn open_files_max(limit: Rlimit) -> Option<u64> {
 /// The statistics of this process. Unavailable values are omitted from the metrics.
 pub fn process(started_at: Timestamp) -> ProcessStats {
     let read = |name: &str| fs::read_to_string(format!("/proc/self/{name}")).unwrap_or_default();
-    let (status, io) = (read("status"), read("io"));
+    let status = read("status");
+    let io = read("io");
     let kilobytes = |key| field(&status, key).map(|kilobytes| kilobytes * 1024);
     let files = fs::read_dir("/proc/self/fd").ok();
     ProcessStats {
@@ -162,7 +163,8 @@ pub fn describe_threads() -> Vec<String> {
     let threads = fs::read_dir("/proc/self/task").into_iter().flatten();
     let describe = |thread: fs::DirEntry| {
         let read = |name| fs::read_to_string(thread.path().join(name)).ok();
-        let (name, status) = (read("comm")?, read("status")?);
+        let name = read("comm")?;
+        let status = read("status")?;
         let state = status
             .lines()
             .find_map(|line| line.strip_prefix("State:"))?;

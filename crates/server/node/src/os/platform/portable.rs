@@ -120,7 +120,8 @@ mod tests {
         let socket = rustix::net::socket(AddressFamily::INET, SocketType::STREAM, None).unwrap();
         rustix::net::sockopt::set_socket_send_buffer_size(&socket, 32 * 1024).unwrap();
         rustix::net::connect(&socket, &listener.local_addr().unwrap()).unwrap();
-        let (sender, mut receiver) = (TcpStream::from(socket), listener.accept().unwrap().0);
+        let sender = TcpStream::from(socket);
+        let mut receiver = listener.accept().unwrap().0;
         sender.set_nonblocking(true).unwrap();
         let file = fs::File::open(std::env::current_exe().unwrap()).unwrap();
         let mut expected = vec![0; 1 << 20];

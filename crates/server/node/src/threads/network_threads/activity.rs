@@ -107,7 +107,8 @@ impl Watchdog {
                 return false;
             };
             let count = activity.transition_count.load(Ordering::Relaxed);
-            let (is_busy, has_progressed) = (count % 2 == 1, count != watched.last_count);
+            let is_busy = count % 2 == 1;
+            let has_progressed = count != watched.last_count;
             watched.last_count = count;
             status.is_busy |= is_busy || has_progressed;
             if is_busy && !has_progressed {
@@ -128,7 +129,9 @@ impl Watchdog {
         let keeps_sleeping = |state: &mut WatchdogState| {
             !state.has_stopped && (!wakes_on_turn || self.is_asleep.load(Ordering::Relaxed))
         };
-        let woken = (self.wakeup).wait_timeout_while(state, duration, keeps_sleeping);
+        let woken = self
+            .wakeup
+            .wait_timeout_while(state, duration, keeps_sleeping);
         let (state, _) = woken.unwrap_or_else(PoisonError::into_inner);
         self.is_asleep.store(false, Ordering::Relaxed);
         !state.has_stopped

@@ -124,7 +124,8 @@ impl Pool {
 
     /// Ends the threads and drops all tasks. Those that are still running after `timeout` are left to their threads.
     pub(super) fn stop(&self, timeout: Duration) {
-        let (deadline, mut state) = (Instant::now() + timeout, self.state());
+        let deadline = Instant::now() + timeout;
+        let mut state = self.state();
         if std::mem::replace(&mut state.has_stopped, true) {
             return;
         }
@@ -132,11 +133,19 @@ impl Pool {
         if let Some(poller) = state.poller.take() {
             poller.wake();
         }
-        let waited = (self.exited).wait_timeout_while(state, timeout, |state| state.threads > 0);
+        let waited = self
+            .exited
+            .wait_timeout_while(state, timeout, |state| state.threads > 0);
         let (state, _) = waited.unwrap_or_else(PoisonError::into_inner);
         let is_polling = |state: &mut State| state.has_poller();
-        let waited = (self.exited).wait_timeout_while(state, POLLER_STOP_TIMEOUT, is_polling);
-        let runtime = (waited.unwrap_or_else(PoisonError::into_inner).0.runtime).take();
+        let waited = self
+            .exited
+            .wait_timeout_while(state, POLLER_STOP_TIMEOUT, is_polling);
+        let runtime = waited
+            .unwrap_or_else(PoisonError::into_inner)
+            .0
+            .runtime
+            .take();
         if let Some(runtime) = runtime {
             // This wakes every task that waits for a socket or a timer.
             runtime.shutdown_timeout(deadline.saturating_duration_since(Instant::now()));
@@ -178,7 +187,9 @@ impl Pool {
         }
         thread.is_polling.set(false);
         let mut state = self.state();
-        (state.runtime, state.poller, state.turns_since_poll) = (Some(runtime), None, 0);
+        state.runtime = Some(runtime);
+        state.poller = None;
+        state.turns_since_poll = 0;
         state
     }
 
@@ -232,7 +243,8 @@ fn start_thread(threads: &Arc<NetworkThreads>, state: &mut State) -> io::Result<
 
 fn serve(thread: &PoolThread) {
     let pool = &thread.threads.pool;
-    let (mut state, mut is_needed) = (pool.state(), true);
+    let mut state = pool.state();
+    let mut is_needed = true;
     state.starting -= 1;
     while is_needed && !state.has_stopped {
         let is_poll_due = state.turns_since_poll >= TURNS_BETWEEN_POLLS_MAX;
@@ -280,7 +292,8 @@ fn call_thread(threads: &Arc<NetworkThreads>, mut state: MutexGuard<'_, State>) 
         return;
     }
     if state.sleeping > 0 {
-        (state.sleeping, state.called) = (state.sleeping - 1, 1);
+        state.sleeping = state.sleeping - 1;
+        state.called = 1;
         drop(state);
         pool.called.notify_one();
     } else if state.has_poller() {
@@ -351,7 +364,8 @@ pub(super) fn request_poll(thread: &PoolThread) {
 
 pub(super) fn set_limit(threads: &Arc<NetworkThreads>, limit: usize, blocked: usize) {
     let mut state = threads.pool.state();
-    (state.limit, state.blocked) = (limit, blocked.min(threads.pool.spare_threads));
+    state.limit = limit;
+    state.blocked = blocked.min(threads.pool.spare_threads);
     if !state.has_poller() {
         // If each turn takes long, an urgent task would otherwise not be noticed for seconds.
         state.turns_since_poll = TURNS_BETWEEN_POLLS_MAX;

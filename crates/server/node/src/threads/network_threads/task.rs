@@ -62,7 +62,11 @@ impl Task {
 
     /// Drops the future. Its wakers may outlive it.
     pub(super) fn cancel(&self) {
-        let future = (self.future.lock().unwrap_or_else(PoisonError::into_inner)).take();
+        let future = self
+            .future
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .take();
         // The panic is logged, and this thread has other connections to serve.
         let _ = catch_unwind(AssertUnwindSafe(|| drop(future)));
     }

@@ -26,7 +26,8 @@ fn watch_until_signal(network: &NetworkRuntime, limit: usize, receiver: &Receive
 
 /// Runs a task that blocks its thread until the returned sender is dropped.
 fn block_a_thread(network: &NetworkRuntime) -> Sender<()> {
-    let ((started, has_started), (blocker, released)) = (channel(), channel());
+    let (started, has_started) = channel();
+    let (blocker, released) = channel();
     network.spawn(async move {
         started.send(()).expect("the test waits");
         let _ = released.recv();
@@ -77,10 +78,13 @@ fn as_many_tasks_run_at_a_time_as_the_limit_allows() {
     for limit in [2 * CONCURRENCY, 1, CONCURRENCY] {
         let threads = &network.threads;
         pool::set_limit(threads, limit, 0);
-        let (running, running_max) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
+        let running = Arc::new(AtomicUsize::new(0));
+        let running_max = Arc::new(AtomicUsize::new(0));
         let (done, all_done) = channel::<()>();
         for _ in 0..50 {
-            let (running, running_max, done) = (running.clone(), running_max.clone(), done.clone());
+            let running = running.clone();
+            let running_max = running_max.clone();
+            let done = done.clone();
             network.spawn(async move {
                 running_max.fetch_max(running.fetch_add(1, Ordering::SeqCst) + 1, Ordering::SeqCst);
                 let deadline = Instant::now() + TEST_TIMEOUT;
@@ -103,8 +107,10 @@ fn as_many_tasks_run_at_a_time_as_the_limit_allows() {
 #[test]
 fn a_task_that_a_blocked_thread_has_woken_runs() {
     let network = network();
-    let ((waiting, is_waiting), (done, is_done)) = (channel(), channel());
-    let ((wake, woken), (_blocker, released)) = (oneshot::channel(), channel::<()>());
+    let (waiting, is_waiting) = channel();
+    let (done, is_done) = channel();
+    let (wake, woken) = oneshot::channel();
+    let (_blocker, released) = channel::<()>();
     network.spawn(async move {
         waiting.send(()).expect("the test waits");
         let _ = woken.await;
@@ -124,7 +130,8 @@ fn a_thread_that_waits_for_a_device_is_replaced_at_once() {
     let (started, has_started) = channel();
     let mut blockers = Vec::new();
     for _ in 0..2 * CONCURRENCY + 1 {
-        let (started, (blocker, released)) = (started.clone(), channel::<()>());
+        let started = started.clone();
+        let (blocker, released) = channel::<()>();
         blockers.push(blocker);
         network.spawn(async move {
             milena_disk::run_blocking(|| {

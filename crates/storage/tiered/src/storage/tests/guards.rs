@@ -12,7 +12,8 @@ impl DeletionProof for Covers {
 
 /// Whether an upload, a blob, a put, and the deletions of an object and of a segment pass.
 fn passes(fixture: &Fixture) -> [bool; 5] {
-    let (storage, sample) = (&fixture.storage, sample(0, 0, 2, KIB));
+    let storage = &fixture.storage;
+    let sample = sample(0, 0, 2, KIB);
     let deletion = SegmentDeletion(sample.segment.clone());
     fixture.runtime.run(async {
         [
@@ -28,9 +29,8 @@ fn passes(fixture: &Fixture) -> [bool; 5] {
 #[test]
 fn nothing_is_written_or_deleted_without_the_marker_or_against_the_settings() {
     let fixture = Fixture::new(settings(0, MIB));
-    let (gate, changes) = (fixture.storage.gate(), || {
-        (fixture.store.counts().puts, fixture.store.counts().deletes)
-    });
+    let gate = fixture.storage.gate();
+    let changes = || (fixture.store.counts().puts, fixture.store.counts().deletes);
     for identity in [Identity::Unknown, Identity::Marker(Uuid::ONE)] {
         gate.set_identity(identity);
         assert_eq!((passes(&fixture), changes()), ([false; 5], (0, 0)));

@@ -19,7 +19,8 @@ impl Fixture {
     /// Reads at least `until` bytes or the whole log, with a pause after each read, and returns their number.
     async fn catch_up(&self, log: &[SegmentMetadata], until: usize, pause: Duration) -> usize {
         let lookup = |offset| log.iter().find(|it| it.end_offset >= offset).cloned();
-        let (mut range, mut consumed) = (range_from(log[0].start_offset.0, MIB), 0);
+        let mut range = range_from(log[0].start_offset.0, MIB);
+        let mut consumed = 0;
         while let Some(segment) = lookup(range.offset).filter(|_| consumed < until) {
             let read = match self.storage.read_cached(&segment, &lookup, range) {
                 Some(read) => read,
@@ -36,7 +37,8 @@ impl Fixture {
     /// Runs one reader that needs no time itself, and lets its downloads complete.
     fn measure(&self, log: &[SegmentMetadata], until: usize) -> Measurement {
         self.set_latency(ROUND_TRIP.as_millis() as u64);
-        let (start, before) = (self.runtime.now().mono, self.store.counts());
+        let start = self.runtime.now().mono;
+        let before = self.store.counts();
         let consumed = self.runtime.run(self.catch_up(log, until, Duration::ZERO));
         let elapsed = self.runtime.now().mono.since(start);
         self.runtime.advance_by(ROUND_TRIP);
@@ -87,7 +89,8 @@ fn the_window_spans_many_small_segments_and_wastes_nothing_at_the_end_of_the_log
 #[test]
 fn readers_that_stop_early_waste_little_together_and_do_not_slow_down_a_catch_up() {
     let mut fixture = Fixture::new(settings(0, MIB));
-    let (long, short) = (fixture.upload_log(0, 1, 24), fixture.upload_log(1, 6, 6));
+    let long = fixture.upload_log(0, 1, 24);
+    let short = fixture.upload_log(1, 6, 6);
     let alone = fixture.measure(&long, usize::MAX);
     fixture.clear_cache();
     let single_read = fixture.measure(&short, 1);
@@ -110,10 +113,12 @@ fn waste_beyond_a_tenth_stays_within_the_budget_which_recovers_after_a_minute() 
         ..settings(0, MIB)
     });
     let log = fixture.upload_log(0, 6, 16);
-    let (mut consumed, mut wasted) = (0, 0);
+    let mut consumed = 0;
+    let mut wasted = 0;
     for at in 0..4 {
         let measured = fixture.measure(&log[at..], 6 * MIB);
-        (consumed, wasted) = (consumed + measured.consumed, wasted + measured.wasted);
+        consumed = consumed + measured.consumed;
+        wasted = wasted + measured.wasted;
         // The leases expire, so only the budget limits the next reader.
         fixture.runtime.advance_by(Duration::from_secs(6));
     }

@@ -13,7 +13,8 @@ fn log_object(fixture: &Fixture) -> (String, Bytes) {
 /// Reads a segment from its start, slowly enough for read-ahead, until the end or an error. Returns each result, and
 /// whether it came from the cache.
 fn read_slowly(fixture: &Fixture, sample: &Sample) -> Vec<(Slices, bool)> {
-    let (mut range, mut reads) = (range_from(0, READ_BYTES), Vec::new());
+    let mut range = range_from(0, READ_BYTES);
+    let mut reads = Vec::new();
     while range.offset <= sample.segment.end_offset {
         let cached = fixture
             .storage

@@ -14,7 +14,8 @@ const SUBJECT: &str = "addresses";
 pub fn check(cluster: &Cluster, report: &mut Report) {
     let bootstrap = &cluster.bootstrap;
     for broker in cluster.snapshot.live_brokers() {
-        let (id, address) = (broker.id, &broker.address);
+        let id = broker.id;
+        let address = &broker.address;
         if is_loopback(&address.host)
             && !is_loopback(&bootstrap.host)
             && broker.connectivity.is_ok()

@@ -105,7 +105,8 @@ mod tests {
             );
             report.findings.pop().map(|finding| finding.level)
         };
-        let (problem, advice) = (Some(Level::Problem), Some(Level::Advice));
+        let problem = Some(Level::Problem);
+        let advice = Some(Level::Advice);
         assert_eq!(
             [0, 2, 80, 95, 101].map(level),
             [problem, None, advice, problem, problem]

@@ -15,7 +15,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_millis(300);
 pub fn check(config: &NodeConfig, server: Server, report: &mut Report) {
     for listener in config.listeners() {
         let endpoint = &listener.endpoint;
-        let (host, port) = (local_host(&endpoint.host), endpoint.port);
+        let host = local_host(&endpoint.host);
+        let port = endpoint.port;
         if port == 0 {
             continue;
         }

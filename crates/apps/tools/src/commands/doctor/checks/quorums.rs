@@ -30,7 +30,8 @@ pub async fn describe_others(
     addresses.extend(config.bootstrap.iter().filter(|it| *it != used).cloned());
     let mut tasks = JoinSet::new();
     for address in addresses {
-        let (config, id) = (config.clone(), snapshot.cluster_id.clone());
+        let config = config.clone();
+        let id = snapshot.cluster_id.clone();
         tasks.spawn(async move {
             let opened = open(&address, ("node", false), &config, deadline).await;
             let connection = opened.ok()?;
@@ -88,7 +89,8 @@ fn are_different(a: &Quorum, b: &Quorum) -> bool {
 
 fn describe(quorum: &Quorum) -> String {
     let voters = abbreviated(quorum.voters.iter().map(|voter| voter.replica_id));
-    let (leader, epoch) = (quorum.leader, quorum.leader_epoch);
+    let leader = quorum.leader;
+    let epoch = quorum.leader_epoch;
     format!("leader {leader} in epoch {epoch} with the voters {voters}")
 }
 
@@ -104,7 +106,8 @@ mod tests {
         let mut cluster = Cluster::healthy(3);
         let mut other = cluster.snapshot.quorum.clone().unwrap();
         let address = Address::new("10.0.0.2", 9092);
-        (other.leader, other.leader_epoch) = (BrokerId(2), 1);
+        other.leader = BrokerId(2);
+        other.leader_epoch = 1;
         cluster.other_quorums = vec![(address.clone(), other.clone())];
         assert_eq!(messages(check, &cluster), [""; 0]);
         other.voters.truncate(1);

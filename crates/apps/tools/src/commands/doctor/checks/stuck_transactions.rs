@@ -73,7 +73,8 @@ pub fn check(cluster: &Cluster, command: CommandLine<'_>, report: &mut Report) {
         return;
     };
     let ids = stuck.iter().map(|state| {
-        let (id, state) = (&state.transactional_id, &state.transaction_state);
+        let id = &state.transactional_id;
+        let state = &state.transaction_state;
         format!("{id} in {state}")
     });
     let partitions = stuck.iter().flat_map(partitions_of);
@@ -117,7 +118,8 @@ mod tests {
             ..Default::default()
         };
         assert!(!is_old(&state, 61_000) && is_old(&state, 61_001));
-        let (mut cluster, mut report) = (Cluster::healthy(1), Report::default());
+        let mut cluster = Cluster::healthy(1);
+        let mut report = Report::default();
         cluster.stuck_transactions = Ok(vec![state]);
         check(&cluster, &|tool, _| tool.to_owned(), &mut report);
         let expected =
