@@ -51,8 +51,15 @@ pub enum LinkEvent {
     Sent(usize),
 }
 
-/// Host, port and lane of a connection, and the node that it must reach.
-pub type LinkTarget = (String, u16, PeerChannel, Option<BrokerId>);
+/// The address and lane that identify a connection.
+#[derive(Clone, PartialEq, Eq, Hash)]
+pub struct LinkTarget {
+    pub host: String,
+    pub port: u16,
+    pub channel: PeerChannel,
+    /// The node that the connection must reach.
+    pub node: Option<BrokerId>,
+}
 
 /// The channel for calls to other nodes. Sending `None` closes all connections.
 pub type CallSender = UnboundedSender<Option<PeerCall>>;

@@ -31,9 +31,11 @@ pub async fn serve(
     target: LinkTarget,
     mut calls: UnboundedReceiver<PeerCall>,
 ) {
-    let options = target.2.link_options(context.client_id(target.2));
+    let options = target
+        .channel
+        .link_options(context.client_id(target.channel));
     let mut link = Link::new(options, None);
-    link.expect_peer(context.expected_peer(target.3));
+    link.expect_peer(context.expected_peer(target.node));
     let task = LinkTask {
         clock: context.clock(),
         link,
@@ -83,7 +85,7 @@ impl LinkTask {
             tokio::select! {
                 call = calls.recv() => match call {
                     Some(call) => {
-                        self.context.record_link_event(self.target.2, LinkEvent::Request);
+                        self.context.record_link_event(self.target.channel, LinkEvent::Request);
                         self.link.call(call.into_call(), self.clock.now().mono);
                     }
                     None => return,
@@ -110,13 +112,13 @@ impl LinkTask {
                     self.is_open = true;
                     self.has_logged_wrong_peer = false;
                     self.context
-                        .record_link_event(self.target.2, LinkEvent::Opened);
+                        .record_link_event(self.target.channel, LinkEvent::Opened);
                 }
                 Action::RunLoginStep(work) => self.spawn_login_step(work),
                 Action::Response(requester, result) => {
                     if result.is_ok() {
                         self.context
-                            .record_link_event(self.target.2, LinkEvent::Response);
+                            .record_link_event(self.target.channel, LinkEvent::Response);
                     }
                     self.context.on_response(requester.into_response(result));
                 }
@@ -124,7 +126,12 @@ impl LinkTask {
                 Action::Close(reason @ Closed::WrongPeer(_)) if !self.has_logged_wrong_peer => {
                     self.disconnect();
                     self.has_logged_wrong_peer = true;
-                    let (host, port, channel, _) = &self.target;
+                    let LinkTarget {
+                        host,
+                        port,
+                        channel,
+                        ..
+                    } = &self.target;
                     warn!("closed the connection to {host}:{port} ({channel:?}): {reason}");
                 }
                 Action::Close(reason) => {
@@ -137,7 +144,12 @@ impl LinkTask {
     }
 
     fn connect(&mut self) {
-        let (host, port, channel, _) = self.target.clone();
+        let LinkTarget {
+            host,
+            port,
+            channel,
+            ..
+        } = self.target.clone();
         let options = self.context.socket_options(channel);
         let tls = self.context.tls(channel);
         // Certificates and logins may have changed since the last connection.
@@ -169,18 +181,15 @@ impl LinkTask {
         self.pending_login_step = None;
         if std::mem::take(&mut self.is_open) {
             self.context
-                .record_link_event(self.target.2, LinkEvent::Closed);
+                .record_link_event(self.target.channel, LinkEvent::Closed);
         }
     }
 
     fn record_transferred_bytes(&mut self) {
         if let Socket::Open(open) = &mut self.socket {
-            let transferred = std::mem::take(&mut open.transferred);
-            for event in [
-                LinkEvent::Received(transferred.0),
-                LinkEvent::Sent(transferred.1),
-            ] {
-                self.context.record_link_event(self.target.2, event);
+            let (received, sent) = std::mem::take(&mut open.transferred);
+            for event in [LinkEvent::Received(received), LinkEvent::Sent(sent)] {
+                self.context.record_link_event(self.target.channel, event);
             }
         }
     }
@@ -196,7 +205,12 @@ impl LinkTask {
     }
 
     fn log_disconnect(&mut self, reason: &dyn std::fmt::Display) {
-        let (host, port, channel, _) = &self.target;
+        let LinkTarget {
+            host,
+            port,
+            channel,
+            ..
+        } = &self.target;
         let peer = format_args!("{host}:{port} ({channel:?})");
         if std::mem::replace(&mut self.has_logged_status, true) {
             debug!(peer, "connection ended: {reason}")

@@ -27,7 +27,12 @@ pub async fn dispatch(
             context.on_response(call.complete(Err(CallError::Unknown)));
             continue;
         };
-        let target = (host, port, call.channel, call.to.node());
+        let target = LinkTarget {
+            host,
+            port,
+            channel: call.channel,
+            node: call.to.node(),
+        };
         match links.entry(target) {
             Entry::Occupied(mut entry) => {
                 if let Err(unsent) = entry.get().send(call) {
@@ -208,10 +213,10 @@ mod tests {
 
     fn send<M: milena_protocol::Message>(
         stream: &mut TcpStream,
-        header: (ApiKey, i16, i32),
+        (api, version, correlation_id): (ApiKey, i16, i32),
         body: &M,
     ) {
-        let frame = Frame::response(header.0, header.1, header.2, body, Vec::new()).unwrap();
+        let frame = Frame::response(api, version, correlation_id, body, Vec::new()).unwrap();
         for part in frame.parts {
             let milena_connection::FramePart::Bytes(bytes) = part else {
                 panic!("bytes only");
