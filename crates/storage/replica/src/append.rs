@@ -1,7 +1,9 @@
 //! Appends as the leader of a partition, and DeleteRecords.
 
 use milena_base::{Epoch, ErrorCode, Now, Offset, Timestamp, reached};
-use milena_log::{AppendError, AppendOrigin, DeletionRequest, Fault, Flush, LogStartProof};
+use milena_log::{
+    AppendError, AppendOrigin, DeletionRequest, Fault, Flush, LogAppended, LogStartProof,
+};
 use milena_records::ValidBatch;
 
 use crate::Partition;
@@ -135,19 +137,24 @@ impl Partition {
             // The write waited for the disk, and the new leader will never have it.
             return Err(rejection(ErrorCode::NotLeaderOrFollower));
         }
+        Ok(self.finish_append(&mut inner, info, bytes))
+    }
+
+    /// Advances the high watermark after an append of `bytes`, and describes what the producer must wait for.
+    fn finish_append(&self, inner: &mut Inner, info: LogAppended, bytes: usize) -> Appended {
         // The first copy of a duplicate may wait for a sync, whatever `flush.messages` is now.
         let is_first_copy_pending = info.duplicate && self.is_sync_pending_below(info.last + 1);
-        Ok(Appended {
+        Appended {
             first: info.first,
             bytes,
             end: info.last + 1,
             leader_epoch: info.leader_epoch,
             log_append_time: info.log_append_time,
             log_start: info.log_start,
-            high_watermark_moved: self.advance_high_watermark(&mut inner),
+            high_watermark_moved: self.advance_high_watermark(inner),
             awaits_sync: info.flush_due || is_first_copy_pending,
             rolled: info.rolled,
-        })
+        }
     }
 
     /// Whether the batch is committed in the leader epoch of its append. It takes no lock.

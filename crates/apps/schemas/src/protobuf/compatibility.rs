@@ -197,6 +197,21 @@ impl Checker {
         }
     }
 
+    fn report_changed_kind(&mut self, reader: &Kind, writer: &Kind, field: &FieldDescriptor) {
+        let is_scalar = reader.as_message().is_none() && writer.as_message().is_none();
+        let kind = if is_scalar {
+            "FIELD_SCALAR_KIND_CHANGED"
+        } else {
+            "FIELD_KIND_CHANGED"
+        };
+        let problem = format!(
+            "is {} in the reader and {} in the writer",
+            family(reader),
+            family(writer)
+        );
+        self.report(kind, field, &problem);
+    }
+
     /// `reported_field` is the field to report, which differs from `reader` for the key and the value of a map.
     fn field(
         &mut self,
@@ -207,22 +222,7 @@ impl Checker {
         let reader_side = reader.kind();
         let writer_side = writer.kind();
         if family(&reader_side) != family(&writer_side) {
-            let is_scalar =
-                reader_side.as_message().is_none() && writer_side.as_message().is_none();
-            let kind = if is_scalar {
-                "FIELD_SCALAR_KIND_CHANGED"
-            } else {
-                "FIELD_KIND_CHANGED"
-            };
-            return self.report(
-                kind,
-                reported_field,
-                &format!(
-                    "is {} in the reader and {} in the writer",
-                    family(&reader_side),
-                    family(&writer_side)
-                ),
-            );
+            return self.report_changed_kind(&reader_side, &writer_side, reported_field);
         }
         match (&reader_side, &writer_side) {
             (Kind::Message(reader_side), Kind::Message(writer_side))
