@@ -32,9 +32,16 @@ enum Task {
     ReviewDemotions,
 }
 
+#[derive(Clone, Copy, Debug)]
+struct Timer {
+    task: Task,
+    interval: Duration,
+    due: Instant,
+}
+
 /// When each task is due. There are no tasks while the controller is not active.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Timers(Vec<(Task, Duration, Instant)>);
+pub(crate) struct Timers(Vec<Timer>);
 
 impl Timers {
     pub fn start(controller: &Controller, now: Instant) -> Timers {
@@ -72,11 +79,19 @@ impl Timers {
             ),
         ];
         let task = |(task, interval): (Task, Option<Duration>)| {
-            interval.map(|interval| (task, interval, now + interval))
+            interval.map(|interval| Timer {
+                task,
+                interval,
+                due: now + interval,
+            })
         };
         let mut timers = Vec::from_iter(intervals.into_iter().filter_map(task));
         if controller.state.index.reassigning().next().is_some() {
-            timers.push((Task::CompleteRollbacks, Duration::MAX, now));
+            timers.push(Timer {
+                task: Task::CompleteRollbacks,
+                interval: Duration::MAX,
+                due: now,
+            });
         }
         Timers(timers)
     }
@@ -97,7 +112,7 @@ impl Timers {
     }
 
     fn run_at(&mut self, task_to_run: Task, now: Instant) {
-        for (task, _, due) in &mut self.0 {
+        for Timer { task, due, .. } in &mut self.0 {
             if *task == task_to_run {
                 *due = now.min(*due);
             }
@@ -105,7 +120,7 @@ impl Timers {
     }
 
     pub fn next_deadline(&self) -> Instant {
-        let due = self.0.iter().map(|(_, _, due)| *due);
+        let due = self.0.iter().map(|timer| timer.due);
         due.min().unwrap_or(Instant::NEVER)
     }
 }
@@ -138,8 +153,8 @@ impl Controller {
         let wall = now.wall;
         let now = now.mono;
         loop {
-            let due = self.timers.0.iter().position(|(_, _, due)| *due <= now)?;
-            let (task, interval, _) = self.timers.0[due];
+            let index = self.timers.0.iter().position(|timer| timer.due <= now)?;
+            let Timer { task, interval, .. } = self.timers.0[index];
             let (decision, more) = self.run(task, quorum, now, wall);
             let wait = match task {
                 _ if more => RERUN_DELAY,
@@ -148,7 +163,7 @@ impl Controller {
                 Task::ReviewDemotions => self.demotions.next_review.since(now),
                 _ => interval,
             };
-            self.timers.0[due].2 = now + wait;
+            self.timers.0[index].due = now + wait;
             if !decision.records.is_empty() || decision.resigns {
                 return Some(decision);
             }

@@ -146,8 +146,8 @@ impl<'a> Admission<'a> {
     }
 
     pub fn admit_dir_move(&mut self, planned_move: &DirMove) -> Verdict {
-        let broker = planned_move.replica.0;
-        let key = TopicPartition::new(planned_move.replica.1.clone(), planned_move.replica.2);
+        let (broker, ref topic, index) = planned_move.replica;
+        let key = TopicPartition::new(topic.clone(), index);
         let in_flight = self.between_dirs.get(&broker);
         if self.is_busy(in_flight, DIR_COPIES_MIN, planned_move.bytes)
             || in_flight.is_some_and(|it| it.copies >= DIR_MOVES_PER_BROKER_MAX)
@@ -189,12 +189,12 @@ impl<'a> Admission<'a> {
 }
 
 /// Whether a replica is moving between log directories. Another request would replace that move.
-pub(super) fn has_future_copy(state: &State, replica: &Replica) -> bool {
-    let broker = state.snapshot.brokers.get(&replica.0);
+pub(super) fn has_future_copy(state: &State, (broker, topic, index): &Replica) -> bool {
+    let broker = state.snapshot.brokers.get(broker);
     let dirs = broker.and_then(|broker| broker.log_dirs.as_ref().ok());
     let mut stored = dirs.into_iter().flatten().flat_map(|dir| &dir.replicas);
     stored.any(|copy| {
-        copy.is_future && copy.partition.topic == replica.1 && copy.partition.partition == replica.2
+        copy.is_future && copy.partition.topic == *topic && copy.partition.partition == *index
     })
 }
 

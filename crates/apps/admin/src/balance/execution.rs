@@ -70,8 +70,10 @@ struct StartedMove<T> {
     destination: T,
     bytes: u64,
     bytes_done: u64,
-    /// The fewest bytes that were left so far, and when.
-    min_remaining: (u64, Instant),
+    /// The fewest bytes that were left so far.
+    remaining_bytes_min: u64,
+    /// When the move last made progress, or had another obstacle.
+    progressed_at: Instant,
     reported: Option<Obstacle>,
     /// Since when the move is neither in progress nor finished.
     missing_since: Option<Instant>,
@@ -79,12 +81,12 @@ struct StartedMove<T> {
 
 impl<T> StartedMove<T> {
     fn new(destination: T, bytes: u64) -> StartedMove<T> {
-        let min_remaining = (u64::MAX, Instant::now());
         StartedMove {
             destination,
             bytes,
             bytes_done: 0,
-            min_remaining,
+            remaining_bytes_min: u64::MAX,
+            progressed_at: Instant::now(),
             reported: None,
             missing_since: None,
         }
@@ -95,10 +97,11 @@ impl<T> StartedMove<T> {
         self.bytes = transfer.bytes;
         self.bytes_done = transfer.bytes_done;
         self.missing_since = None;
-        if remaining < self.min_remaining.0 || transfer.obstacle.is_some() {
-            self.min_remaining = (remaining, Instant::now());
+        if remaining < self.remaining_bytes_min || transfer.obstacle.is_some() {
+            self.remaining_bytes_min = remaining;
+            self.progressed_at = Instant::now();
         }
-        let is_stalled = self.min_remaining.1.elapsed() >= STALL_TIME;
+        let is_stalled = self.progressed_at.elapsed() >= STALL_TIME;
         let obstacle = transfer
             .obstacle
             .or(is_stalled.then_some(Obstacle::NotCatchingUp));
@@ -255,7 +258,7 @@ impl Execution {
     ) -> Result<bool, Failure> {
         let drained = self.goal.drained_broker();
         self.started_dirs
-            .retain(|replica, _| Some(replica.0) != drained);
+            .retain(|(broker, _, _), _| Some(*broker) != drained);
         let mut keys = obsolete_moves::to_drained_broker(state, &self.goal, self.started.keys());
         if Instant::now() >= self.target_deadline {
             keys.extend(obsolete_moves::to_offline_broker(
@@ -321,11 +324,12 @@ impl Execution {
     ) -> Result<(), Failure> {
         let mut finished = Vec::new();
         for (replica, started) in &mut self.started_dirs {
-            let key = TopicPartition::new(replica.1.clone(), replica.2);
+            let (broker, topic, index) = replica;
+            let key = TopicPartition::new(topic.clone(), *index);
             let dirs = state
                 .snapshot
                 .brokers
-                .get(&replica.0)
+                .get(broker)
                 .and_then(|broker| broker.log_dirs.as_ref().ok());
             let destination = dirs
                 .into_iter()
@@ -337,7 +341,7 @@ impl Execution {
             let is_assigned = state
                 .snapshot
                 .partition(&key)
-                .is_some_and(|partition| partition.replicas.contains(&replica.0));
+                .is_some_and(|partition| partition.replicas.contains(broker));
             if !is_assigned || stored.is_some_and(|stored| !stored.is_future) {
                 finished.push(replica.clone());
             } else if stored.is_some() || dirs.is_none() {
@@ -580,7 +584,8 @@ impl Execution {
             admission.count(sizes, key, ongoing);
         }
         for (replica, started) in &self.started_dirs {
-            admission.count_dir_move(replica.0, &sizes.dir_move(replica, &started.destination));
+            let (broker, _, _) = replica;
+            admission.count_dir_move(*broker, &sizes.dir_move(replica, &started.destination));
         }
         let mut moves = Vec::new();
         if !self.may_be_overridden(state) {

@@ -40,7 +40,7 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     let load = LoadHistory::fetch(&mut ctx.client, &[broker.id], None).await;
     let hosted = snapshot
         .partitions()
-        .filter(|it| it.2.replicas.contains(&broker.id));
+        .filter(|(_, _, partition)| partition.replicas.contains(&broker.id));
     let hosted: Vec<HostedPartition<'_>> = hosted.collect();
     let start: usize = ctx.field("from").parse().unwrap_or(0);
     let describe_arguments = "--describe --all --entity-type brokers --entity-name {broker}";
@@ -72,7 +72,9 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
 }
 
 fn summary_tiles(broker: &Broker, hosted: &[HostedPartition<'_>]) -> Markup {
-    let leaders = hosted.iter().filter(|it| it.2.leader == Some(broker.id));
+    let leaders = hosted
+        .iter()
+        .filter(|(_, _, partition)| partition.leader == Some(broker.id));
     let stored = broker
         .log_dirs
         .as_ref()

@@ -54,7 +54,9 @@ fn types(all: &mut Types) {
     }
     for declared in &mut all.enums {
         options(&mut declared.options);
-        declared.values.iter_mut().for_each(|it| options(&mut it.2));
+        for (_, _, value_options) in &mut declared.values {
+            options(value_options);
+        }
     }
     let mut blocks: Vec<Block> = Vec::new();
     let mut positions = BTreeMap::new();

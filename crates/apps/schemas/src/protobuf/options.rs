@@ -119,8 +119,8 @@ fn write_types(proto: &mut DynamicMessage, messages: &str, types: &Types, outer:
     }
     for (proto, parsed) in children(proto, "enum_type").zip(&types.enums) {
         write(proto, &parsed.options, outer);
-        for (proto, value) in children(proto, "value").zip(&parsed.values) {
-            write(proto, &value.2, outer);
+        for (proto, (_, _, value_options)) in children(proto, "value").zip(&parsed.values) {
+            write(proto, value_options, outer);
         }
     }
     for (proto, field) in

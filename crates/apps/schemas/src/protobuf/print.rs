@@ -234,9 +234,10 @@ impl Printer<'_> {
             + &self.statements(&parsed.options, scope);
         // The first value is the default, and the first of several aliases is the name that is printed.
         let is_exact = self.normalize.is_some_and(|it| it.style == Style::Exact);
-        let is_default = |name: &String| is_exact && *name == parsed.values[0].0;
-        let values = self.sorted(&parsed.values, |it| {
-            (!is_default(&it.0), it.1, (!is_exact).then_some(&it.0))
+        let first_name = parsed.values.first().map(|(name, _, _)| name);
+        let is_default = |name: &String| is_exact && Some(name) == first_name;
+        let values = self.sorted(&parsed.values, |&(name, number, _)| {
+            (!is_default(name), *number, (!is_exact).then_some(name))
         });
         for (name, number, options) in values {
             body += &format!("{name} = {number}{};\n", self.trailing(options, scope));

@@ -322,7 +322,8 @@ impl Plan {
                 ));
             }
         }
-        progress.begin(Step::VerifyLogs, logs.iter().map(|it| it.2.len()).sum());
+        let piece_count = logs.iter().map(|(_, _, chain)| chain.len()).sum();
+        progress.begin(Step::VerifyLogs, piece_count);
         let verify = async |(id, name, chain): (TopicIdPartition, String, Vec<Piece>)| {
             let mut pieces = PieceReader::new(storage, &layout, id, chain);
             loop {
@@ -358,7 +359,8 @@ impl Plan {
             };
             let chain = chain_with_gaps(pieces.get(id).map_or(&[], Vec::as_slice));
             let found = chain.last().map_or(Offset::ZERO, |last| last.to);
-            let from = found.max(positions.latest[id].1.log_start);
+            let (_, position) = &positions.latest[id];
+            let from = found.max(position.log_start);
             let is_written_later = later.contains(&(*id, *end));
             let was_in_progress = !chain.is_empty() && is_written_later;
             if from >= *end || was_in_progress {

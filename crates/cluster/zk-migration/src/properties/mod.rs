@@ -207,7 +207,8 @@ impl ZooKeeperStart {
         let listeners = self.listeners();
         let ports = listeners
             .split(',')
-            .filter_map(|l| Some(split_listener(l)?.2));
+            .filter_map(split_listener)
+            .map(|(_, _, port)| port);
         ports.collect()
     }
 

@@ -86,11 +86,11 @@ impl ShareRecord {
         let value = record.value.as_ref();
         let value = value.map(|value| ShareCoordinatorValue::decode(key.type_id(), value));
         let value = value.transpose().map_err(describe)?.map(|(value, _)| value);
-        let partition = match key {
+        let (group, topic_id, index) = match key {
             ShareCoordinatorKey::ShareSnapshot(k) => (k.group_id, k.topic_id, k.partition),
             ShareCoordinatorKey::ShareUpdate(k) => (k.group_id, k.topic_id, k.partition),
         };
-        let partition = SharePartition::new(&partition.0, partition.1, partition.2);
+        let partition = SharePartition::new(&group, topic_id, index);
         Ok(Some(match value {
             Some(ShareCoordinatorValue::ShareSnapshot(value)) => {
                 ShareRecord::Snapshot(partition, snapshot(&value))

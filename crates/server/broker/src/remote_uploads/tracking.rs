@@ -555,7 +555,7 @@ impl RemoteLogManager {
         tracked.expired_bytes = tracked
             .expired_segments
             .iter()
-            .map(|e| u64::from(e.2))
+            .map(|(_, _, size)| u64::from(*size))
             .sum();
         if tracked.expired_segments.is_empty() {
             self.health

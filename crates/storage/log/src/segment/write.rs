@@ -161,12 +161,15 @@ impl Segment {
             file.set_len(u64::from(position))?;
             return Err(error);
         }
-        let before = (*appender, self.offsets.count(), self.loaded_times()?.mark());
+        let appender_before = *appender;
+        let offsets_before = self.offsets.count();
+        let times_before = self.loaded_times()?.mark();
         if let Err(error) = self.index(appender, index_interval_bytes, position, batches) {
             file.set_len(u64::from(position))?;
-            *appender = before.0;
-            self.offsets.rewind(before.1, &*self.offsets_file()?)?;
-            self.times().rewind(before.2);
+            *appender = appender_before;
+            self.offsets
+                .rewind(offsets_before, &*self.offsets_file()?)?;
+            self.times().rewind(times_before);
             return Err(error);
         }
         let end = self.recent.extend(position, batches);

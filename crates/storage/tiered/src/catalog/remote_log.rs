@@ -120,7 +120,7 @@ impl Entry {
     pub fn epoch_at(&self, offset: Offset) -> Option<EpochEntry> {
         let mut epoch_ranges = self.epoch_ranges();
         let (epoch, start_offset, _) =
-            epoch_ranges.find(|run| (run.1..=run.2).contains(&offset))?;
+            epoch_ranges.find(|&(_, first, last)| (first..=last).contains(&offset))?;
         Some(EpochEntry {
             epoch,
             start_offset,

@@ -214,7 +214,9 @@ mod tests {
             }
             for (id, window) in windows {
                 let log = logs[id as usize].iter();
-                let records: Vec<_> = log.filter(|it| window.contains(&it.0)).collect();
+                let records: Vec<_> = log
+                    .filter(|(offset, _, _)| window.contains(offset))
+                    .collect();
                 let is_complete = records.len() <= budget;
                 budget = budget.saturating_sub(records.len());
                 let mut scan = WindowScan::new(PAGE_MATCHES);
@@ -238,7 +240,7 @@ mod tests {
             let budget = [1, 3, 30, usize::MAX][prng.below(4) as usize];
             let logs = (0..=prng.below(6)).map(|_| random_log(prng, has_ordered_timestamps));
             let logs: Vec<Log> = logs.collect();
-            let end = |log: &Log| log.last().map_or(0, |record| record.0 + 2);
+            let end = |log: &Log| log.last().map_or(0, |(offset, _, _)| offset + 2);
             let mut positions: BTreeMap<i32, i64> = (0..).zip(logs.iter().map(end)).collect();
             let mut found = Vec::new();
             loop {
@@ -251,11 +253,15 @@ mod tests {
                 positions = merge.positions();
             }
             if has_ordered_timestamps && budget == usize::MAX {
-                assert!(found.is_sorted_by_key(|it| -it.0), "seed {seed}");
+                assert!(
+                    found.is_sorted_by_key(|(timestamp, _, _)| -timestamp),
+                    "seed {seed}"
+                );
             }
             let mut expected: Vec<Found> = Vec::new();
             for (id, log) in (0..).zip(&logs) {
-                expected.extend(log.iter().filter(|it| it.2).map(|it| (it.1, id, it.0)));
+                let matching = log.iter().filter(|(_, _, matches)| *matches);
+                expected.extend(matching.map(|&(offset, timestamp, _)| (timestamp, id, offset)));
             }
             found.sort_unstable();
             expected.sort_unstable();
