@@ -155,31 +155,39 @@ fn holds_data(dir: &Path) -> bool {
 mod tests {
     use super::*;
 
-    /// The root of a container, and the directory below it to which the paths of a test are relative.
-    struct Container(tempfile::TempDir, &'static str);
+    struct Container {
+        root: tempfile::TempDir,
+        /// The directory below the root to which the paths of a test are relative.
+        base: &'static str,
+    }
 
     impl Container {
         fn new() -> Container {
-            Container(tempfile::tempdir().unwrap(), "bitnami")
+            Container::with_base("bitnami")
+        }
+
+        fn with_base(base: &'static str) -> Container {
+            let root = tempfile::tempdir().unwrap();
+            Container { root, base }
         }
 
         fn store(&self, dir: &str) {
-            let dir = self.0.path().join(self.1).join(dir);
+            let dir = self.root.path().join(self.base).join(dir);
             fs::create_dir_all(&dir).unwrap();
             fs::write(dir.join("meta.properties"), "").unwrap();
         }
 
         /// Returns `log.dirs` and the warnings. `volumes` are names and mount points below the root.
         fn start(&self, dir: &str, volumes: &[(&str, &str)]) -> (String, String) {
-            let root = self.0.path().join(self.1).display().to_string();
+            let root = self.root.path().join(self.base).display().to_string();
             let mounts = volumes.iter();
             let mounts = mounts.map(|(name, mount_point)| {
                 format!("2 1 8:1 /v/{name}/_data {root}{mount_point} rw")
             });
             let mounts = mounts.collect::<Vec<_>>().join("\n");
             let mut keys = Keys::from([("log.dirs".into(), format!("{root}{dir}"))]);
-            let warnings = redirect(&mut keys, self.0.path(), &mounts).join("\n");
-            let as_in_image = |text: &str| text.replace(&root, &format!("/{}", self.1));
+            let warnings = redirect(&mut keys, self.root.path(), &mounts).join("\n");
+            let as_in_image = |text: &str| text.replace(&root, &format!("/{}", self.base));
             (as_in_image(&keys["log.dirs"]), as_in_image(&warnings))
         }
     }
@@ -199,7 +207,7 @@ mod tests {
 
     #[test]
     fn every_declared_path_is_treated_alike() {
-        let container = Container(tempfile::tempdir().unwrap(), "var/lib/kafka");
+        let container = Container::with_base("var/lib/kafka");
         let volumes = [("claim", ""), (ANONYMOUS, "/data")];
         let (dir, warning) = container.start("/data", &volumes);
         assert_eq!(dir, "/var/lib/kafka/milena");
@@ -212,7 +220,7 @@ mod tests {
         container.store("data");
         assert_eq!(container.start("/data", &volumes).0, "/var/lib/kafka/data");
 
-        let container = Container(tempfile::tempdir().unwrap(), "mnt/shared");
+        let container = Container::with_base("mnt/shared");
         let (_, warning) = container.start("/logs", &[("files", ""), (ANONYMOUS, "/config")]);
         assert!(warning.contains("they are hidden"), "{warning}");
     }

@@ -41,8 +41,10 @@ struct Pending {
     log_starts: PartitionOffsets,
     /// Whether all groups could be read.
     is_complete: bool,
-    /// The number of partitions that it waits for, and the sum of their positions.
-    remaining: (usize, i128),
+    /// The number of partitions that it waits for.
+    waiting_count: usize,
+    /// The sum of their positions.
+    position_sum: i128,
     advanced_at: Instant,
 }
 
@@ -68,8 +70,10 @@ pub(crate) struct OffsetCopier<'a> {
     pub target: Client,
     /// While no group's offsets differ from these, no cut is taken.
     copied: BTreeMap<Str, Copied>,
-    /// Since when, and into which topics, they count as copied.
-    copied_since: (Instant, Vec<Uuid>),
+    /// Since when they count as copied.
+    copied_since: Instant,
+    /// The ids of the target's topics into which they were copied.
+    copied_into: Vec<Uuid>,
     /// The groups that the source is asked for even if it does not list them.
     known: BTreeSet<Str>,
     pending: Option<Pending>,
@@ -84,7 +88,8 @@ impl<'a> OffsetCopier<'a> {
             source: shared.config.client(Side::Source),
             target: shared.config.client(Side::Target),
             copied: BTreeMap::new(),
-            copied_since: (Instant::now(), Vec::new()),
+            copied_since: Instant::now(),
+            copied_into: Vec::new(),
             known: BTreeSet::new(),
             pending: None,
             refusals: Vec::new(),
@@ -214,7 +219,8 @@ impl<'a> OffsetCopier<'a> {
                         groups,
                         log_starts,
                         is_complete,
-                        remaining: (0, 0),
+                        waiting_count: 0,
+                        position_sum: 0,
                         advanced_at: Instant::now(),
                     });
                 }
@@ -244,9 +250,10 @@ impl<'a> OffsetCopier<'a> {
     fn forget_outdated_copies(&mut self) {
         let topics = self.shared.topics.borrow();
         let target_ids: Vec<Uuid> = topics.values().map(|it| it.target_id).collect();
-        if self.copied_since.0.elapsed() > RECHECK_INTERVAL || self.copied_since.1 != target_ids {
+        if self.copied_since.elapsed() > RECHECK_INTERVAL || self.copied_into != target_ids {
             self.copied = BTreeMap::new();
-            self.copied_since = (Instant::now(), target_ids);
+            self.copied_since = Instant::now();
+            self.copied_into = target_ids;
         }
         self.shared.driver.read(|replicator| {
             let has_grown = |(key, offset): (&TopicPartition, &i64)| {
@@ -420,8 +427,9 @@ impl<'a> OffsetCopier<'a> {
             (position, stopped.map(|(key, _)| key))
         });
         // A position also moves back and forth while a partition is retried.
-        if waiting.len() != pending.remaining.0 || position > pending.remaining.1 {
-            pending.remaining = (waiting.len(), position);
+        if waiting.len() != pending.waiting_count || position > pending.position_sum {
+            pending.waiting_count = waiting.len();
+            pending.position_sum = position;
             pending.advanced_at = Instant::now();
         }
         let is_stuck = |key: &&TopicPartition| {

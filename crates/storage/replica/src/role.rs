@@ -69,8 +69,9 @@ struct ReplicaProgress {
     log_start: Offset,
     /// When the replica last had all records up to the leader's log end offset of that moment.
     caught_up_at: Instant,
-    /// The leader's log end offset at the replica's last fetch, and the time of that fetch.
-    last_fetch: (Offset, Instant),
+    /// The leader's log end offset at the replica's last fetch.
+    last_fetch_leader_end: Offset,
+    last_fetch_at: Instant,
     /// The time between the replica's last two fetches.
     fetch_interval: Duration,
     /// Whether the replica's last fetch had all records that the leader had at the fetch before it.
@@ -93,7 +94,8 @@ impl ReplicaProgress {
             log_end: Offset::NONE,
             log_start: Offset::NONE,
             caught_up_at: since,
-            last_fetch: (Offset::MAX, since),
+            last_fetch_leader_end: Offset::MAX,
+            last_fetch_at: since,
             fetch_interval: Duration::ZERO,
             keeps_up: false,
             wait_not_before: Instant::ZERO,
@@ -158,7 +160,7 @@ impl Leader {
                 peer.log_end = previous.log_end;
                 peer.log_start = previous.log_start;
                 peer.broker_epoch = previous.broker_epoch;
-                peer.last_fetch.0 = self.epoch_start;
+                peer.last_fetch_leader_end = self.epoch_start;
             }
         }
     }
@@ -237,12 +239,13 @@ impl Leader {
         }
         if fetch.offset >= log_end {
             peer.caught_up_at = peer.caught_up_at.max(now.mono);
-        } else if fetch.offset >= peer.last_fetch.0 {
-            peer.caught_up_at = peer.caught_up_at.max(peer.last_fetch.1);
+        } else if fetch.offset >= peer.last_fetch_leader_end {
+            peer.caught_up_at = peer.caught_up_at.max(peer.last_fetch_at);
         }
-        peer.keeps_up = peer.fetched && fetch.offset >= peer.last_fetch.0;
-        peer.fetch_interval = now.mono.since(peer.last_fetch.1);
-        peer.last_fetch = (log_end, now.mono);
+        peer.keeps_up = peer.fetched && fetch.offset >= peer.last_fetch_leader_end;
+        peer.fetch_interval = now.mono.since(peer.last_fetch_at);
+        peer.last_fetch_leader_end = log_end;
+        peer.last_fetch_at = now.mono;
         peer.log_end = fetch.offset;
         peer.log_start = fetch.log_start;
         peer.broker_epoch = if planted(Plant::Kafka14617) {

@@ -8,16 +8,24 @@ use super::format_count;
 /// Rows on one page of a long table.
 pub const ROWS_PER_PAGE: usize = 100;
 
-/// A column's heading, and whether it is numeric.
-pub struct Column(&'static str, bool);
+pub struct Column {
+    heading: &'static str,
+    is_numeric: bool,
+}
 
 pub fn text_column(heading: &'static str) -> Column {
-    Column(heading, false)
+    Column {
+        heading,
+        is_numeric: false,
+    }
 }
 
 /// A right-aligned column for numbers.
 pub fn number_column(heading: &'static str) -> Column {
-    Column(heading, true)
+    Column {
+        heading,
+        is_numeric: true,
+    }
 }
 
 /// A table whose first column names the row.
@@ -25,15 +33,15 @@ pub fn table(columns: &[Column], rows: impl IntoIterator<Item = Vec<Markup>>) ->
     let class = |index: usize| {
         columns
             .get(index)
-            .filter(|column| column.1)
+            .filter(|column| column.is_numeric)
             .map(|_| "number")
     };
-    let label = |index: usize| columns.get(index).map(|column| column.0);
+    let label = |index: usize| columns.get(index).map(|column| column.heading);
     let mut rows = rows.into_iter().peekable();
     html! {
         div.scrolls tabindex="0" {
             table {
-                thead { tr { @for (index, column) in columns.iter().enumerate() { th scope="col" class=[class(index)] { (column.0) } } } }
+                thead { tr { @for (index, column) in columns.iter().enumerate() { th scope="col" class=[class(index)] { (column.heading) } } } }
                 tbody {
                     @if rows.peek().is_none() { tr { td.none colspan=(columns.len()) { "None" } } }
                     @for row in rows {

@@ -288,7 +288,8 @@ fn compare(
     fetched: &FetchedReplicas,
     positions: &mut BTreeMap<TopicPartition, i64>,
 ) -> Result<String, Stop> {
-    let mut largest = (-1, String::new());
+    let mut lag_max = -1;
+    let mut summary = String::new();
     for (tp, brokers) in replicas {
         let none = BTreeMap::new();
         let by_replica = fetched.get(tp).unwrap_or(&none);
@@ -308,15 +309,15 @@ fn compare(
         }
         let end = by_replica.values().map(|data| data.high_watermark).max();
         let lag = end.unwrap_or(-1) - *offset;
-        if lag > largest.0 {
-            let text = format!(
+        if lag > lag_max {
+            lag_max = lag;
+            summary = format!(
                 "max lag is {lag} for partition {}-{} at offset {offset}",
                 tp.0, tp.1
             );
-            largest = (lag, text);
         }
     }
-    Ok(largest.1)
+    Ok(summary)
 }
 
 /// A difference between two replicas.

@@ -77,12 +77,14 @@ impl Logins {
         let header = header.filter(|_| self.has_users()).unwrap_or_default();
         let key = (Sha256::digest(header).into(), address);
         let known = lock(&self.recent).get(&key).cloned();
-        if let Some((_, access)) = known.filter(|it| it.0.elapsed() < LOGIN_LIFETIME) {
+        if let Some((_, access)) = known.filter(|(at, _)| at.elapsed() < LOGIN_LIFETIME) {
             return Ok(access);
         }
         let decoded = decode_basic(header).unwrap_or_default();
         let login = decoded.split_once(':');
-        if self.has_users() && login.is_none_or(|it| it.0.is_empty() || it.1.is_empty()) {
+        if self.has_users()
+            && login.is_none_or(|(user, password)| user.is_empty() || password.is_empty())
+        {
             return Err(Error::Unauthenticated);
         }
         let config = match self.users.log_in(login, address).await {
@@ -91,8 +93,11 @@ impl Logins {
         };
         let access = Arc::new(Access::new(self.has_acls().then_some(config)));
         let mut recent = lock(&self.recent);
-        recent.retain(|_, it| it.0.elapsed() < LOGIN_LIFETIME);
-        let oldest = recent.iter().min_by_key(|it| it.1.0).map(|it| *it.0);
+        recent.retain(|_, (at, _)| at.elapsed() < LOGIN_LIFETIME);
+        let oldest = recent
+            .iter()
+            .min_by_key(|(_, (at, _))| *at)
+            .map(|(key, _)| *key);
         if let Some(oldest) = oldest.filter(|_| recent.len() >= LOGINS_MAX) {
             recent.remove(&oldest);
         }
@@ -141,7 +146,12 @@ impl Permissions {
 /// One user at one address.
 pub struct Access {
     client: Option<tokio::sync::Mutex<Client>>,
-    cached: Mutex<(Instant, Permissions)>,
+    cached: Mutex<CachedPermissions>,
+}
+
+struct CachedPermissions {
+    since: Instant,
+    permissions: Permissions,
 }
 
 impl Access {
@@ -153,20 +163,23 @@ impl Access {
         };
         Access {
             client: config.map(|it| topic::client(it).into()),
-            cached: Mutex::new((Instant::now(), permissions)),
+            cached: Mutex::new(CachedPermissions {
+                since: Instant::now(),
+                permissions,
+            }),
         }
     }
 
     /// The permissions that were loaded recently.
     pub fn permissions(&self) -> Permissions {
-        self.fresh().1.clone()
+        self.fresh().permissions.clone()
     }
 
-    fn fresh(&self) -> MutexGuard<'_, (Instant, Permissions)> {
+    fn fresh(&self) -> MutexGuard<'_, CachedPermissions> {
         let mut cached = lock(&self.cached);
-        if cached.0.elapsed() > ACL_LIFETIME {
-            cached.0 = Instant::now();
-            cached.1.known.clear();
+        if cached.since.elapsed() > ACL_LIFETIME {
+            cached.since = Instant::now();
+            cached.permissions.known.clear();
         }
         cached
     }
@@ -192,7 +205,7 @@ impl Access {
         for chunk in topics.chunks(TOPICS_PER_REQUEST) {
             found.extend(topic_operations(&mut client, chunk).await?);
         }
-        self.fresh().1.known.extend(found.iter().cloned());
+        self.fresh().permissions.known.extend(found.iter().cloned());
         permissions.known.extend(found);
         // A resource that the broker did not mention is denied.
         for name in names {

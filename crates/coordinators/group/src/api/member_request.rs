@@ -59,10 +59,13 @@ pub(super) fn dispatch<R: MemberRequest, To>(
         return dispatcher.respond(reply_to, R::error_output(rejection));
     }
     let shard = dispatcher.shard_of(request.routing_id().unwrap_or_default());
-    dispatcher.dispatch(reply_to, shard, MemberOperation(request, context), now);
+    dispatcher.dispatch(reply_to, shard, MemberOperation { request, context }, now);
 }
 
-struct MemberOperation<R>(R, RequestContext);
+struct MemberOperation<R> {
+    request: R,
+    context: RequestContext,
+}
 
 impl<R: MemberRequest> ShardOperation<GroupShard> for MemberOperation<R> {
     type Output = R::Output;
@@ -73,7 +76,7 @@ impl<R: MemberRequest> ShardOperation<GroupShard> for MemberOperation<R> {
         reply_handle: ReplyHandle<R::Output>,
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
-        let (write, response) = match self.0.apply(shard, &self.1, context) {
+        let (write, response) = match self.request.apply(shard, &self.context, context) {
             Ok(applied) => applied,
             Err(rejection) => (Write::new(Vec::new()), R::error_output(rejection)),
         };

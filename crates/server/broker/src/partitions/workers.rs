@@ -75,11 +75,13 @@ impl<T, R> WorkSlot<T, R> {
 
     fn process(&self, work: impl Fn(T) -> R) {
         let mut slot = self.0.lock().expect("one piece, one worker");
-        slot.1 = slot.0.take().map(work);
+        let (item, result) = &mut *slot;
+        *result = item.take().map(work);
     }
 
     fn into_result(self) -> Option<R> {
-        self.0.into_inner().expect("a panic has ended the work").1
+        let (_, result) = self.0.into_inner().expect("a panic has ended the work");
+        result
     }
 }
 

@@ -32,8 +32,10 @@ pub(super) struct StoreCheck {
     pub next_check_at: Instant,
     is_running: bool,
     backoff: Backoff,
-    /// The identity of the store, and whether it was verified, when the partitions were last inspected.
-    last_state: (Identity, bool),
+    /// The identity of the store when the partitions were last inspected.
+    last_identity: Identity,
+    /// Whether the store was verified then.
+    was_verified: bool,
     /// The partition that was sampled last.
     last_sampled_partition: Option<TopicIdPartition>,
     missing_segments: BTreeMap<SegmentId, SegmentMetadata>,
@@ -75,14 +77,16 @@ impl RemoteLogManager {
 
     pub(super) fn check_store(&mut self, now: Instant, out: &mut Outbox) {
         let gate = self.storage.gate();
-        let state = (gate.identity(), gate.is_verified());
-        let previous_state = mem::replace(&mut self.store_check.last_state, state);
-        if previous_state.0 != state.0
-            || (previous_state.1 && !state.1 && self.store_check.is_available())
+        let identity = gate.identity();
+        let is_verified = gate.is_verified();
+        let last_identity = mem::replace(&mut self.store_check.last_identity, identity);
+        let was_verified = mem::replace(&mut self.store_check.was_verified, is_verified);
+        if last_identity != identity
+            || (was_verified && !is_verified && self.store_check.is_available())
         {
             self.store_check.next_check_at = now;
         }
-        if previous_state != state {
+        if last_identity != identity || was_verified != is_verified {
             for id in Vec::from_iter(self.tracked_partitions.keys().copied()) {
                 self.schedule_inspection(id, now);
             }
@@ -90,7 +94,7 @@ impl RemoteLogManager {
         if self.store_check.is_running || now < self.store_check.next_check_at {
             return;
         }
-        if state.0 != Identity::Unknown {
+        if identity != Identity::Unknown {
             self.start_verification(out);
         } else if let Some(next) = self.start_store_adoption(now, out) {
             self.store_check.next_check_at = next;

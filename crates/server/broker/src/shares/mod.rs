@@ -213,11 +213,14 @@ impl Shares {
 }
 
 /// Ends the sessions of a closed connection.
-struct CloseSessionsTask(Arc<Shares>, ConnectionId);
+struct CloseSessionsTask {
+    shares: Arc<Shares>,
+    connection: ConnectionId,
+}
 
 impl std::fmt::Debug for CloseSessionsTask {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "the end of {:?}", self.1)
+        write!(f, "the end of {:?}", self.connection)
     }
 }
 
@@ -227,8 +230,8 @@ impl Deferred for CloseSessionsTask {
     }
 
     fn execute(self: Box<Self>, now: Now, out: &mut Outbox) {
-        for member in self.0.sessions.members_of(self.1) {
-            self.0.remove_member(&member, now, out);
+        for member in self.shares.sessions.members_of(self.connection) {
+            self.shares.remove_member(&member, now, out);
         }
     }
 }
@@ -237,7 +240,11 @@ impl Shares {
     /// Handles a closed connection. If it had share sessions, the caller must run the returned task.
     pub fn on_disconnect(self: &Arc<Self>, connection: ConnectionId) -> Option<Action> {
         let has_sessions = !self.sessions.members_of(connection).is_empty();
-        has_sessions
-            .then(|| Action::Deferred(Box::new(CloseSessionsTask(self.clone(), connection))))
+        has_sessions.then(|| {
+            Action::Deferred(Box::new(CloseSessionsTask {
+                shares: self.clone(),
+                connection,
+            }))
+        })
     }
 }

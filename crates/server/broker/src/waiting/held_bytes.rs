@@ -10,7 +10,10 @@ use milena_connection::READ_AHEAD_BYTES;
 pub(crate) struct HeldBytes(Arc<AtomicU64>);
 
 /// A part of [`HeldBytes`], which is subtracted when it is dropped.
-pub(crate) struct HeldBytesGuard(Arc<AtomicU64>, u64);
+pub(crate) struct HeldBytesGuard {
+    total: Arc<AtomicU64>,
+    bytes: u64,
+}
 
 impl HeldBytes {
     /// Fails if `bytes_max` are held already. Small requests take no shared memory, and always succeed.
@@ -21,14 +24,17 @@ impl HeldBytes {
             0
         };
         let before = self.0.fetch_add(bytes, Ordering::Relaxed);
-        let guard = HeldBytesGuard(self.0.clone(), bytes);
+        let guard = HeldBytesGuard {
+            total: self.0.clone(),
+            bytes,
+        };
         (bytes == 0 || before < bytes_max).then_some(guard)
     }
 }
 
 impl Drop for HeldBytesGuard {
     fn drop(&mut self) {
-        self.0.fetch_sub(self.1, Ordering::Relaxed);
+        self.total.fetch_sub(self.bytes, Ordering::Relaxed);
     }
 }
 

@@ -75,7 +75,10 @@ pub struct RequestPool {
 struct WaitingRequests(Mutex<BTreeMap<u64, Instant>>);
 
 /// An entry of [`WaitingRequests`], which is removed when this is dropped.
-struct WaitingRequest<'a>(&'a WaitingRequests, u64);
+struct WaitingRequest<'a> {
+    requests: &'a WaitingRequests,
+    key: u64,
+}
 
 impl WaitingRequests {
     fn entries(&self) -> MutexGuard<'_, BTreeMap<u64, Instant>> {
@@ -86,7 +89,10 @@ impl WaitingRequests {
         let mut entries = self.entries();
         let key = entries.last_key_value().map_or(0, |(last, _)| last + 1);
         entries.insert(key, Instant::now());
-        WaitingRequest(self, key)
+        WaitingRequest {
+            requests: self,
+            key,
+        }
     }
 
     fn count(&self) -> u64 {
@@ -100,7 +106,7 @@ impl WaitingRequests {
 
 impl Drop for WaitingRequest<'_> {
     fn drop(&mut self) {
-        self.0.entries().remove(&self.1);
+        self.requests.entries().remove(&self.key);
     }
 }
 

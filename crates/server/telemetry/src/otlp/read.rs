@@ -95,25 +95,28 @@ fn last(message: &[u8], field_number: u64) -> Result<Option<Value<'_>>, Malforme
     Ok(found)
 }
 
-/// The field numbers of a metric's data and of a point's attributes.
-const GAUGE: (u64, u64) = (5, 7);
-const SUM: (u64, u64) = (7, 7);
-/// Histograms, exponential histograms and summaries: each has a count and a sum.
+/// The field numbers of a metric's data.
+const GAUGE: u64 = 5;
+const SUM: u64 = 7;
+/// The field number of the attributes in a point of a gauge or a sum.
+const NUMBER_ATTRIBUTES: u64 = 7;
+/// The field numbers of the data and of a point's attributes for histograms, exponential histograms and summaries. Each
+/// has a count and a sum.
 const DISTRIBUTIONS: [(u64, u64); 3] = [(9, 9), (10, 1), (11, 7)];
 
 fn read_metric<'a>(metric: &'a [u8], data: &mut Data<'a>) -> Result<(), Malformed> {
     let name = last(metric, 1)?.map_or(Ok(""), Value::text)?;
-    for gauge in repeated(metric, GAUGE.0) {
+    for gauge in repeated(metric, GAUGE) {
         for point in repeated(gauge?, 1) {
             let point = point?;
             let Some(value) = number(point)? else {
                 continue;
             };
             let value = (Kind::Gauge, Number::Absolute(value));
-            data.add((name, ""), value, point, GAUGE.1)?;
+            data.add((name, ""), value, point, NUMBER_ATTRIBUTES)?;
         }
     }
-    for sum in repeated(metric, SUM.0) {
+    for sum in repeated(metric, SUM) {
         let sum = sum?;
         let is_delta = is_delta(sum)?;
         let is_monotonic = last(sum, 3)?.map_or(Ok(0), Value::varint)? != 0;
@@ -127,7 +130,12 @@ fn read_metric<'a>(metric: &'a [u8], data: &mut Data<'a>) -> Result<(), Malforme
             let Some(value) = number(point)? else {
                 continue;
             };
-            data.add((name, ""), (kind, to_number(value, is_delta)), point, SUM.1)?;
+            data.add(
+                (name, ""),
+                (kind, to_number(value, is_delta)),
+                point,
+                NUMBER_ATTRIBUTES,
+            )?;
         }
     }
     for (field, attributes) in DISTRIBUTIONS {

@@ -76,7 +76,7 @@ impl Leader {
         let candidate = self.peers.iter().find(|(id, peer)| {
             let wait_max = peer.wait_max(lag_max);
             self.has_nearly_caught_up(**id, now)
-                && now.mono.since(peer.last_fetch.1) < wait_max
+                && now.mono.since(peer.last_fetch_at) < wait_max
                 && eligible(**id, peer.broker_epoch)
         });
         self.follower_wait = candidate.map(|(id, peer)| {

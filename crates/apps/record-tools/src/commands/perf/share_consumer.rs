@@ -158,7 +158,8 @@ async fn measure(
     let mut total = Totals::default();
     let mut window = Totals::default();
     let mut last_record = Instant::now();
-    let mut last_line = (Instant::now(), now_millis());
+    let mut last_line_at = Instant::now();
+    let mut last_line_ms = now_millis();
     while plan.consumed.load(Ordering::Relaxed) < plan.records
         && last_record.elapsed() <= plan.timeout
     {
@@ -174,16 +175,17 @@ async fn measure(
             total.add(&delivery.record);
             window.add(&delivery.record);
         }
-        if last_line.0.elapsed() < plan.interval {
+        if last_line_at.elapsed() < plan.interval {
             continue;
         }
-        let now = (Instant::now(), now_millis());
+        last_line_at = Instant::now();
+        let now_ms = now_millis();
         if plan.detailed {
-            let line = line(&plan.date_format, (last_line.1, now.1), &total, &window)?;
+            let line = line(&plan.date_format, (last_line_ms, now_ms), &total, &window)?;
             out(format_args!("{line} for share consumer {index}\n"));
         }
         window = Totals::default();
-        last_line = now;
+        last_line_ms = now_ms;
     }
     consumer.commit().await.map_err(to_stop)?;
     let metrics = consumer.metrics();

@@ -202,10 +202,11 @@ fn print_batch(batch: &[ConsumerRecord], verbose: bool) -> BTreeMap<TopicPartiti
     let mut ranges: BTreeMap<TopicPartition, (u64, i64, i64)> = BTreeMap::new();
     for record in batch {
         let partition = (record.topic.clone(), record.partition);
-        let range = ranges
+        let (count, _, last) = ranges
             .entry(partition)
             .or_insert((0, record.offset, record.offset));
-        *range = (range.0 + 1, range.1, record.offset);
+        *count += 1;
+        *last = record.offset;
     }
     let listed = ranges.iter().map(|(partition, (count, min, max))| {
         let partition = partition_members(partition);

@@ -137,17 +137,19 @@ async fn await_uploads(
     deleted: &mut DeletedTopic,
 ) -> Result<i64, milena_backup::Error> {
     let notes_due_ms = deleted.absent_at.map_or(now_millis(), |it| it.0) + NOTE_DELAY_MS_MAX;
-    let mut last_change = (None, Instant::now());
+    let mut last_pending = None;
+    let mut changed_at = Instant::now();
     loop {
         let pending = deleted.pending_uploads(&remote.storage).await?;
         let has_notes = deleted.deletions.len() == deleted.topic.partitions.len();
         if pending == 0 && (has_notes || now_millis() > notes_due_ms)
-            || last_change.1.elapsed() > UPLOAD_TIMEOUT
+            || changed_at.elapsed() > UPLOAD_TIMEOUT
         {
             return Ok(pending);
         }
-        if last_change.0 != Some(pending) {
-            last_change = (Some(pending), Instant::now());
+        if last_pending != Some(pending) {
+            last_pending = Some(pending);
+            changed_at = Instant::now();
             err("Waiting for the last leaders to upload the rest of the topic.\n");
         }
         tokio::time::sleep(Duration::from_secs(1)).await;
